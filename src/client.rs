@@ -4,9 +4,6 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-use rustix::io::Errno;
-use rustix::net::{RecvFlags, recv};
-
 use crate::resp::{self, Header};
 use crate::tls::{Dialler, Mismatch, Stream, is_alert};
 
@@ -94,15 +91,13 @@ impl Client {
     }
 
     pub(crate) fn set_timeout(&self, timeout: Duration) -> Result<(), ClientError> {
-        let socket = self.stream.get_ref().socket();
+        let socket = self.socket();
         socket.set_read_timeout(Some(timeout))?;
         Ok(socket.set_write_timeout(Some(timeout))?)
     }
 
-    /// Whether the server has neither sent anything nor closed the connection since its last reply.
-    pub(crate) fn is_idle(&self) -> bool {
-        let socket = self.stream.get_ref().socket();
-        recv(socket, &mut [0_u8], RecvFlags::PEEK | RecvFlags::DONTWAIT) == Err(Errno::AGAIN)
+    pub(crate) fn socket(&self) -> &TcpStream {
+        self.stream.get_ref().socket()
     }
 
     /// Makes a node serve this connection even if it is at `maxclients`. Precondition: nothing has

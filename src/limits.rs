@@ -407,7 +407,7 @@ pub const REPLIES_KEPT_BYTES: usize = 256 << 10;
 /// The submission queue size of a core's ring.
 pub const RING_DEPTH: u32 = 4096;
 
-/// The submission queue size of the executor's rings, which handle only timers and parking.
+/// The submission queue size of glommio's rings, which serve the background tasks.
 pub const EXECUTOR_RING_DEPTH: usize = 128;
 
 /// Maximum unacknowledged bytes per peer: enough for the bandwidth-delay product of a fast link.

@@ -3,11 +3,12 @@
 //! The folders form layers, and `tests/tidy` rejects import cycles between them. From the bottom:
 //!
 //! - [`host`], [`memory`], [`stats`]: the machine, its memory, and what a node records of its work.
+//! - `tasks`: the executor for background I/O, on which [`sharding`] and `http` run.
 //! - [`runtime`]: mailboxes, settings and shared status.
 //! - [`lifecycle`], [`bootstrap`], [`recovery`], [`snapshots`], [`import`], [`export`],
 //!   [`sharding`], [`session`]: features, which know no role.
 //! - [`net_role`], [`raft_role`], [`apply_role`]: the roles. They talk only through mailboxes.
-//! - [`cores`]: the threads and event loops that run the roles. `http` has a thread of its own.
+//! - [`cores`]: the threads and event loops that run the roles.
 
 pub mod apply_role;
 pub mod bootstrap;
@@ -30,6 +31,7 @@ pub mod session;
 pub mod sharding;
 pub mod snapshots;
 pub mod stats;
+mod tasks;
 
 pub use self::compat::*;
 pub use self::lifecycle::error::NodeError;

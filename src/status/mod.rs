@@ -87,7 +87,7 @@ impl<'a> Poller<'a> {
         };
         let overview = Overview::gather(address, info.clone(), &mut self.members);
         let overview = overview.with_cli_options(self.config.cli_options.clone());
-        let all = Shards::gather(overview, &mut self.other_shards);
+        let all = futures_lite::future::block_on(Shards::gather(overview, &mut self.other_shards));
         // One node of each other shard is enough to find the rest.
         let of_others = all.overviews().skip(1).filter_map(Overview::leader);
         let answering = all.own.members.iter().chain(of_others).filter(|it| it.answer.is_ok());

@@ -24,7 +24,7 @@ pub use rustix::process::Resource;
 use rustix::process::{self, Pid, Rlimit, Signal, WaitOptions};
 use rustix::thread::{self, MembarrierCommand};
 
-pub use self::threads::{available_cpus, run_on, spawn, unpinned};
+pub use self::threads::{available_cpus, run_on, spawn};
 pub use prefetch::{prefetch, prefetch_all, prefetch_start};
 pub use streaming::{copy_cold, to_cold_vec};
 

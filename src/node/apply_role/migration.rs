@@ -1,4 +1,4 @@
-//! Feeds the thread that sends a slot migration with the keys and their changes, no faster than the
+//! Feeds the task that sends a slot migration with the keys and their changes, no faster than the
 //! target takes them.
 
 use std::sync::atomic::Ordering::{AcqRel, Acquire, Relaxed};

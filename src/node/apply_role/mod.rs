@@ -84,7 +84,7 @@ use crate::node::runtime::state::OUTCOME_UNKNOWN;
 use crate::node::runtime::state::REMOVED;
 use crate::node::runtime::{long_script, panics};
 use crate::node::sharding::Local;
-use crate::node::sharding::migration::Threads;
+use crate::node::sharding::migration::Duties;
 use crate::node::sharding::strays::Strays;
 use crate::node::stats::latency::{EXPIRE_CYCLE, SNAPSHOT_INSTALL};
 use crate::node::stats::report::{EngineReport, RaftReport};
@@ -162,10 +162,10 @@ impl ApplyRole {
         }
     }
 
-    /// Enables slot migrations, whose threads send to `mailbox`.
+    /// Enables slot migrations, whose tasks send to `mailbox`.
     pub(in crate::node) fn set_own_mailbox(&mut self, mailbox: Mailbox<ToApply>) {
         let (shared, settings) = (Arc::clone(&self.shared), Arc::clone(&self.outbox.settings));
-        self.outbox.migrations = Some(Threads::new(shared, settings, mailbox));
+        self.outbox.migrations = Some(Duties::new(shared, settings, mailbox));
     }
 
     /// Registers `pass` to be called periodically while a script or an entry occupies this thread.

@@ -14,7 +14,7 @@ use crate::node::import;
 use crate::node::runtime::mailbox::{ClientHandle, Mailbox, ToNet, ToRaft};
 use crate::node::runtime::settings::SharedSettings;
 use crate::node::runtime::shared::{Ending, Shared};
-use crate::node::sharding::migration::Threads;
+use crate::node::sharding::migration::Duties;
 use crate::numbers::{Index, MemberId};
 
 pub(super) struct Outbox {
@@ -23,7 +23,7 @@ pub(super) struct Outbox {
     pub raft: Mailbox<ToRaft>,
     pub shared: Arc<Shared>,
     pub settings: Arc<SharedSettings>,
-    pub migrations: Option<Threads>,
+    pub migrations: Option<Duties>,
     /// The user table that the net roles last received.
     users: Arc<Acl>,
     /// Cleared by [`Outbox::take_import_started`].
@@ -96,7 +96,7 @@ impl Outbox {
             self.shared.bus.functions.store(engine.scripts.libraries.digest(), Relaxed);
             let shard = engine.sharding.shard().cloned();
             self.shared.sharding.publish(shard.clone());
-            self.migrations.iter().for_each(Threads::start_if_needed);
+            self.migrations.iter().for_each(Duties::start_if_needed);
             if let Some(shard) = shard {
                 self.nets.iter().for_each(|net| net.send(ToNet::Shard(Arc::clone(&shard))));
             }

@@ -5,13 +5,10 @@ mod wiring;
 
 use std::sync::Arc;
 use std::thread;
-use std::time::Duration;
-
-use glommio::{GlommioError, LocalExecutor, LocalExecutorBuilder, Placement};
 
 use self::wiring::{Channels, Wiring, assemble};
 use crate::config::{NodeConfig, Start};
-use crate::limits::{CORE_STACK_BYTES, EXECUTOR_RING_DEPTH, RING_DEPTH};
+use crate::limits::{CORE_STACK_BYTES, RING_DEPTH};
 use crate::net::ring::{BufferShape, Doorbell, HandshakeWorkers, Interface, Ring};
 use crate::node::host::clock::Clock;
 use crate::node::host::placement::{CorePlan, Layout};
@@ -23,7 +20,11 @@ use crate::node::runtime::settings::SharedSettings;
 use crate::node::runtime::shared::{Shared, random_id};
 use crate::node::runtime::state::NodeEvent;
 use crate::node::runtime::users::OwnUsers;
+use crate::node::tasks::pin_with_glommio;
 use crate::sys;
+
+/// Locked memory that is enough for a core's ring and a glommio executor.
+const AMPLE_LOCKED_BYTES: u64 = 2 << 20;
 
 /// Everything that a core is built from.
 #[derive(Clone)]
@@ -126,32 +127,24 @@ impl Cores {
     }
 }
 
-/// Effectively disables preemption: a core has a single task, which never yields. A short timer
-/// would also be dangerous, because glommio parks forever if it fires before the first task has
-/// run.
-const NO_PREEMPTION: Duration = Duration::from_secs(3600);
-
-fn executor(number: usize) -> Result<LocalExecutor, GlommioError<()>> {
-    // The thread is pinned already if the layout says so. `Placement::Fixed` would panic without
-    // sysfs, and cannot pin a core that has no executor.
-    let builder = LocalExecutorBuilder::new(Placement::Unbound)
-        .name(&format!("core-{number}"))
-        .ring_depth(EXECUTOR_RING_DEPTH)
-        .io_memory(0)
-        .preempt_timer(NO_PREEMPTION);
-    // An executor starts a helper thread for blocking calls.
-    sys::unpinned(|| builder.make())
+/// Pins the calling thread. glommio needs io_uring and sysfs for that, and briefly takes locked
+/// memory, which the cores' rings must be able to spare.
+fn pin(cpu: usize, plan: &Plan) -> std::io::Result<()> {
+    let needed = AMPLE_LOCKED_BYTES * plan.layout.cores.len() as u64;
+    let is_pinned = plan.shared.interface == Interface::Uring
+        && sys::limit(sys::Resource::Memlock).is_ok_and(|limit| limit.soft >= needed)
+        && pin_with_glommio(cpu);
+    if is_pinned { Ok(()) } else { sys::run_on(&[cpu]) }
 }
 
-/// Starts a core's thread, which creates its ring and then, once all cores are ready, its roles. It
-/// runs without a glommio executor under epoll, or if glommio fails to start.
+/// Starts a core's thread, which creates its ring and then, once all cores are ready, its roles.
 fn start_core(number: usize, core: CorePlan, plan: Plan) -> Result<Starting, NodeError> {
     let (doorbell_sender, doorbell) = flume::bounded(1);
     let (wiring, wiring_receiver) = flume::bounded(1);
     let interface = plan.shared.interface;
     let body = move || {
         if let Some(cpu) = core.cpu
-            && let Err(error) = sys::run_on(&[cpu])
+            && let Err(error) = pin(cpu, &plan)
         {
             log::warn!("core {number} cannot be pinned to CPU {cpu}: {error}");
         }
@@ -167,20 +160,8 @@ fn start_core(number: usize, core: CorePlan, plan: Plan) -> Result<Starting, Nod
         let _ = doorbell_sender.send(Ok(ring.doorbell()));
         // The channel is closed if another core has failed to start.
         let Ok(wiring) = wiring_receiver.recv() else { return };
-        let live = move || {
-            let (core, apply) = assemble(number, core, plan, ring, wiring);
-            core.run(apply);
-        };
-        match interface {
-            Interface::Epoll => live(),
-            Interface::Uring => match executor(number) {
-                Ok(executor) => executor.run(async move { live() }),
-                Err(error) => {
-                    log::info!("core {number} runs without a glommio executor: {error}");
-                    live();
-                }
-            },
-        }
+        let (core, apply) = assemble(number, core, plan, ring, wiring);
+        core.run(apply);
     };
     let builder = thread::Builder::new();
     let builder = builder.name(format!("core-{number}")).stack_size(CORE_STACK_BYTES);

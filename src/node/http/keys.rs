@@ -1,6 +1,6 @@
 //! `/keys`: the hottest and the biggest keys.
 //!
-//! This thread paces the search, and the apply role runs one step each time that it is asked. Only
+//! A task paces the search, and the apply role runs one step each time that it is asked. Only
 //! requests keep the search going, so it costs nothing while no page is open.
 
 use std::sync::Arc;
@@ -11,6 +11,7 @@ use tokio::sync::{Mutex, Notify};
 use super::source::Source;
 use crate::engine::keyspace::top_keys::{KeySearch, Ranking, TopKey};
 use crate::node::overview::Json;
+use crate::node::tasks::{self, Queue};
 
 /// The pause after each step. The search covers nearly a million keys per second, and takes a few
 /// percent of the apply role's time.
@@ -39,10 +40,10 @@ struct State {
 }
 
 impl TopKeys {
-    /// Starts the task that runs the searches. Precondition: called within the HTTP runtime.
+    /// Starts the task that runs the searches. Precondition: called by a task.
     pub fn start(source: Source) -> Arc<Self> {
         let keys = Arc::new(Self::default());
-        tokio::spawn(Arc::clone(&keys).run(source));
+        tasks::spawn(Queue::Bulk, Arc::clone(&keys).run(source));
         keys
     }
 
@@ -74,7 +75,7 @@ impl TopKeys {
                 let mut state = self.state.lock().await;
                 take_if_complete(&source, &mut state);
                 drop(state);
-                tokio::time::sleep(STEP_PAUSE).await;
+                tasks::sleep(STEP_PAUSE).await;
             }
         }
     }

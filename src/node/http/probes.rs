@@ -2,14 +2,13 @@
 //! contain addresses.
 
 use std::sync::atomic::Ordering;
-use std::time::Duration;
-
-use tokio::time::{Instant, sleep, timeout_at};
+use std::time::{Duration, Instant};
 
 use super::source::Source;
 use crate::limits::{BUSY_MS_MAX, TICK_MS};
 use crate::node::lifecycle::readiness::{self, Obstacle};
 use crate::node::runtime::payloads::membership::Ready;
+use crate::node::tasks::{sleep, timeout_at};
 
 /// Just under the kubelet's default probe timeout of one second.
 const TIMEOUT: Duration = Duration::from_millis(800);
@@ -32,7 +31,7 @@ pub fn is_alive(source: &Source) -> Result<(), String> {
 
 pub async fn is_ready(source: &Source, goal: Ready) -> Result<(), String> {
     let deadline = Instant::now() + TIMEOUT;
-    let raft = timeout_at(deadline, source.raft()).await.map_err(|_| "the node is busy")?;
+    let raft = timeout_at(deadline, source.raft()).await.ok_or("the node is busy")?;
     if let Some(obstacle) = readiness::obstacle_of_node(goal, source.shared.state(), &raft) {
         return Err(obstacle);
     }

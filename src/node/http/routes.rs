@@ -12,8 +12,7 @@ use super::access::{AccessControl, Refusal, check_client_port};
 use super::keys::TopKeys;
 use super::source::{Reports, Source};
 use super::{json, metrics, probes};
-use crate::node::overview::{Dial, Info, Overview, SECTIONS, Shards, Survey};
-use crate::node::runtime::contact::{Credentials, contact};
+use crate::node::overview::{Info, NodeSurvey, Overview, SECTIONS, Shards};
 use crate::node::runtime::payloads::membership::Ready;
 use crate::node::runtime::settings::Live;
 
@@ -45,13 +44,13 @@ const MEMBER_TIMEOUT: Duration = Duration::from_secs(1);
 pub struct Routes {
     source: Source,
     access: AccessControl,
-    status: Arc<Mutex<Status>>,
+    status: Mutex<Status>,
     keys: Arc<TopKeys>,
 }
 
 struct Status {
-    members: Survey,
-    other_shards: Survey,
+    members: NodeSurvey,
+    other_shards: NodeSurvey,
     last: Option<(Instant, String)>,
 }
 
@@ -64,17 +63,11 @@ enum Content {
 }
 
 impl Routes {
-    /// Precondition: called within the HTTP runtime.
+    /// Precondition: called by a task.
     pub fn new(source: Source, password: Option<&str>) -> Self {
-        let settings = Arc::clone(&source.settings);
-        let dial = move |address: &str| {
-            let credentials = Credentials::of(&Live::new(Arc::clone(&settings)));
-            contact(address, &credentials, MEMBER_TIMEOUT)
-        };
-        let dial: Dial = Arc::new(dial);
-        let survey = || Survey::new(Arc::clone(&dial), MEMBER_TIMEOUT);
+        let survey = || NodeSurvey::new(Arc::clone(&source.settings), MEMBER_TIMEOUT);
         let status = Status { members: survey(), other_shards: survey(), last: None };
-        let (status, keys) = (Arc::new(Mutex::new(status)), TopKeys::start(source.clone()));
+        let (status, keys) = (Mutex::new(status), TopKeys::start(source.clone()));
         Self { source, access: AccessControl::new(password), status, keys }
     }
 
@@ -133,20 +126,17 @@ impl Routes {
     }
 
     async fn status(&self, reports: &Reports<'_>) -> String {
-        let mut status = Arc::clone(&self.status).lock_owned().await;
+        let mut status = self.status.lock().await;
         if let Some((_, text)) = status.last.as_ref().filter(|it| it.0.elapsed() < STATUS_AGE_MAX) {
             return text.clone();
         }
         let address = self.source.shared.client_address.clone();
         let own = Info::from_sections(&reports.info(SECTIONS).0);
         let cli_options = reports.view().cli_options();
-        let ask = move || {
-            let overview = Overview::gather(&address, own, &mut status.members);
-            let all =
-                Shards::gather(overview.with_cli_options(cli_options), &mut status.other_shards);
-            status.last.insert((Instant::now(), all.to_page_json().line())).1.clone()
-        };
-        tokio::task::spawn_blocking(ask).await.expect("invariant: a panic ends the process")
+        let overview = Overview::gather_with(&address, own, &mut status.members).await;
+        let overview = overview.with_cli_options(cli_options);
+        let all = Shards::gather(overview, &mut status.other_shards).await;
+        status.last.insert((Instant::now(), all.to_page_json().line())).1.clone()
     }
 }
 

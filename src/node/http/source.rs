@@ -4,8 +4,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::timeout;
-
 use crate::engine::state::acl::Acl;
 use crate::net::ring::Doorbell;
 use crate::node::host::clock::Clock;
@@ -15,6 +13,7 @@ use crate::node::runtime::settings::SharedSettings;
 use crate::node::runtime::shared::Shared;
 use crate::node::stats::report::{EngineReport, RaftReport};
 use crate::node::stats::sampling::{EngineSample, Sampling};
+use crate::node::tasks::timeout;
 use crate::raft::Now;
 
 /// How long to wait for the cores. Prometheus's default scrape timeout is 10 s.
@@ -63,7 +62,7 @@ impl Source {
     pub(super) async fn refresh(&self) -> bool {
         let (raft, engine) = (self.sampling().raft.ask(), self.sampling().engine.ask());
         self.doorbells.iter().for_each(Doorbell::ring);
-        timeout(TIMEOUT, async { (raft.await, engine.await) }).await.is_ok()
+        timeout(TIMEOUT, async { (raft.await, engine.await) }).await.is_some()
     }
 
     pub(super) async fn reports(&self) -> Reports<'_> {

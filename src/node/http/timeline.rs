@@ -14,6 +14,7 @@ use super::source::Source;
 use crate::node::host::process;
 use crate::node::overview::{CACHE_COLUMNS, COLUMNS};
 use crate::node::stats::durations::Distribution;
+use crate::node::tasks::sleep;
 use crate::numbers::Millis;
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -66,7 +67,7 @@ pub async fn record(source: Source) {
     let (mut points, mut events) = (VecDeque::new(), VecDeque::new());
     let (mut totals, mut latest) = (Totals::of(&source), Observation::at_start());
     loop {
-        tokio::time::sleep(INTERVAL).await;
+        sleep(INTERVAL).await;
         source.refresh().await;
         let earlier = std::mem::replace(&mut totals, Totals::of(&source));
         points.push_back(totals.point_since(&earlier));

@@ -35,7 +35,7 @@ const FILES_RESERVED: u64 = 512;
 
 const _: () = assert!(RESERVE_CANDIDATES_MAX + RESERVED_CLIENTS_MAX < FILES_RESERVED as usize / 4);
 
-/// The locked memory that glommio needs for cores that use io_uring.
+/// The locked memory that glommio needs.
 const LOCKED_BYTES_WANTED: u64 = 512 << 10;
 
 /// How often to poll the supervisor process if the kernel cannot signal its exit.
@@ -315,8 +315,8 @@ fn fit_memory(config: &mut NodeConfig, layout: &Layout) -> Result<(), MemoryErro
     Ok(())
 }
 
-/// Raises the locked memory limit as far as permitted. If that is not enough, cores run without
-/// glommio.
+/// Raises the locked memory limit as far as permitted. If that is not enough, background tasks run
+/// on tokio.
 fn allow_locked_memory() {
     let resource = Resource::Memlock;
     let Ok(limit) = sys::limit(resource) else { return };

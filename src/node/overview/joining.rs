@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use super::{Info, Json, MEMBERS_MAX, Member, Overview, Survey, age, part};
+use super::{Ask, Info, Json, MEMBERS_MAX, Member, Overview, age, part};
 
 /// The nodes that a restarted node joins through may have restarted too.
 const HOPS_MAX: usize = 3;
@@ -18,9 +18,13 @@ pub(super) struct JoinProgress {
 impl Overview {
     /// The cluster that the node with the INFO `own` is joining. `None` if the cluster works and
     /// has not admitted the node, since then the reason for that is what matters.
-    pub(super) fn for_joining_node(address: &str, own: &Info, survey: &mut Survey) -> Option<Self> {
-        let (member_address, member) = find_member(own, survey)?;
-        let overview = Self::of_listed(&member_address, member, survey);
+    pub(super) async fn for_joining_node(
+        address: &str,
+        own: &Info,
+        survey: &mut impl Ask,
+    ) -> Option<Self> {
+        let (member_address, member) = find_member(own, survey).await?;
+        let overview = Self::of_listed(&member_address, member, survey).await;
         let Some(cluster) = own.get("raft_dbid") else {
             return overview.leader().is_none().then_some(overview);
         };
@@ -43,7 +47,7 @@ impl Overview {
 }
 
 /// The address and INFO of the best informed member that a joining node leads to.
-fn find_member(own: &Info, survey: &mut Survey) -> Option<(String, Info)> {
+async fn find_member(own: &Info, survey: &mut impl Ask) -> Option<(String, Info)> {
     let (mut infos, mut asked) = (vec![(String::new(), own.clone())], Vec::new());
     for _ in 0..HOPS_MAX {
         let named =
@@ -53,7 +57,7 @@ fn find_member(own: &Info, survey: &mut Survey) -> Option<(String, Info)> {
         if addresses.is_empty() {
             break;
         }
-        let answers = survey.ask(&addresses).into_iter();
+        let answers = survey.answers(&addresses).await.into_iter();
         infos = answers.filter_map(|(address, answer)| Some((address, answer.ok()?))).collect();
         let members =
             infos.iter().filter(|it| matches!(it.1.text("raft_state"), "up" | "quorum_lost"));

@@ -24,8 +24,9 @@ pub use self::info::{Info, part};
 pub use self::json::Json;
 pub(crate) use self::shards::{Listed, Migration, Shards};
 pub use self::survey::{Answer, Dial, SECTIONS, Survey};
+pub(crate) use self::survey::{Ask, NodeSurvey};
 
-/// Maximum members to query, because each one needs a thread.
+/// Maximum members to query, because each one needs a connection.
 const MEMBERS_MAX: usize = 128;
 
 /// Why the node of a single-voter cluster must not be restarted.
@@ -94,13 +95,19 @@ impl Overview {
     /// Queries the members listed in `first`, which is the INFO of the node at `address`. If that
     /// node is still joining, the list may come from a member instead.
     pub fn gather(address: &str, first: Info, survey: &mut Survey) -> Self {
-        Self::for_joining_node(address, &first, survey)
-            .unwrap_or_else(|| Self::of_listed(address, first, survey))
+        futures_lite::future::block_on(Self::gather_with(address, first, survey))
     }
 
-    fn of_listed(address: &str, first: Info, survey: &mut Survey) -> Self {
+    pub(crate) async fn gather_with(address: &str, first: Info, survey: &mut impl Ask) -> Self {
+        match Self::for_joining_node(address, &first, survey).await {
+            Some(overview) => overview,
+            None => Self::of_listed(address, first, survey).await,
+        }
+    }
+
+    async fn of_listed(address: &str, first: Info, survey: &mut impl Ask) -> Self {
         let others: Vec<String> = member_addresses(&first).collect();
-        Self::of(address, first, &survey.ask(&others))
+        Self::of(address, first, &survey.answers(&others).await)
     }
 
     /// What a node can tell from its own INFO, without querying the others.

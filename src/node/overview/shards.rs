@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 
 use super::health::silent_shard;
 use super::{
-    Answer, Health, Info, NOT_ASKED, Overview, Survey, Warning, address_of, member_lines, part,
+    Answer, Ask, Health, Info, NOT_ASKED, Overview, Warning, address_of, member_lines, part,
 };
 
-/// Maximum nodes of other shards to query, because each one needs a thread. Every shard gets at
+/// Maximum nodes of other shards to query, because each one needs a socket. Every shard gets at
 /// least one.
 const NODES_MAX: usize = 512;
 
@@ -35,14 +35,14 @@ pub(crate) struct Migration<'a> {
 }
 
 impl Shards {
-    /// `survey` must not be the one that `own` was gathered with, or each use would end the threads
+    /// `survey` must not be the one that `own` was gathered with, or each use would end the workers
     /// of the other.
-    pub fn gather(own: Overview, survey: &mut Survey) -> Self {
+    pub async fn gather(own: Overview, survey: &mut impl Ask) -> Self {
         let lines: Vec<&str> = other_lines(&own.view).collect();
         let each = (NODES_MAX / lines.len().max(1)).max(1);
         let addresses =
             lines.into_iter().flat_map(|line| nodes(line).take(each).map(str::to_owned));
-        let answers = survey.ask(&addresses.collect::<Vec<_>>());
+        let answers = survey.answers(&addresses.collect::<Vec<_>>()).await;
         Self::of(own, &answers)
     }
 

@@ -1,17 +1,22 @@
 //! Queries several nodes for INFO in parallel, with a single timeout for all of them.
 //!
-//! Each address has a thread that keeps its connection open between queries. If a thread hangs, for
-//! example in a DNS lookup, at most one more query is queued for it.
+//! Each address has a worker that keeps its connection open between queries: a task in a node, and
+//! a thread in the command-line tools. If a worker hangs, for example in a DNS lookup, at most one
+//! more query is queued for it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use flume::{Receiver, RecvTimeoutError, Sender};
+use futures_lite::future::block_on;
 
 use super::info::Info;
 use crate::client::{Client, Reply};
-use crate::node::runtime::contact::Unreachable;
+use crate::node::runtime::contact::{Credentials, Unreachable, contact_over};
+use crate::node::runtime::settings::{Live, SharedSettings};
+use crate::node::tasks::client::{AsyncClient, Transport};
+use crate::node::tasks::{self, Queue};
 use crate::sys;
 
 /// The INFO sections that an overview needs.
@@ -42,59 +47,135 @@ pub type Dial = Arc<dyn Fn(&str) -> Result<Client, Unreachable> + Send + Sync>;
 
 type Query = Sender<Answer>;
 
+/// Either kind of survey.
+pub(crate) trait Ask {
+    /// Returns an answer for each address.
+    async fn answers(&mut self, addresses: &[String]) -> BTreeMap<String, Answer>;
+}
+
+#[derive(Default)]
+struct Workers(BTreeMap<String, Sender<Query>>);
+
+impl Workers {
+    /// Sends a query to the worker of each address, and ends all other workers.
+    fn query(
+        &mut self,
+        addresses: &[String],
+        start: impl Fn(String, Receiver<Query>),
+    ) -> Vec<(String, Receiver<Answer>)> {
+        self.0.retain(|known, worker| addresses.contains(known) && !worker.is_disconnected());
+        for address in addresses {
+            self.0.entry(address.clone()).or_insert_with(|| {
+                let (worker, queries) = flume::bounded(1);
+                start(address.clone(), queries);
+                worker
+            });
+        }
+        let ask = |(address, worker): (&String, &Sender<Query>)| {
+            let (sender, answer) = flume::bounded(1);
+            // If the queue is full, the query is dropped and is reported as a timeout.
+            let _ = worker.try_send(sender);
+            (address.clone(), answer)
+        };
+        self.0.iter().map(ask).collect()
+    }
+}
+
+/// A survey that blocks.
 pub struct Survey {
     dial: Dial,
     timeout: Duration,
-    threads: BTreeMap<String, Sender<Query>>,
+    threads: Workers,
 }
 
 impl Survey {
     pub fn new(dial: Dial, timeout: Duration) -> Self {
-        Self { dial, timeout, threads: BTreeMap::new() }
+        Self { dial, timeout, threads: Workers::default() }
     }
 
     /// Returns an answer for each address. Threads for addresses that are no longer listed exit.
     pub fn ask(&mut self, addresses: &[String]) -> BTreeMap<String, Answer> {
-        self.threads.retain(|known, thread| addresses.contains(known) && !thread.is_disconnected());
-        for address in addresses {
-            self.threads.entry(address.clone()).or_insert_with(|| spawn(address, &self.dial));
-        }
+        let asked = self.threads.query(addresses, |address, queries| {
+            let dial = Arc::clone(&self.dial);
+            let next = async move || queries.recv_timeout(IDLE_TIMEOUT);
+            let run = move || block_on(serve(next, async || dial(&address)));
+            if let Err(error) = sys::spawn("survey", run) {
+                log::debug!("cannot start a thread to query another node for INFO: {error}");
+            }
+        });
         let deadline = Instant::now() + self.timeout;
-        let ask = |thread: &Sender<Query>| {
-            let (sender, answer) = flume::bounded(1);
-            // If the queue is full, the query is dropped and is reported below as a timeout.
-            let _ = thread.try_send(sender);
-            answer
-        };
-        let asked: Vec<_> = self.threads.values().map(ask).collect();
-        let timed_out = |_| Err(Unreachable::Silent.to_string());
-        let answers = asked.iter().map(|it| it.recv_deadline(deadline).unwrap_or_else(timed_out));
-        self.threads.keys().cloned().zip(answers).collect()
+        let wait =
+            |answer: Receiver<_>| answer.recv_deadline(deadline).unwrap_or_else(|_| silence());
+        asked.into_iter().map(|(address, answer)| (address, wait(answer))).collect()
     }
 }
 
-fn spawn(address: &str, dial: &Dial) -> Sender<Query> {
-    let (sender, queries) = flume::bounded(1);
-    let (address, dial) = (address.to_owned(), Arc::clone(dial));
-    let run = move || serve(&address, &dial, &queries);
-    if let Err(error) = sys::spawn("survey", run) {
-        log::debug!("cannot start a thread to query another node for INFO: {error}");
+impl Ask for Survey {
+    async fn answers(&mut self, addresses: &[String]) -> BTreeMap<String, Answer> {
+        self.ask(addresses)
     }
-    sender
 }
 
-fn serve(address: &str, dial: &Dial, queries: &Receiver<Query>) {
-    let mut connection: Option<Client> = None;
+/// A survey by a task, with the node's own credentials.
+pub(crate) struct NodeSurvey {
+    settings: Arc<SharedSettings>,
+    timeout: Duration,
+    tasks: Workers,
+}
+
+impl NodeSurvey {
+    pub fn new(settings: Arc<SharedSettings>, timeout: Duration) -> Self {
+        Self { settings, timeout, tasks: Workers::default() }
+    }
+}
+
+impl Ask for NodeSurvey {
+    async fn answers(&mut self, addresses: &[String]) -> BTreeMap<String, Answer> {
+        let asked = self.tasks.query(addresses, |address, queries| {
+            let (settings, timeout) = (Arc::clone(&self.settings), self.timeout);
+            let next = async move || {
+                let query = tasks::timeout(IDLE_TIMEOUT, queries.recv_async()).await;
+                query.ok_or(RecvTimeoutError::Timeout)?.map_err(|_| RecvTimeoutError::Disconnected)
+            };
+            let dial = async move || {
+                let credentials = Credentials::of(&Live::new(Arc::clone(&settings)));
+                contact_over::<AsyncClient>(&address, &credentials, timeout).await
+            };
+            tasks::spawn(Queue::Bulk, serve(next, dial));
+        });
+        let (deadline, mut answers) = (Instant::now() + self.timeout, BTreeMap::new());
+        for (address, answer) in asked {
+            let answer = tasks::timeout_at(deadline, answer.recv_async()).await;
+            answers.insert(address, answer.and_then(Result::ok).unwrap_or_else(silence));
+        }
+        answers
+    }
+}
+
+fn silence() -> Answer {
+    Err(Unreachable::Silent.to_string())
+}
+
+async fn serve<T: Transport>(
+    next: impl AsyncFn() -> Result<Query, RecvTimeoutError>,
+    dial: impl AsyncFn() -> Result<T, Unreachable>,
+) {
+    // The node may have restarted since the connection was opened, so reconnect on failure.
+    let fetch = async |connection: Option<T>| {
+        if let Some(client) = connection
+            && let Ok(outcome) = call(client).await
+        {
+            return Ok(outcome);
+        }
+        call(dial().await.map_err(|it| it.to_string())?).await
+    };
+    let mut connection = None;
     loop {
-        match queries.recv_timeout(IDLE_TIMEOUT) {
+        match next().await {
             Err(RecvTimeoutError::Disconnected) => return,
             Err(RecvTimeoutError::Timeout) => connection = None,
             Ok(caller) => {
-                let dial = || dial(address).map_err(|it| it.to_string());
-                // The node may have restarted since the connection was opened, so reconnect on
-                // failure.
-                let outcome = connection.take().map(call).filter(Result::is_ok);
-                let answer = outcome.unwrap_or_else(|| call(dial()?)).map(|(info, client)| {
+                let answer = fetch(connection.take()).await.map(|(info, client)| {
                     connection = Some(client);
                     info
                 });
@@ -105,8 +186,8 @@ fn serve(address: &str, dial: &Dial, queries: &Receiver<Query>) {
     }
 }
 
-fn call(mut client: Client) -> Result<(Info, Client), String> {
-    let info = match client.call(&[&["INFO"], SECTIONS].concat()) {
+async fn call<T: Transport>(mut client: T) -> Result<(Info, T), String> {
+    let info = match client.request(&[&["INFO"], SECTIONS].concat()).await {
         Ok(Reply::Bulk(text)) => Info::parse(&String::from_utf8_lossy(&text)),
         Ok(Reply::Error(text)) if NO_LOGIN.iter().any(|start| text.starts_with(start)) => {
             return Err("the password is missing or wrong".to_owned());

@@ -1,5 +1,5 @@
 //! Keeps a new shard from serving before it has enrolled, and tells the
-//! [sharding threads](crate::node::sharding) when this node leads and who the members are.
+//! [sharding tasks](crate::node::sharding) when this node leads and who the members are.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -68,7 +68,7 @@ impl ShardWatch {
         if leads && !self.has_coordinator {
             let local = Local { shared: Arc::clone(shared), settings: live.to_shared() };
             let started = local.start_coordinator();
-            let failed = |error: &_| log::error!("cannot start the sharding thread: {error}");
+            let failed = |error: &_| log::error!("cannot start the sharding task: {error}");
             self.has_coordinator = started.inspect_err(failed).is_ok();
         }
     }

@@ -11,6 +11,7 @@ use crate::client::{self, Client};
 use crate::engine::base::reply::Reply;
 use crate::limits::MEMBERS_MAX;
 use crate::net::resolve::{LearnedHost, learned_hosts};
+use crate::node::tasks::client::Transport;
 
 pub struct Addresses {
     /// The announced client address of the node that replied.
@@ -32,7 +33,12 @@ pub fn write(shared: &Shared, reply: &mut Reply) {
 
 /// `None` if the request fails, or the server does not know it.
 pub fn ask(client: &mut Client) -> Option<Addresses> {
-    let client::Reply::Array(items) = client.call(&["RAFT.CLUSTER", "ADDRESSES"]).ok()? else {
+    futures_lite::future::block_on(ask_over(client))
+}
+
+pub(super) async fn ask_over(client: &mut impl Transport) -> Option<Addresses> {
+    let client::Reply::Array(items) = client.request(&["RAFT.CLUSTER", "ADDRESSES"]).await.ok()?
+    else {
         return None;
     };
     let text = |item: &client::Reply| match item {

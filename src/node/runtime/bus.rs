@@ -1,10 +1,12 @@
-//! What the roles share with the [threads that talk to other shards](crate::node::sharding).
+//! What the roles share with the [tasks that talk to other shards](crate::node::sharding).
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread::Thread;
+
+use tokio::sync::Notify;
 
 use super::shard_backlog::Backlog;
 use crate::config::ShardOptions;
@@ -39,6 +41,8 @@ pub struct Bus {
     last_call: Mutex<Option<(View, ClusterId)>>,
     wrong_name: OnceLock<String>,
     restore: Mutex<Option<Restore>>,
+    /// Notified by [`Bus::wake`].
+    pub(crate) woken: Notify,
     coordinator: OnceLock<Thread>,
 }
 
@@ -152,6 +156,7 @@ impl Bus {
         self.wrong_name.set(name.to_owned()).is_ok()
     }
 
+    /// Makes [`Bus::wake`] unpark a thread as well. The node's own coordinator is a task.
     pub fn set_coordinator(&self, thread: Thread) {
         // There is only one.
         let _ = self.coordinator.set(thread);
@@ -159,6 +164,7 @@ impl Bus {
 
     /// Makes the coordinator look at the shard's state again.
     pub fn wake(&self) {
+        self.woken.notify_one();
         self.coordinator.get().inspect(|thread| thread.unpark());
     }
 }

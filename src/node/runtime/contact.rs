@@ -1,14 +1,17 @@
-//! Blocking requests to another node's client port, with errors that an operator can act on.
+//! Requests to another node's client port, with errors that an operator can act on.
 
 use std::io::{self, ErrorKind};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::time::Duration;
+
+use futures_lite::future::block_on;
 
 use super::addresses;
 use crate::client::{Client, ClientError, Reply};
 use crate::config::{Tunables, raw};
 use crate::limits::LEARNED_CONNECT_MS;
-use crate::net::resolve::{learned, look_up};
+use crate::net::resolve::learned;
+use crate::node::tasks::client::Transport;
 use crate::tls::{Keys, SharedKeys};
 
 /// The user, password and TLS keys with which a node connects to other nodes.
@@ -91,13 +94,24 @@ pub fn contact(
     credentials: &Credentials,
     timeout: Duration,
 ) -> Result<Client, Unreachable> {
+    block_on(contact_over(address, credentials, timeout))
+}
+
+/// [`contact`] for tasks and threads alike.
+pub(crate) async fn contact_over<T: Transport>(
+    address: &str,
+    credentials: &Credentials,
+    timeout: Duration,
+) -> Result<T, Unreachable> {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-    if let Some(client) = open_learned(address, host, credentials, timeout) {
+    if let Some(client) = open_learned(address, host, credentials, timeout).await {
         return Ok(client);
     }
     let mut failure = Unreachable::Absent;
-    for found in look_up(address).map_err(Unreachable::Name)? {
-        match open(found, host, credentials, timeout) {
+    for found in
+        T::look_up(address).await.map_err(Unreachable::Other)?.map_err(Unreachable::Name)?
+    {
+        match open(found, host, credentials, timeout).await {
             Ok(client) => return Ok(client),
             Err(error) => failure = error.into(),
         }
@@ -113,43 +127,50 @@ pub fn connect(
     keys: &Keys,
     timeout: Duration,
 ) -> Result<Client, ClientError> {
+    block_on(connect_over(address, host, keys, timeout))
+}
+
+async fn connect_over<T: Transport>(
+    address: SocketAddr,
+    host: &str,
+    keys: &Keys,
+    timeout: Duration,
+) -> Result<T, ClientError> {
     if let Some(dialler) = keys.for_nodes() {
-        let proven = Client::connect_with(address, timeout, Some(dialler), host);
+        let proven = T::open(address, timeout, Some(dialler), host).await;
         if proven.is_ok() || keys.demands_proof() {
             return proven;
         }
     }
     let dialler = keys.for_unproven().map_err(io::Error::other)?;
     // An authenticated node needs no request to get past `maxclients`.
-    Client::connect_with(address, timeout, dialler, host).map(Client::reserved)
+    T::open(address, timeout, dialler, host).await.map(T::reserved)
 }
 
 /// Connects to the learned address of `host`, if the node there announces `address`.
-fn open_learned(
+async fn open_learned<T: Transport>(
     address: &str,
     host: &str,
     credentials: &Credentials,
     timeout: Duration,
-) -> Option<Client> {
+) -> Option<T> {
     let found = learned(address)?;
     // A wrong address must fail quickly, but a busy node gets the whole timeout.
-    TcpStream::connect_timeout(&found, Duration::from_millis(LEARNED_CONNECT_MS)).ok()?;
-    let mut client = open(found, host, credentials, timeout).ok()?;
-    (addresses::ask(&mut client)?.own == address).then_some(client)
+    T::open(found, Duration::from_millis(LEARNED_CONNECT_MS), None, host).await.ok()?;
+    let mut client: T = open(found, host, credentials, timeout).await.ok()?;
+    (addresses::ask_over(&mut client).await?.own == address).then_some(client)
 }
 
-fn open(
+async fn open<T: Transport>(
     address: SocketAddr,
     host: &str,
     credentials: &Credentials,
     timeout: Duration,
-) -> Result<Client, ClientError> {
-    let mut client = connect(address, host, &credentials.locks.keys(), timeout)?;
+) -> Result<T, ClientError> {
+    let mut client: T = connect_over(address, host, &credentials.locks.keys(), timeout).await?;
     if let Some(command) = credentials.command() {
         // A server without a password replies with an error, but still serves the next requests.
-        let words: Vec<Vec<u8>> = command.into_iter().map(raw::bytes).collect();
-        client.send(&words.iter().map(Vec::as_slice).collect::<Vec<_>>())?;
-        client.receive()?;
+        client.request(&Vec::from_iter(command.into_iter().map(raw::bytes))).await?;
     }
     Ok(client)
 }

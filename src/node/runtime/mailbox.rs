@@ -297,7 +297,7 @@ pub enum ToApply {
     Run(Box<Run>),
     /// An instruction for building a snapshot for other members.
     MakeSnapshot { number: u64, order: MakingOrder },
-    /// From the thread that sends a slot migration.
+    /// From the task that sends a slot migration.
     Migration(super::payloads::migration::Order),
     /// A snapshot from another member starts. It replaces any that is partly read.
     BeginSnapshot { transfer: u64 },

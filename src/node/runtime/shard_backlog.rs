@@ -5,10 +5,13 @@
 //! [`SHARD_BACKLOG_MS`] or the size limit are dropped, whether or not they were sent.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
+
+use tokio::sync::Notify;
 
 use crate::limits::{SHARD_BACKLOG_MS, SHARD_FORWARD_BYTES};
+use crate::node::tasks::wait_until;
 
 /// The memory that an entry takes besides its messages.
 const ENTRY_BYTES: usize = size_of::<Entry>() + 32;
@@ -16,7 +19,7 @@ const ENTRY_BYTES: usize = size_of::<Entry>() + 32;
 #[derive(Default)]
 pub struct Backlog {
     queue: Mutex<Queue>,
-    news: Condvar,
+    news: Notify,
 }
 
 /// The number of messages that this node has queued before some point.
@@ -50,7 +53,7 @@ impl Backlog {
         queue.bytes += bytes;
         queue.end = end;
         drop(queue);
-        self.news.notify_all();
+        self.wake();
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -87,14 +90,12 @@ impl Backlog {
 
     /// Waits until `is_over` holds for [`Backlog::end`]. It is checked after each new message, and
     /// after [`Backlog::wake`].
-    pub fn wait(&self, timeout: Duration, is_over: impl Fn(Cursor) -> bool) {
-        drop(self.news.wait_timeout_while(self.lock(), timeout, |queue| !is_over(queue.end)));
+    pub(crate) async fn until(&self, is_over: impl Fn(Cursor) -> bool) {
+        wait_until(&self.news, || is_over(self.end())).await;
     }
 
     pub fn wake(&self) {
-        // A waiter that has just checked its condition still holds the lock.
-        drop(self.lock());
-        self.news.notify_all();
+        self.news.notify_waiters();
     }
 
     fn lock(&self) -> MutexGuard<'_, Queue> {

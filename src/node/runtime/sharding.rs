@@ -1,9 +1,11 @@
 //! The state of this node's shard as of the last applied entry, for all threads.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use tokio::sync::Notify;
+
+use crate::node::tasks::wait_until;
 use crate::shard::{Outcome, Shard};
 
 /// Counts the migrations from this shard that this node has seen end. The replicated history is
@@ -35,7 +37,7 @@ pub struct Sharding {
     shard: Mutex<Option<Arc<Shard>>>,
     /// Modified only while `shard` is locked.
     changes: AtomicU64,
-    changed: Condvar,
+    changed: Notify,
     pub outcomes: Outcomes,
 }
 
@@ -52,10 +54,9 @@ impl Sharding {
         self.changes.load(Ordering::Acquire)
     }
 
-    /// Waits until [`Sharding::changes`] differs from `seen`, or until the timeout. Returns it.
-    pub fn wait(&self, seen: u64, timeout: Duration) -> u64 {
-        drop(self.changed.wait_timeout_while(self.lock(), timeout, |_| self.changes() == seen));
-        self.changes()
+    /// Waits until [`Sharding::changes`] differs from `seen`.
+    pub(crate) async fn changed(&self, seen: u64) {
+        wait_until(&self.changed, || self.changes() != seen).await;
     }
 
     pub fn publish(&self, shard: Option<Arc<Shard>>) {
@@ -66,7 +67,8 @@ impl Sharding {
         if published.is_some() || shard.is_some() {
             *published = shard;
             self.changes.fetch_add(1, Ordering::Release);
-            self.changed.notify_all();
+            drop(published);
+            self.changed.notify_waiters();
         }
     }
 

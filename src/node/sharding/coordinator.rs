@@ -1,9 +1,8 @@
-//! The thread that enrolls the shard, keeps its record up to date, and starts the other threads.
+//! The task that enrolls the shard, keeps its record up to date, and starts the other tasks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Acquire, Relaxed};
-use std::thread;
 use std::time::Duration;
 
 use super::Local;
@@ -16,6 +15,7 @@ use crate::engine::keyspace::digest_of;
 use crate::engine::state::acl::Acl;
 use crate::level::Feature;
 use crate::node::runtime::bus::Leadership;
+use crate::node::tasks::timeout;
 use crate::shard::{Details, Dispute, Phase, Request, Shard};
 
 /// How often the leader looks for changed users, functions and settings.
@@ -27,7 +27,7 @@ const SHORT_PAUSE: Duration = Duration::from_millis(10);
 const SUPERSEDED: &str = "another cluster has replaced this shard under the same name, so it \
     serves no slots; back up its data if you need it, and stop its nodes";
 
-/// The state of one term as leader. Dropping it stops the threads that it has started.
+/// The state of one term as leader. Dropping it stops the tasks that it has started.
 struct Coordinator<'a> {
     local: &'a Local,
     enroller: Enroller,
@@ -41,13 +41,12 @@ struct Coordinator<'a> {
     disputes: Vec<Dispute>,
 }
 
-pub(super) fn run(local: &Local) {
+pub(super) async fn run(local: &Local) {
     let bus = &local.shared.bus;
-    bus.set_coordinator(thread::current());
     loop {
         let mut coordinator = Coordinator::new(local);
         while let Some(leadership) = bus.leadership() {
-            let pause = coordinator.step(&leadership).unwrap_or_else(|error| {
+            let pause = coordinator.step(&leadership).await.unwrap_or_else(|error| {
                 // A failure usually means that this node is about to lose its leadership.
                 let (level, pause) = match error {
                     LinkError::Failed(_) => (log::Level::Info, 10 * SHORT_PAUSE),
@@ -56,11 +55,11 @@ pub(super) fn run(local: &Local) {
                 local.report("", level, &format!("cannot enroll or describe this shard: {error}"));
                 pause
             });
-            thread::park_timeout(pause);
+            timeout(pause, bus.woken.notified()).await;
         }
         drop(coordinator);
         bus.retain_problems(|_| false);
-        thread::park();
+        bus.woken.notified().await;
     }
 }
 
@@ -71,13 +70,17 @@ impl<'a> Coordinator<'a> {
     }
 
     /// Returns how long to wait for the next step if nothing changes.
-    fn step(&mut self, leadership: &Leadership) -> Result<Duration, LinkError> {
+    async fn step(&mut self, leadership: &Leadership) -> Result<Duration, LinkError> {
         let (local, shared) = (self.local, &self.local.shared);
         let Some(shard) = shared.sharding.get() else {
             // Copied settings must not be mistaken for the cluster's initial ones.
             let is_ready = shared.level().has(Feature::Sharding)
                 && shared.apply.has_cluster_settings.load(Acquire);
-            return if is_ready { self.enroller.step(local, leadership) } else { Ok(SHORT_PAUSE) };
+            return if is_ready {
+                self.enroller.step(local, leadership).await
+            } else {
+                Ok(SHORT_PAUSE)
+            };
         };
         if shard.view().own().incarnation.cluster != leadership.cluster {
             // A forced recovery has appended a new enrollment, which is not applied yet.
@@ -88,21 +91,21 @@ impl<'a> Coordinator<'a> {
             local.report("", log::Level::Error, SUPERSEDED);
             return Ok(INTERVAL);
         }
-        if let Some(pause) = self.enroller.discover(local, leadership, &shard)? {
+        if let Some(pause) = self.enroller.discover(local, leadership, &shard).await? {
             return Ok(pause);
         }
-        if !self.enroller.complete(local, &shard)? {
+        if !self.enroller.complete(local, &shard).await? {
             return Ok(INTERVAL);
         }
         let details = self.details(leadership);
         if shard.view().own().details != details {
-            // The others must never learn a record without nodes. Its entry wakes this thread.
-            return local.own().apply(&Request::Describe(details)).map(|_| INTERVAL);
+            // The others must never learn a record without nodes. Its entry wakes this task.
+            return local.own().apply(&Request::Describe(details)).await.map(|_| INTERVAL);
         }
         self.update_peers(&shard);
         if shard.must_create_id() && shared.level().has(Feature::ShardIdentity) {
             let id = digest_of(&(shard.view().own().incarnation, &leadership.nodes));
-            local.own().apply(&Request::Identify { id })?;
+            local.own().apply(&Request::Identify { id }).await?;
         }
         self.log_disputes(&shard);
         let pause = self.search.poll(local, &shard, INTERVAL);
@@ -146,10 +149,9 @@ impl<'a> Coordinator<'a> {
             let (name, cluster) = (&record.name, record.incarnation.cluster);
             let news = digest_of(&(own, record.rank(), awaited.contains(&name.as_str()))) as u64;
             let known = previous.remove(name).filter(|peer| peer.cluster() == cluster);
-            match known.map_or_else(|| Peer::start(self.local, name, cluster, cursor, news), Ok) {
-                Ok(peer) => self.peers.entry(name.clone()).or_insert(peer).notify(news),
-                Err(error) => log::error!("cannot start the thread for shard '{name}': {error}"),
-            }
+            let peer =
+                known.unwrap_or_else(|| Peer::start(self.local, name, cluster, cursor, news));
+            self.peers.entry(name.clone()).or_insert(peer).notify(news);
         }
     }
 }

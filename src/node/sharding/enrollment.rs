@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use super::Local;
-use super::link::{Link, LinkError, Target};
+use super::link::{LinkError, ShardLink, Target};
 use super::seeds::{self, Backoff};
 use super::survey::{Asker, Findings, Survey};
 use crate::client::Reply;
@@ -26,13 +26,17 @@ pub(super) struct Enroller {
 
 impl Enroller {
     /// Enrolls a new cluster, unless it must wait. Returns the pause before the next attempt.
-    pub fn step(&mut self, local: &Local, leader: &Leadership) -> Result<Duration, LinkError> {
+    pub async fn step(
+        &mut self,
+        local: &Local,
+        leader: &Leadership,
+    ) -> Result<Duration, LinkError> {
         let is_late = self.started.get_or_insert_with(Instant::now).elapsed() > STARTUP_GRACE;
         let level = if is_late { log::Level::Warn } else { log::Level::Info };
         let obstacle = match &local.shared.bus.options {
             // This node may not have applied its predecessor's entry yet.
-            _ if local.own().state()?.is_some() => None,
-            Some(options) => self.enroll(local, leader, options)?,
+            _ if local.own().state().await?.is_some() => None,
+            Some(options) => self.enroll(local, leader, options).await?,
             None => Some("a leader with --shard: the cluster was bootstrapped as a shard".into()),
         };
         if let Some(obstacle) = obstacle {
@@ -44,7 +48,7 @@ impl Enroller {
     }
 
     /// Returns what the shard must wait for, if anything.
-    fn enroll(
+    async fn enroll(
         &mut self,
         local: &Local,
         leadership: &Leadership,
@@ -57,29 +61,34 @@ impl Enroller {
         };
         let may_claim = !options.initial_slots.is_empty();
         let asker = Asker { name: &name, may_claim, recovered: None };
-        let found = match self.survey.run(local, leadership, &asker) {
+        let found = match self.survey.run(local, leadership, &asker).await {
             Ok(found) => found,
             Err(obstacle) => return Ok(Some(obstacle)),
         };
         let records = found.shards.iter().filter_map(|(_, shard)| shard.view().shard(&name));
         let predecessor = records.max_by_key(|record| record.rank());
-        if let Some(Err(error)) = predecessor.map(|it| seeds::check_gone(local, it, cluster)) {
+        if let Some(record) = predecessor
+            && let Err(error) = seeds::check_gone(local, record, cluster).await
+        {
             return Ok(Some(format!("the shard's name: {error}")));
         }
         if let Some(address) = found.member().filter(|_| !self.has_copied) {
-            copy_content(local, local.link_to(address))?;
+            copy_content(local, local.link_to(address)).await?;
             self.has_copied = true;
         }
         // The clock also outranks an incarnation of which the seeds have not heard.
         let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(1, |it| it.as_secs());
         let number = predecessor.map_or(now, |it| now.max(it.incarnation.number + 1));
-        local.own().apply(&Request::Enroll(Enrollment {
-            name: name.clone(),
-            incarnation: Incarnation { number, cluster },
-            initial_slots: options.initial_slots.clone(),
-            expected: options.initial_shards.clone(),
-            has_seeds: found.has_seeds,
-        }))?;
+        local
+            .own()
+            .apply(&Request::Enroll(Enrollment {
+                name: name.clone(),
+                incarnation: Incarnation { number, cluster },
+                initial_slots: options.initial_slots.clone(),
+                expected: options.initial_shards.clone(),
+                has_seeds: found.has_seeds,
+            }))
+            .await?;
         self.found = Some(found);
         self.has_copied = true;
         log::info!("enrolled as shard '{name}'");
@@ -88,7 +97,7 @@ impl Enroller {
 
     /// Learns the views of the seeds, so that the shard waits for every shard that they know.
     /// Returns the pause before the next attempt, or `None` when it may describe itself.
-    pub fn discover(
+    pub async fn discover(
         &mut self,
         local: &Local,
         leadership: &Leadership,
@@ -102,8 +111,10 @@ impl Enroller {
         let may_claim = is_recovered || !view.own().initial_slots.is_empty();
         let asker =
             Asker { name: shard.name(), may_claim, recovered: is_recovered.then(|| shard.view()) };
-        let found =
-            self.found.take().map_or_else(|| self.survey.run(local, leadership, &asker), Ok);
+        let found = match self.found.take() {
+            Some(found) => Ok(found),
+            None => self.survey.run(local, leadership, &asker).await,
+        };
         let found = match found {
             Ok(found) => found,
             Err(obstacle) => {
@@ -115,11 +126,11 @@ impl Enroller {
         for (_, seed) in found.shards.iter().filter(|(_, seed)| seed.is_informative()) {
             let theirs = seed.view().clone();
             if !view.is_related(&theirs)
-                && let Err(error) = seeds::check_same_cluster(local, &view, &theirs)
+                && let Err(error) = seeds::check_same_cluster(local, &view, &theirs).await
             {
                 refusal = Some(error);
             } else {
-                view = local.own().apply(&Request::Learn { view: theirs, to: None })?;
+                view = local.own().apply(&Request::Learn { view: theirs, to: None }).await?;
             }
         }
         // On its own, a recovered shard would serve whatever its old map says.
@@ -130,7 +141,7 @@ impl Enroller {
 
     /// Copies the content of another shard into an empty one that `mayfly shard add` has enrolled.
     /// Returns false while it knows no other shard.
-    pub fn complete(&mut self, local: &Local, shard: &Shard) -> Result<bool, LinkError> {
+    pub async fn complete(&mut self, local: &Local, shard: &Shard) -> Result<bool, LinkError> {
         let (view, own) = (shard.view(), shard.view().own());
         let is_added = own.version == 0
             && own.initial_slots.is_empty()
@@ -143,9 +154,9 @@ impl Enroller {
         // A joining shard has no map yet, so it must ask who is a member.
         for source in view.others() {
             let mut link = local.link(Target::Shard(source.name.clone()));
-            match link.state() {
+            match link.state().await {
                 Ok(Some(other)) if other.view().has_joined => {
-                    copy_content(local, link)?;
+                    copy_content(local, link).await?;
                     self.has_copied = true;
                     return Ok(true);
                 }
@@ -158,11 +169,12 @@ impl Enroller {
 }
 
 /// Copies the ACL users, function libraries and replicated settings of another shard.
-fn copy_content(local: &Local, mut source: Link) -> Result<(), LinkError> {
-    let copied = source.call(&[b"RAFT.SHARD", b"EXPORT"]).and_then(|reply| match reply {
-        Reply::Bulk(content) => local.own().call(&[b"RAFT.SHARD", b"ADOPT", &content]),
-        _ => Err(source.fail_unexpected()),
-    });
+async fn copy_content(local: &Local, mut source: ShardLink) -> Result<(), LinkError> {
+    let copied = match source.call(&[b"RAFT.SHARD", b"EXPORT"]).await {
+        Ok(Reply::Bulk(content)) => local.own().call(&[b"RAFT.SHARD", b"ADOPT", &content]).await,
+        Ok(_) => Err(source.fail_unexpected()),
+        failure => failure,
+    };
     match copied {
         Ok(_) => log::info!("copied the users, functions and settings of another shard"),
         // Another attempt would be refused too.

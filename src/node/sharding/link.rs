@@ -1,4 +1,4 @@
-//! A blocking connection to a shard, through which a thread runs commands there.
+//! A connection to a shard, through which a task runs commands there.
 //!
 //! Another shard is reached at the client port of any of its nodes, with the TLS settings, secret,
 //! user and password that `--join` uses. The node's own shard is reached through a socket pair,
@@ -10,14 +10,16 @@ use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::client::{self, Client, ClientError, Reply};
+pub use super::compat::Link;
+use crate::client::{self, ClientError, Reply};
 use crate::config::raw;
 use crate::node::bootstrap::denial;
 use crate::node::runtime::bus::{Bus, Traffic};
-use crate::node::runtime::contact::{Credentials, Unreachable, contact};
+use crate::node::runtime::contact::{Credentials, Unreachable, contact_over};
 use crate::node::runtime::mailbox::ToNet;
 use crate::node::runtime::settings::SharedSettings;
 use crate::node::runtime::shared::Shared;
+use crate::node::tasks::client::{AsyncClient, Transport};
 use crate::shard::{self, Health, Refusal, Request, Shard, View};
 
 /// The default timeout for each read and write.
@@ -58,13 +60,13 @@ pub enum LinkError {
 }
 
 /// Connects on first use. It never repeats a request that may have run.
-pub struct Link {
+pub(super) struct ShardLink<T = AsyncClient> {
     shared: Arc<Shared>,
     settings: Arc<SharedSettings>,
     target: Target,
     timeout: Duration,
     traffic: Option<fn(&Bus) -> &Traffic>,
-    connection: Option<Connection>,
+    connection: Option<Connection<T>>,
     /// The nodes that have failed, and are therefore tried last. The latest is at the end.
     failed: Vec<String>,
     /// The last address at which another cluster has answered.
@@ -72,13 +74,13 @@ pub struct Link {
     is_cut_off: bool,
 }
 
-struct Connection {
-    client: Client,
+struct Connection<T> {
+    client: T,
     address: String,
     in_flight: usize,
 }
 
-impl Link {
+impl<T: Transport> ShardLink<T> {
     pub fn new(shared: &Arc<Shared>, settings: &Arc<SharedSettings>, target: Target) -> Self {
         let (shared, settings) = (Arc::clone(shared), Arc::clone(settings));
         let (timeout, failed) = (TIMEOUT, Vec::new());
@@ -112,39 +114,39 @@ impl Link {
     }
 
     /// Appends a request to the shard's log. Returns the shard's view after that entry.
-    pub fn apply(&mut self, request: &Request) -> Result<View, LinkError> {
-        let reply = self.call(&[b"RAFT.SHARD", b"APPLY", &shard::encode(request)])?;
+    pub async fn apply(&mut self, request: &Request) -> Result<View, LinkError> {
+        let reply = self.call(&[b"RAFT.SHARD", b"APPLY", &shard::encode(request)]).await?;
         let view = bulk(&reply).and_then(|bytes| shard::decode::<View>(bytes).ok());
         view.filter(View::is_valid).ok_or_else(|| self.fail_unexpected())
     }
 
     /// Reads the shard's state, which is `None` if its cluster is not sharded.
-    pub fn state(&mut self) -> Result<Option<Shard>, LinkError> {
-        let reply = self.call(&[b"RAFT.SHARD", b"STATE"])?;
+    pub async fn state(&mut self) -> Result<Option<Shard>, LinkError> {
+        let reply = self.call(&[b"RAFT.SHARD", b"STATE"]).await?;
         let state = bulk(&reply).and_then(|bytes| shard::decode::<Option<Shard>>(bytes).ok());
         let is_valid = |state: &Option<Shard>| state.iter().all(|it| it.view().is_valid());
         state.filter(is_valid).ok_or_else(|| self.fail_unexpected())
     }
 
     /// Runs one command, at the first node that accepts it. Precondition: nothing is in flight.
-    pub fn call(&mut self, argv: &[&[u8]]) -> Result<Reply, LinkError> {
+    pub async fn call(&mut self, argv: &[&[u8]]) -> Result<Reply, LinkError> {
         let mut nodes_left = self.addresses().len();
         loop {
-            self.send(argv)?;
+            self.send(argv).await?;
             nodes_left = nodes_left.saturating_sub(1);
-            match self.read()? {
+            match self.read().await? {
                 Reply::Error(text) if nodes_left > 0 && is_not_run(&text) => drop(self.fail(&text)),
                 reply => return self.judge(reply),
             }
         }
     }
 
-    /// Sends a command without waiting for its reply. The caller limits [`Link::in_flight`].
-    pub fn send(&mut self, argv: &[&[u8]]) -> Result<(), LinkError> {
+    /// Sends a command without waiting for its reply. The caller limits [`ShardLink::in_flight`].
+    pub async fn send(&mut self, argv: &[&[u8]]) -> Result<(), LinkError> {
         let request = client::encode(argv);
-        let connection = self.connect()?;
+        let connection = self.connect().await?;
         connection.in_flight += 1;
-        let sent = connection.client.send_encoded(&request);
+        let sent = connection.client.send_encoded(&request).await;
         if let Some(traffic) = self.traffic {
             traffic(&self.shared.bus).count_request(request.len());
         }
@@ -152,8 +154,8 @@ impl Link {
     }
 
     /// Returns the reply to the oldest command in flight.
-    pub fn receive(&mut self) -> Result<Reply, LinkError> {
-        let reply = self.read()?;
+    pub async fn receive(&mut self) -> Result<Reply, LinkError> {
+        let reply = self.read().await?;
         self.judge(reply)
     }
 
@@ -175,12 +177,12 @@ impl Link {
         self.fail("unexpected reply to RAFT.SHARD")
     }
 
-    fn read(&mut self) -> Result<Reply, LinkError> {
+    async fn read(&mut self) -> Result<Reply, LinkError> {
         let Some(connection) = self.connection.as_mut().filter(|it| it.in_flight > 0) else {
             return Err(LinkError::Failed("the connection was closed".to_owned()));
         };
         connection.in_flight -= 1;
-        let reply = connection.client.receive();
+        let reply = connection.client.receive().await;
         let reply = reply.map_err(|error| self.fail_with(error))?;
         if let Some(traffic) = self.traffic {
             traffic(&self.shared.bus).count_reply(wire_bytes(&reply));
@@ -259,26 +261,27 @@ impl Link {
         !nodes.iter().any(|node| node.address == address && node.health != Health::Failed)
     }
 
-    fn connect(&mut self) -> Result<&mut Connection, LinkError> {
+    async fn connect(&mut self) -> Result<&mut Connection<T>, LinkError> {
         // A node closes an idle connection when it stops, or because of its `timeout` setting.
         let is_usable =
-            |it: &Connection| it.client.is_idle() && !self.is_reported_down(&it.address);
+            |it: &Connection<T>| it.client.is_idle() && !self.is_reported_down(&it.address);
         let is_kept = self.connection.as_ref().is_some_and(|it| it.in_flight > 0 || is_usable(it));
         let connection = match self.connection.take().filter(|_| is_kept) {
             Some(connection) => connection,
-            None => self.open_any()?,
+            // The large future of a handshake would otherwise be part of every request.
+            None => Box::pin(self.open_any()).await?,
         };
         Ok(self.connection.insert(connection))
     }
 
-    fn open_any(&mut self) -> Result<Connection, LinkError> {
+    async fn open_any(&mut self) -> Result<Connection<T>, LinkError> {
         let mut reasons = Vec::new();
         for address in self.addresses() {
             let client = match self.target {
                 Target::Own => self.open_own().map_err(Unreachable::from),
-                _ => self.open(&address),
+                _ => self.open(&address).await,
             };
-            match client.and_then(|it| Ok(it.with_timeout(self.timeout)?)) {
+            match client.and_then(|mut it| Ok(it.set_timeout(self.timeout).map(|()| it)?)) {
                 Ok(client) => {
                     self.failed.retain(|it| *it != address);
                     return Ok(Connection { client, address, in_flight: 0 });
@@ -296,27 +299,26 @@ impl Link {
     }
 
     /// Passwords are changed one shard at a time, so the other shard may still have an earlier one.
-    fn open(&self, address: &str) -> Result<Client, Unreachable> {
+    async fn open(&self, address: &str) -> Result<T, Unreachable> {
         let credentials = self.settings.credentials();
         let anonymous = Credentials { locks: self.settings.locks(), ..Credentials::default() };
-        let mut client = contact(address, &anonymous, CONNECT_TIMEOUT)?;
+        let mut client: T = contact_over(address, &anonymous, CONNECT_TIMEOUT).await?;
         for command in credentials.iter().filter_map(Credentials::command) {
             let argv: Vec<Vec<u8>> = command.into_iter().map(raw::bytes).collect();
-            client.send(&argv.iter().map(Vec::as_slice).collect::<Vec<_>>())?;
             // If all are rejected, the first request fails unless the node needs no password.
-            if matches!(client.receive()?, Reply::Simple(_)) {
+            if matches!(client.request(&argv).await?, Reply::Simple(_)) {
                 break;
             }
         }
         Ok(client)
     }
 
-    fn open_own(&self) -> Result<Client, ClientError> {
+    fn open_own(&self) -> Result<T, ClientError> {
         let (near, far) = UnixStream::pair()?;
         let net = self.shared.importing.net.get();
         net.inspect(|net| net.send(ToNet::OwnThread(OwnedFd::from(far).into())));
         // Reads, writes and timeouts work alike on both kinds of socket.
-        Ok(Client::over(TcpStream::from(OwnedFd::from(near))))
+        T::over(TcpStream::from(OwnedFd::from(near)), self.timeout)
     }
 }
 

@@ -1,10 +1,10 @@
 //! What a shard's leader does to work with the other shards. [`crate::shard`] has the rules.
 //!
-//! Its threads are clients of the other shards, and of their own node ([`link`]). A node starts
+//! Its tasks are clients of the other shards, and of their own node ([`link`]). A node starts
 //! them when it first leads a shard:
 //!
 //! - The `coordinator` enrolls a new cluster (`survey`, `enrollment`), and describes its nodes.
-//! - One `peer` thread for each other shard gossips with it and forwards PUBLISH, so a shard that
+//! - One `peer` task for each other shard gossips with it and forwards PUBLISH, so a shard that
 //!   is down delays no other. A change is pushed at once by the shard that made it. Otherwise each
 //!   pair compares a digest every second, and an idle cluster appends no entries.
 //! - `seeds` looks for shards that are unknown or unreachable.
@@ -16,6 +16,7 @@
 //! they arrive once and in order across a failover on either side, unless a shard stays unreachable
 //! for longer than the [backlog](crate::node::runtime::shard_backlog) lasts.
 
+mod compat;
 mod coordinator;
 mod enrollment;
 pub mod link;
@@ -31,15 +32,15 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{AcqRel, Release};
 
-use self::link::{Link, LinkError, Target};
+use self::link::{LinkError, ShardLink, Target};
 use crate::node::runtime::admin::Admin;
 use crate::node::runtime::mailbox::{Mailbox, ToNet};
 use crate::node::runtime::settings::SharedSettings;
 use crate::node::runtime::shared::Shared;
+use crate::node::tasks::Queue;
 use crate::shard::{Refusal, Shard};
-use crate::sys;
 
-/// This node, as its sharding threads see it.
+/// This node, as its sharding tasks see it.
 #[derive(Clone)]
 pub struct Local {
     pub shared: Arc<Shared>,
@@ -49,19 +50,19 @@ pub struct Local {
 impl Local {
     /// Starts the coordinator, which idles whenever this node does not lead.
     pub fn start_coordinator(self) -> io::Result<()> {
-        sys::spawn("sharding", move || coordinator::run(&self)).map(drop)
+        self.spawn(async |local| coordinator::run(&local).await)
     }
 
     /// RAFT.SHARDGROUP LINK: introduces this shard to the one at `address`, and answers the client.
     pub fn link_shard(self, address: String, admin: Admin, net: &Mailbox<ToNet>) {
-        let shared = Arc::clone(&self.shared);
+        let shared = &self.shared;
         if shared.bus.is_linking.swap(true, AcqRel) {
             return admin.answer(net, |it| it.error_text("TRYAGAIN another link is in progress"));
         }
         let mailbox = net.clone();
-        let started = sys::spawn("shard-link", move || {
-            let outcome = seeds::introduce(&self, &address, true);
-            self.shared.bus.is_linking.store(false, Release);
+        let started = self.spawn(async move |local| {
+            let outcome = seeds::introduce(&local, &address, true).await;
+            local.shared.bus.is_linking.store(false, Release);
             admin.answer(&mailbox, |reply| match outcome {
                 Ok(true) => reply.ok(),
                 Ok(false) => reply.error_text("ERR that node belongs to this shard"),
@@ -79,6 +80,12 @@ impl Local {
         }
     }
 
+    /// Starts a task from any thread.
+    fn spawn(&self, task: impl AsyncFnOnce(Self) + Send + 'static) -> io::Result<()> {
+        let local = self.clone();
+        self.shared.spawn(Queue::Control, async move || task(local).await)
+    }
+
     fn shard(&self) -> Result<Arc<Shard>, LinkError> {
         self.shared
             .sharding
@@ -86,17 +93,17 @@ impl Local {
             .ok_or_else(|| LinkError::Refused(Refusal::NotSharded.to_string()))
     }
 
-    fn own(&self) -> Link {
-        Link::new(&self.shared, &self.settings, Target::Own)
+    fn own(&self) -> ShardLink {
+        ShardLink::new(&self.shared, &self.settings, Target::Own)
     }
 
-    fn link(&self, target: Target) -> Link {
-        let mut link = Link::new(&self.shared, &self.settings, target);
+    fn link(&self, target: Target) -> ShardLink {
+        let mut link = ShardLink::new(&self.shared, &self.settings, target);
         link.count_in(|bus| &bus.gossip);
         link
     }
 
-    fn link_to(&self, address: &str) -> Link {
+    fn link_to(&self, address: &str) -> ShardLink {
         self.link(Target::Address(address.to_owned()))
     }
 

@@ -1,20 +1,20 @@
-//! The thread for one other shard. It keeps both views in step, notes whether the shard is
+//! The task for one other shard. It keeps both views in step, notes whether the shard is
 //! reachable, and forwards published messages to it.
 
-use std::io;
+use std::cell::Cell;
+use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-use super::link::{Link, LinkError, Target};
+use super::link::{LinkError, ShardLink, Target};
 use super::{Local, rivals, survey};
 use crate::client::Reply;
 use crate::engine::handlers::shard::view_digest;
 use crate::node::runtime::shard_backlog::Cursor;
+use crate::node::tasks::{self, Queue};
 use crate::numbers::ClusterId;
 use crate::shard::{self, Request, Shard, View};
-use crate::sys;
 
 /// How often the views are compared while neither shard has news.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
@@ -31,24 +31,24 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 const FAILURES_MAX: u32 = 3;
 const FAILURE_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// The coordinator's handle. Dropping it stops the thread.
+/// The coordinator's handle. Dropping it stops the task after its current exchange.
 pub(super) struct Peer {
     local: Local,
-    control: Arc<Control>,
+    control: Rc<Control>,
 }
 
 struct Control {
     name: String,
     cluster: ClusterId,
     /// A change of this number asks for an immediate probe.
-    news: AtomicU64,
-    is_stopped: AtomicBool,
+    news: Cell<u64>,
+    is_stopped: Cell<bool>,
 }
 
 struct Worker {
     local: Local,
-    control: Arc<Control>,
-    link: Link,
+    control: Rc<Control>,
+    link: ShardLink,
     /// The next message to forward.
     cursor: Cursor,
     /// The consecutive failures, and the time of the first.
@@ -62,20 +62,15 @@ struct Worker {
 type Comparison = (i64, bool, i64);
 
 impl Peer {
-    pub fn start(
-        local: &Local,
-        name: &str,
-        cluster: ClusterId,
-        cursor: Cursor,
-        news: u64,
-    ) -> io::Result<Self> {
+    pub fn start(local: &Local, name: &str, cluster: ClusterId, cursor: Cursor, news: u64) -> Self {
         let (name, news, is_stopped) = (name.to_owned(), news.into(), false.into());
         let link = local.link(Target::Shard(name.clone())).with_timeout(TIMEOUT);
-        let control = Arc::new(Control { name, cluster, news, is_stopped });
-        let peer = Self { local: local.clone(), control: Arc::clone(&control) };
+        let control = Rc::new(Control { name, cluster, news, is_stopped });
+        let peer = Self { local: local.clone(), control: Rc::clone(&control) };
         let local = local.clone();
         let worker = Worker { local, control, link, cursor, failures: None, compared: None };
-        sys::spawn("shard-peer", move || worker.run()).map(|_| peer)
+        tasks::spawn(Queue::Control, worker.run());
+        peer
     }
 
     pub fn cluster(&self) -> ClusterId {
@@ -83,7 +78,7 @@ impl Peer {
     }
 
     pub fn notify(&self, news: u64) {
-        if self.control.news.swap(news, Release) != news {
+        if self.control.news.replace(news) != news {
             self.local.shared.bus.backlog.wake();
         }
     }
@@ -91,51 +86,52 @@ impl Peer {
 
 impl Drop for Peer {
     fn drop(&mut self) {
-        self.control.is_stopped.store(true, Release);
+        self.control.is_stopped.set(true);
         self.local.shared.bus.backlog.wake();
     }
 }
 
 impl Worker {
-    fn run(mut self) {
-        let (shared, control) = (Arc::clone(&self.local.shared), Arc::clone(&self.control));
+    async fn run(mut self) {
+        let (shared, control) = (Arc::clone(&self.local.shared), Rc::clone(&self.control));
         let (mut seen, mut probe_at) = (0, Instant::now());
         let mut may_forward = false;
-        while !control.is_stopped.load(Acquire) {
-            let news = control.news.load(Acquire);
+        while !control.is_stopped.get() {
+            let news = control.news.get();
             if std::mem::replace(&mut seen, news) != news || probe_at <= Instant::now() {
-                let outcome = self.gossip();
+                let outcome = self.gossip().await;
                 may_forward = outcome.is_ok();
                 if let Some(address) = self.link.take_reused_address().filter(|_| outcome.is_err())
                 {
                     // The next probe calls again.
-                    let _ = survey::call(&self.local, &address, control.cluster);
+                    let _ = survey::call(&self.local, &address, control.cluster).await;
                 }
                 if matches!(&outcome, Err(LinkError::Refused(error)) if error.starts_with("ERR"))
-                    && let Ok(Some(other)) = self.link.state()
+                    && let Ok(Some(other)) = self.link.state().await
                 {
-                    rivals::confront(&self.local, other.view());
+                    rivals::confront(&self.local, other.view()).await;
                 }
-                let pause = self.note(&outcome);
+                let pause = self.note(&outcome).await;
                 probe_at = Instant::now() + pause;
             }
             self.skip_to(shared.bus.backlog.start());
-            if may_forward && self.forward().is_err() {
+            if may_forward && self.forward().await.is_err() {
                 (may_forward, probe_at) = (false, Instant::now() + RETRY_PAUSE);
             }
-            shared.bus.backlog.wait(probe_at.saturating_duration_since(Instant::now()), |end| {
-                control.is_stopped.load(Acquire)
-                    || control.news.load(Acquire) != seen
+            let has_work = shared.bus.backlog.until(|end| {
+                control.is_stopped.get()
+                    || control.news.get() != seen
                     || may_forward && end > self.cursor
             });
+            tasks::timeout_at(probe_at, has_work).await;
         }
     }
 
     /// Compares digests, which needs no log entry, and exchanges views if that may change one.
-    fn gossip(&mut self) -> Result<(), LinkError> {
+    async fn gossip(&mut self) -> Result<(), LinkError> {
         let Control { name, cluster, .. } = &*self.control;
         self.link.count_in(|bus| &bus.gossip);
-        let reply = self.link.call(&[b"RAFT.SHARD", b"DIGEST", hex(*cluster).as_bytes()])?;
+        let reply = self.link.call(&[b"RAFT.SHARD", b"DIGEST", hex(*cluster).as_bytes()]).await?;
         let Reply::Integer(theirs) = reply else { return Err(self.link.fail_unexpected()) };
         let shard = self.local.shard()?;
         let ours = view_digest(shard.view());
@@ -146,16 +142,16 @@ impl Worker {
             Some((compared, outcome)) if *compared == pair => return outcome.clone(),
             _ => {}
         }
-        let outcome = exchange(&self.local, &mut self.link, shard.view().clone(), *cluster);
+        let outcome = exchange(&self.local, &mut self.link, shard.view().clone(), *cluster).await;
         let is_final = outcome.as_ref().err().is_none_or(|it| it.to_string().starts_with("ERR"));
         self.compared = is_final.then(|| (pair, outcome.clone()));
         outcome
     }
 
     /// Records the outcome of a probe. Returns the pause until the next one.
-    fn note(&mut self, outcome: &Result<(), LinkError>) -> Duration {
+    async fn note(&mut self, outcome: &Result<(), LinkError>) -> Duration {
         let (local, name) = (&self.local, &self.control.name);
-        if self.control.is_stopped.load(Acquire) {
+        if self.control.is_stopped.get() {
             return Duration::ZERO;
         }
         let (count, since) = self.failures.take().unwrap_or((0, Instant::now()));
@@ -175,7 +171,7 @@ impl Worker {
         }
         let is_reachable = self.failures.is_none();
         if local.shard().is_ok_and(|shard| shard.is_reachable(name) != is_reachable)
-            && local.own().apply(&Request::Reach { name: name.clone(), is_reachable }).is_ok()
+            && local.own().apply(&Request::Reach { name: name.clone(), is_reachable }).await.is_ok()
         {
             match outcome {
                 Err(error) if !is_reachable => log::warn!("shard '{name}' is unreachable: {error}"),
@@ -186,7 +182,7 @@ impl Worker {
     }
 
     /// Sends the next messages in one request. The other shard ignores those that it already has.
-    fn forward(&mut self) -> Result<(), LinkError> {
+    async fn forward(&mut self) -> Result<(), LinkError> {
         let entries = self.local.shared.bus.backlog.read(self.cursor);
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return Ok(()) };
         self.skip_to(first.start);
@@ -198,7 +194,7 @@ impl Worker {
             indexes.iter().zip(&entries).flat_map(|(at, it)| [at.as_bytes(), &it.messages]),
         );
         self.link.count_in(|bus| &bus.forwarding);
-        match self.link.call(&argv) {
+        match self.link.call(&argv).await {
             Ok(_) => self.cursor = last.end,
             // Another attempt would be refused too, and would hold up later messages.
             Err(LinkError::Refused(error)) if error.starts_with("ERR") => self.skip_to(last.end),
@@ -217,19 +213,19 @@ impl Worker {
 }
 
 /// Lets the Raft cluster `to` learn this shard's view, and learns its view in return.
-pub(super) fn exchange(
+pub(super) async fn exchange(
     local: &Local,
-    link: &mut Link,
+    link: &mut ShardLink,
     view: View,
     to: ClusterId,
 ) -> Result<(), LinkError> {
-    let view = link.apply(&Request::Learn { view, to: Some(to) })?;
+    let view = link.apply(&Request::Learn { view, to: Some(to) }).await?;
     let (request, before) = (Request::Learn { view, to: None }, local.shard()?);
     let mut after = Some(Shard::clone(&before));
     let expected = shard::apply(&mut after, &request);
     match after.as_ref() == Some(&*before) {
         true => expected.map_err(|refusal| LinkError::Refused(refusal.to_string())),
-        false => local.own().apply(&request).map(drop),
+        false => local.own().apply(&request).await.map(drop),
     }
 }
 

@@ -5,7 +5,6 @@
 //! An audit asks them then, and keeps the shard's health critical until they have.
 
 use std::collections::BTreeMap;
-use std::thread::sleep;
 
 use super::Local;
 use super::seeds::{self, Backoff};
@@ -14,9 +13,9 @@ use crate::engine::base::slot::key_slot;
 use crate::engine::export::rdb::file::{Item, SHARD_SLOTS};
 use crate::engine::keyspace::digest_of;
 use crate::node::runtime::bus::Restore;
+use crate::node::tasks::{sleep, timeout};
 use crate::numbers::ClusterId;
 use crate::shard::{Record, SLOT_COUNT, Shard, SlotSet, View};
-use crate::sys;
 
 /// A run of empty slots that is less likely than this shows that a file has only some slots.
 const GAP_PROBABILITY_MIN: f64 = 1e-9;
@@ -50,7 +49,7 @@ impl Contents {
     pub fn check(&self, local: &Local) -> Result<(), String> {
         let Some(options) = &local.shared.bus.options else { return Ok(()) };
         let addresses: Vec<_> = options.seeds.iter().map(ToString::to_string).collect();
-        let member = members_at(local, &addresses).into_iter().next();
+        let member = members_at(local, addresses)?.into_iter().next();
         let map = member.as_ref().map(|it| it.view().map.clone()).unwrap_or_default();
         let previous = map.slots_of(&options.name);
         let owned = previous.union(&options.initial_slots.intersection(&map.unclaimed()));
@@ -64,12 +63,13 @@ impl Contents {
         let heirs = returns_to.flat_map(|it| it.view().members()).filter(|it| {
             it.name != options.name && self.keys_outside(&map.slots_of(&it.name).complement()) > 0
         });
-        let has_survived = |heir: &&Record| {
-            let addresses: Vec<_> =
-                heir.details.nodes.iter().map(|it| it.address.clone()).collect();
-            !members_at(local, &addresses).is_empty()
-        };
-        let survivors = heirs.filter(has_survived).map(|it| it.incarnation.cluster).collect();
+        let mut survivors = Vec::new();
+        for heir in heirs {
+            let addresses = heir.details.nodes.iter().map(|it| it.address.clone()).collect();
+            if !members_at(local, addresses)?.is_empty() {
+                survivors.push(heir.incarnation.cluster);
+            }
+        }
         if let dropped @ 1.. = self.keys_outside(&owned) {
             log::info!("leaving {dropped} keys of the file to the shards that own their slots");
         }
@@ -78,8 +78,7 @@ impl Contents {
         // A load that is repeated needs no second audit.
         if local.shared.bus.set_restore(restore).is_none() {
             let audit = Audit { local: local.clone(), file, keys: self.keys.clone(), survivors };
-            sys::spawn("shard-restore", move || audit.run())
-                .map_err(|error| format!("cannot start a thread: {error}"))?;
+            local.spawn(async move |_| audit.run().await).map_err(cannot_start)?;
         }
         Ok(())
     }
@@ -132,7 +131,7 @@ struct Audit {
 }
 
 impl Audit {
-    fn run(self) {
+    async fn run(self) {
         let (mut backoff, bus) = (Backoff::default(), &self.local.shared.bus);
         // `None` until the shard has joined. Slots that it gives away later take their keys along.
         let mut dropped: Option<SlotSet> = None;
@@ -140,7 +139,7 @@ impl Audit {
             let sharding = &self.local.shared.sharding;
             let seen = sharding.changes();
             let Some(shard) = sharding.get().filter(|it| it.view().has_joined) else {
-                sharding.wait(seen, backoff.next());
+                timeout(backoff.next(), sharding.changed(seen)).await;
                 continue;
             };
             let view = shard.view();
@@ -148,21 +147,21 @@ impl Audit {
                 let foreign = view.map.slots_of(&view.name).complement();
                 foreign.iter().filter(|slot| self.keys[usize::from(*slot)] > 0).collect()
             });
-            let missing = self.follow_up(view, dropped);
+            let missing = self.follow_up(view, dropped).await;
             let keys: u64 = missing.values().sum();
             let old = bus.set_restore(Restore { file: self.file.clone(), missing });
             if keys > 0 && old.is_none_or(|it| it.missing.is_empty()) {
                 log::warn!("no shard has loaded {keys} keys of the file yet; run 'mayfly status'");
             }
-            sleep(backoff.next());
+            sleep(backoff.next()).await;
         }
     }
 
     /// Takes the slots whose owners have the keys out of `dropped`. Counts the others' keys.
-    fn follow_up(&self, view: &View, dropped: &mut SlotSet) -> BTreeMap<String, u64> {
+    async fn follow_up(&self, view: &View, dropped: &mut SlotSet) -> BTreeMap<String, u64> {
         for owner in view.others() {
             let slots = view.map.slots_of(&owner.name);
-            if slots.overlaps(dropped) && self.has_keys(owner) {
+            if slots.overlaps(dropped) && self.has_keys(owner).await {
                 *dropped = dropped.without(&slots);
             }
         }
@@ -174,20 +173,35 @@ impl Audit {
         all.map(count).filter(|(_, keys)| *keys > 0).collect()
     }
 
-    fn has_keys(&self, owner: &Record) -> bool {
+    async fn has_keys(&self, owner: &Record) -> bool {
         let line = format!("shard_restore_file:{}", self.file);
-        self.survivors.contains(&owner.incarnation.cluster)
-            || owner.details.nodes.iter().any(|node| {
-                let info = self.local.link_to(&node.address).call(&[b"INFO", b"shards"]);
-                matches!(info, Ok(Reply::Bulk(it)) if String::from_utf8_lossy(&it).contains(&line))
-            })
+        if self.survivors.contains(&owner.incarnation.cluster) {
+            return true;
+        }
+        for node in &owner.details.nodes {
+            let info = self.local.link_to(&node.address).call(&[b"INFO", b"shards"]).await;
+            if matches!(info, Ok(Reply::Bulk(it)) if String::from_utf8_lossy(&it).contains(&line)) {
+                return true;
+            }
+        }
+        false
     }
 }
 
-/// The states of the shards at these addresses that have joined.
-fn members_at(local: &Local, addresses: &[String]) -> Vec<Shard> {
-    let states = seeds::for_each(local, addresses, |local, seed| local.link_to(seed).state());
-    states.into_iter().flatten().flatten().filter(|it| it.view().has_joined).collect()
+/// The states of the shards at these addresses that have joined. Blocks the calling thread.
+fn members_at(local: &Local, addresses: Vec<String>) -> Result<Vec<Shard>, String> {
+    let (sender, states) = flume::bounded(1);
+    let ask = async move |local: Local| {
+        let state = async |local: &Local, seed: &str| local.link_to(seed).state().await;
+        drop(sender.send(seeds::for_each(&local, &addresses, state).await));
+    };
+    local.spawn(ask).map_err(cannot_start)?;
+    let states = states.recv().expect("invariant: a panic ends the process");
+    Ok(states.into_iter().flatten().flatten().filter(|it| it.view().has_joined).collect())
+}
+
+fn cannot_start(error: std::io::Error) -> String {
+    format!("cannot start a thread: {error}")
 }
 
 #[cfg(test)]

@@ -3,19 +3,21 @@
 //! The seeds are asked only while a shard is missing: at first, and whenever one is unreachable,
 //! since all its addresses may have changed.
 
-use std::thread::JoinHandle;
+use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use super::link::{Link, LinkError};
+use tokio::sync::Semaphore;
+
+use super::link::{LinkError, ShardLink};
 use super::{Local, peer, rivals};
 use crate::node::bootstrap::discovery::identity;
 use crate::node::runtime::bus::is_marked_as_shard;
+use crate::node::tasks::{Queue, Task};
 use crate::numbers::ClusterId;
 use crate::shard::{Record, Refusal, Shard, View};
-use crate::sys;
 
 /// How many addresses are asked at the same time, so that dead ones do not delay the others.
-const THREADS_MAX: usize = 16;
+const PARALLEL_MAX: usize = 16;
 
 const PAUSE_FIRST: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
@@ -49,13 +51,13 @@ impl Backoff {
     }
 }
 
-/// Asks the seeds in rounds, each on a thread of its own.
+/// Asks the seeds in rounds, each in a task of its own.
 #[derive(Default)]
 pub(super) struct Search {
     backoff: Backoff,
     /// When the next round may start; `None` while no shard is missing.
     due: Option<Instant>,
-    round: Option<JoinHandle<()>>,
+    round: Option<Task<()>>,
 }
 
 impl Search {
@@ -73,10 +75,10 @@ impl Search {
         let now = Instant::now();
         if self.due.is_none_or(|due| due <= now) {
             self.due = Some(now + self.backoff.next());
-            if self.round.as_ref().is_none_or(JoinHandle::is_finished) {
+            if self.round.as_ref().is_none_or(Task::is_finished) {
                 let local = local.clone();
-                let round = sys::spawn("shard-seeds", move || ask_all(&local, &addresses));
-                self.round = round.inspect_err(|e| log::error!("cannot ask the seeds: {e}")).ok();
+                let round = async move { ask_all(&local, &addresses).await };
+                self.round = Some(Task::start(Queue::Control, round));
             }
         }
         self.due.map_or(longest, |due| longest.min(due - now))
@@ -98,23 +100,34 @@ fn missing_seeds(local: &Local, shard: &Shard) -> Vec<String> {
     options.seeds.iter().map(ToString::to_string).filter(|seed| !found.contains(&seed)).collect()
 }
 
-fn ask_all(local: &Local, addresses: &[String]) {
-    for_each(local, addresses, |local, address| match introduce(local, address, false) {
-        Ok(_) => drop(local.shared.bus.set_problem(address, None)),
-        Err(LinkError::Failed(error)) => local.report(address, log::Level::Debug, &error),
-        Err(LinkError::Refused(error)) => {
-            local.report(address, log::Level::Warn, &format!("cannot link to {address}: {error}"));
+async fn ask_all(local: &Local, addresses: &[String]) {
+    for_each(local, addresses, async |local, address| {
+        match introduce(local, address, false).await {
+            Ok(_) => drop(local.shared.bus.set_problem(address, None)),
+            Err(LinkError::Failed(error)) => local.report(address, log::Level::Debug, &error),
+            Err(LinkError::Refused(error)) => {
+                local.report(
+                    address,
+                    log::Level::Warn,
+                    &format!("cannot link to {address}: {error}"),
+                );
+            }
         }
-    });
+    })
+    .await;
 }
 
 /// Exchanges views with the shard at an address, unless it is known and reachable. Returns false if
 /// the node there belongs to this shard. Only with `may_unite` can it have another cluster id.
-pub(super) fn introduce(local: &Local, address: &str, may_unite: bool) -> Result<bool, LinkError> {
+pub(super) async fn introduce(
+    local: &Local,
+    address: &str,
+    may_unite: bool,
+) -> Result<bool, LinkError> {
     let shard = local.shard()?;
     let (view, mut link) = (shard.view().clone(), local.link_to(address));
     let cluster = view.own().incarnation.cluster;
-    let other = match ask(&mut link, cluster)? {
+    let other = match ask(&mut link, cluster).await? {
         Seed::Own => return Ok(false),
         Seed::Unsharded => return Err(LinkError::Refused(Refusal::NotSharded.to_string())),
         Seed::Busy(_, error) | Seed::CutOff(error) => return Err(LinkError::Failed(error)),
@@ -136,15 +149,15 @@ pub(super) fn introduce(local: &Local, address: &str, may_unite: bool) -> Result
     } else if view.has_map() && other.is_unattached() {
         // It may belong to another cluster. If not, its own seeds lead it here.
         return Err(LinkError::Failed(format!("{address}: it has not reached its own seeds")));
-    } else {
-        check_same_cluster(local, &view, other.view())
-            .inspect_err(|_| rivals::confront(local, other.view()))?;
+    } else if let Err(error) = check_same_cluster(local, &view, other.view()).await {
+        rivals::confront(local, other.view()).await;
+        return Err(error);
     }
-    peer::exchange(local, &mut link, view, theirs.incarnation.cluster).map(|()| true)
+    peer::exchange(local, &mut link, view, theirs.incarnation.cluster).await.map(|()| true)
 }
 
 /// Fails if merging the views would mix two clusters, or replace a shard that is still running.
-pub(super) fn check_same_cluster(
+pub(super) async fn check_same_cluster(
     local: &Local,
     ours: &View,
     theirs: &View,
@@ -153,12 +166,15 @@ pub(super) fn check_same_cluster(
         return Err(LinkError::Refused(Refusal::Foreign(theirs.name.clone()).to_string()));
     }
     let own = ours.own().incarnation.cluster;
-    ours.displaced(theirs).into_iter().try_for_each(|record| check_gone(local, record, own))
+    for record in ours.displaced(theirs) {
+        check_gone(local, record, own).await?;
+    }
+    Ok(())
 }
 
 /// Changes nothing at the other end.
-pub(super) fn ask(link: &mut Link, own: ClusterId) -> Result<Seed, LinkError> {
-    let cluster = match cluster_at(link) {
+pub(super) async fn ask(link: &mut ShardLink, own: ClusterId) -> Result<Seed, LinkError> {
+    let cluster = match cluster_at(link).await {
         Ok(Some(cluster)) if cluster == own => return Ok(Seed::Own),
         Ok(Some(cluster)) => cluster,
         Ok(None) => return Err(link.fail("it is not in a cluster yet")),
@@ -166,7 +182,7 @@ pub(super) fn ask(link: &mut Link, own: ClusterId) -> Result<Seed, LinkError> {
         Err(error) => return Err(error),
     };
     let is_marked = is_marked_as_shard(cluster);
-    Ok(match link.state() {
+    Ok(match link.state().await {
         Ok(Some(shard)) if !shard.is_discovering() => Seed::Shard(Box::new(shard)),
         Ok(Some(shard)) if shard.view().has_map() => {
             Seed::Recovering(cluster, shard.name().to_owned())
@@ -180,14 +196,14 @@ pub(super) fn ask(link: &mut Link, own: ClusterId) -> Result<Seed, LinkError> {
     })
 }
 
-fn cluster_at(link: &mut Link) -> Result<Option<ClusterId>, LinkError> {
-    let reply = link.call(&[b"RAFT.CLUSTER", b"STATE"])?;
+async fn cluster_at(link: &mut ShardLink) -> Result<Option<ClusterId>, LinkError> {
+    let reply = link.call(&[b"RAFT.CLUSTER", b"STATE"]).await?;
     identity(&reply).map(|it| it.cluster).ok_or_else(|| link.fail_unexpected())
 }
 
 /// Fails if a node of this shard still runs, with or without a majority: it would lose its data if
 /// the cluster `successor` took its name.
-pub(super) fn check_gone(
+pub(super) async fn check_gone(
     local: &Local,
     record: &Record,
     successor: ClusterId,
@@ -197,8 +213,10 @@ pub(super) fn check_gone(
         return Ok(());
     }
     let addresses: Vec<_> = record.details.nodes.iter().map(|it| it.address.clone()).collect();
-    let clusters =
-        for_each(local, &addresses, |local, address| cluster_at(&mut local.link_to(address)));
+    let clusters = for_each(local, &addresses, async |local, address| {
+        cluster_at(&mut local.link_to(address)).await
+    })
+    .await;
     match addresses.iter().zip(clusters).find(|(_, found)| *found == Ok(Some(cluster))) {
         None => Ok(()),
         Some((address, _)) => Err(LinkError::Refused(format!(
@@ -210,25 +228,22 @@ pub(super) fn check_gone(
 }
 
 /// Calls `work` for the addresses in parallel. Returns the results in order.
-pub(super) fn for_each<T: Send + 'static>(
+pub(super) async fn for_each<T: 'static>(
     local: &Local,
     addresses: &[String],
-    work: impl Fn(&Local, &str) -> T + Clone + Send + 'static,
+    work: impl AsyncFn(&Local, &str) -> T + Copy + 'static,
 ) -> Vec<T> {
-    let ((queue, tasks), (sender, results)) = (flume::unbounded(), flume::unbounded());
-    addresses.iter().cloned().enumerate().for_each(|task| drop(queue.send(task)));
-    let local = local.clone();
-    let worker = move || {
-        for (at, address) in tasks.try_iter() {
-            drop(sender.send((at, work(&local, &address))));
-        }
+    let turns = Rc::new(Semaphore::new(PARALLEL_MAX));
+    let start = |address: &String| {
+        let (local, address, turns) = (local.clone(), address.clone(), Rc::clone(&turns));
+        Task::start(Queue::Control, async move {
+            let _turn = turns.acquire().await;
+            Box::pin(work(&local, &address)).await
+        })
     };
-    // If a thread cannot be started, the others do its part.
-    for _ in 1..addresses.len().min(THREADS_MAX) {
-        drop(sys::spawn("shard-seeds", worker.clone()));
+    let mut results = Vec::new();
+    for task in Vec::from_iter(addresses.iter().map(start)) {
+        results.push(task.join().await);
     }
-    worker();
-    let mut results: Vec<_> = results.iter().take(addresses.len()).collect();
-    results.sort_by_key(|(at, _)| *at);
-    results.into_iter().map(|(_, result)| result).collect()
+    results
 }

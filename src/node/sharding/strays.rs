@@ -3,28 +3,27 @@
 //! Only the node that appended the entry does so, and it never repeats a push that may have run. So
 //! an element is never duplicated, and is lost only if that node or the link fails as well.
 
-use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use super::Local;
-use super::link::{Link, LinkError, Target};
+use super::link::{LinkError, ShardLink, Target};
 use crate::engine::base::slot::key_slot;
 use crate::engine::state::handover::{Elements, Taken};
 use crate::limits::{HANDED_OVER_MS, STRAYS_MAX};
-use crate::sys;
+use crate::node::tasks::sleep;
 
 const RETRY: Duration = Duration::from_millis(50);
 
-/// The queue of a thread that starts on first use.
+/// The queue of a task that starts on first use.
 #[derive(Default)]
 pub struct Strays(Option<flume::Sender<(Taken, Instant)>>);
 
 impl Strays {
     pub fn send(&mut self, local: &Local, taken: Taken) {
         let sender = self.0.get_or_insert_with(|| {
-            let (local, (sender, receiver)) = (local.clone(), flume::bounded(STRAYS_MAX));
-            if let Err(error) = sys::spawn("strays", move || run(&local, &receiver)) {
-                log::error!("cannot start a thread to put back elements: {error}");
+            let (sender, receiver) = flume::bounded(STRAYS_MAX);
+            if let Err(error) = local.spawn(async move |local| run(&local, &receiver).await) {
+                log::error!("cannot start a task to put back elements: {error}");
             }
             sender
         });
@@ -36,10 +35,10 @@ impl Strays {
     }
 }
 
-fn run(local: &Local, queue: &flume::Receiver<(Taken, Instant)>) {
+async fn run(local: &Local, queue: &flume::Receiver<(Taken, Instant)>) {
     let mut link = None;
-    for (taken, deadline) in queue {
-        if let Err(error) = deliver(local, &mut link, &taken, deadline) {
+    while let Ok((taken, deadline)) = queue.recv_async().await {
+        if let Err(error) = deliver(local, &mut link, &taken, deadline).await {
             report_loss(&taken, &error.to_string());
         }
         if queue.is_empty() {
@@ -48,9 +47,9 @@ fn run(local: &Local, queue: &flume::Receiver<(Taken, Instant)>) {
     }
 }
 
-fn deliver(
+async fn deliver(
     local: &Local,
-    link: &mut Option<(Target, Link)>,
+    link: &mut Option<(Target, ShardLink)>,
     taken: &Taken,
     deadline: Instant,
 ) -> Result<(), LinkError> {
@@ -66,17 +65,20 @@ fn deliver(
         link.take_if(|(known, _)| *known != target);
         let (_, link) = link.get_or_insert_with(|| (target.clone(), local.link(target)));
         // Unlike the push, this read can be repeated until the slot is served.
-        let error = match link.call(&[b"EXISTS", key]).map(|_| link.call(&argv)) {
-            Ok(Ok(_)) => return Ok(()),
-            // Overwriting the key would have removed these elements too.
-            Ok(Err(LinkError::Refused(text))) if text.starts_with("WRONGTYPE") => return Ok(()),
-            Ok(Err(error @ LinkError::Failed(_))) => return Err(error),
-            Ok(Err(error)) | Err(error) => error,
+        let error = match link.call(&[b"EXISTS", key]).await {
+            Ok(_) => match link.call(&argv).await {
+                Ok(_) => return Ok(()),
+                // Overwriting the key would have removed these elements too.
+                Err(LinkError::Refused(text)) if text.starts_with("WRONGTYPE") => return Ok(()),
+                Err(error @ LinkError::Failed(_)) => return Err(error),
+                Err(error) => error,
+            },
+            Err(error) => error,
         };
         if Instant::now() >= deadline {
             return Err(error);
         }
-        sleep(RETRY);
+        sleep(RETRY).await;
     }
 }
 

@@ -50,7 +50,7 @@ impl Findings {
 
 impl Survey {
     /// Asks every seed once. The error says what the shard must wait for.
-    pub fn run(
+    pub async fn run(
         &mut self,
         local: &Local,
         leadership: &Leadership,
@@ -59,7 +59,7 @@ impl Survey {
         let elapsed = self.started.get_or_insert_with(Instant::now).elapsed();
         let is_recovered = asker.recovered.is_some();
         let (mut found, mut answered, mut missing) = (Findings::default(), Vec::new(), Vec::new());
-        for (address, answer) in ask_all(local, leadership, asker) {
+        for (address, answer) in ask_all(local, leadership, asker).await {
             found.has_seeds |= !matches!(answer, Ok(Seed::Own));
             match answer {
                 Ok(Seed::Unsharded) if !is_recovered => {
@@ -161,23 +161,24 @@ enum Doubt {
 }
 
 /// The answers of the seeds, and those of the caller's nodes that still belong to it.
-fn ask_all(
+async fn ask_all(
     local: &Local,
     leadership: &Leadership,
     asker: &Asker<'_>,
 ) -> Vec<(String, Result<Seed, LinkError>)> {
     let own = leadership.cluster;
-    let ask = |addresses: Vec<String>| {
-        let answers = seeds::for_each(local, &addresses, move |local, address| {
-            seeds::ask(&mut local.link_to(address), own)
-        });
+    let ask = async |addresses: Vec<String>| {
+        let answers = seeds::for_each(local, &addresses, async move |local, address| {
+            seeds::ask(&mut local.link_to(address), own).await
+        })
+        .await;
         addresses.into_iter().zip(answers)
     };
     let listed = local.shared.bus.options.iter().flat_map(|it| &it.seeds).map(ToString::to_string);
     let is_remote = |seed: &String| leadership.nodes.iter().all(|node| node.address != *seed);
-    let mut all: Vec<_> = ask(listed.filter(is_remote).collect()).collect();
-    if let Some(Record { details, incarnation, .. }) = caller(local, own, asker) {
-        let answers = ask(details.nodes.into_iter().map(|node| node.address).collect());
+    let mut all: Vec<_> = ask(listed.filter(is_remote).collect()).await.collect();
+    if let Some(Record { details, incarnation, .. }) = caller(local, own, asker).await {
+        let answers = ask(details.nodes.into_iter().map(|node| node.address).collect()).await;
         all.extend(answers.filter(|(_, answer)| match answer {
             Ok(Seed::Shard(it)) => it.view().own().incarnation.cluster == incarnation.cluster,
             Ok(Seed::Busy(cluster, _) | Seed::Recovering(cluster, _)) => {
@@ -193,30 +194,31 @@ fn ask_all(
 ///
 /// If one of those still runs, a new shard needs no call: it either waits for that very shard, or
 /// belongs to another cluster and has only inherited an address.
-fn caller(local: &Local, own: ClusterId, asker: &Asker<'_>) -> Option<Record> {
+async fn caller(local: &Local, own: ClusterId, asker: &Asker<'_>) -> Option<Record> {
     let (view, lost) = local.shared.bus.last_call()?;
     let options = local.shared.bus.options.iter().filter(|_| asker.recovered.is_none());
-    let mut initial = options.flat_map(|it| &it.initial_shards).filter(|it| *it != asker.name);
-    let is_gone = |record| seeds::check_gone(local, record, own).is_ok();
-    let is_meant = view.shard(asker.name)?.incarnation.cluster == lost
-        && initial.all(|name| view.shard(name).is_some_and(is_gone));
-    is_meant.then(|| view.own().clone())
+    let initial = options.flat_map(|it| &it.initial_shards).filter(|it| *it != asker.name);
+    view.shard(asker.name).filter(|it| it.incarnation.cluster == lost)?;
+    for name in initial {
+        seeds::check_gone(local, view.shard(name)?, own).await.ok()?;
+    }
+    Some(view.own().clone())
 }
 
 /// Makes this shard known to a new cluster that has taken an address of the cluster `lost`. If
 /// that has already joined, it may serve slots of this one.
 ///
 /// The request names `lost` as its recipient, so every release refuses it and changes nothing.
-pub(super) fn call(local: &Local, address: &str, lost: ClusterId) -> Result<(), LinkError> {
+pub(super) async fn call(local: &Local, address: &str, lost: ClusterId) -> Result<(), LinkError> {
     let (view, mut link) = (local.shard()?.view().clone(), local.link_to(address));
     if !view.has_map() || view.own().is_removed {
         return Ok(());
     }
-    match seeds::ask(&mut link, lost)? {
+    match seeds::ask(&mut link, lost).await? {
         Seed::Enrolling(_) | Seed::Busy(..) | Seed::Recovering(..) => {
-            link.apply(&Request::Learn { view, to: Some(lost) })?;
+            link.apply(&Request::Learn { view, to: Some(lost) }).await?;
         }
-        Seed::Shard(other) => rivals::confront(local, other.view()),
+        Seed::Shard(other) => rivals::confront(local, other.view()).await,
         Seed::Own | Seed::Unsharded | Seed::CutOff(_) => {}
     }
     Ok(())

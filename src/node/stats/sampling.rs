@@ -1,6 +1,6 @@
-//! Passes reports from the raft and apply roles to the HTTP thread.
+//! Passes reports from the raft and apply roles to the HTTP server.
 //!
-//! The HTTP thread sets a flag. The role sees it on its next iteration and overwrites its previous
+//! The HTTP server sets a flag. The role sees it on its next iteration and overwrites its previous
 //! report in place, so it allocates only for new content: a new member, command or error code, or a
 //! message about a problem. A role never blocks on a report's lock.
 
@@ -45,7 +45,7 @@ pub struct Sampling {
 
 #[derive(Clone, Default)]
 pub struct EngineSample {
-    /// Excludes the thread's CPU time, which the HTTP thread reads from `thread_stat` itself.
+    /// Excludes the thread's CPU time, which the HTTP server reads from `thread_stat` itself.
     pub report: EngineReport,
     pub users: Option<Arc<Acl>>,
     pub thread_stat: Option<PathBuf>,

@@ -97,3 +97,42 @@ fn a_failed_migration_is_reported_until_one_succeeds() {
     await_sample(port, r#"mayfly_shard_migrations_succeeded_total{shard="1"} 1"#);
     await_status(&address(&shards, 0), 0, &["keys 1\n", "  0-16383\n"]);
 }
+
+/// The names of a process's threads, without the workers that the kernel adds for io_uring.
+fn threads(pid: u32) -> Vec<String> {
+    let tasks = std::fs::read_dir(format!("/proc/{pid}/task")).unwrap().flatten();
+    let names = tasks.filter_map(|task| std::fs::read_to_string(task.path().join("comm")).ok());
+    names.filter(|name| !name.starts_with("iou-")).collect()
+}
+
+#[test]
+fn more_shards_take_no_more_threads_on_either_runtime() {
+    let _permit = permit::exclusive();
+    for io in ["auto", "epoll"] {
+        let port = free_ports(1);
+        let mut shards =
+            Shards::plan(2, 1, &format!("--io {io} --http-port {port} --loglevel debug"));
+        shards.start_next();
+        shards.options = format!("--io {io}");
+        shards.start_next();
+        shards.wait_until_ready();
+        let node = &shards.shards[0].nodes[0];
+        let (pid, before) = (node.pid(), threads(node.pid()));
+        let is_epoll = node.info("multiplexing_api").unwrap() == "epoll";
+        let line = if is_epoll { "tasks run on tokio" } else { "tasks run on glommio" };
+        assert!(node.log().contains(line), "{}", node.log());
+
+        let [.., last] = [1; 3].map(|nodes| shards.add(nodes));
+        let key = shards.key_in(0);
+        let (mut source, mut target) = (shards.shards[0].client(0), shards.shards[last].client(0));
+        source.call(&format!("SETRANGE {key} 4000000 x"));
+        let id = target.call("CLUSTER MYID").text();
+        source.call(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 8191 NODE {id}"));
+        poll_until("the live page finds the key in the last shard", || {
+            let state: Value = serde_json::from_str(&await_http(port, "/status", 200)).unwrap();
+            (state["shards"][last]["status"]["keys"] == 1).then_some(())
+        });
+        let after = threads(pid);
+        assert!(after.len() <= before.len(), "{before:?} became {after:?}");
+    }
+}

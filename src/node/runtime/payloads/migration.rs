@@ -1,4 +1,4 @@
-//! What the apply role and the thread that sends a slot migration exchange.
+//! What the apply role and the task that sends a slot migration exchange.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicUsize;
 use crate::shard::{JobId, Progress};
 
 pub enum Order {
-    /// Start to produce the data of a job. It ends when the thread drops the receiver.
+    /// Start to produce the data of a job. It ends when the task drops the receiver.
     Begin(Box<Feed>),
     /// The queue has room again, or its receiver is gone.
     Wake,
@@ -20,7 +20,7 @@ pub struct Feed {
     pub backlog: Arc<Backlog>,
 }
 
-/// The bytes that the thread has yet to send.
+/// The bytes that the task has yet to send.
 #[derive(Default)]
 pub struct Backlog {
     /// The pieces in the queue. The apply role adds none while they exceed

@@ -8,7 +8,8 @@ use crate::limits::{
     MIGRATION_BUSY_MS, MIGRATION_CATCH_UP_MS, MIGRATION_FROZEN_MS, MIGRATION_SILENCE_MS,
     MIGRATION_WINDOW_BYTES,
 };
-use crate::node::sharding::link::{Link, LinkError, Target};
+use crate::node::sharding::link::{LinkError, ShardLink, Target};
+use crate::node::tasks::sleep;
 use crate::shard::{self, JobId, Outgoing, Refusal, Request, View};
 
 /// The slots are frozen once the target is at most this far behind, which takes it about a
@@ -49,29 +50,29 @@ pub(super) fn at_target(error: LinkError) -> String {
 }
 
 /// Runs a queued job. After an error, the caller must abort it.
-pub(super) fn run(node: &Node, own: &mut Link, queued: &Outgoing) -> Result {
+pub(super) async fn run(node: &Node, own: &mut ShardLink, queued: &Outgoing) -> Result {
     let (id, began) = (queued.id, Instant::now());
-    let view = own.apply(&Request::Start { id }).map_err(at_source)?;
+    let view = own.apply(&Request::Start { id }).await.map_err(at_source)?;
     let job = started(node, id)?;
     log::info!("migrating slots {} to shard {}", job.slots, job.target);
     let timeout = Duration::from_millis(MIGRATION_SILENCE_MS);
     let mut target = node.link(Target::Shard(job.target.clone())).with_timeout(timeout);
-    offer(node, &mut target, &job, view)?;
+    offer(node, &mut target, &job, view).await?;
 
-    let mut units = Units::begin(node, &mut target, id)?;
-    copy(node, own, &mut units, id)?;
+    let mut units = Units::begin(node, &mut target, id).await?;
+    copy(node, own, &mut units, id).await?;
 
     let frozen = Instant::now();
-    own.apply(&Request::Freeze { id }).map_err(at_source)?;
-    let sealed = units.seal(frozen + Duration::from_millis(MIGRATION_FROZEN_MS))?;
+    own.apply(&Request::Freeze { id }).await.map_err(at_source)?;
+    let sealed = units.seal(frozen + Duration::from_millis(MIGRATION_FROZEN_MS)).await?;
     let progress = units.progress();
     drop(units);
-    let view = own.apply(&Request::Learn { view: sealed, to: None }).map_err(at_source)?;
+    let view = own.apply(&Request::Learn { view: sealed, to: None }).await.map_err(at_source)?;
     if view.map.slots_of(&view.name).overlaps(&job.slots) {
         return Err(ENDED.to_owned());
     }
     // Gossip would do the rest too, but the clients are waiting.
-    let served = target.apply(&Request::Learn { view, to: Some(job.incarnation.cluster) });
+    let served = target.apply(&Request::Learn { view, to: Some(job.incarnation.cluster) }).await;
     log::info!(
         "migrated slots {} to shard {}: {} keys and {} bytes in {} ms, with a pause of {} ms",
         job.slots,
@@ -81,7 +82,9 @@ pub(super) fn run(node: &Node, own: &mut Link, queued: &Outgoing) -> Result {
         began.elapsed().as_millis(),
         frozen.elapsed().as_millis()
     );
-    let _ = served.and_then(|view| own.apply(&Request::Learn { view, to: None }));
+    if let Ok(view) = served {
+        let _ = own.apply(&Request::Learn { view, to: None }).await;
+    }
     Ok(())
 }
 
@@ -92,14 +95,14 @@ fn started(node: &Node, id: JobId) -> Result<Outgoing> {
 }
 
 /// Waits until the target accepts the job. The request can safely be repeated.
-fn offer(node: &Node, target: &mut Link, job: &Outgoing, view: View) -> Result {
+async fn offer(node: &Node, target: &mut ShardLink, job: &Outgoing, view: View) -> Result {
     let Outgoing { id, epoch, incarnation, .. } = *job;
     let slots = job.slots.clone();
     let accept = Request::Accept { id, slots, epoch, view, to: incarnation.cluster };
     let (began, mut answered) = (Instant::now(), Instant::now());
     let mut pause = Duration::from_millis(2);
     loop {
-        let Err(error) = target.apply(&accept) else { return Ok(()) };
+        let Err(error) = target.apply(&accept).await else { return Ok(()) };
         let is_hopeless = match &error {
             LinkError::Refused(text) if *text == Refusal::Busy.to_string() => {
                 answered = Instant::now();
@@ -113,17 +116,17 @@ fn offer(node: &Node, target: &mut Link, job: &Outgoing, view: View) -> Result {
         if is_hopeless {
             return Err(at_target(error));
         }
-        std::thread::sleep(pause);
+        sleep(pause).await;
         pause = (2 * pause).min(2 * POLL_INTERVAL);
         started(node, id)?;
     }
 }
 
 /// Sends the keys and their changes, until the target has nearly caught up.
-fn copy(node: &Node, own: &mut Link, units: &mut Units<'_>, id: JobId) -> Result {
+async fn copy(node: &Node, own: &mut ShardLink, units: &mut Units<'_>, id: JobId) -> Result {
     let mut reported = Instant::now();
     loop {
-        units.step(POLL_INTERVAL)?;
+        units.step(POLL_INTERVAL).await?;
         let following = units.copied_at().map(|at| at.elapsed());
         let lag_max =
             |time| if time < STRICT_LAG_TIME { LAG_BYTES } else { MIGRATION_WINDOW_BYTES };
@@ -131,7 +134,7 @@ fn copy(node: &Node, own: &mut Link, units: &mut Units<'_>, id: JobId) -> Result
         if is_near || reported.elapsed() >= PROGRESS_INTERVAL {
             started(node, id)?;
             let (id, progress) = (shard::encode(&id), shard::encode(&units.progress()));
-            own.call(&[b"RAFT.SHARD", b"PROGRESS", &id, &progress]).map_err(at_source)?;
+            own.call(&[b"RAFT.SHARD", b"PROGRESS", &id, &progress]).await.map_err(at_source)?;
             reported = Instant::now();
         }
         if is_near {

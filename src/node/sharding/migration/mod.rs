@@ -1,4 +1,4 @@
-//! Carries out slot migrations. Two threads exist while the shard has jobs, and act while this node
+//! Carries out slot migrations. Two tasks exist while the shard has jobs, and act while this node
 //! leads: one sends the queued jobs in turn (`job`), and one discards a copy whose source has gone
 //! silent.
 //!
@@ -13,15 +13,15 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::{Acquire, SeqCst};
 use std::time::{Duration, Instant};
 
-use super::link::{Link, Target};
+use super::link::{ShardLink, Target};
 use crate::limits::MIGRATION_SILENCE_MS;
 use crate::node::runtime::mailbox::{Mailbox, ToApply};
 use crate::node::runtime::settings::SharedSettings;
 use crate::node::runtime::shared::Shared;
+use crate::node::tasks::{Queue, timeout};
 use crate::shard::{JobId, Request, Shard, Stage};
-use crate::sys;
 
-/// How often a thread checks whether this node leads, and retries a request.
+/// How often a task checks whether this node leads, and retries a request.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Giving up on a slow log gains nothing, since the abort has to go through the same log.
@@ -29,12 +29,15 @@ const OWN_TIMEOUT: Duration = Duration::from_secs(60);
 
 const LEADER_CHANGED: &str = "the leader of the source shard changed";
 
-/// Starts the threads when there is work for them.
-pub struct Threads {
+/// Starts the tasks when there is work for them.
+pub struct Duties {
     node: Node,
     is_sending: Arc<AtomicBool>,
     is_watching: Arc<AtomicBool>,
 }
+
+/// Its name in earlier releases.
+pub use Duties as Threads;
 
 #[derive(Clone)]
 struct Node {
@@ -43,20 +46,20 @@ struct Node {
     apply: Mailbox<ToApply>,
 }
 
-/// The work of one thread.
-trait Duty {
-    const NAME: &str;
+/// The work of one task.
+trait Duty: 'static {
+    const QUEUE: Queue;
 
     fn new(node: &Node) -> Self;
 
     fn is_needed(shard: &Shard) -> bool;
 
     /// Called on the leader after each change of the state, and at [`POLL_INTERVAL`].
-    fn step(&mut self, node: &Node, shard: &Shard);
+    async fn step(&mut self, node: &Node, shard: &Shard);
 }
 
-impl Threads {
-    /// `apply` must be usable from any thread.
+impl Duties {
+    /// `apply` must be usable from any task.
     pub fn new(
         shared: Arc<Shared>,
         settings: Arc<SharedSettings>,
@@ -74,8 +77,8 @@ impl Threads {
 }
 
 impl Node {
-    fn link(&self, target: Target) -> Link {
-        Link::new(&self.shared, &self.settings, target)
+    fn link(&self, target: Target) -> ShardLink {
+        ShardLink::new(&self.shared, &self.settings, target)
     }
 
     fn leads(&self) -> bool {
@@ -91,40 +94,40 @@ impl Node {
             return;
         }
         let (node, flag) = (self.clone(), Arc::clone(is_running));
-        let run = move || {
-            node.run::<D>();
+        let run = async move || {
+            node.run::<D>().await;
             flag.store(false, SeqCst);
             // A job may have been added just now.
             node.start::<D>(&flag);
         };
-        if let Err(error) = sys::spawn(D::NAME, run) {
-            log::error!("cannot start a thread for slot migrations: {error}");
+        if let Err(error) = self.shared.spawn(D::QUEUE, run) {
+            log::error!("cannot start a task for slot migrations: {error}");
             is_running.store(false, SeqCst);
         }
     }
 
-    fn run<D: Duty>(&self) {
+    async fn run<D: Duty>(&self) {
         let (mut duty, sharding) = (None, &self.shared.sharding);
         loop {
             let seen = sharding.changes();
             let Some(shard) = self.shard_for::<D>() else { return };
             match self.leads() {
-                true => duty.get_or_insert_with(|| D::new(self)).step(self, &shard),
+                true => duty.get_or_insert_with(|| D::new(self)).step(self, &shard).await,
                 false => duty = None,
             }
-            sharding.wait(seen, POLL_INTERVAL);
+            timeout(POLL_INTERVAL, sharding.changed(seen)).await;
         }
     }
 }
 
 struct Source {
-    own: Link,
+    own: ShardLink,
     /// The last job that failed, and why.
     failure: Option<(JobId, String)>,
 }
 
 impl Duty for Source {
-    const NAME: &str = "migration";
+    const QUEUE: Queue = Queue::Bulk;
 
     fn new(node: &Node) -> Self {
         Self { own: node.link(Target::Own).with_timeout(OWN_TIMEOUT), failure: None }
@@ -134,39 +137,39 @@ impl Duty for Source {
         shard.outgoing().iter().any(|job| job.stage != Stage::HandedOver)
     }
 
-    fn step(&mut self, node: &Node, shard: &Shard) {
+    async fn step(&mut self, node: &Node, shard: &Shard) {
         if let Some(job) = shard.sending() {
-            return self.abort(job.id);
+            return self.abort(job.id).await;
         }
         let Some(job) = shard.outgoing().iter().find(|job| job.stage == Stage::Queued) else {
             return;
         };
-        if let Err(reason) = job::run(node, &mut self.own, job) {
+        if let Err(reason) = job::run(node, &mut self.own, job).await {
             let (slots, target) = (&job.slots, &job.target);
             log::warn!("stopped migrating slots {slots} to shard {target}: {reason}");
             self.failure = Some((job.id, reason));
-            self.abort(job.id);
+            self.abort(job.id).await;
         }
     }
 }
 
 impl Source {
     /// If this fails, the next step still finds the job and tries again.
-    fn abort(&mut self, id: JobId) {
+    async fn abort(&mut self, id: JobId) {
         let known = self.failure.as_ref().filter(|(failed, _)| *failed == id);
         let reason = known.map_or(LEADER_CHANGED, |(_, reason)| reason).to_owned();
-        let _ = self.own.apply(&Request::Abort { id, reason });
+        let _ = self.own.apply(&Request::Abort { id, reason }).await;
     }
 }
 
 struct Watchdog {
-    own: Link,
+    own: ShardLink,
     /// The job and its number of units, and since when they have not changed.
     seen: Option<((JobId, u64), Instant)>,
 }
 
 impl Duty for Watchdog {
-    const NAME: &str = "migration-in";
+    const QUEUE: Queue = Queue::Control;
 
     fn new(node: &Node) -> Self {
         Self { own: node.link(Target::Own), seen: None }
@@ -176,7 +179,7 @@ impl Duty for Watchdog {
         shard.incoming().is_some() && shard.view().sealed.is_none()
     }
 
-    fn step(&mut self, _: &Node, shard: &Shard) {
+    async fn step(&mut self, _: &Node, shard: &Shard) {
         let Some(job) = shard.incoming() else { return };
         self.seen.take_if(|(position, _)| *position != (job.id, job.units));
         let (_, since) = self.seen.get_or_insert(((job.id, job.units), Instant::now()));
@@ -185,7 +188,7 @@ impl Duty for Watchdog {
         }
         let seconds = MIGRATION_SILENCE_MS / 1000;
         let reason = format!("the source shard has sent nothing for {seconds} seconds");
-        if self.own.apply(&Request::Discard { id: job.id, reason: reason.clone() }).is_ok() {
+        if self.own.apply(&Request::Discard { id: job.id, reason: reason.clone() }).await.is_ok() {
             log::warn!("discarded the copy of slots {} from {}: {reason}", job.slots, job.source);
         }
     }

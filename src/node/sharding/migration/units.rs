@@ -5,8 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::{AcqRel, Relaxed};
 use std::time::{Duration, Instant};
 
-use flume::RecvTimeoutError;
-
 use super::Node;
 use super::job::{ENDED, Result, at_target};
 use crate::client::Reply;
@@ -16,7 +14,8 @@ use crate::limits::{
 };
 use crate::node::runtime::mailbox::ToApply;
 use crate::node::runtime::payloads::migration::{Backlog, Feed, Item, Order};
-use crate::node::sharding::link::Link;
+use crate::node::sharding::link::ShardLink;
+use crate::node::tasks;
 use crate::shard::{self, JobId, Progress, Request, View};
 
 /// Without data, an empty unit is sent at this interval.
@@ -27,7 +26,7 @@ const UNITS_IN_FLIGHT_MAX: usize = 64;
 
 pub(super) struct Units<'a> {
     node: &'a Node,
-    target: &'a mut Link,
+    target: &'a mut ShardLink,
     id: JobId,
     items: flume::Receiver<Item>,
     backlog: Arc<Backlog>,
@@ -43,7 +42,7 @@ pub(super) struct Units<'a> {
 
 impl<'a> Units<'a> {
     /// Asks the target how much room it has, and then has the apply role start.
-    pub fn begin(node: &'a Node, target: &'a mut Link, id: JobId) -> Result<Self> {
+    pub async fn begin(node: &'a Node, target: &'a mut ShardLink, id: JobId) -> Result<Self> {
         let (sender, items) = flume::unbounded();
         let (backlog, in_flight, progress) = Default::default();
         let mut units = Self {
@@ -59,9 +58,13 @@ impl<'a> Units<'a> {
             copied_at: None,
             is_complete: false,
         };
-        units.send(&[])?;
-        let feed =
-            Feed { id, room: units.receive()?, items: sender, backlog: Arc::clone(&units.backlog) };
+        units.send(&[]).await?;
+        let feed = Feed {
+            id,
+            room: units.receive().await?,
+            items: sender,
+            backlog: Arc::clone(&units.backlog),
+        };
         node.apply.send(ToApply::Migration(Order::Begin(Box::new(feed))));
         Ok(units)
     }
@@ -82,28 +85,32 @@ impl<'a> Units<'a> {
     }
 
     /// Sends a unit, or reads a reply, or waits for data for up to `timeout`.
-    pub fn step(&mut self, timeout: Duration) -> Result {
+    pub async fn step(&mut self, timeout: Duration) -> Result {
         match self.is_window_full() || self.items.is_empty() && !self.in_flight.is_empty() {
-            true => self.receive().map(drop),
-            false => self.send_next(timeout),
+            true => self.receive().await.map(drop),
+            false => self.send_next(timeout).await,
         }
     }
 
     /// Sends the rest and has the target seal its copy, all in one round trip if the window allows.
     /// Returns the target's view. Precondition: the slots are frozen.
-    pub fn seal(&mut self, deadline: Instant) -> Result<View> {
+    pub async fn seal(&mut self, deadline: Instant) -> Result<View> {
         while !self.is_complete {
             let left = self.limit_wait(deadline)?;
-            if self.is_window_full() { self.receive().map(drop) } else { self.send_next(left) }?;
+            if self.is_window_full() {
+                self.receive().await.map(drop)
+            } else {
+                self.send_next(left).await
+            }?;
         }
         let seal = shard::encode(&Request::Seal { id: self.id, units: self.count });
-        self.target.send(&[b"RAFT.SHARD", b"APPLY", &seal]).map_err(at_target)?;
+        self.target.send(&[b"RAFT.SHARD", b"APPLY", &seal]).await.map_err(at_target)?;
         while !self.in_flight.is_empty() {
             self.limit_wait(deadline)?;
-            self.receive()?;
+            self.receive().await?;
         }
         self.limit_wait(deadline)?;
-        let view = match self.target.receive().map_err(at_target)? {
+        let view = match self.target.receive().await.map_err(at_target)? {
             Reply::Bulk(bytes) => shard::decode::<View>(&bytes).ok().filter(View::is_valid),
             _ => None,
         };
@@ -127,11 +134,9 @@ impl<'a> Units<'a> {
     }
 
     /// Joins the queued pieces into a unit.
-    fn send_next(&mut self, timeout: Duration) -> Result {
-        let mut next = match self.items.recv_timeout(timeout) {
-            Err(RecvTimeoutError::Disconnected) => return Err(ENDED.to_owned()),
-            received => received.ok(),
-        };
+    async fn send_next(&mut self, timeout: Duration) -> Result {
+        let received = tasks::timeout(timeout, self.items.recv_async()).await;
+        let mut next = received.transpose().map_err(|_| ENDED)?;
         let mut payload = Vec::new();
         while let Some(item) = next {
             match item {
@@ -152,13 +157,15 @@ impl<'a> Units<'a> {
             self.node.apply.send(ToApply::Migration(Order::Wake));
         }
         let is_due = !payload.is_empty() || self.sent_at.elapsed() >= KEEPALIVE_INTERVAL;
-        if is_due { self.send(&payload) } else { Ok(()) }
+        if is_due { self.send(&payload).await } else { Ok(()) }
     }
 
-    fn send(&mut self, payload: &[u8]) -> Result {
+    async fn send(&mut self, payload: &[u8]) -> Result {
+        // Gossip that is ready goes first.
+        tasks::yield_now().await;
         let (id, number) = (shard::encode(&self.id), self.count.to_string());
         let argv: [&[u8]; 5] = [b"RAFT.SHARD", b"UNIT", &id, number.as_bytes(), payload];
-        self.target.send(&argv).map_err(at_target)?;
+        self.target.send(&argv).await.map_err(at_target)?;
         (self.count, self.sent_at) = (self.count + 1, Instant::now());
         self.in_flight.push_back(payload.len());
         self.progress.bytes += payload.len() as u64;
@@ -166,9 +173,9 @@ impl<'a> Units<'a> {
     }
 
     /// Reads the reply to the oldest unit, which is the room that the target has left.
-    fn receive(&mut self) -> Result<usize> {
+    async fn receive(&mut self) -> Result<usize> {
         self.in_flight.pop_front();
-        match self.target.receive().map_err(at_target)? {
+        match self.target.receive().await.map_err(at_target)? {
             Reply::Integer(room) => Ok(usize::try_from(room).unwrap_or(0)),
             _ => Err(at_target(self.target.fail_unexpected())),
         }
