@@ -67,12 +67,8 @@ impl NetRole {
             mut pending,
         } = replies;
         if let Some(published) = published {
-            fan_out::publish(
-                &mut self.memory(),
-                ring,
-                &published.content,
-                Some((pending.ticket, &segments)),
-            );
+            let own = Some((pending.ticket, &segments[..]));
+            fan_out::publish(&mut self.memory(), ring, &published.content, own);
             pending.defers_pushes = true;
         }
         command_stats::record_pass_latency(&pending, &self.env);

@@ -9,8 +9,6 @@
 
 mod backend;
 pub mod client;
-#[cfg(test)]
-mod tests;
 mod timer;
 
 use std::io;
@@ -142,3 +140,6 @@ pub async fn unblock<T: Send + 'static>(
     })?;
     output.await.map_err(io::Error::other)
 }
+
+#[cfg(test)]
+mod tests;

@@ -52,7 +52,8 @@ fn a_busy_bulk_task_lets_control_tasks_go_first() {
                 let order = Rc::clone(&order);
                 Task::start(queue, async move {
                     for _ in 0..turns {
-                        std::thread::sleep(SHORT / 10);
+                        let began = Instant::now();
+                        while began.elapsed() < SHORT / 10 {}
                         order.borrow_mut().push(mark);
                         yield_now().await;
                     }
