@@ -123,18 +123,10 @@ fn a_long_key_is_repeated_only_for_as_many_bytes_of_items() {
 }
 
 #[test]
-fn releasing_a_deleted_entry_resends_only_a_small_stream() {
-    for (bytes, is_resent) in [(10, true), (100_000, false)] {
-        let mut engine = recording();
-        engine.keyspace.record_effects(1 << 20);
-        let add = format!("XADD x 2 f {}", "v".repeat(bytes));
-        for line in ["XADD x 1 f v", &add, "XGROUP CREATE x g 0", "XCLAIM x g c 0 1 FORCE"] {
-            effects_of(&mut engine, line);
-        }
-        effects_of(&mut engine, "XDEL x 1");
-        assert_eq!(
-            effects_of(&mut engine, "XNACK x g FAIL IDS 1 1").contains("RESTORE"),
-            is_resent
-        );
+fn releasing_a_deleted_entry_resends_the_stream() {
+    let mut engine = recording();
+    for line in ["XADD x 1 f v", "XGROUP CREATE x g 0", "XCLAIM x g c 0 1 FORCE", "XDEL x 1"] {
+        effects_of(&mut engine, line);
     }
+    assert!(effects_of(&mut engine, "XNACK x g FAIL IDS 1 1").contains("RESTORE"));
 }

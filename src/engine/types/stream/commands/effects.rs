@@ -9,9 +9,6 @@ use crate::engine::keyspace::Removed;
 use crate::engine::keyspace::effects::CommandWriter;
 use crate::engine::types::stream::{Group, Stream, StreamId};
 
-/// The largest stream that is sent in full for a change that no Redis 7.0 command can express.
-const RESENT_BYTES_MAX: usize = 64 << 10;
-
 fn named(edit: &Edit<'_>, from: usize) -> impl Iterator<Item = StreamId> {
     edit.arguments[from..].iter().filter_map(|id| parse_id(id, 0).ok())
 }
@@ -44,13 +41,12 @@ pub(super) fn read(writer: &mut CommandWriter<'_>, edit: &Edit<'_>) -> Option<()
     deliver(writer, edit, reader_of(edit), replied(edit))
 }
 
-/// No Redis 7.0 command can update the pending state of a deleted entry. Its owner matters too
-/// little to resend a large stream, since the next claim drops the entry.
+/// No Redis 7.0 command can update the pending state of a deleted entry, so that resends the stream.
 pub(super) fn release(writer: &mut CommandWriter<'_>, edit: &Edit<'_>) -> Option<()> {
     let (stream, name) = (edit.value::<Stream>()?, edit.arguments[1]);
     let group = stream.groups.get(name)?;
     let is_dangling = |id| group.delivery(id).is_some() && stream.log.get(id).is_none();
-    if edit.after.logical_bytes() <= RESENT_BYTES_MAX && named(edit, 5).any(is_dangling) {
+    if named(edit, 5).any(is_dangling) {
         return None;
     }
     deliver(writer, edit, (name, None), named(edit, 5))

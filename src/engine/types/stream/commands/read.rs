@@ -342,10 +342,12 @@ pub(super) fn xreadgroup(context: &mut Context<'_>, arguments: &[&[u8]]) -> Resu
     let streams = request.streams(context)?;
     for &(key, start) in &streams {
         let (names, noack) = ([key, group_name, consumer], request.noack);
+        // Claimed entries may fill the whole reply, and then nothing new becomes pending.
+        if start != Start::Undelivered || request.claim_ms.is_some() {
+            drain::admit(context, names, 0, noack)?;
+        }
         if start == Start::Undelivered {
             request.count = drain::admit(context, names, request.count, noack)?;
-        } else {
-            drain::admit(context, names, 0, noack)?;
         }
     }
     request.check_room(context, &streams)?;

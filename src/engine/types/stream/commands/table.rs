@@ -154,7 +154,7 @@ static COMMANDS: &[CommandSpec] = &[
         .amplifies().replayed().costs(Bounded(cost::claim)).sends(Parts(effects::read))
         .samples(&["GROUP 1 worker COUNT 1 STREAMS k > | XADD k {} f v", "GROUP 1 1 STREAMS k 0",
             "GROUP 1 worker COUNT 3 BLOCK 0 CLAIM 9999 STREAMS k >",
-            "GROUP 1 2 COUNT 3 CLAIM 0 STREAMS k >"]),
+            "GROUP 1 2 COUNT 1 CLAIM 0 STREAMS k >", "GROUP 1 2 COUNT 3 CLAIM 0 STREAMS k >"]),
     CommandSpec::engine("xrevrange", -4, Flags::READONLY, Keys::FIRST, xrevrange,
         docs("5.0.0", PER_READ,
             "Reads the entries between two ids, newest first."))
