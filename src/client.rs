@@ -18,11 +18,11 @@ const ARRAY_LEN_MAX: usize = 4096;
 pub(crate) const RESERVE_REQUEST: &[u8] = b"*0\r\n";
 
 /// Encodes a request.
-pub fn encode(words: &[&[u8]]) -> Vec<u8> {
-    let mut request = format!("*{}\r\n", words.len()).into_bytes();
-    for word in words {
-        request.extend_from_slice(format!("${}\r\n", word.len()).as_bytes());
-        request.extend_from_slice(word);
+pub fn encode(args: &[&[u8]]) -> Vec<u8> {
+    let mut request = format!("*{}\r\n", args.len()).into_bytes();
+    for arg in args {
+        request.extend_from_slice(format!("${}\r\n", arg.len()).as_bytes());
+        request.extend_from_slice(arg);
         request.extend_from_slice(b"\r\n");
     }
     request
@@ -106,15 +106,15 @@ impl Client {
         Self { asks_for_reserve: true, ..self }
     }
 
-    pub fn call(&mut self, words: &[&str]) -> Result<Reply, ClientError> {
-        let words: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
-        self.send(&words)?;
+    pub fn call(&mut self, args: &[&str]) -> Result<Reply, ClientError> {
+        let args: Vec<&[u8]> = args.iter().map(|arg| arg.as_bytes()).collect();
+        self.send(&args)?;
         self.receive()
     }
 
     /// Sends a request. [`Client::receive`] returns its reply.
-    pub fn send(&mut self, words: &[&[u8]]) -> Result<(), ClientError> {
-        self.send_encoded(&encode(words))
+    pub fn send(&mut self, args: &[&[u8]]) -> Result<(), ClientError> {
+        self.send_encoded(&encode(args))
     }
 
     /// Sends a pipeline of requests that were built with [`encode`].
@@ -191,7 +191,7 @@ mod tests {
     use super::*;
 
     /// Answers the first request with `reply`, and returns the request.
-    fn call(words: &[&str], reply: &'static [u8]) -> (String, Result<Reply, ClientError>) {
+    fn call(args: &[&str], reply: &'static [u8]) -> (String, Result<Reply, ClientError>) {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         let server = thread::spawn(move || {
@@ -202,7 +202,7 @@ mod tests {
             String::from_utf8(request[..length].to_vec()).unwrap()
         });
         let mut client = Client::connect(address, Duration::from_secs(10)).unwrap();
-        let reply = client.call(words);
+        let reply = client.call(args);
         (server.join().unwrap(), reply)
     }
 

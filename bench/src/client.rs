@@ -57,23 +57,23 @@ impl Client {
     }
 
     /// Sends one command and returns its reply as text; an error reply is an error.
-    pub fn call(&mut self, words: &[&str]) -> Result<String, ClientError> {
-        self.queue(words);
+    pub fn call(&mut self, args: &[&str]) -> Result<String, ClientError> {
+        self.queue(args);
         self.send()?;
         self.receive()
     }
 
     /// Like [`Client::call`], for a reply that is a binary string.
-    pub fn call_for_bytes(&mut self, words: &[&str]) -> Result<Vec<u8>, ClientError> {
-        match self.connection.call(words).map_err(|error| ClientError::at(self.port, error))? {
+    pub fn call_for_bytes(&mut self, args: &[&str]) -> Result<Vec<u8>, ClientError> {
+        match self.connection.call(args).map_err(|error| ClientError::at(self.port, error))? {
             Reply::Bulk(bytes) => Ok(bytes),
             other => Err(ClientError::Unexpected { port: self.port, line: format!("{other:?}") }),
         }
     }
 
     /// Queues a command for [`Client::send`].
-    pub fn queue(&mut self, words: &[&str]) {
-        let arguments: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
+    pub fn queue(&mut self, args: &[&str]) {
+        let arguments: Vec<&[u8]> = args.iter().map(|arg| arg.as_bytes()).collect();
         self.request.extend(client::encode(&arguments));
     }
 

@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_bucket_has_the_longest_latency_under_way_in_it() {
+    fn each_bucket_has_the_longest_latency_in_flight() {
         let from = Instant::now();
         let ms = Duration::from_millis;
         let sample = |at, latency| Sample { sent: from + ms(at), latency: ms(latency) };

@@ -244,7 +244,7 @@ impl Session<'_> {
                     break;
                 }
             }
-            self.tell_rates(&outcomes[from..]);
+            self.report_rates(&outcomes[from..]);
         } else if let Some(objective) = &self.options.slo {
             self.search(title, &load, objective, outcomes)?;
         } else {
@@ -265,7 +265,7 @@ impl Session<'_> {
             print(&text::rates_head());
         }
         let mut capacity = self.measure(title, load.clone())?;
-        self.tell_trial(&capacity);
+        self.report_trial(&capacity);
         let mut is_complete = !capacity.measured.was_interrupted;
         let mut search = Search::new(capacity.measured.rate());
         let mut trials = Vec::new();
@@ -277,14 +277,14 @@ impl Session<'_> {
                 search.record(is_kept);
                 outcome.searched = Some(Searched::Trial { is_kept });
             }
-            self.tell_trial(&outcome);
+            self.report_trial(&outcome);
             trials.push(outcome);
         }
         let max_rate = search.best();
         let has_faults = |it: &&Outcome| it.verified.is_some_and(|found| found.has_faults());
         let faulty = trials.iter().chain([&capacity]).find(has_faults);
         let best = trials.iter().rfind(|trial| trial.measured.asked_rate == max_rate);
-        tell_doubts(faulty.or(best).or(trials.last()).unwrap_or(&capacity));
+        report_doubts(faulty.or(best).or(trials.last()).unwrap_or(&capacity));
         let rate = max_rate.map_or("at no rate".into(), |it| format!("up to {it:.0} requests/s"));
         let doubt = if is_complete { "" } else { " so far: the search was interrupted" };
         let say = if self.form == Form::Csv { tell } else { print };
@@ -296,7 +296,7 @@ impl Session<'_> {
         Ok(())
     }
 
-    fn tell_trial(&self, outcome: &Outcome) {
+    fn report_trial(&self, outcome: &Outcome) {
         print(&if self.form == Form::Csv { csv::row(outcome) } else { text::rate(outcome) });
     }
 
@@ -333,12 +333,12 @@ impl Session<'_> {
             tell(&text::quiet(&outcome));
         }
         if self.form != Form::Full {
-            tell_doubts(&outcome);
+            report_doubts(&outcome);
         }
         Ok(outcome)
     }
 
-    fn tell_rates(&self, outcomes: &[Outcome]) {
+    fn report_rates(&self, outcomes: &[Outcome]) {
         if self.form != Form::Csv {
             print(&text::rates(outcomes));
         }
@@ -621,7 +621,7 @@ fn shell_event(event: ShellEvent) -> Event {
     Event { at: event.at, act: Box::new(act) }
 }
 
-fn tell_doubts(outcome: &Outcome) {
+fn report_doubts(outcome: &Outcome) {
     if outcome.measured.totals.errors.total() > 0 {
         tell(&text::errors(outcome));
     }

@@ -173,9 +173,9 @@ pub fn signal(pid: u32, signal: Signal) {
     }
 }
 
-/// Waits until a node reports that it is the leader. Returns `None` after the timeout `patience`.
-pub fn await_leader(nodes: &[Node], patience: Duration) -> Option<Node> {
-    let deadline = Instant::now() + patience;
+/// Waits until a node reports that it is the leader. Returns `None` after the timeout `timeout`.
+pub fn await_leader(nodes: &[Node], timeout: Duration) -> Option<Node> {
+    let deadline = Instant::now() + timeout;
     let mut clients: Vec<Option<Client>> = nodes.iter().map(|_| None).collect();
     loop {
         for (node, client) in nodes.iter().zip(&mut clients) {
@@ -219,8 +219,8 @@ fn parse_node(line: &str) -> Option<Node> {
 fn own_server() -> io::Result<PathBuf> {
     // Without `/proc`, fall back to `argv[0]`.
     let named = |error| std::env::args_os().next().map(PathBuf::from).ok_or(error);
-    let beside_us = std::env::current_exe().or_else(named)?.with_file_name("mayfly");
-    Ok(if beside_us.exists() { beside_us } else { PathBuf::from("mayfly") })
+    let sibling = std::env::current_exe().or_else(named)?.with_file_name("mayfly");
+    Ok(if sibling.exists() { sibling } else { PathBuf::from("mayfly") })
 }
 
 /// Finds `count` consecutive free ports whose peer ports are free too, and returns the first.

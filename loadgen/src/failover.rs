@@ -26,7 +26,7 @@ use crate::units::parse_count;
 
 /// Timeout for a new leader, long enough for several election rounds. The wait also ends with the
 /// run.
-const NEW_LEADER_PATIENCE: Duration = Duration::from_secs(10);
+const NEW_LEADER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Start a local cluster, kill or pause its leader under load, and write an HTML report.
 ///
@@ -124,7 +124,7 @@ pub fn run(options: &FailoverOptions) -> Result<(), FailoverError> {
         io: options.io,
     })?;
     let nodes = cluster.nodes().to_vec();
-    let leader = await_leader(&nodes, NEW_LEADER_PATIENCE).ok_or(FailoverError::NoLeader)?;
+    let leader = await_leader(&nodes, NEW_LEADER_TIMEOUT).ok_or(FailoverError::NoLeader)?;
     for node in &nodes {
         let role = if *node == leader { "leader" } else { "follower" };
         tell(&format!("node {} pid {} at {}: {role}", node.number, node.pid, node.address));
@@ -191,9 +191,9 @@ fn load(options: &FailoverOptions, nodes: &[Node]) -> Load {
 /// Injects the fault into the leader, then records which node is elected next.
 fn fault(options: &FailoverOptions, nodes: Vec<Node>) -> Event {
     let fault = options.fault;
-    let patience = (options.duration - options.at).min(NEW_LEADER_PATIENCE);
+    let timeout = (options.duration - options.at).min(NEW_LEADER_TIMEOUT);
     let act = move |marks: &Marks| {
-        let Some(leader) = await_leader(&nodes, patience) else { return };
+        let Some(leader) = await_leader(&nodes, timeout) else { return };
         let (how, done) = match fault {
             Fault::Kill => (Signal::KILL, "killed"),
             Fault::Pause => (Signal::STOP, "paused"),
@@ -201,7 +201,7 @@ fn fault(options: &FailoverOptions, nodes: Vec<Node>) -> Event {
         signal(leader.pid, how);
         marks.add(MarkKind::Fault, format!("leader, node {}, {done}", leader.number));
         let others: Vec<Node> = nodes.iter().copied().filter(|node| *node != leader).collect();
-        if let Some(new) = await_leader(&others, patience) {
+        if let Some(new) = await_leader(&others, timeout) {
             marks.add(MarkKind::Note, format!("node {} leads", new.number));
         }
     };

@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_the_protocol_is_refused() {
+    fn invalid_resp_is_rejected() {
         for bytes in [
             &b"\r\n"[..],
             b"HTTP/1.1 200 OK\r\n",

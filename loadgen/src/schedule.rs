@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn what_waits_keeps_the_time_at_which_it_was_due() {
+    fn a_delayed_request_keeps_its_scheduled_time() {
         let schedule = Schedule::new(Arrival::Poisson, 1000.0, 0, 1, 3);
         let expected = times(schedule.clone(), 5000);
         let mut backlog = Backlog::new(schedule, 0, u64::MAX, 5000);

@@ -79,9 +79,9 @@ pub(crate) fn log_in(
 
 /// Asks the server whether it has the command `name`.
 pub fn has_command(address: SocketAddr, login: &Login, name: &str) -> Result<bool, ServerError> {
-    let told = log_in(address, login, TIMEOUT)?.call(&["COMMAND", "INFO", name]);
-    let told = told.map_err(|source| ServerError::Connect { address, source })?;
-    Ok(matches!(told, Reply::Array(found) if matches!(found[..], [Reply::Array(_)])))
+    let reported = log_in(address, login, TIMEOUT)?.call(&["COMMAND", "INFO", name]);
+    let reported = reported.map_err(|source| ServerError::Connect { address, source })?;
+    Ok(matches!(reported, Reply::Array(found) if matches!(found[..], [Reply::Array(_)])))
 }
 
 /// Logs in and asks the server for its properties.
@@ -168,7 +168,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_kernel_tells_of_a_process() {
+    fn process_statistics_are_read_from_the_kernel() {
         let own = std::process::id();
         assert!(cpu_time(own).is_some());
         assert!(!allowed_cpus(own).unwrap().is_empty());

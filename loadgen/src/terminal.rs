@@ -28,7 +28,7 @@ pub fn print(text: &str) {
 
 /// Prints a line to stderr. `eprintln!` would panic on a closed pipe.
 pub fn tell(text: &str) {
-    let _nobody_to_tell = writeln!(io::stderr(), "{text}");
+    let _ignored = writeln!(io::stderr(), "{text}");
 }
 
 /// Whether writing to stdout failed for a reason other than a closed pipe.

@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_length_is_refused() {
+    fn invalid_lengths_are_rejected() {
         for text in [
             "0",
             "",
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn lengths_are_told_as_they_were_given() {
+    fn lengths_are_printed_as_they_were_given() {
         for text in ["3", "10-1000", "lognormal:200:1.5"] {
             assert_eq!(text.parse::<ValueSizes>().unwrap().to_string(), text);
         }

@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn counters_that_nobody_tells_are_said_to_be_so() {
+    fn unavailable_counters_are_marked() {
         let verified = settle(&[], &Login::default(), vec![counter(3, 1), counter(2, 0)]);
         assert_eq!((verified.untold, verified.acked, verified.has_faults()), (2, 5, false));
     }

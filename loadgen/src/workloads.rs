@@ -598,8 +598,8 @@ command = "EVAL 'return 1' 0 __scan_len__"
             let text = FILE.replacen(from, to, 1);
             assert_ne!(text, FILE, "{from}");
             let error = WorkloadFile::parse("mine.toml", &text).unwrap_err().to_string();
-            let is_told = error.contains("mine.toml") && error.contains(line);
-            assert!(is_told && error.contains(reason), "{from}: {error}");
+            let is_reported = error.contains("mine.toml") && error.contains(line);
+            assert!(is_reported && error.contains(reason), "{from}: {error}");
         }
         let error = WorkloadFile::parse("x", "name = \"x\"\noperations = []").unwrap_err();
         assert!(error.to_string().contains("no operations are defined"), "{error}");

@@ -47,10 +47,10 @@ fn check(name: &str, fault: &str, arguments: &[&str]) {
     }
     assert!(verified["acknowledged"].as_u64().unwrap() > 0, "{verified}");
     assert!(page.contains("A cluster loses its leader") && !page.contains("src="));
-    let told = String::from_utf8(output.stderr).unwrap();
+    let reported = String::from_utf8(output.stderr).unwrap();
     let pids: Vec<&str> =
-        told.lines().filter_map(|line| line.strip_prefix("node ")?.split(' ').nth(2)).collect();
-    assert_eq!(pids.len(), 3, "{told}");
+        reported.lines().filter_map(|line| line.strip_prefix("node ")?.split(' ').nth(2)).collect();
+    assert_eq!(pids.len(), 3, "{reported}");
     assert!(pids.iter().all(|pid| !Path::new("/proc").join(pid).exists()), "{pids:?}");
 }
 

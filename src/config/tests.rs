@@ -190,7 +190,7 @@ fn a_constant_takes_its_own_value_only() {
 }
 
 #[test]
-fn config_set_refuses_in_the_words_of_redis() {
+fn config_set_has_the_error_messages_of_redis() {
     const FAILED: &str = "CONFIG SET failed (possibly related to argument";
     for (name, value, expected) in [
         ("foo", "1", "Unknown option or number of arguments for CONFIG SET - 'foo'".to_owned()),

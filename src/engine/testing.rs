@@ -24,8 +24,8 @@ pub fn engine() -> Engine {
 }
 
 /// Runs a command, given as separate arguments, in database 0 and returns its reply.
-pub fn run_words(engine: &mut Engine, protocol: Protocol, words: &[&[u8]]) -> Vec<u8> {
-    run_words_in(engine, 0, protocol, words)
+pub fn run_words(engine: &mut Engine, protocol: Protocol, args: &[&[u8]]) -> Vec<u8> {
+    run_words_in(engine, 0, protocol, args)
 }
 
 /// Like [`run_words`], in the given database.
@@ -33,10 +33,10 @@ pub fn run_words_in(
     engine: &mut Engine,
     database: u8,
     protocol: Protocol,
-    words: &[&[u8]],
+    args: &[&[u8]],
 ) -> Vec<u8> {
-    let id = lookup(words[0]).unwrap_or_else(|| panic!("no command {}", words[0].escape_ascii()));
-    let command = Command::new(id, database, words[1..].iter().copied().collect());
+    let id = lookup(args[0]).unwrap_or_else(|| panic!("no command {}", args[0].escape_ascii()));
+    let command = Command::new(id, database, args[1..].iter().copied().collect());
     let mut reply = Reply::new(protocol);
     let now_ms = engine.keyspace.clock_ms();
     engine.run(&command, &mut reply, now_ms, &mut Random::new(7));
@@ -113,11 +113,11 @@ pub fn apply(engine: &mut Engine, batch: &Batch) -> String {
 }
 
 /// Applies one command of a session.
-pub fn send(engine: &mut Engine, session: usize, words: &[Vec<u8>]) -> String {
-    let arguments: Vec<&[u8]> = words[1..].iter().map(Vec::as_slice).collect();
+pub fn send(engine: &mut Engine, session: usize, args: &[Vec<u8>]) -> String {
+    let arguments: Vec<&[u8]> = args[1..].iter().map(Vec::as_slice).collect();
     let caller = Caller { session: session as u64, protocol: Protocol::Resp2 };
     let mut batch = Batch::default();
-    batch.push_for(caller, lookup(&words[0]).unwrap(), 0, &arguments);
+    batch.push_for(caller, lookup(&args[0]).unwrap(), 0, &arguments);
     apply(engine, &batch)
 }
 
@@ -188,36 +188,36 @@ pub fn words(line: &str) -> Vec<Vec<u8>> {
                 words.push(quoted(&mut bytes));
             }
             Some(_) => {
-                let mut word = Vec::new();
+                let mut arg = Vec::new();
                 while let Some(byte) = bytes.next_if(|byte| *byte != b' ') {
-                    word.push(byte);
+                    arg.push(byte);
                 }
-                words.push(word);
+                words.push(arg);
             }
         }
     }
 }
 
 fn quoted(bytes: &mut impl Iterator<Item = u8>) -> Vec<u8> {
-    let mut word = Vec::new();
+    let mut arg = Vec::new();
     loop {
         match bytes.next().expect("a quoted word ends with a quote") {
-            b'"' => return word,
+            b'"' => return arg,
             b'\\' => match bytes.next().expect("a backslash escapes something") {
-                b'r' => word.push(b'\r'),
-                b'n' => word.push(b'\n'),
-                b't' => word.push(b'\t'),
-                b'0' => word.push(0),
+                b'r' => arg.push(b'\r'),
+                b'n' => arg.push(b'\n'),
+                b't' => arg.push(b'\t'),
+                b'0' => arg.push(0),
                 b'x' => {
                     let mut digit = || {
                         let digit = bytes.next().expect("two hexadecimal digits");
                         char::from(digit).to_digit(16).expect("a hexadecimal digit") as u8
                     };
-                    word.push(digit() << 4 | digit());
+                    arg.push(digit() << 4 | digit());
                 }
-                other => word.push(other),
+                other => arg.push(other),
             },
-            other => word.push(other),
+            other => arg.push(other),
         }
     }
 }

@@ -12,7 +12,7 @@ fn a_hello_without_a_level_is_of_the_first_release() {
 }
 
 #[test]
-fn a_log_tells_the_level_of_its_last_announcement() {
+fn a_log_has_the_level_of_its_last_announcement() {
     assert_eq!(Level::announced(Seq(0)), Level::FIRST);
     assert_eq!(Level::announced(Level::HIGHEST.to_announce()), Level::HIGHEST);
 }
@@ -37,7 +37,7 @@ fn the_level_rises_to_what_all_members_can_do() {
 }
 
 #[test]
-fn what_is_too_old_or_too_new_is_told_what_to_do() {
+fn an_incompatible_version_is_rejected_with_advice() {
     assert_eq!(Level(2).refuse_member(Level(2)), None);
     let refusal = Level(2).refuse_member(Level::FIRST).unwrap();
     assert!(refusal.ends_with("start it with a newer release"), "{refusal}");

@@ -387,7 +387,7 @@ impl Raft {
             Body::VoteResponse { granted } => self.on_vote_response(from, granted),
             Body::AppendRequest { prev_index, prev_term, commit_index, round, entries } => {
                 if self.on_leader_contact(from) {
-                    self.note_told(commit_index);
+                    self.note_commit_notification(commit_index);
                     let previous = (prev_index, prev_term);
                     self.on_append_request(from, previous, commit_index, round, entries);
                 }
@@ -415,7 +415,7 @@ impl Raft {
             Body::Busy { leads, commit_index } => self.on_busy(from, leads, commit_index),
             Body::SnapshotOffer { last_index, .. } => {
                 if self.on_leader_contact(from) {
-                    self.note_told(last_index);
+                    self.note_commit_notification(last_index);
                 }
             }
             Body::SnapshotInstalled { last_index } => self.on_snapshot_installed(from, last_index),
@@ -496,7 +496,7 @@ impl Raft {
         self.told_commit_index
     }
 
-    fn note_told(&mut self, commit_index: Index) {
+    fn note_commit_notification(&mut self, commit_index: Index) {
         self.told_commit_index.get_or_insert(commit_index);
     }
 

@@ -51,7 +51,7 @@ pub(crate) struct Progress {
     /// The peer is waiting for this commit index, which the leader has not released yet.
     pub(crate) commit_owed: Index,
     /// The last commit index actually sent to the peer. May be lower than `commit_sent`.
-    pub(crate) commit_told: Index,
+    pub(crate) commit_notified: Index,
     /// The peer is expected to commit the entries up to here by itself.
     pub(crate) early_index: Index,
     /// New commit indexes are withheld from the peer until this index is committed.
@@ -84,7 +84,7 @@ impl Progress {
             round_sent: Round(0),
             commit_sent: Index::ZERO,
             commit_owed: Index::ZERO,
-            commit_told: Index::ZERO,
+            commit_notified: Index::ZERO,
             early_index: Index::ZERO,
             withheld_until: Index::ZERO,
             owed: false,
@@ -149,15 +149,15 @@ impl Progress {
         commit_index: Index,
         before: Index,
         now: Millis,
-        patience_ms: Millis,
+        timeout_ms: Millis,
     ) -> Index {
-        let was_heard = self.last_heard_ms.is_some_and(|heard_ms| now < heard_ms + patience_ms);
+        let was_heard = self.last_heard_ms.is_some_and(|heard_ms| now < heard_ms + timeout_ms);
         let answers = was_heard && !self.is_cut_off;
         let news = match answers && commit_index >= self.withheld_until {
             true => commit_index,
             false => commit_index.min(before),
         };
-        news.max(self.commit_told)
+        news.max(self.commit_notified)
     }
 
     /// When the peer was last known to be alive, for check-quorum.

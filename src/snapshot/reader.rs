@@ -333,7 +333,7 @@ impl Loading {
         }
         self.keys += 1;
         let entry = Entry::new(key, value, deadline_ms, version);
-        if self.engine.keyspace.restore_used(database, entry, usage) {
+        if self.engine.keyspace.restore_with_usage(database, entry, usage) {
             Ok(())
         } else {
             Err(SnapshotError::Twice)

@@ -124,7 +124,7 @@ fn sidekiq_does_every_job() {
 }
 
 #[test]
-fn jobs_outlast_the_node_of_their_waiting_workers() {
+fn jobs_survive_the_node_of_their_blocked_workers() {
     python("waiting.py", Layout::Folded);
 }
 

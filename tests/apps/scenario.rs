@@ -108,7 +108,7 @@ impl Stage {
         self.cluster.restart(position, &options);
     }
 
-    fn tell_replacement(&self) {
+    fn announce_replacement(&self) {
         let mut survivor = Client::connect(self.ports()[1]);
         assert_eq!(survivor.call(&format!("SET {REPLACED} yes")), Value::ok());
     }
@@ -199,7 +199,7 @@ fn run(program: &str, script: &str, layout: Layout) {
     run_line(&format!("{program} {FOLDER}/{script}"), layout.option(), false);
 }
 
-fn run_line(line: &str, options: &str, tells_replacement: bool) {
+fn run_line(line: &str, options: &str, announces_replacement: bool) {
     let mut stage = Stage::start_with(options);
     let line = line.replacen("env ", &format!("env MAYFLY_BALANCER={} ", stage.balancer_port), 1);
     let (program, first) = line.split_once(' ').unwrap();
@@ -213,15 +213,15 @@ fn run_line(line: &str, options: &str, tells_replacement: bool) {
         match line.as_str() {
             KILL => {
                 stage.replace_leader();
-                if tells_replacement {
-                    stage.tell_replacement();
+                if announces_replacement {
+                    stage.announce_replacement();
                 }
             }
             KILL_FIRST => stage.cluster.nodes[stage.victim].kill(),
             REPLACE_FIRST => {
                 stage.restart(stage.victim);
                 stage.cluster.wait_until_complete();
-                stage.tell_replacement();
+                stage.announce_replacement();
             }
             ROLL => stage.roll(),
             PASSED => {

@@ -79,7 +79,7 @@ pub fn run(twin: &mut Twin, words: &Words) -> Result<u64> {
 /// Queues such a command in a transaction, if its part of the EXEC reply can be compared. SPOP is
 /// followed by a DEL, since the remaining members differ.
 pub fn queue(twin: &mut Twin, words: &Words) -> Result<u64> {
-    if !is_by_chance(words) {
+    if !is_random(words) {
         return Ok(0);
     }
     let explained = plain(twin, words)?;
@@ -90,7 +90,7 @@ pub fn queue(twin: &mut Twin, words: &Words) -> Result<u64> {
     Ok(explained + plain(twin, &clear)?)
 }
 
-fn is_by_chance(words: &Words) -> bool {
+fn is_random(words: &Words) -> bool {
     let name = upper(words);
     let names = ["SPOP", "SRANDMEMBER", "HRANDFIELD", "ZRANDMEMBER", "DUMP", "RANDOMKEY"];
     names.iter().any(|each| each.as_bytes() == name)
@@ -98,7 +98,7 @@ fn is_by_chance(words: &Words) -> bool {
 
 /// Whether replies in a transaction agree, allowing for randomness and the dump format version.
 pub fn is_alike(words: &Words, redis: &Value, mayfly: &Value) -> bool {
-    is_by_chance(words) && same_shape(redis, mayfly)
+    is_random(words) && same_shape(redis, mayfly)
 }
 
 fn different<T>(words: &Words, redis: &Value, mayfly: &Value) -> Result<T> {

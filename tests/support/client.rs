@@ -105,7 +105,7 @@ impl Client {
 
     /// Sets the read timeout. After a timeout the connection is unusable, since the reply may still
     /// arrive.
-    pub fn set_patience(&self, time: Duration) -> io::Result<()> {
+    pub fn set_timeout(&self, time: Duration) -> io::Result<()> {
         self.stream.get_ref().set_read_timeout(Some(time))
     }
 
@@ -133,7 +133,7 @@ impl Client {
     }
 
     /// Sends one command with binary-safe arguments.
-    pub fn call_words(&mut self, words: &[&[u8]]) -> Value {
+    pub fn call_argv(&mut self, words: &[&[u8]]) -> Value {
         self.send(&encode(words)).unwrap();
         self.receive().unwrap()
     }

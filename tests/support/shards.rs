@@ -164,10 +164,10 @@ impl Router {
     /// Sends one command, split at spaces, until a node runs it. A command is repeated if its node
     /// dies, so it may then run twice.
     pub fn call(&mut self, command: &str) -> Value {
-        self.call_words(&command.split(' ').map(str::as_bytes).collect::<Vec<_>>())
+        self.call_argv(&command.split(' ').map(str::as_bytes).collect::<Vec<_>>())
     }
 
-    pub fn call_words(&mut self, words: &[&[u8]]) -> Value {
+    pub fn call_argv(&mut self, words: &[&[u8]]) -> Value {
         let request = encode(words);
         wait::until("a shard that serves the command", LONG, || {
             // One redirect is usual, and needs no pause.

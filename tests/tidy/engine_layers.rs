@@ -67,7 +67,8 @@ fn the_folders_of_the_engine_form_layers() {
         let text = std::fs::read_to_string(root.join("src/engine").join(path)).unwrap();
         found.extend(violations(path, &text).iter().map(|it| format!("{path} imports {it}")));
         for (name, home) in [("Keyspace", "keyspace/operations/"), ("Engine", "run/")] {
-            if text.contains(&format!("impl {name} {{")) && !path.starts_with(home) {
+            let is_home = path.starts_with(home) || text.contains(&format!("struct {name} {{"));
+            if text.contains(&format!("impl {name} {{")) && !is_home {
                 found.push(format!("{path} has methods of {name}, which belong in {home}"));
             }
         }

@@ -144,14 +144,14 @@ fn the_rules_name_places_that_exist() {
 
 #[test]
 fn the_top_level_holds_what_it_should_and_nothing_else() {
-    let mut strangers: Vec<String> = tracked(&root())
+    let mut outsiders: Vec<String> = tracked(&root())
         .iter()
         .map(|path| path.split('/').next().unwrap().to_owned())
         .filter(|name| !name.starts_with('.'))
         .filter(|name| !TOP_LEVEL.contains(&name.as_str()))
         .collect();
-    strangers.dedup();
-    assert!(strangers.is_empty(), "not part of the top level: {strangers:?}");
+    outsiders.dedup();
+    assert!(outsiders.is_empty(), "not part of the top level: {outsiders:?}");
 }
 
 #[test]

@@ -65,7 +65,7 @@ fn hash(raft: &Raft) -> u64 {
 
 /// A member's behaviour depends only on its input: members with the same input are equal.
 #[test]
-fn members_that_were_told_the_same_are_equal() {
+fn members_with_the_same_inputs_are_equal() {
     let (mut one, mut two) = (member(7), member(7));
     for ms in 0..300 {
         for raft in [&mut one, &mut two] {

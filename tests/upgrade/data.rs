@@ -63,7 +63,7 @@ const MANY: usize = 5000;
 
 fn call(client: &mut Client, line: &str) -> Value {
     let words = words(line);
-    let reply = client.call_words(&words.iter().map(Vec::as_slice).collect::<Vec<_>>());
+    let reply = client.call_argv(&words.iter().map(Vec::as_slice).collect::<Vec<_>>());
     assert!(!matches!(reply, Value::Error(_)), "{line}: {reply:?}");
     reply
 }

@@ -55,7 +55,7 @@ fn wait_for_level(fleet: &Fleet, is_raised: bool) {
 
 /// Tries a rollback after the level has risen. The old node is rejected and logs why, and the
 /// cluster keeps serving.
-fn check_that_the_former_is_refused(fleet: &mut Fleet, program: &str) {
+fn check_that_the_previous_version_is_refused(fleet: &mut Fleet, program: &str) {
     let is_told = |node: &cluster::Node| node.log().contains("start it with a newer release");
     fleet.end_and_start(2, Signal::TERM, program);
     let node = &fleet.cluster.nodes[2];
@@ -91,7 +91,7 @@ fn three_nodes_are_upgraded_leader_first() {
             fleet.upgrade((first + 2) % 3, Signal::TERM, &nodes);
         });
         wait_for_level(&fleet, true);
-        check_that_the_former_is_refused(&mut fleet, program);
+        check_that_the_previous_version_is_refused(&mut fleet, program);
         check_all(&fleet, &before, &done);
     }
 }
@@ -129,7 +129,7 @@ fn an_upgrade_is_taken_back_half_way() {
             fleet.upgrade(1, Signal::TERM, &nodes);
             fleet.upgrade(2, Signal::TERM, &nodes);
         });
-        run_by_chance(&fleet);
+        run_random(&fleet);
         wait_for_level(&fleet, false);
         // The random commands have changed users, settings and keys.
         assert_eq!(fleet.cluster.client(0).call("FLUSHALL"), client::Value::ok());
@@ -145,7 +145,7 @@ fn an_upgrade_is_taken_back_half_way() {
 }
 
 /// Runs random commands of every family through nodes of both releases. Each node leads for a time.
-fn run_by_chance(fleet: &Fleet) {
+fn run_random(fleet: &Fleet) {
     let mut client = fleet.cluster.client(0);
     let payloads = data::payloads(&mut client);
     let client::Value::Bulk(library) = client.call("FUNCTION DUMP") else {

@@ -117,7 +117,7 @@ fn start_cluster(options: &Options, relay: &Relay) -> Result<Cluster> {
         let io = options.io_option();
         lines.push(format!("--announce-address 127.0.0.1:{port}@{relayed} {io}"));
     }
-    Ok(Cluster::start_each_with(first, lines)?)
+    Cluster::start_each_with(first, lines)
 }
 
 fn idle_rates(relay: &Relay, length: Duration) -> Rates {

@@ -88,7 +88,7 @@ fn row(name: &str, own: Summary, reference: Summary) -> Vec<String> {
 }
 
 #[test]
-fn a_row_tells_medians_spreads_and_how_many_times_as_long_the_other_takes() {
+fn a_row_shows_medians_spreads_and_the_ratio() {
     let own = Summary { median: 200.0, min: 190.4, max: 260.0 };
     let reference = Summary { median: 1300.0, min: 1299.6, max: 1400.0 };
     let row = row(&name(1, 64 << 10), own, reference);

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use crate::client::{Client, ClientError};
 
 /// How long a client waits after an error.
-const PATIENCE: Duration = Duration::from_millis(1);
+const TIMEOUT: Duration = Duration::from_millis(1);
 
 /// The record of one client.
 #[derive(Debug, Default)]
@@ -32,7 +32,7 @@ pub fn run(port: u16, key: String, stop: &AtomicBool) -> Count {
                 client = None;
             }
             count.errors.push(error);
-            thread::sleep(PATIENCE);
+            thread::sleep(TIMEOUT);
         }
     }
     count

@@ -47,7 +47,7 @@ fn run(program: &str, words: &[&str]) -> Result<String, ProcessError> {
 }
 
 #[test]
-fn each_commit_gets_its_own_program() {
+fn each_commit_gets_its_own_binary() {
     let scratch = crate::scratch::Scratch::new().unwrap();
     let root = scratch.path();
     let write = |name: &str, text: &str| fs::write(root.join(name), text).unwrap();

@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn a_compaction_that_cannot_be_told_from_none_is_no_pause() {
+    fn a_compaction_within_the_noise_is_not_a_pause() {
         let latencies = |ms| {
             let from = Instant::now();
             let mut latencies = Latencies::new();

@@ -10,7 +10,7 @@ use crate::client::{Client, ClientError};
 use crate::work::COUNT;
 
 /// How long a client waits after an error.
-const PATIENCE: Duration = Duration::from_millis(5);
+const TIMEOUT: Duration = Duration::from_millis(5);
 
 /// Releases a `SET NX` lock if the caller still owns it, as lock libraries do.
 const FREE: &str = "if redis.call('GET', KEYS[1]) == ARGV[1] then \
@@ -83,7 +83,7 @@ pub fn run(work: Use, dialect: Dialect, number: usize, ports: &[u16], stop: &Ato
             Err(_) => {
                 client = None;
                 at += 1;
-                thread::sleep(PATIENCE);
+                thread::sleep(TIMEOUT);
             }
         }
     }

@@ -43,13 +43,13 @@ impl Worker<'_> {
 
     /// Tries each connection once, and waits for the replies to its greeting.
     fn connect_all(&mut self, ring: &mut OwnedRing, control: &Control) -> io::Result<()> {
-        let is_under_way = |client: &Client| {
+        let is_in_flight = |client: &Client| {
             client.connection.is_some() && (!client.is_connected || client.greetings_left > 0)
         };
         self.reconnect(ring, 0);
         let mut heard = Instant::now();
         while !control.is_stopped()
-            && (self.clients.iter().any(is_under_way)
+            && (self.clients.iter().any(is_in_flight)
                 || self.router.as_ref().is_some_and(Router::is_connecting))
         {
             match ring.pass(|ring, event| self.on_event(ring, event))? {

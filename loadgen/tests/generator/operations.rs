@@ -105,7 +105,7 @@ fn two_commands(next: Next, pipeline: usize) -> (u64, u64, u64) {
 }
 
 #[test]
-fn an_operation_counts_once_and_goes_on_as_it_was_told() {
+fn an_operation_counts_once_and_follows_its_workload() {
     for pipeline in [1, 7] {
         assert_eq!(two_commands(Next::Always, pipeline), (900, 500, 900));
         assert_eq!(two_commands(Next::Hit, pipeline), (900, 500, 400));
@@ -166,7 +166,7 @@ fn a_redirection_is_an_error_when_it_is_not_to_be_followed() {
 }
 
 #[test]
-fn servers_that_name_each_other_are_given_up() {
+fn a_redirection_loop_is_aborted() {
     let other = Arc::new(Mutex::new(None::<SocketAddr>));
     let first = serve(request_len(), {
         let other = Arc::clone(&other);
@@ -241,7 +241,7 @@ fn a_history_is_whole_and_in_order() {
     history::write(&mut out, entries).unwrap();
     let text = String::from_utf8(out).unwrap();
     let mut open = HashMap::new();
-    let (mut ended, mut written, mut told) = (HashSet::new(), HashSet::new(), HashMap::new());
+    let (mut ended, mut written, mut reported) = (HashSet::new(), HashSet::new(), HashMap::new());
     let mut time = 0;
     for (index, line) in text.lines().enumerate() {
         let fields = read_edn(line);
@@ -252,7 +252,7 @@ fn a_history_is_whole_and_in_order() {
         let process = fields["process"][0].clone();
         let [kind, function] = ["type", "f"].map(|name| fields[name][0].clone());
         let (key, value) = (fields["value"][0].clone(), fields["value"][1].clone());
-        *told.entry((kind.clone(), function.clone())).or_insert(0) += 1;
+        *reported.entry((kind.clone(), function.clone())).or_insert(0) += 1;
         if kind == ":invoke" {
             assert!(!ended.contains(&process), "a process goes on after its :info");
             if function == ":write" {
@@ -274,11 +274,11 @@ fn a_history_is_whole_and_in_order() {
     }
     assert!(open.is_empty());
     let count = |kind: &str, function: &str| {
-        told.get(&(kind.to_owned(), function.to_owned())).copied().unwrap_or(0)
+        reported.get(&(kind.to_owned(), function.to_owned())).copied().unwrap_or(0)
     };
     assert_eq!(count(":invoke", ":write") + count(":invoke", ":read"), 500);
-    assert!(count(":info", ":write") >= 20 && count(":info", ":read") == 0, "{told:?}");
-    assert!(count(":ok", ":write") > 100 && count(":ok", ":read") > 100, "{told:?}");
+    assert!(count(":info", ":write") >= 20 && count(":info", ":read") == 0, "{reported:?}");
+    assert!(count(":ok", ":write") > 100 && count(":ok", ":read") > 100, "{reported:?}");
 }
 
 #[test]

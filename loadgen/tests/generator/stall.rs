@@ -100,7 +100,7 @@ fn every_request_is_answered_or_counted_by_its_error() {
 }
 
 #[test]
-fn what_a_warm_up_sends_is_not_counted() {
+fn warm_up_requests_are_not_counted() {
     let server = serve(PING.len(), |_, _| Answer::Reply(b"+PONG\r\n"));
     for pace in [Pace::AnswerDriven, Pace::Rate { per_second: 2000.0, arrival: Arrival::Constant }]
     {

@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn a_walk_progresses_without_budget_and_accepts_any_cursor() {
+    fn a_sweep_progresses_without_budget_and_accepts_any_cursor() {
         let (mut cursor, mut seen) = (0, Vec::new());
         let mut steps = 1;
         while !Defrag::moving_all(0).walk(&mut cursor, 3, |_, index| seen.push(index)) {

@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn integers_have_one_form() {
+    fn integers_have_one_representation() {
         for text in ["", "-", "+1", "01", "-0", "1.0", " 1", "9223372036854775808", "1a"] {
             assert_eq!(parse_integer(text.as_bytes()), None, "{text}");
         }

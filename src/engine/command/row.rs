@@ -503,12 +503,12 @@ impl CommandSpec {
     /// Like [`CommandSpec::writes`], but considers all arguments. A key or value that looks like an
     /// option is treated as one.
     #[inline]
-    pub fn changes(&self, words: &[&[u8]]) -> bool {
-        let is_option = |word: &&[u8]| {
-            self.changes_with.iter().any(|option| word.eq_ignore_ascii_case(option.as_bytes()))
+    pub fn changes(&self, args: &[&[u8]]) -> bool {
+        let is_option = |arg: &&[u8]| {
+            self.changes_with.iter().any(|option| arg.eq_ignore_ascii_case(option.as_bytes()))
         };
-        self.writes(words.get(1))
-            && (self.changes_with.is_empty() || words.iter().skip(2).any(is_option))
+        self.writes(args.get(1))
+            && (self.changes_with.is_empty() || args.iter().skip(2).any(is_option))
     }
 
     /// Whether this command, with first argument `next`, reads keys without modifying any.
@@ -526,12 +526,12 @@ impl CommandSpec {
     }
 
     /// Whether this command may block its client.
-    pub fn may_block(&self, words: &[&[u8]]) -> bool {
+    pub fn may_block(&self, args: &[&[u8]]) -> bool {
         // A key or group named BLOCK is a harmless false positive: the reply just comes
         // immediately.
-        let says_block = || words.iter().skip(1).any(|word| word.eq_ignore_ascii_case(b"BLOCK"));
+        let says_block = || args.iter().skip(1).any(|arg| arg.eq_ignore_ascii_case(b"BLOCK"));
         let says =
-            |word: &str| words.iter().skip(4).any(|it| it.eq_ignore_ascii_case(word.as_bytes()));
+            |arg: &str| args.iter().skip(4).any(|it| it.eq_ignore_ascii_case(arg.as_bytes()));
         match self.awaits {
             None => false,
             Some(Awaited::List | Awaited::SortedSet) => true,

@@ -91,33 +91,33 @@ pub struct ScanOptions<'a> {
 impl<'a> ScanOptions<'a> {
     /// `names_only` is the command's keyword for that option, if it has one.
     pub fn parse(
-        mut words: &[&'a [u8]],
+        mut args: &[&'a [u8]],
         names_only: Option<&str>,
         level: Level,
     ) -> Result<Self, CommandError> {
         let mut options = Self { pattern: None, count: SCAN_COUNT, names_only: false };
-        while let [word, rest @ ..] = words {
-            words = match rest {
-                [count, rest @ ..] if is_word(word, "COUNT") => {
+        while let [arg, rest @ ..] = args {
+            args = match rest {
+                [count, rest @ ..] if is_word(arg, "COUNT") => {
                     options.count = usize::try_from(integer(count)?).unwrap_or(0);
                     if options.count == 0 {
                         return Err(CommandError::Syntax);
                     }
                     rest
                 }
-                [pattern, rest @ ..] if is_word(word, "MATCH") => {
+                [pattern, rest @ ..] if is_word(arg, "MATCH") => {
                     // `*` matches every member, including the empty one, which no other pattern
                     // matches.
                     options.pattern = Some(*pattern).filter(|pattern| **pattern != *b"*");
                     rest
                 }
                 _ if level.has(Feature::Redis8)
-                    && names_only.is_some_and(|it| is_word(word, it)) =>
+                    && names_only.is_some_and(|it| is_word(arg, it)) =>
                 {
                     options.names_only = true;
                     rest
                 }
-                _ => return Err(unknown_scan_option(word, level)),
+                _ => return Err(unknown_scan_option(arg, level)),
             };
         }
         Ok(options)
@@ -125,8 +125,8 @@ impl<'a> ScanOptions<'a> {
 }
 
 /// The error for an option that a scan does not have.
-pub fn unknown_scan_option(word: &[u8], level: Level) -> CommandError {
-    match level.has(Feature::Redis8) && is_word(word, "NOVALUES") {
+pub fn unknown_scan_option(arg: &[u8], level: Level) -> CommandError {
+    match level.has(Feature::Redis8) && is_word(arg, "NOVALUES") {
         true => CommandError::text("ERR NOVALUES option can only be used in HSCAN"),
         false => CommandError::Syntax,
     }

@@ -26,12 +26,12 @@ pub fn sum(steps: impl Iterator<Item = u64>) -> u64 {
 }
 
 pub fn bytes_of(arguments: &[&[u8]]) -> usize {
-    arguments.iter().map(|word| word.len()).sum()
+    arguments.iter().map(|arg| arg.len()).sum()
 }
 
 /// Parses a count or offset, or returns 0 if the argument is not one.
-pub fn size(word: &[u8]) -> usize {
-    parse_integer(word).and_then(|number| usize::try_from(number).ok()).unwrap_or(0)
+pub fn size(arg: &[u8]) -> usize {
+    parse_integer(arg).and_then(|number| usize::try_from(number).ok()).unwrap_or(0)
 }
 
 /// The keys of `numkeys key [key ...]`.
@@ -71,7 +71,7 @@ pub fn scan(context: &Context<'_>, arguments: &[&[u8]]) -> u64 {
 
 pub fn cluster(context: &Context<'_>, arguments: &[&[u8]]) -> u64 {
     let scans = ["COUNTKEYSINSLOT", "GETKEYSINSLOT", "SLOT-STATS"];
-    if !arguments.first().is_some_and(|word| scans.iter().any(|name| is_word(word, name))) {
+    if !arguments.first().is_some_and(|arg| scans.iter().any(|name| is_word(arg, name))) {
         return 0;
     }
     1000 + 2 * key_count(context) + context.keyspace.key_bytes(context.database) as u64 / 32

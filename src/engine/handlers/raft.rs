@@ -39,7 +39,7 @@ fn unblock(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), Command
 /// affects only those introduced after level 1 that still have their defaults, and replaces the
 /// substitute for a value of a later level; a leader sends it after raising the cluster's level.
 fn setting(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandError> {
-    let founds = match arguments[0] {
+    let bootstraps = match arguments[0] {
         word if is_word(word, "SET") => false,
         word if is_word(word, "FOUND") => true,
         word if is_word(word, "MEMORY") && context.level.has(Feature::Budgets) => {
@@ -54,7 +54,7 @@ fn setting(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), Command
         _ => return Err(CommandError::Syntax),
     };
     let (pairs, []) = arguments[1..].as_chunks::<2>() else { return Err(CommandError::Syntax) };
-    let is_late = founds && context.settings.is_founded();
+    let is_late = bootstraps && context.settings.is_founded();
     if !is_late || context.level > Level::FIRST {
         let text = |word| std::str::from_utf8(word).map_err(|_| CommandError::Syntax);
         let changes = pairs.iter().map(|[name, value]| Ok((text(name)?, text(value)?)));
@@ -70,7 +70,7 @@ fn setting(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), Command
             let text = format!("ERR {error}");
             CommandError::Text(text.into())
         })?;
-        if !founds && settings.databases() != context.settings.databases() {
+        if !bootstraps && settings.databases() != context.settings.databases() {
             return Err(CommandError::text(
                 "ERR CONFIG SET failed (possibly related to argument 'databases') - can't set \
                  immutable config",
@@ -115,7 +115,7 @@ fn was_postponed(settings: &Settings, (name, text): (&str, &str)) -> bool {
 /// RAFT.SETTING MEMORY: the memory report of the voter that proposed the entry. The arguments are
 /// its limit, whether it is short, and its data cap if it has one.
 fn report_memory(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandError> {
-    let bytes = |word| u64::try_from(integer(word)?).map_err(|_| CommandError::MustBePositive);
+    let bytes = |arg| u64::try_from(integer(arg)?).map_err(|_| CommandError::MustBePositive);
     let (limit, is_short, data_cap) = match arguments {
         [limit, is_short] => (limit, is_short, None),
         [limit, is_short, cap] => (limit, is_short, Some(bytes(cap)?).filter(|cap| *cap > 0)),

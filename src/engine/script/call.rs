@@ -208,16 +208,16 @@ impl<'a, 'b> Caller<'a, 'b> {
     }
 
     /// Like [`Self::find`], but also checks the subcommand and the number of arguments.
-    pub fn find_valid(&self, words: &[&[u8]]) -> Option<CommandId> {
-        let is_valid = |id: &_| resolve_at(spec(*id), &words[1..], self.context.level).is_ok();
-        self.find(words[0]).filter(is_valid)
+    pub fn find_valid(&self, args: &[&[u8]]) -> Option<CommandId> {
+        let is_valid = |id: &_| resolve_at(spec(*id), &args[1..], self.context.level).is_ok();
+        self.find(args[0]).filter(is_valid)
     }
 
     /// Whether the client that runs the script may run this command itself.
-    pub fn is_permitted(&self, id: CommandId, words: &[&[u8]]) -> bool {
+    pub fn is_permitted(&self, id: CommandId, args: &[&[u8]]) -> bool {
         let user = &self.context.request.user;
         let site = self.context.call_site(self.database);
-        user.as_ref().is_none_or(|user| user.check_at(site, id, words).is_ok())
+        user.as_ref().is_none_or(|user| user.check_at(site, id, args).is_ok())
     }
 
     /// The reply to the last command.
@@ -236,7 +236,7 @@ impl<'a, 'b> Caller<'a, 'b> {
     }
 
     /// Runs a command or replays its recorded reply. [`Caller::reply`] returns the result.
-    pub fn run(&mut self, host: &Host, words: &[&[u8]]) -> mlua::Result<()> {
+    pub fn run(&mut self, host: &Host, args: &[&[u8]]) -> mlua::Result<()> {
         if let Some(stop) = self.abort {
             return Err(host.stop(stop));
         }
@@ -250,7 +250,7 @@ impl<'a, 'b> Caller<'a, 'b> {
         }
         host.charge(if self.runs_once { COMMAND_COST } else { COMMAND_COST_AT_FIRST })?;
         if self.pays_for_work {
-            host.charge(cost_of_args(words))?;
+            host.charge(cost_of_args(args))?;
         }
         self.replayed_reply = None;
         if let Some(&Recorded { end, steps }) = self.ends.get(self.replayed) {
@@ -258,11 +258,11 @@ impl<'a, 'b> Caller<'a, 'b> {
             self.replayed += 1;
             self.replayed_reply = Some(start..end);
             host.charge(steps)?;
-            return self.repeat(host, words);
+            return self.repeat(host, args);
         }
-        let admitted = self.admit(words);
+        let admitted = self.admit(args);
         let estimated = match admitted {
-            Ok((id, _)) if self.pays_for_work => self.estimate(id, &words[1..]),
+            Ok((id, _)) if self.pays_for_work => self.estimate(id, &args[1..]),
             _ => 0,
         };
         // If the kept state cannot afford this, the command is not run until the retry in a fresh
@@ -272,7 +272,7 @@ impl<'a, 'b> Caller<'a, 'b> {
         let spent = self.context.request.work.spent();
         self.reply.buffer.clear();
         self.reply.protocol = host.protocol();
-        if let Err(error) = admitted.and_then(|command| self.execute(command, words)) {
+        if let Err(error) = admitted.and_then(|command| self.execute(command, args)) {
             self.reply.buffer.clear();
             self.reply.error(&error);
         }
@@ -319,11 +319,11 @@ impl<'a, 'b> Caller<'a, 'b> {
 
     /// Replays a command's effects on the script itself: its charge and any SELECT. Nodes differ in
     /// how many replies they replay, so this must be invisible to the script.
-    fn repeat(&mut self, host: &Host, words: &[&[u8]]) -> mlua::Result<()> {
+    fn repeat(&mut self, host: &Host, args: &[&[u8]]) -> mlua::Result<()> {
         let is_exact = self.context.level.has(Feature::WholeScripts);
         let was_refused = is_exact && self.reply().starts_with(b"-");
-        if words[0].eq_ignore_ascii_case(b"SELECT") && !was_refused {
-            let _ = self.select(words);
+        if args[0].eq_ignore_ascii_case(b"SELECT") && !was_refused {
+            let _ = self.select(args);
         }
         host.charge(if is_exact { cost_of(self.reply()) } else { 0 })
     }
@@ -337,27 +337,24 @@ impl<'a, 'b> Caller<'a, 'b> {
 
     /// Finds the command, and checks that the script may run it.
     #[inline]
-    fn admit(
-        &mut self,
-        words: &[&[u8]],
-    ) -> Result<(CommandId, &'static CommandSpec), CommandError> {
-        let id = self.find(words[0]).ok_or(UNKNOWN)?;
-        let resolved = resolve_at(spec(id), &words[1..], self.context.level);
+    fn admit(&mut self, args: &[&[u8]]) -> Result<(CommandId, &'static CommandSpec), CommandError> {
+        let id = self.find(args[0]).ok_or(UNKNOWN)?;
+        let resolved = resolve_at(spec(id), &args[1..], self.context.level);
         let (resolved, _) = resolved.map_err(|error| match error {
             CommandError::Arity(_) => ARITY,
             _ => UNKNOWN,
         })?;
-        check_call(self.context, (id, resolved), (self.database, words), self.read_only)?;
+        check_call(self.context, (id, resolved), (self.database, args), self.read_only)?;
         if self.has_own_reply && resolved.flags.intersects(CHANGES) {
             return Err(AFTER_OWN_REPLY);
         }
         // One Lua string can be passed thousands of times.
-        if words.iter().map(|word| word.len()).sum::<usize>() > self.share_bytes {
+        if args.iter().map(|arg| arg.len()).sum::<usize>() > self.share_bytes {
             self.abort = Some(Stop::Budget);
             return Err(CommandError::OverBudget);
         }
         if self.refuses_growth | self.slot_rule.is_some() {
-            self.check_restrictions((id, resolved), &words[1..])?;
+            self.check_restrictions((id, resolved), &args[1..])?;
         }
         Ok((id, resolved))
     }
@@ -365,15 +362,15 @@ impl<'a, 'b> Caller<'a, 'b> {
     fn execute(
         &mut self,
         (id, resolved): (CommandId, &CommandSpec),
-        words: &[&[u8]],
+        args: &[&[u8]],
     ) -> Result<(), CommandError> {
         match resolved.handler {
             Handler::Engine(_) => {
                 let mut command = Command::new(id, self.database, Arguments::new());
-                words[1..].iter().for_each(|word| command.arguments.push(word));
+                args[1..].iter().for_each(|arg| command.arguments.push(arg));
                 let Self { context, reply, .. } = self;
                 if self.has_checkpoint {
-                    let parts = (resolved, self.database, &words[1..]);
+                    let parts = (resolved, self.database, &args[1..]);
                     context.run_undoable(parts, |context| context.call(&command, reply));
                 } else {
                     context.call(&command, reply);
@@ -384,11 +381,11 @@ impl<'a, 'b> Caller<'a, 'b> {
                     context.commit();
                 }
             }
-            Handler::Node(command) => self.answer(command, resolved.name, words)?,
+            Handler::Node(command) => self.answer(command, resolved.name, args)?,
             Handler::Session(_) => return Err(NOT_ALLOWED),
         }
         if !resolved.flags.intersects(Flags::SKIP_MONITOR.union(Flags::ADMIN)) {
-            self.context.local.script_log.note_call(self.database, words);
+            self.context.local.script_log.note_call(self.database, args);
         }
         Ok(())
     }
@@ -419,9 +416,9 @@ impl<'a, 'b> Caller<'a, 'b> {
         &mut self,
         command: NodeCommand,
         name: &str,
-        words: &[&[u8]],
+        args: &[&[u8]],
     ) -> Result<(), CommandError> {
-        match (command, words) {
+        match (command, args) {
             (NodeCommand::Ping, [_]) => self.reply.simple("PONG"),
             (NodeCommand::Ping | NodeCommand::Echo, [_, text]) => self.reply.bulk(text),
             (NodeCommand::Ping, _) => return Err(ARITY),
@@ -430,19 +427,19 @@ impl<'a, 'b> Caller<'a, 'b> {
                 write_time(&mut self.reply, time);
             }
             (NodeCommand::Select, _) => {
-                self.select(words)?;
+                self.select(args)?;
                 self.reply.ok();
             }
             _ if self.context.level.has(Feature::FreeScripts) => {
-                return server_info::answer(self.context, command, name, words, &mut self.reply);
+                return server_info::answer(self.context, command, name, args, &mut self.reply);
             }
             _ => return Err(NOT_ALLOWED),
         }
         Ok(())
     }
 
-    fn select(&mut self, words: &[&[u8]]) -> Result<(), CommandError> {
-        let index = integer(words.get(1).ok_or(ARITY)?)?;
+    fn select(&mut self, args: &[&[u8]]) -> Result<(), CommandError> {
+        let index = integer(args.get(1).ok_or(ARITY)?)?;
         if index != 0 {
             self.context.refuse_in_shard("SELECT")?;
         }
@@ -454,9 +451,9 @@ impl<'a, 'b> Caller<'a, 'b> {
 
 /// The charge for the arguments of a command, in instructions.
 #[inline]
-fn cost_of_args(words: &[&[u8]]) -> u64 {
-    let bytes = words.iter().map(|word| word.len()).sum();
-    ARG_COST * words.len().saturating_sub(ARGS_INCLUDED) as u64 + steps_of_bytes(bytes)
+fn cost_of_args(args: &[&[u8]]) -> u64 {
+    let bytes = args.iter().map(|arg| arg.len()).sum();
+    ARG_COST * args.len().saturating_sub(ARGS_INCLUDED) as u64 + steps_of_bytes(bytes)
 }
 
 /// The charge for a reply, in instructions.

@@ -181,12 +181,12 @@ impl<'r, 'a, 'b> Exchange<'r, 'a, 'b> {
             ends.push(blob.len());
         }
         let mut start = 0;
-        let mut words = SmallVec::<[&[u8]; 8]>::new();
+        let mut args = SmallVec::<[&[u8]; 8]>::new();
         for (argument, end) in arguments.iter().zip(ends) {
-            words.push(argument.text().unwrap_or(&blob[start..end]));
+            args.push(argument.text().unwrap_or(&blob[start..end]));
             start = end;
         }
-        self.run(function, &words);
+        self.run(function, &args);
     }
 }
 
@@ -199,11 +199,11 @@ impl Service for Exchange<'_, '_, '_> {
             self.refuse(STOPPED);
             return true;
         }
-        let mut words = SmallVec::<[&[u8]; 8]>::new();
-        arguments.iter().map_while(Token::text).for_each(|word| words.push(word));
+        let mut args = SmallVec::<[&[u8]; 8]>::new();
+        arguments.iter().map_while(Token::text).for_each(|arg| args.push(arg));
         match arguments.len() {
             0 => self.refuse(NO_ARGUMENTS),
-            count if count == words.len() => self.run(function, &words),
+            count if count == args.len() => self.run(function, &args),
             _ => self.run_with_numbers(function, arguments),
         }
         let has_failed = self.caller.reply()[0] == b'-';

@@ -16,40 +16,40 @@ use crate::level::Feature;
 
 type Result = std::result::Result<(), CommandError>;
 
-/// Answers a command that the node would normally answer. `words` is the whole command, and `name`
+/// Answers a command that the node would normally answer. `args` is the whole command, and `name`
 /// is its subcommand's name, or its own if it has no subcommand.
 pub fn answer(
     context: &Context<'_>,
     command: NodeCommand,
     name: &str,
-    words: &[&[u8]],
+    args: &[&[u8]],
     reply: &mut Reply,
 ) -> Result {
     if !context.level.has(Feature::DescribedCommands) {
         match (command, name) {
             (NodeCommand::Command, "count") => {}
-            (NodeCommand::Command, "list") if words.len() == 2 => {
+            (NodeCommand::Command, "list") if args.len() == 2 => {
                 reply.array(describe::all(context.level).count());
                 describe::all(context.level).for_each(|it| reply.bulk(it.spec.name.as_bytes()));
                 return Ok(());
             }
             (NodeCommand::Command, "getkeys") => {
-                return legacy_getkeys(context, &words[2..], reply);
+                return legacy_getkeys(context, &args[2..], reply);
             }
             (NodeCommand::Command, _) | (_, "reset" | "doctor") => return Err(NOT_ALLOWED),
             _ => {}
         }
     }
     match (command, name) {
-        (NodeCommand::Info, _) => info(context, &words[1..], reply),
+        (NodeCommand::Info, _) => info(context, &args[1..], reply),
         // There is no disk, so the data is always as durable as it will get.
         (NodeCommand::Lastsave, _) => reply.integer((context.now_ms / 1000) as i64),
-        (NodeCommand::Command, "docs") => docs(context, &words[2..], reply),
+        (NodeCommand::Command, "docs") => docs(context, &args[2..], reply),
         (NodeCommand::Command, _) => {
-            let arguments = words.get(2..).unwrap_or_default();
+            let arguments = args.get(2..).unwrap_or_default();
             return describe::answer(name, arguments, context.level, reply).ok_or(NOT_ALLOWED)?;
         }
-        (NodeCommand::Pubsub, _) => return pubsub(context, name, &words[2..], reply),
+        (NodeCommand::Pubsub, _) => return pubsub(context, name, &args[2..], reply),
         (NodeCommand::Slowlog | NodeCommand::Commandlog, "get") => reply.array(0),
         (NodeCommand::Slowlog | NodeCommand::Commandlog, "len") => reply.integer(0),
         // The logs that scripts see are always empty, and the nodes' real logs are left alone.
@@ -71,10 +71,10 @@ pub fn answer(
         }
         // As INFO says, scripts see a standalone server without replicas.
         (NodeCommand::Wait, _) => {
-            wait::parse(&words[1..])?;
+            wait::parse(&args[1..])?;
             reply.integer(0);
         }
-        (NodeCommand::Waitaof, _) => wait::wait_aof(&words[1..], reply)?,
+        (NodeCommand::Waitaof, _) => wait::wait_aof(&args[1..], reply)?,
         (
             NodeCommand::Asking
             | NodeCommand::Cluster
@@ -82,7 +82,7 @@ pub fn answer(
             | NodeCommand::Readwrite,
             _,
         ) if context.level.has(Feature::Redis8) => {
-            return cluster(context, name, words, reply);
+            return cluster(context, name, args, reply);
         }
         _ => return Err(NOT_ALLOWED),
     }
@@ -90,11 +90,11 @@ pub fn answer(
 }
 
 /// The commands of Redis Cluster. Those that describe nodes are not available.
-fn cluster(context: &Context<'_>, name: &str, words: &[&[u8]], reply: &mut Reply) -> Result {
+fn cluster(context: &Context<'_>, name: &str, args: &[&[u8]], reply: &mut Reply) -> Result {
     if context.replicated.sharding.shard().is_none() {
         return Err(CommandError::text("ERR This instance has cluster support disabled"));
     }
-    match (name, words) {
+    match (name, args) {
         ("keyslot", [_, _, key]) => reply.integer(key_slot(key).into()),
         ("asking" | "readonly" | "readwrite", _) => reply.ok(),
         _ => return Err(NOT_ALLOWED),
@@ -114,22 +114,22 @@ fn pubsub(context: &Context<'_>, name: &str, arguments: &[&[u8]], reply: &mut Re
 }
 
 /// COMMAND GETKEYS, with the error texts of level 2.
-fn legacy_getkeys(context: &Context<'_>, words: &[&[u8]], reply: &mut Reply) -> Result {
-    let command = describe::known(words[0], context.level);
+fn legacy_getkeys(context: &Context<'_>, args: &[&[u8]], reply: &mut Reply) -> Result {
+    let command = describe::known(args[0], context.level);
     let command = command.ok_or(CommandError::text("ERR Invalid command specified"))?;
     let (resolved, _) =
-        resolve_at(command, &words[1..], context.level).map_err(|error| match error {
+        resolve_at(command, &args[1..], context.level).map_err(|error| match error {
             CommandError::Arity(_) => {
                 CommandError::text("ERR Invalid number of arguments specified for command")
             }
             _ => CommandError::text("ERR Invalid command specified"),
         })?;
-    let found = key_accesses(command, words);
+    let found = key_accesses(command, args);
     if found.is_empty() && !resolved.flags.contains(Flags::NO_MANDATORY_KEYS) {
         return Err(CommandError::text("ERR The command has no key arguments"));
     }
     reply.array(found.len());
-    found.iter().for_each(|(position, _)| reply.bulk(words[*position]));
+    found.iter().for_each(|(position, _)| reply.bulk(args[*position]));
     Ok(())
 }
 

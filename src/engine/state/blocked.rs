@@ -150,8 +150,8 @@ impl Waiter {
     }
 
     pub fn bytes(&self) -> usize {
-        let of = |words: &[SmallBytes]| {
-            words.iter().map(|word| size_of::<SmallBytes>() + word.len()).sum::<usize>()
+        let of = |args: &[SmallBytes]| {
+            args.iter().map(|arg| size_of::<SmallBytes>() + arg.len()).sum::<usize>()
         };
         size_of::<Self>() + of(&self.arguments) + 2 * of(&self.keys)
     }

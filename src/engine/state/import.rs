@@ -272,8 +272,8 @@ impl Unit {
         ]
     }
 
-    pub(in crate::engine) fn parse(words: &[&[u8]]) -> Option<Self> {
-        let [UNIT, session, number, phase, replid, offset, database] = words else { return None };
+    pub(in crate::engine) fn parse(args: &[&[u8]]) -> Option<Self> {
+        let [UNIT, session, number, phase, replid, offset, database] = args else { return None };
         if replid.len() > ARG_BYTES_MAX {
             return None;
         }
@@ -291,9 +291,9 @@ impl Unit {
 }
 
 /// Parses the arguments of REPLICAOF, which the node has already validated.
-pub(in crate::engine) fn source(words: &[&[u8]]) -> Option<Source> {
-    let [host, port, user, password] = words else { return None };
-    let fits = [host, user, password].iter().all(|word| word.len() <= ARG_BYTES_MAX);
+pub(in crate::engine) fn source(args: &[&[u8]]) -> Option<Source> {
+    let [host, port, user, password] = args else { return None };
+    let fits = [host, user, password].iter().all(|arg| arg.len() <= ARG_BYTES_MAX);
     fits.then_some(())?;
     Some(Source {
         host: host.to_vec(),

@@ -121,10 +121,10 @@ impl Replicated {
             keyspace.watching(),
             keyspace.has_active_expire(),
         );
-        let of_waiting = (waiting.waiters(), waiting.next_number());
+        let of_blocked = (waiting.waiters(), waiting.next_number());
         let of_users = (acl.to_digested(), acl.numbers(), acl.next_number(), acl.is_seeded());
         let base =
-            digest_of(&(of_keyspace, register, of_waiting, settings, of_users, scripts, import));
+            digest_of(&(of_keyspace, register, of_blocked, settings, of_users, scripts, import));
         let of_locks = match locks.last_token() {
             0 => 0,
             last_token => digest_of(&(last_token, locks.grants())),

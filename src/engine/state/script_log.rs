@@ -67,21 +67,21 @@ impl ScriptLog {
 
     /// Records a command that a script has run.
     #[inline]
-    pub(in crate::engine) fn note_call(&mut self, database: u8, words: &[&[u8]]) {
+    pub(in crate::engine) fn note_call(&mut self, database: u8, args: &[&[u8]]) {
         if self.notes_calls {
-            self.keep_call(database, words);
+            self.keep_call(database, args);
         }
     }
 
     #[cold]
     fn keep_call(&mut self, database: u8, words: &[&[u8]]) {
         let calls = &mut self.calls;
-        calls.bytes += words.iter().map(|word| word.len() + ARG_BYTES).sum::<usize>();
+        calls.bytes += words.iter().map(|arg| arg.len() + ARG_BYTES).sum::<usize>();
         calls.are_lost |= calls.bytes > SCRIPT_LINES_BYTES_MAX;
         if calls.are_lost {
             return calls.calls.clear();
         }
-        let words = words.iter().map(|word| word.to_vec()).collect();
+        let words = words.iter().map(|arg| arg.to_vec()).collect();
         calls.calls.push(ScriptCall { database, words });
     }
 

@@ -74,7 +74,7 @@ fn check(hash: &Hash, model: &Model) {
 }
 
 #[test]
-fn a_hash_and_its_snapshots_keep_their_content_in_every_form() {
+fn a_hash_and_its_snapshots_keep_their_content_in_every_encoding() {
     for (rarity, goals) in [(usize::MAX, [520, 3000, 520, 0]), (2, [70, 600, 100, 0])] {
         let (mut hash, mut model, mut random) = (Hash::default(), Model::new(), Random::new(1));
         let retained = Retained::unlimited();

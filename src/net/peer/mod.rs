@@ -546,11 +546,11 @@ impl Links {
     /// Accepting a member with a future id cannot harm Raft's safety.
     fn may_be_new(&self, hello: &Hello) -> bool {
         let id = MemberId(hello.member);
-        let strangers = self.peers.iter().filter(|peer| peer.is_unlisted()).count();
+        let outsiders = self.peers.iter().filter(|peer| peer.is_unlisted()).count();
         id > self.identity.member
             && self.committed.is_future(id)
             && self.peers.iter().all(|peer| peer.id != id)
-            && strangers < UNNAMED_PEERS_MAX
+            && outsiders < UNNAMED_PEERS_MAX
     }
 
     fn accept(

@@ -8,7 +8,7 @@ pub fn explain(failure: &str, credentials: &Credentials) -> Option<String> {
     // RAFT.NODE ADD has more arguments than a client may send before it has authenticated.
     let is_too_long = failure.starts_with("ERR Protocol error: unauthenticated");
     let failure = if is_too_long { "NOAUTH Authentication required." } else { failure };
-    let has_proof = credentials.locks.keys().for_nodes().is_some();
+    let can_authenticate = credentials.locks.keys().for_nodes().is_some();
     let advice = match failure.split(' ').next() {
         // The reply to a failed AUTH is ignored, because the next request may not need it.
         Some("NOAUTH") if credentials.command().is_none() => {
@@ -23,7 +23,7 @@ pub fn explain(failure: &str, credentials: &Credentials) -> Option<String> {
             "this node's user may not run the RAFT commands; set masteruser and masterauth to a \
              user that may"
         }
-        Some("NOPERM") if !has_proof => {
+        Some("NOPERM") if !can_authenticate => {
             "it requires peer authentication, and this node has none; start this node with the \
              cluster's cluster-secret, or with tls-cluster and a certificate"
         }

@@ -105,7 +105,7 @@ impl Machine {
 }
 
 #[test]
-fn jumps_of_the_wall_clock_are_told_and_suspensions_are_none() {
+fn wall_clock_jumps_are_reported_but_suspensions_are_not() {
     let at = |monotonic_ms, unix_ms| Now { monotonic_ms, unix_ms };
     let mut machine = Machine::default();
     for (now, suspended_ms, jump_ms) in [

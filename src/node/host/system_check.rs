@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn what_differs_is_found_and_what_is_absent_is_not() {
+    fn differing_settings_are_reported_and_absent_ones_are_not() {
         let settings = parse(
             "# Head\n\n[a]\npath = /sys/cpu*/governor\nwant = = fast\nset = fast\nprofiles = safe\n\
              need = required\nwhy = slow\nrisk = heat\n\n[b]\npath = /sys/absent\nwant = = 1\n\
@@ -223,9 +223,9 @@ mod tests {
         }
         fs::write(root.join("sys/loud"), "1\n").unwrap();
         let findings = find_in(&root, &settings);
-        let told: Vec<_> = findings.iter().map(|f| (f.name, f.is_required, &*f.fix)).collect();
+        let reported: Vec<_> = findings.iter().map(|f| (f.name, f.is_required, &*f.fix)).collect();
         let expected = [("a", true, "tuning/tune apply --only a"), ("d", false, "ask its owner")];
-        assert_eq!(told, expected);
+        assert_eq!(reported, expected);
         assert_eq!(findings[0].path, root.join("sys/cpu0/governor"));
         assert!(findings[0].to_string().contains("is 'slow', wanted = fast: slow; tuning/tune"));
         fs::remove_dir_all(&root).unwrap();

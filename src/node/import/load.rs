@@ -198,7 +198,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_end_of_a_snapshot_is_told_by_its_length_or_by_a_mark() {
+    fn a_snapshot_is_delimited_by_its_length_or_by_a_mark() {
         assert!(matches!(end_of("$12"), Some(End::Length(12))));
         let mark = "x".repeat(MARK_BYTES);
         assert!(

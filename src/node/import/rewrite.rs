@@ -62,7 +62,7 @@ fn without_limit<'a>(arguments: &[&'a [u8]]) -> Option<Vec<&'a [u8]>> {
 
 /// Redis 8 accepts options after the fields. Each field takes `width` arguments.
 fn with_fields_last<'a>(arguments: &[&'a [u8]], width: usize) -> Option<Vec<&'a [u8]>> {
-    let at = 1 + arguments.iter().skip(1).position(|word| word.eq_ignore_ascii_case(b"FIELDS"))?;
+    let at = 1 + arguments.iter().skip(1).position(|arg| arg.eq_ignore_ascii_case(b"FIELDS"))?;
     let count = usize::try_from(parse_integer(arguments.get(at + 1)?)?).ok()?;
     let (fields, options) =
         arguments[at..].split_at_checked(count.checked_mul(width)?.checked_add(2)?)?;

@@ -87,8 +87,8 @@ impl Gathered {
 
     /// Adds a command; returns whether it asks for an acknowledgement.
     fn take(&mut self, arguments: &[&[u8]], level: Level) -> Result<bool, SessionError> {
-        let is = |at: usize, word: &str| {
-            arguments.get(at).is_some_and(|it| it.eq_ignore_ascii_case(word.as_bytes()))
+        let is = |at: usize, arg: &str| {
+            arguments.get(at).is_some_and(|it| it.eq_ignore_ascii_case(arg.as_bytes()))
         };
         if is(0, "ping") {
             return Ok(false);
@@ -97,7 +97,7 @@ impl Gathered {
             return Ok(is(1, "getack"));
         }
         if is(0, "select") {
-            let database = arguments.get(1).and_then(|word| parse_integer(word)).unwrap_or(-1);
+            let database = arguments.get(1).and_then(|arg| parse_integer(arg)).unwrap_or(-1);
             let known = database_among(database, self.databases);
             self.reached.database = known.ok_or_else(|| {
                 let why = format!(
@@ -126,9 +126,9 @@ impl Gathered {
 /// would be lost.
 fn command_of(arguments: &[&[u8]], level: Level) -> Result<CommandId, SessionError> {
     let shown = || {
-        let arguments = arguments.iter().take(3).map(|word| {
-            let word = &word[..word.len().min(64)];
-            String::from_utf8_lossy(word).into_owned()
+        let arguments = arguments.iter().take(3).map(|arg| {
+            let arg = &arg[..arg.len().min(64)];
+            String::from_utf8_lossy(arg).into_owned()
         });
         arguments.collect::<Vec<_>>().join(" ")
     };
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn what_replicas_are_sent_is_known() {
+    fn the_commands_of_a_replication_stream_are_supported() {
         for line in [
             "SET k v PXAT 1",
             "UNLINK k",
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_be_lost_ends_the_import_by_name() {
+    fn an_unsupported_command_fails_the_import_and_is_named() {
         for (line, why) in [
             ("VADD v VALUES 1 1 e", "unknown command: 'VADD v VALUES'"),
             ("SET k", "unsupported arguments: 'SET k'"),

@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_a_port_is_known() {
+    fn the_owner_of_a_port_is_identified() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         assert!(is_listened_on(address.port()));

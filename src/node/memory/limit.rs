@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn this_machine_tells_its_memory() {
+    fn the_memory_of_this_machine_is_detected() {
         let found = find(Path::new("/"));
         assert!(found.bytes > 1 << 24 && found.bytes < 1 << 50, "{found:?}");
     }

@@ -246,7 +246,7 @@ fn each_fault_of_another_shard_has_its_warning() {
 }
 
 #[test]
-fn what_several_shards_report_is_shown_once() {
+fn a_problem_of_several_shards_is_shown_once() {
     let both = |stage| {
         format!(
             "shard_unowned_ranges:3\nshard_migration1:id=7,source=2,target=1,stage={stage},keys=4"

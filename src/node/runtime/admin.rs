@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn waiting_clients_get_the_outcome_of_their_command() {
+    fn blocked_clients_get_the_outcome_of_their_command() {
         let mut bench = Bench::new();
         bench.answers.await_configuration(bench.admin, Index(7), Awaited::Removed);
         bench.answers.leadership_lost();

@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_at_an_address_is_told_in_words_that_help() {
+    fn errors_describe_what_is_listening_at_an_address() {
         assert_eq!(heard(b"+PONG\r\n").unwrap(), Reply::Simple("PONG".to_owned()));
         let foreign = heard(b"HTTP/1.1 400 Bad Request\r\n\r\n").unwrap_err();
         assert!(matches!(foreign, Unreachable::Foreign), "{foreign}");

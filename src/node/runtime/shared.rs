@@ -277,9 +277,9 @@ impl Shared {
     }
 
     /// Takes what [`Self::end`] has set. A stop request from outside cancels a restart.
-    pub fn take_ending(&self, is_told_to_stop: bool) -> Option<Ending> {
+    pub fn take_ending(&self, is_stop_requested: bool) -> Option<Ending> {
         let ending = self.ending.lock().unwrap_or_else(PoisonError::into_inner).take();
-        ending.filter(|ending| !is_told_to_stop || *ending != Ending::Anew)
+        ending.filter(|ending| !is_stop_requested || *ending != Ending::Anew)
     }
 
     /// This process as it describes itself to the nodes listed in `--peers`.
@@ -325,16 +325,16 @@ pub fn fill_randomly(bytes: &mut [u8]) {
 }
 
 #[test]
-fn who_is_told_to_stop_does_not_start_again() {
+fn a_stop_request_overrides_a_restart() {
     let text = String::new;
     let shared = Shared::new(text(), 1, text(), text(), 1, text());
     let refused = Ending::NotAdmitted("too old".to_owned());
-    for (ending, is_told_to_stop, expected) in [
+    for (ending, is_stop_requested, expected) in [
         (Ending::Anew, false, Some(Ending::Anew)),
         (Ending::Anew, true, None),
         (refused.clone(), true, Some(refused)),
     ] {
         *shared.ending.lock().unwrap() = Some(ending);
-        assert_eq!(shared.take_ending(is_told_to_stop), expected);
+        assert_eq!(shared.take_ending(is_stop_requested), expected);
     }
 }

@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_alike_is_counted_and_the_oldest_go() {
+    fn similar_denials_are_merged_and_the_oldest_are_dropped() {
         let log = AclLog::default();
         for (object, now_ms) in [("a", 1000), ("b", 2000), ("a", 61_000), ("b", 62_001)] {
             log.note(denied(object), 1, b"id=1\n".to_vec(), now_ms, 2);

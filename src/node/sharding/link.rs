@@ -198,9 +198,9 @@ impl<T: Transport> ShardLink<T> {
         }
         let is_undecided = UNDECIDED.iter().any(|code| text.starts_with(code));
         // Another cluster may have taken over the address of one of the shard's nodes.
-        let is_stranger = matches!(self.target, Target::Shard(_))
+        let is_other_cluster = matches!(self.target, Target::Shard(_))
             && (text == Refusal::NotSharded.to_string() || text.starts_with("ERR unknown command"));
-        match is_not_run(&text) || is_undecided || is_stranger {
+        match is_not_run(&text) || is_undecided || is_other_cluster {
             true => Err(self.fail(&text)),
             false => Err(LinkError::Refused(text)),
         }

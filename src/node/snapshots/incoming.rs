@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_beginning_takes_the_place_of_what_was_under_way() {
+    fn a_new_snapshot_replaces_the_one_in_flight() {
         let mut incoming = IncomingSnapshot::default();
         assert!(incoming.arrived(SENDER, Index(9), 0, first_chunk(9)).is_ok());
         let begun = incoming.arrived(MemberId(3), Index(12), 0, first_chunk(12));

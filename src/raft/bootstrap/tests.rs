@@ -115,8 +115,8 @@ fn no_bootstrap_with_a_duplicate_name_or_process() {
 fn an_existing_cluster_is_joined_and_never_bootstrapped_again() {
     let all = three();
     let [a, b, c] = &all[..] else { unreachable!() };
-    let stranger = [node("a", 8), node("b", 9)];
-    for survivor in [member("c:5001", &[]), member("c:5001", &stranger)] {
+    let outsider = [node("a", 8), node("b", 9)];
+    for survivor in [member("c:5001", &[]), member("c:5001", &outsider)] {
         for other in [fresh(b, &all), silent("b:5001")] {
             let decision = decide(a, &[other, survivor.clone()], OnTotalLoss::Unanimous);
             assert_eq!(decision, Decision::Join);

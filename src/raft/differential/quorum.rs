@@ -15,7 +15,7 @@ use crate::raft::types::{Configuration, MemberId};
 
 /// The highest voter id. Higher ids never appear in a configuration.
 const VOTER_ID_MAX: u64 = 12;
-const STRANGER_ID_MAX: u64 = 14;
+const UNKNOWN_ID_MAX: u64 = 14;
 
 /// The incoming and outgoing voters. The configuration is joint if the second set is not empty.
 fn halves() -> impl Strategy<Value = (BTreeSet<u64>, BTreeSet<u64>)> {
@@ -58,7 +58,7 @@ proptest! {
     #[test]
     fn the_vote_result_matches_the_reference_after_every_response(
         (incoming, outgoing) in halves(),
-        answers in vec((1..=STRANGER_ID_MAX, any::<bool>()), 0..24),
+        answers in vec((1..=UNKNOWN_ID_MAX, any::<bool>()), 0..24),
     ) {
         let (own, mut reference) = both(&incoming, &outgoing);
         let mut votes = Votes::default();
@@ -75,7 +75,7 @@ proptest! {
     #[test]
     fn a_set_of_members_is_a_quorum_when_the_reference_says_so(
         (incoming, outgoing) in halves(),
-        present in btree_set(1..=STRANGER_ID_MAX, 0..12),
+        present in btree_set(1..=UNKNOWN_ID_MAX, 0..12),
     ) {
         let (own, reference) = both(&incoming, &outgoing);
         let result = is_quorum(&own, |id| present.contains(&id.0));

@@ -98,7 +98,7 @@ impl Raft {
         for (id, sent_before) in sent_before.iter().copied() {
             let Some(peer) = self.peer_mut(id) else { continue };
             let (known, sent) =
-                (peer.commit_told.max(peer.early_index), peer.next_index.previous());
+                (peer.commit_notified.max(peer.early_index), peer.next_index.previous());
             if known == sent_before && sent > known && self.may_commit_early(self.id, id, known) {
                 let end = self.end_of_batches(id, known, sent);
                 self.peer_mut(id).into_iter().for_each(|peer| peer.early_index = end);

@@ -285,7 +285,7 @@ impl Raft {
                 peer.state != ProgressState::Replicate || peer.commit_sent >= configuration_index;
             let departs = peer.leaving && told;
             if departs {
-                departed.push((peer.id, peer.commit_told));
+                departed.push((peer.id, peer.commit_notified));
             }
             !departs
         });

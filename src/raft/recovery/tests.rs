@@ -68,8 +68,8 @@ fn of_a_joint_configuration_both_halves_are_needed() {
 
 #[test]
 fn a_non_member_and_a_lone_voter_have_no_quorum_to_lose() {
-    let mut stranger = member_of(4, configuration(&[1, 2, 3], &[], &[]));
-    assert!(!is_lost_at(&mut stranger, 10 * NO_LEADER_TIMEOUT));
+    let mut outsider = member_of(4, configuration(&[1, 2, 3], &[], &[]));
+    assert!(!is_lost_at(&mut outsider, 10 * NO_LEADER_TIMEOUT));
     let mut alone = voter(1, &[1]);
     assert!(!is_lost_at(&mut alone, 10 * NO_LEADER_TIMEOUT));
 }

@@ -223,7 +223,7 @@ impl Raft {
         }
         peer.accepted(match_index);
         // Commits may have been withheld while the peer was unresponsive.
-        peer.owed |= peer.commit_told < peer.commit_sent && peer.withheld_until <= released;
+        peer.owed |= peer.commit_notified < peer.commit_sent && peer.withheld_until <= released;
         self.on_peer_advanced(from);
     }
 
@@ -338,7 +338,7 @@ impl Raft {
         let sent_before: SmallVec<[_; 4]> =
             leader.peers.iter().map(|peer| (peer.id, peer.next_index.previous())).collect();
         let (round, before) = (leader.rounds.current(), leader.noop_index.previous());
-        let (now, patience_ms) =
+        let (now, timeout_ms) =
             (self.now.monotonic_ms, SILENT_HEARTBEATS * self.config.heartbeat_interval_ms);
         for (position, peer) in leader.peers.iter_mut().enumerate() {
             if peer.held_until > self.commit_index {
@@ -354,7 +354,7 @@ impl Raft {
                 from: self.id,
                 term: self.term,
                 commit_index: match self.withholds_commits {
-                    true => peer.may_learn(news, before, now, patience_ms),
+                    true => peer.may_learn(news, before, now, timeout_ms),
                     false => released,
                 },
                 round,
@@ -370,7 +370,7 @@ impl Raft {
                 peer.owed = false;
                 peer.round_sent = round;
                 peer.commit_sent = released;
-                peer.commit_told = sender.commit_index;
+                peer.commit_notified = sender.commit_index;
             } else if sender.lacks_entries_for(peer) {
                 peer.become_snapshot();
                 self.out.snapshots_wanted.push(peer.id);

@@ -211,8 +211,8 @@ fn only_the_origin_of_a_committed_batch_is_notified_immediately() {
     let output = pass(&mut raft, message(3, 1, 2, accepted(12, 0)));
     assert_eq!(output.committed.len(), 1);
     assert_eq!(output.committed[0].ticket, None);
-    let told = sent_to(&output, 2);
-    assert!(matches!(told[..], [Body::AppendRequest { commit_index: Index(12), .. }]));
+    let reported = sent_to(&output, 2);
+    assert!(matches!(reported[..], [Body::AppendRequest { commit_index: Index(12), .. }]));
     assert!(sent_to(&output, 3).is_empty());
 }
 
@@ -387,12 +387,12 @@ fn malformed_peer_messages_are_ignored() {
 fn an_invalid_configuration_is_rejected() {
     let sound = configuration(&[1], &[], &[]);
     let many: Vec<u64> = (1..=70).collect();
-    let stranger = Configuration { voters: vec![MemberId(1), MemberId(9)], ..sound.clone() };
+    let outsider = Configuration { voters: vec![MemberId(1), MemberId(9)], ..sound.clone() };
     let twice = Configuration { voters: vec![MemberId(1), MemberId(1)], ..sound.clone() };
     let nobody = Configuration { members: Vec::new(), ..sound.clone() };
     let cases = [
         (configuration(&[1, 2], &[], &many), false),
-        (stranger, false),
+        (outsider, false),
         (twice, false),
         (nobody, false),
         (sound, true),

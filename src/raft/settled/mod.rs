@@ -50,12 +50,12 @@ impl Raft {
     pub fn known_to(&self, id: MemberId) -> Option<Index> {
         let Role::Leader(leader) = &self.role else { return None };
         let departed = leader.departed.iter().find(|(departed, _)| *departed == id);
-        let told = match leader.peers.iter().find(|peer| peer.id == id) {
-            Some(peer) => peer.commit_told,
+        let reported = match leader.peers.iter().find(|peer| peer.id == id) {
+            Some(peer) => peer.commit_notified,
             None => departed?.1,
         };
         // Earlier leaders may have sent it a commit index for any entry from their terms.
-        Some(told.max(leader.noop_index.previous()))
+        Some(reported.max(leader.noop_index.previous()))
     }
 
     /// The members removed during this leader's term.

@@ -156,8 +156,8 @@ fn an_invalid_snapshot_is_rejected() {
         assert!(!raft.install_snapshot(SnapshotState { last_term, ..snapshot(last_index, 0) }));
         assert_eq!(raft, before);
     }
-    let strangers = Configuration { voters: vec![MemberId(3)], ..Configuration::default() };
-    let configuration = Arc::new(strangers);
+    let outsiders = Configuration { voters: vec![MemberId(3)], ..Configuration::default() };
+    let configuration = Arc::new(outsiders);
     assert!(!raft.install_snapshot(SnapshotState { configuration, ..snapshot(40, 0) }));
     assert!(!raft.install_snapshot(SnapshotState { last_at_ms: 1 << 62, ..snapshot(40, 0) }));
     assert_eq!(raft, before);

@@ -113,11 +113,11 @@ impl Raft {
     /// Aborts a leadership transfer in progress. This member remains the leader, unless the target
     /// has already received `TimeoutNow` and wins the election.
     pub fn abort_transfer(&mut self) -> bool {
-        let is_under_way = self.is_leader() && self.transfer.is_some();
-        if is_under_way {
+        let is_in_flight = self.is_leader() && self.transfer.is_some();
+        if is_in_flight {
             self.end_transfer(Err(TransferError::Aborted));
         }
-        is_under_way
+        is_in_flight
     }
 
     /// Completes a pending transfer now that a leader is known.

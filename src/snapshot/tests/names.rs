@@ -131,8 +131,8 @@ impl Generator {
         let mut reply = Reply::default();
         engine.run_next(&mut batch.commands(), &mut reply, START_MS + index, &mut self.random);
         let names = "WATCH BLPOP XREAD LOCK RAFT.WRITE RAFT.ACL ACL SCRIPT FUNCTION";
-        let is_beside_keys = names.split(' ').any(|name| name.as_bytes() == words[0]);
-        if is_beside_keys { words.iter().map(|word| word.len() + 100).sum() } else { 0 }
+        let is_keyless = names.split(' ').any(|name| name.as_bytes() == words[0]);
+        if is_keyless { words.iter().map(|word| word.len() + 100).sum() } else { 0 }
     }
 }
 

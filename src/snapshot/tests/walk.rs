@@ -153,7 +153,7 @@ fn lines(engine: &mut Engine, index: u64, lines: &[&str]) {
 /// If databases are swapped during a snapshot, unvisited keys are changed and flushed under a
 /// different database number, and visited keys move into an unvisited database.
 #[test]
-fn databases_that_are_swapped_during_a_walk_are_written_as_they_were() {
+fn databases_swapped_during_a_snapshot_are_written_as_they_were() {
     for writes in 0..12 {
         for last in ["DEL k1 k2 k3 k4", "FLUSHDB", "FLUSHALL", "APPEND k3 x", "SWAPDB 1 2"] {
             let mut engine = Engine::new(1);

@@ -56,7 +56,7 @@ fn a_cluster_with_tls_alone_serves_and_heals() {
 }
 
 #[test]
-fn strangers_are_logged_and_get_no_answer() {
+fn unauthenticated_peers_are_logged_and_get_no_answer() {
     let (_permit, site, other, port) = (permit::light(), Site::new(), Site::new(), free_ports(2));
     let node = site.start(port, &format!("--init-now --tls-cluster yes --port {}", port + 1));
     let logged = |words| expect_logged(|| node.complaints(), words);

@@ -27,7 +27,7 @@ fn roll(cluster: &mut Cluster, options: &str) {
 fn set_on_all(cluster: &Cluster, name: &str, value: &str) {
     for node in &cluster.nodes {
         let words = ["CONFIG", "SET", name, value].map(str::as_bytes);
-        assert_eq!(node.client().call_words(&words), Value::ok());
+        assert_eq!(node.client().call_argv(&words), Value::ok());
         write_through_all(cluster);
     }
 }
@@ -42,8 +42,8 @@ fn write_through_all(cluster: &Cluster) {
 /// Starts a node that tries to join, and waits until it reports why it was rejected.
 fn expect_kept_out(cluster: &Cluster, options: &str, words: &str) {
     let join = format!("--join 127.0.0.1:{} {options}", cluster.nodes[0].port);
-    let stranger = start_node(free_ports(1), &join);
-    expect_logged(|| stranger.complaints(), words);
+    let outsider = start_node(free_ports(1), &join);
+    expect_logged(|| outsider.complaints(), words);
     assert_eq!(cluster.nodes[0].info("raft_num_nodes").unwrap(), "3");
 }
 
@@ -90,7 +90,7 @@ fn an_authority_is_switched_on_and_rotated_in_a_running_cluster() {
 }
 
 #[test]
-fn a_member_whose_secret_is_withdrawn_loses_its_links_and_founds_no_second_cluster() {
+fn a_member_with_a_revoked_secret_is_cut_off_and_does_not_bootstrap() {
     let mut cluster = Cluster::start_with(Layout::Folded, &format!("--cluster-secret {FORMER}"));
     for position in [1, 2] {
         let set = format!("CONFIG SET cluster-secret {PRESENT}");
@@ -187,9 +187,9 @@ fn nothing_crosses_the_network_in_the_clear() {
             node.wait_for("raft_state", "up");
             node
         };
-        let founder = start(first, "--init-now");
-        founder.client().call("SET early in-a-snapshot");
-        founder.client().call("RAFT.DEBUG COMPACT");
+        let first_node = start(first, "--init-now");
+        first_node.client().call("SET early in-a-snapshot");
+        first_node.client().call("RAFT.DEBUG COMPACT");
         let second = start(first + 1, &format!("--join 127.0.0.1:{}", first + 2));
         assert_eq!(second.client().call("SET early in-the-log GET").text(), "in-a-snapshot");
         let seen = String::from_utf8_lossy(&seen.lock().unwrap()).into_owned();

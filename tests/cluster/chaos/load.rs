@@ -443,11 +443,11 @@ fn error_of_the_disturbed(text: &str) -> Answer {
 }
 
 fn verify_shared(accounts: &[Account], value: &Value, port: u16) {
-    let told: Vec<i64> = accounts.iter().flat_map(|account| account.shared.clone()).collect();
-    let distinct: HashSet<i64> = told.iter().copied().collect();
-    assert_eq!(distinct.len(), told.len(), "an INCR was answered with another's value");
+    let reported: Vec<i64> = accounts.iter().flat_map(|account| account.shared.clone()).collect();
+    let distinct: HashSet<i64> = reported.iter().copied().collect();
+    assert_eq!(distinct.len(), reported.len(), "an INCR was answered with another's value");
     let unknown: i64 = accounts.iter().map(|account| account.shared_unknown).sum();
-    let least = told.len() as i64;
+    let least = reported.len() as i64;
     let value: i64 = value.text().parse().unwrap();
     let fits = (least..=least + unknown).contains(&value);
     assert!(fits, "the counter is {value} at {port}: {least} answered, {unknown} unknown");

@@ -15,7 +15,7 @@ const LOOK: Duration = Duration::from_millis(10);
 
 /// Timeout for a node to die, restart, load a snapshot and replace its predecessor, on a slow
 /// machine under load.
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// How long a node is paused: too short to break its connections, but long enough for an election.
 const STANDSTILL: Duration = Duration::from_secs(3);
@@ -39,7 +39,7 @@ pub struct Info(HashMap<String, String>);
 impl Info {
     pub fn of(port: u16, timeout: Duration) -> Option<Self> {
         let mut client = Client::try_connect(port).ok()?;
-        client.set_patience(timeout).ok()?;
+        client.set_timeout(timeout).ok()?;
         let text = client.try_call("INFO raft").ok()?.text();
         let fields = text.lines().filter_map(|line| line.trim_end().split_once(':'));
         Some(Self(fields.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()))
@@ -79,7 +79,7 @@ impl Info {
 
 /// Waits for `condition`, and fails at once if a client has failed.
 fn wait(load: &Load, what: &str, mut condition: impl FnMut() -> bool) {
-    wait::until_true(what, PATIENCE, || {
+    wait::until_true(what, TIMEOUT, || {
         load.check();
         let holds = condition();
         if !holds {

@@ -14,7 +14,7 @@ use crate::wait::{self, LONG};
 
 on_both_layouts!(
     a_user_made_on_one_node_works_on_all_through_a_leader_kill_and_a_join,
-    who_loses_a_user_or_its_channels_is_closed_on_every_node,
+    revoking_a_user_or_its_channels_closes_clients_on_every_node,
     a_password_set_on_one_node_is_asked_for_on_all,
 );
 
@@ -57,8 +57,8 @@ fn a_user_made_on_one_node_works_on_all_through_a_leader_kill_and_a_join(layout:
             Value::error("NOPERM No permissions to access a key")
         );
         assert_eq!(client.call("EXISTS conf:1"), Value::Integer(0));
-        let told = client.call("CLIENT INFO").text();
-        assert!(told.contains(" user=worker "), "{told}");
+        let reported = client.call("CLIENT INFO").text();
+        assert!(reported.contains(" user=worker "), "{reported}");
         let wrong = Value::error("WRONGPASS invalid username-password pair or user is disabled.");
         assert_eq!(client.call("AUTH worker wrong"), wrong);
         assert_eq!(client.call("ACL WHOAMI"), Value::bulk("worker"));
@@ -151,7 +151,7 @@ fn a_script_can_do_what_its_user_may(layout: Layout) {
     let mut admin = cluster.client(leader);
     assert_eq!(client.call("MULTI"), Value::ok());
     let script: [&[u8]; 3] = [b"EVAL", b"return redis.pcall('SET', 'app:1', 'late')", b"0"];
-    assert_eq!(client.call_words(&script), Value::Simple("QUEUED".to_owned()));
+    assert_eq!(client.call_argv(&script), Value::Simple("QUEUED".to_owned()));
     assert_eq!(admin.call("ACL SETUSER worker -set"), Value::ok());
     let Value::Array(replies) = client.call("EXEC") else { panic!("EXEC was refused") };
     let denied = "ERR ACL failure in script: User worker has no permissions to run the 'set'";
@@ -175,24 +175,24 @@ fn check_scripts(client: &mut Client) {
     ];
     for (script, expected) in cases {
         for command in ["EVAL", "EVAL_RO"] {
-            let reply = client.call_words(&[command.as_bytes(), script.as_bytes(), b"0"]).text();
+            let reply = client.call_argv(&[command.as_bytes(), script.as_bytes(), b"0"]).text();
             assert!(reply.starts_with(expected), "{command} {script}: {reply}");
         }
     }
     let partly = "redis.call('SET', 'app:2', ARGV[1]) return redis.call('SET', 'other', 'x')";
-    let reply = client.call_words(&[b"EVAL", partly.as_bytes(), b"0", b"y"]).text();
+    let reply = client.call_argv(&[b"EVAL", partly.as_bytes(), b"0", b"y"]).text();
     assert!(reply.starts_with(&key), "{reply}");
     assert_eq!(client.call("GET app:2"), Value::bulk("y"));
     assert_eq!(client.call("MULTI"), Value::ok());
     let script: [&[u8]; 3] = [b"EVAL_RO", b"return redis.pcall('GET', 'other')", b"0"];
-    assert_eq!(client.call_words(&script), Value::Simple("QUEUED".to_owned()));
+    assert_eq!(client.call_argv(&script), Value::Simple("QUEUED".to_owned()));
     assert_eq!(client.call("EXEC"), Value::Array(vec![Value::Error(key)]));
 }
 
 /// Checks that the client's node logs the denials from [`check_scripts`].
 fn check_log_of_scripts(cluster: &Cluster, position: usize) {
     let Value::Array(log) = cluster.client(position).call("ACL LOG") else { panic!("no log") };
-    let told: Vec<String> = log
+    let reported: Vec<String> = log
         .iter()
         .map(|entry| {
             let Value::Array(fields) = entry else { panic!("{entry:?}") };
@@ -206,9 +206,9 @@ fn check_log_of_scripts(cluster: &Cluster, position: usize) {
         })
         .collect();
     let expected = ["2 command lua del worker eval_ro", "4 key lua other worker eval_ro"];
-    let mut sorted = told.clone();
+    let mut sorted = reported.clone();
     sorted.sort();
-    assert_eq!(sorted, expected, "{told:?}");
+    assert_eq!(sorted, expected, "{reported:?}");
     let info = |field| cluster.nodes[position].info(field).unwrap();
     assert_eq!((&*info("acl_access_denied_cmd"), &*info("acl_access_denied_key")), ("2", "4"));
 }
@@ -292,7 +292,7 @@ fn queued_commands_are_checked_again_and_in_their_database(layout: Layout) {
     assert_eq!([admin.call("SELECT 1"), admin.call("GET k")], [Value::ok(), Value::bulk("v")]);
 }
 
-fn who_loses_a_user_or_its_channels_is_closed_on_every_node(layout: Layout) {
+fn revoking_a_user_or_its_channels_closes_clients_on_every_node(layout: Layout) {
     let cluster = Cluster::start(layout);
     let mut admin = cluster.client(0);
     for user in ["a", "b"] {

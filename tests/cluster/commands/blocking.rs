@@ -21,7 +21,7 @@ on_both_layouts!(
     every_element_goes_to_one_consumer_across_a_leader_kill,
     the_waits_of_a_node_that_is_replaced_are_gone,
     the_waits_of_a_node_that_is_silent_are_passed_over,
-    a_wait_that_was_given_up_takes_nothing_later,
+    an_abandoned_blocking_command_pops_nothing_later,
     a_node_that_stops_lets_its_clients_go,
 );
 
@@ -266,7 +266,7 @@ fn the_waits_of_a_node_that_is_silent_are_passed_over(layout: Layout) {
 
 /// A blocking command may still run after its client was told that the outcome is unknown. It is
 /// then cancelled.
-fn a_wait_that_was_given_up_takes_nothing_later(layout: Layout) {
+fn an_abandoned_blocking_command_pops_nothing_later(layout: Layout) {
     let cluster = Cluster::start_with(layout, "--no-leader-timeout 2s");
     let leader = cluster.leader();
     let mut client = cluster.client(leader);

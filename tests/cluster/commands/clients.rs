@@ -144,7 +144,7 @@ fn subscribers_are_counted_on_all_nodes_once_confirmed(layout: Layout) {
     // Its node may have applied the last PUBLISH only after it had subscribed.
     while matches!(pattern.receive().unwrap(), Value::Array(it) if it[0].text() == "pmessage") {}
     let script = b"return redis.call('INCRBY', 'count', redis.call('PUBLISH', 'room', 'x'))";
-    assert_eq!(client.call_words(&[b"EVAL", script, b"0"]), 12.into());
+    assert_eq!(client.call_argv(&[b"EVAL", script, b"0"]), 12.into());
     let lines = ["MULTI", "SUBSCRIBE own", "PUBSUB NUMSUB own", "EXEC"].map(str::to_owned);
     let Some(Value::Array(replies)) = client.pipeline(&lines).unwrap().pop() else { panic!() };
     assert_eq!(replies[1], counted("own", 1));
@@ -230,7 +230,7 @@ fn cluster_clients_can_add_up_the_nodes(layout: Layout) {
             assert_eq!(listed(&mut client, "TYPE pubsub") as i64, count);
             assert_eq!(listed(&mut client, "TYPE pubsub SCOPE CLUSTER"), 3);
             let script = b"return redis.call('PUBLISH', 'room', 'x')";
-            assert_eq!(client.call_words(&[b"EVAL", script, b"0"]), 3.into());
+            assert_eq!(client.call_argv(&[b"EVAL", script, b"0"]), 3.into());
         }
         let has_hint = || cluster.nodes[0].log().contains("set 'cluster-enabled no'");
         wait::until_true("a hint only if it is unset", LONG, || has_hint() == options.is_empty());

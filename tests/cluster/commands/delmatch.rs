@@ -50,7 +50,7 @@ fn it_is_ordered_with_its_pipeline_and_refused_where_it_cannot_be_atomic(layout:
     client.call("MULTI");
     assert!(client.call("DELMATCH *").text().contains("not allowed inside a transaction"));
     assert!(client.call("EXEC").text().starts_with("EXECABORT"));
-    let script = client.call_words(&[b"EVAL", b"return redis.call('DELMATCH', '*')", b"0"]);
+    let script = client.call_argv(&[b"EVAL", b"return redis.call('DELMATCH', '*')", b"0"]);
     assert!(script.text().contains("not allowed from script"), "{script:?}");
     assert_eq!(size(&mut client), 1);
 

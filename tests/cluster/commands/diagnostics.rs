@@ -11,19 +11,19 @@ on_both_layouts!(
     slow_commands_are_logged_where_their_client_is,
     a_monitor_sees_what_the_clients_of_its_node_do,
     a_pause_of_writes_lets_reads_go_and_other_nodes_write,
-    what_fails_or_waits_is_counted,
+    failed_and_blocked_commands_are_counted,
     a_low_output_limit_is_kept,
     every_line_of_info_is_a_field,
 );
 
-on_one_layout!(replies_can_be_turned_off, logs_tell_no_secrets_and_only_what_was_sent,);
+on_one_layout!(replies_can_be_turned_off, logs_show_only_what_was_sent_and_no_secrets,);
 
 /// The logged commands, newest first.
 fn logged(client: &mut Client, command: &str) -> Vec<String> {
     let reply = client.call(command);
     let line = |entry: &Value| {
-        let words = entry.elements()[3].elements().iter().map(Value::text).collect::<Vec<_>>();
-        words.join(" ")
+        let args = entry.elements()[3].elements().iter().map(Value::text).collect::<Vec<_>>();
+        args.join(" ")
     };
     reply.elements().iter().map(line).collect()
 }
@@ -121,7 +121,7 @@ fn spikes_are_remembered(client: &mut Client) {
     assert_eq!(client.call("CONFIG SET latency-monitor-threshold 1"), Value::ok());
     wait::until_true("a command that takes a millisecond", LONG, || {
         // Ten million instructions are slow enough to record an event on any machine.
-        client.call_words(&[b"EVAL", b"for i = 1, 10000000 do end", b"0"]);
+        client.call_argv(&[b"EVAL", b"for i = 1, 10000000 do end", b"0"]);
         let latest = client.call("LATENCY LATEST");
         latest.elements().iter().any(|event| event.elements()[0].text() == "command")
     });
@@ -196,9 +196,9 @@ fn a_monitor_sees_what_the_clients_of_its_node_do(layout: Layout) {
         vec![b"FCALL", b"f", b"0"],
     ];
     // Commands of other nodes' clients are shown only there.
-    cluster.client(0).call_words(&[b"eval", b"return redis.call('incr', 'n')", b"0"]);
-    for words in &sent {
-        client.call_words(words);
+    cluster.client(0).call_argv(&[b"eval", b"return redis.call('incr', 'n')", b"0"]);
+    for args in &sent {
+        client.call_argv(args);
     }
     let expected = [
         "\"SELECT\" \"3\"",
@@ -216,9 +216,9 @@ fn a_monitor_sees_what_the_clients_of_its_node_do(layout: Layout) {
         let shown = monitor.receive().unwrap().text();
         let (time, rest) = shown.split_once(" [").unwrap();
         assert!(time.parse::<f64>().unwrap() > 1e9, "{shown}");
-        let (who, words) = rest.split_once("] ").unwrap();
+        let (who, args) = rest.split_once("] ").unwrap();
         assert!(who.starts_with(client), "{shown}");
-        assert_eq!(words, line);
+        assert_eq!(args, line);
     }
     scripts_of_a_transaction_are_shown(&mut monitor, &mut client);
     let refused = monitor.call("GET k").text();
@@ -266,7 +266,7 @@ fn pauses_of_writes_hold_scripts(cluster: &mut Cluster) {
     let mut pauser = cluster.client(0);
     assert_eq!(pauser.call("CLIENT PAUSE 100000 WRITE"), Value::ok());
     let only_reads: [&[u8]; 3] = [b"EVAL", b"#!lua flags=no-writes\nreturn 1", b"0"];
-    assert_eq!(client.call_words(&only_reads), Value::Integer(1));
+    assert_eq!(client.call_argv(&only_reads), Value::Integer(1));
     assert_eq!(client.call("EVAL_RO return(2) 0"), Value::Integer(2));
     blocked("0");
     client.send_command("EVAL return(3) 0");
@@ -276,7 +276,7 @@ fn pauses_of_writes_hold_scripts(cluster: &mut Cluster) {
     blocked("0");
 }
 
-fn logs_tell_no_secrets_and_only_what_was_sent(layout: Layout) {
+fn logs_show_only_what_was_sent_and_no_secrets(layout: Layout) {
     let mut cluster = Cluster::start(layout);
     let mut client = cluster.client(1);
     assert_eq!(client.call("CONFIG SET slowlog-log-slower-than 0"), Value::ok());
@@ -286,8 +286,8 @@ fn logs_tell_no_secrets_and_only_what_was_sent(layout: Layout) {
     let port = here.elements()[1].text();
     client.call(&format!("MIGRATE 127.0.0.1 {port} none 0 100 AUTH secret2"));
     assert_eq!(client.call("CONFIG SET requirepass secret3"), Value::ok());
-    let words: [&[u8]; 4] = [b"CONFIG", b"SET", b"requirepass", b""];
-    assert_eq!(client.call_words(&words), Value::ok());
+    let args: [&[u8]; 4] = [b"CONFIG", b"SET", b"requirepass", b""];
+    assert_eq!(client.call_argv(&args), Value::ok());
     // The new value decides whether the command that sets it is logged.
     assert_eq!(client.call("CONFIG SET slowlog-log-slower-than -1"), Value::ok());
     let found = logged(&mut client, "SLOWLOG GET -1");
@@ -309,7 +309,7 @@ fn logs_tell_no_secrets_and_only_what_was_sent(layout: Layout) {
     cluster.check_alive();
 }
 
-fn what_fails_or_waits_is_counted(layout: Layout) {
+fn failed_and_blocked_commands_are_counted(layout: Layout) {
     let mut cluster = Cluster::start(layout);
     let (mut client, mut other) = (cluster.client(1), cluster.client(1));
     assert_eq!(client.call("CONFIG RESETSTAT"), Value::ok());
@@ -385,8 +385,8 @@ fn replies_can_be_turned_off(layout: Layout) {
         "BLPOP none 0.05",
         "INCR n",
     ] {
-        let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-        pipeline.extend_from_slice(&encode(&words));
+        let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+        pipeline.extend_from_slice(&encode(&args));
     }
     client.send(&pipeline).unwrap();
     let mut next = || client.receive().unwrap();
@@ -395,7 +395,7 @@ fn replies_can_be_turned_off(layout: Layout) {
     assert_eq!(next(), Value::Integer(3));
     assert_eq!(next().text(), "4");
     assert_eq!(next(), Value::Integer(5));
-    client.set_patience(Duration::from_secs(5)).unwrap();
+    client.set_timeout(Duration::from_secs(5)).unwrap();
     assert_eq!(client.call("PING").text(), "PONG");
     // CLIENT REPLY does not affect messages or subscription confirmations, and ON cancels SKIP.
     let lines = ["CLIENT REPLY OFF", "SUBSCRIBE c", "UNSUBSCRIBE c", "CLIENT REPLY ON"];

@@ -10,7 +10,7 @@ use crate::wait::{self, LONG};
 on_both_layouts!(
     clients_that_hang_up_before_a_push_take_nothing_along,
     a_killed_node_takes_no_element_along,
-    the_clients_of_a_killed_node_are_passed_over_without_a_time_out,
+    the_blocked_clients_of_a_killed_node_are_skipped_at_once,
     a_node_that_stood_still_hands_no_element_over_twice,
 );
 
@@ -98,7 +98,7 @@ fn a_killed_node_takes_no_element_along(layout: Layout) {
 
 /// An element that BLMOVE moves for a dead client is not put back, so the client must be unblocked
 /// quickly.
-fn the_clients_of_a_killed_node_are_passed_over_without_a_time_out(layout: Layout) {
+fn the_blocked_clients_of_a_killed_node_are_skipped_at_once(layout: Layout) {
     for kills_leader in [false, true] {
         // A silent node is detected after two election timeouts, longer than this test waits.
         let options = format!("--raft.election-timeout {}", LONG.as_millis());

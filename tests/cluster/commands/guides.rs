@@ -92,8 +92,8 @@ fn redisrafts_parameters_are_known_by_their_old_names() {
         ("quorum-reads", "yes"),
         ("raftize-all-commands", "yes"),
     ] {
-        let told = pairs(client.call(&format!("RAFT.CONFIG GET {name}")));
-        assert_eq!(told, [(name.to_owned(), value.to_owned())]);
+        let reported = pairs(client.call(&format!("RAFT.CONFIG GET {name}")));
+        assert_eq!(reported, [(name.to_owned(), value.to_owned())]);
     }
     for (line, answer) in [
         ("raft-interval 50", "OK"),
@@ -109,8 +109,8 @@ fn redisrafts_parameters_are_known_by_their_old_names() {
         ("election-timeout 500", "OK"),
         ("request-timeout 250", "OK"),
     ] {
-        let told = client.call(&format!("RAFT.CONFIG SET {line}")).text();
-        assert!(told.starts_with(answer), "{line}: {told}");
+        let reported = client.call(&format!("RAFT.CONFIG SET {line}")).text();
+        assert!(reported.starts_with(answer), "{line}: {reported}");
     }
     assert_eq!(client.call("RAFT.WAIT_READY 10000").text(), "OK");
     for (id, refusal) in [("x", "ERR invalid target node id"), ("4711", "ERR invalid node id")] {

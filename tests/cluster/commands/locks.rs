@@ -7,7 +7,7 @@ use crate::cluster::{Cluster, Layout, on_both_layouts};
 use crate::commands::elements::check_all_there;
 
 on_both_layouts!(
-    who_waits_gets_the_lock_in_order_through_any_node,
+    blocked_clients_get_the_lock_in_order_through_any_node,
     a_lock_can_end_with_its_connection,
     a_lock_ends_with_its_connection_after_a_reset_without_a_leader,
     tokens_grow_across_the_death_of_nodes,
@@ -21,7 +21,7 @@ fn token(reply: &Value) -> i64 {
     }
 }
 
-fn who_waits_gets_the_lock_in_order_through_any_node(layout: Layout) {
+fn blocked_clients_get_the_lock_in_order_through_any_node(layout: Layout) {
     const CLIENTS: usize = 9;
     let cluster = Cluster::start(layout);
     let mut first = cluster.client(0);

@@ -9,9 +9,9 @@ use crate::cluster::{Cluster, Layout, on_both_layouts};
 use crate::wait::{self, LONG};
 
 on_both_layouts!(
-    subscribers_of_all_nodes_are_told_of_the_same_events,
-    each_change_is_told_once_across_a_leader_kill,
-    a_miss_is_told_where_it_is_read,
+    subscribers_of_all_nodes_get_the_same_events,
+    each_change_is_published_once_across_a_leader_kill,
+    a_key_miss_is_published_by_the_node_that_reads,
 );
 
 /// Sets the classes of events on the whole cluster.
@@ -20,8 +20,8 @@ fn notify(cluster: &Cluster, classes: &str) {
     assert_eq!(cluster.client(0).call(&line), Value::ok());
     for position in 0..cluster.nodes.len() {
         wait::until_true("the setting is everywhere", LONG, || {
-            let told = cluster.client(position).call("CONFIG GET notify-keyspace-events");
-            matches!(told, Value::Array(words) if words[1].text() == classes)
+            let reported = cluster.client(position).call("CONFIG GET notify-keyspace-events");
+            matches!(reported, Value::Array(words) if words[1].text() == classes)
         });
     }
 }
@@ -39,19 +39,19 @@ fn listener(cluster: &Cluster, position: usize) -> Client {
 fn events_until_end(client: &mut Client) -> Vec<String> {
     let mut events = Vec::new();
     loop {
-        let Value::Array(words) = client.receive().unwrap() else { panic!("no message") };
-        let words: Vec<String> = words.iter().map(Value::text).collect();
-        if words[0] == "message" {
+        let Value::Array(args) = client.receive().unwrap() else { panic!("no message") };
+        let args: Vec<String> = args.iter().map(Value::text).collect();
+        if args[0] == "message" {
             return events;
         }
         let (database, event) =
-            words[2].strip_prefix("__keyevent@").unwrap().split_once("__:").unwrap();
+            args[2].strip_prefix("__keyevent@").unwrap().split_once("__:").unwrap();
         let database = if database == "0" { String::new() } else { format!("{database}:") };
-        events.push(format!("{database}{event} {}", words[3]));
+        events.push(format!("{database}{event} {}", args[3]));
     }
 }
 
-fn subscribers_of_all_nodes_are_told_of_the_same_events(layout: Layout) {
+fn subscribers_of_all_nodes_get_the_same_events(layout: Layout) {
     let cluster = Cluster::start(layout);
     notify(&cluster, "AKE");
     let mut listening: Vec<Client> = (0..3).map(|at| listener(&cluster, at)).collect();
@@ -89,9 +89,9 @@ fn subscribers_of_all_nodes_are_told_of_the_same_events(layout: Layout) {
         "del n",
     ];
     let is_expired = |event: &String| event == "3:expired k";
-    let told: Vec<Vec<String>> = listening.iter_mut().map(events_until_end).collect();
-    for events in &told {
-        assert_eq!(events, &told[0], "one order for all");
+    let reported: Vec<Vec<String>> = listening.iter_mut().map(events_until_end).collect();
+    for events in &reported {
+        assert_eq!(events, &reported[0], "one order for all");
         // The event of an expired key may come at any time after its deadline.
         assert_eq!(events.iter().filter(|event| is_expired(event)).count(), 1);
         let rest: Vec<&String> = events.iter().filter(|event| !is_expired(event)).collect();
@@ -106,7 +106,7 @@ fn subscribers_of_all_nodes_are_told_of_the_same_events(layout: Layout) {
     }
 }
 
-fn each_change_is_told_once_across_a_leader_kill(layout: Layout) {
+fn each_change_is_published_once_across_a_leader_kill(layout: Layout) {
     const EACH: usize = 300;
     let mut cluster = Cluster::start(layout);
     notify(&cluster, "$E");
@@ -140,7 +140,7 @@ fn each_change_is_told_once_across_a_leader_kill(layout: Layout) {
     }
 }
 
-fn a_miss_is_told_where_it_is_read(layout: Layout) {
+fn a_key_miss_is_published_by_the_node_that_reads(layout: Layout) {
     let cluster = Cluster::start(layout);
     notify(&cluster, "Em");
     let mut listening: Vec<Client> = (0..3).map(|at| listener(&cluster, at)).collect();

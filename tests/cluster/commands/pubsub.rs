@@ -13,9 +13,9 @@ on_both_layouts!(
     a_message_goes_from_any_node_to_any_other,
     subscribers_everywhere_see_one_order_across_a_leader_kill,
     a_client_that_only_listens_may_send_little,
-    a_client_of_resp3_listens_beside_its_commands,
+    a_resp3_subscriber_can_run_other_commands,
     messages_of_a_transaction_come_together_or_not_at_all,
-    who_has_left_is_counted_no_more,
+    departed_subscribers_are_not_counted,
     a_subscriber_that_never_reads_is_closed_at_its_limit,
     a_removed_or_outrun_node_closes_its_subscribers,
 );
@@ -23,8 +23,8 @@ on_both_layouts!(
 /// A log so small that a few MiB of messages leave a lagging node needing a snapshot.
 const SMALL_LOG: &str = "--raft.log-max-cache-size 1mb --raft.append-req-max-size 256kb";
 
-fn array(words: &[&str]) -> Value {
-    Value::Array(words.iter().map(|word| Value::bulk(word)).collect())
+fn array(args: &[&str]) -> Value {
+    Value::Array(args.iter().map(|arg| Value::bulk(arg)).collect())
 }
 
 fn confirmation(kind: &str, name: &str, count: i64) -> Value {
@@ -50,10 +50,10 @@ fn a_message_goes_from_any_node_to_any_other(layout: Layout) {
         let mut publishing = cluster.client(from);
         let text = format!("from {from}");
         // The reply counts only the receivers on this node, as in Redis Cluster.
-        let published = publishing.call_words(&[b"PUBLISH", b"news", text.as_bytes()]);
+        let published = publishing.call_argv(&[b"PUBLISH", b"news", text.as_bytes()]);
         assert_eq!(published, Value::Integer(2));
         assert_eq!(publishing.call("PUBLISH other x"), Value::Integer(0));
-        let published = publishing.call_words(&[b"SPUBLISH", b"news", text.as_bytes()]);
+        let published = publishing.call_argv(&[b"SPUBLISH", b"news", text.as_bytes()]);
         assert_eq!(published, Value::Integer(1));
         for client in &mut listening {
             assert_eq!(client.receive().unwrap(), array(&["message", "news", &text]));
@@ -185,7 +185,7 @@ fn a_client_that_only_listens_may_send_little(layout: Layout) {
     client.read_to_end();
 }
 
-fn a_client_of_resp3_listens_beside_its_commands(layout: Layout) {
+fn a_resp3_subscriber_can_run_other_commands(layout: Layout) {
     let cluster = Cluster::start(layout);
     let mut client = cluster.client(1);
     assert!(matches!(client.call("HELLO 3"), Value::Map(_)));
@@ -239,7 +239,7 @@ fn messages_of_a_transaction_come_together_or_not_at_all(layout: Layout) {
     assert_eq!(client.receive().unwrap(), array(&["message", "b", "y"]));
 }
 
-fn who_has_left_is_counted_no_more(layout: Layout) {
+fn departed_subscribers_are_not_counted(layout: Layout) {
     let cluster = Cluster::start(layout);
     let mut asking = cluster.client(0);
     for leave in 0..3 {
@@ -267,7 +267,7 @@ fn a_subscriber_that_never_reads_is_closed_at_its_limit(layout: Layout) {
     let mut admin = cluster.client(1);
     let limit = format!("pubsub {} 0 0", 8 * MIB);
     let set = [&b"CONFIG"[..], b"SET", b"client-output-buffer-limit", limit.as_bytes()];
-    assert_eq!(admin.call_words(&set), Value::ok());
+    assert_eq!(admin.call_argv(&set), Value::ok());
     let mut slow = subscriber(&cluster, 1, "a");
     let mut quick = subscriber(&cluster, 1, "a");
     let mut publishing = cluster.client(1);
@@ -305,7 +305,7 @@ fn a_removed_or_outrun_node_closes_its_subscribers(layout: Layout) {
     };
     for number in 0..200 {
         let key = format!("k{number}");
-        assert_eq!(client.call_words(&[b"SET", key.as_bytes(), &value]), Value::ok());
+        assert_eq!(client.call_argv(&[b"SET", key.as_bytes(), &value]), Value::ok());
     }
     cluster.nodes[outrun].resume();
     let is_outrun = || snapshots(outrun, &cluster) != "0";

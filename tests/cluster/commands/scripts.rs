@@ -8,7 +8,7 @@ use crate::permit;
 use crate::wait::{self, LONG};
 
 on_both_layouts!(
-    what_one_node_loads_all_run_through_a_leader_kill_and_a_join,
+    a_loaded_script_survives_a_leader_kill_and_a_join,
     a_script_is_one_step_of_its_transaction_and_serves_who_waits,
     a_long_script_makes_its_node_busy_and_is_killed_if_it_cannot_write,
 );
@@ -55,11 +55,11 @@ fn a_reply_without_end_is_cut_and_hurts_no_node(layout: Layout) {
 }
 
 fn load(client: &mut Client) -> String {
-    let powers = client.call_words(&[b"EVAL", POWERS.as_bytes(), b"0"]);
+    let powers = client.call_argv(&[b"EVAL", POWERS.as_bytes(), b"0"]);
     assert_eq!(powers, Value::bulk("they agree"));
-    let library = client.call_words(&[b"FUNCTION", b"LOAD", LIBRARY.as_bytes()]);
+    let library = client.call_argv(&[b"FUNCTION", b"LOAD", LIBRARY.as_bytes()]);
     assert_eq!(library, Value::bulk("counters"));
-    client.call_words(&[b"SCRIPT", b"LOAD", SCRIPT.as_bytes()]).text()
+    client.call_argv(&[b"SCRIPT", b"LOAD", SCRIPT.as_bytes()]).text()
 }
 
 /// Runs the script and the function on this node. Returns the new total.
@@ -72,7 +72,7 @@ fn run_both(client: &mut Client, sha: &str) -> i64 {
     total
 }
 
-fn what_one_node_loads_all_run_through_a_leader_kill_and_a_join(layout: Layout) {
+fn a_loaded_script_survives_a_leader_kill_and_a_join(layout: Layout) {
     let mut cluster = Cluster::start(layout);
     let (leader, survivors) = (cluster.leader(), cluster.followers());
     let sha = load(&mut cluster.client(survivors[0]));
@@ -99,7 +99,7 @@ fn what_one_node_loads_all_run_through_a_leader_kill_and_a_join(layout: Layout) 
     assert_eq!(joined.call("FUNCTION FLUSH"), Value::ok());
     let gone = cluster.client(survivors[0]).call("FCALL add 1 list 3");
     assert_eq!(gone, Value::Error("ERR Function not found".into()));
-    let restored = cluster.client(survivors[1]).call_words(&[b"FUNCTION", b"RESTORE", payload]);
+    let restored = cluster.client(survivors[1]).call_argv(&[b"FUNCTION", b"RESTORE", payload]);
     assert_eq!(restored, Value::ok());
     run_both(&mut joined, &sha);
     check_same_digests(&cluster, &[0, 1, 2]);
@@ -111,7 +111,7 @@ fn a_script_is_one_step_of_its_transaction_and_serves_who_waits(layout: Layout) 
     assert_eq!(first.call("MULTI"), Value::ok());
     first.call("SET n 1");
     let doubled = "return redis.call('INCRBY', KEYS[1], redis.call('GET', KEYS[1]))";
-    let queued = first.call_words(&[b"EVAL", doubled.as_bytes(), b"1", b"n"]);
+    let queued = first.call_argv(&[b"EVAL", doubled.as_bytes(), b"1", b"n"]);
     assert_eq!(queued, Value::Simple("QUEUED".into()));
     first.call("INCR n");
     let expected = vec![Value::ok(), Value::Integer(2), Value::Integer(3)];
@@ -126,7 +126,7 @@ fn a_script_is_one_step_of_its_transaction_and_serves_who_waits(layout: Layout) 
     // The list is popped only after the script, which still sees both elements.
     let push = "redis.call('LPUSH', 'queue', 'a') redis.call('LPUSH', 'queue', 'b')
                 return redis.call('LLEN', 'queue')";
-    assert_eq!(first.call_words(&[b"EVAL", push.as_bytes(), b"0"]), Value::Integer(2));
+    assert_eq!(first.call_argv(&[b"EVAL", push.as_bytes(), b"0"]), Value::Integer(2));
     let served = vec![Value::bulk("queue"), Value::bulk("b")];
     assert_eq!(second.receive().unwrap(), Value::Array(served));
     assert_eq!(first.call("LLEN queue"), Value::Integer(1));
@@ -139,7 +139,7 @@ fn a_script_over_its_limits_stops_alike_on_all_nodes(layout: Layout) {
     let large = "redis.call('INCR', 'n') local t = {}
                  while true do t[#t + 1] = ('x'):rep(1000000) .. #t end";
     let stopped = |client: &mut Client, script: &str, reason: &str| {
-        let reply = client.call_words(&[b"EVAL", script.as_bytes(), b"0"]).text();
+        let reply = client.call_argv(&[b"EVAL", script.as_bytes(), b"0"]).text();
         let expected = format!("ERR Script was stopped: {reason} script: ");
         assert!(reply.starts_with(&expected), "{reply}");
     };
@@ -156,7 +156,7 @@ fn a_script_over_its_limits_stops_alike_on_all_nodes(layout: Layout) {
         limit(100_000_000);
         stopped(&mut client, large, "it needs too much memory");
         let library = "#!lua name=l\nwhile true do end";
-        let loaded = client.call_words(&[b"FUNCTION", b"LOAD", library.as_bytes()]).text();
+        let loaded = client.call_argv(&[b"FUNCTION", b"LOAD", library.as_bytes()]).text();
         assert_eq!(loaded, "ERR Error registering functions: ERR FUNCTION LOAD timeout");
         assert_eq!(client.call("EXISTS n m"), Value::Integer(0), "both are undone");
     }
@@ -176,7 +176,7 @@ fn a_long_script_makes_its_node_busy_and_is_killed_if_it_cannot_write(layout: La
         redis.register_function{{function_name='f', flags={{'no-writes'}},
             callback=function() {endless} end}}"
     );
-    assert_eq!(running.call_words(&[b"FUNCTION", b"LOAD", library.as_bytes()]).text(), "l");
+    assert_eq!(running.call_argv(&[b"FUNCTION", b"LOAD", library.as_bytes()]).text(), "l");
     let busy_client = |node| {
         let mut other = cluster.client(node);
         wait::until_true("BUSY", LONG, || other.call("PING").text().starts_with("BUSY Redis is"));

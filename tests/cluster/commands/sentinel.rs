@@ -37,7 +37,7 @@ fn a_node_that_waits_to_join_names_the_leader_once_it_has_reached_it() {
 }
 
 #[test]
-fn a_switch_is_told_to_those_who_subscribe() {
+fn a_leader_change_is_published_to_subscribers() {
     let _permit = permit::light();
     let (mut nodes, sentinel) = start("--layout split");
     let mut asking: Vec<Client> = (0..3).map(|at| Client::connect(sentinel + at)).collect();
@@ -93,13 +93,13 @@ fn sentinel_of_redis_py_follows_the_leader() {
 /// Port and flags of each Sentinel that this one names, in order.
 fn others(client: &mut Client) -> Vec<(u16, String)> {
     let Value::Array(all) = client.call("SENTINEL SENTINELS mymaster") else { panic!("no list") };
-    let told = all.iter().map(|other| match other {
+    let reported = all.iter().map(|other| match other {
         Value::Array(fields) => (fields[5].text().parse().unwrap(), fields[9].text()),
         other => panic!("no fields: {other:?}"),
     });
-    let mut told: Vec<(u16, String)> = told.collect();
-    told.sort();
-    told
+    let mut reported: Vec<(u16, String)> = reported.collect();
+    reported.sort();
+    reported
 }
 
 #[test]
@@ -180,9 +180,9 @@ fn every_node_reports_a_suspended_or_dead_follower_as_failed() {
         let agrees = |at: usize| {
             let (mut client, mut sentinel) =
                 (cluster.client(at), Client::connect(first + at as u16));
-            let count = |client: &mut Client, line, word| {
+            let count = |client: &mut Client, line, arg| {
                 format!("{:?}", client.call(line))
-                    .matches(&format!("{:?}", Value::bulk(word)))
+                    .matches(&format!("{:?}", Value::bulk(arg)))
                     .count()
             };
             let replicas =

@@ -10,7 +10,7 @@ use crate::wait::{self, LONG};
 on_both_layouts!(a_setting_of_the_cluster_changes_on_all_nodes,);
 
 on_one_layout!(
-    a_founder_brings_its_settings_and_who_joins_takes_them,
+    joining_nodes_adopt_the_settings_of_the_first_node,
     the_configuration_file_is_rewritten,
 );
 
@@ -66,11 +66,11 @@ fn a_setting_of_the_cluster_changes_on_all_nodes(layout: Layout) {
     cluster.restart(leader, &format!("{} --maxmemory 1mb", layout.option()));
     cluster.wait_until_complete();
     await_everywhere(&cluster, "maxmemory", "5368709120");
-    let told = "not '1048576' as this node was told";
-    cluster.nodes[leader].wait_for_log(told);
+    let reported = "not '1048576' as this node was told";
+    cluster.nodes[leader].wait_for_log(reported);
 }
 
-fn a_founder_brings_its_settings_and_who_joins_takes_them(layout: Layout) {
+fn joining_nodes_adopt_the_settings_of_the_first_node(layout: Layout) {
     let options = "--maxmemory 10gb --maxmemory-policy allkeys-adaptive";
     let mut cluster = Cluster::start_with(layout, options);
     await_everywhere(&cluster, "maxmemory-policy", "allkeys-adaptive");

@@ -61,7 +61,7 @@ fn check_ends(client: &mut Client) {
 }
 
 #[test]
-fn what_ends_by_itself_ends_in_time_while_clocks_jump() {
+fn ttls_and_timeouts_are_on_time_while_clocks_jump() {
     let _permit = permit::heavy();
     let nodes = start([0; 3]);
     let mut client = nodes[0].node.client();

@@ -16,7 +16,7 @@ on_one_layout!(
 fn benchmark(port: u16, options: &str) -> String {
     let (success, printed) = run_tool("redis-benchmark", &format!("-p {port} -q {options}"));
     let lower = printed.to_lowercase();
-    let complained = ["error", "warning", "unexpected"].iter().any(|word| lower.contains(word));
+    let complained = ["error", "warning", "unexpected"].iter().any(|arg| lower.contains(arg));
     assert!(success && !complained, "at {port}: {printed}");
     printed
 }

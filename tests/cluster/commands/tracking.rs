@@ -8,13 +8,13 @@ use crate::cluster::{Cluster, Layout, on_both_layouts};
 use crate::wait::{self, LONG};
 
 on_both_layouts!(
-    a_client_is_told_of_the_changes_of_all_nodes,
-    only_what_was_asked_for_is_told,
-    another_client_is_told_in_its_place,
+    a_client_gets_invalidations_for_writes_through_any_node,
+    only_requested_events_are_published,
+    invalidations_can_be_redirected_to_another_client,
     no_cache_outlives_an_acknowledged_change_across_a_leader_kill,
     a_node_that_is_outrun_lets_its_clients_drop_all,
-    a_client_that_does_not_read_is_told_of_all_or_to_drop_all,
-    what_is_not_told_behind_a_large_reply_is_made_up_for,
+    a_slow_reader_gets_every_invalidation_or_a_flush,
+    invalidations_after_a_large_reply_are_not_lost,
 );
 
 /// A RESP3 client with tracking enabled using `options`.
@@ -45,7 +45,7 @@ fn expect(client: &mut Client, expected: &[Value]) {
     assert_eq!(client.receive().unwrap(), Value::Integer(0));
 }
 
-fn a_client_is_told_of_the_changes_of_all_nodes(layout: Layout) {
+fn a_client_gets_invalidations_for_writes_through_any_node(layout: Layout) {
     let cluster = Cluster::start(layout);
     let mut clients: Vec<Client> = (0..3).map(|at| cluster.client(at)).collect();
     let mut caching = tracker(&cluster, 1, "");
@@ -85,7 +85,7 @@ fn a_client_is_told_of_the_changes_of_all_nodes(layout: Layout) {
     wait::until_true("it is forgotten", LONG, || of(1) == ["0", "0", "0"]);
 }
 
-fn only_what_was_asked_for_is_told(layout: Layout) {
+fn only_requested_events_are_published(layout: Layout) {
     let cluster = Cluster::start(layout);
     let mut writer = cluster.client(2);
     let change = |writer: &mut Client| {
@@ -128,7 +128,7 @@ fn only_what_was_asked_for_is_told(layout: Layout) {
     expect(&mut caching, &[]);
 }
 
-fn another_client_is_told_in_its_place(layout: Layout) {
+fn invalidations_can_be_redirected_to_another_client(layout: Layout) {
     let cluster = Cluster::start(layout);
     let mut writer = cluster.client(0);
     let mut listening = cluster.client(1);
@@ -183,14 +183,14 @@ fn no_cache_outlives_an_acknowledged_change_across_a_leader_kill(layout: Layout)
         // The invalidation of a write of unknown outcome may come at any time.
         let pipeline = ["EXISTS k", "GET k"].map(str::to_owned);
         caching.send_command(&pipeline[0]);
-        let (mut is_told, mut reply) = (false, caching.receive().unwrap());
+        let (mut is_reported, mut reply) = (false, caching.receive().unwrap());
         while reply == invalidation(&["k"]) {
-            is_told = true;
+            is_reported = true;
             reply = caching.receive().unwrap();
         }
         assert!(matches!(reply, Value::Integer(_) | Value::Error(_)), "{reply:?}");
         if is_done && matches!(reply, Value::Integer(_)) && !matches!(copy, Value::Error(_)) {
-            assert!(is_told, "round {round}: the copy {copy:?} is kept");
+            assert!(is_reported, "round {round}: the copy {copy:?} is kept");
         }
         // After a request of unknown outcome the client starts again with an empty cache.
         if !is_done || matches!(reply, Value::Error(_)) || matches!(copy, Value::Error(_)) {
@@ -214,7 +214,7 @@ fn a_node_that_is_outrun_lets_its_clients_drop_all(layout: Layout) {
     let value = vec![b'x'; 1 << 16];
     for number in 0..200 {
         let key = format!("k{number}");
-        assert_eq!(client.call_words(&[b"SET", key.as_bytes(), &value]), Value::ok());
+        assert_eq!(client.call_argv(&[b"SET", key.as_bytes(), &value]), Value::ok());
     }
     cluster.nodes[outrun].resume();
     assert_eq!(caching.receive().unwrap(), everything());
@@ -227,25 +227,25 @@ fn a_node_that_is_outrun_lets_its_clients_drop_all(layout: Layout) {
 
 /// Reads invalidations up to the EXISTS reply. Returns whether one flushed the whole cache, and the
 /// keys of the others.
-fn told_until_reply(client: &mut Client) -> (bool, HashSet<Vec<u8>>) {
-    let (mut drops_all, mut told) = (false, HashSet::new());
+fn invalidations_until_reply(client: &mut Client) -> (bool, HashSet<Vec<u8>>) {
+    let (mut drops_all, mut reported) = (false, HashSet::new());
     loop {
         match client.receive().unwrap() {
             Value::Array(words) => match &words[1] {
                 Value::Null => drops_all = true,
-                Value::Array(keys) => told.extend(keys.iter().map(|key| match key {
+                Value::Array(keys) => reported.extend(keys.iter().map(|key| match key {
                     Value::Bulk(key) => key.clone(),
                     other => panic!("{other:?}"),
                 })),
                 other => panic!("{other:?}"),
             },
-            Value::Integer(0) => return (drops_all, told),
+            Value::Integer(0) => return (drops_all, reported),
             other => panic!("{other:?}"),
         }
     }
 }
 
-fn a_client_that_does_not_read_is_told_of_all_or_to_drop_all(layout: Layout) {
+fn a_slow_reader_gets_every_invalidation_or_a_flush(layout: Layout) {
     let cluster = Cluster::start(layout);
     let mut writer = cluster.client(0);
     let mut caching = tracker(&cluster, 1, "");
@@ -253,15 +253,15 @@ fn a_client_that_does_not_read_is_told_of_all_or_to_drop_all(layout: Layout) {
     let key = |number: usize| format!("{number:0>50000}").into_bytes();
     for (count, outruns) in [(20, false), (600, true)] {
         for number in 0..count {
-            assert_eq!(caching.call_words(&[b"GET", &key(number)]), Value::Null);
+            assert_eq!(caching.call_argv(&[b"GET", &key(number)]), Value::Null);
         }
         for number in 0..count {
-            assert_eq!(writer.call_words(&[b"SET", &key(number), b"v"]), Value::ok());
+            assert_eq!(writer.call_argv(&[b"SET", &key(number), b"v"]), Value::ok());
         }
         caching.send_command("EXISTS nothing");
-        let (drops_all, told) = told_until_reply(&mut caching);
-        assert_eq!(drops_all, outruns, "{count}: told of {}", told.len());
-        assert!(drops_all || told.len() == count, "{count}: told of {}", told.len());
+        let (drops_all, reported) = invalidations_until_reply(&mut caching);
+        assert_eq!(drops_all, outruns, "{count}: told of {}", reported.len());
+        assert!(drops_all || reported.len() == count, "{count}: told of {}", reported.len());
         // Tracking continues as before.
         caching.call("GET k");
         writer.call("SET k v");
@@ -271,7 +271,7 @@ fn a_client_that_does_not_read_is_told_of_all_or_to_drop_all(layout: Layout) {
     }
 }
 
-fn what_is_not_told_behind_a_large_reply_is_made_up_for(layout: Layout) {
+fn invalidations_after_a_large_reply_are_not_lost(layout: Layout) {
     const BIG: usize = 24 << 20;
     let cluster = Cluster::start(layout);
     let mut writer = cluster.client(0);
@@ -284,8 +284,8 @@ fn what_is_not_told_behind_a_large_reply_is_made_up_for(layout: Layout) {
     let mut watching = cluster.client(1);
     let line = format!("CLIENT LIST ID {id}");
     wait::until_true("the reply waits to be read", LONG, || {
-        let told = watching.call(&line).text();
-        let queued = told.split(' ').find_map(|word| word.strip_prefix("omem=")).unwrap();
+        let reported = watching.call(&line).text();
+        let queued = reported.split(' ').find_map(|arg| arg.strip_prefix("omem=")).unwrap();
         queued.parse::<usize>().unwrap() > 3 << 20
     });
     writer.call("SET k v");
@@ -293,11 +293,11 @@ fn what_is_not_told_behind_a_large_reply_is_made_up_for(layout: Layout) {
     assert_eq!(watching.call("GET k"), Value::bulk("v"));
     caching.send_command("EXISTS nothing");
     assert!(matches!(caching.receive().unwrap(), Value::Bulk(bytes) if bytes.len() == BIG));
-    let (drops_all, told) = told_until_reply(&mut caching);
-    assert!(drops_all || told.contains(&b"k"[..]), "it was not told");
+    let (drops_all, reported) = invalidations_until_reply(&mut caching);
+    assert!(drops_all || reported.contains(&b"k"[..]), "it was not told");
     if let Layout::Folded = layout {
         // In the other layout the client may read the reply before the node writes the
         // invalidation.
-        assert!(drops_all && told.is_empty());
+        assert!(drops_all && reported.is_empty());
     }
 }

@@ -106,7 +106,7 @@ fn requests_fail_in_time_while_the_engine_is_stalled(layout: Layout) {
     // The machine may have been slower while the script was measured.
     let fails_in_time = |times: usize| {
         let mut slow = cluster.client(nodes[0]);
-        slow.set_patience(4 * LONG).unwrap();
+        slow.set_timeout(4 * LONG).unwrap();
         let queued = [request(&["MULTI"]), request(&words).repeat(times)].concat();
         repeat(&mut slow, (&queued, times + 1), 1);
         let mut others = nodes.map(|node| cluster.client(node));

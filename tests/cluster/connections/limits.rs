@@ -10,7 +10,7 @@ use crate::wait::{self, LONG};
 on_both_layouts!(
     thousands_of_clients_work_beside_thousands_of_idle_ones,
     a_client_that_never_reads_cannot_grow_memory,
-    a_client_over_maxclients_is_told_so,
+    a_client_over_maxclients_gets_an_error,
     a_client_that_goes_away_takes_its_memory_along,
 );
 
@@ -52,8 +52,8 @@ fn a_client_that_never_reads_cannot_grow_memory(layout: Layout) {
     let mut admin = Client::connect(port);
     let limit = format!("normal {} 0 0", 8 * MIB);
     let set = [&b"CONFIG"[..], b"SET", b"client-output-buffer-limit", limit.as_bytes()];
-    assert_eq!(admin.call_words(&set), Value::ok());
-    assert_eq!(admin.call_words(&[b"SET", b"large", &vec![b'x'; MIB]]), Value::ok());
+    assert_eq!(admin.call_argv(&set), Value::ok());
+    assert_eq!(admin.call_argv(&[b"SET", b"large", &vec![b'x'; MIB]]), Value::ok());
     let before = peak_memory(pid);
     let mut greedy = Client::connect(port);
     let requests = encode(&[b"GET", b"large"]).repeat(ASKED_MIB);
@@ -75,7 +75,7 @@ fn greedy_share(greedy: &mut Client, admin: &mut Client) -> usize {
     greedy.read_to_end().len()
 }
 
-fn a_client_over_maxclients_is_told_so(layout: Layout) {
+fn a_client_over_maxclients_gets_an_error(layout: Layout) {
     let mut cluster = Cluster::start(layout);
     let mut admin = cluster.client(1);
     assert_eq!(admin.call("CONFIG SET maxclients 20"), Value::ok());

@@ -9,7 +9,7 @@ use crate::skip;
 use crate::wait::{self, LONG};
 
 on_both_layouts!(
-    who_is_removed_while_it_is_away_learns_it_when_it_is_back,
+    a_node_removed_while_unreachable_finds_out_when_it_returns,
     a_restarted_node_disturbs_nobody_and_no_log,
 );
 
@@ -39,7 +39,7 @@ fn check_replication(cluster: &Cluster) {
     }
 }
 
-fn who_is_removed_while_it_is_away_learns_it_when_it_is_back(layout: Layout) {
+fn a_node_removed_while_unreachable_finds_out_when_it_returns(layout: Layout) {
     let cluster = Cluster::start(layout);
     // The oldest member: the others connect to it, and it connects to none.
     let (away, id) = (&cluster.nodes[0], 1);

@@ -11,8 +11,8 @@ use crate::wait::LONG;
 use crate::writers::SetOnDrop;
 
 on_both_layouts!(
-    long_values_stop_nobody,
-    what_a_dying_node_has_half_sent_is_dropped,
+    long_values_block_no_client,
+    a_partial_payload_from_a_dying_node_is_dropped,
     pipelined_values_of_any_size_arrive_intact,
 );
 
@@ -43,7 +43,7 @@ fn check_value(cluster: &Cluster, key: &str, expected: &[u8]) {
     }
 }
 
-fn long_values_stop_nobody(layout: Layout) {
+fn long_values_block_no_client(layout: Layout) {
     let _permit = permit::exclusive();
     let mut cluster = start(layout);
     let (leader, follower) = (cluster.leader(), cluster.followers()[0]);
@@ -65,16 +65,16 @@ fn long_values_stop_nobody(layout: Layout) {
         });
         for (node, key) in [(leader, "a"), (follower, "b")] {
             let mut client = cluster.client(node);
-            client.set_patience(2 * LONG).unwrap();
+            client.set_timeout(2 * LONG).unwrap();
             let long = value(LEN, node);
             let set = [b"SET", key.as_bytes(), &long];
-            assert_eq!(client.call_words(&set), Value::ok());
+            assert_eq!(client.call_argv(&set), Value::ok());
             // Modify the value in place after it has been shared.
             assert_eq!(client.call(&format!("SETRANGE {key} 3 xyz")).text(), LEN.to_string());
             assert_eq!(client.call("MULTI"), Value::ok());
             for number in 0..20 {
                 let (key, part) = (format!("{key}{number}"), &long[number * 1000..][..1_000_000]);
-                let queued = client.call_words(&[b"SET", key.as_bytes(), part]);
+                let queued = client.call_argv(&[b"SET", key.as_bytes(), part]);
                 assert_eq!(queued.text(), "QUEUED");
             }
             assert_eq!(client.call("EXEC"), Value::Array(vec![Value::ok(); 20]));
@@ -119,7 +119,7 @@ fn pipelined_values_of_any_size_arrive_intact(layout: Layout) {
 }
 
 /// The sending node dies while the value is in flight and the other nodes are not reading.
-fn what_a_dying_node_has_half_sent_is_dropped(layout: Layout) {
+fn a_partial_payload_from_a_dying_node_is_dropped(layout: Layout) {
     let _permit = permit::heavy();
     let mut cluster = start(layout);
     let (leader, followers) = (cluster.leader(), cluster.followers());

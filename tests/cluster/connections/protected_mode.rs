@@ -10,7 +10,7 @@ use crate::wait::{self, LONG};
 const PORT: u16 = 21_000;
 
 #[test]
-fn protected_mode_lets_strangers_in_only_with_a_password() {
+fn protected_mode_admits_remote_clients_only_with_a_password() {
     let _permit = permit::light();
     let Some(places) = Namespaces::new(Ipv4Addr::new(10, 91, 0, 1), 3) else { return };
     let warning = "no password is set: anyone who can reach";
@@ -23,8 +23,9 @@ fn protected_mode_lets_strangers_in_only_with_a_password() {
         let command = format!("netns exec {} {} node {listen}", places.name(place), binary());
         let node = Process::start("ip", format!("{command} {options}").trim());
         wait::until_true(reply, LONG, || {
-            let told = places.try_client(place, PORT).and_then(|mut it| it.try_call("PING").ok());
-            told.is_some_and(|told| told.text().starts_with(reply))
+            let reported =
+                places.try_client(place, PORT).and_then(|mut it| it.try_call("PING").ok());
+            reported.is_some_and(|reported| reported.text().starts_with(reply))
         });
         assert_eq!(node.complaints().contains(warning), warns, "{options}");
     }

@@ -5,7 +5,7 @@ use crate::cluster::{Cluster, Layout, on_both_layouts, on_one_layout};
 use crate::process::PEER_PORT_OFFSET;
 
 on_both_layouts!(
-    protocol_errors_are_told_and_close_the_connection,
+    protocol_errors_are_reported_and_close_the_connection,
     garbage_on_the_peer_port_harms_nobody,
     large_values_come_back_whole,
     errors_of_transactions_leave_a_connection_as_it_was,
@@ -33,7 +33,7 @@ fn inline_commands_work(layout: Layout) {
     assert_eq!(client.receive().unwrap(), Value::Simple("PONG".into()));
 }
 
-fn protocol_errors_are_told_and_close_the_connection(layout: Layout) {
+fn protocol_errors_are_reported_and_close_the_connection(layout: Layout) {
     let mut cluster = Cluster::start(layout);
     let cases: [(&[u8], &str); 7] = [
         (b"*1\r\n:4\r\n", "expected '$', got ':'"),
@@ -72,9 +72,12 @@ fn a_web_page_changes_nothing(layout: Layout) {
     ] {
         let mut client = cluster.client(0);
         client.send(lines.as_bytes()).unwrap();
-        let told = String::from_utf8(client.read_to_end()).unwrap();
+        let reported = String::from_utf8(client.read_to_end()).unwrap();
         // Earlier replies may be lost when the connection closes.
-        assert!(told.is_empty() || !answered.is_empty() && told.starts_with(answered), "{told}");
+        assert!(
+            reported.is_empty() || !answered.is_empty() && reported.starts_with(answered),
+            "{reported}"
+        );
     }
     assert_eq!(cluster.client(1).call("EXISTS by-a-page"), Value::Integer(0));
     assert!(cluster.nodes[0].log().contains("Possible SECURITY ATTACK detected"));
@@ -188,7 +191,7 @@ fn large_values_come_back_whole(layout: Layout) {
     let cluster = Cluster::start(layout);
     for (position, len) in [1 << 10, 1 << 16, (1 << 20) + 1, 12 << 20].into_iter().enumerate() {
         let value = noise(len as u64, len);
-        let written = cluster.client(position % 3).call_words(&[b"SET", b"large", &value]);
+        let written = cluster.client(position % 3).call_argv(&[b"SET", b"large", &value]);
         assert_eq!(written, Value::ok(), "{len} bytes");
         for node in &cluster.nodes {
             let read = node.client().call("GET large");

@@ -29,17 +29,17 @@ fn replies_of_any_size_arrive_whole(layout: Layout) {
         let reply = client.call(line);
         assert!(reply == whole, "{line}: {} bytes", reply.text().len());
     };
-    assert_eq!(client.call_words(&[b"SET", b"v", &value]), Value::ok());
+    assert_eq!(client.call_argv(&[b"SET", b"v", &value]), Value::ok());
     get(&mut client, "GET v");
     get(&mut client, "GETEX v EX 1000");
     get(&mut client, "SET v - GET");
-    assert_eq!(client.call_words(&[b"SET", b"v", &value]), Value::ok());
+    assert_eq!(client.call_argv(&[b"SET", b"v", &value]), Value::ok());
     get(&mut client, "GETDEL v");
     assert_eq!(client.call("EXISTS v"), Value::Integer(0));
     // A reply of many smaller elements, which are copied.
     let parts: Vec<Value> = value.chunks(MIB).map(|part| Value::Bulk(part.to_vec())).collect();
     for part in value.chunks(MIB) {
-        client.call_words(&[b"RPUSH", b"l", part]);
+        client.call_argv(&[b"RPUSH", b"l", part]);
     }
     let many = Value::Array(parts);
     assert!(client.call("LRANGE l 0 -1") == many, "LRANGE");
@@ -56,8 +56,8 @@ fn a_long_pipeline_is_answered_in_order_while_its_client_reads(layout: Layout) {
     const ROUNDS: usize = 60;
     let mut cluster = Cluster::start(layout);
     let mut client = cluster.client(2);
-    client.call_words(&[b"SET", b"long", &long(1)]);
-    client.call_words(&[b"HSET", b"h", b"f", &[b'x'; 300_000]]);
+    client.call_argv(&[b"SET", b"long", &long(1)]);
+    client.call_argv(&[b"HSET", b"h", b"f", &[b'x'; 300_000]]);
     // Reads that may have to wait for the client, between commands that must not overtake them.
     let lines =
         ["GET long", "HGETALL h", "NOSUCH", "GET n", "INCR n", "HGETALL h", "PING", "GET n"];
@@ -92,9 +92,9 @@ fn clients_that_never_read_hold_little(layout: Layout) {
     let _permit = permit::heavy();
     let mut cluster = Cluster::start(layout);
     let mut other = cluster.client(1);
-    other.call_words(&[b"SET", b"v", &long(2)]);
+    other.call_argv(&[b"SET", b"v", &long(2)]);
     for part in long(2).chunks(MIB / 10) {
-        other.call_words(&[b"RPUSH", b"l", part]);
+        other.call_argv(&[b"RPUSH", b"l", part]);
     }
     let lines: [&[&[u8]]; 5] = [
         &[b"GET", b"v"],
@@ -145,9 +145,9 @@ fn clients_that_hold_most_are_closed_first(layout: Layout) {
     let _permit = permit::heavy();
     let mut cluster = Cluster::start(layout);
     let mut admin = cluster.client(1);
-    admin.call_words(&[b"SET", b"large", &long(40)]);
-    admin.call_words(&[b"SET", b"spared", &long(40)]);
-    admin.call_words(&[b"SET", b"small", &long(20)]);
+    admin.call_argv(&[b"SET", b"large", &long(40)]);
+    admin.call_argv(&[b"SET", b"spared", &long(40)]);
+    admin.call_argv(&[b"SET", b"small", &long(20)]);
     assert_eq!(admin.call("CONFIG SET maxmemory-clients 65mb"), Value::ok());
     let ask = |key: &str| {
         let mut client = cluster.client(1);

@@ -21,7 +21,7 @@ on_both_layouts!(
 
 on_one_layout!(
     all_that_a_source_has_is_taken_over_and_followed,
-    what_cannot_be_applied_ends_the_import_with_an_error,
+    a_command_that_cannot_be_applied_fails_the_import,
 );
 
 fn start_source(options: &str) -> Node {
@@ -136,7 +136,7 @@ fn fill(client: &mut Client) {
     client.call("SELECT 0");
     let library: &[u8] = b"#!lua name=lib\nredis.register_function{function_name='f', \
         callback=function() return 7 end, flags={'no-writes'}}";
-    assert_eq!(client.call_words(&[b"FUNCTION", b"LOAD", library]), Value::bulk("lib"));
+    assert_eq!(client.call_argv(&[b"FUNCTION", b"LOAD", library]), Value::bulk("lib"));
 }
 
 fn all_that_a_source_has_is_taken_over_and_followed(layout: Layout) {
@@ -157,7 +157,7 @@ fn all_that_a_source_has_is_taken_over_and_followed(layout: Layout) {
     assert_eq!(here.call(&format!("REPLICAOF 127.0.0.1 {}", source.port)), already);
     assert_eq!(here.call("CONFIG SET masterauth secret"), Value::ok());
     wait::until_true("the link", LONG, || is_up(&mut here));
-    assert_eq!(there.call_words(&[b"CONFIG", b"SET", b"requirepass", b""]), Value::ok());
+    assert_eq!(there.call_argv(&[b"CONFIG", b"SET", b"requirepass", b""]), Value::ok());
     wait_until_followed(&mut here, &source);
     check_same(&mut here, &source);
     assert_eq!(here.call("GET mine"), Value::Null);
@@ -373,7 +373,7 @@ fn a_source_may_come_back_and_may_be_another(layout: Layout) {
     assert_eq!(here.call("GET k"), Value::bulk("own"));
 }
 
-fn what_cannot_be_applied_ends_the_import_with_an_error(layout: Layout) {
+fn a_command_that_cannot_be_applied_fails_the_import(layout: Layout) {
     let cluster = Cluster::start(layout);
     let source = start_source("--databases 20");
     let mut there = source.client();

@@ -93,9 +93,9 @@ fn run(fleet: &Fleet, node: usize, commands: &str) -> Value {
 
 /// Whether a reply arrives within `time`. It stays unread.
 fn is_answered(client: &Client, time: Duration) -> bool {
-    client.set_patience(time).unwrap();
+    client.set_timeout(time).unwrap();
     let is_answered = client.socket().peek(&mut [0]).is_ok();
-    client.set_patience(LONG).unwrap();
+    client.set_timeout(LONG).unwrap();
     is_answered
 }
 

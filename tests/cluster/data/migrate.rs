@@ -12,11 +12,14 @@ use crate::wait::{self, LONG};
 
 on_both_layouts!(
     keys_go_from_one_cluster_to_another,
-    what_changes_on_its_way_stays,
-    what_has_arrived_goes_by_way_of_the_next_leader,
+    a_key_that_changes_in_flight_is_kept,
+    migrated_keys_are_deleted_through_the_next_leader,
 );
 
-on_one_layout!(keys_go_to_a_redis_server_and_come_back, what_is_refused_or_cannot_be_reached_stays);
+on_one_layout!(
+    keys_go_to_a_redis_server_and_come_back,
+    keys_are_kept_if_the_target_refuses_or_is_unreachable
+);
 
 /// A key of each type.
 const FILL: [&str; 7] = [
@@ -122,7 +125,7 @@ fn keys_go_from_one_cluster_to_another(layout: Layout) {
     check_same_digests(&cluster, &[0, 1, 2]);
 }
 
-fn what_is_refused_or_cannot_be_reached_stays(layout: Layout) {
+fn keys_are_kept_if_the_target_refuses_or_is_unreachable(layout: Layout) {
     let cluster = Cluster::start(layout);
     let port = free_ports(1);
     let _redis = support::servers::start("redis-server", port, "--requirepass secret");
@@ -132,24 +135,27 @@ fn what_is_refused_or_cannot_be_reached_stays(layout: Layout) {
     let mut here = cluster.client(1);
     here.call("MSET a 1 b 2");
     let line = format!("MIGRATE 127.0.0.1 {port} a 0 5000");
-    let told = here.call(&line).text();
-    assert!(told.starts_with("ERR Target instance replied with error: NOAUTH"), "{told}");
+    let reported = here.call(&line).text();
+    assert!(reported.starts_with("ERR Target instance replied with error: NOAUTH"), "{reported}");
     let busy = "ERR Target instance replied with error: BUSYKEY Target key name already exists.";
-    let told = migrate(&mut here, port, "0 5000 AUTH secret KEYS a b");
-    assert_eq!(told, Value::error(busy));
+    let reported = migrate(&mut here, port, "0 5000 AUTH secret KEYS a b");
+    assert_eq!(reported, Value::error(busy));
     assert_eq!(here.call("MGET a b"), Value::Array(vec![Value::bulk("1"), Value::Null]));
     let theirs = Value::Array(vec![Value::bulk("theirs"), Value::bulk("2")]);
     assert_eq!(there.call("MGET a b"), theirs);
-    let told = here.call(&format!("{line} AUTH wrong")).text();
-    assert!(told.starts_with("ERR Target instance replied with error: WRONGPASS"), "{told}");
+    let reported = here.call(&format!("{line} AUTH wrong")).text();
+    assert!(
+        reported.starts_with("ERR Target instance replied with error: WRONGPASS"),
+        "{reported}"
+    );
     let nobody = free_ports(1);
-    let told = here.call(&format!("MIGRATE 127.0.0.1 {nobody} a 0 5000"));
-    assert_eq!(told, Value::error("IOERR error or timeout writing to target instance"));
+    let reported = here.call(&format!("MIGRATE 127.0.0.1 {nobody} a 0 5000"));
+    assert_eq!(reported, Value::error("IOERR error or timeout writing to target instance"));
     // A target that accepts the keys and does not answer.
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = silent.local_addr().unwrap().port();
-    let told = here.call(&format!("MIGRATE 127.0.0.1 {port} a 0 100"));
-    assert_eq!(told, Value::error("IOERR error or timeout reading to target instance"));
+    let reported = here.call(&format!("MIGRATE 127.0.0.1 {port} a 0 100"));
+    assert_eq!(reported, Value::error("IOERR error or timeout reading to target instance"));
     assert_eq!(here.call("GET a"), Value::bulk("1"));
     assert_eq!(here.call("MULTI"), Value::ok());
     let text = "ERR MIGRATE is not allowed inside a transaction";
@@ -163,7 +169,7 @@ fn request(stream: &mut BufReader<TcpStream>) -> Vec<Vec<u8>> {
 }
 
 /// The target answers only after another client has written to the key, on another node.
-fn what_changes_on_its_way_stays(layout: Layout) {
+fn a_key_that_changes_in_flight_is_kept(layout: Layout) {
     let cluster = Cluster::start(layout);
     let mut here = cluster.client(0);
     here.call("MSET changed 1 kept 2 gone 3");
@@ -180,14 +186,17 @@ fn what_changes_on_its_way_stays(layout: Layout) {
     assert_eq!(other.call("INCR changed"), Value::Integer(2));
     assert_eq!(other.call("DEL gone"), Value::Integer(1));
     stream.get_mut().write_all(b"+OK\r\n+OK\r\n+OK\r\n").unwrap();
-    let told = here.receive().unwrap().text();
-    assert!(told.starts_with("ERR keys have changed or gone while they were sent"), "{told}");
+    let reported = here.receive().unwrap().text();
+    assert!(
+        reported.starts_with("ERR keys have changed or gone while they were sent"),
+        "{reported}"
+    );
     let left = Value::Array(vec![Value::bulk("2"), Value::Null, Value::Null]);
     assert_eq!(other.call("MGET changed kept gone"), left);
     check_same_digests(&cluster, &[0, 1, 2]);
 }
 
-fn what_has_arrived_goes_by_way_of_the_next_leader(layout: Layout) {
+fn migrated_keys_are_deleted_through_the_next_leader(layout: Layout) {
     let mut cluster = Cluster::start(layout);
     let leader = cluster.leader();
     let survivors = cluster.followers();

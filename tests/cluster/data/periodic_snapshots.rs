@@ -19,7 +19,7 @@ fn set_interval(node: &Node, interval: &str) {
 fn fill(node: &Node, megabytes: Range<usize>) {
     let (mut client, value) = (node.client(), vec![b'v'; 16_000]);
     for key in megabytes.start * 64..megabytes.end * 64 {
-        assert_eq!(client.call_words(&[b"SET", key.to_string().as_bytes(), &value]), Value::ok());
+        assert_eq!(client.call_argv(&[b"SET", key.to_string().as_bytes(), &value]), Value::ok());
     }
 }
 

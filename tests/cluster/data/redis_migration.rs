@@ -47,7 +47,7 @@ fn failure(here: &mut Client) -> String {
 }
 
 #[test]
-fn what_is_not_understood_ends_the_import_and_deletes_nothing() {
+fn an_unsupported_file_fails_the_import_and_deletes_nothing() {
     let cluster = Cluster::start_many(1, Layout::Folded, "");
     let mut here = cluster.client(0);
     here.call("SET mine v");
@@ -129,7 +129,7 @@ fn saved_file() -> String {
     let options = format!("--enable-debug-command yes --dbfilename {name}");
     let (_server, mut there) = start_redis(port, &options);
     let library = b"#!lua name=lib\nredis.register_function('f', function() return 7 end)";
-    there.call_words(&[b"FUNCTION", b"LOAD", library]);
+    there.call_argv(&[b"FUNCTION", b"LOAD", library]);
     for line in ["DEBUG POPULATE 20000", "SELECT 9", "SET brief v PXAT 4000000000000", "SAVE"] {
         assert_eq!(there.call(line), Value::ok(), "{line}");
     }

@@ -9,10 +9,10 @@ use crate::cluster::{Cluster, Layout, on_both_layouts, on_one_layout};
 
 on_both_layouts!(
     a_write_through_any_node_is_read_at_once_through_every_other,
-    reads_beside_concurrent_writes_never_go_back,
+    reads_are_monotonic_under_concurrent_writes,
     a_pipeline_keeps_its_order_of_reads_and_writes,
     keys_expire_on_every_node,
-    what_only_reads_costs_the_asked_node_alone,
+    a_read_runs_only_on_the_clients_node,
 );
 
 on_one_layout!(databases_are_apart_and_shared_by_all_nodes,);
@@ -31,7 +31,7 @@ fn a_write_through_any_node_is_read_at_once_through_every_other(layout: Layout) 
     }
 }
 
-fn reads_beside_concurrent_writes_never_go_back(layout: Layout) {
+fn reads_are_monotonic_under_concurrent_writes(layout: Layout) {
     const CALLS: usize = 1500;
     let cluster = Cluster::start(layout);
     // The largest value that any client has seen.
@@ -135,7 +135,7 @@ fn keys_expire_on_every_node(layout: Layout) {
 }
 
 /// Some commands change keys only with an option, such as STORE.
-fn what_only_reads_costs_the_asked_node_alone(layout: Layout) {
+fn a_read_runs_only_on_the_clients_node(layout: Layout) {
     let mut cluster = Cluster::start(layout);
     let mut client = cluster.client(1);
     client.call("RPUSH l 3 1 2");

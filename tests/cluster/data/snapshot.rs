@@ -16,7 +16,7 @@ pub use crate::cluster::check_same_digests;
 
 on_both_layouts!(
     a_fresh_process_gets_a_snapshot_and_serves_everything,
-    a_follower_that_stands_still_costs_no_log_and_comes_back_by_a_snapshot,
+    a_paused_follower_does_not_pin_the_log_and_gets_a_snapshot,
     a_newcomer_loads_while_clients_write,
     a_newcomer_loads_while_a_large_value_changes,
     two_newcomers_load_at_once,
@@ -132,7 +132,7 @@ fn a_fresh_process_gets_a_snapshot_and_serves_everything(layout: Layout) {
     cluster.check_alive();
 }
 
-fn a_follower_that_stands_still_costs_no_log_and_comes_back_by_a_snapshot(layout: Layout) {
+fn a_paused_follower_does_not_pin_the_log_and_gets_a_snapshot(layout: Layout) {
     let _permit = permit::heavy();
     let mut cluster = Cluster::start_with(layout, SMALL_LOG);
     let leader = cluster.leader();
@@ -423,7 +423,7 @@ fn long_keys_and_odd_rules_reach_a_newcomer_at_linear_size(layout: Layout) {
     let push = format!("RPUSH {}{}", "k".repeat(300_000), " element".repeat(500));
     assert_eq!(client.call(&push), Value::Integer(500));
     let user: [&[u8]; 6] = [b"ACL", b"SETUSER", b"app", b"~*", b"+select|0 +get", b"+echo|0 1"];
-    assert_eq!(client.call_words(&user), Value::ok());
+    assert_eq!(client.call_argv(&user), Value::ok());
     assert_eq!(client.call("RAFT.DEBUG COMPACT"), Value::ok());
     cluster.nodes[follower].kill();
     cluster.restart(follower, layout.option());

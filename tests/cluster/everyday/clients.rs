@@ -119,7 +119,7 @@ impl Clients {
             let port = random.pick(&self.ports.lock().unwrap());
             // There may be no node at this port at the moment.
             let Ok(client) = Client::try_connect(port) else { return Ok(Answer::NotRun) };
-            client.set_patience(ANSWER_TIME).map_err(|error| error.to_string())?;
+            client.set_timeout(ANSWER_TIME).map_err(|error| error.to_string())?;
             *link = Some(Link { port, client });
             return self.call(link, command, random);
         };

@@ -16,7 +16,7 @@ const LOOK: Duration = Duration::from_millis(50);
 
 /// Timeout for the cluster to settle. It may have to remove a dead voter, start a node or send a
 /// snapshot.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A node that is unavailable for longer than this must report why.
 const SILENCE: Duration = Duration::from_secs(8);
@@ -45,12 +45,13 @@ fn is_well(info: &Info, count: usize) -> bool {
 }
 
 fn describe(machine: &Machine) -> String {
-    let told = Client::try_connect(machine.node.port).and_then(|mut it| it.try_call("INFO raft"));
-    let told = told.map_or_else(|error| error.to_string(), |text| text.text());
+    let reported =
+        Client::try_connect(machine.node.port).and_then(|mut it| it.try_call("INFO raft"));
+    let reported = reported.map_or_else(|error| error.to_string(), |text| text.text());
     let log = machine.node.log();
     let lines: Vec<_> = log.lines().collect();
     let last = lines[lines.len().saturating_sub(30)..].join("\n");
-    format!("node {} at {}\n{told}\n{last}\n", machine.name, machine.node.port)
+    format!("node {} at {}\n{reported}\n{last}\n", machine.name, machine.node.port)
 }
 
 impl<'a> Watch<'a> {
@@ -78,7 +79,7 @@ impl<'a> Watch<'a> {
                 riddle = None;
             }
             let since = *riddle.get_or_insert_with(Instant::now);
-            if since.elapsed() > SILENCE || began.elapsed() > PATIENCE {
+            if since.elapsed() > SILENCE || began.elapsed() > TIMEOUT {
                 let told: Vec<_> = fleet.machines.iter().map(describe).collect();
                 let what = if since.elapsed() > SILENCE { "says nothing" } else { "stays so" };
                 panic!("a node does not serve, and {what}:\n{}", told.join("\n"));

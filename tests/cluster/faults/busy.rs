@@ -20,7 +20,7 @@ fn work(client: &mut Client, command: &str, times: u32) -> Duration {
     let begun = Instant::now();
     assert_eq!(client.call("MULTI"), Value::ok());
     for _ in 0..times {
-        let queued = client.call_words(&[command.as_bytes(), WORK.as_bytes(), b"0"]);
+        let queued = client.call_argv(&[command.as_bytes(), WORK.as_bytes(), b"0"]);
         assert_eq!(queued.text(), "QUEUED");
     }
     assert_eq!(client.call("EXEC"), Value::Array(vec![Value::Null; times as usize]));
@@ -41,7 +41,7 @@ fn a_command_that_takes_long_changes_no_leader(layout: Layout) {
         [(leader, "EVAL"), (followers[0], "EVAL"), (leader, "EVAL_RO"), (followers[0], "EVAL_RO")]
     {
         let mut client = cluster.client(node);
-        client.set_patience(2 * LONG).unwrap();
+        client.set_timeout(2 * LONG).unwrap();
         // The machine may have been slower while the work was measured.
         let took = (0..)
             .map(|doubled| work(&mut client, command, times << doubled))

@@ -237,7 +237,7 @@ fn a_node_that_was_cut_off_hands_no_element_over_twice() {
 }
 
 #[test]
-fn what_gets_through_to_nobody_is_answered_in_the_promised_time() {
+fn an_isolated_node_replies_within_its_timeout() {
     let Some(net) = Net::start(3) else { return };
     let leader = net.leader();
     let follower = (leader + 1) % 3;

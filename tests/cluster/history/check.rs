@@ -99,11 +99,11 @@ pub fn is_linearizable_to_stateright(operations: &[&Operation]) -> bool {
     events.sort_by_key(|(ns, order, number, _)| (*ns, *order, *number));
     let mut tester = LinearizabilityTester::new(State::default());
     for (_, order, _, operation) in events {
-        let told = match (order, reply(operation)) {
+        let reported = match (order, reply(operation)) {
             (1, Some(reply)) => tester.on_return(operation.process, reply.clone()),
             _ => tester.on_invoke(operation.process, operation.op),
         };
-        told.expect("a process does one thing after the other");
+        reported.expect("a process does one thing after the other");
     }
     tester.is_consistent()
 }
@@ -117,9 +117,9 @@ fn last_read<'a>(operations: &[&'a Operation]) -> Option<(&'a Operation, &'a Rep
 /// the increments with an unknown outcome.
 fn check_counts(operations: &[&Operation]) -> Result<(), String> {
     let increments = || operations.iter().filter(|one| one.op == Op::Increment);
-    let told: Vec<&Reply> = increments().filter_map(|one| reply(one)).collect();
-    let distinct: HashSet<&&Reply> = told.iter().collect();
-    if distinct.len() < told.len() {
+    let reported: Vec<&Reply> = increments().filter_map(|one| reply(one)).collect();
+    let distinct: HashSet<&&Reply> = reported.iter().collect();
+    if distinct.len() < reported.len() {
         return Err("two increments have the same answer".to_owned());
     }
     let Some((_, last)) = last_read(operations).filter(|_| increments().next().is_some()) else {
@@ -130,7 +130,7 @@ fn check_counts(operations: &[&Operation]) -> Result<(), String> {
         _ => 0,
     };
     let unknown = increments().filter(|one| counts(one) && reply(one).is_none()).count();
-    let least = told.len() as i64;
+    let least = reported.len() as i64;
     if !(least..=least + unknown as i64).contains(&value) {
         return Err(format!("it is {value} after {least} increments and {unknown} unknown ones"));
     }

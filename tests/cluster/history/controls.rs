@@ -100,12 +100,12 @@ impl Control {
 fn check_control(name: &str, schedule: Schedule) {
     let control = control(name);
     let build = control.build();
-    let convicted = (1..=ROUNDS_MAX).find_map(|round| {
+    let detected = (1..=ROUNDS_MAX).find_map(|round| {
         let violation = play(name, schedule, &build).err()?;
         println!("history: {name} is convicted in round {round}: {violation:?}");
         Some(violation)
     });
-    assert!(convicted.is_some(), "{name} is not convicted in {ROUNDS_MAX} rounds");
+    assert!(detected.is_some(), "{name} is not convicted in {ROUNDS_MAX} rounds");
     if let Err(violation) = play(&format!("{name}-acquitted"), schedule, &this_build()) {
         panic!("the true build is convicted by the schedule of {name}: {violation:?}");
     }
@@ -146,20 +146,20 @@ fn send_a_command_again(stage: &mut Stage<'_>) {
 /// then asks for its vote, while both are cut off from the leader, which has it.
 fn vote_after_amnesia(stage: &mut Stage<'_>) {
     let leader = stage.fleet.leader();
-    let [witness, stranger] = stage.fleet.others(&[leader])[..] else { unreachable!("of three") };
+    let [witness, outsider] = stage.fleet.others(&[leader])[..] else { unreachable!("of three") };
     // The long timeout keeps it from stepping down, so it still answers join requests.
     stage.set_election_timeout(leader, NEVER_MS);
-    stage.fleet.network.set_between(&[stranger], &[leader, witness], Passage::Stalled);
+    stage.fleet.network.set_between(&[outsider], &[leader, witness], Passage::Stalled);
     stage.acknowledged(leader, "register:0:0", Op::Set(1));
     stage.fleet.kill(witness);
     let network = &stage.fleet.network;
     network.set_for(Traffic::Links, &[leader], &[witness], Passage::Refused);
     network.set_for(Traffic::Links, &[witness], &[leader], Passage::Refused);
-    network.set_between(&[stranger], &[witness], Passage::Open);
+    network.set_between(&[outsider], &[witness], Passage::Open);
     stage.fleet.restart(witness);
     let end = Instant::now() + Duration::from_secs(6);
     while Instant::now() < end {
-        if let Outcome::Ok(_) = stage.perform(stranger, "register:0:0", Op::Get) {
+        if let Outcome::Ok(_) = stage.perform(outsider, "register:0:0", Op::Get) {
             return;
         }
         wait::rest(Duration::from_millis(100));
@@ -185,27 +185,27 @@ fn ask_an_isolated_lease_holder(stage: &mut Stage<'_>) {
 }
 
 #[test]
-fn a_build_that_commits_without_lease_holders_is_convicted_of_stale_reads() {
+fn commits_without_lease_holders_are_detected_as_stale_reads() {
     check_control("commit-without-holders", ask_an_isolated_lease_holder);
 }
 
 #[test]
-fn a_build_whose_leases_never_expire_is_convicted_of_stale_reads() {
+fn leases_that_never_expire_are_detected_as_stale_reads() {
     check_control("lease-without-end", ask_an_isolated_lease_holder);
 }
 
 #[test]
-fn a_build_that_reads_without_a_round_is_convicted_of_stale_reads() {
+fn reads_without_a_heartbeat_round_are_detected_as_stale() {
     check_control("read-without-round", ask_a_deposed_leader);
 }
 
 #[test]
-fn a_build_that_takes_a_forwarded_command_twice_is_convicted_of_counting_twice() {
+fn a_forwarded_command_that_is_applied_twice_is_detected() {
     check_control("forward-taken-twice", send_a_command_again);
 }
 
 #[test]
-fn a_build_whose_processes_keep_their_identity_is_convicted_of_losing_writes() {
+fn identities_that_survive_a_restart_are_detected_as_lost_writes() {
     check_control("same-identity-after-restart", vote_after_amnesia);
 }
 
@@ -217,7 +217,7 @@ fn convict_by_the_ordinary_history(build: &Build<'_>, options: &str, fault: Faul
     let names = Names::default();
     let mut random = Random::new(1);
     let (mut by_key, mut across_keys) = (false, false);
-    let convicted = (0..ROUNDS_MAX).any(|round| {
+    let detected = (0..ROUNDS_MAX).any(|round| {
         let window = Window::new("convicted", round, 5, fleet.ports(), &names);
         let mut plan = Plan { faults: &[fault], next: 0 };
         let end = Instant::now();
@@ -232,18 +232,18 @@ fn convict_by_the_ordinary_history(build: &Build<'_>, options: &str, fault: Faul
         }
         by_key && across_keys
     });
-    assert!(convicted, "stale reads went unnoticed: by key {by_key}, across keys {across_keys}");
+    assert!(detected, "stale reads went unnoticed: by key {by_key}, across keys {across_keys}");
 }
 
 /// A server option allows these stale reads.
 #[test]
-fn reads_without_a_quorum_are_convicted_by_the_ordinary_history() {
+fn reads_without_a_quorum_are_detected_by_the_ordinary_history() {
     let fault = Fault::Isolate(Who::Leader);
     convict_by_the_ordinary_history(&this_build(), "--raft.quorum-reads no", fault);
 }
 
 #[test]
-fn reads_without_a_round_are_convicted_by_the_ordinary_history() {
+fn reads_without_a_round_are_detected_by_the_ordinary_history() {
     let build = control("read-without-round");
     convict_by_the_ordinary_history(&build.build(), "", Fault::Stubborn);
 }

@@ -49,7 +49,7 @@ fn remove_all_others_from_an_island(stage: &mut Stage<'_>) {
 }
 
 /// A paused leader has a read waiting, while the others elect a new leader and write.
-fn ask_a_leader_that_stands_still(stage: &mut Stage<'_>) {
+fn ask_a_paused_leader(stage: &mut Stage<'_>) {
     let former = stage.fleet.leader();
     let others = stage.fleet.others(&[former]);
     stage.acknowledged(former, "register:0:0", Op::Set(1));
@@ -66,13 +66,13 @@ fn ask_a_leader_that_stands_still(stage: &mut Stage<'_>) {
 }
 
 #[test]
-fn a_leader_on_an_island_removes_nobody() {
+fn an_isolated_leader_removes_no_member() {
     acquit("island", remove_all_others_from_an_island);
 }
 
 #[test]
 fn a_leader_that_stood_still_answers_with_what_was_written_meanwhile() {
-    acquit("stood-still", ask_a_leader_that_stands_still);
+    acquit("stood-still", ask_a_paused_leader);
 }
 
 #[test]
@@ -118,7 +118,7 @@ fn ahead(fleet: &Fleet, node: usize) -> i64 {
 }
 
 #[test]
-fn what_has_expired_stays_away_when_clocks_go_back() {
+fn expired_keys_stay_expired_when_clocks_go_back() {
     const HOUR: i64 = 3600;
     let fleet = Fleet::start(3, Layout::Folded, "", &this_build());
     let each = |command: &str, expected: &Value| {

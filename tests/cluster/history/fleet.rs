@@ -195,7 +195,7 @@ impl Fleet {
     /// Sends a command; `None` if there is no reply in time.
     pub fn ask(&self, position: usize, command: &str) -> Option<Value> {
         let mut client = Client::try_connect(self.cluster[position].port).ok()?;
-        client.set_patience(ANSWER_TIME).ok()?;
+        client.set_timeout(ANSWER_TIME).ok()?;
         client.try_call(command).ok()
     }
 

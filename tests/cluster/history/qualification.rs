@@ -397,7 +397,7 @@ fn a_history_is_the_same_after_it_was_written_as_edn() {
 }
 
 #[test]
-fn edn_speaks_the_words_of_jepsens_checkers() {
+fn edn_uses_the_keywords_of_jepsens_checkers() {
     let cases = [
         (answered((1, 2), Get, Number(7)), ":type :ok, :f :read, :value [\"register:0:0\" 7]"),
         (answered((1, 2), Set(7), Done), ":type :ok, :f :write, :value [\"register:0:0\" 7]"),
@@ -423,7 +423,7 @@ fn edn_speaks_the_words_of_jepsens_checkers() {
 }
 
 #[test]
-fn what_is_no_history_is_refused() {
+fn a_malformed_history_is_rejected() {
     let text = edn::write(&right()[0].1[..1]);
     let [invocation, end] = text.lines().collect::<Vec<_>>()[..] else { panic!("{text}") };
     let cases = [

@@ -58,7 +58,7 @@ impl Stage<'_> {
 
     fn perform_within(&mut self, time: Duration, node: usize, key: &str, op: Op) -> Outcome {
         let mut client = Client::connect(self.fleet.nodes[node].port);
-        client.set_patience(time).unwrap();
+        client.set_timeout(time).unwrap();
         let who = (self.names.process(), 0, node as u32);
         let operation = perform(&mut client, who, key, op).unwrap();
         println!("history: {op:?} of {key} at node {node}: {:?}", operation.outcome);

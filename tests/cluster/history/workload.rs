@@ -240,7 +240,7 @@ impl Worker<'_> {
     fn connect(&mut self) -> bool {
         if self.link.is_none() {
             let link = Client::try_connect(self.window.ports[self.node]).ok();
-            self.link = link.filter(|link| link.set_patience(self.window.answer_time).is_ok());
+            self.link = link.filter(|link| link.set_timeout(self.window.answer_time).is_ok());
         }
         self.link.is_some()
     }

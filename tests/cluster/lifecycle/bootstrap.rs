@@ -34,7 +34,7 @@ fn the_lines_of_the_manual_are_run_again_and_nothing_is_lost() {
 }
 
 #[test]
-fn a_bare_line_in_the_place_of_a_member_joins_and_founds_nothing() {
+fn a_member_restarted_without_options_joins_instead_of_bootstrapping() {
     let mut nodes = Cluster::manual("");
     nodes[2].options = String::new();
     nodes[0].start();
@@ -61,7 +61,7 @@ fn a_bare_line_in_the_place_of_a_member_joins_and_founds_nothing() {
 
 /// With four nodes, one that exits is removed at once, since three tolerate as many failures.
 #[test]
-fn the_founder_comes_back_by_its_line_after_it_was_dropped() {
+fn the_first_node_rejoins_with_its_options_after_removal() {
     let mut nodes = Cluster::plan(4, |position, ports| match position {
         0 => "--init".to_owned(),
         _ => format!("--join 127.0.0.1:{}", ports[0]),
@@ -79,7 +79,7 @@ fn the_founder_comes_back_by_its_line_after_it_was_dropped() {
 
 /// These nodes' names do not contain their client addresses.
 #[test]
-fn who_is_called_and_cannot_find_the_caller_says_so_until_an_operator_decides() {
+fn a_node_that_cannot_reach_its_old_cluster_waits_for_an_operator() {
     let mut nodes = Cluster::plan(3, |position, ports| match position {
         0 => "--name red --init".to_owned(),
         1 => format!("--name green --join 127.0.0.1:{}", ports[0]),
@@ -117,7 +117,7 @@ fn who_calls(nodes: &Cluster) -> Option<String> {
 
 /// The voters die while a new member is receiving their data, leaving it with a partial copy.
 #[test]
-fn a_member_that_is_left_half_way_begins_anew_and_the_others_do_not_wait_for_it() {
+fn a_member_with_a_partial_snapshot_restarts_without_delaying_others() {
     let mut nodes =
         Cluster::listed(3, "--no-leader-timeout 1s --enable-debug-command local").started();
     let former = nodes[0].cluster_id();

@@ -82,7 +82,7 @@ fn five_shrink_to_three_by_stopping_two() {
 }
 
 #[test]
-fn who_leaves_is_no_member_any_more() {
+fn a_node_that_leaves_is_no_longer_a_member() {
     let mut cluster = Cluster::start(Layout::Folded);
     let mut leaver = cluster.nodes.pop().unwrap();
     leaver.client().send_command("SHUTDOWN LEAVE");
@@ -248,7 +248,7 @@ fn commands_of_the_leader_work_at_any_node() {
 
 /// Clients repeatedly block on a healthy node while other nodes die and are replaced.
 #[test]
-fn a_wait_that_times_out_is_told_nothing_of_members_that_are_replaced() {
+fn a_wait_that_times_out_does_not_report_replaced_members() {
     const CLIENTS: usize = 20;
     let mut cluster = Cluster::start(Layout::Folded);
     let leader = cluster.leader();

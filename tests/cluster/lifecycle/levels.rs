@@ -8,10 +8,10 @@ use crate::client::Value;
 use crate::cluster::{Cluster, Layout, check_same_digests, on_both_layouts};
 use crate::wait::{self, LONG};
 
-on_both_layouts!(a_node_that_holds_other_data_begins_anew);
+on_both_layouts!(a_diverged_node_restarts);
 
 #[test]
-fn the_level_is_held_as_long_as_the_leader_is_told_so() {
+fn the_level_is_held_while_the_leader_is_configured_to() {
     let cluster = Cluster::start_with(Layout::Folded, "--raft.upgrade hold");
     let field = |node: usize, name: &str| cluster.nodes[node].info(name).unwrap();
     for node in 0..3 {
@@ -60,7 +60,7 @@ fn a_new_cluster_gets_a_secret_hash_seed_without_disturbing_its_clients() {
 
 /// First a follower diverges, then the leader. Clients keep writing, and the other nodes identify
 /// the diverged one.
-fn a_node_that_holds_other_data_begins_anew(layout: Layout) {
+fn a_diverged_node_restarts(layout: Layout) {
     let cluster = Cluster::start_with(layout, "--enable-debug-command yes");
     let mut client = cluster.client(cluster.leader());
     for number in 0..1000 {

@@ -142,7 +142,7 @@ fn a_rotated_log_file_is_reopened_and_gets_the_last_lines() {
     log(&mut client, "after-rotation");
     cause_caught_panic(&mut client);
     let script = b"for i = 1, 100 do redis.log(3, 'line' .. i) end";
-    assert_eq!(client.call_words(&[b"EVAL", script, b"0"]), Value::Null);
+    assert_eq!(client.call_argv(&[b"EVAL", script, b"0"]), Value::Null);
     assert!(client.pipeline(&["DEBUG CRASH-IN-APPLY kill".to_owned()]).is_err());
     node.wait("the node crashes");
     let [new, old] = [&path, &rotated].map(|path| fs::read_to_string(path).unwrap());

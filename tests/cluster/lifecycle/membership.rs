@@ -8,20 +8,20 @@ use crate::permit;
 use crate::wait::{self, LONG};
 
 on_both_layouts!(
-    a_follower_removed_in_its_sleep_disturbs_nobody,
+    a_follower_removed_while_paused_does_not_disrupt_the_cluster,
     a_leader_removes_itself,
     a_cluster_shrinks_to_one_voter_and_grows_again,
 );
 
 on_one_layout!(
-    removals_are_refused_in_words,
+    refused_removals_are_explained,
     one_change_of_the_voters_at_a_time,
-    transfers_are_refused_in_words,
+    refused_transfers_are_explained,
 );
 
 const REMOVED: &str = "NOCLUSTER No Raft Cluster (this node has been removed)";
 
-fn a_follower_removed_in_its_sleep_disturbs_nobody(layout: Layout) {
+fn a_follower_removed_while_paused_does_not_disrupt_the_cluster(layout: Layout) {
     let _permit = permit::heavy();
     // The long timeout prevents elections on a slow machine.
     let mut cluster = Cluster::start_with(layout, "--raft.election-timeout 10000");
@@ -112,7 +112,7 @@ fn a_cluster_shrinks_to_one_voter_and_grows_again(layout: Layout) {
     }
 }
 
-fn removals_are_refused_in_words(layout: Layout) {
+fn refused_removals_are_explained(layout: Layout) {
     let cluster = Cluster::start(layout);
     let leader = cluster.leader();
     // A follower forwards the request to the leader.
@@ -152,7 +152,7 @@ fn one_change_of_the_voters_at_a_time(layout: Layout) {
     assert_eq!(cluster.client(followers[1]).call("SET k v"), Value::ok());
 }
 
-fn transfers_are_refused_in_words(layout: Layout) {
+fn refused_transfers_are_explained(layout: Layout) {
     let cluster = Cluster::start_with(layout, PATIENT);
     let leader = cluster.leader();
     let followers = cluster.followers();

@@ -105,7 +105,7 @@ fn wait_counts_alike_on_every_node() {
 
 /// HAProxy's usual check: PING, and the role in INFO.
 #[test]
-fn a_node_without_a_leader_is_no_master_and_lives() {
+fn a_node_without_a_leader_is_live_but_not_a_master() {
     let nodes = Cluster::listed(3, "").started();
     let role = |position| {
         let text = nodes.client(position).call("INFO replication").text();
@@ -113,8 +113,8 @@ fn a_node_without_a_leader_is_no_master_and_lives() {
     };
     assert_eq!(role(2).as_deref(), Some("master"));
     [0, 1].into_iter().for_each(|position| nodes[position].signal(Signal::STOP));
-    let patience = Duration::from_secs(10);
-    wait::until_true("another role", patience, || role(2).as_deref() == Some("slave"));
+    let timeout = Duration::from_secs(10);
+    wait::until_true("another role", timeout, || role(2).as_deref() == Some("slave"));
     // A liveness probe kills a process that does not answer PONG. It must not kill the last one
     // that has the data.
     nodes[2].wait_for("raft_state", "quorum_lost");

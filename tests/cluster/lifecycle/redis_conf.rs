@@ -48,7 +48,7 @@ fn a_password_may_have_any_bytes() {
     let served = |port| {
         wait::until("a node that serves", LONG, || {
             let mut client = Client::try_connect(port).ok()?;
-            assert_eq!(client.call_words(&[b"AUTH", b"\xff\x07\xe9"]), Value::ok());
+            assert_eq!(client.call_argv(&[b"AUTH", b"\xff\x07\xe9"]), Value::ok());
             (client.call("SET k v") == Value::ok()).then_some(client)
         })
     };
@@ -63,7 +63,7 @@ fn a_password_may_have_any_bytes() {
 }
 
 #[test]
-fn systemd_is_told_once_the_node_serves() {
+fn systemd_is_notified_once_the_node_serves() {
     let _permit = permit::light();
     let port = free_ports(2);
     let name = format!("mayfly-test-manager-{port}");
@@ -84,7 +84,7 @@ fn systemd_is_told_once_the_node_serves() {
 }
 
 #[test]
-fn a_cluster_has_the_databases_of_its_founder() {
+fn a_cluster_takes_its_database_count_from_the_first_node() {
     let options = "--databases 256 --enable-debug-command yes";
     let mut cluster = Cluster::start_each(1, |_| options.to_owned());
     let mut client = cluster.client(0);

@@ -33,8 +33,8 @@ fn can_confine(confinement: &str) -> bool {
 }
 
 /// Under `confinement`, bootstraps a cluster, kills its leader and replaces it. Each node must use
-/// one of `interfaces`, and log each phrase in `told` exactly once.
-fn check(confinement: &str, options: &str, interfaces: &[&str], told: &[&str]) {
+/// one of `interfaces`, and log each phrase in `reported` exactly once.
+fn check(confinement: &str, options: &str, interfaces: &[&str], reported: &[&str]) {
     if !can_confine(confinement) {
         return;
     }
@@ -42,7 +42,7 @@ fn check(confinement: &str, options: &str, interfaces: &[&str], told: &[&str]) {
     for node in &cluster.nodes {
         let interface = node.info("multiplexing_api").unwrap();
         assert!(interfaces.contains(&&*interface), "{interface}: {}", node.log());
-        for words in told {
+        for words in reported {
             // Without prctl the log's thread has no name, so `log` cannot wait for it.
             node.wait_for_log(words);
             let log = node.log();

@@ -9,7 +9,7 @@ use crate::permit;
 use crate::process::{PEER_PORT_OFFSET, free_ports, refusal};
 use crate::wait::{self, LONG};
 
-on_both_layouts!(every_node_tells_its_layout,);
+on_both_layouts!(every_node_reports_its_layout,);
 
 on_one_layout!(a_cluster_is_formed_by_command, a_node_that_joins_first_waits_for_the_cluster,);
 
@@ -54,19 +54,19 @@ fn a_node_that_joins_first_waits_for_the_cluster(layout: Layout) {
     assert_eq!(Client::connect(first).call("GET k"), Value::bulk("v"));
 }
 
-fn every_node_tells_its_layout(layout: Layout) {
+fn every_node_reports_its_layout(layout: Layout) {
     let cluster = Cluster::start(layout);
     for node in &cluster.nodes {
         let text = node.client().call("INFO everything").text();
-        let told = text.lines().find(|line| line.contains("layout")).expect("a layout in INFO");
+        let reported = text.lines().find(|line| line.contains("layout")).expect("a layout in INFO");
         for role in ["net", "raft", "apply"] {
-            assert!(told.contains(role), "{told}");
+            assert!(reported.contains(role), "{reported}");
         }
     }
 }
 
 #[test]
-fn what_cannot_work_is_refused_in_one_line() {
+fn a_failed_start_is_explained_in_one_line() {
     let _permit = permit::light();
     let port = free_ports(1);
     let client_port = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap();

@@ -13,9 +13,9 @@ use crate::process::free_ports;
 
 on_both_layouts!(
     a_leader_that_stops_is_hardly_missed,
-    what_was_accepted_before_a_stop_is_answered,
+    requests_accepted_before_a_stop_are_answered,
     shutdown_ends_when_the_node_does,
-    with_nobody_to_hand_over_to_it_stops_all_the_same,
+    a_leader_stops_even_without_a_successor,
     a_client_that_sends_no_more_gets_all_its_replies,
 );
 
@@ -39,7 +39,7 @@ fn a_leader_that_stops_is_hardly_missed(layout: Layout) {
     });
 }
 
-fn what_was_accepted_before_a_stop_is_answered(layout: Layout) {
+fn requests_accepted_before_a_stop_are_answered(layout: Layout) {
     const CLIENTS: usize = 4;
     // Few enough that the node receives all of them at once.
     const COUNTS: usize = 40;
@@ -94,7 +94,7 @@ fn shutdown_ends_when_the_node_does(layout: Layout) {
     }
 }
 
-fn with_nobody_to_hand_over_to_it_stops_all_the_same(layout: Layout) {
+fn a_leader_stops_even_without_a_successor(layout: Layout) {
     let mut cluster = Cluster::start_with(layout, "--shutdown-timeout 1");
     let leader = cluster.leader();
     for follower in cluster.followers() {

@@ -81,7 +81,7 @@ fn one_entry_cannot_outgrow_maxmemory_or_the_smallest_voter() {
     let endless = "local s = ('x'):rep(20000) while true do redis.call('RPUSH', 'l', s) end";
     for maxmemory in ["20mb", "0"] {
         assert_eq!(client.call(&format!("CONFIG SET maxmemory {maxmemory}")), Value::ok());
-        check_refused(&client.call_words(&[b"EVAL", endless.as_bytes(), b"0"]));
+        check_refused(&client.call_argv(&[b"EVAL", endless.as_bytes(), b"0"]));
         let transaction = [lines(&["MULTI"]), setbits.clone(), lines(&["EXEC"])].concat();
         check_refused(client.pipeline(&transaction).unwrap().last().unwrap());
         assert_eq!(client.call("DBSIZE"), Value::Integer(0));

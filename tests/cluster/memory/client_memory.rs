@@ -55,7 +55,7 @@ fn output_for_many_clients_is_stored_once(layout: Layout) {
     let small: Vec<_> = (0..1000).map(|at| format!("PUBLISH small {at:01000}")).collect();
     admin.pipeline(&small).unwrap();
     let mut monitors: Vec<_> = (0..30).map(|at| connect(at, "MONITOR".to_owned())).collect();
-    assert_eq!(admin.call_words(&[b"PUBLISH", b"large", &large]), Value::Integer(300));
+    assert_eq!(admin.call_argv(&[b"PUBLISH", b"large", &large]), Value::Integer(300));
     let payload = |client: &mut Client| match client.receive().unwrap() {
         Value::Array(mut parts) => parts.pop().unwrap(),
         other => panic!("{other:?}"),
@@ -80,7 +80,7 @@ fn a_stream_entry_for_many_blocked_readers_is_stored_once(layout: Layout) {
         reader.send(b"INCR before\r\nXREAD BLOCK 0 STREAMS s $\r\nECHO after\r\n").unwrap();
     }
     admin.wait_for("blocked_clients", "300");
-    admin.call_words(&[b"XADD", b"s", b"*", b"field", &vec![b'x'; MIB]]);
+    admin.call_argv(&[b"XADD", b"s", b"*", b"field", &vec![b'x'; MIB]]);
     let expected = ["HELLO 2", "HELLO 3"].map(|hello| {
         admin.call(hello);
         admin.call("XREAD STREAMS s 0")
@@ -164,7 +164,7 @@ fn leaked_subscriptions_and_tracked_keys_are_bounded() {
     let cluster = start(Layout::Folded, "");
     let (mut leaking, mut other, name) = (cluster.client(0), cluster.client(0), vec![b'n'; 50_000]);
     let call = |client: &mut Client, command: &str, at: u32| {
-        client.call_words(&[command.as_bytes(), &[&at.to_be_bytes(), &name[..]].concat()])
+        client.call_argv(&[command.as_bytes(), &[&at.to_be_bytes(), &name[..]].concat()])
     };
     let is_refused =
         |reply| matches!(reply, Value::Error(text) if text.starts_with("OOM too many"));

@@ -11,7 +11,7 @@ use crate::wait::{self, LONG};
 on_both_layouts!(
     eviction_goes_on_when_the_leader_dies,
     uses_are_noticed_where_they_happen,
-    what_goes_is_told_of,
+    removals_raise_events,
 );
 
 on_one_layout!(each_policy_keeps_the_limit_alike_on_all_nodes,);
@@ -129,7 +129,7 @@ fn uses_are_noticed_where_they_happen(layout: Layout) {
 
 /// Clients of a follower get the events of evicted keys, and invalidations of those that they have
 /// read.
-fn what_goes_is_told_of(layout: Layout) {
+fn removals_raise_events(layout: Layout) {
     const READ: usize = 500;
     let options = format!("--maxmemory {LIMIT} --maxmemory-policy allkeys-random");
     let cluster = Cluster::start_with(layout, &options);
@@ -158,14 +158,14 @@ fn what_goes_is_told_of(layout: Layout) {
     }
     let replies = client.pipeline(&of_all("EXISTS")).unwrap();
     caching.send_command("EXISTS nothing");
-    let mut told = HashSet::new();
+    let mut reported = HashSet::new();
     while let Value::Array(words) = caching.receive().unwrap() {
         let Value::Array(keys) = &words[1] else { panic!("{words:?}") };
-        told.extend(keys.iter().map(Value::text));
+        reported.extend(keys.iter().map(Value::text));
     }
     for (key, reply) in keys.iter().zip(&replies) {
         let is_gone = *reply == Value::Integer(0);
-        assert_eq!((gone.contains(key), told.contains(key)), (is_gone, is_gone), "{key}");
+        assert_eq!((gone.contains(key), reported.contains(key)), (is_gone, is_gone), "{key}");
     }
-    assert!(told.len() > READ / 4, "{}", told.len());
+    assert!(reported.len() > READ / 4, "{}", reported.len());
 }

@@ -98,7 +98,7 @@ fn run(client: &mut Client, sample: &str, names: &mut usize) {
     let name = format!("{names:08}{}", "n".repeat(NAME_BYTES - 8));
     for line in sample.split("; ") {
         let arguments = line.split(' ').map(|it| if it == "$" { &name } else { it }.as_bytes());
-        client.call_words(&arguments.collect::<Vec<_>>());
+        client.call_argv(&arguments.collect::<Vec<_>>());
     }
 }
 

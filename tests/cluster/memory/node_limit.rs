@@ -10,7 +10,10 @@ use crate::data::snapshot::check_same_digests;
 use crate::process::free_ports;
 use crate::wait::{self, LONG};
 
-on_both_layouts!(who_has_no_memory_left_refuses_what_takes_more, what_was_flushed_is_given_back,);
+on_both_layouts!(
+    a_full_node_rejects_commands_that_allocate,
+    flushed_memory_is_returned_to_the_system,
+);
 
 const MB: u64 = 1 << 20;
 const VALUE_BYTES: usize = 50_000;
@@ -19,11 +22,11 @@ const VALUE_BYTES: usize = 50_000;
 fn fill(client: &mut Client, prefix: &str, count: usize) -> Option<Value> {
     let value = vec![b'v'; VALUE_BYTES];
     (0..count)
-        .map(|number| client.call_words(&[b"SET", format!("{prefix}{number}").as_bytes(), &value]))
+        .map(|number| client.call_argv(&[b"SET", format!("{prefix}{number}").as_bytes(), &value]))
         .find(|reply| *reply != Value::ok())
 }
 
-fn who_has_no_memory_left_refuses_what_takes_more(layout: Layout) {
+fn a_full_node_rejects_commands_that_allocate(layout: Layout) {
     let _permit = permit::heavy();
     let mut cluster = Cluster::start_with(layout, "--memory-limit 250mb");
     assert_eq!(cluster[0].number::<u64>("mem_limit"), 250 * MB);
@@ -79,7 +82,7 @@ fn a_cache_sizes_itself_and_refuses_no_write() {
     check_same_digests(&cluster, &[0, 1, 2]);
 }
 
-fn what_was_flushed_is_given_back(layout: Layout) {
+fn flushed_memory_is_returned_to_the_system(layout: Layout) {
     let _permit = permit::heavy();
     let cluster = Cluster::start(layout);
     let before = cluster[1].number::<u64>("used_memory_rss");

@@ -35,7 +35,7 @@ fn metrics_count_what_clients_did_and_pass_promtool() {
     for command in ["SET a 1", "SET b 2 EX 1000", "GET a", "GET c", "LPUSH a 1"] {
         client.call(command);
     }
-    client.call_words(&[b"EVAL", br#"return {err='A"\\B x'}"#, b"0"]);
+    client.call_argv(&[b"EVAL", br#"return {err='A"\\B x'}"#, b"0"]);
     let text = scrape(ports[1]);
     for (series, expected) in [
         (r#"redis_db_keys{db="db0"}"#, 2.0),

@@ -127,9 +127,9 @@ fn a_shard_needs_the_cluster_secret() {
         assert!(reply.starts_with("NOPERM"), "{command}: {reply}");
     }
     shards.options = "--cluster-secret fedcba9876543210fedcba9876543210".to_owned();
-    let stranger = shards.start_shard(2, &ports(1));
-    stranger.nodes[0].wait_for_log("give all nodes the same cluster-sec");
-    assert!(stranger.client(0).call("GET k").text().starts_with("LOADING"));
+    let outsider = shards.start_shard(2, &ports(1));
+    outsider.nodes[0].wait_for_log("give all nodes the same cluster-sec");
+    assert!(outsider.client(0).call("GET k").text().starts_with("LOADING"));
 }
 
 #[test]
@@ -148,7 +148,7 @@ fn shards_use_tls_with_client_certificates() {
 
     let port = free_ports(1);
     let options = format!("--layout folded --init-now --shard 3 --shard-seeds 127.0.0.1:{first}");
-    let stranger = Node::launch(port, &options);
-    stranger.wait_for_log("TLS");
-    assert!(stranger.client().call("GET k").text().starts_with("LOADING"));
+    let outsider = Node::launch(port, &options);
+    outsider.wait_for_log("TLS");
+    assert!(outsider.client().call("GET k").text().starts_with("LOADING"));
 }

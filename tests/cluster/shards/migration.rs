@@ -65,7 +65,7 @@ fn populate(router: &mut Router, count: usize, bytes: usize) {
     let script = "for i=1,ARGV[1]+0 do redis.call('SET',KEYS[1]..i,('v'):rep(ARGV[2]+0)) end";
     let (count, bytes) = (count.to_string(), bytes.to_string());
     let words = ["EVAL", script, "1", "{b}", &count, &bytes].map(str::as_bytes);
-    assert!(!matches!(router.call_words(&words), Value::Error(_)));
+    assert!(!matches!(router.call_argv(&words), Value::Error(_)));
 }
 
 fn wait_for_keys(client: &mut Client, count: i64) {
@@ -227,7 +227,7 @@ fn a_target_discards_the_copy_of_a_silent_source() {
     let (slots, epoch) = ("0-99".parse().unwrap(), view.map.highest_epoch() + 1);
     let accept = shard::encode(&Request::Accept { id: 1, slots, epoch, view, to });
     let mut target = client_of(&shards, 1);
-    assert!(matches!(target.call_words(&[b"RAFT.SHARD", b"APPLY", &accept]), Value::Bulk(_)));
+    assert!(matches!(target.call_argv(&[b"RAFT.SHARD", b"APPLY", &accept]), Value::Bulk(_)));
     assert_eq!(outcome(&mut target).1, "the source shard has sent nothing for 5 seconds");
 }
 

@@ -223,7 +223,7 @@ impl Source {
     }
 
     fn send(&mut self, request: &Request) -> View {
-        match self.target.call_words(&[b"RAFT.SHARD", b"APPLY", &shard::encode(request)]) {
+        match self.target.call_argv(&[b"RAFT.SHARD", b"APPLY", &shard::encode(request)]) {
             Value::Bulk(view) => shard::decode(&view).unwrap(),
             refusal => panic!("{refusal:?}"),
         }

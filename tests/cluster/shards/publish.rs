@@ -24,8 +24,8 @@ fn each_message_arrives_once_and_in_order_while_another_shard_hangs() {
     client.call(&format!("SET {} v", shards.key_in(0)));
     client.call("CONFIG SET script-max-instructions 1000000");
     let costly = b"redis.call('PUBLISH', 'news', 'rolled back') string.rep('x', 1e9)";
-    assert!(client.call_words(&[b"EVAL", costly, b"0"]).text().contains("Script was stopped"));
-    client.call_words(&[b"EVAL", b"return redis.call('PUBLISH', 'news', 'script')", b"0"]);
+    assert!(client.call_argv(&[b"EVAL", costly, b"0"]).text().contains("Script was stopped"));
+    client.call_argv(&[b"EVAL", b"return redis.call('PUBLISH', 'news', 'script')", b"0"]);
     for number in 0..500 {
         assert_eq!([next(&mut near), next(&mut far)], [number.to_string(), number.to_string()]);
     }

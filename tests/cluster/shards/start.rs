@@ -76,7 +76,7 @@ fn a_new_shard_copies_users_functions_and_settings() {
     let mut shards = Shards::start_with(1, 1, "--requirepass old");
     let mut first = shards.connect(shards.ports(0)[0]);
     let library = b"#!lua name=l\nredis.register_function('f', function() return 7 end)";
-    assert_eq!(first.call_words(&[b"FUNCTION", b"LOAD", library]), Value::bulk("l"));
+    assert_eq!(first.call_argv(&[b"FUNCTION", b"LOAD", library]), Value::bulk("l"));
     for command in [
         "ACL SETUSER app on >p ~app:* &news +get (~other +set)",
         // The setting `requirepass` keeps the old password, which must not lock the new shard out.
@@ -116,7 +116,7 @@ fn a_running_cluster_copies_the_users_when_it_is_enrolled() {
     };
     let view = state(&mut member).view().clone();
     for request in [Request::Enroll(enrollment), Request::Learn { view, to: Some(id) }] {
-        let reply = newcomer.call_words(&[b"RAFT.SHARD", b"APPLY", &shard::encode(&request)]);
+        let reply = newcomer.call_argv(&[b"RAFT.SHARD", b"APPLY", &shard::encode(&request)]);
         assert!(matches!(reply, Value::Bulk(_)), "{reply:?}");
     }
     cluster.nodes[0].wait_ready();

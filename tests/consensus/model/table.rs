@@ -185,7 +185,7 @@ impl Table {
                 next.was_read_fresh = Some(is_fresh && next.was_read_fresh != Some(false));
             }
             for message in output.messages {
-                sent.push(self.messages.number(without_chance(message)));
+                sent.push(self.messages.number(without_randomness(message)));
             }
         }
         let step = Step { local: self.add(next), sent };
@@ -271,7 +271,7 @@ impl Table {
 }
 
 /// The random seeds in entries have no effect on consensus.
-fn without_chance(mut message: Message) -> Message {
+fn without_randomness(mut message: Message) -> Message {
     if let Body::AppendRequest { entries, .. } = &mut message.body {
         entries.iter_mut().for_each(|entry| entry.seed = 0);
     }

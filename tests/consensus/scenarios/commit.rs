@@ -342,10 +342,10 @@ fn lagging_commit() {
     net.submit(1, "two");
     net.deliver_all();
     assert_eq!((net.commit(1), net.commit(3), net.last(3)), (6, 4, 6));
-    let told = net.sent.len();
+    let reported = net.sent.len();
     // The first heartbeat carries the whole commit index, although the acknowledgements of 3 are
     // held.
-    net.run_until("a heartbeat", |net| !net.said(told, 1, 3).is_empty());
+    net.run_until("a heartbeat", |net| !net.said(reported, 1, 3).is_empty());
     assert_eq!(net.commit(3), 6);
     net.assert_applied(3, &["one", "two"]);
 }

@@ -260,7 +260,7 @@ fn window_across_reconnect() {
 /// After reconnecting to the leader, a node immediately resends what the old connection may have
 /// lost: batches and the read index request.
 #[test]
-fn what_was_asked_across_reconnect() {
+fn pending_requests_across_reconnect() {
     let mut net = Network::led(3);
     net.lose(|m| m.from.0 == 2);
     let write = net.write(2, "a");
@@ -276,7 +276,7 @@ fn what_was_asked_across_reconnect() {
 /// An aborted batch that the leader may have received keeps its number, so that no other batch is
 /// mistaken for it. A batch that was never sent frees its number.
 #[test]
-fn numbers_of_what_was_given_up() {
+fn numbers_of_aborted_proposals() {
     let mut net = Network::led(3);
     net.lose(|m| matches!(m.body, Body::Forward { .. }));
     net.write(2, "a");

@@ -124,7 +124,7 @@ fn ack_crash_restart_then_leader_crash_of_five() {
 /// A dead process's messages are accepted while it is still a member, and dropped once a committed
 /// configuration has replaced it.
 #[test]
-fn delayed_frames_from_a_dead_boot() {
+fn delayed_frames_from_a_dead_incarnation() {
     let mut net = Network::led(3);
     net.hold(|m| m.from.0 == 2);
     net.write(1, "a");
@@ -386,7 +386,7 @@ fn rolling_restart_of_three_under_load() {
 
 /// A fresh process confirms no reads: it does not count before it has replaced its predecessor.
 #[test]
-fn read_round_and_fresh_boot() {
+fn read_round_and_new_incarnation() {
     let mut raft = leader_of(configuration(&[1, 2, 3], &[], &[4]), &[2, 3], true);
     raft.submit_read(0, Ticket(1));
     raft.take_output();
@@ -400,7 +400,7 @@ fn read_round_and_fresh_boot() {
 
 /// Messages addressed to another member are ignored, whoever sends them.
 #[test]
-fn refused_word_for_another_member() {
+fn refused_message_for_another_member() {
     for state in [RoleKind::Follower, RoleKind::Leader] {
         let mut raft = member_of(1, configuration(&[1, 2, 3], &[], &[]));
         if state == RoleKind::Leader {
@@ -565,7 +565,7 @@ fn refused_force_recover() {
 
 /// Leadership can be transferred only to an incoming voter.
 #[test]
-fn refused_transfer_to_who_is_no_voter() {
+fn refused_transfer_to_a_non_voter() {
     let refused = Err(TransferError::InvalidTarget);
     let mut raft = leader_of(configuration(&[1, 2, 4], &[1, 2, 3], &[5]), &[2, 4], false);
     for id in [5, 3, 12, 1] {

@@ -594,12 +594,12 @@ impl Network {
     pub fn log_terms(&self, id: u64) -> Vec<u64> {
         let raft = self.raft(id);
         let entries = (1..=self.last(id)).filter_map(|index| raft.entry(Index(index)));
-        let is_founding = |entry: &&Entry| entry.at_ms > 0;
-        entries.filter(is_founding).map(|entry| entry.term.0).collect()
+        let is_bootstrapping = |entry: &&Entry| entry.at_ms > 0;
+        entries.filter(is_bootstrapping).map(|entry| entry.term.0).collect()
     }
 
     /// Whether a chosen message is in flight.
-    pub fn is_on_its_way(&self, chosen: impl Fn(&Message) -> bool) -> bool {
+    pub fn is_in_flight(&self, chosen: impl Fn(&Message) -> bool) -> bool {
         self.transit.iter().any(|(_, message)| chosen(message))
     }
 

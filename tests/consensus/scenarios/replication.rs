@@ -414,7 +414,7 @@ fn stale_acknowledgement_of_a_former_term() {
 /// Deduplication uses the batch's sequence number, not the message. So a delayed copy of an earlier
 /// batch is not mistaken for a new one.
 #[test]
-fn stale_word_on_a_stream() {
+fn stale_message_about_a_proposal_queue() {
     let mut net = Network::led(3);
     net.hold(|m| matches!(m.body, Body::Forward { .. }));
     net.write(2, "a");
@@ -508,7 +508,7 @@ fn round_acknowledgements_in_any_order() {
 
 /// If a leader commits batches without notifying their origin, the next leader does.
 #[test]
-fn a_commit_that_was_never_told() {
+fn a_commit_that_was_never_announced() {
     let mut net = Network::led(3);
     net.lose(|m| {
         m.from.0 == 1
@@ -534,6 +534,6 @@ fn an_answer_carries_the_round_of_its_request() {
     }
     let output = tell(&mut raft, message(1, 2, 2, body));
     assert_eq!(said_to(&output, 1), [&crate::members::answered(4, 7)]);
-    let stranger = tell(&mut raft, message(3, 2, 2, forward(1)));
-    assert!(stranger.messages.is_empty(), "a follower takes no batches");
+    let outsider = tell(&mut raft, message(3, 2, 2, forward(1)));
+    assert!(outsider.messages.is_empty(), "a follower takes no batches");
 }

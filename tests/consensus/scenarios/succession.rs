@@ -50,7 +50,7 @@ fn four_survivors_that_stand_at_once_agree_within_an_election_timeout() {
 }
 
 #[test]
-fn who_stands_before_the_others_have_noticed_asks_again() {
+fn an_early_candidate_retries_its_pre_vote() {
     let mut net = led(1, 3);
     net.cut(1, 3);
     net.write(1, "only 2 can win");

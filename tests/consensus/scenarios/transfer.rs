@@ -27,7 +27,7 @@ fn stuck() -> Network {
 }
 
 /// Asserts that the transfer was aborted and that 1 is still the leader of the same term.
-fn assert_given_up(net: &mut Network) {
+fn assert_aborted(net: &mut Network) {
     net.run(T + 1);
     assert_eq!(net.nodes[&1].transfer, Some(Err(TransferError::TimedOut)));
     assert_eq!(net.raft(1).status().transfer_target, None);
@@ -148,7 +148,7 @@ fn leader_transfer_timeout() {
     let mut net = stuck();
     net.run(HEARTBEAT);
     assert_eq!(net.raft(1).status().transfer_target, Some(MemberId(3)));
-    assert_given_up(&mut net);
+    assert_aborted(&mut net);
 }
 
 #[test]
@@ -165,7 +165,7 @@ fn leader_transfer_ignore_proposal() {
     );
     assert!(!net.is_answered(1, own) && !net.is_answered(2, forwarded));
     // The batches are not lost.
-    assert_given_up(&mut net);
+    assert_aborted(&mut net);
     net.run(2 * T);
     assert!(net.is_answered(1, own) && net.is_answered(2, forwarded));
 }
@@ -186,7 +186,7 @@ fn leader_transfer_remove_node() {
     let mut net = stuck();
     let error = Err(MembershipError::TransferInProgress);
     assert_eq!(net.get(1).raft.remove(MemberId(3)), error, "one thing after the other");
-    assert_given_up(&mut net);
+    assert_aborted(&mut net);
     assert!(net.get(1).raft.remove(MemberId(3)).is_ok());
     net.deliver_all();
     assert_eq!(transfer(&mut net, 1, 3), Err(TransferError::InvalidTarget));
@@ -206,7 +206,7 @@ fn leader_transfer_demote_node() {
     let applicant = fixtures::applicant("slot-04", 9);
     let admitted = net.get(1).raft.admit(applicant);
     assert_eq!(admitted, Err(MembershipError::TransferInProgress));
-    assert_given_up(&mut net);
+    assert_aborted(&mut net);
 }
 
 #[test]
@@ -215,14 +215,14 @@ fn leader_transfer_back() {
     // The transfer cannot be undone this way, since the target may be about to win. It times out
     // soon.
     assert_eq!(transfer(&mut net, 1, 1), Err(TransferError::InProgress));
-    assert_given_up(&mut net);
+    assert_aborted(&mut net);
 }
 
 #[test]
 fn leader_transfer_second_transfer_to_another_node() {
     let mut net = stuck();
     assert_eq!(transfer(&mut net, 1, 2), Err(TransferError::InProgress));
-    assert_given_up(&mut net);
+    assert_aborted(&mut net);
     assert_eq!(transfer(&mut net, 1, 2), Ok(()));
     net.assert_leader(2);
 }
@@ -249,7 +249,7 @@ fn transfer_non_member() {
 }
 
 #[test]
-fn lost_words_of_a_transfer_are_said_again() {
+fn lost_transfer_messages_are_resent() {
     let mut net = Network::led(3);
     net.lose(|message| message.body == Body::TimeoutNow);
     assert_eq!(transfer(&mut net, 1, 3), Ok(()));
@@ -260,7 +260,7 @@ fn lost_words_of_a_transfer_are_said_again() {
 }
 
 /// Member 3 is paused for `ms` while 1 hands leadership to it. Messages to it wait.
-fn told_while_it_stands_still(ms: u64) -> Network {
+fn notified_while_paused(ms: u64) -> Network {
     let patient = Config { election_timeout_ms: 2 * T, ..config() };
     let mut net = Network::with_config(3, &patient);
     net.campaign_now(1);
@@ -269,8 +269,8 @@ fn told_while_it_stands_still(ms: u64) -> Network {
     net.heartbeat();
     net.pause(3);
     assert_eq!(transfer(&mut net, 1, 3), Ok(()));
-    let is_told = |m: &Message| m.to.0 == 3 && m.body == Body::TimeoutNow;
-    assert!(net.is_on_its_way(is_told));
+    let is_reported = |m: &Message| m.to.0 == 3 && m.body == Body::TimeoutNow;
+    assert!(net.is_in_flight(is_reported));
     net.run(ms);
     net
 }
@@ -284,7 +284,7 @@ fn goes_on(net: &mut Network) {
 
 #[test]
 fn a_target_that_stood_still_takes_nothing_over_when_it_is_too_late() {
-    let mut net = told_while_it_stands_still(2 * T + 1);
+    let mut net = notified_while_paused(2 * T + 1);
     assert_eq!(net.nodes[&1].transfer, Some(Err(TransferError::TimedOut)));
     goes_on(&mut net);
     net.run(3 * T);
@@ -296,7 +296,7 @@ fn a_target_that_stood_still_takes_nothing_over_when_it_is_too_late() {
 
 #[test]
 fn a_target_that_stood_still_takes_nothing_over_that_was_called_off() {
-    let mut net = told_while_it_stands_still(3 * HEARTBEAT);
+    let mut net = notified_while_paused(3 * HEARTBEAT);
     assert!(net.get(1).raft.abort_transfer());
     goes_on(&mut net);
     net.run(3 * T);
@@ -306,7 +306,7 @@ fn a_target_that_stood_still_takes_nothing_over_that_was_called_off() {
 
 #[test]
 fn a_target_that_stood_still_takes_over_as_long_as_it_is_wanted() {
-    let mut net = told_while_it_stands_still(2 * HEARTBEAT + 1);
+    let mut net = notified_while_paused(2 * HEARTBEAT + 1);
     goes_on(&mut net);
     net.assert_leader(1);
     // The leader resends `TimeoutNow` once it hears from the target.

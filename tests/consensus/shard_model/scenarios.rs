@@ -138,18 +138,18 @@ fn new_shard_hears_a_dead_one() -> World {
 fn only_a_new_shard_knows() -> World {
     let mut world = sealed(2, Budget { additions: 1, ..NONE });
     world.act(Action::Add);
-    tell_only_the_third(world)
+    notify_only_the_third(world)
 }
 
 fn only_a_removed_shard_knows() -> World {
     let mut world = sealed(3, Budget { removals: 1, ..NONE });
     world.act(Action::Remove { at: 2, name: 2 });
     world.gossip(2, 1);
-    tell_only_the_third(world)
+    notify_only_the_third(world)
 }
 
 /// The source hands over, tells the third shard, and is lost.
-fn tell_only_the_third(mut world: World) -> World {
+fn notify_only_the_third(mut world: World) -> World {
     [(1, 0), (2, 0), (0, 2)].into_iter().for_each(|(from, to)| world.gossip(from, to));
     world.stop(0);
     world.delayed.clear();

@@ -111,7 +111,7 @@ fn the_survivors_of_a_split_keep_their_slots() {
 }
 
 #[test]
-fn strangers_leave_each_other_alone() {
+fn unrelated_clusters_ignore_each_other() {
     for_each_seed(|rng, require| {
         let has_ids = rng.once_in(2);
         let ((mut old, _), mut new) = (grown(has_ids, rng), enrolled(100, has_ids));
@@ -134,8 +134,8 @@ fn strangers_leave_each_other_alone() {
             |it: &Machine| it.shard.disputes().is_empty() && it.shard.view().members().count() == 2;
         require(before.starts_with(ours) && theirs.iter().all(is_apart), "strangers stay apart");
         let has_id = |it: &&Machine| it.shard.view().cluster_id().is_some();
-        for stranger in before[old.lives.len()..].iter().filter(has_id) {
-            let is_refused = before[0].after(&stranger.gossip).0 == before[0];
+        for outsider in before[old.lives.len()..].iter().filter(has_id) {
+            let is_refused = before[0].after(&outsider.gossip).0 == before[0];
             require(is_refused, "a view with another id is refused on any path");
         }
     });

@@ -43,7 +43,7 @@ impl Consensus for Puppet {
         recovery: false,
     };
 
-    fn start(_config: Config, _birth: Joining<'_>, _now: Now) -> Self {
+    fn start(_config: Config, _joining: Joining<'_>, _now: Now) -> Self {
         Self::default()
     }
 
@@ -331,7 +331,7 @@ fn committed_entries_that_are_replaced_are_noticed() {
 }
 
 #[test]
-fn what_goes_back_is_noticed() {
+fn a_monotonicity_violation_is_detected() {
     breaks(Invariant::Monotonic, || {
         let mut world = World::new();
         world.see(Puppet::new(1, &[1, 2]));
@@ -352,7 +352,7 @@ fn what_goes_back_is_noticed() {
 }
 
 #[test]
-fn a_clock_of_the_log_that_jumps_or_stands_is_noticed() {
+fn a_log_clock_that_jumps_or_stops_is_detected() {
     let look = |shown: fn(Millis) -> Millis| {
         let mut pace = Pace::default();
         (0..4000).for_each(|now| pace.look(now, shown(now)));
@@ -518,7 +518,7 @@ fn replies_that_the_model_does_not_give_are_noticed() {
 }
 
 #[test]
-fn what_is_not_linearizable_is_noticed() {
+fn a_linearizability_violation_is_detected() {
     // A read that may miss a write that was acknowledged before it.
     breaks(Invariant::Linearizability, || {
         let (mut oracle, _) = told(3);

@@ -100,7 +100,7 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
     fn found(&mut self, node_index: usize, boot: Boot, cluster: u128, founders: &[FreshNode]) {
         let known = self.lineages.iter().position(|lineage| lineage.cluster == cluster);
         let lineage = known.unwrap_or_else(|| self.add_lineage(cluster));
-        let position = founders.iter().position(|founder| founder.boot == boot);
+        let position = founders.iter().position(|first_node| first_node.boot == boot);
         let id = MemberId(position.expect("a founder") as u64 + 1);
         let (config, clock) = (self.config(), self.new_clock());
         let joining = Joining::Founder { cluster, id, founders };
@@ -239,8 +239,8 @@ fn conclude_round(node_index: usize, boot: Boot, search: &mut Search, voters: us
     let others: Vec<(String, Answer)> = (0..voters)
         .filter(|other| *other != node_index)
         .map(|other| {
-            let told = search.answers.iter().find(|(from, _)| *from == other);
-            let answer = told.map_or(Answer::Silent, |(_, answer)| answer.clone());
+            let reported = search.answers.iter().find(|(from, _)| *from == other);
+            let answer = reported.map_or(Answer::Silent, |(_, answer)| answer.clone());
             (node_name(other), answer)
         })
         .collect();

@@ -200,9 +200,9 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
     /// Cuts some members off from the others, in both directions or in one.
     fn partition(&mut self) {
         let one_way = self.rng.once_in(3);
-        let told = self.rng.once_in(2);
+        let reported = self.rng.once_in(2);
         let side: Vec<bool> = self.alive.iter().map(|_| self.rng.once_in(2)).collect();
-        self.cut_where(told && !one_way, |a, b| side[a] != side[b] && (!one_way || side[a]));
+        self.cut_where(reported && !one_way, |a, b| side[a] != side[b] && (!one_way || side[a]));
     }
 
     /// Cuts two sides off from each other, except for one member that reaches all others.
@@ -241,7 +241,7 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
         self.rng.pick(&relays).copied()
     }
 
-    fn cut_where(&mut self, told: bool, is_cut: impl Fn(usize, usize) -> bool) {
+    fn cut_where(&mut self, reported: bool, is_cut: impl Fn(usize, usize) -> bool) {
         for a in 0..self.alive.len() {
             for b in 0..self.alive.len() {
                 if a == b || !is_cut(a, b) {
@@ -249,7 +249,7 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
                 }
                 let (from, to) = (self.alive[a], self.alive[b]);
                 self.network.cut(from, to);
-                if told {
+                if reported {
                     let at_ms = self.now + self.rng.below(5);
                     let peer = self.processes[to].id;
                     self.network.schedule(at_ms, Event::Unreachable { at: from, peer });

@@ -34,7 +34,7 @@ struct Member {
     held: Vec<(u64, u64, String)>,
     ticket: u64,
     is_dead: bool,
-    stands_still_until: u64,
+    paused_until: u64,
 }
 
 #[derive(Default)]
@@ -111,7 +111,7 @@ impl World {
                 held: Vec::new(),
                 ticket: 0,
                 is_dead: false,
-                stands_still_until: 0,
+                paused_until: 0,
             }
         };
         let members = (1..=count as u64).map(member).collect();
@@ -289,7 +289,7 @@ impl World {
     }
 
     fn pass(&mut self, at: usize, clients_act: bool) {
-        if self.members[at].is_dead || self.members[at].stands_still_until > self.now {
+        if self.members[at].is_dead || self.members[at].paused_until > self.now {
             return;
         }
         let now = Now { monotonic_ms: self.now, unix_ms: self.now };
@@ -350,7 +350,7 @@ impl World {
                     }
                 }
             }
-            0..=2 => self.members[at].stands_still_until = until,
+            0..=2 => self.members[at].paused_until = until,
             _ => self.cut_off = Some((at, until)),
         }
     }

@@ -38,7 +38,7 @@ pub struct Reference {
     /// The time that the crate has seen, in ticks of a millisecond.
     ticked_ms: Millis,
     heartbeat_interval_ms: Millis,
-    patience_ms: Millis,
+    timeout_ms: Millis,
     bootstrap: Arc<Configuration>,
     handed_out_index: Index,
     batches: BTreeMap<Ticket, Waiting>,
@@ -217,14 +217,14 @@ impl Reference {
     /// leaves no trace.
     fn abort_overdue(&mut self) {
         let now_ms = self.now.monotonic_ms;
-        let patience_ms = self.patience_ms;
+        let timeout_ms = self.timeout_ms;
         let given_up = &mut self.given_up;
         for (waiting, reason) in [
             (&mut self.batches, GiveUpReason::OutcomeUnknown),
             (&mut self.reads, GiveUpReason::NeverSent),
         ] {
             waiting.retain(|ticket, waiting| {
-                let stays = now_ms < waiting.since_ms + patience_ms;
+                let stays = now_ms < waiting.since_ms + timeout_ms;
                 if !stays {
                     given_up.push(GivenUp { stream: waiting.stream, ticket: *ticket, reason });
                 }
@@ -268,7 +268,7 @@ impl Consensus for Reference {
             now,
             ticked_ms: now.monotonic_ms,
             heartbeat_interval_ms: config.heartbeat_interval_ms,
-            patience_ms: config.no_leader_timeout_ms,
+            timeout_ms: config.no_leader_timeout_ms,
             bootstrap: Arc::new(configuration(founders)),
             handed_out_index: Index::ZERO,
             batches: BTreeMap::new(),

@@ -108,7 +108,7 @@ impl World {
             let known = self.cluster_command(command, &words)
                 || self.network_command(command, &words)
                 || self.client_command(command, &words)
-                || self.founding_command(command, &words)
+                || self.bootstrap_command(command, &words)
                 || self.question(command, &words);
             assert!(known, "no such command: {line}");
             self.conclude();
@@ -301,7 +301,7 @@ impl World {
         true
     }
 
-    fn founding_command(&mut self, command: &str, words: &Words<'_>) -> bool {
+    fn bootstrap_command(&mut self, command: &str, words: &Words<'_>) -> bool {
         match command {
             "listed" => {
                 for slot in &words.words {

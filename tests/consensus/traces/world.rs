@@ -116,7 +116,7 @@ impl World {
     /// Bootstraps a cluster of voters 1 to `count`. If `leader` is given, it is elected and all
     /// members learn the commit index.
     pub fn found(&mut self, count: u64, leader: Option<u64>) {
-        let told = self.trace.len();
+        let reported = self.trace.len();
         let founders: Vec<FreshNode> =
             (1..=count).map(|id| self.fresh_node(&format!("slot-{id}"))).collect();
         for id in 1..=count {
@@ -130,7 +130,7 @@ impl World {
             self.deliver();
             self.pass_time(HEARTBEAT_MS + STEP_MS, true);
         }
-        self.trace.truncate(told);
+        self.trace.truncate(reported);
     }
 
     /// Starts the listed node `slot` as one of the initial members.

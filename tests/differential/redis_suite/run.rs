@@ -95,7 +95,7 @@ fn settings(client: &mut Client) -> Vec<(String, String)> {
 fn set(client: &mut Client, changes: &[(String, String)]) {
     for (name, value) in changes {
         let words: [&[u8]; 4] = [b"CONFIG", b"SET", name.as_bytes(), value.as_bytes()];
-        let reply = client.call_words(&words);
+        let reply = client.call_argv(&words);
         assert_eq!(reply, Value::ok(), "CONFIG SET {name} {value}");
     }
 }
@@ -261,7 +261,7 @@ pub fn judge(results: &Results, rows: &[&Skipped], listed: bool) -> Vec<String> 
 }
 
 #[test]
-fn what_is_wrong_is_said() {
+fn unexpected_results_are_reported() {
     let rows = parse("unit/dump\tfails\tneeds another server\nunit/dump\tgone\twas here once\n");
     let rows = rows_of(&rows, "unit/dump");
     let mut results = Results::default();

@@ -43,12 +43,12 @@ fn write_all(port: u16) {
     let mut client = Client::connect(port);
     WRITES.iter().for_each(|line| drop(client.call(line)));
     // Only Redis 7.0 and Valkey accept this score.
-    client.call_words(&[b"RPUSH", b"scores", b""]);
+    client.call_argv(&[b"RPUSH", b"scores", b""]);
     client.call("SORT scores STORE sorted");
 }
 
 fn load(port: u16, code: &str) -> Value {
-    Client::connect(port).call_words(&[b"FUNCTION", b"LOAD", code.as_bytes()])
+    Client::connect(port).call_argv(&[b"FUNCTION", b"LOAD", code.as_bytes()])
 }
 
 const FOR_VALKEY: &str = "#!LUA name='lib'

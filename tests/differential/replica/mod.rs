@@ -143,8 +143,8 @@ fn run(client: &mut Client, commands: &[&str]) {
 /// Values of every type, more than a node sends at once, and a library.
 fn fill(client: &mut Client) {
     let library = b"#!lua name=kept\nredis.register_function('one', function() return 1 end)";
-    assert_eq!(client.call_words(&[b"FUNCTION", b"LOAD", library]).text(), "kept");
-    assert_eq!(client.call_words(&[b"SET", b"long", &vec![b'x'; 5 << 20]]), Value::ok());
+    assert_eq!(client.call_argv(&[b"FUNCTION", b"LOAD", library]).text(), "kept");
+    assert_eq!(client.call_argv(&[b"SET", b"long", &vec![b'x'; 5 << 20]]), Value::ok());
     let elements: String = (0..3000).map(|number| format!(" {number} e{number}")).collect();
     for command in ["RPUSH list", "SADD set", "HSET hash", "ZADD zset", "XADD stream *"] {
         run(client, &[&format!("{command}{elements}")]);
@@ -193,7 +193,7 @@ fn a_file_from_any_node_has_all_data() {
 }
 
 #[test]
-fn a_replica_goes_on_after_a_break_and_begins_anew_after_a_gap() {
+fn a_replica_resumes_after_a_disconnect_and_resyncs_after_a_gap() {
     let cluster = Cluster::start_many(1, Layout::Split, "");
     let (node, mut client, replica) =
         (&cluster.nodes[0], cluster.client(0), Server::start(Kind::Redis));
@@ -211,7 +211,7 @@ fn a_replica_goes_on_after_a_break_and_begins_anew_after_a_gap() {
     replica.check_same(node.port);
     assert_eq!(snapshots(), 1);
     let limit: [&[u8]; 4] = [b"CONFIG", b"SET", b"client-output-buffer-limit", b"replica 1mb 0 0"];
-    assert_eq!(client.call_words(&limit), Value::ok());
+    assert_eq!(client.call_argv(&limit), Value::ok());
     run(&mut client, &["COPY long copy", "DEL long", "SET last 1"]);
     wait::until_true("a new snapshot", LONG, || replica.call("GET last").text() == "1");
     replica.check_same(node.port);
@@ -284,6 +284,6 @@ fn wrong_requests_are_refused_as_by_redis() {
     for line in cases {
         assert_eq!(here.call(line), there.call(line), "{line}");
     }
-    let refused = here.call_words(&[b"REPLCONF", b"ip-address", b"two\r\nlines"]);
+    let refused = here.call_argv(&[b"REPLCONF", b"ip-address", b"two\r\nlines"]);
     assert!(refused.text().starts_with("ERR Invalid REPLCONF ip-address"));
 }

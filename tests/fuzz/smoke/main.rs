@@ -177,7 +177,7 @@ fn write_seeds() {
 }
 
 #[test]
-fn an_input_that_fails_is_told() {
+fn a_read_error_is_reported() {
     let fails = Target { name: "fails", run: |input| assert!(input != [1, 2]), seeds: Vec::new };
     execute(&fails, &[1]);
     let failed = catch_unwind(|| execute(&fails, &[1, 2]));

@@ -198,8 +198,8 @@ impl Drawn {
             }
             Part::Counted(parts) => {
                 self.counted = 1 + words.rng.below(3);
-                let told = if words.rng.once_in(20) { 0 } else { self.counted };
-                self.words.push(told.to_string().into_bytes());
+                let reported = if words.rng.once_in(20) { 0 } else { self.counted };
+                self.words.push(reported.to_string().into_bytes());
                 self.times(self.counted, parts, words);
             }
             Part::Again(parts) => self.times(self.counted, parts, words),

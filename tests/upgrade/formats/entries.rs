@@ -117,7 +117,7 @@ fn logged() -> BTreeSet<String> {
 }
 
 #[test]
-fn every_command_that_can_stand_in_the_log_has_an_entry() {
+fn every_logged_command_has_an_entry() {
     let text = read(FILE);
     let lines = text.lines().filter(|line| !line.is_empty() && !line.starts_with(['#', '=']));
     let mut missing = logged();

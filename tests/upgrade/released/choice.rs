@@ -8,8 +8,12 @@ use std::collections::HashSet;
 /// Released tests could also run against a redis-server, and some returned early in that case.
 const REDIS_GUARD: &str = "    if is_stand_in() {\n        return;\n    }\n";
 
+/// Test helpers that have only been renamed.
+const RENAMED: [(&str, &str); 2] = [("call_words", "call_argv"), ("set_patience", "set_timeout")];
+
 /// The items of a file, without irrelevant lines, `pub` and [`REDIS_GUARD`].
 pub fn items(text: &str) -> Vec<String> {
+    let text = RENAMED.iter().fold(text.to_owned(), |text, (old, new)| text.replace(old, new));
     let code: Vec<&str> = text.lines().filter(|line| !is_irrelevant(line.trim_start())).collect();
     let mut items: Vec<String> = Vec::new();
     for part in code.join("\n").replace("pub ", "").replace(REDIS_GUARD, "").split("\n\n") {

@@ -33,13 +33,16 @@ fn released_settings_are_taken_and_have_their_defaults() {
     let _nodes =
         [start(&format!("node {file} --init-now"), port), start("node --init-now", port + 1)];
     let mut clients = [port, port + 1].map(client);
-    let told_on_the_line = ["port", "init"];
+    let given_as_options = ["port", "init"];
     for line in lines(include_str!("settings.conf")) {
         let (name, _) = line.split_once(' ').unwrap();
-        if !told_on_the_line.contains(&name) {
-            let told = clients.each_mut().map(|it| it.call(&["CONFIG", "GET", name]).unwrap());
-            assert!(matches!(&told[0], Reply::Array(pair) if pair.len() == 2), "{name}: {told:?}");
-            assert_eq!(told[0] != told[1], CHANGED.contains(&name), "{name}: {told:?}");
+        if !given_as_options.contains(&name) {
+            let reported = clients.each_mut().map(|it| it.call(&["CONFIG", "GET", name]).unwrap());
+            assert!(
+                matches!(&reported[0], Reply::Array(pair) if pair.len() == 2),
+                "{name}: {reported:?}"
+            );
+            assert_eq!(reported[0] != reported[1], CHANGED.contains(&name), "{name}: {reported:?}");
         }
     }
 }

@@ -9,7 +9,7 @@ fn set(name: &str, value: &str) -> Result<String, String> {
 
 #[test]
 fn values_are_read_and_written_as_redis_does() {
-    for (name, value, told) in [
+    for (name, value, reported) in [
         ("maxmemory", "100mb", "104857600"),
         ("MAXMEMORY", "0", "0"),
         ("maxmemory-policy", "ALLKEYS-LRU", "allkeys-lru"),
@@ -25,8 +25,8 @@ fn values_are_read_and_written_as_redis_does() {
         ("list-max-ziplist-size", "-5", "-5"),
         ("zset-max-ziplist-entries", "9223372036854775807", "9223372036854775807"),
     ] {
-        assert_eq!(set(name, value).as_deref(), Ok(told), "{name} {value}");
-        assert_eq!(set(name, told).as_deref(), Ok(told), "{name} {told}");
+        assert_eq!(set(name, value).as_deref(), Ok(reported), "{name} {value}");
+        assert_eq!(set(name, reported).as_deref(), Ok(reported), "{name} {reported}");
     }
 }
 

@@ -164,8 +164,8 @@ impl Batch {
         arguments: &[&[u8]],
     ) {
         let hides = if sender.hides_usage { MARK_HIDES_USAGE } else { 0 };
-        let words: Arguments<'_> = arguments.iter().copied().chain([user]).collect();
-        self.push_marked(MARK_USER | hides | mark_of(command), command.id, database, &words);
+        let args: Arguments<'_> = arguments.iter().copied().chain([user]).collect();
+        self.push_marked(MARK_USER | hides | mark_of(command), command.id, database, &args);
     }
 
     /// Adds a command tagged with its client's session.
@@ -191,9 +191,9 @@ impl Batch {
         database: u8,
         arguments: &[&[u8]],
     ) {
-        let words: Arguments<'_> = arguments.iter().copied().chain([user]).collect();
+        let args: Arguments<'_> = arguments.iter().copied().chain([user]).collect();
         let marks = MARK_USER | marks_of(caller) | mark_of(command);
-        self.push_marked(marks, command.id, database, &words);
+        self.push_marked(marks, command.id, database, &args);
         self.push_session(caller.session);
     }
 
@@ -214,9 +214,9 @@ impl Batch {
         self.append(queued);
     }
 
-    /// Adds an import unit: commands that run atomically if the conditions in `words` hold.
-    pub fn push_unit(&mut self, head: CommandId, words: &[&[u8]], commands: &Batch, count: u32) {
-        self.push_marked(MARK_GROUP, head, 0, words);
+    /// Adds an import unit: commands that run atomically if the conditions in `args` hold.
+    pub fn push_unit(&mut self, head: CommandId, args: &[&[u8]], commands: &Batch, count: u32) {
+        self.push_marked(MARK_GROUP, head, 0, args);
         self.shape.push(count.into());
         self.append(commands);
     }
@@ -264,29 +264,29 @@ impl Batch {
     }
 
     #[cold]
-    fn push_attached(&mut self, marks: u32, command: CommandId, database: u8, words: &[&[u8]]) {
+    fn push_attached(&mut self, marks: u32, command: CommandId, database: u8, args: &[&[u8]]) {
         let offered = std::mem::take(&mut self.offered);
         let at = self.shape.len();
         let before = self.attached.len();
         self.push_marked(marks, command, database, &[]);
-        for word in words {
+        for arg in args {
             let is_it = |it: &&Attachment| {
-                (it.buffer.as_ptr(), it.buffer.len()) == (word.as_ptr(), word.len())
+                (it.buffer.as_ptr(), it.buffer.len()) == (arg.as_ptr(), arg.len())
             };
-            let mut len = u32::try_from(word.len()).expect("invariant: the parser bounds lengths");
+            let mut len = u32::try_from(arg.len()).expect("invariant: the parser bounds lengths");
             if let Some(attachment) = offered.iter().find(is_it) {
                 len |= ATTACHED;
                 self.blob.extend_from_slice(&attachment.id.0.to_le_bytes());
                 self.attached.push(attachment.clone());
             } else {
-                self.blob.extend_from_slice(word);
+                self.blob.extend_from_slice(arg);
             }
             self.shape.push(len.into());
         }
         if self.attached.len() > before {
             self.shape[at] = (self.shape[at].to_native() | MARK_ATTACHED).into();
         }
-        self.shape[at + 1] = (words.len() as u32).into();
+        self.shape[at + 1] = (args.len() as u32).into();
         self.offered = offered;
     }
 
@@ -361,7 +361,7 @@ fn mark_of(command: Called) -> u32 {
 
 /// The number of extra `shape` words that a command's marks require.
 #[inline]
-fn marked_words(head: u32) -> usize {
+fn marked_arguments(head: u32) -> usize {
     (head & MARK_SESSION != 0) as usize * 2 + (head & MARK_GROUP != 0) as usize
 }
 
@@ -395,11 +395,11 @@ impl ArchivedBatch {
 
     fn validate_shape(&self) -> Result<Vec<(AttachmentId, usize)>, BatchError> {
         let mut names = Vec::new();
-        let mut words = self.shape.iter().map(|word| word.to_native());
+        let mut args = self.shape.iter().map(|arg| arg.to_native());
         let mut blob_len = 0usize;
         // Commands still expected in the current transaction.
         let mut missing = 0;
-        while let Some(head) = words.next() {
+        while let Some(head) = args.next() {
             let command = head as u16;
             if usize::from(command) >= command_count() {
                 return Err(BatchError::UnknownCommand(command));
@@ -407,12 +407,12 @@ impl ArchivedBatch {
             if head & (u32::MAX << 24) & !MARKS_KNOWN != 0 {
                 return Err(BatchError::UnknownMark);
             }
-            let argc = words.next().ok_or(BatchError::Shape)?;
+            let argc = args.next().ok_or(BatchError::Shape)?;
             if head & MARK_USER != 0 && argc == 0 {
                 return Err(BatchError::Shape);
             }
             for _ in 0..argc {
-                let len = words.next().ok_or(BatchError::Shape)?;
+                let len = args.next().ok_or(BatchError::Shape)?;
                 if head & MARK_ATTACHED != 0 && len & ATTACHED != 0 {
                     let id = self.blob.get(blob_len..).and_then(|rest| rest.first_chunk());
                     let id = u128::from_le_bytes(*id.ok_or(BatchError::Shape)?);
@@ -423,8 +423,8 @@ impl ArchivedBatch {
                 }
             }
             let mut last = 0;
-            for _ in 0..marked_words(head) {
-                last = words.next().ok_or(BatchError::Shape)?;
+            for _ in 0..marked_arguments(head) {
+                last = args.next().ok_or(BatchError::Shape)?;
             }
             match (head & MARK_GROUP != 0, missing) {
                 (true, 0) => missing = last,
@@ -553,10 +553,10 @@ impl<'a> Commands<'a> {
 
     #[cold]
     fn read_marks(&mut self, head: u32, command: &mut Command<'a>) {
-        let (words, rest) = self.shape.split_at(marked_words(head));
+        let (args, rest) = self.shape.split_at(marked_arguments(head));
         self.shape = rest;
-        let mut words = words.iter().map(|word| word.to_native());
-        let mut next = || words.next().expect("invariant: validated shape");
+        let mut args = args.iter().map(|arg| arg.to_native());
+        let mut next = || args.next().expect("invariant: validated shape");
         if head & MARK_SESSION != 0 {
             let session = u64::from(next()) | u64::from(next()) << 32;
             let is_resp3 = head & MARK_RESP3 != 0;

@@ -2,7 +2,7 @@
 
 use rkyv::rend::u32_le;
 
-use super::{ATTACHED, ID_BYTES, marked_words};
+use super::{ATTACHED, ID_BYTES, marked_arguments};
 use crate::engine::command::CommandId;
 
 /// See [`super::Commands::previews`].
@@ -45,7 +45,7 @@ impl<'a> Iterator for Previews<'a> {
         let ([head, argc], rest) = self.shape.split_first_chunk()?;
         let (head, (lens, rest)) = (head.to_native(), rest.split_at(argc.to_native() as usize));
         let blob = self.blob;
-        self.shape = &rest[marked_words(head)..];
+        self.shape = &rest[marked_arguments(head)..];
         lens.iter().for_each(|len| self.blob = &self.blob[stored_len(len)..]);
         Some(Preview { id: CommandId(head as u16), database: (head >> 16) as u8, lens, blob })
     }

@@ -155,13 +155,13 @@ impl KeySpec {
     }
 
     /// The key after an option. The search for the option begins at `start`.
-    pub const fn option(word: &'static str, start: i16, access: KeyAccess) -> Self {
-        Self::new(Begin::Keyword(word, start), ONE, access)
+    pub const fn option(arg: &'static str, start: i16, access: KeyAccess) -> Self {
+        Self::new(Begin::Keyword(arg, start), ONE, access)
     }
 
     /// All arguments after a final option. The search begins at the end.
-    pub const fn last_option(word: &'static str, access: KeyAccess) -> Self {
-        Self::new(Begin::Keyword(word, -2), TO_END, access)
+    pub const fn last_option(arg: &'static str, access: KeyAccess) -> Self {
+        Self::new(Begin::Keyword(arg, -2), TO_END, access)
     }
 
     /// The keys after STREAMS, which are followed by as many ids.
@@ -202,9 +202,9 @@ impl KeySpec {
             Begin::Index(index) => i64::from(index),
             // These commands have a `KeyFinder` instead.
             Begin::Keyword(_, ..0) | Begin::Unknown => return none,
-            Begin::Keyword(word, start) => {
-                let mut words = (1..).zip(arguments).skip_while(|(at, _)| *at < i64::from(start));
-                words.find(|(_, it)| is_word(it, word)).map_or(argc, |(at, _)| at + 1)
+            Begin::Keyword(arg, start) => {
+                let mut args = (1..).zip(arguments).skip_while(|(at, _)| *at < i64::from(start));
+                args.find(|(_, it)| is_word(it, arg)).map_or(argc, |(at, _)| at + 1)
             }
         };
         let (first, last, step) = match self.find {
@@ -260,9 +260,9 @@ pub fn used_keys(spec: &CommandSpec, argv: &[&[u8]]) -> Vec<(usize, KeyAccess)> 
 /// The keys of XREAD and XREADGROUP. Of their options, only GROUP has values that are not numbers.
 fn stream_keys(argv: &[&[u8]]) -> Vec<(usize, KeyAccess)> {
     let mut at = 1;
-    while let Some(word) = argv.get(at) {
-        at += if is_word(word, "GROUP") { 3 } else { 1 };
-        if is_word(word, "STREAMS") {
+    while let Some(arg) = argv.get(at) {
+        at += if is_word(arg, "GROUP") { 3 } else { 1 };
+        if is_word(arg, "STREAMS") {
             return (at..at + (argv.len() - at) / 2).map(|at| (at, access::READ)).collect();
         }
     }

@@ -4,10 +4,10 @@ use super::*;
 use crate::engine::command::table::{all, lookup, spec};
 
 fn told(line: &str) -> String {
-    let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-    let spec = spec(lookup(words[0]).unwrap());
-    let keys = key_accesses(spec, &words).into_iter().map(|(at, access)| {
-        let key = String::from_utf8_lossy(words[at]).into_owned();
+    let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+    let spec = spec(lookup(args[0]).unwrap());
+    let keys = key_accesses(spec, &args).into_iter().map(|(at, access)| {
+        let key = String::from_utf8_lossy(args[at]).into_owned();
         format!("{key}:{}", access.names().collect::<Vec<_>>().join(" "))
     });
     keys.collect::<Vec<_>>().join(", ")
@@ -61,8 +61,8 @@ fn key_access_flags_match_redis() {
 #[test]
 fn no_command_changes_a_key_that_it_is_said_to_read() {
     for spec in all().filter(|spec| spec.subcommands.is_empty() && spec.keys.first > 0) {
-        let words = vec![&b"1"[..]; 12];
-        let accesses = key_accesses(spec, &words);
+        let args = vec![&b"1"[..]; 12];
+        let accesses = key_accesses(spec, &args);
         // These commands are reads without STORE, or with only GET.
         let is_read = [
             "bitfield",

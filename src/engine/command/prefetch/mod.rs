@@ -23,7 +23,7 @@ const ARGUMENTS_MAX: usize = 128;
 pub struct Prefetched<'a> {
     pub(in crate::engine) commands: Commands<'a>,
     /// The [`Commands::remaining_words`] at the first command that has not been prefetched.
-    cold_words: usize,
+    cold_arguments: usize,
     /// One for each command of the current run. They go out of step if commands are skipped or form
     /// a transaction, until the next run.
     hints: [Hint; WARM_RUN],
@@ -32,12 +32,12 @@ pub struct Prefetched<'a> {
 
 impl<'a> Prefetched<'a> {
     pub fn new(commands: Commands<'a>) -> Self {
-        Self { cold_words: usize::MAX, ..Self::never(commands) }
+        Self { cold_arguments: usize::MAX, ..Self::never(commands) }
     }
 
     /// Commands that are not prefetched.
     pub(in crate::engine) fn never(commands: Commands<'a>) -> Self {
-        Self { commands, cold_words: 0, hints: Default::default(), next_hint: 0 }
+        Self { commands, cold_arguments: 0, hints: Default::default(), next_hint: 0 }
     }
 
     /// See [`Commands::skip_next`].
@@ -53,9 +53,9 @@ impl<'a> Prefetched<'a> {
     /// Call before each command, once the keyspace is settled.
     #[inline(always)]
     pub(in crate::engine) fn look_ahead(&mut self, keyspace: &Keyspace) {
-        if self.commands.remaining_words() <= self.cold_words {
+        if self.commands.remaining_words() <= self.cold_arguments {
             (self.hints, self.next_hint) = Default::default();
-            self.cold_words = match self.commands.may_be_several() && !keyspace.fits_cache() {
+            self.cold_arguments = match self.commands.may_be_several() && !keyspace.fits_cache() {
                 true => prefetch_run(keyspace, self.commands.previews(), &mut self.hints),
                 false => 0,
             };

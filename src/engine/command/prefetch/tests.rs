@@ -5,8 +5,8 @@ use crate::engine::command::{lookup, table};
 use crate::random::Random;
 
 fn push(batch: &mut Batch, database: u8, line: &str) {
-    let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-    batch.push(lookup(words[0]).unwrap(), database, &words[1..]);
+    let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+    batch.push(lookup(args[0]).unwrap(), database, &args[1..]);
 }
 
 /// Commands that fill, empty, replace and move the same few keys, whatever their types.
@@ -75,10 +75,10 @@ fn members_are_counted_from_the_last_argument() {
         ("zadd k nx 1 a 2 b", "nx a b"),
         ("zincrby k 1 a", "a"),
     ] {
-        let words: Vec<&str> = line.split(' ').collect();
-        let members = table::named(words[0]).unwrap().members.unwrap();
-        let found = (2..words.len()).filter(|at| members.includes(words.len() - 1 - at));
-        assert_eq!(found.map(|at| words[at]).collect::<Vec<_>>().join(" "), expected);
+        let args: Vec<&str> = line.split(' ').collect();
+        let members = table::named(args[0]).unwrap().members.unwrap();
+        let found = (2..args.len()).filter(|at| members.includes(args.len() - 1 - at));
+        assert_eq!(found.map(|at| args[at]).collect::<Vec<_>>().join(" "), expected);
     }
 }
 
@@ -88,10 +88,10 @@ fn a_single_large_key_is_prefetched_while_it_is_written() {
     (0..10_000).for_each(|field| push(&mut batch, 0, &format!("hset key {field} value")));
     engine.apply_batch(batch.commands(), 1, 1, &mut Reply::default());
     let (mut rest, mut reply) = (Prefetched::new(batch.commands()), Reply::default());
-    let words_per_command = rest.commands.remaining_words() / 10_000;
+    let arguments_per_command = rest.commands.remaining_words() / 10_000;
     for runs in 1..4 {
         engine.run_some(&mut rest, Quota::of(WARM_RUN as u32), &mut reply, 1, &mut Random::new(1));
-        assert_eq!(rest.cold_words, (10_000 - runs * WARM_RUN) * words_per_command);
+        assert_eq!(rest.cold_arguments, (10_000 - runs * WARM_RUN) * arguments_per_command);
     }
 }
 

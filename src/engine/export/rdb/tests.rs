@@ -202,7 +202,7 @@ fn shown(value: &Value) -> String {
 }
 
 #[test]
-fn all_packed_forms_are_read() {
+fn all_compact_encodings_are_read() {
     for (expected, body) in FORMS {
         let value = load(&payload(body, 11)).unwrap_or_else(|_| panic!("{expected}"));
         assert_eq!(shown(&value), expected);
@@ -291,8 +291,8 @@ fn few_bytes_do_not_become_too_many() {
     };
     assert_eq!(bytes.capacity(), bytes.len(), "a long string keeps them");
     // A length above the limit is rejected before anything is decompressed.
-    let told = b"\x00\xc3\x02\x80\x20\x00\x00\x01\x00x";
-    assert_eq!(load(&payload(told, 10)).err(), Some(RdbError::Format));
+    let reported = b"\x00\xc3\x02\x80\x20\x00\x00\x01\x00x";
+    assert_eq!(load(&payload(reported, 10)).err(), Some(RdbError::Format));
     let mut input = Input::new(b"");
     assert_eq!(input.unpack(2 << 30), Ok(()));
     assert_eq!(input.unpack(1), Err(RdbError::Format));

@@ -182,13 +182,13 @@ impl Sender {
         self.check(keyspace)?;
         if self.is_copying() {
             for _ in 0..bytes.div_ceil(CHUNK_BYTES) {
-                if !keyspace.walk_preserved(|_, entry| self.visit(entry, CHUNK_BYTES)) {
+                if !keyspace.visit_preserved_entries(|_, entry| self.visit(entry, CHUNK_BYTES)) {
                     break;
                 }
                 self.end_piece(self.caught_up_ms);
             }
             keyspace.release_consumed(self.unfinished.as_ref().map(Bookmark::consumed));
-            if !keyspace.is_walk_settled() {
+            if !keyspace.is_snapshot_settled() {
                 self.end_piece(self.caught_up_ms);
                 return Ok(());
             }

@@ -200,7 +200,7 @@ fn cat(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 
 fn dryrun(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let (name, argv) = (arguments[0], &arguments[1..]);
-    let shown = |word: &[u8]| String::from_utf8_lossy(word).into_owned();
+    let shown = |arg: &[u8]| String::from_utf8_lossy(arg).into_owned();
     let user = context
         .replicated
         .acl
@@ -234,8 +234,8 @@ fn raft_acl(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 
 fn adopt(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let (what, rest) = (arguments[0], &arguments[1..]);
-    let is = |word: &str| what.eq_ignore_ascii_case(word.as_bytes());
-    let is_allchannels = |word: &[u8]| word.eq_ignore_ascii_case(b"allchannels");
+    let is = |arg: &str| what.eq_ignore_ascii_case(arg.as_bytes());
+    let is_allchannels = |arg: &[u8]| arg.eq_ignore_ascii_case(b"allchannels");
     match rest {
         // CONFIG SET
         settings if is("set") && settings.len() % 2 == 0 => {

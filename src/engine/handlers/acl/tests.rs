@@ -38,8 +38,8 @@ fn users_are_created_listed_and_removed() {
          $4 keys $2 ~s $8 channels $2 &d "
     );
     check3(&mut engine, "ACL GETUSER nope", "_\r\n");
-    let told = run_line(&mut engine, Protocol::Resp3, "ACL GETUSER b");
-    assert!(told.starts_with(b"%6\r\n$5\r\nflags\r\n~2\r\n$2\r\non\r\n"));
+    let reported = run_line(&mut engine, Protocol::Resp3, "ACL GETUSER b");
+    assert!(reported.starts_with(b"%6\r\n$5\r\nflags\r\n~2\r\n$2\r\non\r\n"));
 }
 
 #[test]
@@ -72,11 +72,11 @@ fn a_dry_run_reports_what_would_be_denied() {
         ("default get x", "+OK "),
     ];
     for (line, expected) in cases {
-        let told = text(&mut engine, &format!("ACL DRYRUN {line}"));
-        let told = told
+        let reported = text(&mut engine, &format!("ACL DRYRUN {line}"));
+        let reported = reported
             .split_once(' ')
-            .map_or("", |(head, rest)| if head.starts_with('$') { rest } else { &told });
-        assert_eq!(told, expected.strip_prefix("$53 ").unwrap_or(expected), "{line}");
+            .map_or("", |(head, rest)| if head.starts_with('$') { rest } else { &reported });
+        assert_eq!(reported, expected.strip_prefix("$53 ").unwrap_or(expected), "{line}");
     }
 }
 

@@ -97,8 +97,8 @@ impl Context<'_> {
         let Some((session, caller)) = self.session.zip(self.request.caller) else {
             return Ok(false);
         };
-        let bytes = |words: &[&[u8]]| -> usize {
-            words.iter().map(|word| size_of::<SmallBytes>() + word.len()).sum()
+        let bytes = |args: &[&[u8]]| -> usize {
+            args.iter().map(|arg| size_of::<SmallBytes>() + arg.len()).sum()
         };
         let old = self.replicated.waiting.footprint();
         let new = old + blocked::footprint(1, keys.len(), bytes(arguments) + 2 * bytes(keys));

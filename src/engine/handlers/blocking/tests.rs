@@ -24,10 +24,10 @@ pub fn say_in(
     protocol: Protocol,
     line: &str,
 ) -> Option<String> {
-    let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+    let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
     let mut batch = Batch::default();
     let caller = Caller { session, protocol };
-    batch.push_for(caller, lookup(words[0]).unwrap(), database, &words[1..]);
+    batch.push_for(caller, lookup(args[0]).unwrap(), database, &args[1..]);
     let (now_ms, mut reply) = (engine.keyspace.clock_ms(), Reply::new(protocol));
     engine.begin_batch(MemberId(member));
     let ran = engine.run_next(&mut batch.commands(), &mut reply, now_ms, &mut Random::new(1));
@@ -255,8 +255,8 @@ fn a_transaction_never_blocks_and_unblocks_only_at_its_end() {
     let exec = |engine: &mut Engine, lines: &[&str]| {
         let (mut queued, mut batch) = (Batch::default(), Batch::default());
         for line in lines {
-            let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-            queued.push(lookup(words[0]).unwrap(), 0, &words[1..]);
+            let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+            queued.push(lookup(args[0]).unwrap(), 0, &args[1..]);
         }
         let exec = lookup(b"exec").unwrap();
         batch.push_transaction(None, exec, &queued, lines.len() as u32);

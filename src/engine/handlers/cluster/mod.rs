@@ -122,7 +122,7 @@ impl SlotQuery {
         match arguments {
             [kind, first, last] if is_word(kind, "SLOTSRANGE") => {
                 const REFUSAL: &str = "ERR Invalid or out of range slot";
-                let number = |word| integer(word).map_err(|_| CommandError::text(REFUSAL));
+                let number = |arg| integer(arg).map_err(|_| CommandError::text(REFUSAL));
                 let first = slot_of(number(first)?, REFUSAL)?;
                 let last = slot_of(number(last)?, REFUSAL)?;
                 if first > last {
@@ -146,11 +146,11 @@ impl SlotQuery {
 }
 
 impl Order {
-    fn parse(mut words: &[&[u8]]) -> Result<Self> {
+    fn parse(mut args: &[&[u8]]) -> Result<Self> {
         let (mut limit, mut is_descending) = (None, None);
-        while let [word, rest @ ..] = words {
-            words = match rest {
-                [count, rest @ ..] if is_word(word, "LIMIT") && limit.is_none() => {
+        while let [arg, rest @ ..] = args {
+            args = match rest {
+                [count, rest @ ..] if is_word(arg, "LIMIT") && limit.is_none() => {
                     let count = integer(count)?;
                     if !(1..=i64::from(SLOT_COUNT)).contains(&count) {
                         return Err(CommandError::text(
@@ -161,11 +161,11 @@ impl Order {
                     limit = Some(count as usize);
                     rest
                 }
-                _ if is_word(word, "ASC") && is_descending.is_none() => {
+                _ if is_word(arg, "ASC") && is_descending.is_none() => {
                     is_descending = Some(false);
                     rest
                 }
-                _ if is_word(word, "DESC") && is_descending.is_none() => {
+                _ if is_word(arg, "DESC") && is_descending.is_none() => {
                     is_descending = Some(true);
                     rest
                 }

@@ -29,10 +29,10 @@ fn the_keys_of_a_slot_are_counted_and_listed() {
             ("CLUSTER GETKEYSINSLOT 1 x", not_integer),
         ],
     );
-    let told = run_line(&mut engine, Protocol::Resp2, "CLUSTER GETKEYSINSLOT 12182 2");
-    assert!(told.starts_with(b"*2\r\n$6\r\n{foo}"), "{}", told.escape_ascii());
-    let words: [&[u8]; 3] = [b"cluster", b"countkeysinslot", b"12182"];
-    assert_eq!(run_words_in(&mut engine, 1, Protocol::Resp2, &words), b":0\r\n");
+    let reported = run_line(&mut engine, Protocol::Resp2, "CLUSTER GETKEYSINSLOT 12182 2");
+    assert!(reported.starts_with(b"*2\r\n$6\r\n{foo}"), "{}", reported.escape_ascii());
+    let args: [&[u8]; 3] = [b"cluster", b"countkeysinslot", b"12182"];
+    assert_eq!(run_words_in(&mut engine, 1, Protocol::Resp2, &args), b":0\r\n");
     check(&mut engine, "PEXPIRE {foo}1 5", ":1\r\n");
     advance(&mut engine, 10);
     check(&mut engine, "CLUSTER COUNTKEYSINSLOT 12182", ":2\r\n");

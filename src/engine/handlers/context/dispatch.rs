@@ -172,10 +172,10 @@ impl Context<'_> {
         }
         // A script's commands track the keys that they read, whichever keys it has declared.
         if !spec.runs_script() && spec.only_reads(arguments.first()) {
-            let words: Vec<&[u8]> =
+            let args: Vec<&[u8]> =
                 std::iter::once(spec.name.as_bytes()).chain(arguments.iter().copied()).collect();
-            for position in keys_of(spec, &words) {
-                self.local.tracking.remember(words[position]);
+            for position in keys_of(spec, &args) {
+                self.local.tracking.remember(args[position]);
             }
         }
     }

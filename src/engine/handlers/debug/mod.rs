@@ -98,8 +98,8 @@ fn table_stats_of_key(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result 
 /// DEBUG POPULATE count `[prefix] [size]`: creates the keys that do not exist yet. A single log
 /// entry creates all of them, so their number and size are limited. A shard creates only its own.
 fn populate(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    let number = |word: &[u8]| {
-        let number = parse_integer(word).and_then(|number| usize::try_from(number).ok());
+    let number = |arg: &[u8]| {
+        let number = parse_integer(arg).and_then(|number| usize::try_from(number).ok());
         number.ok_or(CommandError::MustBePositive)
     };
     let count = number(arguments[0])?;

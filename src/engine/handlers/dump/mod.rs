@@ -75,30 +75,30 @@ struct Options {
 }
 
 impl Options {
-    fn parse(mut words: &[&[u8]]) -> Result<Self> {
+    fn parse(mut args: &[&[u8]]) -> Result<Self> {
         let mut options = Self::default();
-        while let [word, rest @ ..] = words {
-            words = rest;
-            if is_word(word, "REPLACE") {
+        while let [arg, rest @ ..] = args {
+            args = rest;
+            if is_word(arg, "REPLACE") {
                 options.replaces = true;
-            } else if is_word(word, "ABSTTL") {
+            } else if is_word(arg, "ABSTTL") {
                 options.is_absolute = true;
-            } else if is_word(word, "IDLETIME")
+            } else if is_word(arg, "IDLETIME")
                 && let [seconds, rest @ ..] = rest
                 && options.use_counter.is_none()
             {
                 let error = CommandError::text("ERR Invalid IDLETIME value, must be >= 0");
                 let seconds = u64::try_from(integer(seconds)?).map_err(|_| error)?;
                 options.idle_seconds = Some(seconds);
-                words = rest;
-            } else if is_word(word, "FREQ")
+                args = rest;
+            } else if is_word(arg, "FREQ")
                 && let [count, rest @ ..] = rest
                 && options.idle_seconds.is_none()
             {
                 let error = CommandError::text("ERR Invalid FREQ value, must be >= 0 and <= 255");
                 let count = u8::try_from(integer(count)?).map_err(|_| error)?;
                 options.use_counter = Some(count);
-                words = rest;
+                args = rest;
             } else {
                 return Err(CommandError::Syntax);
             }

@@ -19,11 +19,11 @@ fn dump(engine: &mut Engine, key: &str) -> Vec<u8> {
 }
 
 #[track_caller]
-fn restore(engine: &mut Engine, words: &str, payload: &[u8], expected: &str) {
-    let mut words: Vec<&[u8]> = words.split(' ').map(str::as_bytes).collect();
-    words.insert(2, payload);
-    words.insert(0, b"RESTORE");
-    let reply = run_words(engine, Protocol::Resp2, &words);
+fn restore(engine: &mut Engine, args: &str, payload: &[u8], expected: &str) {
+    let mut args: Vec<&[u8]> = args.split(' ').map(str::as_bytes).collect();
+    args.insert(2, payload);
+    args.insert(0, b"RESTORE");
+    let reply = run_words(engine, Protocol::Resp2, &args);
     assert_eq!(String::from_utf8_lossy(&reply), expected);
 }
 

@@ -22,10 +22,10 @@ type Result = std::result::Result<(), CommandError>;
 /// RAFT.IMPORT, except for units, which [`crate::engine::Engine`] runs together with their
 /// commands.
 fn import(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    let (word, rest) = arguments.split_first().ok_or(CommandError::Syntax)?;
+    let (arg, rest) = arguments.split_first().ok_or(CommandError::Syntax)?;
     let now_ms = context.now_ms;
     match rest {
-        _ if is_word(word, "FOLLOW") => {
+        _ if is_word(arg, "FOLLOW") => {
             if context.replicated.sharding.shard().is_some() {
                 return Err(CommandError::text("ERR REPLICAOF not allowed in cluster mode."));
             }
@@ -37,19 +37,19 @@ fn import(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
             // Drop all blocked clients, since they must not pop what the source sends.
             context.replicated.waiting.keep_members(context.keyspace, |_| false);
         }
-        [user, password] if is_word(word, "CREDENTIALS") => {
+        [user, password] if is_word(arg, "CREDENTIALS") => {
             context.replicated.import.set_credentials(user, password);
         }
-        [] if is_word(word, "STOP") => context.replicated.import.stop(),
-        [session] if is_word(word, "ATTACH") => {
+        [] if is_word(arg, "STOP") => context.replicated.import.stop(),
+        [session] if is_word(arg, "ATTACH") => {
             let session = unsigned(session).ok_or(CommandError::Syntax)?;
             context.replicated.import.attach(session, now_ms);
         }
-        [session] if is_word(word, "DETACH") => {
+        [session] if is_word(arg, "DETACH") => {
             let session = unsigned(session).ok_or(CommandError::Syntax)?;
             context.replicated.import.detach(session, now_ms);
         }
-        [session, why] if is_word(word, "FAIL") => {
+        [session, why] if is_word(arg, "FAIL") => {
             let session = unsigned(session).ok_or(CommandError::Syntax)?;
             context.replicated.import.fail(session, why, now_ms);
         }

@@ -190,8 +190,8 @@ fn a_command_that_fails_ends_the_import() {
     assert_eq!(unit(&mut engine, 7, 0, &["SET k v", "LPUSH k x", "SET l v"]), "+OK\r\n");
     let progress = engine.import().progress();
     assert_eq!((progress.commands, progress.errors), (3, 1));
-    let told = String::from_utf8_lossy(&progress.last_error);
-    assert!(told.starts_with("lpush 'k' in database 0: WRONGTYPE "), "{told}");
+    let reported = String::from_utf8_lossy(&progress.last_error);
+    assert!(reported.starts_with("lpush 'k' in database 0: WRONGTYPE "), "{reported}");
     check(&mut engine, "GET l", "$1\r\nv\r\n");
     assert_eq!(engine.import().state(), "failed");
     assert_eq!(unit(&mut engine, 7, 1, &["SET m v"]), "$-1\r\n");
@@ -264,8 +264,8 @@ fn collections_that_come_in_parts_are_put_together() {
     hash.set_deadline(b"f", START_MS + 50);
     let hash = rdb::dump(&Value::Hash(hash));
     check(&mut engine, "RAFT.IMPORT STOP", "+OK\r\n");
-    let mut run = |words: &[&[u8]]| {
-        let reply = run_words(&mut engine, Protocol::Resp2, words);
+    let mut run = |args: &[&[u8]]| {
+        let reply = run_words(&mut engine, Protocol::Resp2, args);
         String::from_utf8(reply).unwrap()
     };
     assert_eq!(run(&[b"RESTORE", b"l", b"0", &list]), "+OK\r\n");

@@ -194,12 +194,12 @@ fn reply_deadline(
     arguments: &[&[u8]],
     form: impl FnOnce(u64) -> u64,
 ) -> Result {
-    let told = match context.keyspace.peek_or_miss(context.database, arguments[0]) {
+    let reported = match context.keyspace.peek_or_miss(context.database, arguments[0]) {
         None => -2,
         Some(EntryRef { deadline_ms: 0, .. }) => -1,
         Some(entry) => form(entry.deadline_ms) as i64,
     };
-    context.reply.integer(told);
+    context.reply.integer(reported);
     Ok(())
 }
 

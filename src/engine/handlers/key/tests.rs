@@ -153,8 +153,8 @@ fn scan_and_keys_return_the_matching_keys() {
 /// Asserts the reply to a command whose arguments are separated by single spaces.
 #[track_caller]
 fn check_in(engine: &mut Engine, database: u8, line: &str, expected: &str) {
-    let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-    let reply = run_words_in(engine, database, Protocol::Resp2, &words);
+    let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+    let reply = run_words_in(engine, database, Protocol::Resp2, &args);
     assert_eq!(String::from_utf8_lossy(&reply), expected, "{line}");
 }
 

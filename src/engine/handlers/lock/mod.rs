@@ -30,18 +30,18 @@ struct Options<'a> {
 
 impl<'a> Options<'a> {
     /// Parses the options. Each may be given once.
-    fn parse(mut words: &[&'a [u8]]) -> Result<Self> {
+    fn parse(mut args: &[&'a [u8]]) -> Result<Self> {
         let mut options = Self::default();
-        while let [word, rest @ ..] = words {
-            words = rest;
-            if is_word(word, "ONCLOSE") && !options.ends_with_connection {
+        while let [arg, rest @ ..] = args {
+            args = rest;
+            if is_word(arg, "ONCLOSE") && !options.ends_with_connection {
                 options.ends_with_connection = true;
-            } else if is_word(word, "WAIT")
+            } else if is_word(arg, "WAIT")
                 && options.wait.is_none()
-                && let [time, rest @ ..] = words
+                && let [time, rest @ ..] = args
             {
                 options.wait = Some(time);
-                words = rest;
+                args = rest;
             } else {
                 return Err(CommandError::Syntax);
             }

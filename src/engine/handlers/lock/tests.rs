@@ -90,7 +90,7 @@ fn errors_are_those_of_redis() {
 }
 
 #[test]
-fn waiters_get_the_lock_in_order() {
+fn blocked_clients_get_the_lock_in_order() {
     let mut engine = engine();
     let cases = [
         (1, "LOCK l ann 1000", &*token(0)),

@@ -61,11 +61,11 @@ fn release(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), Command
 /// MIGRATE's key argument or, if that is empty, all arguments after KEYS.
 fn keys_of_migrate(argv: &[&[u8]]) -> Vec<(usize, KeyAccess)> {
     let mut at = 6;
-    while let Some(word) = argv.get(at) {
-        match word {
-            word if is_word(word, "AUTH") => at += 1,
-            word if is_word(word, "AUTH2") => at += 2,
-            word if is_word(word, "KEYS") && argv[3].is_empty() => {
+    while let Some(arg) = argv.get(at) {
+        match arg {
+            arg if is_word(arg, "AUTH") => at += 1,
+            arg if is_word(arg, "AUTH2") => at += 2,
+            arg if is_word(arg, "KEYS") && argv[3].is_empty() => {
                 return (at + 1..argv.len()).map(|at| (at, access::TAKE)).collect();
             }
             _ => {}

@@ -15,8 +15,8 @@ fn raft_dump_matches_dump_and_skips_missing_keys() {
     let expected = format!(
         "*8\r\n$1\r\nb\r\n$1\r\n2\r\n$3\r\n500\r\n{dumped}$1\r\na\r\n$1\r\n1\r\n$1\r\n0\r\n{dumped}"
     );
-    let told = run_line(&mut engine, Protocol::Resp2, "RAFT.DUMP b none a");
-    assert_eq!(String::from_utf8_lossy(&told), expected);
+    let reported = run_line(&mut engine, Protocol::Resp2, "RAFT.DUMP b none a");
+    assert_eq!(String::from_utf8_lossy(&reported), expected);
     advance(&mut engine, 500);
     check(&mut engine, "RAFT.DUMP b", "*0\r\n");
 }
@@ -49,8 +49,8 @@ fn only_what_has_not_changed_is_released() {
 #[test]
 fn the_keys_follow_the_keys_option_if_the_key_argument_is_empty() {
     let keys = |line: &[&str]| {
-        let words: Vec<&[u8]> = line.iter().map(|word| word.as_bytes()).collect();
-        keys_of(spec(lookup(b"migrate").unwrap()), &words)
+        let args: Vec<&[u8]> = line.iter().map(|arg| arg.as_bytes()).collect();
+        keys_of(spec(lookup(b"migrate").unwrap()), &args)
     };
     assert_eq!(keys(&["migrate", "h", "1", "k", "0", "9", "COPY"]), [3]);
     assert_eq!(keys(&["migrate", "h", "1", "", "0", "9", "copy", "keys", "a", "b"]), [8, 9]);

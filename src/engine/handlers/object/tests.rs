@@ -85,8 +85,8 @@ fn usage_is_reported_according_to_the_policy() {
     let start = payload.iter().position(|byte| *byte == b'\n').unwrap() + 1;
     let payload = payload[start..payload.len() - 2].to_vec();
     let restore = |engine: &mut Engine, option: [&[u8]; 2]| {
-        let words: [&[u8]; 4] = [b"RESTORE", b"r", b"0", &payload];
-        run_words(engine, Protocol::Resp2, &[&words[..], &option[..], &[b"REPLACE"]].concat());
+        let args: [&[u8]; 4] = [b"RESTORE", b"r", b"0", &payload];
+        run_words(engine, Protocol::Resp2, &[&args[..], &option[..], &[b"REPLACE"]].concat());
     };
     restore(&mut engine, [b"IDLETIME", b"1000"]);
     check(&mut engine, "OBJECT IDLETIME r", ":1000\r\n");

@@ -30,8 +30,8 @@ fn all(engine: &mut Engine, key: &str) -> String {
         _ => format!("LRANGE {key} 0 -1"),
     };
     let reply = say(engine, (9, 9), &line);
-    let words = reply.split('|').filter(|word| !word.is_empty() && !word.starts_with(['*', '$']));
-    words.collect::<Vec<_>>().join(" ")
+    let args = reply.split('|').filter(|arg| !arg.is_empty() && !arg.starts_with(['*', '$']));
+    args.collect::<Vec<_>>().join(" ")
 }
 
 #[test]
@@ -62,7 +62,7 @@ fn undelivered_elements_return_to_their_position() {
 }
 
 #[test]
-fn the_next_waiter_gets_a_returned_element() {
+fn the_next_blocked_client_gets_a_returned_element() {
     let mut engine = new();
     say(&mut engine, (3, 1), "BLPOP l 0");
     say(&mut engine, (4, 2), "BLPOP l 0");
@@ -122,7 +122,7 @@ fn elements_return_in_their_order_also_if_they_have_done_so_before() {
 
 /// Elements that are put back go to the next clients, and can be put back from those too.
 #[test]
-fn elements_return_in_order_from_later_waiters_too() {
+fn elements_return_in_order_from_later_blocked_clients_too() {
     // The sessions whose elements each command puts back.
     let cases: [&[&[u64]]; 4] = [
         &[&[1], &[2], &[3]],

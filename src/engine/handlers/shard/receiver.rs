@@ -221,14 +221,14 @@ fn store_records(keyspace: &mut Keyspace, shape: &[u8], blob: &[u8]) -> Result<b
     {
         return Err(Failure::Memory);
     }
-    let shape: Vec<u32_le> = shape.iter().map(|word| u32::from_le_bytes(*word).into()).collect();
-    let (mut words, mut is_open) = (Words { shape: &shape, blob }, false);
-    while !words.shape.is_empty() {
-        let head = Head::read(&mut words)?;
+    let shape: Vec<u32_le> = shape.iter().map(|arg| u32::from_le_bytes(*arg).into()).collect();
+    let (mut args, mut is_open) = (Words { shape: &shape, blob }, false);
+    while !args.shape.is_empty() {
+        let head = Head::read(&mut args)?;
         is_open = head.flags & CONTINUES != 0;
-        store_record(keyspace, head, &mut words, headroom)?;
+        store_record(keyspace, head, &mut args, headroom)?;
     }
-    if words.blob.is_empty() { Ok(is_open) } else { Err(Failure::Malformed) }
+    if args.blob.is_empty() { Ok(is_open) } else { Err(Failure::Malformed) }
 }
 
 #[inline]

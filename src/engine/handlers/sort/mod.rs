@@ -61,10 +61,10 @@ struct Options<'a> {
 }
 
 impl<'a> Options<'a> {
-    fn parse(mut words: &[&'a [u8]], stores: Store) -> Result<Self> {
+    fn parse(mut args: &[&'a [u8]], stores: Store) -> Result<Self> {
         let mut options = Self::default();
         loop {
-            words = match words {
+            args = match args {
                 [] => return Ok(options),
                 [word, rest @ ..] if is_word(word, "ASC") => {
                     options.descends = false;
@@ -383,8 +383,8 @@ fn reply_output(context: &mut Context<'_>, output: &Output) {
 /// The key that is sorted, and the key of the last STORE. Arguments of other options are skipped.
 fn keys_of_sort(argv: &[&[u8]]) -> Vec<(usize, KeyAccess)> {
     let (mut at, mut store) = (2, None);
-    while let Some(word) = argv.get(at) {
-        let is = |option: &str| word.eq_ignore_ascii_case(option.as_bytes());
+    while let Some(arg) = argv.get(at) {
+        let is = |option: &str| arg.eq_ignore_ascii_case(option.as_bytes());
         if is("STORE") && at + 1 < argv.len() {
             store = Some((at + 1, access::OVERWRITE));
         }

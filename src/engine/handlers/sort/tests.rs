@@ -3,13 +3,13 @@ use crate::engine::testing::{check, check_all, check3, engine, run_line};
 use crate::level::Level;
 
 /// An array reply with the words of a line as bulk strings, and a null for `nil`.
-fn array(words: &str) -> String {
-    let words: Vec<&str> = words.split_whitespace().collect();
-    let bulk = |word: &&str| match *word {
+fn array(args: &str) -> String {
+    let args: Vec<&str> = args.split_whitespace().collect();
+    let bulk = |arg: &&str| match *arg {
         "nil" => "$-1\r\n".to_owned(),
-        word => format!("${}\r\n{word}\r\n", word.len()),
+        arg => format!("${}\r\n{arg}\r\n", arg.len()),
     };
-    format!("*{}\r\n{}", words.len(), words.iter().map(bulk).collect::<String>())
+    format!("*{}\r\n{}", args.len(), args.iter().map(bulk).collect::<String>())
 }
 
 fn engine_with(lines: &[&str]) -> crate::engine::Engine {

@@ -18,8 +18,8 @@ fn caller(session: u64) -> Caller {
 }
 
 fn push(batch: &mut Batch, database: u8, line: &str) {
-    let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-    batch.push(lookup(words[0]).unwrap(), database, &words[1..]);
+    let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+    batch.push(lookup(args[0]).unwrap(), database, &args[1..]);
 }
 
 /// Runs a batch from the clients of member 3.
@@ -34,9 +34,9 @@ fn run(engine: &mut Engine, batch: &Batch, protocol: Protocol) -> String {
 
 /// Runs a session command that adds or drops watches.
 fn session(engine: &mut Engine, session: u64, database: u8, line: &str) -> String {
-    let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+    let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
     let mut batch = Batch::default();
-    batch.push_for(caller(session), lookup(words[0]).unwrap(), database, &words[1..]);
+    batch.push_for(caller(session), lookup(args[0]).unwrap(), database, &args[1..]);
     run(engine, &batch, Protocol::Resp2)
 }
 
@@ -337,10 +337,10 @@ fn a_command_can_run_others_and_read_their_replies() {
         (0, "GET k", "$1\r\n1\r\n"),
         (0, "GET", "-ERR wrong number of arguments for 'get' command\r\n"),
     ] {
-        let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-        let arguments = words[1..].iter().copied().collect();
+        let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+        let arguments = args[1..].iter().copied().collect();
         let mut captured = Reply::new(Protocol::Resp3);
-        let id = lookup(words[0]).unwrap();
+        let id = lookup(args[0]).unwrap();
         context.call(&Command::new(id, database, arguments), &mut captured);
         assert_eq!(String::from_utf8(captured.buffer).unwrap(), expected);
     }

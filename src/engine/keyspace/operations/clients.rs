@@ -211,14 +211,14 @@ impl Keyspace {
     }
 
     #[inline]
-    pub(super) fn tells_overwrites(&self) -> bool {
+    pub(super) fn publishes_overwrites(&self) -> bool {
         self.events.publishes(EventClasses::OVERWRITTEN.union(EventClasses::TYPE_CHANGED))
     }
 
     /// The argument for [`Keyspace::notify_overwritten`], taken before the key is replaced.
     #[inline]
     pub fn overwritten_type(&self, database: u8, key: &[u8]) -> Option<&'static str> {
-        self.tells_overwrites().then(|| Some(self.peek(database, key)?.value.type_name()))?
+        self.publishes_overwrites().then(|| Some(self.peek(database, key)?.value.type_name()))?
     }
 
     /// Raises the events for a key that has been replaced, if it had a value before.

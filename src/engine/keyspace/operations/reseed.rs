@@ -44,7 +44,7 @@ impl Keyspace {
         while let Some(entries) = table.pop_entries() {
             for entry in entries {
                 let usage = entry.stamp.usage();
-                let is_new = self.restore_used(database, entry, Some(usage));
+                let is_new = self.restore_with_usage(database, entry, Some(usage));
                 debug_assert!(is_new, "a table has each key once");
             }
         }

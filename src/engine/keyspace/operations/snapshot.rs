@@ -63,13 +63,13 @@ impl Keyspace {
     }
 
     /// Whether every key that has changed since the iteration began has been visited completely.
-    pub(in crate::engine) fn is_walk_settled(&self) -> bool {
+    pub(in crate::engine) fn is_snapshot_settled(&self) -> bool {
         self.snapshot_iter.as_deref().is_none_or(SnapshotIter::is_settled)
     }
 
     /// Like [`Keyspace::walk_in_parts`], but visits only preserved entries. Returns whether the
     /// visitor has stopped.
-    pub(in crate::engine) fn walk_preserved(
+    pub(in crate::engine) fn visit_preserved_entries(
         &mut self,
         visit: impl FnMut(u8, EntryRef<'_>) -> Visit,
     ) -> bool {

@@ -402,7 +402,7 @@ impl Keyspace {
         self.take_held(database, &entry.key);
         entry.stamp.set_version(self.version);
         let usage = entry.stamp.usage();
-        let is_new = self.restore_used(database, entry, Some(usage));
+        let is_new = self.restore_with_usage(database, entry, Some(usage));
         debug_assert!(is_new);
     }
 

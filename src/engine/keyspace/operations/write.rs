@@ -86,12 +86,17 @@ impl Keyspace {
     /// false if the key already exists.
     #[must_use]
     pub fn restore(&mut self, database: u8, entry: Entry) -> bool {
-        self.restore_used(database, entry, None)
+        self.restore_with_usage(database, entry, None)
     }
 
     /// Like [`Keyspace::restore`], with the entry's usage bits if they are known.
     #[must_use]
-    pub(crate) fn restore_used(&mut self, database: u8, entry: Entry, usage: Option<u64>) -> bool {
+    pub(crate) fn restore_with_usage(
+        &mut self,
+        database: u8,
+        entry: Entry,
+        usage: Option<u64>,
+    ) -> bool {
         let Entry { key, value, deadline_ms, stamp } = entry;
         let hash = self.hash(&key);
         if self.databases[database].table.position(hash, &key).is_some() {
@@ -503,7 +508,7 @@ impl Keyspace {
             | self.journal.is_some()
             | self.undo.is_on
             | self.bounds_deadlines()
-            | self.tells_overwrites()
+            | self.publishes_overwrites()
         {
             return false;
         }

@@ -31,12 +31,12 @@ const CASES: [(&str, &str, &str); 12] = [
 
 /// Runs a blocking command. The reply is empty if the client is blocked.
 fn block(engine: &mut Engine, session: u64, user: Option<&str>, line: &str) -> String {
-    let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-    let (mut batch, id) = (Batch::default(), lookup(words[0]).unwrap());
+    let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+    let (mut batch, id) = (Batch::default(), lookup(args[0]).unwrap());
     let caller = Caller { session, protocol: Protocol::Resp2 };
     match user {
-        Some(user) => batch.push_blocking((caller, user.as_bytes()), id.into(), 0, &words[1..]),
-        None => batch.push_for(caller, id, 0, &words[1..]),
+        Some(user) => batch.push_blocking((caller, user.as_bytes()), id.into(), 0, &args[1..]),
+        None => batch.push_for(caller, id, 0, &args[1..]),
     }
     engine.begin_batch(MemberId(1));
     run_batch(engine, &batch, ReplyBound::None)

@@ -71,7 +71,7 @@ pub(super) fn kill(_: &mut Context<'_>, _: &[&[u8]]) -> Result {
 }
 
 fn debug(_: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    match ["YES", "SYNC", "NO"].iter().any(|word| is_word(arguments[0], word)) {
+    match ["YES", "SYNC", "NO"].iter().any(|arg| is_word(arguments[0], arg)) {
         true => Err(CommandError::text("ERR Scripts cannot be debugged on a cluster")),
         false => Err(CommandError::text("ERR Use SCRIPT DEBUG YES/SYNC/NO")),
     }

@@ -160,8 +160,8 @@ impl CommandSet {
 
     fn set_unit(&mut self, unit: usize, contained: bool) {
         let bit = 1 << (unit % 64);
-        let word = &mut self.bits[unit / 64];
-        *word = if contained { *word | bit } else { *word & !bit };
+        let arg = &mut self.bits[unit / 64];
+        *arg = if contained { *arg | bit } else { *arg & !bit };
     }
 
     /// Whether the set contains the command that `argv` calls.

@@ -241,16 +241,16 @@ impl Acl {
         self.users.get(name)
     }
 
-    /// The user whose permissions apply to a script's commands. `words` is the client's user name
+    /// The user whose permissions apply to a script's commands. `args` is the client's user name
     /// at the time it sent the script, followed by any commands hidden from the script, separated
     /// by spaces (names cannot contain spaces). A user that has since been deleted has no
     /// permissions.
-    pub fn user_of_script(&self, words: &[u8]) -> Arc<User> {
-        let mut words = words.split(|byte| *byte == b' ');
-        let name = words.next().unwrap_or_default();
+    pub fn user_of_script(&self, args: &[u8]) -> Arc<User> {
+        let mut args = args.split(|byte| *byte == b' ');
+        let name = args.next().unwrap_or_default();
         let mut user =
             self.get(name).cloned().unwrap_or_else(|| Arc::new(User::new(name, 0, false)));
-        words.for_each(|command| Arc::make_mut(&mut user).deny(command));
+        args.for_each(|command| Arc::make_mut(&mut user).deny(command));
         user
     }
 
@@ -375,8 +375,8 @@ impl Acl {
     /// Formats these users as the lines of an ACL file.
     pub fn lines(users: &[(Vec<u8>, Vec<Vec<u8>>)]) -> Vec<Vec<u8>> {
         let line = |(name, rules): &(Vec<u8>, Vec<Vec<u8>>)| {
-            let words = [b"user".to_vec(), name.clone()];
-            words.iter().chain(rules).cloned().collect::<Vec<_>>().join(&b' ')
+            let args = [b"user".to_vec(), name.clone()];
+            args.iter().chain(rules).cloned().collect::<Vec<_>>().join(&b' ')
         };
         users.iter().map(line).collect()
     }
@@ -455,21 +455,21 @@ pub type UserLine = Option<(Vec<u8>, Vec<Vec<u8>>)>;
 
 /// Parses one line of an ACL file.
 pub fn parse_line(line: &[u8]) -> Result<UserLine, AclError> {
-    let mut words = line.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
-    match words.next() {
+    let mut args = line.split(u8::is_ascii_whitespace).filter(|arg| !arg.is_empty());
+    match args.next() {
         None => return Ok(None),
         Some([b'#', ..]) => return Ok(None),
         Some(b"user") => {}
         Some(_) => return Err(AclError::Line),
     }
-    let name = words.next().ok_or(AclError::Line)?;
-    Ok(Some((name.to_vec(), words.map(<[u8]>::to_vec).collect())))
+    let name = args.next().ok_or(AclError::Line)?;
+    Ok(Some((name.to_vec(), args.map(<[u8]>::to_vec).collect())))
 }
 
 /// An upper bound on the memory that parsing and applying these rules or ACL file lines takes.
 pub(crate) fn working_bytes(texts: &[&[u8]]) -> usize {
-    let words = texts.iter().flat_map(|text| text.split(u8::is_ascii_whitespace));
-    words.map(|word| 6 * word.len() + if word.starts_with(b"(") { 1536 } else { 512 }).sum()
+    let args = texts.iter().flat_map(|text| text.split(u8::is_ascii_whitespace));
+    args.map(|arg| 6 * arg.len() + if arg.starts_with(b"(") { 1536 } else { 512 }).sum()
 }
 
 /// Whether a rule can only take permissions or passwords away.
@@ -477,7 +477,7 @@ pub(crate) fn is_revocation(rule: &[u8]) -> bool {
     const WORDS: &str =
         "off reset resetpass resetkeys resetchannels resetdbs nocommands clearselectors";
     matches!(rule, [b'-' | b'<' | b'!', ..])
-        || WORDS.split(' ').any(|word| rule.eq_ignore_ascii_case(word.as_bytes()))
+        || WORDS.split(' ').any(|arg| rule.eq_ignore_ascii_case(arg.as_bytes()))
 }
 
 /// Extracts the command rules from a user's rules, including those inside selectors.
@@ -509,17 +509,17 @@ fn flattened(rules: &[&[u8]]) -> Vec<Vec<u8>> {
 
 /// Joins each selector, which may be split over several arguments, into one rule.
 fn joined(rules: &[&[u8]]) -> Result<Vec<Vec<u8>>, AclError> {
-    let mut words: Vec<Vec<u8>> = Vec::new();
+    let mut args: Vec<Vec<u8>> = Vec::new();
     // The start of a selector that has not been closed yet.
     let mut open: Option<&[u8]> = None;
     for rule in rules {
         match open {
             Some(_) => {
-                let selector = words.last_mut().expect("invariant: it was begun");
+                let selector = args.last_mut().expect("invariant: it was begun");
                 selector.push(b' ');
                 selector.extend_from_slice(rule);
             }
-            None => words.push(rule.to_vec()),
+            None => args.push(rule.to_vec()),
         }
         open = match (open, rule.ends_with(b")")) {
             (Some(_), true) => None,
@@ -529,6 +529,6 @@ fn joined(rules: &[&[u8]]) -> Result<Vec<Vec<u8>>, AclError> {
     }
     match open {
         Some(start) => Err(AclError::Parenthesis(String::from_utf8_lossy(start).into_owned())),
-        None => Ok(words),
+        None => Ok(args),
     }
 }

@@ -85,7 +85,7 @@ impl Selector {
 
     /// Applies one rule. After an error, the selector's state is unspecified.
     pub fn apply(&mut self, rule: &[u8]) -> Result<(), RuleError> {
-        let is = |word: &str| rule.eq_ignore_ascii_case(word.as_bytes());
+        let is = |arg: &str| rule.eq_ignore_ascii_case(arg.as_bytes());
         match rule {
             _ if is("allkeys") || rule == b"~*" => self.allow_all_keys(),
             _ if is("resetkeys") => {
@@ -305,7 +305,7 @@ impl Selector {
         if self.all_keys {
             return b"~*".to_vec();
         }
-        let words = self.keys.in_order().map(|(pattern, uses)| {
+        let args = self.keys.in_order().map(|(pattern, uses)| {
             let prefix: &[u8] = match (uses.read, uses.write) {
                 (true, false) => b"%R~",
                 (false, true) => b"%W~",
@@ -313,15 +313,15 @@ impl Selector {
             };
             [prefix, pattern].concat()
         });
-        words.collect::<Vec<_>>().join(&b' ')
+        args.collect::<Vec<_>>().join(&b' ')
     }
 
     pub fn channels_text(&self) -> Vec<u8> {
         if self.all_channels {
             return b"&*".to_vec();
         }
-        let words = self.channels.in_order().map(|(channel, ())| [b"&", channel].concat());
-        words.collect::<Vec<_>>().join(&b' ')
+        let args = self.channels.in_order().map(|(channel, ())| [b"&", channel].concat());
+        args.collect::<Vec<_>>().join(&b' ')
     }
 
     pub fn databases_text(&self) -> Vec<u8> {
@@ -337,9 +337,9 @@ impl Selector {
         }
         parts.push(self.channels_text());
         parts.extend(self.databases.rule().map(String::into_bytes));
-        let words = parts.iter().flat_map(|part| part.split(|byte| *byte == b' '));
-        let words = words.filter(|word| !word.is_empty()).map(<[u8]>::to_vec);
-        words.chain(self.command_rules()).collect()
+        let args = parts.iter().flat_map(|part| part.split(|byte| *byte == b' '));
+        let args = args.filter(|arg| !arg.is_empty()).map(<[u8]>::to_vec);
+        args.chain(self.command_rules()).collect()
     }
 }
 
@@ -349,21 +349,21 @@ impl Selector {
 pub fn rejoined(rules: &[Vec<u8>]) -> Vec<Vec<u8>> {
     let mut joined: Vec<Vec<u8>> = Vec::new();
     let mut follows_argument = false;
-    for word in rules {
-        let is_rule = || match &word[..] {
-            [b'(', .., b')'] => word.contains(&b' '),
-            [b'+' | b'-', what @ ..] => what != b"@all" && Selector::new(false).apply(word).is_ok(),
+    for arg in rules {
+        let is_rule = || match &arg[..] {
+            [b'(', .., b')'] => arg.contains(&b' '),
+            [b'+' | b'-', what @ ..] => what != b"@all" && Selector::new(false).apply(arg).is_ok(),
             _ => false,
         };
         match joined.last_mut() {
             Some(last) if follows_argument && !is_rule() => {
                 last.push(b' ');
-                last.extend_from_slice(word);
+                last.extend_from_slice(arg);
             }
             _ => {
-                follows_argument = matches!(&word[..], [b'+', what @ ..]
+                follows_argument = matches!(&arg[..], [b'+', what @ ..]
                     if what.contains(&b'|') && find(what).is_none());
-                joined.push(word.clone());
+                joined.push(arg.clone());
             }
         }
     }
@@ -384,8 +384,8 @@ fn parse_permissions(rest: &[u8]) -> Option<(bool, bool, &[u8])> {
     (read || write).then_some((read, write, &[]))
 }
 
-/// Whether `word` contains a byte that separates rules or terminates a C string. Rules must not
+/// Whether `arg` contains a byte that separates rules or terminates a C string. Rules must not
 /// contain these.
-pub fn has_space(word: &[u8]) -> bool {
-    word.iter().any(|byte| byte.is_ascii_whitespace() || matches!(byte, 0 | 0x0b))
+pub fn has_space(arg: &[u8]) -> bool {
+    arg.iter().any(|byte| byte.is_ascii_whitespace() || matches!(byte, 0 | 0x0b))
 }

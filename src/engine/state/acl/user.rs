@@ -59,7 +59,7 @@ impl User {
 
     /// Applies one rule. After an error, the user's state is unspecified.
     pub fn apply(&mut self, rule: &[u8], all_channels: bool) -> Result<(), RuleError> {
-        let is = |word: &str| rule.eq_ignore_ascii_case(word.as_bytes());
+        let is = |arg: &str| rule.eq_ignore_ascii_case(arg.as_bytes());
         match rule {
             [] => {}
             _ if is("on") => self.is_on = true,
@@ -186,7 +186,7 @@ impl User {
         }
         let mut rest = argv.get(2..).unwrap_or_default();
         while let [option, after @ ..] = rest {
-            let is = |word: &str| option.eq_ignore_ascii_case(word.as_bytes());
+            let is = |arg: &str| option.eq_ignore_ascii_case(arg.as_bytes());
             let taken = match after {
                 [pattern, ..] if is("BY") && pattern.contains(&b'*') => {
                     return Err(CommandError::text(
@@ -257,11 +257,11 @@ impl User {
     /// The rules in the form that digests use. All releases must compute the same digest, so a rule
     /// with spaces is split at them, unless it is a selector.
     pub fn digested_rules(&self) -> Vec<Vec<u8>> {
-        let words = |rule: &Vec<u8>| -> Vec<Vec<u8>> {
+        let args = |rule: &Vec<u8>| -> Vec<Vec<u8>> {
             let is_selector = rule.starts_with(b"(");
             rule.split(|byte| *byte == b' ' && !is_selector).map(<[u8]>::to_vec).collect()
         };
-        self.rules().iter().flat_map(words).collect()
+        self.rules().iter().flat_map(args).collect()
     }
 
     /// The size counted against the limit for all users. It depends only on the name and rules.

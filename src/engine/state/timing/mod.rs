@@ -365,9 +365,9 @@ pub type Histograms = Vec<Option<Box<Histogram>>>;
 
 /// Truncates a command for the slow log, in both the number and the length of its arguments.
 /// `count` includes the command's name.
-pub fn excerpt<'a>(words: impl Iterator<Item = &'a [u8]>, count: usize) -> Vec<Vec<u8>> {
+pub fn excerpt<'a>(args: impl Iterator<Item = &'a [u8]>, count: usize) -> Vec<Vec<u8>> {
     let kept = if count > EXCERPT_ARGUMENTS_MAX { EXCERPT_ARGUMENTS_MAX - 1 } else { count };
-    let mut excerpt: Vec<Vec<u8>> = words.take(kept).map(|it| truncate(it).into_owned()).collect();
+    let mut excerpt: Vec<Vec<u8>> = args.take(kept).map(|it| truncate(it).into_owned()).collect();
     if count > kept {
         excerpt.push(format!("... ({} more arguments)", count - kept).into_bytes());
     }

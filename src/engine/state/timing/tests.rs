@@ -21,8 +21,8 @@ fn clock() -> u64 {
 fn timed(engine: &mut Engine, is_own: bool, thresholds: Thresholds, lines: &[&str]) {
     let mut batch = Batch::default();
     for line in lines {
-        let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-        batch.push(lookup(words[0]).unwrap(), 0, &words[1..]);
+        let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+        batch.push(lookup(args[0]).unwrap(), 0, &args[1..]);
     }
     engine.begin_timing(is_own, thresholds);
     let (mut commands, mut reply) = (batch.commands(), Reply::default());
@@ -109,8 +109,8 @@ fn after_a_run_that_was_slow_as_a_whole_commands_are_timed_alone() {
 #[test]
 fn a_log_keeps_an_excerpt_of_many_or_long_arguments() {
     let long = vec![b'x'; 130];
-    let words = [&b"mset"[..], &long, &long[..128]];
-    let kept = excerpt(words.into_iter(), 3);
+    let args = [&b"mset"[..], &long, &long[..128]];
+    let kept = excerpt(args.into_iter(), 3);
     assert_eq!(kept[1], [&long[..128], b"... (2 more bytes)"].concat());
     assert_eq!(kept[2], &long[..128]);
     let many = vec![&b"a"[..]; 37];

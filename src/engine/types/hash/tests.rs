@@ -203,7 +203,7 @@ fn check_timed(hash: &Hash, model: &Timed) {
 }
 
 #[test]
-fn deadlines_sizes_and_undo_do_not_depend_on_the_form() {
+fn deadlines_sizes_and_undo_do_not_depend_on_the_encoding() {
     for seed in 0..27 {
         let (mut hash, mut model, mut random) = (Hash::default(), Timed::new(), Random::new(seed));
         for _ in 0..30 {

@@ -143,7 +143,7 @@ proptest! {
     }
 
     #[test]
-    fn changes_across_both_forms_are_undone(
+    fn changes_across_both_encodings_are_undone(
         operations in prop::collection::vec(operation(), 1..30),
     ) {
         let (mut list, mut model) = (List::default(), VecDeque::new());
@@ -198,7 +198,7 @@ fn the_encoding_follows_the_size() {
 }
 
 #[test]
-fn equal_content_has_equal_form_for_a_digest() {
+fn equal_content_has_the_same_digest() {
     let (mut pushed, mut inserted) = (List::default(), List::default());
     for number in (0..5000u32).rev() {
         pushed.push(End::Left, &number.to_le_bytes());

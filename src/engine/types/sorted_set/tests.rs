@@ -320,8 +320,8 @@ fn extreme_scores_and_members_keep_their_order() {
         set.insert(&[index as u8, 0, 255], score);
     }
     set.insert(b"", 0.0);
-    let told: Vec<f64> = set.iter().map(|(_, score)| score).collect();
-    assert!(told.is_sorted());
+    let reported: Vec<f64> = set.iter().map(|(_, score)| score).collect();
+    assert!(reported.is_sorted());
     assert_eq!(set.rank(b""), Some(4));
     assert_eq!(set.insert(b"", -0.0), Some(0.0));
     assert!(set.score(b"").unwrap().is_sign_positive());

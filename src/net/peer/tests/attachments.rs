@@ -48,7 +48,7 @@ impl Pair {
         self.dialler.hand_out(&mut self.ring, client, &attachments);
     }
 
-    fn is_handed_out(&self) -> bool {
+    fn is_pre_replicated(&self) -> bool {
         self.has(9, |event| matches!(event, LinkEvent::HandedOut { stream: 3, .. }))
     }
 }
@@ -60,8 +60,8 @@ fn other_messages_overtake_an_attachment_in_flight() {
     pair.hand_out(&long);
     pair.dialler.send(&mut pair.ring, message(9, 1));
     pair.run(|pair| pair.has(1, is_message));
-    assert!(!pair.is_handed_out());
-    pair.run(Pair::is_handed_out);
+    assert!(!pair.is_pre_replicated());
+    pair.run(Pair::is_pre_replicated);
     let queued = pair.ring.queued_bytes(pair.connection(Purpose::Consensus));
     pair.dialler.send(&mut pair.ring, naming(&long));
     let added = pair.ring.queued_bytes(pair.connection(Purpose::Consensus)) - queued;
@@ -91,7 +91,7 @@ fn a_missing_attachment_is_sent_with_the_message() {
 fn unreferenced_attachments_are_dropped() {
     let mut pair = Pair::up();
     pair.hand_out(&attachment(5, 1 << 20));
-    pair.run(Pair::is_handed_out);
+    pair.run(Pair::is_pre_replicated);
     assert!(pair.acceptor.store.find(AttachmentId(5)).is_some());
     pair.skip(ATTACHMENT_KEPT_MS);
     pair.run(|pair| pair.acceptor.store.is_empty() && pair.dialler.store.is_empty());
@@ -106,7 +106,7 @@ fn a_sender_that_dies_leaves_nothing_behind() {
     pair.ring.close(connection);
     pair.run(|pair| pair.is_down(1) && pair.acceptor.store.is_empty());
     // The sender's client does not wait for a disconnected member.
-    pair.run(Pair::is_handed_out);
+    pair.run(Pair::is_pre_replicated);
 }
 
 #[test]
@@ -116,9 +116,9 @@ fn a_member_that_does_not_read_is_not_waited_for() {
     pair.ring.pause(theirs);
     pair.hand_out(&attachment(5, LEN));
     pair.step();
-    assert!(!pair.is_handed_out());
+    assert!(!pair.is_pre_replicated());
     let start_ms = pair.now_ms();
-    while !pair.is_handed_out() {
+    while !pair.is_pre_replicated() {
         // Only part of a long interval between ticks counts as running time, so advance in small
         // steps.
         pair.skip(20);
@@ -136,7 +136,7 @@ fn a_member_that_is_down_does_not_hurry_the_others() {
     let members = [(1, pair.address), (5, silent.local_addr().unwrap()), (9, pair.address)];
     pair.dialler.set_members(&configuration(&members));
     pair.hand_out(&attachment(5, LEN));
-    while !pair.is_handed_out() {
+    while !pair.is_pre_replicated() {
         // Draining the socket buffers can take many steps, and must not outlast the timeout.
         pair.skip(5);
         pair.step();

@@ -100,8 +100,8 @@ fn only_former_members_are_refused_as_removed() {
     pair.acceptor.set_committed_members(&configuration(&[(1, address), (9, address)]));
     pair.acceptor.set_committed_members(&one);
     pair.run(|pair| pair.refusals().any(|refusal| refusal.kind == RefusalKind::Removed));
-    let told = pair.refusals().last().unwrap();
-    assert_eq!(told.reason, "REMOVED: 9 is no longer a member");
+    let reported = pair.refusals().last().unwrap();
+    assert_eq!(reported.reason, "REMOVED: 9 is no longer a member");
     // Member 12 is known and member 9 is not, so 9 must have been removed.
     let mut pair = Pair::new(identity(1), identity(9), &[1, 12]);
     pair.acceptor.set_committed_members(&configuration(&[(1, address), (12, address)]));

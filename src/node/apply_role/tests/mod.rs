@@ -387,12 +387,12 @@ fn user_changes_are_sent_once_per_run() {
         run.committed.extend(one.committed);
     }
     bench.send(ToApply::Run(Box::new(run)));
-    let told = |message| match message {
+    let reported = |message| match message {
         ToNet::Users(acl) => Acl::users(&acl).count(),
         _ => panic!("not users"),
     };
-    let told: Vec<usize> = bench.to_net.try_iter().map(told).collect();
-    assert_eq!(told, [301]);
+    let reported: Vec<usize> = bench.to_net.try_iter().map(reported).collect();
+    assert_eq!(reported, [301]);
 }
 
 fn write(index: u64, command: &str, words: &[&[u8]]) -> ToApply {

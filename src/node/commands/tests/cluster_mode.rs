@@ -124,10 +124,10 @@ fn hello_info_and_role_agree_with_cluster() {
             assert!(info.contains(&field), "{field} {info}");
         }
         assert_eq!(info.contains("|master_host:10.0.0."), !leads, "{info}");
-        let told = fixture.report("ROLE", &follower(), &EngineReport::default());
-        assert!(told.contains(&format!("|{follows}|")), "{told}");
-        let told = fixture.report("ROLE", &leader(), &EngineReport::default());
-        assert!(told.starts_with("*3|$6|master|"), "{told}");
+        let reported = fixture.report("ROLE", &follower(), &EngineReport::default());
+        assert!(reported.contains(&format!("|{follows}|")), "{reported}");
+        let reported = fixture.report("ROLE", &leader(), &EngineReport::default());
+        assert!(reported.starts_with("*3|$6|master|"), "{reported}");
         fixture.shared.raft.leads.store(true, std::sync::atomic::Ordering::Relaxed);
         assert!(fixture.send("HELLO").contains("|role|$6|master|"));
     }

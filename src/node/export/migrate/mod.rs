@@ -86,14 +86,14 @@ pub fn dumped(reply: &[u8]) -> Vec<Dumped> {
         bulk_bytes_max: i64::MAX,
         authentication: Authentication::Done,
     };
-    let mut words = Arguments::default();
-    match parse(reply, &limits, &mut ParseState::default(), &mut words) {
+    let mut args = Arguments::default();
+    match parse(reply, &limits, &mut ParseState::default(), &mut args) {
         Ok(Parsed::Request { .. }) => {}
         Ok(Parsed::Empty { .. }) => return Vec::new(),
         other => unreachable!("invariant: the engine tells bulk strings, not {other:?}"),
     }
-    let words = words.slices(reply);
-    let (values, _) = words.as_chunks::<DUMPED_WORDS>();
+    let args = args.slices(reply);
+    let (values, _) = args.as_chunks::<DUMPED_WORDS>();
     let value = |[key, version, ttl_ms, payload]: &[&[u8]; DUMPED_WORDS]| Dumped {
         key: key.to_vec(),
         version: version.to_vec(),
@@ -146,11 +146,11 @@ fn try_send(
         let passed_ms = began.elapsed().as_millis() as u64;
         let ttl_ms = if *ttl_ms == 0 { 0 } else { ttl_ms.saturating_sub(passed_ms).max(1) };
         let ttl = ttl_ms.to_string();
-        let mut words: Vec<&[u8]> = vec![b"RESTORE", key, ttl.as_bytes(), payload];
+        let mut args: Vec<&[u8]> = vec![b"RESTORE", key, ttl.as_bytes(), payload];
         if replaces {
-            words.push(b"REPLACE");
+            args.push(b"REPLACE");
         }
-        client.send(&words).map_err(|_| SendError::Write)
+        client.send(&args).map_err(|_| SendError::Write)
     };
     for values in values.chunks(UNANSWERED_MAX) {
         for value in values {
@@ -191,9 +191,9 @@ fn connect(target: &Target) -> Result<Client, SendError> {
     clients.next().ok_or(SendError::Write)
 }
 
-fn ask(client: &mut Client, words: &[&str]) -> Result<(), SendError> {
-    let words: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
-    client.send(&words).map_err(|_| SendError::Write)?;
+fn ask(client: &mut Client, args: &[&str]) -> Result<(), SendError> {
+    let args: Vec<&[u8]> = args.iter().map(|arg| arg.as_bytes()).collect();
+    client.send(&args).map_err(|_| SendError::Write)?;
     match refused(client.receive())? {
         None => Ok(()),
         Some(text) => Err(SendError::Refused(text)),

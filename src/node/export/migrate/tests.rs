@@ -37,15 +37,15 @@ fn request(stream: &mut BufReader<std::net::TcpStream>) -> String {
         line.trim_end()[1..].parse::<usize>().unwrap()
     };
     let count = line();
-    let mut words = Vec::new();
+    let mut args = Vec::new();
     for _ in 0..count {
         let mut line = String::new();
         stream.read_line(&mut line).unwrap();
-        let mut word = vec![0; line.trim_end()[1..].parse::<usize>().unwrap() + 2];
-        stream.read_exact(&mut word).unwrap();
-        words.push(String::from_utf8_lossy(&word[..word.len() - 2]).into_owned());
+        let mut arg = vec![0; line.trim_end()[1..].parse::<usize>().unwrap() + 2];
+        stream.read_exact(&mut arg).unwrap();
+        args.push(String::from_utf8_lossy(&arg[..arg.len() - 2]).into_owned());
     }
-    words.join(" ")
+    args.join(" ")
 }
 
 fn taken(keys: &[&str]) -> Vec<(Vec<u8>, Vec<u8>)> {
@@ -53,7 +53,7 @@ fn taken(keys: &[&str]) -> Vec<(Vec<u8>, Vec<u8>)> {
 }
 
 #[test]
-fn what_the_target_takes_is_told_beside_its_first_refusal() {
+fn accepted_keys_are_reported_with_the_first_error() {
     let (to, server) = target(&["+OK", "+OK", "+OK", "-BUSYKEY there", "-ERR late", "+OK"]);
     let values = [value("a", 0), value("b", 90_000), value("c", 0), value("d", 0)];
     let sent = send(&to, true, &values);
@@ -62,13 +62,13 @@ fn what_the_target_takes_is_told_beside_its_first_refusal() {
     assert_eq!(sent.taken, taken(&["a", "d"]));
     let requests = server.join().unwrap();
     assert_eq!(requests[..3], ["AUTH u p", "SELECT 3", "RESTORE a 0 x REPLACE"]);
-    let words: Vec<&str> = requests[3].split(' ').collect();
-    let ttl_ms: u64 = words[2].parse().unwrap();
+    let args: Vec<&str> = requests[3].split(' ').collect();
+    let ttl_ms: u64 = args[2].parse().unwrap();
     assert!(ttl_ms > 60_000 && ttl_ms <= 90_000, "{ttl_ms}");
 }
 
 #[test]
-fn what_was_taken_before_the_target_is_gone_counts() {
+fn keys_accepted_before_a_disconnect_count() {
     let (to, server) = target(&["+OK", "+OK", "+OK"]);
     let sent = send(&to, false, &[value("a", 0), value("b", 0)]);
     assert_eq!((sent.taken, sent.failure), (taken(&["a"]), Some(SendError::Read)));
@@ -76,7 +76,7 @@ fn what_was_taken_before_the_target_is_gone_counts() {
 }
 
 #[test]
-fn who_is_not_let_in_sends_nothing() {
+fn nothing_is_sent_if_authentication_fails() {
     let (to, server) = target(&["-WRONGPASS no"]);
     let sent = send(&to, false, &[value("a", 0)]);
     let failure = Some(SendError::Refused("WRONGPASS no".to_owned()));
@@ -91,14 +91,14 @@ fn who_is_not_let_in_sends_nothing() {
 }
 
 #[test]
-fn what_the_engine_tells_is_understood() {
+fn the_dump_reply_is_parsed() {
     let reply = b"*4\r\n$1\r\na\r\n$1\r\n7\r\n$2\r\n12\r\n$1\r\nx\r\n";
     assert_eq!(dumped(reply), [value("a", 12)]);
     assert_eq!(dumped(b"*0\r\n"), []);
 }
 
 #[test]
-fn a_refused_hash_with_deadlines_is_sent_again_in_the_form_of_valkey() {
+fn a_refused_hash_with_field_ttls_is_resent_in_valkey_format() {
     let mut hash = crate::engine::types::hash::Hash::default();
     hash.set(b"f", b"v");
     hash.set_deadline(b"f", 90_000);

@@ -181,7 +181,7 @@ fn no_more_is_sent_than_the_window_until_it_is_read() {
 }
 
 #[test]
-fn the_slowest_receiver_sets_the_pace_until_it_is_given_up() {
+fn the_slowest_receiver_sets_the_pace_until_it_is_dropped() {
     let raft = leader_with_learners_behind(2);
     let [quick, slow] = learners_of(&raft)[..] else { panic!("two learners") };
     let last_index = raft.commit_index();
@@ -206,7 +206,7 @@ fn the_slowest_receiver_sets_the_pace_until_it_is_given_up() {
 }
 
 #[test]
-fn a_member_that_reads_nothing_is_given_up_and_the_round_with_the_last() {
+fn stalled_receivers_are_dropped_and_the_last_one_ends_the_round() {
     let raft = leader_with_a_learner_behind();
     let (mut outgoing, _) = sending(&raft);
     sent(&mut outgoing);
@@ -230,14 +230,14 @@ fn nothing_is_made_for_a_member_that_is_not_there() {
     assert!(!outgoing.is_busy());
     outgoing.begin_if_wanted(&raft, 0, |_| true);
     assert!(outgoing.is_busy(), "it is wanted still");
-    let mut strangers = OutgoingSnapshots::default();
-    strangers.want(STRANGER);
-    strangers.begin_if_wanted(&raft, 0, |_| true);
-    assert!(!strangers.is_busy());
+    let mut outsiders = OutgoingSnapshots::default();
+    outsiders.want(STRANGER);
+    outsiders.begin_if_wanted(&raft, 0, |_| true);
+    assert!(!outsiders.is_busy());
 }
 
 #[test]
-fn who_comes_late_waits_for_the_next_round() {
+fn a_late_receiver_waits_for_the_next_round() {
     let raft = leader_with_learners_behind(2);
     let [first, late] = learners_of(&raft)[..] else { panic!("two learners") };
     let mut outgoing = OutgoingSnapshots::default();
@@ -296,7 +296,7 @@ fn a_refusal_ends_the_transfer_that_it_is_about() {
 }
 
 #[test]
-fn what_apply_gives_up_ends_for_all_and_leaves_nothing_to_order() {
+fn an_abort_by_the_apply_role_ends_the_round_for_all_receivers() {
     let raft = leader_with_learners_behind(2);
     let (mut outgoing, _) = sending(&raft);
     orders(&mut outgoing);
@@ -308,7 +308,7 @@ fn what_apply_gives_up_ends_for_all_and_leaves_nothing_to_order() {
 
 /// The backoff grows, and resets once no snapshot has been requested for a while.
 #[test]
-fn a_round_that_was_given_up_is_repeated_after_longer_and_longer_pauses() {
+fn an_aborted_round_is_retried_with_backoff() {
     let raft = leader_with_a_learner_behind();
     let peer = learner_of(&raft);
     let (mut outgoing, _) = sending(&raft);

@@ -51,7 +51,7 @@ impl Queues {
         else {
             return Answer::NotRun;
         };
-        let reply = client.set_patience(ANSWER_TIME).and_then(|()| client.try_call(command));
+        let reply = client.set_timeout(ANSWER_TIME).and_then(|()| client.try_call(command));
         let Ok(reply) = reply else { return Answer::Unknown };
         *link = Some(client);
         let Value::Error(text) = &reply else { return Answer::Reply(reply) };

@@ -91,7 +91,7 @@ impl Workload {
             wait::until_true("a read of everything", wait::LONG, || {
                 let request = Request { form: Form::Mget, steps: steps.clone() };
                 self.connect(node, *port).is_some_and(|mut connection| {
-                    connection.client.set_patience(wait::LONG).unwrap();
+                    connection.client.set_timeout(wait::LONG).unwrap();
                     self.perform(&mut connection, vec![request], None).unwrap()
                 })
             });
@@ -100,7 +100,7 @@ impl Workload {
 
     fn connect(&self, node: usize, port: u16) -> Option<Connection> {
         let client = Client::try_connect(port).ok()?;
-        client.set_patience(ANSWER_TIME).ok()?;
+        client.set_timeout(ANSWER_TIME).ok()?;
         Some(Connection { client, number: self.connections.fetch_add(1, SeqCst), node })
     }
 

@@ -56,11 +56,11 @@ fn set(name: &str, text: &str) {
     }
     let mut settings = Settings::default();
     if settings.set(name, text).is_ok() {
-        let told = settings.get(name).expect("a directive has a value");
-        settings.set(name, &told).unwrap_or_else(|error| {
-            panic!("{name} took {text:?} and told it as {told:?}: {error}");
+        let reported = settings.get(name).expect("a directive has a value");
+        settings.set(name, &reported).unwrap_or_else(|error| {
+            panic!("{name} took {text:?} and told it as {reported:?}: {error}");
         });
-        assert_eq!(settings.get(name), Some(told));
+        assert_eq!(settings.get(name), Some(reported));
         if settings.check().is_ok() {
             // Every accepted value must convert to the runtime settings.
             settings.tunables();

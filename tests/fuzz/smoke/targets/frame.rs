@@ -103,20 +103,20 @@ pub fn peer_frame(data: &[u8]) {
     for frame in frames(&bytes, step, FrameReader::for_frames()) {
         match frame {
             Frame::Raft { cluster, message } => {
-                let told = read_back(&encode_message(cluster, message.clone()));
-                assert_eq!(told, Frame::Raft { cluster, message: message.clone() });
+                let reported = read_back(&encode_message(cluster, message.clone()));
+                assert_eq!(reported, Frame::Raft { cluster, message: message.clone() });
                 let members = members.get_or_insert_with(three_voters);
                 say_to_all(members, &message);
             }
             Frame::Compact { term, body } => {
                 let sent = Message { term, ..message(body.clone()) };
-                let told = read_back(&encode_direct(CLUSTER, sent.clone()));
-                assert_eq!(told, Frame::Compact { term, body });
+                let reported = read_back(&encode_direct(CLUSTER, sent.clone()));
+                assert_eq!(reported, Frame::Compact { term, body });
                 say_to_all(members.get_or_insert_with(three_voters), &sent);
             }
             Frame::Snapshot { cluster, message } => {
-                let told = read_back(&encode_snapshot(cluster, message.clone()));
-                assert_eq!(told, Frame::Snapshot { cluster, message });
+                let reported = read_back(&encode_snapshot(cluster, message.clone()));
+                assert_eq!(reported, Frame::Snapshot { cluster, message });
             }
             // A link would refuse these kinds here.
             Frame::Hello(..) | Frame::Refused(_) => {}
@@ -134,8 +134,8 @@ pub fn peer_frame(data: &[u8]) {
                 assert_eq!(read_back(&encode_usage(batch.clone())), Frame::Usage(batch));
             }
             Frame::Attachment(message) => {
-                let told = read_back(&encode_attachment(message.clone()));
-                assert_eq!(told, Frame::Attachment(message));
+                let reported = read_back(&encode_attachment(message.clone()));
+                assert_eq!(reported, Frame::Attachment(message));
             }
         }
     }

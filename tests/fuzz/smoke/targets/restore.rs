@@ -52,11 +52,11 @@ pub fn run(data: &[u8]) {
         return;
     }
     // An accepted value must round-trip through DUMP and RESTORE.
-    let told = call(&mut engine, &[b"DUMP", b"k"]);
+    let reported = call(&mut engine, &[b"DUMP", b"k"]);
     let mut second = Engine::new(7);
     second.begin_entry(1, 1_000);
-    assert_eq!(call(&mut second, &[b"RESTORE", b"k", b"0", bulk(&told)]), b"+OK\r\n");
-    assert_eq!(told, call(&mut second, &[b"DUMP", b"k"]));
+    assert_eq!(call(&mut second, &[b"RESTORE", b"k", b"0", bulk(&reported)]), b"+OK\r\n");
+    assert_eq!(reported, call(&mut second, &[b"DUMP", b"k"]));
     assert_snapshot_holds(&mut engine, 1);
 }
 
@@ -84,8 +84,8 @@ pub fn seeds() -> Vec<Vec<u8>> {
         call(&mut engine, &words);
         call(&mut engine, &[b"XGROUP", b"CREATE", b"k", b"g", b"0"]);
         call(&mut engine, &[b"XREADGROUP", b"GROUP", b"g", b"c", b"STREAMS", b"k", b">"]);
-        let told = call(&mut engine, &[b"DUMP", b"k"]);
-        let payload = bulk(&told);
+        let reported = call(&mut engine, &[b"DUMP", b"k"]);
+        let payload = bulk(&reported);
         seeds.push([&[0xff], payload].concat());
         seeds.push([&[0], &payload[..payload.len() - 10]].concat());
     }

@@ -49,8 +49,8 @@ pub fn run(data: &[u8]) {
 /// Reads the chunk as Raft state, if it is that. An accepted chunk must re-encode identically.
 fn consensus(chunk: &[u8]) -> bool {
     let Ok(state) = read_consensus(chunk) else { return false };
-    let told = write_consensus(&state);
-    assert_eq!(read_consensus(told.as_slice()), Ok(state));
+    let reported = write_consensus(&state);
+    assert_eq!(read_consensus(reported.as_slice()), Ok(state));
     true
 }
 

@@ -320,11 +320,11 @@ fn an_undo_log_changes_nothing_but_the_fate_of_a_transaction_over_its_budget() {
 fn a_command_that_is_not_marked_stays_within_its_growth_bound() {
     let mut engine = engine();
     for command in (0..8).flat_map(|seed| random_commands(seed, 2000)) {
-        let words: Vec<&[u8]> = command.iter().map(Vec::as_slice).collect();
+        let args: Vec<&[u8]> = command.iter().map(Vec::as_slice).collect();
         let before = engine.keyspace.memory();
-        run_words(&mut engine, Resp2, &words);
-        let fits = engine.keyspace.memory() <= before + growth_bound(&words[1..]);
-        assert!(fits || spec(lookup(words[0]).unwrap()).may_amplify(), "{command:?}");
+        run_words(&mut engine, Resp2, &args);
+        let fits = engine.keyspace.memory() <= before + growth_bound(&args[1..]);
+        assert!(fits || spec(lookup(args[0]).unwrap()).may_amplify(), "{command:?}");
     }
 }
 

@@ -54,7 +54,7 @@ impl Context<'_> {
         panic: Box<dyn Any + Send>,
     ) -> CommandError {
         let spec = spec(command.id);
-        let words: Vec<&[u8]> =
+        let args: Vec<&[u8]> =
             [spec.name.as_bytes()].into_iter().chain(command.arguments.iter().copied()).collect();
         self.keyspace.relist_open_key();
         let outcome = match self.entry.checkpoints.depth() {
@@ -67,7 +67,7 @@ impl Context<'_> {
         while self.entry.checkpoints.depth() > depth {
             self.roll_back();
         }
-        if spec.changes(&words) {
+        if spec.changes(&args) {
             self.entry.checkpoints.fail(Failure::Panic);
             self.count_panic_in_write();
         }
@@ -83,7 +83,7 @@ impl Context<'_> {
                 "caught a panic in {} '{}' at index {}: {}; {outcome}",
                 spec.name.to_uppercase(),
                 // Other arguments may be secrets.
-                shown(words.get(1).copied().unwrap_or_default()),
+                shown(args.get(1).copied().unwrap_or_default()),
                 self.keyspace.entry_index(),
                 shown(message.as_bytes()),
             ));

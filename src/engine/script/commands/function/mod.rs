@@ -25,8 +25,8 @@ fn fcall_ro(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 }
 
 /// An error that quotes one of the client's arguments.
-fn refused(what: &str, word: &[u8]) -> CommandError {
-    CommandError::Text(format!("ERR {what}{}", String::from_utf8_lossy(word)).into())
+fn refused(what: &str, arg: &[u8]) -> CommandError {
+    CommandError::Text(format!("ERR {what}{}", String::from_utf8_lossy(arg)).into())
 }
 
 fn load(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
@@ -62,15 +62,15 @@ fn flush(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 
 fn list(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let (mut pattern, mut with_code) = (None, false);
-    let mut words = arguments.iter();
-    while let Some(word) = words.next() {
-        if !with_code && is_word(word, "WITHCODE") {
+    let mut args = arguments.iter();
+    while let Some(arg) = args.next() {
+        if !with_code && is_word(arg, "WITHCODE") {
             with_code = true;
-        } else if pattern.is_none() && is_word(word, "LIBRARYNAME") {
+        } else if pattern.is_none() && is_word(arg, "LIBRARYNAME") {
             let missing = CommandError::text("ERR library name argument was not given");
-            pattern = Some(*words.next().ok_or(missing)?);
+            pattern = Some(*args.next().ok_or(missing)?);
         } else {
-            return Err(refused("Unknown argument ", word));
+            return Err(refused("Unknown argument ", arg));
         }
     }
     let fits = |library: &&Library| {

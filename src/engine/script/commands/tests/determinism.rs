@@ -95,8 +95,8 @@ fn the_order_of_next_does_not_depend_on_garbage_collection() {
     let argument = vec![b'x'; 6_000_000];
     let [kept, fresh] = ["", FRESH].map(|prefix| {
         let script = format!("{prefix}{script}");
-        let words: [&[u8]; 4] = [b"EVAL", script.as_bytes(), b"0", &argument];
-        run_words(&mut super::engine(), Protocol::Resp2, &words)
+        let args: [&[u8]; 4] = [b"EVAL", script.as_bytes(), b"0", &argument];
+        run_words(&mut super::engine(), Protocol::Resp2, &args)
     });
     assert!(kept.starts_with(b"$291\r\n"), "{}", kept.escape_ascii());
     assert_eq!(kept, fresh);

@@ -226,7 +226,7 @@ fn patterns_are_those_of_lua_as_far_as_the_stack_allows() {
 }
 
 #[test]
-fn time_stands_still() {
+fn time_is_frozen() {
     let mut engine = engine();
     let seconds = (START_MS / 1000).to_string();
     check_script(&mut engine, "return redis.call('TIME')[1]", &format!("$10\r\n{seconds}\r\n"));

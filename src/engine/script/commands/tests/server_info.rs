@@ -33,19 +33,19 @@ fn scripts_see_only_what_is_the_same_on_all_nodes() {
             ),
         ],
     );
-    let told = eval(&mut engine, "return redis.call('INFO')");
+    let reported = eval(&mut engine, "return redis.call('INFO')");
     for part in ["redis_version:8.8.0", "maxmemory_policy:noeviction", "role:master"] {
-        assert!(told.contains(part), "{part}: {told}");
+        assert!(reported.contains(part), "{part}: {reported}");
     }
-    assert!(told.ends_with("db0:keys=1,expires=0,avg_ttl=0\\r\\n\\r\\n"), "{told}");
+    assert!(reported.ends_with("db0:keys=1,expires=0,avg_ttl=0\\r\\n\\r\\n"), "{reported}");
 }
 
 #[test]
 fn level_1_rejects_server_information() {
     let mut engine = engine();
     engine.set_level(Level::FIRST);
-    let told = eval(&mut engine, "return redis.pcall('INFO').err");
-    assert!(told.contains("not allowed from script"), "{told}");
+    let reported = eval(&mut engine, "return redis.pcall('INFO').err");
+    assert!(reported.contains("not allowed from script"), "{reported}");
 }
 
 /// A node that joined from a snapshot has the same keys in a different table layout.

@@ -18,9 +18,8 @@ fn compare(scripts: &[&str]) {
     let mut engines = [engine(), without_allotment()];
     for script in scripts {
         for protocol in [Protocol::Resp2, Protocol::Resp3] {
-            let words: [&[u8]; 7] = [b"EVAL", script.as_bytes(), b"2", b"a", b"b \0", b"x", b"-7"];
-            let [kept, fresh] =
-                engines.each_mut().map(|engine| run_words(engine, protocol, &words));
+            let args: [&[u8]; 7] = [b"EVAL", script.as_bytes(), b"2", b"a", b"b \0", b"x", b"-7"];
+            let [kept, fresh] = engines.each_mut().map(|engine| run_words(engine, protocol, &args));
             let [kept, fresh] = [kept, fresh].map(|reply| reply.escape_ascii().to_string());
             assert_eq!(kept, fresh, "{script}");
         }
@@ -139,9 +138,9 @@ fn functions_of_libraries_are_as_good() {
         run_words(engine, Protocol::Resp2, &[b"FUNCTION", b"LOAD", library.as_bytes()]);
     }
     for name in ["add", "ADD", "adds", "fails", "registers", "sees", "add"] {
-        let words: [&[u8]; 5] = [b"FCALL", name.as_bytes(), b"1", b"k", b"x"];
+        let args: [&[u8]; 5] = [b"FCALL", name.as_bytes(), b"1", b"k", b"x"];
         let [kept, fresh] =
-            engines.each_mut().map(|engine| run_words(engine, Protocol::Resp2, &words));
+            engines.each_mut().map(|engine| run_words(engine, Protocol::Resp2, &args));
         let [kept, fresh] = [kept, fresh].map(|reply| reply.escape_ascii().to_string());
         assert_eq!(kept, fresh, "{name}");
     }

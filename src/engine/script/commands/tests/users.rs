@@ -116,8 +116,8 @@ fn a_restarted_script_gets_the_same_denials() {
     let script = "redis.call('incr', 'k') local told = redis.pcall('incr', 'x').err \
                   for i = 1, 400000 do end redis.pcall('incr', 'x') \
                   return {redis.call('incr', 'k'), told}";
-    let told = format!("*2|:2|${}|{NO_KEY}|", NO_KEY.len());
-    assert_eq!(of_user(&mut engine, "eval", script), told);
+    let reported = format!("*2|:2|${}|{NO_KEY}|", NO_KEY.len());
+    assert_eq!(of_user(&mut engine, "eval", script), reported);
     check(&mut engine, "EXISTS x", ":0\r\n");
 }
 

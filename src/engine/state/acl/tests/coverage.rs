@@ -186,7 +186,7 @@ fn content(engine: &mut Engine, database: u8, key: &[u8]) -> Vec<u8> {
 /// again, or one of its arguments becomes the name of an option.
 fn vary(line: &Line, other: &Line, rng: &mut Rng) -> Option<Line> {
     let options = |line: &Line| -> Vec<usize> {
-        let is_option = |word: &[u8]| word.len() > 1 && word.iter().all(u8::is_ascii_uppercase);
+        let is_option = |arg: &[u8]| arg.len() > 1 && arg.iter().all(u8::is_ascii_uppercase);
         (1..line.len()).filter(|at| is_option(&line[*at])).collect()
     };
     let from = *rng.pick(&options(other))?;

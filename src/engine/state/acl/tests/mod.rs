@@ -11,7 +11,7 @@ use crate::engine::command::lookup;
 
 /// Splits a line into arguments. A parenthesized part is one argument.
 fn words(line: &str) -> Vec<&[u8]> {
-    line.split(' ').filter(|word| !word.is_empty()).map(str::as_bytes).collect()
+    line.split(' ').filter(|arg| !arg.is_empty()).map(str::as_bytes).collect()
 }
 
 /// The ACL LIST text after the flags for a new user with these rules, or the error.
@@ -42,12 +42,12 @@ fn users_may_have_as_many_rules_as_fit_into_a_request() {
     let mut acl = Acl::default();
     for form in forms {
         let rules: Vec<String> = (0..COUNT).rev().map(form).collect();
-        let words: Vec<&[u8]> = rules.iter().map(String::as_bytes).collect();
-        acl.set_user(b"u", &[&[b"resetchannels".as_slice()], &words[..], &words[..]].concat())
+        let args: Vec<&[u8]> = rules.iter().map(String::as_bytes).collect();
+        acl.set_user(b"u", &[&[b"resetchannels".as_slice()], &args[..], &args[..]].concat())
             .unwrap();
         let kept = acl.get(b"u").unwrap().rules();
-        let kept: Vec<&Vec<u8>> = kept.iter().filter(|rule| rule[0] == words[0][0]).collect();
-        assert!(kept.iter().map(|rule| rule.as_slice()).eq(words));
+        let kept: Vec<&Vec<u8>> = kept.iter().filter(|rule| rule[0] == args[0][0]).collect();
+        assert!(kept.iter().map(|rule| rule.as_slice()).eq(args));
     }
 }
 
@@ -382,10 +382,10 @@ fn a_file_replaces_all_users_and_preserves_their_identity() {
 }
 
 fn any_rule() -> impl Strategy<Value = String> {
-    let words = "on|off|nopass|resetpass|>a|>b|<a|allkeys|resetkeys|~a*|~b|%R~a*|%W~b|%RW~*|%R~*|\
+    let args = "on|off|nopass|resetpass|>a|>b|<a|allkeys|resetkeys|~a*|~b|%R~a*|%W~b|%RW~*|%R~*|\
         %W~*|&c|&d*|&*|allchannels|resetchannels|+@all|-@all|allcommands|nocommands|reset|\
         clearselectors|sanitize-payload|skip-sanitize-payload";
-    let words: Vec<String> = words.split('|').map(str::to_owned).collect();
+    let args: Vec<String> = args.split('|').map(str::to_owned).collect();
     let commands = prop::sample::select(vec![
         "get",
         "set",
@@ -408,7 +408,7 @@ fn any_rule() -> impl Strategy<Value = String> {
         .prop_map(|(allows, what)| format!("{}{what}", if allows { '+' } else { '-' }));
     let first_arguments = prop::sample::select(vec!["+select|0", "+select|1", "+get|x"]);
     prop_oneof![
-        3 => prop::sample::select(words),
+        3 => prop::sample::select(args),
         4 => on_commands,
         1 => first_arguments.prop_map(str::to_owned),
     ]

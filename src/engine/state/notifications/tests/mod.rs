@@ -99,9 +99,9 @@ fn check_events(table: &str, classes: &str) {
             let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
             run_words_in(&mut engine, database, Protocol::Resp2, &words);
         }
-        let told = events(&mut engine);
-        if told != expected.trim() {
-            differences.push(format!("{line}\n  got      {told}\n  expected{expected}"));
+        let reported = events(&mut engine);
+        if reported != expected.trim() {
+            differences.push(format!("{line}\n  got      {reported}\n  expected{expected}"));
         }
     }
     assert!(differences.is_empty(), "{}", differences.join("\n"));
@@ -276,9 +276,9 @@ fn a_write_names_the_expired_fields_that_it_removes() {
 fn an_event_with_too_many_fields_disconnects_the_subscribers() {
     let mut engine = with_classes("hI");
     let key = vec![b'k'; PUBLISHED_BYTES_MAX / 64];
-    let mut words: Vec<&[u8]> = vec![b"HSET", &key];
-    words.resize(2 + 2 * 64, b"f");
-    assert_eq!(run_words_in(&mut engine, 0, Protocol::Resp2, &words), b":1\r\n");
+    let mut args: Vec<&[u8]> = vec![b"HSET", &key];
+    args.resize(2 + 2 * 64, b"f");
+    assert_eq!(run_words_in(&mut engine, 0, Protocol::Resp2, &args), b":1\r\n");
     assert!(engine.subscribers.take_published(0).unwrap().is_lost);
 }
 

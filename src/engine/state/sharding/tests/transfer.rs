@@ -218,20 +218,20 @@ end
 for i = 1, 100 do call('SET', 'other' .. i, ('v'):rep(8000)) end";
 
 /// Moves the keys of a command into one slot. Returns `None` if it has no keys.
-fn tagged(mut words: Vec<Vec<u8>>, tag: &str) -> Option<Vec<Vec<u8>>> {
-    let argv: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
+fn tagged(mut args: Vec<Vec<u8>>, tag: &str) -> Option<Vec<Vec<u8>>> {
+    let argv: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
     let mut keys = keys_of(spec(lookup(argv[0])?), &argv);
     keys.sort_unstable();
     keys.dedup();
-    keys.iter().for_each(|at| drop(words[*at].splice(..0, tag.bytes())));
-    (!keys.is_empty()).then_some(words)
+    keys.iter().for_each(|at| drop(args[*at].splice(..0, tag.bytes())));
+    (!keys.is_empty()).then_some(args)
 }
 
 /// Runs a command for a session of its own, so that it can block.
-fn run_for(engine: &mut Engine, session: u64, words: &[Vec<u8>]) {
-    let arguments: Vec<&[u8]> = words[1..].iter().map(Vec::as_slice).collect();
+fn run_for(engine: &mut Engine, session: u64, args: &[Vec<u8>]) {
+    let arguments: Vec<&[u8]> = args[1..].iter().map(Vec::as_slice).collect();
     let (mut batch, caller) = (Batch::default(), Caller { session, protocol: Protocol::Resp2 });
-    let id = lookup(&words[0]).unwrap();
+    let id = lookup(&args[0]).unwrap();
     match spec(id).awaits {
         Some(_) => batch.push_for(caller, id, 0, &arguments),
         None => batch.push(id, 0, &arguments),

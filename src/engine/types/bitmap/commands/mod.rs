@@ -289,30 +289,30 @@ enum Action {
 }
 
 impl Step {
-    fn parse_all(mut words: &[&[u8]]) -> Result<Vec<Self>> {
+    fn parse_all(mut args: &[&[u8]]) -> Result<Vec<Self>> {
         let mut overflow = Overflow::Wrap;
         let mut steps = Vec::new();
-        while let Some((word, rest)) = words.split_first() {
+        while let Some((arg, rest)) = args.split_first() {
             match rest {
-                [field, offset, rest @ ..] if is_word(word, "GET") => {
+                [field, offset, rest @ ..] if is_word(arg, "GET") => {
                     steps.push(Self::parse(field, offset, Action::Get)?);
-                    words = rest;
+                    args = rest;
                 }
                 [field, offset, number, rest @ ..]
-                    if is_word(word, "SET") || is_word(word, "INCRBY") =>
+                    if is_word(arg, "SET") || is_word(arg, "INCRBY") =>
                 {
                     let mut step = Self::parse(field, offset, Action::Get)?;
                     let number = integer(number)?;
-                    step.action = match is_word(word, "SET") {
+                    step.action = match is_word(arg, "SET") {
                         true => Action::Set(number, overflow),
                         false => Action::Add(number, overflow),
                     };
                     steps.push(step);
-                    words = rest;
+                    args = rest;
                 }
-                [kind, rest @ ..] if is_word(word, "OVERFLOW") => {
+                [kind, rest @ ..] if is_word(arg, "OVERFLOW") => {
                     overflow = parse_overflow(kind)?;
-                    words = rest;
+                    args = rest;
                 }
                 _ => return Err(CommandError::Syntax),
             }

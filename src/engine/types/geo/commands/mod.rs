@@ -62,27 +62,27 @@ fn write_point(reply: &mut Reply, point: Point, level: Level) {
 }
 
 fn geoadd(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    let (key, mut words) = (arguments[0], &arguments[1..]);
+    let (key, mut args) = (arguments[0], &arguments[1..]);
     let mut options = AddOptions::default();
-    while let Some((word, rest)) = words.split_first() {
-        if is_word(word, "NX") {
+    while let Some((arg, rest)) = args.split_first() {
+        if is_word(arg, "NX") {
             options.absent_only = true;
-        } else if is_word(word, "XX") {
+        } else if is_word(arg, "XX") {
             options.present_only = true;
-        } else if is_word(word, "CH") {
+        } else if is_word(arg, "CH") {
             options.count_changes = true;
         } else {
             break;
         }
-        words = rest;
+        args = rest;
     }
-    let is_complete = !words.is_empty() && words.len().is_multiple_of(3);
+    let is_complete = !args.is_empty() && args.len().is_multiple_of(3);
     if !is_complete || options.absent_only && options.present_only {
         return Err(CommandError::Syntax);
     }
-    let members = words
+    let members = args
         .chunks_exact(3)
-        .map(|words| Ok((words[2], point(words[0], words[1])?.score())))
+        .map(|args| Ok((args[2], point(args[0], args[1])?.score())))
         .collect::<Result<SmallVec<[_; 4]>>>()?;
     add_scored(context, key, options, members.into_iter())
 }

@@ -122,11 +122,11 @@ fn rectangle(width: &[u8], height: &[u8], name: &[u8]) -> Result<(Shape, f64)> {
 }
 
 /// Parses a number of vertices and their positions. Also returns the remaining arguments.
-fn polygon<'a, 'b>(count: &[u8], words: &'a [&'b [u8]]) -> Result<(Polygon, &'a [&'b [u8]])> {
+fn polygon<'a, 'b>(count: &[u8], args: &'a [&'b [u8]]) -> Result<(Polygon, &'a [&'b [u8]])> {
     let count = parse_integer(count).and_then(|count| i32::try_from(count).ok());
     let count = count.ok_or(CommandError::text("ERR invalid number of vertices"))?;
     let count = usize::try_from(count).ok().filter(|count| *count >= 3);
-    let split = count.and_then(|count| words.split_at_checked(2 * count));
+    let split = count.and_then(|count| args.split_at_checked(2 * count));
     let too_few = CommandError::text("ERR GEOSEARCH BYPOLYGON must have at least 3 vertices");
     let (positions, rest) = split.ok_or(too_few)?;
     let vertices = positions.chunks_exact(2).map(|pair| point(pair[0], pair[1]));
@@ -165,17 +165,12 @@ impl<'a> Request<'a> {
         }
     }
 
-    fn parse(
-        mut self,
-        form: Form,
-        set: Option<&SortedSet>,
-        mut words: &[&'a [u8]],
-    ) -> Result<Self> {
-        while let Some((word, rest)) = words.split_first() {
-            let word = word.to_ascii_lowercase();
-            words = match (word.as_slice(), rest) {
+    fn parse(mut self, form: Form, set: Option<&SortedSet>, mut args: &[&'a [u8]]) -> Result<Self> {
+        while let Some((arg, rest)) = args.split_first() {
+            let arg = arg.to_ascii_lowercase();
+            args = match (arg.as_slice(), rest) {
                 (b"withdist" | b"withhash" | b"withcoord" | b"any" | b"asc" | b"desc", _) => {
-                    self.set(&word);
+                    self.set(&arg);
                     rest
                 }
                 (b"count", [count, rest @ ..]) => {
@@ -188,7 +183,7 @@ impl<'a> Request<'a> {
                 }
                 (b"store" | b"storedist", [target, rest @ ..]) if form == Form::Radius => {
                     self.target = Some(target);
-                    self.stores_distance = word == b"storedist";
+                    self.stores_distance = arg == b"storedist";
                     rest
                 }
                 (b"storedist", _) if form == Form::SearchStore => {
@@ -205,8 +200,8 @@ impl<'a> Request<'a> {
                     self.polygon = Some(polygon);
                     rest
                 }
-                (word, rest) if form.is_search() && self.polygon.is_none() => {
-                    self.parse_area(set, word, rest)?
+                (arg, rest) if form.is_search() && self.polygon.is_none() => {
+                    self.parse_area(set, arg, rest)?
                 }
                 _ => return Err(CommandError::Syntax),
             };
@@ -219,14 +214,14 @@ impl<'a> Request<'a> {
     fn parse_area<'b>(
         &mut self,
         set: Option<&SortedSet>,
-        word: &[u8],
+        arg: &[u8],
         rest: &'b [&'a [u8]],
     ) -> Result<&'b [&'a [u8]]> {
         let by_place = matches!(self.center, Some(Center::Place(_)));
         let by_member = matches!(self.center, Some(Center::Member(_)));
         let by_circle = matches!(self.shape, Some((Shape::Circle(_), _)));
         let by_rectangle = matches!(self.shape, Some((Shape::Rectangle(..), _)));
-        Ok(match (word, rest) {
+        Ok(match (arg, rest) {
             (b"frommember", [member, rest @ ..]) if !by_place => {
                 self.center = Some(place_of(set, member)?);
                 rest
@@ -247,9 +242,9 @@ impl<'a> Request<'a> {
         })
     }
 
-    /// Precondition: `word` is an option without arguments, in lower case.
-    fn set(&mut self, word: &[u8]) {
-        match word {
+    /// Precondition: `arg` is an option without arguments, in lower case.
+    fn set(&mut self, arg: &[u8]) {
+        match arg {
             b"withdist" => self.with_distance = true,
             b"withhash" => self.with_hash = true,
             b"withcoord" => self.with_point = true,
@@ -441,11 +436,11 @@ fn by_options(
     context: &mut Context<'_>,
     source: &[u8],
     target: Option<&[u8]>,
-    words: &[&[u8]],
+    args: &[&[u8]],
 ) -> Result {
     let form = if target.is_some() { Form::SearchStore } else { Form::Search };
     let set = context.keyspace.read::<SortedSet>(context.database, source)?;
-    let request = Request::new(None, None, target, context.level).parse(form, set, words)?;
+    let request = Request::new(None, None, target, context.level).parse(form, set, args)?;
     let allowance = Allowance::new(context, &context.request.work);
     let stored = request.run(form, set, allowance, context.reply)?;
     keep(context, stored, "geosearchstore")

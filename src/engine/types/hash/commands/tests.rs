@@ -229,13 +229,11 @@ fn a_large_hash_is_scanned_part_by_part() {
     loop {
         let line = format!("HSCAN h {cursor} COUNT 20");
         let reply = String::from_utf8(run_line(&mut engine, Protocol::Resp2, &line)).unwrap();
-        let words: Vec<&str> =
-            reply.split("\r\n").filter(|word| !word.starts_with(['*', '$'])).collect();
-        seen.extend(
-            words[1..].iter().filter(|word| word.starts_with("field")).map(|w| w.to_string()),
-        );
+        let args: Vec<&str> =
+            reply.split("\r\n").filter(|arg| !arg.starts_with(['*', '$'])).collect();
+        seen.extend(args[1..].iter().filter(|arg| arg.starts_with("field")).map(|w| w.to_string()));
         calls += 1;
-        cursor = words[0].to_owned();
+        cursor = args[0].to_owned();
         if cursor == "0" {
             break;
         }

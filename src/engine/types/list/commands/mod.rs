@@ -430,14 +430,14 @@ pub(super) struct MultiPop<'a, 'b> {
 }
 
 impl<'a, 'b> MultiPop<'a, 'b> {
-    /// `words` starts with the key count.
-    pub(super) fn parse(words: &'a [&'b [u8]]) -> Result<Self> {
-        let key_count = parse_count(words[0], 1, "ERR numkeys should be greater than 0")?;
-        let words = &words[1..];
-        if key_count >= words.len() {
+    /// `args` starts with the key count.
+    pub(super) fn parse(args: &'a [&'b [u8]]) -> Result<Self> {
+        let key_count = parse_count(args[0], 1, "ERR numkeys should be greater than 0")?;
+        let args = &args[1..];
+        if key_count >= args.len() {
             return Err(CommandError::Syntax);
         }
-        let (keys, options) = words.split_at(key_count);
+        let (keys, options) = args.split_at(key_count);
         let end = parse_end(options[0])?;
         let count = match options[1..] {
             [] => 1,

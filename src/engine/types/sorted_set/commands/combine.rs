@@ -138,21 +138,21 @@ fn source<'a>(
 fn inputs<'a, 'b, 'c>(
     keyspace: &'a Keyspace,
     database: u8,
-    words: &'b [&'c [u8]],
+    args: &'b [&'c [u8]],
     command: &'static str,
     room: &mut Room,
 ) -> Result<(Inputs<'a>, &'b [&'c [u8]]), CommandError> {
-    let key_count = integer(words[0])?;
+    let key_count = integer(args[0])?;
     if key_count < 1 {
         let text = format!("ERR at least 1 input key is needed for '{command}' command");
         return Err(CommandError::Text(text.into()));
     }
-    let words = &words[1..];
+    let args = &args[1..];
     let key_count = usize::try_from(key_count).unwrap_or(usize::MAX);
-    if key_count > words.len() {
+    if key_count > args.len() {
         return Err(CommandError::Syntax);
     }
-    let (keys, options) = words.split_at(key_count);
+    let (keys, options) = args.split_at(key_count);
     let mut known = BTreeMap::new();
     let inputs = keys
         .iter()
@@ -186,15 +186,15 @@ impl Options {
     fn parse(
         self,
         inputs: &mut Inputs<'_>,
-        words: &[&[u8]],
+        args: &[&[u8]],
     ) -> Result<(Aggregate, Scores), CommandError> {
         let takes_weights = self.operation != Operation::Difference;
         let (mut aggregate, mut scores) = (Aggregate::Sum, Scores::Hidden);
         let mut counts = false;
-        let mut rest = words;
-        while let Some((word, after)) = rest.split_first() {
+        let mut rest = args;
+        while let Some((arg, after)) = rest.split_first() {
             rest = after;
-            match word.to_ascii_lowercase().as_slice() {
+            match arg.to_ascii_lowercase().as_slice() {
                 b"weights" if takes_weights && after.len() >= inputs.len() => {
                     let (weights, after) = after.split_at(inputs.len());
                     rest = after;
@@ -320,9 +320,9 @@ fn answer(
     command: &'static str,
 ) -> Result<(), CommandError> {
     let room = &mut context.room();
-    let (mut inputs, words) = inputs(context.keyspace, context.database, arguments, command, room)?;
+    let (mut inputs, args) = inputs(context.keyspace, context.database, arguments, command, room)?;
     let options = Options { operation, takes_with_scores: true, level: context.level };
-    let (aggregate, scores) = options.parse(&mut inputs, words)?;
+    let (aggregate, scores) = options.parse(&mut inputs, args)?;
     let combined = combine(&mut inputs, operation, aggregate, room, &context.request.work)?;
     write_members(context.reply, combined.into_iter(), scores);
     Ok(())
@@ -334,11 +334,11 @@ fn answer_store(
     operation: Operation,
     command: &'static str,
 ) -> Result<(), CommandError> {
-    let (target, words) = (arguments[0], &arguments[1..]);
+    let (target, args) = (arguments[0], &arguments[1..]);
     let room = &mut context.room();
-    let (mut inputs, words) = inputs(context.keyspace, context.database, words, command, room)?;
+    let (mut inputs, args) = inputs(context.keyspace, context.database, args, command, room)?;
     let options = Options { operation, takes_with_scores: false, level: context.level };
-    let (aggregate, _) = options.parse(&mut inputs, words)?;
+    let (aggregate, _) = options.parse(&mut inputs, args)?;
     let combined = combine(&mut inputs, operation, aggregate, room, &context.request.work)?;
     let stored = collect(combined.into_iter(), *room)?;
     drop(inputs);
@@ -384,10 +384,10 @@ pub(super) fn zintercard(
     arguments: &[&[u8]],
 ) -> Result<(), CommandError> {
     let room = &mut context.room();
-    let (mut inputs, words) =
+    let (mut inputs, args) =
         inputs(context.keyspace, context.database, arguments, "zintercard", room)?;
     let mut limit = usize::MAX;
-    let mut pairs = words.chunks_exact(2);
+    let mut pairs = args.chunks_exact(2);
     for pair in &mut pairs {
         if !pair[0].eq_ignore_ascii_case(b"limit") {
             return Err(CommandError::Syntax);

@@ -59,8 +59,8 @@ fn add(
     arguments: &[&[u8]],
     options: AddOptions,
 ) -> Result<(), CommandError> {
-    let (key, words) = (arguments[0], &arguments[1..]);
-    let (options, pairs) = options.parse(words)?;
+    let (key, args) = (arguments[0], &arguments[1..]);
+    let (options, pairs) = options.parse(args)?;
     let mut scores = SmallVec::<[f64; 4]>::new();
     for pair in pairs.chunks_exact(2) {
         scores.push(float(pair[0])?);
@@ -122,17 +122,17 @@ impl AddOptions {
     /// Parses the options, and returns them with the score-member pairs that follow.
     fn parse<'a, 'b>(
         mut self,
-        words: &'a [&'b [u8]],
+        args: &'a [&'b [u8]],
     ) -> Result<(Self, &'a [&'b [u8]]), CommandError> {
-        let mut pairs = words;
-        while let Some((word, rest)) = pairs.split_first() {
+        let mut pairs = args;
+        while let Some((arg, rest)) = pairs.split_first() {
             let option = match () {
-                () if is_word(word, "NX") => &mut self.absent_only,
-                () if is_word(word, "XX") => &mut self.present_only,
-                () if is_word(word, "GT") => &mut self.greater_only,
-                () if is_word(word, "LT") => &mut self.less_only,
-                () if is_word(word, "CH") => &mut self.count_changes,
-                () if is_word(word, "INCR") => &mut self.increment,
+                () if is_word(arg, "NX") => &mut self.absent_only,
+                () if is_word(arg, "XX") => &mut self.present_only,
+                () if is_word(arg, "GT") => &mut self.greater_only,
+                () if is_word(arg, "LT") => &mut self.less_only,
+                () if is_word(arg, "CH") => &mut self.count_changes,
+                () if is_word(arg, "INCR") => &mut self.increment,
                 () => break,
             };
             *option = true;

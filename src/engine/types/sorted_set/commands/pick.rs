@@ -125,26 +125,26 @@ struct MultiPop<'a, 'b> {
 }
 
 impl<'a, 'b> MultiPop<'a, 'b> {
-    /// `words` starts with the key count.
-    fn parse(words: &'a [&'b [u8]]) -> Result<Self, CommandError> {
+    /// `args` starts with the key count.
+    fn parse(args: &'a [&'b [u8]]) -> Result<Self, CommandError> {
         let positive = |text: &[u8], error: &'static str| {
             parse_integer(text)
                 .and_then(|number| usize::try_from(number).ok())
                 .filter(|&number| number > 0)
                 .ok_or(CommandError::text(error))
         };
-        let key_count = positive(words[0], "ERR numkeys should be greater than 0")?;
-        let words = &words[1..];
-        if key_count >= words.len() {
+        let key_count = positive(args[0], "ERR numkeys should be greater than 0")?;
+        let args = &args[1..];
+        if key_count >= args.len() {
             return Err(CommandError::Syntax);
         }
-        let (keys, words) = words.split_at(key_count);
-        let end = match words[0].to_ascii_lowercase().as_slice() {
+        let (keys, args) = args.split_at(key_count);
+        let end = match args[0].to_ascii_lowercase().as_slice() {
             b"min" => End::Min,
             b"max" => End::Max,
             _ => return Err(CommandError::Syntax),
         };
-        let count = match &words[1..] {
+        let count = match &args[1..] {
             [] => 1,
             [word, count, rest @ ..] if word.eq_ignore_ascii_case(b"count") => {
                 let count = positive(count, "ERR count should be greater than 0")?;

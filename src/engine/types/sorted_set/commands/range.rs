@@ -65,15 +65,15 @@ impl Preset {
         Self { by: Some(by), direction: Some(direction), takes_with_scores: true }
     }
 
-    /// `words` holds the two ends of the range, followed by the options.
-    fn parse<'a>(self, words: &[&'a [u8]]) -> Result<Request<'a>, CommandError> {
+    /// `args` holds the two ends of the range, followed by the options.
+    fn parse<'a>(self, args: &[&'a [u8]]) -> Result<Request<'a>, CommandError> {
         let (mut by, mut direction) = (self.by, self.direction);
         let mut scores = Scores::Hidden;
         let (mut offset, mut limit) = (0, -1);
-        let mut options = &words[2..];
-        while let Some((word, rest)) = options.split_first() {
+        let mut options = &args[2..];
+        while let Some((arg, rest)) = options.split_first() {
             options = rest;
-            match word.to_ascii_lowercase().as_slice() {
+            match arg.to_ascii_lowercase().as_slice() {
                 b"withscores" if self.takes_with_scores => scores = Scores::Shown,
                 b"limit" if rest.len() >= 2 => {
                     (offset, limit) = (integer(rest[0])?, integer(rest[1])?);
@@ -100,8 +100,8 @@ impl Preset {
         }
         // A reversed score or member range gives its maximum first. A reversed rank range does not.
         let (min, max) = match direction {
-            Direction::Reverse if by != By::Rank => (words[1], words[0]),
-            _ => (words[0], words[1]),
+            Direction::Reverse if by != By::Rank => (args[1], args[0]),
+            _ => (args[0], args[1]),
         };
         let span = match by {
             By::Rank => Span::Rank(integer(min)?, integer(max)?),

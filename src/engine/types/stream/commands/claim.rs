@@ -25,12 +25,12 @@ struct Options<'a, 'b> {
 }
 
 impl<'a, 'b> Options<'a, 'b> {
-    /// `words` starts with the minimum idle time.
-    fn parse(words: &'a [&'b [u8]], now_ms: Millis) -> Result<Self> {
-        let min_idle_ms = number(words[0], "ERR Invalid min-idle-time argument for XCLAIM")?;
-        let words = &words[1..];
-        let id_count = words.iter().take_while(|word| parse_id(word, 0).is_ok()).count();
-        let (ids, mut rest) = words.split_at(id_count);
+    /// `args` starts with the minimum idle time.
+    fn parse(args: &'a [&'b [u8]], now_ms: Millis) -> Result<Self> {
+        let min_idle_ms = number(args[0], "ERR Invalid min-idle-time argument for XCLAIM")?;
+        let args = &args[1..];
+        let id_count = args.iter().take_while(|arg| parse_id(arg, 0).is_ok()).count();
+        let (ids, mut rest) = args.split_at(id_count);
         let mut options = Self {
             min_idle_ms,
             ids,
@@ -40,36 +40,36 @@ impl<'a, 'b> Options<'a, 'b> {
             just_id: false,
             last_id: StreamId::MIN,
         };
-        while let Some((word, tail)) = rest.split_first() {
+        while let Some((arg, tail)) = rest.split_first() {
             rest = tail;
-            if is_word(word, "FORCE") {
+            if is_word(arg, "FORCE") {
                 options.force = true;
-            } else if is_word(word, "JUSTID") {
+            } else if is_word(arg, "JUSTID") {
                 options.just_id = true;
             } else if let Some((value, tail)) = tail.split_first() {
-                options.set(word, value, now_ms)?;
+                options.set(arg, value, now_ms)?;
                 rest = tail;
             } else {
-                return Err(unrecognized(word));
+                return Err(unrecognized(arg));
             }
         }
         Ok(options)
     }
 
     /// Sets an option that has a value.
-    fn set(&mut self, word: &[u8], value: &[u8], now_ms: Millis) -> Result {
-        if is_word(word, "IDLE") {
+    fn set(&mut self, arg: &[u8], value: &[u8], now_ms: Millis) -> Result {
+        if is_word(arg, "IDLE") {
             let idle = number(value, "ERR Invalid IDLE option argument for XCLAIM")?;
             self.at_ms = Some((now_ms as i64).saturating_sub(idle));
-        } else if is_word(word, "TIME") {
+        } else if is_word(arg, "TIME") {
             self.at_ms = Some(number(value, "ERR Invalid TIME option argument for XCLAIM")?);
-        } else if is_word(word, "RETRYCOUNT") {
+        } else if is_word(arg, "RETRYCOUNT") {
             let count = number(value, "ERR Invalid RETRYCOUNT option argument for XCLAIM")?;
             self.retry_count = u64::try_from(count).ok();
-        } else if is_word(word, "LASTID") {
+        } else if is_word(arg, "LASTID") {
             self.last_id = parse_id(value, 0)?;
         } else {
-            return Err(unrecognized(word));
+            return Err(unrecognized(arg));
         }
         Ok(())
     }
@@ -83,24 +83,24 @@ impl<'a, 'b> Options<'a, 'b> {
 }
 
 /// Parses an integer, failing with `error`.
-fn number(word: &[u8], error: &'static str) -> Result<i64> {
-    integer(word).map_err(|_| CommandError::text(error))
+fn number(arg: &[u8], error: &'static str) -> Result<i64> {
+    integer(arg).map_err(|_| CommandError::text(error))
 }
 
 /// Parses the argument of CLAIM, the minimum idle time.
-pub(super) fn idle_of_reader(word: &[u8], of_group: bool) -> Result<Millis> {
+pub(super) fn idle_of_reader(arg: &[u8], of_group: bool) -> Result<Millis> {
     if !of_group {
         return Err(CommandError::text(
             "ERR The CLAIM option is only supported by XREADGROUP. You called XREAD instead.",
         ));
     }
-    let idle_ms = number(word, "ERR min-idle-time is not an integer or out of range")?;
+    let idle_ms = number(arg, "ERR min-idle-time is not an integer or out of range")?;
     let error = CommandError::text("ERR min-idle-time must be a positive integer");
     Millis::try_from(idle_ms).map_err(|_| error)
 }
 
-fn unrecognized(word: &[u8]) -> CommandError {
-    let text = format!("ERR Unrecognized XCLAIM option '{}'", String::from_utf8_lossy(word));
+fn unrecognized(arg: &[u8]) -> CommandError {
+    let text = format!("ERR Unrecognized XCLAIM option '{}'", String::from_utf8_lossy(arg));
     CommandError::Text(text.into())
 }
 
@@ -129,7 +129,7 @@ pub(super) fn xclaim(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     drain::admit(context, [key, name, arguments[2]], 0, false)?;
     drain::admit_forced(context, [key, name], || {
         let options = Options::parse(&arguments[3..], now_ms).ok().filter(|it| it.force)?;
-        options.ids.iter().map(|word| parse_id(word, 0).ok()).collect()
+        options.ids.iter().map(|arg| parse_id(arg, 0).ok()).collect()
     })?;
     let stream = context.keyspace.change_quietly::<Stream>(context.database, key)?;
     let found = stream.and_then(|Stream { log, groups, .. }| Some((log, groups.get_mut(name)?)));
@@ -142,7 +142,7 @@ pub(super) fn xclaim(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let (consumer, is_new) = group.see_consumer(arguments[2], now_ms);
     let header = context.reply.defer();
     let mut written = 0;
-    for id in options.ids.iter().map_while(|word| parse_id(word, 0).ok()) {
+    for id in options.ids.iter().map_while(|arg| parse_id(arg, 0).ok()) {
         let Some(entry) = log.get(id) else {
             group.acknowledge(id);
             continue;
@@ -192,15 +192,15 @@ const AUTOCLAIM_ATTEMPTS_PER_COUNT: usize = 10;
 const AUTOCLAIM_COUNT_MAX: i64 = i64::MAX / 16;
 
 impl Search {
-    fn parse(words: &[&[u8]]) -> Result<Self> {
-        let min_idle_ms = number(words[0], "ERR Invalid min-idle-time argument for XAUTOCLAIM")?;
-        let start = parse_start(words[1])?;
+    fn parse(args: &[&[u8]]) -> Result<Self> {
+        let min_idle_ms = number(args[0], "ERR Invalid min-idle-time argument for XAUTOCLAIM")?;
+        let start = parse_start(args[1])?;
         let mut search =
             Self { min_idle_ms, start, count: AUTOCLAIM_COUNT_DEFAULT, just_id: false };
-        let mut rest = &words[2..];
-        while let Some((word, tail)) = rest.split_first() {
+        let mut rest = &args[2..];
+        while let Some((arg, tail)) = rest.split_first() {
             rest = match tail {
-                [count, tail @ ..] if is_word(word, "COUNT") => {
+                [count, tail @ ..] if is_word(arg, "COUNT") => {
                     let count = number(count, "ERR COUNT must be > 0")?;
                     if !(1..=AUTOCLAIM_COUNT_MAX).contains(&count) {
                         return Err(CommandError::text("ERR COUNT must be > 0"));
@@ -208,7 +208,7 @@ impl Search {
                     search.count = usize::try_from(count).unwrap_or(usize::MAX);
                     tail
                 }
-                _ if is_word(word, "JUSTID") => {
+                _ if is_word(arg, "JUSTID") => {
                     search.just_id = true;
                     tail
                 }

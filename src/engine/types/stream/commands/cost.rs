@@ -17,8 +17,8 @@ fn stream<'a>(context: &'a Context<'_>, key: &[u8]) -> Option<&'a Stream> {
 
 /// Whether the command may have to look up each entry in all groups.
 #[inline]
-fn follows_references(words: &[&[u8]]) -> bool {
-    words.iter().any(|word| References::parse(word).is_some_and(|it| it != References::Kept))
+fn follows_references(args: &[&[u8]]) -> bool {
+    args.iter().any(|arg| References::parse(arg).is_some_and(|it| it != References::Kept))
 }
 
 fn steps_per_entry(stream: &Stream) -> u64 {
@@ -27,8 +27,8 @@ fn steps_per_entry(stream: &Stream) -> u64 {
 
 /// XADD and XTRIM with DELREF or ACKED. The estimate runs the same search as the command, up to the
 /// work limit.
-pub fn trim(context: &Context<'_>, words: &[&[u8]]) -> u64 {
-    let (key, options) = (words[0], &words[1..]);
+pub fn trim(context: &Context<'_>, args: &[&[u8]]) -> u64 {
+    let (key, options) = (args[0], &args[1..]);
     if !follows_references(options) {
         return 0;
     }
@@ -56,18 +56,18 @@ pub fn trim(context: &Context<'_>, words: &[&[u8]]) -> u64 {
 }
 
 /// XDELEX and XACKDEL. The latter looks up its group again for each id.
-pub fn delete(context: &Context<'_>, words: &[&[u8]]) -> u64 {
-    let stream = follows_references(&words[1..]).then(|| stream(context, words[0])).flatten();
-    let per_id = stream.map_or(0, steps_per_entry) + steps_of_bytes(words[1].len()) / 8;
-    per_id.saturating_mul(words.len() as u64 - 3)
+pub fn delete(context: &Context<'_>, args: &[&[u8]]) -> u64 {
+    let stream = follows_references(&args[1..]).then(|| stream(context, args[0])).flatten();
+    let per_id = stream.map_or(0, steps_per_entry) + steps_of_bytes(args[1].len()) / 8;
+    per_id.saturating_mul(args.len() as u64 - 3)
 }
 
 /// XREADGROUP with CLAIM may rescan all pending entries for each occurrence of a key.
-pub fn claim(context: &Context<'_>, words: &[&[u8]]) -> u64 {
-    if !words.iter().any(|word| is_word(word, "CLAIM")) {
+pub fn claim(context: &Context<'_>, args: &[&[u8]]) -> u64 {
+    if !args.iter().any(|arg| is_word(arg, "CLAIM")) {
         return 0;
     }
-    let Some((name, keys)) = super::read::group_and_keys(words, context.level) else { return 0 };
+    let Some((name, keys)) = super::read::group_and_keys(args, context.level) else { return 0 };
     let mut seen = BTreeSet::new();
     let repeated = keys.iter().filter(|key| !seen.insert(**key));
     let groups = repeated.filter_map(|key| stream(context, key)?.groups.get(name));
@@ -75,11 +75,11 @@ pub fn claim(context: &Context<'_>, words: &[&[u8]]) -> u64 {
 }
 
 /// XINFO counts the producers of a stream, and the consumers of its groups.
-pub fn info(context: &Context<'_>, words: &[&[u8]]) -> u64 {
-    let Some(stream) = words.get(1).and_then(|key| stream(context, key)) else { return 0 };
-    if is_word(words[0], "GROUPS") {
+pub fn info(context: &Context<'_>, args: &[&[u8]]) -> u64 {
+    let Some(stream) = args.get(1).and_then(|key| stream(context, key)) else { return 0 };
+    if is_word(args[0], "GROUPS") {
         return stream.groups.values().map(|group| group.all_consumers().len() as u64 / 8).sum();
     }
-    let producers = stream.producers.as_ref().filter(|_| is_word(words[0], "STREAM"));
+    let producers = stream.producers.as_ref().filter(|_| is_word(args[0], "STREAM"));
     producers.map_or(0, |producers| steps_of_bytes(producers.bytes()))
 }

@@ -22,11 +22,11 @@ pub(super) enum References {
 }
 
 impl References {
-    pub fn parse(word: &[u8]) -> Option<Self> {
+    pub fn parse(arg: &[u8]) -> Option<Self> {
         match () {
-            () if is_word(word, "KEEPREF") => Some(Self::Kept),
-            () if is_word(word, "DELREF") => Some(Self::Removed),
-            () if is_word(word, "ACKED") => Some(Self::Awaited),
+            () if is_word(arg, "KEEPREF") => Some(Self::Kept),
+            () if is_word(arg, "DELREF") => Some(Self::Removed),
+            () if is_word(arg, "ACKED") => Some(Self::Awaited),
             () => None,
         }
     }
@@ -42,21 +42,21 @@ enum Outcome {
 }
 
 /// Parses the ids to delete and the reference option.
-fn parse<'a, 'b>(mut words: &'a [&'b [u8]]) -> Result<(&'a [&'b [u8]], References)> {
+fn parse<'a, 'b>(mut args: &'a [&'b [u8]]) -> Result<(&'a [&'b [u8]], References)> {
     let (mut ids, mut references) = (None, None);
-    while let [word, rest @ ..] = words {
-        words = rest;
-        if references.is_none() && References::parse(word).is_some() {
-            references = References::parse(word);
-        } else if let [count, rest @ ..] = words
-            && is_word(word, "IDS")
+    while let [arg, rest @ ..] = args {
+        args = rest;
+        if references.is_none() && References::parse(arg).is_some() {
+            references = References::parse(arg);
+        } else if let [count, rest @ ..] = args
+            && is_word(arg, "IDS")
         {
             let errors = [
                 "ERR Number of IDs must be a positive integer",
                 "ERR The `numids` parameter must match the number of arguments",
             ];
             let (these, rest) = split_ids(count, rest, errors)?;
-            (ids, words) = (Some(these), rest);
+            (ids, args) = (Some(these), rest);
         } else {
             return Err(CommandError::Syntax);
         }
@@ -86,8 +86,8 @@ fn checked_first<'a>(context: &'a Context<'_>, key: &[u8]) -> Result<Option<&'a 
 
 pub(super) fn xdelex(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     checked_first(context, arguments[0])?;
-    let (words, references) = parse(&arguments[1..])?;
-    delete_all(context, arguments[0], words, |stream, id| {
+    let (args, references) = parse(&arguments[1..])?;
+    delete_all(context, arguments[0], args, |stream, id| {
         let outcome = delete(stream, id, references);
         (outcome, outcome == Outcome::Deleted)
     })
@@ -96,11 +96,11 @@ pub(super) fn xdelex(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 pub(super) fn xackdel(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let stream = checked_first(context, arguments[0])?;
     let lacks_group = stream.is_some_and(|stream| !stream.groups.contains_key(arguments[1]));
-    let (words, references) = parse(&arguments[2..])?;
+    let (args, references) = parse(&arguments[2..])?;
     if lacks_group {
-        return none_deleted(context, words);
+        return none_deleted(context, args);
     }
-    delete_all(context, arguments[0], words, |stream, id| {
+    delete_all(context, arguments[0], args, |stream, id| {
         let group = stream.groups.get_mut(arguments[1]);
         if !group.is_some_and(|group| group.acknowledge(id)) {
             return (Outcome::Absent, false);
@@ -125,12 +125,12 @@ fn none_deleted(context: &mut Context<'_>, ids: &[&[u8]]) -> Result {
 fn delete_all(
     context: &mut Context<'_>,
     key: &[u8],
-    words: &[&[u8]],
+    args: &[&[u8]],
     mut delete: impl FnMut(&mut Stream, StreamId) -> (Outcome, bool),
 ) -> Result {
     let stream = context.keyspace.change_quietly::<Stream>(context.database, key)?;
-    let Some(stream) = stream else { return none_deleted(context, words) };
-    let ids = words.iter().map(|word| parse_id(word, 0)).collect::<Result<Vec<StreamId>>>()?;
+    let Some(stream) = stream else { return none_deleted(context, args) };
+    let ids = args.iter().map(|arg| parse_id(arg, 0)).collect::<Result<Vec<StreamId>>>()?;
     context.reply.array(ids.len());
     let mut has_deleted = false;
     for id in ids {

@@ -23,16 +23,16 @@ struct Options {
 }
 
 impl Options {
-    fn parse(words: &[&[u8]], subcommand: &str) -> Result<Self> {
+    fn parse(args: &[&[u8]], subcommand: &str) -> Result<Self> {
         let mut options = Self::default();
-        let mut rest = words;
-        while let Some((word, tail)) = rest.split_first() {
+        let mut rest = args;
+        while let Some((arg, tail)) = rest.split_first() {
             rest = match tail {
-                _ if is_word(word, "MKSTREAM") && subcommand == "CREATE" => {
+                _ if is_word(arg, "MKSTREAM") && subcommand == "CREATE" => {
                     options.mkstream = true;
                     tail
                 }
-                [count, tail @ ..] if is_word(word, "ENTRIESREAD") => {
+                [count, tail @ ..] if is_word(arg, "ENTRIESREAD") => {
                     options.entries_read = match integer(count)? {
                         -1 => None,
                         count => Some(u64::try_from(count).map_err(|_| {
@@ -66,9 +66,9 @@ fn stream_of<'a>(context: &'a mut Context<'_>, key: &[u8]) -> Result<&'a mut Str
 }
 
 /// The group that a subcommand is about.
-fn group_of<'a>(context: &'a mut Context<'_>, words: &[&[u8]]) -> Result<&'a mut Group> {
-    let stream = stream_of(context, words[0])?;
-    stream.groups.get_mut(words[1]).ok_or_else(|| no_such_group(words[0], words[1]))
+fn group_of<'a>(context: &'a mut Context<'_>, args: &[&[u8]]) -> Result<&'a mut Group> {
+    let stream = stream_of(context, args[0])?;
+    stream.groups.get_mut(args[1]).ok_or_else(|| no_such_group(args[0], args[1]))
 }
 
 pub(super) fn create(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
@@ -207,14 +207,14 @@ struct Filter<'a> {
 
 impl<'a> Filter<'a> {
     /// Returns `None` for the summary form.
-    fn parse(words: &[&'a [u8]]) -> Result<Option<Self>> {
-        if words.is_empty() {
+    fn parse(args: &[&'a [u8]]) -> Result<Option<Self>> {
+        if args.is_empty() {
             return Ok(None);
         }
-        if words.len() < 3 || words.len() > 6 {
+        if args.len() < 3 || args.len() > 6 {
             return Err(CommandError::Syntax);
         }
-        let (idle_ms, rest) = match words {
+        let (idle_ms, rest) = match args {
             [word, idle, rest @ ..] if is_word(word, "IDLE") => {
                 let idle_ms = integer(idle)?;
                 if rest.len() < 3 {
@@ -222,7 +222,7 @@ impl<'a> Filter<'a> {
                 }
                 (idle_ms, rest)
             }
-            _ => (0, words),
+            _ => (0, args),
         };
         let count = usize::try_from(integer(rest[2])?).unwrap_or(0);
         let (start, end) = (parse_start(rest[0])?, parse_end(rest[1])?);

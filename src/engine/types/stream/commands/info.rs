@@ -22,8 +22,8 @@ fn stream_of<'a>(keyspace: &'a Keyspace, database: u8, key: &[u8]) -> Result<&'a
 }
 
 /// How many entries of each kind to show, or `None` without FULL.
-fn full_count(words: &[&[u8]]) -> Result<Option<usize>> {
-    match words {
+fn full_count(args: &[&[u8]]) -> Result<Option<usize>> {
+    match args {
         [] => Ok(None),
         [full] if is_word(full, "FULL") => Ok(Some(FULL_COUNT_DEFAULT)),
         [full, count, number] if is_word(full, "FULL") && is_word(count, "COUNT") => {

@@ -79,16 +79,16 @@ struct Options {
 }
 
 impl Options {
-    /// Parses the option at the start of `words` and returns the remaining arguments, or `None` if
+    /// Parses the option at the start of `args` and returns the remaining arguments, or `None` if
     /// there is no option.
     fn take<'a, 'b>(
         &mut self,
-        words: &'a [&'b [u8]],
+        args: &'a [&'b [u8]],
         level: Level,
     ) -> Result<Option<&'a [&'b [u8]]>> {
-        let Some((word, rest)) = words.split_first() else { return Ok(None) };
+        let Some((arg, rest)) = args.split_first() else { return Ok(None) };
         if level >= Level::SECOND_RELEASE
-            && let Some(references) = References::parse(word)
+            && let Some(references) = References::parse(arg)
         {
             return match self.references.replace(references) {
                 None => Ok(Some(rest)),
@@ -97,7 +97,7 @@ impl Options {
                 Some(_) => Err(CommandError::Syntax),
             };
         }
-        match (word.to_ascii_lowercase().as_slice(), rest) {
+        match (arg.to_ascii_lowercase().as_slice(), rest) {
             (option @ (b"maxlen" | b"minid"), [_, ..]) => {
                 if self.threshold.is_some() {
                     return Err(CommandError::text(
@@ -152,13 +152,13 @@ impl Options {
 }
 
 impl NewId {
-    fn parse(word: &[u8]) -> Result<Self> {
-        if word == b"*" {
+    fn parse(arg: &[u8]) -> Result<Self> {
+        if arg == b"*" {
             return Ok(Self::Clock);
         }
-        match word.strip_suffix(b"-*") {
+        match arg.strip_suffix(b"-*") {
             Some(ms) => parse_number(ms).map(Self::InMillisecond).ok_or(INVALID_ID),
-            None => parse_id(word, 0).map(Self::Exact),
+            None => parse_id(arg, 0).map(Self::Exact),
         }
     }
 
@@ -183,8 +183,8 @@ impl NewId {
     }
 }
 
-fn max_len(word: &[u8]) -> Result<usize> {
-    usize::try_from(integer(word)?)
+fn max_len(arg: &[u8]) -> Result<usize> {
+    usize::try_from(integer(arg)?)
         .map_err(|_| CommandError::text("ERR The MAXLEN argument must be >= 0."))
 }
 
@@ -203,8 +203,8 @@ fn split_ids<'a, 'b>(
 }
 
 /// Parses an id, using `seq` if the sequence number is omitted.
-fn parse_id(word: &[u8], seq: u64) -> Result<StreamId> {
-    let mut parts = word.splitn(2, |&byte| byte == b'-');
+fn parse_id(arg: &[u8], seq: u64) -> Result<StreamId> {
+    let mut parts = arg.splitn(2, |&byte| byte == b'-');
     let ms = parts.next().and_then(parse_number).ok_or(INVALID_ID)?;
     let seq = match parts.next() {
         Some(seq) => parse_number(seq).ok_or(INVALID_ID)?,
@@ -215,29 +215,29 @@ fn parse_id(word: &[u8], seq: u64) -> Result<StreamId> {
 
 /// Parses one part of an id. Unlike other integers, it may have leading whitespace, a `+` or
 /// leading zeros.
-fn parse_number(word: &[u8]) -> Option<u64> {
-    std::str::from_utf8(word.trim_ascii_start()).ok()?.parse().ok()
+fn parse_number(arg: &[u8]) -> Option<u64> {
+    std::str::from_utf8(arg.trim_ascii_start()).ok()?.parse().ok()
 }
 
-fn parse_start(word: &[u8]) -> Result<StreamId> {
-    match word {
+fn parse_start(arg: &[u8]) -> Result<StreamId> {
+    match arg {
         b"-" => Ok(StreamId::MIN),
         b"+" => Ok(StreamId::MAX),
         [b'(', id @ ..] => parse_id(id, 0)?
             .next()
             .ok_or(CommandError::text("ERR invalid start ID for the interval")),
-        _ => parse_id(word, 0),
+        _ => parse_id(arg, 0),
     }
 }
 
-fn parse_end(word: &[u8]) -> Result<StreamId> {
-    match word {
+fn parse_end(arg: &[u8]) -> Result<StreamId> {
+    match arg {
         b"-" => Ok(StreamId::MIN),
         b"+" => Ok(StreamId::MAX),
         [b'(', id @ ..] => parse_id(id, u64::MAX)?
             .previous()
             .ok_or(CommandError::text("ERR invalid end ID for the interval")),
-        _ => parse_id(word, u64::MAX),
+        _ => parse_id(arg, u64::MAX),
     }
 }
 
@@ -305,22 +305,22 @@ struct Addition<'a, 'b> {
 }
 
 impl<'a, 'b> Addition<'a, 'b> {
-    fn parse(mut words: &'a [&'b [u8]], level: Level, is_imported: bool) -> Result<Self> {
+    fn parse(mut args: &'a [&'b [u8]], level: Level, is_imported: bool) -> Result<Self> {
         let (mut options, mut label) = (Options::default(), None);
         let id = loop {
-            let Some((word, rest)) = words.split_first() else { break None };
-            if let Some(rest) = options.take(words, level)? {
-                words = rest;
+            let Some((arg, rest)) = args.split_first() else { break None };
+            if let Some(rest) = options.take(args, level)? {
+                args = rest;
             } else if level >= Level::SECOND_RELEASE
-                && let Some(rest) = Label::take(&mut label, words)?
+                && let Some(rest) = Label::take(&mut label, args)?
             {
-                words = rest;
-            } else if word.eq_ignore_ascii_case(b"nomkstream") {
+                args = rest;
+            } else if arg.eq_ignore_ascii_case(b"nomkstream") {
                 options.existing_only = true;
-                words = rest;
+                args = rest;
             } else {
-                words = rest;
-                break Some(NewId::parse(word)?);
+                args = rest;
+                break Some(NewId::parse(arg)?);
             }
         };
         // An import source has already checked that the entry is new, and supplies its id.
@@ -330,7 +330,7 @@ impl<'a, 'b> Addition<'a, 'b> {
             return Err(producer::ID_GIVEN);
         }
         let trim = options.trim()?;
-        let fields = words;
+        let fields = args;
         let id = match id {
             Some(id) if !fields.is_empty() && fields.len().is_multiple_of(2) => id,
             _ => return Err(CommandError::Arity("xadd".into())),
@@ -390,10 +390,10 @@ fn xadd(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 
 impl Trim {
     /// Parses the arguments of XTRIM after the key.
-    fn parse(mut words: &[&[u8]], level: Level) -> Result<Self> {
+    fn parse(mut args: &[&[u8]], level: Level) -> Result<Self> {
         let mut options = Options::default();
-        while !words.is_empty() {
-            words = options.take(words, level)?.ok_or(CommandError::Syntax)?;
+        while !args.is_empty() {
+            args = options.take(args, level)?.ok_or(CommandError::Syntax)?;
         }
         options.trim()?.ok_or(CommandError::text(
             "ERR syntax error, XTRIM must be called with a trimming strategy",
@@ -417,12 +417,12 @@ fn xtrim(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 }
 
 fn xdel(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    let (key, words) = (arguments[0], &arguments[1..]);
+    let (key, args) = (arguments[0], &arguments[1..]);
     let Some(stream) = context.keyspace.change_quietly::<Stream>(context.database, key)? else {
         context.reply.integer(0);
         return Ok(());
     };
-    let ids = words.iter().map(|word| parse_id(word, 0)).collect::<Result<Vec<StreamId>>>()?;
+    let ids = args.iter().map(|arg| parse_id(arg, 0)).collect::<Result<Vec<StreamId>>>()?;
     let removed = ids.into_iter().filter(|&id| stream.log.remove(id)).count();
     if removed > 0 {
         context.keyspace.tell(context.database, key);
@@ -509,9 +509,9 @@ fn xrevrange(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 }
 
 /// Parses COUNT. A number below 1 selects no entries.
-fn count_option(words: &[&[u8]]) -> Result<usize> {
+fn count_option(args: &[&[u8]]) -> Result<usize> {
     let mut count = usize::MAX;
-    let mut pairs = words.chunks_exact(2);
+    let mut pairs = args.chunks_exact(2);
     for pair in &mut pairs {
         if !pair[0].eq_ignore_ascii_case(b"count") {
             return Err(CommandError::Syntax);

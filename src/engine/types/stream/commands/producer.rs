@@ -27,12 +27,12 @@ pub(super) const ID_GIVEN: CommandError =
     CommandError::text("ERR syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs");
 
 impl<'b> Label<'b> {
-    /// Parses IDMP or IDMPAUTO at the start of `words`. Returns `None` if neither is there.
+    /// Parses IDMP or IDMPAUTO at the start of `args`. Returns `None` if neither is there.
     pub fn take<'a>(
         label: &mut Option<Self>,
-        words: &'a [&'b [u8]],
+        args: &'a [&'b [u8]],
     ) -> Result<Option<&'a [&'b [u8]]>> {
-        let (read, rest) = match words {
+        let (read, rest) = match args {
             [word, producer, rest @ ..] if is_word(word, "IDMPAUTO") => {
                 let error = "ERR syntax error, IDMPAUTO requires a non-empty producer ID";
                 (Self { producer: not_empty(producer, error)?, name: None }, rest)
@@ -98,13 +98,13 @@ fn content_hash_of_level_3(fields: &[&[u8]]) -> [u8; 16] {
     fields.as_chunks::<2>().0.iter().map(of_pair).fold(0, u128::wrapping_add).to_le_bytes()
 }
 
-fn not_empty<'a>(word: &'a [u8], error: &'static str) -> Result<&'a [u8]> {
-    if word.is_empty() { Err(CommandError::text(error)) } else { Ok(word) }
+fn not_empty<'a>(arg: &'a [u8], error: &'static str) -> Result<&'a [u8]> {
+    if arg.is_empty() { Err(CommandError::text(error)) } else { Ok(arg) }
 }
 
 /// Parses a limit, which must be at least 1.
-fn limit(word: &[u8], name: &str, max: u64, unit: &str) -> Result<u64> {
-    let value = u64::try_from(integer(word)?).ok().filter(|value| (1..=max).contains(value));
+fn limit(arg: &[u8], name: &str, max: u64, unit: &str) -> Result<u64> {
+    let value = u64::try_from(integer(arg)?).ok().filter(|value| (1..=max).contains(value));
     value.ok_or_else(|| {
         CommandError::Text(format!("ERR {name} must be between 1 and {max} {unit}").into())
     })
@@ -124,14 +124,14 @@ pub(super) fn xcfgset(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result 
     };
     let (mut seconds, mut names) = (None, None);
     let mut rest = &arguments[1..];
-    while let [word, tail @ ..] = rest {
+    while let [arg, tail @ ..] = rest {
         rest = match tail {
-            [value, tail @ ..] if is_word(word, "IDMP-DURATION") => {
+            [value, tail @ ..] if is_word(arg, "IDMP-DURATION") => {
                 once(seconds, "IDMP-DURATION")?;
                 seconds = Some(limit(value, "IDMP-DURATION", Limits::SECONDS_MAX, "seconds")?);
                 tail
             }
-            [value, tail @ ..] if is_word(word, "IDMP-MAXSIZE") => {
+            [value, tail @ ..] if is_word(arg, "IDMP-MAXSIZE") => {
                 once(names, "IDMP-MAXSIZE")?;
                 names = Some(limit(value, "IDMP-MAXSIZE", Limits::NAMES_MAX, "entries")?);
                 tail

@@ -48,7 +48,7 @@ enum Start {
 }
 
 impl<'a, 'b> Request<'a, 'b> {
-    fn parse(words: &'a [&'b [u8]], of_group: bool, level: Level) -> Result<Self> {
+    fn parse(args: &'a [&'b [u8]], of_group: bool, level: Level) -> Result<Self> {
         let mut request = Self {
             reader: None,
             count: 0,
@@ -58,26 +58,26 @@ impl<'a, 'b> Request<'a, 'b> {
             keys: &[],
             ids: &[],
         };
-        let mut rest = words;
-        while let Some((word, tail)) = rest.split_first() {
+        let mut rest = args;
+        while let Some((arg, tail)) = rest.split_first() {
             rest = match tail {
-                [millis, tail @ ..] if is_word(word, "BLOCK") => {
+                [millis, tail @ ..] if is_word(arg, "BLOCK") => {
                     deadline_of_millis(millis, 0)?;
                     request.block = Some(millis);
                     tail
                 }
-                [count, tail @ ..] if is_word(word, "COUNT") => {
+                [count, tail @ ..] if is_word(arg, "COUNT") => {
                     request.count = usize::try_from(integer(count)?).unwrap_or(0);
                     tail
                 }
-                [_, ..] if is_word(word, "STREAMS") => {
+                [_, ..] if is_word(arg, "STREAMS") => {
                     if !tail.len().is_multiple_of(2) {
                         return Err(unbalanced(of_group, level));
                     }
                     (request.keys, request.ids) = tail.split_at(tail.len() / 2);
                     break;
                 }
-                [group, consumer, tail @ ..] if is_word(word, "GROUP") => {
+                [group, consumer, tail @ ..] if is_word(arg, "GROUP") => {
                     if !of_group {
                         return Err(CommandError::text(
                             "ERR The GROUP option is only supported by XREADGROUP. You called \
@@ -87,7 +87,7 @@ impl<'a, 'b> Request<'a, 'b> {
                     request.reader = Some((group, consumer));
                     tail
                 }
-                _ if is_word(word, "NOACK") => {
+                _ if is_word(arg, "NOACK") => {
                     if !of_group {
                         return Err(CommandError::text(
                             "ERR The NOACK option is only supported by XREADGROUP. You called \
@@ -97,7 +97,7 @@ impl<'a, 'b> Request<'a, 'b> {
                     request.noack = true;
                     tail
                 }
-                [idle, tail @ ..] if is_word(word, "CLAIM") && level >= Level::SECOND_RELEASE => {
+                [idle, tail @ ..] if is_word(arg, "CLAIM") && level >= Level::SECOND_RELEASE => {
                     request.claim_ms = Some(claim::idle_of_reader(idle, of_group)?);
                     tail
                 }
@@ -230,7 +230,7 @@ impl<'a, 'b> Request<'a, 'b> {
     fn wait(
         &self,
         context: &mut Context<'_>,
-        words: &[&[u8]],
+        args: &[&[u8]],
         streams: &[(&[u8], Start)],
         until_ms: Option<Millis>,
     ) -> Result<bool> {
@@ -249,21 +249,21 @@ impl<'a, 'b> Request<'a, 'b> {
             Start::Last => b"+".to_vec(),
         });
         let ids: Vec<Vec<u8>> = ids.collect();
-        let options = &words[..words.len() - ids.len()];
-        let words = options.iter().copied().chain(ids.iter().map(Vec::as_slice));
+        let options = &args[..args.len() - ids.len()];
+        let args = options.iter().copied().chain(ids.iter().map(Vec::as_slice));
         let end = end_ms.to_string();
         let until = self.claim_ms.map(|_| [UNTIL, end.as_bytes()]);
-        let words: Vec<&[u8]> = until.into_iter().flatten().chain(words).collect();
-        context.wait_for(self.keys, next_try_ms, &words)
+        let args: Vec<&[u8]> = until.into_iter().flatten().chain(args).collect();
+        context.wait_for(self.keys, next_try_ms, &args)
     }
 }
 
 /// The group and the keys of XREADGROUP, if its arguments are valid.
 pub(super) fn group_and_keys<'a, 'b>(
-    words: &'a [&'b [u8]],
+    args: &'a [&'b [u8]],
     level: Level,
 ) -> Option<(&'b [u8], &'a [&'b [u8]])> {
-    let request = Request::parse(words, true, level).ok()?;
+    let request = Request::parse(args, true, level).ok()?;
     Some((request.reader?.0, request.keys))
 }
 

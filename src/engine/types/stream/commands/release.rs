@@ -29,19 +29,19 @@ struct Request {
 }
 
 impl Request {
-    /// `words` starts with the mode.
-    fn parse(words: &[&[u8]]) -> Result<Self> {
-        let mode = match words[0] {
-            word if is_word(word, "SILENT") => Mode::Silent,
-            word if is_word(word, "FAIL") => Mode::Fail,
-            word if is_word(word, "FATAL") => Mode::Fatal,
+    /// `args` starts with the mode.
+    fn parse(args: &[&[u8]]) -> Result<Self> {
+        let mode = match args[0] {
+            arg if is_word(arg, "SILENT") => Mode::Silent,
+            arg if is_word(arg, "FAIL") => Mode::Fail,
+            arg if is_word(arg, "FATAL") => Mode::Fatal,
             _ => return Err(CommandError::text("ERR mode must be SILENT, FAIL, or FATAL")),
         };
         let (mut ids, mut retry_count, mut force) = (None, None, false);
-        let mut rest = &words[1..];
-        while let Some((word, tail)) = rest.split_first() {
+        let mut rest = &args[1..];
+        while let Some((arg, tail)) = rest.split_first() {
             rest = match tail {
-                [count, tail @ ..] if is_word(word, "IDS") => {
+                [count, tail @ ..] if is_word(arg, "IDS") => {
                     let errors = [
                         "ERR numids must be a positive integer",
                         "ERR number of IDs doesn't match numids",
@@ -50,19 +50,19 @@ impl Request {
                     ids = Some(these);
                     tail
                 }
-                [count, tail @ ..] if is_word(word, "RETRYCOUNT") => {
+                [count, tail @ ..] if is_word(arg, "RETRYCOUNT") => {
                     let count = u64::try_from(integer(count)?);
                     retry_count = Some(count.map_err(|_| {
                         CommandError::text("ERR Invalid RETRYCOUNT value, must be >= 0")
                     })?);
                     tail
                 }
-                _ if is_word(word, "FORCE") => {
+                _ if is_word(arg, "FORCE") => {
                     force = true;
                     tail
                 }
                 _ => {
-                    let shown = String::from_utf8_lossy(word);
+                    let shown = String::from_utf8_lossy(arg);
                     let text = format!("ERR Unrecognized XNACK option '{shown}'");
                     return Err(CommandError::Text(text.into()));
                 }

@@ -14,7 +14,7 @@ pub fn read(context: &Context<'_>, key: &[u8]) -> u64 {
 }
 
 pub fn comparison(context: &Context<'_>, arguments: &[&[u8]]) -> u64 {
-    let is_of_digest = |word: &&[u8]| is_word(word, "IFDEQ") || is_word(word, "IFDNE");
+    let is_of_digest = |arg: &&[u8]| is_word(arg, "IFDEQ") || is_word(arg, "IFDNE");
     if arguments[1..].iter().any(is_of_digest) { read(context, arguments[0]) } else { 0 }
 }
 
@@ -75,10 +75,10 @@ pub fn floats(context: &Context<'_>, arguments: &[&[u8]]) -> u64 {
 }
 
 pub fn increx(context: &Context<'_>, arguments: &[&[u8]]) -> u64 {
-    if !arguments[1..].iter().any(|word| is_word(word, "BYFLOAT")) {
+    if !arguments[1..].iter().any(|arg| is_word(arg, "BYFLOAT")) {
         return 0;
     }
-    floats(context, arguments) + sum(arguments[1..].iter().map(|word| float(word)))
+    floats(context, arguments) + sum(arguments[1..].iter().map(|arg| float(arg)))
 }
 
 pub fn lcs(context: &Context<'_>, arguments: &[&[u8]]) -> u64 {

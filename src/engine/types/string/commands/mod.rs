@@ -175,10 +175,8 @@ fn set(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 
 /// SET's key. Its value is read only with GET or a comparison option.
 fn keys_of_set(argv: &[&[u8]]) -> Vec<(usize, KeyAccess)> {
-    let reads = argv
-        .iter()
-        .skip(3)
-        .any(|word| is_word(word, "GET") || Comparison::parse(word, b"").is_some());
+    let reads =
+        argv.iter().skip(3).any(|arg| is_word(arg, "GET") || Comparison::parse(arg, b"").is_some());
     vec![(1, if reads { access::READ_UPDATE } else { access::OVERWRITE })]
 }
 
@@ -258,10 +256,10 @@ type Time<'a> = (TimeForm, &'a [u8]);
 
 /// Parses GETEX's options, returning the last expiry option and whether PERSIST was given. An
 /// option may be repeated, but not combined with another.
-fn getex_options<'a>(mut words: &[&'a [u8]]) -> Result<(Option<Time<'a>>, bool)> {
+fn getex_options<'a>(mut args: &[&'a [u8]]) -> Result<(Option<Time<'a>>, bool)> {
     let (mut time, mut persists) = (None, false);
     loop {
-        words = match words {
+        args = match args {
             [] => return Ok((time, persists)),
             [option, rest @ ..] if time.is_none() && is_word(option, "PERSIST") => {
                 persists = true;

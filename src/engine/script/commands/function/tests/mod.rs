@@ -101,8 +101,8 @@ fn a_library_that_takes_too_much_is_not_loaded() {
         assert_eq!(more, "-ERR There is no room for the library m\\r\\n");
     }
     let again = "#!lua name=l0\nredis.register_function('g0', function() return 2 end)";
-    let words: [&[u8]; 4] = [b"FUNCTION", b"LOAD", b"REPLACE", again.as_bytes()];
-    assert_eq!(run_words(&mut engine, Protocol::Resp2, &words), b"$2\r\nl0\r\n");
+    let args: [&[u8]; 4] = [b"FUNCTION", b"LOAD", b"REPLACE", again.as_bytes()];
+    assert_eq!(run_words(&mut engine, Protocol::Resp2, &args), b"$2\r\nl0\r\n");
     check(&mut engine, "FCALL f0 0", "-ERR Function not found\r\n");
     check(&mut engine, "FCALL g0 0", ":2\r\n");
 }

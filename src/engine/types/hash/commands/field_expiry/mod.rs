@@ -85,12 +85,12 @@ pub(in crate::engine) enum Condition {
 }
 
 impl Condition {
-    pub fn parse(word: &[u8]) -> Option<Self> {
+    pub fn parse(arg: &[u8]) -> Option<Self> {
         match () {
-            () if is_word(word, "NX") => Some(Self::IfNone),
-            () if is_word(word, "XX") => Some(Self::IfAny),
-            () if is_word(word, "GT") => Some(Self::IfLater),
-            () if is_word(word, "LT") => Some(Self::IfEarlier),
+            () if is_word(arg, "NX") => Some(Self::IfNone),
+            () if is_word(arg, "XX") => Some(Self::IfAny),
+            () if is_word(arg, "GT") => Some(Self::IfLater),
+            () if is_word(arg, "LT") => Some(Self::IfEarlier),
             () => None,
         }
     }

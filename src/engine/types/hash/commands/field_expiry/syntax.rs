@@ -23,12 +23,12 @@ const INVALID_COUNT: CommandError = CommandError::text("ERR invalid number of fi
 
 /// Parses `FIELDS <count> field ...`, or the same for members, with nothing before or after it.
 pub(super) fn names<'a, 'b, K: Family>(
-    words: Words<'a, 'b>,
+    args: Words<'a, 'b>,
     command: &'static str,
     bad_count: CommandError,
 ) -> Result<Words<'a, 'b>> {
-    let [word, rest @ ..] = words else { return Err(CommandError::Arity(command.into())) };
-    if !is_word(word, K::KEYWORD) {
+    let [arg, rest @ ..] = args else { return Err(CommandError::Arity(command.into())) };
+    if !is_word(arg, K::KEYWORD) {
         return Err(K::NO_KEYWORD);
     }
     let [count, fields @ ..] = rest else { return Err(CommandError::Arity(command.into())) };
@@ -53,14 +53,14 @@ impl List {
     /// returns the rest, or `None` if it does not know the option.
     pub(in crate::engine) fn among<'a, 'b, K: Family>(
         self,
-        mut words: Words<'a, 'b>,
+        mut args: Words<'a, 'b>,
         mut option: impl FnMut(Words<'a, 'b>) -> Result<Option<Words<'a, 'b>>>,
     ) -> Result<Words<'a, 'b>> {
         let error = |text: String| CommandError::Text(text.into());
         let mut list = None;
-        while let [word, rest @ ..] = words {
-            if !is_word(word, K::KEYWORD) {
-                words = option(words)?.ok_or_else(|| unknown_argument(word))?;
+        while let [arg, rest @ ..] = args {
+            if !is_word(arg, K::KEYWORD) {
+                args = option(args)?.ok_or_else(|| unknown_argument(arg))?;
                 continue;
             }
             if list.is_some() {
@@ -70,19 +70,19 @@ impl List {
             let Some((count, rest)) = split else { return Err(self.truncated.1) };
             let Some(count) = positive_count(count) else { return Err(self.bad_count) };
             let (listed, rest) = rest.split_at_checked(count * self.width).ok_or(TOO_FEW)?;
-            (list, words) = (Some(listed), rest);
+            (list, args) = (Some(listed), rest);
         }
         list.ok_or_else(|| error(format!("ERR missing {} argument", K::KEYWORD)))
     }
 }
 
-fn positive_count(word: &[u8]) -> Option<usize> {
-    let count = parse_integer(word).filter(|count| (1..=i32::MAX.into()).contains(count))?;
+fn positive_count(arg: &[u8]) -> Option<usize> {
+    let count = parse_integer(arg).filter(|count| (1..=i32::MAX.into()).contains(count))?;
     usize::try_from(count).ok()
 }
 
-fn unknown_argument(word: &[u8]) -> CommandError {
-    CommandError::Text(format!("ERR unknown argument: {}", String::from_utf8_lossy(word)).into())
+fn unknown_argument(arg: &[u8]) -> CommandError {
+    CommandError::Text(format!("ERR unknown argument: {}", String::from_utf8_lossy(arg)).into())
 }
 
 /// Parses a field's deadline, which must be between 0 and [`FIELD_DEADLINE_MAX_MS`].
@@ -107,18 +107,18 @@ pub fn deadline(
 }
 
 impl TtlEffect {
-    /// Parses the TTL option at the start of `words`, if there is one, into `effect`. Returns the
+    /// Parses the TTL option at the start of `args`, if there is one, into `effect`. Returns the
     /// remaining arguments. `bare` is the command's option without a time: KEEPTTL or PERSIST.
     pub fn parse<'a, 'b>(
         effect: &mut Option<Self>,
-        words: Words<'a, 'b>,
+        args: Words<'a, 'b>,
         bare: (&str, Self),
         context: &Context<'_>,
         command: &'static str,
     ) -> Result<Option<Words<'a, 'b>>> {
-        let [word, rest @ ..] = words else { return Ok(None) };
-        let (form, name) = (TimeForm::of_option(word), bare.0);
-        if form.is_none() && !is_word(word, name) {
+        let [arg, rest @ ..] = args else { return Ok(None) };
+        let (form, name) = (TimeForm::of_option(arg), bare.0);
+        if form.is_none() && !is_word(arg, name) {
             return Ok(None);
         }
         if effect.replace(bare.1).is_some() {
@@ -140,23 +140,23 @@ const PERSIST: (&str, TtlEffect) = ("PERSIST", TtlEffect::Clear);
 
 /// Parses what follows the time in HEXPIRE and its variants.
 pub(super) fn expire<'a, 'b>(
-    words: Words<'a, 'b>,
+    args: Words<'a, 'b>,
     context: &Context<'_>,
     command: &'static str,
 ) -> Result<(Condition, Words<'a, 'b>)> {
     let bad_count = CommandError::text("ERR Parameter `numFields` should be greater than 0");
     let (mut condition, mut has_several) = (None, false);
-    let mut option = |words: Words<'a, 'b>| {
-        let new = Condition::parse(words[0])?;
+    let mut option = |args: Words<'a, 'b>| {
+        let new = Condition::parse(args[0])?;
         has_several |= condition.replace(new).is_some_and(|old| old != new);
-        Some(&words[1..])
+        Some(&args[1..])
     };
     let fields = if context.level.has(Feature::Redis8) {
         let text = "ERR FIELDS requires at least numfields and one field argument";
         let list = List { width: 1, bad_count, truncated: (2, CommandError::text(text)) };
-        list.among::<Hash>(words, |words| Ok(option(words)))?
+        list.among::<Hash>(args, |args| Ok(option(args)))?
     } else {
-        names::<Hash>(option(words).unwrap_or(words), command, bad_count)?
+        names::<Hash>(option(args).unwrap_or(args), command, bad_count)?
     };
     if has_several {
         return Err(SEVERAL_CONDITIONS);
@@ -166,16 +166,16 @@ pub(super) fn expire<'a, 'b>(
 
 /// Parses what follows the key in HGETEX.
 pub(super) fn hgetex<'a, 'b>(
-    words: Words<'a, 'b>,
+    args: Words<'a, 'b>,
     context: &Context<'_>,
 ) -> Result<(TtlEffect, Words<'a, 'b>)> {
     let mut effect = None;
-    let mut option = |words| TtlEffect::parse(&mut effect, words, PERSIST, context, "hgetex");
+    let mut option = |args| TtlEffect::parse(&mut effect, args, PERSIST, context, "hgetex");
     let fields = if context.level.has(Feature::Redis8) {
         let truncated = (1, CommandError::Arity("hgetex".into()));
-        List { width: 1, bad_count: INVALID_COUNT, truncated }.among::<Hash>(words, option)?
+        List { width: 1, bad_count: INVALID_COUNT, truncated }.among::<Hash>(args, option)?
     } else {
-        names::<Hash>(option(words)?.unwrap_or(words), "hgetex", Hash::COUNT_NOT_POSITIVE)?
+        names::<Hash>(option(args)?.unwrap_or(args), "hgetex", Hash::COUNT_NOT_POSITIVE)?
     };
     Ok((effect.unwrap_or(TtlEffect::Keep), fields))
 }
@@ -189,13 +189,13 @@ pub(super) struct SetOptions {
 }
 
 impl SetOptions {
-    /// Parses the option at the start of `words`, which is not empty.
+    /// Parses the option at the start of `args`, which is not empty.
     fn take<'a, 'b>(
         &mut self,
-        words: Words<'a, 'b>,
+        args: Words<'a, 'b>,
         context: &Context<'_>,
     ) -> Result<Option<Words<'a, 'b>>> {
-        let condition = |none: &str, all: &str| match words[0] {
+        let condition = |none: &str, all: &str| match args[0] {
             word if is_word(word, none) => Some(SetCondition::IfNone),
             word if is_word(word, all) => Some(SetCondition::IfAll),
             _ => None,
@@ -214,15 +214,15 @@ impl SetOptions {
             }
             self.of_key = new;
         } else {
-            return TtlEffect::parse(&mut self.effect, words, KEEPTTL, context, "hsetex");
+            return TtlEffect::parse(&mut self.effect, args, KEEPTTL, context, "hsetex");
         }
-        Ok(Some(&words[1..]))
+        Ok(Some(&args[1..]))
     }
 }
 
 /// Parses what follows the key in HSETEX. Also returns the alternating fields and values.
 pub(super) fn hsetex<'a, 'b>(
-    mut words: Words<'a, 'b>,
+    mut args: Words<'a, 'b>,
     context: &Context<'_>,
 ) -> Result<(SetOptions, Words<'a, 'b>)> {
     let arity = CommandError::Arity("hsetex".into());
@@ -230,13 +230,13 @@ pub(super) fn hsetex<'a, 'b>(
     let mut options = SetOptions { effect: None, of_key: always, of_fields: always };
     if context.level.has(Feature::Redis8) {
         let list = List { width: 2, bad_count: INVALID_COUNT, truncated: (1, arity) };
-        let pairs = list.among::<Hash>(words, |words| options.take(words, context))?;
+        let pairs = list.among::<Hash>(args, |args| options.take(args, context))?;
         return Ok((options, pairs));
     }
-    while let Some(word) = words.first().filter(|word| !is_word(word, Hash::KEYWORD)) {
-        words = options.take(words, context)?.ok_or_else(|| unknown_argument(word))?;
+    while let Some(arg) = args.first().filter(|arg| !is_word(arg, Hash::KEYWORD)) {
+        args = options.take(args, context)?.ok_or_else(|| unknown_argument(arg))?;
     }
-    match words {
+    match args {
         [_, count, pairs @ ..]
             if !pairs.is_empty()
                 && positive_count(count).ok_or(INVALID_COUNT)? * 2 == pairs.len() =>

@@ -64,8 +64,8 @@ fn invalid_expiry_requests_are_rejected() {
             ),
             ("none 10 FIELDS 2 a", TOO_FEW),
         ];
-        for (words, expected) in cases {
-            check(&mut engine, &format!("{name} {words}"), expected);
+        for (args, expected) in cases {
+            check(&mut engine, &format!("{name} {args}"), expected);
         }
     }
     for name in ["httl", "hpttl", "hexpiretime", "hpexpiretime", "hpersist", "hgetdel"] {
@@ -79,8 +79,8 @@ fn invalid_expiry_requests_are_rejected() {
             ("h FIELDS 2 a", NOT_AS_MANY),
             ("none FIELDS 1 a b", NOT_AS_MANY),
         ];
-        for (words, expected) in cases {
-            check(&mut engine, &format!("{name} {words}"), expected);
+        for (args, expected) in cases {
+            check(&mut engine, &format!("{name} {args}"), expected);
         }
     }
     check(
@@ -434,19 +434,19 @@ fn field_deadlines_move_with_the_hash() {
     check(&mut engine, "FLUSHDB", "+OK\r\n");
     assert_eq!(engine.keyspace.next_deadline(), None);
 
-    let words: [&[u8]; 4] = [b"RESTORE", b"back", b"0", payload];
-    assert_eq!(run_words(&mut engine, Protocol::Resp2, &words), b"+OK\r\n");
+    let args: [&[u8]; 4] = [b"RESTORE", b"back", b"0", payload];
+    assert_eq!(run_words(&mut engine, Protocol::Resp2, &args), b"+OK\r\n");
     check(&mut engine, "HPTTL back FIELDS 3 a b c", "*3\r\n:100\r\n:40\r\n:-1\r\n");
     advance(&mut engine, 40);
-    let words: [&[u8]; 4] = [b"RESTORE", b"late", b"0", payload];
-    assert_eq!(run_words(&mut engine, Protocol::Resp2, &words), b"+OK\r\n");
+    let args: [&[u8]; 4] = [b"RESTORE", b"late", b"0", payload];
+    assert_eq!(run_words(&mut engine, Protocol::Resp2, &args), b"+OK\r\n");
     check(&mut engine, "HKEYS late", "*2\r\n$1\r\na\r\n$1\r\nc\r\n");
     check(&mut engine, "HDEL back c", ":1\r\n");
     let dump = run_line(&mut engine, Protocol::Resp2, "DUMP back");
     let start = dump.iter().position(|byte| *byte == b'\n').unwrap() + 1;
     advance(&mut engine, 60);
-    let words: [&[u8]; 5] = [b"RESTORE", b"late", b"0", &dump[start..dump.len() - 2], b"REPLACE"];
-    assert_eq!(run_words(&mut engine, Protocol::Resp2, &words), b"+OK\r\n");
+    let args: [&[u8]; 5] = [b"RESTORE", b"late", b"0", &dump[start..dump.len() - 2], b"REPLACE"];
+    assert_eq!(run_words(&mut engine, Protocol::Resp2, &args), b"+OK\r\n");
     check(&mut engine, "EXISTS late back", ":0\r\n");
 }
 
@@ -552,9 +552,9 @@ fn assert_model(engine: &mut Engine, model: &Model) {
         for (field, (value, at_ms)) in fields {
             let value = format!("${}\r\n{value}\r\n", value.to_string().len());
             check(engine, &format!("HGET h{key} f{field}"), &value);
-            let told = if at_ms == 0 { "-1".to_owned() } else { at_ms.to_string() };
+            let reported = if at_ms == 0 { "-1".to_owned() } else { at_ms.to_string() };
             let line = format!("HPEXPIRETIME h{key} FIELDS 1 f{field}");
-            check(engine, &line, &format!("*1\r\n:{told}\r\n"));
+            check(engine, &line, &format!("*1\r\n:{reported}\r\n"));
         }
     }
 }

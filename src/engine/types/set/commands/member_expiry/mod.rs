@@ -60,13 +60,13 @@ fn expire(
     let at_ms = deadline(form, arguments[1], context, command)?;
     let mut condition = Condition::Always;
     let bad_count = "ERR Parameter `numMembers` should be greater than 0";
-    let members = list(bad_count).among::<Set>(&arguments[2..], |words| {
-        let Some(new) = Condition::parse(words[0]) else { return Ok(None) };
+    let members = list(bad_count).among::<Set>(&arguments[2..], |args| {
+        let Some(new) = Condition::parse(args[0]) else { return Ok(None) };
         if ![Condition::Always, new].contains(&condition) {
             return Err(SEVERAL_CONDITIONS);
         }
         condition = new;
-        Ok(Some(&words[1..]))
+        Ok(Some(&args[1..]))
     })?;
     let expiry = Expiry { condition, at_ms, clock_ms: context.keyspace.clock_ms() };
     let codes = expiry.apply_all::<Set>(context, arguments[0], members)?;
@@ -77,17 +77,17 @@ fn expire(
 /// Replies with 1 if any member was added, updated or removed, and otherwise with 0.
 fn saddex(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let (key, mut effect, mut condition) = (arguments[0], None, None);
-    let members = list("ERR invalid number of members").among::<Set>(&arguments[1..], |words| {
-        let new = match words[0] {
+    let members = list("ERR invalid number of members").among::<Set>(&arguments[1..], |args| {
+        let new = match args[0] {
             word if is_word(word, "MNX") => SetCondition::IfNone,
             word if is_word(word, "MXX") => SetCondition::IfAll,
-            _ => return TtlEffect::parse(&mut effect, words, KEEPTTL, context, "saddex"),
+            _ => return TtlEffect::parse(&mut effect, args, KEEPTTL, context, "saddex"),
         };
         if condition.replace(new).is_some() {
             let text = "ERR Only one of MXX or MNX arguments can be specified";
             return Err(CommandError::text(text));
         }
-        Ok(Some(&words[1..]))
+        Ok(Some(&args[1..]))
     })?;
     let clock_ms = context.keyspace.clock_ms();
     let set = context.keyspace.read::<Set>(context.database, key)?;

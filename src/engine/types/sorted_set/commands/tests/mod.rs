@@ -149,9 +149,10 @@ fn popping_and_removing_ranges_leave_the_rest_in_order() {
                 0 => {
                     let line = format!("ZPOPMIN z {size}");
                     let popped: Vec<_> = items.drain(..size.min(items.len())).collect();
-                    let told: Vec<_> = popped.iter().map(|(_, member)| member.clone()).collect();
+                    let reported: Vec<_> =
+                        popped.iter().map(|(_, member)| member.clone()).collect();
                     let reply = ask(&mut engine, &line);
-                    assert!(reply.iter().step_by(2).eq(&told), "{line}");
+                    assert!(reply.iter().step_by(2).eq(&reported), "{line}");
                     popped
                 }
                 1 => {

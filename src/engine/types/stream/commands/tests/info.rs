@@ -407,7 +407,7 @@ fn level_4_adds_the_fields_of_redis_8() {
 }
 
 #[test]
-fn a_group_cannot_be_told_to_have_read_more_than_was_added() {
+fn entries_read_cannot_exceed_entries_added() {
     for (mut engine, read) in [(engine(), 2), (at_level_3(), 100)] {
         run_line(&mut engine, Protocol::Resp2, "XADD s 1 f v");
         run_line(&mut engine, Protocol::Resp2, "XADD s 2 f v");

@@ -65,8 +65,8 @@ fn approximate_trimming_is_exact_and_keeps_to_its_limit() {
 fn fields_hold_any_bytes() {
     let mut engine = engine();
     let long = vec![0xff; 70_000];
-    let words: [&[u8]; 7] = [b"XADD", b"s", b"1-0", b"\r\n\0", b"", b"", &long];
-    assert_eq!(run_words(&mut engine, Protocol::Resp2, &words), b"$3\r\n1-0\r\n");
+    let args: [&[u8]; 7] = [b"XADD", b"s", b"1-0", b"\r\n\0", b"", b"", &long];
+    assert_eq!(run_words(&mut engine, Protocol::Resp2, &args), b"$3\r\n1-0\r\n");
     let mut expected =
         b"*1\r\n*2\r\n$3\r\n1-0\r\n*4\r\n$3\r\n\r\n\0\r\n$0\r\n\r\n$0\r\n\r\n".to_vec();
     expected.extend_from_slice(b"$70000\r\n");

@@ -27,12 +27,12 @@ pub(super) struct Comparison<'a> {
 }
 
 impl<'a> Comparison<'a> {
-    pub fn parse(word: &[u8], with: &'a [u8]) -> Option<Self> {
+    pub fn parse(arg: &[u8], with: &'a [u8]) -> Option<Self> {
         let (is_of_digest, wants_equal) = match () {
-            () if is_word(word, "IFEQ") => (false, true),
-            () if is_word(word, "IFNE") => (false, false),
-            () if is_word(word, "IFDEQ") => (true, true),
-            () if is_word(word, "IFDNE") => (true, false),
+            () if is_word(arg, "IFEQ") => (false, true),
+            () if is_word(arg, "IFNE") => (false, false),
+            () if is_word(arg, "IFDEQ") => (true, true),
+            () if is_word(arg, "IFDNE") => (true, false),
             () => return None,
         };
         Some(Self { with, is_of_digest, wants_equal })

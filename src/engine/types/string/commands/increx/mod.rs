@@ -142,7 +142,7 @@ struct Options<'a> {
 
 impl<'a> Options<'a> {
     /// Parses the options. Each may be given once.
-    fn parse(mut words: &[&'a [u8]]) -> Result<Self> {
+    fn parse(mut args: &[&'a [u8]]) -> Result<Self> {
         let mut options = Self {
             amount: None,
             lower: None,
@@ -151,21 +151,21 @@ impl<'a> Options<'a> {
             end: End::Kept,
             only_without_deadline: false,
         };
-        while let [word, rest @ ..] = words {
-            words = rest;
+        while let [arg, rest @ ..] = args {
+            args = rest;
             let keeps = matches!(options.end, End::Kept);
-            if is_word(word, "SATURATE") && !options.saturates {
+            if is_word(arg, "SATURATE") && !options.saturates {
                 options.saturates = true;
-            } else if is_word(word, "PERSIST") && keeps && !options.only_without_deadline {
+            } else if is_word(arg, "PERSIST") && keeps && !options.only_without_deadline {
                 options.end = End::Removed;
-            } else if is_word(word, "ENX")
+            } else if is_word(arg, "ENX")
                 && !options.only_without_deadline
                 && !matches!(options.end, End::Removed)
             {
                 options.only_without_deadline = true;
-            } else if let [argument, rest @ ..] = words {
-                words = rest;
-                options.take(word, argument)?;
+            } else if let [argument, rest @ ..] = args {
+                args = rest;
+                options.take(arg, argument)?;
             } else {
                 return Err(CommandError::Syntax);
             }
@@ -178,20 +178,20 @@ impl<'a> Options<'a> {
     }
 
     /// Parses an option that takes a value.
-    fn take(&mut self, word: &[u8], argument: &'a [u8]) -> Result {
-        if is_word(word, "BYINT") && self.amount.is_none() {
+    fn take(&mut self, arg: &[u8], argument: &'a [u8]) -> Result {
+        if is_word(arg, "BYINT") && self.amount.is_none() {
             self.amount = Some(Amount::Integer(i64::read("Increment", argument)?));
-        } else if is_word(word, "BYFLOAT") && self.amount.is_none() {
+        } else if is_word(arg, "BYFLOAT") && self.amount.is_none() {
             let amount = LongDouble::read("Increment", argument)?;
             if amount.is_infinite() {
                 return Err(CommandError::text("ERR BYFLOAT increment cannot be Infinity"));
             }
             self.amount = Some(Amount::Float(amount));
-        } else if is_word(word, "LBOUND") && self.lower.is_none() {
+        } else if is_word(arg, "LBOUND") && self.lower.is_none() {
             self.lower = Some(argument);
-        } else if is_word(word, "UBOUND") && self.upper.is_none() {
+        } else if is_word(arg, "UBOUND") && self.upper.is_none() {
             self.upper = Some(argument);
-        } else if let Some(form) = TimeForm::of_option(word)
+        } else if let Some(form) = TimeForm::of_option(arg)
             && matches!(self.end, End::Kept)
         {
             self.end = End::Set(form, argument);

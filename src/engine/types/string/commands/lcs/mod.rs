@@ -25,21 +25,21 @@ struct Options {
 }
 
 impl Options {
-    fn parse(mut words: &[&[u8]]) -> Result<Self> {
+    fn parse(mut args: &[&[u8]]) -> Result<Self> {
         let mut options = Self::default();
-        while let [word, rest @ ..] = words {
-            words = rest;
-            if is_word(word, "LEN") {
+        while let [arg, rest @ ..] = args {
+            args = rest;
+            if is_word(arg, "LEN") {
                 options.with_len = true;
-            } else if is_word(word, "IDX") {
+            } else if is_word(arg, "IDX") {
                 options.with_matches = true;
-            } else if is_word(word, "WITHMATCHLEN") {
+            } else if is_word(arg, "WITHMATCHLEN") {
                 options.with_match_len = true;
-            } else if is_word(word, "MINMATCHLEN")
+            } else if is_word(arg, "MINMATCHLEN")
                 && let [len, rest @ ..] = rest
             {
                 options.match_len_min = usize::try_from(integer(len)?).unwrap_or(0);
-                words = rest;
+                args = rest;
             } else {
                 return Err(CommandError::Syntax);
             }
