@@ -18,7 +18,7 @@ fn a_cluster_is_formed_by_command(layout: Layout) {
     let first = free_ports(3);
     let ports = [first, first + 1, first + 2];
     let _nodes = ports.map(|port| start_node(port, layout.option()));
-    let mut clients = ports.map(|port| Client::wait_for_port(port));
+    let mut clients = ports.map(Client::wait_for_port);
     for client in &mut clients {
         let refused = client.call("SET k v");
         assert_eq!(refused, Value::Error("NOCLUSTER No Raft Cluster".into()));
