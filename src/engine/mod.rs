@@ -2,6 +2,9 @@
 //!
 //! It does no I/O and knows nothing of Raft. Time and randomness come from the log entry.
 //! [`Replicated`] is the state on which all nodes agree, and [`Engine`] adds the node-local state.
+//!
+//! The folders are layers, lowest first: `base`, `types`, `keyspace`, `command`, `state`, `export`,
+//! `handlers` with `script` and the commands of each type, and `run`.
 
 pub(crate) mod base;
 pub mod command;

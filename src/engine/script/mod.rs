@@ -46,7 +46,7 @@
 //! since they run on one node.
 //!
 //! A script's writes are kept if it raises an error, and rolled back if a limit stops it
-//! (`engine::rollback`). SCRIPT KILL only kills scripts declared as non-writing: nodes run at
+//! (`context::rollback`). SCRIPT KILL only kills scripts declared as non-writing: nodes run at
 //! different speeds, so another node may already have finished the script.
 //!
 //! The client's node records the commands that a script was denied, for ACL LOG, and while MONITOR

@@ -2,12 +2,12 @@
 //! the limit.
 //!
 //! 1. A node's limit is the lowest of its cgroup limits, or else the machine's memory. It is
-//!    divided into pools (`engine::pools`), whose use the `ledger` tracks. Settings that do not fit
+//!    divided into pools (`Pools`), whose use the `ledger` tracks. Settings that do not fit
 //!    are reported at startup.
 //! 2. Near its limit, a node keeps a shorter log. If keys can be evicted, it slows down writes and
 //!    asks for the cache to shrink (`data_cap`). Otherwise commands that may allocate are refused.
 //! 3. Voters publish their limits through the log (`engine::ceiling`). The smallest determines each
-//!    request's budget (`engine::budget`), and bounds a cache.
+//!    request's budget (`Budget`), and bounds a cache.
 //! 4. Only the client's node builds a reply, within its own free memory.
 //! 5. An idle node keeps its log no larger than its data, and returns freed memory to the system.
 //! 6. Defragmentation and purging keep the resident size close to the size of the data.

@@ -1,7 +1,7 @@
 //! The payload of a unit: a sequence of operations, each a RESP array of bulk strings.
 //!
 //! ```text
-//! RECORDS shape blob                     stores keys; see `engine::records`
+//! RECORDS shape blob                     stores keys; see `export::records`
 //! REPLAY time has-failed command ...     runs a stream command at the source's time
 //! GRANT key owner token lease            records a lock, which has this many milliseconds left
 //! TOKEN token                            the highest fencing token

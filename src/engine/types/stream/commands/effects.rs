@@ -41,7 +41,7 @@ pub(super) fn read(writer: &mut CommandWriter<'_>, edit: &Edit<'_>) -> Option<()
     deliver(writer, edit, reader_of(edit), replied(edit))
 }
 
-/// No Redis 7.0 command can update the pending state of a deleted entry, so that resends the stream.
+/// No Redis 7.0 command can update the pending state of a deleted entry, so the stream is resent.
 pub(super) fn release(writer: &mut CommandWriter<'_>, edit: &Edit<'_>) -> Option<()> {
     let (stream, name) = (edit.value::<Stream>()?, edit.arguments[1]);
     let group = stream.groups.get(name)?;
