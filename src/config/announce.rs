@@ -2,7 +2,7 @@
 //!
 //! They differ from the listening addresses behind NAT, with published container ports, or when the
 //! node binds a wildcard address. `--announce-address` can set every part. Redis Cluster's three
-//! `cluster-announce-*` options fill in the parts that it omits, using Redis's rule for the peer
+//! `cluster-announce-*` options fill in the parts that it omits, using Redis's rule for the cluster
 //! port.
 
 use std::net::IpAddr;
@@ -117,7 +117,7 @@ mod tests {
             ("--announce-address h:7 --cluster-announce-port 7", "-announce-port set the same"),
             ("--announce-address h --cluster-announce-ip h", "--cluster-announce-ip set the same"),
             ("--cluster-announce-ip h:7", "--cluster-announce-ip 'h:7': 'h:7' is not an IP"),
-            ("--cluster-announce-port 60000", "port 60000 is too high for the default peer"),
+            ("--cluster-announce-port 60000", "port 60000 is too high for the default cluster"),
         ] {
             let error = advertised(options).unwrap_err();
             assert!(error.contains(expected), "{options}: {error}");
