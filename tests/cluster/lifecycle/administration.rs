@@ -90,7 +90,7 @@ fn failover_without_a_leader_says_so() {
 
 /// The target is paused and cannot take over, so the leader stays.
 #[test]
-fn a_failover_to_who_does_not_answer_ends_with_its_time_or_when_it_is_called_off() {
+fn a_failover_to_a_silent_node_times_out_or_is_aborted() {
     // The long timeout keeps the links to the paused target open.
     let cluster = Cluster::start_with(Layout::Folded, "--raft.election-timeout 5000");
     let leader = cluster.leader();
@@ -99,7 +99,8 @@ fn a_failover_to_who_does_not_answer_ends_with_its_time_or_when_it_is_called_off
     let mut client = cluster.client(leader);
     cluster.nodes[target].pause();
     let timed_out = Value::error("ERR transfer timed out");
-    assert_eq!(client.call(&format!("FAILOVER TO 127.0.0.1 {port} TIMEOUT 200")), timed_out);
+    // The target ignores a late TimeoutNow only after a gap of more than two heartbeats.
+    assert_eq!(client.call(&format!("FAILOVER TO 127.0.0.1 {port} TIMEOUT 500")), timed_out);
     assert_eq!(client.call("SET k v"), Value::ok());
     client.send_command(&format!("FAILOVER TO 127.0.0.1 {port} TIMEOUT 30000"));
     let mut other = cluster.client(leader);

@@ -22,6 +22,10 @@ impl Suite {
         let package = released::folder(commit).join("tests");
         let source = package.join("source");
         released::unpack(commit, &source);
+        // The tests look for their scripts relative to the manifest.
+        if !package.join("tests").exists() {
+            std::os::unix::fs::symlink("source/tests", package.join("tests")).unwrap();
+        }
         write(&package.join("Cargo.toml"), include_str!("package.toml"));
         for program in ["mayfly.rs", "mayfly-loadgen.rs"] {
             write(&package.join(program), include_str!("program.rs"));
