@@ -269,9 +269,17 @@ impl Cluster {
     pub fn check_alive(&mut self) {
         for node in &mut self.nodes {
             assert!(node.is_running(), "node at {} has ended", node.port);
-            assert_eq!(node.client().call("PING").text(), "PONG");
+            assert_eq!(call_when_caught_up(&mut node.client(), "PING").text(), "PONG");
         }
     }
+}
+
+/// Repeats a command while its node refuses it for lagging, as after a slow command.
+pub fn call_when_caught_up(client: &mut Client, command: &str) -> Value {
+    wait::until("the node has caught up", LONG, || match client.call(command) {
+        Value::Error(text) if text.contains("too far behind") => None,
+        reply => Some(reply),
+    })
 }
 
 /// Starts a node of the server under test.

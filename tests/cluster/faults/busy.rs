@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use crate::client::{Client, Value};
-use crate::cluster::{Cluster, Layout, check_same_digests, on_both_layouts};
+use crate::cluster::{Cluster, Layout, call_when_caught_up, check_same_digests, on_both_layouts};
 use crate::permit;
 use crate::wait::LONG;
 
@@ -48,7 +48,7 @@ fn a_command_that_takes_long_changes_no_leader(layout: Layout) {
             .find(|took| *took > LONG_WORK / 3)
             .unwrap();
         let mut other = cluster.client(followers[1]);
-        assert!(matches!(other.call("INCR n"), Value::Integer(_)));
+        assert!(matches!(call_when_caught_up(&mut other, "INCR n"), Value::Integer(_)));
         assert_eq!(terms(&cluster), before, "{command} at node {node}, which took {took:?}");
     }
     assert_eq!(cluster.leader(), leader);

@@ -102,12 +102,12 @@ fn check_control(name: &str, schedule: Schedule) {
     let build = control.build();
     let detected = (1..=ROUNDS_MAX).find_map(|round| {
         let violation = play(name, schedule, &build).err()?;
-        println!("history: {name} is convicted in round {round}: {violation:?}");
+        println!("history: {name} is detected in round {round}: {violation:?}");
         Some(violation)
     });
-    assert!(detected.is_some(), "{name} is not convicted in {ROUNDS_MAX} rounds");
+    assert!(detected.is_some(), "{name} is not detected in {ROUNDS_MAX} rounds");
     if let Err(violation) = play(&format!("{name}-acquitted"), schedule, &this_build()) {
-        panic!("the true build is convicted by the schedule of {name}: {violation:?}");
+        panic!("the real build fails the schedule of {name}: {violation:?}");
     }
 }
 
@@ -218,7 +218,7 @@ fn convict_by_the_ordinary_history(build: &Build<'_>, options: &str, fault: Faul
     let mut random = Random::new(1);
     let (mut by_key, mut across_keys) = (false, false);
     let detected = (0..ROUNDS_MAX).any(|round| {
-        let window = Window::new("convicted", round, 5, fleet.ports(), &names);
+        let window = Window::new("detected", round, 5, fleet.ports(), &names);
         let mut plan = Plan { faults: &[fault], next: 0 };
         let end = Instant::now();
         disturb(&window, &mut fleet, &mut random, &mut plan, end);
@@ -251,7 +251,7 @@ fn reads_without_a_round_are_detected_by_the_ordinary_history() {
 /// The bug is in the client here. Like a careless connection pool, it spreads a pipeline over two
 /// nodes, so that a read overtakes the write before it.
 #[test]
-fn a_pipeline_that_is_spread_over_two_nodes_is_convicted_of_reordering() {
+fn a_pipeline_that_is_spread_over_two_nodes_is_detected_of_reordering() {
     let fleet = Fleet::start(3, Layout::Folded, "", &this_build());
     let leader = fleet.leader();
     let [mut writer, mut reader] = [fleet.others(&[leader])[0], leader].map(|node| Connection {
