@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::process::ExitCode;
 
 use mayfly::config::NodeConfig;
-use mayfly::config::cli::{self, CliError, Command};
+use mayfly::config::cli::{self, CliError, Command, Invocation};
 use mayfly::node::lifecycle::preflight::{self, PreflightError};
 use mayfly::node::{self, NodeError};
 use mayfly::signals::Signals;
@@ -21,7 +21,12 @@ const NOT_ADMITTED: u8 = 69;
 
 fn main() -> ExitCode {
     node::abort_on_panic();
-    match cli::parse(mayfly::config::command_line().iter().cloned()) {
+    let command = match cli::parse_invocation(mayfly::config::command_line().iter().cloned()) {
+        Ok(Invocation::Shard(job)) => return mayfly::reshard::run_job(&job),
+        Ok(Invocation::Command(command)) => Ok(command),
+        Err(error) => Err(error),
+    };
+    match command {
         Ok(Command::Node(config)) => match run_node(*config) {
             Ok(()) => ExitCode::SUCCESS,
             Err(code) => code,

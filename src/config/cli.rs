@@ -11,8 +11,8 @@ use clap::{Arg, ArgMatches, value_parser};
 
 use super::{
     BackupCommand, BindAddress, ConfigError, DIRECTIVES, Directive, HttpPort, Kind, NodeConfig,
-    Section, ShardCommand, StatusConfig, backup, certificates, directives, http, shard_command,
-    short_help, status,
+    Section, ShardCommand, ShardJob, StatusConfig, backup, certificates, directives, http,
+    shard_command, short_help, status,
 };
 use crate::tls::authority::Request;
 
@@ -27,6 +27,13 @@ pub enum Command {
     Certificates(Request),
     Shard(Box<ShardCommand>),
     Backup(Box<BackupCommand>),
+}
+
+/// Any command line. [`Command::Shard`] cannot express all that `mayfly shard` does.
+#[derive(Debug)]
+pub enum Invocation {
+    Command(Command),
+    Shard(Box<ShardJob>),
 }
 
 /// A whole cluster on this machine.
@@ -93,7 +100,17 @@ const SET_BY_LOCAL: &[&str] = &[
 /// Port options that `mayfly local` applies to its first node and increments for the others.
 const INCREMENTED: &[&str] = &["tls-port", "sentinel-port", "http-port"];
 
+/// Like [`parse_invocation`], for the command lines that a [`Command`] can express.
 pub fn parse(arguments: impl Iterator<Item = OsString>) -> Result<Command, CliError> {
+    let command = match parse_invocation(arguments)? {
+        Invocation::Command(command) => Some(command),
+        Invocation::Shard(job) => ShardCommand::of(*job).map(|it| Command::Shard(Box::new(it))),
+    };
+    let message = "only the mayfly binary runs this command".to_owned();
+    command.ok_or(CliError::Usage { message, help: "mayfly shard --help" })
+}
+
+pub fn parse_invocation(arguments: impl Iterator<Item = OsString>) -> Result<Invocation, CliError> {
     let mut arguments: Vec<_> = arguments.collect();
     let help = match arguments.get(1).and_then(|word| word.to_str()) {
         Some("node") => "mayfly node --help",
@@ -106,7 +123,7 @@ pub fn parse(arguments: impl Iterator<Item = OsString>) -> Result<Command, CliEr
     };
     let command = short_help::adapt(command(), &mut arguments);
     let matches = command.try_get_matches_from(arguments).map_err(|e| usage_error(&e, help))?;
-    match matches.subcommand() {
+    let command = match matches.subcommand() {
         Some(("node", matches)) if loads_several_files(matches) => {
             let message = "--load names several files, but a node loads only one; to restore \
                            shards, start one for each file";
@@ -119,12 +136,15 @@ pub fn parse(arguments: impl Iterator<Item = OsString>) -> Result<Command, CliEr
         Some(("local", matches)) => Ok(Command::Local(Box::new(local(matches)?))),
         Some(("status", matches)) => Ok(Command::Status(Box::new(status::config(matches)?))),
         Some(("backup", matches)) => Ok(Command::Backup(Box::new(backup::config(matches)?))),
-        Some(("shard", matches)) => Ok(Command::Shard(Box::new(shard_command::config(matches)?))),
+        Some(("shard", matches)) => {
+            return Ok(Invocation::Shard(Box::new(shard_command::config(matches)?)));
+        }
         Some(("certificates", matches)) => {
             Ok(Command::Certificates(certificates::request(matches)))
         }
         _ => unreachable!("a subcommand is required"),
-    }
+    };
+    command.map(Invocation::Command)
 }
 
 /// The definition of the command line, also used to generate man pages and shell completions.

@@ -7,6 +7,7 @@ mod backup;
 mod certificates;
 pub mod cli;
 mod clients;
+mod compat;
 mod defrag;
 mod directives;
 mod exposure;
@@ -47,6 +48,7 @@ use peers::{Own, PeerList};
 
 pub use backup::BackupCommand;
 pub use clients::MovingEndpoint;
+pub use compat::ShardCommand;
 pub use defrag::DefragSettings;
 pub use directives::{
     Change, DIRECTIVES, Directive, Effect, Section, is_of_cluster, value_for_log,
@@ -59,7 +61,8 @@ pub use renames::{RenameError, Renames};
 pub use rewrite::{RewriteError, rewrite};
 pub use secrets::{command_line, is_secret};
 pub use settings::{SettingError, Settings, Tunables};
-pub use shard_command::{Goal, NewShard, ShardCommand};
+pub use shard_command::{Goal, NewShard, ShardJob};
+pub(crate) use shard_command::{Measure, Task};
 pub use sharding::ShardOptions;
 pub use status::StatusConfig;
 pub use value::{

@@ -73,6 +73,8 @@ pub struct Tunables {
     /// The user for requests to other nodes; empty for the default user.
     pub masteruser: String,
     pub masterauth: String,
+    /// Replaces the configured password for requests to other nodes, after a rotation by ACL.
+    pub(crate) rotated_password: Option<String>,
     pub locks: SharedKeys,
     pub proto_max_bulk_len: usize,
     /// 0: never.
@@ -393,6 +395,7 @@ impl Settings {
             acl_all_channels: self.text("acl-pubsub-default") == "allchannels",
             acllog_max_len: self.size("acllog-max-len"),
             masteruser: self.text("masteruser").to_owned(),
+            rotated_password: None,
             masterauth: self.text("masterauth").to_owned(),
             locks: self.locks.clone(),
             proto_max_bulk_len: self.size("proto-max-bulk-len"),

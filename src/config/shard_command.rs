@@ -12,8 +12,8 @@ use crate::limits::SHARD_NAME_BYTES_MAX;
 use crate::shard::{ID_RECORD, is_valid_name};
 
 #[derive(Clone, Debug)]
-pub struct ShardCommand {
-    pub goal: Goal,
+pub struct ShardJob {
+    pub(crate) task: Task,
     pub connection: StatusConfig,
     /// The settings from `--config`, which replace the login and TLS options of `connection`.
     pub node_settings: Option<Tunables>,
@@ -22,6 +22,25 @@ pub struct ShardCommand {
     pub is_confirmed: bool,
     /// How long to wait for a shard to join, or to answer again.
     pub wait: Duration,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Task {
+    Reach(Goal, Measure),
+    /// Removes these shards, although they are down and own slots.
+    GiveUp(Vec<String>),
+    /// Sends a command to all shards. Its last argument may have to be read from stdin.
+    Apply {
+        command: Vec<String>,
+        reads_stdin: bool,
+    },
+}
+
+/// What a plan evens out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Measure {
+    Slots,
+    Memory,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,22 +85,50 @@ pub(super) fn command() -> clap::Command {
     let remove = subcommand(
         "remove",
         "Move all slots off some shards, and remove them",
-        "Their nodes keep running until you stop them. A shard that is down can be removed only \
-         if it owns no slots.",
-        &["4 5", "--all-except 1 2 3"],
+        "Their nodes keep running until you stop them. A shard that is down and owns slots can \
+         only be given up, with its data.",
+        &["4 5", "--all-except 1 2 3", "4 --accept-data-loss"],
     )
     .arg(names().num_args(1..).help("The shards to remove"))
-    .arg(flag("all-except").help("Keep the named shards, and remove all others"));
+    .arg(flag("all-except").help("Keep the named shards, and remove all others"))
+    .arg(flag("accept-data-loss").conflicts_with_all(["all-except", "by-memory"]).help(
+        "Give up shards that are gone for good: the others take over their slots, empty. Make \
+         sure that their nodes have stopped",
+    ));
     let rebalance = subcommand(
         "rebalance",
-        "Give all shards the same number of slots",
+        "Give all shards the same number of slots, or even out their memory use",
         "It moves as few slots as possible.",
-        &["--dry-run"],
+        &["--dry-run", "--by-memory"],
     );
+    let by_memory =
+        flag("by-memory").help("Even out how full the shards are, instead of their slot counts");
+    let [add, remove, rebalance] = [add, remove, rebalance].map(|it| it.arg(by_memory.clone()));
     clap::Command::new("shard")
-        .about("Enable sharding, add or remove shards, or rebalance their slots")
+        .about("Enable sharding, add, remove or rebalance shards, or configure all of them")
         .subcommand_required(true)
-        .subcommands([enable, add, remove, rebalance].map(with_common_options))
+        .subcommands([enable, add, remove, rebalance, apply()].map(with_common_options))
+}
+
+fn apply() -> clap::Command {
+    subcommand(
+        "apply",
+        "Change a user, function library or setting on all shards",
+        "It then reads the result back, and fails unless that is the same everywhere. A setting \
+         that belongs to a single node is changed on every node.",
+        &[
+            "CONFIG SET maxmemory-policy allkeys-lru",
+            "-- ACL SETUSER app on '>secret' '~*' +@all -@admin",
+            "--yes -x FUNCTION LOAD REPLACE < library.lua",
+        ],
+    )
+    .arg(Arg::new("name").value_name("COMMAND").required(true).num_args(1..).help(
+        "ACL SETUSER or DELUSER; FUNCTION LOAD, DELETE or FLUSH; or CONFIG SET. Put it after -- \
+         if an argument starts with a hyphen",
+    ))
+    .arg(
+        flag("stdin").short('x').help("Read the last argument from stdin, up to its final newline"),
+    )
 }
 
 fn subcommand(name: &'static str, about: &str, more: &str, examples: &[&str]) -> clap::Command {
@@ -124,6 +171,7 @@ pub(super) fn help(subcommand: Option<&str>) -> &'static str {
         Some("add") => "mayfly shard add --help",
         Some("remove") => "mayfly shard remove --help",
         Some("rebalance") => "mayfly shard rebalance --help",
+        Some("apply") => "mayfly shard apply --help",
         _ => "mayfly shard --help",
     }
 }
@@ -153,17 +201,23 @@ fn new_shard(text: &str) -> Result<NewShard, String> {
     }
 }
 
-pub(super) fn config(matches: &ArgMatches) -> Result<ShardCommand, ConfigError> {
+pub(super) fn config(matches: &ArgMatches) -> Result<ShardJob, ConfigError> {
     let (subcommand, matches) = matches.subcommand().expect("invariant: it is required");
-    let goal = match subcommand {
-        "enable" => Goal::Enable(names(matches).remove(0)),
-        "add" => Goal::Add(names(matches)),
-        "remove" if matches.get_flag("all-except") => Goal::RemoveAllExcept(names(matches)),
-        "remove" => Goal::Remove(names(matches)),
-        _ => Goal::Rebalance,
+    let reach = |goal| match matches.get_flag("by-memory") {
+        true => Task::Reach(goal, Measure::Memory),
+        false => Task::Reach(goal, Measure::Slots),
     };
-    Ok(ShardCommand {
-        goal,
+    let task = match subcommand {
+        "enable" => Task::Reach(Goal::Enable(names(matches).remove(0)), Measure::Slots),
+        "add" => reach(Goal::Add(names(matches))),
+        "remove" if matches.get_flag("accept-data-loss") => Task::GiveUp(names(matches)),
+        "remove" if matches.get_flag("all-except") => reach(Goal::RemoveAllExcept(names(matches))),
+        "remove" => reach(Goal::Remove(names(matches))),
+        "apply" => Task::Apply { command: names(matches), reads_stdin: matches.get_flag("stdin") },
+        _ => reach(Goal::Rebalance),
+    };
+    Ok(ShardJob {
+        task,
         connection: status::connection(matches)?,
         node_settings: matches.get_one::<PathBuf>("config").map(|it| read(it)).transpose()?,
         is_dry_run: matches.get_flag("dry-run"),

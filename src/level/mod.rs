@@ -40,6 +40,7 @@
 //! | | | | members that were removed for their silence rejoin |
 //! | | | | RDB 15 payloads |
 //! | | | | the times of creation and backups, restored fencing tokens |
+//! | | | | caches evict for incoming slots, the sizes of slots |
 //! | | | | ACL rules for unsupported commands |
 //! | | | | a recovered shard asks its seeds, ids of sharded clusters, disputed slots |
 //! | | | | deletes and expiry in moving slots |
@@ -201,6 +202,8 @@ pub enum Feature {
     Rdb15,
     /// The cluster records when it was created, restored and backed up.
     Backups,
+    /// A cache evicts its own keys to make room for slots, and shards report the sizes of slots.
+    RoomForSlots,
     /// ACL rules can name commands and categories of Redis and Valkey that Mayfly does not have.
     ForeignAclRules,
     /// After a forced recovery, a shard asks its seeds for shards that the survivor never knew.
@@ -349,6 +352,7 @@ impl Feature {
             Self::ReadLeases | Self::EarlyCommit | Self::CompactFrames => Level(4),
             Self::LearnedAddresses => Level(4),
             Self::Redis8 | Self::ClusterClients | Self::Sharding => Level(4),
+            Self::RoomForSlots => Level(5),
             Self::ScriptResults | Self::SecretHashSeed | Self::Backups => Level(5),
             Self::ShardIdentity | Self::MovingDeletes | Self::MovingExpiry => Level(5),
             Self::Rejoining => Level(5),

@@ -24,7 +24,7 @@ use crate::logging::{print_error, print_line};
 use crate::node::host::cpu;
 use crate::node::host::topology::Topology;
 use crate::node::lifecycle::preflight;
-use crate::node::memory::limit;
+use crate::node::memory::{limit, share};
 use crate::signals::Signals;
 
 /// How long nodes have to shut down before they are killed.
@@ -176,7 +176,8 @@ impl<'a> Supervisor<'a> {
     fn spawn(&self, position: usize, start: String) -> Result<Child, LocalError> {
         let mut arguments = arguments(self.config, &self.cpus, position, start);
         let memory = limit::find(Path::new("/")).bytes;
-        arguments.extend(shard_arguments(self.config, position, memory).iter().map(OsString::from));
+        arguments.extend(shard_arguments(self.config, position).iter().map(OsString::from));
+        arguments.extend(memory_argument(self.config, memory).map(OsString::from));
         Child::spawn(arguments).map_err(LocalError::Spawn)
     }
 
@@ -368,8 +369,8 @@ fn addresses(config: &LocalConfig, positions: impl Iterator<Item = usize>) -> St
     positions.map(|at| config.nodes[at].client_address.as_str()).collect::<Vec<_>>().join(",")
 }
 
-/// The options of a node under `--shards`, on a machine with this much memory.
-fn shard_arguments(config: &LocalConfig, position: usize, memory: u64) -> Vec<String> {
+/// The options of a node under `--shards`.
+fn shard_arguments(config: &LocalConfig, position: usize) -> Vec<String> {
     let node = &config.nodes[position];
     let Some(shard) = node.shard.as_ref().filter(|it| !it.initial_shards.is_empty()) else {
         return Vec::new();
@@ -378,15 +379,18 @@ fn shard_arguments(config: &LocalConfig, position: usize, memory: u64) -> Vec<St
     // One other shard is enough, since it knows the rest.
     let others = (0..config.nodes.len()).filter(|at| !own.contains(at));
     let seeds = addresses(config, others.take(own.len()));
-    let mut arguments = vec![
+    vec![
         format!("--shard={}", shard.name),
         format!("--initial-shards={}", shard.initial_shards.join(",")),
         format!("--shard-seeds={seeds}"),
-    ];
-    if node.settings.memory_limit().is_none() && memory != u64::MAX {
-        arguments.push(format!("--memory-limit={}", memory / config.nodes.len() as u64));
-    }
-    arguments
+    ]
+}
+
+/// Divides this much memory among the nodes, unless the user has set their limit.
+fn memory_argument(config: &LocalConfig, memory: u64) -> Option<String> {
+    let (nodes, is_set) = (config.nodes.len(), config.nodes[0].settings.memory_limit().is_some());
+    (nodes > 1 && !is_set && memory != u64::MAX)
+        .then(|| format!("--memory-limit={}", share::even_share(memory, nodes)))
 }
 
 fn arguments(
@@ -479,10 +483,17 @@ mod tests {
         let starts = [0, 1, 2, 3].map(|position| first_start(&config, position));
         assert_eq!(starts, [INIT, "--join=127.0.0.1:5001", INIT, "--join=127.0.0.1:5003"]);
         assert_eq!(
-            shard_arguments(&config, 3, 4000).join(" "),
-            "--shard=2 --initial-shards=1,2 --shard-seeds=127.0.0.1:5001,127.0.0.1:5002 \
-             --memory-limit=1000"
+            shard_arguments(&config, 3).join(" "),
+            "--shard=2 --initial-shards=1,2 --shard-seeds=127.0.0.1:5001,127.0.0.1:5002"
         );
+        assert_eq!(memory_argument(&config, 4_000_000_000).unwrap(), "--memory-limit=1000000000");
+    }
+
+    #[test]
+    fn unsharded_nodes_divide_the_memory_unless_they_have_a_limit() {
+        let argument = |line| memory_argument(&config(line), 3_000_000_000);
+        assert_eq!(argument("mayfly local").unwrap(), "--memory-limit=1000000000");
+        assert_eq!(argument("mayfly local --memory-limit 2gb"), None);
     }
 
     #[test]

@@ -3,10 +3,11 @@
 use super::console::Console;
 use super::enable::{Candidate, enroll};
 use super::links::Links;
-use super::plan::{Layout, Picture, plan};
+use super::plan::{Layout, Picture};
 use super::rebalance::{even_out, finish, show_plan, survey};
+use super::sizes::{self, Plan};
 use super::{Error, Result, count};
-use crate::config::NewShard;
+use crate::config::{Measure, NewShard};
 use crate::shard::{Enrollment, Incarnation, Record, Request, SlotSet, View};
 
 /// A cluster that was given by its address, and is not a member yet.
@@ -16,7 +17,12 @@ struct Newcomer<'a> {
     incarnation: Incarnation,
 }
 
-pub fn run(console: &Console<'_>, links: &mut Links<'_>, shards: &[NewShard]) -> Result {
+pub fn run(
+    console: &Console<'_>,
+    links: &mut Links<'_>,
+    shards: &[NewShard],
+    measure: Measure,
+) -> Result {
     for (position, shard) in shards.iter().enumerate() {
         if shards[..position].iter().any(|other| other.name == shard.name) {
             return Err(Error::Failed(format!("the shard '{}' is named twice", shard.name)));
@@ -26,18 +32,20 @@ pub fn run(console: &Console<'_>, links: &mut Links<'_>, shards: &[NewShard]) ->
     let (picture, mut layout) = survey(console, links, |picture| expect(picture, by_name()))?;
     let newcomers = newcomers(console, links, &picture, shards)?;
     if newcomers.is_empty() {
-        return even_out(console, links, &layout);
+        return even_out(console, links, &layout, measure);
     }
     let members = layout.clone();
+    let mut usage = sizes::read(console, links, (&members, &[]), measure)?;
     for Newcomer { name, address, .. } in &newcomers {
         console.say(format!(
             "Plan: make the cluster at {address} the shard '{name}', with the users, functions and \
              settings of the others."
         ));
         layout.insert((*name).to_owned(), SlotSet::default());
+        console.persist(|| sizes::read_newcomer(&mut links.connect(address)?, name, &mut usage))?;
     }
-    let moves = plan(&layout, &[]);
-    show_plan(console, links, &moves)?;
+    let plan = Plan::new(&layout, &[], measure, usage);
+    show_plan(console, links, &plan)?;
     if !console.confirm("Continue?")? {
         return Ok(());
     }
@@ -52,7 +60,7 @@ pub fn run(console: &Console<'_>, links: &mut Links<'_>, shards: &[NewShard]) ->
             seeds(&picture)
         ));
     }
-    finish(console, links, moves)
+    finish(console, links, &plan)
 }
 
 /// Fails until these shards are members. No shard is leaving.

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 use super::{Error, Result};
-use crate::config::ShardCommand;
+use crate::config::ShardJob;
 use crate::signals::Signals;
 use crate::sys;
 
@@ -23,7 +23,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 const BAR_TEMPLATE: &str = "[{bar:20}] {percent:>3}% {elapsed:>3}  {wide_msg}";
 
 pub struct Console<'a> {
-    command: &'a ShardCommand,
+    command: &'a ShardJob,
     signals: Signals,
     last_line: Cell<Instant>,
     /// It is hidden without a terminal.
@@ -39,7 +39,7 @@ pub struct Wait {
 }
 
 impl<'a> Console<'a> {
-    pub fn new(command: &'a ShardCommand) -> Result<Self> {
+    pub fn new(command: &'a ShardJob) -> Result<Self> {
         let signals = Signals::of_stop().map_err(system_error)?;
         Ok(Self { command, signals, last_line: Cell::new(Instant::now()), bar: RefCell::default() })
     }

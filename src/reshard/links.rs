@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{Error, Result};
 use crate::client::{Client, Reply};
-use crate::config::ShardCommand;
+use crate::config::ShardJob;
 use crate::node::overview::{Info, redis_cli};
 use crate::node::runtime::contact::{Credentials, Unreachable, contact};
 use crate::shard::{Record, Request, Shard, View, decode, encode, is_valid_name};
@@ -115,12 +115,12 @@ impl Link {
 }
 
 pub struct Links<'a> {
-    command: &'a ShardCommand,
+    command: &'a ShardJob,
     shards: BTreeMap<String, Link>,
 }
 
 impl<'a> Links<'a> {
-    pub fn new(command: &'a ShardCommand) -> Self {
+    pub fn new(command: &'a ShardJob) -> Self {
         Self { command, shards: BTreeMap::new() }
     }
 

@@ -1,4 +1,4 @@
-//! `mayfly shard`: enables sharding, adds and removes shards, and rebalances their slots.
+//! `mayfly shard`: enables sharding, adds, removes and rebalances shards, and configures them.
 //!
 //! The tool keeps no state. It reads the state of every shard, plans the difference from its goal,
 //! and sends requests to the shards, which run each migration on their own. It can therefore be
@@ -7,28 +7,33 @@
 //! | Module | Responsibility |
 //! |---|---|
 //! | `plan` (pure) | Whether the shards' states are consistent, and which slots to move |
-//! | `enable`, `add`, `remove` | The subcommands of those names |
+//! | `enable`, `add`, `remove`, `apply` | The subcommands of those names |
+//! | `give_up` | Removing shards that are lost |
+//! | `sizes` | Reading how much data the slots hold |
 //! | `rebalance` | Reading all states, and showing a plan |
 //! | `mover` | Running a plan |
 //! | `links` | Connections to nodes, and failover between the nodes of a shard |
 //! | `console` | Output, confirmation, waiting and signals |
 
 mod add;
+mod apply;
 mod console;
 mod enable;
+mod give_up;
 mod links;
 mod mover;
 mod plan;
 mod rebalance;
 mod remove;
+mod sizes;
 
 use std::process::ExitCode;
 
 use self::console::Console;
 use self::links::Links;
 use self::plan::Obstacle;
-use crate::config::{Goal, ShardCommand};
-use crate::logging;
+use crate::config::{Goal, ShardCommand, ShardJob, Task};
+use crate::{logging, sys};
 
 /// What a shell reports for a process that SIGINT has ended.
 const INTERRUPTED: u8 = 130;
@@ -53,7 +58,11 @@ impl From<Obstacle> for Error {
 type Result<T = ()> = std::result::Result<T, Error>;
 
 pub fn run(command: &ShardCommand) -> ExitCode {
-    let Err(error) = reach_goal(command) else { return ExitCode::SUCCESS };
+    run_job(&command.to_job())
+}
+
+pub fn run_job(job: &ShardJob) -> ExitCode {
+    let Err(error) = run_task(job) else { return ExitCode::SUCCESS };
     logging::print_error(&format!("mayfly: {error}"));
     match error {
         Error::Interrupted => ExitCode::from(INTERRUPTED),
@@ -61,15 +70,30 @@ pub fn run(command: &ShardCommand) -> ExitCode {
     }
 }
 
-fn reach_goal(command: &ShardCommand) -> Result {
-    let (console, links) = (&Console::new(command)?, &mut Links::new(command));
-    match &command.goal {
-        Goal::Enable(name) => enable::run(console, links, name),
-        Goal::Add(shards) => add::run(console, links, shards),
-        Goal::Remove(names) => remove::named(console, links, names),
-        Goal::RemoveAllExcept(names) => remove::all_except(console, links, names),
-        Goal::Rebalance => rebalance::run(console, links),
+fn run_task(job: &ShardJob) -> Result {
+    // This comes before the signal handlers, so that Ctrl-C ends the read.
+    let reads_stdin = matches!(job.task, Task::Apply { reads_stdin: true, .. });
+    let input = reads_stdin.then(apply::read_stdin).transpose()?;
+    let (console, links) = (&Console::new(job)?, &mut Links::new(job));
+    match &job.task {
+        Task::Reach(goal, measure) => match goal {
+            Goal::Enable(name) => enable::run(console, links, name),
+            Goal::Add(shards) => add::run(console, links, shards, *measure),
+            Goal::Remove(names) => remove::named(console, links, names, *measure),
+            Goal::RemoveAllExcept(names) => remove::all_except(console, links, names, *measure),
+            Goal::Rebalance => rebalance::run(console, links, *measure),
+        },
+        Task::GiveUp(names) => give_up::run(console, links, names),
+        Task::Apply { command, .. } => {
+            apply::run(console, links, &Vec::from_iter(command.iter().cloned().chain(input)))
+        }
     }
+}
+
+fn random_id() -> Result<u128> {
+    let mut id = [0; 16];
+    sys::fill_randomly(&mut id).map_err(|error| Error::Failed(error.to_string()))?;
+    Ok(u128::from_le_bytes(id))
 }
 
 /// As in `1 key` and `2 keys`.

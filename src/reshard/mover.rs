@@ -2,7 +2,8 @@
 //!
 //! A shard sends one migration at a time and receives one at a time, so moves run in parallel if
 //! they share neither end. A move starts as a single migration, because each one scans all keys of
-//! its source. A failure halves the size of the next migration, and a success doubles it.
+//! its source. Only a cache gets pieces, which it can evict for. A failure halves the size of the
+//! next migration, and a success doubles it.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -10,9 +11,9 @@ use std::time::{Duration, Instant};
 use super::console::{Console, Wait};
 use super::links::Links;
 use super::plan::Move;
-use super::{Error, Result, count};
+use super::sizes::Plan;
+use super::{Error, Result, count, random_id};
 use crate::shard::{JobId, Outcome, Progress, Request, Shard, SlotSet};
-use crate::sys;
 
 /// The run stops after this many consecutive failures of one move.
 const FAILURES_MAX: u32 = 8;
@@ -22,7 +23,7 @@ const BACKOFF: Duration = Duration::from_millis(250);
 const BACKOFF_MAX: Duration = Duration::from_secs(8);
 
 /// Part of the reason of a failure that a retry will not fix.
-const LACKS_MEMORY: &str = "the target shard lacks the memory";
+pub const LACKS_MEMORY: &str = "the target shard lacks the memory";
 
 type States = BTreeMap<String, Shard>;
 
@@ -48,22 +49,27 @@ struct Mover<'a, 'b> {
     console: &'a Console<'a>,
     links: &'a mut Links<'b>,
     tasks: Vec<Task>,
+    plan: &'a Plan,
     /// The number of slots in the plan.
     total: usize,
     /// The Raft cluster of each shard when it was first read.
     clusters: BTreeMap<String, u128>,
 }
 
-pub fn run(console: &Console<'_>, links: &mut Links<'_>, moves: Vec<Move>) -> Result {
-    let total = moves.iter().map(|it| it.slots.len()).sum();
-    let tasks = moves.into_iter().map(Task::new).collect();
-    let mut mover = Mover { console, links, tasks, total, clusters: BTreeMap::new() };
+pub fn run(console: &Console<'_>, links: &mut Links<'_>, plan: &Plan) -> Result {
+    let total = plan.slot_count();
+    let tasks = plan.moves.iter().cloned().map(Task::new).collect();
+    let mut mover = Mover { console, links, tasks, plan, total, clusters: BTreeMap::new() };
     let outcome = mover.run();
     console.end_progress();
     if outcome.is_err() {
         mover.describe_stop();
     }
     outcome
+}
+
+pub fn describe_progress(console: &Console<'_>, moved: usize, total: usize) {
+    console.say(format!("Stopped after {moved} of {total} slots. Each slot has one owner."));
 }
 
 impl Mover<'_, '_> {
@@ -96,7 +102,7 @@ impl Mover<'_, '_> {
         for at in 0..self.tasks.len() {
             if self.may_start(&self.tasks[at], &states) {
                 self.console.check_signals()?;
-                self.tasks[at].start(self.links)?;
+                self.tasks[at].start(self.links, self.plan)?;
             }
         }
         Ok(())
@@ -149,9 +155,7 @@ impl Mover<'_, '_> {
     }
 
     fn describe_stop(&self) {
-        let (moved, total) = (self.moved(), self.total);
-        self.console
-            .say(format!("Stopped after {moved} of {total} slots. Each slot has one owner."));
+        describe_progress(self.console, self.moved(), self.total);
         for Task { rest: Move { source, target, .. }, job, .. } in &self.tasks {
             if let (Some(_), Some(address)) = (job, self.links.address(source)) {
                 self.console.say(format!(
@@ -169,11 +173,10 @@ impl Task {
         Self { piece: rest.slots.len(), rest, job: None, failures: 0, not_before: Instant::now() }
     }
 
-    fn start(&mut self, links: &mut Links<'_>) -> Result {
-        let mut id = [0; 16];
-        sys::fill_randomly(&mut id).map_err(|error| Error::Failed(error.to_string()))?;
-        let (id, target) = (JobId::from_le_bytes(id), self.rest.target.clone());
-        let slots: SlotSet = self.rest.slots.iter().take(self.piece).collect();
+    fn start(&mut self, links: &mut Links<'_>, plan: &Plan) -> Result {
+        let (id, target) = (random_id()?, self.rest.target.clone());
+        let slots: SlotSet =
+            self.rest.slots.iter().take(self.piece.min(plan.piece(&self.rest))).collect();
         let request = Request::Migrate { id, target, slots: slots.clone() };
         let error = links.apply(&self.rest.source, &request).err().map(|it| it.to_string());
         self.job = Some(Job { id, slots, started: Instant::now(), error });
@@ -200,7 +203,7 @@ impl Task {
             _ => {
                 let seconds = job.started.elapsed().as_secs_f64();
                 console.say(format!("Moved {} {route} in {seconds:.1}s.", count(moved, "slot")));
-                (self.piece, self.failures) = (job.slots.len() * 2, 0);
+                (self.piece, self.failures) = (self.piece.max(job.slots.len() * 2), 0);
                 return Ok(());
             }
         };

@@ -5,8 +5,10 @@ use super::console::{Console, Wait};
 use super::enable::check_level;
 use super::links::{Links, Node};
 use super::plan::{Layout, Move, Obstacle, Picture, plan};
+use super::sizes::{self, Plan};
 use super::{Error, Result, count, mover};
 use crate::client::Reply;
+use crate::config::Measure;
 use crate::shard::{SLOT_COUNT, Shard, SlotSet};
 
 /// The slots in one CLUSTER SLOT-STATS request. The client accepts no longer array.
@@ -15,30 +17,42 @@ const SLOTS_PER_REQUEST: u16 = 4096;
 /// A plan shows at most this many ranges of a set of slots.
 const RANGES_SHOWN: usize = 4;
 
-pub fn run(console: &Console<'_>, links: &mut Links<'_>) -> Result {
+pub fn run(console: &Console<'_>, links: &mut Links<'_>, measure: Measure) -> Result {
     let (_, layout) = survey(console, links, |_| Ok(Vec::new()))?;
-    even_out(console, links, &layout)
+    even_out(console, links, &layout, measure)
 }
 
 /// Shows the plan for a layout, and runs it if the operator agrees.
-pub fn even_out(console: &Console<'_>, links: &mut Links<'_>, layout: &Layout) -> Result {
-    let moves = plan(layout, &[]);
-    if moves.is_empty() {
-        console.say(format!("The slots are balanced over {}.", count(layout.len(), "shard")));
+pub fn even_out(
+    console: &Console<'_>,
+    links: &mut Links<'_>,
+    layout: &Layout,
+    measure: Measure,
+) -> Result {
+    let shards = count(layout.len(), "shard");
+    if measure == Measure::Slots && plan(layout, &[]).is_empty() {
+        console.say(format!("The slots are balanced over {shards}."));
+        console.say("To even out their data instead, use --by-memory.");
         return Ok(());
     }
-    show_plan(console, links, &moves)?;
+    let plan =
+        Plan::new(layout, &[], measure, sizes::read(console, links, (layout, &[]), measure)?);
+    if plan.moves.is_empty() {
+        console.say(format!("The data is balanced over {shards}, as far as whole slots allow."));
+        return Ok(());
+    }
+    show_plan(console, links, &plan)?;
     if console.confirm("Move these slots?")? {
-        finish(console, links, moves)?;
+        finish(console, links, &plan)?;
     }
     Ok(())
 }
 
 /// Runs a plan, and shows the result.
-pub fn finish(console: &Console<'_>, links: &mut Links<'_>, moves: Vec<Move>) -> Result {
-    mover::run(console, links, moves)?;
+pub fn finish(console: &Console<'_>, links: &mut Links<'_>, agreed: &Plan) -> Result {
+    mover::run(console, links, agreed)?;
     let (_, layout) = survey(console, links, |_| Ok(Vec::new()))?;
-    if !plan(&layout, &[]).is_empty() {
+    if agreed.measure == Measure::Slots && !plan(&layout, &[]).is_empty() {
         let why = "the cluster was changed meanwhile, and is not balanced; run the command again";
         return Err(Error::Failed(why.to_owned()));
     }
@@ -106,17 +120,17 @@ fn read_seed(links: &mut Links<'_>) -> Result<Shard> {
     Ok(state)
 }
 
-pub fn show_plan(console: &Console<'_>, links: &mut Links<'_>, moves: &[Move]) -> Result {
+/// Fails if a target would refuse its slots.
+pub fn show_plan(console: &Console<'_>, links: &mut Links<'_>, plan: &Plan) -> Result {
     let mut rows = vec![["FROM", "TO", "SLOTS", "KEYS", "RANGES"].map(str::to_owned)];
-    for Move { source, target, slots } in moves {
+    for Move { source, target, slots } in &plan.moves {
         let keys = console.persist(|| links.at(source, |node| count_keys(node, slots)))?;
         let (size, keys) = (slots.len().to_string(), keys.to_string());
         rows.push([source.clone(), target.clone(), size, keys, ranges(slots)]);
     }
-    let slots: usize = moves.iter().map(|it| it.slots.len()).sum();
-    console.say(format!("Plan: move {}.", count(slots, "slot")));
+    console.say(format!("Plan: move {}.", count(plan.slot_count(), "slot")));
     console.table(&rows, 2);
-    Ok(())
+    plan.check(console)
 }
 
 pub fn show_layout(console: &Console<'_>, layout: &Layout) {

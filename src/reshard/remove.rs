@@ -2,20 +2,34 @@
 
 use super::console::Console;
 use super::links::Links;
-use super::plan::{Picture, plan};
+use super::plan::Picture;
 use super::rebalance::{read_all, show_layout, show_plan, survey};
+use super::sizes::{self, Plan};
 use super::{Error, Result, mover};
+use crate::config::Measure;
 use crate::shard::Request;
 
-pub fn named(console: &Console<'_>, links: &mut Links<'_>, names: &[String]) -> Result {
-    run(console, links, |picture| match names.iter().find(|it| picture.record(it).is_none()) {
-        Some(name) => Err(unknown(name, picture)),
-        None => Ok(select(picture, |name| names.contains(name))),
+pub fn named(
+    console: &Console<'_>,
+    links: &mut Links<'_>,
+    names: &[String],
+    measure: Measure,
+) -> Result {
+    run(console, links, measure, |picture| {
+        match names.iter().find(|it| picture.record(it).is_none()) {
+            Some(name) => Err(unknown(name, picture)),
+            None => Ok(select(picture, |name| names.contains(name))),
+        }
     })
 }
 
-pub fn all_except(console: &Console<'_>, links: &mut Links<'_>, names: &[String]) -> Result {
-    run(console, links, |picture| match names.iter().any(|name| picture.is_member(name)) {
+pub fn all_except(
+    console: &Console<'_>,
+    links: &mut Links<'_>,
+    names: &[String],
+    measure: Measure,
+) -> Result {
+    run(console, links, measure, |picture| match names.iter().any(|name| picture.is_member(name)) {
         true => Ok(select(picture, |name| !names.contains(name))),
         false => Err(unknown(&names[0], picture)),
     })
@@ -25,7 +39,7 @@ fn select(picture: &Picture, is_selected: impl Fn(&String) -> bool) -> Vec<Strin
     picture.members().map(|record| record.name.clone()).filter(is_selected).collect()
 }
 
-fn unknown(name: &str, picture: &Picture) -> Error {
+pub fn unknown(name: &str, picture: &Picture) -> Error {
     Error::Failed(format!("there is no shard '{name}' (shards: {})", members(picture)))
 }
 
@@ -37,6 +51,7 @@ fn members(picture: &Picture) -> String {
 fn run(
     console: &Console<'_>,
     links: &mut Links<'_>,
+    measure: Measure,
     leaving: impl Fn(&Picture) -> Result<Vec<String>>,
 ) -> Result {
     // With nothing to remove, it does not matter whether all shards are up.
@@ -50,15 +65,17 @@ fn run(
         console.say(format!("Nothing to remove. Shards: {}.", members(&picture)));
         return Ok(());
     }
+    if names.iter().any(|name| picture.state(name).is_none()) && picture.layout(&names).is_err() {
+        console.say("A shard that is down for good can be given up with --accept-data-loss.");
+    }
     let (picture, layout) = survey(console, links, |_| Ok(names.clone()))?;
     if layout.keys().all(|name| names.contains(name)) {
         return Err(Error::Failed("at least one shard must remain".to_owned()));
     }
-    let mut moves = plan(&layout, &names);
-    // Evening out the remaining shards is left to `rebalance`.
-    moves.retain(|it| names.contains(&it.source));
-    if !moves.is_empty() {
-        show_plan(console, links, &moves)?;
+    let usage = sizes::read(console, links, (&layout, &names), measure)?;
+    let plan = Plan::new(&layout, &names, measure, usage);
+    if !plan.moves.is_empty() {
+        show_plan(console, links, &plan)?;
     }
     for name in &names {
         let state = if picture.state(name).is_some() { "" } else { ", which is down and empty" };
@@ -67,7 +84,7 @@ fn run(
     if !console.confirm("Continue?")? {
         return Ok(());
     }
-    mover::run(console, links, moves)?;
+    mover::run(console, links, &plan)?;
     let (picture, mut layout) = survey(console, links, |_| Ok(names.clone()))?;
     for name in &names {
         if layout.remove(name).is_some_and(|slots| !slots.is_empty()) {

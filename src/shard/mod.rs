@@ -18,10 +18,12 @@
 mod codec;
 mod discovery;
 mod dispute;
+mod hosts;
 mod identity;
 mod map;
 mod membership;
 mod migration;
+mod placeholder;
 mod request;
 mod slots;
 pub mod specification;

@@ -473,14 +473,14 @@ groups:
           summary: "The shards of {{ $labels.job }} have different users, functions or settings"
           description: >-
             "mayfly status" shows which. ACL SETUSER, FUNCTION LOAD and CONFIG SET change only one
-            shard, so send them to a node of each.
+            shard, so use "mayfly shard apply".
 
       - alert: MayflyShardOptionWrong
         expr: mayfly_health_condition{condition="shard_option_wrong"} == 1
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "The --shard option of {{ $labels.instance }} does not match its cluster"
+          summary: "The sharding options or login of {{ $labels.instance }} do not fit its cluster"
           description: >-
-            If all nodes of the cluster are lost, they will not come back as what they are now.
-            "mayfly status" shows what to change.
+            If all nodes of the cluster are lost, they may not come back as what they are now. A
+            rejected login cuts the links between shards. "mayfly status" shows what to change.

@@ -39,7 +39,7 @@ use crate::engine::handlers::context::{
     Changed, CurrentEntry, NodeLocal, ReplicatedParts, Request,
 };
 use crate::engine::handlers::debug::Crash;
-use crate::engine::state::acl::Acl;
+use crate::engine::state::acl::{Acl, AddedPasswords};
 use crate::engine::state::blocked::{BlockedClients, Served};
 use crate::engine::state::hotkeys::{self, Tracker};
 use crate::engine::state::import::Import;
@@ -241,6 +241,10 @@ impl Engine {
     /// The settings if they have changed since the last call.
     pub fn take_settings_change(&mut self) -> Option<&Settings> {
         std::mem::take(&mut self.local.changed.settings).then_some(&self.replicated.settings)
+    }
+
+    pub(crate) fn added_passwords(&self) -> &AddedPasswords {
+        &self.local.changed.passwords
     }
 
     /// Replaces the replicated state with that of `loaded`. Node-local state is kept.

@@ -61,6 +61,7 @@ impl Outbox {
         if !Arc::ptr_eq(&self.users, acl) {
             let old = std::mem::replace(&mut self.users, Arc::clone(acl));
             self.shared.bus.set_users(Arc::clone(acl));
+            self.settings.follow_users(acl, engine.added_passwords());
             if old == self.users {
                 return;
             }

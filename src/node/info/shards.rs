@@ -3,14 +3,19 @@
 //!
 //! Within a record, the items of a list are separated by spaces.
 
+use std::sync::LazyLock;
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::value::fields;
 use super::{Fields, Sources, Value};
+use crate::engine::keyspace::digest_of;
 use crate::node::runtime::bus::Restore;
 use crate::node::runtime::shared::Shared;
 use crate::numbers::Millis;
 use crate::shard::{Dispute, JobId, Outcome, Phase, Record, Shard, SlotSet, Stage};
+
+/// Not a valid name of a shard.
+const NO_SHARDS: &str = "(none)";
 
 pub fn fields(Sources { view, .. }: &Sources<'_>) -> Fields {
     let shared = view.shared;
@@ -23,6 +28,9 @@ pub fn fields(Sources { view, .. }: &Sources<'_>) -> Fields {
     let mut all = fields![
         ("shard_name", shard.name()),
         ("shard_option", option),
+        ("shard_initial_shards", initial_shards(shared)),
+        ("shard_login", view.settings.login_state()),
+        ("shard_machine", machine_id()),
         ("shard_phase", phase(&shard)),
         ("shard_awaited", shard.awaited().join(",")),
         ("shard_cluster_id", id.unwrap_or_default()),
@@ -51,6 +59,22 @@ pub fn fields(Sources { view, .. }: &Sources<'_>) -> Fields {
     all.extend(finished(&shard, shared, now_ms));
     all.extend(traffic(shared));
     all
+}
+
+/// Empty if the node's initial slots do not come from a list of shards.
+fn initial_shards(shared: &Shared) -> String {
+    let Some(options) = shared.bus.next_options() else { return String::new() };
+    let has_nothing = options.initial_shards.is_empty() && options.initial_slots.is_empty();
+    if has_nothing { NO_SHARDS.to_owned() } else { options.initial_shards.join(",") }
+}
+
+/// Equal for all processes under one kernel, even in different containers. Empty if unknown.
+fn machine_id() -> &'static str {
+    static ID: LazyLock<String> = LazyLock::new(|| {
+        let boot = std::fs::read("/proc/sys/kernel/random/boot_id");
+        boot.map(|id| format!("{:#018x}", digest_of(&id) as u64)).unwrap_or_default()
+    });
+    &ID
 }
 
 fn phase(shard: &Shard) -> &'static str {

@@ -1,4 +1,4 @@
-//! Keeps the number of configured voters up to date, for the health model.
+//! Keeps the number of configured voters and the sharding options up to date, for the health model.
 //!
 //! A cluster that is scaled down keeps running with its old peer list, which only matters at
 //! startup. The health model must use the list that the operator has written since.
@@ -14,7 +14,7 @@ use crate::node::runtime::shared::Shared;
 
 pub struct PeerListWatch {
     shared: Arc<Shared>,
-    /// The files that may hold the list. Empty if the node has no list.
+    /// The files that may hold the list. Empty if the node has no list, and is no shard.
     files: Vec<PathBuf>,
     modified: Option<Vec<SystemTime>>,
 }
@@ -23,7 +23,7 @@ impl PeerListWatch {
     pub fn new(config: &NodeConfig, shared: Arc<Shared>) -> Self {
         let list = config.settings.get("cluster-config-file").filter(|path| !path.is_empty());
         let files = config.config_file.iter().cloned().chain(list.map(PathBuf::from));
-        let files = files.filter(|_| listed(config) > 0).collect();
+        let files = files.filter(|_| listed(config) > 0 || config.shard.is_some()).collect();
         shared.voters_configured.store(listed(config), Relaxed);
         let watch = Self { shared, files, modified: None };
         Self { modified: watch.modified(), ..watch }
@@ -37,7 +37,8 @@ impl PeerListWatch {
         }
         match cli::parse(command_line().iter().cloned()) {
             Ok(Command::Node(config)) => {
-                self.shared.voters_configured.store(listed(&config), Relaxed)
+                self.shared.voters_configured.store(listed(&config), Relaxed);
+                self.shared.bus.set_next_options(config.shard);
             }
             // The error is not logged, because it may quote a line with a password.
             _ => log::debug!("the configuration is not valid now; keeping the previous peer list"),

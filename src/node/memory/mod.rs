@@ -7,7 +7,8 @@
 //! 2. Near its limit, a node keeps a shorter log. If keys can be evicted, it slows down writes and
 //!    asks for the cache to shrink (`data_cap`). Otherwise commands that may allocate are refused.
 //! 3. Voters publish their limits through the log (`engine::ceiling`). The smallest determines each
-//!    request's budget (`Budget`), and bounds a cache.
+//!    request's budget (`Budget`), and bounds a cache. Nodes of shards that share a machine publish
+//!    only their `share` of it.
 //! 4. Only the client's node builds a reply, within its own free memory.
 //! 5. An idle node keeps its log no larger than its data, and returns freed memory to the system.
 //! 6. Defragmentation and purging keep the resident size close to the size of the data.
@@ -19,6 +20,7 @@ pub(crate) mod limit;
 mod pressure;
 mod process;
 mod resident;
+pub(crate) mod share;
 mod trimmer;
 
 use std::path::Path;

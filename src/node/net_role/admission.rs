@@ -111,12 +111,15 @@ fn refusal_of_newer(
 
 /// Whether this RAFT.SHARD is one that `mayfly shard` sends. Only nodes send the others.
 fn is_for_operators(argv: &[&[u8]]) -> bool {
-    use Request::{Abort, Cancel, Enroll, Learn, Migrate, Remove};
+    use Request::{Abort, Accept, Cancel, Enroll, Learn, Migrate, Remove, Seal};
     match argv {
         [_, name, request] if is_keyword(name, "APPLY") => matches!(
             shard::decode(request),
             Ok(Enroll(_) | Learn { .. } | Remove { .. } | Migrate { .. } | Abort { .. } | Cancel)
+                // The slots of a lost shard move without any data.
+                | Ok(Accept { .. } | Seal { units: 0, .. })
         ),
+        [_, name, _] => is_keyword(name, "SIZES"),
         [_, name] => is_keyword(name, "STATE"),
         _ => false,
     }

@@ -4,7 +4,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use super::health::silent_shard;
+use super::health::{capacity_warnings, silent_shard};
 use super::{
     Answer, Ask, Health, Info, NOT_ASKED, Overview, Warning, address_of, member_lines, part,
 };
@@ -115,6 +115,7 @@ impl Shards {
                 }
             }
         }
+        all.extend(capacity_warnings(self));
         all.sort_by_key(|warning| Reverse(warning.severity));
         all
     }

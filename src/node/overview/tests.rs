@@ -225,6 +225,11 @@ fn each_fault_of_another_shard_has_its_warning() {
         ("shard9:name=3,reachable=yes,users=0x2", "shards_differ", "1, 2 versus 3"),
         (&format!("{job},stage=frozen,idle_seconds=30"), "migration_stuck", "stuck for 30s"),
         (&format!("{failure}=9"), "migration_failed", "failed 9s ago: no room."),
+        ("shard_initial_shards:2", "shard_option_wrong", "initial-shards of a:2"),
+        ("shard_initial_shards:1,2,3", "shard_option_wrong", "initial-shards of a:2"),
+        ("shard_initial_shards:(none)", "shard_option_wrong", "initial-shards of a:2"),
+        ("shard_login:rejected", "shard_option_wrong", "rejects the login of a:2"),
+        ("shard_link_error1:to=1,error=x: NOAUTH y", "shard_unreachable", "login of shard 2"),
         ("shard_option:", "shard_option_wrong", "a:2 was not started with --shard 2"),
         ("shard_name:", "shard_option_wrong", "its cluster is not sharded"),
     ] {
@@ -239,6 +244,7 @@ fn each_fault_of_another_shard_has_its_warning() {
         format!("{job},stage=queued,idle_seconds=900"),
         format!("{failure}=9\n{job},stage=copying,idle_seconds=0"),
         format!("{failure}=600"),
+        "shard_initial_shards:2,1\nshard9:name=3,slots=0\nshard_login:rotated".to_owned(),
         "shard9:name=3,reachable=yes,nodes=".to_owned(),
     ] {
         assert_eq!(two_shards("", Ok(shard(2, &harmless))).health(), Health::Ok, "{harmless}");
@@ -266,5 +272,23 @@ fn a_shard_that_does_not_answer_keeps_its_slots_and_addresses() {
         assert_eq!((second.ranges().as_str(), second.members_up()), ("2,92", [0, 1]));
         assert!(all.warnings()[0].text.contains(why));
         assert_eq!(all.health(), Health::Warning);
+    }
+}
+
+#[test]
+fn skew_and_an_overcommitted_machine_are_reported() {
+    let memory = |machine, used| {
+        format!(
+            "shard_machine:{machine}\nmem_logical:{used}\nmem_bound:100\ntotal_system_memory:200"
+        )
+    };
+    for (first, (machine, second), expected) in [
+        (99, ("b", 60), ""),
+        (50, ("b", 0), ""),
+        (99, ("b", 40), "shards_skewed"),
+        (0, ("a", 0), "machine_overcommitted"),
+    ] {
+        let all = two_shards(&memory("a", first), Ok(shard(2, &memory(machine, second))));
+        assert_eq!(String::from_iter(all.warnings().iter().map(|it| it.condition.name)), expected);
     }
 }

@@ -3,12 +3,19 @@
 use std::sync::atomic::Ordering;
 
 use crate::engine::base::ceiling::MemoryReport;
+use crate::engine::base::pools::Pool;
 use crate::level::Feature;
 use crate::limits::{MEMORY_REPORT_MS, MEMORY_REPORT_WAIT_MS};
+use crate::node::memory::share::Demand;
+use crate::node::memory::{MemoryLimit, Source};
 use crate::node::runtime::mailbox::{Mailbox, ToNet};
+use crate::node::runtime::settings::Live;
 use crate::node::runtime::shared::Shared;
 use crate::numbers::Millis;
 use crate::raft::Raft;
+
+/// How often the share of the machine follows the data and `maxmemory`.
+const SHARE_INTERVAL_MS: Millis = 1000;
 
 #[derive(Default)]
 pub(super) struct MemoryReporter {
@@ -16,6 +23,12 @@ pub(super) struct MemoryReporter {
     proposed: Option<(MemoryReport, Millis)>,
     /// When this process became a voter that knows a leader.
     voter_since_ms: Option<Millis>,
+    /// This node's share of the machine, and when it was computed.
+    share: Option<(u64, Millis)>,
+    /// The count of changes to the shard's state at that time.
+    shard_changes: u64,
+    /// The commit index when this process became a voter. Until then, it has only part of the data.
+    complete_at: Option<u64>,
 }
 
 impl MemoryReporter {
@@ -23,7 +36,7 @@ impl MemoryReporter {
     pub fn tick(
         &mut self,
         raft: &Raft,
-        shared: &Shared,
+        (shared, live): (&Shared, &Live),
         proposer: &Mailbox<ToNet>,
         data_cap: Option<u64>,
         now_ms: Millis,
@@ -33,7 +46,7 @@ impl MemoryReporter {
         }
         self.voter_since_ms.get_or_insert(now_ms);
         let report = MemoryReport {
-            limit_bytes: shared.memory.limit.bytes.min(i64::MAX as u64),
+            limit_bytes: self.limit(raft, (shared, live), now_ms).min(i64::MAX as u64),
             is_short: shared.raft.is_short_of_memory.load(Ordering::Relaxed),
             data_cap,
         };
@@ -48,6 +61,42 @@ impl MemoryReporter {
             self.proposed = Some((report, now_ms));
             proposer.send(ToNet::ReportMemory(report));
         }
+    }
+
+    /// The memory that the cluster may plan for on this node. A limit from the operator or from a
+    /// cgroup is taken to be this node's alone.
+    fn limit(&mut self, raft: &Raft, (shared, live): (&Shared, &Live), now_ms: Millis) -> u64 {
+        let MemoryLimit { bytes: machine, source } = shared.memory.limit;
+        let complete_at = *self.complete_at.get_or_insert(raft.commit_index().0);
+        let (previous, changes) =
+            (self.share.map_or(machine, |it| it.0), shared.sharding.changes());
+        let is_fresh = |(_, at_ms)| now_ms < at_ms + SHARE_INTERVAL_MS;
+        if source != Source::Machine
+            || changes == 0
+            || super::applied_index(shared).0 < complete_at
+            || self.share.is_some_and(is_fresh) && changes == self.shard_changes
+        {
+            return previous;
+        }
+        let Some(shard) = shared.sharding.get() else { return previous };
+        let footprint = shared.apply.footprint.load(Ordering::Relaxed);
+        let demand = Demand {
+            data: shared.apply.data_bytes.load(Ordering::Relaxed) as u64,
+            metadata: (shared.ledger.used(Pool::State) as u64).saturating_sub(footprint as u64),
+            maxmemory: live.shared().get("maxmemory").parse().unwrap_or(0),
+        };
+        let nodes = shard.view().nodes_on_machine(&shared.client_address);
+        let limit = demand.limit(machine, nodes, previous);
+        if limit != previous {
+            log::info!(
+                "planning for {} MB of this machine's {} MB (nodes on it: {nodes}); set \
+                 memory-limit to override that",
+                limit >> 20,
+                machine >> 20
+            );
+        }
+        (self.share, self.shard_changes) = (Some((limit, now_ms)), changes);
+        limit
     }
 
     /// Whether this is a new voter whose first report has yet to be applied. Until then, requests

@@ -430,7 +430,7 @@ impl RaftRole {
         let data_cap = self.memory_watch.data_cap(shared);
         // The memory that loading takes is no reason for the other members to evict keys.
         if raft.has_state() && !incoming.is_busy() {
-            self.memory_reporter.tick(raft, shared, &self.proposer, data_cap, now_ms);
+            self.memory_reporter.tick(raft, (shared, &self.live), &self.proposer, data_cap, now_ms);
         }
         self.silent_members.tick(raft, shared.level(), &self.apply, election_ms, now_ms);
         let state = shared.state();

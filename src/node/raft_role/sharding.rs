@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
 
 use super::member::MemberState;
 use crate::limits::{SHARD_NODES_MAX, SHARD_TEXT_BYTES_MAX};
@@ -18,6 +19,9 @@ use crate::shard::{Health, Node, Phase};
 
 const NOT_JOINED: &str = "the shard has not joined the other shards";
 
+/// How long to wait for each shard that should move its leader first. It may be unable to.
+const TURN: Duration = Duration::from_secs(10);
+
 #[derive(Default)]
 pub(super) struct ShardWatch {
     /// The cluster was bootstrapped to be a shard.
@@ -26,6 +30,10 @@ pub(super) struct ShardWatch {
     is_held_back: bool,
     has_checked_options: bool,
     has_coordinator: bool,
+    /// The count of changes to the shard's state at which `turn` was computed.
+    seen_changes: u64,
+    /// While this node should lead: how many shards go first, and since when that is so.
+    turn: Option<(usize, Instant)>,
 }
 
 impl ShardWatch {
@@ -63,6 +71,7 @@ impl ShardWatch {
         let is_loading = shared.importing.is_loading();
         bus.is_enrolling.store(self.is_pending(shared) && is_voter && !is_loading, Relaxed);
         bus.backlog.drop_expired();
+        self.spread_leaders(shared);
         let leads = raft.is_leader() && !is_loading;
         bus.set_leadership(leads.then(|| leadership(member)));
         if leads && !self.has_coordinator {
@@ -71,6 +80,19 @@ impl ShardWatch {
             let failed = |error: &_| log::error!("cannot start the sharding task: {error}");
             self.has_coordinator = started.inspect_err(failed).is_ok();
         }
+    }
+
+    /// Raises this node's priority when it is its turn, and leaves the handover to the leader.
+    fn spread_leaders(&mut self, shared: &Shared) {
+        let changes = shared.sharding.changes();
+        if std::mem::replace(&mut self.seen_changes, changes) != changes {
+            let turn = shared.sharding.get().and_then(|it| it.turn_to_lead(&shared.client_address));
+            if turn != self.turn.map(|(ahead, _)| ahead) {
+                self.turn = turn.map(|ahead| (ahead, Instant::now()));
+            }
+        }
+        let is_due = self.turn.is_some_and(|(ahead, at)| at.elapsed() >= TURN * ahead as u32);
+        shared.bus.is_preferred_leader.store(is_due, Relaxed);
     }
 
     /// Why this node is not ready, as far as sharding is concerned.

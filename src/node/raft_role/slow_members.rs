@@ -49,7 +49,9 @@ impl SlowMembers {
             unit_ms: (settings.election_timeout.as_millis() as Millis).max(2 * PING_INTERVAL_MS),
             applied: applied_index(shared),
             load: Load { quota_percent: self.quota_percent, ..shared.core_loads.worst() },
-            priority: settings.leader_priority,
+            // Spreading the leaders of shards only breaks ties.
+            priority: 2 * settings.leader_priority
+                + u64::from(shared.bus.is_preferred_leader.load(Relaxed)),
             is_up: is_up && !shared.raft.is_memory_exhausted.load(Relaxed),
             hands_over_if_slow: settings.hands_over_if_slow,
             is_sending_snapshot: outgoing.readers().any(|(id, _)| !monitor.is_too_slow(id)),
@@ -90,7 +92,10 @@ fn log_handover(Handover { target, reason }: Handover) {
             resource.name()
         ),
         Reason::Priority => {
-            log::info!("transferring leadership to member {target}: its leader-priority is higher");
+            log::info!(
+                "transferring leadership to member {target}: its leader-priority is higher, or \
+                 its host leads fewer shards"
+            );
         }
     }
 }

@@ -34,6 +34,10 @@ pub struct Bus {
     pub functions: AtomicU64,
     /// RAFT.SHARDGROUP LINK is running.
     pub is_linking: AtomicBool,
+    /// This node should lead its shard, because its host has fewer leaders.
+    pub(crate) is_preferred_leader: AtomicBool,
+    /// The options for the next start, if the configuration file has been read again.
+    next_options: Mutex<Option<ShardOptions>>,
     users: Mutex<Arc<Acl>>,
     leadership: Mutex<Option<Leadership>>,
     /// At most one for each shard and each seed.
@@ -88,6 +92,14 @@ impl Bus {
 
     pub fn set_users(&self, users: Arc<Acl>) {
         *lock(&self.users) = users;
+    }
+
+    pub(crate) fn next_options(&self) -> Option<ShardOptions> {
+        lock(&self.next_options).clone().or_else(|| self.options.clone())
+    }
+
+    pub(crate) fn set_next_options(&self, options: Option<ShardOptions>) {
+        *lock(&self.next_options) = options;
     }
 
     /// `None` unless this node leads a shard, or a cluster that is about to become one.

@@ -29,6 +29,7 @@ impl Credentials {
     pub fn of(settings: &Tunables) -> Self {
         let Tunables { masteruser, masterauth, requirepass, locks, .. } = settings;
         let password = if masterauth.is_empty() { requirepass } else { masterauth };
+        let password = settings.rotated_password.as_ref().unwrap_or(password);
         Self { user: masteruser.clone(), password: password.clone(), locks: locks.clone() }
     }
 

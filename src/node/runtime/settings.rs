@@ -6,9 +6,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use super::contact::Credentials;
+use super::login::Login;
 use crate::config::{self, RewriteError, SettingError, Settings, Tunables};
 use crate::engine::base::settings::{self, SettingValue};
-use crate::engine::state::acl::Acl;
+use crate::engine::state::acl::{Acl, AddedPasswords};
 use crate::level::Level;
 use crate::tls::SharedKeys;
 
@@ -21,6 +22,7 @@ pub struct SharedSettings {
     configured: Mutex<Vec<(SettingValue, bool)>>,
     /// The credentials before their latest change.
     previous_credentials: Mutex<Option<Credentials>>,
+    login: Mutex<Login>,
     /// The setting `databases`, which each SELECT reads.
     databases: AtomicUsize,
     /// The configuration file, for CONFIG REWRITE.
@@ -38,6 +40,7 @@ impl SharedSettings {
             at_start: settings.clone(),
             configured: Mutex::new(settings.explicit_of_cluster()),
             previous_credentials: Mutex::default(),
+            login: Mutex::default(),
             databases: AtomicUsize::new(databases.expect("invariant: the table has this number")),
             settings: Mutex::new(settings),
             file,
@@ -61,17 +64,45 @@ impl SharedSettings {
         self.lock().locks.clone()
     }
 
-    /// The current credentials, followed by the previous ones and those at startup, if they differ.
+    /// The current credentials, followed by all others that another shard may expect: those that
+    /// are or were configured, and those learned from ACL rules.
     pub fn credentials(&self) -> Vec<Credentials> {
-        let mut all = vec![Credentials::of(&self.lock().tunables())];
+        let current = self.tunables();
+        let mut all = vec![Credentials::of(&current)];
+        let mut others = vec![Credentials::of(&Tunables { rotated_password: None, ..current })];
+        others.extend_from_slice(self.login().learned());
         let previous = self.previous_credentials.lock().unwrap_or_else(PoisonError::into_inner);
-        for earlier in previous.iter().cloned().chain([Credentials::of(&self.at_start.tunables())])
-        {
-            if !all.contains(&earlier) {
-                all.push(earlier);
+        others.extend(previous.iter().cloned().chain([Credentials::of(&self.at_start.tunables())]));
+        for other in others {
+            if !all.contains(&other) {
+                all.push(other);
             }
         }
         all
+    }
+
+    /// Call this when the cluster's users have changed.
+    #[cold]
+    pub(crate) fn follow_users(&self, users: &Arc<Acl>, added: &AddedPasswords) {
+        let configured = Credentials::of(&self.lock().tunables());
+        let mut login = self.login();
+        let before = login.replacement(&configured);
+        login.follow(&configured, users, added);
+        if login.replacement(&configured) != before {
+            self.version.fetch_add(1, Ordering::Release);
+        }
+    }
+
+    /// `shard_login` in INFO.
+    pub(crate) fn login_state(&self) -> &'static str {
+        let (all, is_rotated) = (self.credentials(), self.tunables().rotated_password.is_some());
+        // A certificate may log the node in as any user.
+        let needs_password = self.get("tls-auth-clients-user") == "off";
+        match self.login().admits_link(&all) {
+            false if needs_password => "rejected",
+            _ if is_rotated => "rotated",
+            _ => "configured",
+        }
     }
 
     /// How many databases clients can select.
@@ -175,7 +206,13 @@ impl SharedSettings {
     }
 
     pub(crate) fn tunables(&self) -> Tunables {
-        self.lock().tunables()
+        let tunables = self.lock().tunables();
+        let rotated_password = self.login().replacement(&Credentials::of(&tunables));
+        Tunables { rotated_password, ..tunables }
+    }
+
+    fn login(&self) -> std::sync::MutexGuard<'_, Login> {
+        self.login.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, Settings> {
@@ -194,7 +231,7 @@ pub struct Live {
 impl Live {
     pub fn new(shared: Arc<SharedSettings>) -> Self {
         let seen = shared.version.load(Ordering::Acquire);
-        let tunables = shared.lock().tunables();
+        let tunables = shared.tunables();
         Self { shared, seen, tunables }
     }
 
@@ -204,7 +241,7 @@ impl Live {
         let changed = version != self.seen;
         if changed {
             self.seen = version;
-            self.tunables = self.shared.lock().tunables();
+            self.tunables = self.shared.tunables();
         }
         changed
     }

@@ -7,13 +7,18 @@ use std::cell::RefCell;
 
 use super::link::{LinkError, ShardLink};
 use super::{Local, seeds};
-use crate::shard::{self, Record, Shard, View};
+use crate::shard::{self, Record, Request, Shard, View};
 
 /// Confronts the shards to which `theirs` gives slots of this one, unless they are unrelated.
 /// Nothing is retried here: the next probe finds the same view.
 pub(super) async fn confront(local: &Local, theirs: &View) {
     let Ok(shard) = local.shard() else { return };
     let ours = shard.view();
+    if ours.is_given_up_in(theirs) {
+        // This supersedes the shard.
+        let _ = local.own().apply(&Request::Learn { view: theirs.clone(), to: None }).await;
+        return;
+    }
     let slots = ours.map.slots_of(&ours.name);
     let is_rival =
         |it: &&Record| it.name != ours.name && theirs.map.slots_of(&it.name).overlaps(&slots);
@@ -50,6 +55,10 @@ async fn contest(local: &Local, link: &mut ShardLink, rival: &Record) -> Result<
     let is_meant = |it: &Shard| it.view().own().incarnation == rival.incarnation;
     let theirs = link.state().await?.filter(is_meant).ok_or_else(|| link.fail_unexpected())?;
     let ours = local.shard()?;
+    if theirs.view().is_given_up_in(ours.view()) {
+        let (view, to) = (ours.view().clone(), Some(rival.incarnation.cluster));
+        return link.apply(&Request::Learn { view, to }).await.map(drop);
+    }
     // Either side may be at a level without disputes, which must not spare the other.
     let here = challenge(&theirs, &ours, &mut local.own()).await;
     challenge(&ours, &theirs, link).await.and(here)

@@ -1,7 +1,9 @@
-//! Decides which slots to move, so that all shards that stay have the same number.
+//! Decides which slots to move, so that all shards that stay have the same number, or are equally
+//! full.
 //!
 //! PURE.
 
+mod memory;
 mod picture;
 #[cfg(test)]
 mod tests;
@@ -9,6 +11,7 @@ mod tests;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+pub use self::memory::{Forecast, Usage};
 pub use self::picture::{Obstacle, Picture};
 use crate::shard::{SLOT_COUNT, SlotSet};
 
@@ -27,18 +30,27 @@ pub struct Move {
 ///
 /// Precondition: each slot has one owner, and some shard stays.
 pub fn plan(layout: &Layout, leaving: &[String]) -> Vec<Move> {
-    let names: Vec<&String> = layout.keys().collect();
-    let mut owners = vec![0; usize::from(SLOT_COUNT)];
-    for (shard, slots) in layout.values().enumerate() {
-        slots.iter().for_each(|slot| owners[usize::from(slot)] = shard);
-    }
-    let mut draft = Draft { owners: owners.clone(), excess: excess(layout, leaving) };
+    let mut draft = Draft { owners: owners(layout), excess: excess(layout, leaving) };
     draft.extend_ranges();
     while draft.start_range() {
         draft.extend_ranges();
     }
+    moves_to(layout, draft.owners)
+}
+
+/// The position of each slot's owner in the layout.
+fn owners(layout: &Layout) -> Vec<usize> {
+    let mut owners = vec![0; usize::from(SLOT_COUNT)];
+    for (shard, slots) in layout.values().enumerate() {
+        slots.iter().for_each(|slot| owners[usize::from(slot)] = shard);
+    }
+    owners
+}
+
+fn moves_to(layout: &Layout, new_owners: Vec<usize>) -> Vec<Move> {
+    let names: Vec<&String> = layout.keys().collect();
     let mut moved: BTreeMap<(usize, usize), Vec<u16>> = BTreeMap::new();
-    for (slot, pair) in (0..).zip(owners.into_iter().zip(draft.owners)) {
+    for (slot, pair) in (0..).zip(owners(layout).into_iter().zip(new_owners)) {
         if pair.0 != pair.1 {
             moved.entry(pair).or_default().push(slot);
         }

@@ -68,8 +68,15 @@ impl Picture {
     }
 
     /// The states of the members that have answered.
-    fn member_states(&self) -> impl Iterator<Item = &Shard> {
+    pub fn member_states(&self) -> impl Iterator<Item = &Shard> {
         self.members().filter_map(|record| self.state(&record.name))
+    }
+
+    /// Checks that all members have answered, except for those in `spared`.
+    pub fn check_up(&self, spared: &[String]) -> Result<(), Obstacle> {
+        let needed = self.members().filter(|it| !spared.contains(&it.name));
+        let mut errors = needed.filter_map(|it| self.states.get(&it.name)?.as_ref().err());
+        errors.next().map_or(Ok(()), |why| Err(Obstacle::Down(why.clone())))
     }
 
     /// Checks that no member that has joined still redirects clients to the shard `name`.

@@ -1,6 +1,7 @@
 use proptest::prelude::*;
 
 use super::*;
+use crate::engine::handlers::shard::sizes::{Eviction, Sizes, SlotSize};
 use crate::shard::{Enrollment, Incarnation, Request, Shard, apply};
 
 fn layout(shards: &[&str]) -> Layout {
@@ -163,4 +164,51 @@ fn a_removal_is_complete_once_the_members_know_of_it() {
     assert_eq!(picture.check_removals_known(&[]), Err(Obstacle::Outdated("1".into(), "2".into())));
     picture.insert("1", Ok(learn(&one, &two)));
     assert_eq!(picture.check_removals_known(&["2".to_owned()]), Ok(()));
+}
+
+const THIRDS: [&str; 3] = ["0-5460", "5461-10922", "10923-16383"];
+
+/// Three shards. Each of `slots` holds `bytes`, half of them in keys without a TTL.
+fn usage(capacities: [u64; 3], eviction: Eviction, slots: &str, bytes: u64) -> Usage {
+    let (mut usage, size) = (Usage::default(), SlotSize { bytes, persistent: bytes / 2, locks: 0 });
+    for ((name, own), capacity) in layout(&THIRDS).iter().zip(capacities) {
+        let slots = own.intersection(&slots.parse().unwrap()).iter().map(|it| (it, size)).collect();
+        usage.add(name, &Sizes { cursor: 0, capacity, eviction, slots });
+    }
+    usage
+}
+
+#[test]
+fn a_plan_by_memory_fills_the_shards_equally_and_is_stable() {
+    for (capacities, slots, leaving, expected) in [
+        ([9, 9, 9], "1,20,300,4000-4002", None, [2, 2, 2]),
+        ([9, 9, 9], "7", None, [1, 0, 0]),
+        ([9, 9, 18], "0-3999", None, [1000, 1000, 2000]),
+        ([9, 9, 9], "0-999,15000-16199", Some("3"), [1100, 1100, 0]),
+    ] {
+        let (usage, before) = (usage(capacities, Eviction::All, slots, 1 << 20), layout(&THIRDS));
+        let leaving = Vec::from_iter(leaving.map(str::to_owned));
+        let result = after(&before, &usage.plan(&before, &leaving));
+        for (own, expected) in result.values().zip(expected) {
+            let filled = own.intersection(&slots.parse().unwrap()).len();
+            assert!(filled.abs_diff(expected) <= expected / 100, "{slots}: {result:?}");
+            assert!(own.ranges().count() <= 6, "{own}");
+        }
+        assert!(leaving.iter().all(|name| result[name].is_empty()));
+        assert_eq!(usage.plan(&result, &leaving), [], "{slots}");
+    }
+}
+
+#[test]
+fn a_target_needs_room_for_what_it_cannot_evict_and_for_one_slot() {
+    let slots: SlotSet = "0-9".parse().unwrap();
+    let moves = [Move { source: "1".into(), target: "2".into(), slots: slots.clone() }];
+    for (eviction, needed, piece) in
+        [(Eviction::None, 2000, 10), (Eviction::Volatile, 1050, 1), (Eviction::All, 100, 3)]
+    {
+        let usage = usage([1200; 3], eviction, "0-9,6000-6009", 100);
+        let all = usage.forecasts(&layout(&THIRDS), &moves);
+        assert_eq!((all.len(), all["2"].data, all["2"].needed), (1, 2000, needed));
+        assert_eq!(usage.slots_within(&slots, all["2"].piece), piece);
+    }
 }

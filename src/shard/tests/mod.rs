@@ -3,9 +3,11 @@
 mod bounds;
 mod discovery;
 mod dispute;
+mod hosts;
 mod identity;
 mod membership;
 mod migration;
+mod placeholder;
 
 use super::*;
 

@@ -45,11 +45,13 @@ fn the_page_on_sharding_can_be_typed() {
     configure_all(&shells, &page);
     migrate_by_hand(&shells, &page);
     let added = start_shard(&shells, &page, 5003, "");
-    for command in ["add", "remove", "rebalance"] {
+    for command in ["add", "remove c --address", "rebalance"] {
         reshard(&shells, page.command(&format!("mayfly shard {command}")));
         check_keys(&shells);
     }
-    drop((initial, added));
+    drop(added);
+    reshard(&shells, page.command("mayfly shard remove c --accept"));
+    drop(initial);
 
     let restore = |port, options| start_shard(&shells, &page, port, options);
     let restored = [restore(5001, "--load a.rdb --shard-slots 0-8191"), restore(5002, "")];
@@ -62,10 +64,12 @@ fn the_page_on_sharding_can_be_typed() {
 
 fn configure_all(shells: &Shells, page: &Page) {
     let get = |port| ask(&format!("10.0.0.1:{port}"), "CONFIG GET maxmemory-policy");
-    wait::until_true("both shards have the setting", LONG, || {
-        shells.run(0, page.command("redis-cli --cluster call"));
-        [5001, 5002].into_iter().all(|port| shells.run(0, &get(port)).ends_with("allkeys-lru"))
-    });
+    reshard(shells, page.command("mayfly shard apply CONFIG"));
+    for port in [5001, 5002] {
+        wait::until_true("the setting", LONG, || {
+            shells.run(0, &get(port)).ends_with("allkeys-lru")
+        });
+    }
 }
 
 fn migrate_by_hand(shells: &Shells, page: &Page) {

@@ -1,5 +1,6 @@
 //! Sharded clusters, on the fixture [`support::shards::Shards`].
 
+mod administration;
 mod discovery;
 mod failures;
 mod migration;

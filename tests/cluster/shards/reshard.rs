@@ -14,7 +14,7 @@ use support::wait::{self, LONG};
 
 const KEYS: usize = 1000;
 
-fn address(cluster: &Cluster) -> String {
+pub fn address(cluster: &Cluster) -> String {
     format!("127.0.0.1:{}", cluster.nodes[0].port)
 }
 
@@ -26,7 +26,7 @@ fn arguments(cluster: &Cluster, line: &str) -> String {
 
 /// Runs the tool without a terminal, and checks its exit code and parts of its output.
 #[track_caller]
-fn check(cluster: &Cluster, line: &str, code: i32, parts: &[&str]) -> String {
+pub fn check(cluster: &Cluster, line: &str, code: i32, parts: &[&str]) -> String {
     let output = Command::new(binary()).args(arguments(cluster, line).split(' ')).output().unwrap();
     let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     // Columns are padded.
@@ -43,7 +43,7 @@ fn state(client: &mut Client) -> Option<Shard> {
     })
 }
 
-fn slots(cluster: &Cluster) -> usize {
+pub fn slots(cluster: &Cluster) -> usize {
     state(&mut cluster.client(0)).unwrap().served().len()
 }
 
@@ -192,6 +192,7 @@ fn a_shard_that_is_down_or_full_stops_the_run() {
     let added = shards.add(1);
     check(&shards.shards[0], "add 3 --dry-run", 0, &[]);
     assert_eq!(shards.shards[added].client(0).call("CONFIG SET maxmemory 20kb"), Value::ok());
+    check(&shards.shards[0], "rebalance --dry-run", 1, &["lacks the memory", "room for 20.0 KiB"]);
     let text = check(&shards.shards[0], "rebalance --yes", 1, &["lacks the memory"]);
     assert!(text.contains("Stopped after 0 of 5461 slots"), "{text}");
 

@@ -6,7 +6,7 @@ use std::sync::Mutex;
 use stateright::{Checker, Model, Property};
 
 use crate::actions::Action;
-use crate::scenarios::{IDS, LARGE_SCENARIOS, SCENARIOS, STALE_OPTIONS};
+use crate::scenarios::{GIVING_UP, IDS, LARGE_SCENARIOS, SCENARIOS, STALE_OPTIONS};
 use crate::world::World;
 
 struct Shards {
@@ -65,4 +65,9 @@ fn every_order_of_events_is_safe_and_settles() {
     for (name, start) in SCENARIOS.iter().chain(&STALE_OPTIONS).chain(&IDS).chain(large) {
         explore(name, start());
     }
+}
+
+#[test]
+fn giving_up_a_shard_is_safe_in_every_order() {
+    GIVING_UP.iter().for_each(|(name, start)| explore(name, start()));
 }

@@ -48,6 +48,30 @@ pub const IDS: [(&str, Scenario); 3] = [
     ("an upgrade and a recovery", || upgraded(sealed(2, Budget { recoveries: 1, ..NONE }))),
 ];
 
+/// The first shard is cut off, and the operator gives it up.
+pub const GIVING_UP: [(&str, Scenario); 4] = [
+    ("a shard is given up during its handover", || {
+        let mut world = sealed(2, Budget { migrations: 1, ..NONE });
+        world.abandon(0);
+        world.enroll_placeholder(0, 1);
+        world
+    }),
+    ("giving up is interrupted", || {
+        let mut world = placeholder_has_sealed(NONE);
+        world.gossip(2, 1);
+        world.stop(1);
+        world.enroll_placeholder(0, 1);
+        world
+    }),
+    ("a shard that was given up returns", || given_up(Budget { writes: 1, ..NONE })),
+    ("a shard that was given up is recovered", || {
+        let mut world = given_up(Budget { writes: 1, ..NONE });
+        world.recover(0);
+        world.lives[0].is_zombie = false;
+        world
+    }),
+];
+
 /// Too large to exhaust in a debug build.
 pub const LARGE_SCENARIOS: [(&str, Scenario); 7] = [
     ("a recovery and a loss", || sealed(3, Budget { recoveries: 1, losses: 1, ..NONE })),
@@ -114,10 +138,43 @@ fn outgrown(
 }
 
 fn copy(world: &mut World, source: Name, target: Name) {
-    world.migrate(source, target, 1);
+    world.migrate(world.find(source).unwrap(), target, 1);
     while let Some(driver) = world.drivers.first() {
-        world.drive(0, driver.recipient());
+        world.drive(0, world.find(driver.recipient()).unwrap());
     }
+}
+
+/// The clusters are a zombie, its placeholder and two others. The zombie's claim is the highest.
+fn placeholder_has_sealed(budget: Budget) -> World {
+    let mut world = running(3, Budget { aborts: 4, ..budget });
+    world.abandon(0);
+    while world.left.aborts > 0 {
+        world.migrate(0, 1, 1);
+        world.act(Action::Cancel { at: 0 });
+    }
+    world.drivers.clear();
+    world.enroll_placeholder(0, 1);
+    gossip_with_placeholder(&mut world);
+    copy(&mut world, 0, 1);
+    world
+}
+
+fn gossip_with_placeholder(world: &mut World) {
+    for other in [2, 3, 2, 3] {
+        world.gossip(1, other);
+        world.gossip(other, 1);
+    }
+}
+
+fn given_up(budget: Budget) -> World {
+    let mut world = placeholder_has_sealed(Budget { removals: 1, ..budget });
+    gossip_with_placeholder(&mut world);
+    world.act(Action::Remove { at: 1, name: 0 });
+    gossip_with_placeholder(&mut world);
+    world.stop(1);
+    assert_eq!(Vec::from_iter(world.lives.iter().map(|it| it.machine.served)), [1, 1, 0]);
+    world.write(1, 0);
+    world
 }
 
 /// A shard has used up epochs without telling the members, and is lost while another joins.

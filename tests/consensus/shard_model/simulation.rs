@@ -8,7 +8,7 @@ use support::rng::Rng;
 
 use crate::actions::{Action, Budget};
 use crate::machine::{SLOTS_MAX, forget_transitions};
-use crate::scenarios::{IDS, LARGE_SCENARIOS, SCENARIOS, STALE_OPTIONS, Scenario};
+use crate::scenarios::{GIVING_UP, IDS, LARGE_SCENARIOS, SCENARIOS, STALE_OPTIONS, Scenario};
 use crate::world::World;
 
 const STEPS: usize = 400;
@@ -138,6 +138,11 @@ fn the_small_scenarios_run_in_random_orders() {
 #[test]
 fn shards_return_with_stale_options() {
     shuffle(&STALE_OPTIONS);
+}
+
+#[test]
+fn shards_are_given_up() {
+    shuffle(&GIVING_UP);
 }
 
 #[test]

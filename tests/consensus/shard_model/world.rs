@@ -148,7 +148,20 @@ impl World {
     /// Bootstraps an empty cluster.
     pub fn enroll(&mut self, name: Name, is_clock_back: bool) {
         let number = if is_clock_back { 1 } else { (self.clusters + 1) * 1000 };
-        let machine = Machine::enrolled(&Request::Enroll(self.enrollment(name, number)));
+        let how = self.enrollment(name, number);
+        self.add_life(name, how);
+    }
+
+    /// Starts the placeholder of a lost shard, from what the cluster `witness` knows. Its clock is
+    /// of no help.
+    pub fn enroll_placeholder(&mut self, name: Name, witness: usize) {
+        self.clusters += 1;
+        let lost = self.lives[witness].machine.shard.view().shard(NAMES[name]).unwrap();
+        self.add_life(name, Enrollment::placeholder(lost, self.clusters.into(), 0));
+    }
+
+    fn add_life(&mut self, name: Name, how: Enrollment) {
+        let machine = Machine::enrolled(&Request::Enroll(how));
         let (keys, unasked) = (Keys::default(), self.seeds_of(name));
         let life = Life { name, machine, keys, is_zombie: false, lagging: None, unasked };
         self.lives.insert(self.lives.partition_point(|other| other.name <= name), life);

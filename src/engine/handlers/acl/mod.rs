@@ -114,6 +114,7 @@ fn change_user(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let (name, rules) = arguments.split_first().expect("invariant: the arity is checked");
     check_level(context, rules)?;
     Arc::make_mut(context.replicated.acl).set_user(name, rules).map_err(|error| refused(&error))?;
+    context.local.changed.passwords.note(name, rules);
     context.reply.ok();
     Ok(())
 }
@@ -252,6 +253,9 @@ fn adopt(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
             let users = user_lines(context, lines)?;
             let acl = Arc::make_mut(context.replicated.acl);
             acl.replace_users(&users).map_err(|error| refused(&error))?;
+            users
+                .iter()
+                .for_each(|(name, rules)| context.local.changed.passwords.note(name, rules));
         }
         // The first node with users in its configuration seeds the cluster's users.
         [password, rule, lines @ ..] if is("seed") => {

@@ -18,7 +18,7 @@ use crate::engine::command::batch::Caller;
 use crate::engine::command::{CommandId, spec};
 use crate::engine::keyspace::{Keyspace, SessionId};
 use crate::engine::script::Runtime;
-use crate::engine::state::acl::{Acl, CallSite, User};
+use crate::engine::state::acl::{Acl, AddedPasswords, CallSite, User};
 use crate::engine::state::blocked::BlockedClients;
 use crate::engine::state::handover::Taken;
 use crate::engine::state::history::History;
@@ -159,6 +159,7 @@ pub(in crate::engine) struct Changed {
     pub settings: bool,
     pub import: bool,
     pub shard: bool,
+    pub passwords: AddedPasswords,
 }
 
 impl Context<'_> {

@@ -6,6 +6,7 @@ pub(crate) mod change;
 pub(crate) mod keyless;
 pub(super) mod migration;
 pub(crate) mod receiver;
+pub(crate) mod sizes;
 mod unit;
 
 pub use self::bus::view_digest;
@@ -131,6 +132,8 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .touches(State::Clients).sends(Nothing).samples(&["1 1 1 1 !"]),
     sub("recover", 3, LOGGED, recover, "Internal: makes a recovered shard join the others again.")
         .takes("cluster-id:string").sends(Nothing).samples(&["1 !"]),
+    sub("sizes", 3, READ, sizes::sizes, "Internal: scans the sizes of the shard's slots.")
+        .since(Feature::RoomForSlots.level()).takes("cursor:integer").samples(&["0 !"]),
     sub("state", 2, READ, state, "Internal: returns the state of the shard.")
         .samples(&[""]),
     sub("unit", 5, DATA, unit::unit, "Internal: stores data of slots that are being migrated.")

@@ -168,10 +168,20 @@ impl Keyspace {
             && self.databases[0].table.first_deadline().is_some_and(|it| it <= self.clock_ms)
     }
 
-    /// How much data can be added without rejecting writes or evicting keys.
+    /// The most data that the shard holds without rejecting writes or evicting keys.
+    pub(in crate::engine) fn capacity(&self) -> usize {
+        self.bound().unwrap_or(usize::MAX).min(self.full_bytes())
+    }
+
+    /// How much data a migration may add. A cache evicts for it as for any other write. It does
+    /// not know how many of its bytes are evictable, so it offers all of them until none is left.
     pub(in crate::engine) fn room_for_incoming(&self) -> usize {
-        let limit = self.bound().unwrap_or(usize::MAX).min(self.full_bytes());
-        if self.ceiling().is_any_voter_short() { 0 } else { limit.saturating_sub(self.memory()) }
+        let evicts = self.level().has(Feature::RoomForSlots) && self.has_evictable_key();
+        match self.ceiling() {
+            ceiling if evicts && !ceiling.is_any_voter_full() => self.capacity(),
+            ceiling if ceiling.is_any_voter_short() => 0,
+            _ => self.capacity().saturating_sub(self.memory()),
+        }
     }
 
     /// Removes a key and returns its value, so that its next part can be appended.

@@ -29,6 +29,7 @@
 //! 4. A denial appears in the ACL LOG of the client's node only, even if all nodes denied the same
 //!    command to a script.
 
+mod added;
 mod commands;
 mod databases;
 mod foreign;
@@ -45,6 +46,7 @@ use crate::engine::command::CommandId;
 use crate::engine::keyspace::DATABASES_DEFAULT;
 use crate::level::Level;
 
+pub(crate) use added::AddedPasswords;
 pub use commands::{CATEGORIES, category, full_name, names_of_category};
 pub(crate) use foreign::{is_foreign_category, is_foreign_rule};
 pub use selector::Selector;

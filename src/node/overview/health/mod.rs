@@ -9,6 +9,7 @@
 //! roll gate, through [`restart_blocker`]. A condition that is a step of a rollout, or that a
 //! rollout fixes, must not.
 
+mod capacity;
 mod cluster;
 mod configuration;
 mod member;
@@ -17,6 +18,7 @@ mod sharding;
 
 use std::cmp::Reverse;
 
+pub(super) use self::capacity::capacity_warnings;
 pub(super) use self::sharding::silent_shard;
 use super::Overview;
 

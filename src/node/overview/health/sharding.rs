@@ -13,6 +13,9 @@ const HANDOVER_SECONDS_MAX: u64 = 30;
 /// For how long a failed migration is reported, unless another one follows.
 const FAILURE_SECONDS: u64 = 600;
 
+const LOGIN_ADVICE: &str = "Give the nodes a login that may run the RAFT commands on all shards: \
+    mayfly shard apply CONFIG SET masteruser USER masterauth PASSWORD";
+
 impl Condition {
     /// Whether all shards report the condition in the same words.
     pub(in crate::node::overview) fn spans_shards(self) -> bool {
@@ -37,6 +40,9 @@ pub(super) fn warnings(overview: &Overview) -> Vec<Warning> {
             all.extend(["users", "functions", "settings"].iter().filter_map(|it| differ(it, view)));
             all.extend(view.numbered("shard_migration").filter_map(stuck));
             all.extend(failed(view));
+            all.extend(view.numbered("shard_link_error").filter_map(|line| denied(line, view)));
+            all.extend(locked_out(overview));
+            all.extend(outdated_list(overview));
         }
         _ => {}
     }
@@ -113,12 +119,69 @@ fn unreachable(line: &str, view: &Info) -> Option<Warning> {
     let error = error.map_or(String::new(), |it| format!(": {}", part(it, "error")));
     let (effect, remedy) = match part(line, "slots") {
         "0" => ("no shard can join".to_owned(), "or remove it with 'mayfly shard remove'"),
-        slots => (format!("requests for its {slots} slots fail"), "and the network between them"),
+        slots => (
+            format!("requests for its {slots} slots fail"),
+            "and the network between them. If its data is lost, start its nodes again, or give \
+             it up with 'mayfly shard remove --accept-data-loss'",
+        ),
     };
     Some(Condition::SHARD_UNREACHABLE.warning(
         format!("Shard {name} is unreachable, so {effect}."),
         format!("Shard {own} gets no answer from it{error}. Check its nodes, {remedy}."),
     ))
+}
+
+/// Such a shard counts as reachable, since clients can still be sent there.
+fn denied(line: &str, view: &Info) -> Option<Warning> {
+    let (own, other) = (view.text("shard_name"), part(line, "to"));
+    let (_, why) = part(line, "error").split_once(": NOAUTH ")?;
+    view.numbered("shard").any(|it| part(it, "name") == other).then(|| {
+        Condition::SHARD_UNREACHABLE.warning(
+            format!(
+                "Shard {other} rejects the login of shard {own}, so published messages are lost \
+                 and the slot map can go stale."
+            ),
+            format!("{why}. {LOGIN_ADVICE}"),
+        )
+    })
+}
+
+/// Open links stay logged in, so this shows before any of them fails.
+fn locked_out(overview: &Overview) -> Option<Warning> {
+    let nodes = names(overview, |it| it.text("shard_login") == Some("rejected"))?;
+    Some(Condition::SHARD_OPTION_WRONG.warning(
+        format!("The ACL rejects the login of {nodes}, so new links between shards will fail."),
+        LOGIN_ADVICE,
+    ))
+}
+
+/// A shard without slots is about to be added or removed, so it need not be listed.
+fn outdated_list(overview: &Overview) -> Option<Warning> {
+    let (view, name) = (&overview.view, |line| part(line, "name"));
+    let owners = view.numbered("shard").filter(|it| part(it, "slots") != "0");
+    let owners: Vec<&str> = owners.map(name).collect();
+    let is_outdated = |list: &str| {
+        list.split(',').any(|listed| view.numbered("shard").all(|it| name(it) != listed))
+            || owners.iter().any(|owner| list.split(',').all(|listed| listed != *owner))
+    };
+    let nodes = names(overview, |it| it.text("shard_initial_shards").is_some_and(is_outdated))?;
+    owners.contains(&view.text("shard_name")).then(|| {
+        Condition::SHARD_OPTION_WRONG.warning(
+            format!("The option initial-shards of {nodes} does not list the current shards."),
+            format!(
+                "After a total loss, the cluster would not come back whole. Set it to {} in the \
+                 configuration file, or on the command line with a rolling restart.",
+                owners.join(",")
+            ),
+        )
+    })
+}
+
+/// The members that meet a condition, if any does.
+fn names(overview: &Overview, condition: impl Fn(&Member) -> bool) -> Option<String> {
+    let all: Vec<_> =
+        overview.members.iter().filter(|it| condition(it)).map(Member::name).collect();
+    (!all.is_empty()).then(|| all.join(", "))
 }
 
 fn differ(what: &str, view: &Info) -> Option<Warning> {
@@ -137,7 +200,7 @@ fn differ(what: &str, view: &Info) -> Option<Warning> {
     (groups.len() > 1).then(|| {
         Condition::SHARDS_DIFFER.warning(
             format!("The {what} differ between shards: {}.", groups.join(" versus ")),
-            format!("{command} changes only one shard. Send it to a node of each."),
+            format!("{command} changes only one shard. Repeat it with 'mayfly shard apply'."),
         )
     })
 }

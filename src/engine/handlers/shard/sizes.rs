@@ -1,0 +1,69 @@
+//! RAFT.SHARD SIZES: how much data each slot holds, for planning migrations.
+//!
+//! Keeping these sums would cost time on every write, so the caller adds them up in a scan.
+
+use rkyv::{Archive, Deserialize, Serialize};
+
+use super::{Context, Result};
+use crate::engine::base::error::CommandError;
+use crate::engine::base::number::unsigned;
+use crate::engine::base::settings::Policy;
+use crate::engine::base::slot::{SLOT_COUNT, key_slot};
+use crate::shard::{self, Refusal};
+
+/// Takes about a millisecond.
+const KEYS_PER_STEP: usize = 16_384;
+
+/// One step of the scan.
+#[derive(Archive, Serialize, Deserialize)]
+pub(crate) struct Sizes {
+    /// The argument for the next step, or 0 after the last.
+    pub cursor: u64,
+    pub capacity: u64,
+    pub eviction: Eviction,
+    /// Only the slots in which this step has found keys.
+    pub slots: Vec<(u16, SlotSize)>,
+}
+
+/// The keys that a shard may evict.
+#[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Eviction {
+    None,
+    Volatile,
+    All,
+}
+
+#[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, Default)]
+pub(crate) struct SlotSize {
+    pub bytes: u64,
+    /// The part of `bytes` in keys without a TTL.
+    pub persistent: u64,
+    /// The part of `bytes` in locks.
+    pub locks: u64,
+}
+
+/// RAFT.SHARD SIZES cursor: replies with [`Sizes`].
+pub(super) fn sizes(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
+    let cursor = unsigned(arguments[0]).ok_or(CommandError::NotInteger)?;
+    context.replicated.sharding.shard().ok_or(Refusal::NotSharded)?;
+    let (keyspace, mut all) = (&*context.keyspace, vec![SlotSize::default(); SLOT_COUNT.into()]);
+    let cursor = keyspace.scan(0, cursor, KEYS_PER_STEP, |entry| {
+        let size = &mut all[usize::from(key_slot(entry.key))];
+        let bytes = keyspace.memory_of(entry) as u64;
+        size.bytes += bytes;
+        if keyspace.is_lock(0, entry.key) {
+            size.locks += bytes;
+        } else if entry.deadline_ms == 0 {
+            size.persistent += bytes;
+        }
+    });
+    let eviction = match context.settings.policy() {
+        Policy::Noeviction => Eviction::None,
+        policy if policy.is_volatile() => Eviction::Volatile,
+        _ => Eviction::All,
+    };
+    let slots = (0..SLOT_COUNT).zip(all).filter(|(_, size)| size.bytes > 0).collect();
+    let capacity = keyspace.capacity() as u64;
+    context.reply.bulk(&shard::encode(&Sizes { cursor, capacity, eviction, slots }));
+    Ok(())
+}
