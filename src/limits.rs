@@ -750,6 +750,14 @@ pub const MIGRATION_BUSY_MS: u64 = 300_000;
 /// A migration is aborted if the target has not caught up this long after the last key was sent.
 pub const MIGRATION_CATCH_UP_MS: u64 = 30_000;
 
+/// How long a source waits for the writes that its nodes have in flight, before it freezes the
+/// slots. Together with [`MIGRATION_FROZEN_MS`], it is below [`SLOT_HOLD_MS_MAX`].
+pub(crate) const MIGRATION_DRAIN_MS: u64 = 500;
+
+/// The keyspace events of a sealed copy wait for the handover in up to this fraction of the memory
+/// limit. Further ones are dropped. Each is for a key or field whose memory has been freed.
+pub(crate) const SEALED_EVENTS_SHARE: u64 = 64;
+
 /// A migration is aborted if its slots have been frozen for this long.
 pub const MIGRATION_FROZEN_MS: u64 = 1_000;
 

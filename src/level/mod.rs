@@ -43,7 +43,7 @@
 //! | | | | caches evict for incoming slots, the sizes of slots |
 //! | | | | ACL rules for unsupported commands |
 //! | | | | a recovered shard asks its seeds, ids of sharded clusters, disputed slots |
-//! | | | | deletes and expiry in moving slots |
+//! | | | | deletes, expiry, locks and late requests in moving slots |
 //! | | | | the account of chunked collections and of all other state, the memory backstop |
 //!
 //! # What needs a level
@@ -221,6 +221,9 @@ pub enum Feature {
     MovingDeletes,
     /// No key expires during a handover, and a lease ends on time although expiry is delayed.
     MovingExpiry,
+    /// A source drains its writes before it freezes slots, and redirects nothing before the
+    /// handover. Shards compare their clocks, and locks move with the copy.
+    DrainedHandover,
     /// The log records which members were removed for their silence, and those rejoin.
     Rejoining,
 }
@@ -355,6 +358,7 @@ impl Feature {
             Self::RoomForSlots => Level(5),
             Self::ScriptResults | Self::SecretHashSeed | Self::Backups => Level(5),
             Self::ShardIdentity | Self::MovingDeletes | Self::MovingExpiry => Level(5),
+            Self::DrainedHandover => Level(5),
             Self::Rejoining => Level(5),
             Self::Rdb15 | Self::ForeignAclRules | Self::RecoveryAsksSeeds => Level(5),
             Self::ChunkedCollections | Self::CountedState | Self::Backstop => Level(5),

@@ -1,8 +1,13 @@
-//! The times and the progress of migrations. The engine records them, and no rule depends on them.
+//! The times and the progress of migrations. Ownership does not depend on them.
+
+use std::num::NonZeroU64;
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-use super::{JobId, Shard, Stage};
+use super::{JobId, Outgoing, Shard, Stage};
+
+/// What a node adds to the count of a drain. Each of its net roles adds an equal part.
+const DRAINED_NODE: u64 = 1 << 20;
 
 /// How much of a migration's data has been copied.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -22,7 +27,22 @@ pub struct JobStatus {
     pub updated_ms: u64,
     pub progress: Progress,
     /// At the target: later deadlines may still be extended by units that have not arrived.
+    ///
+    /// At the source: `u64::MAX` until the drain begins, and then the count of the drain. Shards at
+    /// level 4 read this layout, so it cannot get another field.
     pub expires_until_ms: u64,
+}
+
+impl JobStatus {
+    pub(crate) fn begin_drain(&mut self) {
+        self.expires_until_ms = 0;
+    }
+
+    /// Counts one of a node's `nets` net roles. Does nothing before the drain has begun.
+    pub(crate) fn count_drained(&mut self, nets: NonZeroU64) {
+        let part = DRAINED_NODE.div_ceil(nets.get());
+        self.expires_until_ms = self.expires_until_ms.saturating_add(part);
+    }
 }
 
 impl Shard {
@@ -33,6 +53,14 @@ impl Shard {
 
     pub fn status_mut(&mut self, id: JobId) -> Option<&mut JobStatus> {
         self.statuses.iter_mut().find(|status| status.id == id)
+    }
+
+    /// The job for whose slots the nodes have been told to hold new commands, and how many nodes
+    /// have no earlier write left in flight.
+    pub(crate) fn draining(&self) -> Option<(&Outgoing, usize)> {
+        let job = self.sending()?;
+        let count = self.status(job.id)?.expires_until_ms;
+        (count != u64::MAX).then_some((job, (count / DRAINED_NODE) as usize))
     }
 
     /// Records the time for the jobs that have changed since the state was `old`.

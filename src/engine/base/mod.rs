@@ -14,5 +14,6 @@ pub(crate) mod rdb;
 pub(crate) mod records;
 pub mod reply;
 pub mod settings;
+pub(crate) mod skew;
 pub mod slot;
 pub(crate) mod work;

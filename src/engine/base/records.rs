@@ -20,6 +20,9 @@ pub trait ItemSink {
     /// Whether the reader has [`Feature::LinearSnapshots`](crate::level::Feature::LinearSnapshots).
     fn is_linear(&self) -> bool;
 
+    /// The number to write for a deadline, since the reader may have another clock.
+    fn deadline(&self, at_ms: u64) -> u64;
+
     /// Writes an item without words, and advances `index` past it.
     #[inline]
     fn element(&mut self, index: &mut usize, strings: &[&[u8]], numbers: &[u64]) -> Flow {

@@ -4,6 +4,7 @@ use std::mem;
 use std::ops::Range;
 
 use crate::engine::base::reply::Reply;
+use crate::engine::base::skew::Skew;
 use crate::engine::base::slot::{SlotBits, key_slot};
 use crate::engine::types::hash::FIELD_DEADLINE_MAX_MS;
 use crate::numbers::Millis;
@@ -34,6 +35,7 @@ pub struct Effects {
     is_lost: bool,
     /// For a migration: its slots.
     slots: Option<Box<SlotBits>>,
+    skew: Skew,
 }
 
 /// A rollback point within the open group.
@@ -61,8 +63,12 @@ pub(in crate::engine) enum Ttl {
 
 /// For the target of a slot migration, which needs neither SELECT nor transactions.
 impl Effects {
-    pub(in crate::engine) fn for_migration(slots: &SlotSet, bytes_max: usize) -> Self {
-        Self { slots: Some(Box::new(SlotBits::of(slots))), bytes_max, ..Self::default() }
+    pub(in crate::engine) fn for_migration(slots: &SlotSet, skew: Skew, bytes_max: usize) -> Self {
+        Self { slots: Some(Box::new(SlotBits::of(slots))), skew, bytes_max, ..Self::default() }
+    }
+
+    pub(in crate::engine) fn skew(&self) -> Skew {
+        self.skew
     }
 
     pub(in crate::engine) fn is_for_migration(&self) -> bool {
@@ -242,13 +248,14 @@ impl CommandWriter<'_> {
 
     /// 0 means no deadline.
     pub fn write_deadline(&mut self, at_ms: Millis) {
-        match at_ms {
+        match self.effects.skew.translate(at_ms) {
             0 => self.write("PERSIST", &[]),
-            _ => self.write("PEXPIREAT", &[at_ms.to_string().as_bytes()]),
+            at_ms => self.write("PEXPIREAT", &[at_ms.to_string().as_bytes()]),
         }
     }
 
     pub fn write_field_deadline(&mut self, field: &[u8], at_ms: Millis) {
+        let at_ms = self.effects.skew.translate(at_ms);
         let mut write = |ttl, at_ms: Millis| {
             let time = at_ms.to_string();
             self.write_optional(ttl, "HPEXPIREAT", &[time.as_bytes(), b"FIELDS", b"1", field]);
@@ -260,7 +267,7 @@ impl CommandWriter<'_> {
     }
 
     pub fn write_member_deadline(&mut self, member: &[u8], deadline: Option<Millis>) {
-        let Some(time) = deadline.map(|at_ms| at_ms.to_string()) else {
+        let Some(time) = deadline.map(|it| self.effects.skew.translate(it).to_string()) else {
             return self.write_optional(Ttl::OfMember, "SPERSIST", &[b"MEMBERS", b"1", member]);
         };
         let words = [time.as_bytes(), b"MEMBERS", b"1", member];

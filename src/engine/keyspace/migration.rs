@@ -3,6 +3,7 @@
 use super::KeyCounts;
 use super::databases::NEVER;
 use super::table::Table;
+use crate::engine::base::event::{Event, Subkeys};
 use crate::engine::base::slot::{SlotBits, key_slot};
 use crate::numbers::Millis;
 use crate::shard::{Shard, SlotSet, Stage};
@@ -25,6 +26,9 @@ pub(super) struct Migration {
     incoming: Option<Box<Incoming>>,
     /// Until when a handover pauses expiry, or 0.
     pub handover_until_ms: Millis,
+    is_sealed: bool,
+    /// The events of a sealed copy, and their size. Like all events, they are local to the node.
+    withheld: (Vec<Event>, usize),
 }
 
 impl Migration {
@@ -37,6 +41,7 @@ impl Migration {
             }
         };
         self.handover_until_ms = shard.and_then(until_ms).unwrap_or(0);
+        self.is_sealed = shard.is_some_and(|shard| shard.view().sealed.is_some());
         self.incoming = shard.and_then(|shard| {
             let job = shard.incoming()?;
             let status = shard.status(job.id).filter(|_| shard.view().sealed.is_none());
@@ -44,6 +49,26 @@ impl Migration {
             let (slots, bits) = (job.slots.clone(), SlotBits::of(&job.slots));
             Some(Box::new(Incoming { slots, bits, counts: KeyCounts::default(), expires_until_ms }))
         });
+    }
+
+    /// Keeps an event if it is for the sealed copy. Its source will not report it after a handover.
+    pub fn withhold(&mut self, event: Event, bytes_max: usize) {
+        let fields = match &event.subkeys {
+            Subkeys::Some(fields) => {
+                fields.iter().map(|it| size_of_val(it) + it.heap_bytes()).sum()
+            }
+            Subkeys::None | Subkeys::TooMany => 0,
+        };
+        let total = self.withheld.1 + size_of::<Event>() + event.key.heap_bytes() + fields;
+        if self.is_sealed && self.covers(&event.key) && total <= bytes_max {
+            self.withheld.0.push(event);
+            self.withheld.1 = total;
+        }
+    }
+
+    /// Takes the withheld events, once their copy is served or discarded.
+    pub fn release_events(&mut self) -> Vec<Event> {
+        if self.is_sealed { Vec::new() } else { std::mem::take(&mut self.withheld).0 }
     }
 
     #[inline]

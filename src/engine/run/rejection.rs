@@ -7,6 +7,7 @@ use crate::engine::command::batch::{Command, Commands};
 use crate::engine::command::{Flags, resolve, spec};
 use crate::engine::handlers::Context;
 use crate::engine::handlers::context::dispatch::slot_of;
+use crate::engine::state::sharding::routing::route_of_request;
 
 impl Context<'_> {
     /// Replies with an error and returns true if the command, or any command of its transaction,
@@ -25,7 +26,13 @@ impl Context<'_> {
 
     #[inline(never)]
     fn rejects_for_slots(&mut self, command: &Command<'_>, rest: &mut Commands<'_>) -> bool {
-        let Some(error) = self.replicated.sharding.refusal_of(command, rest) else { return false };
+        let (route, database) = route_of_request(command, rest);
+        let Some(error) = self.replicated.sharding.refusal(route, database) else { return false };
+        let only_reads = self.keyspace.are_reads_local()
+            || command.group.is_none() && spec(command.id).only_reads(command.arguments.first());
+        if database == 0 && self.admit_late_request(route, only_reads) {
+            return false;
+        }
         self.reject(command, rest, &error);
         true
     }

@@ -170,15 +170,19 @@ impl Engine {
         }
     }
 
-    /// Unblocks a client with an error and returns true if its slot is frozen. A lease can still
-    /// end there, for example.
+    /// Unblocks a client with an error and returns true if its slot stays frozen. A lock can still
+    /// be released there, for example.
     fn redirects_retry(&mut self, number: u64, waiter: &Waiter) -> bool {
         let route = || Route::of_keys(waiter.keys.first().map(|key| &**key));
         let sharding = &self.replicated.sharding;
         let error = sharding.shard().and_then(|_| sharding.refusal(route(), waiter.database));
         let Some(error) = error else { return false };
-        self.context(&mut Reply::default(), 0, &mut Random::new(0))
-            .fail_blocked_client(number, &error);
+        let (mut reply, mut random) = (Reply::default(), Random::new(0));
+        let mut context = self.context(&mut reply, self.keyspace.clock_ms(), &mut random);
+        if context.admit_late_request(route(), false) {
+            return false;
+        }
+        context.fail_blocked_client(number, &error);
         true
     }
 

@@ -34,6 +34,10 @@ impl SlotRule {
         (id, database): (CommandId, u8),
         arguments: &[&[u8]],
     ) -> Result<(), CommandError> {
+        let is_late_read = |slot| {
+            spec(id).only_reads(arguments.first())
+                && sharding.drained_job(Route::Slot(slot)).is_some()
+        };
         match (route(id, arguments), self) {
             (Route::NoKeys, _) => Ok(()),
             _ if database != 0 => Err(CommandError::DatabaseOutOfRange),
@@ -45,7 +49,9 @@ impl SlotRule {
                 );
                 Err(CommandError::Text(text.into()))
             }
-            (Route::Slot(slot), _) if !sharding.serves(slot) => Err(NOT_LOCAL),
+            (Route::Slot(slot), _) if !sharding.serves(slot) && !is_late_read(slot) => {
+                Err(NOT_LOCAL)
+            }
             (Route::Slot(slot), Self::Single(own)) => {
                 if *own.get_or_insert(slot) == slot {
                     Ok(())

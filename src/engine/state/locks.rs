@@ -55,6 +55,8 @@ pub struct Locks {
     unanswered: BTreeMap<SessionId, Place>,
     last_token: u64,
     bytes: usize,
+    /// While this node sends a migration: the grants that are new, or whose keys have changed.
+    unsent: Option<BTreeSet<Place>>,
 }
 
 fn bytes_of(place: &Place, grant: &Grant) -> usize {
@@ -133,7 +135,22 @@ impl Locks {
                 self.unanswered.insert(session, place.clone());
             }
         }
+        self.note_unsent(keyspace, &place);
         self.grants.insert(place, grant);
+    }
+
+    #[inline]
+    fn note_unsent(&mut self, keyspace: &mut Keyspace, place: &Place) {
+        let Some(unsent) = &mut self.unsent else { return };
+        match keyspace.migration_effects() {
+            Some(effects) => unsent.extend(effects.covers(&place.1).then(|| place.clone())),
+            None => self.unsent = None,
+        }
+    }
+
+    /// Returns the grants that have changed since the last call. The first call starts to record.
+    pub(in crate::engine) fn take_unsent(&mut self) -> BTreeSet<Place> {
+        self.unsent.replace(BTreeSet::new()).unwrap_or_default()
     }
 
     /// Drops a grant without touching the key.
@@ -141,6 +158,9 @@ impl Locks {
         let grant = self.grants.remove(place)?;
         self.bytes -= bytes_of(place, &grant);
         keyspace.end_lock(place.0, &place.1);
+        if let Some(unsent) = &mut self.unsent {
+            unsent.remove(place);
+        }
         if let Some(Holder { session, on_close }) = grant.holder {
             if !on_close {
                 self.unanswered.remove(&session);
@@ -166,9 +186,11 @@ impl Locks {
 
     /// Drops the grant for a modified key, unless the key still holds the owner's name.
     pub fn review(&mut self, keyspace: &mut Keyspace, place: &Place) {
-        if let Some(grant) = self.grants.get(place)
-            && !is_owned(keyspace, place, &grant.owner)
-        {
+        let Some(grant) = self.grants.get(place) else { return };
+        if is_owned(keyspace, place, &grant.owner) {
+            // A target sees the single steps of a transaction, so it may have dropped its record.
+            self.note_unsent(keyspace, place);
+        } else {
             self.remove(keyspace, place);
         }
     }

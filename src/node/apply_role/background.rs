@@ -179,9 +179,8 @@ impl Background {
             }
             progress.is_some()
         } else if self.is_turn_of_migration() {
-            let worked = self
-                .migration
-                .copy_piece(&mut machine.engine.keyspace, spare_bytes(&outbox.shared));
+            let worked =
+                self.migration.copy_piece(&mut machine.engine, spare_bytes(&outbox.shared));
             self.migration.turn(&mut machine.engine);
             worked
         } else if self.replicas.is_writing() || self.digests.is_empty() {

@@ -4,6 +4,7 @@
 use std::sync::atomic::Ordering::{AcqRel, Acquire, Relaxed};
 
 use crate::engine::Engine;
+use crate::engine::base::skew::Skew;
 use crate::engine::export::transfer::{Failure, Sender};
 use crate::engine::keyspace::Keyspace;
 use crate::limits::{MIGRATION_BUFFER_BYTES_MAX, MIGRATION_QUEUE_BYTES};
@@ -29,10 +30,10 @@ impl Migration {
         self.running.is_some()
     }
 
-    /// Whether some keys have not been queued yet.
+    /// Whether some keys or locks have not been queued yet.
     #[inline]
     pub fn has_keys_left(&self) -> bool {
-        self.running.as_ref().is_some_and(|running| !running.sender.is_following())
+        self.running.as_ref().is_some_and(|running| running.sender.has_locks_left())
     }
 
     /// Whether the migration is using the snapshot iterator.
@@ -47,26 +48,30 @@ impl Migration {
         backlog.map_or(0, |it| it.queued.load(Relaxed) + it.recorded.load(Relaxed))
     }
 
-    pub fn begin(&mut self, engine: &mut Engine, feed: Feed) {
+    pub fn begin(&mut self, engine: &mut Engine, feed: Feed, skew: Skew) {
         self.end(&mut engine.keyspace, None);
         let job = engine.sharding.shard().and_then(|shard| shard.sending());
-        let sender = job.map(|job| Sender::new(engine, &job.slots, feed.room));
+        let sender = job.map(|job| Sender::new(engine, &job.slots, feed.room).with_skew(skew));
         self.running = sender.map(|sender| Box::new(Running { sender, feed }));
     }
 
     /// Queues the next keys. Returns whether it did any work. Precondition: nothing else is using
     /// the snapshot iterator.
-    pub fn copy_piece(&mut self, keyspace: &mut Keyspace, spare_bytes: usize) -> bool {
+    pub fn copy_piece(&mut self, engine: &mut Engine, spare_bytes: usize) -> bool {
         let Some(running) = self.running.as_mut().filter(|it| it.room() > 0) else { return false };
         let bytes_max = MIGRATION_BUFFER_BYTES_MAX.min(spare_bytes / BUFFER_SHARE);
-        match running.sender.advance(keyspace, bytes_max) {
+        let copied = match running.sender.is_following() {
+            true => running.sender.copy_locks(engine),
+            false => running.sender.advance(&mut engine.keyspace, bytes_max),
+        };
+        match copied {
             Ok(()) => {
                 running.queue_pieces();
-                if running.sender.is_following() {
+                if !running.sender.has_locks_left() {
                     running.send(Item::Copied);
                 }
             }
-            Err(failure) => self.fail(keyspace, &failure.to_string()),
+            Err(failure) => self.fail(&mut engine.keyspace, &failure.to_string()),
         }
         true
     }
@@ -85,7 +90,7 @@ impl Migration {
                 running.queue_pieces();
                 Some(finished.map_or_else(|it| Item::Failed(it.to_string()), |()| Item::Complete))
             }
-            Some(_) => match running.catch_up(&mut engine.keyspace) {
+            Some(_) => match running.catch_up(engine) {
                 Ok(()) => return,
                 Err(failure) => Some(Item::Failed(failure.to_string())),
             },
@@ -110,13 +115,14 @@ impl Running {
         MIGRATION_QUEUE_BYTES.saturating_sub(self.feed.backlog.queued.load(Acquire))
     }
 
-    fn catch_up(&mut self, keyspace: &mut Keyspace) -> Result<(), Failure> {
+    fn catch_up(&mut self, engine: &mut Engine) -> Result<(), Failure> {
         match self.room() {
-            0 => self.sender.check(keyspace)?,
-            room => self.sender.catch_up(keyspace, room)?,
+            0 => self.sender.check(&mut engine.keyspace)?,
+            _ if self.sender.is_following() => self.sender.follow(engine)?,
+            room => self.sender.catch_up(&mut engine.keyspace, room)?,
         }
         self.queue_pieces();
-        self.feed.backlog.recorded.store(Sender::recorded_bytes(keyspace), Relaxed);
+        self.feed.backlog.recorded.store(Sender::recorded_bytes(&mut engine.keyspace), Relaxed);
         Ok(())
     }
 

@@ -367,7 +367,7 @@ impl NetRole {
     #[cold]
     fn on_shard_changed(&mut self, ring: &mut Ring, shard: Arc<Shard>) {
         let Self { sharding, clients, pass, env, .. } = self;
-        if sharding.update(shard) {
+        if sharding.update(shard, pass, env) {
             sharding.end_moved_subscriptions(ring, clients, pass, env);
         }
         self.resume_settled(ring);

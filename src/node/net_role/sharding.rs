@@ -2,8 +2,8 @@
 //! here; this role's copy of the state may lag, and only ever delays or refuses a command.
 //!
 //! - **Holds.** While a slot changes owners, neither the source nor the target serves it, and each
-//!   would redirect to the other. So commands for it wait here until the outcome is known. Only a
-//!   command that was in flight when the slot froze can be sent back to the source, once.
+//!   would redirect to the other. So commands for it wait here until the outcome is known. At the
+//!   source, the hold begins before the freeze, which waits for the writes in flight: the *drain*.
 //! - **MULTI.** A command that cannot run here is refused when it is queued, as in Redis.
 //! - **Shard channels.** Their subscribers are unsubscribed when the slot has moved away.
 
@@ -21,11 +21,11 @@ use crate::limits::SLOT_HOLD_MS_MAX;
 use crate::net::ring::{Connection, Ring};
 use crate::node::session::{Transaction, is_never_queued};
 use crate::numbers::Millis;
-use crate::shard::{Shard, SlotSet};
+use crate::shard::{self, JobId, Shard, SlotSet};
 
 use super::clients::{Client, Clients, Hold};
 use super::env::Env;
-use super::pubsub;
+use super::{proposals, pubsub};
 
 #[derive(Default)]
 pub(super) struct Sharding {
@@ -37,6 +37,8 @@ pub(super) struct Sharding {
     waiting: VecDeque<Waiting>,
     /// The client that is being resumed has waited long enough.
     is_overdue: bool,
+    /// The last job for which this role has reported its drain.
+    drained: Option<JobId>,
 }
 
 struct Waiting {
@@ -115,8 +117,16 @@ impl Sharding {
     }
 
     /// Adopts a new state. Returns whether slots may have moved away.
-    pub fn update(&mut self, shard: Arc<Shard>) -> bool {
-        let held = shard.held();
+    pub fn update(&mut self, shard: Arc<Shard>, pass: &mut Pass, env: &Env) -> bool {
+        let mut held = shard.held();
+        if let Some((job, _)) = shard.draining() {
+            held = held.union(&job.slots);
+            if self.drained.replace(job.id) != Some(job.id) && env.is_serving() {
+                let (id, nets) = (shard::encode(&job.id), env.mailboxes.nets.len().to_string());
+                let arguments: [&[u8]; 3] = [b"DRAINED", &id, nets.as_bytes()];
+                pass.add_internal(proposals::command_id(b"raft.shard"), &arguments, env);
+            }
+        }
         let present = shard.served().union(&held);
         let has_moved = self.shard.is_none() || present != self.present;
         (self.shard, self.held, self.present) = (Some(shard), held, present);
@@ -137,7 +147,7 @@ impl Sharding {
         settled.into_iter().map(|it| it.connection).collect()
     }
 
-    /// The next client that has waited too long; the engine redirects its commands. Nothing is held
+    /// The next client that has waited too long; the engine decides on its commands. Nothing is held
     /// until the next call, so call this until it returns `None`.
     #[inline]
     pub fn next_overdue(&mut self, env: &Env) -> Option<Connection> {

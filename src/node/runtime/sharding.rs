@@ -1,10 +1,11 @@
 //! The state of this node's shard as of the last applied entry, for all threads.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
 
+use crate::engine::base::skew::Skew;
 use crate::node::tasks::wait_until;
 use crate::shard::{Outcome, Shard};
 
@@ -39,6 +40,7 @@ pub struct Sharding {
     changes: AtomicU64,
     changed: Notify,
     pub outcomes: Outcomes,
+    target_skew_ms: AtomicI64,
 }
 
 impl Sharding {
@@ -57,6 +59,15 @@ impl Sharding {
     /// Waits until [`Sharding::changes`] differs from `seen`.
     pub(crate) async fn changed(&self, seen: u64) {
         wait_until(&self.changed, || self.changes() != seen).await;
+    }
+
+    /// How far the target's clock is ahead, for the migration that this node is about to send.
+    pub(crate) fn target_skew(&self) -> Skew {
+        Skew(self.target_skew_ms.load(Ordering::Acquire))
+    }
+
+    pub(crate) fn set_target_skew(&self, skew: Skew) {
+        self.target_skew_ms.store(skew.0, Ordering::Release);
     }
 
     pub fn publish(&self, shard: Option<Arc<Shard>>) {

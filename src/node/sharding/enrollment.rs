@@ -2,10 +2,10 @@
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use super::Local;
 use super::link::{LinkError, ShardLink, Target};
 use super::seeds::{self, Backoff};
 use super::survey::{Asker, Findings, Survey};
+use super::{Local, clocks};
 use crate::client::Reply;
 use crate::config::ShardOptions;
 use crate::node::bootstrap::join::STARTUP_GRACE;
@@ -135,6 +135,9 @@ impl Enroller {
         }
         // On its own, a recovered shard would serve whatever its old map says.
         refusal.filter(|_| view.others().next().is_none()).map_or(Ok(()), Err)?;
+        if is_recovered || found.member().is_some() {
+            clocks::adopt_tokens(local, &view).await?;
+        }
         self.has_discovered = true;
         Ok(None)
     }

@@ -10,12 +10,14 @@
 //! - `seeds` looks for shards that are unknown or unreachable.
 //! - `rivals` confronts shards that serve slots of this one.
 //! - [`migration`] moves slots, while there are jobs.
+//! - `clocks` keeps the skew between shards from changing TTLs and fencing tokens.
 //! - [`strays`] puts back undelivered elements whose slot has moved.
 //!
 //! Published messages are tagged with the index of their entry, and receivers ignore repeats. So
 //! they arrive once and in order across a failover on either side, unless a shard stays unreachable
 //! for longer than the [backlog](crate::node::runtime::shard_backlog) lasts.
 
+mod clocks;
 mod compat;
 mod coordinator;
 mod enrollment;

@@ -12,8 +12,9 @@ use crate::engine::keyspace::{Change, EntryRef, Note};
 use crate::engine::state::blocked::UNTIL;
 
 pub(super) fn write_whole(effects: &mut Effects, entry: EntryRef<'_>) {
+    let skew = effects.skew();
     effects.write_encoded(entry.bytes(), |out, bytes_max| {
-        let mut sink = RecordSink { records: &mut Records::default(), out };
+        let mut sink = RecordSink { records: &mut Records::default(), out, skew };
         let rest = records::write(&mut sink, 0, entry, None, bytes_max);
         sink.cut();
         rest.is_none()

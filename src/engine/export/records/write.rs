@@ -5,6 +5,7 @@ use std::ops::ControlFlow::{Break, Continue};
 
 use super::{CONTINUES, FIRST, Head, Kind, Records, USED, VERSION_BITS};
 use crate::engine::base::records::{CHUNK_BYTES, Flow, ItemSink, word};
+use crate::engine::base::skew::Skew;
 use crate::engine::keyspace::EntryRef;
 use crate::engine::types::resume::Position;
 
@@ -34,6 +35,11 @@ pub struct Layout {
 /// Collects records into chunks.
 pub trait Sink {
     fn layout(&self) -> Layout;
+
+    /// How far the reader's clock is ahead.
+    fn skew(&self) -> Skew {
+        Skew::default()
+    }
 
     /// The records of the open chunk.
     fn records(&mut self) -> &mut Records;
@@ -154,7 +160,7 @@ impl<S: Sink> Encoder<'_, S> {
         self.word(0);
         self.string(key, bytes);
         if is_first || self.layout.is_resumable {
-            self.number(entry.deadline_ms);
+            self.number(self.deadline(entry.deadline_ms));
             self.number(bits << VERSION_BITS | entry.version());
             entry.value.record_header().into_iter().for_each(|number| self.number(number));
         }
@@ -235,6 +241,11 @@ impl<S: Sink> ItemSink for Encoder<'_, S> {
         strings.iter().for_each(|string| self.string(string, bytes));
         numbers.iter().for_each(|number| self.number(*number));
         Continue(())
+    }
+
+    #[inline]
+    fn deadline(&self, at_ms: u64) -> u64 {
+        self.output.skew().translate(at_ms)
     }
 
     fn is_linear(&self) -> bool {

@@ -9,11 +9,15 @@
 //! it has received is in its keyspace, even the first parts of a large value, so its own snapshots
 //! and leader changes need nothing special. `payload` has the format.
 //!
+//! The records of locks follow the keys, and are sent again when they change. So the handover waits
+//! only for the last changes.
+//!
 //! # Clocks
-//! Deadlines are absolute. The target must not remove a key whose deadline is extended by a unit in
-//! flight, so each unit says up to which time keys may expire. Reads hide the target's own keys on
-//! time regardless. The lease of a lock is extended if the target's clock is ahead, and the highest
-//! fencing token moves too, in case it is behind.
+//! Deadlines are absolute, and the sender translates them if the target's clock differs. The target
+//! must not remove a key whose deadline is extended by a unit in flight, or that the source has not
+//! reported as expired. So each unit says up to which time keys may expire. Reads hide the target's
+//! own keys on time regardless. A lock also comes with the rest of its lease, which needs no
+//! comparison of clocks, and the highest fencing token moves too.
 
 pub(in crate::engine) mod payload;
 mod sender;

@@ -11,6 +11,7 @@
 
 use crate::engine::base::number::unsigned;
 use crate::engine::base::reply::Reply;
+use crate::engine::base::skew::Skew;
 use crate::engine::export::records::{Layout, Records, Sink};
 
 pub const RECORDS: &[u8] = b"RECORDS";
@@ -49,11 +50,16 @@ fn read_length(rest: &mut &[u8], prefix: u8) -> Option<usize> {
 pub struct RecordSink<'a> {
     pub records: &'a mut Records,
     pub out: &'a mut Reply,
+    pub skew: Skew,
 }
 
 impl Sink for RecordSink<'_> {
     fn layout(&self) -> Layout {
         Layout { is_resumable: true, ..Layout::default() }
+    }
+
+    fn skew(&self) -> Skew {
+        self.skew
     }
 
     fn records(&mut self) -> &mut Records {

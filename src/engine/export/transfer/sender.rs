@@ -5,18 +5,23 @@ use std::mem;
 
 use super::LACKS_MEMORY;
 use super::payload::{self, GRANT, MARK, RecordSink, TOKEN};
+use crate::engine::base::bytes::SmallBytes;
 use crate::engine::base::records::CHUNK_BYTES;
 use crate::engine::base::reply::{Reply, first_reply_len};
+use crate::engine::base::skew::Skew;
 use crate::engine::base::slot::key_slot;
 use crate::engine::export::records::{self, Bookmark, Records, Sink};
-use crate::engine::keyspace::{EntryRef, Keyspace, Visit, WalkProgress};
-use crate::engine::state::locks::is_owned;
+use crate::engine::keyspace::{EntryRef, Keyspace, Place, Visit, WalkProgress};
+use crate::engine::state::locks::{Grant, is_owned};
 use crate::engine::state::replicated::Replicated;
 use crate::numbers::Millis;
 use crate::shard::{Progress, SlotSet};
 
 /// Keys to measure per call, which takes about half a millisecond.
 const MEASURED_PER_CALL: usize = 8192;
+
+/// Locks to visit per call. The target takes about a millisecond to adopt them.
+const LOCKS_PER_CALL: usize = 1024;
 
 /// Without any change to send, the target's limit on expiry is raised at this interval.
 const MARK_INTERVAL_MS: Millis = 10;
@@ -43,7 +48,7 @@ enum Phase {
     /// The snapshot iterator is needed next.
     Ready,
     Copying,
-    /// Only effects remain.
+    /// Only locks and effects remain.
     Following,
 }
 
@@ -65,6 +70,9 @@ pub struct Sender {
     caught_up_ms: Millis,
     /// The last limit on expiry that was written.
     marked_ms: Millis,
+    /// Where to continue in the table of locks.
+    next_lock: Option<Place>,
+    skew: Skew,
 }
 
 impl Sender {
@@ -84,7 +92,14 @@ impl Sender {
             progress: Progress::default(),
             caught_up_ms: 0,
             marked_ms: 0,
+            next_lock: Some((0, SmallBytes::new(b""))),
+            skew: Skew::default(),
         }
+    }
+
+    /// Translates all deadlines to the target's clock.
+    pub(crate) fn with_skew(self, skew: Skew) -> Self {
+        Self { skew, ..self }
     }
 
     pub fn is_copying(&self) -> bool {
@@ -118,9 +133,9 @@ impl Sender {
                 self.measure(keyspace, cursor, bytes, room)?
             }
             Phase::Ready => {
-                keyspace.begin_migration(&self.slots, bytes_max);
+                keyspace.begin_migration(&self.slots, self.skew, bytes_max);
                 (self.phase, self.bytes_max) = (Phase::Copying, bytes_max);
-                self.caught_up_ms = keyspace.clock_ms();
+                self.caught_up_ms = keyspace.clock_ms().min(keyspace.expired_until_ms());
                 self.progress.keys_total = keyspace.slots_len(&self.slots) as u64;
             }
             Phase::Copying => {
@@ -157,7 +172,8 @@ impl Sender {
     }
 
     fn visit(&mut self, entry: EntryRef<'_>, goal: usize) -> Visit {
-        let mut sink = RecordSink { records: &mut self.records, out: &mut self.out };
+        let mut sink =
+            RecordSink { records: &mut self.records, out: &mut self.out, skew: self.skew };
         self.unfinished = records::write(&mut sink, 0, entry, self.unfinished.take(), goal);
         self.progress.keys += u64::from(self.unfinished.is_none());
         match self.unfinished {
@@ -218,25 +234,57 @@ impl Sender {
         }
     }
 
-    /// Writes the last effects and the locks. Precondition: the sender is following, and the slots
-    /// are frozen.
-    pub fn finish(&mut self, state: &mut Replicated) -> Result<(), Failure> {
+    /// Whether the records of some locks have never been written.
+    pub(crate) fn has_locks_left(&self) -> bool {
+        self.next_lock.is_some()
+    }
+
+    /// Writes all effects, and then the records of the locks that have changed. Precondition: the
+    /// sender is following.
+    pub(crate) fn follow(&mut self, state: &mut Replicated) -> Result<(), Failure> {
         self.catch_up(&mut state.keyspace, 0)?;
-        let (keyspace, locks) = (&state.keyspace, &state.locks);
-        payload::write(&mut self.out, &[TOKEN], &[locks.last_token()]);
-        for (place, grant) in locks.grants() {
-            if self.slots.contains(key_slot(&place.1))
-                && is_owned(keyspace, place, &grant.owner)
-                && let Some(entry) = keyspace.peek(0, &place.1)
-            {
-                if self.out.buffer.len() >= CHUNK_BYTES {
-                    self.mark(self.caught_up_ms);
-                }
-                let lease_ms = entry.deadline_ms.saturating_sub(keyspace.clock_ms());
-                let numbers = [grant.token, lease_ms];
-                payload::write(&mut self.out, &[GRANT, &place.1, &grant.owner], &numbers);
-            }
+        for place in state.locks.take_unsent() {
+            self.write_grant(&state.keyspace, &place, &state.locks.grants()[&place]);
         }
+        self.end_piece(self.caught_up_ms);
+        Ok(())
+    }
+
+    /// Like [`Sender::follow`], and then writes the next piece of the other locks.
+    pub(crate) fn copy_locks(&mut self, state: &mut Replicated) -> Result<(), Failure> {
+        self.follow(state)?;
+        let Some(first) = self.next_lock.take() else { return Ok(()) };
+        for (count, (place, grant)) in state.locks.grants().range(first..).enumerate() {
+            if count == LOCKS_PER_CALL || self.out.buffer.len() >= CHUNK_BYTES {
+                self.next_lock = Some(place.clone());
+                break;
+            }
+            self.write_grant(&state.keyspace, place, grant);
+        }
+        self.end_piece(self.caught_up_ms);
+        Ok(())
+    }
+
+    fn write_grant(&mut self, keyspace: &Keyspace, place: &Place, grant: &Grant) {
+        if self.slots.contains(key_slot(&place.1))
+            && is_owned(keyspace, place, &grant.owner)
+            && let Some(entry) = keyspace.peek(0, &place.1)
+        {
+            if self.out.buffer.len() >= CHUNK_BYTES {
+                self.mark(self.caught_up_ms);
+            }
+            let numbers = [grant.token, entry.deadline_ms.saturating_sub(keyspace.clock_ms())];
+            payload::write(&mut self.out, &[GRANT, &place.1, &grant.owner], &numbers);
+        }
+    }
+
+    /// Writes whatever is left. Precondition: the sender is following, and the slots are frozen.
+    pub fn finish(&mut self, state: &mut Replicated) -> Result<(), Failure> {
+        self.follow(state)?;
+        while self.has_locks_left() {
+            self.copy_locks(state)?;
+        }
+        payload::write(&mut self.out, &[TOKEN], &[state.locks.last_token()]);
         self.mark(self.caught_up_ms);
         Ok(())
     }
@@ -250,7 +298,7 @@ impl Sender {
     }
 
     fn cut_records(&mut self) {
-        RecordSink { records: &mut self.records, out: &mut self.out }.cut();
+        RecordSink { records: &mut self.records, out: &mut self.out, skew: self.skew }.cut();
     }
 
     fn has_open_piece(&self) -> bool {
@@ -268,7 +316,8 @@ impl Sender {
         self.cut_records();
         let Progress { keys, keys_total, .. } = self.progress;
         self.marked_ms = expires_until_ms;
-        payload::write(&mut self.out, &[MARK], &[self.marked_ms, keys, keys_total]);
+        let until_ms = self.skew.translate(expires_until_ms);
+        payload::write(&mut self.out, &[MARK], &[until_ms, keys, keys_total]);
         self.pieces.push(mem::take(&mut self.out.buffer));
     }
 }

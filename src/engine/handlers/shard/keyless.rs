@@ -5,6 +5,7 @@ use crate::engine::base::slot::key_slot;
 use crate::engine::base::work::Scope;
 use crate::engine::handlers::Context;
 use crate::engine::state::handover::{Elements, Taken};
+use crate::engine::state::sharding::Route;
 use crate::level::Feature;
 use crate::numbers::Millis;
 use crate::shard::{self, Outcome, Request, Stage};
@@ -92,6 +93,17 @@ impl Context<'_> {
             // The target may already have the last unit.
             let reason = "an element was put back for a disconnected client".to_owned();
             self.end_migration(&Request::Abort { id: job.id, reason });
+        }
+        true
+    }
+
+    /// Returns whether a request may run although its slot is frozen. A write aborts the migration
+    /// first. A redirect would let the client's later commands overtake it if the job is aborted.
+    pub(in crate::engine) fn admit_late_request(&mut self, route: Route, only_reads: bool) -> bool {
+        let Some(id) = self.replicated.sharding.drained_job(route) else { return false };
+        if !only_reads {
+            let reason = "a write arrived after the slots were frozen".to_owned();
+            self.end_migration(&Request::Abort { id, reason });
         }
         true
     }

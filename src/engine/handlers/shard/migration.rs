@@ -8,6 +8,7 @@ use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::parse_integer;
 use crate::engine::base::reply::Reply;
+use crate::level::Feature;
 use crate::limits::SHARD_QUEUE_MAX;
 use crate::shard::{self, JobId, Outcome, Refusal, Request, SLOT_COUNT, Shard, SlotSet, Stage};
 
@@ -27,7 +28,10 @@ pub(in crate::engine) fn migrate_slots(
     let shard = context.replicated.sharding.shard().ok_or(Refusal::NotSharded)?;
     let (mut requests, mut taken) = (Vec::new(), SlotSet::default());
     while let [keyword, rest @ ..] = arguments {
-        if !is_word(keyword, "SLOTSRANGE") {
+        // valkey-cli 9.1 sends the terminator of the C string too.
+        let trimmed =
+            keyword.strip_suffix(b"\0").filter(|_| context.level.has(Feature::DrainedHandover));
+        if !is_word(trimmed.unwrap_or(keyword), "SLOTSRANGE") {
             return Err(CommandError::Syntax);
         }
         arguments = rest;

@@ -12,6 +12,7 @@ mod unit;
 pub use self::bus::view_digest;
 use super::Context;
 use crate::engine::base::error::CommandError;
+use crate::engine::base::number::unsigned;
 use crate::engine::command::Cost::Plain;
 use crate::engine::command::Effect::Nothing;
 use crate::engine::command::{CommandSpec, Docs, EngineHandler, Flags, Handler, Keys, State};
@@ -72,6 +73,19 @@ fn recover(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Ok(())
 }
 
+/// RAFT.SHARD CLOCK token: makes later fencing tokens exceed `token`. Replies with the log clock
+/// and the last token.
+fn clock(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
+    let token = unsigned(arguments[0]).filter(|token| *token <= receiver::NUMBER_MAX);
+    let token = token.ok_or(CommandError::NotInteger)?.max(context.replicated.locks.last_token());
+    context.replicated.sharding.shard().ok_or(Refusal::NotSharded)?;
+    context.replicated.locks.set_last_token(token);
+    context.reply.array(2);
+    context.reply.integer(context.now_ms as i64);
+    context.reply.integer(token as i64);
+    Ok(())
+}
+
 /// RAFT.SHARD STATE: replies with an `Option<Shard>`.
 fn state(context: &mut Context<'_>, _: &[&[u8]]) -> Result {
     let shard = context.replicated.sharding.shard().map(|shard| (**shard).clone());
@@ -120,8 +134,17 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .takes("content:string").sends(Nothing).samples(&["1 !"]),
     sub("apply", 3, LOGGED, apply, "Internal: applies a request to the state of the shard.")
         .takes("request:string").sends(Nothing).samples(&["1 !"]),
+    sub("clock", 3, LOGGED, clock, "Internal: returns the log clock, and raises the fencing token.")
+        .since(Feature::DrainedHandover.level())
+        .takes("token:integer").sends(Nothing).samples(&["1 !"]),
     sub("digest", 3, READ, bus::digest, "Internal: returns a digest of the shard's view.")
         .takes("cluster-id:string").samples(&["1 !"]),
+    sub("drain", 3, LOGGED, unit::drain, "Internal: holds new commands for the migrating slots.")
+        .since(Feature::DrainedHandover.level())
+        .takes("id:string").sends(Nothing).samples(&["1 !"]),
+    sub("drained", 4, LOGGED, unit::drained, "Internal: follows the last write to those slots.")
+        .since(Feature::DrainedHandover.level())
+        .takes("id:string nets:integer").sends(Nothing).samples(&["1 0 !"]),
     sub("export", 2, READ, bus::export,
         "Internal: returns the users, functions and settings for a new shard.")
         .samples(&[""]),

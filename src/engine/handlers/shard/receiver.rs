@@ -19,6 +19,7 @@ use crate::engine::handlers::Context;
 use crate::engine::keyspace::{Deadline, Keyspace};
 use crate::engine::state::locks::is_owned;
 use crate::engine::types::value::Value;
+use crate::level::Feature;
 use crate::numbers::Millis;
 use crate::shard::{self, JobId, Progress, Refusal, Request};
 
@@ -30,7 +31,7 @@ const BYTES_PER_WORD: usize = 16;
 const BYTES_PER_WORD_MAX: usize = 64;
 
 /// Above any time or token of a real source. It leaves room to add to them.
-const NUMBER_MAX: u64 = 1 << 62;
+pub(super) const NUMBER_MAX: u64 = 1 << 62;
 
 /// Why the copy must be discarded.
 #[derive(Debug, thiserror::Error)]
@@ -131,6 +132,7 @@ impl Context<'_> {
             }
             let before = self.keyspace.memory();
             self.run_operation(unit, &argv)?;
+            self.review_incoming_locks();
             if self.keyspace.memory() > before && self.keyspace.room_for_incoming() == 0 {
                 return Err(Failure::Memory);
             }
@@ -166,6 +168,20 @@ impl Context<'_> {
             _ => self.run_effect(argv, 0, false)?,
         }
         Ok(())
+    }
+
+    /// Drops the records of released locks now, because later in the unit their keys may come back,
+    /// and after it they may seem expired although an extension is in flight.
+    fn review_incoming_locks(&mut self) {
+        if !self.keyspace.has_ready() || !self.level.has(Feature::DrainedHandover) {
+            return;
+        }
+        for place in self.keyspace.take_ready() {
+            match self.keyspace.is_incoming(&place.1) {
+                true => self.replicated.locks.review(self.keyspace, &place),
+                false => self.keyspace.tell_waiters(place.0, &place.1),
+            }
+        }
     }
 
     /// The session that held the lock stays behind, so the lock lasts until its lease ends.

@@ -255,7 +255,7 @@ impl Keyspace {
     pub fn take_events(&mut self) -> Vec<Event> {
         let mut events = self.events.take(self.journal.is_some());
         if self.hidden.is_any() {
-            events.retain(|event| !self.is_hidden(&event.key));
+            self.withhold_hidden(&mut events);
         }
         events
     }

@@ -5,6 +5,7 @@
 use std::ops::Range;
 
 use crate::engine::base::bytes::SmallBytes;
+use crate::engine::base::skew::Skew;
 use crate::engine::keyspace::effects::{CommandWriter, Effects, EffectsMark};
 use crate::engine::keyspace::table::Position;
 use crate::engine::keyspace::{EntryRef, Keyspace};
@@ -67,8 +68,8 @@ impl Keyspace {
         self.journal.take_if(|journal| journal.for_migration.is_none());
     }
 
-    pub(super) fn record_migration(&mut self, slots: &SlotSet, bytes_max: usize) {
-        let effects = Effects::for_migration(slots, bytes_max);
+    pub(super) fn record_migration(&mut self, slots: &SlotSet, skew: Skew, bytes_max: usize) {
+        let effects = Effects::for_migration(slots, skew, bytes_max);
         self.journal.get_or_insert_default().for_migration = Some(effects);
         self.events.note();
     }

@@ -1,6 +1,8 @@
 //! The keyspace of a shard: counting, deleting and migrating hash slots. A shard has keys only in
 //! database 0.
 
+use crate::engine::base::event::Event;
+use crate::engine::base::skew::Skew;
 use crate::engine::base::slot::{SlotBits, key_slot};
 use crate::engine::base::work::steps_of_bytes;
 use crate::engine::keyspace::databases::NEVER;
@@ -8,6 +10,7 @@ use crate::engine::keyspace::table::Position;
 use crate::engine::keyspace::{EntryRef, KeyCounts, Keyspace};
 use crate::engine::types::value::Value;
 use crate::level::Feature;
+use crate::limits::SEALED_EVENTS_SHARE;
 use crate::numbers::Millis;
 use crate::shard::{Shard, SlotSet};
 
@@ -108,23 +111,40 @@ impl Keyspace {
     }
 
     /// Starts a snapshot iteration over the keys of these slots, and records their effects.
-    pub(in crate::engine) fn begin_migration(&mut self, slots: &SlotSet, bytes_max: usize) {
+    pub(in crate::engine) fn begin_migration(
+        &mut self,
+        slots: &SlotSet,
+        skew: Skew,
+        bytes_max: usize,
+    ) {
         self.begin_walk();
         self.restrict_walk(slots);
         self.limit_walk(bytes_max);
-        self.record_migration(slots, bytes_max);
+        self.record_migration(slots, skew, bytes_max);
     }
 
-    /// A time up to which every key or field that expires is already dead.
+    /// A time up to which every key or field that expires has been removed and reported.
     pub(in crate::engine) fn expired_until_ms(&self) -> Millis {
         let first = self.databases[0].table.first_deadline().unwrap_or(NEVER);
-        let until_ms = first.min(self.databases.fields_due_ms) - 1;
-        if self.expiry_pause_end_ms().is_some() { until_ms } else { until_ms.max(self.clock_ms) }
+        first.min(self.databases.fields_due_ms) - 1
     }
 
     pub(in crate::engine) fn protect_incoming(&mut self, shard: Option<&Shard>) {
         self.migration.follow(shard);
+        // The keys of a discarded copy are still hidden, so their events are not published.
+        for Event { class, name, database, key, subkeys } in self.migration.release_events() {
+            self.events.add_with((class, name), (database, &key), subkeys);
+        }
         self.count_incoming();
+    }
+
+    /// Removes the events of hidden keys. Those of a sealed copy wait for the job's outcome.
+    #[cold]
+    pub(super) fn withhold_hidden(&mut self, events: &mut Vec<Event>) {
+        let bytes_max = self.ceiling().bytes().unwrap_or(u32::MAX.into()) / SEALED_EVENTS_SHARE;
+        for event in events.extract_if(.., |event| self.hidden.covers(&event.key)) {
+            self.migration.withhold(event, bytes_max as usize);
+        }
     }
 
     /// Summing over the slots for each command would take too long.

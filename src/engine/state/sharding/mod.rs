@@ -79,7 +79,7 @@ impl Sharding {
         self.shard.as_ref()
     }
 
-    /// For counters and progress only, which have no consequences.
+    /// For counters and progress only, from which nothing here is derived.
     pub(in crate::engine) fn shard_mut(&mut self) -> Option<&mut Shard> {
         self.shard.as_mut().map(Arc::make_mut)
     }

@@ -7,7 +7,7 @@ use crate::engine::base::error::CommandError;
 use crate::engine::base::slot::key_slot;
 use crate::engine::command::batch::{Arguments, Command, Commands};
 use crate::engine::command::{Begin, CommandId, CommandSpec, KeyLayout, keys_of, traits};
-use crate::shard::{Health, Shard, Stage};
+use crate::shard::{Health, JobId, Shard, Stage};
 
 pub const CROSS_SLOT: CommandError =
     CommandError::text("CROSSSLOT Keys in request don't hash to the same slot");
@@ -65,6 +65,31 @@ fn route_by_specs(outer: &CommandSpec, arguments: &[&[u8]]) -> Route {
     Route::of_keys(keys_of(outer, &argv).into_iter().map(|at| argv[at]))
 }
 
+/// The route and the database of a command, or of the transaction that it starts. `rest` has the
+/// commands that follow it.
+#[inline(always)]
+pub(in crate::engine) fn route_of_request(
+    command: &Command<'_>,
+    rest: &Commands<'_>,
+) -> (Route, u8) {
+    match command.group {
+        None => (route(command.id, &command.arguments), command.database),
+        Some(count) => route_of_transaction(rest.clone().take(count as usize)),
+    }
+}
+
+#[inline(never)]
+fn route_of_transaction(queued: Take<Commands<'_>>) -> (Route, u8) {
+    let (mut all, mut database) = (Route::NoKeys, 0);
+    for command in queued {
+        let route = route(command.id, &command.arguments);
+        if route != Route::NoKeys {
+            (all, database) = (all.and(route), database.max(command.database));
+        }
+    }
+    (all, database)
+}
+
 impl Sharding {
     /// Whether this is a shard that runs commands for this slot.
     #[inline]
@@ -73,7 +98,7 @@ impl Sharding {
     }
 
     /// Whether the command has one key, which this shard serves. It is the usual case, and cheaper
-    /// to check than [`Sharding::refusal_of`].
+    /// to check than [`route_of_request`].
     #[inline(always)]
     pub(in crate::engine) fn serves_single_key(&self, command: &Command<'_>) -> bool {
         let is_simple = command.group.is_none() && command.database == 0;
@@ -87,30 +112,12 @@ impl Sharding {
         self.shard.is_none() || database == 0 && self.serves(key_slot(key))
     }
 
-    /// The error for a command, or the transaction that it starts, if it cannot run here. `rest`
-    /// has the commands that follow it.
-    #[inline(always)]
-    pub(in crate::engine) fn refusal_of(
-        &self,
-        command: &Command<'_>,
-        rest: &Commands<'_>,
-    ) -> Option<CommandError> {
-        match command.group {
-            None => self.refusal(route(command.id, &command.arguments), command.database),
-            Some(count) => self.refusal_of_transaction(rest.clone().take(count as usize)),
-        }
-    }
-
-    #[inline(never)]
-    fn refusal_of_transaction(&self, queued: Take<Commands<'_>>) -> Option<CommandError> {
-        let (mut all, mut database) = (Route::NoKeys, 0);
-        for command in queued {
-            let route = route(command.id, &command.arguments);
-            if route != Route::NoKeys {
-                (all, database) = (all.and(route), database.max(command.database));
-            }
-        }
-        self.refusal(all, database)
+    /// The job that has drained and frozen the slot of a request. The shard still has the only
+    /// copy that counts, so it need not redirect the request.
+    pub(in crate::engine) fn drained_job(&self, route: Route) -> Option<JobId> {
+        let Route::Slot(slot) = route else { return None };
+        let (job, _) = self.shard.as_ref()?.draining()?;
+        (job.stage == Stage::Frozen && job.slots.contains(slot)).then_some(job.id)
     }
 
     /// The error for a request that cannot run here. A client may have selected another database
@@ -142,6 +149,10 @@ pub fn redirection(shard: &Shard, slot: u16) -> CommandError {
     let record = view.shard(owner).filter(|_| shard.is_reachable(owner));
     let mut nodes = record.into_iter().flat_map(|record| &record.details.nodes);
     let Some(node) = nodes.find(|node| node.health == Health::Online) else { return DOWN };
+    moved(slot, &node.address)
+}
+
+pub(crate) fn moved(slot: u16, address: &str) -> CommandError {
     // Redis writes IPv6 addresses without brackets.
-    CommandError::Text(format!("MOVED {slot} {}", node.address.replace(['[', ']'], "")).into())
+    CommandError::Text(format!("MOVED {slot} {}", address.replace(['[', ']'], "")).into())
 }

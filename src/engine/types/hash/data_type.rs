@@ -84,7 +84,7 @@ impl DataType for Hash {
     fn write_records(hash: &Self, out: &mut impl ItemSink, next: &mut Position) -> Flow {
         let is_expiring = hash.first_deadline() != 0;
         resume::fields(hash, next.index).try_for_each(|(field, value)| {
-            let deadline = is_expiring.then(|| hash.deadline(field).unwrap_or(0));
+            let deadline = is_expiring.then(|| out.deadline(hash.deadline(field).unwrap_or(0)));
             out.element(&mut next.index, &[field, value], deadline.as_slice())
         })
     }

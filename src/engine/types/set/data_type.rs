@@ -100,7 +100,8 @@ impl DataType for Set {
 
     fn write_records(set: &Self, out: &mut impl ItemSink, next: &mut Position) -> Flow {
         resume::members(set, next.index).try_for_each(|member| {
-            let deadline = set.as_fields().map(|fields| fields.deadline(&member).unwrap_or(0));
+            let deadline =
+                set.as_fields().map(|it| out.deadline(it.deadline(&member).unwrap_or(0)));
             out.element(&mut next.index, &[&member], deadline.as_slice())
         })
     }

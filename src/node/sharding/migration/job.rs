@@ -1,16 +1,19 @@
 //! Takes one job through its stages.
 
+use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
 use super::units::Units;
 use super::{LEADER_CHANGED, Node, POLL_INTERVAL};
+use crate::level::Feature;
 use crate::limits::{
-    MIGRATION_BUSY_MS, MIGRATION_CATCH_UP_MS, MIGRATION_FROZEN_MS, MIGRATION_SILENCE_MS,
-    MIGRATION_WINDOW_BYTES,
+    MIGRATION_BUSY_MS, MIGRATION_CATCH_UP_MS, MIGRATION_DRAIN_MS, MIGRATION_FROZEN_MS,
+    MIGRATION_SILENCE_MS, MIGRATION_WINDOW_BYTES,
 };
+use crate::node::sharding::clocks;
 use crate::node::sharding::link::{LinkError, ShardLink, Target};
-use crate::node::tasks::sleep;
-use crate::shard::{self, JobId, Outgoing, Refusal, Request, View};
+use crate::node::tasks::{sleep, timeout_at};
+use crate::shard::{self, Health, JobId, Outgoing, Refusal, Request, View};
 
 /// The slots are frozen once the target is at most this far behind, which takes it about a
 /// millisecond to make up.
@@ -21,6 +24,12 @@ const STRICT_LAG_TIME: Duration = Duration::from_millis(500);
 
 /// How often the progress is appended to the source's log.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The job is aborted if the target's clock gains more than this during the copy.
+const DRIFT_MS_MAX: i64 = 100;
+
+/// Log clocks slew by at most 10 % each, so a shorter copy needs no check.
+const DRIFT_TIME: Duration = Duration::from_millis(5 * DRIFT_MS_MAX as u64);
 
 /// The reason for aborting.
 pub(super) type Result<T = ()> = std::result::Result<T, String>;
@@ -56,12 +65,34 @@ pub(super) async fn run(node: &Node, own: &mut ShardLink, queued: &Outgoing) -> 
     let job = started(node, id)?;
     log::info!("migrating slots {} to shard {}", job.slots, job.target);
     let timeout = Duration::from_millis(MIGRATION_SILENCE_MS);
-    let mut target = node.link(Target::Shard(job.target.clone())).with_timeout(timeout);
+    let link = || node.link(Target::Shard(job.target.clone())).with_timeout(timeout);
+    let mut target = link();
     offer(node, &mut target, &job, view).await?;
+    let bounds = compare_clocks(node, own, &mut target).await?;
+    let skew = bounds.as_ref().map(clocks::skew_within).unwrap_or_default();
+    if skew.0 != 0 {
+        log::warn!(
+            "the clock of shard {} differs by {:+} ms; adjusting deadlines",
+            job.target,
+            skew.0
+        );
+    }
+    node.shared.sharding.set_target_skew(skew);
 
     let mut units = Units::begin(node, &mut target, id).await?;
     copy(node, own, &mut units, id).await?;
+    if bounds.is_some() && began.elapsed() > DRIFT_TIME {
+        let bounds = compare_clocks(node, own, &mut link()).await?;
+        if bounds.is_some_and(|it| it.start().saturating_sub(skew.0) > DRIFT_MS_MAX) {
+            return Err(
+                "the shards' clocks are drifting apart, which would shorten TTLs".to_owned()
+            );
+        }
+        copy(node, own, &mut units, id).await?;
+    }
 
+    let paused = Instant::now();
+    drain(node, own, id).await?;
     let frozen = Instant::now();
     own.apply(&Request::Freeze { id }).await.map_err(at_source)?;
     let sealed = units.seal(frozen + Duration::from_millis(MIGRATION_FROZEN_MS)).await?;
@@ -80,12 +111,45 @@ pub(super) async fn run(node: &Node, own: &mut ShardLink, queued: &Outgoing) -> 
         progress.keys,
         progress.bytes,
         began.elapsed().as_millis(),
-        frozen.elapsed().as_millis()
+        paused.elapsed().as_millis()
     );
     if let Ok(view) = served {
         let _ = own.apply(&Request::Learn { view, to: None }).await;
     }
     Ok(())
+}
+
+async fn compare_clocks(
+    node: &Node,
+    own: &mut ShardLink,
+    target: &mut ShardLink,
+) -> Result<Option<RangeInclusive<i64>>> {
+    if !node.shared.level().has(Feature::DrainedHandover) {
+        return Ok(None);
+    }
+    let bounds = clocks::compare(own, target).await;
+    bounds.map_err(|error| format!("cannot compare the clocks of the shards: {error}"))
+}
+
+/// Has the nodes hold new commands for the slots, and waits for their earlier writes. It is safe to
+/// stop waiting, since a write that arrives after the freeze aborts the job.
+async fn drain(node: &Node, own: &mut ShardLink, id: JobId) -> Result {
+    if !node.shared.level().has(Feature::DrainedHandover) {
+        return Ok(());
+    }
+    own.call(&[b"RAFT.SHARD", b"DRAIN", &shard::encode(&id)]).await.map_err(at_source)?;
+    let deadline = Instant::now() + Duration::from_millis(MIGRATION_DRAIN_MS);
+    let sharding = &node.shared.sharding;
+    loop {
+        let (seen, shard) = (sharding.changes(), sharding.get().ok_or(ENDED)?);
+        let (_, drained) = shard.draining().ok_or(ENDED)?;
+        let nodes = shard.view().own().details.nodes.iter();
+        if drained >= nodes.filter(|node| node.health == Health::Online).count()
+            || timeout_at(deadline, sharding.changed(seen)).await.is_none()
+        {
+            return Ok(());
+        }
+    }
 }
 
 /// The job, provided that this node should go on with it.

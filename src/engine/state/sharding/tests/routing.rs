@@ -217,3 +217,41 @@ fn a_pending_request_conflicts_with_every_leased_read() {
     pending.add_batch(&engine, Index(engine.keyspace.entry_index() + 1), write.commands());
     assert!(pending.conflicts_with(&engine, read.commands()));
 }
+
+/// Runs a subcommand of RAFT.SHARD for the job.
+fn for_job(engine: &mut Engine, name: &str, rest: &[&[u8]]) -> String {
+    let id = shard::encode(&JOB);
+    let argv = [&[b"RAFT.SHARD", name.as_bytes(), &id], rest].concat();
+    text(&run_words(engine, Protocol::Resp2, &argv))
+}
+
+#[test]
+fn a_drained_slot_is_not_redirected_before_the_handover() {
+    let mut shards = Shards::new();
+    shards.start(SLOT_OF_B);
+    assert_eq!(for_job(&mut shards.a, "DRAIN", &[]), "+OK|");
+    expect(&mut shards.a, &[("SET b 1", "+OK|")]);
+    let counts = [b"3", b"1", b"3", b"3"].map(|nets| {
+        for_job(&mut shards.a, "DRAINED", &[nets]);
+        state(&shards.a).draining().unwrap().1
+    });
+    assert_eq!(counts, [0, 1, 1, 2]);
+    shards.freeze();
+    let script = "EVAL_RO \"return redis.call('GET', 'b')\" 1 b";
+    expect(&mut shards.a, &[("GET b", "$1|1|"), (script, "$1|1|"), ("SET a 1", A_IS_ELSEWHERE)]);
+    assert!(state(&shards.a).sending().is_some(), "reads do not abort the job");
+    expect(&mut shards.a, &[("INCR b", ":2|")]);
+    shards.hand_over();
+    shards.gossip();
+    expect(&mut shards.a, &[("INCR b", ":3|")]);
+    expect(&mut shards.b, &[("GET b", "-MOVED 3300 one:7001|")]);
+}
+
+#[test]
+fn level_4_has_no_drain_and_no_clock() {
+    let mut shards = Shards::new();
+    shards.start(SLOT_OF_B);
+    shards.a.set_level(crate::level::Level::FOURTH_RELEASE);
+    assert!(for_job(&mut shards.a, "DRAIN", &[]).starts_with("-ERR unknown subcommand"));
+    expect(&mut shards.a, &[("RAFT.SHARD CLOCK 7", "-ERR unknown subcommand")]);
+}

@@ -8,11 +8,13 @@ use support::differential::grammar;
 
 use super::*;
 use crate::engine::base::records::CHUNK_BYTES;
+use crate::engine::base::skew::Skew;
 use crate::engine::base::slot::key_slot;
 use crate::engine::command::{keys_of, spec};
 use crate::engine::export::transfer::payload::{self, GRANT, RECORDS};
 use crate::engine::export::transfer::{Failure, Sender};
 use crate::engine::keyspace::{EntryRef, Keyspace, digest_of};
+use crate::engine::testing::exec;
 use crate::engine::types::value::ValueRef;
 
 const NEARLY_ALL: &str = "0-16382";
@@ -350,6 +352,92 @@ fn a_key_that_expires_during_the_handover_is_reported_by_its_new_owner() {
 }
 
 #[test]
+fn the_events_of_a_stalled_handover_are_published_only_if_it_succeeds() {
+    for is_aborted in [false, true] {
+        let mut transfer = Transfer::after(&["SET b v PX 100"]);
+        transfer.seal();
+        let Shards { a, b } = &mut transfer.shards;
+        say(b, "RAFT.SETTING SET notify-keyspace-events Ex");
+        tick(b, 5000);
+        assert!(b.keyspace.is_empty(0));
+        if is_aborted {
+            apply(a, &Request::Cancel)
+        } else {
+            learn(a, b)
+        }
+        let outcome = Request::Learn { view: state(a).view().clone(), to: None };
+        let (mut reply, mut random) = (Reply::default(), Random::new(0));
+        b.context(&mut reply, 0, &mut random)
+            .change_shard(|it| shard::apply(it, &outcome))
+            .unwrap();
+        let names: Vec<_> = b.keyspace.take_events().iter().map(|it| it.name).collect();
+        assert_eq!(names, if is_aborted { vec![] } else { vec!["expired"] });
+    }
+}
+
+#[test]
+fn a_target_keeps_an_expired_key_that_the_source_has_not_reported() {
+    let mut transfer = Transfer::after(&["SET b v PX 100"]);
+    transfer.copy();
+    advance(&mut transfer.shards.a, 200);
+    transfer.catch_up().unwrap();
+    transfer.deliver(usize::MAX);
+    tick(&mut transfer.shards.b, 200);
+    assert_eq!(transfer.shards.b.keyspace.len(0), 1);
+}
+
+#[test]
+fn all_deadlines_are_translated_to_the_clock_of_the_target() {
+    for skew in [20_000, -20_000] {
+        let mut transfer = Transfer::after(&["MSET {b}late v {b}never v"]);
+        transfer.sender = transfer.sender.with_skew(Skew(skew));
+        let Shards { a, b } = &mut transfer.shards;
+        tick(if skew > 0 { b } else { a }, 20_000);
+        // The first round is in the snapshot, and the second in the effects.
+        for name in ["x", "y"] {
+            let source = &mut transfer.shards.a;
+            say(source, &format!("SET {{b}}{name} v PX 500"));
+            say(source, &format!("HSETEX {{b}}h PX 500 FIELDS 1 {name} v"));
+            say(source, &format!("SADDEX {{b}}s PX 500 MEMBERS 1 {name}"));
+            transfer.synchronize();
+        }
+        say(&mut transfer.shards.a, "PEXPIRE {b}late 500");
+        let cases = [
+            ("PTTL {b}x", ":500|"),
+            ("PTTL {b}y", ":500|"),
+            ("PTTL {b}late", ":500|"),
+            ("PTTL {b}never", ":-1|"),
+            ("HPTTL {b}h FIELDS 2 x y", "*2|:500|:500|"),
+            ("SPTTL {b}s MEMBERS 2 x y", "*2|:500|:500|"),
+        ];
+        expect(&mut transfer.complete(), &cases);
+    }
+}
+
+#[test]
+fn only_the_locks_that_have_changed_are_sent_during_the_pause() {
+    let mut transfer = Transfer::after(&[]);
+    (0..3000).for_each(|it| drop(say(&mut transfer.shards.a, &format!("LOCK {{b}}{it} ann 9000"))));
+    transfer.copy();
+    while transfer.sender.has_locks_left() {
+        transfer.sender.copy_locks(&mut transfer.shards.a).unwrap();
+    }
+    transfer.synchronize();
+    let source = &mut transfer.shards.a;
+    for line in ["LOCK b bob 9000", "DEL {b}1 {b}2 {b}3", "LOCK {b}2 ann 9000", "SET {b}3 ann"] {
+        say(source, line);
+    }
+    exec(source, &["DEL {b}4", "SET {b}4 ann"]);
+    transfer.sender.finish(source).unwrap();
+    assert!(transfer.synchronize() < 1000);
+    let tokens = |engine: &Engine| -> Vec<_> {
+        engine.locks().grants().iter().map(|(place, it)| (text(&place.1), it.token)).collect()
+    };
+    assert_eq!(tokens(&transfer.shards.b).len(), 2999);
+    assert_eq!(tokens(&transfer.shards.b), tokens(&transfer.shards.a));
+}
+
+#[test]
 fn a_silent_source_delays_no_lock_and_other_expiry_only_briefly() {
     let mut transfer = Transfer::after(&[]);
     transfer.seal();
@@ -543,4 +631,7 @@ fn migrateslots_has_the_errors_of_valkey_and_queues_all_jobs_or_none() {
     let listed = say(&mut shards.a, "CLUSTER GETSLOTMIGRATIONS");
     assert!(listed.starts_with("*2|*34|$4|name|$40|") && listed.contains("|1-5 7-7|"), "{listed}");
     assert!(listed.contains("|create_time|:1700000000|"), "{listed}");
+    let of_valkey_cli = ["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE\0", "20", "20", "NODE", &other];
+    let reply = run_words(&mut shards.a, Protocol::Resp2, &of_valkey_cli.map(str::as_bytes));
+    assert_eq!(reply, b"+OK\r\n");
 }

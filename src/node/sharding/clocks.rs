@@ -1,0 +1,92 @@
+//! Compares the log clocks of shards, on which deadlines and fencing tokens depend.
+
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use super::Local;
+use super::link::{LinkError, ShardLink, Target};
+use crate::client::Reply;
+use crate::engine::base::skew::Skew;
+use crate::level::Feature;
+use crate::node::tasks::timeout;
+use crate::shard::View;
+
+/// Equal clocks can seem this far apart, since each is rounded to milliseconds.
+const ROUNDING_MS: i64 = 2;
+
+/// A comparison that finds no skew within this margin is not repeated.
+const PRECISE_MS: i64 = 10;
+
+/// How long a starting shard waits for the clock of another, which may be down too.
+const TOKEN_TIMEOUT: Duration = Duration::from_secs(2);
+
+struct Reading {
+    now_ms: i64,
+    last_token: i64,
+}
+
+/// Also raises the shard's fencing tokens above `token`. Returns `None` if the shard refuses, as it
+/// does below level 5.
+async fn read(link: &mut ShardLink, token: i64) -> Result<Option<Reading>, LinkError> {
+    match link.call(&[b"RAFT.SHARD", b"CLOCK", token.to_string().as_bytes()]).await {
+        Ok(Reply::Array(items))
+            if let [Reply::Integer(now_ms @ 0..), Reply::Integer(last_token)] = items[..] =>
+        {
+            Ok(Some(Reading { now_ms, last_token }))
+        }
+        Ok(_) => Err(link.fail_unexpected()),
+        Err(LinkError::Refused(_)) => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// The bounds on how far the clock of `other` is ahead, or `None` if a shard cannot tell its clock.
+pub(super) async fn compare(
+    own: &mut ShardLink,
+    other: &mut ShardLink,
+) -> Result<Option<RangeInclusive<i64>>, LinkError> {
+    let mut samples = Vec::new();
+    let Some(mut before) = read(own, 0).await? else { return Ok(None) };
+    // A busy leader can stamp an entry with an outdated time, so the median counts.
+    for _ in 0..3 {
+        let readings = read(other, 0).await?.zip(read(own, 0).await?);
+        let Some((theirs, after)) = readings else { return Ok(None) };
+        let bounds = theirs.now_ms - after.now_ms..=theirs.now_ms - before.now_ms;
+        if skew_within(&bounds) == Skew(0) && after.now_ms - before.now_ms <= PRECISE_MS {
+            return Ok(Some(bounds));
+        }
+        samples.push(bounds);
+        before = after;
+    }
+    samples.sort_by_key(|bounds| *bounds.end());
+    Ok(Some(samples.swap_remove(1)))
+}
+
+/// Deadlines stay as they are if the clocks may be equal. Otherwise, they err on the late side.
+pub(super) fn skew_within(bounds: &RangeInclusive<i64>) -> Skew {
+    match *bounds.start() > ROUNDING_MS || *bounds.end() < -ROUNDING_MS {
+        true => Skew(bounds.end().saturating_add(ROUNDING_MS)),
+        false => Skew(0),
+    }
+}
+
+/// Makes a new incarnation issue higher fencing tokens than its predecessor, which may have
+/// received its last one from a shard whose clock is ahead.
+pub(super) async fn adopt_tokens(local: &Local, view: &View) -> Result<(), LinkError> {
+    for record in view.others().filter(|_| local.shared.level().has(Feature::DrainedHandover)) {
+        let mut link = local.link(Target::Shard(record.name.clone()));
+        if let Some(Ok(Some(theirs))) = timeout(TOKEN_TIMEOUT, read(&mut link, 0)).await
+            && theirs.last_token > 0
+        {
+            read(&mut local.own(), theirs.last_token.max(theirs.now_ms.saturating_mul(1000)))
+                .await?;
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn only_a_proven_skew_changes_deadlines() {
+    let skews = [-40..=60, 1..=2, 3..=5, -900..=-800].map(|bounds| skew_within(&bounds).0);
+    assert_eq!(skews, [0, 0, 7, -798]);
+}
