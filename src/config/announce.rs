@@ -1,7 +1,7 @@
 //! Computes the addresses that a node advertises to clients and peers.
 //!
 //! They differ from the listening addresses behind NAT, with published container ports, or when the
-//! node binds a wildcard address. `--announce-address` can set every part. Redis Cluster's three
+//! node binds a wildcard address. `--announce-address` can set every part. Redis Cluster's
 //! `cluster-announce-*` options fill in the parts that it omits, using Redis's rule for the cluster
 //! port.
 
@@ -46,14 +46,18 @@ fn configured(settings: &Settings) -> Result<Announced, ConfigError> {
         })?,
     };
     let port = |name| u16::try_from(settings.number(name)).ok().filter(|port| *port > 0);
+    let port_option = match port("cluster-announce-tls-port") {
+        Some(_) if settings.announces_tls() => "cluster-announce-tls-port",
+        _ => "cluster-announce-port",
+    };
     let redis = Announced {
         host: settings.text("cluster-announce-ip").to_owned(),
-        port: port("cluster-announce-port"),
+        port: port(port_option),
         cluster_port: port("cluster-announce-bus-port"),
     };
     for (is_set_twice, option) in [
         (!configured.host.is_empty() && !redis.host.is_empty(), "cluster-announce-ip"),
-        (configured.port.is_some() && redis.port.is_some(), "cluster-announce-port"),
+        (configured.port.is_some() && redis.port.is_some(), port_option),
         (
             configured.cluster_port.is_some() && redis.cluster_port.is_some(),
             "cluster-announce-bus-port",
@@ -102,6 +106,7 @@ mod tests {
             ("--announce-address h@8 --port 9", "h:9 h:8"),
             ("--bind * --cluster-announce-ip 10.0.0.1", "10.0.0.1:5001 10.0.0.1:15001"),
             // The cluster port is 10000 above the client port, as in Redis Cluster.
+            ("--cluster-announce-tls-port 7", "127.0.0.1:5001 127.0.0.1:15001"),
             ("--cluster-announce-port 7", "127.0.0.1:7 127.0.0.1:10007"),
             ("--cluster-announce-port 7 --cluster-announce-bus-port 8", "127.0.0.1:7 127.0.0.1:8"),
             ("--announce-address ::1 --cluster-announce-bus-port 8", "[::1]:5001 [::1]:8"),

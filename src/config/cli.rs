@@ -92,6 +92,7 @@ const SET_BY_LOCAL: &[&str] = &[
     "announce-address",
     "cluster-announce-ip",
     "cluster-announce-port",
+    "cluster-announce-tls-port",
     "cluster-announce-bus-port",
     "port",
     "cluster-port",

@@ -47,7 +47,8 @@ pub(super) static CLIENTS: &[D] = &[
         "3s",
         milliseconds(0),
         "Delay a shutdown by up to this long, within shutdown-timeout, while clients that use \
-         CLIENT MAINT_NOTIFICATIONS reconnect elsewhere; 0 sends no notifications",
+         CLIENT MAINT_NOTIFICATIONS reconnect elsewhere, and the clients of a shard are \
+         redirected; 0 does neither",
     ),
 ];
 

@@ -12,6 +12,7 @@ use super::value::Kind;
 pub(super) const NO_DISK: &str =
     "nothing is written to disk; data is kept only in the memory of the nodes";
 
+const ONE_ENDPOINT: &str = "clients are sent to announce-address, which can be a host name";
 const NO_FAULT_INJECTION: &str = "RedisRaft's fault injection is not supported";
 
 /// A path option, which can be set only at startup.
@@ -77,6 +78,9 @@ pub(super) static FOREIGN: &[D] = &[
     D::without_effect("cluster-replica-validity-factor", "10", number(0, i64::MAX), DOC)
         .alias("cluster-slave-validity-factor"),
     size("cluster-link-sendbuf-limit", "0"),
+    D::without_effect("cluster-announce-human-nodename", "", Kind::Text, DOC),
+    D::constant("cluster-announce-hostname", "").unsupported(ONE_ENDPOINT),
+    D::constant("cluster-preferred-endpoint-type", "ip").unsupported(ONE_ENDPOINT),
     D::constant("cluster-replica-no-failover", "no")
         .alias("cluster-slave-no-failover")
         .unsupported("any voter can become leader; use --observer for a node that must not"),

@@ -99,7 +99,8 @@ pub(super) static GENERAL: &[D] = &[
         Kind::Text,
         "Read the node list from this file instead of --peers, one 'name host:port' line per node. \
          List either all client ports or all cluster ports; with cluster ports, every node must \
-         use the same offset from its client port",
+         use the same offset from its client port. With cluster-enabled yes and --peers, --init or \
+         --join, it is taken for Redis Cluster's state file and ignored",
     ),
     D::at_start(
         Cluster,
@@ -173,6 +174,14 @@ pub(super) static GENERAL: &[D] = &[
         "0",
         number(0, 65535),
         "Set the client port of announce-address; 0 advertises the listening port",
+    ),
+    D::at_start(
+        Cluster,
+        "cluster-announce-tls-port",
+        "0",
+        number(0, 65535),
+        "Send TLS clients to this port instead of tls-port; cluster-announce-port then applies only \
+         to the plain port",
     ),
     D::at_start(
         Cluster,

@@ -105,6 +105,11 @@ mod tests {
     fn unsupported_options_get_a_warning_with_an_explanation() {
         for (options, expected) in [
             ("--appendonly yes", "appendonly is ignored: nothing is written"),
+            ("--cluster-announce-hostname h", "cluster-announce-hostname is ignored: clients are"),
+            (
+                "--cluster-enabled yes --cluster-config-file nodes.conf --init",
+                "cluster-config-file is",
+            ),
             ("--raft.id 7", "raft.id is ignored: the cluster assigns"),
             ("--loadmodule /x/search.so a b", "loadmodule is ignored: modules are not"),
         ] {

@@ -365,7 +365,9 @@ fn peer_list(settings: &Settings, advertised: &Advertised) -> Result<Option<Peer
     let Advertised { client, peer } = advertised;
     let own = Own { name: settings.text("name"), client, cluster_port: peer.port };
     let addresses = settings.peers("peers");
-    match (settings.text("cluster-config-file"), addresses.is_empty()) {
+    let file =
+        if settings.has_redis_nodes_file() { "" } else { settings.text("cluster-config-file") };
+    match (file, addresses.is_empty()) {
         ("", true) => Ok(None),
         ("", false) => {
             let list = peers::of_addresses(addresses, &own).map_err(PeersError::Option)?;

@@ -335,7 +335,22 @@ impl Settings {
 
     /// The startup log messages about directives that have no effect.
     pub fn remarks(&self) -> Vec<(log::Level, String)> {
-        self.explicit.remarks()
+        let mut remarks = self.explicit.remarks();
+        if self.has_redis_nodes_file() {
+            let text = "cluster-config-file is ignored: nodes keep the cluster's state in memory";
+            remarks.push((log::Level::Warn, text.to_owned()));
+        }
+        remarks
+    }
+
+    /// Whether `cluster-config-file` comes from a Redis Cluster node's configuration. It cannot be
+    /// a list of peers if another option says how to find the cluster.
+    pub(super) fn has_redis_nodes_file(&self) -> bool {
+        let has_start = ["peers", "join"].iter().any(|name| !self.peers(name).is_empty())
+            || ["init", "init-now"].iter().any(|name| self.boolean(name));
+        has_start
+            && self.cluster_enabled() == Some(true)
+            && !self.text("cluster-config-file").is_empty()
     }
 
     /// Raises the default election timeout if the configured heartbeat interval is too long for it.

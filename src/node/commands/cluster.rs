@@ -6,7 +6,7 @@
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use super::topology::{Group, Node, groups};
+use super::topology::{Group, Node, groups, groups_for};
 use super::{
     Arguments, NodeView, Outcome, ReportKind, Session, admin, failover, help, report, subcommand,
     unknown_subcommand,
@@ -117,14 +117,20 @@ pub fn info(raft: &RaftReport, view: &NodeView<'_>, reply: &mut Reply) {
     reply.verbatim(&(lines.join("\r\n") + "\r\n"));
 }
 
-pub fn nodes(raft: &RaftReport, view: &NodeView<'_>, reply: &mut Reply) {
-    let lines: Vec<_> = groups(raft, view).iter().flat_map(node_lines).collect();
+pub fn nodes(session: &Session, raft: &RaftReport, view: &NodeView<'_>, reply: &mut Reply) {
+    let lines: Vec<_> = groups_for(session, raft, view).iter().flat_map(node_lines).collect();
     reply.verbatim(&(lines.join("\n") + "\n"));
 }
 
 /// The lines of CLUSTER NODES for the members that follow the leader `of`.
-pub fn replicas_of(of: &str, raft: &RaftReport, view: &NodeView<'_>, reply: &mut Reply) {
-    let groups = groups(raft, view);
+pub fn replicas_of(
+    of: &str,
+    session: &Session,
+    raft: &RaftReport,
+    view: &NodeView<'_>,
+    reply: &mut Reply,
+) {
+    let groups = groups_for(session, raft, view);
     match groups.iter().find(|group| group.nodes.iter().any(|node| node.id == of)) {
         None => reply.error_text(&format!("ERR Unknown node {of}")),
         Some(group) if group.nodes[0].id == of => {
@@ -205,11 +211,11 @@ fn map_refusal(view: &NodeView<'_>) -> Option<&'static str> {
 /// CLUSTER SLOTS: the ranges of hash slots in order, each with its leader first. As in Redis,
 /// replicas that are down or loading are left out, because clients connect to every node in the
 /// reply. A shard that is down keeps its ranges, because clients refuse a map with gaps.
-pub fn slots(raft: &RaftReport, view: &NodeView<'_>, reply: &mut Reply) {
+pub fn slots(session: &Session, raft: &RaftReport, view: &NodeView<'_>, reply: &mut Reply) {
     if let Some(refusal) = map_refusal(view) {
         return reply.error_text(refusal);
     }
-    let groups = groups(raft, view);
+    let groups = groups_for(session, raft, view);
     let ranges = groups.iter().flat_map(|it| it.slots.ranges().map(move |range| (range, it)));
     let mut ranges: Vec<_> = ranges.collect();
     ranges.sort_unstable_by_key(|(range, _)| *range.start());
@@ -223,7 +229,7 @@ pub fn slots(raft: &RaftReport, view: &NodeView<'_>, reply: &mut Reply) {
             reply.bulk(node.host.as_bytes());
             reply.integer(node.port.into());
             reply.bulk(node.id.as_bytes());
-            let zone = node.zone(view);
+            let zone = node.profile.zone.as_deref();
             reply.map(usize::from(zone.is_some()));
             write_zone(zone, reply);
         }
@@ -235,18 +241,18 @@ fn write_range(range: &RangeInclusive<u16>, reply: &mut Reply) {
     reply.integer((*range.end()).into());
 }
 
-fn write_zone(zone: Option<String>, reply: &mut Reply) {
+fn write_zone(zone: Option<&str>, reply: &mut Reply) {
     if let Some(zone) = zone {
         reply.bulk(b"availability-zone");
         reply.bulk(zone.as_bytes());
     }
 }
 
-pub fn shards(raft: &RaftReport, view: &NodeView<'_>, reply: &mut Reply) {
+pub fn shards(session: &Session, raft: &RaftReport, view: &NodeView<'_>, reply: &mut Reply) {
     if let Some(refusal) = map_refusal(view) {
         return reply.error_text(refusal);
     }
-    let groups = groups(raft, view);
+    let groups = groups_for(session, raft, view);
     reply.array(groups.len());
     for Group { nodes, slots, .. } in &groups {
         reply.map(2);
@@ -256,18 +262,23 @@ pub fn shards(raft: &RaftReport, view: &NodeView<'_>, reply: &mut Reply) {
         reply.bulk(b"nodes");
         reply.array(nodes.len());
         for (position, node) in nodes.iter().enumerate() {
-            write_shard_node(node, if position == 0 { "master" } else { "replica" }, view, reply);
+            write_shard_node(node, if position == 0 { "master" } else { "replica" }, reply);
         }
     }
 }
 
-fn write_shard_node(node: &Node, role: &str, view: &NodeView<'_>, reply: &mut Reply) {
-    let zone = node.zone(view);
-    reply.map(7 + usize::from(zone.is_some()));
+fn write_shard_node(node: &Node, role: &str, reply: &mut Reply) {
+    let zone = node.profile.zone.as_deref();
+    let ports = node.profile.both_ports();
+    reply.map(7 + usize::from(zone.is_some()) + usize::from(ports.is_some()));
     reply.bulk(b"id");
     reply.bulk(node.id.as_bytes());
     reply.bulk(b"port");
-    reply.integer(node.port.into());
+    reply.integer(ports.map_or(node.port, |(plain, _)| plain).into());
+    if let Some((_, tls)) = ports {
+        reply.bulk(b"tls-port");
+        reply.integer(tls.into());
+    }
     reply.bulk(b"ip");
     reply.bulk(node.host.as_bytes());
     reply.bulk(b"endpoint");

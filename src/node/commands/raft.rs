@@ -18,6 +18,7 @@ use crate::net::ring::Failure;
 use crate::node::runtime::addresses;
 use crate::node::runtime::mailbox::AdminCommand;
 use crate::node::runtime::payloads::membership::Ready;
+use crate::node::runtime::profiles::Profile;
 use crate::node::runtime::refusal::{ADDED_BY_JOIN_TEXT, UNKNOWN_SUBCOMMAND_TEXT};
 use crate::node::runtime::shared::Shared;
 use crate::numbers::{Boot, ClusterId, Index, MemberId, Millis, Term};
@@ -60,8 +61,8 @@ pub fn cluster(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandError> {
     }
 }
 
-/// Answers RAFT.CLUSTER SENTINEL and ADDRESSES, with which nodes ask each other for what needs no
-/// other role. Returns whether it was one of them.
+/// Answers RAFT.CLUSTER SENTINEL, ADDRESSES and PROFILE, with which nodes ask each other for what
+/// needs no other role. Returns whether it was one of them.
 pub fn answer_directly(
     arguments: Arguments<'_, '_>,
     view: &NodeView<'_>,
@@ -70,6 +71,9 @@ pub fn answer_directly(
     match arguments {
         _ if sentinel::is_port_request(arguments) => sentinel::port(view, reply),
         [name] if is_keyword(name, "ADDRESSES") => addresses::write(view.shared, reply),
+        [name] if is_keyword(name, "PROFILE") => {
+            Profile::own(view.shared, view.settings).write(reply)
+        }
         _ => return false,
     }
     true

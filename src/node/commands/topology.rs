@@ -3,8 +3,9 @@
 //! The nodes of its own shard come from the raft role, and the others from the records that their
 //! leaders publish. An unsharded cluster is one shard with all slots.
 
-use super::NodeView;
+use super::{NodeView, Session};
 use crate::node::info::{host_and_port, mode, run_id};
+use crate::node::runtime::profiles::Profile;
 use crate::node::stats::report::RaftReport;
 use crate::raft::Status;
 use crate::raft::types::Member;
@@ -20,6 +21,8 @@ pub struct Node {
     pub health: Health,
     /// How much of its shard's log it has. It is 0 for the nodes of other shards.
     pub offset: u64,
+    /// Only [`groups_for`] fills it.
+    pub profile: Profile,
 }
 
 /// A shard as clients see it.
@@ -38,7 +41,17 @@ impl Node {
     fn new(id: String, address: &str, peer_port: u16, health: Health) -> Self {
         let (host, port) = host_and_port(address);
         let (host, is_self, is_leader) = (host.to_owned(), false, false);
-        Self { id, host, port, peer_port, is_self, is_leader, health, offset: 0 }
+        Self {
+            id,
+            host,
+            port,
+            peer_port,
+            is_self,
+            is_leader,
+            health,
+            offset: 0,
+            profile: Profile::default(),
+        }
     }
 
     fn of_member(member: &Member, status: &Status, raft: &RaftReport) -> Self {
@@ -79,11 +92,6 @@ impl Node {
     pub fn is_online(&self) -> bool {
         self.health == Health::Online
     }
-
-    /// Its `availability-zone`. A node knows only its own.
-    pub fn zone(&self, view: &NodeView<'_>) -> Option<String> {
-        self.is_self.then(|| mode::zone(view)).flatten()
-    }
 }
 
 /// The members of this node's Raft cluster, starting with the one to send writes to. That is the
@@ -123,6 +131,20 @@ pub fn groups(raft: &RaftReport, view: &NodeView<'_>) -> Vec<Group> {
         }
     };
     groups.retain(|group| !group.nodes.is_empty());
+    groups
+}
+
+/// Like [`groups`], with the nodes' profiles, and with the ports that this client can use.
+pub fn groups_for(session: &Session, raft: &RaftReport, view: &NodeView<'_>) -> Vec<Group> {
+    let mut groups = groups(raft, view);
+    for node in groups.iter_mut().flat_map(|group| &mut group.nodes) {
+        let address = format!("{}:{}", node.host, node.port);
+        node.profile = match node.is_self {
+            true => Profile::own(view.shared, view.settings),
+            false => view.shared.profiles.get(&address).unwrap_or_default(),
+        };
+        node.port = session.other_port.and_then(|it| node.profile.port(it)).unwrap_or(node.port);
+    }
     groups
 }
 

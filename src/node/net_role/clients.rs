@@ -67,6 +67,8 @@ pub(super) struct Client {
     pub reading: Reading,
     /// The error for the data commands in the rest of its input.
     pub refusal: Option<Box<str>>,
+    /// This node is stopping, and has sent it to another.
+    pub is_redirected: bool,
     /// The last pass in which it had a write.
     pub last_write: Ticket,
     /// The other members already have the attachments of the next command.
@@ -210,6 +212,7 @@ impl Client {
             backlog: Backlog::default(),
             reading: Reading::ToWindow,
             refusal: None,
+            is_redirected: false,
             last_write: Ticket::default(),
             is_pre_replicated: false,
             outstanding: 0,

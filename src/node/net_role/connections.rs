@@ -14,7 +14,7 @@ use crate::node::session::{ListenerKind, Session};
 use crate::numbers::Millis;
 
 use super::clients::{Client, Closing, Hold};
-use super::{NetRole, access, pipeline, pubsub, replicas, reserve, tracking};
+use super::{NetRole, access, pipeline, pubsub, redirects, replicas, reserve, tracking};
 
 /// Shown for a socket whose address the kernel no longer reports.
 const UNKNOWN_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
@@ -73,6 +73,7 @@ impl NetRole {
             env.now.monotonic_ms,
         );
         (session.face, session.fd) = (kind, fd);
+        session.other_port = redirects::other_port(&session, env);
         session.unix_path =
             (local == socket::UNIX_ADDRESS).then(|| env.settings.shared().get("unixsocket").into());
         let is_over_limit = connected > env.settings.maxclients || self.pool.is_full();

@@ -17,7 +17,10 @@ use crate::node::session::{ListenerKind, ReplyMode, Subscriptions, Transaction};
 use super::clients::{Client, Hold};
 use super::outage::Verdict;
 use super::pool::ADMITTED_BYTES_MIN;
-use super::{NetRole, access, admission, attachments, pipeline, proposals, pubsub, time_slice};
+use super::{
+    NetRole, access, admission, attachments, pipeline, proposals, pubsub, redirects, sharding,
+    time_slice,
+};
 
 /// The outcome of [`NetRole::dispatch`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -142,9 +145,9 @@ impl NetRole {
             return self.dispatch_unknown(ring, client, argv, bytes);
         };
         let spec = spec(id);
-        let may_wait = self.pause.is_active() | self.sharding.holds_any();
-        if may_wait && self.try_hold(client, id, argv) {
-            return Dispatched::NotYet;
+        let may_wait = self.pause.is_active() | self.sharding.is_active();
+        if may_wait && let Some(dispatched) = self.hold_or_redirect(ring, client, id, argv) {
+            return dispatched;
         }
         if client.window.is_full() && pipeline::try_hold(client, spec, argv, self.pass.ticket()) {
             return Dispatched::NotYet;
@@ -202,12 +205,36 @@ impl NetRole {
         Dispatched::Done
     }
 
-    /// Holds the client if its command is paused, or its slot is moving. Returns whether it does.
+    /// Holds the client if its command is paused or its slot is moving, and redirects it if the
+    /// node is about to stop. Returns `None` if the command goes on.
     #[cold]
-    fn try_hold(&mut self, client: &mut Client, id: CommandId, argv: &[&[u8]]) -> bool {
-        !self.drain.is_stopping()
+    fn hold_or_redirect(
+        &mut self,
+        ring: &mut Ring,
+        client: &mut Client,
+        id: CommandId,
+        argv: &[&[u8]],
+    ) -> Option<Dispatched> {
+        if let Some(moved) = self.sharding.redirect(client, (id, argv), &self.env) {
+            self.admit_or_refuse(ring, client, (id, spec(id)), argv, Some(moved));
+            return Some(Dispatched::Done);
+        }
+        let is_held = !self.drain.is_stopping()
             && (self.pause.try_hold(client, spec(id), argv, &self.env)
-                || self.sharding.try_hold(client, (id, argv), &self.env))
+                || self.sharding.try_hold(client, (id, argv), &self.env));
+        is_held.then_some(Dispatched::NotYet)
+    }
+
+    /// Replaces LOADING with MOVED if the leader can run the command.
+    fn redirect_if_loading(
+        &self,
+        error: &str,
+        client: &Client,
+        id: CommandId,
+        argv: &[&[u8]],
+    ) -> Option<CommandError> {
+        let route = error.starts_with("LOADING ").then(|| sharding::route_of(id, argv));
+        redirects::to_leader(route?, &client.session, &self.env)
     }
 
     /// Returns whether a command may be run or queued. If not, it has been answered.
@@ -257,8 +284,9 @@ impl NetRole {
             commands::note_config(argv, &mut client.session);
         }
         let reason = refusal.to_string();
-        self.stats.counts().reject(stat_slot(id, argv.get(1)), &reason);
         self.outage.on_refused(client, &reason);
+        let refusal = self.redirect_if_loading(&reason, client, id, argv).unwrap_or(refusal);
+        self.stats.counts().reject(stat_slot(id, argv.get(1)), &refusal.to_string());
         if matches!(spec.handler, Handler::Session(SessionCommand::Exec)) {
             client.session.transaction = None;
             let reason = reason.strip_prefix("ERR ").unwrap_or(&reason);
@@ -286,6 +314,8 @@ impl NetRole {
             Verdict::Held => return Some(Dispatched::NotYet),
             Verdict::Refuse(text) => text,
         };
+        let moved = self.redirect_if_loading(&text, client, id, argv);
+        let text = moved.map_or(text, |moved| moved.to_string());
         self.stats.counts().reject(stat_slot(id, argv.get(1)), &text);
         if matches!(spec.handler, Handler::Session(SessionCommand::Exec)) {
             client.session.transaction = None;

@@ -57,6 +57,7 @@ mod pool;
 mod proposals;
 mod pubsub;
 mod read_ahead;
+mod redirects;
 mod replicas;
 mod replies;
 mod reply_buffer;
@@ -76,7 +77,7 @@ use std::sync::Arc;
 
 use crate::net::ring::{Connection, Ring};
 use crate::node::commands;
-use crate::node::runtime::mailbox::ToNet;
+use crate::node::runtime::mailbox::{Move, ToNet};
 use crate::node::runtime::node_message::NodeMessage;
 use crate::node::runtime::settings::Live;
 use crate::node::runtime::shared::Shared;
@@ -314,7 +315,7 @@ impl NetRole {
             ToNet::ReportSubscriptions => pubsub::report_if_any(clients, pass, env),
             ToNet::DropSubscribers(members) => pubsub::drop_members(&members, pass, env),
             ToNet::HandedOut(connection) => self.on_pre_replicated(ring, connection),
-            ToNet::Move(request) => self.moving.notify_all(ring, request, clients, env),
+            ToNet::Move(request) => self.move_clients(ring, request),
             ToNet::Stop => self.stop(ring),
         }
     }
@@ -362,6 +363,12 @@ impl NetRole {
 
     fn deliver_monitored(&mut self, ring: &mut Ring, lines: &[u8], wants: fn(&Session) -> bool) {
         fan_out::deliver_monitored(&mut self.memory(), ring, lines, wants);
+    }
+
+    #[cold]
+    fn move_clients(&mut self, ring: &mut Ring, request: Box<Move>) {
+        self.sharding.begin_leaving();
+        self.moving.notify_all(ring, request, &mut self.clients, &self.env);
     }
 
     #[cold]

@@ -4,6 +4,7 @@
 use std::time::Instant;
 
 use crate::engine::base::reply::{Protocol, Reply};
+use crate::engine::command::spec;
 use crate::net::ring::Ring;
 use crate::node::runtime::mailbox::Move;
 use crate::node::session::maintenance::Notice;
@@ -11,6 +12,7 @@ use crate::numbers::Millis;
 
 use super::clients::{Client, Clients};
 use super::env::Env;
+use super::redirects;
 
 /// The seconds in a notification without an endpoint. Clients wait for half of them, and some round
 /// down.
@@ -45,7 +47,7 @@ impl Moving {
             }
             let is_notified = client.session.maintenance.as_ref().is_some_and(|it| it.is_notified);
             let is_awaited = match notice(client, &request, env) {
-                Notice::Never => false,
+                Notice::Never => !is_idle && awaits_redirect(client, env),
                 Notice::Later => true,
                 Notice::Moving(_) => is_reading || !is_idle,
             };
@@ -70,6 +72,16 @@ impl Moving {
     pub fn end(&mut self) {
         self.0 = None;
     }
+}
+
+/// Whether the client's next command is likely to get its first MOVED to the leader.
+fn awaits_redirect(client: &Client, env: &Env) -> bool {
+    let session = &client.session;
+    let has_keys = |id| !spec(id).key_specs().is_empty() || spec(id).name == "exec";
+    !client.is_redirected
+        && !session.is_blocked
+        && session.last_command.is_some_and(has_keys)
+        && redirects::leader_for(session, env).is_some()
 }
 
 fn notice<'a>(client: &Client, request: &'a Move, env: &Env) -> Notice<'a> {

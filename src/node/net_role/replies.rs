@@ -15,7 +15,9 @@ use crate::shared_bytes::SharedBytes;
 use super::cleanup::SubmittedLock;
 use super::clients::{Client, Closing, Hold};
 use super::reply_buffer::{self, ClientReplies, PassReplies};
-use super::{NetRole, aborted, blocked, command_stats, fan_out, pipeline, replicas, tracking};
+use super::{
+    NetRole, aborted, blocked, command_stats, fan_out, pipeline, redirects, replicas, tracking,
+};
 
 impl NetRole {
     /// Builds a reply and [writes](Self::write) it.
@@ -42,7 +44,11 @@ impl NetRole {
         if client.outstanding > 0 {
             self.pass.add_canned(client, reply);
         } else if let Some(output) = ring.output(client.connection) {
-            output.extend_from_slice(reply);
+            let translate = |kind| redirects::translate(reply, kind, &self.env.shared.profiles);
+            match client.session.other_port.and_then(translate) {
+                None => output.extend_from_slice(reply),
+                Some(redirect) => output.extend_from_slice(redirect.as_bytes()),
+            }
             ring.flush(client.connection);
             self.buffers.check_output(ring, client, &self.env);
         }
@@ -176,9 +182,7 @@ impl NetRole {
             }
             _ => {}
         }
-        if !client.session.replies.are_dropped() {
-            replies.send(ring, connection);
-        }
+        replies.send_to(ring, client, env);
         match cut {
             true => self.buffers.close_at_hard_limit(ring, client, env),
             false => self.buffers.check_output(ring, client, env),

@@ -4,11 +4,17 @@
 //! from the stored value, which the engine has [lent](Lent).
 
 use std::borrow::Cow;
+use std::ops::Range;
 
 use crate::engine::base::reply::Lent;
 use crate::limits::CLIENT_OUTPUT_SOFT_BYTES;
 use crate::net::ring::{Connection, Ring};
+use crate::node::runtime::profiles::{PortKind, Profiles};
 use crate::shared_bytes::{SHARED_LEN_MIN, SharedBytes};
+
+use super::clients::Client;
+use super::env::Env;
+use super::redirects;
 
 /// The replies of a pass, consumed one client at a time.
 pub(super) struct PassReplies<'a> {
@@ -86,24 +92,60 @@ impl ClientReplies<'_> {
         Cow::Owned(flat)
     }
 
-    #[inline]
-    pub fn send(&self, ring: &mut Ring, connection: Connection) {
-        if self.lent.is_empty() && self.shared.is_none() {
-            append(ring, connection, self.bytes);
-        } else {
-            self.send_large(ring, connection);
+    /// Sends the replies, unless CLIENT REPLY suppresses them.
+    #[inline(always)]
+    pub fn send_to(&self, ring: &mut Ring, client: &Client, env: &Env) {
+        match client.session.other_port {
+            _ if client.session.replies.are_dropped() => {}
+            Some(kind) if env.shared.sharding.changes() > 0 => {
+                self.send_translated(ring, client.connection, kind, &env.shared.profiles);
+            }
+            _ => self.send(ring, client.connection),
         }
     }
 
-    #[cold]
-    fn send_large(&self, ring: &mut Ring, connection: Connection) {
+    #[inline]
+    fn send(&self, ring: &mut Ring, connection: Connection) {
+        if self.lent.is_empty() && self.shared.is_none() {
+            append(ring, connection, self.bytes);
+        } else {
+            self.send_range(ring, connection, self.start, self.start + self.bytes.len());
+        }
+    }
+
+    /// Like [`Self::send`], for a client whose redirects need ports of this kind.
+    #[inline(never)]
+    fn send_translated(
+        &self,
+        ring: &mut Ring,
+        connection: Connection,
+        kind: PortKind,
+        profiles: &Profiles,
+    ) {
         let mut from = self.start;
-        for Lent { at, bytes } in self.lent {
+        let lent_len = |range: Range<usize>| {
+            let next = self.lent.partition_point(|it| it.at < self.start + range.start);
+            let within = self.lent.get(next).filter(|it| it.at < self.start + range.end);
+            within.map_or(0, |it| it.bytes.len())
+        };
+        for (range, redirect) in redirects::translate_all(self.bytes, lent_len, kind, profiles) {
+            self.send_range(ring, connection, from, self.start + range.start);
+            append(ring, connection, redirect.as_bytes());
+            from = self.start + range.end;
+        }
+        self.send_range(ring, connection, from, self.start + self.bytes.len());
+    }
+
+    /// Includes the lent values.
+    #[cold]
+    fn send_range(&self, ring: &mut Ring, connection: Connection, mut from: usize, to: usize) {
+        let [first, end] = [from, to].map(|at| self.lent.partition_point(|lent| lent.at < at));
+        for Lent { at, bytes } in &self.lent[first..end] {
             self.send_between(ring, connection, from, *at);
             ring.send_shared(connection, bytes.clone());
             from = *at;
         }
-        self.send_between(ring, connection, from, self.start + self.bytes.len());
+        self.send_between(ring, connection, from, to);
     }
 
     fn send_between(&self, ring: &mut Ring, connection: Connection, from: usize, to: usize) {

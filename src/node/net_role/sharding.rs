@@ -25,7 +25,7 @@ use crate::shard::{self, JobId, Shard, SlotSet};
 
 use super::clients::{Client, Clients, Hold};
 use super::env::Env;
-use super::{proposals, pubsub};
+use super::{proposals, pubsub, redirects};
 
 #[derive(Default)]
 pub(super) struct Sharding {
@@ -39,6 +39,10 @@ pub(super) struct Sharding {
     is_overdue: bool,
     /// The last job for which this role has reported its drain.
     drained: Option<JobId>,
+    /// The node is about to stop.
+    is_leaving: bool,
+    /// Caches whether it is, or any slot is held.
+    is_active: bool,
 }
 
 struct Waiting {
@@ -49,9 +53,42 @@ struct Waiting {
 }
 
 impl Sharding {
+    /// Whether commands must pass [`Self::redirect`] and [`Self::try_hold`].
     #[inline]
-    pub fn holds_any(&self) -> bool {
-        !self.held.is_empty()
+    pub fn is_active(&self) -> bool {
+        self.is_active
+    }
+
+    pub fn begin_leaving(&mut self) {
+        self.is_leaving = self.shard.is_some();
+        self.is_active |= self.is_leaving;
+    }
+
+    /// MOVED for a command that the leader should run, because this node is about to stop. An open
+    /// transaction ends here, and a client with a MOVING notification leaves by itself.
+    pub fn redirect(
+        &self,
+        client: &mut Client,
+        (id, argv): (CommandId, &[&[u8]]),
+        env: &Env,
+    ) -> Option<CommandError> {
+        let session = &client.session;
+        let is_notified = session.maintenance.as_ref().is_some_and(|it| it.is_notified);
+        let has_begun = session.transaction.as_ref().is_some_and(|it| it.route != Route::NoKeys);
+        if !self.is_leaving
+            || !client.is_redirected && (is_notified || has_begun || session.watches)
+        {
+            return None;
+        }
+        let route = route_of(id, argv);
+        let Route::Slot(slot) = route else { return None };
+        let moved =
+            redirects::to_leader(route, session, env).filter(|_| self.present.contains(slot));
+        // A later command must not overtake a redirected one, even if the leader is lost.
+        let shard = self.shard.as_ref().filter(|_| client.is_redirected);
+        let error = moved.or_else(|| Some(redirection(shard?, slot)));
+        client.is_redirected |= error.is_some();
+        error
     }
 
     /// How many databases clients can select.
@@ -66,7 +103,7 @@ impl Sharding {
         (id, argv): (CommandId, &[&[u8]]),
         env: &Env,
     ) -> bool {
-        if !self.holds_any() || self.is_overdue || !client.session.authenticated {
+        if self.held.is_empty() || self.is_overdue || !client.session.authenticated {
             return false;
         }
         let route = match (&client.session.transaction, spec(id).handler) {
@@ -129,6 +166,7 @@ impl Sharding {
         }
         let present = shard.served().union(&held);
         let has_moved = self.shard.is_none() || present != self.present;
+        self.is_active = self.is_leaving || !held.is_empty();
         (self.shard, self.held, self.present) = (Some(shard), held, present);
         has_moved
     }
@@ -180,7 +218,7 @@ impl Sharding {
 
 /// A malformed command has no keys, and gets its usual error. As in Redis, SUNSUBSCRIBE works on
 /// any node.
-fn route_of(id: CommandId, argv: &[&[u8]]) -> Route {
+pub(super) fn route_of(id: CommandId, argv: &[&[u8]]) -> Route {
     let spec = spec(id);
     match spec.name != "sunsubscribe" && resolve(spec, &argv[1..]).is_ok() {
         true => route(id, &argv[1..]),

@@ -13,6 +13,7 @@ use crate::node::runtime::settings::Live;
 use crate::node::runtime::shared::Shared;
 use crate::node::runtime::state::NodeEvent;
 use crate::node::sharding::Local;
+use crate::node::sharding::profiles::ProfileWatch;
 use crate::numbers::ClusterId;
 use crate::raft::types::Member;
 use crate::shard::{Health, Node, Phase};
@@ -34,6 +35,7 @@ pub(super) struct ShardWatch {
     seen_changes: u64,
     /// While this node should lead: how many shards go first, and since when that is so.
     turn: Option<(usize, Instant)>,
+    profiles: ProfileWatch,
 }
 
 impl ShardWatch {
@@ -58,8 +60,12 @@ impl ShardWatch {
 
     pub fn tick(&mut self, member: &MemberState, shared: &Arc<Shared>, live: &Live) {
         let (bus, raft) = (&shared.bus, &member.raft);
+        self.profiles.tick(&raft.configuration().members, shared, live);
         if !self.has_checked_options && bus.options.is_some() {
             self.check_options(shared);
+        }
+        if bus.options.is_some() || shared.sharding.changes() > 0 {
+            self.publish_leader(member, shared);
         }
         if !self.is_meant_as_shard && shared.sharding.changes() == 0 {
             return;
@@ -93,6 +99,15 @@ impl ShardWatch {
         }
         let is_due = self.turn.is_some_and(|(ahead, at)| at.elapsed() >= TURN * ahead as u32);
         shared.bus.is_preferred_leader.store(is_due, Relaxed);
+    }
+
+    /// Tells the net roles where to send the clients that this node cannot serve.
+    fn publish_leader(&self, MemberState { raft, .. }: &MemberState, shared: &Shared) {
+        // No node of a new shard serves before it has enrolled.
+        let is_new = self.is_pending(shared) && raft.configuration().is_voter(raft.id());
+        let leader = raft.leader_id().filter(|id| *id != raft.id() && !is_new);
+        let leader = leader.and_then(|id| raft.configuration().member(id));
+        shared.sharding.set_other_leader(leader.map(|it| &*it.client_address));
     }
 
     /// Why this node is not ready, as far as sharding is concerned.

@@ -17,6 +17,7 @@ pub mod node_message;
 pub mod panics;
 pub mod pause;
 pub mod payloads;
+pub(crate) mod profiles;
 pub mod refusal;
 pub(crate) mod refused_clients;
 pub mod rejection_log;

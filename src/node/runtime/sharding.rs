@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 
 use crate::engine::base::skew::Skew;
+use crate::node::stats::lock;
 use crate::node::tasks::wait_until;
 use crate::shard::{Outcome, Shard};
 
@@ -41,6 +42,7 @@ pub struct Sharding {
     changed: Notify,
     pub outcomes: Outcomes,
     target_skew_ms: AtomicI64,
+    other_leader: Mutex<Option<String>>,
 }
 
 impl Sharding {
@@ -68,6 +70,18 @@ impl Sharding {
 
     pub(crate) fn set_target_skew(&self, skew: Skew) {
         self.target_skew_ms.store(skew.0, Ordering::Release);
+    }
+
+    /// The client address of the shard's leader, if that is another node.
+    pub(crate) fn other_leader(&self) -> Option<String> {
+        lock(&self.other_leader).clone()
+    }
+
+    pub(crate) fn set_other_leader(&self, address: Option<&str>) {
+        let mut known = lock(&self.other_leader);
+        if known.as_deref() != address {
+            *known = address.map(str::to_owned);
+        }
     }
 
     pub fn publish(&self, shard: Option<Arc<Shard>>) {

@@ -26,6 +26,7 @@ use crate::sys;
 use super::bus::Bus;
 use super::kept_snapshot::KeptSnapshot;
 use super::long_script::LongScript;
+use super::profiles::Profiles;
 use super::rejection_log::Refusals;
 use super::sentinels::Sentinels;
 use super::sharding::Sharding;
@@ -85,6 +86,7 @@ pub struct Shared {
     pub sharding: Sharding,
     pub bus: Bus,
     pub sentinels: Sentinels,
+    pub(crate) profiles: Profiles,
     pub keepalive: Keepalive,
     pub(crate) core_loads: CoreLoads,
     pub(crate) kept_snapshot: KeptSnapshot,
@@ -150,6 +152,7 @@ impl Shared {
             sharding: Sharding::default(),
             bus: Bus::default(),
             sentinels: Sentinels::default(),
+            profiles: Profiles::default(),
             kept_snapshot: KeptSnapshot::default(),
             long_script: LongScript::default(),
             core_loads: CoreLoads::default(),

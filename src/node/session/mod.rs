@@ -21,6 +21,7 @@ use crate::engine::command::{CommandId, CommandSpec, NodeCommand};
 use crate::engine::state::acl::User;
 use crate::hashing::SecretState;
 use crate::limits::WATCHED_KEYS_MAX;
+use crate::node::runtime::profiles::PortKind;
 use crate::numbers::Millis;
 
 use maintenance::Maintenance;
@@ -51,6 +52,8 @@ pub struct Session {
     pub(crate) fd: i32,
     /// The path of the Unix socket, if the client connected through it.
     pub unix_path: Option<Box<str>>,
+    /// The kind of its port, if that is not the one that the node advertises.
+    pub(crate) other_port: Option<PortKind>,
     pub database: u8,
     pub protocol: Protocol,
     pub authenticated: bool,
@@ -151,6 +154,7 @@ impl Session {
             local,
             fd: -1,
             unix_path: None,
+            other_port: None,
             database: 0,
             protocol: Protocol::Resp2,
             authenticated: default_user.admits_anyone(),

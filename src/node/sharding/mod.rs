@@ -24,6 +24,7 @@ mod enrollment;
 pub mod link;
 pub mod migration;
 mod peer;
+pub(crate) mod profiles;
 pub(crate) mod restore;
 mod rivals;
 mod seeds;

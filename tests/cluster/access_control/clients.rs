@@ -7,7 +7,7 @@ use rustix::process::Signal;
 use support::client::Client;
 use support::cluster::start_node;
 use support::permit;
-use support::process::{PEER_PORT_OFFSET, Process, binary, free_ports, run_tool};
+use support::process::{PEER_PORT_OFFSET, Process, addresses, binary, free_ports, run_tool};
 use support::wait::{self, LONG};
 
 use crate::site::{Site, cli, expect_logged};
@@ -193,4 +193,42 @@ fn certificates_that_need_attention_are_logged() {
     node.signal(Signal::HUP);
     logged("ca.crt: a certificate expired on");
     assert_eq!(node.complaints().matches("ignores this file").count(), 1);
+}
+
+#[test]
+fn cluster_clients_get_the_ports_of_their_own_kind_and_all_zones() {
+    let (site, _permit) = (Site::new(), permit::light());
+    for (is_sharded, tls_cluster) in [(true, "no"), (true, "yes"), (false, "no")] {
+        let first = free_ports(4);
+        let (plain, tls) = ([first, first + 1], [first + 2, first + 3]);
+        let all = addresses(if tls_cluster == "yes" { &tls } else { &plain });
+        let _nodes = [0, 1].map(|at| {
+            let start = match is_sharded {
+                true => format!("--init --shard {at} --initial-shards 0,1 --shard-seeds {all}"),
+                false => format!("--peers {all}"),
+            };
+            let own = format!("--tls-port {} --availability-zone zone{at}", tls[at]);
+            start_node(
+                plain[at],
+                &format!("{start} {own} --tls-cluster {tls_cluster} {}", site.files()),
+            )
+        });
+        wait::until_true("all zones", LONG, || {
+            let slots = site.cli(tls[0], "CLUSTER SLOTS");
+            slots.contains("zone0") && slots.contains("zone1")
+        });
+        for (ports, reach) in [(plain, format!("-p {first}")), (tls, site.reach(tls[0]))] {
+            let call = |command| cli(&format!("{reach} {command}"));
+            for port in ports {
+                assert!(call("CLUSTER SLOTS").contains(&format!("127.0.0.1\n{port}\n")));
+                assert!(call("CLUSTER NODES").contains(&format!("127.0.0.1:{port}@")));
+            }
+            let both = format!("port\n{}\ntls-port\n{}\n", plain[1], tls[1]);
+            assert!(call("CLUSTER SHARDS").contains(&both));
+            let moved = format!("MOVED 15495 127.0.0.1:{}", ports[1]);
+            wait::until_true(&moved, LONG, || {
+                call("SET a 1") == if is_sharded { &moved } else { "OK" }
+            });
+        }
+    }
 }

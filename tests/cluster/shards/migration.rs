@@ -4,10 +4,13 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use mayfly::shard::{self, Request, Shard};
-use support::client::{Client, Value};
+use support::client::{Client, Value, encode, encode_line};
 use support::cluster::{Node, check_same_digests};
+use support::process::binary;
 use support::shards::{Router, Shards, slot_of};
 use support::wait::{self, LONG};
+
+use crate::clock::WallClock;
 
 /// The first shard starts with the slots of the tag `{b}`, and the second with those of `{a}`.
 const FIRST_HALF: &str = "0 8191";
@@ -163,6 +166,61 @@ fn a_cancelled_migration_leaves_the_slots_where_they_were() {
     assert_eq!(source.call("EXISTS {b}1 {b}100"), Value::Integer(2));
     migrate(&mut source, FIRST_HALF, &id);
     wait_for_keys(&mut target.client(), 100);
+}
+
+#[test]
+fn a_pipeline_has_no_gap_when_a_frozen_migration_is_aborted() {
+    let mut shards = Shards::start(1, 3);
+    let target = shards.add(1);
+    let (source, target) = (&shards.shards[0], &shards.shards[target].nodes[0]);
+    let (mut admin, id) = (source.client(source.leader()), id_of(target));
+    // The real job waits for its target, while the test takes it through the stages.
+    target.pause();
+    begin(&mut admin, FIRST_HALF, &id);
+    let name = wait_for(&mut admin, &["snapshotting"])["name"].text();
+    let id = u128::from_str_radix(&name, 16).unwrap();
+    let (job, freeze) = (shard::encode(&id), shard::encode(&Request::Freeze { id }));
+    let mut writer = source.client(source.followers()[0]);
+    let pushes = encode_line("RPUSH b v").repeat(500);
+    let steps: [&[&[u8]]; 3] = [
+        &[b"RAFT.SHARD", b"DRAIN", &job],
+        &[b"RAFT.SHARD", b"APPLY", &freeze],
+        &[b"CLUSTER", b"CANCELSLOTMIGRATIONS"],
+    ];
+    writer.send(&pushes).unwrap();
+    // Without a wait for the drain, some writes usually arrive after the freeze.
+    admin.send(&[encode(steps[0]), encode(steps[1])].concat()).unwrap();
+    writer.send(&pushes).unwrap();
+    assert_eq!(admin.receive().unwrap(), Value::ok());
+    assert!(matches!(admin.receive().unwrap(), Value::Bulk(_)));
+    writer.send(&pushes).unwrap();
+    admin.call_argv(steps[2]);
+    (1..=1500).for_each(|length| assert_eq!(writer.receive().unwrap(), Value::Integer(length)));
+    target.resume();
+}
+
+#[test]
+fn a_clock_that_is_ahead_shortens_no_ttl_and_lowers_no_token() {
+    let (mut shards, clock) = (Shards::start(2, 1), WallClock::new(3600));
+    shards.shards[1][0].program = format!("env {} {}", clock.own_environment(), binary());
+    shards.restart(1, 0);
+    shards.wait_until_ready();
+    let mut router = shards.client();
+    assert_eq!(router.call("SET b v EX 1000"), Value::ok());
+    let mut number = |command: &str| match router.call(command) {
+        Value::Integer(number) => number,
+        reply => panic!("{command}: {reply:?}"),
+    };
+    let mut tokens = Vec::new();
+    for (source, target) in [(0, 1), (1, 0)] {
+        shards.migrate("b", source, target);
+        assert!((800..1100).contains(&number("TTL b")));
+        tokens.push(number(&format!("LOCK {{b}}{target} ann 1")));
+    }
+    shards.restart_shard(0);
+    shards.wait_until_ready();
+    tokens.push(number("LOCK {b}0 bob 1"));
+    assert!(tokens.is_sorted_by(|a, b| a < b), "{tokens:?}");
 }
 
 #[test]

@@ -3,6 +3,7 @@
 mod administration;
 mod discovery;
 mod failures;
+mod maintenance;
 mod migration;
 mod protocol;
 mod publish;
