@@ -180,8 +180,8 @@ pub(super) static GENERAL: &[D] = &[
         "cluster-announce-tls-port",
         "0",
         number(0, 65535),
-        "Send TLS clients to this port instead of tls-port; cluster-announce-port then applies only \
-         to the plain port",
+        "Send TLS clients to this port instead of tls-port; cluster-announce-port then applies \
+         only to the plain port",
     ),
     D::at_start(
         Cluster,

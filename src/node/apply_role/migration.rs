@@ -3,8 +3,8 @@
 
 use std::sync::atomic::Ordering::{AcqRel, Acquire, Relaxed};
 
+use super::outbox::Outbox;
 use crate::engine::Engine;
-use crate::engine::base::skew::Skew;
 use crate::engine::export::transfer::{Failure, Sender};
 use crate::engine::keyspace::Keyspace;
 use crate::limits::{MIGRATION_BUFFER_BYTES_MAX, MIGRATION_QUEUE_BYTES};
@@ -48,7 +48,8 @@ impl Migration {
         backlog.map_or(0, |it| it.queued.load(Relaxed) + it.recorded.load(Relaxed))
     }
 
-    pub fn begin(&mut self, engine: &mut Engine, feed: Feed, skew: Skew) {
+    pub fn begin(&mut self, engine: &mut Engine, feed: Feed, outbox: &Outbox) {
+        let skew = outbox.shared.sharding.target_skew();
         self.end(&mut engine.keyspace, None);
         let job = engine.sharding.shard().and_then(|shard| shard.sending());
         let sender = job.map(|job| Sender::new(engine, &job.slots, feed.room).with_skew(skew));

@@ -326,9 +326,7 @@ impl ApplyRole {
             ToApply::MakeSnapshot { number, order } => {
                 background.on_snapshot_order(machine, outbox, number, order);
             }
-            ToApply::Migration(Order::Begin(feed)) => {
-                background.migration.begin(engine, *feed, self.shared.sharding.target_skew());
-            }
+            ToApply::Migration(Order::Begin(it)) => background.migration.begin(engine, *it, outbox),
             ToApply::Migration(Order::Wake) => {}
             ToApply::BeginSnapshot { transfer } => loader.begin(transfer, &self.shared.ledger),
             ToApply::ReadSnapshot { transfer, payload } => self.read_snapshot(transfer, &payload),

@@ -185,8 +185,8 @@ impl Sharding {
         settled.into_iter().map(|it| it.connection).collect()
     }
 
-    /// The next client that has waited too long; the engine decides on its commands. Nothing is held
-    /// until the next call, so call this until it returns `None`.
+    /// The next client that has waited too long; the engine decides on its commands. Nothing is
+    /// held until the next call, so call this until it returns `None`.
     #[inline]
     pub fn next_overdue(&mut self, env: &Env) -> Option<Connection> {
         let due = self.waiting.pop_front_if(|it| it.until_ms <= env.now.monotonic_ms);

@@ -73,9 +73,16 @@ fn recover(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Ok(())
 }
 
+/// Refuses a subcommand of level 5 below that level. Only containers are checked on admission.
+fn check_level(context: &Context<'_>) -> Result {
+    let refusal = context.level.refuse(Feature::DrainedHandover.level(), "this subcommand");
+    refusal.map_or(Ok(()), |text| Err(CommandError::Text(text.into())))
+}
+
 /// RAFT.SHARD CLOCK token: makes later fencing tokens exceed `token`. Replies with the log clock
 /// and the last token.
 fn clock(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
+    check_level(context)?;
     let token = unsigned(arguments[0]).filter(|token| *token <= receiver::NUMBER_MAX);
     let token = token.ok_or(CommandError::NotInteger)?.max(context.replicated.locks.last_token());
     context.replicated.sharding.shard().ok_or(Refusal::NotSharded)?;

@@ -252,6 +252,6 @@ fn level_4_has_no_drain_and_no_clock() {
     let mut shards = Shards::new();
     shards.start(SLOT_OF_B);
     shards.a.set_level(crate::level::Level::FOURTH_RELEASE);
-    assert!(for_job(&mut shards.a, "DRAIN", &[]).starts_with("-ERR unknown subcommand"));
-    expect(&mut shards.a, &[("RAFT.SHARD CLOCK 7", "-ERR unknown subcommand")]);
+    assert!(for_job(&mut shards.a, "DRAIN", &[]).contains("it needs level 5"));
+    expect(&mut shards.a, &[("RAFT.SHARD CLOCK 7", "-ERR this subcommand works once")]);
 }
