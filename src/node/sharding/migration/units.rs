@@ -36,6 +36,8 @@ pub(super) struct Units<'a> {
     /// The sizes of the units in flight, oldest first.
     in_flight: VecDeque<usize>,
     progress: Progress,
+    /// The number of units up to the last key or lock, once that has been sent.
+    copy_count: Option<u64>,
     copied_at: Option<Instant>,
     is_complete: bool,
 }
@@ -55,6 +57,7 @@ impl<'a> Units<'a> {
             sent_at: Instant::now(),
             in_flight,
             progress,
+            copy_count: None,
             copied_at: None,
             is_complete: false,
         };
@@ -73,7 +76,7 @@ impl<'a> Units<'a> {
         self.progress
     }
 
-    /// When the last key was sent.
+    /// When the target confirmed the last key or lock. The pause must not wait for those.
     pub fn copied_at(&self) -> Option<Instant> {
         self.copied_at
     }
@@ -89,7 +92,12 @@ impl<'a> Units<'a> {
         match self.is_window_full() || self.items.is_empty() && !self.in_flight.is_empty() {
             true => self.receive().await.map(drop),
             false => self.send_next(timeout).await,
+        }?;
+        let confirmed = self.count - self.in_flight.len() as u64;
+        if self.copy_count.is_some_and(|count| confirmed >= count) {
+            self.copied_at.get_or_insert_with(Instant::now);
         }
+        Ok(())
     }
 
     /// Sends the rest and has the target seal its copy, all in one round trip if the window allows.
@@ -144,7 +152,7 @@ impl<'a> Units<'a> {
                     self.progress = Progress { bytes: self.progress.bytes, ..progress };
                     if payload.is_empty() { payload = piece } else { payload.extend(piece) }
                 }
-                Item::Copied => self.copied_at = Some(Instant::now()),
+                Item::Copied => self.copy_count = Some(self.count + u64::from(!payload.is_empty())),
                 Item::Complete => self.is_complete = true,
                 Item::Failed(reason) => return Err(reason),
             }
