@@ -6,10 +6,21 @@ use std::{env, fs};
 
 const PATCH: &str = include_str!("lua.patch");
 
-const OWN_FILES: [(&str, &str); 2] =
-    [("mayfly.h", include_str!("mayfly.h")), ("mayfly.c", include_str!("mayfly.c"))];
+/// These follow Lua's files, in this order.
+const OWN_FILES: [(&str, &str); 4] = [
+    ("mayfly.h", include_str!("mayfly.h")),
+    ("mayfly.c", include_str!("mayfly.c")),
+    ("heap.c", include_str!("heap.c")),
+    ("builtins.c", include_str!("builtins.c")),
+];
 
-const FLAGS: [&str; 5] = [
+const FLAGS: [&str; 9] = [
+    // `luaconf.h` is read only once, and has sections for particular files.
+    "-DLUA_CORE=",
+    "-Dloslib_c=",
+    // Lua is linked statically, so its functions can be inlined and its variables are at hand.
+    "-fvisibility=hidden",
+    "-ftls-model=initial-exec",
     // Lua's range checks, such as that of `unpack`, rely on signed overflow wrapping around.
     "-fwrapv",
     "-fno-strict-aliasing",
@@ -39,7 +50,7 @@ pub fn build() {
     if fs::read_to_string(&stamp).ok().as_ref() != Some(&inputs) {
         write(&stamp, "");
         let edited = out.join("lua");
-        compiler.files(edit(&out, &edited)).include(&edited).compile(LIBRARY);
+        compiler.file(edit(&out, &edited)).include(&edited).compile(LIBRARY);
         write(&stamp, &inputs);
     }
     println!("cargo::rustc-link-search=native={}", out.display());
@@ -47,14 +58,16 @@ pub fn build() {
     println!("cargo::rustc-link-lib=static:+whole-archive={LIBRARY}");
 }
 
-/// Writes the edited source to `edited`, and returns its C files.
-fn edit(out: &Path, edited: &Path) -> Vec<PathBuf> {
-    let mut files: Vec<_> = OWN_FILES.map(|(name, text)| (name.to_owned(), text.to_owned())).into();
+/// Writes the edited source to `edited`, and returns a file that includes all of it. As one
+/// translation unit, Lua is faster, and our files can use its static functions.
+fn edit(out: &Path, edited: &Path) -> PathBuf {
+    let mut files = Vec::new();
     for entry in fs::read_dir(stock_source(out)).expect("lua-src has the source").flatten() {
         let text = fs::read_to_string(entry.path()).expect("the source is text");
         files.push((entry.file_name().to_string_lossy().into_owned(), text));
     }
     files.sort();
+    files.extend(OWN_FILES.map(|(name, text)| (name.to_owned(), text.to_owned())));
     for diff in diffs() {
         let patch =
             diffy::Patch::from_str(&diff).unwrap_or_else(|error| panic!("{error}:\n{diff}"));
@@ -67,7 +80,10 @@ fn edit(out: &Path, edited: &Path) -> Vec<PathBuf> {
         write(&edited.join(name), text);
     }
     let sources = files.iter().filter(|(name, _)| name.ends_with(".c"));
-    sources.map(|(name, _)| edited.join(name)).collect()
+    let includes: Vec<_> = sources.map(|(name, _)| format!("#include \"{name}\"\n")).collect();
+    let unit = edited.join("all.c");
+    write(&unit, &includes.concat());
+    unit
 }
 
 /// Splits the patch, because `diffy` takes one file at a time and no comments.

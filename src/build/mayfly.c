@@ -1,19 +1,5 @@
 /* The functions declared in mayfly.h, and those that src/sys/lua calls. */
 
-#define LUA_CORE
-
-#include <math.h>
-#include <stdlib.h>
-#include <string.h>
-
-#include "lua.h"
-
-#include "lauxlib.h"
-#include "ldo.h"
-#include "lobject.h"
-#include "lstate.h"
-#include "ltable.h"
-
 /* The added fields fill padding, so a script uses as many bytes as with stock Lua. */
 _Static_assert(sizeof(void *) != 8 ||
                    (sizeof(Table) == 64 && sizeof(TString) == 24 && sizeof(Udata) == 40 &&
@@ -44,6 +30,49 @@ int mayfly_digits_cost(double n) {
   int exponent = 0;
   if (isfinite(n)) frexp(n, &exponent);
   return abs(exponent);
+}
+
+/* printf and strtod take up to thousands of instructions, so plain integers bypass them. */
+static size_t format_integer(char *out, int64_t n) {
+  char digits[20], *end = digits + sizeof(digits), *first = end;
+  uint64_t rest = n < 0 ? -(uint64_t)n : (uint64_t)n;
+  do *--first = '0' + rest % 10;
+  while (rest /= 10);
+  if (n < 0) *--first = '-';
+  memcpy(out, first, end - first);
+  return end - first;
+}
+
+void mayfly_format_number(char *out, double n) {
+  if (fabs(n) < 1e14 && n == (int64_t)n && (n != 0 || !signbit(n)))
+    out[format_integer(out, (int64_t)n)] = '\0';
+  else
+    lua_number2str(out, n);
+}
+
+/* `%d` and `%s` without flags. Returns 0 to leave the argument to `string.format`. */
+int mayfly_format_plain(luaL_Buffer *out, char conversion, int argument) {
+  if (conversion == 'd') {
+    char digits[LUAI_MAXNUMBER2STR];
+    int64_t n = mayfly_to_signed(luaL_checknumber(out->L, argument));
+    luaL_addlstring(out, digits, format_integer(digits, n));
+    return 1;
+  }
+  if (conversion != 's') return 0;
+  size_t len;
+  const char *text = luaL_checklstring(out->L, argument, &len);
+  /* Lua cuts only short strings at their first zero byte. */
+  if (len < 100) luaL_addstring(out, text);
+  return len < 100;
+}
+
+/* Accepts up to 15 digits, which a double holds exactly. */
+int mayfly_parse_digits(const char *text, double *n) {
+  int64_t value = 0;
+  int len = 0;
+  while (len < 15 && text[len] >= '0' && text[len] <= '9') value = value * 10 + (text[len++] - '0');
+  *n = (double)value;
+  return len > 0 && text[len] == '\0';
 }
 
 /* Tables, functions, threads and userdata are hashed by an id instead of their address. An object
@@ -96,7 +125,7 @@ void mayfly_model_cache(void) {
   mayfly.models_cache = 1;
 }
 
-void mayfly_touch(const void *object, uint32_t line) {
+__attribute__((noinline)) void mayfly_touch(const void *object, uint32_t line) {
   uint32_t *id = id_of((GCObject *)object);
   assign(id);
   uint32_t tag = (*id * 0x85ebca6bu + line) * 0x9e3779b1u;

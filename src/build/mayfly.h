@@ -9,7 +9,9 @@
 
 #include <stddef.h>
 #include <stdint.h>
+#include <stdio.h> /* Before Lua defines `getline` as a macro. */
 
+struct luaL_Buffer;
 struct lua_State;
 struct lua_TValue;
 union TString;
@@ -18,6 +20,7 @@ union TString;
  * are kept out of Lua's structures, whose sizes count toward the limits of released levels. */
 struct mayfly_context {
   int64_t left;
+  struct mayfly_undo *undo;
   uint32_t permanent_ids;
   uint32_t stale_ids;
   uint32_t last_id;
@@ -42,6 +45,10 @@ extern __thread struct mayfly_context mayfly __attribute__((tls_model("initial-e
 /* Records an access to a cache line of a table's slots, or to a function. */
 #define TOUCH(object, line) \
   (__builtin_expect(mayfly.models_cache, 0) ? mayfly_touch(object, line) : (void)0)
+
+/* Precedes every write to a table or an upvalue. Lua does not use this bit of `marked`. */
+#define FROZENBIT 7
+#define THAW(L, object) (testbit((object)->marked, FROZENBIT) ? mayfly_thaw(L, object) : (void)0)
 
 /* C leaves these conversions undefined out of range. The results are those of x86-64. */
 static inline int mayfly_to_int(double n) {
@@ -71,6 +78,13 @@ void mayfly_assign_id(const struct lua_TValue *key);
 uint32_t mayfly_object_hash(const struct lua_TValue *key);
 uint32_t mayfly_key_hash(const char *text, size_t len);
 int mayfly_compare(const union TString *left, const union TString *right);
+void mayfly_format_number(char *out, double n);
+int mayfly_format_plain(struct luaL_Buffer *out, char conversion, int argument);
+int mayfly_parse_digits(const char *text, double *n);
+
+/* In heap.c. */
+void mayfly_note_string(uint32_t secret_hash);
+void mayfly_thaw(struct lua_State *L, void *frozen);
 
 /* In src/sys/lua. */
 uint32_t mayfly_secret_hash(const char *text, size_t len);

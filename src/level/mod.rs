@@ -36,6 +36,7 @@
 //! | | | | the ACL users of blocked clients |
 //! | | | | sharding |
 //! | 5 | 0.5.0 | | microseconds in TIME, short SCAN cursors, SORT of sets in scripts |
+//! | | | | fewer steps for `pairs`, `pcall` and other common Lua functions |
 //! | | | vitals in pings | a secret hash seed |
 //! | | | | members that were removed for their silence rejoin |
 //! | | | | RDB 15 payloads |
@@ -226,6 +227,8 @@ pub enum Feature {
     DrainedHandover,
     /// The log records which members were removed for their silence, and those rejoin.
     Rejoining,
+    /// `pairs`, `pcall` and other common Lua functions are native, and cost fewer steps.
+    NativeBuiltins,
 }
 
 /// The announcement channel for the cluster level.
@@ -356,6 +359,7 @@ impl Feature {
             Self::LearnedAddresses => Level(4),
             Self::Redis8 | Self::ClusterClients | Self::Sharding => Level(4),
             Self::RoomForSlots => Level(5),
+            Self::NativeBuiltins => Level(5),
             Self::ScriptResults | Self::SecretHashSeed | Self::Backups => Level(5),
             Self::ShardIdentity | Self::MovingDeletes | Self::MovingExpiry => Level(5),
             Self::DrainedHandover => Level(5),

@@ -9,6 +9,7 @@ use super::convert::{format_argument, truncate};
 use super::host::{Host, Stop};
 use crate::engine::base::number::parse_integer;
 use crate::engine::base::reply::{Protocol, Reply};
+use crate::level::Feature;
 use crate::resp::{self, Header};
 use crate::sys::lua::{Bridge, End, Service, Token};
 
@@ -70,12 +71,13 @@ impl Direct {
         })
     }
 
-    /// Runs a script, or the named function of a library, and writes its reply.
+    /// Runs a script, or the named function of a library, and writes its reply. `frozen` is the
+    /// entry point of a library that need not run first.
     pub fn run(
         &self,
         lua: &Lua,
         (host, caller): (&Host, &mut Caller<'_, '_>),
-        (chunk, name): (&Function, Option<&[u8]>),
+        (frozen, chunk, name): (Option<&Function>, &Function, Option<&[u8]>),
         [keys, arguments]: [&[&[u8]]; 2],
         allotment: usize,
     ) -> mlua::Result<End> {
@@ -84,7 +86,7 @@ impl Direct {
         let name = name.as_slice();
         let (enter, lists): (_, &[&[&[u8]]]) = match name {
             [] => (&self.enter, &[keys, arguments]),
-            _ => (&self.enter_library, &[keys, arguments, name]),
+            _ => (frozen.unwrap_or(&self.enter_library), &[keys, arguments, name]),
         };
         let functions = (enter, chunk, &self.failure);
         let end = self.bridge.run(lua, &mut exchange, functions, lists, allotment)?;
@@ -111,6 +113,7 @@ pub struct Exchange<'r, 'a, 'b> {
     /// Instructions to charge for the result once all of it has been accepted. A partial result is
     /// not charged, because how far it got depends on key order, which may differ between nodes.
     owed: u64,
+    takes_status: bool,
 }
 
 /// What to emit next for a reply that becomes a tagged table in Lua.
@@ -141,7 +144,8 @@ const STOPPED: &str = "ERR stopped";
 
 impl<'r, 'a, 'b> Exchange<'r, 'a, 'b> {
     pub fn new(host: &'r Host, caller: &'r mut Caller<'a, 'b>) -> Self {
-        Self { caller, host, at: 0, step: Step::Value, owed: 0 }
+        let takes_status = caller.context().level.has(Feature::NativeBuiltins);
+        Self { caller, host, at: 0, step: Step::Value, owed: 0, takes_status }
     }
 
     fn refuse(&mut self, text: &str) {
@@ -253,8 +257,15 @@ impl Service for Exchange<'_, '_, '_> {
         })
     }
 
+    fn takes_status(&self) -> bool {
+        self.takes_status
+    }
+
     fn take(&mut self, token: Token<'_>) -> bool {
-        let len = token.text().map_or(0, <[u8]>::len);
+        let len = match token {
+            Token::Text(text) | Token::Status(text) => text.len(),
+            _ => 0,
+        };
         self.owed += 4 + len as u64 / 16;
         if self.owed > self.host.left() {
             return false;
@@ -262,6 +273,7 @@ impl Service for Exchange<'_, '_, '_> {
         let reply: &mut Reply = self.caller.context().reply;
         match (token, self.host.protocol()) {
             (Token::Text(text), _) => reply.bulk(text),
+            (Token::Status(text), _) => reply.simple_bytes(text),
             (Token::Number(number), _) => reply.integer(truncate(number)),
             (Token::List(count), _) => reply.array(count),
             (Token::Boolean(value), Protocol::Resp3) => reply.boolean(value),

@@ -15,8 +15,8 @@ const NO_NAME: CommandError = CommandError::text(
      one character long",
 );
 
-/// FCALL and FCALL_RO. The library is re-run for each call, so its local variables do not persist
-/// between calls: a snapshot could not include them, nor a rollback restore them.
+/// FCALL and FCALL_RO. A library's local variables do not persist between calls: a snapshot
+/// could not include them, nor a rollback restore them.
 pub fn fcall(context: &mut Context<'_>, words: Arguments<'_, '_>, is_ro: bool) -> Outcome {
     let found = context.replicated.scripts.libraries.function(words[0]);
     let (library, function) = found.ok_or(CommandError::text("ERR Function not found"))?;

@@ -16,6 +16,9 @@
 //!   It counts towards the same limit as instructions.
 //! - **Nothing carries over** to the next script. Globals and libraries are read-only, and `reset`
 //!   restores anything that a script can set.
+//! - **Function libraries** behave as if they ran again for each call, as they do in a fresh state.
+//!   From level 5, the kept state instead *freezes* a library's objects and undoes each call's
+//!   writes to them. It deducts the cost of the skipped run from the allotments.
 //! - **Garbage collection** is unobservable. Either none happens while a script runs or, in a fresh
 //!   state (see below), the contents of weak tables are retained. There are no finalizers.
 //! - **Limits.** A Lua state's memory use depends on what it ran before, which differs between
@@ -53,6 +56,7 @@
 //! is active, the commands that it ran ([`crate::engine::state::script_log`]).
 
 mod call;
+mod collector;
 pub(crate) mod commands;
 mod convert;
 mod direct;
@@ -61,6 +65,7 @@ mod evaluator;
 mod function;
 mod host;
 mod host_api;
+mod indirect;
 mod lib;
 mod server_info;
 mod slots;

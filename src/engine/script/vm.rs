@@ -2,29 +2,29 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use mlua::{
     ChunkMode, Error, Function, HookTriggers, Lua, LuaOptions, StdLib, Table, Value, Variadic,
     VmState,
 };
 
-use smallvec::SmallVec;
-
 use super::call::Caller;
-use super::convert::{Writer, format_argument, value_of};
+use super::collector::{Collector, check_memory};
+use super::convert::Writer;
 use super::direct::{self, Direct, Exchange};
 use super::errors::{cause_of, is_about_depth, is_memory};
 use super::evaluator::{Program, Scratch};
 use super::host::{Host, Running, Stop};
 use super::host_api::host_api;
+use super::indirect::answer;
 use super::{Job, LibraryFunction, Limits, ScriptFlags, Sha, lib};
 use crate::engine::base::settings::SettingId;
 use crate::engine::state::scripts::shebang;
 use crate::level::{Feature, Level};
 use crate::limits::{
-    LIBRARY_WORK_PER_STEP, SCRIPT_COMPILE_WORK_MAX, SCRIPT_MEMORY_MAX, SCRIPT_WORK_PER_STEP,
-    SCRIPTS_COMPILED_MAX, SHORTCUT_ALLOTMENT_MIN, SHORTCUT_SOURCE_BYTES_MAX,
+    LIBRARY_WORK_PER_STEP, SCRIPT_COMPILE_WORK_MAX, SCRIPT_WORK_PER_STEP, SCRIPTS_COMPILED_MAX,
+    SHORTCUT_ALLOTMENT_MIN, SHORTCUT_SOURCE_BYTES_MAX,
 };
 use crate::sys::{self, lua::Meter};
 
@@ -39,6 +39,14 @@ const PRELUDE_METERED: &str = concat!(
     include_str!("exports.lua")
 );
 
+const PRELUDE_NATIVE: &str = concat!(
+    include_str!("prelude.lua"),
+    include_str!("direct.lua"),
+    include_str!("redis8.lua"),
+    include_str!("builtins.lua"),
+    include_str!("exports.lua")
+);
+
 /// Runs after the prelude, and implements loading and calling function libraries.
 const LIBRARY: &str = concat!(include_str!("library.lua"), include_str!("direct_library.lua"));
 
@@ -46,6 +54,12 @@ const LIBRARY_METERED: &str = concat!(
     include_str!("library.lua"),
     include_str!("redis8_library.lua"),
     include_str!("direct_library.lua")
+);
+
+const LIBRARY_NATIVE: &str = concat!(
+    include_str!("library.lua"),
+    include_str!("redis8_library.lua"),
+    include_str!("frozen_library.lua")
 );
 
 /// The prelude and library code for [`Kind::FreshAtFirst`].
@@ -93,13 +107,12 @@ impl Kind {
 /// A call depth that every Lua state supports. Beyond 16,384, the limit depends on earlier scripts.
 const DEPTH_SURE: usize = 12_000;
 
-/// Garbage is collected between scripts once a state holds this much more than twice its size after
-/// the last collection. A larger value would overflow the CPU caches.
-const GARBAGE_KEPT: usize = 1 << 20;
+/// New objects are collected between scripts once they take this much, while they are still in the
+/// CPU caches.
+const YOUNG_BYTES: usize = 64 << 10;
 
-/// A fresh state collects garbage once it reaches both its memory limit divided by this, and twice
-/// its size after the last collection.
-const GARBAGE_SHARE: usize = 5;
+/// A full collection follows once a state holds this much more than twice its size after the last.
+const GARBAGE_KEPT: usize = 1 << 20;
 
 /// What a compiled function takes outside Lua.
 const COMPILED_BYTES: usize = 128;
@@ -111,6 +124,7 @@ pub struct Vm {
     /// The library settings that a script can change.
     settings: Arc<lib::Settings>,
     kind: Kind,
+    level: Level,
     limits: Limits,
     /// The limits of the current run.
     current: Limits,
@@ -125,17 +139,32 @@ pub struct Vm {
     keys_of: Function,
     environment: Table,
     compiled: BTreeMap<Sha, Function>,
+    /// Runs a library and freezes its objects, if this state can.
+    freeze: Option<Function>,
+    /// The compiled libraries that have been called. `None` if one must run again for each call.
+    frozen: BTreeMap<Sha, Option<Frozen>>,
     /// The evaluator's program for each compiled script that is short enough.
     programs: BTreeMap<Sha, Program>,
     scratch: Scratch,
-    /// Bytes held after the last collection.
+    /// Bytes held after the last full collection.
     kept: usize,
+    /// Bytes held after the last collection of either kind.
+    old: usize,
     /// Bytes held after the last run or collection.
     held: usize,
     /// The size of `programs`.
     program_bytes: usize,
     /// The most that compiling one of the cached functions has allocated.
     compile_bytes: usize,
+}
+
+/// A library whose main function need not run again.
+struct Frozen {
+    /// Calls one of its functions.
+    enter: Function,
+    /// What the main function has used of the allotments.
+    steps: u64,
+    bytes: usize,
 }
 
 /// The outcome of one run.
@@ -151,34 +180,6 @@ pub enum Outcome {
     Loaded(Vec<LibraryFunction>),
     /// The text of the error to reply with.
     Failed(String),
-}
-
-/// Schedules garbage collection while a script runs.
-struct Collector {
-    strengthen: Function,
-    weaken: Function,
-    /// Memory in use at the last check, and the threshold for the next collection.
-    held: AtomicUsize,
-    due: AtomicUsize,
-    first: usize,
-    /// Bytes that a script may allocate before the first collection. A collection affects which
-    /// slot a reinserted key gets, so a script that fits in the kept state must never trigger one.
-    grace: Option<usize>,
-}
-
-impl Collector {
-    fn new(prelude: &Table, limits: &Limits, meter: &Meter) -> mlua::Result<Self> {
-        Ok(Self {
-            strengthen: prelude.get("strengthen")?,
-            weaken: prelude.get("weaken")?,
-            held: AtomicUsize::new(0),
-            due: AtomicUsize::new(limits.memory / GARBAGE_SHARE),
-            first: limits.memory / GARBAGE_SHARE,
-            grace: meter.is_metered().then(|| {
-                2 * limits.allotted_memory + limits.spare_memory.map_or(0, |_| limits.kept_memory())
-            }),
-        })
-    }
 }
 
 /// The chunk names of scripts and libraries, as shown in errors.
@@ -198,8 +199,7 @@ impl Vm {
 
     /// Whether this state runs scripts as required at that level.
     pub fn is_for(&self, level: Level) -> bool {
-        self.meter.is_metered() == level.has(Feature::MeteredLua)
-            && self.host.is_redis8() == level.has(Feature::Redis8)
+        self.level == level
     }
 
     fn create(kind: Kind, limits: Limits, meter: Meter, level: Level) -> mlua::Result<Self> {
@@ -216,14 +216,7 @@ impl Vm {
             host.defer_to_fresh();
             direct::prepare(&lua, &host)?;
         }
-        let (prelude, library) = match kind {
-            Kind::FreshAtFirst => (PRELUDE_AT_FIRST, LIBRARY_AT_FIRST),
-            _ if meter.is_metered() => {
-                api.set("next", sys::lua::next_function(&lua)?)?;
-                (PRELUDE_METERED, LIBRARY_METERED)
-            }
-            Kind::Kept | Kind::Fresh => (PRELUDE, LIBRARY),
-        };
+        let (prelude, library) = prepare_sources(&lua, &api, kind, level)?;
         let prelude: Table = lua.load(prelude).set_name(PRELUDE_NAME).call(&api)?;
         lua.set_app_data(Environment(prelude.get("environment")?));
         if host.is_redis8() {
@@ -238,12 +231,14 @@ impl Vm {
             Kind::FreshAtFirst => None,
             _ => Some(Direct::new(&lua, &api, &prelude, &library)?),
         };
+        let freeze = if kind == Kind::Kept { library.get("freeze")? } else { None };
         let mut vm = Self {
             lua,
             meter,
             host,
             settings,
             kind,
+            level,
             limits,
             current: limits,
             direct,
@@ -256,7 +251,10 @@ impl Vm {
             compiled: BTreeMap::new(),
             programs: BTreeMap::new(),
             scratch: Scratch::default(),
+            freeze,
+            frozen: BTreeMap::new(),
             kept: 0,
+            old: 0,
             held: 0,
             program_bytes: 0,
             compile_bytes: 0,
@@ -276,7 +274,8 @@ impl Vm {
     /// The real memory between runs. The allocator's rounding adds about an eighth.
     #[inline]
     pub fn footprint(&self) -> usize {
-        self.held + self.held / 8 + self.program_bytes + COMPILED_BYTES * self.compiled.len()
+        let functions = self.compiled.len() + 2 * self.frozen.len();
+        self.held + self.held / 8 + self.program_bytes + COMPILED_BYTES * functions
     }
 
     /// Gives the kept state these memory limits. Returns false if it holds too much for them, and
@@ -346,11 +345,53 @@ impl Vm {
         if self.host.take_logged() {
             self.log(matches!(attempt, Attempt::Done(_)));
         }
-        self.held = self.bytes() + self.host.error_bytes();
+        if let (Job::Function { sha, .. }, Attempt::Done(_)) = (job, &attempt)
+            && self.freeze.is_some()
+            && !self.frozen.contains_key(sha)
+        {
+            let frozen = self.freeze(sha, instructions);
+            self.frozen.insert(*sha, frozen);
+        }
+        if self.kind == Kind::Kept {
+            self.collect_if_due();
+        }
+        attempt
+    }
+
+    /// Runs a library once more, to keep its objects for later calls. No outcome depends on whether
+    /// this succeeds.
+    fn freeze(&mut self, sha: &Sha, instructions: u64) -> Option<Frozen> {
+        let (freeze, main) = (self.freeze.as_ref()?, self.compiled.get(sha)?);
+        // A state that holds too much is dropped, which costs more than running a library.
+        let room = (self.limits.kept_memory() / 2).checked_sub(self.kept)?;
+        let before = self.bytes();
+        self.host.begin(instructions, 0, 0);
+        self.host.set_running(Running { is_of_library: true, may_write: true });
+        self.meter.begin();
+        self.host.grant(self.kind.share_of(SCRIPT_WORK_PER_STEP));
+        self.lua.set_memory_limit(self.memory_limit().min(before + room)).expect(CREATED);
+        let enter = freeze.call::<Option<Function>>(main);
+        self.lua.set_memory_limit(0).expect(CREATED);
+        let enter = self.host.settle().and(enter);
+        self.meter.end(&self.lua);
+        Some(Frozen {
+            enter: enter.ok()??,
+            steps: instructions - self.host.left() + u64::from(self.kind.check_every()),
+            bytes: self.bytes().saturating_sub(before),
+        })
+    }
+
+    fn collect_if_due(&mut self) {
+        let mut bytes = self.bytes();
+        if bytes > self.old + YOUNG_BYTES {
+            sys::lua::collect_young(&self.lua);
+            bytes = self.bytes();
+            self.old = bytes;
+        }
+        self.held = bytes + self.host.error_bytes();
         if self.held > 2 * self.kept + GARBAGE_KEPT {
             self.collect().expect(CREATED);
         }
-        attempt
     }
 
     /// Returns whether the evaluator ran the script and wrote its reply.
@@ -395,7 +436,7 @@ impl Vm {
         self.lua.gc_collect()?;
         self.lua.gc_stop();
         self.kept = self.bytes();
-        self.held = self.kept;
+        (self.held, self.old) = (self.kept, self.kept);
         self.host.forget_errors();
         Ok(())
     }
@@ -440,6 +481,7 @@ impl Vm {
         if self.compiled.len() >= SCRIPTS_COMPILED_MAX {
             self.compiled.clear();
             self.programs.clear();
+            self.frozen.clear();
             (self.program_bytes, self.compile_bytes) = (0, 0);
         }
         let before = self.bytes();
@@ -544,9 +586,16 @@ impl Vm {
             Job::Function { name, .. } => Some(name.to_ascii_lowercase()),
             _ => None,
         };
-        let function = (chunk, name.as_ref().map(String::as_bytes));
+        let frozen = name.as_ref().and_then(|_| self.frozen.get(&job.sha())?.as_ref());
+        let frozen = frozen.filter(|it| it.bytes < self.current.allotted_memory);
+        if let Some(frozen) = frozen {
+            // A fresh state pays for the main function, and must afford whatever succeeds here.
+            self.host.charge(frozen.steps)?;
+            self.host.settle()?;
+        }
+        let function = (frozen.map(|it| &it.enter), chunk, name.as_ref().map(String::as_bytes));
         let allotment = match self.kind {
-            Kind::Kept => self.current.allotted_memory,
+            Kind::Kept => self.current.allotted_memory - frozen.map_or(0, |it| it.bytes),
             _ => self.current.memory.saturating_sub(self.bytes()),
         };
         let caller = (&self.host, caller);
@@ -615,6 +664,27 @@ impl Vm {
     }
 }
 
+/// Returns the source of the prelude and of the library environment, and adds the C functions that
+/// they need to `api`.
+fn prepare_sources(
+    lua: &Lua,
+    api: &Table,
+    kind: Kind,
+    level: Level,
+) -> mlua::Result<(&'static str, &'static str)> {
+    Ok(if kind == Kind::FreshAtFirst {
+        (PRELUDE_AT_FIRST, LIBRARY_AT_FIRST)
+    } else if level.has(Feature::NativeBuiltins) {
+        api.set("builtins", sys::lua::builtins(lua)?)?;
+        (PRELUDE_NATIVE, LIBRARY_NATIVE)
+    } else if level.has(Feature::MeteredLua) {
+        api.set("next", sys::lua::next_function(lua)?)?;
+        (PRELUDE_METERED, LIBRARY_METERED)
+    } else {
+        (PRELUDE, LIBRARY)
+    })
+}
+
 /// Whether the script completed, its result or error, and the function that was called.
 type End = (bool, Value, Option<Function>);
 
@@ -669,92 +739,6 @@ fn load(lua: &Lua, body: &[u8], name: &str, environment: &Table) -> mlua::Result
     let environment = environment.clone();
     let chunk = lua.load(body).set_name(name).set_mode(ChunkMode::Text);
     chunk.set_environment(environment).into_function()
-}
-
-/// Charges for the memory allocated since the last check, and collects garbage when it is time.
-fn check_memory(lua: &Lua, host: &Host) -> mlua::Result<()> {
-    let Some(collector) = lua.app_data_ref::<Collector>() else { return Ok(()) };
-    let held = lua.used_memory();
-    let before = collector.held.swap(held, Ordering::Relaxed);
-    host.charge_memory(held.saturating_sub(before))?;
-    if let (0, Some(grace)) = (before, collector.grace) {
-        collector.due.fetch_max(held + grace, Ordering::Relaxed);
-    }
-    if held >= collector.due.load(Ordering::Relaxed) {
-        let limit = lua.set_memory_limit(0)?;
-        collector.strengthen.call::<()>(())?;
-        lua.gc_collect()?;
-        lua.gc_stop();
-        collector.weaken.call::<()>(())?;
-        lua.set_memory_limit(limit)?;
-        let held = lua.used_memory();
-        collector.held.store(held, Ordering::Relaxed);
-        collector.due.store(collector.first.max(2 * held), Ordering::Relaxed);
-    }
-    Ok(())
-}
-
-/// Runs a command, and returns its reply as a value or its error text. The arguments are either
-/// `count` values or a table of that many. With `asks`, only checks whether the client may run the
-/// command.
-fn answer(
-    lua: &Lua,
-    host: &Host,
-    caller: &mut Caller<'_, '_>,
-    asks: bool,
-    (count, values): (usize, &[Value]),
-) -> mlua::Result<(Value, Option<mlua::String>)> {
-    let failed = |text: &[u8]| Ok((Value::Nil, Some(lua.create_string(text)?)));
-    if count == 0 {
-        return failed(b"ERR Please specify at least one argument for this redis lib call");
-    }
-    let (mut blob, mut ends) = (Vec::new(), SmallVec::<[usize; 8]>::new());
-    for at in 0..count {
-        let is_word = match values {
-            [Value::Table(table)] if count > 1 => {
-                push_arg(host, &mut blob, &table.raw_get::<Value>(at + 1)?)
-            }
-            values => push_arg(host, &mut blob, &values[at]),
-        };
-        if !is_word {
-            return failed(b"ERR Lua redis lib command arguments must be strings or integers");
-        }
-        // The same long string may be passed thousands of times.
-        if blob.len() > 2 * SCRIPT_MEMORY_MAX {
-            return Err(host.stop(Stop::Memory));
-        }
-        ends.push(blob.len());
-    }
-    let mut words = SmallVec::<[&[u8]; 8]>::new();
-    let mut start = 0;
-    for end in ends {
-        words.push(&blob[start..end]);
-        start = end;
-    }
-    if asks {
-        let known = caller.find_valid(&words);
-        return match known {
-            Some(id) => Ok((Value::Boolean(caller.is_permitted(id, &words)), None)),
-            None => failed(b"ERR Invalid command passed to redis.acl_check_cmd()"),
-        };
-    }
-    caller.run(host, &words)?;
-    let mut reply = caller.reply();
-    match reply {
-        [b'-', text @ .., b'\r', b'\n'] => failed(text),
-        _ => Ok((value_of(lua, &mut reply)?, None)),
-    }
-}
-
-/// Appends a command argument. Returns false if the value is not a valid argument.
-fn push_arg(host: &Host, blob: &mut Vec<u8>, value: &Value) -> bool {
-    match value {
-        Value::String(text) => blob.extend_from_slice(&text.as_bytes()),
-        Value::Integer(number) => format_argument(host, blob, *number as f64),
-        Value::Number(number) => format_argument(host, blob, *number),
-        _ => return false,
-    }
-    true
 }
 
 /// Implements `loadstring`: returns the function, or nil and an error message.

@@ -20,6 +20,8 @@ pub enum Token<'a> {
     Boolean(bool),
     Number(f64),
     Text(&'a [u8]),
+    /// The table `{ ok = text }` in a script's result.
+    Status(&'a [u8]),
     /// An array with this many elements, indexed from 1.
     List(usize),
     /// A table with this many pairs. Each key, which is never nil or NaN, is followed by its value.
@@ -53,6 +55,11 @@ pub trait Service {
 
     /// Consumes the next token of a script's result. Returns whether to continue.
     fn take(&mut self, token: Token<'_>) -> bool;
+
+    /// Whether [`Service::take`] accepts [`Token::Status`]. Looking for one is metered work.
+    fn takes_status(&self) -> bool {
+        false
+    }
 }
 
 /// How a script finished.
@@ -255,7 +262,7 @@ unsafe fn push(state: *mut lua_State, service: &mut dyn Service) {
             ffi::luaL_checkstack(state, 4, c"reply".as_ptr());
         }
         match token {
-            Token::Nil | Token::Other => ffi::lua_pushnil(state),
+            Token::Nil | Token::Status(_) | Token::Other => ffi::lua_pushnil(state),
             Token::Boolean(value) => ffi::lua_pushboolean(state, value.into()),
             Token::Number(number) => ffi::lua_pushnumber(state, number),
             Token::Text(text) => {
@@ -288,6 +295,28 @@ unsafe fn push(state: *mut lua_State, service: &mut dyn Service) {
     }
 }
 
+/// The text of the table on top of the stack, if `ok` is its only key.
+///
+/// # Safety
+///
+/// There must be room for two values, and the table must not change while the text is in use.
+unsafe fn status_of<'a>(state: *mut lua_State) -> Option<&'a [u8]> {
+    // SAFETY: `lua_next` replaces a key with the next key and its value, or with nothing. The table
+    // keeps both alive.
+    unsafe {
+        let table = ffi::lua_gettop(state);
+        ffi::lua_pushnil(state);
+        if ffi::lua_next(state, table) == 0 {
+            return None;
+        }
+        let (key, value) = (token_at(state, -2), token_at(state, -1));
+        ffi::lua_settop(state, -2);
+        let is_status = key == Token::Text(b"ok") && ffi::lua_next(state, table) == 0;
+        ffi::lua_settop(state, table);
+        value.text().filter(|_| is_status)
+    }
+}
+
 /// Passes the value on top of the stack to the service, without popping it. Returns false if the
 /// service did not consume all of it.
 ///
@@ -302,10 +331,16 @@ unsafe fn take(state: *mut lua_State, service: &mut dyn Service, depth: u32) -> 
             return service.take(token_at(state, -1));
         }
         let count = ffi::lua_objlen(state, -1);
-        if depth == TAKEN_DEPTH_MAX
-            || ffi::lua_checkstack(state, 3) == 0
-            || !service.take(Token::List(count))
+        if depth == TAKEN_DEPTH_MAX || ffi::lua_checkstack(state, 3) == 0 {
+            return false;
+        }
+        if count == 0
+            && service.takes_status()
+            && let Some(text) = status_of(state)
         {
+            return service.take(Token::Status(text));
+        }
+        if !service.take(Token::List(count)) {
             return false;
         }
         ffi::lua_pushnil(state);

@@ -7,11 +7,11 @@ mod bridge;
 
 use std::any::Any;
 use std::cell::Cell;
-use std::ffi::c_int;
+use std::ffi::{c_int, c_void};
 use std::hash::{BuildHasher, RandomState};
 use std::panic::{self, AssertUnwindSafe};
-use std::slice;
 use std::sync::LazyLock;
+use std::{ptr, slice};
 
 use mlua::ffi::{self, lua_State};
 use mlua::{Function, Lua, Value};
@@ -25,6 +25,8 @@ struct Context {
     /// The remaining work budget. Once it is negative, the C code unwinds the script without
     /// calling anything.
     left: Cell<i64>,
+    /// The undo log of the frozen objects that the script has changed.
+    undo: Cell<*mut c_void>,
     /// Ids up to this one were assigned while the Lua state was being set up.
     permanent_ids: Cell<u32>,
     /// Ids above `permanent_ids` and up to this one were assigned by earlier scripts, and count as
@@ -36,13 +38,16 @@ struct Context {
     models_cache: Cell<bool>,
 }
 
-// SAFETY: the signatures are those in `mayfly.c`.
+// SAFETY: the signatures are those in `src/build`.
 unsafe extern "C-unwind" {
     safe fn mayfly_context() -> *const Context;
     /// Turns on `Context::models_cache` for the rest of a metered script.
     #[link_name = "mayfly_model_cache"]
     pub safe fn model_cache();
     fn mayfly_recycle_ids(state: *mut lua_State);
+    fn mayfly_restore_frozen(state: *mut lua_State);
+    fn mayfly_collect_young(state: *mut lua_State);
+    fn mayfly_builtins(state: *mut lua_State) -> c_int;
     fn mayfly_next(state: *mut lua_State) -> c_int;
     /// Raises an error if the script has exhausted its work budget.
     fn mayfly_check(state: *mut lua_State);
@@ -90,6 +95,8 @@ impl Meter {
             if context.left.replace(i64::MAX) < 0 {
                 PANIC.take();
             }
+            // After a panic, the log may belong to a state that no longer exists.
+            context.undo.set(ptr::null_mut());
             context.permanent_ids.set(self.permanent_ids);
             context.stale_ids.set(self.last_id);
             context.last_id.set(self.last_id);
@@ -104,9 +111,14 @@ impl Meter {
         self.permanent_ids = self.last_id;
     }
 
-    /// Ends a script, and resumes the panic of a callback if there was one.
+    /// Ends a script, restores frozen objects, and resumes a callback's panic if there was one.
     pub fn end(&mut self, lua: &Lua) {
         let may_have_panicked = is_exhausted();
+        if with_context(|context| !context.undo.get().is_null()) {
+            // SAFETY: the state is locked and alive. It has written the log since `begin`, and a
+            // state with frozen objects collects no garbage during a script.
+            lua.exec_raw_lua(|raw| unsafe { mayfly_restore_frozen(raw.state()) });
+        }
         if with_context(|context| context.last_id.get()) > STALE_IDS_MAX {
             // SAFETY: the state is locked and alive, and the call only changes ids.
             lua.exec_raw_lua(|raw| unsafe { mayfly_recycle_ids(raw.state()) });
@@ -195,6 +207,21 @@ pub fn error_handler<R: mlua::IntoLua>(
         });
         handled.transpose()
     })
+}
+
+/// Frees the garbage among the objects created since the last collection, without visiting older
+/// ones. Preconditions: Lua's own collector has been stopped after a full collection, no script is
+/// running, and there is no memory limit.
+pub(crate) fn collect_young(lua: &Lua) {
+    // SAFETY: the state is locked and alive. Without a memory limit, neither the collector nor
+    // mlua's finalizers raise an error.
+    lua.exec_raw_lua(|raw| unsafe { mayfly_collect_young(raw.state()) });
+}
+
+/// The function that creates those of `builtins.c`.
+pub(crate) fn builtins(lua: &Lua) -> mlua::Result<Function> {
+    // SAFETY: the function follows Lua's calling convention.
+    unsafe { lua.create_c_function(mayfly_builtins) }
 }
 
 /// `next` for metered states.

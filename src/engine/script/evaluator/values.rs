@@ -152,7 +152,7 @@ impl Heap {
                 let is_status = service.next() == Token::Text(b"ok");
                 service.next().text().filter(|_| is_status).map(|_| Value::Status)
             }
-            Token::Nil | Token::Pairs(_) | Token::Set(_) | Token::Other => None,
+            Token::Nil | Token::Status(_) | Token::Pairs(_) | Token::Set(_) | Token::Other => None,
         }
     }
 }

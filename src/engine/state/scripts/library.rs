@@ -1,6 +1,6 @@
 //! Function libraries: their code and their registered functions. They are replicated state.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
@@ -88,10 +88,24 @@ impl From<LibraryError> for CommandError {
 pub struct Libraries {
     by_name: BTreeMap<String, Library>,
     /// Maps each lower-case function name to its library.
-    owners: BTreeMap<String, Arc<str>>,
+    owners: BTreeMap<String, Owner>,
     bytes: usize,
     footprint: usize,
     digest: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Owner {
+    library: Arc<str>,
+    /// The function's position in the library.
+    index: usize,
+}
+
+/// Leaves out `index`, which older releases do not have.
+impl Hash for Owner {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.library.hash(state);
+    }
 }
 
 /// Leaves out `footprint` and `digest`, which older releases do not have.
@@ -114,11 +128,11 @@ impl Libraries {
 
     /// Looks up a function and its library, ignoring case.
     pub fn function(&self, name: &[u8]) -> Option<(&Library, &LibraryFunction)> {
-        let name = std::str::from_utf8(name).ok()?.to_ascii_lowercase();
-        let library = self.by_name.get(&**self.owners.get(&name)?)?;
-        let mut functions = library.functions.iter();
-        let function = functions.find(|function| function.name.eq_ignore_ascii_case(&name))?;
-        Some((library, function))
+        let name = std::str::from_utf8(name).ok()?;
+        let owner =
+            self.owners.get(name).or_else(|| self.owners.get(&name.to_ascii_lowercase()))?;
+        let library = self.by_name.get(&*owner.library)?;
+        Some((library, &library.functions[owner.index]))
     }
 
     /// Adds a library. If `replaces` is set, it may replace one of the same name.
@@ -141,11 +155,13 @@ impl Libraries {
         if previous.is_some() && !replaces {
             return Err(LibraryError::Library(library.name));
         }
-        let mut names = BTreeSet::new();
-        for function in &library.functions {
+        let mut names = BTreeMap::new();
+        for (index, function) in library.functions.iter().enumerate() {
             let name = function.name.to_ascii_lowercase();
             let owner = self.owners.get(&name);
-            if owner.is_some_and(|owner| **owner != *library.name) || !names.insert(name) {
+            if owner.is_some_and(|owner| *owner.library != *library.name)
+                || names.insert(name, index).is_some()
+            {
                 return Err(LibraryError::Function(function.name.clone()));
             }
         }
@@ -159,7 +175,9 @@ impl Libraries {
         self.digest ^= digest_of(&library.sha) as u64;
         self.footprint += library.footprint();
         let owner: Arc<str> = library.name.as_str().into();
-        self.owners.extend(names.into_iter().map(|name| (name, Arc::clone(&owner))));
+        for (name, index) in names {
+            self.owners.insert(name, Owner { library: Arc::clone(&owner), index });
+        }
         self.by_name.insert(library.name.clone(), library);
         Ok(())
     }

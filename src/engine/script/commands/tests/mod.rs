@@ -1,8 +1,10 @@
+mod builtins;
 mod defects;
 mod determinism;
 mod metering;
 mod redis8;
 mod replies;
+mod reuse;
 mod rollback;
 mod server_info;
 mod states;

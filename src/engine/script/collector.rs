@@ -1,0 +1,64 @@
+//! Garbage collection during a script, which happens only in a fresh Lua state.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use mlua::{Function, Lua, Table};
+
+use super::Limits;
+use super::host::Host;
+use crate::sys::lua::Meter;
+
+/// A fresh state collects garbage once it reaches both its memory limit divided by this, and twice
+/// its size after the last collection.
+const GARBAGE_SHARE: usize = 5;
+
+/// Schedules garbage collection while a script runs.
+pub struct Collector {
+    strengthen: Function,
+    weaken: Function,
+    /// Memory in use at the last check, and the threshold for the next collection.
+    held: AtomicUsize,
+    due: AtomicUsize,
+    first: usize,
+    /// Bytes that a script may allocate before the first collection. A collection affects which
+    /// slot a reinserted key gets, so a script that fits in the kept state must never trigger one.
+    grace: Option<usize>,
+}
+
+impl Collector {
+    pub fn new(prelude: &Table, limits: &Limits, meter: &Meter) -> mlua::Result<Self> {
+        Ok(Self {
+            strengthen: prelude.get("strengthen")?,
+            weaken: prelude.get("weaken")?,
+            held: AtomicUsize::new(0),
+            due: AtomicUsize::new(limits.memory / GARBAGE_SHARE),
+            first: limits.memory / GARBAGE_SHARE,
+            grace: meter.is_metered().then(|| {
+                2 * limits.allotted_memory + limits.spare_memory.map_or(0, |_| limits.kept_memory())
+            }),
+        })
+    }
+}
+
+/// Charges for the memory allocated since the last check, and collects garbage when it is time.
+pub fn check_memory(lua: &Lua, host: &Host) -> mlua::Result<()> {
+    let Some(collector) = lua.app_data_ref::<Collector>() else { return Ok(()) };
+    let held = lua.used_memory();
+    let before = collector.held.swap(held, Ordering::Relaxed);
+    host.charge_memory(held.saturating_sub(before))?;
+    if let (0, Some(grace)) = (before, collector.grace) {
+        collector.due.fetch_max(held + grace, Ordering::Relaxed);
+    }
+    if held >= collector.due.load(Ordering::Relaxed) {
+        let limit = lua.set_memory_limit(0)?;
+        collector.strengthen.call::<()>(())?;
+        lua.gc_collect()?;
+        lua.gc_stop();
+        collector.weaken.call::<()>(())?;
+        lua.set_memory_limit(limit)?;
+        let held = lua.used_memory();
+        collector.held.store(held, Ordering::Relaxed);
+        collector.due.store(collector.first.max(2 * held), Ordering::Relaxed);
+    }
+    Ok(())
+}
