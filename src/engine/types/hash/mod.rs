@@ -26,6 +26,7 @@ use super::{COMPACT_LEN_MAX, COMPACT_STRING_BYTES_MAX};
 use crate::engine::base::bytes::SmallBytes;
 use crate::engine::base::heap::allocated;
 use crate::numbers::Millis;
+pub(crate) use expiry::LivePositions;
 pub use expiry::View;
 use pairs::Pairs;
 use table::Table;

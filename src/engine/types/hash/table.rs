@@ -206,6 +206,11 @@ impl Table {
         self.deadlines.as_ref().map_or(0, |deadlines| deadlines.due_len(&self.rows, clock_ms))
     }
 
+    /// The positions of those fields.
+    pub fn due_positions(&self, clock_ms: Millis) -> impl Iterator<Item = usize> {
+        self.deadlines.iter().flat_map(|it| it.iter()).take(self.due_len(clock_ms))
+    }
+
     fn list(&mut self, index: usize) {
         if self.rows.expiry(index).0 != 0 {
             self.deadlines.get_or_insert_default().insert(&self.rows, index);

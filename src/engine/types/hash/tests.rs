@@ -253,3 +253,21 @@ fn the_account_of_a_table_is_that_of_its_content() {
     let content: usize = model.iter().map(|(field, value)| field.len() + value.len()).sum();
     assert_eq!(hash.bytes(), content + model.len() * PAIR_OVERHEAD_BYTES);
 }
+
+#[test]
+fn random_access_skips_expired_fields() {
+    for len in [5, 64, 200, 1500u16] {
+        let mut hash = Hash::default();
+        for number in 0..len {
+            hash.set(&name(number), b"");
+            if number % 150 != 3 {
+                hash.set_deadline(&name(number), 1 + u64::from(number * 7 % 10));
+            }
+        }
+        for view in [0, 1, 5, 10].map(|clock_ms| hash.at_time(clock_ms)) {
+            let live = view.live_positions();
+            assert!((0..).map_while(|index| hash.at(live.get(index)?)).eq(view.iter()));
+            assert_eq!(view.at(view.len() - 1), view.iter().last());
+        }
+    }
+}

@@ -6,7 +6,7 @@
 //! fields. As with the other encodings, the set never converts back.
 
 use super::{Form, Iter, Large, Member, Set};
-use crate::engine::types::hash::{Hash, HashEncoding};
+use crate::engine::types::hash::{Hash, HashEncoding, LivePositions};
 use crate::numbers::Millis;
 
 impl Set {
@@ -108,7 +108,12 @@ impl<'a> View<'a> {
         self.hides_some() && self.set.deadline(member).is_some_and(|at_ms| at_ms <= self.due_ms)
     }
 
-    /// Takes time in proportion to the number of hidden members.
+    /// Prepares random access to the live members.
+    pub(crate) fn live_positions(self) -> LivePositions {
+        let fields = self.set.as_fields();
+        fields.map(|fields| fields.at_time(self.due_ms).live_positions()).unwrap_or_default()
+    }
+
     pub fn len(self) -> usize {
         match self.set.as_fields() {
             Some(fields) if self.hides_some() => fields.at_time(self.due_ms).len(),

@@ -217,10 +217,8 @@ fn hrandfield(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         return Ok(());
     };
     let indices = picks.draw(context.random, hash.len());
-    let shown: Vec<_> = if hash.hides_some() { hash.iter().collect() } else { Vec::new() };
-    let at = |index: usize| {
-        if hash.hides_some() { shown.get(index).copied() } else { hash.at(index) }
-    };
+    let live = hash.live_positions();
+    let at = |index: usize| hash.stored().at(live.get(index)?);
     let (count, pairs) = (indices.len(), indices.filter_map(at));
     let reply = &mut *context.reply;
     match (with_values, reply.protocol) {

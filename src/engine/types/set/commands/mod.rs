@@ -208,9 +208,13 @@ fn srandmember(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         }
         return Ok(());
     };
-    let shown = if set.hides_some() { context.room().collect(set.iter())? } else { Vec::new() };
-    let len = if set.hides_some() { shown.len() } else { set.len() };
-    let at = |index: usize| shown.get(index).cloned().or_else(|| set.stored().at(index));
+    let len = set.len();
+    if set.hides_some() {
+        // Nodes of version 0.4 list the live members, and all nodes must fail alike.
+        context.room().check_growing(len * size_of::<Member<'_>>())?;
+    }
+    let live = set.live_positions();
+    let at = |index: usize| set.stored().at(live.get(index)?);
     match picks {
         None => {
             let member = at(context.random.below(len));
