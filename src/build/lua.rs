@@ -7,11 +7,12 @@ use std::{env, fs};
 const PATCH: &str = include_str!("lua.patch");
 
 /// These follow Lua's files, in this order.
-const OWN_FILES: [(&str, &str); 4] = [
+const OWN_FILES: [(&str, &str); 5] = [
     ("mayfly.h", include_str!("mayfly.h")),
     ("mayfly.c", include_str!("mayfly.c")),
     ("heap.c", include_str!("heap.c")),
     ("builtins.c", include_str!("builtins.c")),
+    ("frame.c", include_str!("frame.c")),
 ];
 
 const FLAGS: [&str; 9] = [

@@ -40,6 +40,7 @@
 //! | | | vitals in pings | a secret hash seed |
 //! | | | | members that were removed for their silence rejoin |
 //! | | | | RDB 15 payloads |
+//! | | | | lower charges for cjson, cmsgpack, struct and bit |
 //! | | | | the times of creation and backups, restored fencing tokens |
 //! | | | | caches evict for incoming slots, the sizes of slots |
 //! | | | | ACL rules for unsupported commands |
@@ -229,6 +230,8 @@ pub enum Feature {
     Rejoining,
     /// `pairs`, `pcall` and other common Lua functions are native, and cost fewer steps.
     NativeBuiltins,
+    /// cjson, cmsgpack, struct and bit are C functions as in Redis, and are charged what they cost.
+    NativeLibraries,
 }
 
 /// The announcement channel for the cluster level.
@@ -361,6 +364,7 @@ impl Feature {
             Self::RoomForSlots => Level(5),
             Self::NativeBuiltins => Level(5),
             Self::ScriptResults | Self::SecretHashSeed | Self::Backups => Level(5),
+            Self::NativeLibraries => Level(5),
             Self::ShardIdentity | Self::MovingDeletes | Self::MovingExpiry => Level(5),
             Self::DrainedHandover => Level(5),
             Self::Rejoining => Level(5),

@@ -220,7 +220,7 @@ impl Vm {
         let prelude: Table = lua.load(prelude).set_name(PRELUDE_NAME).call(&api)?;
         lua.set_app_data(Environment(prelude.get("environment")?));
         if host.is_redis8() {
-            lua.set_app_data(lib::ArrayMetatable(api.get("array_metatable")?));
+            lib::set_array_metatable(&lua, level, api.get("array_metatable")?)?;
         }
         let keys_of = prelude.get("keys_of")?;
         lua.set_app_data(Collector::new(&prelude, &limits, &meter)?);

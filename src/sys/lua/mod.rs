@@ -4,6 +4,7 @@
 //! The C code keeps its context in a thread-local variable, so a thread runs one script at a time.
 
 mod bridge;
+pub(crate) mod frame;
 
 use std::any::Any;
 use std::cell::Cell;

@@ -2,7 +2,7 @@
 
 use mlua::Lua;
 
-use super::call::{Args, Wrapper, set};
+use super::call::{Binding, Call, Result, Value};
 
 /// 1.5 * 2^52. Adding it to an integer of up to 51 bits leaves that integer in the low bits of the
 /// mantissa.
@@ -13,36 +13,39 @@ fn bits(number: f64) -> u32 {
     (number + ROUNDING).to_bits() as u32
 }
 
-fn argument(args: &Args<'_>, number: usize) -> mlua::Result<u32> {
-    args.number(number).map(bits)
+#[inline(always)]
+fn argument(call: &impl Call, number: usize) -> Result<u32> {
+    call.number(number).map(bits)
 }
 
-fn result(bits: u32) -> f64 {
-    f64::from(bits as i32)
+#[inline(always)]
+fn push(call: &impl Call, bits: u32) -> Result {
+    call.push(Value::Number(f64::from(bits as i32)))
 }
 
-fn fold(args: &Args<'_>, operation: fn(u32, u32) -> u32) -> mlua::Result<f64> {
-    let mut all = argument(args, 1)?;
+fn fold(call: &impl Call, operation: fn(u32, u32) -> u32) -> Result {
+    let (mut all, count) = (argument(call, 1)?, call.count());
     // If several arguments are not numbers, the last one is reported.
-    for number in (2..=args.count()).rev() {
-        all = operation(all, argument(args, number)?);
+    for number in (2..count + 1).rev() {
+        all = operation(all, argument(call, number)?);
     }
-    super::super::charge(args.lua(), args.count() as u64)?;
-    Ok(result(all))
+    call.charge(count as u64, 0)?;
+    push(call, all)
 }
 
-fn shift(args: &Args<'_>, operation: fn(u32, u32) -> u32) -> mlua::Result<f64> {
-    let value = argument(args, 1)?;
-    let distance = argument(args, 2)? & 31;
-    Ok(result(operation(value, distance)))
+fn shift(call: &impl Call, operation: fn(u32, u32) -> u32) -> Result {
+    let value = argument(call, 1)?;
+    let distance = argument(call, 2)? & 31;
+    push(call, operation(value, distance))
 }
 
-fn hexadecimal(args: &Args<'_>) -> mlua::Result<String> {
-    let value = argument(args, 1)?;
-    let digits = if args.value(2)?.is_nil() { 8 } else { argument(args, 2)? as i32 };
+fn hexadecimal(call: &impl Call) -> Result {
+    let value = argument(call, 1)?;
+    let digits = if call.value(2)?.is_nil() { 8 } else { argument(call, 2)? as i32 };
     let width = digits.unsigned_abs().min(8) as usize;
-    let all = if digits < 0 { format!("{value:08X}") } else { format!("{value:08x}") };
-    Ok(all[8 - width..].to_owned())
+    let alphabet = if digits < 0 { b"0123456789ABCDEF" } else { b"0123456789abcdef" };
+    let all: [u8; 8] = std::array::from_fn(|at| alphabet[(value >> (28 - 4 * at)) as usize & 15]);
+    call.push_bytes(&all[8 - width..])
 }
 
 /// A function of two numbers with its name.
@@ -52,12 +55,12 @@ type Binary = (&'static str, fn(u32, u32) -> u32);
 type Unary = (&'static str, fn(u32) -> u32);
 
 /// Sets the global `bit`.
-pub fn open(lua: &Lua, wrapper: &Wrapper) -> mlua::Result<()> {
+pub fn open<B: Binding>(lua: &Lua, binding: &B) -> mlua::Result<()> {
     let library = lua.create_table()?;
     let folds: [Binary; 3] =
         [("band", |a, b| a & b), ("bor", |a, b| a | b), ("bxor", |a, b| a ^ b)];
     for (name, operation) in folds {
-        wrapper.set(lua, &library, name, move |args| fold(args, operation))?;
+        binding.set_variadic(lua, &library, name, move |call| fold(call, operation))?;
     }
     let shifts: [Binary; 5] = [
         ("lshift", |value, distance| value << distance),
@@ -67,15 +70,13 @@ pub fn open(lua: &Lua, wrapper: &Wrapper) -> mlua::Result<()> {
         ("ror", u32::rotate_right),
     ];
     for (name, operation) in shifts {
-        set(lua, &library, name, move |args| shift(args, operation))?;
+        B::set(lua, &library, name, move |call| shift(call, operation))?;
     }
     let units: [Unary; 3] =
         [("tobit", |value| value), ("bnot", |value| !value), ("bswap", u32::swap_bytes)];
     for (name, operation) in units {
-        set(lua, &library, name, move |args| {
-            argument(args, 1).map(|value| result(operation(value)))
-        })?;
+        B::set(lua, &library, name, move |call| push(call, operation(argument(call, 1)?)))?;
     }
-    set(lua, &library, "tohex", hexadecimal)?;
+    B::set(lua, &library, "tohex", |call| hexadecimal(call))?;
     lua.globals().raw_set("bit", library)
 }

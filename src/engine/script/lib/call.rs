@@ -1,236 +1,213 @@
-//! The calling convention for library functions. It supports any number of arguments, which
-//! [`mlua`] alone does not, and errors with the same texts and positions as Lua's own libraries.
+//! The interface between the libraries and Lua: arguments, values, results, charges and errors.
 
 use std::fmt;
+use std::ops::Deref;
 
-use mlua::{Function, Lua, Table, Value};
+use mlua::{Lua, Table};
 
 use super::convert;
-
-/// Up to this many arguments are passed directly.
-const DIRECT: usize = 4;
+use super::keys::Key;
+use super::meter::Weights;
+pub use crate::sys::lua::frame::Value;
 
 /// The maximum number of results per call. Lua 5.1 allows 8000 arguments and results in total.
 pub const RESULTS_MAX: usize = 7900;
 
-/// Creates the wrapper for one library function. `raw` receives the argument count, followed by the
-/// arguments or, if there are more than four, a table of them.
-const WRAPPER: &str = "
-local select = select
-return function(raw)
-    return function(...)
-        local count = select('#', ...)
-        if count <= 4 then
-            return raw(count, ...)
-        end
-        return raw(count, { ... })
-    end
-end";
+/// Why a library function fails. The texts and positions are those of Lua's own libraries.
+pub enum Failure {
+    /// A text that is prefixed with the caller's position.
+    Message(Vec<u8>),
+    /// The same, about an argument, counted from 1.
+    Argument(usize, Vec<u8>),
+    /// An error like those that the VM raises itself, without a position.
+    Bare(&'static str),
+    /// The script has hit a limit.
+    Limit(mlua::Error),
+}
 
-/// The chunk name of the functions made by [`Wrapper`], which makes them look like host functions
-/// on the stack.
-pub const WRAPPER_NAME: &str = "=[C]";
+pub type Error = Box<Failure>;
+pub type Result<T = ()> = std::result::Result<T, Error>;
 
-/// The error of a library function: a Lua string.
-#[derive(Debug, thiserror::Error)]
-#[error("{}", String::from_utf8_lossy(.0))]
-pub struct Raised(Vec<u8>);
-
-/// The text of an error raised by a library function, or `None` for any other error.
-pub fn raised_message(error: &mlua::Error) -> Option<&[u8]> {
-    match error {
-        mlua::Error::CallbackError { cause, .. } => raised_message(cause),
-        _ => error.downcast_ref::<Raised>().map(|raised| raised.0.as_slice()),
+impl From<mlua::Error> for Error {
+    #[cold]
+    fn from(error: mlua::Error) -> Self {
+        Box::new(Failure::Limit(error))
     }
 }
 
-/// The position of a library function on the call stack.
-#[derive(Clone, Copy, Debug)]
-pub enum CallSite {
-    /// Called directly by the script.
-    Direct,
-    /// Called through a [`Wrapper`], under this name.
-    Wrapped(&'static str),
-}
-
-impl CallSite {
-    /// The stack level of the function that the script calls.
-    fn level(self) -> usize {
-        match self {
-            Self::Direct => 0,
-            Self::Wrapped(_) => 1,
-        }
-    }
-
-    /// An error prefixed with the caller's position.
-    pub fn fail(self, lua: &Lua, text: impl AsRef<[u8]>) -> mlua::Error {
-        let position = lua.inspect_stack(self.level() + 1, |caller| {
-            let line = caller.current_line()?;
-            let source = caller.source();
-            Some(format!("{}:{line}: ", source.short_src.as_deref().unwrap_or("?")))
-        });
-        let mut message = position.flatten().unwrap_or_default().into_bytes();
-        message.extend_from_slice(text.as_ref());
-        mlua::Error::external(Raised(message))
-    }
-
-    /// An error about argument `number`, counted from 1.
-    pub fn bad_argument(self, lua: &Lua, number: usize, text: impl fmt::Display) -> mlua::Error {
-        let name = self.name(lua);
-        self.fail(lua, format!("bad argument #{number} to '{name}' ({text})"))
-    }
-
-    /// Like [`CallSite::bad_argument`], for a message that need not be UTF-8.
-    pub fn bad_argument_bytes(self, lua: &Lua, number: usize, text: &[u8]) -> mlua::Error {
-        let mut message = format!("bad argument #{number} to '{}' (", self.name(lua)).into_bytes();
-        message.extend_from_slice(text);
-        message.push(b')');
-        self.fail(lua, message)
-    }
-
-    /// The name under which the function was called.
-    fn name(self, lua: &Lua) -> String {
-        let name = lua.inspect_stack(self.level(), |called| {
-            called.names().name.map(|name| name.into_owned())
-        });
-        if let Some(name) = name.flatten() {
-            return name;
-        }
-        // A tail call to a wrapper leaves no name on the stack.
-        let is_tail_call = lua
-            .inspect_stack(self.level() + 1, |caller| caller.source().what == "tail")
-            .unwrap_or(false);
-        match self {
-            Self::Wrapped(name) if is_tail_call => name.to_owned(),
-            _ => "?".to_owned(),
-        }
-    }
-
-    pub fn type_error(self, lua: &Lua, number: usize, expected: &str, found: &str) -> mlua::Error {
-        self.bad_argument(lua, number, format_args!("{expected} expected, got {found}"))
+impl Failure {
+    /// The text to raise, given the function's name and its caller's chunk and line.
+    pub fn into_text<L: fmt::Display>(
+        self,
+        name: impl FnOnce() -> Option<String>,
+        caller: impl FnOnce() -> Option<(String, L)>,
+    ) -> mlua::Result<Vec<u8>> {
+        let text = match self {
+            Self::Limit(error) => return Err(error),
+            Self::Bare(text) => return Ok(text.into()),
+            Self::Message(text) => text,
+            Self::Argument(number, text) => {
+                let name = name().unwrap_or_else(|| "?".to_owned());
+                [format!("bad argument #{number} to '{name}' (").as_bytes(), &text, b")"].concat()
+            }
+        };
+        let position = caller().map(|(source, line)| format!("{source}:{line}: "));
+        Ok([position.unwrap_or_default().into_bytes(), text].concat())
     }
 }
 
-/// The arguments of a call.
-pub struct Args<'a> {
-    lua: &'a Lua,
-    call_site: CallSite,
-    count: usize,
-    direct: [Value; DIRECT],
+#[cold]
+pub fn fail(text: impl Into<Vec<u8>>) -> Error {
+    Box::new(Failure::Message(text.into()))
 }
 
-impl<'a> Args<'a> {
-    pub fn lua(&self) -> &'a Lua {
-        self.lua
-    }
+#[cold]
+pub fn bad_argument(number: usize, text: impl Into<Vec<u8>>) -> Error {
+    Box::new(Failure::Argument(number, text.into()))
+}
 
-    /// The number of arguments. For a function with a fixed number, trailing nils do not count.
-    pub fn count(&self) -> usize {
-        self.count
-    }
+pub type ValueOf<C> = Value<<C as Call>::String, <C as Call>::Table>;
 
+/// The running call of a library function.
+pub trait Call: Sized {
+    type String;
+    type Table;
+    /// A string key. Unlike strings and tables, any number of these can be held.
+    type Name: AsRef<[u8]>;
+    /// Builds nested tables. Only the innermost draft can be added to or finished.
+    type Builder;
+    type Draft;
+
+    const WEIGHTS: Weights;
+
+    /// The number of arguments. Trailing nils count only in a variadic function.
+    fn count(&self) -> usize;
+    fn is_variadic(&self) -> bool;
     /// Argument `number`, counted from 1, or nil if it is missing.
-    pub fn value(&self, number: usize) -> mlua::Result<Value> {
-        if number > self.count {
-            return Ok(Value::Nil);
-        }
-        match &self.direct[0] {
-            Value::Table(all) if self.count > DIRECT => all.raw_get(number),
-            _ => Ok(self.direct[number - 1].clone()),
-        }
-    }
+    fn value(&self, number: usize) -> Result<ValueOf<Self>>;
 
-    fn type_error(&self, number: usize, expected: &str, found: &Value) -> mlua::Error {
-        let is_missing = matches!(self.call_site, CallSite::Wrapped(_)) && number > self.count;
-        let found = if is_missing { "no value" } else { convert::type_name(found) };
-        self.call_site.type_error(self.lua, number, expected, found)
-    }
+    /// Appends a result.
+    fn push(&self, value: ValueOf<Self>) -> Result;
+    /// Appends a string result. There can be any number of these.
+    fn push_bytes(&self, bytes: &[u8]) -> Result;
+    /// Inserts a result before all others.
+    fn push_first(&self, number: f64) -> Result;
+    /// Lets [`Call::push`] take any number of strings and tables. Must precede the first result.
+    fn expect_many_results(&self) -> Result;
 
-    /// A number, or a string that converts to one.
-    pub fn number(&self, number: usize) -> mlua::Result<f64> {
-        let value = self.value(number)?;
-        match convert::to_number(self.lua, &value)? {
-            Some(found) => Ok(found),
-            None => Err(self.type_error(number, "number", &value)),
+    fn create_string(&self, bytes: &[u8]) -> Result<Self::String>;
+    fn bytes(text: &Self::String) -> impl Deref<Target = [u8]>;
+    fn name(text: &Self::String) -> Self::Name;
+    /// Converts a string as Lua's arithmetic does.
+    fn parse_number(&self, text: Self::String) -> Result<Option<f64>>;
+
+    fn get(table: &Self::Table, key: &Key<Self::Name>) -> Result<ValueOf<Self>>;
+    /// Visits the pairs in the order of their slots, as long as `visit` returns true.
+    fn for_each(
+        table: &Self::Table,
+        visit: impl FnMut(ValueOf<Self>, ValueOf<Self>) -> Result<bool>,
+    ) -> Result;
+    /// The read-only metatable that marks decoded arrays, so that an empty one is encoded as `[]`.
+    fn array_metatable(&self) -> Result<Option<Self::Table>>;
+    /// The length of a table that has that metatable, or one with the field [`ARRAY_MARK`].
+    fn marked_length(&self, table: &Self::Table) -> Result<Option<usize>>;
+
+    fn builder(&self) -> Self::Builder;
+    fn begin(builder: &mut Self::Builder, metatable: Option<&Self::Table>) -> Result<Self::Draft>;
+    /// Precondition: the key is neither nil nor NaN.
+    fn set(
+        builder: &mut Self::Builder,
+        draft: &mut Self::Draft,
+        key: ValueOf<Self>,
+        value: ValueOf<Self>,
+    ) -> Result;
+    fn finish(builder: &mut Self::Builder, draft: Self::Draft) -> Result<Self::Table>;
+
+    /// Charges units of work to Lua's meter, and fails once the budget is exhausted.
+    fn spend(&self, units: usize) -> Result;
+    /// Charges `steps` below level 5. They pay for the overhead of handles, and hide smaller costs,
+    /// which are charged as `units` of work from level 5.
+    fn charge(&self, steps: u64, units: usize) -> Result;
+    /// The amount from which the limits on allocations outside Lua are derived.
+    fn spare_memory(&self) -> usize;
+
+    /// An argument that is a number, or a string that converts to one.
+    #[inline(always)]
+    fn number(&self, number: usize) -> Result<f64> {
+        match self.value(number)? {
+            Value::Number(found) => Ok(found),
+            other => coerce_to_number(self, number, other),
         }
     }
 
     /// The integer part of a number.
-    pub fn integer(&self, number: usize) -> mlua::Result<i64> {
+    fn integer(&self, number: usize) -> Result<i64> {
         Ok(convert::to_integer(self.number(number)?))
     }
 
     /// Returns `default` if the argument is missing or nil.
-    pub fn integer_or(&self, number: usize, default: i64) -> mlua::Result<i64> {
+    #[inline]
+    fn integer_or(&self, number: usize, default: i64) -> Result<i64> {
         if self.value(number)?.is_nil() { Ok(default) } else { self.integer(number) }
     }
 
-    /// A string, or a number converted to a string.
-    pub fn string(&self, number: usize) -> mlua::Result<mlua::String> {
-        let value = self.value(number)?;
-        match convert::to_string(self.lua, &value)? {
-            Some(found) => Ok(found),
-            None => Err(self.type_error(number, "string", &value)),
+    /// An argument that is a string, or a number converted to a string.
+    #[inline(always)]
+    fn string(&self, number: usize) -> Result<Self::String> {
+        match self.value(number)? {
+            Value::String(text) => Ok(text),
+            other => coerce_to_string(self, number, other),
         }
     }
-
-    pub fn fail(&self, text: impl AsRef<[u8]>) -> mlua::Error {
-        self.call_site.fail(self.lua, text)
-    }
-
-    /// An error like those that the VM raises itself, without a position prefix.
-    pub fn fail_in_vm(&self, text: &str) -> mlua::Error {
-        mlua::Error::external(Raised(text.into()))
-    }
-
-    pub fn bad_argument(&self, number: usize, text: impl fmt::Display) -> mlua::Error {
-        self.call_site.bad_argument(self.lua, number, text)
-    }
-
-    pub fn bad_argument_bytes(&self, number: usize, text: &[u8]) -> mlua::Error {
-        self.call_site.bad_argument_bytes(self.lua, number, text)
-    }
 }
 
-type Direct = (Value, Value, Value, Value);
+/// See [`Call::marked_length`].
+pub const ARRAY_MARK: &str = "__is_cjson_array";
 
-/// Sets `library[name]` to a function of at most four arguments. The function cannot distinguish a
-/// missing argument from nil.
-pub fn set<R: mlua::IntoLuaMulti>(
-    lua: &Lua,
-    library: &Table,
-    name: &'static str,
-    body: impl Fn(&Args<'_>) -> mlua::Result<R> + Send + 'static,
-) -> mlua::Result<()> {
-    let function = lua.create_function(move |lua, direct: Direct| {
-        let direct = <[Value; DIRECT]>::from(direct);
-        let count = direct.iter().rposition(|value| !value.is_nil()).map_or(0, |last| last + 1);
-        body(&Args { lua, call_site: CallSite::Direct, count, direct })
-    })?;
-    library.raw_set(name, function)
+#[cold]
+fn coerce_to_number<C: Call>(call: &C, number: usize, value: ValueOf<C>) -> Result<f64> {
+    let found = value.type_name();
+    let parsed = if let Value::String(text) = value { call.parse_number(text)? } else { None };
+    parsed.ok_or_else(|| type_error(call, number, "number", found))
 }
 
-/// Wraps library functions that take any number of arguments. If such a function is tail-called,
-/// its errors lack the caller's position, because Lua has discarded it.
-#[derive(Clone)]
-pub struct Wrapper(Function);
+#[cold]
+fn coerce_to_string<C: Call>(call: &C, number: usize, value: ValueOf<C>) -> Result<C::String> {
+    let Value::Number(found) = value else {
+        return Err(type_error(call, number, "string", value.type_name()));
+    };
+    let mut text = Vec::new();
+    call.charge(0, convert::write_general(&mut text, found, 14))?;
+    call.create_string(&text)
+}
 
-impl Wrapper {
-    pub fn new(lua: &Lua) -> mlua::Result<Self> {
-        Ok(Self(lua.load(WRAPPER).set_name(WRAPPER_NAME).eval()?))
-    }
+fn type_error(call: &impl Call, number: usize, expected: &str, found: &str) -> Error {
+    let found = if call.is_variadic() && number > call.count() { "no value" } else { found };
+    bad_argument(number, format!("{expected} expected, got {found}"))
+}
 
-    /// Sets `library[name]`.
-    pub fn set<R: mlua::IntoLuaMulti>(
+/// Turns Rust functions into the Lua functions of a library.
+pub trait Binding: 'static {
+    type Call<'a>: Call;
+
+    /// Sets `library[name]` to a function with at most four arguments and one result.
+    fn set<F>(lua: &Lua, library: &Table, name: &'static str, body: F) -> mlua::Result<()>
+    where
+        F: Fn(&Self::Call<'_>) -> Result + Send + Sync + 'static;
+
+    /// Like [`Binding::set`], with any number of results.
+    fn set_multi<F>(lua: &Lua, library: &Table, name: &'static str, body: F) -> mlua::Result<()>
+    where
+        F: Fn(&Self::Call<'_>) -> Result + Send + Sync + 'static;
+
+    /// Like [`Binding::set`], with any number of arguments.
+    fn set_variadic<F>(
         &self,
         lua: &Lua,
         library: &Table,
         name: &'static str,
-        body: impl Fn(&Args<'_>) -> mlua::Result<R> + Send + 'static,
-    ) -> mlua::Result<()> {
-        let raw = lua.create_function(move |lua, (count, direct): (usize, Direct)| {
-            body(&Args { lua, call_site: CallSite::Wrapped(name), count, direct: direct.into() })
-        })?;
-        library.raw_set(name, self.0.call::<Function>(raw)?)
-    }
+        body: F,
+    ) -> mlua::Result<()>
+    where
+        F: Fn(&Self::Call<'_>) -> Result + Send + Sync + 'static;
 }

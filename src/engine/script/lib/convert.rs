@@ -1,40 +1,6 @@
-//! Converts and names Lua values as Lua's own libraries do.
+//! Converts numbers as C does.
 
-use mlua::{Lua, Value};
-
-/// The name of the value's type.
-pub fn type_name(value: &Value) -> &'static str {
-    match value {
-        Value::Nil => "nil",
-        Value::Boolean(_) => "boolean",
-        Value::Integer(_) | Value::Number(_) => "number",
-        Value::String(_) => "string",
-        Value::Table(_) => "table",
-        Value::Function(_) => "function",
-        Value::Thread(_) => "thread",
-        _ => "userdata",
-    }
-}
-
-/// A number, or a string that converts to one.
-pub fn to_number(lua: &Lua, value: &Value) -> mlua::Result<Option<f64>> {
-    match value {
-        Value::Integer(number) => Ok(Some(*number as f64)),
-        Value::Number(number) => Ok(Some(*number)),
-        Value::String(_) => lua.coerce_number(value.clone()),
-        _ => Ok(None),
-    }
-}
-
-/// A string, or a number converted to a string.
-pub fn to_string(lua: &Lua, value: &Value) -> mlua::Result<Option<mlua::String>> {
-    match value {
-        Value::String(text) => Ok(Some(text.clone())),
-        Value::Integer(number) => lua.create_string(format_general(*number as f64, 14)).map(Some),
-        Value::Number(number) => lua.create_string(format_general(*number, 14)).map(Some),
-        _ => Ok(None),
-    }
-}
+use crate::engine::base::number::parse_integer;
 
 /// Truncates to an integer. Out-of-range numbers become `i64::MIN`, as on x86-64.
 pub fn to_integer(number: f64) -> i64 {
@@ -42,28 +8,55 @@ pub fn to_integer(number: f64) -> i64 {
     if fits { number as i64 } else { i64::MIN }
 }
 
-/// `printf`'s `%.{precision}g`.
-pub fn format_general(number: f64, precision: usize) -> String {
-    if !number.is_finite() {
-        let sign = if number.is_sign_negative() { "-" } else { "" };
-        return format!("{sign}{}", if number.is_nan() { "nan" } else { "inf" });
+/// Appends `printf`'s `%.{precision}g`, and returns the units of work that this took.
+/// Precondition: the precision is not 0.
+#[inline]
+pub fn write_general(out: &mut Vec<u8>, number: f64, precision: usize) -> usize {
+    let integer = number as i64;
+    // Comparing the bits excludes -0.
+    if (integer as f64).to_bits() == number.to_bits() {
+        let mut buffer = itoa::Buffer::new();
+        let text = buffer.format(integer);
+        if text.len() <= precision {
+            out.extend_from_slice(text.as_bytes());
+            return 2;
+        }
+    } else if (1e-4..1e14).contains(&number.abs()) {
+        // Rounding gives the shortest text that identifies the number, if that fits the precision.
+        let mut buffer = ryu::Buffer::new();
+        let text = buffer.format_finite(number);
+        if text.len() <= precision + 1 && precision <= f64::DIGITS as usize {
+            out.extend_from_slice(text.as_bytes());
+            return 20;
+        }
     }
-    let scientific = format!("{:.*e}", precision - 1, number);
-    let (mantissa, exponent) =
-        scientific.split_once('e').expect("invariant: scientific notation has an exponent");
-    let exponent: i32 = exponent.parse().expect("invariant: an exponent is a small integer");
-    if exponent < -4 || exponent >= precision as i32 {
-        let sign = if exponent < 0 { '-' } else { '+' };
-        return format!("{}e{sign}{:02}", without_trailing_zeros(mantissa), exponent.abs());
-    }
-    let decimals = (precision as i32 - 1 - exponent) as usize;
-    let fixed = format!("{number:.decimals$}");
-    without_trailing_zeros(&fixed).to_owned()
+    write_rounded(out, number, precision)
 }
 
-fn without_trailing_zeros(digits: &str) -> &str {
-    if !digits.contains('.') {
-        return digits;
+fn write_rounded(out: &mut Vec<u8>, number: f64, precision: usize) -> usize {
+    if number.is_sign_negative() {
+        out.push(b'-');
     }
-    digits.trim_end_matches('0').trim_end_matches('.')
+    if !number.is_finite() {
+        out.extend_from_slice(if number.is_nan() { b"nan" } else { b"inf" });
+        return 2;
+    }
+    let start = out.len();
+    out.extend_from_slice(format!("{:.*e}", precision - 1, number.abs()).as_bytes());
+    let end = start + precision + usize::from(precision > 1);
+    let exponent = parse_integer(&out[end + 1..]).expect("invariant: it follows the `e`");
+    // Keep only the digits, and then put the point where it belongs.
+    out.remove(start + 1);
+    out.truncate(start + precision);
+    let is_fixed = (-4..precision as i64).contains(&exponent);
+    let shift = if is_fixed { exponent } else { 0 };
+    (shift..0).for_each(|_| out.insert(start, b'0'));
+    out.insert(start + 1 + shift.max(0) as usize, b'.');
+    while out.pop_if(|last| *last == b'0').is_some() {}
+    out.pop_if(|last| *last == b'.');
+    if !is_fixed {
+        out.extend_from_slice(format!("e{exponent:+03}").as_bytes());
+    }
+    // Exact rounding may need integers as long as the exponent.
+    80 + exponent.unsigned_abs() as usize
 }

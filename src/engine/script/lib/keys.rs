@@ -1,76 +1,103 @@
-//! Lists a table's keys in an order that is independent of addresses, without holding an mlua
-//! handle per key.
+//! Lists a table's keys in an order that is independent of addresses and of the table's history.
 
-use mlua::{IntoLua, Lua, Table, Value};
+use std::cmp::Ordering;
 
-use crate::sys;
+use super::call::{Call, Result, Value};
 
 /// A key that all nodes order the same way: numbers first, then booleans, then strings.
-#[derive(Clone, Debug, PartialEq)]
-pub enum Key {
+pub enum Key<N> {
     Number(f64),
     Boolean(bool),
-    String(Box<[u8]>),
+    String(N),
 }
 
-impl Key {
-    fn rank(&self) -> (u8, f64, &[u8]) {
-        match self {
-            Self::Number(number) => (0, *number, &[]),
-            Self::Boolean(is_true) => (1, f64::from(u8::from(*is_true)), &[]),
-            Self::String(text) => (2, 0.0, text),
-        }
+/// A key, with a summary that decides most comparisons.
+pub struct Ranked<N> {
+    /// Two bits for the type, followed by the most significant bits of the key.
+    rank: u64,
+    pub key: Key<N>,
+}
+
+impl<N: AsRef<[u8]>> Ranked<N> {
+    #[inline(always)]
+    fn new(key: Key<N>) -> Self {
+        let rank = match &key {
+            Key::Number(number) if *number > 0.0 => number.to_bits() >> 2,
+            Key::Number(_) => 0,
+            Key::Boolean(is_true) => 1 << 62 | u64::from(*is_true),
+            Key::String(text) => 2 << 62 | prefix(text.as_ref()) >> 2,
+        };
+        Self { rank, key }
     }
 
-    fn compare(&self, other: &Self) -> std::cmp::Ordering {
-        let (left, right) = (self.rank(), other.rank());
-        // Keys are never NaN.
-        left.0.cmp(&right.0).then(left.1.total_cmp(&right.1)).then(left.2.cmp(right.2))
+    #[inline(always)]
+    fn compare(&self, other: &Self) -> Ordering {
+        if self.rank == other.rank { self.break_tie(other) } else { self.rank.cmp(&other.rank) }
+    }
+
+    #[inline(never)]
+    fn break_tie(&self, other: &Self) -> Ordering {
+        match (&self.key, &other.key) {
+            (Key::Number(left), Key::Number(right)) => left.total_cmp(right),
+            (Key::String(left), Key::String(right)) => left.as_ref().cmp(right.as_ref()),
+            _ => Ordering::Equal,
+        }
     }
 }
 
-impl IntoLua for &Key {
-    fn into_lua(self, lua: &Lua) -> mlua::Result<Value> {
-        match self {
-            Key::Number(number) => Ok(Value::Number(*number)),
-            Key::Boolean(is_true) => Ok(Value::Boolean(*is_true)),
-            Key::String(text) => lua.create_string(text).map(Value::String),
-        }
+/// The first eight bytes as a big-endian number, padded with zeros.
+#[inline]
+fn prefix(text: &[u8]) -> u64 {
+    match text.first_chunk() {
+        Some(first) => u64::from_be_bytes(*first),
+        None => text.iter().rfold(0, |rest, byte| u64::from(*byte) << 56 | rest >> 8),
     }
 }
 
 /// The keys of a table.
-pub struct Keys {
-    pub ordered: Vec<Key>,
+pub struct Keys<N> {
+    pub ordered: Vec<Ranked<N>>,
     /// The approximate size of `ordered`.
     pub bytes: usize,
     /// How many other keys there are: tables, functions, threads and userdata.
     pub others: usize,
     /// The alphabetically first type name among those keys.
     pub other_type: Option<&'static str>,
+    /// Whether the keys are exactly 1 to n.
+    pub is_sequence: bool,
 }
 
 /// All keys of `table`.
-pub fn keys(table: &Table) -> mlua::Result<Keys> {
-    let mut keys = Keys { ordered: Vec::new(), bytes: 0, others: 0, other_type: None };
-    table.for_each(|key: Value, _: Value| {
-        let bytes = 16 + key.as_string().map_or(0, |text| text.as_bytes().len());
-        keys.bytes += bytes;
-        sys::lua::spend(20 + bytes / 4)?;
+pub fn keys<C: Call>(call: &C, table: &C::Table) -> Result<Keys<C::Name>> {
+    let mut ordered = Vec::with_capacity(16);
+    let (mut bytes, mut others, mut other_type) = (0, 0, None::<&str>);
+    C::for_each(table, |key, _| {
+        let size = 16 + if let Value::String(text) = &key { C::bytes(text).len() } else { 0 };
+        bytes += size;
+        call.spend(C::WEIGHTS.key + size / 4)?;
         match key {
-            Value::Integer(number) => keys.ordered.push(Key::Number(number as f64)),
-            Value::Number(number) => keys.ordered.push(Key::Number(number)),
-            Value::Boolean(is_true) => keys.ordered.push(Key::Boolean(is_true)),
-            Value::String(text) => keys.ordered.push(Key::String((*text.as_bytes()).into())),
+            Value::Number(number) => ordered.push(Ranked::new(Key::Number(number))),
+            Value::Boolean(is_true) => ordered.push(Ranked::new(Key::Boolean(is_true))),
+            Value::String(text) => ordered.push(Ranked::new(Key::String(C::name(&text)))),
             _ => {
-                let name = super::convert::type_name(&key);
-                // Which one comes first in the table depends on addresses, so take the minimum.
-                keys.other_type = Some(keys.other_type.map_or(name, |other| other.min(name)));
-                keys.others += 1;
+                // Which one comes first in the table depends on its history, so take the minimum.
+                let name = key.type_name();
+                other_type = Some(other_type.map_or(name, |other| other.min(name)));
+                others += 1;
             }
         }
-        Ok(())
+        Ok(true)
     })?;
-    keys.ordered.sort_unstable_by(Key::compare);
-    Ok(keys)
+    let mut is_sequence = counts_from_one(&ordered);
+    if !is_sequence {
+        // The sort's own comparisons cannot be counted, since they depend on the Rust version.
+        call.charge(0, (2 * ordered.len() + bytes / 8) * ordered.len().ilog2() as usize)?;
+        ordered.sort_unstable_by(Ranked::compare);
+        is_sequence = counts_from_one(&ordered);
+    }
+    Ok(Keys { ordered, bytes, others, other_type, is_sequence: is_sequence && others == 0 })
+}
+
+fn counts_from_one<N>(keys: &[Ranked<N>]) -> bool {
+    (1..).zip(keys).all(|(index, it)| matches!(it.key, Key::Number(key) if key == f64::from(index)))
 }

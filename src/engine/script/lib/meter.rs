@@ -1,30 +1,41 @@
 //! Charges scripts for library work and bytes that the VM does not count.
 
-use mlua::Lua;
-
-use crate::engine::script::host::Host;
+use super::call::{Call, Result};
 use crate::limits::SCRIPT_TEXT_BYTES_MAX;
-use crate::sys;
 
-/// Work is charged in batches of this size.
+/// Steps are charged in batches of this size.
 const CHARGED_AT_ONCE: u64 = 4096;
 
-/// Processing one value takes as long as this many VM instructions.
-const INSTRUCTIONS_PER_VALUE: u64 = 16;
+/// This many bytes are charged as one step.
+const BYTES_PER_STEP: usize = 16;
 
-/// This many bytes are as much work as one instruction.
-const BYTES_PER_INSTRUCTION: usize = 16;
+/// The work of setting up a codec, or of one table.
+pub const SETUP_WORK: usize = 12;
+
+/// The costs that depend on the binding, in units of work. Lua adds those of strings and tables.
+pub struct Weights {
+    /// Encoding or decoding one value, not counting its bytes.
+    pub value: usize,
+    /// Whole steps for the same. If this is 0, the bytes cost no steps either.
+    pub value_steps: u64,
+    /// Listing one key, not counting its size.
+    pub key: usize,
+    /// Checking that one key is an array index.
+    pub index: usize,
+    /// Escaping one byte.
+    pub escape: usize,
+}
 
 /// Counts the work of one call.
-pub struct Meter<'a> {
-    lua: &'a Lua,
+pub struct Meter<'a, C> {
+    call: &'a C,
     unpaid: u64,
     text_bytes_max: usize,
 }
 
-impl<'a> Meter<'a> {
-    pub fn new(lua: &'a Lua) -> Self {
-        Self { lua, unpaid: 0, text_bytes_max: text_bytes_max(lua) }
+impl<'a, C: Call> Meter<'a, C> {
+    pub fn new(call: &'a C) -> Self {
+        Self { call, unpaid: 0, text_bytes_max: text_bytes_max(call) }
     }
 
     pub fn is_too_long(&self, bytes: usize) -> bool {
@@ -38,28 +49,22 @@ impl<'a> Meter<'a> {
     }
 
     /// Counts one value of this many bytes.
-    ///
-    /// # Errors
-    ///
-    /// See [`charge`](super::super::charge).
-    pub fn value(&mut self, bytes: usize) -> mlua::Result<()> {
-        // The unpaid remainder is lost if the call fails, so charge part of it to the VM's meter
-        // now.
-        sys::lua::spend(10 + bytes / 4)?;
-        self.unpaid += INSTRUCTIONS_PER_VALUE + (bytes / BYTES_PER_INSTRUCTION) as u64;
+    #[inline(always)]
+    pub fn value(&mut self, bytes: usize) -> Result {
+        self.call.spend(C::WEIGHTS.value + bytes / 4)?;
+        if C::WEIGHTS.value_steps == 0 {
+            return Ok(());
+        }
+        self.unpaid += C::WEIGHTS.value_steps + (bytes / BYTES_PER_STEP) as u64;
         if self.unpaid < CHARGED_AT_ONCE {
             return Ok(());
         }
-        super::super::charge(self.lua, std::mem::take(&mut self.unpaid))
+        self.call.charge(std::mem::take(&mut self.unpaid), 0)
     }
 
     /// Charges the unpaid remainder.
-    ///
-    /// # Errors
-    ///
-    /// See [`charge`](super::super::charge).
-    pub fn finish(self) -> mlua::Result<()> {
-        super::super::charge(self.lua, self.unpaid)
+    pub fn finish(self) -> Result {
+        self.call.charge(self.unpaid, SETUP_WORK)
     }
 }
 
@@ -67,7 +72,6 @@ impl<'a> Meter<'a> {
 pub const TOO_LONG: &str = "Cannot serialise, the result is too long";
 
 /// The length of the longest string that a library may produce.
-pub fn text_bytes_max(lua: &Lua) -> usize {
-    let spare = lua.app_data_ref::<Host>().map_or(usize::MAX, |host| host.spare_memory());
-    SCRIPT_TEXT_BYTES_MAX.min(spare / 2)
+pub fn text_bytes_max(call: &impl Call) -> usize {
+    SCRIPT_TEXT_BYTES_MAX.min(call.spare_memory() / 2)
 }

@@ -1,14 +1,14 @@
 //! `cmsgpack`: MessagePack, compatible with lua-cmsgpack 0.4.
 
-use std::rc::Rc;
-
-use mlua::{IntoLua, Lua, Table, Value, Variadic};
+use mlua::Lua;
 use rmp::Marker;
 use rmp::encode::{self, ByteBuf};
 
-use super::call::{Args, RESULTS_MAX, Wrapper, set};
-use super::keys::{Key, keys};
-use super::meter::Meter;
+use super::call::{
+    Binding, Call, Failure, RESULTS_MAX, Result, Value, ValueOf, bad_argument, fail,
+};
+use super::keys::{Key, Ranked, keys};
+use super::meter::{Meter, SETUP_WORK, TOO_LONG};
 use crate::limits::SCRIPT_NESTING_MAX;
 
 /// Tables nested deeper than this are packed as nil.
@@ -21,50 +21,38 @@ const TOO_MANY_RESULTS: &str = "stack overflow (too many return values at once; 
      use unpack_one or unpack_limit instead.)";
 const TOO_DEEP_ARRAY: &str = "stack overflow (in function mp_decode_to_lua_array)";
 
-/// Why a value cannot be packed.
-enum Failure {
-    TooLong,
-    Lua(mlua::Error),
-}
-
-impl From<mlua::Error> for Failure {
-    fn from(error: mlua::Error) -> Self {
-        Self::Lua(error)
-    }
-}
-
 /// Unwraps the result of a write into memory.
-fn written<T>(result: Result<T, impl std::fmt::Debug>) -> T {
+fn written<T>(result: std::result::Result<T, impl std::fmt::Debug>) -> T {
     result.expect("invariant: a write into memory does not fail")
 }
 
-struct Packer<'a> {
+struct Packer<'a, C> {
+    call: &'a C,
     out: ByteBuf,
     /// The total size of the keys of all open maps.
     held: usize,
-    meter: Meter<'a>,
+    meter: Meter<'a, C>,
 }
 
-impl Packer<'_> {
-    fn value(&mut self, value: &Value, depth: usize) -> Result<(), Failure> {
+impl<C: Call> Packer<'_, C> {
+    fn value(&mut self, value: &ValueOf<C>, depth: usize) -> Result {
         let before = self.out.as_slice().len();
         match value {
             Value::String(text) => {
-                let text = text.as_bytes();
+                let text = C::bytes(text);
                 if self.meter.is_too_long(before + text.len()) {
-                    return Err(Failure::TooLong);
+                    return Err(fail(TOO_LONG));
                 }
                 self.string(&text);
             }
             Value::Boolean(is_true) => written(encode::write_bool(&mut self.out, *is_true)),
-            Value::Integer(number) => self.number(*number as f64),
             Value::Number(number) => self.number(*number),
             Value::Table(table) if depth < NESTING_MAX => return self.table(table, depth + 1),
             _ => written(encode::write_nil(&mut self.out)),
         }
         let length = self.out.as_slice().len();
         self.meter.value(length - before)?;
-        if self.meter.is_too_long(length) { Err(Failure::TooLong) } else { Ok(()) }
+        if self.meter.is_too_long(length) { Err(fail(TOO_LONG)) } else { Ok(()) }
     }
 
     fn string(&mut self, text: &[u8]) {
@@ -75,7 +63,7 @@ impl Packer<'_> {
 
     fn number(&mut self, number: f64) {
         // The integer limits are exactly representable as doubles. The upper one is exclusive.
-        let is_integer = number.trunc() == number && is_i64(number);
+        let is_integer = is_i64(number) && number as i64 as f64 == number;
         if is_integer {
             written(encode::write_sint(&mut self.out, number as i64));
         } else if f64::from(number as f32) == number {
@@ -85,29 +73,29 @@ impl Packer<'_> {
         }
     }
 
-    fn table(&mut self, table: &Table, depth: usize) -> Result<(), Failure> {
-        let found = keys(table)?;
+    #[inline(never)]
+    fn table(&mut self, table: &C::Table, depth: usize) -> Result {
+        let found = keys(self.call, table)?;
+        self.call.charge(0, SETUP_WORK)?;
         self.meter.value(0)?;
-        let is_array = found.others == 0
-            && found.ordered.iter().zip(1..).all(|(key, index)| *key == Key::Number(index as f64));
-        if is_array {
+        if found.is_sequence {
             let length = found.ordered.len();
             drop(found);
             written(encode::write_array_len(&mut self.out, length as u32));
             for index in 1..=length {
-                self.value(&table.raw_get(index)?, depth)?;
+                self.value(&C::get(table, &Key::Number(index as f64))?, depth)?;
             }
             return Ok(());
         }
         self.held += found.bytes;
         if self.meter.holds_too_much(self.held) {
-            return Err(Failure::TooLong);
+            return Err(fail(TOO_LONG));
         }
         let length = found.ordered.len() + found.others;
         written(encode::write_map_len(&mut self.out, length as u32));
-        for key in &found.ordered {
+        for Ranked { key, .. } in &found.ordered {
             self.key(key, depth)?;
-            self.value(&table.raw_get(key)?, depth)?;
+            self.value(&C::get(table, key)?, depth)?;
         }
         if found.others > 0 {
             self.others(table, depth)?;
@@ -116,11 +104,12 @@ impl Packer<'_> {
         Ok(())
     }
 
-    fn key(&mut self, key: &Key, depth: usize) -> Result<(), Failure> {
+    fn key(&mut self, key: &Key<C::Name>, depth: usize) -> Result {
         match key {
             Key::Number(number) => self.value(&Value::Number(*number), depth),
             Key::Boolean(is_true) => self.value(&Value::Boolean(*is_true), depth),
             Key::String(text) => {
+                let text = text.as_ref();
                 self.meter.value(text.len())?;
                 self.string(text);
                 Ok(())
@@ -129,30 +118,29 @@ impl Packer<'_> {
     }
 
     /// Packs the keys that have no natural order, sorted by the packed bytes of key and value.
-    fn others(&mut self, table: &Table, depth: usize) -> Result<(), Failure> {
+    fn others(&mut self, table: &C::Table, depth: usize) -> Result {
         let start = self.out.as_slice().len();
         let mut pairs: Vec<Vec<u8>> = Vec::new();
         let mut failure = None;
-        table.for_each(|key: Value, value: Value| {
-            let is_other = !matches!(
-                key,
-                Value::Integer(_) | Value::Number(_) | Value::Boolean(_) | Value::String(_)
-            );
+        C::for_each(table, |key, value| {
+            let is_other = !matches!(key, Value::Number(_) | Value::Boolean(_) | Value::String(_));
             if is_other && failure.is_none() {
                 let begin = self.out.as_slice().len();
                 let packed = self.value(&key, depth).and_then(|()| self.value(&value, depth));
                 failure = packed.err();
                 pairs.push(self.out.as_slice()[begin..].to_vec());
             }
-            Ok(())
+            Ok(true)
         })?;
         if let Some(failure) = failure {
             return Err(failure);
         }
+        let bytes = self.out.as_slice().len() - start;
+        self.call.charge(0, bytes / 4 + pairs.len() * (10 + 4 * pairs.len().ilog2() as usize))?;
         pairs.sort_unstable();
         let out = self.out.as_mut_vec();
         out.truncate(start);
-        out.extend(pairs.into_iter().flatten());
+        pairs.iter().for_each(|pair| out.extend_from_slice(pair));
         Ok(())
     }
 }
@@ -161,53 +149,20 @@ fn is_i64(number: f64) -> bool {
     (-9_223_372_036_854_775_808.0..9_223_372_036_854_775_808.0).contains(&number)
 }
 
-fn pack(args: &Args<'_>) -> mlua::Result<mlua::String> {
-    let lua = args.lua();
-    if args.count() == 0 {
-        return Err(args.bad_argument(0, "MessagePack pack needs input."));
+fn pack(call: &impl Call) -> Result {
+    if call.count() == 0 {
+        return Err(bad_argument(0, "MessagePack pack needs input."));
     }
-    if 2 * args.count() > STACK_SLOTS {
-        return Err(args.bad_argument(0, "Too many arguments for MessagePack pack."));
+    if 2 * call.count() > STACK_SLOTS {
+        return Err(bad_argument(0, "Too many arguments for MessagePack pack."));
     }
-    let mut packer = Packer { out: ByteBuf::new(), held: 0, meter: Meter::new(lua) };
-    for number in 1..=args.count() {
-        match packer.value(&args.value(number)?, 0) {
-            Ok(()) => {}
-            Err(Failure::TooLong) => return Err(args.fail(super::meter::TOO_LONG)),
-            Err(Failure::Lua(error)) => return Err(error),
-        }
+    let out = ByteBuf::with_capacity(256);
+    let mut packer = Packer { call, out, held: 0, meter: Meter::new(call) };
+    for number in 1..=call.count() {
+        packer.value(&call.value(number)?, 0)?;
     }
     packer.meter.finish()?;
-    lua.create_string(packer.out.as_slice())
-}
-
-/// Why the input cannot be unpacked.
-enum Unreadable {
-    Missing,
-    BadFormat,
-    TooDeep(&'static str),
-    NilKey,
-    NanKey,
-    Lua(mlua::Error),
-}
-
-impl From<mlua::Error> for Unreadable {
-    fn from(error: mlua::Error) -> Self {
-        Self::Lua(error)
-    }
-}
-
-impl Unreadable {
-    fn raise(self, args: &Args<'_>) -> mlua::Error {
-        match self {
-            Self::Missing => args.fail("Missing bytes in input."),
-            Self::BadFormat => args.fail("Bad data format in input."),
-            Self::TooDeep(text) => args.fail(text),
-            Self::NilKey => args.fail_in_vm("table index is nil"),
-            Self::NanKey => args.fail_in_vm("table index is NaN"),
-            Self::Lua(error) => error,
-        }
-    }
+    call.push(Value::String(call.create_string(packer.out.as_slice())?))
 }
 
 /// A scalar value, or the header of an array or map.
@@ -221,47 +176,54 @@ enum Token<'a> {
 }
 
 /// A table that is being filled.
-struct Level {
-    table: Table,
+struct Level<C: Call> {
+    table: C::Draft,
     /// Values of an array, or keys and values of a map, that are still to come.
     missing: u64,
     /// The last index that is set in an array.
-    index: usize,
+    index: u32,
     is_map: bool,
-    key: Option<Value>,
+    key: Option<ValueOf<C>>,
 }
 
-struct Reader<'a> {
-    lua: &'a Lua,
+struct Reader<'a, C: Call> {
+    call: &'a C,
+    builder: C::Builder,
     rest: &'a [u8],
-    meter: Meter<'a>,
+    meter: Meter<'a, C>,
 }
 
-impl<'a> Reader<'a> {
-    fn take(&mut self, count: usize) -> Result<&'a [u8], Unreadable> {
-        let (taken, rest) = self.rest.split_at_checked(count).ok_or(Unreadable::Missing)?;
+impl<'a, C: Call> Reader<'a, C> {
+    #[inline(always)]
+    fn take(&mut self, count: usize) -> Result<&'a [u8]> {
+        let (taken, rest) =
+            self.rest.split_at_checked(count).ok_or_else(|| fail("Missing bytes in input."))?;
         self.rest = rest;
         Ok(taken)
     }
 
-    fn unsigned(&mut self, bytes: usize) -> Result<u64, Unreadable> {
+    #[inline(always)]
+    fn unsigned(&mut self, bytes: usize) -> Result<u64> {
         let taken = self.take(bytes)?;
         Ok(taken.iter().fold(0, |number, byte| number << 8 | u64::from(*byte)))
     }
 
-    fn integer(&mut self, bytes: u32) -> Result<Token<'a>, Unreadable> {
+    #[inline(always)]
+    fn integer(&mut self, bytes: u32) -> Result<Token<'a>> {
         let unused = 64 - 8 * bytes;
         let number = self.unsigned(bytes as usize)?;
         Ok(Token::Number(((number << unused) as i64 >> unused) as f64))
     }
 
-    fn string(&mut self, length_bytes: usize) -> Result<Token<'a>, Unreadable> {
+    #[inline(always)]
+    fn string(&mut self, length_bytes: usize) -> Result<Token<'a>> {
         // A truncated string yields no partial value, and the same error as any other truncation.
         let length = self.unsigned(length_bytes)? as usize;
         self.take(length).map(Token::String)
     }
 
-    fn token(&mut self) -> Result<Token<'a>, Unreadable> {
+    #[inline(always)]
+    fn token(&mut self) -> Result<Token<'a>> {
         let marker = Marker::from_u8(self.unsigned(1)? as u8);
         match marker {
             Marker::FixPos(number) => Ok(Token::Number(f64::from(number))),
@@ -293,13 +255,13 @@ impl<'a> Reader<'a> {
             Marker::Map16 => self.unsigned(2).map(|length| Token::Map(length as u32)),
             Marker::Map32 => self.unsigned(4).map(|length| Token::Map(length as u32)),
             // The library does not support binary data, extensions or reserved markers.
-            _ => Err(Unreadable::BadFormat),
+            _ => Err(fail("Bad data format in input.")),
         }
     }
 
     /// Reads one value, including everything nested in it.
-    fn value(&mut self) -> Result<Value, Unreadable> {
-        let mut levels: Vec<Level> = Vec::new();
+    fn value(&mut self) -> Result<ValueOf<C>> {
+        let mut levels: Vec<Level<C>> = Vec::new();
         loop {
             let token = self.token()?;
             self.meter.value(0)?;
@@ -307,108 +269,86 @@ impl<'a> Reader<'a> {
                 Token::Nil => Value::Nil,
                 Token::Boolean(is_true) => Value::Boolean(is_true),
                 Token::Number(number) => Value::Number(number),
-                Token::String(text) => Value::String(self.lua.create_string(text)?),
-                Token::Array(length) => {
-                    levels.push(self.level(levels.len(), u64::from(length), false)?);
-                    Value::Nil
-                }
-                Token::Map(length) => {
-                    levels.push(self.level(levels.len(), 2 * u64::from(length), true)?);
-                    Value::Nil
+                Token::String(text) => Value::String(self.call.create_string(text)?),
+                Token::Array(length) | Token::Map(length) => {
+                    let level = self.level(levels.len(), length, matches!(token, Token::Map(_)))?;
+                    if length > 0 {
+                        levels.push(level);
+                        continue;
+                    }
+                    Value::Table(C::finish(&mut self.builder, level.table)?)
                 }
             };
-            let mut is_opened = matches!(token, Token::Array(_) | Token::Map(_));
             // Close the completed tables, adding each to its parent.
             loop {
-                if !is_opened {
-                    let Some(level) = levels.last_mut() else { return Ok(value) };
-                    level.add(value)?;
-                }
+                let Some(level) = levels.last_mut() else { return Ok(value) };
+                level.add(&mut self.builder, value)?;
                 let Some(full) = levels.pop_if(|level| level.missing == 0) else { break };
-                value = Value::Table(full.table);
-                is_opened = false;
+                value = Value::Table(C::finish(&mut self.builder, full.table)?);
             }
         }
     }
 
-    fn level(&mut self, depth: usize, missing: u64, is_map: bool) -> Result<Level, Unreadable> {
+    #[inline]
+    fn level(&mut self, depth: usize, length: u32, is_map: bool) -> Result<Level<C>> {
         if depth >= SCRIPT_NESTING_MAX {
-            return Err(Unreadable::TooDeep(if is_map {
-                TOO_MANY_RESULTS
-            } else {
-                TOO_DEEP_ARRAY
-            }));
+            return Err(fail(if is_map { TOO_MANY_RESULTS } else { TOO_DEEP_ARRAY }));
         }
-        Ok(Level { table: self.lua.create_table()?, missing, index: 0, is_map, key: None })
+        let table = C::begin(&mut self.builder, None)?;
+        let missing = u64::from(length) << u8::from(is_map);
+        Ok(Level { table, missing, index: 0, is_map, key: None })
     }
 }
 
-impl Level {
-    fn add(&mut self, value: Value) -> Result<(), Unreadable> {
+impl<C: Call> Level<C> {
+    #[inline(always)]
+    fn add(&mut self, builder: &mut C::Builder, value: ValueOf<C>) -> Result {
         self.missing -= 1;
         if !self.is_map {
             self.index += 1;
-            self.table.raw_set(self.index, value)?;
-            return Ok(());
+            return C::set(builder, &mut self.table, Value::Number(self.index.into()), value);
         }
-        let Some(key) = self.key.take() else {
-            self.key = Some(value);
-            return Ok(());
-        };
-        match key {
-            Value::Nil => return Err(Unreadable::NilKey),
-            Value::Number(number) if number.is_nan() => return Err(Unreadable::NanKey),
-            key => self.table.raw_set(key, value)?,
-        }
-        Ok(())
-    }
-}
-
-/// A result of unpacking.
-enum Unpacked {
-    /// Where the next value begins.
-    Next(f64),
-    /// An index into the table of all results, so that they share one handle.
-    Value { results: Rc<Table>, index: usize },
-}
-
-impl IntoLua for Unpacked {
-    fn into_lua(self, _: &Lua) -> mlua::Result<Value> {
-        match self {
-            Self::Next(offset) => Ok(Value::Number(offset)),
-            Self::Value { results, index } => results.raw_get(index),
+        match self.key.take() {
+            None => {
+                self.key = Some(value);
+                Ok(())
+            }
+            Some(Value::Nil) => Err(Failure::Bare("table index is nil").into()),
+            Some(Value::Number(key)) if key.is_nan() => {
+                Err(Failure::Bare("table index is NaN").into())
+            }
+            Some(key) => C::set(builder, &mut self.table, key, value),
         }
     }
 }
 
-fn unpack(args: &Args<'_>, limit: i64, offset: i64) -> mlua::Result<Variadic<Unpacked>> {
-    let lua = args.lua();
-    let input = args.string(1)?;
-    let input = input.as_bytes();
+fn unpack<C: Call>(call: &C, limit: i64, offset: i64) -> Result {
+    let input = call.string(1)?;
+    let input = C::bytes(&input);
     let (limit, offset) = (limit as i32, offset as i32);
     let takes_all = limit == 0 && offset == 0;
     if limit < 0 || offset < 0 {
         let length = input.len();
-        return Err(args.fail(format!(
+        return Err(fail(format!(
             "Invalid request to unpack with offset of {offset} and limit of {length}."
         )));
     }
     let Some(rest) = input.get(offset as usize..) else {
-        return Err(
-            args.fail(format!("Start offset {offset} greater than input length {}.", input.len()))
-        );
+        return Err(fail(format!(
+            "Start offset {offset} greater than input length {}.",
+            input.len()
+        )));
     };
     let limit = if takes_all { usize::MAX } else { limit as usize };
-    let mut reader = Reader { lua, rest, meter: Meter::new(lua) };
-    let results = Rc::new(lua.create_table()?);
+    let mut reader = Reader { call, builder: call.builder(), rest, meter: Meter::new(call) };
+    call.expect_many_results()?;
     let mut count = 0;
     while !reader.rest.is_empty() && count < limit {
         if count >= RESULTS_MAX {
-            return Err(args.fail(TOO_MANY_RESULTS));
+            return Err(fail(TOO_MANY_RESULTS));
         }
-        let value = reader.value().map_err(|unreadable| unreadable.raise(args))?;
+        call.push(reader.value()?)?;
         count += 1;
-        results.raw_set(count, value)?;
     }
     let next = match reader.rest.len() {
         _ if takes_all => None,
@@ -416,24 +356,22 @@ fn unpack(args: &Args<'_>, limit: i64, offset: i64) -> mlua::Result<Variadic<Unp
         left => Some((input.len() - left) as f64),
     };
     reader.meter.finish()?;
-    let next = next.map(Unpacked::Next);
-    let values = (1..=count).map(|index| Unpacked::Value { results: results.clone(), index });
-    Ok(next.into_iter().chain(values).collect())
+    next.map_or(Ok(()), |next| call.push_first(next))
 }
 
 /// Sets the global `cmsgpack`.
-pub fn open(lua: &Lua, wrapper: &Wrapper) -> mlua::Result<()> {
+pub fn open<B: Binding>(lua: &Lua, binding: &B) -> mlua::Result<()> {
     let library = lua.create_table()?;
     library.raw_set("_NAME", "cmsgpack")?;
     library.raw_set("_VERSION", "lua-cmsgpack 0.4.0")?;
     library.raw_set("_COPYRIGHT", "Copyright (C) 2012, Salvatore Sanfilippo")?;
     library.raw_set("_DESCRIPTION", "MessagePack C implementation for Lua")?;
-    wrapper.set(lua, &library, "pack", pack)?;
-    set(lua, &library, "unpack", |args| unpack(args, 0, 0))?;
-    set(lua, &library, "unpack_one", |args| unpack(args, 1, args.integer_or(2, 0)?))?;
-    set(lua, &library, "unpack_limit", |args| {
-        let limit = args.integer(2)?;
-        unpack(args, limit, args.integer_or(3, 0)?)
+    binding.set_variadic(lua, &library, "pack", |call| pack(call))?;
+    B::set_multi(lua, &library, "unpack", |call| unpack(call, 0, 0))?;
+    B::set_multi(lua, &library, "unpack_one", |call| unpack(call, 1, call.integer_or(2, 0)?))?;
+    B::set_multi(lua, &library, "unpack_limit", |call| {
+        let limit = call.integer(2)?;
+        unpack(call, limit, call.integer_or(3, 0)?)
     })?;
     lua.globals().raw_set("cmsgpack", library)
 }

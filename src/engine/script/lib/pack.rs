@@ -1,8 +1,8 @@
 //! `struct`: packs numbers and strings into C structure layouts, and unpacks them.
 
-use mlua::{IntoLua, Lua, Value, Variadic};
+use mlua::Lua;
 
-use super::call::{Args, RESULTS_MAX, Wrapper, set};
+use super::call::{Binding, Call, RESULTS_MAX, Result, Value, bad_argument, fail};
 use super::convert;
 use crate::sys;
 
@@ -32,7 +32,8 @@ impl<'a> Format<'a> {
         Self { rest: &text[..end], is_big_endian: cfg!(target_endian = "big"), alignment: 1 }
     }
 
-    fn next(&mut self, args: &Args<'_>) -> mlua::Result<Option<Item>> {
+    #[inline(always)]
+    fn next(&mut self) -> Result<Option<Item>> {
         let Some((&option, rest)) = self.rest.split_first() else { return Ok(None) };
         self.rest = rest;
         let size = match option {
@@ -40,23 +41,25 @@ impl<'a> Format<'a> {
             b'h' | b'H' => 2,
             b'f' => 4,
             b'l' | b'L' | b'T' | b'd' => 8,
-            b'c' => self.number(args, 1)?,
-            b'i' | b'I' => self.integer_size(args)?,
+            b'c' => self.number(1)?,
+            b'i' | b'I' => self.integer_size()?,
             _ => 0,
         };
         Ok(Some(Item { option, size: size as u64 }))
     }
 
-    fn integer_size(&mut self, args: &Args<'_>) -> mlua::Result<i32> {
-        let size = self.number(args, 4)?;
+    #[inline(always)]
+    fn integer_size(&mut self) -> Result<i32> {
+        let size = self.number(4)?;
         if size > INTEGER_BYTES_MAX {
             let text = format!("integral size {size} is larger than limit of {INTEGER_BYTES_MAX}");
-            return Err(args.fail(text));
+            return Err(fail(text));
         }
         Ok(size)
     }
 
-    fn number(&mut self, args: &Args<'_>, default: i32) -> mlua::Result<i32> {
+    #[inline(always)]
+    fn number(&mut self, default: i32) -> Result<i32> {
         let digits = self.rest.iter().take_while(|byte| byte.is_ascii_digit()).count();
         if digits == 0 {
             return Ok(default);
@@ -66,12 +69,12 @@ impl<'a> Format<'a> {
         let number = digits.iter().try_fold(0i32, |number, digit| {
             number.checked_mul(10)?.checked_add(i32::from(digit - b'0'))
         });
-        number.ok_or_else(|| args.fail("integral size overflow"))
+        number.ok_or_else(|| fail("integral size overflow"))
     }
 
     /// The padding needed before `item` at this position.
     fn padding(&self, item: &Item, position: u64) -> u64 {
-        if item.size == 0 || item.option == b'c' {
+        if self.alignment == 1 || item.size == 0 || item.option == b'c' {
             return 0;
         }
         let size = item.size.min(self.alignment);
@@ -80,78 +83,81 @@ impl<'a> Format<'a> {
     }
 
     /// Applies an option that produces no value but affects the following ones.
-    fn control(&mut self, args: &Args<'_>, option: u8) -> mlua::Result<()> {
+    fn control(&mut self, option: u8) -> Result {
         match option {
             b' ' => {}
             b'>' => self.is_big_endian = true,
             b'<' => self.is_big_endian = false,
             b'!' => {
-                let alignment = self.number(args, ALIGNMENT_DEFAULT)?;
+                let alignment = self.number(ALIGNMENT_DEFAULT)?;
                 if alignment <= 0 || alignment & (alignment - 1) != 0 {
-                    return Err(args.fail(format!("alignment {alignment} is not a power of 2")));
+                    return Err(fail(format!("alignment {alignment} is not a power of 2")));
                 }
                 self.alignment = alignment as u64;
             }
             _ => {
                 let text = [b"invalid format option '", [option].as_slice(), b"'"].concat();
-                return Err(args.bad_argument_bytes(1, &text));
+                return Err(bad_argument(1, text));
             }
         }
         Ok(())
     }
 }
 
-fn pack(args: &Args<'_>) -> mlua::Result<mlua::String> {
-    let format = args.string(1)?;
-    let format = format.as_bytes();
+fn pack<C: Call>(call: &C) -> Result {
+    let format = call.string(1)?;
+    let format = C::bytes(&format);
     let mut format = Format::new(&format);
-    let mut out = Vec::new();
+    let mut out = Vec::with_capacity(64);
     let mut number = 2;
-    while let Some(item) = format.next(args)? {
+    while let Some(item) = format.next()? {
         let padding = format.padding(&item, out.len() as u64);
-        out.resize(out.len() + padding as usize, 0);
+        if padding > 0 {
+            out.resize(out.len() + padding as usize, 0);
+        }
         match item.option {
             b'x' => out.push(0),
             b'b' | b'B' | b'h' | b'H' | b'l' | b'L' | b'T' | b'i' | b'I' => {
-                let value = integer_bits(present(args, number)?);
+                let value = integer_bits(present(call, number)?);
                 number += 1;
                 push_integer(&mut out, value, item.size as usize, format.is_big_endian);
             }
             b'f' => {
-                let bytes = (present(args, number)? as f32).to_le_bytes();
+                let bits = (present(call, number)? as f32).to_bits();
                 number += 1;
-                push_float(&mut out, &bytes, format.is_big_endian);
+                push_integer(&mut out, bits.into(), 4, format.is_big_endian);
             }
             b'd' => {
-                let bytes = present(args, number)?.to_le_bytes();
+                let bits = present(call, number)?.to_bits();
                 number += 1;
-                push_float(&mut out, &bytes, format.is_big_endian);
+                push_integer(&mut out, bits, 8, format.is_big_endian);
             }
             b's' | b'c' => {
-                let text = present_string(args, number)?;
+                let text = present_string(call, number)?;
                 number += 1;
-                push_string(args, &mut out, &text.as_bytes(), &item, number)?;
+                push_string(call, &mut out, &C::bytes(&text), &item, number)?;
             }
-            option => format.control(args, option)?,
+            option => format.control(option)?,
         }
     }
-    super::super::charge(args.lua(), number as u64 + (out.len() / 16) as u64)?;
-    args.lua().create_string(out)
+    call.charge(number as u64 + (out.len() / 16) as u64, 6 * number)?;
+    call.push(Value::String(call.create_string(&out)?))
 }
 
 /// An argument beyond the last one counts as nil.
-fn present(args: &Args<'_>, number: usize) -> mlua::Result<f64> {
-    if number <= args.count() {
-        return args.number(number);
+#[inline(always)]
+fn present(call: &impl Call, number: usize) -> Result<f64> {
+    if number <= call.count() {
+        return call.number(number);
     }
-    Err(args.bad_argument(number, "number expected, got nil"))
+    Err(bad_argument(number, "number expected, got nil"))
 }
 
-fn present_string(args: &Args<'_>, number: usize) -> mlua::Result<mlua::String> {
-    if number <= args.count() {
-        return args.string(number);
+fn present_string<C: Call>(call: &C, number: usize) -> Result<C::String> {
+    if number <= call.count() {
+        return call.string(number);
     }
-    Err(args.bad_argument(number, "string expected, got nil"))
+    Err(bad_argument(number, "string expected, got nil"))
 }
 
 /// Converts a double to a 64-bit integer like C on x86-64, by truncation. An out-of-range number
@@ -165,6 +171,12 @@ fn integer_bits(number: f64) -> u64 {
 }
 
 fn push_integer(out: &mut Vec<u8>, value: u64, size: usize, is_big_endian: bool) {
+    if (1..=8).contains(&size) {
+        // A copy of a fixed size needs no call.
+        let value = if is_big_endian { value.swap_bytes() >> (64 - 8 * size) } else { value };
+        out.extend_from_slice(&value.to_le_bytes());
+        return out.truncate(out.len() - (8 - size));
+    }
     let mut bytes = [0; INTEGER_BYTES_MAX as usize];
     bytes[..8].copy_from_slice(&value.to_le_bytes());
     let bytes = &mut bytes[..size];
@@ -174,28 +186,20 @@ fn push_integer(out: &mut Vec<u8>, value: u64, size: usize, is_big_endian: bool)
     out.extend_from_slice(bytes);
 }
 
-fn push_float(out: &mut Vec<u8>, little_endian: &[u8], is_big_endian: bool) {
-    if is_big_endian {
-        out.extend(little_endian.iter().rev());
-    } else {
-        out.extend_from_slice(little_endian);
-    }
-}
-
 /// `next` is the number of the argument after the string.
 fn push_string(
-    args: &Args<'_>,
+    call: &impl Call,
     out: &mut Vec<u8>,
     text: &[u8],
     item: &Item,
     next: usize,
-) -> mlua::Result<()> {
+) -> Result {
     let size = if item.size == 0 { text.len() } else { item.size as usize };
     let Some(bytes) = text.get(..size) else {
-        return Err(args.bad_argument(next, "string too short"));
+        return Err(bad_argument(next, "string too short"));
     };
-    if out.len() + size > super::meter::text_bytes_max(args.lua()) {
-        return Err(args.bad_argument(1, "format result too large"));
+    if out.len() + size > super::meter::text_bytes_max(call) {
+        return Err(bad_argument(1, "format result too large"));
     }
     sys::lua::count(size / 8);
     out.extend_from_slice(bytes);
@@ -206,100 +210,119 @@ fn push_string(
 }
 
 /// A value read from bytes.
-enum Unpacked {
+enum Unpacked<'a> {
     Number(f64),
-    String(Vec<u8>),
+    String(&'a [u8]),
 }
 
-impl IntoLua for Unpacked {
-    fn into_lua(self, lua: &Lua) -> mlua::Result<Value> {
-        match self {
-            Self::Number(number) => Ok(Value::Number(number)),
-            Self::String(text) => lua.create_string(text).map(Value::String),
+/// The results of `unpack`. The last one is held back, because `c0` takes it as its size.
+struct Results<'a, C> {
+    call: &'a C,
+    last: Option<Unpacked<'a>>,
+    count: usize,
+}
+
+impl<'a, C: Call> Results<'a, C> {
+    #[inline(always)]
+    fn push(&mut self, value: Unpacked<'a>) -> Result {
+        self.flush()?;
+        self.last = Some(value);
+        self.count += 1;
+        Ok(())
+    }
+
+    #[inline(always)]
+    fn flush(&mut self) -> Result {
+        match self.last.take() {
+            Some(Unpacked::Number(number)) => self.call.push(Value::Number(number)),
+            Some(Unpacked::String(text)) => self.call.push_bytes(text),
+            None => Ok(()),
         }
     }
+
+    fn pop_size(&mut self) -> Result<u64> {
+        let size = match self.last.take() {
+            Some(Unpacked::Number(number)) => Some(number),
+            Some(Unpacked::String(text)) => {
+                self.call.parse_number(self.call.create_string(text)?)?
+            }
+            None => None,
+        };
+        let size = size.ok_or_else(|| fail("format 'c0' needs a previous size"))?;
+        self.count -= 1;
+        Ok(integer_bits(size))
+    }
 }
 
-fn unpack(args: &Args<'_>) -> mlua::Result<Variadic<Unpacked>> {
-    let format = args.string(1)?;
-    let format = format.as_bytes();
+fn unpack<C: Call>(call: &C) -> Result {
+    let format = call.string(1)?;
+    let format = C::bytes(&format);
     let mut format = Format::new(&format);
-    let data = args.string(2)?;
-    let data = data.as_bytes();
-    let offset = args.integer_or(3, 1)? as u64;
+    let data = call.string(2)?;
+    let data = C::bytes(&data);
+    let offset = call.integer_or(3, 1)? as u64;
     if offset == 0 {
-        return Err(args.bad_argument(3, "offset must be 1 or greater"));
+        return Err(bad_argument(3, "offset must be 1 or greater"));
     }
     let mut position = offset - 1;
-    let mut results: Vec<Unpacked> = Vec::new();
-    while let Some(item) = format.next(args)? {
+    let mut results = Results { call, last: None, count: 0 };
+    while let Some(item) = format.next()? {
         position = position.wrapping_add(format.padding(&item, position));
-        let from = window(args, &data, position, item.size)?;
-        if results.len() >= RESULTS_MAX {
-            return Err(args.fail("stack overflow (too many results)"));
+        let from = window(&data, position, item.size)?;
+        if results.count >= RESULTS_MAX {
+            return Err(fail("stack overflow (too many results)"));
         }
         let bytes = &from[..item.size as usize];
         let mut taken = item.size;
         match item.option {
             b'x' => {}
             b'b' | b'h' | b'l' | b'i' => {
-                results.push(Unpacked::Number(signed(bytes, format.is_big_endian)));
+                results.push(Unpacked::Number(signed(bytes, format.is_big_endian)))?;
             }
             b'B' | b'H' | b'L' | b'T' | b'I' => {
-                results.push(Unpacked::Number(unsigned(bytes, format.is_big_endian) as f64));
+                results.push(Unpacked::Number(unsigned(bytes, format.is_big_endian) as f64))?;
             }
             b'f' => {
                 let bits = unsigned(bytes, format.is_big_endian) as u32;
-                results.push(Unpacked::Number(f64::from(f32::from_bits(bits))));
+                results.push(Unpacked::Number(f64::from(f32::from_bits(bits))))?;
             }
             b'd' => {
                 let bits = unsigned(bytes, format.is_big_endian);
-                results.push(Unpacked::Number(f64::from_bits(bits)));
+                results.push(Unpacked::Number(f64::from_bits(bits)))?;
             }
             b'c' => {
                 if taken == 0 {
-                    taken = previous_size(args, results.pop())?;
+                    taken = results.pop_size()?;
                 }
-                let text = &window(args, &data, position, taken)?[..taken as usize];
-                results.push(Unpacked::String(text.to_vec()));
+                let text = &window(&data, position, taken)?[..taken as usize];
+                results.push(Unpacked::String(text))?;
             }
             b's' => {
-                let Some(end) = from.iter().position(|&byte| byte == 0) else {
+                let Some(end) = memchr::memchr(0, from) else {
                     sys::lua::count(from.len() / 4);
-                    return Err(args.fail("unfinished string in data"));
+                    return Err(fail("unfinished string in data"));
                 };
-                results.push(Unpacked::String(from[..end].to_vec()));
+                results.push(Unpacked::String(&from[..end]))?;
                 taken = end as u64 + 1;
             }
-            option => format.control(args, option)?,
+            option => format.control(option)?,
         }
         sys::lua::count(taken as usize / 4);
         position = position.wrapping_add(taken);
     }
-    super::super::charge(args.lua(), results.len() as u64)?;
-    results.push(Unpacked::Number(position.wrapping_add(1) as i64 as f64));
-    Ok(Variadic::from(results))
+    call.charge(results.count as u64, 2 * results.count)?;
+    results.flush()?;
+    call.push(Value::Number(position.wrapping_add(1) as i64 as f64))
 }
 
 /// The data starting at `position`, which must be at least `size` bytes long.
-fn window<'a>(args: &Args<'_>, data: &'a [u8], position: u64, size: u64) -> mlua::Result<&'a [u8]> {
+#[inline(always)]
+fn window(data: &[u8], position: u64, size: u64) -> Result<&[u8]> {
     let length = data.len() as u64;
     if size > length || position > length - size {
-        return Err(args.bad_argument(2, "data string too short"));
+        return Err(bad_argument(2, "data string too short"));
     }
     Ok(&data[position as usize..])
-}
-
-fn previous_size(args: &Args<'_>, previous: Option<Unpacked>) -> mlua::Result<u64> {
-    let size = match previous {
-        Some(Unpacked::Number(number)) => Some(number),
-        Some(Unpacked::String(text)) => {
-            let text = Value::String(args.lua().create_string(text)?);
-            convert::to_number(args.lua(), &text)?
-        }
-        None => None,
-    };
-    size.map(integer_bits).ok_or_else(|| args.fail("format 'c0' needs a previous size"))
 }
 
 /// Only the lowest 8 bytes are used.
@@ -318,31 +341,31 @@ fn signed(bytes: &[u8], is_big_endian: bool) -> f64 {
     number as i64 as f64
 }
 
-fn size(args: &Args<'_>) -> mlua::Result<f64> {
-    let format = args.string(1)?;
-    let format = format.as_bytes();
+fn size<C: Call>(call: &C) -> Result {
+    let format = call.string(1)?;
+    let format = C::bytes(&format);
     let mut format = Format::new(&format);
     let mut total = 0u64;
-    while let Some(item) = format.next(args)? {
+    while let Some(item) = format.next()? {
         total += format.padding(&item, total);
         match item.option {
-            b's' => return Err(args.bad_argument(1, "option 's' has no fixed size")),
+            b's' => return Err(bad_argument(1, "option 's' has no fixed size")),
             b'c' if item.size == 0 => {
-                return Err(args.bad_argument(1, "option 'c0' has no fixed size"));
+                return Err(bad_argument(1, "option 'c0' has no fixed size"));
             }
-            option if !option.is_ascii_alphanumeric() => format.control(args, option)?,
+            option if !option.is_ascii_alphanumeric() => format.control(option)?,
             _ => {}
         }
         total += item.size;
     }
-    Ok(total as f64)
+    call.push(Value::Number(total as f64))
 }
 
 /// Sets the global `struct`.
-pub fn open(lua: &Lua, wrapper: &Wrapper) -> mlua::Result<()> {
+pub fn open<B: Binding>(lua: &Lua, binding: &B) -> mlua::Result<()> {
     let library = lua.create_table()?;
-    wrapper.set(lua, &library, "pack", pack)?;
-    set(lua, &library, "unpack", unpack)?;
-    set(lua, &library, "size", size)?;
+    binding.set_variadic(lua, &library, "pack", |call| pack(call))?;
+    B::set_multi(lua, &library, "unpack", |call| unpack(call))?;
+    B::set(lua, &library, "size", |call| size(call))?;
     lua.globals().raw_set("struct", library)
 }

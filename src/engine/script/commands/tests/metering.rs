@@ -67,6 +67,26 @@ fn hidden_work_is_charged_from_level_4() {
 }
 
 #[test]
+fn libraries_are_charged_less_from_level_5_and_still_stop() {
+    let decodes = "for i = 1, 2000 do cjson.decode('[1,2,3,4,5,6,7,8]') end return 1";
+    assert!(eval(&mut engine_with(Level::FOURTH_RELEASE, 250_000), decodes).starts_with(STOPPED));
+    let mut engine = engine_with(Level::HIGHEST, 250_000);
+    check_script(&mut engine, decodes, ":1\r\n");
+    let scripts = [
+        "for i = 1, 60 do t = {t, t} end pcall(cjson.encode, t)",
+        "for i = 1, 15 do t = {t, t, t, t} end pcall(cmsgpack.pack, t)",
+        // The keys of this map all collide.
+        "for i = 1, 3000 do t[i] = struct.pack('>BdB', 203, 2^52 + i * 2^32 - i, 1) end
+         pcall(cmsgpack.unpack, struct.pack('>BH', 222, #t) .. table.concat(t))",
+        "local s = (' '):rep(9999) .. 1 for i = 1, 999 do t[i] = s end pcall(bit.bor, unpack(t))",
+    ];
+    for script in scripts {
+        let reply = eval(&mut engine, &format!("local t = {{}} {script}"));
+        assert!(reply.starts_with(STOPPED), "{script}: {reply:.100}");
+    }
+}
+
+#[test]
 fn a_long_script_pays_for_cache_misses() {
     let walk = |stride: u32| {
         let script = format!(

@@ -1,14 +1,15 @@
 //! Decodes JSON into Lua values.
 
-use std::borrow::Cow;
 use std::sync::atomic::Ordering::Relaxed;
 
-use mlua::{Lua, Table, Value};
-
-use super::super::call::Args;
+use super::super::call::{Call, Error, Result, Value, ValueOf, fail};
 use super::super::meter::Meter;
-use super::{ArrayMetatable, Settings};
+use super::Settings;
 use crate::limits::SCRIPT_NESTING_MAX;
+
+/// Rounding a number with more digits than this may need arbitrary precision.
+const SHORT_NUMBER_DIGITS: usize = 19;
+const LONG_NUMBER_WORK: usize = 2000;
 
 enum Token<'a> {
     ObjectBegin,
@@ -21,7 +22,8 @@ enum Token<'a> {
     Null,
     Boolean(bool),
     Number(f64),
-    String(Cow<'a, [u8]>),
+    /// `None` if it has escape sequences, and is in [`Decoder::unescaped`].
+    String(Option<&'a [u8]>),
     Invalid(&'static str),
 }
 
@@ -45,184 +47,180 @@ impl Token<'_> {
 }
 
 /// A table that is being filled.
-enum Level {
-    /// An array, and the index of its next value.
-    Array(Table, usize),
-    /// An object, and the key of its next value.
-    Object(Table, mlua::String),
+struct Level<C: Call> {
+    table: C::Draft,
+    /// The key of the next value: a number in an array, and a string in an object.
+    key: ValueOf<C>,
 }
 
-struct Decoder<'a> {
-    args: &'a Args<'a>,
-    lua: &'a Lua,
+struct Decoder<'a, C: Call> {
+    call: &'a C,
     text: &'a [u8],
     position: usize,
     /// The position of the last token, or of the error within it.
     token_position: usize,
     takes_invalid_numbers: bool,
     depth_max: usize,
-    array_metatable: Option<Table>,
-    levels: Vec<Level>,
-    meter: Meter<'a>,
+    array_metatable: Option<C::Table>,
+    builder: C::Builder,
+    unescaped: Vec<u8>,
+    meter: Meter<'a, C>,
 }
 
-pub fn decode(args: &Args<'_>, settings: &Settings, text: &[u8]) -> mlua::Result<Value> {
+pub fn decode<C: Call>(call: &C, settings: &Settings, text: &C::String) -> Result {
+    let text = &*C::bytes(text);
     if let [0, _, ..] | [_, 0, ..] = text {
-        return Err(args.fail("JSON parser does not support UTF-16 or UTF-32"));
+        return Err(fail("JSON parser does not support UTF-16 or UTF-32"));
     }
-    crate::sys::lua::spend(text.len() / 2)?;
-    let lua = args.lua();
+    call.spend(text.len() / 2)?;
     let array_metatable = match settings.decode_array_with_array_mt.load(Relaxed) {
-        true => lua.app_data_ref::<ArrayMetatable>().map(|shared| shared.0.clone()),
+        true => call.array_metatable()?,
         false => None,
     };
     let mut decoder = Decoder {
-        args,
-        lua,
+        call,
         text,
         position: 0,
         token_position: 0,
         takes_invalid_numbers: settings.decode_invalid_numbers.load(Relaxed),
         depth_max: (settings.decode_max_depth.load(Relaxed) as usize).min(SCRIPT_NESTING_MAX),
         array_metatable,
-        levels: Vec::new(),
-        meter: Meter::new(lua),
+        builder: call.builder(),
+        unescaped: Vec::new(),
+        meter: Meter::new(call),
     };
     let value = decoder.document()?;
     decoder.meter.finish()?;
-    Ok(value)
+    call.push(value)
 }
 
-impl<'a> Decoder<'a> {
-    fn document(&mut self) -> mlua::Result<Value> {
-        let mut token = self.token();
+impl<'a, C: Call> Decoder<'a, C> {
+    fn document(&mut self) -> Result<ValueOf<C>> {
+        let mut levels = Vec::new();
         loop {
-            let Some(mut value) = self.value(token)? else {
-                // The first value of a new level.
-                token = self.token();
-                continue;
-            };
+            let Some(mut value) = self.value(&mut levels)? else { continue };
             // Adds the value to its level, and closes the levels that end with it.
             loop {
-                match self.levels.pop() {
-                    None => return self.end(value),
-                    Some(level) => match self.add(level, value)? {
-                        Some(closed) => value = closed,
-                        None => break,
-                    },
-                }
+                let Some(level) = levels.last_mut() else {
+                    return self.expect(0, "the end").map(|()| value);
+                };
+                let is_last = self.add(level, value)?;
+                let Some(closed) = levels.pop_if(|_| is_last) else { break };
+                value = Value::Table(C::finish(&mut self.builder, closed.table)?);
             }
-            token = self.token();
         }
     }
 
-    fn end(&mut self, value: Value) -> mlua::Result<Value> {
-        match self.token() {
-            Token::End => Ok(value),
-            token => Err(self.unexpected("the end", &token)),
-        }
-    }
-
-    /// The value of a token, or `None` if it opens a non-empty array or object.
-    fn value(&mut self, token: Token<'a>) -> mlua::Result<Option<Value>> {
-        let value = match token {
-            Token::Null => Value::NULL,
+    /// Parses a value. Returns `None` if it opens a non-empty array or object.
+    #[inline(always)]
+    fn value(&mut self, levels: &mut Vec<Level<C>>) -> Result<Option<ValueOf<C>>> {
+        let value = match self.token() {
+            Token::Null => Value::Null,
             Token::Boolean(is_true) => Value::Boolean(is_true),
-            Token::Number(number) => Value::Number(number),
-            Token::String(text) => {
-                self.meter.value(text.len())?;
-                Value::String(self.lua.create_string(&text)?)
+            Token::Number(number) => {
+                if self.position - self.token_position > SHORT_NUMBER_DIGITS + 1 {
+                    self.call.charge(0, LONG_NUMBER_WORK)?;
+                }
+                Value::Number(number)
             }
-            Token::ArrayBegin => return self.array(),
-            Token::ObjectBegin => return self.object(),
+            Token::String(text) => {
+                let text = text.unwrap_or(&self.unescaped);
+                self.meter.value(text.len())?;
+                Value::String(self.call.create_string(text)?)
+            }
+            Token::ArrayBegin => return self.descend(levels, true),
+            Token::ObjectBegin => return self.descend(levels, false),
             token => return Err(self.unexpected("value", &token)),
         };
         self.meter.value(0)?;
         Ok(Some(value))
     }
 
-    fn descend(&mut self) -> mlua::Result<Table> {
-        let depth = self.levels.len() + 1;
+    /// Opens an array or object, and returns it if it is empty.
+    fn descend(
+        &mut self,
+        levels: &mut Vec<Level<C>>,
+        is_array: bool,
+    ) -> Result<Option<ValueOf<C>>> {
+        let depth = levels.len() + 1;
         if depth > self.depth_max {
             let position = self.position;
-            return Err(self.args.fail(format!(
+            return Err(fail(format!(
                 "Found too many nested data structures ({depth}) at character {position}"
             )));
         }
         self.meter.value(0)?;
-        self.lua.create_table()
-    }
-
-    fn array(&mut self) -> mlua::Result<Option<Value>> {
-        let table = self.descend()?;
-        if self.array_metatable.is_some() {
-            table.set_metatable(self.array_metatable.clone())?;
+        let metatable = self.array_metatable.as_ref().filter(|_| is_array);
+        let table = C::begin(&mut self.builder, metatable)?;
+        if self.accept(if is_array { b']' } else { b'}' }) {
+            return Ok(Some(Value::Table(C::finish(&mut self.builder, table)?)));
         }
-        let position = self.position;
-        if let Token::ArrayEnd = self.token() {
-            return Ok(Some(Value::Table(table)));
-        }
-        self.position = position;
-        self.levels.push(Level::Array(table, 1));
+        let key = if is_array { Value::Number(1.0) } else { Value::String(self.key()?) };
+        levels.push(Level { table, key });
         Ok(None)
-    }
-
-    fn object(&mut self) -> mlua::Result<Option<Value>> {
-        let table = self.descend()?;
-        match self.token() {
-            Token::ObjectEnd => Ok(Some(Value::Table(table))),
-            token => {
-                let key = self.key(token)?;
-                self.levels.push(Level::Object(table, key));
-                Ok(None)
-            }
-        }
     }
 
     /// Parses a key and the colon after it.
-    fn key(&mut self, token: Token<'a>) -> mlua::Result<mlua::String> {
-        let Token::String(key) = token else {
-            return Err(self.unexpected("object key string", &token));
+    fn key(&mut self) -> Result<C::String> {
+        let key = match self.token() {
+            Token::String(key) => key,
+            token => return Err(self.unexpected("object key string", &token)),
         };
-        self.meter.value(key.len())?;
-        match self.token() {
-            Token::Colon => self.lua.create_string(&key),
-            token => Err(self.unexpected("colon", &token)),
+        self.meter.value(key.unwrap_or(&self.unescaped).len())?;
+        self.expect(b':', "colon")?;
+        self.call.create_string(key.unwrap_or(&self.unescaped))
+    }
+
+    /// Adds a value to an array or object, and returns whether that ends here.
+    #[inline(always)]
+    fn add(&mut self, level: &mut Level<C>, value: ValueOf<C>) -> Result<bool> {
+        let index = if let Value::Number(index) = level.key { Some(index) } else { None };
+        let key = std::mem::replace(&mut level.key, Value::Nil);
+        C::set(&mut self.builder, &mut level.table, key, value)?;
+        let is_last = !self.accept(b',');
+        match (index, is_last) {
+            (Some(index), false) => level.key = Value::Number(index + 1.0),
+            (None, false) => level.key = Value::String(self.key()?),
+            (Some(_), true) => self.expect(b']', "comma or array end")?,
+            (None, true) => self.expect(b'}', "comma or object end")?,
+        }
+        Ok(is_last)
+    }
+
+    /// Skips whitespace, and returns the byte after it.
+    #[inline(always)]
+    fn peek(&mut self) -> u8 {
+        loop {
+            match self.at(self.position) {
+                b' ' | b'\t' | b'\n' | b'\r' => self.position += 1,
+                byte => return byte,
+            }
         }
     }
 
-    /// Adds a value to the current array or object. Returns its table if it ends here, and keeps it
-    /// open otherwise.
-    fn add(&mut self, level: Level, value: Value) -> mlua::Result<Option<Value>> {
-        match level {
-            Level::Array(table, index) => {
-                table.raw_set(index, value)?;
-                match self.token() {
-                    Token::ArrayEnd => return Ok(Some(Value::Table(table))),
-                    Token::Comma => self.levels.push(Level::Array(table, index + 1)),
-                    token => return Err(self.unexpected("comma or array end", &token)),
-                }
-            }
-            Level::Object(table, key) => {
-                table.raw_set(key, value)?;
-                match self.token() {
-                    Token::ObjectEnd => return Ok(Some(Value::Table(table))),
-                    Token::Comma => {
-                        let token = self.token();
-                        let key = self.key(token)?;
-                        self.levels.push(Level::Object(table, key));
-                    }
-                    token => return Err(self.unexpected("comma or object end", &token)),
-                }
-            }
-        }
-        Ok(None)
+    /// Consumes the next token if it is this byte.
+    #[inline(always)]
+    fn accept(&mut self, mark: u8) -> bool {
+        let is_next = self.peek() == mark;
+        self.position += usize::from(is_next);
+        is_next
     }
 
-    fn unexpected(&self, expected: &str, token: &Token<'_>) -> mlua::Error {
+    #[inline(always)]
+    fn expect(&mut self, mark: u8, name: &str) -> Result {
+        if self.accept(mark) { Ok(()) } else { Err(self.missing(name)) }
+    }
+
+    #[cold]
+    fn missing(&mut self, expected: &str) -> Error {
+        let token = self.token();
+        self.unexpected(expected, &token)
+    }
+
+    fn unexpected(&self, expected: &str, token: &Token<'_>) -> Error {
         let (found, position) = (token.name(), self.token_position + 1);
         let text = format!("Expected {expected} but found {found} at character {position}");
-        self.args.fail(text)
+        fail(text)
     }
 
     /// The byte at a position, or 0 past the end. A NUL counts as the end of the input.
@@ -230,12 +228,10 @@ impl<'a> Decoder<'a> {
         self.text.get(position).copied().unwrap_or(0)
     }
 
+    #[inline(always)]
     fn token(&mut self) -> Token<'a> {
-        while matches!(self.at(self.position), b' ' | b'\t' | b'\n' | b'\r') {
-            self.position += 1;
-        }
+        let byte = self.peek();
         self.token_position = self.position;
-        let byte = self.at(self.position);
         let mark = match byte {
             b'{' => Token::ObjectBegin,
             b'}' => Token::ObjectEnd,
@@ -310,28 +306,25 @@ impl<'a> Decoder<'a> {
     }
 
     fn string(&mut self) -> Token<'a> {
-        let mut start = self.position + 1;
-        let mut unescaped: Option<Vec<u8>> = None;
+        let (text, first) = (self.text, self.position + 1);
+        let mut start = first;
+        self.unescaped.clear();
         loop {
-            let length = self.text[start..]
-                .iter()
-                .position(|byte| matches!(byte, b'"' | b'\\' | 0))
-                .unwrap_or(self.text.len() - start);
-            let end = start + length;
-            let piece = &self.text[start..end];
+            let end = start + plain_length(&text[start..]);
+            let piece = &text[start..end];
             match self.at(end) {
                 b'"' => {
                     self.position = end + 1;
-                    let Some(mut text) = unescaped else {
-                        return Token::String(Cow::Borrowed(piece));
-                    };
-                    text.extend_from_slice(piece);
-                    return Token::String(Cow::Owned(text));
+                    if start == first {
+                        return Token::String(Some(piece));
+                    }
+                    self.unescaped.extend_from_slice(piece);
+                    return Token::String(None);
                 }
                 b'\\' => {
-                    let text = unescaped.get_or_insert_default();
-                    text.extend_from_slice(piece);
-                    match self.escape(end, text) {
+                    self.unescaped.reserve(256);
+                    self.unescaped.extend_from_slice(piece);
+                    match self.escape(end) {
                         Ok(next) => start = next,
                         Err(what) => return self.invalid(end, what),
                     }
@@ -343,7 +336,7 @@ impl<'a> Decoder<'a> {
 
     /// Appends the character for the escape sequence at `position`, and returns where the sequence
     /// ends.
-    fn escape(&self, position: usize, text: &mut Vec<u8>) -> Result<usize, &'static str> {
+    fn escape(&mut self, position: usize) -> std::result::Result<usize, &'static str> {
         let byte = match self.at(position + 1) {
             byte @ (b'"' | b'\\' | b'/') => byte,
             b'b' => 0x08,
@@ -354,12 +347,12 @@ impl<'a> Decoder<'a> {
             b'u' => {
                 let (character, next) =
                     self.unicode(position).ok_or("invalid unicode escape code")?;
-                text.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
+                self.unescaped.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
                 return Ok(next);
             }
             _ => return Err("invalid escape code"),
         };
-        text.push(byte);
+        self.unescaped.push(byte);
         Ok(position + 2)
     }
 
@@ -386,6 +379,16 @@ impl<'a> Decoder<'a> {
     }
 }
 
+/// The number of bytes before the first quote, backslash or NUL.
+#[inline]
+fn plain_length(text: &[u8]) -> usize {
+    // Most strings end before a vectorized search would pay off.
+    let (head, tail) = text.split_at(text.len().min(16));
+    head.iter()
+        .position(|byte| matches!(byte, b'"' | b'\\' | 0))
+        .unwrap_or_else(|| head.len() + memchr::memchr3(b'"', b'\\', 0, tail).unwrap_or(tail.len()))
+}
+
 /// Parses a leading number like C's `strtod`, and returns it with its length.
 fn leading_number(text: &[u8]) -> Option<(f64, usize)> {
     let sign = usize::from(matches!(text.first(), Some(b'-' | b'+')));
@@ -395,6 +398,12 @@ fn leading_number(text: &[u8]) -> Option<(f64, usize)> {
 }
 
 fn leading_magnitude(text: &[u8]) -> Option<(f64, usize)> {
+    let whole = digits(text, u8::is_ascii_digit);
+    let is_integer = !matches!(text.get(whole), Some(b'.' | b'e' | b'E' | b'x' | b'X'));
+    if is_integer && (1..SHORT_NUMBER_DIGITS).contains(&whole) {
+        let number = text[..whole].iter().fold(0, |high, low| 10 * high + i64::from(low - b'0'));
+        return Some((number as f64, whole));
+    }
     let starts_with =
         |word: &[u8]| text.get(..word.len()).is_some_and(|start| start.eq_ignore_ascii_case(word));
     if starts_with(b"infinity") {
@@ -411,7 +420,6 @@ fn leading_magnitude(text: &[u8]) -> Option<(f64, usize)> {
     {
         return Some((number, 2 + length));
     }
-    let whole = digits(text, u8::is_ascii_digit);
     let mut length = whole;
     let mut decimals = 0;
     if text.get(length) == Some(&b'.') {

@@ -6,18 +6,16 @@ mod encode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU8, Ordering::Relaxed};
 
-use mlua::{Lua, Table, Value};
+use mlua::{Lua, Table};
 
-use super::call::{Args, set};
+use super::call::{Binding, Call, Result, Value, ValueOf, bad_argument};
+use super::handles::Arguments;
 use crate::level::{Feature, Level};
 
 /// How to handle numbers that JSON cannot represent.
 const REFUSED: u8 = 0;
 const WRITTEN: u8 = 1;
 const WRITTEN_AS_NULL: u8 = 2;
-
-/// The read-only metatable that marks decoded arrays, so that an empty one is encoded as `[]`.
-pub struct ArrayMetatable(pub Table);
 
 /// The settings of one instance. They are shared by its functions, which must be `Send`.
 #[derive(Debug)]
@@ -70,154 +68,155 @@ impl Settings {
 }
 
 /// Fails if there are more than `count` arguments.
-fn at_most(args: &Args<'_>, count: usize) -> mlua::Result<()> {
-    if args.count() > count {
-        return Err(args.bad_argument(count + 1, "found too many arguments"));
+fn at_most(call: &impl Call, count: usize) -> Result {
+    if call.count() > count {
+        return Err(bad_argument(count + 1, "found too many arguments"));
     }
     Ok(())
 }
 
-/// Sets an integer setting unless the argument is nil, and returns its value.
+/// Sets an integer setting unless the argument is nil, and pushes its value.
 fn integer(
-    args: &Args<'_>,
+    call: &impl Call,
     number: usize,
     setting: &AtomicI32,
     range: std::ops::RangeInclusive<i32>,
-) -> mlua::Result<Value> {
-    if !args.value(number)?.is_nil() {
-        let given = args.integer(number)? as i32;
+) -> Result {
+    if !call.value(number)?.is_nil() {
+        let given = call.integer(number)? as i32;
         if !range.contains(&given) {
             let (least, most) = (range.start(), range.end());
             // The error always names the first argument, no matter which one is wrong.
             let text = format!("expected integer between {least} and {most}");
-            return Err(args.bad_argument(1, text));
+            return Err(bad_argument(1, text));
         }
         setting.store(given, Relaxed);
     }
-    Ok(Value::Number(f64::from(setting.load(Relaxed))))
+    call.push(Value::Number(f64::from(setting.load(Relaxed))))
 }
 
 /// The index of the first argument in `names`. A boolean selects one of the first two. Returns
 /// `None` for nil, which leaves the setting unchanged.
-fn choice(args: &Args<'_>, names: &[&str]) -> mlua::Result<Option<u8>> {
-    match args.value(1)? {
+fn choice<C: Call>(call: &C, names: &[&str]) -> Result<Option<u8>> {
+    match call.value(1)? {
         Value::Nil => Ok(None),
         Value::Boolean(is_on) => Ok(Some(u8::from(is_on))),
         _ => {
-            let given = args.string(1)?;
-            let given = given.as_bytes();
+            let given = call.string(1)?;
+            let given = C::bytes(&given);
             // Names are C strings.
             let given = given.split(|&byte| byte == 0).next().unwrap_or_default();
             if let Some(place) = names.iter().position(|name| name.as_bytes() == given) {
                 return Ok(Some(place as u8));
             }
             let text = [b"invalid option '", given, b"'"].concat();
-            Err(args.bad_argument_bytes(1, &text))
+            Err(bad_argument(1, text))
         }
     }
 }
 
-fn switch(args: &Args<'_>, setting: &AtomicBool) -> mlua::Result<Value> {
-    if let Some(choice) = choice(args, &["off", "on"])? {
+fn switch(call: &impl Call, setting: &AtomicBool) -> Result {
+    if let Some(choice) = choice(call, &["off", "on"])? {
         setting.store(choice == 1, Relaxed);
     }
-    Ok(Value::Boolean(setting.load(Relaxed)))
+    call.push(Value::Boolean(setting.load(Relaxed)))
 }
 
-fn encode_invalid_numbers(args: &Args<'_>, settings: &Settings) -> mlua::Result<Value> {
-    at_most(args, 1)?;
+fn encode_invalid_numbers(call: &impl Call, settings: &Settings) -> Result {
+    at_most(call, 1)?;
     let setting = &settings.encode_invalid_numbers;
-    if let Some(choice) = choice(args, &["off", "on", "null"])? {
+    if let Some(choice) = choice(call, &["off", "on", "null"])? {
         setting.store(choice, Relaxed);
     }
     match setting.load(Relaxed) {
-        WRITTEN_AS_NULL => args.lua().create_string("null").map(Value::String),
-        other => Ok(Value::Boolean(other == WRITTEN)),
+        WRITTEN_AS_NULL => call.push(Value::String(call.create_string(b"null")?)),
+        other => call.push(Value::Boolean(other == WRITTEN)),
     }
 }
 
-fn encode_sparse_array(
-    args: &Args<'_>,
-    settings: &Settings,
-) -> mlua::Result<(Value, Value, Value)> {
-    at_most(args, 3)?;
-    Ok((
-        switch(args, &settings.encode_sparse_convert)?,
-        integer(args, 2, &settings.encode_sparse_ratio, 0..=i32::MAX)?,
-        integer(args, 3, &settings.encode_sparse_safe, 0..=i32::MAX)?,
-    ))
+fn encode_sparse_array(call: &impl Call, settings: &Settings) -> Result {
+    at_most(call, 3)?;
+    switch(call, &settings.encode_sparse_convert)?;
+    integer(call, 2, &settings.encode_sparse_ratio, 0..=i32::MAX)?;
+    integer(call, 3, &settings.encode_sparse_safe, 0..=i32::MAX)
 }
 
 /// The only argument.
-fn single(args: &Args<'_>) -> mlua::Result<Value> {
-    if args.count() > 1 {
-        return Err(args.bad_argument(1, "expected 1 argument"));
+fn single<C: Call>(call: &C) -> Result<ValueOf<C>> {
+    if call.count() > 1 {
+        return Err(bad_argument(1, "expected 1 argument"));
     }
-    args.value(1)
+    call.value(1)
 }
 
 /// The table of an instance.
-fn instance(lua: &Lua, settings: &Arc<Settings>) -> mlua::Result<Table> {
+fn instance<B: Binding>(lua: &Lua, settings: &Arc<Settings>) -> mlua::Result<Table> {
     let library = lua.create_table()?;
     let own = Arc::clone(settings);
-    set(lua, &library, "encode", move |args| encode::encode(args, &own, single(args)?))?;
+    B::set(lua, &library, "encode", move |call| encode::encode(call, &own, single(call)?))?;
     let own = Arc::clone(settings);
-    set(lua, &library, "decode", move |args| {
-        single(args)?;
-        decode::decode(args, &own, &args.string(1)?.as_bytes())
+    B::set(lua, &library, "decode", move |call| {
+        single(call)?;
+        decode::decode(call, &own, &call.string(1)?)
     })?;
-    open_settings(lua, settings, &library)?;
+    open_settings::<B>(lua, settings, &library)?;
     let is_redis8 = settings.is_redis8;
     if is_redis8 {
         let own = Arc::clone(settings);
-        set(lua, &library, "decode_array_with_array_mt", move |args| {
-            at_most(args, 1)?;
-            switch(args, &own.decode_array_with_array_mt)
+        B::set(lua, &library, "decode_array_with_array_mt", move |call| {
+            at_most(call, 1)?;
+            switch(call, &own.decode_array_with_array_mt)
         })?;
     }
-    let new = move |args: &Args<'_>| instance(args.lua(), &Arc::new(Settings::new(is_redis8)));
-    set(lua, &library, "new", new)?;
-    library.raw_set("null", Value::NULL)?;
+    let new = move |lua: &Lua, _arguments: Arguments| {
+        instance::<B>(lua, &Arc::new(Settings::new(is_redis8)))
+    };
+    library.raw_set("new", lua.create_function(new)?)?;
+    library.raw_set("null", mlua::Value::NULL)?;
     library.raw_set("_NAME", "cjson")?;
     library.raw_set("_VERSION", "2.1.0")?;
     Ok(library)
 }
 
-fn open_settings(lua: &Lua, settings: &Arc<Settings>, library: &Table) -> mlua::Result<()> {
+fn open_settings<B: Binding>(
+    lua: &Lua,
+    settings: &Arc<Settings>,
+    library: &Table,
+) -> mlua::Result<()> {
     let own = Arc::clone(settings);
-    set(lua, library, "encode_sparse_array", move |args| encode_sparse_array(args, &own))?;
+    B::set_multi(lua, library, "encode_sparse_array", move |call| encode_sparse_array(call, &own))?;
     let own = Arc::clone(settings);
-    set(lua, library, "encode_max_depth", move |args| {
-        at_most(args, 1)?;
-        integer(args, 1, &own.encode_max_depth, 1..=i32::MAX)
+    B::set(lua, library, "encode_max_depth", move |call| {
+        at_most(call, 1)?;
+        integer(call, 1, &own.encode_max_depth, 1..=i32::MAX)
     })?;
     let own = Arc::clone(settings);
-    set(lua, library, "decode_max_depth", move |args| {
-        at_most(args, 1)?;
-        integer(args, 1, &own.decode_max_depth, 1..=i32::MAX)
+    B::set(lua, library, "decode_max_depth", move |call| {
+        at_most(call, 1)?;
+        integer(call, 1, &own.decode_max_depth, 1..=i32::MAX)
     })?;
     let own = Arc::clone(settings);
-    set(lua, library, "encode_number_precision", move |args| {
-        at_most(args, 1)?;
-        integer(args, 1, &own.encode_number_precision, 1..=14)
+    B::set(lua, library, "encode_number_precision", move |call| {
+        at_most(call, 1)?;
+        integer(call, 1, &own.encode_number_precision, 1..=14)
     })?;
     let own = Arc::clone(settings);
-    set(lua, library, "encode_keep_buffer", move |args| {
-        at_most(args, 1)?;
-        switch(args, &own.encode_keep_buffer)
+    B::set(lua, library, "encode_keep_buffer", move |call| {
+        at_most(call, 1)?;
+        switch(call, &own.encode_keep_buffer)
     })?;
     let own = Arc::clone(settings);
-    set(lua, library, "encode_invalid_numbers", move |args| encode_invalid_numbers(args, &own))?;
+    B::set(lua, library, "encode_invalid_numbers", move |call| encode_invalid_numbers(call, &own))?;
     let own = Arc::clone(settings);
-    set(lua, library, "decode_invalid_numbers", move |args| {
-        at_most(args, 1)?;
-        switch(args, &own.decode_invalid_numbers)
+    B::set(lua, library, "decode_invalid_numbers", move |call| {
+        at_most(call, 1)?;
+        switch(call, &own.decode_invalid_numbers)
     })
 }
 
 /// Sets the global `cjson`. Returns its settings.
-pub fn open(lua: &Lua, level: Level) -> mlua::Result<Arc<Settings>> {
+pub fn open<B: Binding>(lua: &Lua, level: Level) -> mlua::Result<Arc<Settings>> {
     let settings = Arc::new(Settings::new(level.has(Feature::Redis8)));
-    lua.globals().raw_set("cjson", instance(lua, &settings)?)?;
+    lua.globals().raw_set("cjson", instance::<B>(lua, &settings)?)?;
     Ok(settings)
 }

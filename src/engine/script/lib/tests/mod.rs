@@ -3,6 +3,7 @@
 
 mod bit;
 mod json;
+mod levels;
 mod msgpack;
 mod pack;
 mod properties;
@@ -14,6 +15,7 @@ use std::sync::Arc;
 use mlua::{Function, Lua, Value};
 
 use super::{Settings, open, raised_message};
+use crate::level::Level;
 
 /// Formats the results of an expression, with strings quoted and escaped, and table pairs sorted by
 /// their text.
@@ -63,8 +65,12 @@ struct Script {
 
 impl Script {
     fn new() -> Self {
+        Self::at(Level::HIGHEST)
+    }
+
+    fn at(level: Level) -> Self {
         let lua = Lua::new();
-        let settings = open(&lua, crate::level::Level::HIGHEST).unwrap();
+        let settings = open(&lua, level).unwrap();
         let message = lua
             .create_function(|lua, error: Value| match error {
                 Value::Error(error) => {
@@ -90,8 +96,10 @@ impl Script {
 }
 
 fn check(cases: &[(&str, &str)]) {
-    let script = Script::new();
-    for (expression, expected) in cases {
-        assert_eq!(script.eval(expression), *expected, "{expression}");
+    for level in [Level::FOURTH_RELEASE, Level::HIGHEST] {
+        let script = Script::at(level);
+        for (expression, expected) in cases {
+            assert_eq!(script.eval(expression), *expected, "level {level}: {expression}");
+        }
     }
 }

@@ -118,13 +118,13 @@ proptest! {
         for (library, name) in [("cjson", "decode"), ("cmsgpack", "unpack"), ("struct", "size")] {
             let result = function(&lua, library, name).call::<mlua::MultiValue>(&text);
             if let Err(error) = result {
-                prop_assert!(super::raised_message(&error).is_some(), "{}", error);
+                prop_assert!(matches!(error, mlua::Error::RuntimeError(_)), "{}", error);
             }
         }
         let unpack = function(&lua, "struct", "unpack");
         let result = unpack.call::<mlua::MultiValue>((&text, "some data of a few bytes"));
         if let Err(error) = result {
-            prop_assert!(super::raised_message(&error).is_some(), "{}", error);
+            prop_assert!(matches!(error, mlua::Error::RuntimeError(_)), "{}", error);
         }
     }
 
@@ -160,13 +160,20 @@ proptest! {
     }
 
     #[test]
-    fn numbers_are_formatted_as_printf_does(bits in any::<u64>(), precision in 1..18usize) {
-        let number = f64::from_bits(bits);
+    fn numbers_are_formatted_as_printf_does(
+        number in prop_oneof![
+            any::<u64>().prop_map(f64::from_bits),
+            (any::<i64>(), 0..64, 0..20).prop_map(|(n, by, e)| (n >> by) as f64 / 10f64.powi(e)),
+        ],
+        precision in 1..18usize,
+    ) {
         prop_assume!(!number.is_nan());
         let lua = state();
         let format: Function = lua.load("string.format").eval().unwrap();
         let expected: String = format.call((format!("%.{precision}g"), number)).unwrap();
-        prop_assert_eq!(convert::format_general(number, precision), expected);
+        let mut text = b"0.".to_vec();
+        convert::write_general(&mut text, number, precision);
+        prop_assert_eq!(String::from_utf8_lossy(&text[2..]), expected);
     }
 
     #[test]

@@ -142,7 +142,9 @@ fn settings_last_for_one_script() {
 #[test]
 fn errors_that_no_script_catches_have_the_position_of_the_caller() {
     let lua = Lua::new();
-    open(&lua, crate::level::Level::HIGHEST).unwrap();
+    open(&lua, crate::level::Level::FOURTH_RELEASE).unwrap();
+    let native = Lua::new();
+    open(&native, crate::level::Level::HIGHEST).unwrap();
     let cases = [
         (
             "\nreturn cjson.decode('{')",
@@ -163,6 +165,10 @@ fn errors_that_no_script_catches_have_the_position_of_the_caller() {
         let error = lua.load(source).set_name("@user_script").exec().unwrap_err();
         let text = raised_message(&error).map(String::from_utf8_lossy);
         assert_eq!(text.as_deref(), Some(expected), "{source}");
+        // Without a wrapper, a tail call keeps its position too.
+        let position = if source == "return bit.band()" { "user_script:1: " } else { "" };
+        let error = native.load(source).set_name("@user_script").exec().unwrap_err().to_string();
+        assert_eq!(error.lines().next().unwrap(), format!("runtime error: {position}{expected}"));
     }
     let error = lua.load("error('own')").exec().unwrap_err();
     assert_eq!(raised_message(&error), None);
