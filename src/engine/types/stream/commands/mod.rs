@@ -309,7 +309,10 @@ impl<'a, 'b> Addition<'a, 'b> {
         let (mut options, mut label) = (Options::default(), None);
         let id = loop {
             let Some((arg, rest)) = args.split_first() else { break None };
-            if let Some(rest) = options.take(args, level)? {
+            if *arg == b"*" {
+                args = rest;
+                break Some(NewId::Clock);
+            } else if let Some(rest) = options.take(args, level)? {
                 args = rest;
             } else if level >= Level::SECOND_RELEASE
                 && let Some(rest) = Label::take(&mut label, args)?
