@@ -13,6 +13,9 @@ const REPLY_BYTES_MAX: usize = 16 << 20;
 /// The longest array that is accepted.
 const ARRAY_LEN_MAX: usize = 4096;
 
+/// Bounds the recursion into nested arrays.
+const DEPTH_MAX: usize = 32;
+
 /// The first bytes of a connection that a node should serve even if it is at `maxclients`. They are
 /// an empty request, which Redis and every release of Mayfly skip without a reply.
 pub(crate) const RESERVE_REQUEST: &[u8] = b"*0\r\n";
@@ -128,7 +131,7 @@ impl Client {
 
     /// Returns the reply to the oldest unanswered request.
     pub fn receive(&mut self) -> Result<Reply, ClientError> {
-        Reply::read(&mut self.stream)
+        Reply::read(&mut self.stream, 0)
     }
 }
 
@@ -141,10 +144,10 @@ impl Reply {
             return Ok(None);
         }
         let mut rest = input;
-        Ok(Some((Self::read(&mut rest)?, input.len() - rest.len())))
+        Ok(Some((Self::read(&mut rest, 0)?, input.len() - rest.len())))
     }
 
-    fn read(input: &mut impl BufRead) -> Result<Self, ClientError> {
+    fn read(input: &mut impl BufRead, depth: usize) -> Result<Self, ClientError> {
         let mut line = Vec::new();
         input.by_ref().take(REPLY_BYTES_MAX as u64).read_until(b'\n', &mut line)?;
         let invalid = || match line.strip_suffix(b"\r\n") {
@@ -162,9 +165,9 @@ impl Reply {
                 bytes.truncate(len);
                 Self::Bulk(bytes)
             }
-            Header::Array(count @ ..=ARRAY_LEN_MAX) => {
-                Self::Array((0..count).map(|_| Self::read(input)).collect::<Result<_, _>>()?)
-            }
+            Header::Array(count @ ..=ARRAY_LEN_MAX) if depth < DEPTH_MAX => Self::Array(
+                (0..count).map(|_| Self::read(input, depth + 1)).collect::<Result<_, _>>()?,
+            ),
             _ => return Err(invalid()),
         })
     }
@@ -237,6 +240,7 @@ mod tests {
         {
             assert!(call(&["PING"], bytes).1.is_err(), "{bytes:?}");
         }
+        assert!(Reply::read(&mut &b"*1\r\n".repeat(1 << 20)[..], 0).is_err());
         let (_, reply) = call(&["PING"], b"$5\r\nab");
         assert!(matches!(reply, Err(ClientError::Io(_))));
     }
