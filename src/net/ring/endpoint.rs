@@ -28,6 +28,9 @@ pub(super) const SEND_BYTES_MAX: usize = 1 << 20;
 /// Maximum pieces per send.
 const SEND_PIECES_MAX: usize = 128;
 
+/// Frames are copied into one piece while the output stays within this size.
+const COPIED_BYTES_MAX: usize = 4096;
+
 /// The capacity that the empty queue of a metered connection keeps.
 const KEPT_PIECES_MAX: usize = 16;
 
@@ -247,13 +250,28 @@ impl Endpoint {
         header: Vec<u8>,
         payloads: impl IntoIterator<Item = Payload>,
     ) {
-        self.queue_output();
-        self.push(Piece::Bytes(header));
+        if self.may_copy(header.len()) {
+            self.output.extend_from_slice(&header);
+        } else {
+            self.queue_output();
+            self.push(Piece::Bytes(header));
+        }
         for payload in payloads {
             let padding = payload.len().next_multiple_of(PAYLOAD_ALIGNMENT) - payload.len();
-            self.push(Piece::Payload(payload));
-            self.push(Piece::Padding(padding));
+            if self.may_copy(payload.len() + padding) {
+                self.output.extend_from_slice(payload.as_slice());
+                self.output.resize(self.output.len() + padding, 0);
+            } else {
+                self.queue_output();
+                self.push(Piece::Payload(payload));
+                self.push(Piece::Padding(padding));
+            }
         }
+    }
+
+    /// Small pieces cost the kernel more than a copy. A backlog shares its payloads with the log.
+    fn may_copy(&self, len: usize) -> bool {
+        self.queued_bytes() + len <= COPIED_BYTES_MAX
     }
 
     /// Appends shared bytes without copying them.

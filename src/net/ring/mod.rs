@@ -300,7 +300,7 @@ impl Ring {
         }
     }
 
-    /// Queues a header and payloads after the appended output, without copying the payloads. Each
+    /// Queues a header and payloads after the appended output, without copying large ones. Each
     /// payload is zero-padded to the payload alignment.
     pub fn send_frame(
         &mut self,
@@ -308,10 +308,8 @@ impl Ring {
         header: Vec<u8>,
         payloads: impl IntoIterator<Item = Payload>,
     ) {
-        if let Some(endpoint) = self.live(connection)
-            && endpoint.takes_output()
-        {
-            endpoint.push_frame(header, payloads);
+        if self.output(connection).is_some() {
+            self.endpoint(connection.index).push_frame(header, payloads);
             self.mark_dirty(connection.index);
         }
     }

@@ -82,7 +82,16 @@ impl Uring {
     pub(super) fn enter_and_wait(&mut self, timeout: Duration) -> io::Result<Entered> {
         let timeout = Timespec::from(timeout);
         let arguments = SubmitArgs::new().timespec(&timeout);
-        Entered::from_result(self.uring.submitter().submit_with_args(1, &arguments))
+        let mut flags = EnterFlags::GETEVENTS | EnterFlags::EXT_ARG;
+        // Before Linux 6.15, the wait counts as iowait. Polling the ring's file is no alternative,
+        // because deferred work does not end a poll.
+        flags.set(EnterFlags::NO_IOWAIT, self.uring.params().is_feature_no_iowait());
+        let submissions = self.uring.submission().len() as u32;
+        // SAFETY: `SubmitArgs` has the layout that EXT_ARG expects, its timeout outlives the call,
+        // and the entries of the queue were valid when they were pushed.
+        let result =
+            unsafe { self.uring.submitter().enter(submissions, 1, flags.bits(), Some(&arguments)) };
+        Entered::from_result(result)
     }
 
     fn complete(
