@@ -350,6 +350,17 @@ impl Raft {
         self.tick_waiting();
     }
 
+    /// How long an idle caller may put off the next tick. Heartbeats and elections are then on
+    /// time, leases are renewed, and [`Self::resume`] does not take the gap for a pause.
+    pub(crate) fn tick_delay_ms(&self) -> Millis {
+        let due_ms = match &self.role {
+            _ if self.awaits_leader() || self.transfer.is_some() => return 0,
+            Role::Leader(leader) => leader.heartbeat_ms,
+            _ => self.election_deadline_ms,
+        };
+        due_ms.saturating_sub(self.now.monotonic_ms).min(self.config.election_timeout_ms / 6)
+    }
+
     /// Handles a message from a peer. Invalid messages are ignored.
     pub fn step(&mut self, message: Message) {
         let Message { from, to, term, body } = message;

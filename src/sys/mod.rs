@@ -162,6 +162,15 @@ impl CpuClock {
     pub fn now(self) -> Duration {
         clock(self.0)
     }
+
+    /// Blocks another thread until the clock shows `time`. It returns early on a signal, or if the
+    /// kernel lacks CPU timers.
+    pub(crate) fn sleep_until(self, time: Duration) {
+        let time =
+            libc::timespec { tv_sec: time.as_secs() as _, tv_nsec: time.subsec_nanos() as _ };
+        // SAFETY: the time is live and only read, and an absolute sleep reports no remainder.
+        unsafe { libc::clock_nanosleep(self.0, libc::TIMER_ABSTIME, &time, std::ptr::null_mut()) };
+    }
 }
 
 fn clock(id: libc::clockid_t) -> Duration {

@@ -46,6 +46,9 @@ const NODE_PROTOCOL: &[u8] = b"mayfly-node";
 
 /// The crypto provider for all sessions. `ring` has no post-quantum key exchange, but the provider
 /// that has one would add a large C library to every clean build.
+///
+/// Most of a handshake's time goes to P-384. rustls ranks it above the faster groups for its
+/// strength, so do not remove it for speed.
 #[allow(deprecated, reason = "newer releases of rustls point to that provider")]
 fn provider() -> rustls::crypto::CryptoProvider {
     rustls::crypto::ring::default_provider()

@@ -293,6 +293,12 @@ impl Links {
         }
     }
 
+    /// Whether [`Self::hand_on`] or [`Self::take_events`] may have something to do.
+    #[inline]
+    pub(crate) fn has_work(&self) -> bool {
+        !self.events.is_empty() || self.peers.iter().any(|peer| !peer.attachments.queue.is_empty())
+    }
+
     /// Notifies the clients whose attachments have been pre-replicated.
     fn complete_pre_replications(&mut self, ring: &mut Ring) {
         let now_ms = self.now_ms;

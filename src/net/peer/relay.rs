@@ -28,7 +28,7 @@ use super::member::Peer;
 use super::vitals::ReceivedVitals;
 use super::{Links, send};
 use crate::level::{Feature, Level};
-use crate::limits::{MTU_CHECK_BYTES, PING_INTERVAL_MS, RELAY_QUEUE_BYTES_MAX};
+use crate::limits::{IDLE_SLEEP_MS, MTU_CHECK_BYTES, PING_INTERVAL_MS, RELAY_QUEUE_BYTES_MAX};
 use crate::net::frame::{Ping, Purpose, encode_message, encode_ping};
 use crate::net::ring::{Connection, Ring};
 use crate::numbers::{ClusterId, MemberId, Millis};
@@ -37,7 +37,7 @@ use crate::raft::message::Message;
 use crate::raft::slow::Vitals;
 
 /// At most this much of the interval between two ticks counts as running time.
-const AWAKE_STEP_MS: Millis = 50;
+const AWAKE_STEP_MS: Millis = IDLE_SLEEP_MS;
 
 /// The state of this node's outgoing pings.
 #[derive(Default)]

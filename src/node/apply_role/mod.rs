@@ -203,6 +203,12 @@ impl ApplyRole {
         }
     }
 
+    /// Whether it has, or waits for, work that no message announces.
+    #[inline]
+    pub(crate) fn is_polling(&self) -> bool {
+        self.background.has_work() || !self.background.replicas.is_empty() || self.gate.is_closed()
+    }
+
     /// Handles all queued messages. Returns whether there was any work.
     pub fn turn(&mut self) -> bool {
         let _scope = panics::Scope::unwinding();

@@ -1,6 +1,6 @@
 //! The event loop of one core: a thread, a ring with all its sockets, and the roles placed on it.
 //!
-//! Each pass dispatches the ring's events to the roles and lets each role run once. All output is
+//! Each pass dispatches the ring's events to the roles and runs those that have work. All output is
 //! submitted with the next system call.
 
 use std::cell::RefCell;
@@ -9,7 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use crate::limits::{SPIN_MICROS, TICK_MS, TURNS_PER_PASS};
+use super::schedule::{Role, Schedule};
+use crate::limits::{IDLE_SLEEP_MS, SPIN_MICROS, TICK_MS, TURNS_PER_PASS};
 use crate::net::ring::{CloseReason, Connection, Event, Failure, Listener, OwnedRing, Ring};
 use crate::raft::Now;
 use crate::sys;
@@ -30,6 +31,7 @@ pub struct Core {
     /// When the latest pass began.
     pub now: Now,
     pub(crate) stalls: StallMeter,
+    pub(super) schedule: Schedule,
     /// The core has its own CPU and receives work from other cores, so it polls briefly before it
     /// sleeps.
     pub looks_around: bool,
@@ -60,9 +62,8 @@ impl Core {
         }
         let mut worked_at = None;
         loop {
-            if Self::pass(&core, apply.as_mut())
-                || apply.as_mut().is_some_and(ApplyRole::use_idle_time)
-            {
+            let worked = Self::pass(&core, apply.as_mut());
+            if Self::work_in_background(&core, apply.as_mut(), !worked) || worked {
                 worked_at = core.borrow().looks_around.then(Instant::now);
             } else if worked_at.is_some_and(|at| at.elapsed().as_micros() < SPIN_MICROS.into()) {
                 // Another process may be pinned to the same CPU.
@@ -74,52 +75,100 @@ impl Core {
     }
 
     fn sleep(&mut self) -> std::io::Result<()> {
+        if !self.schedule.try_sleep() {
+            return Ok(());
+        }
         let longest_ms = self.raft.as_ref().map_or(TICK_MS, RaftRole::sleep_ms_max);
         if longest_ms < TICK_MS {
             self.ring.wake_within(Duration::from_millis(longest_ms))?;
+        } else if self.schedule.is_idle() && self.shared.state() == NodeState::Up {
+            return self.sleep_while_idle();
         }
         self.ring.wait(Duration::from_millis(TICK_MS))
+    }
+
+    fn sleep_while_idle(&mut self) -> std::io::Result<()> {
+        let planned_ms = self.raft.as_ref().map_or(IDLE_SLEEP_MS, RaftRole::idle_sleep_ms);
+        self.ring.wait(Duration::from_millis(planned_ms))?;
+        self.stalls.excuse(planned_ms.saturating_sub(TICK_MS));
+        Ok(())
     }
 
     /// Runs one pass; returns whether there was any work.
     fn pass(core: &RefCell<Self>, mut apply: Option<&mut ApplyRole>) -> bool {
         let mut worked = core.borrow_mut().take_events();
-        if let Some(apply) = &mut apply {
-            apply.set_now(core.borrow().now);
-        }
         for _ in 0..TURNS_PER_PASS {
-            let others_worked = core.borrow_mut().turns();
-            if !(others_worked | apply.as_mut().is_some_and(|apply| apply.turn())) {
+            let mut has_progressed = core.borrow_mut().turns();
+            if let Some(apply) = &mut apply
+                && (core.borrow_mut().schedule.take(Role::Apply) || apply.is_polling())
+            {
+                apply.set_now(core.borrow().now);
+                has_progressed |= apply.turn();
+            }
+            if !has_progressed {
                 break;
             }
             worked = true;
         }
-        let now = core.borrow().now;
-        worked | apply.is_some_and(|apply| apply.defragment(now))
+        worked
+    }
+
+    /// Runs a slice of the apply role's background work; returns whether there was any.
+    fn work_in_background(
+        core: &RefCell<Self>,
+        apply: Option<&mut ApplyRole>,
+        has_time: bool,
+    ) -> bool {
+        let (Some(apply), now) = (apply, core.borrow().now) else { return false };
+        let worked = apply.defragment(now) || has_time && apply.use_idle_time();
+        if worked {
+            core.borrow_mut().schedule.note_activity();
+        }
+        worked
     }
 
     /// Hands the events of the ring to the roles; returns whether there were any.
     fn take_events(&mut self) -> bool {
         let now = self.clock.now();
         self.now = now;
-        self.stalls.on_pass(&self.shared.core_loads, now.monotonic_ms);
+        self.schedule.set_now(now.monotonic_ms);
+        // Long sleeps would hide most of the further stalls.
+        if self.stalls.on_pass(&self.shared.core_loads, now.monotonic_ms) {
+            self.schedule.note_activity();
+        }
         if let Some(net) = &mut self.net {
             net.set_now(now);
         }
         let mut events = 0;
-        let Self { ring, net, raft, client_listeners, sentinel_listeners, peer_listeners, .. } =
-            self;
-        let shared = &*self.shared;
-        let mut owners =
-            Owners { net, raft, shared, client_listeners, sentinel_listeners, peer_listeners, now };
-        let passed = ring.pass(|ring, event| {
-            // A completed send does not imply more work.
-            events += usize::from(!matches!(event, Event::Drained { .. }));
+        let mut owners = Owners {
+            net: &mut self.net,
+            raft: &mut self.raft,
+            shared: &self.shared,
+            client_listeners: &self.client_listeners,
+            sentinel_listeners: &self.sentinel_listeners,
+            peer_listeners: &self.peer_listeners,
+            now,
+        };
+        let passed = self.ring.pass(|ring, event| {
+            match event {
+                // A completed send does not imply more work.
+                Event::Drained { .. } => return owners.on_event(ring, event),
+                Event::Received { connection, .. } => match owners.client_of(connection) {
+                    Some(_) => self.schedule.on_client_event(),
+                    None => self.schedule.on_peer_event(),
+                },
+                _ => {
+                    self.schedule.on_client_event();
+                    self.schedule.on_peer_event();
+                }
+            }
+            events += 1;
             owners.on_event(ring, event);
         });
         if let Err(error) = passed {
             refused_by_kernel(&error);
         }
+        self.schedule.end_events(events > 0);
         self.stop_listening_if_stopping();
         self.give_memory_back_if_asked();
         events > 0
@@ -147,10 +196,14 @@ impl Core {
 
     fn turns(&mut self) -> bool {
         let mut worked = false;
-        if let Some(net) = &mut self.net {
+        if let Some(net) = &mut self.net
+            && (self.schedule.take(Role::Net) || net.is_polling())
+        {
             worked |= net.turn(&mut self.ring);
         }
-        if let Some(raft) = &mut self.raft {
+        if let Some(raft) = &mut self.raft
+            && (self.schedule.take(Role::Raft) || raft.is_polling())
+        {
             worked |= raft.turn(&mut self.ring, self.now);
         }
         worked

@@ -1,6 +1,7 @@
 //! Starts one thread per core, each with its own ring and the roles that the layout gives it.
 
 pub mod event_loop;
+mod schedule;
 mod wiring;
 
 use std::sync::Arc;

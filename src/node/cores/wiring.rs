@@ -6,6 +6,7 @@ use socket2::Socket;
 
 use super::Plan;
 use super::event_loop::Core;
+use super::schedule::Schedule;
 use crate::net::ring::{Doorbell, HandshakeWorkers, OwnedRing};
 use crate::node::apply_role::ApplyRole;
 use crate::node::bootstrap::Startup;
@@ -15,14 +16,28 @@ use crate::node::lifecycle::preflight::Listeners;
 use crate::node::net_role::{Mailboxes, NetRole};
 use crate::node::raft_role::RaftRole;
 use crate::node::runtime::mailbox::{Mailbox, ToApply, ToNet, ToRaft};
+use crate::node::runtime::sender::ReadyFlag;
 use crate::node::runtime::settings::Live;
+
+struct Channel<T> {
+    sender: flume::Sender<T>,
+    receiver: flume::Receiver<T>,
+    ready: ReadyFlag,
+}
+
+impl<T> Channel<T> {
+    fn new() -> Self {
+        let (sender, receiver) = flume::unbounded();
+        Self { sender, receiver, ready: ReadyFlag::default() }
+    }
+}
 
 /// Both ends of every role's channel.
 pub struct Channels {
-    raft: (flume::Sender<ToRaft>, flume::Receiver<ToRaft>),
-    apply: (flume::Sender<ToApply>, flume::Receiver<ToApply>),
+    raft: Channel<ToRaft>,
+    apply: Channel<ToApply>,
     /// Indexed by net role.
-    nets: Vec<(flume::Sender<ToNet>, flume::Receiver<ToNet>)>,
+    nets: Vec<Channel<ToNet>>,
     /// Indexed by core.
     doorbells: Vec<Doorbell>,
     layout: Arc<Layout>,
@@ -38,9 +53,9 @@ pub(super) struct Wiring {
 impl Channels {
     pub(super) fn new(layout: Arc<Layout>, doorbells: Vec<Doorbell>) -> Self {
         Self {
-            raft: flume::unbounded(),
-            apply: flume::unbounded(),
-            nets: (0..layout.net_count()).map(|_| flume::unbounded()).collect(),
+            raft: Channel::new(),
+            apply: Channel::new(),
+            nets: (0..layout.net_count()).map(|_| Channel::new()).collect(),
             doorbells,
             layout,
         }
@@ -48,12 +63,12 @@ impl Channels {
 
     /// The mailboxes of all roles, for a sender on the core `from` or on another thread.
     pub fn mailboxes(&self, from: Option<usize>) -> Mailboxes {
-        let nets = self.nets.iter().enumerate().map(|(number, (sender, _))| {
-            self.mailbox(sender, from, |roles| roles.net.map(usize::from) == Some(number))
+        let nets = self.nets.iter().enumerate().map(|(number, channel)| {
+            self.mailbox(channel, from, |roles| roles.net.map(usize::from) == Some(number))
         });
         Mailboxes {
-            raft: self.mailbox(&self.raft.0, from, |roles| roles.raft),
-            apply: self.mailbox(&self.apply.0, from, |roles| roles.apply),
+            raft: self.mailbox(&self.raft, from, |roles| roles.raft),
+            apply: self.mailbox(&self.apply, from, |roles| roles.apply),
             nets: nets.collect(),
         }
     }
@@ -65,16 +80,25 @@ impl Channels {
         reporting.map(|(_, doorbell)| doorbell.clone()).collect()
     }
 
+    fn schedule(&self, roles: Roles) -> Schedule {
+        let flags = [
+            roles.net.map(|stream| &self.nets[usize::from(stream)].ready),
+            roles.raft.then_some(&self.raft.ready),
+            roles.apply.then_some(&self.apply.ready),
+        ];
+        Schedule::new(flags.map(|flag| flag.cloned().unwrap_or_default()))
+    }
+
     fn mailbox<T>(
         &self,
-        sender: &flume::Sender<T>,
+        channel: &Channel<T>,
         from: Option<usize>,
         has_role: impl Fn(&Roles) -> bool,
     ) -> Mailbox<T> {
         let core = self.layout.cores.iter().position(|core| has_role(&core.roles));
         let core = core.expect("invariant: every role is placed");
         let doorbell = (from != Some(core)).then(|| self.doorbells[core].clone());
-        Mailbox::new(sender.clone(), doorbell)
+        Mailbox::new(channel.sender.clone(), doorbell).with_flag(channel.ready.clone())
     }
 }
 
@@ -94,7 +118,7 @@ pub(super) fn assemble(
     let net = core.roles.net.map(|stream| {
         NetRole::new(
             stream,
-            channels.nets[usize::from(stream)].1.clone(),
+            channels.nets[usize::from(stream)].receiver.clone(),
             Mailboxes { raft: to_raft.clone(), apply: to_apply.clone(), nets: to_nets.clone() },
             Arc::clone(&shared),
             Live::new(Arc::clone(&settings)),
@@ -104,8 +128,8 @@ pub(super) fn assemble(
     let raft = core.roles.raft.then(|| {
         let mut role = RaftRole::new(
             Live::new(Arc::clone(&settings)),
-            channels.raft.1.clone(),
-            to_raft.clone(),
+            channels.raft.receiver.clone(),
+            channels.mailboxes(None).raft,
             to_apply.clone(),
             to_nets.clone(),
             Arc::clone(&shared),
@@ -116,7 +140,7 @@ pub(super) fn assemble(
     });
     let apply = core.roles.apply.then(|| {
         shared.importing.set_net(channels.mailboxes(None).nets.swap_remove(0));
-        let inbox = channels.apply.1.clone();
+        let inbox = channels.apply.receiver.clone();
         let mut role = ApplyRole::new(inbox, to_nets, to_raft, Arc::clone(&shared), settings);
         role.set_own_mailbox(channels.mailboxes(None).apply);
         role
@@ -130,6 +154,7 @@ pub(super) fn assemble(
         ring,
         now: clock.now(),
         stalls: StallMeter::new(&shared.core_loads, clock.now().monotonic_ms),
+        schedule: channels.schedule(core.roles),
         looks_around: core.cpu.is_some() && layout.cores.len() > 1,
         clock,
         shared,

@@ -1,8 +1,8 @@
 //! Measures how long cores are kept from running, by a CPU quota, other processes, swapping or a
 //! hypervisor.
 //!
-//! A core starts a pass at least once per tick. Of a longer gap, whatever its CPU clock does not
-//! account for is a stall. A long command is not one, because it uses the CPU.
+//! An active core starts a pass at least once per tick. Of a longer gap, whatever its CPU clock
+//! does not account for is a stall. A long command is not one, because it uses the CPU.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -51,14 +51,21 @@ impl StallMeter {
         Self { core: loads.len() - 1, clock: CpuClock::of_this_thread().ok(), window }
     }
 
+    /// Returns whether it has found a stall.
     #[inline]
-    pub fn on_pass(&mut self, loads: &CoreLoads, now_ms: Millis) {
-        if now_ms >= self.window.last.0 + TICK_MS
-            && let Some(clock) = &self.clock
-            && let Some(load) = self.window.add(now_ms, clock.now())
-        {
+    pub fn on_pass(&mut self, loads: &CoreLoads, now_ms: Millis) -> bool {
+        let is_due = now_ms >= self.window.last.0 + TICK_MS;
+        let Some(clock) = self.clock.filter(|_| is_due) else { return false };
+        let stalled_ms = self.window.stalled_ms;
+        if let Some(load) = self.window.add(now_ms, clock.now()) {
             loads.lock()[self.core] = load;
         }
+        self.window.stalled_ms > stalled_ms
+    }
+
+    /// The core has chosen to sleep for up to this much longer than a tick.
+    pub fn excuse(&mut self, ms: Millis) {
+        self.window.excused_ms = ms;
     }
 }
 
@@ -69,6 +76,7 @@ struct Window {
     last: (Millis, Duration),
     stalled_ms: Millis,
     pause_ms: Millis,
+    excused_ms: Millis,
 }
 
 impl Window {
@@ -76,6 +84,7 @@ impl Window {
     fn add(&mut self, now_ms: Millis, cpu: Duration) -> Option<Load> {
         let since = |(ms, earlier)| (now_ms - ms, cpu.saturating_sub(earlier).as_millis() as u64);
         let (gap_ms, ran_ms) = since(std::mem::replace(&mut self.last, (now_ms, cpu)));
+        let gap_ms = gap_ms.saturating_sub(std::mem::take(&mut self.excused_ms));
         self.stalled_ms += gap_ms.saturating_sub(ran_ms + USUAL_GAP_MS);
         self.pause_ms = self.pause_ms.max(gap_ms);
         let (length_ms, ran_ms) = since(self.first);
@@ -103,4 +112,6 @@ fn a_core_that_is_idle_or_busy_is_not_starved() {
     assert!(!is_starved(19, 0) && !is_starved(10, 10) && !is_starved(3000, 3000));
     assert!(!is_starved(100, 50), "half a CPU");
     assert!(is_starved(100, 10) && is_starved(200, 0));
+    let mut window = Window { excused_ms: WINDOW_MS, ..Window::default() };
+    assert_eq!(window.add(WINDOW_MS, Duration::ZERO), Some(Load::default()), "it chose to sleep");
 }

@@ -30,6 +30,7 @@ impl NetRole {
             return self.read_ahead.add(ring, client, bytes, &self.env);
         }
         self.consume(ring, client, bytes);
+        self.pass.expect_replies(client.window.expected_bytes(), &self.env);
         if !client.input.is_empty() {
             self.receive_rest_of_argument(ring, client);
         }

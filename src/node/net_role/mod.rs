@@ -198,8 +198,7 @@ impl NetRole {
         role
     }
 
-    /// Runs once per iteration of the event loop, after the ring's events have filled the pass.
-    /// Returns whether there was any work.
+    /// Runs after the ring's events have filled the pass. Returns whether there was any work.
     pub fn turn(&mut self, ring: &mut Ring) -> bool {
         self.buffers.sweep_if_due(ring, &mut self.clients, self.stats.counts(), &self.env);
         if !self.reserve.is_empty() {
@@ -243,6 +242,19 @@ impl NetRole {
             self.memory().check(ring);
         }
         worked || !self.yielded.is_empty()
+    }
+
+    /// Whether it has, or waits for, work that no message or request announces.
+    #[inline]
+    pub(crate) fn is_polling(&self) -> bool {
+        !self.pass.is_empty()
+            || !self.yielded.is_empty()
+            || !self.cleanup.is_empty()
+            || !self.surveys.is_empty()
+            || self.throttle.holds_any()
+            || self.deletes.has_waiting()
+            || self.pause.is_releasing()
+            || self.drain.is_stopping()
     }
 
     pub fn set_now(&mut self, now: Now) {

@@ -20,7 +20,9 @@ use crate::engine::command::batch::{Batch, Called};
 use crate::engine::command::{CommandId, CommandSpec, Flags};
 use crate::engine::state::pubsub::Change;
 use crate::level::Feature;
-use crate::limits::{BATCH_BYTES_MAX, BATCH_WRITTEN_BYTES_MAX, SPARE_PASSES_MAX};
+use crate::limits::{
+    BATCH_BYTES_MAX, BATCH_WRITTEN_BYTES_MAX, REPLIES_KEPT_BYTES, SPARE_PASSES_MAX,
+};
 use crate::net::ring::Connection;
 use crate::node::host::clock::nanoseconds;
 use crate::node::runtime::mailbox::{Pending, Source, Step, ToApply, ToRaft, Wants};
@@ -29,7 +31,7 @@ use crate::raft::types::Payload;
 
 use super::cleanup::SubmittedLock;
 use super::clients::{Client, Hold};
-use super::env::Env;
+use super::env::{Env, Mailboxes};
 use super::pipeline;
 
 /// The pass that is being filled, and the accounting of those in flight.
@@ -57,6 +59,8 @@ pub(super) struct Pass {
     answered_write_bytes: u64,
     /// The part of `writes` that is evictions.
     exempt_bytes: usize,
+    /// The likely size of the large replies to this pass.
+    expected_bytes: usize,
     /// Answered passes, kept to reuse their buffers.
     spare: Vec<Pending>,
 }
@@ -76,6 +80,7 @@ impl Pass {
             submitted_write_bytes: 0,
             answered_write_bytes: 0,
             exempt_bytes: 0,
+            expected_bytes: 0,
             spare: Vec::new(),
         }
     }
@@ -159,8 +164,8 @@ impl Pass {
             self.push_blocking(client, (Called::by(argv[0], id), database, &argv[1..]), env);
             client.hold = Hold::Blocking;
         } else {
-            let is_independent = !is_write
-                && env.settings.read_leases
+            let is_independent = env.settings.read_leases
+                && client.window.mix.may_overtake(is_write)
                 && self.read_barrier.is_none()
                 && self.is_idle(client);
             let batch = match (is_write, is_independent) {
@@ -306,16 +311,40 @@ impl Pass {
         }
     }
 
+    /// Submits the pass before its replies outgrow their reused buffer, which would be copied at
+    /// each doubling and drop out of the CPU cache.
+    #[inline]
+    pub fn expect_replies(&mut self, bytes: usize, env: &Env) {
+        self.expected_bytes += bytes;
+        if self.expected_bytes >= REPLIES_KEPT_BYTES / 3 {
+            self.submit(env);
+        }
+    }
+
     pub fn submit_if_full(&mut self, env: &Env) {
         if self.bytes() >= BATCH_BYTES_MAX {
             self.submit(env);
         }
     }
 
-    /// Sends the pass to the apply and raft roles and starts the next. Returns false if it was
-    /// empty.
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.processed == 0
+            && self.pending.steps.is_empty()
+            && self.independent.steps.is_empty()
+            && self.subscription_changes.is_empty()
+    }
+
+    /// Sends the pass to the apply and raft roles and starts the next. Returns false if it had no
+    /// commands for them.
+    #[inline]
     pub fn submit(&mut self, env: &Env) -> bool {
+        !self.is_empty() && self.submit_filled(env)
+    }
+
+    fn submit_filled(&mut self, env: &Env) -> bool {
         self.flush_subscription_changes(env);
+        self.expected_bytes = 0;
         let processed = std::mem::take(&mut self.processed);
         if processed > 0 {
             env.shared.clients.commands.fetch_add(processed, Relaxed);
@@ -363,17 +392,22 @@ impl Pass {
         let is_timed = env.settings.latency_monitor_threshold_ms > 0 && wants == Wants::Commit
             || env.shared.observed.sampling.is_on() && wants != Wants::Turn;
         pending.submitted = if is_timed { nanoseconds() } else { 0 };
-        env.mailboxes.apply.send(ToApply::Pending(Box::new(pending)));
+        let Mailboxes { apply, raft, .. } = &env.mailboxes;
+        let pending = ToApply::Pending(Box::new(pending));
         match wants {
             Wants::Commit => {
+                apply.send_without_waking(pending);
                 let archive = self.writes.to_archive();
                 let attached = self.writes.take_attached();
                 let payload = Payload::new(archive).with_attached(attached);
                 self.writes.clear();
-                env.mailboxes.raft.send(ToRaft::Submit { stream, ticket, payload });
+                raft.send(ToRaft::Submit { stream, ticket, payload });
             }
-            Wants::ReadIndex => env.mailboxes.raft.send(ToRaft::Read { stream, ticket }),
-            Wants::Turn => {}
+            Wants::ReadIndex => {
+                apply.send_without_waking(pending);
+                raft.send(ToRaft::Read { stream, ticket });
+            }
+            Wants::Turn => apply.send(pending),
         }
     }
 

@@ -76,6 +76,11 @@ impl ClientPause {
     /// The held clients, once the pause is over. Some may have disconnected.
     #[inline]
     pub fn take_released(&mut self) -> Option<Vec<Connection>> {
-        (!self.held.is_empty() && self.paused.is_none()).then(|| std::mem::take(&mut self.held))
+        self.is_releasing().then(|| std::mem::take(&mut self.held))
+    }
+
+    #[inline]
+    pub fn is_releasing(&self) -> bool {
+        !self.held.is_empty() && self.paused.is_none()
     }
 }

@@ -40,6 +40,35 @@ pub(super) struct PipelineWindow {
     /// Reads that wait until the client has read its output.
     deferred: Option<Box<Undone>>,
     pub slice: TimeSlice,
+    pub mix: Mix,
+}
+
+/// Tracks whether a client pipelines writes after reads. Answering such reads ahead of the rest
+/// would cost a second send, while the client waits for the writes anyway.
+#[derive(Default)]
+pub(super) struct Mix {
+    has_read: bool,
+    /// How many more of its pipelines are assumed to be mixed.
+    rounds_left: u8,
+}
+
+impl Mix {
+    const ROUNDS: u8 = 8;
+
+    /// Records a command, and returns whether it is a read that gains from an early reply.
+    #[inline]
+    pub fn may_overtake(&mut self, is_write: bool) -> bool {
+        if is_write && self.has_read {
+            self.rounds_left = Self::ROUNDS;
+        }
+        self.has_read |= !is_write;
+        !is_write && self.rounds_left == 0
+    }
+
+    #[inline]
+    fn end_round(&mut self) {
+        *self = Self { has_read: false, rounds_left: self.rounds_left.saturating_sub(1) };
+    }
 }
 
 impl PipelineWindow {
@@ -78,8 +107,18 @@ impl PipelineWindow {
         self.reply_bytes = 0;
         self.deferrable_pass = Ticket::default();
         self.answered = sent;
+        self.mix.end_round();
         if self.slice.has_requests() {
             self.slice.end_round();
+        }
+    }
+
+    /// The likely size of the replies in flight, or 0 if they are small or unknown.
+    #[inline]
+    pub fn expected_bytes(&self) -> usize {
+        match self.commands_max {
+            0 | COMMANDS_AHEAD_MAX.. => 0,
+            max => CLIENT_OUTPUT_SOFT_BYTES / max as usize * self.commands as usize,
         }
     }
 
@@ -196,6 +235,18 @@ mod tests {
         window.reset(count.into());
         assert!(!window.is_full());
         window.commands_max
+    }
+
+    #[test]
+    fn reads_overtake_unless_recent_pipelines_had_writes_after_reads() {
+        let mut mix = Mix::default();
+        let mut round = |commands: &str| {
+            let early = commands.chars().filter(|it| mix.may_overtake(*it == 'w')).count();
+            mix.end_round();
+            early
+        };
+        assert_eq!(["r", "w", "rr", "rwr", "rrw"].map(&mut round), [1, 0, 2, 1, 0]);
+        assert_eq!((1..).find(|_| round("r") == 1), Some(Mix::ROUNDS));
     }
 
     #[test]

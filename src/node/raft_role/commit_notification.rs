@@ -16,7 +16,7 @@ pub(super) struct CommitNotifier {
 }
 
 impl CommitNotifier {
-    /// Called in each pass, before the output of consensus is taken.
+    /// Called in each turn, after the output of consensus has advanced the commit index.
     pub fn poll(&mut self, raft: &mut Raft, now_ms: Millis) {
         if raft.commit_index() != self.commit_index {
             self.commit_index = raft.commit_index();

@@ -62,6 +62,14 @@ impl Timekeeper {
         status.clock_offset_ms.store(offset_ms, Ordering::Relaxed);
     }
 
+    /// The time until this member may have to append an entry of its own.
+    pub fn until_deadline_ms(&self, raft: &Raft, apply: &ApplyStatus) -> Millis {
+        match raft.is_leader() {
+            true => apply.next_deadline_ms.load(Ordering::Acquire).saturating_sub(self.log_ms),
+            false => Millis::MAX,
+        }
+    }
+
     /// On the leader, appends a tick entry if a deadline has passed and no entry has advanced the
     /// log clock beyond it.
     pub fn pass_deadlines(&self, member: &mut MemberState, apply: &ApplyStatus) {

@@ -68,7 +68,7 @@ use self::slow_members::SlowMembers;
 use self::upgrade::Upgrade;
 use self::usage::UsageExchange;
 use crate::level::Feature;
-use crate::limits::{APPLY_LAG_MAX, TICK_MS};
+use crate::limits::{APPLY_LAG_MAX, IDLE_SLEEP_MS, TICK_MS};
 use crate::logging;
 use crate::net::peer::{LinkEvent, Links};
 use crate::net::ring::Ring;
@@ -111,6 +111,8 @@ pub struct RaftRole {
     /// The apply role has been told that this node was removed.
     is_removal_reported: bool,
     is_stopping: bool,
+    /// Messages wait in the inbox until the apply role has caught up.
+    is_inbox_paused: bool,
     /// This node restores a listed cluster, and serves no client while it is the only voter. If it
     /// crashed, the file would be loaded again and acknowledged writes would silently be lost.
     awaits_second_voter: bool,
@@ -170,6 +172,7 @@ impl RaftRole {
             settled: Index::ZERO,
             is_removal_reported: false,
             is_stopping: false,
+            is_inbox_paused: false,
             awaits_second_voter: false,
             bootstrap: Bootstrap::new(&shared),
             inbound_peers: InboundPeers::default(),
@@ -216,6 +219,28 @@ impl RaftRole {
         due.into_iter().flatten().min().unwrap_or(TICK_MS)
     }
 
+    /// How long the core may sleep if it is idle.
+    pub(crate) fn idle_sleep_ms(&self) -> Millis {
+        let is_settled = !self.is_polling() && !self.readiness.is_awaited();
+        let Some(member) = self.member.as_ref().filter(|_| is_settled) else { return TICK_MS };
+        let (raft, now_ms) = (&member.raft, self.now.monotonic_ms);
+        let until_tick_ms = self.next_tick_ms.saturating_sub(now_ms).max(1);
+        let until_deadline_ms = self.timekeeper.until_deadline_ms(raft, &self.shared.apply);
+        raft.tick_delay_ms().min(until_deadline_ms).clamp(until_tick_ms, IDLE_SLEEP_MS)
+    }
+
+    /// Whether it has, or waits for, work that no message announces.
+    #[inline]
+    pub(crate) fn is_polling(&self) -> bool {
+        let Some(MemberState { raft, links, outgoing, .. }) = &self.member else { return true };
+        self.is_inbox_paused
+            || raft.has_output()
+            || raft.awaits_applied()
+            || raft.awaits_lease_clock()
+            || links.has_work()
+            || outgoing.is_busy()
+    }
+
     /// Runs one pass. Returns whether there was anything to do.
     pub fn turn(&mut self, ring: &mut Ring, now: Now) -> bool {
         let before = mem::replace(&mut self.now, now);
@@ -241,17 +266,18 @@ impl RaftRole {
             self.timekeeper.pass_deadlines(member, &self.shared.apply);
             self.timekeeper.pace_deletion(&mut member.raft, &self.shared.apply, now_ms);
             rear_guard::report_applied(&mut member.raft, &self.shared);
-            self.commit_notifier.poll(&mut member.raft, now_ms);
             self.leases.poll(&mut member.raft, is_tick_due);
         }
         worked |= self.drain_output(ring);
         if let Some(member) = &mut self.member {
+            self.commit_notifier.poll(&mut member.raft, now_ms);
             worked |= self.leader_watch.report_leaderless(&member.raft, &self.answers);
             self.usage.flush(ring, &mut member.links, &self.apply);
             self.replica_waits.poll(&member.raft, &self.answers, &self.live, now_ms);
             let timeout_ms = self.settings.raft.election_timeout_ms;
             worked |= member.send_snapshots(ring, &self.apply, &self.shared, timeout_ms, now_ms);
             self.pool.charge(&member.raft);
+            worked |= member.raft.has_output();
         }
         if self.is_stopping && !self.leads_other_voters() {
             self.shared.report(NodeEvent::HandoverEnded);
@@ -262,8 +288,13 @@ impl RaftRole {
 
     fn drain_inbox(&mut self, ring: &mut Ring) -> bool {
         let mut worked = false;
-        // A node that waits for memory refuses writes, and must still answer INFO.
-        while !self.apply_lags() || self.shared.apply.waits_for_memory.load(Ordering::Relaxed) {
+        loop {
+            // A node that waits for memory refuses writes, and must still answer INFO.
+            self.is_inbox_paused =
+                self.apply_lags() && !self.shared.apply.waits_for_memory.load(Ordering::Relaxed);
+            if self.is_inbox_paused {
+                break;
+            }
             let Ok(message) = self.inbox.try_recv() else { break };
             worked = true;
             self.on_message(ring, message);
@@ -275,6 +306,9 @@ impl RaftRole {
     fn apply_lags(&self) -> bool {
         let Some(member) = &self.member else { return false };
         let lag = member.raft.commit_index().0.saturating_sub(applied_index(&self.shared).0);
+        if lag == 0 {
+            return false;
+        }
         // Unapplied entries stay in the log, whatever its budget.
         let lag_bytes = member.raft.log_bytes() as u64 / member.raft.log_entries().max(1) * lag;
         lag > APPLY_LAG_MAX || lag_bytes > self.pool.fit(self.settings.log_budget).bytes as u64

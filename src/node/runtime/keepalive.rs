@@ -25,6 +25,9 @@ use crate::raft::{Config, Raft};
 use crate::sys;
 use crate::sys::CpuClock;
 
+/// An idle core is not checked again before it has used this much CPU time.
+const IDLE_WORK: Duration = Duration::from_millis(1);
+
 /// What the raft role's core publishes for the keepalive thread.
 #[derive(Default)]
 pub struct Keepalive {
@@ -125,11 +128,14 @@ fn watch(shared: &Weak<Shared>, clock: Clock) {
     while let Some(shared) = shared.upgrade() {
         let keepalive = &shared.keepalive;
         let interval_ms = keepalive.interval_ms();
+        let mut idle_core = None;
         if let Some(core) = keepalive.core.get() {
             let passed_ms = keepalive.passed_ms.load(Relaxed);
             let timeout_ms = keepalive.election_timeout_ms.load(Relaxed);
             let now_ms = clock.now().monotonic_ms;
-            let is_busy = watch.is_busy(now_ms, passed_ms, core.now(), timeout_ms);
+            let (before, worked) = (watch.worked, core.now());
+            let is_busy = watch.is_busy(now_ms, passed_ms, worked, timeout_ms);
+            idle_core = (!is_busy && worked < before + 4 * IDLE_WORK).then_some((*core, worked));
             keepalive.is_busy.store(is_busy, Relaxed);
             if is_busy && let Some((term, busy)) = keepalive.message() {
                 keepalive.lines.say(term, &busy);
@@ -137,6 +143,9 @@ fn watch(shared: &Weak<Shared>, clock: Clock) {
         }
         drop(shared);
         thread::sleep(Duration::from_millis(interval_ms));
+        if let Some((core, worked)) = idle_core {
+            core.sleep_until(worked + IDLE_WORK);
+        }
     }
 }
 

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 pub use super::payloads::moving::Move;
+pub use super::sender::Mailbox;
 use crate::attachment::Attachment;
 use crate::engine::base::ceiling::MemoryReport;
 use crate::engine::base::reply::{Lent, Protocol, Reply};
@@ -24,7 +25,7 @@ use crate::engine::state::tracking::{self, Invalidation};
 use crate::level::Level;
 use crate::limits::REPLIES_KEPT_BYTES;
 use crate::net::frame::{Finding, UsageBatch};
-use crate::net::ring::{Connection, Doorbell};
+use crate::net::ring::Connection;
 use crate::numbers::{Boot, ClusterId, Index, MemberId, Millis, Stream, Ticket};
 use crate::raft::types::{Applicant, Entry, Payload};
 use crate::raft::{Committed, FreshNode, GiveUpReason, GivenUp, LogId, ReadReady};
@@ -42,32 +43,6 @@ use crate::node::runtime::survey::{Response, Survey};
 use crate::node::stats::monitor::Lines;
 use crate::node::stats::report::{EngineReport, RaftReport};
 use crate::shard::Shard;
-
-/// A sender to one role. It rings the doorbell of the role's core if the sender is on another one.
-pub struct Mailbox<T> {
-    sender: flume::Sender<T>,
-    doorbell: Option<Doorbell>,
-}
-
-impl<T> Clone for Mailbox<T> {
-    fn clone(&self) -> Self {
-        Self { sender: self.sender.clone(), doorbell: self.doorbell.clone() }
-    }
-}
-
-impl<T> Mailbox<T> {
-    pub fn new(sender: flume::Sender<T>, doorbell: Option<Doorbell>) -> Self {
-        Self { sender, doorbell }
-    }
-
-    pub fn send(&self, message: T) {
-        // The receiver is gone only during shutdown, when the message no longer matters.
-        let _ = self.sender.send(message);
-        if let Some(doorbell) = &self.doorbell {
-            doorbell.ring();
-        }
-    }
-}
 
 /// A client of a net role. Valid as long as its connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,6 +5,7 @@ mod administration;
 mod advice;
 mod bootstrap;
 mod dry_run;
+mod idle;
 mod large_dataset;
 mod leaving;
 mod levels;
