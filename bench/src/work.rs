@@ -6,6 +6,7 @@ use crate::client::Client;
 use crate::error::Result;
 use crate::fill::{fill, fill_pairs};
 use crate::redis_benchmark::{self, Keys, Load};
+use crate::server::words;
 
 /// The length of values that redis-benchmark has by default.
 pub const VALUE_BYTES_DEFAULT: u32 = 3;
@@ -22,9 +23,21 @@ const KEY: &str = "key:__rand_int__";
 pub const COUNT: &str = "local n = redis.call('INCR', KEYS[1]) \
                      if n == 1 then redis.call('EXPIRE', KEYS[1], 60) end return n";
 
+/// Stores a JSON object as a hash, and schedules it.
+const STORE_JOB: &str = "local job, fields = cjson.decode(ARGV[1]), {}
+    for name, value in pairs(job) do
+        fields[#fields + 1] = name
+        fields[#fields + 1] = tostring(value)
+    end
+    redis.call('HSET', KEYS[1], unpack(fields))
+    redis.call('ZADD', 'due', job.at, KEYS[1])
+    return cjson.encode(job)";
+
+const JOB: &str = r#"{"at":12,"name":"mail","to":"x","tries":3}"#;
+
 #[derive(Clone, Debug)]
 pub struct Work {
-    /// Its test may also be `mget_N`, `mset_N`, or `limiter`, which runs [`COUNT`].
+    /// Its test may also be one that [`Self::custom_arguments`] knows, or `bullmq`.
     pub load: Load,
     pub value_bytes: u32,
     pub is_tls: bool,
@@ -76,18 +89,21 @@ impl Work {
         many_keys(self.load.test.as_deref()?)
     }
 
-    fn is_limiter(&self) -> bool {
-        self.load.test.as_deref() == Some("limiter")
+    pub fn test(&self) -> &str {
+        self.load.test.as_deref().unwrap_or_default()
     }
 
-    /// redis-benchmark cannot generate values for a custom command.
+    /// redis-benchmark cannot generate values for a custom command, or mix commands.
     pub fn needs_loadgen(&self) -> bool {
-        self.many_keys().is_some()
+        self.many_keys().is_some() || self.test() == "mixed"
     }
 
     pub fn only_reads(&self) -> bool {
-        let test = self.load.test.as_deref().unwrap_or_default();
-        ["get", "mget", "ping", "lrange"].iter().any(|read| test.starts_with(read))
+        ["get", "mget", "ping", "lrange"].iter().any(|read| self.test().starts_with(read))
+    }
+
+    pub fn mostly_reads(&self) -> bool {
+        self.only_reads() || self.test() == "mixed"
     }
 
     pub fn requests_in_flight(&self) -> u64 {
@@ -113,7 +129,8 @@ impl Work {
     fn describe(&self, title: &str) -> String {
         let mut name = match self.many_keys() {
             Some((command, count)) => format!("{} of {count}", command.to_uppercase()),
-            None if self.is_limiter() => "limiter in Lua".to_owned(),
+            None if self.test() == "limiter" => "limiter in Lua".to_owned(),
+            None if self.custom_arguments().is_some() => self.test().to_owned(),
             None => title.to_owned(),
         };
         name += &format!(" P={}", self.load.pipeline);
@@ -131,27 +148,42 @@ impl Work {
 
     /// The generator's arguments. Further options go before them, as they may end with a command.
     pub fn arguments(&self, port: u16, requests: u64) -> Vec<String> {
-        let mut load = self.load.clone();
-        load.test.take_if(|_| self.many_keys().is_some() || self.is_limiter());
+        let (mut load, custom) = (self.load.clone(), self.custom_arguments());
+        load.test.take_if(|_| custom.is_some());
         let mut arguments = redis_benchmark::arguments(&load, port, requests);
         arguments.extend(["--csv".to_owned(), "-d".to_owned(), self.value_bytes.to_string()]);
-        if let Some((command, count)) = self.many_keys() {
-            let each: &[&str] = if command == "mset" { &[KEY, "__data__"] } else { &[KEY] };
-            arguments.push(command.to_uppercase());
-            arguments.extend(each.repeat(count as usize).into_iter().map(str::to_owned));
-        } else if self.is_limiter() {
-            let sha = Sha::of(COUNT.as_bytes()).to_string();
-            arguments.extend(["EVALSHA", &sha, "1", "count:__rand_int__"].map(str::to_owned));
-        }
+        arguments.extend(custom.into_iter().flatten());
         arguments
     }
 
-    /// Loads the script of the work, if it has one.
+    /// What takes the place of `-t` for a test that redis-benchmark does not have.
+    fn custom_arguments(&self) -> Option<Vec<String>> {
+        let sha = |script: &str| Sha::of(script.as_bytes());
+        Some(words(&match self.test() {
+            "limiter" => format!("EVALSHA {} 1 count:__rand_int__", sha(COUNT)),
+            "cjson" => format!("EVALSHA {} 1 job:__rand_int__ {JOB}", sha(STORE_JOB)),
+            "fcall" => "FCALL count 1 count:__rand_int__".to_owned(),
+            "mixed" => "--ratio 1:9".to_owned(),
+            _ => {
+                let (command, count) = self.many_keys()?;
+                let value = if command == "mset" { " __data__" } else { "" };
+                command.to_uppercase() + &format!(" {KEY}{value}").repeat(count as usize)
+            }
+        }))
+    }
+
+    /// Loads the script or function of the work, if it has one.
     pub fn prepare(&self, port: u16) -> Result<()> {
-        if self.is_limiter() {
-            Client::connect(port)?.call(&["SCRIPT", "LOAD", COUNT])?;
-        }
-        Ok(())
+        let library = format!(
+            "#!lua name=bench\nredis.register_function('count', function(KEYS) {COUNT} end)"
+        );
+        let command: &[&str] = match self.test() {
+            "limiter" => &["SCRIPT", "LOAD", COUNT],
+            "cjson" => &["SCRIPT", "LOAD", STORE_JOB],
+            "fcall" => &["FUNCTION", "LOAD", "REPLACE", &library],
+            _ => return Ok(()),
+        };
+        Ok(Client::connect(port)?.call(command).map(drop)?)
     }
 
     pub fn dataset(&self) -> Dataset {

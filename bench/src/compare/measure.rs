@@ -10,8 +10,8 @@ use crate::server::words;
 use crate::tls::tls_port;
 use crate::work::Work;
 
-use super::Against;
 use super::servers::{Kind, Servers, Target};
+use super::{Against, bullmq};
 
 /// The most bytes to send in the first warm-up run, when the rate is still unknown.
 const FIRST_RUN_BYTES: u64 = 8 << 20;
@@ -22,6 +22,8 @@ const WARM_UP_RUNS_MAX: u32 = 5;
 pub struct Run {
     /// The program that sends the load.
     pub generator: String,
+    /// Takes its place for the workloads that [need it](Work::needs_loadgen).
+    pub loadgen: Option<String>,
     /// The generator's options for a workload with TLS.
     pub tls_options: Vec<String>,
     pub rounds: u32,
@@ -126,7 +128,12 @@ fn send(
     }
     arguments.extend(rate.map(|rate| format!("--rate={rate:.0}")));
     arguments.extend(work.arguments(port, requests));
-    let rows = redis_benchmark::run(&run.generator, &arguments).map_err(|source| {
+    let generator = run.loadgen.as_ref().filter(|_| work.needs_loadgen()).unwrap_or(&run.generator);
+    let rows = match work.test() {
+        bullmq::TEST => bullmq::run(work, port, requests),
+        _ => redis_benchmark::run(generator, &arguments),
+    };
+    let rows = rows.map_err(|source| {
         Error::Load(format!("{}, {}", work.name(), target.name), Box::new(source))
     })?;
     servers.settle(target)?;

@@ -4,6 +4,7 @@
 //! [`workloads`] chooses the rows, [`servers`] starts the servers, [`measure`] takes the samples,
 //! and [`report`] turns them into tables. [`delay`] measures latency over slow links instead.
 
+mod bullmq;
 mod delay;
 mod leases;
 mod measure;
@@ -58,8 +59,8 @@ pub struct Options {
     #[arg(conflicts_with_all = ["rows", "Custom", "against", "loadgen", "half_load", "tls"])]
     #[arg(conflicts_with_all = ["requests", "target", "csv"])]
     delay: Option<Duration>,
-    /// Load all servers with mayfly-loadgen instead of redis-benchmark; --against wait, mget_N and
-    /// mset_N imply it
+    /// Load all servers with mayfly-loadgen instead of redis-benchmark; --against wait implies it,
+    /// and mget_N, mset_N and mixed always use it
     #[arg(long)]
     loadgen: bool,
     /// Measure latencies in an open loop, each server at half of its highest rate
@@ -104,7 +105,7 @@ pub struct Options {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Leases {
     None,
-    /// Those that only read; with --delay, all
+    /// Those that mostly read; with --delay, all
     Reads,
     All,
 }
@@ -176,7 +177,11 @@ pub fn run(options: &Options) -> Result<()> {
     if let Some(delay) = options.delay {
         return delay::run(options, delay);
     }
-    let works = options.workloads.list(options.tls);
+    let mut works = options.workloads.list(options.tls);
+    works.retain(|work| {
+        let obstacle = bullmq::obstacle(work, options);
+        obstacle.inspect(|reason| eprintln!("{}: skipped, {reason}", work.name())).is_none()
+    });
     if works.is_empty() {
         return Err(Error::NoWork);
     }
@@ -185,7 +190,7 @@ pub fn run(options: &Options) -> Result<()> {
     let needs_loadgen = options.loadgen
         || options.half_load
         || options.against().contains(&Against::Wait)
-        || works.iter().any(Work::needs_loadgen);
+        || works.iter().all(Work::needs_loadgen);
     let generator = if needs_loadgen { loadgen_binary()? } else { redis_benchmark(&rivals[0]) };
     let generator_version = run_tool(&generator, &words("--version"))?;
     let clients = works.iter().map(|work| work.load.clients).max().unwrap_or_default();
@@ -195,6 +200,7 @@ pub fn run(options: &Options) -> Result<()> {
         is_at_half_load: options.half_load,
         tls_options: tls.unwrap_or_default(),
         generator,
+        loadgen: works.iter().any(Work::needs_loadgen).then(loadgen_binary).transpose()?,
         rounds: options.rounds(),
         seconds: options.seconds(),
         requests: options.requests.or(options.workloads.is_suite().then_some(SUITE_REQUESTS)),

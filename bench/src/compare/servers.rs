@@ -132,7 +132,7 @@ impl Servers {
         }
         let Some(cluster) = &self.cluster else { return Ok(targets) };
         let leader = cluster.roles()?.0.port;
-        let with_leases = self.leases.is_some_and(|it| it == Leases::All || work.only_reads());
+        let with_leases = self.leases.is_some_and(|it| it == Leases::All || work.mostly_reads());
         for &has_leases in if with_leases { &[false, true][..] } else { &[false] } {
             for (role, is_leader) in [("leader", true), ("follower", false)] {
                 let node = self.nodes().into_iter().find(|node| (node.port == leader) == is_leader);

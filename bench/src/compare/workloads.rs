@@ -17,20 +17,28 @@ const KEYSPACE_DEFAULT: u32 = 1_000_000;
 type StandardRow = (&'static str, &'static str, &'static str, u32, u32, Keys, u32);
 
 #[rustfmt::skip]
-const ROWS: [StandardRow; 13] = [
-    ("set",     "SET, no pipeline",        "set",  50,  1, One,               3),
-    ("set-c1",  "SET, one client",         "set",   1,  1, One,               3),
-    ("set-p16", "SET P=16, 1M keys",       "set",  50, 16, Random(1_000_000), 3),
-    ("set-p64", "SET P=64, 1M keys",       "set",  50, 64, Random(1_000_000), 3),
-    ("set-1k",  "SET 1 KiB, P=16",         "set",  50, 16, Random(100_000),   1 << 10),
-    ("set-8k",  "SET 8 KiB, P=4",          "set",  50,  4, Random(20_000),    8 << 10),
-    ("set-64k", "SET 64 KiB",              "set",  50,  1, Random(2_000),     64 << 10),
-    ("incr",    "INCR P=16",               "incr", 50, 16, One,               3),
-    ("hset",    "HSET P=16, 100k fields",  "hset", 50, 16, Random(100_000),   3),
-    ("zadd",    "ZADD P=16, 100k members", "zadd", 50, 16, Random(100_000),   3),
-    ("get-p16", "GET P=16, 1M keys",       "get",  50, 16, Random(1_000_000), 3),
-    ("get",     "GET, no pipeline",        "get",  50,  1, One,               3),
-    ("get-c1",  "GET, one client",         "get",   1,  1, One,               3),
+const ROWS: [StandardRow; 21] = [
+    ("set",     "SET, no pipeline",         "set",     50,  1, One,               3),
+    ("set-c8",  "SET, 8 clients",           "set",      8,  1, One,               3),
+    ("set-c1",  "SET, one client",          "set",      1,  1, One,               3),
+    ("set-p16", "SET P=16, 1M keys",        "set",     50, 16, Random(1_000_000), 3),
+    ("set-p64", "SET P=64, 1M keys",        "set",     50, 64, Random(1_000_000), 3),
+    ("set-1k",  "SET 1 KiB, P=16",          "set",     50, 16, Random(100_000),   1 << 10),
+    ("set-8k",  "SET 8 KiB, P=4",           "set",     50,  4, Random(20_000),    8 << 10),
+    ("set-64k", "SET 64 KiB",               "set",     50,  1, Random(2_000),     64 << 10),
+    ("incr",    "INCR P=16",                "incr",    50, 16, One,               3),
+    ("hset",    "HSET P=16, 100k fields",   "hset",    50, 16, Random(100_000),   3),
+    ("zadd",    "ZADD P=16, 100k members",  "zadd",    50, 16, Random(100_000),   3),
+    ("get-p16", "GET P=16, 1M keys",        "get",     50, 16, Random(1_000_000), 3),
+    ("mixed",   "90 % GET, 10 % SET, P=16", "mixed",   50, 16, Random(1_000_000), 3),
+    ("get-8k",  "GET 8 KiB, P=4",           "get",     50,  4, Random(20_000),    8 << 10),
+    ("get",     "GET, no pipeline",         "get",     50,  1, One,               3),
+    ("get-c8",  "GET, 8 clients",           "get",      8,  1, One,               3),
+    ("get-c1",  "GET, one client",          "get",      1,  1, One,               3),
+    ("limiter", "Lua rate limiter, P=16",   "limiter", 50, 16, Random(100_000),   3),
+    ("fcall",   "FCALL rate limiter, P=16", "fcall",   50, 16, Random(100_000),   3),
+    ("cjson",   "Lua with cjson, P=16",     "cjson",   50, 16, Random(100_000),   3),
+    ("bullmq",  "BullMQ jobs",              "bullmq",  50,  1, One,               200),
 ];
 
 #[derive(Args)]
@@ -47,8 +55,8 @@ pub struct Workloads {
 #[derive(Args, Default, PartialEq)]
 #[command(next_help_heading = "Custom workloads (any of these replaces the standard rows)")]
 struct Custom {
-    /// Tests to run: those of redis-benchmark, mget_N and mset_N (N keys), or limiter (a Lua
-    /// script) [default: set,get]
+    /// Tests to run: those of redis-benchmark, mget_N and mset_N (N keys), mixed (90 % GET), the Lua
+    /// scripts limiter, cjson and fcall, or bullmq [default: set,get]
     #[arg(long, value_delimiter = ',', value_parser = parse_test)]
     tests: Vec<String>,
     /// Numbers of connections, as in 10,1000,5000 [default: 50]
