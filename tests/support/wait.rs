@@ -3,7 +3,9 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-const STEP: Duration = Duration::from_millis(5);
+/// A long wait polls less often, since most polls open a connection and ask for INFO.
+const STEP_MIN: Duration = Duration::from_millis(5);
+const STEP_MAX: Duration = Duration::from_millis(25);
 
 /// Timeout for anything that needs an election, a join or a start, on a busy machine.
 pub const LONG: Duration = Duration::from_secs(30);
@@ -11,13 +13,13 @@ pub const LONG: Duration = Duration::from_secs(30);
 /// Calls `condition` until it returns a value. Fails after `limit`.
 #[track_caller]
 pub fn until<T>(what: &str, limit: Duration, mut condition: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + limit;
+    let start = Instant::now();
     loop {
         if let Some(found) = condition() {
             return found;
         }
-        assert!(Instant::now() < deadline, "{what}: not within {limit:?}");
-        thread::sleep(STEP);
+        assert!(start.elapsed() < limit, "{what}: not within {limit:?}");
+        thread::sleep((start.elapsed() / 10).clamp(STEP_MIN, STEP_MAX));
     }
 }
 

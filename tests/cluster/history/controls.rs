@@ -61,7 +61,7 @@ fn patched_binary() -> &'static str {
         patch::write_sources(&folder.join("copy"), &sources).unwrap();
         let began = Instant::now();
         let built = support::builds::cargo(&folder.join("copy"), &folder, "codegen-units=17")
-            .args(["--config", "profile.dev.package.support.codegen-units=17"])
+            .args(["--config", "profile.dev.package.support.opt-level=0"])
             .args(["build", "--quiet", "--locked", "--workspace", "--bin", "mayfly"])
             .args(["--test", "cluster"])
             .output()

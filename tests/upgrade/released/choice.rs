@@ -9,7 +9,8 @@ use std::collections::HashSet;
 const REDIS_GUARD: &str = "    if is_stand_in() {\n        return;\n    }\n";
 
 /// Test helpers that have only been renamed.
-const RENAMED: [(&str, &str); 2] = [("call_words", "call_argv"), ("set_patience", "set_timeout")];
+const RENAMED: [(&str, &str); 3] =
+    [("Value::error(", "error("), ("call_words", "call_argv"), ("set_patience", "set_timeout")];
 
 /// The items of a file, without irrelevant lines, `pub` and [`REDIS_GUARD`].
 pub fn items(text: &str) -> Vec<String> {
