@@ -252,9 +252,6 @@ pub const EXPIRE_PER_ENTRY_MAX: usize = 1000;
 /// are at most 20% late.
 pub const TICK_MS: u64 = 10;
 
-/// A core is idle after this long without clients' requests, log entries or background work.
-pub(crate) const IDLE_AFTER_MS: u64 = 200;
-
 /// The longest sleep of an idle core, which is the resolution of Redis's timers. Heartbeats,
 /// elections, expiry and blocking timeouts end the sleep on time.
 pub(crate) const IDLE_SLEEP_MS: u64 = 100;

@@ -55,8 +55,8 @@ pub struct Workloads {
 #[derive(Args, Default, PartialEq)]
 #[command(next_help_heading = "Custom workloads (any of these replaces the standard rows)")]
 struct Custom {
-    /// Tests to run: those of redis-benchmark, mget_N and mset_N (N keys), mixed (90 % GET), the Lua
-    /// scripts limiter, cjson and fcall, or bullmq [default: set,get]
+    /// Tests to run: those of redis-benchmark, mget_N and mset_N (N keys), mixed (90 % GET), the
+    /// Lua scripts limiter, cjson and fcall, or bullmq [default: set,get]
     #[arg(long, value_delimiter = ',', value_parser = parse_test)]
     tests: Vec<String>,
     /// Numbers of connections, as in 10,1000,5000 [default: 50]

@@ -4,9 +4,11 @@
 //! timer or a flag in the shared status, it sees in a *full round* of all roles: in the first pass
 //! of each millisecond, and after a wake-up that brought no socket event.
 
-use crate::limits::IDLE_AFTER_MS;
 use crate::node::runtime::sender::ReadyFlag;
 use crate::numbers::Millis;
+
+/// A core is idle after this long without clients' requests, log entries or background work.
+const IDLE_AFTER_MS: Millis = 200;
 
 #[derive(Clone, Copy)]
 pub(super) enum Role {
