@@ -86,13 +86,13 @@ pub(super) fn command() -> clap::Command {
         "remove",
         "Move all slots off some shards, and remove them",
         "Their nodes keep running until you stop them. A shard that is down and owns slots can \
-         only be given up, with its data.",
+         only be abandoned, with its data.",
         &["4 5", "--all-except 1 2 3", "4 --accept-data-loss"],
     )
     .arg(names().num_args(1..).help("The shards to remove"))
     .arg(flag("all-except").help("Keep the named shards, and remove all others"))
     .arg(flag("accept-data-loss").conflicts_with_all(["all-except", "by-memory"]).help(
-        "Give up shards that are gone for good: the others take over their slots, empty. Make \
+        "Abandon shards that are gone for good: the others take over their slots, empty. Make \
          sure that their nodes have stopped",
     ));
     let rebalance = subcommand(

@@ -1,6 +1,6 @@
 //! `mayfly shard apply`: sends one change to all shards, and compares the results.
 //!
-//! Shards share no log, so the change is not atomic. It goes on after an error, because a shard may
+//! Shards share no log, so the change is not atomic. It continues after an error, as a shard may
 //! refuse it only for having it already. What counts is that all end up with the same state.
 
 use std::io::{self, Read};

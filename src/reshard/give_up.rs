@@ -25,7 +25,7 @@ pub fn run(console: &Console<'_>, links: &mut Links<'_>, names: &[String]) -> Re
         let slots = picture.member_states().map(|it| it.view().map.slots_of(name).len()).max();
         let slots = slots.filter(|it| *it > 0).map_or("slots".to_owned(), |it| count(it, "slot"));
         console.say(format!(
-            "Plan: give up shard '{name}' and all its keys. The others take over its {slots}."
+            "Plan: abandon shard '{name}' and all its keys. The others take over its {slots}."
         ));
     }
     console.say(
@@ -68,7 +68,7 @@ fn find_lost(links: &mut Links<'_>, names: &[String]) -> Result<(Picture, Vec<St
         }
         lost.push(name.clone());
     }
-    let pending = |why: String| Error::Pending(format!("{why}; start it, or give it up too"));
+    let pending = |why: String| Error::Pending(format!("{why}; start it, or abandon it too"));
     picture.check_up(&lost).map_err(|obstacle| pending(obstacle.to_string()))?;
     let is_missing =
         |name: &&str| picture.record(name).is_none() && !lost.iter().any(|it| it == name);

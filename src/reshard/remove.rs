@@ -66,7 +66,7 @@ fn run(
         return Ok(());
     }
     if names.iter().any(|name| picture.state(name).is_none()) && picture.layout(&names).is_err() {
-        console.say("A shard that is down for good can be given up with --accept-data-loss.");
+        console.say("A shard that is down for good can be abandoned with --accept-data-loss.");
     }
     let (picture, layout) = survey(console, links, |_| Ok(names.clone()))?;
     if layout.keys().all(|name| names.contains(name)) {

@@ -206,7 +206,7 @@ impl NetRole {
     }
 
     /// Holds the client if its command is paused or its slot is moving, and redirects it if the
-    /// node is about to stop. Returns `None` if the command goes on.
+    /// node is about to stop. Returns `None` if the command proceeds.
     #[cold]
     fn hold_or_redirect(
         &mut self,

@@ -146,7 +146,7 @@ struct Draft {
     owners: Vec<usize>,
     /// The bytes above each shard's fair share.
     excess: Vec<i128>,
-    /// The shards that give up no slots.
+    /// The shards that keep all their slots.
     targets: Vec<usize>,
 }
 
