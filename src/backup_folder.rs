@@ -2,6 +2,9 @@
 //!
 //! A backup is named `mayfly-TIME-CLUSTER[-SHARD].rdb`, so two clusters never use the same name. A
 //! file with any other name is neither loaded nor deleted.
+//!
+//! Each file records its slots, and each slot is restored from the newest intact file that has it.
+//! So it does not matter which shards wrote the files, or how many there were.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Read, Seek};
@@ -12,9 +15,16 @@ use crate::engine::export::rdb::backup::{MANIFEST, Manifest};
 use crate::engine::export::rdb::file::{Feed, FileReader, Item};
 use crate::logging::civil;
 use crate::numbers::ClusterId;
-use crate::shard::is_valid_name;
+use crate::shard::{SLOT_COUNT, SlotSet, is_valid_name};
+use crate::text_file;
 
 const READ_BYTES: usize = 256 << 10;
+
+/// Where `redis-cli --cluster backup` lists the nodes.
+const REDIS_NODES: &str = "nodes.json";
+
+/// The stamp of such a backup, which is older than any of ours.
+const REDIS_STAMP: u64 = 2;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Backup {
@@ -49,12 +59,25 @@ impl Backup {
         })
     }
 
-    pub fn verify(&self) -> io::Result<()> {
-        match verify(&File::open(&self.path)?)?.shard == self.shard {
-            true => Ok(()),
-            false => Err(io::Error::other("it belongs to another shard than its name says")),
-        }
+    /// Reads only the start of the file, so it does not show that the file is intact.
+    pub fn manifest(&self) -> io::Result<Manifest> {
+        read_manifest(BufReader::new(&File::open(&self.path)?))
     }
+
+    pub fn verify(&self) -> io::Result<Manifest> {
+        verify(&File::open(&self.path)?)
+    }
+}
+
+/// The files from which some slots are restored.
+#[derive(Debug, Default)]
+pub struct Selection {
+    /// Each with the slots to take from it. The first also provides functions, users and settings.
+    pub files: Vec<(PathBuf, SlotSet)>,
+    /// That of the first file.
+    pub stamp: u64,
+    /// The number of keys in each slot, as far as the folder's other files have them.
+    pub other_keys: Vec<(u16, u64)>,
 }
 
 fn names(folder: &Path) -> io::Result<Vec<String>> {
@@ -69,29 +92,78 @@ pub fn list(folder: &Path) -> io::Result<Vec<Backup>> {
     Ok(all)
 }
 
-/// The newest intact backup of a shard, or of an unsharded cluster if `shard` is empty. `None`
-/// means that it may start empty. A shard that will own no slots may do so next to the backups of
-/// other shards.
-pub fn choose(folder: &Path, shard: &str, owns_slots: bool) -> io::Result<Option<Backup>> {
+/// Whether the folder has anything that may be a backup.
+pub fn has_rdb_files(folder: &Path) -> io::Result<bool> {
+    Ok(names(folder)?.iter().any(|name| name.ends_with(".rdb")))
+}
+
+/// Finds the newest intact copy of each of these slots. `None` means that the cluster may start
+/// empty.
+pub fn choose(folder: &Path, wanted: &SlotSet) -> io::Result<Option<Selection>> {
     let all = list(folder)?;
-    let refuse = |why: &str| Err(io::Error::other(why));
-    if shard.is_empty() && all.first().is_some_and(|newest| !newest.shard.is_empty()) {
-        return refuse("its newest backup is of a shard; add --shard, or name a file");
+    if !all.is_empty() {
+        choose_among(&all, wanted).map(Some)
+    } else if folder.join(REDIS_NODES).exists() {
+        choose_from_redis(folder, wanted).map(Some)
+    } else if has_rdb_files(folder)? {
+        Err(io::Error::other(
+            "it has RDB files, but none from 'mayfly backup' or 'redis-cli --cluster backup'; name \
+             a file",
+        ))
+    } else {
+        log::warn!("{} has no backup to restore", folder.display());
+        Ok(None)
     }
-    let own = || all.iter().filter(|it| it.shard == shard);
-    for backup in own() {
-        match backup.verify() {
-            Ok(()) => return Ok(Some(backup.clone())),
-            Err(error) => log::warn!("skipping {}: {error}", backup.path.display()),
+}
+
+fn choose_among(all: &[Backup], wanted: &SlotSet) -> io::Result<Selection> {
+    let (mut chosen, mut found) = (Selection::default(), SlotSet::default());
+    for backup in all {
+        let skip = |error| log::warn!("skipping {}: {error}", backup.path.display());
+        let Ok(Manifest { slots, slot_keys, .. }) = backup.manifest().map_err(skip) else {
+            continue;
+        };
+        let new = slots.without(&found);
+        // A shard without slots still needs the users.
+        if new.overlaps(wanted) || wanted.is_empty() && chosen.files.is_empty() {
+            let Ok(_) = backup.verify().map_err(skip) else { continue };
+            chosen.stamp = chosen.stamp.max(backup.stamp);
+            chosen.files.push((backup.path.clone(), new.intersection(wanted)));
+        }
+        let is_other = |(slot, _): &(u16, u64)| new.contains(*slot) && !wanted.contains(*slot);
+        chosen.other_keys.extend(slots.iter().zip(slot_keys).filter(is_other));
+        found = found.union(&new);
+        if found.len() == usize::from(SLOT_COUNT) {
+            break;
         }
     }
-    if own().next().is_some() {
-        refuse("all of its backups are corrupt or unreadable; move them away to start empty")
-    } else if owns_slots && names(folder)?.iter().any(|name| name.ends_with(".rdb")) {
-        let of = if shard.is_empty() { String::new() } else { format!(" of shard {shard}") };
-        refuse(&format!("it has RDB files, but none{of} from 'mayfly backup'; name a file"))
-    } else {
-        Ok(None)
+    let missing = wanted.without(&found);
+    let why = match () {
+        () if found.is_empty() => "all of its backups are corrupt or unreadable".to_owned(),
+        () if missing.is_empty() => return Ok(chosen),
+        () => format!("it has no intact backup of slots {missing}"),
+    };
+    Err(io::Error::other(format!("{why}; add the missing files, or move all away to start empty")))
+}
+
+/// All files are searched for all slots, since slots may have moved while they were written.
+fn choose_from_redis(folder: &Path, wanted: &SlotSet) -> io::Result<Selection> {
+    let invalid = |why: String| io::Error::other(format!("{REDIS_NODES}: {why}"));
+    let text = text_file::read_lossy(&folder.join(REDIS_NODES))?;
+    let nodes: Vec<serde_json::Value> =
+        serde_json::from_str(&text).map_err(|error| invalid(error.to_string()))?;
+    let (names, mut files) = (names(folder)?, Vec::new());
+    for node in nodes.iter().filter(|it| it["slots"].as_array().is_some_and(|it| !it.is_empty())) {
+        let id = node["name"].as_str().ok_or_else(|| invalid("a node has no name".to_owned()))?;
+        let own: Vec<_> = names.iter().filter(|it| it.ends_with(&format!("-{id}.rdb"))).collect();
+        let [name] = own[..] else {
+            return Err(invalid(format!("node {id} has {} RDB files instead of one", own.len())));
+        };
+        files.push((folder.join(name), wanted.clone()));
+    }
+    match files.is_empty() {
+        true => Err(invalid("no node has slots".to_owned())),
+        false => Ok(Selection { files, stamp: REDIS_STAMP, other_keys: Vec::new() }),
     }
 }
 
@@ -111,6 +183,10 @@ pub fn verify(file: &File) -> io::Result<Manifest> {
         return Err(io::Error::other("wrong checksum; the file is corrupt or truncated"));
     }
     reader.rewind()?;
+    read_manifest(reader)
+}
+
+fn read_manifest(reader: BufReader<&File>) -> io::Result<Manifest> {
     let mut items = FileReader::new(Source(reader));
     let manifest = loop {
         match items.next_item().map_err(io::Error::other)? {

@@ -3,6 +3,9 @@
 //! 1. `source` ranks the members, and asks one for an RDB file with the users and settings.
 //! 2. `store` writes it under a temporary name, syncs it, reads it back, and renames it.
 //! 3. Only then are older backups deleted, and the backup is recorded in the cluster for INFO.
+//!
+//! Shards are saved one after the other. A slot that moves meanwhile can be in neither file, so
+//! its new owner is saved again until every slot is in some file.
 
 mod snapshot;
 mod source;
@@ -14,14 +17,20 @@ use std::time::{Duration, Instant};
 
 use indicatif::HumanBytes;
 
-use self::source::Cluster;
+use self::source::{Cluster, Entry};
 use self::store::Partial;
 use crate::config::BackupCommand;
+use crate::shard::SlotSet;
 use crate::signals::Signals;
 
 /// The initial and the maximum backoff after a scheduled backup has failed.
 const BACKOFF: Duration = Duration::from_secs(1);
 const BACKOFF_MAX: Duration = Duration::from_secs(300);
+
+/// For how long the shards are tried again while that saves no further slot, and how often. A
+/// handover, or a migration that has aborted a download, is over by then.
+const SHARD_RETRY: Duration = Duration::from_secs(5);
+const SHARD_PAUSE: Duration = Duration::from_millis(250);
 
 #[derive(Debug, thiserror::Error)]
 enum Error {
@@ -39,7 +48,7 @@ type Result<T = ()> = std::result::Result<T, Error>;
 pub fn run(command: &BackupCommand) -> ExitCode {
     let outcome = Signals::of_stop().and_then(|signals| match command.every {
         Some(interval) => run_schedule(command, interval, &signals).map(|()| true),
-        None => Ok(attempt(command, &signals)),
+        None => Ok(attempt(command, &mut SlotSet::all(), &signals)),
     });
     match outcome.inspect_err(|error| warn(&format!("cannot wait for signals: {error}"))) {
         Ok(true) => ExitCode::SUCCESS,
@@ -49,12 +58,17 @@ pub fn run(command: &BackupCommand) -> ExitCode {
 
 fn run_schedule(command: &BackupCommand, interval: Duration, signals: &Signals) -> io::Result<()> {
     let mut backoff = BACKOFF;
+    let (mut missing, mut due) = (SlotSet::all(), Instant::now());
     while !signals.stop_requested() {
-        let mut next = Instant::now() + interval;
-        if attempt(command, signals) {
+        // Retries save only what is missing, or they would rotate the other shards' history away.
+        if Instant::now() >= due {
+            (missing, due) = (SlotSet::all(), Instant::now() + interval);
+        }
+        let mut next = due;
+        if attempt(command, &mut missing, signals) {
             backoff = BACKOFF;
         } else {
-            next = Instant::now() + backoff.min(interval);
+            next = next.min(Instant::now() + backoff);
             backoff = (backoff * 2).min(BACKOFF_MAX);
         }
         while !signals.stop_requested() && Instant::now() < next {
@@ -64,28 +78,70 @@ fn run_schedule(command: &BackupCommand, interval: Duration, signals: &Signals) 
     Ok(())
 }
 
-/// Takes one backup, and returns whether it succeeded.
-fn attempt(command: &BackupCommand, signals: &Signals) -> bool {
+/// Saves the slots that are `missing`, and returns whether it has succeeded with all.
+fn attempt(command: &BackupCommand, missing: &mut SlotSet, signals: &Signals) -> bool {
     let folder = command.folder.display();
-    back_up(command, signals)
+    back_up(command, missing, signals)
         .map_err(|it| warn(&format!("backup to {folder} failed: {it}")))
         .is_ok()
 }
 
-fn back_up(command: &BackupCommand, signals: &Signals) -> Result {
+fn back_up(command: &BackupCommand, missing: &mut SlotSet, signals: &Signals) -> Result {
     // This comes first, because nodes with `--load` wait if the folder is missing.
-    let created = store::create_folder(&command.folder);
-    let cluster = Cluster::find(command)?;
+    drop(store::create_folder(&command.folder));
+    let mut entry = Entry::find(command)?;
+    if entry.shards().is_empty() || command.is_of_one_shard() {
+        return save(&entry.cluster(command)?, command, &SlotSet::all(), signals).map(drop);
+    }
+    let mut deadline = Instant::now() + SHARD_RETRY;
+    loop {
+        let (before, mut failures) = (missing.len(), Vec::new());
+        for shard in entry.shards() {
+            if !shard.slots.overlaps(missing) {
+                continue;
+            }
+            let cluster = entry.of_shard(&shard).and_then(|it| it.cluster(command));
+            match cluster.and_then(|it| save(&it, command, missing, signals)) {
+                Ok(saved) => *missing = missing.without(&saved),
+                Err(error @ Error::Folder(_)) => return Err(error),
+                Err(error) => failures.push(format!("; shard {}: {error}", shard.name)),
+            }
+        }
+        if entry.is_complete_without(missing) {
+            return Ok(());
+        }
+        if missing.len() < before {
+            deadline = Instant::now() + SHARD_RETRY;
+        } else if Instant::now() >= deadline {
+            return Err(Error::Failed(format!(
+                "slots {missing} are not saved{}",
+                failures.concat()
+            )));
+        } else {
+            signals.wait(SHARD_PAUSE)?;
+        }
+        source::check(signals)?;
+        entry = Entry::find(command)?;
+    }
+}
+
+/// Saves one cluster or shard, unless it has none of the `wanted` slots. Returns the file's slots.
+fn save(
+    cluster: &Cluster,
+    command: &BackupCommand,
+    wanted: &SlotSet,
+    signals: &Signals,
+) -> Result<SlotSet> {
     if let Some(interval) = command.every {
         // Before anything can fail, so that a schedule that never succeeds raises an alert too.
         cluster.record("backup-every", &interval.as_secs().to_string());
     } else {
         cluster.record("backup", "started");
     }
-    created?;
+    store::create_folder(&command.folder)?;
     let mut failures = Vec::new();
     for address in &cluster.sources {
-        match save_from(&cluster, address, command, signals) {
+        match save_from((cluster, address), command, wanted, signals) {
             Err(Error::Node(why)) => failures.push(format!("{address}: {why}")),
             outcome => return outcome,
         }
@@ -94,25 +150,26 @@ fn back_up(command: &BackupCommand, signals: &Signals) -> Result {
 }
 
 fn save_from(
-    cluster: &Cluster,
-    address: &str,
+    (cluster, address): (&Cluster, &str),
     command: &BackupCommand,
+    wanted: &SlotSet,
     signals: &Signals,
-) -> Result {
+) -> Result<SlotSet> {
     let mut partial = Partial::create(&command.folder)?;
     let expected_bytes = store::last_size(&command.folder, cluster.id).unwrap_or(cluster.bytes);
     let bytes = match command.snapshot {
         true => snapshot::download(cluster.connect(address)?, &mut partial.file, signals)?,
         false => cluster.download(address, &mut partial.file, expected_bytes, signals)?,
     };
-    let (backup, keys) = partial.commit(cluster.id)?;
-    say(&format!(
-        "Saved {} ({keys} keys, {}) from {address}",
-        backup.path.display(),
-        HumanBytes(bytes)
-    ));
+    let manifest = partial.verify()?;
+    if !manifest.slots.overlaps(wanted) {
+        return Err(Error::Failed(format!("{address} has none of the slots to be saved")));
+    }
+    let backup = partial.commit(cluster.id, &manifest)?;
+    let (path, keys) = (backup.path.display(), manifest.keys);
+    say(&format!("Saved {path} ({keys} keys, {}) from {address}", HumanBytes(bytes)));
     if let Some(keep) = command.keep
-        && let Err(error) = store::rotate(&command.folder, &backup, keep as usize)
+        && let Err(error) = store::rotate(&command.folder, &backup, keep)
     {
         warn(&format!("cannot delete old backups in {}: {error}", command.folder.display()));
     }
@@ -120,7 +177,7 @@ fn save_from(
     if !command.snapshot {
         cluster.record("backup", "saved");
     }
-    Ok(())
+    Ok(manifest.slots)
 }
 
 /// Backups continue even if nobody reads the output.

@@ -13,6 +13,7 @@ use crate::limits::REPLICA_TIMEOUT_MS;
 use crate::node::overview::{Dial, Info, Member, Overview, Role, Survey, part};
 use crate::node::runtime::contact::{Credentials, Unreachable, contact};
 use crate::numbers::ClusterId;
+use crate::shard::SlotSet;
 use crate::signals::Signals;
 use crate::status::dial;
 use crate::tls::Mismatch;
@@ -39,7 +40,23 @@ pub struct Cluster {
     dial: Dial,
 }
 
-impl Cluster {
+/// The best informed node among some addresses.
+pub struct Entry {
+    addresses: Vec<String>,
+    address: String,
+    info: Info,
+    dial: Dial,
+    timeout: Duration,
+}
+
+/// A shard, as an [`Entry`] knows it.
+pub struct ListedShard {
+    pub name: String,
+    pub slots: SlotSet,
+    nodes: Vec<String>,
+}
+
+impl Entry {
     pub fn find(command: &BackupCommand) -> Result<Self> {
         let (config, settings) =
             command.connection().map_err(|it| Error::Failed(it.to_string()))?;
@@ -48,8 +65,15 @@ impl Cluster {
             Some(credentials) => Arc::new(move |address| contact(address, &credentials, timeout)),
             None => Arc::new(move |address| dial(address, &config)),
         };
-        let mut survey = Survey::new(Arc::clone(&dial), timeout);
-        let answers = survey.ask(&addresses);
+        Self::among(addresses, (dial, timeout), !command.is_of_one_shard())
+    }
+
+    fn among(
+        addresses: Vec<String>,
+        (dial, timeout): (Dial, Duration),
+        may_span_shards: bool,
+    ) -> Result<Self> {
+        let answers = Survey::new(Arc::clone(&dial), timeout).ask(&addresses);
         let infos = || addresses.iter().filter_map(|at| Some((at, answers[at].as_ref().ok()?)));
         let Some((address, info)) = infos().min_by_key(|(_, info)| info.ignorance()) else {
             let failed = answers.iter().filter_map(|(at, it)| Some((at, it.as_ref().err()?)));
@@ -57,27 +81,73 @@ impl Cluster {
             return Err(Error::Failed(failed.collect::<Vec<_>>().join("; ")));
         };
         let id = id_of(info).ok_or(Error::Failed(format!("{address} is not in a cluster yet")))?;
-        if let Some((other, _)) = infos().find(|it| id_of(it.1).is_some_and(|other| other != id)) {
+        let is_foreign = |other: &Info| {
+            id_of(other).is_some_and(|other| other != id)
+                && !(may_span_shards && is_sibling(info, other))
+        };
+        if let Some((other, _)) = infos().find(|(_, other)| is_foreign(other)) {
             return Err(Error::Failed(format!(
                 "{address} and {other} are in different clusters or shards; back up each separately"
             )));
         }
-        let overview = Overview::gather(address, info.clone(), &mut survey);
+        Ok(Self { address: address.clone(), info: info.clone(), addresses, dial, timeout })
+    }
+
+    /// Empty if the cluster is not sharded.
+    pub fn shards(&self) -> Vec<ListedShard> {
+        let listed = |line| ListedShard {
+            name: part(line, "name").to_owned(),
+            slots: part(line, "ranges").replace(' ', ",").parse().unwrap_or_default(),
+            nodes: part(line, "nodes").split_whitespace().map(str::to_owned).collect(),
+        };
+        self.info.numbered("shard").map(listed).collect()
+    }
+
+    /// Whether no shard owns any of these slots. Only a shard that has joined can tell.
+    pub fn is_complete_without(&self, missing: &SlotSet) -> bool {
+        let has_map = self.info.text("shard_phase") != "joining";
+        missing.is_empty() || has_map && self.shards().iter().all(|it| !it.slots.overlaps(missing))
+    }
+
+    pub fn of_shard(&self, shard: &ListedShard) -> Result<Self> {
+        let is_own = shard.name == self.info.text("shard_name");
+        let addresses = if is_own { vec![self.address.clone()] } else { shard.nodes.clone() };
+        let found = Self::among(addresses, (Arc::clone(&self.dial), self.timeout), false)?;
+        match found.info.text("shard_name") == shard.name && is_sibling(&self.info, &found.info) {
+            true => Ok(found),
+            false => Err(Error::Failed(format!("{} has left the shard", found.address))),
+        }
+    }
+
+    pub fn cluster(self, command: &BackupCommand) -> Result<Cluster> {
+        let Self { addresses, address, info, dial, timeout } = self;
+        let id = id_of(&info).expect("invariant: an entry is in a cluster");
+        let overview =
+            Overview::gather(&address, info, &mut Survey::new(Arc::clone(&dial), timeout));
         let view = &overview.view;
         if view.text("import_state") == "loading" {
             return Err(Error::Failed("the cluster is still loading its data".to_owned()));
         }
-        Ok(Self {
+        Ok(Cluster {
             id,
             // Each node's snapshot is of another time, so only the operator can choose one.
-            sources: if command.snapshot { addresses.clone() } else { sources(&overview, address) },
+            sources: if command.snapshot { addresses } else { sources(&overview, &address) },
             bytes: view.number("used_memory").unwrap_or(0),
             can_record: overview.leader().is_some()
                 && view.number("health_cluster_age_seconds").is_some(),
             dial,
         })
     }
+}
 
+/// Whether both nodes may be in shards of one cluster. A shard that is starting has no id yet.
+fn is_sibling(info: &Info, other: &Info) -> bool {
+    let [id, other_id] = [info, other].map(|it| it.text("shard_cluster_id"));
+    [info, other].iter().all(|it| it.get("shard_option").is_some())
+        && (id == other_id || id.is_empty() || other_id.is_empty())
+}
+
+impl Cluster {
     pub fn connect(&self, address: &str) -> Result<Client> {
         let mut client = (self.dial)(address).map_err(|why| Error::Node(why.to_string()))?;
         let Reply::Bulk(text) = call(&mut client, &["INFO", "raft", "health"])? else {

@@ -10,6 +10,7 @@ use crate::backup_folder::{Backup, list, verify};
 use crate::engine::export::rdb::backup::Manifest;
 use crate::node::runtime::shared::random_id;
 use crate::numbers::ClusterId;
+use crate::shard::{SLOT_COUNT, SlotSet};
 
 const PARTIAL_PREFIX: &str = ".mayfly-partial-";
 
@@ -40,18 +41,22 @@ impl<'a> Partial<'a> {
         Ok(Self { file, path, folder })
     }
 
-    /// Verifies the file, and durably gives it its name. Also returns its number of keys.
-    pub fn commit(self, cluster: ClusterId) -> Result<(Backup, u64)> {
+    /// Syncs the file, and reads it back.
+    pub fn verify(&self) -> Result<Manifest> {
         self.file.sync_all()?;
-        let manifest = verify(&self.file).map_err(|error| Error::Node(error.to_string()))?;
-        let backup = Backup::new(self.folder, cluster, &manifest)
+        verify(&self.file).map_err(|error| Error::Node(error.to_string()))
+    }
+
+    /// Durably gives the verified file its name.
+    pub fn commit(self, cluster: ClusterId, manifest: &Manifest) -> Result<Backup> {
+        let backup = Backup::new(self.folder, cluster, manifest)
             .ok_or_else(|| Error::Node("the file has an invalid time or shard".to_owned()))?;
-        check_succession(self.folder, &backup, &manifest)?;
+        check_succession(self.folder, &backup, manifest)?;
         fs::rename(&self.path, &backup.path)?;
         match File::open(self.folder)?.sync_all() {
             // Some network file systems cannot sync a folder.
             Err(error) if error.kind() != ErrorKind::InvalidInput => Err(error.into()),
-            _ => Ok((backup, manifest.keys)),
+            _ => Ok(backup),
         }
     }
 }
@@ -79,40 +84,51 @@ fn remove_abandoned(folder: &Path) -> io::Result<()> {
 /// Guards the first backup of a cluster that has replaced another without loading its data. From
 /// then on, `--load` prefers the new cluster.
 fn check_succession(folder: &Path, new: &Backup, manifest: &Manifest) -> Result {
-    let mut all = list(folder)?;
-    all.retain(|it| it.shard == new.shard);
+    let all = list(folder)?;
     if manifest.was_restored || all.iter().any(|it| it.cluster == new.cluster) {
         return Ok(());
     }
-    let keys = |it: &Backup| Some(verify(&File::open(&it.path).ok()?).ok()?.keys);
-    let Some((earlier, keys @ 1..)) = all.iter().find_map(|it| Some((it, keys(it)?))) else {
-        return Ok(());
-    };
+    let readable = || all.iter().filter_map(|it| Some((it, it.manifest().ok()?)));
+    // An added shard has received its slots from shards that are still there.
+    let is_added = all.iter().all(|it| it.shard != new.shard)
+        && !new.shard.is_empty()
+        && readable().any(|(_, it)| it.sharded_cluster == manifest.sharded_cluster);
+    let mut replaced = readable().filter(|(_, it)| it.slots.overlaps(&manifest.slots));
+    let earlier = replaced.find(|(it, _)| !is_added && it.verify().is_ok());
+    let Some((earlier, Manifest { keys: keys @ 1.., .. })) = earlier else { return Ok(()) };
     let earlier = format!("{} has {keys} keys of an earlier cluster", earlier.path.display());
     if manifest.keys == 0 {
         return Err(Error::Failed(format!(
             "the cluster is empty, but {earlier}; restore it with --load, or use another folder"
         )));
     }
-    warn(&format!("{earlier}; that file is kept, but --load must name it to restore it"));
+    warn(&format!("{earlier}; that file is kept, but --load now prefers the newer ones"));
     Ok(())
 }
 
-/// Deletes the backups of `new`'s shard beyond `keep`, except the last intact one of each cluster.
-pub fn rotate(folder: &Path, new: &Backup, keep: usize) -> io::Result<()> {
-    let mut others = list(folder)?;
-    others.retain(|it| it.shard == new.shard && it != new);
-    for (position, old) in others.iter().enumerate().skip(keep - 1) {
+/// Deletes the backups whose slots are all in `keep` newer ones, except the last intact one of each
+/// cluster or shard.
+pub fn rotate(folder: &Path, new: &Backup, keep: u32) -> io::Result<()> {
+    let (all, mut copies) = (list(folder)?, vec![0; usize::from(SLOT_COUNT)]);
+    for (position, old) in all.iter().enumerate() {
+        let slots = old.manifest().map(|it| it.slots).ok();
+        let possible = slots.clone().unwrap_or_else(SlotSet::all);
         // Only a newer file supersedes one, so two processes cannot delete each other's last.
-        let is_superseded = old.cluster == new.cluster && old < new
-            || others[..position].iter().any(|it| it.cluster == old.cluster && it.verify().is_ok());
-        if is_superseded {
+        let is_superseded = || {
+            old.cluster == new.cluster && old < new
+                || all[..position].iter().any(|it| it.cluster == old.cluster && it.verify().is_ok())
+        };
+        if old != new
+            && possible.iter().all(|it| copies[usize::from(it)] >= keep)
+            && is_superseded()
+        {
             match fs::remove_file(&old.path) {
                 Ok(()) => say(&format!("Deleted {}", old.path.display())),
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
                 Err(error) => return Err(error),
             }
         }
+        slots.iter().flat_map(SlotSet::iter).for_each(|it| copies[usize::from(it)] += 1);
     }
     Ok(())
 }

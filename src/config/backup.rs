@@ -21,10 +21,16 @@ pub struct BackupCommand {
     /// `None` deletes nothing.
     pub(crate) keep: Option<u32>,
     pub(crate) snapshot: bool,
+    own_shard: bool,
     matches: ArgMatches,
 }
 
 impl BackupCommand {
+    /// Whether the other shards of the given node are left out.
+    pub(crate) fn is_of_one_shard(&self) -> bool {
+        self.own_shard || self.snapshot
+    }
+
     /// The connection options, and the settings of `--config`. Each call reads their files again,
     /// because a schedule outlives passwords and certificates.
     pub(crate) fn connection(&self) -> Result<(StatusConfig, Option<Tunables>), ConfigError> {
@@ -48,8 +54,8 @@ pub(super) fn command() -> clap::Command {
         .after_help(
             "Examples:\n  mayfly backup backups -p 5001\n  mayfly backup /var/lib/mayfly --every \
              15m --config /etc/mayfly/mayfly.conf\n\nTo restore, start the nodes with --load \
-             FOLDER. Each shard needs a backup of its own.\nExit status: 0 saved, or the schedule \
-             was stopped by a signal; 1 failed.",
+             FOLDER. A backup covers all shards, and fits any number of them.\nExit status: 0 \
+             saved, or the schedule was stopped by a signal; 1 failed.",
         )
         .arg(
             Arg::new("folder")
@@ -75,6 +81,7 @@ pub(super) fn command() -> clap::Command {
                      the current data. This process then needs memory for all the data",
                 ),
         )
+        .arg(status::flag("own-shard").help("Save only the shard of the given nodes"))
         .arg(addresses.help("Reach the cluster through any of these nodes (client addresses)"))
         .disable_help_flag(true)
         .args(status::connection_options("INFO, REPLCONF, SYNC and ACL LIST"))
@@ -106,6 +113,7 @@ pub(super) fn config(matches: &ArgMatches) -> Result<BackupCommand, ConfigError>
         every,
         keep: matches.get_one("keep").copied().or(every.map(|_| SCHEDULED_KEEP)),
         snapshot: matches.get_flag("snapshot"),
+        own_shard: matches.get_flag("own-shard"),
         matches: matches.clone(),
     };
     command.connection().map(|_| command)

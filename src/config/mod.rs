@@ -26,6 +26,7 @@ mod rewrite;
 mod secrets;
 mod settings;
 mod shard_command;
+mod shard_import;
 mod sharding;
 mod short_help;
 mod status;
@@ -63,6 +64,7 @@ pub use secrets::{command_line, is_secret};
 pub use settings::{SettingError, Settings, Tunables};
 pub use shard_command::{Goal, NewShard, ShardJob};
 pub(crate) use shard_command::{Measure, Task};
+pub(crate) use shard_import::ImportTask;
 pub use sharding::ShardOptions;
 pub use status::StatusConfig;
 pub use value::{

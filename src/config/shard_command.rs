@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::builder::ArgAction;
 use clap::{Arg, ArgMatches, value_parser};
 
+use super::shard_import::{self, ImportTask};
 use super::status::{self, flag, option};
 use super::{ConfigError, Settings, StatusConfig, Tunables, file};
 use crate::limits::SHARD_NAME_BYTES_MAX;
@@ -24,7 +25,7 @@ pub struct ShardJob {
     pub wait: Duration,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub(crate) enum Task {
     Reach(Goal, Measure),
     /// Removes these shards, although they are down and own slots.
@@ -34,6 +35,7 @@ pub(crate) enum Task {
         command: Vec<String>,
         reads_stdin: bool,
     },
+    Import(Box<ImportTask>),
 }
 
 /// What a plan evens out.
@@ -105,9 +107,12 @@ pub(super) fn command() -> clap::Command {
         flag("by-memory").help("Even out how full the shards are, instead of their slot counts");
     let [add, remove, rebalance] = [add, remove, rebalance].map(|it| it.arg(by_memory.clone()));
     clap::Command::new("shard")
-        .about("Enable sharding, add, remove or rebalance shards, or configure all of them")
+        .about("Enable sharding; add, remove, rebalance or configure shards; or import into them")
         .subcommand_required(true)
-        .subcommands([enable, add, remove, rebalance, apply()].map(with_common_options))
+        .subcommands(
+            [enable, add, remove, rebalance, apply(), shard_import::command()]
+                .map(with_common_options),
+        )
 }
 
 fn apply() -> clap::Command {
@@ -131,7 +136,12 @@ fn apply() -> clap::Command {
     )
 }
 
-fn subcommand(name: &'static str, about: &str, more: &str, examples: &[&str]) -> clap::Command {
+pub(super) fn subcommand(
+    name: &'static str,
+    about: &str,
+    more: &str,
+    examples: &[&str],
+) -> clap::Command {
     let examples = examples.iter().map(|example| format!("  mayfly shard {name} {example}\n"));
     clap::Command::new(name)
         .about(about.to_owned())
@@ -172,6 +182,7 @@ pub(super) fn help(subcommand: Option<&str>) -> &'static str {
         Some("remove") => "mayfly shard remove --help",
         Some("rebalance") => "mayfly shard rebalance --help",
         Some("apply") => "mayfly shard apply --help",
+        Some("import") => "mayfly shard import --help",
         _ => "mayfly shard --help",
     }
 }
@@ -214,6 +225,7 @@ pub(super) fn config(matches: &ArgMatches) -> Result<ShardJob, ConfigError> {
         "remove" if matches.get_flag("all-except") => reach(Goal::RemoveAllExcept(names(matches))),
         "remove" => reach(Goal::Remove(names(matches))),
         "apply" => Task::Apply { command: names(matches), reads_stdin: matches.get_flag("stdin") },
+        "import" => Task::Import(Box::new(shard_import::config(matches)?)),
         _ => reach(Goal::Rebalance),
     };
     Ok(ShardJob {

@@ -46,6 +46,7 @@
 //! | | | | ACL rules for unsupported commands |
 //! | | | | a recovered shard asks its seeds, ids of sharded clusters, disputed slots |
 //! | | | | deletes, expiry, locks and late requests in moving slots |
+//! | | | | shards import from Redis Cluster |
 //! | | | | the account of chunked collections and of all other state, the memory backstop |
 //!
 //! # What needs a level
@@ -226,6 +227,8 @@ pub enum Feature {
     /// A source drains its writes before it freezes slots, and redirects nothing before the
     /// handover. Shards compare their clocks, and locks move with the copy.
     DrainedHandover,
+    /// A shard can import its slots from the primaries of a Redis Cluster.
+    ShardImports,
     /// The log records which members were removed for their silence, and those rejoin.
     Rejoining,
     /// `pairs`, `pcall` and other common Lua functions are native, and cost fewer steps.
@@ -366,7 +369,7 @@ impl Feature {
             Self::ScriptResults | Self::SecretHashSeed | Self::Backups => Level(5),
             Self::NativeLibraries => Level(5),
             Self::ShardIdentity | Self::MovingDeletes | Self::MovingExpiry => Level(5),
-            Self::DrainedHandover => Level(5),
+            Self::DrainedHandover | Self::ShardImports => Level(5),
             Self::Rejoining => Level(5),
             Self::Rdb15 | Self::ForeignAclRules | Self::RecoveryAsksSeeds => Level(5),
             Self::ChunkedCollections | Self::CountedState | Self::Backstop => Level(5),

@@ -67,6 +67,10 @@ impl<'a> Console<'a> {
         }
     }
 
+    pub fn is_dry_run(&self) -> bool {
+        self.command.is_dry_run
+    }
+
     /// Returns false in a dry run, and an error unless the operator agrees.
     pub fn confirm(&self, question: &str) -> Result<bool> {
         if self.command.is_dry_run {

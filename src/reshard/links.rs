@@ -1,6 +1,7 @@
 //! Connections to nodes. A shard is reached through any of its nodes that answers.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use super::{Error, Result};
 use crate::client::{Client, Reply};
@@ -127,6 +128,10 @@ impl<'a> Links<'a> {
     /// The addresses of `--address`.
     pub fn seeds(&self) -> &'a [String] {
         &self.command.connection.addresses
+    }
+
+    pub fn timeout(&self) -> Duration {
+        self.command.connection.timeout
     }
 
     pub fn connect(&self, address: &str) -> Result<Node> {

@@ -1,4 +1,5 @@
-//! `mayfly shard`: enables sharding, adds, removes and rebalances shards, and configures them.
+//! `mayfly shard`: enables sharding, adds, removes, rebalances and configures shards, and imports
+//! into them.
 //!
 //! The tool keeps no state. It reads the state of every shard, plans the difference from its goal,
 //! and sends requests to the shards, which run each migration on their own. It can therefore be
@@ -8,6 +9,7 @@
 //! |---|---|
 //! | `plan` (pure) | Whether the shards' states are consistent, and which slots to move |
 //! | `enable`, `add`, `remove`, `apply` | The subcommands of those names |
+//! | `import` | Following a Redis Cluster, and cutting over |
 //! | `give_up` | Removing shards that are lost |
 //! | `sizes` | Reading how much data the slots hold |
 //! | `rebalance` | Reading all states, and showing a plan |
@@ -20,6 +22,7 @@ mod apply;
 mod console;
 mod enable;
 mod give_up;
+mod import;
 mod links;
 mod mover;
 mod plan;
@@ -84,6 +87,7 @@ fn run_task(job: &ShardJob) -> Result {
             Goal::Rebalance => rebalance::run(console, links, *measure),
         },
         Task::GiveUp(names) => give_up::run(console, links, names),
+        Task::Import(task) => import::run(console, links, task),
         Task::Apply { command, .. } => {
             apply::run(console, links, &Vec::from_iter(command.iter().cloned().chain(input)))
         }

@@ -147,7 +147,7 @@ pub fn show_layout(console: &Console<'_>, layout: &Layout) {
     ));
 }
 
-fn ranges(slots: &SlotSet) -> String {
+pub fn ranges(slots: &SlotSet) -> String {
     let shown: SlotSet = slots.ranges().take(RANGES_SHOWN).collect();
     match slots.ranges().skip(RANGES_SHOWN).count() {
         0 => shown.to_string(),

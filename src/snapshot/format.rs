@@ -18,7 +18,7 @@ use crate::wire::WireConfiguration;
 
 use super::handovers::HandoversSection;
 use super::hotkeys::HotkeysSection;
-use super::import::ImportRecord;
+use super::import::{ImportRecord, UpstreamsSection};
 use super::libraries::LibrariesSection;
 use super::locks::LocksSection;
 use super::quarantine::QuarantineSection;
@@ -130,6 +130,8 @@ pub(super) enum Content {
     /// Comes after the head and before any records. Since level 5.
     /// Boxed, because a larger variant would change the layout of all chunks.
     History(Box<crate::engine::state::history::History>),
+    /// Comes after the head and before any records. Since level 5.
+    Upstreams(Box<UpstreamsSection>),
 }
 
 #[derive(Archive, Serialize)]

@@ -3,8 +3,9 @@
 
 use rkyv::{Archive, Deserialize, Serialize};
 
+use crate::engine::Engine;
 use crate::engine::keyspace::Keyspace;
-use crate::engine::state::import::{Import, Phase, Progress, Reached, Source};
+use crate::engine::state::import::{Import, Origin, Phase, Progress, Reached, Source, Upstream};
 
 use super::format::SnapshotError;
 
@@ -32,6 +33,55 @@ struct SourceRecord {
     port: u16,
     user: Vec<u8>,
     password: Vec<u8>,
+}
+
+#[derive(Archive, Serialize, Deserialize)]
+pub(super) struct UpstreamsSection {
+    upstreams: Vec<UpstreamRecord>,
+    is_complete: bool,
+}
+
+#[derive(Archive, Serialize, Deserialize)]
+struct UpstreamRecord {
+    origin: Origin,
+    session: u64,
+    units: u64,
+    phase: String,
+    replid: Vec<u8>,
+    offset: u64,
+    database: u8,
+    is_linked: bool,
+}
+
+pub(super) fn upstreams(import: &Import) -> Option<Box<UpstreamsSection>> {
+    let record = |Upstream { origin, session, units, reached, is_linked }| {
+        let Reached { phase, replid, offset, database } = reached;
+        let phase = phase.name().to_owned();
+        UpstreamRecord { origin, session, units, phase, replid, offset, database, is_linked }
+    };
+    let upstreams: Vec<_> = import.upstreams().iter().cloned().map(record).collect();
+    let is_complete = import.is_complete();
+    (!upstreams.is_empty() || is_complete)
+        .then(|| Box::new(UpstreamsSection { upstreams, is_complete }))
+}
+
+pub(super) fn restore_upstreams(
+    engine: &mut Engine,
+    section: &ArchivedUpstreamsSection,
+) -> Result<(), SnapshotError> {
+    let section = rkyv::deserialize::<UpstreamsSection, rkyv::rancor::Failure>(section)
+        .map_err(|_| SnapshotError::Archive)?;
+    let upstream = |record| {
+        let UpstreamRecord { origin, session, units, phase, replid, offset, database, is_linked } =
+            record;
+        let reached = Reached { phase: Phase::find(phase.as_bytes())?, replid, offset, database };
+        let is_valid = origin.is_valid() && engine.keyspace.has_database(database);
+        is_valid.then_some(Upstream { origin, session, units, reached, is_linked })
+    };
+    let upstreams = section.upstreams.into_iter().map(upstream).collect::<Option<_>>();
+    let upstreams = upstreams.ok_or(SnapshotError::Value)?;
+    engine.set_import(engine.import().clone().with_upstreams(upstreams, section.is_complete));
+    Ok(())
 }
 
 pub(super) fn write(import: &Import) -> ImportRecord {

@@ -8,7 +8,7 @@ use crate::engine::export::records::{self, Bookmark, Layout, Records, Sink};
 use crate::engine::keyspace::{SessionId, Visit, WalkProgress, Watching};
 use crate::engine::state::blocked::Waiter;
 use crate::engine::{Engine, Replicated};
-use crate::level::Feature;
+use crate::level::{Feature, Level};
 use crate::numbers::Index;
 use crate::raft::types::Payload;
 
@@ -57,6 +57,11 @@ pub struct Writer {
     keys_total: u64,
 }
 
+fn layout_at(level: Level) -> Layout {
+    let is_linear = level.has(Feature::LinearSnapshots);
+    Layout { is_linear, has_usage: level.has(Feature::SharedUsage), is_resumable: false }
+}
+
 impl Writer {
     /// Precondition: `engine` is between two entries, the last of which is `applied_index`.
     pub fn begin(engine: &mut Engine, applied_index: Index) -> Self {
@@ -94,10 +99,7 @@ impl Writer {
             users: UsersRecord::of(acl),
             import: Box::new(import::write(import)),
         };
-        let is_linear = level.has(Feature::LinearSnapshots);
-        let has_usage = level.has(Feature::SharedUsage);
-        let layout = Layout { is_linear, has_usage, is_resumable: false };
-        let mut output = Output { layout, ..Output::default() };
+        let mut output = Output { layout: layout_at(*level), ..Output::default() };
         output.push(Content::Engine(head));
         for section in scripts::sections(scripts) {
             output.push(Content::Scripts(section));
@@ -124,6 +126,7 @@ impl Writer {
             (*last_script_time > 0).then_some(Content::LastScriptTime(*last_script_time)),
             keyspace.initial_hash_seed.map(Content::InitialHashSeed),
             (!history.is_empty()).then(|| Content::History(Box::new(*history))),
+            import::upstreams(import).map(Content::Upstreams),
         ];
         optional.into_iter().flatten().for_each(|section| drop(output.push(section)));
         subscribers::write(directory, |section| drop(output.push(Content::Subscribers(section))));

@@ -84,7 +84,9 @@ fn summary(listed: &[Listed<'_>], has_password: bool) -> String {
         count if count < listed.len() => restart.push("yes in the other shards".to_owned()),
         _ => {}
     }
-    let backups = listed.iter().filter_map(|shard| shard.overview.ok()?.backup_command());
+    let overviews = listed.iter().filter_map(|shard| shard.overview.ok());
+    let (of_all, of_one): (Vec<_>, Vec<_>) = overviews.partition(|it| it.backs_up_all_shards());
+    let backups = of_all.iter().take(1).chain(&of_one).filter_map(|it| it.backup_command());
     let lines = |lines: Vec<String>| Some(lines.join("\n")).filter(|text| !text.is_empty());
     let facts =
         [("May restart a node:", lines(restart)), ("Back up with:", lines(backups.collect()))];

@@ -80,7 +80,7 @@ class Chart(unittest.TestCase):
         self.assertTrue(selects(policy["podSelector"], node))
         self.assertFalse(selects(policy["podSelector"], check))
 
-    def test_each_shard_loads_the_folder_that_its_schedule_fills(self):
+    def test_all_shards_load_the_folder_that_one_schedule_fills(self):
         claim = {"persistentVolumeClaim": {"claimName": "backups"}}
 
         def folder(pod):
@@ -92,11 +92,11 @@ class Chart(unittest.TestCase):
         for shards in (0, 2):
             manifest = render(backup={"volume": claim, "every": "5m"}, shards=shards)
             policy = one(manifest, "NetworkPolicy")["spec"]
-            sets, schedules = every(manifest, "StatefulSet"), every(manifest, "Deployment")
-            for nodes, schedule in zip(sets, schedules, strict=True):
+            schedule = one(manifest, "Deployment")
+            for nodes in every(manifest, "StatefulSet"):
                 for item in (nodes, schedule):
                     validate(item, OLDEST_KUBERNETES, strict=True)
-                    self.assertEqual(folder(item["spec"]["template"]), nodes["metadata"]["name"])
+                    self.assertEqual(folder(item["spec"]["template"]), "mayfly")
                 node, pod = nodes["spec"]["template"], schedule["spec"]["template"]
                 self.assertIn("--load=/backups", node["spec"]["containers"][0]["args"])
                 self.assertIn("--every=5m", pod["spec"]["containers"][0]["args"])

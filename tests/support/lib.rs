@@ -12,6 +12,7 @@ pub mod node;
 pub mod permit;
 pub mod process;
 pub mod proxy;
+pub mod redis_cluster;
 pub mod resp;
 pub mod rng;
 pub mod scratch;

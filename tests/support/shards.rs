@@ -134,8 +134,7 @@ impl Shards {
 
     pub fn client(&self) -> Router {
         let ports = (0..self.shards.len()).flat_map(|shard| self.ports(shard)).collect();
-        let password = self.password().map(str::to_owned);
-        Router { ports, password, current: 0, connections: HashMap::new() }
+        Router::new(ports, self.password())
     }
 
     fn password(&self) -> Option<&str> {
@@ -161,6 +160,15 @@ pub struct Router {
 }
 
 impl Router {
+    pub fn new(ports: Vec<u16>, password: Option<&str>) -> Self {
+        Self {
+            ports,
+            password: password.map(str::to_owned),
+            current: 0,
+            connections: HashMap::new(),
+        }
+    }
+
     /// Sends one command, split at spaces, until a node runs it. A command is repeated if its node
     /// dies, so it may then run twice.
     pub fn call(&mut self, command: &str) -> Value {

@@ -67,11 +67,10 @@ backup:
   keep: 0
 
 restore:
-  # An RDB file for a new cluster to load, as a path within the volume below. {shard} stands for the
-  # number of each shard. Without it, all shards load the same file and keep their own part.
+  # An RDB file or a folder of backups for a new cluster to load, as a path within the volume below.
+  # Each shard takes its own part. For one file per shard, {shard} stands for the shard's number.
   file: ""
-  # With {shard} or backup.volume: the slots that each shard had at the backup, such as
-  # ["0-99,200-16383", "100-199"].
+  # With {shard}: the slots that each shard had at the backup, such as ["0-99,200-16383", "100-199"].
   slots: []
   # A volume source, such as {persistentVolumeClaim: {claimName: backups}}. While file is set, all
   # pods mount it, read-only.

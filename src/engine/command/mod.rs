@@ -191,6 +191,7 @@ pub enum NodeCommand {
     Unsupported,
     Wait,
     Waitaof,
+    RestoreAsking,
 }
 
 impl Flags {

@@ -88,8 +88,8 @@ pub static COMMANDS: &[CommandSpec] = &[
         "Makes the cluster replicate from a Redis server, or stop with NO ONE.")
         .takes("args:oneof(host-port:block(host:string port:integer) no-one:block(no:token='NO' \
             one:token='ONE'))"),
-    refused("restore-asking", -4, RESTORE, "server", "3.0.0",
-        "Not supported: slots move atomically, not key by key.")
+    server("restore-asking", -4, RESTORE, NodeCommand::RestoreAsking, "3.0.0",
+        "Runs RESTORE for a MIGRATE from a node of Redis Cluster.")
         .keys(Keys::FIRST)
         .takes("key:key#0 ttl:integer serialized-value:string replace:token?^3.0.0='REPLACE' \
             absttl:token?^5.0.0='ABSTTL' seconds:integer?^5.0.0='IDLETIME' \

@@ -26,6 +26,10 @@ impl Context<'_> {
 
     #[inline(never)]
     fn rejects_for_slots(&mut self, command: &Command<'_>, rest: &mut Commands<'_>) -> bool {
+        // A unit has the keys of many slots, which the import has chosen.
+        if is_unit(command) && self.replicated.import.is_active() {
+            return false;
+        }
         let (route, database) = route_of_request(command, rest);
         let Some(error) = self.replicated.sharding.refusal(route, database) else { return false };
         let only_reads = self.keyspace.are_reads_local()

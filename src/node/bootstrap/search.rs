@@ -16,6 +16,7 @@ use super::discovery::{load_file, understand};
 use super::inbound_peers::InboundPeer;
 use super::join::{self, JoinPlan, JoinRequest};
 use super::locate::{is_unlocated, locate};
+use crate::backup_folder;
 use crate::client::Reply;
 use crate::limits::{INBOUND_PEERS_MAX, REDIAL_MS_MAX};
 use crate::net::resolve::learned;
@@ -27,6 +28,7 @@ use crate::raft::{
     Alone, Answer, Decision, FreshNode, Listened, OnTotalLoss, decide, decide_alone,
     decide_restore, seen,
 };
+use crate::shard::SlotSet;
 use crate::sys;
 
 /// The pause between two rounds over all nodes.
@@ -252,7 +254,9 @@ impl Poller {
         if !listed.answers.iter().all(|(_, answer)| matches!(answer, Answer::Fresh { .. })) {
             return false;
         }
-        *file = match shared.newest_backup(load) {
+        let slots =
+            shared.bus.options.as_ref().map_or(SlotSet::all(), |it| it.initial_slots.clone());
+        *file = match backup_folder::choose(load.as_ref(), &slots) {
             Ok(newest) => newest.map_or(LoadFile::NotConfigured, |it| LoadFile::Backup(it.stamp)),
             Err(error) => {
                 log::error!("cannot load {load}: {error}");

@@ -95,7 +95,9 @@ fn credentials_change(arguments: Arguments<'_, '_>, view: &NodeView<'_>) -> Opti
     let names = ["masteruser", "masterauth"];
     let mut pairs = arguments.chunks_exact(2);
     let is_changed = pairs.any(|pair| names.iter().any(|name| is_keyword(pair[0], name)));
-    if !is_changed || !view.shared.importing.state().is_active() {
+    // In a shard, these settings change when the password of the other shards is rotated.
+    let is_shard = view.shared.sharding.get().is_some();
+    if !is_changed || is_shard || !view.shared.importing.state().is_active() {
         return None;
     }
     let [user, password] = names.map(|name| raw::bytes(&view.settings.get(name)));

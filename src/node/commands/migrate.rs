@@ -17,6 +17,13 @@ const KEY_AND_KEYS: CommandError = CommandError::text(
     "ERR When using MIGRATE KEYS option, the key argument must be set to the empty string",
 );
 
+/// RESTORE-ASKING, which MIGRATE sends from a node of Redis Cluster. A slot is never half moved
+/// here, so there is nothing to ask for.
+pub fn restore_asking(arguments: Arguments<'_, '_>) -> Outcome {
+    let argv = [&b"restore"[..]].into_iter().chain(arguments.iter().copied());
+    Outcome::ThroughLog(argv.map(<[u8]>::to_vec).collect())
+}
+
 /// Precondition: the arity has been checked.
 pub fn migrate(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandError> {
     let [host, port, key, database, timeout, options @ ..] = arguments else {

@@ -223,6 +223,7 @@ fn try_run(
         | NodeCommand::Subscribe
         | NodeCommand::Sunsubscribe
         | NodeCommand::Unsubscribe => pubsub::change(command, arguments, session, view, reply)?,
+        NodeCommand::RestoreAsking => return Ok(migrate::restore_asking(arguments)),
         NodeCommand::Unsupported => return Err(unsupported::refusal(argv)),
         NodeCommand::Sync => return sync::sync(arguments, session, view),
         NodeCommand::Time => connection::time(reply),
@@ -254,6 +255,7 @@ pub fn needs_order(command: NodeCommand, argv: Arguments<'_, '_>) -> bool {
         | NodeCommand::RaftTimeoutNow
         | NodeCommand::RaftTransferLeader
         | NodeCommand::RaftWaitReady
+        | NodeCommand::RestoreAsking
         | NodeCommand::Role
         | NodeCommand::Shutdown
         | NodeCommand::Sync

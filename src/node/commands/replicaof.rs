@@ -5,6 +5,7 @@ use crate::config::raw;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::parse_integer;
 use crate::engine::state::import::Source;
+use crate::level::Feature;
 use crate::node::info::mode;
 
 /// REPLICAOF. It goes through the log, so that all nodes know.
@@ -23,7 +24,7 @@ pub fn replica_of(
     if is_keyword(host, "NO") && is_keyword(port, "ONE") {
         return argv(&[b"STOP"]);
     }
-    if mode::is_shard(view) {
+    if mode::is_shard(view) && !view.shared.level().has(Feature::ShardImports) {
         return Err(CommandError::text("ERR REPLICAOF not allowed in cluster mode."));
     }
     let number = parse_integer(port).filter(|port| (0..=65535).contains(port));

@@ -14,7 +14,6 @@ pub fn refusal(argv: Arguments<'_, '_>) -> CommandError {
             "ERR data is kept in memory only: use redis-cli --rdb to take a backup"
         }
         "bgrewriteaof" => "ERR there is no append-only file: data is kept in memory only",
-        "restore-asking" => "ERR hash slots never migrate between nodes: use RESTORE",
         "pfdebug" | "pfselftest" => "ERR HyperLogLog debugging commands are not supported",
         _ => "ERR this command is not supported",
     })

@@ -1,5 +1,5 @@
 //! `--load`: the node that bootstraps a cluster fills it from an RDB file, or from the newest
-//! backup in a folder.
+//! backups in a folder. A shard takes only the keys of its slots.
 //!
 //! The file is imported through the log, so later members receive its data in the usual way. Until
 //! all of it is applied, the node serves no client and admits no member, and if the file cannot be
@@ -8,26 +8,32 @@
 //!
 //! With a peer list, `raft::decide_restore` chooses the node.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, BufReader, ErrorKind, Read};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread;
 
-use super::propose::{Periodic, Proposer, tell};
+use super::POLL_INTERVAL;
+use super::load::{Loader, Scope};
+use super::propose::{Idle, Periodic, Proposer, tell};
 use super::session::SessionError;
 use super::state::Restorer;
-use super::{POLL_INTERVAL, load};
+use crate::backup_folder::{self, Selection};
 use crate::engine::base::pools::Pools;
-use crate::engine::export::rdb::file::{Feed, PART_BYTES};
-use crate::engine::state::import::Import;
+use crate::engine::export::rdb::file::{Feed, Item, PART_BYTES};
+use crate::engine::keyspace::digest_of;
+use crate::engine::state::import::{Import, Reached};
 use crate::node::runtime::importing::Loading;
 use crate::node::runtime::mailbox::ToNet;
 use crate::node::runtime::shared::{Ending, Shared};
 use crate::node::runtime::state::NodeState;
 use crate::node::sharding::Local;
-use crate::node::sharding::restore::Contents;
+use crate::node::sharding::restore::{Contents, Share};
+use crate::numbers::ClusterId;
+use crate::shard::SlotSet;
 use crate::snapshot::SnapshotError;
 use crate::sys;
 
@@ -40,70 +46,126 @@ pub fn begin_loading(shared: &Arc<Shared>, path: &str) {
 
 /// Like [`begin_loading`], but also restores users and settings. In a shard, it fails unless the
 /// file fits the shard's slots.
-pub(crate) fn begin_restore(local: &Local, path: &str) {
-    begin(&local.shared, path, Some(local.clone()));
+pub(crate) fn begin_restore(local: &Local, cluster: ClusterId, path: &str) {
+    begin(&local.shared, path, Some((local.clone(), cluster)));
 }
 
-fn begin(shared: &Arc<Shared>, path: &str, local: Option<Local>) {
+fn begin(shared: &Arc<Shared>, path: &str, local: Option<(Local, ClusterId)>) {
     shared.importing.lock().loading = Loading::InProgress;
     let (own, own_path) = (Arc::clone(shared), path.to_owned());
-    let work = move || run(&own, &own_path, local.as_ref());
+    let work = move || match run(&own, own_path.as_ref(), local.as_ref()) {
+        Ok(()) => {}
+        Err(why) => own.end(Ending::NotLoaded(format!("{own_path}: {why}"))),
+    };
     if let Err(error) = sys::spawn("load", work) {
         shared.end(Ending::NotLoaded(format!("{path}: {error}")));
     }
 }
 
-fn run(shared: &Arc<Shared>, given: &str, local: Option<&Local>) {
-    let file = match Path::new(given).is_dir() {
-        true => shared.newest_backup(given).map(|newest| newest.map(|it| it.path)),
-        false => Ok(Some(PathBuf::from(given))),
-    };
-    let file = match file {
-        Ok(file) => file,
-        Err(error) => return shared.end(Ending::NotLoaded(format!("{given}: {error}"))),
-    };
-    let path = file.as_deref().unwrap_or(Path::new(given)).display();
-    log::info!("loading {path}");
-    while shared.state() == NodeState::Joining {
-        match attempt(shared, file.as_deref(), local) {
-            Ok(()) => {
-                log::info!("{path} is loaded");
-                shared.importing.lock().loading = Loading::Done;
-                return;
-            }
-            // The roles are not running yet, or a proposal was aborted.
-            Err(SessionError::Over) => thread::sleep(POLL_INTERVAL),
-            Err(SessionError::Lost(why) | SessionError::Failed(why)) => {
-                return shared.end(Ending::NotLoaded(format!("{path}: {why}")));
-            }
-        }
+/// What is to be loaded.
+#[derive(Default)]
+struct Plan {
+    selection: Selection,
+    is_folder: bool,
+    /// `None` unless the cluster is to be a shard.
+    share: Option<Share>,
+}
+
+impl Plan {
+    fn make(path: &Path, local: Option<&(Local, ClusterId)>) -> Result<Self, String> {
+        let is_folder = path.is_dir();
+        // Only the files are worth waiting for the other shards.
+        let has_files = match is_folder {
+            true => backup_folder::has_rdb_files(path),
+            false => File::open(path).map(|_| true),
+        };
+        let share = match (has_files.map_err(|error| error.to_string())?, local) {
+            (true, Some((local, cluster))) => Share::predict(local, *cluster)?,
+            _ => None,
+        };
+        let slots = share.as_ref().map_or(SlotSet::all(), |it| it.slots.clone());
+        let selection = match is_folder {
+            true => backup_folder::choose(path, &slots).map_err(|error| error.to_string())?,
+            false => Some(Selection { files: vec![(path.into(), slots)], ..Selection::default() }),
+        };
+        Ok(selection.map_or(Self::default(), |selection| Self { selection, is_folder, share }))
     }
 }
 
-fn attempt(
+fn run(
     shared: &Arc<Shared>,
-    path: Option<&Path>,
-    local: Option<&Local>,
-) -> Result<(), SessionError> {
+    path: &Path,
+    local: Option<&(Local, ClusterId)>,
+) -> Result<(), String> {
+    let plan = Plan::make(path, local)?;
+    while shared.state() == NodeState::Joining {
+        match attempt(shared, &plan, local.map(|(local, _)| local)) {
+            Ok(()) => {
+                log::info!("{} is loaded", path.display());
+                shared.importing.lock().loading = Loading::Done;
+                break;
+            }
+            // The roles are not running yet, or a proposal was aborted.
+            Err(SessionError::Over) => thread::sleep(POLL_INTERVAL),
+            Err(SessionError::Lost(why) | SessionError::Failed(why)) => return Err(why),
+        }
+    }
+    Ok(())
+}
+
+fn attempt(shared: &Arc<Shared>, plan: &Plan, local: Option<&Local>) -> Result<(), SessionError> {
     if !shared.apply.has_cluster_settings.load(Ordering::Acquire) {
         return Err(SessionError::Over);
     }
     // The number of databases is set by a second settings proposal, which must precede the keys.
     shared.importing.net.get().ok_or(SessionError::Over)?.send(ToNet::OfferSettings);
-    let Some(path) = path else { return Ok(()) };
-    let reader = BufReader::new(File::open(path).map_err(unreadable)?);
-    let mut file = OpenFile { reader, read_bytes: 0, shared };
+    if plan.selection.files.is_empty() {
+        return Ok(());
+    }
     change(shared, &[b"FOLLOW", b"file", b"0", b"", b""], Import::is_active)?;
-    let (mut proposer, _) = Proposer::begin(shared)?;
-    let mut contents = Contents::default();
-    let mut restorer = local.map(|local| Restorer::new(shared, &local.settings));
-    load::replace_data(&mut proposer, &mut file, |item, loader| {
-        contents.note(item);
-        restorer.as_mut().map_or(Ok(()), |it| it.take(item, loader))
-    })?;
-    proposer.settle(&mut file)?;
-    local.map_or(Ok(()), |local| contents.check(local)).map_err(SessionError::Failed)?;
+    let (mut proposer, _) = Proposer::begin(shared, None)?;
+    let mut contents = read_files(&mut proposer, plan, local)?;
+    proposer.settle(&mut Idle)?;
+    if let (Some(local), Some(share)) = (local, &plan.share) {
+        contents.note_others(&plan.selection.other_keys);
+        contents.check(local, share, plan.is_folder).map_err(SessionError::Failed)?;
+    }
     change(shared, &[b"STOP"], |import| !import.is_active())
+}
+
+fn read_files(
+    proposer: &mut Proposer,
+    Plan { selection: Selection { files, .. }, is_folder, .. }: &Plan,
+    local: Option<&Local>,
+) -> Result<Contents, SessionError> {
+    let shared = &Arc::clone(&proposer.shared);
+    let mut restorer = local.map(|local| Restorer::new(shared, &local.settings));
+    let mut loader = Loader::replacing(proposer, &Scope::EVERYTHING);
+    let (mut contents, mut libraries) = (Contents::default(), BTreeSet::new());
+    let size = files.iter().map(|(path, _)| path.metadata().map_or(0, |it| it.len())).sum();
+    let mut read_bytes = 0;
+    for (position, (path, slots)) in files.iter().enumerate() {
+        log::info!("loading {}", path.display());
+        let slots = Some(slots.clone()).filter(|it| *it != SlotSet::all());
+        let (is_first, name) = (position == 0, path.file_name().unwrap_or_default().display());
+        let reader = BufReader::new(File::open(path).map_err(unreadable)?);
+        let mut file = OpenFile { reader, read_bytes: &mut read_bytes, size, shared };
+        let read = loader.read(&mut file, &Scope { slots, has_functions: is_first }, |item, it| {
+            contents.note(item);
+            if matches!(item, Item::Library(code) if libraries.insert(digest_of(code)) && !is_first)
+            {
+                log::warn!("not restoring a function library of {name} that the first file lacks");
+            }
+            restorer.as_mut().map_or(Ok(()), |restorer| restorer.take(item, it))
+        });
+        read.map_err(|error| match error {
+            SessionError::Lost(why) | SessionError::Failed(why) if *is_folder => {
+                SessionError::Failed(format!("{name}: {why}"))
+            }
+            error => error,
+        })?;
+    }
+    Ok(contents)
 }
 
 /// Proposes a change of the import state and waits until it is applied.
@@ -134,7 +196,9 @@ fn unreadable(error: io::Error) -> SessionError {
 
 struct OpenFile<'a> {
     reader: BufReader<File>,
-    read_bytes: u64,
+    /// These two cover all files.
+    read_bytes: &'a mut u64,
+    size: u64,
     shared: &'a Shared,
 }
 
@@ -142,23 +206,22 @@ impl Feed for OpenFile<'_> {
     type Error = SessionError;
 
     fn fill(&mut self, buffer: &mut [u8]) -> Result<(), SessionError> {
-        self.read_bytes += buffer.len() as u64;
+        *self.read_bytes += buffer.len() as u64;
         self.reader.read_exact(buffer).map_err(unreadable)
     }
 }
 
 impl Periodic for OpenFile<'_> {
-    fn periodic(&mut self, _: &Import) -> Result<(), SessionError> {
+    fn periodic(&mut self, _: &Reached) -> Result<(), SessionError> {
         Ok(())
     }
 
     /// Extrapolates from the part that has been applied.
     fn out_of_memory(&self, bytes: u64) -> SessionError {
-        let length = self.reader.get_ref().metadata().map_or(0, |it| it.len());
-        let applied = self.read_bytes - (self.read_bytes / 2).min(PART_BYTES as u64);
+        let applied = *self.read_bytes - (*self.read_bytes / 2).min(PART_BYTES as u64);
         let ratio =
             self.shared.apply.footprint.load(Ordering::Relaxed) as f64 / applied.max(1) as f64;
-        let rest = (length.saturating_sub(applied) as f64 * ratio.max(1.0)) as u64;
+        let rest = (self.size.saturating_sub(applied) as f64 * ratio.max(1.0)) as u64;
         let (needed, limit) = (Pools::limit_for(bytes + rest), self.shared.ledger.pools().limit());
         SessionError::Failed(SnapshotError::TooLarge { needed, limit }.to_string())
     }

@@ -10,8 +10,9 @@ use super::propose::Periodic;
 use super::session::SessionError;
 use super::{POLL_INTERVAL, Shared};
 use crate::client;
+use crate::config::HostPort;
 use crate::engine::export::rdb::file::Feed;
-use crate::engine::state::import::{Import, Phase};
+use crate::engine::state::import::{Phase, Reached};
 use crate::net::resolve::resolve;
 use crate::tls::{Dialler, Stream};
 
@@ -38,6 +39,8 @@ pub struct Link {
     timeout: Duration,
     heard: Instant,
     quoted: Instant,
+    /// The bytes of the snapshot that have been read.
+    pub snapshot_bytes: u64,
     /// Acknowledgements carry the applied offset. Until this is set, they are only keepalives.
     pub acknowledges: bool,
     /// The source has asked for an acknowledgement (GETACK), which is due once this offset is
@@ -53,14 +56,11 @@ impl Link {
     pub fn connect(
         shared: &Arc<Shared>,
         session: u64,
-        (host, port): (&str, u16),
+        source: &HostPort,
         dialler: Option<&Dialler>,
         timeout: Duration,
     ) -> Result<Self, SessionError> {
-        let address = match host.contains(':') {
-            true => format!("[{host}]:{port}"),
-            false => format!("{host}:{port}"),
-        };
+        let (address, host) = (source.to_string(), &source.host);
         let mut last = lost(format!("cannot resolve {address}"));
         for resolved in resolve(&address) {
             let limit = timeout.min(CONNECT_MAX);
@@ -97,6 +97,7 @@ impl Link {
             timeout,
             heard: now,
             quoted: now,
+            snapshot_bytes: 0,
             acknowledges: false,
             asked_at: None,
         })
@@ -175,8 +176,7 @@ impl Link {
 impl Periodic for Link {
     /// Acknowledges once a second, and as soon as an offset that the source has asked about is
     /// applied.
-    fn periodic(&mut self, import: &Import) -> Result<(), SessionError> {
-        let reached = import.reached();
+    fn periodic(&mut self, reached: &Reached) -> Result<(), SessionError> {
         let is_asked = self.asked_at.is_some_and(|at| reached.offset >= at);
         if !is_asked && self.quoted.elapsed() < ACK_INTERVAL {
             return Ok(());
@@ -209,13 +209,11 @@ impl Feed for Link {
             filled += count;
             if filled < buffer.len() {
                 self.read_some()?;
-                let import = self.shared.importing.state();
-                self.periodic(&import)?;
-                if import.session() != self.session {
-                    return Err(SessionError::Over);
-                }
+                let position = self.shared.importing.lock().import.position(self.session);
+                self.periodic(&position.ok_or(SessionError::Over)?.reached)?;
             }
         }
+        self.snapshot_bytes += buffer.len() as u64;
         let read = &self.shared.importing.transfer.read_bytes;
         read.fetch_add(buffer.len() as u64, std::sync::atomic::Ordering::Relaxed);
         Ok(())

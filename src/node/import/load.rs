@@ -1,16 +1,16 @@
-//! Loads the source's snapshot, which replaces all data in the cluster.
+//! Loads the source's snapshot, which replaces the cluster's data.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::link::Link;
 use super::propose::{Commands, Periodic, Proposer, id_of};
 use super::session::SessionError;
+use crate::engine::base::slot::key_slot;
 use crate::engine::command::CommandId;
 use crate::engine::export::rdb::file::{Feed, FileError, FileReader, Item, Part};
 use crate::engine::keyspace::database_among;
 use crate::engine::state::import::{Phase, Reached};
-use crate::node::runtime::shared::Shared;
+use crate::shard::SlotSet;
 
 /// Length of the mark that ends a snapshot whose size the source does not know in advance.
 const MARK_BYTES: usize = 40;
@@ -21,24 +21,47 @@ enum End {
     Mark(Vec<u8>),
 }
 
+/// The part of a source's data that is imported.
+pub struct Scope {
+    /// `None` stands for all keys.
+    pub slots: Option<SlotSet>,
+    pub has_functions: bool,
+}
+
+impl Scope {
+    pub const EVERYTHING: Self = Self { slots: None, has_functions: true };
+
+    pub fn has_key(&self, key: &[u8]) -> bool {
+        self.slots.as_ref().is_none_or(|slots| slots.contains(key_slot(key)))
+    }
+
+    /// Adds the command that deletes these keys.
+    pub fn flush_keys(&self, commands: &mut Commands) {
+        match self.slots.as_ref().map(SlotSet::to_string) {
+            Some(slots) => commands.push(id_of("raft.import"), 0, &[b"CLEAR", slots.as_bytes()]),
+            None => commands.push(id_of("flushall"), 0, &[]),
+        }
+    }
+}
+
 /// Loads the snapshot taken at the given replication position; returns the position once all of it
 /// is applied.
 pub fn run(
-    shared: &Arc<Shared>,
     proposer: &mut Proposer,
     link: &mut Link,
     (replid, offset): (Vec<u8>, u64),
+    scope: &Scope,
 ) -> Result<Reached, SessionError> {
-    let transfer = &shared.importing.transfer;
     let line = link.line(&mut || proposer.check().map(drop))?;
     let end = end_of(&line).ok_or_else(|| {
         SessionError::Lost(format!("expected a snapshot, but the source sent {line}"))
     })?;
     if let End::Length(length) = &end {
-        transfer.total_bytes.store(*length, Ordering::Relaxed);
+        proposer.shared.importing.transfer.total_bytes.fetch_add(*length, Ordering::Relaxed);
     }
-    let database = replace_data(proposer, link, |_, _| Ok(()))?;
-    let read = transfer.read_bytes.load(Ordering::Relaxed);
+    let mut loader = Loader::replacing(proposer, scope);
+    loader.read(link, scope, |_, _| Ok(()))?;
+    let (database, read) = (loader.database, link.snapshot_bytes);
     match end {
         End::Length(length) if length != read => {
             let why = format!("the snapshot has {read} bytes instead of the announced {length}");
@@ -64,41 +87,6 @@ pub fn run(
     Ok(reached)
 }
 
-/// Proposes replacing all data with the content of a snapshot. Returns the database that is
-/// selected for the first command after it.
-pub fn replace_data(
-    proposer: &mut Proposer,
-    feed: &mut (impl Feed<Error = SessionError> + Periodic),
-    mut inspect: impl FnMut(&Item, &mut Loader<'_>) -> Result<(), SessionError>,
-) -> Result<u8, SessionError> {
-    let pools = proposer.shared.ledger.pools();
-    let mut loader = Loader::new(proposer);
-    // These are proposed together with the first keys, so a snapshot that is rejected earlier
-    // deletes nothing.
-    loader.push("flushall", 0, &[]);
-    loader.push("function", 0, &[b"FLUSH"]);
-    let mut reader = FileReader::new(feed);
-    reader.limit_templates(pools.templates());
-    loop {
-        let item = reader.next_item().map_err(|error| match error {
-            FileError::Feed(error) => error,
-            // A snapshot that was corrupted in transit may arrive intact next time.
-            FileError::Checksum | FileError::Damaged => SessionError::Lost(error.to_string()),
-            error => SessionError::Failed(error.to_string()),
-        })?;
-        let is_last = item == Item::End;
-        inspect(&item, &mut loader)?;
-        loader.take(item)?;
-        loader.commands.expansion += reader.expansion();
-        if is_last || loader.commands.fill_a_unit() {
-            loader.flush(*reader.feed_mut())?;
-        }
-        if is_last {
-            return Ok(loader.database);
-        }
-    }
-}
-
 fn end_of(line: &str) -> Option<End> {
     let quoted = line.strip_prefix('$')?;
     match quoted.strip_prefix("EOF:") {
@@ -121,14 +109,51 @@ pub struct Loader<'a> {
 }
 
 impl<'a> Loader<'a> {
-    fn new(proposer: &'a mut Proposer) -> Self {
-        Self {
+    /// The old data is deleted together with the first keys, so a snapshot that is rejected earlier
+    /// deletes nothing.
+    pub fn replacing(proposer: &'a mut Proposer, scope: &Scope) -> Self {
+        let mut loader = Self {
             databases: proposer.databases(),
             proposer,
             commands: Commands::default(),
             restore: id_of("restore"),
             extend: id_of("raft.extend"),
             database: 0,
+        };
+        scope.flush_keys(&mut loader.commands);
+        if scope.has_functions {
+            loader.push("function", 0, &[b"FLUSH"]);
+        }
+        loader
+    }
+
+    /// Proposes the content of a snapshot. `inspect` also sees the items outside the scope.
+    pub fn read(
+        &mut self,
+        feed: &mut (impl Feed<Error = SessionError> + Periodic),
+        scope: &Scope,
+        mut inspect: impl FnMut(&Item, &mut Self) -> Result<(), SessionError>,
+    ) -> Result<(), SessionError> {
+        let mut reader = FileReader::new(feed);
+        reader.limit_templates(self.proposer.shared.ledger.pools().templates());
+        loop {
+            let item = reader.next_item().map_err(|error| match error {
+                FileError::Feed(error) => error,
+                // A snapshot that was corrupted in transit may arrive intact next time.
+                FileError::Checksum | FileError::Damaged => SessionError::Lost(error.to_string()),
+                error => SessionError::Failed(error.to_string()),
+            })?;
+            inspect(&item, self)?;
+            match item {
+                Item::End => return self.flush(*reader.feed_mut()),
+                Item::Part(part) if !scope.has_key(&part.key) => continue,
+                Item::Library(_) if !scope.has_functions => continue,
+                item => self.take(item)?,
+            }
+            self.commands.expansion += reader.expansion();
+            if self.commands.fill_a_unit() {
+                self.flush(*reader.feed_mut())?;
+            }
         }
     }
 

@@ -24,6 +24,9 @@
 //! an expired key is hidden but kept, because the source may have extended its TTL. Nothing is
 //! evicted, and neither `maxmemory` nor the TTL limits apply to imported data.
 //!
+//! A shard follows every primary that has some of its slots (`supervisor`, `topology`), and skips
+//! the keys of other slots.
+//!
 //! `--load` imports a file the same way, before the node serves clients or admits members.
 
 mod file;
@@ -34,11 +37,14 @@ mod rewrite;
 mod session;
 mod state;
 mod stream;
+mod supervisor;
+pub(crate) mod topology;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use self::session::SessionError;
 pub use super::compat::import::*;
 use crate::engine::state::import::Import;
 use crate::node::runtime::importing::Loading;
@@ -55,6 +61,32 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The initial and the maximum backoff between sessions.
 const BACKOFF: Duration = Duration::from_millis(200);
 const BACKOFF_MAX: Duration = Duration::from_secs(10);
+
+/// The pause between two sessions.
+struct Backoff {
+    pause: Duration,
+    began: Instant,
+}
+
+impl Default for Backoff {
+    fn default() -> Self {
+        Self { pause: BACKOFF, began: Instant::now() }
+    }
+}
+
+impl Backoff {
+    fn begin(&mut self) {
+        self.began = Instant::now();
+    }
+
+    /// It is short again after a session that lasted long or was replaced by another.
+    fn after(&mut self, ended: &Result<(), SessionError>) -> Duration {
+        let is_reset = ended.is_ok() || self.began.elapsed() > BACKOFF_MAX;
+        let pause = if is_reset { BACKOFF } else { self.pause };
+        self.pause = (pause * 2).min(BACKOFF_MAX);
+        pause
+    }
+}
 
 /// Publishes an import state that was just applied, and starts the import thread if needed. Returns
 /// whether the source has changed.
@@ -90,21 +122,15 @@ pub fn note_read_only(shared: &Shared, is_read_only: bool) {
 
 /// Runs sessions, one after the other, while this node leads and there is a source.
 fn run_sessions(shared: &Arc<Shared>, settings: &Arc<SharedSettings>) {
-    let mut pause = BACKOFF;
+    let mut backoff = Backoff::default();
     let importing = &shared.importing;
     while let Some(epoch) = wait_for_work(shared) {
-        let began = Instant::now();
+        backoff.begin();
         let ended = session::run(shared, settings);
         if let Err(error) = &ended {
-            log::warn!("import: {error}");
-            importing.lock().link_error = error.to_string();
+            importing.note_link_error(error.to_string());
         }
-        // Reset the backoff after a session that lasted long or was replaced by another.
-        if ended.is_ok() || began.elapsed() > BACKOFF_MAX {
-            pause = BACKOFF;
-        }
-        let until = Instant::now() + pause;
-        pause = (pause * 2).min(BACKOFF_MAX);
+        let until = Instant::now() + backoff.after(&ended);
         let mut known = importing.lock();
         while known.import.epoch() == epoch && known.import.is_active() {
             let left = until.saturating_duration_since(Instant::now());
@@ -114,7 +140,7 @@ fn run_sessions(shared: &Arc<Shared>, settings: &Arc<SharedSettings>) {
             known = importing.wait(known, left);
         }
         if known.import.epoch() != epoch {
-            pause = BACKOFF;
+            backoff = Backoff::default();
         }
     }
 }
@@ -128,8 +154,7 @@ fn wait_for_work(shared: &Shared) -> Option<u64> {
             known.is_running = false;
             return None;
         }
-        let has_failed = !known.import.progress().failure.is_empty();
-        if !has_failed && shared.raft.leads.load(Ordering::Acquire) {
+        if known.import.needs_session() && shared.raft.leads.load(Ordering::Acquire) {
             return Some(known.import.epoch());
         }
         known = importing.wait(known, POLL_INTERVAL);

@@ -9,7 +9,7 @@ use super::{POLL_INTERVAL, Shared};
 use crate::engine::command::batch::Batch;
 use crate::engine::command::{CommandId, lookup};
 use crate::engine::export::rdb::file::PART_BYTES;
-use crate::engine::state::import::{Import, Reached, Unit};
+use crate::engine::state::import::{Import, Position, Reached, Unit};
 use crate::level::Level;
 use crate::limits::{
     IMPORT_UNIT_BYTES, IMPORT_UNIT_COMMANDS, IMPORT_WINDOW_BYTES, IMPORT_WINDOW_COMMANDS,
@@ -67,6 +67,8 @@ pub struct Proposer {
     number: u64,
     /// The count of aborted units when the session started. Any increase ends the session.
     aborted: u64,
+    /// How many sessions share the window and the free memory.
+    sessions: usize,
     /// The units in flight. The next three fields are their totals.
     in_flight: VecDeque<InFlight>,
     bytes: usize,
@@ -84,7 +86,7 @@ struct InFlight {
 /// Periodic work that must continue while a session waits.
 pub trait Periodic {
     /// Called about every [`POLL_INTERVAL`].
-    fn periodic(&mut self, import: &Import) -> Result<(), SessionError>;
+    fn periodic(&mut self, reached: &Reached) -> Result<(), SessionError>;
 
     /// The error for a unit that would take the process to `bytes`, which it cannot afford.
     fn out_of_memory(&self, _bytes: u64) -> SessionError {
@@ -96,7 +98,7 @@ pub trait Periodic {
 pub struct Idle;
 
 impl Periodic for Idle {
-    fn periodic(&mut self, _: &Import) -> Result<(), SessionError> {
+    fn periodic(&mut self, _: &Reached) -> Result<(), SessionError> {
         Ok(())
     }
 }
@@ -118,7 +120,11 @@ fn propose_alone(net: &Mailbox<ToNet>, name: &str, arguments: &[&[u8]]) {
 
 impl Proposer {
     /// Starts a session and waits until that is applied; returns the import state at that point.
-    pub fn begin(shared: &Arc<Shared>) -> Result<(Self, Import), SessionError> {
+    /// The session of an upstream names its supervisor's session, and its position.
+    pub fn begin(
+        shared: &Arc<Shared>,
+        upstream: Option<(u64, usize)>,
+    ) -> Result<(Self, Import), SessionError> {
         let net = shared.importing.net.get().ok_or(SessionError::Over)?.clone();
         let mut proposer = Self {
             shared: Arc::clone(shared),
@@ -128,13 +134,15 @@ impl Proposer {
             session: (random_id() as u64 >> 1).max(1),
             number: 0,
             aborted: shared.importing.lock().aborted,
+            sessions: 1,
             in_flight: VecDeque::new(),
             bytes: 0,
             commands: 0,
             growth: 0,
         };
-        let import = proposer.attach()?;
-        proposer.number = import.progress().units;
+        let import = proposer.attach(upstream)?;
+        proposer.number = proposer.check()?.units;
+        proposer.sessions = import.upstreams().len().max(1);
         Ok((proposer, import))
     }
 
@@ -145,22 +153,28 @@ impl Proposer {
 
     /// How many databases the cluster has.
     pub fn databases(&self) -> usize {
-        self.shared.importing.lock().databases
+        match self.shared.sharding.get() {
+            Some(_) => 1,
+            None => self.shared.importing.lock().databases,
+        }
     }
 
     pub fn session(&self) -> u64 {
         self.session
     }
 
-    fn attach(&mut self) -> Result<Import, SessionError> {
+    fn attach(&mut self, upstream: Option<(u64, usize)>) -> Result<Import, SessionError> {
         let importing = &self.shared.importing;
         let epoch = importing.lock().import.epoch();
-        self.tell(&[b"ATTACH", self.session.to_string().as_bytes()]);
+        let more = upstream.iter().flat_map(|it| [it.0.to_string(), it.1.to_string()]);
+        let more: Vec<_> = more.collect();
+        self.tell_own(b"ATTACH", &Vec::from_iter(more.iter().map(String::as_bytes)));
         let mut known = importing.lock();
-        while known.import.session() != self.session {
+        while known.import.position(self.session).is_none() {
             let is_over = known.aborted != self.aborted
                 || known.import.epoch() != epoch
-                || !known.import.is_active()
+                || !known.import.needs_session()
+                || upstream.is_some_and(|(supervisor, _)| known.import.session() != supervisor)
                 || !self.shared.raft.leads.load(Ordering::Acquire);
             if is_over {
                 return Err(SessionError::Over);
@@ -170,37 +184,36 @@ impl Proposer {
         Ok(known.import.clone())
     }
 
-    /// Reports that the session has lost the source.
-    pub fn detach(&self) {
-        self.tell(&[b"DETACH", self.session.to_string().as_bytes()]);
-    }
-
-    /// Reports a permanent error, which ends the import.
-    pub fn fail(&self, why: &str) {
-        self.tell(&[b"FAIL", self.session.to_string().as_bytes(), why.as_bytes()]);
-    }
-
     /// Proposes RAFT.SETTING before the next unit. Inside a unit, it would bring back the TTL
     /// limits that the unit has suspended.
     pub fn change_setting(&self, arguments: &[&[u8]]) {
         propose_alone(&self.net, "raft.setting", arguments);
     }
 
-    fn tell(&self, arguments: &[&[u8]]) {
+    pub fn tell(&self, arguments: &[&[u8]]) {
         tell(&self.net, arguments);
+    }
+
+    /// Proposes a subcommand of RAFT.IMPORT whose first argument is this session.
+    pub fn tell_own(&self, subcommand: &[u8], arguments: &[&[u8]]) {
+        self.tell(&[&[subcommand, self.session.to_string().as_bytes()], arguments].concat());
     }
 
     /// Fails if another session has replaced this one, if one of its units was aborted, or if one
     /// of its commands has failed.
-    pub fn check(&self) -> Result<Import, SessionError> {
+    pub fn check(&self) -> Result<Position, SessionError> {
         let known = self.shared.importing.lock();
         if let Some(why) = known.import.divergence() {
             return Err(SessionError::Failed(why));
         }
-        let is_on = known.import.session() == self.session
-            && known.aborted == self.aborted
-            && self.shared.raft.leads.load(Ordering::Acquire);
-        if is_on { Ok(known.import.clone()) } else { Err(SessionError::Over) }
+        let is_on = known.aborted == self.aborted && self.shared.raft.leads.load(Ordering::Acquire);
+        known.import.position(self.session).filter(|_| is_on).ok_or(SessionError::Over)
+    }
+
+    /// The whole state of the import, unless this session has ended.
+    pub fn import(&self) -> Result<Import, SessionError> {
+        let import = self.shared.importing.state();
+        self.check().map(|_| import)
     }
 
     /// Proposes a unit, once there is room in the window and in memory. Imported commands are never
@@ -217,11 +230,13 @@ impl Proposer {
             let why = format!("a transaction of {bytes} bytes exceeds the limit of {max}");
             return Err(SessionError::Failed(why));
         }
+        let sessions = self.sessions;
         let in_use_max = self.shared.ledger.pools().load_below().saturating_sub(growth);
         self.wait_until(periodic, |it| {
-            it.bytes < IMPORT_WINDOW_BYTES
-                && it.commands < IMPORT_WINDOW_COMMANDS
-                && (it.in_flight.is_empty() || gauge::in_use() + it.growth <= in_use_max)
+            it.in_flight.is_empty()
+                || it.bytes * sessions < IMPORT_WINDOW_BYTES
+                    && it.commands * sessions < IMPORT_WINDOW_COMMANDS
+                    && gauge::in_use() + it.growth * sessions as u64 <= in_use_max
         })?;
         if gauge::exceeds(in_use_max) {
             return Err(periodic.out_of_memory(gauge::in_use() + growth));
@@ -253,15 +268,15 @@ impl Proposer {
         is_so: impl Fn(&Self) -> bool,
     ) -> Result<(), SessionError> {
         loop {
-            let import = self.check()?;
-            self.note_applied(import.progress().units);
-            periodic.periodic(&import)?;
+            let position = self.check()?;
+            self.note_applied(position.units);
+            periodic.periodic(&position.reached)?;
             if is_so(self) {
                 return Ok(());
             }
             let importing = &self.shared.importing;
             let known = importing.lock();
-            if known.import.progress().units == import.progress().units {
+            if known.import.position(self.session) == Some(position) {
                 drop(importing.wait(known, POLL_INTERVAL));
             }
         }

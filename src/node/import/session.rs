@@ -5,9 +5,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::link::Link;
+use super::load::Scope;
 use super::propose::{Commands, Idle, Proposer};
-use super::{load, stream};
-use crate::engine::state::import::{Phase, Reached, Source};
+use super::{load, stream, supervisor};
+use crate::config::HostPort;
+use crate::engine::state::import::{Phase, Source};
 use crate::node::runtime::payloads::transfer::MEMBER_TTL_CAPABILITY;
 use crate::node::runtime::settings::SharedSettings;
 use crate::node::runtime::shared::Shared;
@@ -32,49 +34,78 @@ const VALKEY_VERSION: &[u8] = b"9.0.0";
 /// The most bytes of a reply that an error message quotes.
 const QUOTED_BYTES_MAX: usize = 200;
 
-pub fn run(shared: &Arc<Shared>, settings: &SharedSettings) -> Result<(), SessionError> {
-    let (mut proposer, import) = match Proposer::begin(shared) {
+impl SessionError {
+    /// `evidence` names the slots, or the command that has shown it.
+    pub fn slots_moved(evidence: &str) -> Self {
+        Self::Failed(format!(
+            "slots are moving or have moved at the source ({evidence}); let its resharding finish, \
+             and start the import again"
+        ))
+    }
+}
+
+pub fn run(shared: &Arc<Shared>, settings: &Arc<SharedSettings>) -> Result<(), SessionError> {
+    in_session(shared, None, |proposer, source| {
+        shared.importing.transfer.read_bytes.store(0, Ordering::Relaxed);
+        shared.importing.transfer.total_bytes.store(0, Ordering::Relaxed);
+        if shared.sharding.get().is_some() {
+            return supervisor::run(proposer, settings);
+        }
+        let (host, port) = (String::from_utf8_lossy(&source.host).into_owned(), source.port);
+        follow(proposer, settings, (source, &HostPort { host, port }), &Scope::EVERYTHING)
+    })
+}
+
+/// Follows one primary for a shard. See [`Proposer::begin`] for `upstream`.
+pub fn run_upstream(
+    shared: &Arc<Shared>,
+    settings: &SharedSettings,
+    upstream: (u64, usize),
+    primary: &HostPort,
+    scope: &Scope,
+) -> Result<(), SessionError> {
+    in_session(shared, Some(upstream), |proposer, source| {
+        follow(proposer, settings, (source, primary), scope)
+    })
+}
+
+/// Runs `work` in a new session, and records how it has ended.
+fn in_session(
+    shared: &Arc<Shared>,
+    upstream: Option<(u64, usize)>,
+    work: impl FnOnce(&mut Proposer, &Source) -> Result<(), SessionError>,
+) -> Result<(), SessionError> {
+    let (mut proposer, import) = match Proposer::begin(shared, upstream) {
         Err(SessionError::Over) => return Ok(()),
         begun => begun?,
     };
     let Some(source) = import.source() else { return Ok(()) };
-    let ended = follow(shared, settings, &mut proposer, source, import.reached());
-    match ended {
-        Err(SessionError::Over) => {
-            // Needed if an aborted unit has ended the session, since then no new leader reports it.
-            proposer.detach();
-            Ok(())
-        }
-        Err(SessionError::Lost(_)) => {
-            proposer.detach();
-            ended
-        }
-        Err(SessionError::Failed(ref why)) => {
-            proposer.fail(why);
-            ended
-        }
-        Ok(()) => Ok(()),
+    let ended = work(&mut proposer, source);
+    match &ended {
+        Err(SessionError::Failed(why)) => proposer.tell_own(b"FAIL", &[why.as_bytes()]),
+        // Also if an aborted unit has ended the session, since then no new leader reports it.
+        _ => proposer.tell_own(b"DETACH", &[]),
     }
+    ended.or_else(|error| if error == SessionError::Over { Ok(()) } else { Err(error) })
 }
 
 fn follow(
-    shared: &Arc<Shared>,
-    settings: &SharedSettings,
     proposer: &mut Proposer,
-    source: &Source,
-    reached: &Reached,
+    settings: &SharedSettings,
+    (source, address): (&Source, &HostPort),
+    scope: &Scope,
 ) -> Result<(), SessionError> {
     let seconds: u64 = settings.get("repl-timeout").parse().unwrap_or(60);
-    let host = String::from_utf8_lossy(&source.host);
-    log::info!("import: connecting to {host}:{}", source.port);
+    let reached = proposer.check()?.reached;
+    log::info!("import: connecting to {address}");
     let mut link = Link::connect(
-        shared,
+        &proposer.shared,
         proposer.session(),
-        (&host, source.port),
+        address,
         settings.locks().keys().for_replication(),
         Duration::from_secs(seconds),
     )?;
-    handshake(shared, proposer, &mut link, source)?;
+    handshake(proposer, &mut link, source)?;
     let offset = (reached.offset + 1).to_string();
     let (replid, offset) = match reached.phase {
         Phase::Following => (reached.replid.as_slice(), offset.as_bytes()),
@@ -86,10 +117,10 @@ fn follow(
     match parts[..] {
         ["+FULLRESYNC", replid, offset] => {
             let offset = offset.parse().map_err(|_| unexpected("PSYNC", &reply))?;
-            log::info!("import: reading the snapshot of {host}:{} ({reply})", source.port);
+            log::info!("import: reading the snapshot of {address} ({reply})");
             let replid = replid.as_bytes().to_vec();
-            let reached = load::run(shared, proposer, &mut link, (replid, offset))?;
-            stream::run(proposer, &mut link, reached)
+            let reached = load::run(proposer, &mut link, (replid, offset), scope)?;
+            stream::run(proposer, &mut link, reached, scope)
         }
         ["+CONTINUE", ref replid @ ..] if reached.phase == Phase::Following => {
             log::info!("import: resuming at offset {offset} ({reply})", offset = reached.offset);
@@ -99,19 +130,14 @@ fn follow(
             }
             link.acknowledges = true;
             proposer.propose(reached.clone(), &Commands::default(), &mut Idle)?;
-            stream::run(proposer, &mut link, reached)
+            stream::run(proposer, &mut link, reached, scope)
         }
         _ => Err(refused(&reply)),
     }
 }
 
 /// Performs the replication handshake, which announces the supported formats.
-fn handshake(
-    shared: &Shared,
-    proposer: &Proposer,
-    link: &mut Link,
-    source: &Source,
-) -> Result<(), SessionError> {
+fn handshake(proposer: &Proposer, link: &mut Link, source: &Source) -> Result<(), SessionError> {
     let mut ask = |arguments: &[&[u8]]| {
         link.send(arguments)?;
         link.line(&mut || proposer.check().map(drop))
@@ -137,8 +163,6 @@ fn handshake(
     ask(&[b"REPLCONF", b"capa", b"eof", b"capa", b"psync2", b"capa", member_ttl])?;
     // Without it, Valkey sends snapshots in an old format that has no expiring fields.
     ask(&[b"REPLCONF", b"version", VALKEY_VERSION])?;
-    shared.importing.transfer.read_bytes.store(0, Ordering::Relaxed);
-    shared.importing.transfer.total_bytes.store(0, Ordering::Relaxed);
     Ok(())
 }
 

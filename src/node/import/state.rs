@@ -15,13 +15,17 @@ use crate::engine::state::acl::{Acl, DEFAULT_USER, Seed};
 use crate::level::{Feature, Level};
 use crate::node::runtime::settings::SharedSettings;
 use crate::node::runtime::shared::Shared;
+use crate::numbers::Millis;
 
 pub struct Restorer<'a> {
     settings: &'a SharedSettings,
     level: Level,
     configured: Seed,
     is_seeded: bool,
+    /// The first file has ended. The others contribute only their times and tokens.
+    has_first: bool,
     manifest: Manifest,
+    time_ms: Millis,
 }
 
 impl<'a> Restorer<'a> {
@@ -32,7 +36,16 @@ impl<'a> Restorer<'a> {
         if !level.has(Feature::ForeignAclRules) {
             configured = configured.without_foreign_rules();
         }
-        Self { settings, level, configured, is_seeded: false, manifest: Manifest::default() }
+        let manifest = Manifest::default();
+        Self {
+            settings,
+            level,
+            configured,
+            is_seeded: false,
+            has_first: false,
+            manifest,
+            time_ms: 0,
+        }
     }
 
     pub fn take(&mut self, item: &Item, loader: &mut Loader<'_>) -> Result<(), SessionError> {
@@ -41,8 +54,9 @@ impl<'a> Restorer<'a> {
                 SessionError::Failed(format!("its field {} is corrupt", name.escape_ascii()))
             })?,
             Item::End if self.level.has(Feature::Backups) => {
+                self.time_ms = self.time_ms.max(self.manifest.time_ms);
                 let [time, token] =
-                    [self.manifest.time_ms, self.manifest.last_token].map(|it| it.to_string());
+                    [self.time_ms, self.manifest.last_token].map(|it| it.to_string());
                 let arguments = ["BACKUP", "RESTORED", &time, &token];
                 loader.push("raft.setting", 0, &arguments.map(str::as_bytes));
             }
@@ -51,6 +65,7 @@ impl<'a> Restorer<'a> {
             }
             _ => {}
         }
+        self.has_first |= *item == Item::End;
         Ok(())
     }
 
@@ -61,6 +76,7 @@ impl<'a> Restorer<'a> {
                 self.manifest.time_ms = u64::from(seconds.unwrap_or(0)) * 1000;
             }
             MANIFEST => self.manifest = Manifest::decode(value)?,
+            _ if self.has_first => {}
             SETTING => {
                 let [name, value] = split(value)?[..] else { return None };
                 self.setting(str::from_utf8(name).ok()?, str::from_utf8(value).ok()?, loader);

@@ -1,6 +1,7 @@
 //! The replication stream: the source's writes that follow its snapshot.
 
 use super::link::Link;
+use super::load::Scope;
 use super::propose::{Commands, Periodic, Proposer};
 use super::rewrite::{is_duplicate, rewritten};
 use super::session::SessionError;
@@ -8,6 +9,7 @@ use crate::engine::base::number::parse_integer;
 use crate::engine::command::{CommandId, Flags, Handler, lookup, resolve, spec};
 use crate::engine::keyspace::database_among;
 use crate::engine::state::import::Reached;
+use crate::engine::state::sharding::{Route, route};
 use crate::level::Level;
 use crate::limits::TRANSACTION_BYTES_MAX;
 use crate::net::resp::{Arguments, Authentication, Limits, ParseState, Parsed, parse};
@@ -19,11 +21,19 @@ const LIMITS: Limits = Limits {
     authentication: Authentication::Done,
 };
 
+/// The commands with which a cluster node replicates the migration of slots.
+const OF_RESHARDING: [&str; 3] = ["RESTORE-ASKING", "CLUSTER", "TRIMSLOTS"];
+
 /// Proposes the source's commands from the given position until the session ends.
-pub fn run(proposer: &mut Proposer, link: &mut Link, reached: Reached) -> Result<(), SessionError> {
+pub fn run(
+    proposer: &mut Proposer,
+    link: &mut Link,
+    reached: Reached,
+    scope: &Scope,
+) -> Result<(), SessionError> {
     let mut state = ParseState::default();
     let mut found = Arguments::default();
-    let mut gathered = Gathered::new(reached, proposer.databases());
+    let mut gathered = Gathered::new(reached, proposer.databases(), scope);
     loop {
         match parse(link.bytes(), &LIMITS, &mut state, &mut found) {
             Ok(Parsed::Request { consumed }) => {
@@ -44,8 +54,7 @@ pub fn run(proposer: &mut Proposer, link: &mut Link, reached: Reached) -> Result
             Ok(Parsed::Incomplete) => {
                 gathered.flush(proposer, link)?;
                 link.read_some()?;
-                let import = proposer.check()?;
-                link.periodic(&import)?;
+                link.periodic(&proposer.check()?.reached)?;
             }
             Err(error) => return Err(SessionError::Lost(error.to_string())),
         }
@@ -53,7 +62,7 @@ pub fn run(proposer: &mut Proposer, link: &mut Link, reached: Reached) -> Result
 }
 
 /// Commands that have not been proposed yet.
-struct Gathered {
+struct Gathered<'a> {
     commands: Commands,
     /// The replication position after these commands.
     reached: Reached,
@@ -62,12 +71,13 @@ struct Gathered {
     /// Between MULTI and EXEC. The commands of a transaction stay in one unit.
     is_open: bool,
     databases: usize,
+    scope: &'a Scope,
 }
 
-impl Gathered {
-    fn new(reached: Reached, databases: usize) -> Self {
-        let proposed_offset = reached.offset;
-        Self { commands: Commands::default(), reached, proposed_offset, is_open: false, databases }
+impl<'a> Gathered<'a> {
+    fn new(reached: Reached, databases: usize, scope: &'a Scope) -> Self {
+        let (commands, proposed_offset) = (Commands::default(), reached.offset);
+        Self { commands, reached, proposed_offset, is_open: false, databases, scope }
     }
 
     fn flush(&mut self, proposer: &mut Proposer, link: &mut Link) -> Result<(), SessionError> {
@@ -111,14 +121,50 @@ impl Gathered {
             self.is_open = is(0, "multi");
             return Ok(false);
         }
+        if let Some(name) = OF_RESHARDING.iter().find(|name| is(0, name)) {
+            return Err(SessionError::slots_moved(&format!("it has replicated {name}")));
+        }
         let id = command_of(arguments, level)?;
         if is_duplicate(spec(id).name, &arguments[1..]) {
             return Ok(false);
         }
         let changed = rewritten(spec(id).name, &arguments[1..]);
         let arguments = changed.as_deref().unwrap_or(&arguments[1..]);
-        self.commands.push(id, self.reached.database, arguments);
-        Ok(false)
+        self.push(id, arguments).map(|()| false)
+    }
+
+    /// Adds what a command does within the scope.
+    fn push(&mut self, id: CommandId, arguments: &[&[u8]]) -> Result<(), SessionError> {
+        let Self { commands, scope, reached: Reached { database, .. }, .. } = self;
+        let Some(slots) = &scope.slots else {
+            commands.push(id, *database, arguments);
+            return Ok(());
+        };
+        let name = spec(id).name;
+        let is_wanted = match (route(id, arguments), name) {
+            (_, "flushall" | "flushdb") => {
+                scope.flush_keys(commands);
+                false
+            }
+            (Route::NoKeys, _) => scope.has_functions,
+            (Route::Slot(slot), _) => slots.contains(slot),
+            // Only a standalone source has such commands.
+            (Route::CrossSlot, "del" | "unlink" | "mset") => {
+                let width = if name == "mset" { 2 } else { 1 };
+                let own = arguments.chunks(width).filter(|it| scope.has_key(it[0]));
+                own.for_each(|it| commands.push(id, *database, it));
+                false
+            }
+            (Route::CrossSlot, _) => {
+                let key = String::from_utf8_lossy(&arguments[0][..arguments[0].len().min(64)]);
+                let why = format!("the keys of '{name} {key}' at the source span several slots");
+                return Err(SessionError::Failed(why));
+            }
+        };
+        if is_wanted {
+            commands.push(id, *database, arguments);
+        }
+        Ok(())
     }
 }
 
@@ -153,11 +199,11 @@ fn command_of(arguments: &[&[u8]], level: Level) -> Result<CommandId, SessionErr
 mod tests {
     use super::*;
 
-    fn gathered() -> Gathered {
-        Gathered::new(Reached::default(), 16)
+    fn gathered() -> Gathered<'static> {
+        Gathered::new(Reached::default(), 16, &Scope::EVERYTHING)
     }
 
-    fn take(gathered: &mut Gathered, line: &str) -> Result<bool, SessionError> {
+    fn take(gathered: &mut Gathered<'_>, line: &str) -> Result<bool, SessionError> {
         let arguments: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
         gathered.take(&arguments, Level::FIRST)
     }
@@ -177,6 +223,32 @@ mod tests {
         assert_eq!(gathered.reached.database, 4);
         assert_eq!(take(&mut gathered, "REPLCONF GETACK *"), Ok(true));
         assert_eq!(take(&mut gathered, "REPLCONF other"), Ok(false));
+    }
+
+    #[test]
+    fn a_shard_takes_only_what_concerns_its_slots() {
+        // The keys `b` and `c` are in these slots, and `a` is not.
+        let scope = Scope { slots: "0-8191".parse().ok(), has_functions: false };
+        for (line, expected) in [
+            ("SET b 1", "set b 1"),
+            ("SET a 1", ""),
+            ("XGROUP CREATE a g 0", ""),
+            ("XGROUP CREATE b g 0", "xgroup CREATE b g 0"),
+            ("MSET a 1 b 2 c 3", "mset b 2|mset c 3"),
+            ("UNLINK a b", "unlink b"),
+            ("FLUSHDB ASYNC", "raft.import CLEAR 0-8191"),
+            ("FUNCTION FLUSH", ""),
+        ] {
+            let mut gathered = Gathered::new(Reached::default(), 1, &scope);
+            assert_eq!(take(&mut gathered, line), Ok(false));
+            let commands = gathered.commands.batch.commands();
+            let taken =
+                commands.map(|it| [&[spec(it.id).name.as_bytes()], &it.arguments[..]].concat());
+            let taken: Vec<_> = taken.map(|it| it.join(&b' ')).collect();
+            assert_eq!(taken.join(&b'|'), expected.as_bytes(), "{line}");
+        }
+        let failure = take(&mut Gathered::new(Reached::default(), 1, &scope), "RENAME b a");
+        assert!(failure.unwrap_err().to_string().contains("'rename b' at the source span"));
     }
 
     #[test]
@@ -220,6 +292,7 @@ mod tests {
             ("CONFIG SET a b", "cannot be applied"),
             ("RAFT.WRITE x", "cannot be applied"),
             ("RAFT.IMPORT STOP", "cannot be applied"),
+            ("restore-asking k 0 x", "slots are moving or have moved at the source"),
             ("SELECT 16", "writes to database 16, which this cluster does not have"),
             ("SELECT x", "writes to database -1"),
         ] {

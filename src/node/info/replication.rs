@@ -3,9 +3,10 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::members::peer_of;
+use super::shards::{numbered, ranges};
 use super::value::fields;
 use super::{Fields, NodeView, Sources, Value, host_and_port, mode, replicas, run_id};
-use crate::engine::state::import::Phase;
+use crate::engine::state::import::{Phase, Upstream};
 use crate::raft::types::Member;
 
 /// Tools look for a master to find a node that accepts writes, so every such node reports `master`,
@@ -115,5 +116,14 @@ fn import_source(view: &NodeView<'_>) -> Fields {
         ("import_failure", text(&progress.failure)),
         ("import_link_error", view.shared.importing.link_error()),
     ]);
+    let upstream = |it: &Upstream| {
+        fields![
+            ("ranges", ranges(&it.origin.slots)),
+            ("state", it.state()),
+            ("replid", text(&it.reached.replid)),
+            ("offset", it.reached.offset),
+        ]
+    };
+    all.extend(numbered("import_primary", import.upstreams().iter().map(upstream)));
     all
 }

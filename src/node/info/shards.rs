@@ -190,11 +190,11 @@ fn traffic(Shared { bus, .. }: &Shared) -> Fields {
     ]
 }
 
-fn numbered(prefix: &str, records: impl Iterator<Item = Fields>) -> Fields {
+pub(super) fn numbered(prefix: &str, records: impl Iterator<Item = Fields>) -> Fields {
     (1..).zip(records).map(|(number, it)| (format!("{prefix}{number}"), it.into())).collect()
 }
 
-fn ranges(slots: &SlotSet) -> String {
+pub(super) fn ranges(slots: &SlotSet) -> String {
     slots.to_string().replace(',', " ")
 }
 

@@ -173,7 +173,7 @@ impl RaftRole {
             "" => {}
             path => {
                 let (shared, settings) = (Arc::clone(&self.shared), self.live.to_shared());
-                import::begin_restore(&Local { shared, settings }, path);
+                import::begin_restore(&Local { shared, settings }, cluster, path);
             }
         }
         for admin in admins {

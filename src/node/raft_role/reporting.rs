@@ -128,7 +128,7 @@ impl RaftRole {
         if let Some(obstacle) = self.recovery.obstacle() {
             return Some(obstacle.to_owned());
         }
-        if self.shared.importing.is_loading() {
+        if self.shared.importing.is_loading() && self.shared.bus.problem("").is_none() {
             return Some(format!("the rest of {}", self.live.shared().get("load")));
         }
         if self.awaits_second_voter {

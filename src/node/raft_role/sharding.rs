@@ -74,11 +74,10 @@ impl ShardWatch {
         if self.is_held_back && is_voter {
             self.on_became_voter(shared);
         }
-        let is_loading = shared.importing.is_loading();
-        bus.is_enrolling.store(self.is_pending(shared) && is_voter && !is_loading, Relaxed);
+        bus.is_enrolling.store(self.is_pending(shared) && is_voter, Relaxed);
         bus.backlog.drop_expired();
         self.spread_leaders(shared);
-        let leads = raft.is_leader() && !is_loading;
+        let leads = raft.is_leader() && !shared.importing.is_loading();
         bus.set_leadership(leads.then(|| leadership(member)));
         if leads && !self.has_coordinator {
             let local = Local { shared: Arc::clone(shared), settings: live.to_shared() };

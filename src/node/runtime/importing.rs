@@ -5,8 +5,6 @@ use std::sync::{Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use super::mailbox::{Mailbox, ToNet};
-use super::shared::Shared;
-use crate::backup_folder::{self, Backup};
 use crate::engine::state::import::Import;
 
 #[derive(Default)]
@@ -71,20 +69,6 @@ impl Transfer {
     }
 }
 
-impl Shared {
-    /// The backup that this node would load from a folder. This reads the whole file.
-    pub(crate) fn newest_backup(&self, folder: &str) -> std::io::Result<Option<Backup>> {
-        let options = self.bus.options.as_ref();
-        let owns_slots = options.is_none_or(|it| !it.initial_slots.is_empty());
-        let shard = options.map_or("", |it| &it.name);
-        let newest = backup_folder::choose(folder.as_ref(), shard, owns_slots)?;
-        if newest.is_none() {
-            log::warn!("{folder} has no backup to restore");
-        }
-        Ok(newest)
-    }
-}
-
 impl Importing {
     /// Sets the net role that proposes the imported units. The mailbox must be usable from any
     /// thread.
@@ -116,6 +100,13 @@ impl Importing {
 
     pub fn link_error(&self) -> String {
         self.lock().link_error.clone()
+    }
+
+    /// Records why the source was lost, and logs it unless that is already known.
+    pub(in crate::node) fn note_link_error(&self, why: String) {
+        if std::mem::replace(&mut self.lock().link_error, why.clone()) != why {
+            log::warn!("import: {why}");
+        }
     }
 
     /// Ends the session, because some of its units were aborted.

@@ -141,6 +141,10 @@ impl Transaction {
             // Sending keys to another server cannot be part of one atomic step.
             return Err(CommandError::text("ERR MIGRATE is not allowed inside a transaction"));
         }
+        if matches!(spec.handler, Handler::Node(NodeCommand::RestoreAsking)) {
+            // The RESTORE that replaces it would run apart from the transaction.
+            return Err(CommandError::text("ERR use RESTORE inside a transaction"));
+        }
         Ok(())
     }
 

@@ -1,26 +1,63 @@
-//! Checks that a file of `--load` fits the shard, which will delete the keys of all other slots.
+//! Decides which keys of `--load` a new shard takes, and checks that none are left out.
 //!
-//! The check runs before the node admits a member, so no other leader can skip it. Whether
-//! the other shards have loaded the keys that this one drops shows only once they have all joined.
-//! An audit asks them then, and keeps the shard's health critical until they have.
+//! A shard loads before it joins the others, so it predicts its slots from what its seeds know. A
+//! single file must fit those. Whether the prediction was right, and whether the other shards have
+//! loaded the other keys, shows only once all have joined. An audit asks them then, and keeps the
+//! shard's health critical until they have.
 
 use std::collections::BTreeMap;
 
 use super::Local;
 use super::seeds::{self, Backoff};
+use super::survey::{Asker, Survey};
 use crate::client::Reply;
 use crate::engine::base::slot::key_slot;
 use crate::engine::export::rdb::file::{Item, SHARD_SLOTS};
 use crate::engine::keyspace::digest_of;
-use crate::node::runtime::bus::Restore;
+use crate::node::runtime::bus::{Leadership, Restore};
 use crate::node::tasks::{sleep, timeout};
 use crate::numbers::ClusterId;
 use crate::shard::{Record, SLOT_COUNT, Shard, SlotSet, View};
 
+/// The fingerprint of any folder, since a shard loads one only if it has all of the shard's slots.
+const FOLDER: &str = "folder";
+
 /// A run of empty slots that is less likely than this shows that a file has only some slots.
 const GAP_PROBABILITY_MIN: f64 = 1e-9;
 
-/// The slots of a file.
+/// The slots that a new shard is going to own.
+pub(crate) struct Share {
+    pub slots: SlotSet,
+    /// The view of a running shard, if this one returns to the slots that it has there.
+    returns_to: Option<View>,
+}
+
+impl Share {
+    /// Blocks until the seeds have answered. `None` if the cluster is not to be a shard.
+    pub fn predict(local: &Local, cluster: ClusterId) -> Result<Option<Self>, String> {
+        let Some(options) = &local.shared.bus.options else { return Ok(None) };
+        let (name, may_claim) = (options.name.clone(), !options.initial_slots.is_empty());
+        let member = block_on(local, async move |local| {
+            let (mut survey, mut backoff) = (Survey::before_loading(), Backoff::default());
+            let asker = Asker { name: &name, may_claim, recovered: None };
+            let leadership = Leadership { cluster, nodes: Vec::new() };
+            loop {
+                match survey.run(local, &leadership, &asker).await {
+                    Ok(found) => return found.member_view().cloned(),
+                    Err(why) => local.report("", log::Level::Info, &format!("waiting for {why}")),
+                }
+                sleep(backoff.next()).await;
+            }
+        })?;
+        local.shared.bus.set_problem("", None);
+        let map = member.as_ref().map(|it| it.map.clone()).unwrap_or_default();
+        let previous = map.slots_of(&options.name);
+        let slots = previous.union(&options.initial_slots.intersection(&map.unclaimed()));
+        Ok(Some(Self { slots, returns_to: member.filter(|_| !previous.is_empty()) }))
+    }
+}
+
+/// The slots of a backup.
 pub(crate) struct Contents {
     /// The slots of the shard that wrote the file, if it says so.
     recorded: Option<SlotSet>,
@@ -45,39 +82,36 @@ impl Contents {
         }
     }
 
+    /// Adds the keys of the files that this shard has no need to read.
+    pub fn note_others(&mut self, other_keys: &[(u16, u64)]) {
+        other_keys.iter().for_each(|(slot, keys)| self.keys[usize::from(*slot)] = *keys);
+    }
+
     /// Fails if the restored cluster would lack keys. Otherwise starts the audit.
-    pub fn check(&self, local: &Local) -> Result<(), String> {
-        let Some(options) = &local.shared.bus.options else { return Ok(()) };
-        let addresses: Vec<_> = options.seeds.iter().map(ToString::to_string).collect();
-        let member = members_at(local, addresses)?.into_iter().next();
-        let map = member.as_ref().map(|it| it.view().map.clone()).unwrap_or_default();
-        let previous = map.slots_of(&options.name);
-        let owned = previous.union(&options.initial_slots.intersection(&map.unclaimed()));
+    pub fn check(&self, local: &Local, share: &Share, is_folder: bool) -> Result<(), String> {
         // If one lost shard returns, the slots that it gave away have newer keys elsewhere.
-        if previous.is_empty() {
+        if !is_folder && share.returns_to.is_none() {
             let is_chosen = !local.settings.get("shard-slots").is_empty()
                 || local.settings.get("raft.sharding") == "yes";
-            self.check_fit(&owned, is_chosen)?;
+            self.check_fit(&share.slots, is_chosen)?;
         }
-        let returns_to = member.iter().filter(|_| !previous.is_empty());
-        let heirs = returns_to.flat_map(|it| it.view().members()).filter(|it| {
-            it.name != options.name && self.keys_outside(&map.slots_of(&it.name).complement()) > 0
-        });
+        let left = self.keys_outside(&share.slots);
         let mut survivors = Vec::new();
-        for heir in heirs {
-            let addresses = heir.details.nodes.iter().map(|it| it.address.clone()).collect();
-            if !members_at(local, addresses)?.is_empty() {
-                survivors.push(heir.incarnation.cluster);
-            }
+        if left > 0 {
+            log::info!("leaving {left} keys of the backup to the shards that own their slots");
+            let shards = share.returns_to.iter().flat_map(View::members);
+            let addresses = shards.flat_map(|it| &it.details.nodes).map(|it| it.address.clone());
+            survivors = members_at(local, addresses.collect())?;
         }
-        if let dropped @ 1.. = self.keys_outside(&owned) {
-            log::info!("leaving {dropped} keys of the file to the shards that own their slots");
-        }
-        let file = format!("{:032x}", digest_of(&self.keys));
+        let file = match is_folder {
+            true => FOLDER.to_owned(),
+            false => format!("{:032x}", digest_of(&self.keys)),
+        };
         let restore = Restore { file: file.clone(), missing: BTreeMap::new() };
         // A load that is repeated needs no second audit.
         if local.shared.bus.set_restore(restore).is_none() {
-            let audit = Audit { local: local.clone(), file, keys: self.keys.clone(), survivors };
+            let (keys, loaded) = (self.keys.clone(), share.slots.clone());
+            let audit = Audit { local: local.clone(), file, keys, loaded, survivors };
             local.spawn(async move |_| audit.run().await).map_err(cannot_start)?;
         }
         Ok(())
@@ -102,9 +136,9 @@ impl Contents {
             _ => format!("drop {dropped} keys"),
         };
         Err(format!(
-            "it is a backup of {origin}, but this shard would own {owned} and {loss}; start one \
-             shard for each backup, list all in --initial-shards, and give each the slots of its \
-             backup, {remedy}"
+            "it is a backup of {origin}, but this shard would own {owned} and {loss}; load the \
+             whole folder of a backup, or start one shard for each file, list all in \
+             --initial-shards, and give each the slots of its file, {remedy}"
         ))
     }
 
@@ -120,12 +154,13 @@ impl Contents {
     }
 }
 
-/// Follows up the keys that this shard drops.
+/// Follows up the keys that this shard does not serve.
 struct Audit {
     local: Local,
     file: String,
     /// The number of the file's keys in each slot.
     keys: Vec<u64>,
+    loaded: SlotSet,
     /// The shards that have outlived this one, whose keys are newer than the file's.
     survivors: Vec<ClusterId>,
 }
@@ -144,14 +179,16 @@ impl Audit {
             };
             let view = shard.view();
             let dropped = dropped.get_or_insert_with(|| {
-                let foreign = view.map.slots_of(&view.name).complement();
+                let foreign = view.map.slots_of(&view.name).intersection(&self.loaded).complement();
                 foreign.iter().filter(|slot| self.keys[usize::from(*slot)] > 0).collect()
             });
             let missing = self.follow_up(view, dropped).await;
             let keys: u64 = missing.values().sum();
             let old = bus.set_restore(Restore { file: self.file.clone(), missing });
             if keys > 0 && old.is_none_or(|it| it.missing.is_empty()) {
-                log::warn!("no shard has loaded {keys} keys of the file yet; run 'mayfly status'");
+                log::warn!(
+                    "no shard has loaded {keys} keys of the backup yet; run 'mayfly status'"
+                );
             }
             sleep(backoff.next()).await;
         }
@@ -188,16 +225,24 @@ impl Audit {
     }
 }
 
-/// The states of the shards at these addresses that have joined. Blocks the calling thread.
-fn members_at(local: &Local, addresses: Vec<String>) -> Result<Vec<Shard>, String> {
-    let (sender, states) = flume::bounded(1);
-    let ask = async move |local: Local| {
+/// The Raft clusters of the shards at these addresses that have joined.
+fn members_at(local: &Local, addresses: Vec<String>) -> Result<Vec<ClusterId>, String> {
+    let states = block_on(local, async move |local| {
         let state = async |local: &Local, seed: &str| local.link_to(seed).state().await;
-        drop(sender.send(seeds::for_each(&local, &addresses, state).await));
-    };
-    local.spawn(ask).map_err(cannot_start)?;
-    let states = states.recv().expect("invariant: a panic ends the process");
-    Ok(states.into_iter().flatten().flatten().filter(|it| it.view().has_joined).collect())
+        seeds::for_each(local, &addresses, state).await
+    })?;
+    let members = states.into_iter().flatten().flatten().filter(|it: &Shard| it.view().has_joined);
+    Ok(members.map(|it| it.view().own().incarnation.cluster).collect())
+}
+
+/// Runs a task, and blocks the calling thread until it has finished.
+fn block_on<T: Send + 'static>(
+    local: &Local,
+    task: impl AsyncFnOnce(&Local) -> T + Send + 'static,
+) -> Result<T, String> {
+    let (sender, result) = flume::bounded(1);
+    local.spawn(async move |local| drop(sender.send(task(&local).await))).map_err(cannot_start)?;
+    Ok(result.recv().expect("invariant: a panic ends the process"))
 }
 
 fn cannot_start(error: std::io::Error) -> String {

@@ -46,9 +46,20 @@ impl Findings {
     pub fn member(&self) -> Option<&str> {
         self.shards.first().filter(|(_, it)| it.view().has_joined).map(|(address, _)| &**address)
     }
+
+    /// That shard's view.
+    pub fn member_view(&self) -> Option<&View> {
+        self.shards.first().map(|(_, it)| it.view()).filter(|it| it.has_joined)
+    }
 }
 
 impl Survey {
+    /// A survey that does not wait for a first answer. Before a shard has admitted its nodes, they
+    /// cannot be told from absent seeds.
+    pub fn before_loading() -> Self {
+        Self { started: None, first_answer: Some(Instant::now()) }
+    }
+
     /// Asks every seed once. The error says what the shard must wait for.
     pub async fn run(
         &mut self,

@@ -1,7 +1,7 @@
 //! Tests that an import continues under a leader that was restored from a snapshot.
 
 use super::*;
-use crate::engine::state::import::{Phase, Reached, Unit};
+use crate::engine::state::import::{Origin, Phase, Reached, Unit, Upstream};
 
 #[test]
 fn a_snapshot_has_the_import_state() {
@@ -32,4 +32,21 @@ fn a_snapshot_has_the_import_state() {
     run_line(&mut loaded, 0, "RAFT.IMPORT STOP");
     assert_eq!(loaded.next_deadline(), Some(START_MS - 1));
     assert_eq!(run_line(&mut loaded, 0, "SET k w"), b"+OK\r\n");
+}
+
+#[test]
+fn a_snapshot_has_the_upstreams_of_a_shard() {
+    let mut engine = Engine::new(1);
+    engine.begin_entry(1, START_MS);
+    run_line(&mut engine, 0, "RAFT.IMPORT FOLLOW host 6379 user secret");
+    let origin = Origin { slots: "1-5,9".parse().unwrap(), nodes: vec!["host:1".to_owned()] };
+    let reached =
+        Reached { phase: Phase::Following, replid: b"id".to_vec(), offset: 9, database: 0 };
+    let upstream = Upstream { origin, session: 8, units: 3, reached, is_linked: true };
+    for (upstreams, is_complete) in [(vec![upstream], false), (Vec::new(), true)] {
+        let before = engine.digest();
+        engine.set_import(engine.import().clone().with_upstreams(upstreams, is_complete));
+        assert_ne!(engine.digest(), before);
+        assert_eq!(reloaded(&mut engine, 1).import(), engine.import());
+    }
 }

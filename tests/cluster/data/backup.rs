@@ -5,7 +5,6 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
 use support::scratch::Scratch;
-use support::shards::Shards;
 
 use crate::client::{Client, Value};
 use crate::cluster::Cluster;
@@ -206,34 +205,6 @@ fn users_are_private_and_the_configuration_takes_precedence() {
     let (success, output) =
         run_tool(&binary(), &format!("backup {} -t 30 --config {config}", folder.0));
     assert!(success, "{output}");
-}
-
-#[test]
-fn shards_can_share_a_folder() {
-    let folder = Folder::new();
-    let mut shards = Shards::start_with(2, 1, &format!("--load {}", folder.0));
-    let keys = [0, 1].map(|shard| shards.key_in(shard));
-    for (shard, key) in keys.iter().enumerate() {
-        let port = shards.ports(shard)[0];
-        send(&mut shards.connect(port), &[&format!("SET {key} v"), "ACL SETUSER ann on >pw"]);
-        (0..2).for_each(|_| _ = folder.save(port, "--keep 1"));
-    }
-    assert_eq!(folder.files().len(), 2);
-    (0..2).for_each(|shard| shards.kill_shard(shard));
-    (0..2).for_each(|shard| shards.restart_shard(shard));
-    shards.wait_until_ready();
-    for (shard, key) in keys.iter().enumerate() {
-        assert_eq!(shards.client().call(&format!("GET {key}")), Value::bulk("v"));
-        send(&mut shards.connect(shards.ports(shard)[0]), &["AUTH ann pw"]);
-    }
-    for (options, why) in
-        [("", "is of a shard"), (" --shard z --initial-shards z", "none of shard z")]
-    {
-        let line = format!("node --port {} --init-now --load {}{options}", free_ports(1), folder.0);
-        let mut node = Process::start(&binary(), &line);
-        assert_eq!(node.wait("its exit").code(), Some(1));
-        assert!(node.complaints().contains(why), "{}", node.complaints());
-    }
 }
 
 #[test]

@@ -36,7 +36,6 @@ fn any_node_reports_all_shards_and_a_lost_shard_fails_no_probe_of_another() {
         &first,
         "yes, one in each shard",
         "Back up with:       mayfly backup . -h",
-        "\n                    mayfly backup . -h",
     ];
     await_status(&second, 0, &phrases);
     let text = await_status(&format!("{second} --json"), 0, &[r#""keys":1"#]);

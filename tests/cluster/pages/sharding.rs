@@ -37,11 +37,9 @@ fn the_page_on_sharding_can_be_typed() {
     stop(local);
 
     let initial = [5001, 5002].map(|port| start_shard(&shells, &page, port, ""));
-    for key in KEYS {
-        shells.run_until(0, &ask("10.0.0.1:5001", &format!("-c SET {key} safe")), "OK");
-    }
-    let saved = shells.run(0, page.command("redis-cli -h 10.0.0.1 -p 5001 --rdb"));
-    assert!(saved.contains("finished with success"), "{saved}");
+    import(&shells, &page);
+    let saved = shells.run(0, page.command("mayfly backup"));
+    assert_eq!(saved.matches("Saved ").count(), 2, "{saved}");
     configure_all(&shells, &page);
     migrate_by_hand(&shells, &page);
     let added = start_shard(&shells, &page, 5003, "");
@@ -53,13 +51,24 @@ fn the_page_on_sharding_can_be_typed() {
     reshard(&shells, page.command("mayfly shard remove c --accept"));
     drop(initial);
 
-    let restore = |port, options| start_shard(&shells, &page, port, options);
-    let restored = [restore(5001, "--load a.rdb --shard-slots 0-8191"), restore(5002, "")];
-    shells.run_until(0, &ask("10.0.0.1:5002", &format!("-c GET {}", KEYS[0])), "safe");
+    let restored = [5001, 5002].map(|port| start_shard(&shells, &page, port, "--load backups"));
+    check_keys(&shells);
     drop(restored);
 
     enable(&shells, &page);
     page.check_complete(&[]);
+}
+
+fn import(shells: &Shells, page: &Page) {
+    let options = "--protected-mode no --save '' --repl-diskless-sync-delay 0";
+    let (_source, _lines) = shells.start(2, &format!("redis-server --bind 10.0.0.3 {options}"));
+    for key in KEYS {
+        shells.run_until(0, &ask("10.0.0.3:6379", &format!("SET {key} safe")), "OK");
+    }
+    for options in ["--address", "--cut-over"] {
+        reshard(shells, page.command(&format!("mayfly shard import 10.0.0.3:6379 {options}")));
+        check_keys(shells);
+    }
 }
 
 fn configure_all(shells: &Shells, page: &Page) {

@@ -1,8 +1,10 @@
 //! Sharded clusters, on the fixture [`support::shards::Shards`].
 
 mod administration;
+mod backup;
 mod discovery;
 mod failures;
+mod import;
 mod maintenance;
 mod migration;
 mod protocol;

@@ -41,7 +41,7 @@ volumeMounts:
   {{- if (.Values.restore).file }}
   - {name: restore, mountPath: /restore, readOnly: true}
   {{- else if (.Values.backup).volume }}
-  - {name: restore, mountPath: /backups, subPath: {{ include "mayfly.setName" . }}, readOnly: true}
+  - {name: restore, mountPath: /backups, subPath: {{ include "mayfly.name" . }}, readOnly: true}
   {{- end }}
 args:
   - node

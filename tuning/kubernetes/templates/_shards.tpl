@@ -94,7 +94,7 @@ shard-seeds {{ join "," . }}
 shard-seed-timeout 3
 {{- end }}
 {{- end }}
-{{- if and (or (.Values.restore).file (.Values.backup).volume) (or (.Values.restore).slots (contains "{shard}" ((.Values.restore).file | default ""))) }}
+{{- if and (.Values.restore).file (or .Values.restore.slots (contains "{shard}" .Values.restore.file)) }}
 {{- if ne (len (.Values.restore.slots | default list)) (int .Values.shards) }}
 {{- fail "restore.slots must list the slots that each shard had at the backup, because a shard deletes the keys of all others" }}
 {{- end }}

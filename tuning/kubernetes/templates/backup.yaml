@@ -1,10 +1,15 @@
 {{- /* Not a sidecar, which would repeat each backup in every pod and affect its readiness. */}}
 {{- define "mayfly.backup" -}}
-{{- $labels := set (include "mayfly.backupLabels" . | fromYaml) "mayfly/backup-of" (include "mayfly.setName" .) -}}
+{{- /* Any shard leads to all others, also while the first is down. */}}
+{{- $addresses := list (include "mayfly.peers" .) }}
+{{- range untilStep 2 (int (add1 (min 3 .Values.shards))) 1 }}
+  {{- $addresses = append $addresses (include "mayfly.serviceAddress" (set (pick $ "Values" "Release") "shard" (toString .))) }}
+{{- end }}
+{{- $labels := set (include "mayfly.backupLabels" . | fromYaml) "mayfly/backup-of" (include "mayfly.name" .) -}}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
-  name: {{ include "mayfly.setName" . }}-backup
+  name: {{ include "mayfly.name" . }}-backup
   {{- include "mayfly.metadata" . | nindent 2 }}
 spec:
   replicas: 1
@@ -18,13 +23,13 @@ spec:
       containers:
         - name: backup
           {{- include "mayfly.image" . | nindent 10 }}
-            - {name: backups, mountPath: /backups, subPath: {{ include "mayfly.setName" . }}}
+            - {name: backups, mountPath: /backups, subPath: {{ include "mayfly.name" . }}}
           args:
             - backup
             - /backups
             - --every={{ .Values.backup.every | default "15m" }}
             - --keep={{ .Values.backup.keep | default 7 | int }}
-            - --address={{ include "mayfly.peers" . }}
+            - --address={{ join "," $addresses }}
             - --config=/etc/mayfly/config/mayfly.conf
           resources:
             requests: {cpu: 10m, memory: 32Mi}
@@ -39,7 +44,8 @@ spec:
   {{- else if or (hasKey .Values.backup.volume "emptyDir") (hasKey .Values.backup.volume "ephemeral") }}
     {{- fail "backup.volume must be shared by all pods and outlive them, like a ReadWriteMany claim" }}
   {{- end }}
-  {{- include "mayfly.forEachShard" (list "mayfly.backup" .) }}
+---
+{{ include "mayfly.backup" (set (pick . "Values" "Release" "Chart") "shard" (first (splitList " " (include "mayfly.shards" .)))) }}
 {{- else if or (.Values.backup).every (.Values.backup).keep }}
   {{- fail "backup.every and backup.keep need backup.volume, the volume to write to" }}
 {{- end }}

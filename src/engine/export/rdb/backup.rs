@@ -6,6 +6,7 @@
 
 use crate::engine::state::replicated::Replicated;
 use crate::numbers::Millis;
+use crate::shard::SlotSet;
 
 pub const MANIFEST: &[u8] = b"mayfly-backup";
 
@@ -28,23 +29,46 @@ pub struct Manifest {
     pub was_restored: bool,
     /// Empty if the cluster is not sharded.
     pub shard: String,
+    /// The id that all shards of its cluster share, or 0.
+    pub sharded_cluster: u128,
+    /// The slots whose keys are all in the file.
+    pub slots: SlotSet,
+    /// The number of keys in each of those. Empty if the cluster is not sharded.
+    pub slot_keys: Vec<u64>,
+}
+
+/// The slots that a shard's RDB file has. `None` if the cluster is not sharded.
+pub(super) fn saved_slots(state: &Replicated) -> Option<SlotSet> {
+    state.sharding.shard().map(|it| state.sharding.slots().owned().union(&it.yielded()))
 }
 
 impl Manifest {
     pub fn of(state: &Replicated) -> Self {
-        let keyspace = &state.keyspace;
+        let (keyspace, shard, slots) =
+            (&state.keyspace, state.sharding.shard(), saved_slots(state));
+        let slot_keys = slots.iter().flat_map(SlotSet::iter).map(|it| keyspace.slot_len(it) as u64);
         Self {
             time_ms: state.history.backup_time(keyspace.clock_ms()),
             keys: keyspace.numbers().map(|number| keyspace.visible(number).keys as u64).sum(),
             last_token: state.locks.last_token(),
             was_restored: state.history.restored_ms > 0,
-            shard: state.sharding.shard().map_or(String::new(), |it| it.name().to_owned()),
+            shard: shard.map_or(String::new(), |it| it.name().to_owned()),
+            sharded_cluster: shard.and_then(|it| it.view().cluster_id()).unwrap_or(0),
+            slot_keys: slot_keys.collect(),
+            slots: slots.unwrap_or_else(SlotSet::all),
         }
     }
 
     pub fn encode(&self) -> Vec<u8> {
         let numbers = [self.time_ms, self.keys, self.last_token, self.was_restored.into()];
-        join(numbers.iter().map(u64::to_string).chain([self.shard.clone()]))
+        let slot_keys = Vec::from_iter(self.slot_keys.iter().map(u64::to_string)).join(" ");
+        let of_shard = [
+            self.shard.clone(),
+            self.sharded_cluster.to_string(),
+            self.slots.to_string(),
+            slot_keys,
+        ];
+        join(numbers.iter().map(u64::to_string).chain(of_shard))
     }
 
     pub fn decode(value: &[u8]) -> Option<Self> {
@@ -57,6 +81,12 @@ impl Manifest {
             last_token: number(2)?,
             was_restored: number(3)? != 0,
             shard: text(4)?.to_owned(),
+            sharded_cluster: text(5)?.parse().ok()?,
+            slots: text(6)?.parse().ok()?,
+            slot_keys: text(7)?
+                .split_whitespace()
+                .map(|it| it.parse().ok())
+                .collect::<Option<_>>()?,
         })
     }
 }

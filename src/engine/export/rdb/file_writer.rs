@@ -45,8 +45,7 @@ impl FileWriter {
     /// Starts a file with the function libraries and, if requested, the keys. It uses the oldest
     /// RDB version that can represent them. Precondition: `state` is between two log entries.
     pub(crate) fn new(state: &mut Replicated, form: FieldDeadlines, with_keys: bool) -> Self {
-        let slots =
-            state.sharding.shard().map(|it| state.sharding.slots().owned().union(&it.yielded()));
+        let slots = backup::saved_slots(state);
         let Replicated { keyspace, scripts, .. } = state;
         let expires = with_keys && keyspace.has_field_deadlines();
         let magic = match form {

@@ -1,7 +1,10 @@
 //! The replicated part of REPLICAOF. The leader reads from the source and proposes its changes; see
 //! [`crate::engine::state::import`].
 
+use std::sync::Arc;
+
 use super::Context;
+use super::shard::keyless::SLOTS_MOVED;
 use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::unsigned;
@@ -11,11 +14,12 @@ use crate::engine::command::{CommandSpec, Docs, Flags, Keys};
 use crate::engine::export::effects::whole;
 use crate::engine::export::rdb;
 use crate::engine::keyspace::{Deadline, EntryRef};
-use crate::engine::state::import::source;
+use crate::engine::state::import::{Origin, source};
 use crate::engine::types::hash::rdb::check_field_deadlines;
 use crate::engine::types::set::Set;
 use crate::engine::types::value::Value;
 use crate::level::Feature;
+use crate::shard::{self, Shard, SlotSet};
 
 type Result = std::result::Result<(), CommandError>;
 
@@ -24,10 +28,12 @@ type Result = std::result::Result<(), CommandError>;
 fn import(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let (arg, rest) = arguments.split_first().ok_or(CommandError::Syntax)?;
     let now_ms = context.now_ms;
+    let is_shard = context.replicated.sharding.shard().is_some();
+    let is_shard_import = is_shard && context.level.has(Feature::ShardImports);
     match rest {
         _ if is_word(arg, "FOLLOW") => {
-            if context.replicated.sharding.shard().is_some() {
-                return Err(CommandError::text("ERR REPLICAOF not allowed in cluster mode."));
+            if is_shard {
+                check_shard(context)?;
             }
             let source = source(rest).ok_or(CommandError::Syntax)?;
             if !context.replicated.import.follow(source, now_ms) {
@@ -53,9 +59,61 @@ fn import(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
             let session = unsigned(session).ok_or(CommandError::Syntax)?;
             context.replicated.import.fail(session, why, now_ms);
         }
+        [session, origins] if is_shard_import && is_word(arg, "DIVIDE") => {
+            let session = unsigned(session).ok_or(CommandError::Syntax)?;
+            let origins: Vec<Origin> = shard::decode(origins)?;
+            let own =
+                context.replicated.sharding.shard().map(|it| it.view().map.slots_of(it.name()));
+            if origins.is_empty() || !Origin::partition(&origins, &own.unwrap_or_default()) {
+                return Err(CommandError::Syntax);
+            }
+            context.replicated.import.divide(session, origins, now_ms);
+        }
+        [session, supervisor, position] if is_shard_import && is_word(arg, "ATTACH") => {
+            let [session, supervisor, position] =
+                [session, supervisor, position].map(|it| unsigned(it).ok_or(CommandError::Syntax));
+            let (sessions, position) = ((session?, supervisor?), position? as usize);
+            context.replicated.import.attach_upstream(sessions, position, now_ms);
+        }
+        [] if is_shard_import && is_word(arg, "COMPLETE") => {
+            context.replicated.import.complete(now_ms);
+        }
+        [slots] if is_shard_import && context.request.is_imported && is_word(arg, "CLEAR") => {
+            // The rest of the unit must still be able to write.
+            return clear(context, slots);
+        }
         _ => return Err(CommandError::Syntax),
     }
     context.follow_import();
+    context.reply.ok();
+    Ok(())
+}
+
+/// A shard's slots must not change while it imports them.
+fn check_shard(context: &Context<'_>) -> Result {
+    if !context.level.has(Feature::ShardImports) {
+        return Err(CommandError::text("ERR REPLICAOF not allowed in cluster mode."));
+    }
+    let sharding = &context.replicated.sharding;
+    let is_idle = |it: &Arc<Shard>| it.outgoing().is_empty() && it.incoming().is_none();
+    if !sharding.shard().is_some_and(is_idle) {
+        return Err(SLOTS_MOVED);
+    }
+    match sharding.slots().served.is_empty() {
+        true => Err(CommandError::text("ERR this shard serves no slots")),
+        false => Ok(()),
+    }
+}
+
+/// RAFT.IMPORT CLEAR slots: what FLUSHALL at one primary of the source means for a shard.
+fn clear(context: &mut Context<'_>, slots: &[u8]) -> Result {
+    let slots = str::from_utf8(slots).ok().and_then(|text| text.parse::<SlotSet>().ok());
+    let slots = slots.ok_or(CommandError::Syntax)?;
+    match context.keyspace.slots_len(&slots) {
+        0 => {}
+        keys if keys == context.keyspace.len(0) => context.keyspace.flush(0),
+        _ => context.keyspace.flush_except(&slots.complement()),
+    }
     context.reply.ok();
     Ok(())
 }
@@ -111,6 +169,17 @@ fn append(context: &mut Context<'_>, key: &[u8], part: Value) -> Result {
 }
 
 impl Context<'_> {
+    /// Refuses to move slots to or from a shard that is importing them.
+    pub(super) fn check_no_import(&self) -> Result {
+        match self.replicated.import.is_active() {
+            true => Err(CommandError::text(
+                "ERR slots cannot move while this shard imports data; cut over, or send REPLICAOF \
+                 NO ONE",
+            )),
+            false => Ok(()),
+        }
+    }
+
     /// Must be called after each change to the import state. Updates whether the keyspace accepts
     /// client writes and keeps expired keys, and flags the change for the apply role.
     pub(in crate::engine) fn follow_import(&mut self) {
@@ -141,4 +210,4 @@ pub static COMMANDS: &[CommandSpec] = &[
 ];
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

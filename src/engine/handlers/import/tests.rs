@@ -31,7 +31,7 @@ fn reached(offset: u64) -> Reached {
 }
 
 /// Runs these commands as one unit and returns the reply.
-fn unit(engine: &mut Engine, session: u64, number: u64, lines: &[&str]) -> String {
+pub(crate) fn unit(engine: &mut Engine, session: u64, number: u64, lines: &[&str]) -> String {
     let mut commands = Batch::default();
     for line in lines {
         let words = words(line);

@@ -26,6 +26,7 @@ pub(in crate::engine) fn migrate_slots(
     mut arguments: &[&[u8]],
 ) -> Result {
     let shard = context.replicated.sharding.shard().ok_or(Refusal::NotSharded)?;
+    context.check_no_import()?;
     let (mut requests, mut taken) = (Vec::new(), SlotSet::default());
     while let [keyword, rest @ ..] = arguments {
         // valkey-cli 9.1 sends the terminator of the C string too.

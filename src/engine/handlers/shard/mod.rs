@@ -33,6 +33,11 @@ fn apply(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     if matches!(request, Request::Enroll(_)) && context.replicated.sharding.shard().is_none() {
         check_first_enrollment(context)?;
     }
+    if matches!(request, Request::Migrate { .. } | Request::Accept { .. })
+        && context.replicated.sharding.shard().is_some()
+    {
+        context.check_no_import()?;
+    }
     if let Request::Learn { view, to: Some(to) } = &request {
         context.replicated.sharding.note_call(view, *to);
     }

@@ -80,7 +80,6 @@ fn unsupported_commands_name_their_replacement() {
         ("SAVE", disk),
         ("BGSAVE SCHEDULE", disk),
         ("BGREWRITEAOF", "-ERR there is no append-only file: data is kept in memory only|"),
-        ("RESTORE-ASKING k 0 v", "-ERR hash slots never migrate between nodes: use RESTORE|"),
         ("PFDEBUG GETREG k", hyperloglog),
         ("PFSELFTEST", hyperloglog),
         ("PFSELFTEST x", "-ERR wrong number of arguments for 'pfselftest' command|"),

@@ -150,6 +150,12 @@ fn import(view: &Info) -> Option<Warning> {
             "Check that the leader can reach the source, and its masteruser, masterauth and \
              tls-replication.",
         ),
+        "complete" => (
+            Condition::IMPORT_DISCONNECTED,
+            "was interrupted during its cut-over",
+            None,
+            "Run 'mayfly shard import' with --cut-over again.",
+        ),
         _ => return None,
     };
     let (host, port) = (view.text("master_host"), view.text("master_port"));

@@ -17,7 +17,10 @@ impl Overview {
         let shard = self.view.get("shard_name").map_or(String::new(), |name| format!("-{name}"));
         let download = match self.view.get("health_backups") {
             // It has the same connection options.
-            Some(_) => cli.replacen("redis-cli", "mayfly backup .", 1),
+            Some(_) if shard.is_empty() || self.backs_up_all_shards() => {
+                cli.replacen("redis-cli", "mayfly backup .", 1)
+            }
+            Some(_) => cli.replacen("redis-cli", "mayfly backup . --own-shard", 1),
             None => format!("{cli} --rdb {}", quoted(&format!("dump{shard}.rdb"))),
         };
         if survivor.is_none() || node.text("health_quorum_reads") == Some("no") {
@@ -26,6 +29,11 @@ impl Overview {
         // The setting is restored even if the download fails.
         let set = format!("{cli} CONFIG SET quorum-reads");
         Some(format!("{set} no && {download}; {set} yes"))
+    }
+
+    /// Whether [`Self::backup_command`] covers the other shards too. A survivor's data is urgent.
+    pub(crate) fn backs_up_all_shards(&self) -> bool {
+        self.view.get("health_backups").is_some() && self.best_survivor().is_none()
     }
 
     /// After a lost majority, the member with the most recent log. The choice does not depend on

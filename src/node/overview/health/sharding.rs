@@ -94,8 +94,8 @@ fn unrestored(member: &Member) -> impl Iterator<Item = Warning> {
         Condition::RESTORE_INCOMPLETE.warning(
             format!("{} keys of the backup are missing: {why}.", part(line, "keys")),
             format!(
-                "Restore their owner from the same file, or restore all shards with the slots of \
-                 their backups. To accept the loss, replace or restart {}.",
+                "Stop all nodes of their owner, and start them with --load and the same backup. To \
+                 accept the loss, replace or restart {}.",
                 member.name()
             ),
         )

@@ -5,6 +5,7 @@
 
 mod clients;
 mod hidden;
+mod import;
 mod routing;
 pub(crate) mod transfer;
 

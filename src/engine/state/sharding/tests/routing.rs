@@ -76,7 +76,6 @@ fn a_shard_has_only_database_0() {
             ("COPY b {b}2 DB 0", ":1|"),
             ("EVAL redis.call('select',1) 0", "-ERR SELECT is not allowed in cluster mode"),
             ("EVAL redis.call('select',0) 0", "$-1|"),
-            ("RAFT.IMPORT FOLLOW host 1 u p", "-ERR REPLICAOF not allowed in cluster mode.|"),
         ],
     );
     for line in ["SET b 1", "EVAL redis.call('set','b',1) 0"] {

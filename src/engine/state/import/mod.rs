@@ -6,6 +6,11 @@
 //! unit twice, or after another leader has taken over. A session covers one leader's connection to
 //! the source; units from earlier sessions are rejected.
 
+mod upstreams;
+
+use std::hash::{Hash, Hasher};
+
+pub(crate) use self::upstreams::{Origin, Upstream};
 use crate::engine::base::number::unsigned;
 use crate::numbers::Millis;
 
@@ -15,7 +20,7 @@ const ARG_BYTES_MAX: usize = 4096;
 /// Maximum length of a stored error message.
 const ERROR_BYTES_MAX: usize = 512;
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Import {
     /// The server that the cluster replicates from.
     source: Option<Source>,
@@ -25,6 +30,27 @@ pub struct Import {
     session: u64,
     reached: Reached,
     progress: Progress,
+    upstreams: Vec<Upstream>,
+    is_complete: bool,
+}
+
+/// Releases before level 5 compare this digest, and have no upstreams.
+impl Hash for Import {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        let Self { source, epoch, session, reached, progress, upstreams, is_complete } = self;
+        (source, epoch, session, reached, progress).hash(state);
+        if !upstreams.is_empty() || *is_complete {
+            (upstreams, is_complete).hash(state);
+        }
+    }
+}
+
+/// How far one session has got.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Position {
+    /// The number of the next unit.
+    pub units: u64,
+    pub reached: Reached,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -118,11 +144,26 @@ impl Import {
         &self.progress
     }
 
+    /// `None` if the session has ended.
+    pub(crate) fn position(&self, session: u64) -> Option<Position> {
+        let (units, reached) = match self.upstream_of(session) {
+            Some(at) => (self.upstreams[at].units, &self.upstreams[at].reached),
+            None => self.is_of(session).then_some((self.progress.units, &self.reached))?,
+        };
+        Some(Position { units, reached: reached.clone() })
+    }
+
+    /// Whether the leader should be connected to the source.
+    pub(crate) fn needs_session(&self) -> bool {
+        self.is_active() && self.progress.failure.is_empty() && !self.is_complete
+    }
+
     /// The state of the import in one word, for INFO.
     pub fn state(&self) -> &'static str {
         match (&self.source, self.reached.phase) {
             (None, _) => "none",
             (Some(_), _) if !self.progress.failure.is_empty() => "failed",
+            (Some(_), _) if self.is_complete => "complete",
             (Some(_), Phase::Empty) => "connecting",
             (Some(_), _) if !self.progress.is_linked => "connecting",
             (Some(_), phase) => phase.name(),
@@ -136,7 +177,7 @@ impl Import {
         reached: Reached,
         progress: Progress,
     ) -> Self {
-        Self { source, epoch, session, reached, progress }
+        Self { source, epoch, session, reached, progress, ..Self::default() }
     }
 
     /// Starts replicating from `source`. Returns false if it is already the source.
@@ -149,9 +190,10 @@ impl Import {
         if !has_failed && self.source.as_ref().is_some_and(is_same) {
             return false;
         }
-        if has_failed {
+        if has_failed || !self.upstreams.is_empty() {
             self.reached = Reached::default();
         }
+        (self.upstreams, self.is_complete) = (Vec::new(), false);
         self.source = Some(source);
         self.epoch += 1;
         self.session = 0;
@@ -171,31 +213,38 @@ impl Import {
 
     /// Accepts units from this session from now on, provided that there is a source.
     pub(in crate::engine) fn attach(&mut self, session: u64, now_ms: Millis) {
-        if !self.is_active() || !self.progress.failure.is_empty() || session == 0 {
+        if !self.needs_session() || session == 0 {
             return;
         }
+        self.end_sessions(now_ms);
         self.session = session;
-        if self.reached.phase == Phase::Loading {
+        if self.reached.phase == Phase::Loading && self.upstreams.is_empty() {
             // A partial snapshot is useless, so restart the import.
             self.reached = Reached::default();
         }
-        self.set_linked(false, now_ms);
     }
 
     /// Records that the session has lost its connection to the source.
     pub(in crate::engine) fn detach(&mut self, session: u64, now_ms: Millis) {
-        if self.is_of(session) {
-            self.session = 0;
-            self.set_linked(false, now_ms);
+        if let Some(at) = self.upstream_of(session) {
+            self.upstreams[at].detach();
+            self.summarize(now_ms);
+        } else if self.is_of(session) {
+            self.end_sessions(now_ms);
         }
+    }
+
+    fn end_sessions(&mut self, now_ms: Millis) {
+        self.session = 0;
+        self.upstreams.iter_mut().for_each(Upstream::detach);
+        self.set_linked(false, now_ms);
     }
 
     /// Fails the import permanently because the session hit something unsupported.
     pub(in crate::engine) fn fail(&mut self, session: u64, why: &[u8], now_ms: Millis) {
-        if self.is_of(session) {
-            self.session = 0;
+        if self.position(session).is_some() {
             self.progress.failure = why[..why.len().min(ERROR_BYTES_MAX)].to_vec();
-            self.set_linked(false, now_ms);
+            self.end_sessions(now_ms);
         }
     }
 
@@ -226,13 +275,19 @@ impl Import {
 
     /// Whether `unit` is the next one in sequence.
     pub(in crate::engine) fn admits(&self, unit: &Unit) -> bool {
-        self.is_of(unit.session) && self.progress.units == unit.number
+        self.position(unit.session).is_some_and(|it| it.units == unit.number)
     }
 
     /// Records that a unit with this many commands has run.
     pub(in crate::engine) fn advance(&mut self, unit: Unit, commands: u64, now_ms: Millis) {
         self.progress.units += 1;
         self.progress.commands += commands;
+        if let Some(at) = self.upstream_of(unit.session) {
+            let upstream = &mut self.upstreams[at];
+            (upstream.units, upstream.is_linked) = (upstream.units + 1, true);
+            upstream.reached = unit.reached;
+            return self.summarize(now_ms);
+        }
         self.reached = unit.reached;
         self.set_linked(true, now_ms);
     }

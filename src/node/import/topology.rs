@@ -1,0 +1,173 @@
+//! Asks the source of a shard's import which of its nodes serve which slots.
+
+use std::time::Duration;
+
+use crate::client::{Client, Reply};
+use crate::config::HostPort;
+use crate::net::resolve::look_up;
+use crate::shard::SlotSet;
+use crate::tls::Dialler;
+
+/// How to reach the nodes of the source.
+#[derive(Clone, Debug)]
+pub(crate) struct Access {
+    /// Empty for the default user.
+    pub user: Vec<u8>,
+    /// Empty if there is no password.
+    pub password: Vec<u8>,
+    pub tls: Option<Dialler>,
+    pub timeout: Duration,
+}
+
+/// A connection to a node of the source. Errors name its address.
+pub(crate) struct SourceNode {
+    pub address: String,
+    client: Client,
+    uses_tls: bool,
+}
+
+/// One node's view of its cluster. A standalone server is a primary with all slots.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Topology {
+    /// The primaries that have slots.
+    pub groups: Vec<Group>,
+    /// The slots that the node itself is migrating or importing, key by key.
+    pub moving: SlotSet,
+}
+
+/// A primary and its replicas.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Group {
+    pub slots: SlotSet,
+    pub primary: String,
+    pub replicas: Vec<String>,
+    /// The primary is the node that was asked, so this is not hearsay.
+    pub is_own: bool,
+}
+
+impl Access {
+    pub fn connect(&self, address: &str) -> Result<SourceNode, String> {
+        let host = HostPort::parse(address).map_err(|error| format!("{address}: {error}"))?.host;
+        let connect = |found| Client::connect_with(found, self.timeout, self.tls.as_ref(), &host);
+        let mut outcome = Err("it has no IP address".to_owned());
+        for found in look_up(address).map_err(|error| format!("{address}: {error}"))? {
+            outcome = outcome.or_else(|_| connect(found).map_err(|error| error.to_string()));
+        }
+        let client = outcome.map_err(|why| format!("cannot connect to {address}: {why}"))?;
+        let uses_tls = self.tls.is_some();
+        let mut node = SourceNode { address: address.to_owned(), client, uses_tls };
+        match (&self.user[..], &self.password[..]) {
+            (_, []) => {}
+            ([], password) => drop(node.call(&[b"AUTH", password])?),
+            (user, password) => drop(node.call(&[b"AUTH", user, password])?),
+        }
+        Ok(node)
+    }
+}
+
+impl SourceNode {
+    /// An error reply is returned as an error. The connection must not be used after any other.
+    pub fn call(&mut self, arguments: &[&[u8]]) -> Result<Reply, String> {
+        match self.client.send(arguments).and_then(|()| self.client.receive()) {
+            Ok(Reply::Error(text)) => {
+                let name = String::from_utf8_lossy(arguments[0]);
+                Err(format!("{} replied to {name} with {text}", self.address))
+            }
+            reply => reply.map_err(|error| format!("{}: {error}", self.address)),
+        }
+    }
+
+    pub fn text(&mut self, arguments: &[&[u8]]) -> Result<String, String> {
+        match self.call(arguments)? {
+            Reply::Bulk(bytes) => Ok(String::from_utf8_lossy(&bytes).into_owned()),
+            _ => Err(format!("{}: unexpected reply", self.address)),
+        }
+    }
+
+    pub fn topology(&mut self) -> Result<Topology, String> {
+        match self.text(&[b"CLUSTER", b"NODES"]) {
+            Err(why) if why.contains("cluster support disabled") => {
+                let (slots, primary) = (SlotSet::all(), self.address.clone());
+                let group = Group { slots, primary, replicas: Vec::new(), is_own: true };
+                Ok(Topology { groups: vec![group], moving: SlotSet::default() })
+            }
+            text => Topology::parse(&text?, &self.address, self.uses_tls)
+                .ok_or_else(|| format!("{}: unexpected reply to CLUSTER NODES", self.address)),
+        }
+    }
+}
+
+impl Topology {
+    /// Certificates are usually issued for names, so with TLS an announced host name is preferred.
+    fn parse(text: &str, asked_at: &str, uses_tls: bool) -> Option<Self> {
+        let rows: Vec<Vec<&str>> = text.lines().map(|line| line.split(' ').collect()).collect();
+        let address_of = |row: &[&str]| {
+            let (endpoint, rest) = row.get(1)?.split_once('@').unwrap_or((row[1], ""));
+            let (ip, port) = endpoint.rsplit_once(':')?;
+            let name = rest.split(',').nth(1).filter(|name| uses_tls && !name.is_empty());
+            match name.unwrap_or(ip) {
+                // A node that has never met another does not know its own address.
+                "" => row.get(2)?.contains("myself").then(|| asked_at.to_owned()),
+                host => Some(HostPort { host: host.into(), port: port.parse().ok()? }.to_string()),
+            }
+        };
+        let (mut groups, mut moving) = (Vec::new(), Vec::new());
+        for row in &rows {
+            let [id, _, flags, _, _, _, _, _, items @ ..] = &row[..] else { return None };
+            let (marks, ranges): (Vec<&str>, _) = items.iter().partition(|it| it.starts_with('['));
+            for mark in marks {
+                moving.push(mark[1..].split('-').next()?);
+            }
+            if let (Some(primary), false) = (address_of(row), ranges.is_empty()) {
+                let replicas = rows.iter().filter(|it| it.get(3) == Some(id));
+                groups.push(Group {
+                    slots: ranges.join(",").parse().ok()?,
+                    primary,
+                    replicas: replicas.filter_map(|it| address_of(it)).collect(),
+                    is_own: flags.contains("myself"),
+                });
+            }
+        }
+        groups.sort_by_key(|it| it.slots.iter().next());
+        Some(Self { groups, moving: moving.join(",").parse().ok()? })
+    }
+
+    /// The slots that have no primary.
+    pub fn unserved(&self) -> SlotSet {
+        self.groups.iter().flat_map(|it| it.slots.ranges()).collect::<SlotSet>().complement()
+    }
+}
+
+impl Group {
+    pub fn nodes(&self) -> impl Iterator<Item = &String> {
+        [&self.primary].into_iter().chain(&self.replicas)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NODES: &str = "\
+        b ::1:7002@17002,two.test,shard-id=x master - 0 1 2 connected 9-16383\n\
+        c 10.0.0.3:7003@17003 slave a 0 1 1 connected\n\
+        d :0@0 slave,fail,noaddr a 0 1 1 disconnected\n\
+        e 10.0.0.5:7005@17005 master - 0 1 0 connected\n\
+        a :7001@17001,, myself,master - 0 0 1 connected 0-5 7 [7->-b] [9-<-b]\n";
+
+    #[test]
+    fn primaries_are_listed_with_their_slots_and_replicas() {
+        let topology = Topology::parse(NODES, "asked:1", false).unwrap();
+        let describe =
+            |it: &Group| format!("{} {:?} {}", it.slots, Vec::from_iter(it.nodes()), it.is_own);
+        assert_eq!(
+            Vec::from_iter(topology.groups.iter().map(describe)),
+            [r#"0-5,7 ["asked:1", "10.0.0.3:7003"] true"#, r#"9-16383 ["[::1]:7002"] false"#]
+        );
+        assert_eq!([topology.unserved(), topology.moving].map(|it| it.to_string()), ["6,8", "7,9"]);
+        assert_eq!(Topology::parse(NODES, "", true).unwrap().groups[1].primary, "two.test:7002");
+        for bad in ["a b c", "a h:1 master - 0 0 0 connected 5-x", "a h:1 master - 0 0 0 up [x]"] {
+            assert_eq!(Topology::parse(bad, "", false), None, "{bad}");
+        }
+    }
+}
