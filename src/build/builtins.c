@@ -146,13 +146,36 @@ static int native_remove(lua_State *L) {
   return tremove(L);
 }
 
+/* Lua's matcher is metered, but its search for plain text is not. */
+static int native_find(lua_State *L) {
+  size_t length, wanted;
+  const char *text = luaL_checklstring(L, 1, &length), *pattern = luaL_checklstring(L, 2, &wanted);
+  SPEND(L, wanted / 8);
+  if (!lua_toboolean(L, 4) && strpbrk(pattern, SPECIALS)) return str_find(L);
+  ptrdiff_t first = posrelat(luaL_optinteger(L, 3, 1), length) - 1;
+  size_t at = first < 0 ? 0 : (size_t)first > length ? length : (size_t)first;
+  for (; length - at >= wanted; at++) {
+    size_t starts = length - at - wanted + 1;
+    const char *found = wanted > 0 ? memchr(text + at, *pattern, starts) : text + at;
+    SPEND(L, 2 + ((found ? (size_t)(found - text) - at : starts) + wanted) / 64);
+    if (!found) break;
+    at = found - text;
+    if (memcmp(found, pattern, wanted) != 0) continue;
+    lua_pushinteger(L, at + 1);
+    lua_pushinteger(L, at + wanted);
+    return 2;
+  }
+  lua_pushnil(L);
+  return 1;
+}
+
 /* Takes the upvalues, and returns a table of the functions. */
 int mayfly_builtins(lua_State *L) {
   static const luaL_Reg functions[] = {
       {"freeze", native_freeze}, {"insert", native_insert}, {"keys_of", native_keys_of},
       {"next", native_next},     {"pairs", native_pairs},   {"pcall", native_pcall},
       {"rawget", native_rawget}, {"remove", native_remove}, {"tostring", native_tostring},
-      {NULL, NULL}};
+      {"find", native_find},     {NULL, NULL}};
   luaL_checktype(L, SEALED, LUA_TTABLE);
   luaL_argcheck(L, lua_iscfunction(L, HOST_PCALL), HOST_PCALL, "C function expected");
   lua_settop(L, UPVALUES);

@@ -231,7 +231,7 @@ pub enum Feature {
     ShardImports,
     /// The log records which members were removed for their silence, and those rejoin.
     Rejoining,
-    /// `pairs`, `pcall` and other common Lua functions are native, and cost fewer steps.
+    /// `pairs`, `pcall`, patterns and other common Lua functions are native, and cost fewer steps.
     NativeBuiltins,
     /// cjson, cmsgpack, struct and bit are C functions as in Redis, and are charged what they cost.
     NativeLibraries,

@@ -31,6 +31,11 @@ const JSON: &str = "local job = cjson.decode(ARGV[1])
 const JSON_REQUEST: &str =
     r#"EVALSHA @ 1 key:# {"id":4711,"name":"resize","tags":["a","b"],"retry":{"delay":2.5}}"#;
 
+const PATTERNS: &str = "local user, host = string.match(ARGV[1], '^([%w.]+)@(.+)$')
+    local parts = 0
+    for _ in string.gmatch(host, '[^.]+') do parts = parts + 1 end
+    return {string.gsub(user, '%.', '-'), parts, string.find(host, '.', 1, true)}";
+
 const LIBRARY: &str = "#!lua name=limits
     redis.register_function('limit', function(keys, args)
         local count = redis.call('INCR', keys[1])
@@ -42,7 +47,7 @@ const SET: &str = "SET key:# xxx";
 const HSET: &str = "HSET myhash element:# xxx";
 const ZADD: &str = "ZADD myzset % element:#";
 
-pub const ALL: [Workload; 17] = [
+pub const ALL: [Workload; 18] = [
     plain("set", SET),
     Workload { grows: true, ..plain("set-new", SET) },
     small("set-1k", "SET key:# $", 16),
@@ -59,6 +64,10 @@ pub const ALL: [Workload; 17] = [
     plain("xadd", "XADD mystream * myfield xxx"),
     Workload { setup: &["SCRIPT", "LOAD", LIMITER], ..small("script", "EVALSHA @ 1 key:# 60", 50) },
     Workload { setup: &["SCRIPT", "LOAD", JSON], ..small("cjson", JSON_REQUEST, 50) },
+    Workload {
+        setup: &["SCRIPT", "LOAD", PATTERNS],
+        ..small("patterns", "EVALSHA @ 0 first.last@mail.example.test", 50)
+    },
     Workload {
         setup: &["FUNCTION", "LOAD", LIBRARY],
         ..small("fcall", "FCALL limit 1 key:# 60", 50)

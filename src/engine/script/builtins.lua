@@ -7,6 +7,7 @@ do
     base.next, base.pairs, base.pcall = native.next, native.pairs, native.pcall
     base.rawget, base.tostring = native.rawget, native.tostring
     tables.insert, tables.remove = native.insert, native.remove
+    strings.find = native.find
 end
 
 -- Like `reset`, but allocates nothing if the last script has left no trace.

@@ -1,5 +1,5 @@
 -- Wraps Lua's pattern matching functions, to charge for them before they run. This chunk runs once
--- per Lua state, after the prelude.
+-- per Lua state, after the prelude. From level 5 on, the matcher's own metering takes its place.
 --
 -- Arguments: the table of host functions, and the result of the prelude.
 

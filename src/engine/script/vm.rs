@@ -69,7 +69,7 @@ const LIBRARY_AT_FIRST: &str = concat!(
     "return { environment = environment, load = load, call = call }"
 );
 
-/// Runs after the prelude, and implements pattern matching.
+/// Runs after the prelude below level 5, and charges for pattern matching in advance.
 const PATTERN: &str = include_str!("pattern.lua");
 
 /// Script errors are never attributed to chunks with this name.
@@ -224,7 +224,9 @@ impl Vm {
         }
         let keys_of = prelude.get("keys_of")?;
         lua.set_app_data(Collector::new(&prelude, &limits, &meter)?);
-        lua.load(PATTERN).set_name(PRELUDE_NAME).call::<()>((&api, &prelude))?;
+        if !level.has(Feature::NativeBuiltins) {
+            lua.load(PATTERN).set_name(PRELUDE_NAME).call::<()>((&api, &prelude))?;
+        }
         let library = lua.load(library).set_name(PRELUDE_NAME);
         let library: Table = library.call((&api, &prelude))?;
         let direct = match kind {

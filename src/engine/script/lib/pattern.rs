@@ -1,4 +1,4 @@
-//! Charges for Lua pattern matching.
+//! Charges for Lua pattern matching below level 5.
 //!
 //! Lua's matcher is C code whose steps are not counted, and a short pattern can run almost forever.
 //! Each search is therefore first run here, with the same rules

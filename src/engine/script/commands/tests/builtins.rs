@@ -37,6 +37,18 @@ fn native_builtins_match_those_of_level_4() {
             )
         }));
     }
+    for text in ["''", "'abab.c'", "'a\\0b'", "121"] {
+        for pattern in ["''", "'ab'", "'b.c'", "'c'", "'\\0b'", "'abab.cd'", "1", "'(a)(.-)$'"] {
+            scripts.push(format!(
+                "for _, at in ipairs{{-99, -2, 0, 1, 2, 6, 7, 8, 99}} do
+                    t[#t + 1] = show(string.find({text}, {pattern}, at))
+                    t[#t + 1] = show(string.find({text}, {pattern}, at, true))
+                    t[#t + 1] = show(string.match({text}, {pattern}, at))
+                end
+                return {{t, show(string.gsub({text}, {pattern}, '<%0>'))}}"
+            ));
+        }
+    }
     let (mut in_lua, mut native) = (engine(), engine());
     in_lua.set_level(Level::FOURTH_RELEASE);
     for script in scripts {

@@ -118,6 +118,23 @@ fn a_script_is_stopped_inside_a_library_function_or_an_error_handler() {
 }
 
 #[test]
+fn the_matcher_stops_searches_that_would_take_hours() {
+    let mut engine = engine_with(Level::HIGHEST, 250_000);
+    for search in [
+        "s:sub(1, 300):find(('a*'):rep(30) .. 'b')",
+        "s:match('.-.-.-b')",
+        "s:gsub('a-b', '')",
+        "for _ in s:gmatch('%ba!') do end",
+        "s:find(s:sub(1, 50000) .. 'b', 1, true)",
+        "for i = 1, 20000 do s:find('b', 1, true) end",
+        "for i = 1, 20000 do ('b'):find(s) end",
+    ] {
+        let reply = eval(&mut engine, &format!("local s = ('a'):rep(100000); {search}"));
+        assert!(reply.starts_with(STOPPED), "{search}: {reply}");
+    }
+}
+
+#[test]
 fn next_and_long_keys_do_not_cost_the_size_of_the_table() {
     let scripts = [
         "for i = 1, 3000 do if next(t) == nil then n = 3000 end t['job:' .. i] = 1 end",
