@@ -204,7 +204,9 @@ impl Shared {
         queue: Queue,
         task: impl AsyncFnOnce() + Send + 'static,
     ) -> io::Result<()> {
-        self.executor.submit(self.interface, queue, task)
+        // A thread that waits in glommio counts as iowait, and only shards need its task queues.
+        let is_shard = self.bus.options.is_some() || self.sharding.get().is_some();
+        self.executor.submit(if is_shard { self.interface } else { Interface::Epoll }, queue, task)
     }
 
     /// Whether this node is so close to its memory limit that it refuses commands that add data.

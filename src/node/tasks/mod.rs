@@ -1,8 +1,9 @@
 //! Background I/O: one thread runs the links between shards and the HTTP port as tasks.
 //!
-//! Its executor is glommio's, or tokio's if the node uses epoll or glommio cannot start. Only
-//! `backend` knows which. Tasks wait for sockets with [`Pollable`], for time with [`sleep`], and
-//! for the roles with flume or `tokio::sync`, which need no particular runtime.
+//! In a shard, its executor is glommio's, unless the node uses epoll or glommio cannot start.
+//! Otherwise it is tokio's. Only `backend` knows which. Tasks wait for sockets with [`Pollable`],
+//! for time with [`sleep`], and for the roles with flume or `tokio::sync`, which need no particular
+//! runtime.
 //!
 //! A task must not block, so it takes only locks that are held briefly, and leaves DNS lookups to
 //! [`unblock`]. Nothing preempts it either, but socket I/O gives the other tasks a turn.
