@@ -28,8 +28,8 @@ const SAMPLES: &str = "acl cat $, acl dryrun default get $, acl genpass 8, acl l
     latency histogram $, latency reset $, multi; set $ $, multi; echo $, multi; get $; exec, \
     ping $, psubscribe $, pubsub channels $, pubsub numsub $, pubsub shardchannels $, \
     pubsub shardnumsub $, punsubscribe $, raft.config get $, raft.wait_ready 1 serves, \
-    replconf ip-address $, replconf capa $, slowlog get 1, ssubscribe $, subscribe $, \
-    sunsubscribe $, unsubscribe $, watch $, $";
+    replconf ip-address $, replconf capa $, restore-asking $ 0 $, slowlog get 1, ssubscribe $, \
+    subscribe $, sunsubscribe $, unsubscribe $, watch $, $";
 
 const EXEMPT: [(&str, &str); 6] = [
     (
