@@ -48,6 +48,7 @@
 //! | | | | deletes, expiry, locks and late requests in moving slots |
 //! | | | | shards import from Redis Cluster |
 //! | | | | the account of chunked collections and of all other state, the memory backstop |
+//! | | | | JSON documents, Bloom filters, CL.THROTTLE |
 //!
 //! # What needs a level
 //!
@@ -235,6 +236,12 @@ pub enum Feature {
     NativeBuiltins,
     /// cjson, cmsgpack, struct and bit are C functions as in Redis, and are charged what they cost.
     NativeLibraries,
+    /// JSON documents and the JSON.* commands.
+    Json,
+    /// Bloom filters and the BF.* commands.
+    Bloom,
+    /// CL.THROTTLE.
+    Throttle,
 }
 
 /// The announcement channel for the cluster level.
@@ -373,6 +380,7 @@ impl Feature {
             Self::Rejoining => Level(5),
             Self::Rdb15 | Self::ForeignAclRules | Self::RecoveryAsksSeeds => Level(5),
             Self::ChunkedCollections | Self::CountedState | Self::Backstop => Level(5),
+            Self::Json | Self::Bloom | Self::Throttle => Level(5),
         }
     }
 }

@@ -29,10 +29,12 @@ bitflags! {
         const CONNECTION = 1 << 18;
         const TRANSACTION = 1 << 19;
         const SCRIPTING = 1 << 20;
+        const JSON = 1 << 21;
+        const BLOOM = 1 << 22;
     }
 }
 
-const NAMES: [&str; 21] = [
+const NAMES: [&str; 23] = [
     "@keyspace",
     "@read",
     "@write",
@@ -54,6 +56,8 @@ const NAMES: [&str; 21] = [
     "@connection",
     "@transaction",
     "@scripting",
+    "@json",
+    "@bloom",
 ];
 
 impl CommandSpec {
@@ -96,9 +100,16 @@ impl CommandSpec {
             ("connection", _) => Categories::CONNECTION,
             ("transactions", _) => Categories::TRANSACTION,
             ("scripting", _) => Categories::SCRIPTING,
+            ("json", _) => Categories::JSON,
+            ("bf", _) => Categories::BLOOM,
             _ => Categories::empty(),
         }
     }
+}
+
+/// The names of all categories without the `@`, in bit order.
+pub(in crate::engine) fn category_names() -> impl Iterator<Item = &'static str> {
+    NAMES.iter().map(|name| &name[1..])
 }
 
 /// The names of the categories of a command, in the order of COMMAND INFO.

@@ -37,6 +37,7 @@ use crate::engine::base::error::CommandError;
 pub use crate::engine::handlers::Context;
 
 pub use arguments::{Argument, arguments_of};
+pub(in crate::engine) use categories::category_names;
 pub use categories::{Categories, categories};
 #[doc(hidden)]
 pub use compat::*;

@@ -71,20 +71,30 @@ impl Users {
         self.replicated = acl;
         let is_seeded = self.replicated.is_seeded();
         self.current = if is_seeded { Arc::clone(&self.replicated) } else { configured_users(env) };
-        if is_seeded && self.is_seeding && self.current.completed_by(&seed(env)).is_none() {
-            self.is_seeding = false;
-            if configured_users(env).to_seed() != self.current.to_seed() {
-                log::warn!(
-                    "ignoring the ACL users in this node's configuration: the cluster already has \
-                     different users; change them with ACL SETUSER"
-                );
-            }
+        if is_seeded && self.is_seeding {
+            self.check_seed(env);
         }
         if env.is_first() && is_seeded {
             self.update_settings(env);
         }
         for client in clients.iter_mut().filter(|client| !client.is_own_thread) {
             self.update_client(ring, client);
+        }
+    }
+
+    /// Stops seeding, unless the cluster's users still lack the configured rules of level 5.
+    fn check_seed(&mut self, env: &Env) {
+        if let Some(completed) = self.current.completed_by(&seed(env)) {
+            // A rule such as `-@json` must hold from the moment that the commands exist.
+            self.current = Arc::new(completed);
+            return;
+        }
+        self.is_seeding = false;
+        if configured_users(env).to_seed() != self.current.to_seed() {
+            log::warn!(
+                "ignoring the ACL users in this node's configuration: the cluster already has \
+                 different users; change them with ACL SETUSER"
+            );
         }
     }
 

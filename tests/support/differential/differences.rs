@@ -66,9 +66,16 @@ pub const DIFFERENCES: &[Difference] = &[
     },
     Difference {
         commands: "acl|cat",
-        reason: "Lacks the categories of unsupported types",
-        only: REDIS,
-        applies: |words, redis, mayfly| words.len() == 2 && some_of(words, redis, mayfly),
+        reason: "Always has `json` and `bloom`, and lacks the categories of unsupported types",
+        only: BOTH,
+        applies: |words, redis, mayfly| {
+            let is_shared = |name: &Value| redis.elements().contains(name);
+            let is_of_module = |name: &Value| name.is_text("json") || name.is_text("bloom");
+            let names = mayfly.elements();
+            words.len() == 2
+                && !names.is_empty()
+                && names.iter().all(|name| is_shared(name) || is_of_module(name))
+        },
     },
     Difference {
         commands: "acl|dryrun",

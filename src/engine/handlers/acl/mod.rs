@@ -11,13 +11,13 @@ use crate::engine::base::reply::Reply;
 use crate::engine::command::Cost::Plain;
 use crate::engine::command::Effect::Nothing;
 use crate::engine::command::{
-    Categories, CommandSpec, Docs, Flags, Handler, Keys, NodeCommand, State, container, lookup,
-    resolve, spec,
+    Categories, CommandSpec, Docs, Flags, Handler, Keys, NodeCommand, State, category_names,
+    container, lookup, resolve, spec,
 };
 use crate::engine::state::acl::{
-    Acl, AclError, CATEGORIES, CallSite, Denial, RuleError, Seed, Selector, category,
-    command_rules, full_name, has_database_rule, is_foreign_category, is_foreign_rule,
-    is_revocation, names_of_category, parse_line, working_bytes,
+    Acl, AclError, CallSite, Denial, RuleError, Seed, Selector, category, command_rules, full_name,
+    has_database_rule, is_foreign_category, is_foreign_rule, is_revocation, names_of_category,
+    parse_line, working_bytes,
 };
 use crate::level::{Feature, Level};
 use crate::limits::USERS_BYTES_MAX;
@@ -182,14 +182,15 @@ fn users(context: &mut Context<'_>, _: &[&[u8]]) -> Result {
 
 fn cat(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let names = match arguments {
-        [] => CATEGORIES.iter().map(|name| (*name).to_owned()).collect(),
-        [name] if is_foreign_category(name) => Vec::new(),
-        [name] => {
-            let found = category(name).ok_or_else(|| {
-                failure(format!("ERR Unknown category '{}'", String::from_utf8_lossy(name)))
-            })?;
-            names_of_category(found)
-        }
+        [] => category_names().map(str::to_owned).collect(),
+        [name] => match category(name) {
+            Some(found) => names_of_category(found),
+            None if is_foreign_category(name) => Vec::new(),
+            None => {
+                let name = String::from_utf8_lossy(name);
+                return Err(failure(format!("ERR Unknown category '{name}'")));
+            }
+        },
         _ => {
             return Err(container::unknown_options("ACL", "cat"));
         }

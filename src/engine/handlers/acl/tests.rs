@@ -45,7 +45,7 @@ fn users_are_created_listed_and_removed() {
 #[test]
 fn categories_are_listed_with_their_commands() {
     let mut engine = engine();
-    assert!(text(&mut engine, "ACL CAT").starts_with("*21 $8 keyspace $4 read $5 write "));
+    assert!(text(&mut engine, "ACL CAT").starts_with("*23 $8 keyspace $4 read $5 write "));
     let commands = text(&mut engine, "ACL CAT Transaction");
     assert_eq!(commands, "*5 $7 discard $4 exec $5 multi $7 unwatch $5 watch ");
     let admin = text(&mut engine, "ACL CAT admin");
@@ -186,7 +186,7 @@ fn rules_may_name_unsupported_commands_from_level_5() {
         assert!(text(&mut engine, "ACL LIST").contains(&rules), "{line}");
         assert!(text(&mut engine, "ACL DRYRUN a cluster info").contains("no permissions"));
     }
-    check(&mut engine, "ACL CAT json", "*0\r\n");
+    check(&mut engine, "ACL CAT search", "*0\r\n");
     for rule in ["-flushal", "+@jsn", "+json.", "+raft.nope", "+json.a b", "+cluster|migration|x"] {
         let reply = text(&mut engine, &format!("ACL SETUSER a \"{rule}\""));
         assert!(reply.contains("Unknown command"), "{rule}: {reply}");

@@ -2,9 +2,12 @@
 
 use std::sync::LazyLock;
 
-use crate::engine::command::{CommandId, CommandSpec, command_count, lookup, spec, table};
+use crate::engine::command::{
+    CommandId, CommandSpec, category_names, command_count, lookup, spec, table,
+};
 
-/// In ACL CAT order, which is also the bit order of [`Categories`].
+/// The categories of the first release, in the bit order of [`Categories`]. Unused, and kept
+/// because it was released.
 ///
 /// [`Categories`]: crate::engine::command::Categories
 pub const CATEGORIES: [&str; 21] = [
@@ -40,7 +43,7 @@ struct Units {
 
 struct Unit {
     name: String,
-    /// One bit per entry of [`CATEGORIES`]. A subcommand inherits its container's categories.
+    /// One bit per category. A subcommand inherits its container's categories.
     categories: u32,
 }
 
@@ -64,7 +67,7 @@ fn bits_of(spec: &CommandSpec) -> u32 {
 
 /// Looks up a category's index by name, ignoring case.
 pub fn category(name: &[u8]) -> Option<usize> {
-    CATEGORIES.iter().position(|category| category.as_bytes().eq_ignore_ascii_case(name))
+    category_names().position(|category| category.as_bytes().eq_ignore_ascii_case(name))
 }
 
 /// The full names of the commands and subcommands that have this category directly, not by

@@ -1,6 +1,6 @@
-//! Foreign rules name a command or category of Redis 8 or Valkey 9 that Mayfly does not have. They
-//! match nothing, but are stored, so that ACL LIST returns them and a denial still holds once the
-//! command exists.
+//! Foreign rules name a command or category of Redis 8 or Valkey 9 that levels below 5 do not know.
+//! If Mayfly does not have it, they match nothing, but are stored, so that ACL LIST returns them
+//! and a denial still holds once the command exists.
 //!
 //! All nodes must accept the same rules, so adding a name here needs a new level.
 
@@ -25,6 +25,8 @@ const COMMANDS: &[&str] = &[
     // Replication and Redis Cluster.
     "client|import-source", "cluster|flushslot", "cluster|migration", "cluster|syncslots",
     "clusterscan", "sflush", "trimslots", "xidmprecord",
+    // redis-cell.
+    "cl.throttle",
     // Redis 8.10 and 8.12.
     "backup", "bless", "blmovem", "bzmove", "himport", "lmovem", "sdiffcard", "sunioncard", "zmove",
     "zmovemember",
@@ -92,10 +94,12 @@ impl Acl {
 }
 
 #[test]
-fn no_supported_command_or_category_is_foreign() {
-    for (category, name) in super::CATEGORIES.iter().enumerate() {
-        for name in super::names_of_category(category).into_iter().chain([format!("@{name}")]) {
-            assert!(!is_foreign_rule(format!("-{name}").as_bytes()), "{name}");
-        }
+fn a_rule_is_foreign_exactly_if_its_command_is_newer_than_level_4() {
+    for spec in crate::engine::command::table::all() {
+        let is_new = spec.level > crate::level::Level::FOURTH_RELEASE;
+        let is_foreign = is_foreign_rule(format!("-{}", spec.name).as_bytes());
+        // Mayfly's own commands are in no other server's ACL file.
+        assert!(is_foreign == is_new || spec.name.starts_with("raft."), "{}", spec.name);
     }
+    assert!(!super::CATEGORIES.iter().any(|name| is_foreign_category(name.as_bytes())));
 }

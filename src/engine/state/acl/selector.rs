@@ -109,8 +109,12 @@ impl Selector {
                 self.add_keys(read, write, pattern)?;
             }
             [b'&', pattern @ ..] => self.add_channel(pattern)?,
-            [sign, what @ ..] if is_foreign_rule(rule) => self.note_rule(*sign == b'+', what),
-            [sign @ (b'+' | b'-'), what @ ..] => self.add_commands(*sign == b'+', what)?,
+            [sign @ (b'+' | b'-'), what @ ..] => match self.add_commands(*sign == b'+', what) {
+                Err(RuleError::Unknown) if is_foreign_rule(rule) && !has_first_argument(what) => {
+                    self.note_rule(*sign == b'+', what);
+                }
+                result => result?,
+            },
             _ => self.databases = Databases::parse(rule).ok_or(RuleError::Syntax)??,
         }
         Ok(())
@@ -341,6 +345,12 @@ impl Selector {
         let args = args.filter(|arg| !arg.is_empty()).map(<[u8]>::to_vec);
         args.chain(self.command_rules()).collect()
     }
+}
+
+/// Whether `what` is `command|argument`, for a command that exists and has no subcommands.
+fn has_first_argument(what: &[u8]) -> bool {
+    let command = what.iter().position(|byte| *byte == b'|').and_then(|bar| find(&what[..bar]));
+    matches!(command, Some(Named::Command(id)) if spec(id).shown_subcommands().is_empty())
 }
 
 /// Repairs snapshot rules that a node of level 3 or below split at spaces. This is best effort:
