@@ -1,5 +1,9 @@
 //! The framing of module types: an id, then tagged fields up to [`END`].
 
+use std::borrow::Cow;
+
+use super::{Bytes, Input, RdbError, Result, Writer, kind};
+
 pub const END: u64 = 0;
 pub const SIGNED: u64 = 1;
 pub const UNSIGNED: u64 = 2;
@@ -12,4 +16,91 @@ const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxy
 /// The type name in an id, which has nine 6-bit characters above a 10-bit version.
 pub fn name(id: u64) -> String {
     (0..9).map(|at| char::from(LETTERS[(id >> (58 - 6 * at) & 63) as usize])).collect()
+}
+
+const VERSION_BITS: u32 = 10;
+
+/// Precondition: the name has nine of the [`LETTERS`].
+fn id(name: &str, version: u64) -> u64 {
+    let code = |letter| LETTERS.iter().position(|it| *it == letter).expect("invariant: a letter");
+    name.bytes().fold(0, |id, letter| id << 6 | code(letter) as u64) << VERSION_BITS | version
+}
+
+impl Writer {
+    /// Writes the RDB type and the id. The fields and [`Self::end_module`] follow.
+    pub fn begin_module(&mut self, name: &str, version: u64) {
+        self.byte(kind::MODULE);
+        self.length(id(name, version));
+    }
+
+    pub fn unsigned_field(&mut self, number: u64) {
+        self.length(UNSIGNED);
+        self.length(number);
+    }
+
+    pub fn double_field(&mut self, number: f64) {
+        self.length(DOUBLE);
+        self.raw(&number.to_le_bytes());
+    }
+
+    /// Starts a string of `len` bytes, which the caller writes with [`Self::raw`].
+    pub fn begin_string_field(&mut self, len: usize) {
+        self.length(STRING);
+        self.length(len as u64);
+    }
+
+    pub fn end_module(&mut self) {
+        self.length(END);
+    }
+}
+
+impl<'a> Input<'a> {
+    /// Reads the id, and returns the version in it.
+    pub fn module_version(&mut self) -> Result<u64> {
+        Ok(self.length()? % (1 << VERSION_BITS))
+    }
+
+    pub fn unsigned_field(&mut self) -> Result<u64> {
+        self.tag(UNSIGNED)?;
+        self.length()
+    }
+
+    pub fn double_field(&mut self) -> Result<f64> {
+        self.tag(DOUBLE)?;
+        self.array().map(f64::from_le_bytes)
+    }
+
+    pub fn string_field(&mut self) -> Result<Cow<'a, [u8]>> {
+        self.tag(STRING)?;
+        self.string()
+    }
+
+    pub fn end_module(&mut self) -> Result<()> {
+        self.tag(END)
+    }
+
+    fn tag(&mut self, expected: u64) -> Result<()> {
+        if self.length()? == expected { Ok(()) } else { Err(RdbError::Format) }
+    }
+}
+
+#[test]
+fn fields_are_read_back_only_with_their_own_tags() {
+    let mut out = Writer::default();
+    out.begin_module("MBbloom--", 4);
+    out.unsigned_field(1 << 40);
+    out.double_field(0.5);
+    out.begin_string_field(2);
+    out.raw(b"ab");
+    out.end_module();
+    assert_eq!(out.bytes[..10], *b"\x07\x81\x30\x16\xe5\xa2\x89\xbe\xf8\x04");
+    assert_eq!(name(id("ReJSON-RL", 3)), "ReJSON-RL");
+
+    let mut input = Input::new(&out.bytes[1..]);
+    assert_eq!(input.module_version(), Ok(4));
+    assert_eq!(input.unsigned_field(), Ok(1 << 40));
+    assert_eq!(input.double_field(), Ok(0.5));
+    assert_eq!(input.string_field().as_deref(), Ok(&b"ab"[..]));
+    assert!(input.end_module().is_ok() && input.is_empty());
+    assert_eq!(Input::new(&out.bytes[10..]).double_field(), Err(RdbError::Format));
 }
