@@ -49,6 +49,7 @@ pub fn compare_key(twin: &mut Twin, key: &[u8]) -> Result<u64> {
             exact(twin, &[b"XRANGE", key, b"-", b"+"])?
                 + exact(twin, &[b"XINFO", b"STREAM", key, b"FULL", b"COUNT", b"0"])?
         }
+        "ReJSON-RL" => exact(twin, &[b"JSON.GET", key])?,
         _ => 0,
     };
     Ok(explained)

@@ -12,6 +12,9 @@
 //! `MAYFLY_DIFF_SECONDS`, the run lasts at least that long, and fails if there is an election. A
 //! failing sequence is shrunk and printed as redis-cli commands.
 //!
+//! `MAYFLY_DIFF_MODULES` has the comma-separated paths of modules to load into Redis. A family that
+//! needs a module is left out without it.
+//!
 //! All nodes must have the same digest after each sequence. At the end the logs are compacted, and
 //! a node that joins from a snapshot must have that digest too.
 
@@ -66,7 +69,8 @@ impl Sides {
         let _permit = support::permit::heavy();
         let cluster = Cluster::start(Layout::Folded);
         let port = free_ports(1);
-        let redis = support::servers::start(&reference.program(), port, "");
+        let redis =
+            support::servers::start(&reference.program(), port, &reference.module_options());
         let mayfly = cluster.ports();
         Self { cluster, _redis: redis, ports: Ports { reference, redis: port, mayfly } }
     }
@@ -189,6 +193,7 @@ fn compare_with(reference: Reference, commands: u64) {
     let mut families = grammar::read(grammar::TEXT).unwrap_or_else(|error| panic!("{error}"));
     let is_wanted = |name: &str| family.split(',').any(|prefix| name.starts_with(prefix));
     families.retain(|each| is_wanted(&each.name) || each.name == "subscriptions");
+    families.retain(|family| family.runs_on(sides.ports.redis));
     for family in &mut families {
         family.rules.retain(|rule| rule.only.contains(&reference));
     }

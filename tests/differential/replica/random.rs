@@ -24,7 +24,7 @@ const LEFT_OUT: [&str; 2] = ["users", "connections"];
 fn families() -> Vec<grammar::Family> {
     let mut families =
         grammar::read(&[grammar::TEXT, include_str!("grammar.txt")].concat()).unwrap();
-    families.retain(|family| !LEFT_OUT.contains(&family.name.as_str()));
+    families.retain(|family| !LEFT_OUT.contains(&family.name.as_str()) && family.module.is_none());
     families
 }
 

@@ -1,6 +1,7 @@
 //! Parses `grammar.txt` and generates commands from it.
 
 use super::reference::{BOTH, REDIS, Reference, VALKEY};
+use super::wire::Connection;
 use super::words::{POOLS, Words};
 
 /// The text of the grammar.
@@ -12,6 +13,8 @@ const REPEATS: u64 = 4;
 #[derive(Debug)]
 pub struct Family {
     pub name: String,
+    /// The module that a reference needs for these commands, as MODULE LIST names it.
+    pub module: Option<String>,
     pub rules: Vec<Rule>,
 }
 
@@ -39,12 +42,26 @@ enum Part {
     Again(Vec<Part>),
 }
 
+impl Family {
+    /// Whether the server on this port has the family's module, if it needs one.
+    pub fn runs_on(&self, port: u16) -> bool {
+        self.module.as_ref().is_none_or(|module| {
+            let list = Connection::open(port).unwrap().call(&["MODULE", "LIST"]).unwrap();
+            list.scalars().contains(&module.as_bytes())
+        })
+    }
+}
+
 /// Returns the families in file order, or a syntax error.
 pub fn read(text: &str) -> Result<Vec<Family>, String> {
     let mut families: Vec<Family> = Vec::new();
     for line in text.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
-        if let Some(name) = line.strip_prefix("== ") {
-            families.push(Family { name: name.to_owned(), rules: Vec::new() });
+        if let Some(head) = line.strip_prefix("== ") {
+            let (name, module) = match head.split_once(" needs ") {
+                Some((name, module)) => (name, Some(module.to_owned())),
+                None => (head, None),
+            };
+            families.push(Family { name: name.to_owned(), module, rules: Vec::new() });
             continue;
         }
         let family = families.last_mut().ok_or("a rule before the first family")?;

@@ -15,6 +15,13 @@ pub const REDIS: &[Reference] = &[Reference::Redis];
 pub const VALKEY: &[Reference] = &[Reference::Valkey];
 
 impl Reference {
+    /// The options that load the modules in `MAYFLY_DIFF_MODULES` into Redis.
+    pub fn module_options(self) -> String {
+        let paths = std::env::var("MAYFLY_DIFF_MODULES").unwrap_or_default();
+        let paths = paths.split_terminator(',').filter(|_| self == Self::Redis);
+        paths.map(|path| format!("--loadmodule {path}")).collect::<Vec<_>>().join(" ")
+    }
+
     /// The path of the server's binary.
     pub fn program(self) -> String {
         match self {

@@ -6,7 +6,7 @@ use crate::rng::Rng;
 
 /// The names of all pools for the grammar.
 #[rustfmt::skip]
-pub const POOLS: [&str; 75] = [
+pub const POOLS: &[&str] = &[
     "digest", "log", "duration", "library", "libname", "function", "libraries", "events",
     "sometime", "queue", "zqueue", "user", "rule", "script", "roscript", "sha", "rosha",
     "restorems", "y", "s", "n", "b", "l", "h", "t", "z", "x", "p", "g", "k", "val", "int", "num",
@@ -14,7 +14,7 @@ pub const POOLS: [&str; 75] = [
     "count", "offset", "bit", "bits", "bitoffset", "field", "member", "score", "bound", "lex",
     "sec", "ms", "at", "atms", "soon", "wait", "waitms", "pattern", "cursor", "type", "db", "id",
     "newid", "rangeid", "group", "consumer", "idle", "place", "lon", "lat", "dist", "unit", "by",
-    "get", "channel", "any", "payload", "key", "rare", "junk",
+    "get", "channel", "any", "payload", "key", "rare", "junk", "j", "f",
 ];
 
 /// The first letters of the keys of each type.
@@ -154,7 +154,7 @@ impl Words<'_> {
     /// An argument from the named pool.
     pub fn word(&mut self, pool: &str) -> Vec<u8> {
         match pool {
-            "s" | "n" | "b" | "l" | "h" | "t" | "z" | "y" | "x" | "p" | "g" | "k" => {
+            "s" | "n" | "b" | "l" | "h" | "t" | "z" | "y" | "x" | "p" | "g" | "j" | "f" | "k" => {
                 self.key(pool.as_bytes()[0])
             }
             "key" => self.key(b'k'),
