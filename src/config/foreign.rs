@@ -32,7 +32,7 @@ pub(super) static FOREIGN: &[D] = &[
         Kind::Module,
         "Apply the arguments of RedisRaft's module as raft.* settings, without loading anything",
     )
-    .unsupported("modules are not supported, so this module's commands are unavailable"),
+    .unsupported("modules are not supported, but JSON and Bloom filters are built in"),
     // Files, with the names that Redis and RedisRaft use.
     file("dir", "."),
     file("dbfilename", "dump.rdb"),

@@ -4,6 +4,13 @@
 use super::directives::Section::{Cluster, Cores, Network};
 use super::directives::{Directive as D, number};
 use super::value::Kind;
+use crate::engine::types::modules::{Module, Modules};
+
+/// Interprets the value of `replica-modules`.
+pub(super) fn replica_modules(value: &str) -> Modules {
+    let named = [("json", Module::Json), ("bloom", Module::Bloom)].into_iter();
+    named.filter(|(name, _)| ["all", name].contains(&value)).map(|(_, module)| module).collect()
+}
 
 pub(super) static MIGRATION: &[D] = &[
     D::at_start(
@@ -29,6 +36,14 @@ pub(super) static MIGRATION: &[D] = &[
         Kind::OneOf(&["master", "replica"]),
         "Set the role that followers report: master for clients that write to any node, or replica \
          for Sentinel clients that require one. Followers accept writes either way",
+    ),
+    D::at_run_time(
+        Network,
+        "replica-modules",
+        "none",
+        Kind::OneOf(&["none", "json", "bloom", "all"]),
+        "State which of RedisJSON and RedisBloom every Redis replica of this node has. Replicas \
+         are refused while any key needs another module",
     ),
     D::at_start(
         Cores,

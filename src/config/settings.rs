@@ -7,9 +7,11 @@ use super::clients::{MovingEndpoint, MovingLibraries, is_version};
 use super::directives::{Change, DIRECTIVES, Effect, find};
 use super::foreign::{self, Module};
 use super::ignored::Explicit;
+use super::migration::replica_modules;
 use super::renames::Renames;
 use super::value::{BindAddress, Conflict, HostPort, Kind, OutputLimits, Value, ValueError};
 use crate::engine::base::settings::{self, SettingValue};
+use crate::engine::types::modules::Modules;
 use crate::glob::{glob_match_nocase, is_glob};
 use crate::level::Level as ClusterLevel;
 use crate::limits::CLIENTS_MEMORY_MIN;
@@ -81,6 +83,7 @@ pub struct Tunables {
     pub busy_reply_ms: u64,
     pub client_query_buffer_limit: usize,
     pub client_output_buffer_limit: OutputLimits,
+    pub(crate) replica_modules: Modules,
     /// Bytes that the buffers of all clients may take together.
     pub maxmemory_clients: Option<u64>,
     pub tracking_table_max_keys: usize,
@@ -417,6 +420,7 @@ impl Settings {
             busy_reply_ms: self.size("busy-reply-threshold") as u64,
             client_query_buffer_limit: self.size("client-query-buffer-limit"),
             client_output_buffer_limit: self.output_limit("client-output-buffer-limit"),
+            replica_modules: replica_modules(self.text("replica-modules")),
             maxmemory_clients: self.maxmemory_clients(),
             tracking_table_max_keys: self.size("tracking-table-max-keys"),
             uncommitted_bytes_max: self.size("uncommitted-bytes-max"),

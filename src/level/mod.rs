@@ -48,7 +48,7 @@
 //! | | | | deletes, expiry, locks and late requests in moving slots |
 //! | | | | shards import from Redis Cluster |
 //! | | | | the account of chunked collections and of all other state, the memory backstop |
-//! | | | | JSON documents, Bloom filters, CL.THROTTLE |
+//! | | | | JSON documents, Bloom filters, CL.THROTTLE, errors for missing types |
 //!
 //! # What needs a level
 //!
@@ -242,6 +242,8 @@ pub enum Feature {
     Bloom,
     /// CL.THROTTLE.
     Throttle,
+    /// A script that calls a command of an unsupported data type gets an error that names the type.
+    MissingFeatures,
 }
 
 /// The announcement channel for the cluster level.
@@ -380,7 +382,7 @@ impl Feature {
             Self::Rejoining => Level(5),
             Self::Rdb15 | Self::ForeignAclRules | Self::RecoveryAsksSeeds => Level(5),
             Self::ChunkedCollections | Self::CountedState | Self::Backstop => Level(5),
-            Self::Json | Self::Bloom | Self::Throttle => Level(5),
+            Self::Json | Self::Bloom | Self::Throttle | Self::MissingFeatures => Level(5),
         }
     }
 }

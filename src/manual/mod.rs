@@ -18,7 +18,7 @@ macro_rules! pages {
 }
 
 pages! {
-    architecture backup cache commands comparison concepts configuration contributing guarantees
-    install kubernetes memory monitoring operations recipes security sharding troubleshooting
-    tuning upgrade
+    architecture backup bloom cache commands comparison concepts configuration contributing
+    guarantees install kubernetes memory monitoring operations recipes security sharding
+    troubleshooting tuning upgrade
 }

@@ -59,6 +59,16 @@ fn node_redis_takes_its_tour() {
 }
 
 #[test]
+fn redis_py_uses_bloom_filters() {
+    python("bloom.py", Layout::Folded);
+}
+
+#[test]
+fn node_redis_uses_bloom_filters() {
+    node("bloom.mjs", Layout::Folded);
+}
+
+#[test]
 fn ioredis_takes_its_tour() {
     node("ioredis.mjs", Layout::Split);
 }

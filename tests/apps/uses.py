@@ -1,9 +1,11 @@
 """Runs the example in the manual's recipes with many clients while the leader is killed."""
 
+import contextlib
 import os
 import re
 import threading
 
+import redis
 from common import FOLDER, PORTS, Threads, expect, kill_the_leader, say, wait_until
 
 PAGE = os.path.join(FOLDER, "../../src/manual/recipes.md")
@@ -20,6 +22,31 @@ def example():
     names = {}
     exec(compile(code.replace(ports, f"PORTS = {PORTS}"), PAGE, "exec"), names)
     return names
+
+
+def stampede(cached):
+    """Many clients miss the same key. The first to compute it fails, and the second succeeds."""
+    callers, calls, values = 8, [], []
+    together = threading.Barrier(callers)
+
+    def compute():
+        calls.append(None)
+        wait_until("all callers", lambda: blocked_clients() == callers - len(calls))
+        if len(calls) == 1:
+            raise TimeoutError
+        return "fresh"
+
+    def call(_):
+        together.wait()
+        with contextlib.suppress(TimeoutError):
+            values.append(cached("page", compute))
+
+    Threads(call, range(callers)).join()
+    expect((len(calls), values), (2, ["fresh"] * (callers - 1)))
+
+
+def blocked_clients():
+    return sum(redis.Redis("127.0.0.1", port).info("clients")["blocked_clients"] for port in PORTS)
 
 
 def main():
@@ -43,7 +70,8 @@ def main():
 
     for session in range(50):
         uses["log_in"](session, f"user-{session}")
-    expect([uses["allowed"]("ann", 5) for _ in range(7)], [True] * 5 + [False] * 2)
+    expect([uses["allowed"]("ann", 5, 3600) for _ in range(7)], [True] * 5 + [False] * 2)
+    stampede(uses["cached"])
     uses["open_queue"]()
     uses["open_queue"]()
     owners, workers = Threads(take_turns, range(4)), Threads(work, range(3))
@@ -60,7 +88,7 @@ def main():
     expect(done, {str(job) for job in range(JOBS)})
     expect([uses["user_of"](session) for session in range(50)],
            [f"user-{session}" for session in range(50)])
-    expect(uses["allowed"]("ann", 5), False)
+    expect(uses["allowed"]("ann", 5, 3600), False)
     say("all passed")
 
 

@@ -50,9 +50,28 @@ pub fn compare_key(twin: &mut Twin, key: &[u8]) -> Result<u64> {
                 + exact(twin, &[b"XINFO", b"STREAM", key, b"FULL", b"COUNT", b"0"])?
         }
         "ReJSON-RL" => exact(twin, &[b"JSON.GET", key])?,
+        "MBbloom--" => compare_filter(twin, key)?,
         _ => 0,
     };
     Ok(explained)
+}
+
+/// Compares the chunks of a Bloom filter, and the copies that both sides load from them.
+fn compare_filter(twin: &mut Twin, key: &[u8]) -> Result<u64> {
+    const COPY: &[u8] = b"loaded";
+    let (mut cursor, mut explained) = (b"0".to_vec(), 0);
+    loop {
+        explained += exact(twin, &[b"BF.SCANDUMP", key, &cursor])?;
+        let chunk = twin.mayfly.call(&[b"BF.SCANDUMP", key, &cursor])?;
+        let [next, data] = chunk.scalars()[..] else { break };
+        if next == b"0" {
+            break;
+        }
+        explained += exact(twin, &[b"BF.LOADCHUNK", COPY, next, data])?;
+        cursor = next.to_vec();
+    }
+    explained += exact(twin, &[b"BF.DEBUG", COPY])? + exact(twin, &[b"BF.SCANDUMP", COPY, b"1"])?;
+    Ok(explained + exact(twin, &[b"DEL", COPY])?)
 }
 
 /// Compares the expiry of the fields of a hash.

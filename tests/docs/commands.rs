@@ -24,7 +24,7 @@ pub fn page() -> String {
 
 /// Whether a command exists in neither Redis nor Valkey.
 fn is_own(name: &str) -> bool {
-    name.starts_with("raft.") || ["delmatch", "lock", "unlock"].contains(&name)
+    name.starts_with("raft.") || ["cl.throttle", "delmatch", "lock", "unlock"].contains(&name)
 }
 
 #[test]

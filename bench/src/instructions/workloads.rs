@@ -47,7 +47,7 @@ const SET: &str = "SET key:# xxx";
 const HSET: &str = "HSET myhash element:# xxx";
 const ZADD: &str = "ZADD myzset % element:#";
 
-pub const ALL: [Workload; 18] = [
+pub const ALL: [Workload; 19] = [
     plain("set", SET),
     Workload { grows: true, ..plain("set-new", SET) },
     small("set-1k", "SET key:# $", 16),
@@ -55,6 +55,7 @@ pub const ALL: [Workload; 18] = [
     Workload { fill: Some(SET), ..plain("get", "GET key:#") },
     Workload { fill: Some(SET), ..small("get-p1", "GET key:#", 1) },
     plain("incr", "INCR counter:#"),
+    plain("throttle", "CL.THROTTLE counter:# 19 100 3600"),
     plain("hset", HSET),
     Workload { grows: true, ..plain("hset-new", HSET) },
     plain("zadd", ZADD),

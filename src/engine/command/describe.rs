@@ -8,6 +8,7 @@ use super::{Begin, CommandSpec, Find, Flags, Keys, categories, key_accesses, loo
 use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::reply::Reply;
+use crate::engine::types::modules::{Module, Modules};
 use crate::glob::glob_match_nocase;
 use crate::level::{Feature, Level};
 
@@ -68,6 +69,13 @@ pub fn all(level: Level) -> impl Iterator<Item = Found> {
     table::all().filter(move |spec| spec.level <= level).map(|spec| Found { spec, container: None })
 }
 
+/// The modules that have commands at this level.
+pub(crate) fn modules(level: Level) -> Modules {
+    // HELLO asks for every connection. Only the last rows are new enough to belong to a module.
+    let rows = table::newest_first().take_while(|spec| spec.level > Level::FOURTH_RELEASE);
+    rows.filter(|it| it.level <= level).filter_map(|it| Module::of_command(it.name)).collect()
+}
+
 /// The named commands, skipping unknown ones, or all commands if `names` is empty.
 pub fn named(names: &[&[u8]], level: Level) -> Vec<Found> {
     match names {
@@ -103,7 +111,9 @@ fn info(found: &Found, level: Level, reply: &mut Reply) {
     reply.integer(spec.arity.into());
     let mut flags = spec.flags;
     flags.set(Flags::NOSCRIPT, !spec.is_scriptable(level));
-    status_set(reply, &flag_names(flags));
+    let mut flags = flag_names(flags);
+    flags.extend(Module::of_command(&name).map(|_| "module"));
+    status_set(reply, &flags);
     reply.integer(spec.keys.first.into());
     reply.integer(spec.keys.last.into());
     reply.integer(spec.keys.step.into());
@@ -291,7 +301,8 @@ fn list(arguments: &[&[u8]], level: Level, reply: &mut Reply) -> Result<(), Comm
         [] => all_names(level, |_, _| true),
         [filterby, kind, value] if is_word(filterby, "FILTERBY") => {
             if is_word(kind, "MODULE") {
-                Vec::new()
+                let is_wanted = |module: Module| module.name().as_bytes() == *value;
+                all_names(level, |name, _| Module::of_command(name).is_some_and(is_wanted))
             } else if is_word(kind, "ACLCAT") {
                 let wanted = format!("@{}", String::from_utf8_lossy(value).to_lowercase());
                 all_names(level, |_, spec| categories(spec).contains(&wanted.as_str()))

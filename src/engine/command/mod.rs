@@ -30,6 +30,7 @@ pub mod prefetch;
 mod reach;
 mod row;
 pub mod table;
+pub(crate) mod unsupported;
 
 use bitflags::bitflags;
 

@@ -69,7 +69,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         "Returns the node's start time, because nothing is ever saved.")
         .in_categories(Categories::ADMIN).varies(),
     CommandSpec::container("module", -2, Flags::empty(), Handler::Node(NodeCommand::Module), MODULE,
-        docs("server", "4.0.0", "Reports that no modules are loaded.")),
+        docs("server", "4.0.0", "Lists the built-in modules.")),
     refused("pfdebug", 3, PFDEBUG, "hyperloglog", "2.8.9",
         "Not supported: HyperLogLog internals are not exposed.")
         .keys(SECOND)
@@ -109,7 +109,7 @@ pub static COMMANDS: &[CommandSpec] = &[
 #[rustfmt::skip]
 static MODULE: &[CommandSpec] = &[
     of_module("help", 2, QUERY, "5.0.0", "Lists the subcommands."),
-    of_module("list", 2, ADMIN, "4.0.0", "Lists the loaded modules: always none.")
+    of_module("list", 2, ADMIN, "4.0.0", "Lists the Redis modules whose types are built in.")
         .unordered(),
     of_module("load", -3, LOAD, "4.0.0", "Not supported: there is no module API.")
         .takes("path:string arg:string?*"),

@@ -7,6 +7,7 @@ use crate::engine::base::reply::Reply;
 use crate::engine::base::skew::Skew;
 use crate::engine::base::slot::{SlotBits, key_slot};
 use crate::engine::types::hash::FIELD_DEADLINE_MAX_MS;
+use crate::engine::types::modules::Modules;
 use crate::numbers::Millis;
 use crate::shard::SlotSet;
 
@@ -27,6 +28,8 @@ const ARG_OVERHEAD_BYTES: usize = 6;
 pub struct Effects {
     out: Reply,
     optional: Vec<(Ttl, Range<usize>)>,
+    /// The modules that a replica needs for the effects.
+    pub(in crate::engine) modules: Modules,
     /// The database currently selected on all replicas, if known.
     database: Option<u8>,
     /// The start offset and command count of the open group.
@@ -43,6 +46,7 @@ pub struct EffectsMark {
     len: usize,
     group: Option<(usize, usize)>,
     is_lost: bool,
+    modules: Modules,
 }
 
 /// Complete groups of effects.
@@ -50,6 +54,8 @@ pub struct Recorded {
     pub(in crate::engine) bytes: Vec<u8>,
     /// The byte ranges of the commands that only some replicas support.
     pub(in crate::engine) optional: Vec<(Ttl, Range<usize>)>,
+    /// The modules that a replica needs for them.
+    pub(crate) modules: Modules,
 }
 
 /// What an optional command sets or clears.
@@ -123,14 +129,15 @@ impl Effects {
     }
 
     pub(in crate::engine) fn mark(&self) -> EffectsMark {
-        EffectsMark { len: self.out.buffer.len(), group: self.group, is_lost: self.is_lost }
+        let Self { group, is_lost, modules, .. } = *self;
+        EffectsMark { len: self.out.buffer.len(), group, is_lost, modules }
     }
 
     /// Drops the effects written after `mark`.
     pub(in crate::engine) fn rewind(&mut self, mark: EffectsMark) {
         self.out.buffer.truncate(mark.len);
         self.optional.retain(|(_, command)| command.start < mark.len);
-        (self.group, self.is_lost) = (mark.group, mark.is_lost);
+        (self.group, self.is_lost, self.modules) = (mark.group, mark.is_lost, mark.modules);
         self.select_anew();
     }
 
@@ -148,8 +155,8 @@ impl Effects {
     pub fn take(&mut self) -> Option<Recorded> {
         self.end_group();
         let bytes = mem::take(&mut self.out.buffer);
-        let optional = mem::take(&mut self.optional);
-        (!mem::take(&mut self.is_lost)).then_some(Recorded { bytes, optional })
+        let (optional, modules) = (mem::take(&mut self.optional), mem::take(&mut self.modules));
+        (!mem::take(&mut self.is_lost)).then_some(Recorded { bytes, optional, modules })
     }
 
     pub(in crate::engine) fn on<'a>(

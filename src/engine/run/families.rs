@@ -6,6 +6,7 @@ use crate::engine::{handlers, script, types};
 /// In any order.
 pub(in crate::engine) static FAMILIES: &[Family] = &[
     types::bitmap::commands::FAMILY,
+    types::bloom::commands::FAMILY,
     types::geo::commands::FAMILY,
     types::hash::commands::FAMILY,
     types::hyperloglog::commands::FAMILY,

@@ -11,6 +11,7 @@ use crate::engine::base::reply::{Reply, ReplyBound};
 use crate::engine::base::work::{Scope, Work, steps_of_bytes};
 use crate::engine::command::batch::{Arguments, Command};
 use crate::engine::command::cost;
+use crate::engine::command::unsupported::missing_feature;
 use crate::engine::command::{
     CommandId, CommandSpec, Flags, Handler, NodeCommand, lookup, resolve_at, spec,
 };
@@ -21,7 +22,7 @@ use crate::engine::handlers::context::rollback::Failure;
 use crate::engine::handlers::context::time::write_time;
 use crate::engine::keyspace::database_among;
 use crate::engine::state::acl::Denied;
-use crate::level::Feature;
+use crate::level::{Feature, Level};
 use crate::limits::SCRIPT_MEMORY_MAX;
 
 /// Instructions charged per command, in addition to its work in the VM. This is deliberately below
@@ -338,7 +339,7 @@ impl<'a, 'b> Caller<'a, 'b> {
     /// Finds the command, and checks that the script may run it.
     #[inline]
     fn admit(&mut self, args: &[&[u8]]) -> Result<(CommandId, &'static CommandSpec), CommandError> {
-        let id = self.find(args[0]).ok_or(UNKNOWN)?;
+        let id = self.find(args[0]).ok_or_else(|| unknown(args[0], self.context.level))?;
         let resolved = resolve_at(spec(id), &args[1..], self.context.level);
         let (resolved, _) = resolved.map_err(|error| match error {
             CommandError::Arity(_) => ARITY,
@@ -488,6 +489,14 @@ pub fn check_call(
         return Err(CommandError::ReadOnly);
     }
     user.map_or(Ok(()), |user| user.check_sort(context.call_site(database), id, words))
+}
+
+#[cold]
+fn unknown(name: &[u8], level: Level) -> CommandError {
+    match missing_feature(name).filter(|_| level.has(Feature::MissingFeatures)) {
+        Some(it) => CommandError::Text(format!("{UNKNOWN}: Mayfly does not support {it}").into()),
+        None => UNKNOWN,
+    }
 }
 
 const CHANGES: Flags = Flags::WRITE.union(Flags::MAY_REPLICATE);

@@ -6,6 +6,7 @@ use super::containers::chunk::Sharing;
 use super::containers::lookup::MemberIndex;
 use super::containers::undo_log::UndoLog;
 use super::encoding_limits::EncodingLimits;
+use super::modules::Module;
 use super::resume::Position;
 use super::value::{Kind, TYPES, Value};
 use crate::engine::base::defrag::Defrag;
@@ -29,6 +30,8 @@ pub(in crate::engine) trait DataType: Kind + Clone + Default + 'static {
     const FEATURE: Option<Feature>;
     /// The RDB types that [`Self::read_rdb`] accepts. A module type is found by its name instead.
     const RDB_TYPES: &'static [u8] = &[];
+    /// The module that a Redis server needs for the type.
+    const MODULE: Option<Module> = Module::of_type(Self::NAME);
 
     /// The number of elements, or of bytes in a string.
     fn length(value: Self::Ref<'_>) -> usize;

@@ -3,6 +3,7 @@
 //! node.
 
 pub mod bitmap;
+pub mod bloom;
 pub(crate) mod containers;
 pub(super) mod data_type;
 pub(super) mod encoding_limits;
@@ -12,6 +13,8 @@ pub mod hash;
 pub mod hyperloglog;
 mod level_four;
 pub mod list;
+pub(crate) mod modules;
+mod murmur;
 pub mod resume;
 pub mod set;
 pub mod sorted_set;
@@ -38,6 +41,7 @@ macro_rules! data_types {
             Hash(hash::Hash): hash::Hash => &'a hash::Hash,
             SortedSet(sorted_set::SortedSet): sorted_set::SortedSet => &'a sorted_set::SortedSet,
             Stream(Box<stream::Stream>): stream::Stream => &'a stream::Stream,
+            Bloom(bloom::Bloom): bloom::Bloom => &'a bloom::Bloom,
         }
     };
 }

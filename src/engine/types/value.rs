@@ -9,6 +9,7 @@ use super::containers::undo_log::UndoLog;
 use super::data_type::{CommandSink, DataType, TypeInfo};
 use super::encoding_limits::EncodingLimits;
 use super::hash::Hash as HashValue;
+use super::modules::Module;
 use super::resume::Position;
 use super::string::{Digits, StringValue};
 use super::*;
@@ -41,6 +42,7 @@ pub trait Readable {
 macro_rules! define {
     ($($variant:ident($stored:ty): $type:ty => $borrowed:ty,)*) => {
         #[derive(Clone, Debug)]
+        #[non_exhaustive]
         pub enum Value {
             $($variant($stored),)*
         }
@@ -48,6 +50,7 @@ macro_rules! define {
         /// A borrowed value. Most strings in a key table are not inside a [`Value`], so lookups
         /// return this rather than a reference.
         #[derive(Clone, Copy, Debug)]
+        #[non_exhaustive]
         pub enum ValueRef<'a> {
             $($variant($borrowed),)*
         }
@@ -272,6 +275,11 @@ impl<'a> ValueRef<'a> {
     /// The type name that TYPE returns.
     pub fn type_name(self) -> &'static str {
         dispatch!(self, |_: T| T::NAME)
+    }
+
+    #[inline]
+    pub(in crate::engine) fn module(self) -> Option<Module> {
+        dispatch!(self, |_: T| T::MODULE)
     }
 
     #[inline]

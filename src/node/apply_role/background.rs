@@ -44,6 +44,7 @@ impl Background {
     pub fn new(settings: Arc<SharedSettings>, ledger: &Arc<Ledger>) -> Self {
         let settings = Live::new(settings);
         let mut replicas = Feeds::new(settings.client_output_buffer_limit.replica);
+        replicas.modules = settings.replica_modules;
         replicas.window_bytes = ledger.pools().replica_window();
         Self {
             snapshot: None,
@@ -152,6 +153,7 @@ impl Background {
     pub fn feed_replicas(&mut self, engine: &mut Engine, shared: &Shared) {
         self.settings.refresh();
         self.replicas.limit = self.settings.client_output_buffer_limit.replica;
+        self.replicas.modules = self.settings.replica_modules;
         self.replicas.spare_bytes = spare_bytes(shared);
         if shared.state().refusal().is_some() {
             self.replicas.end_all(&mut engine.keyspace, "this node is not in a cluster");

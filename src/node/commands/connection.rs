@@ -11,6 +11,7 @@ use super::{
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::parse_integer;
 use crate::engine::base::reply::{Protocol, Reply};
+use crate::engine::command::describe;
 use crate::engine::handlers::context::time::write_time;
 use crate::engine::keyspace::database_among;
 use crate::engine::state::acl::DEFAULT_USER;
@@ -167,7 +168,8 @@ fn write_hello(session: &Session, view: &NodeView<'_>, reply: &mut Reply) {
         reply.bulk(mode::role(view).as_bytes());
     }
     reply.bulk(b"modules");
-    reply.array(0);
+    let modules = is_data.then(|| describe::modules(view.shared.level()));
+    super::modules::write_list(modules.unwrap_or_default(), reply);
     if let Some(zone) = zone {
         reply.bulk(b"availability_zone");
         reply.bulk(zone.as_bytes());

@@ -5,6 +5,7 @@ use super::Arguments;
 use crate::engine::base::reply::Reply;
 use crate::engine::command::describe::{Found, named};
 use crate::engine::command::{Argument, arguments_of};
+use crate::engine::types::modules::Module;
 use crate::level::Level;
 
 /// COMMAND DOCS. Unknown names are skipped.
@@ -29,6 +30,7 @@ fn docs_of(found: &Found, reply: &mut Reply) {
         ("since", spec.docs.since),
         ("group", spec.docs.group),
         ("complexity", spec.docs.complexity),
+        ("module", Module::of_command(&name).map_or("", Module::name)),
     ];
     let known = || fields.into_iter().filter(|(_, text)| !text.is_empty());
     let flag = match spec.superseded {

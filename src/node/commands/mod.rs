@@ -24,6 +24,7 @@ mod latency;
 mod maintenance;
 mod memory;
 mod migrate;
+mod modules;
 mod pubsub;
 mod raft;
 mod replicaof;
@@ -43,6 +44,7 @@ use std::borrow::Cow;
 
 use crate::engine::base::error::CommandError;
 use crate::engine::base::reply::Reply;
+use crate::engine::command::unsupported::missing_feature;
 use crate::engine::command::{NodeCommand, help, lookup, resolve, spec, unknown_options};
 use crate::engine::state::pubsub::Question;
 use crate::node::export::migrate::Migration;
@@ -194,7 +196,7 @@ fn try_run(
         NodeCommand::Memory => return memory::run(argv, session, view, reply),
         NodeCommand::Migrate => return migrate::migrate(arguments),
         NodeCommand::Monitor => return connection::monitor(argv, session, view, reply),
-        NodeCommand::Module => unsupported::module(argv, session, reply)?,
+        NodeCommand::Module => modules::run(argv, session, view, reply)?,
         NodeCommand::Ping => connection::ping(arguments, session, view, reply)?,
         NodeCommand::Pubsub => return pubsub::run(argv, session, view, reply),
         NodeCommand::Quit => return Ok(quit(reply)),
@@ -292,8 +294,13 @@ pub fn needs_order(command: NodeCommand, argv: Arguments<'_, '_>) -> bool {
     }
 }
 
-/// Redis's error for an unknown command. It quotes as many arguments as fit.
+/// Redis's error for an unknown command. It quotes as many arguments as fit, or else names the
+/// missing feature.
 pub fn unknown_command(argv: Arguments<'_, '_>) -> String {
+    let name = excerpt(argv[0], QUOTED_BYTES_MAX);
+    if let Some(feature) = missing_feature(argv[0]) {
+        return format!("ERR unknown command '{name}': Mayfly does not support {feature}");
+    }
     let mut shown = String::new();
     for argument in &argv[1..] {
         if shown.len() >= QUOTED_BYTES_MAX {
@@ -304,7 +311,6 @@ pub fn unknown_command(argv: Arguments<'_, '_>) -> String {
         shown.push_str(&excerpt(argument, room));
         shown.push_str("' ");
     }
-    let name = excerpt(argv[0], QUOTED_BYTES_MAX);
     format!("ERR unknown command '{name}', with args beginning with: {shown}")
 }
 

@@ -89,6 +89,7 @@ fn set(request: &mut Request, option: &[u8], value: &[u8]) -> Result<(), Command
     match option.to_ascii_lowercase().as_slice() {
         b"listening-port" => {
             request.port = u16::try_from(integer(value)?).map_err(|_| CommandError::NotInteger)?;
+            request.is_server = true;
         }
         b"ip-address" => {
             let fits = |byte: &u8| byte.is_ascii_alphanumeric() || b".:-_%".contains(byte);

@@ -8,6 +8,7 @@ use super::replica::{Link, OVER_LIMIT, Phase, Replica};
 use crate::config::OutputLimit;
 use crate::engine::Engine;
 use crate::engine::keyspace::Keyspace;
+use crate::engine::types::modules::Modules;
 use crate::limits::{REPLICA_WINDOW_BYTES, REPLICAS_MAX};
 use crate::node::runtime::mailbox::{ClientHandle, Mailbox, ToNet};
 use crate::node::runtime::payloads::transfer::{FromReplica, Request};
@@ -31,6 +32,8 @@ pub struct Feeds {
     pub spare_bytes: usize,
     /// The most output in flight to one replica.
     pub(crate) window_bytes: usize,
+    /// The modules that the replicas have. Redis does not announce them, so the operator does.
+    pub(crate) modules: Modules,
     /// The monotonic clock.
     pub now_ms: Millis,
     /// The last value of [`Keyspace::visibility_changes`].
@@ -44,6 +47,7 @@ impl Feeds {
             limit,
             spare_bytes: usize::MAX,
             window_bytes: REPLICA_WINDOW_BYTES,
+            modules: Modules::default(),
             now_ms: 0,
             visibility_changes: 0,
         }
@@ -132,7 +136,12 @@ impl Feeds {
         // The new snapshot will contain the effects so far, so only the other replicas get them.
         self.distribute(&mut engine.keyspace);
         let Some(next) = self.position(Phase::Queued) else { return false };
-        self.replicas[next].begin_snapshot(engine);
+        let (replica, needed) = (&mut self.replicas[next], engine.keyspace.modules());
+        replica.check_modules(&mut engine.keyspace, needed, self.modules);
+        if replica.phase == Phase::Ended {
+            return true;
+        }
+        replica.begin_snapshot(engine);
         engine.keyspace.limit_walk(self.spare_bytes);
         self.set_recording(&mut engine.keyspace);
         if let Some(effects) = engine.keyspace.effects() {
@@ -191,7 +200,10 @@ impl Feeds {
             return self.end_where(keyspace, OVER_LIMIT, Replica::follows);
         };
         for replica in self.replicas.iter_mut().filter(|replica| replica.follows()) {
-            replica.append(&recorded);
+            replica.check_modules(keyspace, recorded.modules, self.modules);
+            if replica.follows() {
+                replica.append(&recorded);
+            }
         }
     }
 

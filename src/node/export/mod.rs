@@ -11,7 +11,8 @@
 //! 4. Each replica has its own replication id and offsets. The backlog outlives a broken connection
 //!    for a while, so PSYNC can resume at the same node.
 //!
-//! A replica that would miss a change is disconnected, and then asks for a new snapshot.
+//! A replica that would miss a change is disconnected, and then asks for a new snapshot. So is
+//! one that may lack the module for a key, and it is refused while such a key exists.
 
 pub use super::compat::export::*;
 

@@ -9,6 +9,7 @@ use crate::engine::Engine;
 use crate::engine::export::effects::Recorded;
 use crate::engine::export::rdb::{FieldDeadlines, FileWriter};
 use crate::engine::keyspace::Keyspace;
+use crate::engine::types::modules::Modules;
 use crate::limits::{
     REPLICA_KEPT_BYTES, REPLICA_PING_MS, REPLICA_TIMEOUT_MS, SNAPSHOT_PIECE_BYTES,
 };
@@ -163,6 +164,19 @@ impl Replica {
     fn awaits_snapshot(&self) -> bool {
         let lacks_length = matches!(self.framing, Framing::Buffered | Framing::Measuring(_));
         self.phase == Phase::Queued || (self.phase == Phase::Writing && lacks_length)
+    }
+
+    /// Drops the replica if it would be sent data of a module that it is not known to have.
+    pub fn check_modules(&mut self, keyspace: &mut Keyspace, needed: Modules, known: Modules) {
+        let missing = needed.iter().find(|module| !known.contains(*module));
+        if let Some(module) = missing.filter(|_| self.request.is_server) {
+            let (values, name) = (module.values(), module.name());
+            let reason = format!(
+                "the cluster has {values}, for which a replica needs the module {name}; if every \
+                 replica of this node has it, say so with the setting replica-modules"
+            );
+            self.end(keyspace, &reason);
+        }
     }
 
     pub fn begin_snapshot(&mut self, engine: &mut Engine) {

@@ -3,6 +3,7 @@ use crate::config::OutputLimit;
 use crate::engine::Engine;
 use crate::engine::base::reply::Protocol;
 use crate::engine::testing::{advance, engine, run_line};
+use crate::engine::types::modules::Module;
 use crate::limits::{
     REPLICA_PING_MS, REPLICA_TIMEOUT_MS, REPLICA_WINDOW_BYTES, REPLICAS_MAX, SNAPSHOT_PIECE_BYTES,
 };
@@ -146,4 +147,24 @@ fn a_snapshot_that_differs_from_its_measured_length_stays_incomplete() {
         bench.feeds.turn(&mut bench.engine, true);
         assert!(bench.run(change).ends_with("Close") && bench.costs_nothing(), "{change}");
     }
+}
+
+#[test]
+fn a_server_gets_module_data_only_if_it_is_known_to_have_the_module() {
+    let mut bench = Bench::new();
+    let sync = |bench: &mut Bench, client| {
+        let request = Request { takes_mark: true, is_server: true, ..Request::default() };
+        bench.tell(client, FromReplica::Asks(Box::new(request)))
+            + &bench.tell(client, FromReplica::Reached(0))
+    };
+    assert!(sync(&mut bench, 1).contains("REDIS"));
+    bench.run("RAFT.SETTING SET script-max-instructions 10000");
+    assert_eq!(bench.run("EVAL \"redis.call('BF.ADD', 'k', 1) while true do end\" 0"), "");
+    assert_eq!(bench.run("BF.ADD k a"), "Close");
+    bench.feeds.modules.insert(Module::Json);
+    assert!(sync(&mut bench, 2).starts_with("-NOMASTERLINK the cluster has Bloom filters"));
+    assert!(bench.costs_nothing());
+    bench.feeds.modules.insert(Module::Bloom);
+    assert!(sync(&mut bench, 3).contains("REDIS"));
+    assert!(bench.run("BF.ADD k b").contains("BF.MADD"));
 }

@@ -11,7 +11,15 @@ pub fn sections(sections: &Sections) -> Json {
 }
 
 fn object(fields: &Fields) -> Json {
-    Json::object(fields.iter().map(|(name, value)| (name.as_str(), json(value))))
+    Json::object(fields.iter().map(|(name, value)| (key(name, value), json(value))))
+}
+
+/// INFO repeats the field `module`, but the keys of an object must differ.
+fn key<'a>(name: &'a str, value: &'a Value) -> &'a str {
+    match (name, value.part("name")) {
+        ("module", Some(Value::Text(module))) => module,
+        _ => name,
+    }
 }
 
 fn json(value: &Value) -> Json {

@@ -62,7 +62,7 @@ static SECTIONS: &[(&str, Shown, Build)] = &[
     ("Stats", Shown::ByDefault, statistics::fields),
     ("Replication", Shown::ByDefault, replication::fields),
     ("CPU", Shown::ByDefault, server::cpu),
-    ("Modules", Shown::ByDefault, |_| Fields::new()),
+    ("Modules", Shown::ByDefault, server::modules),
     ("Commandstats", Shown::WithAll, statistics::commands),
     ("Errorstats", Shown::ByDefault, statistics::errors),
     ("Latencystats", Shown::WithAll, statistics::latencies),

@@ -4,6 +4,8 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use super::value::fields;
 use super::{Fields, NodeView, Sources, VERSION, Value, mode, run_id};
+use crate::engine::command::describe;
+use crate::engine::types::modules::Module;
 use crate::limits::TICK_MS;
 use crate::node::host::process;
 use crate::node::lifecycle::systemd;
@@ -125,4 +127,15 @@ pub fn cpu(sources: &Sources<'_>) -> Fields {
 
 pub fn cluster(sources: &Sources<'_>) -> Fields {
     fields![("cluster_enabled", u8::from(mode::is_of_cluster(sources.view)))]
+}
+
+/// One field for each module, all with the same name.
+pub(super) fn modules(sources: &Sources<'_>) -> Fields {
+    let field = |module: Module| {
+        let mut parts = fields![("name", module.name()), ("ver", Module::VERSION)];
+        parts.extend(fields![("api", 1u8), ("filters", 0u8)]);
+        parts.extend(fields![("usedby", "[]"), ("using", "[]"), ("options", "[]")]);
+        ("module".to_owned(), Value::Record(parts))
+    };
+    describe::modules(sources.view.shared.level()).iter().map(field).collect()
 }

@@ -58,6 +58,18 @@ fn finish(engine: &mut Engine, mut writer: Writer, mut between: impl FnMut(&mut 
 }
 
 #[test]
+fn an_item_copies_only_a_few_chunks_of_a_bloom_filter() {
+    let mut engine = names::engine_of(Level::HIGHEST);
+    apply(&mut engine, "BF.RESERVE k 0.01 3000000", 0);
+    let digest = engine.keyspace.digest();
+    let writer = begin(&mut engine, usize::MAX);
+    let start = heap_bytes();
+    apply(&mut engine, "BF.ADD k a", 0);
+    assert!(heap_bytes().wrapping_sub(start) < engine.keyspace.memory() / 20);
+    assert_eq!(finish(&mut engine, writer, |_| {}), digest);
+}
+
+#[test]
 fn a_write_copies_only_its_chunks_and_they_are_counted() {
     let producers = ["XADD k IDMP p# n * f v", "XCFGSET k IDMP-MAXSIZE 7"];
     for (add, change) in QUEUES.iter().chain(OTHERS).chain(&[producers.into()]) {

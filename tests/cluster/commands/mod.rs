@@ -14,6 +14,7 @@ mod pubsub;
 mod scripts;
 mod sentinel;
 mod settings;
+mod throttle;
 mod time;
 mod tools;
 mod tracking;

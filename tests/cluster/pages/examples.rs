@@ -27,6 +27,12 @@ fn the_examples_for_a_local_cluster_can_be_typed() {
     assert!(token.parse::<u64>().is_ok(), "{token}");
     assert_eq!(shells.run(0, recipes.command("redis-cli -p 5002 UNLOCK")), "1");
     assert_eq!(shells.run(0, recipes.command("redis-cli -p 5001 INCREX")), "1\n1");
+    assert_eq!(shells.run(0, recipes.command("redis-cli -p 5001 CL.THROTTLE")), "0\n20\n19\n-1\n1");
+
+    let bloom = Page::read_blocks("src/manual/bloom.md");
+    for (port, reply) in [(5001, "OK"), (5002, "1"), (5003, "1\n0")] {
+        assert_eq!(shells.run(0, bloom.command(&format!("redis-cli -p {port} BF."))), reply);
+    }
 
     let install = Page::read_blocks("src/manual/install.md");
     assert_eq!(shells.run(0, install.command("redis-cli")), "PONG");
@@ -38,7 +44,7 @@ fn the_examples_for_a_local_cluster_can_be_typed() {
     shells.run_until(0, &ask("127.0.0.1:6379", "SET key value"), "OK");
     stop(local);
 
-    for page in [index, concepts, guarantees, recipes, comparison] {
+    for page in [index, concepts, guarantees, recipes, bloom, comparison] {
         page.check_complete(&[]);
     }
     install.check_complete(&[

@@ -77,6 +77,8 @@ impl KeyReader<'_> {
             "hash" => self.hash(with_field_deadlines),
             "zset" => self.sorted_set(),
             "stream" => self.stream(!with_field_deadlines),
+            "MBbloom--" => self.filter(),
+            "ReJSON-RL" => text([&self.ask("JSON.GET")]),
             _ => String::new(),
         };
         format!("{kind} {value}")
@@ -89,6 +91,17 @@ impl KeyReader<'_> {
             count.fill(0);
         }
         format!("'{}'", bytes.escape_ascii())
+    }
+
+    fn filter(&mut self) -> String {
+        let (mut all, mut cursor) = (text([&self.ask("BF.DEBUG")]), b"1".to_vec());
+        while let [next @ [b'1'..=b'9', ..], data] =
+            self.ask_with("BF.SCANDUMP", &[&cursor]).scalars()[..]
+        {
+            all += &data.escape_ascii().to_string();
+            cursor = next.to_vec();
+        }
+        all
     }
 
     fn hash(&mut self, with_deadlines: bool) -> String {

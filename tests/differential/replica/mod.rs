@@ -5,6 +5,7 @@
 
 mod cases;
 mod contents;
+mod modules;
 mod random;
 
 use std::fs;
@@ -15,6 +16,7 @@ use std::time::Instant;
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout, Node};
 use crate::process::{free_ports, run_tool, unique_name};
+use crate::reference::Reference;
 use crate::wait::{self, LONG};
 use support::client::info;
 use support::scratch::Scratch;
@@ -57,7 +59,8 @@ impl Server {
         let port = free_ports(1);
         let folder = Scratch::folder("replica");
         prepare(&format!("{folder}/dump.rdb"));
-        let options = format!("--dir {folder} --logfile log");
+        let modules = (kind == Kind::Redis).then(|| Reference::Redis.module_options());
+        let options = format!("--dir {folder} --logfile log {}", modules.unwrap_or_default());
         let process = support::servers::start(&kind.program(), port, &options);
         process.wait_for("loading", "0");
         Self { kind, port, process, folder }

@@ -15,22 +15,23 @@ use crate::wire::{Connection, encode};
 use crate::{grammar, libraries, payloads};
 
 /// Commands between two comparisons: later ones would soon overwrite a wrong key.
-const SEQUENCE: usize = 600;
+pub const SEQUENCE: usize = 600;
 const SEQUENCES_PER_LEADER: u64 = 2;
 
 /// Families that change no data, and may lock the test out.
 const LEFT_OUT: [&str; 2] = ["users", "connections"];
 
-fn families() -> Vec<grammar::Family> {
+/// The families for which the server on this port has the modules.
+fn families(port: u16) -> Vec<grammar::Family> {
     let mut families =
         grammar::read(&[grammar::TEXT, include_str!("grammar.txt")].concat()).unwrap();
-    families.retain(|family| !LEFT_OUT.contains(&family.name.as_str()) && family.module.is_none());
+    families.retain(|family| !LEFT_OUT.contains(&family.name.as_str()) && family.runs_on(port));
     families
 }
 
 /// Sends the commands to all nodes. A command that may block forever gets its own connection, which
 /// closes when the sequence ends.
-fn send(ports: &[u16], steps: &[Step]) {
+pub fn send(ports: &[u16], steps: &[Step]) {
     let open = |number: usize| {
         let mut connection = Connection::open(ports[number % ports.len()]).unwrap();
         connection.call(&["HELLO", if is_resp3(number) { "3" } else { "2" }]).unwrap();
@@ -69,7 +70,8 @@ fn a_replica_has_the_same_data_through_ten_leaders() {
     let mut cluster = Cluster::start(Layout::Folded);
     // These replicas never need a second snapshot; the others take turns to get one under load.
     let (steady, restless) = (Kind::ALL.map(Server::start), Kind::ALL.map(Server::start));
-    let families = families();
+    // Only Redis 8 can have modules.
+    let families = families(steady[1].port);
     let (payloads, libraries) = (payloads(steady[0].port), libraries(steady[0].port));
     let generator = Generator { families: &families, payloads: &payloads, libraries: &libraries };
     let ports: Vec<u16> = cluster.ports();
@@ -114,7 +116,7 @@ fn a_replica_has_the_same_data_through_ten_leaders() {
 fn import_from(kind: Kind, reference: Reference) {
     let _permit = support::permit::heavy();
     let (node, source, replica) = (upgraded_node(), Server::start(kind), Server::start(kind));
-    let families = families();
+    let families = families(source.port);
     let (payloads, libraries) = (payloads(source.port), libraries(source.port));
     let generator = Generator { families: &families, payloads: &payloads, libraries: &libraries };
     replica.follow(source.port);

@@ -18,6 +18,30 @@ pub struct Avoided {
 
 pub const AVOIDED: &[Avoided] = &[
     Avoided {
+        commands: "bf.add bf.insert bf.loadchunk bf.madd bf.reserve",
+        reason: "Raise keyspace events, and refuse to make a filter larger than 512 MiB. Only a \
+                 call that changes the filter affects WATCH and client-side caches",
+        only: REDIS,
+        drops: None,
+    },
+    Avoided {
+        commands: "bf.loadchunk restore",
+        reason: "Refuse a Bloom filter that has the 32-bit hash of RedisBloom 1.0, or numbers that \
+                 Redis never writes",
+        only: REDIS,
+        drops: None,
+    },
+    Avoided {
+        commands: "bf.reserve",
+        reason: "Does not take a key named `nonscaling` or `expansion` for that option",
+        only: REDIS,
+        drops: Some(|words| {
+            let is_option = |key: &Vec<u8>| starts_with(key, "NONSC") || starts_with(key, "EXPAN");
+            words.get(1).is_some_and(is_option)
+        }),
+    },
+    Avoided { commands: "copy", reason: "Copies Bloom filters too", only: REDIS, drops: None },
+    Avoided {
         commands: "config|set",
         reason: "In a transaction, one call cannot mix per-node and cluster-wide settings, because \
                  only the latter are replicated",

@@ -87,6 +87,22 @@ pub const DIFFERENCES: &[Difference] = &[
         },
     },
     Difference {
+        commands: "bf.scandump",
+        reason: "In the header, a layer's bits per item can differ in the last bit, which in Redis \
+                 depends on the C library",
+        only: REDIS,
+        applies: |_, redis, mayfly| match (redis.elements(), mayfly.elements()) {
+            ([cursor, theirs], [same, ours]) if cursor.integer() == Some(1) && cursor == same => {
+                // The header has 20 bytes and 53 for each layer, with that double at offset 32.
+                let is_low = |at: usize| at >= 20 && (32..34).contains(&((at - 20) % 53));
+                let mut pairs = theirs.bytes().iter().zip(ours.bytes()).enumerate();
+                theirs.bytes().len() == ours.bytes().len()
+                    && pairs.all(|(at, (one, other))| one == other || is_low(at))
+            }
+            _ => false,
+        },
+    },
+    Difference {
         commands: "bitcount",
         reason: "Accepts a start without an end, as Valkey does",
         only: REDIS,

@@ -29,7 +29,18 @@ impl Connection {
             if !value.is_message() {
                 return Ok(value);
             }
-            self.messages.push(value);
+            self.keep(value);
+        }
+    }
+
+    /// Keeps a message, unless it is an event of a Bloom filter, which Redis does not raise.
+    fn keep(&mut self, message: Value) {
+        let is_of_filter = |text: &&[u8]| {
+            let event = text.rsplit(|byte| *byte == b':').next().unwrap_or_default();
+            event.starts_with(b"bf.")
+        };
+        if !message.scalars().iter().any(is_of_filter) {
+            self.messages.push(message);
         }
     }
 
@@ -53,7 +64,7 @@ impl Connection {
             if !value.is_message() {
                 return Err(bad(format!("{value:?} instead of a message").as_bytes()));
             }
-            self.messages.push(value);
+            self.keep(value);
         }
         Ok(())
     }

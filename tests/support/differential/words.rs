@@ -15,6 +15,7 @@ pub const POOLS: &[&str] = &[
     "sec", "ms", "at", "atms", "soon", "wait", "waitms", "pattern", "cursor", "type", "db", "id",
     "newid", "rangeid", "group", "consumer", "idle", "place", "lon", "lat", "dist", "unit", "by",
     "get", "channel", "any", "payload", "key", "rare", "junk", "j", "f",
+    "rate", "capacity", "chunk",
 ];
 
 /// The first letters of the keys of each type.
@@ -34,6 +35,10 @@ const JUNK: [&[u8]; 40] = [
 
 /// How many entries at the start of [`JUNK`] cannot be parsed as a short time.
 const JUNK_WITHOUT_TIMES: usize = 33;
+
+/// Error rates of Bloom filters.
+const RATES: [&str; 12] =
+    ["0.01", "0.01", "0.1", "0.001", "0.25", "0.9", "1e-9", "1e-322", "5e-324", "0", "1", "nan"];
 
 /// A value that is too long for the compact encoding of any container.
 const LONG: &str = "0123456789012345678901234567890123456789012345678901234567890123456789";
@@ -186,6 +191,12 @@ impl Words<'_> {
             "pattern" => self.one_of(&PATTERNS),
             "cursor" => self.one_of(&["0", "0", "0", "0", "0", "0", "abc", "-1", "1.5"]),
             "payload" => self.payload(),
+            "rate" => match self.rng.below(3) {
+                0 => self.numbered("0.00", 999),
+                _ => self.one_of(&RATES),
+            },
+            "capacity" => self.one_of(&["1", "2", "3", "5", "10", "10", "50", "1000", "0", "1.5"]),
+            "chunk" => self.numbered("", 40),
             _ => self.word_of_time_or_place(pool),
         }
     }

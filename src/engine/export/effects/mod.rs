@@ -73,10 +73,13 @@ fn record_key(
 ) {
     let before = &notes[0];
     let is_exact = effects.is_for_migration();
-    let mut writer = effects.on(before.database, &before.key);
     let Some(entry) = keyspace.held(before.database, &before.key) else {
-        return writer.write("DEL", &[]);
+        return effects.on(before.database, &before.key).write("DEL", &[]);
     };
+    if let Some(module) = entry.value.module() {
+        effects.modules.insert(module);
+    }
+    let mut writer = effects.on(before.database, &before.key);
     let Cause { arguments, reply, .. } = cause;
     let change = notes.iter().fold(before.change, |most, note| most.max(note.change));
     let is_written = match (change, cause.spec.zip(cause.effect())) {

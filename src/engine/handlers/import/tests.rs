@@ -281,3 +281,12 @@ fn collections_that_come_in_parts_are_put_together() {
     assert_eq!(run(&[b"RAFT.EXTEND", b"gone", b"1", &list]), "+OK\r\n");
     assert_eq!(run(&[b"EXISTS", b"gone"]), ":0\r\n");
 }
+
+#[test]
+fn an_item_that_a_full_bloom_filter_has_refused_at_the_source_is_no_error() {
+    let mut engine = following();
+    let lines = ["BF.RESERVE k 0.01 1 NONSCALING", "BF.ADD k a", "BF.ADD k b", "BF.MADD k c"];
+    assert_eq!(unit(&mut engine, 7, 0, &lines), "+OK\r\n");
+    assert_eq!(engine.import().divergence(), None);
+    check(&mut engine, "BF.CARD k", ":1\r\n");
+}

@@ -6,6 +6,7 @@ use crate::engine::base::event::EventClasses;
 use crate::engine::keyspace::stats::KeyspaceStats;
 use crate::engine::keyspace::{EntryRef, Keyspace};
 use crate::engine::types::hash::{Hash, View};
+use crate::engine::types::modules::{Module, Modules};
 use crate::engine::types::set::{self, Set};
 use crate::engine::types::value::{Readable, ValueRef};
 use crate::numbers::Millis;
@@ -34,6 +35,13 @@ impl Keyspace {
     /// The number of hashes and sets with field or member TTLs in a database.
     pub fn expiring_hash_len(&self, database: u8) -> usize {
         self.databases[database].field_deadlines.len()
+    }
+
+    /// The modules that a Redis server needs to load all keys.
+    pub(crate) fn modules(&self) -> Modules {
+        let is_used =
+            |module: &Module| self.databases.iter().any(|it| it.table.has_values_of(*module));
+        Module::ALL.into_iter().filter(is_used).collect()
     }
 
     #[inline]

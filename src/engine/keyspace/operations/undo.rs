@@ -176,6 +176,11 @@ impl Keyspace {
         }
     }
 
+    /// Charges undo steps that neither the arguments nor the size of the data reveal.
+    pub(in crate::engine) fn charge_undo(&mut self, bytes: usize) {
+        self.undo.charge.displaced_bytes += bytes;
+    }
+
     /// Must be called after each command while recording. `data_bytes` is the data size before the
     /// command, and `written_bytes` is what the command added. Any shortfall from their sum is old
     /// data that the undo log now retains.

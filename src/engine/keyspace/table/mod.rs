@@ -23,6 +23,7 @@ use rapidhash::v3::{RapidSecrets, rapidhash_v3_micro_inline};
 use super::entry::{Entry, EntryRef, Stamp};
 use crate::engine::base::bytes::are_same;
 use crate::engine::base::defrag::Defrag;
+use crate::engine::types::modules::Module;
 use crate::engine::types::string::Digits;
 use crate::engine::types::value::{Value, ValueRef};
 use crate::numbers::Millis;
@@ -352,9 +353,14 @@ impl Table {
 
     #[inline(always)]
     fn set_object(&mut self, shape: Shape, record: u32, object: Option<Value>) {
-        if let (Some(object), Some(place)) = (object, self.slabs.object_mut(shape, record)) {
-            *place = object;
+        if let Some(object) = object {
+            self.slabs.replace_object(shape, record, object);
         }
+    }
+
+    /// Whether any key has the type of this module.
+    pub fn has_values_of(&self, module: Module) -> bool {
+        self.slabs.has_objects_of(module)
     }
 
     /// Replaces an entry's value with a string only if that changes nothing but its bytes. If so,

@@ -13,6 +13,7 @@ use std::num::NonZeroU32;
 
 use crate::engine::base::defrag::Defrag;
 use crate::engine::base::heap::allocated;
+use crate::engine::types::modules::Module;
 use crate::engine::types::string::StringRef;
 use crate::engine::types::value::{Value, ValueRef};
 use crate::sys::{copy_cold, prefetch, prefetch_start};
@@ -247,6 +248,8 @@ fn shorten<T>(pages: &mut Vec<Vec<T>>, page: usize, offset: usize) {
 pub(super) struct Slabs {
     /// Indexed by [`Shape::class`].
     classes: Vec<Class>,
+    /// The number of objects that have the type of each module.
+    module_objects: [usize; Module::ALL.len()],
 }
 
 impl Slabs {
@@ -326,20 +329,37 @@ impl Slabs {
 
     /// Moves the value out of a record, which must be removed or given a new value next.
     pub fn take_value(&mut self, shape: Shape, number: u32) -> Value {
-        match self.object_mut(shape, number) {
-            Some(object) => mem::replace(object, Value::PLACEHOLDER),
-            None => Value::string(self.record(shape, number).1),
+        match shape.has_object() {
+            true => self.replace_object(shape, number, Value::PLACEHOLDER),
+            false => Value::string(self.record(shape, number).1),
         }
+    }
+
+    /// The only way to change the type of an object. Precondition: the record has one.
+    #[inline]
+    pub fn replace_object(&mut self, shape: Shape, number: u32, new: Value) -> Value {
+        if let Some(module) = new.view().module() {
+            self.module_objects[module as usize] += 1;
+        }
+        let old = mem::replace(self.classes[shape.class()].object_mut(number), new);
+        if let Some(module) = old.view().module() {
+            self.module_objects[module as usize] -= 1;
+        }
+        old
+    }
+
+    pub fn has_objects_of(&self, module: Module) -> bool {
+        self.module_objects[module as usize] > 0
     }
 
     /// Removes a record and its object. If other records of the class move as a result, calls
     /// `on_move` with the key and the old and new number of each.
     #[inline]
     pub fn remove(&mut self, shape: Shape, number: u32, on_move: impl FnMut(&[u8], u32, u32)) {
-        let class = &mut self.classes[shape.class()];
         if shape.has_object() {
-            *class.object_mut(number) = Value::PLACEHOLDER;
+            self.replace_object(shape, number, Value::PLACEHOLDER);
         }
+        let class = &mut self.classes[shape.class()];
         class.holes.push(number);
         let holes = class.holes.len();
         if holes > (class.len as usize / HOLES_SHARE).min(HOLES_MAX)

@@ -5,23 +5,16 @@
 //! All nodes must accept the same rules, so adding a name here needs a new level.
 
 use super::{Acl, Seed, joined};
+use crate::engine::command::unsupported::{missing_feature, prefix};
 
 const CATEGORIES: &[&str] =
     &["array", "bloom", "cms", "cuckoo", "json", "search", "tdigest", "timeseries", "topk"];
 
-/// What precedes the dot in the commands of the modules that Redis 8 bundles.
-const MODULE_PREFIXES: &[&str] =
-    &["_ft", "bf", "cf", "cms", "ft", "json", "search", "tdigest", "timeseries", "topk", "ts"];
+/// What precedes the dot in the commands of the built-in modules.
+const MODULE_PREFIXES: &[&str] = &["bf", "json"];
 
 #[rustfmt::skip]
 const COMMANDS: &[&str] = &[
-    // Arrays.
-    "arcount", "ardel", "ardelrange", "arget", "argetrange", "argrep", "arinfo", "arinsert",
-    "arlastitems", "arlen", "armget", "armset", "arnext", "arop", "arring", "arscan", "arseek",
-    "arset",
-    // Vector sets.
-    "vadd", "vcard", "vdim", "vemb", "vgetattr", "vinfo", "vismember", "vlinks", "vrandmember",
-    "vrange", "vrem", "vsetattr", "vsim",
     // Replication and Redis Cluster.
     "client|import-source", "cluster|flushslot", "cluster|migration", "cluster|syncslots",
     "clusterscan", "sflush", "trimslots", "xidmprecord",
@@ -50,15 +43,9 @@ pub(crate) fn is_foreign_rule(rule: &[u8]) -> bool {
 }
 
 fn is_command(name: &[u8]) -> bool {
-    contains(COMMANDS, name) || prefix(name, b'.').is_some_and(|it| contains(MODULE_PREFIXES, it))
-}
-
-/// The part of `name` before the first `separator`, if an identifier follows that.
-fn prefix(name: &[u8], separator: u8) -> Option<&[u8]> {
-    let at = name.iter().position(|byte| *byte == separator)?;
-    let suffix = &name[at + 1..];
-    let is_valid = |byte: &u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-');
-    (!suffix.is_empty() && suffix.iter().all(is_valid)).then_some(&name[..at])
+    contains(COMMANDS, name)
+        || missing_feature(name).is_some()
+        || prefix(name, b'.').is_some_and(|it| contains(MODULE_PREFIXES, it))
 }
 
 impl Seed {

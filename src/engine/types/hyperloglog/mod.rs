@@ -11,6 +11,8 @@ mod sparse;
 #[cfg(test)]
 mod tests;
 
+use super::murmur::murmur;
+
 /// The first bits of a hash choose one of this many registers.
 const REGISTERS: usize = 1 << REGISTER_BITS;
 const REGISTER_BITS: u32 = 14;
@@ -132,7 +134,7 @@ impl Union {
 
 /// An element's register and rank. The rank is the position of the first set bit, counted from 1.
 fn observe(element: &[u8]) -> (usize, u8) {
-    let hash = murmur(element);
+    let hash = murmur(element, HASH_SEED);
     let rest = hash >> REGISTER_BITS | 1 << RANK_BITS;
     ((hash as usize) % REGISTERS, rest.trailing_zeros() as u8 + 1)
 }
@@ -188,27 +190,6 @@ fn for_each_run(bytes: &[u8], visit: impl FnMut(usize, u8, usize)) -> Result<(),
         dense::for_each(registers, visit);
         Ok(())
     }
-}
-
-/// MurmurHash64A by Austin Appleby, with Redis's seed.
-fn murmur(bytes: &[u8]) -> u64 {
-    const M: u64 = 0xc6a4_a793_5bd1_e995;
-    const R: u32 = 47;
-    let mut hash = HASH_SEED ^ (bytes.len() as u64).wrapping_mul(M);
-    let words = bytes.chunks_exact(8);
-    let tail = words.remainder();
-    for word in words {
-        let word = u64::from_le_bytes(word.try_into().expect("invariant: eight bytes"));
-        let word = word.wrapping_mul(M);
-        hash = (hash ^ (word ^ word >> R).wrapping_mul(M)).wrapping_mul(M);
-    }
-    if !tail.is_empty() {
-        let mut word = [0; 8];
-        word[..tail.len()].copy_from_slice(tail);
-        hash = (hash ^ u64::from_le_bytes(word)).wrapping_mul(M);
-    }
-    hash = (hash ^ hash >> R).wrapping_mul(M);
-    hash ^ hash >> R
 }
 
 /// The improved raw estimator from Ertl's paper. Each register value has its own weight, and the

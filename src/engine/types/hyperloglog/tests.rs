@@ -129,7 +129,7 @@ fn runs_that_do_not_add_up_are_corrupted() {
 
 #[test]
 fn hashes_do_not_depend_on_the_machine() {
-    let found = [&b""[..], b"a", b"12345678", b"123456789"].map(murmur);
+    let found = [&b""[..], b"a", b"12345678", b"123456789"].map(|it| murmur(it, super::HASH_SEED));
     assert_eq!(found, HASHES);
 }
 

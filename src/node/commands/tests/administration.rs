@@ -1,6 +1,7 @@
 //! Redis's failover commands, and the commands that are unnecessary or unsupported in Mayfly.
 
 use super::*;
+use crate::level::Level;
 use crate::node::runtime::mailbox::FailoverTarget;
 
 fn waits_for(command: AdminCommand) -> String {
@@ -45,7 +46,7 @@ fn unsupported_commands_name_their_replacement() {
     let slots = "-ERR hash slots cannot be assigned: every member holds all slots|";
     let epochs = "-ERR configuration epochs are not supported: the Raft term replaces them|";
     let disk = "-ERR data is kept in memory only: use redis-cli --rdb to take a backup|";
-    let modules = "-ERR modules are not supported|";
+    let modules = "-ERR modules cannot be loaded or unloaded|";
     let hyperloglog = "-ERR HyperLogLog debugging commands are not supported|";
     Fixture::new().check(&[
         ("CLUSTER ADDSLOTS 1", slots),
@@ -88,6 +89,43 @@ fn unsupported_commands_name_their_replacement() {
         ("MODULE UNLOAD x", modules),
         ("MODULE LOAD", "-ERR wrong number of arguments for 'module|load' command|"),
     ]);
+}
+
+#[test]
+fn modules_are_listed_from_the_level_of_their_commands() {
+    let mut fixture = Fixture::new();
+    let bloom = "*8|$4|name|$2|bf|$3|ver|:80800|$4|path|$0||$4|args|*0|";
+    for (level, exists) in [(Level::FOURTH_RELEASE, false), (Level::HIGHEST, true)] {
+        fixture.shared.apply.set_level(level);
+        for line in ["MODULE LIST", "HELLO"] {
+            assert_eq!(fixture.send(line).contains(bloom), exists, "{line} at level {level}");
+        }
+    }
+    for (line, part) in [
+        ("COMMAND LIST FILTERBY MODULE bf", "|bf.add|"),
+        ("COMMAND LIST FILTERBY ACLCAT bloom", "|bf.add|"),
+        ("COMMAND INFO bf.add", "|+denyoom|+module|"),
+        ("COMMAND DOCS bf.add", "|module|$2|bf|"),
+    ] {
+        assert!(fixture.send(line).contains(part), "{line}");
+    }
+}
+
+#[test]
+fn the_commands_of_missing_types_are_unknown_and_name_the_type() {
+    for (name, feature) in [
+        ("FT._LIST", "search"),
+        ("vadd", "vector sets"),
+        ("TS.ADD", "time series"),
+        ("ARSET", "arrays"),
+        ("cms.query", "count-min sketches"),
+        ("TDIGEST.ADD", "t-digests"),
+    ] {
+        let expected = format!("ERR unknown command '{name}': Mayfly does not support {feature}");
+        assert_eq!(unknown_command(&[name.as_bytes(), b"k"]), expected);
+        Fixture::new().check(&[(&format!("COMMAND INFO {name}"), "*1|$-1|")]);
+    }
+    assert!(unknown_command(&[b"BF.NOPE"]).ends_with("with args beginning with: "));
 }
 
 #[test]

@@ -13,6 +13,9 @@ pub struct Request {
     /// The address at which the replica serves, for INFO and the log.
     pub host: String,
     pub port: u16,
+    /// It has announced a port, as Redis and Valkey do. They exit on a type that they do not know,
+    /// whereas tools pass it on, and a Mayfly cluster stops its import with an error.
+    pub(crate) is_server: bool,
     /// The replica accepts a snapshot that ends with an EOF mark (`capa eof`). Others need its
     /// length first.
     pub takes_mark: bool,

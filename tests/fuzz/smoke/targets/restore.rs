@@ -5,6 +5,7 @@ use mayfly::engine::batch::Command;
 use mayfly::engine::command::lookup;
 use mayfly::engine::random::Random;
 use mayfly::engine::reply::{Protocol, Reply};
+use mayfly::level::Level;
 
 use super::commands::assert_snapshot_holds;
 use super::input::Input;
@@ -19,6 +20,13 @@ fn checksum(bytes: &[u8]) -> u64 {
             (crc >> 1) ^ if crc & 1 == 1 { REVERSED_POLYNOMIAL } else { 0 }
         })
     })
+}
+
+fn new_engine() -> Engine {
+    let mut engine = Engine::new(7);
+    engine.set_level(Level::HIGHEST);
+    engine.begin_entry(1, 1_000);
+    engine
 }
 
 pub fn call(engine: &mut Engine, words: &[&[u8]]) -> Vec<u8> {
@@ -44,8 +52,7 @@ pub fn run(data: &[u8]) {
         payload.extend_from_slice(&VERSION.to_le_bytes());
         payload.extend_from_slice(&checksum(&payload).to_le_bytes());
     }
-    let mut engine = Engine::new(7);
-    engine.begin_entry(1, 1_000);
+    let mut engine = new_engine();
     let reply = call(&mut engine, &[b"RESTORE", b"k", b"0", &payload]);
     if reply != b"+OK\r\n" {
         assert!(reply.starts_with(b"-ERR "), "{}", reply.escape_ascii());
@@ -53,16 +60,16 @@ pub fn run(data: &[u8]) {
     }
     // An accepted value must round-trip through DUMP and RESTORE.
     let reported = call(&mut engine, &[b"DUMP", b"k"]);
-    let mut second = Engine::new(7);
-    second.begin_entry(1, 1_000);
+    let mut second = new_engine();
     assert_eq!(call(&mut second, &[b"RESTORE", b"k", b"0", bulk(&reported)]), b"+OK\r\n");
     assert_eq!(reported, call(&mut second, &[b"DUMP", b"k"]));
     assert_snapshot_holds(&mut engine, 1);
 }
 
 pub fn seeds() -> Vec<Vec<u8>> {
-    const LINES: [&str; 13] = [
+    const LINES: &[&str] = &[
         "SET k value",
+        "BF.INSERT k CAPACITY 1 ITEMS a b c",
         "SET k 12345",
         "SET k aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa",
         "RPUSH k a 1 -7000 bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb",
@@ -78,8 +85,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     ];
     let mut seeds = Vec::new();
     for line in LINES {
-        let mut engine = Engine::new(7);
-        engine.begin_entry(1, 1_000);
+        let mut engine = new_engine();
         let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
         call(&mut engine, &words);
         call(&mut engine, &[b"XGROUP", b"CREATE", b"k", b"g", b"0"]);

@@ -3,7 +3,12 @@
 pub(super) fn describe_module(type_name: &str) -> String {
     let description = match type_name {
         "ReJSON-RL" => "JSON",
-        "MBbloom--" | "MBbloomCF" | "CMSk-TYPE" | "TopK-TYPE" | "TDIS-TYPE" => "RedisBloom",
+        "MBbloomCF" => "a Cuckoo filter",
+        "CMSk-TYPE" => "a count-min sketch",
+        "TopK-TYPE" => "a Top-K sketch",
+        "TDIS-TYPE" => "a t-digest",
+        "vectorset" => "a vector set",
+        "bloomfltr" => "a Valkey Bloom filter, which hashes differently from Redis's",
         "TSDB-TYPE" => "RedisTimeSeries",
         "ft_index0" => "RediSearch indexes",
         "scdtype00" => "RediSearch dictionaries",

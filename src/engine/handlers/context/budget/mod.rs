@@ -190,6 +190,15 @@ impl Context<'_> {
         }
     }
 
+    /// Checks and charges the undo steps of a change that adds no data, if it may be rolled back.
+    pub(in crate::engine) fn reserve_undo(&mut self, bytes: usize) -> Result<(), CommandError> {
+        if self.entry.checkpoints.budget().is_some() {
+            self.room().check(bytes)?;
+            self.keyspace.charge_undo(bytes);
+        }
+        Ok(())
+    }
+
     /// Checks that there is room to modify the string at `key` in place and extend it to `end(len)`
     /// bytes. Extending the string, or modifying it for the first time, may reallocate it.
     pub(in crate::engine) fn check_string_change(

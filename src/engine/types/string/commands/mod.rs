@@ -4,6 +4,7 @@ mod compare;
 pub(crate) mod cost;
 mod increx;
 mod lcs;
+mod throttle;
 
 use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
@@ -516,7 +517,7 @@ const RANGE_COST: &str = "O(N) where N is the length of the part returned.";
 const PER_KEY: &str = "O(N) where N is the number of keys.";
 
 pub(in crate::engine) static FAMILY: Family = Family::new(
-    &[COMMANDS, compare::COMMANDS, increx::COMMANDS, lcs::COMMANDS],
+    &[COMMANDS, compare::COMMANDS, increx::COMMANDS, lcs::COMMANDS, throttle::COMMANDS],
     &["SET k 1", "APPEND k some-text{} | EXPIRE k 900"],
 );
 

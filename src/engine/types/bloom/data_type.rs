@@ -1,0 +1,196 @@
+//! How the engine measures, copies and serializes a Bloom filter. A position is a byte offset.
+//!
+//! In records, each item is a tag and a string: pieces of the bits, and then the header. With the
+//! header last, no record makes its reader allocate more than it contains.
+
+use std::hash::Hasher;
+use std::mem;
+use std::ops::ControlFlow::Continue;
+
+use smallvec::SmallVec;
+
+use super::bits::Bits;
+use super::header::Header;
+use super::layer::Fields;
+use super::{BYTES_MAX, Bloom, Filter, LAYER_BYTES};
+use crate::engine::base::defrag::Defrag;
+use crate::engine::base::rdb::{Input, RdbError, Writer};
+use crate::engine::base::records::{Flow, ItemSink, Malformed, Words, require};
+use crate::engine::types::containers::chunk::Sharing;
+use crate::engine::types::containers::undo_log::UndoLog;
+use crate::engine::types::data_type::DataType;
+use crate::engine::types::resume::Position;
+use crate::level::Feature;
+use crate::sys::prefetch_all;
+
+const TAG_BITS: u32 = 0;
+const TAG_HEADER: u32 = 1;
+
+/// The record encoding of a filter of which a slot migration has delivered only a part.
+const INCOMPLETE: u8 = 1;
+
+const RDB_VERSION: u64 = 4;
+/// Versions 2 and 3 have no expansion, which is then 2.
+const RDB_VERSION_OLDEST: u64 = 2;
+
+impl DataType for Bloom {
+    const NAME: &'static str = "MBbloom--";
+    const CODE: u8 = 7;
+    const FEATURE: Option<Feature> = Some(Feature::Bloom);
+
+    /// Work on the whole value depends on its size, not on how many items it has.
+    fn length(bloom: &Self) -> usize {
+        bloom.0.bits.chunk_count()
+    }
+
+    fn footprint(bloom: &Self) -> usize {
+        bloom.0.footprint()
+    }
+
+    fn digest(bloom: &Self, state: &mut impl Hasher) {
+        state.write(&bloom.0.header());
+        bloom.0.bits.digest(state);
+    }
+
+    fn record_encoding(bloom: &Self) -> u8 {
+        if bloom.0.layers.is_empty() { INCOMPLETE } else { 0 }
+    }
+
+    fn write_records(Self(filter): &Self, out: &mut impl ItemSink, next: &mut Position) -> Flow {
+        for piece in filter.bits.pieces(next.index..filter.bits.len()) {
+            out.item(&[TAG_BITS], &[piece], &[])?;
+            next.index += piece.len();
+        }
+        match filter.layers.is_empty() {
+            true => Continue(()),
+            false => out.item(&[TAG_HEADER], &[&filter.header()], &[]),
+        }
+    }
+
+    fn begin_records(encoding: u8) -> Option<Self> {
+        (encoding <= INCOMPLETE).then(Self::default)
+    }
+
+    fn read_records(&mut self, _: u8, items: u32, words: &mut Words<'_>) -> Result<(), Malformed> {
+        let filter = &mut *self.0;
+        for _ in 0..items {
+            require(filter.layers.is_empty())?;
+            match (words.word()?, words.bytes()?) {
+                (TAG_BITS, piece) if filter.bits.len() + piece.len() <= BYTES_MAX => {
+                    filter.bits.append(piece);
+                }
+                (TAG_HEADER, header) => {
+                    let header = Header::decode(header).ok_or(Malformed::Value)?;
+                    require(header.bytes == filter.bits.len())?;
+                    filter.scaling = header.scaling;
+                    filter.layers = SmallVec::from_slice(&header.layers);
+                }
+                _ => return Err(Malformed::Value),
+            }
+        }
+        Ok(())
+    }
+
+    fn end_records(&mut self, encoding: u8, _: &[u64], is_complete: bool) -> bool {
+        self.is_storable() && (!is_complete || Self::record_encoding(self) == encoding)
+    }
+
+    fn write_rdb_head(Self(filter): &Self, out: &mut Writer) {
+        out.begin_module(Self::NAME, RDB_VERSION);
+        let (count, scaling) = (filter.layers.len() as u64, filter.scaling);
+        for number in [filter.items(), count, scaling.options(), scaling.expansion.into()] {
+            out.unsigned_field(number);
+        }
+    }
+
+    fn write_rdb_items(bloom: &Self, out: &mut Writer, next: &mut Position, goal: usize) -> bool {
+        let start = next.index;
+        for (layer, span) in bloom.0.spans().filter(|(_, span)| span.end > start) {
+            for piece in bloom.0.bits.pieces(next.index..span.end) {
+                if next.index > start && out.bytes.len() >= goal {
+                    return false;
+                }
+                if next.index == span.start {
+                    write_layer_head(layer.fields(), out);
+                }
+                out.raw(piece);
+                next.index += piece.len();
+            }
+            out.unsigned_field(layer.items);
+        }
+        out.end_module();
+        true
+    }
+
+    fn read_rdb(_: u8, input: &mut Input<'_>) -> Result<Self, RdbError> {
+        let version = input.module_version()?;
+        if !(RDB_VERSION_OLDEST..=RDB_VERSION).contains(&version) {
+            return Err(RdbError::Format);
+        }
+        let mut next = || input.unsigned_field();
+        let head = [next()?, next()?, next()?, if version == RDB_VERSION { next()? } else { 2 }];
+        let (mut bits, mut error) = (Bits::default(), RdbError::Format);
+        let header =
+            Header::read(head, || read_layer(input, &mut bits).map_err(|it| error = it).ok());
+        let Header { scaling, layers, .. } = header.ok_or(error)?;
+        input.end_module()?;
+        let layers = SmallVec::from_slice(&layers);
+        Ok(Self(Box::new(Filter { layers, bits, scaling, undo_log: UndoLog::default() })))
+    }
+
+    fn begin_undo_log(&mut self) -> bool {
+        self.0.undo_log = UndoLog::on();
+        true
+    }
+
+    fn end_undo_log(&mut self) -> UndoLog<Self> {
+        mem::take(&mut self.0.undo_log).within(|bloom: &mut Self| &mut *bloom.0)
+    }
+
+    fn share(&mut self, sharing: &mut Sharing<'_>) -> Option<Self> {
+        let Filter { layers, bits, scaling, .. } = &mut *self.0;
+        sharing.copied(size_of::<Filter>() + layers.len() * LAYER_BYTES);
+        let (layers, bits, scaling) = (layers.clone(), bits.share(sharing), *scaling);
+        Some(Self(Box::new(Filter { layers, bits, scaling, undo_log: UndoLog::default() })))
+    }
+
+    fn release_before(&mut self, next: Position) {
+        self.0.bits.release_before(next.index);
+    }
+
+    fn defragment(&mut self, cursor: &mut usize, defrag: &mut Defrag<'_>) -> bool {
+        if *cursor == 0 {
+            defrag.boxed(&mut self.0);
+        }
+        self.0.bits.defragment(cursor, defrag)
+    }
+
+    #[inline]
+    fn prefetch(&self) {
+        prefetch_all(&*self.0);
+    }
+}
+
+fn write_layer_head(layer: Fields, out: &mut Writer) {
+    out.unsigned_field(layer.capacity);
+    out.double_field(layer.error_rate);
+    out.unsigned_field(layer.hashes);
+    out.double_field(layer.bits_per_item);
+    out.unsigned_field(layer.bits);
+    out.unsigned_field(layer.exponent);
+    out.begin_string_field(layer.bytes() as usize);
+}
+
+/// Appends the layer's bytes to `all`.
+fn read_layer(input: &mut Input<'_>, all: &mut Bits) -> Result<Fields, RdbError> {
+    let (capacity, error_rate) = (input.unsigned_field()?, input.double_field()?);
+    let (hashes, bits_per_item) = (input.unsigned_field()?, input.double_field()?);
+    let (bits, exponent) = (input.unsigned_field()?, input.unsigned_field()?);
+    let (bytes, items) = (input.string_field()?, input.unsigned_field()?);
+    if 8 * bytes.len() as u64 != bits || all.len() + bytes.len() > BYTES_MAX {
+        return Err(RdbError::Format);
+    }
+    input.allocate(bytes.len())?;
+    all.append(&bytes);
+    Ok(Fields { capacity, items, error_rate, bits_per_item, bits, hashes, exponent })
+}
