@@ -50,6 +50,8 @@ fn the_examples_for_a_local_cluster_can_be_typed() {
     install.check_complete(&[
         ("cargo", "it builds for minutes"),
         ("docker", "it needs Docker; tests/deploy runs the image without it"),
+        ("rustup", "it changes the toolchain"),
+        ("tuning/pgo/build", "it builds for minutes; tests/deploy runs its training load"),
         ("sudo", "it changes the machine; tests/deploy installs the package and the unit"),
     ]);
 }
