@@ -193,7 +193,6 @@ pub enum NodeCommand {
     Unsupported,
     Wait,
     Waitaof,
-    RestoreAsking,
 }
 
 impl Flags {

@@ -88,7 +88,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         "Makes the cluster replicate from a Redis server, or stop with NO ONE.")
         .takes("args:oneof(host-port:block(host:string port:integer) no-one:block(no:token='NO' \
             one:token='ONE'))"),
-    server("restore-asking", -4, RESTORE, NodeCommand::RestoreAsking, "3.0.0",
+    server("restore-asking", -4, RESTORE, NodeCommand::Migrate, "3.0.0",
         "Runs RESTORE for a MIGRATE from a node of Redis Cluster.")
         .keys(Keys::FIRST)
         .takes("key:key#0 ttl:integer serialized-value:string replace:token?^3.0.0='REPLACE' \

@@ -17,9 +17,17 @@ const KEY_AND_KEYS: CommandError = CommandError::text(
     "ERR When using MIGRATE KEYS option, the key argument must be set to the empty string",
 );
 
+/// Runs either end of a MIGRATE.
+pub(super) fn run(argv: Arguments<'_, '_>) -> Result<Outcome, CommandError> {
+    match argv[0].eq_ignore_ascii_case(b"migrate") {
+        true => migrate(&argv[1..]),
+        false => Ok(restore_asking(&argv[1..])),
+    }
+}
+
 /// RESTORE-ASKING, which MIGRATE sends from a node of Redis Cluster. A slot is never half moved
 /// here, so there is nothing to ask for.
-pub fn restore_asking(arguments: Arguments<'_, '_>) -> Outcome {
+fn restore_asking(arguments: Arguments<'_, '_>) -> Outcome {
     let argv = [&b"restore"[..]].into_iter().chain(arguments.iter().copied());
     Outcome::ThroughLog(argv.map(<[u8]>::to_vec).collect())
 }

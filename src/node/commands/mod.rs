@@ -194,7 +194,7 @@ fn try_run(
         NodeCommand::Latency => return latency::run(argv, session, view, reply),
         NodeCommand::Lastsave => unsupported::last_save(view, reply),
         NodeCommand::Memory => return memory::run(argv, session, view, reply),
-        NodeCommand::Migrate => return migrate::migrate(arguments),
+        NodeCommand::Migrate => return migrate::run(argv),
         NodeCommand::Monitor => return connection::monitor(argv, session, view, reply),
         NodeCommand::Module => modules::run(argv, session, view, reply)?,
         NodeCommand::Ping => connection::ping(arguments, session, view, reply)?,
@@ -225,7 +225,6 @@ fn try_run(
         | NodeCommand::Subscribe
         | NodeCommand::Sunsubscribe
         | NodeCommand::Unsubscribe => pubsub::change(command, arguments, session, view, reply)?,
-        NodeCommand::RestoreAsking => return Ok(migrate::restore_asking(arguments)),
         NodeCommand::Unsupported => return Err(unsupported::refusal(argv)),
         NodeCommand::Sync => return sync::sync(arguments, session, view),
         NodeCommand::Time => connection::time(reply),
@@ -257,7 +256,6 @@ pub fn needs_order(command: NodeCommand, argv: Arguments<'_, '_>) -> bool {
         | NodeCommand::RaftTimeoutNow
         | NodeCommand::RaftTransferLeader
         | NodeCommand::RaftWaitReady
-        | NodeCommand::RestoreAsking
         | NodeCommand::Role
         | NodeCommand::Shutdown
         | NodeCommand::Sync

@@ -173,9 +173,7 @@ pub(super) fn awaits_stalled_leader(spec: &'static CommandSpec, argv: &[&[u8]], 
 pub(super) fn needs_cluster(spec: &'static CommandSpec, argv: &[&[u8]]) -> bool {
     match spec.handler {
         Handler::Engine(_)
-        | Handler::Node(
-            NodeCommand::Delmatch | NodeCommand::Migrate | NodeCommand::RestoreAsking,
-        )
+        | Handler::Node(NodeCommand::Delmatch | NodeCommand::Migrate)
         | Handler::Session(SessionCommand::Watch) => true,
         Handler::Node(it) => commands::is_subscription(it) || spec.is_of_engine(argv.get(1)),
         Handler::Session(_) => false,

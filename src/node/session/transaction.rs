@@ -138,12 +138,12 @@ impl Transaction {
             return Err(CommandError::text("ERR Command not allowed inside a transaction"));
         }
         if matches!(spec.handler, Handler::Node(NodeCommand::Migrate)) {
-            // Sending keys to another server cannot be part of one atomic step.
-            return Err(CommandError::text("ERR MIGRATE is not allowed inside a transaction"));
-        }
-        if matches!(spec.handler, Handler::Node(NodeCommand::RestoreAsking)) {
-            // The RESTORE that replaces it would run apart from the transaction.
-            return Err(CommandError::text("ERR use RESTORE inside a transaction"));
+            return Err(CommandError::text(match spec.name {
+                // Sending keys to another server cannot be part of one atomic step.
+                "migrate" => "ERR MIGRATE is not allowed inside a transaction",
+                // The RESTORE that replaces RESTORE-ASKING would run apart from the transaction.
+                _ => "ERR use RESTORE inside a transaction",
+            }));
         }
         Ok(())
     }
