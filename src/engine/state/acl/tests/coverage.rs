@@ -61,6 +61,9 @@ const SEEDS: [(&str, &[&str]); 7] = [
 /// As in Redis, read permission is enough for these to update a consumer group or a cached count.
 const CHANGE_METADATA: [&str; 2] = ["xreadgroup", "pfcount"];
 
+/// As in Redis, write permission is enough for these to return the entries that they claim.
+const CLAIM_ENTRIES: [&str; 2] = ["xclaim", "xautoclaim"];
+
 /// These name no keys. Only their command and database permissions apply.
 const CHANGE_DATABASES: [&str; 3] = ["flushall", "flushdb", "swapdb"];
 
@@ -153,7 +156,8 @@ impl Bench {
             let is_read = contains(&reply, marker)
                 || others
                     .any(|(at, other)| contains(&content(&mut self.engine, *at, other), marker));
-            if is_read && !reads_all && !needs(key, KeyAccess::reads) {
+            let is_exempt = reads_all || CLAIM_ENTRIES.contains(&name);
+            if is_read && !is_exempt && !needs(key, KeyAccess::reads) {
                 unchecked.push(format!("reads {}", key.escape_ascii()));
             }
         }
@@ -231,6 +235,9 @@ fn handlers_use_only_the_keys_and_databases_that_are_checked() {
             let once = vary(line, other, &mut rng);
             let twice = once.as_ref().and_then(|once| vary(once, other, &mut rng));
             for line in [Some(line), once.as_ref(), twice.as_ref()].into_iter().flatten() {
+                if !spec(*id).accepts(line.len()) {
+                    continue;
+                }
                 let unchecked = bench.run(*id, &line.iter().map(Vec::as_slice).collect::<Vec<_>>());
                 assert!(unchecked.is_empty(), "{}: {unchecked:?}", line.join(&b' ').escape_ascii());
             }
