@@ -1,8 +1,9 @@
 //! Asks the source of a shard's import which of its nodes serve which slots.
 
+use std::io::ErrorKind::ConnectionReset;
 use std::time::Duration;
 
-use crate::client::{Client, Reply};
+use crate::client::{Client, ClientError, Reply};
 use crate::config::HostPort;
 use crate::net::resolve::look_up;
 use crate::shard::SlotSet;
@@ -72,6 +73,10 @@ impl SourceNode {
             Ok(Reply::Error(text)) => {
                 let name = String::from_utf8_lossy(arguments[0]);
                 Err(format!("{} replied to {name} with {text}", self.address))
+            }
+            Err(ClientError::Io(error)) if !self.uses_tls && error.kind() == ConnectionReset => {
+                let hint = "if it expects TLS, use --source-tls and tls-replication yes";
+                Err(format!("{}: {error}; {hint}", self.address))
             }
             reply => reply.map_err(|error| format!("{}: {error}", self.address)),
         }
