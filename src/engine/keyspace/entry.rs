@@ -119,6 +119,11 @@ impl EntryRef<'_> {
         ENTRY_LOGICAL_BYTES + self.long_key_bytes() + self.value.logical_bytes() + of_deadline
     }
 
+    /// Like [`EntryRef::bytes`], with the value as DUMP writes it.
+    pub(in crate::engine) fn dump_bytes(&self) -> usize {
+        self.bytes() - self.value.logical_bytes() + self.value.rdb_bytes()
+    }
+
     /// The memory that the entry takes in a table. It depends only on the content, so it is the
     /// same on every node.
     #[inline(always)]

@@ -10,6 +10,7 @@ pub(in crate::engine) static FAMILIES: &[Family] = &[
     types::geo::commands::FAMILY,
     types::hash::commands::FAMILY,
     types::hyperloglog::commands::FAMILY,
+    types::json::commands::FAMILY,
     types::list::commands::FAMILY,
     types::set::commands::FAMILY,
     types::sorted_set::commands::FAMILY,

@@ -87,6 +87,11 @@ pub(in crate::engine) trait DataType: Kind + Clone + Default + 'static {
         Self::footprint(value)
     }
 
+    /// About the size of the value in RDB, for the checks that precede a DUMP. It may take O(N).
+    fn rdb_bytes(value: Self::Ref<'_>) -> usize {
+        Self::logical_bytes(value)
+    }
+
     /// How much more than the footprint level 4 counts.
     #[inline]
     fn overcount(_: Self::Ref<'_>) -> usize {
@@ -131,7 +136,7 @@ pub(in crate::engine) trait DataType: Kind + Clone + Default + 'static {
 
     /// Writes the commands that create the value on a Redis replica.
     fn write_commands(value: Self::Ref<'_>, out: &mut impl CommandSink) {
-        out.restore(Self::logical_bytes(value));
+        out.restore(Self::rdb_bytes(value));
     }
 
     /// Starts recording undo steps for all changes. If it returns false, the value is copied.

@@ -11,6 +11,7 @@ pub mod expiring;
 pub mod geo;
 pub mod hash;
 pub mod hyperloglog;
+pub mod json;
 mod level_four;
 pub mod list;
 pub(crate) mod modules;
@@ -42,6 +43,7 @@ macro_rules! data_types {
             SortedSet(sorted_set::SortedSet): sorted_set::SortedSet => &'a sorted_set::SortedSet,
             Stream(Box<stream::Stream>): stream::Stream => &'a stream::Stream,
             Bloom(bloom::Bloom): bloom::Bloom => &'a bloom::Bloom,
+            Json(json::Json): json::Json => &'a json::Json,
         }
     };
 }

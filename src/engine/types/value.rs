@@ -232,6 +232,7 @@ impl<'a> ValueRef<'a> {
         #[inline] fn length(Self) -> usize;
         fn encoding_name(Self, settings: &Settings) -> &'static str;
         fn digest_items(Self) -> usize;
+        fn rdb_bytes(Self) -> usize;
         #[inline] fn record_encoding(Self) -> u8;
         #[inline] fn record_header(Self) -> Vec<u64>;
         fn write_records(Self, out: &mut impl ItemSink, next: &mut Position) -> Flow;

@@ -29,7 +29,7 @@ type Result<T = ()> = std::result::Result<T, CommandError>;
 fn object(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let entry = context.keyspace.peek(context.database, arguments[0]);
     let entry = entry.ok_or(CommandError::NoSuchKey)?;
-    context.room().check(entry.bytes())?;
+    context.room().check(entry.dump_bytes())?;
     let value = entry.value;
     // Exclude the dump's type byte, version and checksum.
     let bytes = rdb::dump(value).len().saturating_sub(1 + rdb::FOOTER_BYTES);

@@ -33,7 +33,7 @@ fn dump(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
             context.reply.bulk_around(&head, bytes, &footer);
         }
         value => {
-            context.room().check(entry.bytes())?;
+            context.room().check(entry.dump_bytes())?;
             let newer = match value {
                 ValueRef::Stream(stream) if context.level.has(Feature::Redis8) => {
                     stream::rdb::dump_newer(stream)

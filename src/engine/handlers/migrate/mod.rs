@@ -24,7 +24,7 @@ fn dump(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandErr
     let (keyspace, now_ms) = (&*context.keyspace, context.now_ms);
     let entry_of = |key| Some((key, keyspace.peek(context.database, key)?));
     let found: Vec<_> = arguments.iter().copied().filter_map(entry_of).collect();
-    context.room().check(found.iter().map(|(_, entry)| entry.bytes()).max().unwrap_or(0))?;
+    context.room().check(found.iter().map(|(_, it)| it.dump_bytes()).max().unwrap_or(0))?;
     context.reply.array(found.len() * DUMPED_WORDS);
     for (key, entry) in found {
         let ttl_ms = match entry.deadline_ms {

@@ -1,0 +1,88 @@
+//! The commands that change numbers, booleans and strings.
+
+use super::read::write_number;
+use super::{Call, Result, Selection, wrong_type};
+use crate::engine::base::error::CommandError;
+use crate::engine::base::reply::{Protocol, Reply};
+use crate::engine::types::json::edit::charge_copy;
+use crate::engine::types::json::node::{Node, NodeRef};
+use crate::engine::types::json::number::Operation;
+use crate::engine::types::json::packed::View;
+use crate::engine::types::json::print::printed;
+
+fn selection(is_wanted: fn(NodeRef<'_>) -> bool) -> Selection {
+    Selection { is_wanted, is_inner_first: false }
+}
+
+/// As in RedisJSON, an invalid operand is an error only if the path selects a number.
+pub(super) fn calculate(
+    call: &mut Call<'_, '_>,
+    event: &'static str,
+    operation: Operation,
+) -> Result {
+    let path = call.path(1)?;
+    let operand =
+        call.value(call.arguments[2], None).and_then(|it| match it.node.borrow().view() {
+            View::Number(number) => Ok(number),
+            _ => Err(CommandError::text("ERR bad input number")),
+        });
+    let growth = call.context.check_growth();
+    let numbers = selection(|it| matches!(it.view(), View::Number(_)));
+    let results = call.edit_each(event, &path, numbers, |editor, place| {
+        let View::Number(old) = editor.at(&place).view() else { unreachable!("a number") };
+        let (new, bytes) = (old.apply(operation, operand.clone()?)?, editor.root().footprint());
+        editor.replace(place, Node::scalar(View::Number(new)))?;
+        if editor.root().footprint() > bytes { growth.clone().map(|()| new) } else { Ok(new) }
+    })?;
+    let reply = &mut *call.context.reply;
+    if reply.protocol == Protocol::Resp3 {
+        results.reply_each(reply, write_number);
+    } else if path.is_legacy {
+        let number = results.into_last("does not contains a number")?;
+        reply.bulk(&printed(|out| out.number(number)));
+    } else {
+        reply.bulk(&printed(|out| {
+            out.array(results.each, |out, number| match number {
+                Some(number) => out.number(number),
+                None => out.raw(b"null"),
+            })
+        }));
+    }
+    Ok(())
+}
+
+pub(super) fn toggle(call: &mut Call<'_, '_>) -> Result {
+    let path = call.path(1)?;
+    let booleans = selection(|it| matches!(it.view(), View::Boolean(_)));
+    let results = call.edit_each("json.toggle", &path, booleans, |editor, place| {
+        let new = editor.at(&place).view() == View::Boolean(false);
+        editor.replace(place, Node::scalar(View::Boolean(new)))?;
+        Ok(new)
+    })?;
+    results.reply(call.context.reply, &path, "not a bool", |reply, new| match path.is_legacy {
+        true => reply.bulk(if new { b"true" } else { b"false" }),
+        false => reply.integer(new.into()),
+    })
+}
+
+/// As in RedisJSON, an invalid suffix is an error only if the path selects a string.
+pub(super) fn append(call: &mut Call<'_, '_>) -> Result {
+    let has_path = call.arguments.len() > 2;
+    let path = call.path(if has_path { 1 } else { 2 })?;
+    let suffix = call.value(call.arguments[if has_path { 2 } else { 1 }], None);
+    let strings = selection(|it| matches!(it.view(), View::String(_)));
+    let results = call.edit_each("json.strappend", &path, strings, |editor, place| {
+        let suffix = suffix.as_ref().map_err(Clone::clone)?.node.borrow();
+        let (View::String(old), View::String(suffix)) = (editor.at(&place).view(), suffix.view())
+        else {
+            return Err(wrong_type("string"));
+        };
+        // The old string is copied out of its block, and the new one is copied twice.
+        let len = old.len() + suffix.len();
+        charge_copy(3 * len, editor.meter)?;
+        let new = Node::scalar(View::String(&[old, suffix].concat()));
+        editor.replace(place, new)?;
+        Ok(len)
+    })?;
+    results.reply(call.context.reply, &path, "not a string", Reply::count)
+}

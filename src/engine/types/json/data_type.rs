@@ -1,0 +1,210 @@
+//! How the engine measures, copies and serializes a JSON document.
+//!
+//! Records hold JSON text. An item is a depth and a text: at depth 0 the root, and otherwise items
+//! for the last array or object at that depth. Every prefix of the items is thus a valid document,
+//! and the result does not depend on where the writer has split them.
+
+use std::hash::{Hash as _, Hasher};
+use std::mem;
+use std::ops::ControlFlow::Continue;
+
+use super::build::Decoded;
+use super::node::{Node, NodeRef};
+use super::packed::View;
+use super::parse::{ParseError, parse};
+use super::pieces::pieces;
+use super::{DEPTH_MAX, DOCUMENT_BYTES_MAX, Form, Json, cbor};
+use crate::engine::base::defrag::Defrag;
+use crate::engine::base::rdb::{Input, RdbError, Writer};
+use crate::engine::base::records::{Flow, ItemSink, Malformed, Words, require, word};
+use crate::engine::types::containers::chunk::Sharing;
+use crate::engine::types::containers::undo_log::UndoLog;
+use crate::engine::types::data_type::DataType;
+use crate::engine::types::resume::Position;
+use crate::level::Feature;
+use crate::sys::prefetch_start;
+
+/// The versions of the RDB encoding. Each is one string.
+const TEXT_VERSION: u64 = 3;
+const CBOR_VERSION: u64 = 4;
+
+/// Work estimates count this many bytes of a document as one element.
+const BYTES_PER_ELEMENT: usize = 16;
+
+impl DataType for Json {
+    const NAME: &'static str = "ReJSON-RL";
+    const CODE: u8 = 6;
+    const FEATURE: Option<Feature> = Some(Feature::Json);
+
+    fn length(json: &Self) -> usize {
+        json.footprint().div_ceil(BYTES_PER_ELEMENT)
+    }
+
+    // Out of line, so that the other types' commands stay as short as without this one.
+    #[inline(never)]
+    fn footprint(json: &Self) -> usize {
+        json.footprint()
+    }
+
+    fn rdb_bytes(json: &Self) -> usize {
+        pieces(json.root()).map(|piece| piece.text().len()).sum()
+    }
+
+    fn digest(json: &Self, state: &mut impl Hasher) {
+        digest(json.root(), state);
+    }
+
+    fn write_records(json: &Self, out: &mut impl ItemSink, next: &mut Position) -> Flow {
+        for piece in pieces(json.root()).skip(next.index) {
+            if let Some(text) = piece.whole_text() {
+                out.item(&[word(piece.depth)], &[&text], &[])?;
+            }
+            next.index += 1;
+        }
+        Continue(())
+    }
+
+    fn read_records(&mut self, _: u8, items: u32, words: &mut Words<'_>) -> Result<(), Malformed> {
+        for _ in 0..items {
+            let depth = words.word()? as usize;
+            let new = decode_text(words.bytes()?, &|_| true).map_err(|_| Malformed::Value)?;
+            require(depth.saturating_sub(1) + new.depth <= DEPTH_MAX)?;
+            match depth.checked_sub(1) {
+                None => *self = Self::new(new.node),
+                Some(depth) => self.change_root(|root| append(root, depth, new.node.borrow()))?,
+            }
+            require(self.root().footprint() <= DOCUMENT_BYTES_MAX)?;
+        }
+        Ok(())
+    }
+
+    fn write_rdb_head(_: &Self, out: &mut Writer) {
+        out.begin_module(Self::NAME, TEXT_VERSION);
+    }
+
+    fn write_rdb_items(json: &Self, out: &mut Writer, next: &mut Position, goal: usize) -> bool {
+        let texts = pieces(json.root()).skip(next.index).map(|piece| piece.text());
+        let is_packed = matches!(json.root(), NodeRef::Packed(_));
+        if next.index == 0 && !is_packed {
+            let len = Self::rdb_bytes(json);
+            out.begin_string_field(len);
+            out.bytes.reserve(len.min(goal));
+        }
+        let is_complete = out.items(texts, &mut next.index, goal, |out, text| {
+            if is_packed {
+                out.begin_string_field(text.len());
+            }
+            out.raw(&text);
+        });
+        if is_complete {
+            out.end_module();
+        }
+        is_complete
+    }
+
+    fn read_rdb(_: u8, input: &mut Input<'_>) -> Result<Self, RdbError> {
+        let (version, bytes) = (input.module_version()?, input.string_field()?);
+        input.end_module()?;
+        let check_size = input.size_check();
+        let has_room = |bytes| check_size(bytes).is_ok();
+        let decoded = match version {
+            TEXT_VERSION => decode_text(&bytes, &has_room)?,
+            CBOR_VERSION => cbor::decode(&bytes, &has_room)?,
+            _ => return Err(RdbError::Format),
+        };
+        Ok(Self::new(decoded.node))
+    }
+
+    fn begin_undo_log(&mut self) -> bool {
+        let Form::Tree(tree) = &mut self.0 else { return false };
+        tree.undo_log = UndoLog::on();
+        true
+    }
+
+    fn end_undo_log(&mut self) -> UndoLog<Self> {
+        let Form::Tree(tree) = &mut self.0 else { return UndoLog::default() };
+        let undo_log = mem::take(&mut tree.undo_log);
+        *self = Self::new(mem::take(&mut tree.root));
+        undo_log
+    }
+
+    fn share(&mut self, sharing: &mut Sharing<'_>) -> Option<Self> {
+        let Form::Tree(tree) = &mut self.0 else { return None };
+        let Node::Container(root) = &mut tree.root else { return None };
+        Some(Self::new(Node::Container(Box::new(root.share(sharing)))))
+    }
+
+    fn release_before(&mut self, mut next: Position) {
+        if let Form::Tree(tree) = &mut self.0
+            && let Node::Container(root) = &mut tree.root
+        {
+            root.release(&mut next.index);
+        }
+    }
+
+    fn defragment(&mut self, cursor: &mut usize, defrag: &mut Defrag<'_>) -> bool {
+        let (first, mut blocks) = (*cursor, 0);
+        match &mut self.0 {
+            Form::Packed(bytes) => defrag.slice(bytes),
+            Form::Tree(tree) => {
+                if first == 0 {
+                    defrag.boxed(tree);
+                }
+                let Node::Container(root) = &mut tree.root else { return true };
+                root.defragment(defrag, &mut |defrag| {
+                    let is_due = blocks == *cursor && (blocks == first || !defrag.is_spent());
+                    *cursor += usize::from(is_due);
+                    blocks += 1;
+                    is_due
+                });
+            }
+        }
+        *cursor >= blocks
+    }
+
+    #[inline]
+    fn prefetch(&self) {
+        if let Form::Packed(bytes) = &self.0 {
+            prefetch_start(&bytes[..]);
+        }
+    }
+}
+
+fn digest(value: NodeRef<'_>, state: &mut impl Hasher) {
+    match value {
+        NodeRef::Packed(bytes) => bytes.hash(state),
+        NodeRef::Container(container) => {
+            // No packed value is empty.
+            (0usize, container.kind(), container.len()).hash(state);
+            for (name, value) in value.items() {
+                name.hash(state);
+                digest(value, state);
+            }
+        }
+    }
+}
+
+fn decode_text(bytes: &[u8], has_room: &dyn Fn(usize) -> bool) -> Result<Decoded, RdbError> {
+    let text = str::from_utf8(bytes).map_err(|_| RdbError::Format)?;
+    parse(text, None, has_room).map_err(|error| match error {
+        ParseError::Syntax(_) => RdbError::Format,
+        ParseError::Limit(limit) => limit.into(),
+    })
+}
+
+/// Appends the items of `new` to the last array or object that is `depth` levels below `node`.
+fn append(node: &mut Node, depth: usize, new: NodeRef<'_>) -> Result<(), Malformed> {
+    let view = node.borrow().view();
+    require(matches!(view, View::Container(_)) && (depth > 0 || view == new.view()))?;
+    node.open(|container| {
+        if let Some(depth) = depth.checked_sub(1) {
+            let last = container.len().checked_sub(1).ok_or(Malformed::Value)?;
+            return container.edit(last, |last| append(last, depth, new));
+        }
+        for (name, value) in new.items() {
+            let NodeRef::Packed(value) = value else { return Err(Malformed::Value) };
+            container.put_packed(name, value);
+        }
+        Ok(())
+    })
+}

@@ -1,0 +1,93 @@
+//! The limits on the work and memory of one command. Charges depend only on the arguments and on
+//! the content of documents, never on how that is split into blocks.
+
+use std::cell::Cell;
+
+use crate::engine::base::error::CommandError;
+use crate::engine::base::work::TOO_MUCH_WORK;
+
+/// The most steps of one command, which take about a second.
+const STEPS_MAX: u64 = 30_000_000;
+
+/// Bytes of text that are parsed or printed in a step.
+const TEXT_BYTES_PER_STEP: usize = 16;
+
+/// A limit that has been exceeded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Limit {
+    CommandWork,
+    /// That of the script or transaction.
+    RequestWork,
+    Memory,
+    DocumentSize,
+    Depth,
+}
+
+impl From<Limit> for CommandError {
+    fn from(limit: Limit) -> Self {
+        match limit {
+            Limit::CommandWork => Self::text(
+                "ERR JSON command exceeds its work limit. Use a path that visits or changes fewer \
+                 values",
+            ),
+            Limit::RequestWork => TOO_MUCH_WORK,
+            Limit::Memory => Self::OverBudget,
+            Limit::DocumentSize => Self::text("ERR JSON document would exceed 64 MiB"),
+            Limit::Depth => Self::text("ERR recursion limit exceeded"),
+        }
+    }
+}
+
+pub(super) struct Meter {
+    steps: Cell<u64>,
+    steps_max: u64,
+    room: Cell<usize>,
+}
+
+impl Meter {
+    /// Takes what the request has left. Its steps are `u64::MAX` if it must not be refused.
+    pub fn new(steps: u64, room: usize) -> Self {
+        let steps_max = if steps == u64::MAX { steps } else { steps.min(STEPS_MAX) };
+        Self { steps: Cell::new(0), steps_max, room: Cell::new(room) }
+    }
+
+    pub fn unlimited() -> Self {
+        Self::new(u64::MAX, usize::MAX)
+    }
+
+    pub fn spent(&self) -> u64 {
+        self.steps.get().min(self.steps_max)
+    }
+
+    #[inline]
+    pub fn spend(&self, steps: usize) -> Result<(), Limit> {
+        self.steps.set(self.steps.get().saturating_add(steps as u64));
+        match self.steps_max {
+            max if self.steps.get() <= max => Ok(()),
+            STEPS_MAX => Err(Limit::CommandWork),
+            _ => Err(Limit::RequestWork),
+        }
+    }
+
+    #[inline]
+    pub fn spend_on_text(&self, bytes: usize) -> Result<(), Limit> {
+        self.spend(1 + bytes / TEXT_BYTES_PER_STEP)
+    }
+
+    /// The length of text for which there are steps left.
+    pub fn text_left(&self) -> usize {
+        let steps = usize::try_from(self.steps_max - self.spent()).unwrap_or(usize::MAX);
+        steps.saturating_mul(TEXT_BYTES_PER_STEP)
+    }
+
+    pub fn room(&self) -> usize {
+        self.room.get()
+    }
+
+    /// Reserves memory for the rest of the command.
+    #[inline]
+    pub fn allocate(&self, bytes: usize) -> Result<(), Limit> {
+        self.room.set(self.room.get().checked_sub(bytes).ok_or(Limit::Memory)?);
+        Ok(())
+    }
+}
