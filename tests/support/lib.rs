@@ -29,6 +29,7 @@ pub mod differential {
     pub mod differences;
     pub mod generate;
     pub mod grammar;
+    pub mod json;
     pub mod missing;
     pub mod reference;
     pub mod scripts;

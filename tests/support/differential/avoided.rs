@@ -2,7 +2,8 @@
 //! two would have different data afterwards. The command reference shows the reasons.
 
 use super::differences::{FIELD_EXPIRY, is_among};
-use super::generate::Step;
+use super::generate::{Step, is_resp3};
+use super::json;
 use super::reference::{BOTH, REDIS, Reference, VALKEY};
 
 type Matches = fn(&[Vec<u8>]) -> bool;
@@ -184,6 +185,72 @@ pub const AVOIDED: &[Avoided] = &[
         only: VALKEY,
         drops: Some(|words| has(words, "0x1")),
     },
+    Avoided {
+        commands: json::COMMANDS,
+        reason: "A command that fails changes nothing; RedisJSON keeps the changes that it has \
+                 made to earlier matches",
+        only: REDIS,
+        drops: Some(json::may_fail_halfway),
+    },
+    Avoided {
+        commands: json::COMMANDS,
+        reason: "Numbers in arrays behave like all others, and are read and printed exactly; \
+                 RedisJSON may round them to 16 or 32 bits, cannot clear or merge them, and can \
+                 misread the last of 17 digits",
+        only: REDIS,
+        drops: Some(json::needs_typed_arrays),
+    },
+    Avoided {
+        commands: json::COMMANDS,
+        reason: "Documents and paths have [limits](json.md#limits). In `=~`, classes such as `\\w` \
+                 and `(?i)` cover only ASCII, escapes work, and an invalid pattern is an error",
+        only: REDIS,
+        drops: None,
+    },
+    Avoided {
+        commands: "json.arrpop json.get",
+        reason: "FORMAT also works in RESP2, because only the client's node knows its protocol",
+        only: REDIS,
+        drops: None,
+    },
+    Avoided {
+        commands: "json.arrpop",
+        reason: "An index that is not an integer is an error; RedisJSON pops the last element",
+        only: REDIS,
+        drops: Some(|words| {
+            let has_format = words.len() > 3 && starts_with(&words[2], "FORMAT");
+            let index =
+                words.get(if has_format { 5 } else { 3 }).map(|it| String::from_utf8_lossy(it));
+            index.is_some_and(|text| !text.parse().is_ok_and(|it: i64| it.to_string() == text))
+        }),
+    },
+    Avoided {
+        commands: "json.clear",
+        reason: "Skips a match inside a value that it has cleared; RedisJSON fails",
+        only: REDIS,
+        drops: None,
+    },
+    Avoided {
+        commands: "json.merge json.mset json.set",
+        reason: "Nesting that would become too deep is an error; RedisJSON skips the change. There \
+                 is no FORMAT BSON",
+        only: REDIS,
+        drops: None,
+    },
+    Avoided {
+        commands: "json.numpowby",
+        reason: "A float result can differ in its last digit, because it must not depend on the C \
+                 library",
+        only: REDIS,
+        drops: Some(json::has_rare_exponent),
+    },
+    Avoided {
+        commands: "json.set",
+        reason: "A number that FPHA has rounded is printed with all digits of its stored value; \
+                 RedisJSON prints fewer for a whole array",
+        only: REDIS,
+        drops: None,
+    },
 ];
 
 const LEAST: &str = "-9223372036854775808";
@@ -202,10 +269,13 @@ pub fn logs_as_it_loads(library: &[u8]) -> bool {
 }
 
 pub fn is_avoided(reference: Reference, step: &Step) -> bool {
-    AVOIDED.iter().any(|row| {
-        row.only.contains(&reference)
-            && row
-                .drops
-                .is_some_and(|drops| is_among(row.commands, &step.words) && drops(&step.words))
-    })
+    let has_json_format =
+        is_among("json.arrpop json.get", &step.words) && has(&step.words, "FORMAT");
+    has_json_format && !is_resp3(step.connection)
+        || AVOIDED.iter().any(|row| {
+            row.only.contains(&reference)
+                && row
+                    .drops
+                    .is_some_and(|drops| is_among(row.commands, &step.words) && drops(&step.words))
+        })
 }

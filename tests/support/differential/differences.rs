@@ -6,9 +6,9 @@
 //! Each row is as narrow as possible: it names the servers and the commands, and examines both
 //! replies.
 
-use super::compare;
 use super::reference::{BOTH, REDIS, Reference, VALKEY};
 use super::wire::Value;
+use super::{compare, json};
 
 pub struct Difference {
     /// Lower-case names, separated by spaces. A subcommand follows its container, as in
@@ -389,6 +389,49 @@ pub const DIFFERENCES: &[Difference] = &[
         applies: |_, valkey, mayfly| {
             same_without(&[&STREAM_FIELDS[..], &["entries-read", "lag"]].concat(), valkey, mayfly)
         },
+    },
+    Difference {
+        commands: json::COMMANDS,
+        reason: "Every error starts with a code, such as `ERR` or `WRONGTYPE`",
+        only: REDIS,
+        applies: |_, redis, mayfly| json::is_same_error(redis, mayfly),
+    },
+    Difference {
+        commands: json::COMMANDS,
+        reason: "An invalid path or text that is not UTF-8 is always an error, with Mayfly's own \
+                 wording; RedisJSON ignores them in places, or reports another error first",
+        only: REDIS,
+        applies: |words, redis, mayfly| {
+            let is_binary = words.iter().skip(2).any(|word| str::from_utf8(word).is_err());
+            let is_write = redis.is("OK");
+            !is_write
+                && (mayfly.is_error_of("ERR invalid JSON path") || is_binary && mayfly.is_error())
+        },
+    },
+    Difference {
+        commands: "json.debug",
+        reason: "MEMORY reports Mayfly's own sizes. Errors are those of other commands with \
+                 subcommands, and there is no DEFRAG_INFO",
+        only: REDIS,
+        applies: |_, redis, mayfly| {
+            compare::same_kind(redis, mayfly) && redis.elements().len() == mayfly.elements().len()
+        },
+    },
+    Difference {
+        commands: "json.arrpop json.get",
+        reason: "Members keep their order with FORMAT EXPAND, and several paths that of the \
+                 arguments; in RedisJSON both are random",
+        only: REDIS,
+        applies: |words, redis, mayfly| {
+            json::is_same_but_for_maps(redis, mayfly)
+                || words.len() > 3 && json::is_permutation(redis, mayfly)
+        },
+    },
+    Difference {
+        commands: "json.mset",
+        reason: "The number of arguments is checked first",
+        only: REDIS,
+        applies: |words, redis, mayfly| words.len() % 3 != 1 && both_fail(words, redis, mayfly),
     },
 ];
 

@@ -7,6 +7,8 @@ use crate::rng::Rng;
 /// The names of all pools for the grammar.
 #[rustfmt::skip]
 pub const POOLS: &[&str] = &[
+    "json", "document", "element", "suffix", "path", "onepath", "position", "operand", "factor",
+    "exponent", "numbers", "numberarray", "blank",
     "digest", "log", "duration", "library", "libname", "function", "libraries", "events",
     "sometime", "queue", "zqueue", "user", "rule", "script", "roscript", "sha", "rosha",
     "restorems", "y", "s", "n", "b", "l", "h", "t", "z", "x", "p", "g", "k", "val", "int", "num",
@@ -267,7 +269,7 @@ impl Words<'_> {
                 0 => self.junk(false),
                 _ => self.numbered("e", 100_000),
             },
-            _ => panic!("the grammar names a pool '{pool}' that there is not"),
+            _ => super::json::word(self.rng, pool).into_bytes(),
         }
     }
 
