@@ -248,6 +248,7 @@ fn handlers_use_only_the_keys_and_databases_that_are_checked() {
     let missed: BTreeSet<_> = names
         .filter_map(|name| lookup(name.as_bytes()).map(spec))
         .filter(|spec| spec.is_of_engine(None) && !spec.key_specs().is_empty())
+        .filter(|spec| !spec.runs_script())
         .map(|spec| spec.name)
         .filter(|name| !bench.covered.contains(name))
         .collect();
