@@ -19,6 +19,7 @@ const OTHERS: &[Shape] = &[
     ("HSET k # _", "HDEL k #"),
     ("HSETEX k EX 1# FIELDS 1 # _", "HPERSIST k FIELDS 1 #"),
     ("SADD k #_", "SREM k #_"),
+    (r##"JSON.SET k $ {"a":{}} NX; JSON.SET k $.a.m# ["_"]"##, "JSON.DEL k $.a.m#"),
     ("SADD k #_", "SEXPIRE k 9 MEMBERS 1 #_"),
     ("XADD k #-1 f v; XGROUP CREATE k g 0; XREADGROUP GROUP g c STREAMS k >", "XACK k g #-1"),
     (
@@ -66,6 +67,15 @@ fn an_item_copies_only_a_few_chunks_of_a_bloom_filter() {
     let start = heap_bytes();
     apply(&mut engine, "BF.ADD k a", 0);
     assert!(heap_bytes().wrapping_sub(start) < engine.keyspace.memory() / 20);
+    assert_eq!(finish(&mut engine, writer, |_| {}), digest);
+}
+
+#[test]
+fn the_deepest_json_document_is_loaded_as_it_was() {
+    let mut engine = names::engine_of(Level::HIGHEST);
+    let (open, close) = (r#"{"n":1,"a":"#.repeat(126), r#","z":[]}"#.repeat(126));
+    apply(&mut engine, &format!(r#"JSON.SET k $ {open}["{}"]{close}"#, r"\u0001".repeat(3000)), 0);
+    let (digest, writer) = (engine.keyspace.digest(), begin(&mut engine, usize::MAX));
     assert_eq!(finish(&mut engine, writer, |_| {}), digest);
 }
 

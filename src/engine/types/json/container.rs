@@ -156,6 +156,13 @@ impl Container {
         self.kind == Kind::Object && self.len() > UNINDEXED_LEN_MAX
     }
 
+    /// The length of the other names that may be hashed when a member is added or removed.
+    pub fn rehashed_bytes(&self) -> usize {
+        let may_get_index = (UNINDEXED_LEN_MAX..=UNINDEXED_LEN_MAX + 1).contains(&self.len());
+        let first = if may_get_index { 0 } else { self.len().saturating_sub(1) };
+        self.items_from(first).map(|(name, _)| name.len()).sum()
+    }
+
     fn review_index(&mut self) {
         if !self.needs_index() {
             self.index = None;
@@ -308,7 +315,9 @@ impl Container {
     /// Spares the directory if the change stays within one run. Returns the items and that part.
     fn splice_in_run(&mut self, range: &Range<usize>, new: &Self) -> Option<(Self, usize)> {
         let part = self.part_of(range.start).min(self.parts.len().checked_sub(1)?);
-        let run = self.run(part).filter(|_| range.end <= self.parts[part].end)?;
+        // An item that is larger than a block is moved rather than copied.
+        let run = self.run(part).filter(|it| it.rest.len() <= BODY_BYTES_MAX);
+        let run = run.filter(|_| range.end <= self.parts[part].end)?;
         let added = match new.parts.len() {
             0 => &[],
             1 => new.run(0)?.rest,

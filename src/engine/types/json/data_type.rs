@@ -12,7 +12,7 @@ use super::build::Decoded;
 use super::node::{Node, NodeRef};
 use super::packed::View;
 use super::parse::{ParseError, parse};
-use super::pieces::pieces;
+use super::pieces::{pieces, text_bytes};
 use super::{DEPTH_MAX, DOCUMENT_BYTES_MAX, Form, Json, cbor};
 use crate::engine::base::defrag::Defrag;
 use crate::engine::base::rdb::{Input, RdbError, Writer};
@@ -47,7 +47,7 @@ impl DataType for Json {
     }
 
     fn rdb_bytes(json: &Self) -> usize {
-        pieces(json.root()).map(|piece| piece.text().len()).sum()
+        text_bytes(json.root())
     }
 
     fn digest(json: &Self, state: &mut impl Hasher) {

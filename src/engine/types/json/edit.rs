@@ -189,6 +189,16 @@ impl<'a> Editor<'a> {
     }
 
     fn apply(&mut self, place: Place, change: Change) -> Result<(), Limit> {
+        match (&change, self.at(&place)) {
+            // The old value, which may be a long string, is copied out of its block.
+            (Change::Replace(_), NodeRef::Packed(old)) if place.depth() > 0 => {
+                charge_copy(old.len(), self.meter)?;
+            }
+            (Change::InsertMember(..) | Change::RemoveMember(_), NodeRef::Container(object)) => {
+                self.meter.spend(object.rehashed_bytes() / COPIED_BYTES_PER_STEP)?;
+            }
+            _ => {}
+        }
         let levels = usize::from(!matches!(change, Change::Replace(_)));
         self.meter.spend(1 + place.steps + levels * 4 * LEVEL_STEPS)?;
         self.meter.allocate(INVERSE_BYTES + 8 * place.depth())?;

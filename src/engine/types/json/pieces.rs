@@ -58,6 +58,11 @@ pub(super) fn pieces(root: NodeRef<'_>) -> impl Iterator<Item = Piece<'_>> {
     })
 }
 
+/// The length of a value's text, which is never held in memory as a whole.
+pub(super) fn text_bytes(value: NodeRef<'_>) -> usize {
+    pieces(value).map(|piece| piece.text().len()).sum()
+}
+
 impl Piece<'_> {
     /// Its part of the document's text.
     pub fn text(self) -> Vec<u8> {

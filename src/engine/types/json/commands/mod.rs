@@ -7,13 +7,15 @@
 //! the change, and not the work.
 
 mod array;
+mod effects;
 mod read;
 mod scalar;
 mod set;
 mod table;
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 
+use self::effects::{Effect, may_be_typed};
 use super::Json;
 use super::build::Decoded;
 use super::edit::{Editor, Place};
@@ -107,26 +109,19 @@ impl<'c> Call<'c, '_> {
     fn edit<T>(
         &mut self,
         event: &'static str,
-        edit: impl FnOnce(&mut Editor<'_>) -> Result<T>,
+        edit: impl FnOnce(&mut Editor<'_>, &mut Effect) -> Result<T>,
     ) -> Result<T> {
         let (context, key) = (&mut *self.context, self.arguments[0]);
         let document = context.keyspace.change_quietly::<Json>(context.database, key)?;
-        let (result, has_changed) = Editor::run(document.ok_or(NO_KEY)?, self.meter, edit)?;
+        let mut effect = Effect::default();
+        let (result, has_changed) =
+            Editor::run(document.ok_or(NO_KEY)?, self.meter, |editor| edit(editor, &mut effect))?;
         if has_changed {
             context.keyspace.tell(context.database, key);
             context.notify(EventClasses::MODULE, event, key);
-            self.send(key, &self.arguments[1..]);
+            self.send(key, &self.arguments[1..], &effect);
         }
         Ok(result)
-    }
-
-    /// Sends the command to replicas, with these arguments after the key. One that has changed
-    /// nothing must not be sent, since it might fail with the protocol version used there.
-    fn send(&mut self, key: &[u8], arguments: &[&[u8]]) {
-        let name = spec(self.context.request.command).name;
-        self.context.keyspace.send_change(self.context.database, key, |writer, _| {
-            writer.write(&name.to_ascii_uppercase(), arguments);
-        });
     }
 
     /// Changes each wanted value that the path selects.
@@ -137,7 +132,7 @@ impl<'c> Call<'c, '_> {
         selection: Selection,
         mut edit: impl FnMut(&mut Editor<'_>, Place) -> Result<T>,
     ) -> Result<Results<T>> {
-        self.edit(event, |editor| {
+        self.edit(event, |editor, effect| {
             let addresses = path.locate(editor.root(), editor.meter, selection.is_wanted)?;
             editor.meter.allocate(addresses.len() * (size_of::<Option<T>>() + 32))?;
             let each = addresses.iter().map(|_| None).collect();
@@ -148,10 +143,17 @@ impl<'c> Call<'c, '_> {
             if selection.is_inner_first {
                 wanted.sort_by(|one, other| inner_first(one.1, other.1));
             }
+            let mut is_portable = true;
             for (at, address) in wanted {
-                if let Some((place, _)) = editor.find(address)? {
+                let found = editor.find(address)?;
+                // RedisJSON also fails at a value that an earlier change has removed.
+                is_portable &= found.as_ref().is_some_and(|it| !may_be_typed(address, it.1));
+                if let Some((place, _)) = found {
                     (results.each[at], results.last) = (Some(edit(editor, place)?), Some(at));
                 }
+            }
+            if !is_portable {
+                *effect = Effect::enclosing(addresses.iter().flatten());
             }
             Ok(results)
         })

@@ -1,7 +1,7 @@
 //! The commands that change numbers, booleans and strings.
 
 use super::read::write_number;
-use super::{Call, Result, Selection, wrong_type};
+use super::{Call, Result, Selection, text, wrong_type};
 use crate::engine::base::error::CommandError;
 use crate::engine::base::reply::{Protocol, Reply};
 use crate::engine::types::json::edit::charge_copy;
@@ -21,8 +21,9 @@ pub(super) fn calculate(
     operation: Operation,
 ) -> Result {
     let path = call.path(1)?;
+    let operand = text(call.arguments[2])?;
     let operand =
-        call.value(call.arguments[2], None).and_then(|it| match it.node.borrow().view() {
+        call.value(operand.as_bytes(), None).and_then(|it| match it.node.borrow().view() {
             View::Number(number) => Ok(number),
             _ => Err(CommandError::text("ERR bad input number")),
         });
@@ -69,7 +70,8 @@ pub(super) fn toggle(call: &mut Call<'_, '_>) -> Result {
 pub(super) fn append(call: &mut Call<'_, '_>) -> Result {
     let has_path = call.arguments.len() > 2;
     let path = call.path(if has_path { 1 } else { 2 })?;
-    let suffix = call.value(call.arguments[if has_path { 2 } else { 1 }], None);
+    let suffix = text(call.arguments[if has_path { 2 } else { 1 }])?;
+    let suffix = call.value(suffix.as_bytes(), None);
     let strings = selection(|it| matches!(it.view(), View::String(_)));
     let results = call.edit_each("json.strappend", &path, strings, |editor, place| {
         let suffix = suffix.as_ref().map_err(Clone::clone)?.node.borrow();
@@ -77,9 +79,9 @@ pub(super) fn append(call: &mut Call<'_, '_>) -> Result {
         else {
             return Err(wrong_type("string"));
         };
-        // The old string is copied out of its block, and the new one is copied twice.
+        // The new string is copied twice.
         let len = old.len() + suffix.len();
-        charge_copy(3 * len, editor.meter)?;
+        charge_copy(2 * len, editor.meter)?;
         let new = Node::scalar(View::String(&[old, suffix].concat()));
         editor.replace(place, new)?;
         Ok(len)

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::effects::{Effect, may_be_typed};
 use super::{Call, Result, Selection};
 use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
@@ -151,7 +152,7 @@ pub(super) fn set(call: &mut Call<'_, '_>) -> Result {
     let exists = call.exists(key)?;
     let value = call.value(call.arguments[2], precision)?;
     let is_stored = match exists {
-        true => call.edit("json.set", |editor| {
+        true => call.edit("json.set", |editor, _| {
             let target = Target::find(&path, editor.root(), condition, editor.meter)?;
             target.outermost().store(editor, &path, value)
         })?,
@@ -174,15 +175,21 @@ pub(super) fn merge(call: &mut Call<'_, '_>) -> Result {
         path.is_root().then(|| call.create("json.merge", key, patch)).ok_or(NEEDS_ROOT)?;
         return call.reply_stored(true);
     }
-    let is_stored = call.edit("json.merge", |editor| {
+    let is_stored = call.edit("json.merge", |editor, effect| {
         let addresses = match Target::find(&path, editor.root(), Condition::Always, editor.meter)? {
             Target::Existing(addresses) => addresses,
             target => return target.store(editor, &path, patch),
         };
+        let mut is_portable = true;
         for address in &addresses {
-            let Some((place, _)) = editor.find(address)? else { continue };
+            let found = editor.find(address)?;
+            is_portable &= found.as_ref().is_some_and(|it| !may_be_typed(address, it.1));
+            let Some((place, _)) = found else { continue };
             check_depth(place.depth(), patch.depth)?;
             editor.merge(&place, patch.node.borrow())?;
+        }
+        if !is_portable {
+            *effect = Effect::enclosing(&addresses);
         }
         editor.touch();
         Ok(true)
@@ -233,7 +240,7 @@ pub(super) fn set_many(call: &mut Call<'_, '_>) -> Result {
         let document = document.expect("invariant: found above");
         Editor::run(document, &Meter::unlimited(), |it| store_all(it, &mut triples, numbers))?;
         let arguments = numbers.iter().flat_map(|it| triples[*it].arguments).copied();
-        call.send(key, &arguments.skip(1).collect::<Vec<_>>());
+        call.send(key, &arguments.skip(1).collect::<Vec<_>>(), &Effect::Command);
     }
     for Triple { arguments, target, value, is_stored, .. } in triples {
         if target.is_none() {
@@ -267,7 +274,7 @@ pub(super) fn delete(call: &mut Call<'_, '_>) -> Result {
             call.context.notify(EventClasses::MODULE, "json.del", key);
             (1, true)
         }
-        true => call.edit("json.del", |editor| {
+        true => call.edit("json.del", |editor, _| {
             let mut count = 0;
             for address in outermost(locate_all(&path, editor.root(), editor.meter)?) {
                 let Some((place, _)) = editor.find(&address)? else { continue };
