@@ -19,6 +19,6 @@ macro_rules! pages {
 
 pages! {
     architecture backup bloom cache commands comparison concepts configuration contributing
-    guarantees install kubernetes memory monitoring operations recipes security sharding
+    guarantees install json kubernetes memory monitoring operations recipes security sharding
     troubleshooting tuning upgrade
 }

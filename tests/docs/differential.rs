@@ -75,7 +75,10 @@ fn every_difference_belongs_to_a_compared_command() {
     let rows = replies.chain(avoided::AVOIDED.iter().map(|it| (it.commands, it.reason)));
     for (commands, reason) in rows {
         for command in commands.split(' ') {
-            assert!(command == "*" || generated.contains(command), "'{command}' is never compared");
+            let has_prefix = |prefix| generated.iter().any(|name| name.starts_with(prefix));
+            let is_compared =
+                command.strip_suffix('*').map_or(generated.contains(command), has_prefix);
+            assert!(is_compared, "'{command}' is never compared");
         }
         assert!(reason.len() > 10, "'{commands}' differs without a reason");
     }

@@ -34,6 +34,11 @@ fn the_examples_for_a_local_cluster_can_be_typed() {
         assert_eq!(shells.run(0, bloom.command(&format!("redis-cli -p {port} BF."))), reply);
     }
 
+    let json = Page::read_blocks("src/manual/json.md");
+    for (port, reply) in [(5001, "OK"), (5002, "[3]"), (5003, r#"["tea"]"#)] {
+        assert_eq!(shells.run(0, json.command(&format!("redis-cli -p {port} JSON."))), reply);
+    }
+
     let install = Page::read_blocks("src/manual/install.md");
     assert_eq!(shells.run(0, install.command("redis-cli")), "PONG");
     assert!(shells.run(0, install.command("mayfly --version")).starts_with("mayfly 0."));

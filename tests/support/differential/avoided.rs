@@ -186,14 +186,14 @@ pub const AVOIDED: &[Avoided] = &[
         drops: Some(|words| has(words, "0x1")),
     },
     Avoided {
-        commands: json::COMMANDS,
+        commands: "json.*",
         reason: "A command that fails changes nothing; RedisJSON keeps the changes that it has \
                  made to earlier matches",
         only: REDIS,
         drops: Some(json::may_fail_halfway),
     },
     Avoided {
-        commands: json::COMMANDS,
+        commands: "json.*",
         reason: "Numbers in arrays behave like all others, and are read and printed exactly; \
                  RedisJSON may round them to 16 or 32 bits, cannot clear or merge them, and can \
                  misread the last of 17 digits",
@@ -201,8 +201,8 @@ pub const AVOIDED: &[Avoided] = &[
         drops: Some(json::needs_typed_arrays),
     },
     Avoided {
-        commands: json::COMMANDS,
-        reason: "Documents and paths have [limits](json.md#limits). In `=~`, classes such as `\\w` \
+        commands: "json.*",
+        reason: "Documents and paths have [limits][json#limits]. In `=~`, classes such as `\\w` \
                  and `(?i)` cover only ASCII, escapes work, and an invalid pattern is an error",
         only: REDIS,
         drops: None,
@@ -223,6 +223,19 @@ pub const AVOIDED: &[Avoided] = &[
                 words.get(if has_format { 5 } else { 3 }).map(|it| String::from_utf8_lossy(it));
             index.is_some_and(|text| !text.parse().is_ok_and(|it: i64| it.to_string() == text))
         }),
+    },
+    Avoided {
+        commands: "json.arrpop json.clear json.del json.forget",
+        reason: "A path that is not UTF-8 is an error; RedisJSON may use the root instead",
+        only: REDIS,
+        drops: Some(|words| words.iter().skip(2).any(|word| str::from_utf8(word).is_err())),
+    },
+    Avoided {
+        commands: "json.mset",
+        reason: "If an earlier triple has replaced an array with an object or vice versa, a later \
+                 one skips it; RedisJSON confuses indexes with member names",
+        only: REDIS,
+        drops: Some(json::may_confuse_indexes),
     },
     Avoided {
         commands: "json.clear",
@@ -247,7 +260,8 @@ pub const AVOIDED: &[Avoided] = &[
     Avoided {
         commands: "json.set",
         reason: "A number that FPHA has rounded is printed with all digits of its stored value; \
-                 RedisJSON prints fewer for a whole array",
+                 RedisJSON prints fewer for a whole array, and its errors may name another \
+                 column",
         only: REDIS,
         drops: None,
     },

@@ -12,7 +12,7 @@ use super::{compare, json};
 
 pub struct Difference {
     /// Lower-case names, separated by spaces. A subcommand follows its container, as in
-    /// `config|get`. `*` is any command.
+    /// `config|get`. `*` is any command, and `json.*` any with that prefix.
     pub commands: &'static str,
     pub reason: &'static str,
     /// The servers for which the row holds.
@@ -391,21 +391,20 @@ pub const DIFFERENCES: &[Difference] = &[
         },
     },
     Difference {
-        commands: json::COMMANDS,
+        commands: "json.*",
         reason: "Every error starts with a code, such as `ERR` or `WRONGTYPE`",
         only: REDIS,
         applies: |_, redis, mayfly| json::is_same_error(redis, mayfly),
     },
     Difference {
-        commands: json::COMMANDS,
+        commands: "json.*",
         reason: "An invalid path or text that is not UTF-8 is always an error, with Mayfly's own \
                  wording; RedisJSON ignores them in places, or reports another error first",
         only: REDIS,
         applies: |words, redis, mayfly| {
             let is_binary = words.iter().skip(2).any(|word| str::from_utf8(word).is_err());
-            let is_write = redis.is("OK");
-            !is_write
-                && (mayfly.is_error_of("ERR invalid JSON path") || is_binary && mayfly.is_error())
+            let is_invalid = is_binary || mayfly.text().starts_with("ERR invalid JSON path");
+            is_invalid && mayfly.is_error() && !redis.is("OK")
         },
     },
     Difference {
@@ -413,8 +412,9 @@ pub const DIFFERENCES: &[Difference] = &[
         reason: "MEMORY reports Mayfly's own sizes. Errors are those of other commands with \
                  subcommands, and there is no DEFRAG_INFO",
         only: REDIS,
-        applies: |_, redis, mayfly| {
-            compare::same_kind(redis, mayfly) && redis.elements().len() == mayfly.elements().len()
+        applies: |words, redis, mayfly| {
+            let is_alike = redis.elements().len() == mayfly.elements().len();
+            is_among("json.debug|help", words) || is_alike && compare::same_kind(redis, mayfly)
         },
     },
     Difference {
@@ -595,7 +595,11 @@ pub fn is_among(commands: &str, words: &[Vec<u8>]) -> bool {
         let is = |(at, part): (usize, &str)| {
             words.get(at).is_some_and(|word| word.eq_ignore_ascii_case(part.as_bytes()))
         };
-        name == "*" || name.split('|').enumerate().all(is)
+        let has_prefix = |prefix: &str| {
+            let start = words.first().map_or(Some(&[][..]), |word| word.get(..prefix.len()));
+            start.is_some_and(|start| start.eq_ignore_ascii_case(prefix.as_bytes()))
+        };
+        name.strip_suffix('*').map_or_else(|| name.split('|').enumerate().all(is), has_prefix)
     })
 }
 

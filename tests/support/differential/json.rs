@@ -7,11 +7,6 @@
 use super::wire::Value;
 use crate::rng::Rng;
 
-pub const COMMANDS: &str = "json.arrappend json.arrindex json.arrinsert json.arrlen json.arrpop \
-    json.arrtrim json.clear json.debug json.del json.forget json.get json.merge json.mget \
-    json.mset json.numincrby json.nummultby json.numpowby json.objkeys json.objlen json.resp \
-    json.set json.strappend json.strlen json.toggle json.type";
-
 const NAMES: [&str; 12] = ["a", "a", "a", "b", "b", "b", "c", "d", "1", "10", "e f", "é"];
 
 #[rustfmt::skip]
@@ -177,12 +172,19 @@ fn has_several_matches(path: &[u8]) -> bool {
     path.iter().any(|byte| b"*,:?".contains(byte)) || path.windows(2).any(|it| it == b"..")
 }
 
-/// Whether the command could make a typed array under another key, or round a number in one.
+/// Whether the command could make a typed array under another key, or misbehave in one.
 pub fn needs_typed_arrays(words: &[Vec<u8>]) -> bool {
     let number_at = |at: usize| words.get(at).and_then(|word| number(word));
     if words.get(1).is_some_and(|key| key.starts_with(b"numbers")) {
         let is_small = |it: f64| it.fract() == 0.0 && it.abs() <= 10.0;
-        return is(&words[0], "JSON.NUMINCRBY") && number_at(3).is_some_and(|it| !is_small(it));
+        return match &*words[0].to_ascii_uppercase() {
+            b"JSON.NUMINCRBY" => number_at(3).is_some_and(|it| !is_small(it)),
+            // RedisJSON crashes if the array is empty.
+            b"JSON.ARRAPPEND" | b"JSON.ARRINSERT" => {
+                (3..words.len()).any(|at| number_at(at).is_none())
+            }
+            _ => false,
+        };
     }
     let starts_with_number = |it: &[u8]| matches!(it, [b'[', b'-' | b'0'..=b'9']);
     let is_typed = |word: &Vec<u8>| word.windows(2).take(1).any(starts_with_number);
@@ -208,6 +210,16 @@ pub fn may_fail_halfway(words: &[Vec<u8>]) -> bool {
     }
 }
 
+/// Whether a JSON.MSET returns to a key with a path that may lead through the index or name 1.
+pub fn may_confuse_indexes(words: &[Vec<u8>]) -> bool {
+    let triples: Vec<_> = words[1..].chunks_exact(3).collect();
+    triples.iter().enumerate().any(|(at, triple)| {
+        let is_repeated = triples[..at].iter().any(|earlier| earlier[0] == triple[0]);
+        let path = &triple[1];
+        is_repeated && (has_several_matches(path) || path.iter().any(|it| b"1-".contains(it)))
+    })
+}
+
 pub fn has_rare_exponent(words: &[Vec<u8>]) -> bool {
     words
         .get(3)
@@ -218,8 +230,10 @@ pub fn has_rare_exponent(words: &[Vec<u8>]) -> bool {
 pub fn is_same_error(redis: &Value, mayfly: &Value) -> bool {
     let theirs = redis.text();
     let ours = match theirs.as_str() {
-        "Existing key has wrong Redis type" => "WRONGTYPE Operation against a key".to_owned(),
-        "Couldn't parse as integer" => "ERR value is not an integer".to_owned(),
+        "Existing key has wrong Redis type" => {
+            "WRONGTYPE Operation against a key holding the wrong kind of value".to_owned()
+        }
+        "Couldn't parse as integer" => "ERR value is not an integer or out of range".to_owned(),
         text => format!("ERR {}", text.trim_start_matches("Err ")),
     };
     redis.is_error() && mayfly.is_error_of(&ours)
