@@ -141,6 +141,16 @@ fn commands() {
 }
 
 #[test]
+fn json_path() {
+    smoke("json_path", 5_000);
+}
+
+#[test]
+fn json_value() {
+    smoke("json_value", 5_000);
+}
+
+#[test]
 fn config() {
     smoke("config", 15_000);
 }

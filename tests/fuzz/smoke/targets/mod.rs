@@ -12,6 +12,7 @@ mod config;
 mod consensus;
 mod frame;
 mod input;
+mod json;
 mod rdb;
 mod resp;
 mod restore;
@@ -27,7 +28,7 @@ pub struct Target {
     pub seeds: fn() -> Vec<Vec<u8>>,
 }
 
-pub const TARGETS: [Target; 11] = [
+pub const TARGETS: [Target; 13] = [
     Target { name: "peer_frame", run: frame::peer_frame, seeds: frame::peer_frame_seeds },
     Target { name: "handshake", run: frame::handshake, seeds: frame::handshake_seeds },
     Target { name: "tls", run: tls::run, seeds: tls::seeds },
@@ -37,6 +38,8 @@ pub const TARGETS: [Target; 11] = [
     Target { name: "restore", run: restore::run, seeds: restore::seeds },
     Target { name: "rdb", run: rdb::run, seeds: rdb::seeds },
     Target { name: "commands", run: commands::run, seeds: commands::seeds },
+    Target { name: "json_path", run: json::path, seeds: json::path_seeds },
+    Target { name: "json_value", run: json::value, seeds: json::value_seeds },
     Target { name: "config", run: config::run, seeds: config::seeds },
     Target { name: "shard", run: shard::run, seeds: shard::seeds },
 ];

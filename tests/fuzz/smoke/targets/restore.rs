@@ -22,7 +22,7 @@ fn checksum(bytes: &[u8]) -> u64 {
     })
 }
 
-fn new_engine() -> Engine {
+pub fn new_engine() -> Engine {
     let mut engine = Engine::new(7);
     engine.set_level(Level::HIGHEST);
     engine.begin_entry(1, 1_000);
@@ -38,7 +38,7 @@ pub fn call(engine: &mut Engine, words: &[&[u8]]) -> Vec<u8> {
 }
 
 /// The content of a bulk string reply.
-fn bulk(reply: &[u8]) -> &[u8] {
+pub fn bulk(reply: &[u8]) -> &[u8] {
     let start = reply.windows(2).position(|pair| pair == b"\r\n").expect("a bulk string") + 2;
     &reply[start..reply.len() - 2]
 }
@@ -70,6 +70,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     const LINES: &[&str] = &[
         "SET k value",
         "BF.INSERT k CAPACITY 1 ITEMS a b c",
+        r#"JSON.SET k $ {"a":[1,2.5,null],"b":"c"}"#,
         "SET k 12345",
         "SET k aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa",
         "RPUSH k a 1 -7000 bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb",

@@ -1,0 +1,6 @@
+//! `json_value` of the shared targets, for libFuzzer.
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|data: &[u8]| {
+    (mayfly_fuzz::find("json_value").expect("it is one of them").run)(data);
+});
