@@ -69,6 +69,16 @@ fn node_redis_uses_bloom_filters() {
 }
 
 #[test]
+fn redis_py_and_redis_om_use_json_documents() {
+    python("documents.py", Layout::Folded);
+}
+
+#[test]
+fn node_redis_uses_json_documents() {
+    node("documents.mjs", Layout::Folded);
+}
+
+#[test]
 fn ioredis_takes_its_tour() {
     node("ioredis.mjs", Layout::Split);
 }
