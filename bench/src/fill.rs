@@ -1,4 +1,4 @@
-//! Fills a server with the keys that redis-benchmark's `-r` uses.
+//! Generates keys and documents, and fills a server with the keys that redis-benchmark's `-r` uses.
 
 use mayfly::random::Random;
 
@@ -71,4 +71,28 @@ fn keys_and_values_have_their_sizes() {
     let values = [0, 1, u32::MAX].map(value_of_64_bytes);
     assert!(values.iter().all(|value| value.len() == 64));
     assert_ne!(values[0], values[1]);
+}
+
+/// A JSON object of 215 bytes with ten members.
+pub fn session(number: u32) -> String {
+    let (user, time) = (1_000_000 + number % 1_000_000, 1_800_000_000 + number);
+    let who = format!(r#""user_id":{user},"name":"User-{user}-xy","email":"u{user}@example.test""#);
+    let when = format!(r#""created":{time},"seen":{time},"ip":"192.0.2.117","lang":"en""#);
+    format!(r#"{{"id":"{number:024x}",{who},"roles":["user","editor"],{when},"mfa":true}}"#)
+}
+
+/// A JSON object with an array of objects: 1,326 bytes for 20 items, and 61 less for each fewer.
+pub fn cart(number: u32, items: u32) -> String {
+    let item = |at: u32| {
+        let (sku, cents) = ((number % 50_000 * 20 + at) % 1_000_000, 1 + at % 9);
+        format!(r#"{{"sku":"SKU-{sku:06}","name":"Thing-{at:02}","qty":2,"price":19.9{cents}}}"#)
+    };
+    let items = (0..items).map(item).collect::<Vec<_>>().join(",");
+    let head = r#""user_id":1048576,"currency":"EUR","updated":1798503600"#;
+    format!(r#"{{"id":"{number:031x}",{head},"items":[{items}]}}"#)
+}
+
+#[test]
+fn documents_have_the_sizes_that_they_describe() {
+    assert_eq!([session(7).len(), cart(7, 20).len(), cart(7, 15).len()], [215, 1326, 1021]);
 }

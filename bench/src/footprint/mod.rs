@@ -130,21 +130,27 @@ fn row(shape: &Shape, count: u32, empty: &Reading, full: &Reading) -> Vec<String
 /// Sends each server the commands for the numbers below `count`, and waits for all replies.
 fn load(servers: &[Subject], count: u32, commands_of: fn(u32) -> Vec<Vec<String>>) -> Result<()> {
     let mut clients = servers.iter().map(Subject::connect).collect::<Result<Vec<_>, _>>()?;
-    let (mut request, mut commands) = (Vec::new(), 0);
+    let (mut request, mut peer_request, mut commands) = (Vec::new(), Vec::new(), 0);
     for number in 0..count {
         for command in commands_of(number) {
             request.extend(encode(&command.iter().map(String::as_bytes).collect::<Vec<_>>()));
+            let for_peer = shapes::for_peer(&command).into_iter().map(str::as_bytes);
+            peer_request.extend(encode(&for_peer.collect::<Vec<_>>()));
             commands += 1;
         }
         if commands < COMMANDS_IN_FLIGHT && request.len() < BYTES_IN_FLIGHT && number + 1 < count {
             continue;
         }
         interrupt::check()?;
-        clients.iter_mut().try_for_each(|client| client.send_encoded(&request))?;
+        for (server, client) in servers.iter().zip(&mut clients) {
+            let is_peer = matches!(server, Subject::Peer(_));
+            client.send_encoded(if is_peer { &peer_request } else { &request })?;
+        }
         for client in &mut clients {
             (0..commands).try_for_each(|_| client.receive().map(drop))?;
         }
         request.clear();
+        peer_request.clear();
         commands = 0;
     }
     Ok(())

@@ -1,6 +1,6 @@
 //! The data sets of `bench memory`. Keys have 30 to 60 bytes unless the description says otherwise.
 
-use crate::fill::{key, long_key};
+use crate::fill::{cart, key, long_key, session};
 
 /// The size of a small collection.
 const ELEMENTS: u32 = 5;
@@ -205,6 +205,18 @@ pub const SHAPES: &[Shape] = &[
         count: 1_000_000,
         commands: |number| vec![xadd("stream", key(number))],
     },
+    Shape {
+        name: "json-session",
+        about: "16 B keys, objects of 215 B",
+        count: 250_000,
+        commands: |number| vec![words("JSON.SET", &key(number), ["$".into(), session(number)])],
+    },
+    Shape {
+        name: "json-cart",
+        about: "16 B keys, 20 objects in 1326 B",
+        count: 62_500,
+        commands: |number| vec![words("JSON.SET", &key(number), ["$".into(), cart(number, 20)])],
+    },
 ];
 
 impl Shape {
@@ -218,6 +230,14 @@ pub fn parse_filter(filter: &str) -> Result<String, String> {
         return Ok(filter.to_owned());
     }
     Err(format!("one of {}", SHAPES.iter().map(|shape| shape.name).collect::<Vec<_>>().join(", ")))
+}
+
+/// The peers have no modules, so they store a document as a string.
+pub fn for_peer(command: &[String]) -> Vec<&str> {
+    match command {
+        [name, key, _, text] if name == "JSON.SET" => vec!["SET", key, text],
+        _ => command.iter().map(String::as_str).collect(),
+    }
 }
 
 fn words(command: &str, key: &str, arguments: impl IntoIterator<Item = String>) -> Vec<String> {

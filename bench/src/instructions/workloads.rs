@@ -1,7 +1,9 @@
 //! The fixed requests of each workload.
 
+use crate::fill;
+
 /// In a request, `#` stands for a 12-digit number below `keyspace`, `%` for a score, `@` for the
-/// reply to `setup`, and `$` for a value of 1 KiB.
+/// reply to `setup`, `$` for a value of 1 KiB, and `{}` for a JSON document of that size.
 pub struct Workload {
     pub name: &'static str,
     /// Sent once, unless it is empty.
@@ -45,9 +47,10 @@ const LIBRARY: &str = "#!lua name=limits
 
 const SET: &str = "SET key:# xxx";
 const HSET: &str = "HSET myhash element:# xxx";
+const JSON_SET: &str = "JSON.SET key:# . {}";
 const ZADD: &str = "ZADD myzset % element:#";
 
-pub const ALL: [Workload; 19] = [
+pub const ALL: [Workload; 21] = [
     plain("set", SET),
     Workload { grows: true, ..plain("set-new", SET) },
     small("set-1k", "SET key:# $", 16),
@@ -63,6 +66,8 @@ pub const ALL: [Workload; 19] = [
     Workload { grows: true, ..plain("sadd-new", "SADD myset element:#") },
     plain("lpush", "LPUSH mylist xxx"),
     plain("xadd", "XADD mystream * myfield xxx"),
+    small("json-set", JSON_SET, 16),
+    Workload { fill: Some(JSON_SET), ..small("json-get", "JSON.GET key:#", 16) },
     Workload { setup: &["SCRIPT", "LOAD", LIMITER], ..small("script", "EVALSHA @ 1 key:# 60", 50) },
     Workload { setup: &["SCRIPT", "LOAD", JSON], ..small("cjson", JSON_REQUEST, 50) },
     Workload {
@@ -105,6 +110,7 @@ impl Workload {
             ("%", _) => (scattered % 1_000_003).to_string(),
             ("@", _) => setup_reply.to_owned(),
             ("$", _) => "x".repeat(1024),
+            ("{}", _) => fill::cart(position as u32, 15),
             (_, Some(prefix)) => format!("{prefix}{:012}", first + scattered % self.keyspace),
             _ => argument.to_owned(),
         };
