@@ -60,6 +60,10 @@ pub fn run(data: &[u8]) {
     }
     // An accepted value must round-trip through DUMP and RESTORE.
     let reported = call(&mut engine, &[b"DUMP", b"k"]);
+    // A hash whose fields have all expired is gone.
+    if reported == b"$-1\r\n" {
+        return;
+    }
     let mut second = new_engine();
     assert_eq!(call(&mut second, &[b"RESTORE", b"k", b"0", bulk(&reported)]), b"+OK\r\n");
     assert_eq!(reported, call(&mut second, &[b"DUMP", b"k"]));
