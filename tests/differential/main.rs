@@ -79,6 +79,9 @@ impl Sides {
     fn sequence(&self, generator: &Generator<'_>, seed: u64) -> Vec<Step> {
         let mut steps = generator.sequence(seed, SEQUENCE);
         steps.retain(|step| !avoided::is_avoided(self.ports.reference, step));
+        if steps.iter().any(|step| differences::is_among("hello reset", &step.words)) {
+            steps.retain(|step| !avoided::needs_resp3(step));
+        }
         steps
     }
 

@@ -48,6 +48,18 @@ fn text<'a>(values: impl IntoIterator<Item = &'a Value>) -> String {
     scalars.map(|bytes| format!("'{}' ", bytes.escape_ascii())).collect()
 }
 
+/// Rounds the floats, since RedisJSON can misread the last of 17 digits.
+fn document(text: &str) -> String {
+    let rounded = |piece: &str| {
+        let token = piece.trim_end_matches([',', ':', '[', ']', '}']);
+        match token.parse::<f64>() {
+            Ok(number) if token.contains('.') => format!("{number:.13e}{}", &piece[token.len()..]),
+            _ => piece.to_owned(),
+        }
+    };
+    text.split_inclusive([',', ':', '[', ']', '}']).map(rounded).collect()
+}
+
 fn fields(map: &Value, names: &[&str]) -> String {
     let is_named = |pair: &&[Value]| names.contains(&pair[0].text().as_str());
     text(pairs(map).into_iter().filter(is_named).flatten())
@@ -78,7 +90,7 @@ impl KeyReader<'_> {
             "zset" => self.sorted_set(),
             "stream" => self.stream(!with_field_deadlines),
             "MBbloom--" => self.filter(),
-            "ReJSON-RL" => text([&self.ask("JSON.GET")]),
+            "ReJSON-RL" => document(&self.ask("JSON.GET").text()),
             _ => String::new(),
         };
         format!("{kind} {value}")

@@ -231,9 +231,9 @@ pub const AVOIDED: &[Avoided] = &[
         drops: Some(|words| words.iter().skip(2).any(|word| str::from_utf8(word).is_err())),
     },
     Avoided {
-        commands: "json.mset",
-        reason: "If an earlier triple has replaced an array with an object or vice versa, a later \
-                 one skips it; RedisJSON confuses indexes with member names",
+        commands: "json.merge json.mset",
+        reason: "A match is skipped if the command has replaced the array around it with an \
+                 object, or vice versa; RedisJSON confuses indexes with member names",
         only: REDIS,
         drops: Some(json::may_confuse_indexes),
     },
@@ -282,14 +282,17 @@ pub fn logs_as_it_loads(library: &[u8]) -> bool {
     library.windows(10).any(|part| part == b"redis.log(")
 }
 
+/// Whether only RESP3 can be compared for this command.
+pub fn needs_resp3(step: &Step) -> bool {
+    is_among("json.arrpop json.get", &step.words) && has(&step.words, "FORMAT")
+}
+
 pub fn is_avoided(reference: Reference, step: &Step) -> bool {
-    let has_json_format =
-        is_among("json.arrpop json.get", &step.words) && has(&step.words, "FORMAT");
-    has_json_format && !is_resp3(step.connection)
-        || AVOIDED.iter().any(|row| {
-            row.only.contains(&reference)
-                && row
-                    .drops
-                    .is_some_and(|drops| is_among(row.commands, &step.words) && drops(&step.words))
-        })
+    let is_dropped = AVOIDED.iter().any(|row| {
+        row.only.contains(&reference)
+            && row
+                .drops
+                .is_some_and(|drops| is_among(row.commands, &step.words) && drops(&step.words))
+    });
+    is_dropped || needs_resp3(step) && !is_resp3(step.connection)
 }

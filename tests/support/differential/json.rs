@@ -210,8 +210,13 @@ pub fn may_fail_halfway(words: &[Vec<u8>]) -> bool {
     }
 }
 
-/// Whether a JSON.MSET returns to a key with a path that may lead through the index or name 1.
+/// Whether the command may return to a value that it has replaced, through the index or name 1.
 pub fn may_confuse_indexes(words: &[Vec<u8>]) -> bool {
+    let has = |word: &[u8], part: &[u8]| word.windows(2).any(|it| it == part);
+    if is(&words[0], "JSON.MERGE") {
+        return matches!(words, [_, _, path, patch, ..]
+            if has(path, b"..") && (patch.starts_with(b"[") || has(patch, b"\"1")));
+    }
     let triples: Vec<_> = words[1..].chunks_exact(3).collect();
     triples.iter().enumerate().any(|(at, triple)| {
         let is_repeated = triples[..at].iter().any(|earlier| earlier[0] == triple[0]);
