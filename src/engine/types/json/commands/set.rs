@@ -93,6 +93,14 @@ impl Target {
         }
     }
 
+    fn addresses(&self) -> &[Address] {
+        match self {
+            Self::Existing(all) => all,
+            Self::Parent(address) => std::slice::from_ref(address),
+            Self::Nowhere => &[],
+        }
+    }
+
     /// Drops the addresses whose values are replaced along with an outer one.
     fn outermost(self) -> Self {
         if let Self::Existing(all) = self { Self::Existing(outermost(all)) } else { self }
@@ -238,9 +246,10 @@ pub(super) fn set_many(call: &mut Call<'_, '_>) -> Result {
     for (key, numbers) in &by_key {
         let document = call.context.keyspace.change_quietly::<Json>(database, key)?;
         let document = document.expect("invariant: found above");
-        Editor::run(document, &Meter::unlimited(), |it| store_all(it, &mut triples, numbers))?;
+        let (effect, _) =
+            Editor::run(document, &Meter::unlimited(), |it| store_all(it, &mut triples, numbers))?;
         let arguments = numbers.iter().flat_map(|it| triples[*it].arguments).copied();
-        call.send(key, &arguments.skip(1).collect::<Vec<_>>(), &Effect::Command);
+        call.send(key, &arguments.skip(1).collect::<Vec<_>>(), &effect);
     }
     for Triple { arguments, target, value, is_stored, .. } in triples {
         if target.is_none() {
@@ -253,16 +262,28 @@ pub(super) fn set_many(call: &mut Call<'_, '_>) -> Result {
     call.reply_stored(true)
 }
 
-fn store_all(editor: &mut Editor<'_>, triples: &mut [Triple<'_>], numbers: &[usize]) -> Result {
+/// If an earlier triple has removed a match, a replica gets the result: RedisJSON might take an
+/// index for the name of a member, or the reverse.
+fn store_all(
+    editor: &mut Editor<'_>,
+    triples: &mut [Triple<'_>],
+    numbers: &[usize],
+) -> Result<Effect> {
+    let mut effect = Effect::Command;
     for number in numbers {
         let Triple { path, target: Some(target), value, is_stored, .. } = &mut triples[*number]
         else {
             continue;
         };
         let copy = Decoded { node: editor.copy(value.node.borrow())?, depth: value.depth };
+        for address in target.addresses() {
+            if editor.find(address)?.is_none() {
+                effect = Effect::enclosing([]);
+            }
+        }
         *is_stored = target.store(editor, path, copy)?;
     }
-    Ok(())
+    Ok(effect)
 }
 
 /// Also removes the key if the deletion leaves its root empty.

@@ -261,6 +261,8 @@ fn replicas_get_the_result_of_a_command_that_redis_would_get_wrong() {
         ("MERGE k $.o.v[*] 2", r#"SET k $["o"]["v"] [2,2]"#),
         (r#"CLEAR k $.p['"'][0]"#, r#"SET k $["p"] {"\"":[0]}"#),
         ("CLEAR k $.o..*", r#"SET k $["o"]["v"] []"#),
+        ("MSET k $.n 3 k $.a[0] 4", "MSET k $.n 3 k $.a[0] 4"),
+        (r#"MSET k $ {"a":{"0":1}} k $.a[0] 2"#, r#"SET k $ {"a":{"0":1}}"#),
     ];
     let mut engine = engine();
     engine.keyspace.record_effects(usize::MAX);
