@@ -26,6 +26,12 @@ pub const AVOIDED: &[Avoided] = &[
         drops: None,
     },
     Avoided {
+        commands: "bf.debug",
+        reason: "In a transaction, the number of arguments is checked when it is queued",
+        only: REDIS,
+        drops: Some(|words| words.len() != 2),
+    },
+    Avoided {
         commands: "bf.loadchunk restore",
         reason: "Refuse a Bloom filter that has the 32-bit hash of RedisBloom 1.0, or numbers that \
                  Redis never writes",

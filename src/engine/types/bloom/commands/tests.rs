@@ -311,7 +311,7 @@ fn a_replica_gets_a_new_filter_as_a_header_and_no_item_that_fails() {
 fn the_keyspace_knows_whether_it_has_a_filter() {
     let mut engine = engine();
     let stopped = |call| format!("EVAL \"redis.call({call}) while true do end\" 0");
-    text(&mut engine, "RAFT.SETTING SET script-max-instructions 10000");
+    check(&mut engine, "RAFT.SETTING SET script-max-instructions 1000000", OK);
     for (line, has_filter) in [
         ("BF.ADD a 1", true),
         ("RENAME a b", true),
