@@ -88,7 +88,9 @@ impl OwnedRing {
         if ring.handshakes.are_in_flight() {
             ring.poll_handshakes(&mut handle);
         }
-        ring.release_finished(&mut handle);
+        if !ring.finished.is_empty() {
+            ring.release_finished(&mut handle);
+        }
         passed.map(|()| delivered)
     }
 
