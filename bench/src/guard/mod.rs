@@ -173,6 +173,7 @@ impl Programs {
         let cluster = Cluster::local(server, 3, &[])?;
         let pids: Vec<u32> = cluster.endpoints().iter().map(|node| node.pid).collect();
         let port = cluster.roles()?.0.port;
+        work.prepare(port)?;
         work.fill(port)?;
         let warm_up = work.arguments(port, requests.div_ceil(WARM_UP_DIVISOR));
         redis_benchmark::run(&self.generator, &warm_up)?;
