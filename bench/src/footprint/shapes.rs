@@ -206,6 +206,12 @@ pub const SHAPES: &[Shape] = &[
         commands: |number| vec![xadd("stream", key(number))],
     },
     Shape {
+        name: "bloom",
+        about: "16 B keys, filters for 1000 items at 1 %",
+        count: 62_500,
+        commands: |number| vec![words("BF.RESERVE", &key(number), ["0.01".into(), "1000".into()])],
+    },
+    Shape {
         name: "json-session",
         about: "16 B keys, objects of 215 B",
         count: 250_000,
@@ -232,10 +238,11 @@ pub fn parse_filter(filter: &str) -> Result<String, String> {
     Err(format!("one of {}", SHAPES.iter().map(|shape| shape.name).collect::<Vec<_>>().join(", ")))
 }
 
-/// The peers have no modules, so they store a document as a string.
+/// The peers have no modules, so they store a document as a string, and a filter as a bitmap.
 pub fn for_peer(command: &[String]) -> Vec<&str> {
     match command {
         [name, key, _, text] if name == "JSON.SET" => vec!["SET", key, text],
+        [name, key, ..] if name == "BF.RESERVE" => vec!["SETBIT", key, "11071", "1"],
         _ => command.iter().map(String::as_str).collect(),
     }
 }
