@@ -34,6 +34,8 @@ pub(crate) struct Topology {
     pub groups: Vec<Group>,
     /// The slots that the node itself is migrating or importing, key by key.
     pub moving: SlotSet,
+    /// The addresses of all nodes, including failed primaries that have been replaced.
+    pub members: Vec<String>,
 }
 
 /// A primary and its replicas.
@@ -93,8 +95,9 @@ impl SourceNode {
         match self.text(&[b"CLUSTER", b"NODES"]) {
             Err(why) if why.contains("cluster support disabled") => {
                 let (slots, primary) = (SlotSet::all(), self.address.clone());
+                let members = vec![primary.clone()];
                 let group = Group { slots, primary, replicas: Vec::new(), is_own: true };
-                Ok(Topology { groups: vec![group], moving: SlotSet::default() })
+                Ok(Topology { groups: vec![group], moving: SlotSet::default(), members })
             }
             text => Topology::parse(&text?, &self.address, self.uses_tls)
                 .ok_or_else(|| format!("{}: unexpected reply to CLUSTER NODES", self.address)),
@@ -134,7 +137,8 @@ impl Topology {
             }
         }
         groups.sort_by_key(|it| it.slots.iter().next());
-        Some(Self { groups, moving: moving.join(",").parse().ok()? })
+        let members = rows.iter().filter_map(|it| address_of(it)).collect();
+        Some(Self { groups, moving: moving.join(",").parse().ok()?, members })
     }
 
     /// The slots that have no primary.
@@ -169,6 +173,7 @@ mod tests {
             Vec::from_iter(topology.groups.iter().map(describe)),
             [r#"0-5,7 ["asked:1", "10.0.0.3:7003"] true"#, r#"9-16383 ["[::1]:7002"] false"#]
         );
+        assert_eq!(topology.members, ["[::1]:7002", "10.0.0.3:7003", "10.0.0.5:7005", "asked:1"]);
         assert_eq!([topology.unserved(), topology.moving].map(|it| it.to_string()), ["6,8", "7,9"]);
         assert_eq!(Topology::parse(NODES, "", true).unwrap().groups[1].primary, "two.test:7002");
         for bad in ["a b c", "a h:1 master - 0 0 0 connected 5-x", "a h:1 master - 0 0 0 up [x]"] {

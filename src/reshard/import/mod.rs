@@ -87,7 +87,7 @@ fn shards_to_start(shards: &Shards, primaries: &[Primary], seed: &HostPort) -> R
         let port = shard.number("master_port").and_then(|it| it.try_into().ok()).unwrap_or(0);
         let followed = HostPort { host: shard.text("master_host").to_owned(), port };
         let is_followed = |primary: &Primary| {
-            primary.group.nodes().any(|it| *it == followed.to_string())
+            primary.members.contains(&followed.to_string())
                 || shard.numbered("import_primary").any(|it| part(it, "replid") == primary.replid)
         };
         match (shard.get("import_state"), keys_of(shard)) {
@@ -296,7 +296,7 @@ mod tests {
     fn primary(slots: &str, replid: &str, offset: u64) -> Primary {
         let (slots, primary) = (slots.parse().unwrap(), format!("{replid}:1"));
         let group = Group { slots, primary, replicas: Vec::new(), is_own: true };
-        Primary { group, replid: replid.to_owned(), offset, keys: 0, bytes: 0 }
+        Primary { group, members: Vec::new(), replid: replid.to_owned(), offset, keys: 0, bytes: 0 }
     }
 
     fn shard(fields: &str) -> Shards {

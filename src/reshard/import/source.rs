@@ -29,6 +29,8 @@ pub struct Source {
 /// A primary, by its own account.
 pub struct Primary {
     pub group: Group,
+    /// All nodes of the cluster.
+    pub members: Vec<String>,
     pub replid: String,
     pub offset: u64,
     pub keys: u64,
@@ -93,7 +95,7 @@ impl Source {
     fn primary(&mut self, Group { slots, primary: address, .. }: &Group) -> Result<Primary> {
         // In this order, the offset does not include a migration that the slots do not show.
         let read = |node: &mut SourceNode| Ok((node.text(&[b"INFO"])?, node.topology()?));
-        let (info, Topology { groups, moving }) = self.at(address, read)?;
+        let (info, Topology { groups, moving, members }) = self.at(address, read)?;
         let info = Info::parse(&info);
         if info.get("raft_state").is_some() {
             let advice = "use 'mayfly backup' and --load";
@@ -112,6 +114,7 @@ impl Source {
         };
         Ok(Primary {
             group,
+            members,
             replid: info.text("master_replid").to_owned(),
             offset: info.number("master_repl_offset").unwrap_or(0),
             keys: info.numbered("db").filter_map(|it| part(it, "keys").parse::<u64>().ok()).sum(),
