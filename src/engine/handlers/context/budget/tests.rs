@@ -276,7 +276,8 @@ fn random_commands(seed: u64, count: usize) -> Vec<Vec<Vec<u8>>> {
     let commands = steps.filter(|step| step.name() != "OBJECT").map(|step| step.words);
     let is_of_engine = |words: &Vec<Vec<u8>>| {
         let next = words.get(1).map(Vec::as_slice);
-        lookup(&words[0]).is_some_and(|id| spec(id).is_of_engine(next.as_ref()))
+        let spec = lookup(&words[0]).map(spec);
+        spec.is_some_and(|spec| spec.is_of_engine(next.as_ref()) && !spec.runs_script())
     };
     let script = words("EVAL \"return redis.pcall(unpack(ARGV))\" 0");
     let wrap = |(at, words)| if at % 3 == 0 { [script.clone(), words].concat() } else { words };
