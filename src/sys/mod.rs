@@ -5,6 +5,8 @@
 
 pub mod allocator;
 #[cfg(test)]
+pub(crate) mod alone;
+#[cfg(test)]
 pub(crate) mod counting;
 pub mod lua;
 pub(crate) mod page_limit;

@@ -1,6 +1,7 @@
 use std::collections::BTreeSet;
 
 use super::*;
+use crate::sys::alone::alone;
 
 /// The test binary's global allocator is the system's, so these tests have mimalloc to themselves.
 const ALLOCATOR: Allocator = Allocator { on_large: |_| {} };
@@ -33,9 +34,14 @@ impl Drop for Block {
     }
 }
 
-/// One test, because the counters of pages are shared by all threads.
+/// The counters of pages are shared, and any thread that calls mimalloc changes where pages go.
 #[test]
 fn blocks_fit_their_size_class_and_can_be_compacted() {
+    let path = concat!(module_path!(), "::blocks_fit_their_size_class_and_can_be_compacted");
+    alone(path, check_all_sizes);
+}
+
+fn check_all_sizes() {
     blocks_have_their_class_size_and_their_alignment();
     a_resized_block_keeps_its_content_and_changes_class();
     for (size, count, page_bits) in [

@@ -2,11 +2,11 @@
 
 use std::fs::File;
 use std::os::fd::{FromRawFd, OwnedFd, RawFd};
-use std::process::Command;
 
 use socket2::{Domain, Type};
 
 use super::*;
+use crate::sys::alone::alone;
 use crate::sys::{self, Limit, Resource};
 
 on_every_driver!(
@@ -269,20 +269,11 @@ fn duplicate(fd: RawFd) -> Option<OwnedFd> {
     (copy >= 0).then(|| unsafe { OwnedFd::from_raw_fd(copy) })
 }
 
-/// Set in a child process that runs just one test, because that test exhausts all file descriptors.
-const ALONE: &str = "MAYFLY_TEST_ALONE";
-
 fn listener_without_descriptors_backs_off_and_resumes(driver: Interface) {
-    if std::env::var_os(ALONE).is_some() {
-        return on_core(driver, run_out_of_descriptors).join().unwrap();
-    }
-    let module = module_path!().split_once("::").unwrap().1;
-    let driver = if driver == Interface::Uring { "uring" } else { "epoll" };
-    let name = format!("{module}::{driver}::listener_without_descriptors_backs_off_and_resumes");
-    let mut alone = Command::new(std::env::current_exe().unwrap());
-    let output = alone.args(["--exact", &name]).env(ALONE, "1").output().unwrap();
-    let text = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success() && text.contains("1 passed"), "{text}");
+    let name = if driver == Interface::Uring { "uring" } else { "epoll" };
+    let path =
+        format!("{}::{name}::listener_without_descriptors_backs_off_and_resumes", module_path!());
+    alone(&path, || on_core(driver, run_out_of_descriptors).join().unwrap());
 }
 
 fn run_out_of_descriptors(ring: &mut OwnedRing) {
