@@ -1,7 +1,7 @@
 //! JSON documents, as in the RedisJSON module.
 //!
-//! A value of up to 2 KiB is one block in the [`packed`] encoding. A larger array or object is a
-//! [`container`]: a directory of such blocks and of further containers. A change therefore rewrites
+//! A value of up to 2 KiB is one block in the `packed` encoding. A larger array or object is a
+//! `container`: a directory of such blocks and of further containers. A change therefore rewrites
 //! at most one block on each level, whatever the size of the document.
 
 mod build;
