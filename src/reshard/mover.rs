@@ -25,6 +25,9 @@ const BACKOFF_MAX: Duration = Duration::from_secs(8);
 /// Part of the reason of a failure that a retry will not fix.
 pub const LACKS_MEMORY: &str = "the target shard lacks the memory";
 
+/// Part of the refusal of a shard that is importing, which only the operator can end.
+const IS_IMPORTING: &str = "while this shard imports data";
+
 type States = BTreeMap<String, Shard>;
 
 struct Task {
@@ -208,6 +211,9 @@ impl Task {
             }
         };
         self.failures += 1;
+        if why.contains(IS_IMPORTING) {
+            return Err(Error::Failed(format!("cannot move slots {route}: {why}")));
+        }
         if why.contains(LACKS_MEMORY) {
             return Err(Error::Failed(format!(
                 "cannot move slots {route}: {why}. Give that shard more memory, or add another \
