@@ -296,7 +296,8 @@ mod tests {
     fn primary(slots: &str, replid: &str, offset: u64) -> Primary {
         let (slots, primary) = (slots.parse().unwrap(), format!("{replid}:1"));
         let group = Group { slots, primary, replicas: Vec::new(), is_own: true };
-        Primary { group, members: Vec::new(), replid: replid.to_owned(), offset, keys: 0, bytes: 0 }
+        let members = group.nodes().cloned().collect();
+        Primary { group, members, replid: replid.to_owned(), offset, keys: 0, bytes: 0 }
     }
 
     fn shard(fields: &str) -> Shards {
