@@ -70,7 +70,7 @@ fn divide(
     }
     let origin = |group: &Group| Origin {
         slots: group.slots.intersection(&own),
-        nodes: group.nodes().take(SHARD_NODES_MAX).cloned().collect(),
+        nodes: topology.nodes_to_ask(group),
     };
     let origins: Vec<_> =
         topology.groups.iter().map(origin).filter(|it| !it.slots.is_empty()).collect();
@@ -181,7 +181,7 @@ impl Follower {
                     if !moved.is_empty() {
                         return Err(SessionError::slots_moved(&format!("slots {moved}")));
                     }
-                    self.nodes = group.nodes().take(SHARD_NODES_MAX).cloned().collect();
+                    self.nodes = topology.nodes_to_ask(group);
                     return Ok(group.primary.clone());
                 }
                 Some(group) => queue.push(group.primary.clone()),

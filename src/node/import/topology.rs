@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::client::{Client, ClientError, Reply};
 use crate::config::HostPort;
+use crate::limits::SHARD_NODES_MAX;
 use crate::net::resolve::look_up;
 use crate::shard::SlotSet;
 use crate::tls::Dialler;
@@ -141,6 +142,13 @@ impl Topology {
         Some(Self { groups, moving: moving.join(",").parse().ok()?, members })
     }
 
+    /// The nodes that can name a group's primary after a failover. Its own come first. The others
+    /// also learn of a replica that was added later.
+    pub fn nodes_to_ask(&self, group: &Group) -> Vec<String> {
+        let others = self.members.iter().filter(|it| group.nodes().all(|own| own != *it));
+        group.nodes().chain(others).take(SHARD_NODES_MAX).cloned().collect()
+    }
+
     /// The slots that have no primary.
     pub fn unserved(&self) -> SlotSet {
         self.groups.iter().flat_map(|it| it.slots.ranges()).collect::<SlotSet>().complement()
@@ -173,7 +181,8 @@ mod tests {
             Vec::from_iter(topology.groups.iter().map(describe)),
             [r#"0-5,7 ["asked:1", "10.0.0.3:7003"] true"#, r#"9-16383 ["[::1]:7002"] false"#]
         );
-        assert_eq!(topology.members, ["[::1]:7002", "10.0.0.3:7003", "10.0.0.5:7005", "asked:1"]);
+        let nodes = ["asked:1", "10.0.0.3:7003", "[::1]:7002", "10.0.0.5:7005"];
+        assert_eq!(topology.nodes_to_ask(&topology.groups[0]), nodes);
         assert_eq!([topology.unserved(), topology.moving].map(|it| it.to_string()), ["6,8", "7,9"]);
         assert_eq!(Topology::parse(NODES, "", true).unwrap().groups[1].primary, "two.test:7002");
         for bad in ["a b c", "a h:1 master - 0 0 0 connected 5-x", "a h:1 master - 0 0 0 up [x]"] {
