@@ -11,44 +11,8 @@
 //! # Levels and versions
 //!
 //! Level N is version 0.N.x of the binary, the Helm chart and the Debian package. Levels 1 to 3
-//! predate this rule and were all released as 0.1.0.
-//!
-//! | level | version | links | cluster |
-//! |---|---|---|---|
-//! | 1 | 0.1.0 (31b838e) | everything not listed below | everything not listed below |
-//! | 2 | 0.1.0 (a35579b) | path probes, keepalives, relays | consistency checks, new commands |
-//! | | | check results, pre-replication | attachments, locks, returned elements, longer scripts |
-//! | 3 | 0.1.0 (f69f498) | | newer RDB payloads, `databases`, commands visible to scripts |
-//! | | | | script rollback and SCRIPT KILL, early log compaction |
-//! | 4 | 0.4.0 (5d02f99) | | followers apply after the leader, quarantined requests |
-//! | | | | metered work inside Lua, `next` without sorting, one NaN |
-//! | | | | memory budgets, the memory ceiling, the count of panics |
-//! | | | | the account of real memory, adaptive eviction policies |
-//! | | | | safe lock renewals, snapshots of linear size, bounded users |
-//! | | | | work limits for commands, transactions and scripts |
-//! | | | | HOTKEYS, DELMATCH, expiry of set members |
-//! | | | | caches evict instead of refusing writes, and spare locks |
-//! | | | usage reports | LRU/LFU data in snapshots |
-//! | | | learned addresses | |
-//! | | | compact frames | read leases, early commit at followers |
-//! | | | | the options and results of Redis 8.8 and Valkey 9.1 |
-//! | | | | cluster-wide subscriber counts and client commands |
-//! | | | | the ACL users of blocked clients |
-//! | | | | sharding |
-//! | 5 | 0.5.0 | | microseconds in TIME, short SCAN cursors, SORT of sets in scripts |
-//! | | | | fewer steps for `pairs`, `pcall` and other common Lua functions |
-//! | | | vitals in pings | a secret hash seed |
-//! | | | | members that were removed for their silence rejoin |
-//! | | | | RDB 15 payloads |
-//! | | | | lower charges for cjson, cmsgpack, struct and bit |
-//! | | | | the times of creation and backups, restored fencing tokens |
-//! | | | | caches evict for incoming slots, the sizes of slots |
-//! | | | | ACL rules for unsupported commands |
-//! | | | | a recovered shard asks its seeds, ids of sharded clusters, disputed slots |
-//! | | | | deletes, expiry, locks and late requests in moving slots |
-//! | | | | shards import from Redis Cluster |
-//! | | | | the account of chunked collections and of all other state, the memory backstop |
-//! | | | | JSON documents, Bloom filters, CL.THROTTLE, errors for missing types |
+//! predate this rule and were all released as 0.1.0. [`Feature::level`] and the manual's upgrade
+//! page list what each level adds.
 //!
 //! # What needs a level
 //!
@@ -68,8 +32,8 @@
 //!    the command is refused below it ([`Level::refuse`]).
 //! 2. Check [`Level::has`] wherever the feature matters, and keep the old behaviour for lower
 //!    levels. In the engine, use `Engine::level`.
-//! 3. Add a row to the table above, and a section for the level to `tests/upgrade/formats`. The
-//!    sections of earlier levels must not change.
+//! 3. Describe it on the upgrade page, and add a section for the level to `tests/upgrade/formats`.
+//!    The sections of earlier levels must not change.
 //!
 //! # Raising the cluster level
 //!
@@ -285,7 +249,7 @@ impl Level {
     pub const FOURTH_RELEASE: Self = Self(4);
 
     /// The highest level of this version.
-    pub const HIGHEST: Self = Self(5);
+    pub const HIGHEST: Self = Self(6);
 
     /// The first version with this level. Level N is version 0.N.0, except that levels 1 to 3 were
     /// all released as 0.1.0.
