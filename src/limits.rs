@@ -261,8 +261,8 @@ pub(crate) const IDLE_SLEEP_MS: u64 = 100;
 /// still served promptly.
 pub const TURNS_PER_PASS: usize = 8;
 
-/// If the apply role lags by more than this many committed entries, the raft role stops accepting
-/// proposals from this node's clients.
+/// If the apply role lags by more than this many committed entries, a leader stops appending
+/// batches.
 pub const APPLY_LAG_MAX: u64 = 4096;
 
 /// The most bytes of uncommitted entries that a read under a lease is checked against. With a

@@ -64,6 +64,8 @@ pub(crate) struct Progress {
     pub(crate) leaving: bool,
     /// The connection was lost, and the peer has not responded since.
     pub(crate) is_cut_off: bool,
+    /// The peer is as fast as the others, but has work to finish before it takes more entries.
+    pub(crate) is_busy: bool,
     /// The last index and the size of each unacknowledged AppendRequest.
     inflight: VecDeque<(Index, usize)>,
     inflight_bytes: usize,
@@ -91,6 +93,7 @@ impl Progress {
             catch_up: None,
             leaving: false,
             is_cut_off: false,
+            is_busy: false,
             inflight: VecDeque::new(),
             inflight_bytes: 0,
         }

@@ -1,9 +1,10 @@
-//! Request timeouts: every request from this node's clients is answered or aborted within a bounded
-//! time, whatever goes wrong.
+//! Request timeouts: every request from this node's clients that a fault holds up is aborted
+//! within a bounded time.
 //!
 //! Only time during which this member is running counts, because after a long pause it has yet to
 //! read the messages that arrived meanwhile. A batch's timeout starts when its predecessor commits,
 //! since a long queue that makes progress is not a failure. Larger batches get more time.
+//! The monitor of slow members stops the clock altogether while requests wait only because of load.
 
 use super::Raft;
 use crate::numbers::Millis;
@@ -18,17 +19,21 @@ pub(super) struct RequestClock {
     ticked_ms: Millis,
     /// The clock is stopped until this time.
     paused_until_ms: Millis,
+    /// Unlike a pause, this does not keep lost requests from being sent again.
+    pub(super) is_stopped: bool,
 }
 
 impl RequestClock {
     pub(super) fn new(now: Millis) -> Self {
-        Self { awake_ms: 0, ticked_ms: now, paused_until_ms: 0 }
+        Self { ticked_ms: now, ..Self::default() }
     }
 
     /// Advances the clock by the time since the last tick, capped at `longest_ms`.
     fn tick(&mut self, now: Millis, longest_ms: Millis) {
         let since_ms = self.ticked_ms.max(self.paused_until_ms);
-        self.awake_ms += now.saturating_sub(since_ms).min(longest_ms);
+        if !self.is_stopped {
+            self.awake_ms += now.saturating_sub(since_ms).min(longest_ms);
+        }
         self.ticked_ms = now;
     }
 }

@@ -274,10 +274,10 @@ impl Cluster {
     }
 }
 
-/// Repeats a command while its node refuses it for lagging, as after a slow command.
+/// Repeats a command while its node refuses it for lagging, or is still running a slow command.
 pub fn call_when_caught_up(client: &mut Client, command: &str) -> Value {
     wait::until("the node has caught up", LONG, || match client.call(command) {
-        Value::Error(text) if text.contains("too far behind") => None,
+        Value::Error(text) if text.contains("too far behind") || text.starts_with("BUSY ") => None,
         reply => Some(reply),
     })
 }

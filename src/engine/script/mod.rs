@@ -82,6 +82,7 @@ pub use crate::engine::state::scripts::library::{
 pub use crate::engine::state::scripts::shebang::{
     NAMES as FLAG_NAMES, ScriptFlags, says_it_only_reads,
 };
+pub(crate) use commands::NOT_BUSY;
 pub use function::{RestorePolicy, fcall, load_library, payload_of, restore};
 pub use host::{Look, Running};
 

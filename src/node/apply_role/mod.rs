@@ -5,8 +5,7 @@
 //! feeds it from the mailbox and dispatches to these components:
 //!
 //! - `responder` answers passes: the commands that a net role collected in one iteration of its
-//!   event loop. It owns `blocked_clients`, `push_messages` and the `inbox`, which has a
-//!   `pass_queue` per net role and times out passes while the engine is busy.
+//!   event loop. It owns `blocked_clients`, `push_messages` and a `pass_queue` per net role.
 //! - `leased_reads` decides which reads a read lease covers.
 //! - `background` runs the `snapshot_builder`, `digests`, a slot `migration`, Redis replicas and
 //!   the `periodic_snapshot` between entries.
@@ -28,7 +27,6 @@ mod dry_run;
 mod eviction;
 mod execution;
 mod hotkeys;
-mod inbox;
 mod leased_reads;
 mod memory_gate;
 mod migration;
@@ -46,16 +44,14 @@ mod state_machine;
 mod usage;
 
 use std::io::ErrorKind;
-use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::Ordering::{Relaxed, Release};
 use std::time::Instant;
 
 use self::background::Background;
 use self::defragmenter::Defragmenter;
 use self::eviction::Eviction;
 use self::hotkeys::Hotkeys;
-use self::inbox::Inbox;
 use self::leased_reads::LeaseCheck;
 use self::memory_gate::MemoryGate;
 use self::outbox::Outbox;
@@ -97,7 +93,22 @@ use crate::signals;
 const BECAME_REPLICA: &str =
     "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)";
 
+/// A turn takes no further message or entry after this long, so that status, accounting, background
+/// jobs and the core's other roles never wait for an empty mailbox.
+const TURN_NANOS: u64 = 2_000_000;
+
+/// The engine's hooks are plain functions, so they could reach the role's state only if it were
+/// shared through an `Rc`.
+const _: fn(&ApplyRole) -> &dyn Send = |role| role;
+
 pub struct ApplyRole {
+    inbox: flume::Receiver<ToApply>,
+    /// The run whose remaining entries are in `gate`. Later messages wait for it.
+    unfinished: Option<Box<Run>>,
+    /// The last turn has left messages or entries for the next.
+    has_backlog: bool,
+    turn_end_nanos: u64,
+    work_nanos: u64,
     machine: StateMachine,
     outbox: Outbox,
     responder: Responder,
@@ -140,9 +151,13 @@ impl ApplyRole {
         engine.subscribers.counts_cluster = settings.cluster_enabled() == Some(false);
         engine.runtime.show_scripts_to(long_script::look);
         engine.set_busy_hook(long_script::between_commands);
-        let inbox = Inbox::new(inbox, nets.clone(), Arc::clone(&shared));
         Self {
-            responder: Responder::new(inbox, shared.boot as u64, &shared.ledger),
+            inbox,
+            unfinished: None,
+            has_backlog: false,
+            turn_end_nanos: 0,
+            work_nanos: 0,
+            responder: Responder::new(nets.len(), shared.boot as u64, &shared.ledger),
             lease_check: LeaseCheck::default(),
             background: Background::new(Arc::clone(&settings), &shared.ledger),
             loader: SnapshotLoader::Idle,
@@ -172,8 +187,6 @@ impl ApplyRole {
     pub fn during_long_scripts(&self, pass: impl FnMut() + 'static) {
         let settings = Live::new(Arc::clone(&self.outbox.settings));
         long_script::oversee(Arc::clone(&self.shared), settings, pass);
-        let inbox = Rc::clone(&self.responder.inbox);
-        long_script::with_overseer(|it| it.on_busy = Box::new(move |live| inbox.on_busy(live)));
     }
 
     /// Sets the time. LRU and LFU record the log's clock, never this machine's: their clock cannot
@@ -183,6 +196,7 @@ impl ApplyRole {
         self.machine.engine.keyspace.move_usage_clock(log_ms);
         if std::mem::replace(&mut self.gate.now_ms, now.monotonic_ms) != now.monotonic_ms {
             self.charge_engine();
+            self.free_some();
             let interval = self.settings.snapshot_interval.filter(|_| self.responder.has_state);
             self.background.periodic.set_now(interval, &self.shared, now.monotonic_ms);
         }
@@ -206,32 +220,30 @@ impl ApplyRole {
     /// Whether it has, or waits for, work that no message announces.
     #[inline]
     pub(crate) fn is_polling(&self) -> bool {
-        self.background.has_work() || !self.background.replicas.is_empty() || self.gate.is_closed()
+        self.has_backlog
+            || self.background.has_work()
+            || !self.background.replicas.is_empty()
+            || self.gate.is_closed()
     }
 
-    /// Handles all queued messages. Returns whether there was any work.
+    #[inline]
+    pub(crate) fn has_backlog(&self) -> bool {
+        self.has_backlog
+    }
+
+    /// Handles queued messages for a limited time. Returns whether there was any work.
     pub fn turn(&mut self) -> bool {
         let _scope = panics::Scope::unwinding();
         self.settings.refresh();
         self.machine.engine.runtime.set_evaluator(self.settings.script_evaluator);
-        let mut worked = false;
         let start = self.background.has_work().then(Instant::now);
-        while let Some(message) = self.responder.inbox.next_message() {
-            worked = true;
-            self.on_message(message);
-            // A turn can be long, and the other roles must know what can be shed.
-            if self.shared.raft.is_short_of_memory.load(Relaxed) {
-                self.charge_engine();
-            }
-            self.send_usage();
-        }
-        worked |= self.send_usage();
-        worked |= self.gate.is_closed() && self.retry_waiting_entries();
+        let worked = self.handle_messages() | self.send_usage();
         let Self { machine, outbox, background, hotkeys, shared, .. } = self;
         hotkeys.turn(machine, outbox);
         shared.observed.sampling.offer_engine(&machine.engine, machine.applied_index());
         if worked {
             outbox.publish_status(machine);
+            shared.apply.work_nanos.store(self.work_nanos, Release);
             if machine.engine.panics.has_unlogged() {
                 machine.engine.panics.take_unlogged().iter().for_each(|it| log::error!("{it}"));
             }
@@ -249,16 +261,44 @@ impl ApplyRole {
         worked | background.work_if_due(machine, outbox)
     }
 
-    /// Returns whether any entry could be applied.
+    /// Returns whether it has handled a message or applied an entry.
+    #[inline]
+    fn handle_messages(&mut self) -> bool {
+        let (queued, before) = (self.inbox.len(), self.machine.applied_index());
+        if queued == 0 && !self.has_backlog && !self.gate.is_closed() {
+            return false;
+        }
+        self.turn_end_nanos = nanoseconds() + TURN_NANOS;
+        if let Some(run) = self.unfinished.take() {
+            self.continue_run(run);
+        } else if self.gate.is_closed() {
+            self.retry_waiting_entries();
+        }
+        let mut handled = 0;
+        while handled < queued
+            && self.unfinished.is_none()
+            && self.machine.engine.timed_nanos() < self.turn_end_nanos
+            && let Ok(message) = self.inbox.try_recv()
+        {
+            handled += 1;
+            self.on_message(message);
+            // The other roles must know at once what can be shed.
+            if self.shared.raft.is_short_of_memory.load(Relaxed) {
+                self.charge_engine();
+            }
+            self.send_usage();
+        }
+        self.has_backlog = handled < queued || self.unfinished.is_some();
+        handled > 0 || self.machine.applied_index() > before
+    }
+
     #[cold]
-    fn retry_waiting_entries(&mut self) -> bool {
-        let (before, settled) =
-            (self.machine.applied_index(), self.responder.blocked.settled_index);
-        self.on_run(Run { settled, ..Run::default() });
+    fn retry_waiting_entries(&mut self) {
+        let settled = self.responder.blocked.settled_index;
+        self.continue_run(Box::new(Run { settled, ..Run::default() }));
         if self.gate.has_timed_out(self.settings.no_leader_timeout.as_millis() as u64) {
             self.responder.abort_all(&mut self.machine, &mut self.outbox);
         }
-        self.machine.applied_index() > before
     }
 
     #[inline]
@@ -274,13 +314,18 @@ impl ApplyRole {
 
     /// Does one piece of background work on an idle core. Returns whether there was any.
     pub fn use_idle_time(&mut self) -> bool {
-        // Entries also free flushed data, but an idle cluster has none.
+        self.free_some() || self.background.work_while_idle(&mut self.machine, &self.outbox)
+    }
+
+    /// Frees a part of the flushed data, if there is any. Entries do that too, but a cluster that is
+    /// idle or only serves reads has none.
+    fn free_some(&mut self) -> bool {
         let keyspace = &mut self.machine.engine.keyspace;
-        if keyspace.free_some() {
+        let has_freed = keyspace.free_some();
+        if has_freed {
             self.shared.apply.is_freeing.store(keyspace.has_condemned(), Relaxed);
-            return true;
         }
-        self.background.work_while_idle(&mut self.machine, &self.outbox)
+        has_freed
     }
 
     #[inline]
@@ -289,18 +334,13 @@ impl ApplyRole {
         let engine = &mut machine.engine;
         match message {
             ToApply::Pending(pass) => responder.enqueue(machine, outbox, *pass),
-            ToApply::Run(run) => {
-                let start = self.shared.observed.sampling.begin(!run.committed.is_empty());
-                self.on_run(*run);
-                self.shared.observed.sampling.applies.end(start);
-            }
+            ToApply::Run(run) => self.on_run(run),
             ToApply::Report(request, raft) => self.report(request.client, raft),
             ToApply::Hotkeys(client, protocol, members) => {
                 self.hotkeys.request((client, protocol), members)
             }
             ToApply::Removed => responder.blocked.fail_all(outbox, REMOVED),
             ToApply::Silent(members) => self.on_silent(members),
-            ToApply::LeaderStalled { since_ms } => responder.inbox.on_leader_stalled(since_ms),
             ToApply::Usage(batch) => engine.keyspace.merge_usage(batch.content.reports()),
             ToApply::ResetStats => {
                 engine.reset_stats();
@@ -333,7 +373,7 @@ impl ApplyRole {
                 background.on_snapshot_order(machine, outbox, number, order);
             }
             ToApply::Migration(Order::Begin(it)) => background.migration.begin(engine, *it, outbox),
-            ToApply::Migration(Order::Wake) => {}
+            ToApply::Migration(Order::Wake) | ToApply::LeaderStalled { .. } => {}
             ToApply::BeginSnapshot { transfer } => loader.begin(transfer, &self.shared.ledger),
             ToApply::ReadSnapshot { transfer, payload } => self.read_snapshot(transfer, &payload),
             ToApply::InstallSnapshot { transfer, level } => self.install_snapshot(transfer, level),
@@ -345,7 +385,7 @@ impl ApplyRole {
             // Entries that the old cluster committed beyond this node's log will never arrive, so
             // reads that wait for them run once the new cluster has started.
             ToApply::Recovered { index } => {
-                responder.inbox.queues.iter().for_each(|queue| queue.cap_read_indexes(index));
+                responder.queues.iter_mut().for_each(|queue| queue.cap_read_indexes(index));
             }
             ToApply::DryRun(_) if self.gate.is_closed() => {
                 outbox.raft.send(ToRaft::DryRun(DryRun::Failed(ErrorKind::OutOfMemory.into())));
@@ -368,21 +408,54 @@ impl ApplyRole {
     }
 
     /// Carries out a run: everything that Raft decided in one iteration of its event loop.
-    fn on_run(&mut self, run: Run) {
+    fn on_run(&mut self, mut run: Box<Run>) {
         if !run.given_up.is_empty() {
-            self.responder.on_given_up(run.given_up);
+            self.responder.on_given_up(std::mem::take(&mut run.given_up));
         }
         self.machine.engine.inbox.member = MemberId(self.shared.raft.member.load(Relaxed));
-        self.gate.waiting.extend(run.committed);
-        while let Some(committed) = self.gate.pop(&self.shared) {
-            self.apply(committed);
+        self.gate.waiting.extend(std::mem::take(&mut run.committed));
+        self.continue_run(run);
+    }
+
+    fn continue_run(&mut self, run: Box<Run>) {
+        let start = self.shared.observed.sampling.begin(!self.gate.waiting.is_empty());
+        if self.apply_waiting() {
+            self.conclude(*run);
+        } else {
+            self.conclude(Run { settled: self.responder.blocked.settled_index, ..Run::default() });
+            self.unfinished = Some(run);
         }
+        self.shared.observed.sampling.applies.end(start);
+    }
+
+    /// Applies the entries that the memory gate lets through. Returns false if it leaves some for a
+    /// later turn.
+    fn apply_waiting(&mut self) -> bool {
+        let mut last_nanos = None;
+        loop {
+            let is_turn_over = last_nanos.is_some_and(|nanos| nanos >= self.turn_end_nanos);
+            if !self.gate.waiting.is_empty()
+                && (is_turn_over || self.responder.pushes.is_backed_up())
+            {
+                return false;
+            }
+            let Some(committed) = self.gate.pop(&self.shared) else { return true };
+            let counts = committed.ticket.is_none() || self.shared.raft.leads.load(Relaxed);
+            let began = last_nanos.unwrap_or_else(nanoseconds);
+            self.apply(committed);
+            let took = *last_nanos.insert(nanoseconds()) - began;
+            self.work_nanos += if counts { took } else { 0 };
+        }
+    }
+
+    /// Does what follows the entries of a run, or a part of them.
+    fn conclude(&mut self, run: Run) {
         let Self { machine, outbox, responder, lease_check, eviction, .. } = self;
         outbox.publish_survival(machine.applied_index());
         outbox.publish_users(&machine.engine);
         responder.blocked.report_members(&machine.engine, outbox);
         for ReadReady { stream, ticket, index, at_ms } in run.reads {
-            responder.inbox.queues[usize::from(stream)]
+            responder.queues[usize::from(stream)]
                 .decide(ticket, Verdict::Readable { index, at_ms });
         }
         responder.blocked.settled_index = run.settled;
@@ -407,9 +480,9 @@ impl ApplyRole {
         let Self { machine, outbox, responder, background, discarded, shared, .. } = self;
         assert_eq!(entry.index, machine.applied_index().next(), "entries are applied in log order");
         let own_pass = match (&entry.body, ticket) {
-            // The pass is gone if it has timed out.
+            // The pass is gone if it was aborted at the memory gate.
             (&EntryBody::Batch { stream, .. }, Some(ticket)) => {
-                responder.inbox.queues[usize::from(stream)].get(ticket).map(|_| (stream, ticket))
+                responder.queues[usize::from(stream)].get(ticket).map(|_| (stream, ticket))
             }
             _ => None,
         };
@@ -433,6 +506,7 @@ impl ApplyRole {
                 engine.end_timing();
             }
         });
+        shared.long_script.end_batch();
         self.after_entry(outcome);
         if self.machine.engine.sharding.has_news() {
             self.on_shard_news(entry.term);
@@ -513,7 +587,7 @@ impl ApplyRole {
         let Self { machine, outbox, responder, background, loader, shared, .. } = self;
         let snapshot = loader.take(transfer);
         responder.has_state = true;
-        responder.inbox.queues.iter().for_each(|queue| queue.abort_overtaken_reads(|_| true));
+        responder.queues.iter_mut().for_each(|queue| queue.abort_overtaken_reads(|_| true));
         let keyspace = &mut machine.engine.keyspace;
         background.replicas.end_all(keyspace, "this node has restored a snapshot");
         background.migration.fail(keyspace, "the source's leader has restored a snapshot");

@@ -4,16 +4,14 @@
 //! committed, its read index is applied, or it is aborted. Under a read lease, an independent pass
 //! need not wait for its turn.
 
-use std::cell::{Ref, RefCell};
 use std::collections::{HashSet, VecDeque};
 
 use crate::node::runtime::mailbox::{Pending, Source, Wants};
 use crate::numbers::{Index, Millis, Ticket};
 use crate::raft::GiveUpReason;
 
-/// It must not be borrowed while the engine runs, which may time out passes.
 #[derive(Default)]
-pub(super) struct PassQueue(RefCell<VecDeque<Queued>>);
+pub(super) struct PassQueue(VecDeque<Queued>);
 
 struct Queued {
     pass: Pending,
@@ -43,14 +41,14 @@ pub(super) enum Action {
 }
 
 impl PassQueue {
-    pub fn push(&self, pass: Pending) {
-        self.0.borrow_mut().push_back(Queued { pass, verdict: Verdict::Undecided });
+    pub fn push(&mut self, pass: Pending) {
+        self.0.push_back(Queued { pass, verdict: Verdict::Undecided });
     }
 
     /// Ignores an unknown ticket: reads that ran ahead of a later entry are already answered.
-    pub fn decide(&self, ticket: Ticket, verdict: Verdict) {
+    pub fn decide(&mut self, ticket: Ticket, verdict: Verdict) {
         if let Some(position) = self.position(ticket) {
-            self.0.borrow_mut()[position].verdict = verdict;
+            self.0[position].verdict = verdict;
         }
     }
 
@@ -58,9 +56,9 @@ impl PassQueue {
     /// without waiting for its turn: they could otherwise see it. `may_overtake` tells that from
     /// the write's verdict.
     #[cold]
-    pub fn abort_overtaken_reads(&self, may_overtake: impl Fn(Verdict) -> bool) {
+    pub fn abort_overtaken_reads(&mut self, may_overtake: impl Fn(Verdict) -> bool) {
         let mut writers = HashSet::new();
-        for Queued { pass, verdict } in self.0.borrow_mut().iter_mut().rev() {
+        for Queued { pass, verdict } in self.0.iter_mut().rev() {
             let clients = |source| {
                 pass.steps.iter().filter(move |it| it.source == source).map(|it| it.connection)
             };
@@ -76,34 +74,28 @@ impl PassQueue {
 
     /// Aborts the passes that wait for an entry or a read index.
     #[cold]
-    pub fn abort_all(&self) {
-        let mut queue = self.0.borrow_mut();
-        let waiting = queue.iter_mut().filter(|queued| queued.pass.wants != Wants::Turn);
+    pub fn abort_all(&mut self) {
+        let waiting = self.0.iter_mut().filter(|queued| queued.pass.wants != Wants::Turn);
         waiting.for_each(|queued| queued.verdict = Verdict::UNKNOWN);
     }
 
-    pub fn retain(&self, mut keep: impl FnMut(&mut Pending) -> bool) {
-        self.0.borrow_mut().retain_mut(|queued| keep(&mut queued.pass));
-    }
-
-    pub fn get(&self, ticket: Ticket) -> Option<Ref<'_, Pending>> {
-        self.position(ticket).map(|position| Ref::map(self.0.borrow(), |it| &it[position].pass))
+    pub fn get(&self, ticket: Ticket) -> Option<&Pending> {
+        self.position(ticket).map(|position| &self.0[position].pass)
     }
 
     /// Removes a pass wherever it is in the queue, if it [may overtake](Pending::is_independent).
-    pub fn remove_independent(&self, ticket: Ticket) -> Option<Pending> {
-        let position =
-            self.position(ticket).filter(|at| self.0.borrow()[*at].pass.is_independent)?;
-        self.0.borrow_mut().remove(position).map(|queued| queued.pass)
+    pub fn remove_independent(&mut self, ticket: Ticket) -> Option<Pending> {
+        let position = self.position(ticket).filter(|at| self.0[*at].pass.is_independent)?;
+        self.0.remove(position).map(|queued| queued.pass)
     }
 
     fn position(&self, ticket: Ticket) -> Option<usize> {
-        self.0.borrow().binary_search_by_key(&ticket, |queued| queued.pass.ticket).ok()
+        self.0.binary_search_by_key(&ticket, |queued| queued.pass.ticket).ok()
     }
 
     /// Lowers all read indexes to at most `limit`.
-    pub fn cap_read_indexes(&self, limit: Index) {
-        for queued in self.0.borrow_mut().iter_mut() {
+    pub fn cap_read_indexes(&mut self, limit: Index) {
+        for queued in &mut self.0 {
             if let Verdict::Readable { index, .. } = &mut queued.verdict {
                 *index = limit.min(*index);
             }
@@ -112,9 +104,8 @@ impl PassQueue {
 
     /// The first pass, if it can be answered without an entry.
     #[inline]
-    pub fn pop_ready(&self, applied_index: Index) -> Option<(Pending, Action)> {
-        let mut queue = self.0.borrow_mut();
-        let first = queue.front()?;
+    pub fn pop_ready(&mut self, applied_index: Index) -> Option<(Pending, Action)> {
+        let first = self.0.front()?;
         let action = match (first.verdict, first.pass.wants) {
             (Verdict::Aborted(reason), _) => Action::Abort(reason),
             (Verdict::Readable { index, at_ms }, _) if index <= applied_index => {
@@ -123,7 +114,7 @@ impl PassQueue {
             (_, Wants::Turn) => Action::Read { at_ms: 0 },
             _ => return None,
         };
-        Some((queue.pop_front()?.pass, action))
+        Some((self.0.pop_front()?.pass, action))
     }
 
     /// The first pass, if it precedes `committed`, whose entry is about to be applied.
@@ -131,9 +122,8 @@ impl PassQueue {
     /// Its reads need no read index: that entry was appended after they arrived, so the state just
     /// before it includes every write that was acknowledged before they started.
     #[inline]
-    pub fn pop_before(&self, committed: Ticket) -> Option<(Pending, Action)> {
-        let mut queue = self.0.borrow_mut();
-        let first = queue.front().filter(|first| first.pass.ticket < committed)?;
+    pub fn pop_before(&mut self, committed: Ticket) -> Option<(Pending, Action)> {
+        let first = self.0.front().filter(|first| first.pass.ticket < committed)?;
         let action = match first.verdict {
             Verdict::Aborted(reason) => Action::Abort(reason),
             Verdict::Readable { at_ms, .. } => Action::Read { at_ms },
@@ -142,13 +132,13 @@ impl PassQueue {
                 Action::Read { at_ms: 0 }
             }
         };
-        Some((queue.pop_front()?.pass, action))
+        Some((self.0.pop_front()?.pass, action))
     }
 
     /// The pass whose entry is being applied.
     #[inline]
-    pub fn pop_committed(&self, ticket: Ticket) -> Pending {
-        let first = self.0.borrow_mut().pop_front();
+    pub fn pop_committed(&mut self, ticket: Ticket) -> Pending {
+        let first = self.0.pop_front();
         let pass = first.expect("invariant: a pass arrives before its entry").pass;
         assert_eq!(pass.ticket, ticket, "all earlier passes are answered");
         pass

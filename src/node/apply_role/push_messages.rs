@@ -19,6 +19,8 @@ use crate::numbers::Stream;
 pub(super) struct PushMessages {
     /// Per net role: the bytes that were sent to it and that it has not processed yet.
     backlog: Vec<Arc<AtomicUsize>>,
+    /// A quarter of the limit, which leaves the rest to the messages of one entry.
+    backed_up_bytes: usize,
     pools: Pools,
     /// For the messages in flight and the tracked keys.
     charge: Charge,
@@ -27,7 +29,8 @@ pub(super) struct PushMessages {
 impl PushMessages {
     pub fn new(net_count: usize, ledger: &Arc<Ledger>) -> Self {
         let backlog = (0..net_count).map(|_| Arc::default()).collect();
-        Self { backlog, pools: ledger.pools(), charge: ledger.charge(Pool::Clients) }
+        let (pools, charge) = (ledger.pools(), ledger.charge(Pool::Clients));
+        Self { backlog, backed_up_bytes: pools.pushes() / 4, pools, charge }
     }
 
     /// Updates the charge. If memory is exhausted, this invalidates tracked keys.
@@ -65,8 +68,14 @@ impl PushMessages {
         }
     }
 
-    /// If the net role has fallen behind, the messages are dropped. It then disconnects its
-    /// subscribers, so that they notice the gap.
+    /// Whether the next entry must wait until a net role has caught up.
+    #[inline]
+    pub fn is_backed_up(&self) -> bool {
+        self.backlog.iter().any(|it| it.load(Ordering::Relaxed) > self.backed_up_bytes)
+    }
+
+    /// If one entry has published more than the queue holds, the messages are dropped. The net role
+    /// then disconnects its subscribers, so that they notice the gap.
     #[inline]
     pub fn take_published(
         &self,

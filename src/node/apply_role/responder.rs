@@ -1,12 +1,10 @@
 //! Answers this node's clients, and orders each reply with the messages that must precede it.
 
-use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::blocked_clients::LocalBlockedClients;
 use super::execution::Execution;
-use super::inbox::Inbox;
 use super::leased_reads::LeaseCheck;
 use super::outbox::Outbox;
 use super::pass_queue::{Action, PassQueue, Verdict};
@@ -27,7 +25,8 @@ use crate::raft::{GiveUpReason, GivenUp};
 use crate::random::Random;
 
 pub(super) struct Responder {
-    pub inbox: Rc<Inbox>,
+    /// One per net role.
+    pub queues: Vec<PassQueue>,
     pub blocked: LocalBlockedClients,
     pub pushes: PushMessages,
     /// False while the keys are discarded. Reads that do not wait for the snapshot then fail.
@@ -39,10 +38,9 @@ pub(super) struct Responder {
 }
 
 impl Responder {
-    pub fn new(inbox: Inbox, seed: u64, ledger: &Arc<Ledger>) -> Self {
-        let net_count = inbox.queues.len();
+    pub fn new(net_count: usize, seed: u64, ledger: &Arc<Ledger>) -> Self {
         Self {
-            inbox: Rc::new(inbox),
+            queues: (0..net_count).map(|_| PassQueue::default()).collect(),
             blocked: LocalBlockedClients::new(net_count),
             pushes: PushMessages::new(net_count, ledger),
             has_state: true,
@@ -53,7 +51,7 @@ impl Responder {
 
     pub fn enqueue(&mut self, machine: &mut StateMachine, outbox: &mut Outbox, pass: Pending) {
         let net = usize::from(pass.stream);
-        self.inbox.queues[net].push(pass);
+        self.queues[net].push(pass);
         self.answer_ready_of(machine, outbox, net);
         // A read that misses may publish a `keymiss` event.
         self.send_pushes(&mut machine.engine, outbox);
@@ -64,9 +62,9 @@ impl Responder {
     #[cold]
     pub fn on_given_up(&mut self, given_up: Vec<GivenUp>) {
         for GivenUp { stream, ticket, reason } in given_up {
-            self.inbox.queues[usize::from(stream)].decide(ticket, Verdict::Aborted(reason));
+            self.queues[usize::from(stream)].decide(ticket, Verdict::Aborted(reason));
         }
-        for queue in &self.inbox.queues {
+        for queue in &mut self.queues {
             queue.abort_overtaken_reads(|write| write == Verdict::UNKNOWN);
         }
     }
@@ -74,13 +72,13 @@ impl Responder {
     /// Answers all queued passes, with errors where they would have to wait.
     #[cold]
     pub fn abort_all(&mut self, machine: &mut StateMachine, outbox: &mut Outbox) {
-        self.inbox.queues.iter().for_each(PassQueue::abort_all);
+        self.queues.iter_mut().for_each(PassQueue::abort_all);
         self.answer_ready(machine, outbox);
     }
 
     /// Answers the passes of each net role, up to its first undecided one.
     pub fn answer_ready(&mut self, machine: &mut StateMachine, outbox: &mut Outbox) {
-        (0..self.inbox.queues.len()).for_each(|net| self.answer_ready_of(machine, outbox, net));
+        (0..self.queues.len()).for_each(|net| self.answer_ready_of(machine, outbox, net));
     }
 
     /// Decides the passes that arrived under a read lease, and answers the independent ones.
@@ -93,8 +91,8 @@ impl Responder {
     ) {
         let (index, at_ms) = (machine.applied_index(), leased.at_ms);
         for (stream, ticket) in leased.passes.iter().copied() {
-            let queue = &self.inbox.queues[usize::from(stream)];
-            let Some(is_allowed) = queue.get(ticket).map(|it| check.allows(machine, &it)) else {
+            let queue = &mut self.queues[usize::from(stream)];
+            let Some(is_allowed) = queue.get(ticket).map(|it| check.allows(machine, it)) else {
                 continue;
             };
             if !is_allowed {
@@ -118,7 +116,7 @@ impl Responder {
         outbox: &mut Outbox,
         (stream, ticket): (Stream, Ticket),
     ) {
-        while let Some((pass, action)) = self.inbox.queues[usize::from(stream)].pop_before(ticket) {
+        while let Some((pass, action)) = self.queues[usize::from(stream)].pop_before(ticket) {
             self.answer(engine, outbox, pass, action);
         }
     }
@@ -132,7 +130,7 @@ impl Responder {
         entry: &Entry,
         commands: Commands<'_>,
     ) {
-        let pass = self.inbox.queues[usize::from(stream)].pop_committed(ticket);
+        let pass = self.queues[usize::from(stream)].pop_committed(ticket);
         self.eviction_ended |= pass.evicts;
         engine.begin_own_batch();
         self.run_pass(engine, outbox, pass, Some(commands), (entry.seed, entry.at_ms));
@@ -186,7 +184,7 @@ impl Responder {
     }
 
     fn answer_ready_of(&mut self, machine: &mut StateMachine, outbox: &mut Outbox, net: usize) {
-        while let Some((pass, action)) = self.inbox.queues[net].pop_ready(machine.applied_index()) {
+        while let Some((pass, action)) = self.queues[net].pop_ready(machine.applied_index()) {
             self.answer(&mut machine.engine, outbox, pass, action);
         }
     }
@@ -227,9 +225,9 @@ impl Responder {
         engine.witness.begin(observed.monitoring.has_monitors());
         engine.begin_timing(true, observed.thresholds());
         let mut execution = Execution::new(engine, &mut pass, Random::new(seed), now_ms);
-        self.inbox.begin_pass(&pass);
         execution.run(&mut pass, writes, &mut self.read_random);
-        self.inbox.end_pass();
+        // Before the replies, or a client could be refused because of its own finished request.
+        outbox.shared.long_script.end_batch();
         let Execution { mut reply, segments, blocked, notable, denials, undone, .. } = execution;
         if !notable.is_empty() {
             send_notable(outbox, net, notable);

@@ -55,15 +55,10 @@ impl Core {
     /// event, a doorbell or the next tick. Parking in glommio instead would cost about a dozen
     /// system calls.
     pub fn run(self, mut apply: Option<ApplyRole>) {
-        let core = Rc::new(RefCell::new(self));
-        if let Some(apply) = &apply {
-            let core = Rc::clone(&core);
-            apply.during_long_scripts(move || _ = Self::pass(&core, None));
-        }
+        let core = self.share_with(apply.as_ref());
         let mut worked_at = None;
         loop {
-            let worked = Self::pass(&core, apply.as_mut());
-            if Self::work_in_background(&core, apply.as_mut(), !worked) || worked {
+            if Self::iterate(&core, apply.as_mut()) {
                 worked_at = core.borrow().looks_around.then(Instant::now);
             } else if worked_at.is_some_and(|at| at.elapsed().as_micros() < SPIN_MICROS.into()) {
                 // Another process may be pinned to the same CPU.
@@ -74,6 +69,23 @@ impl Core {
         }
     }
 
+    /// Lets the engine's hooks run passes of this core.
+    pub(super) fn share_with(self, apply: Option<&ApplyRole>) -> Rc<RefCell<Self>> {
+        let core = Rc::new(RefCell::new(self));
+        if let Some(apply) = apply {
+            let core = Rc::clone(&core);
+            apply.during_long_scripts(move || _ = Self::pass(&core, None));
+        }
+        core
+    }
+
+    /// Runs a pass and any background work that is due; returns whether there was any work.
+    #[inline]
+    pub(super) fn iterate(core: &RefCell<Self>, mut apply: Option<&mut ApplyRole>) -> bool {
+        let worked = Self::pass(core, apply.as_deref_mut());
+        Self::work_in_background(core, apply, !worked) || worked
+    }
+
     fn sleep(&mut self) -> std::io::Result<()> {
         if !self.schedule.try_sleep() {
             return Ok(());
@@ -81,7 +93,10 @@ impl Core {
         let longest_ms = self.raft.as_ref().map_or(TICK_MS, RaftRole::sleep_ms_max);
         if longest_ms < TICK_MS {
             self.ring.wake_within(Duration::from_millis(longest_ms))?;
-        } else if self.schedule.is_idle() && self.shared.state() == NodeState::Up {
+        } else if self.schedule.is_idle()
+            && self.shared.state() == NodeState::Up
+            && !self.net.as_ref().is_some_and(NetRole::awaits_engine)
+        {
             return self.sleep_while_idle();
         }
         self.ring.wait(Duration::from_millis(TICK_MS))
@@ -104,6 +119,11 @@ impl Core {
             {
                 apply.set_now(core.borrow().now);
                 has_progressed |= apply.turn();
+                if apply.has_backlog() {
+                    // The replies so far are sent before it continues.
+                    core.borrow_mut().schedule.note_activity();
+                    return core.borrow_mut().turns() || has_progressed || worked;
+                }
             }
             if !has_progressed {
                 break;

@@ -2,6 +2,8 @@
 
 pub mod event_loop;
 mod schedule;
+#[cfg(test)]
+mod tests;
 mod wiring;
 
 use std::sync::Arc;
@@ -109,19 +111,7 @@ impl Cores {
         let channels = Arc::new(Channels::new(Arc::clone(&self.layout), self.doorbells));
         let handshake_workers = HandshakeWorkers::start().map_err(NodeError::Thread)?;
         for (core, starting) in self.layout.cores.iter().zip(self.starting) {
-            let mut own = Listeners::default();
-            if core.roles.net == Some(0) {
-                own.clients = std::mem::take(&mut listeners.clients);
-                own.sentinels = std::mem::take(&mut listeners.sentinels);
-            }
-            if core.roles.raft {
-                own.peers = std::mem::take(&mut listeners.peers);
-            }
-            let wiring = Wiring {
-                channels: Arc::clone(&channels),
-                listeners: own,
-                handshake_workers: handshake_workers.clone(),
-            };
+            let wiring = Wiring::new(core.roles, &channels, &mut listeners, &handshake_workers);
             starting.wiring.send(wiring).map_err(|_| NodeError::CoreEnded)?;
         }
         Ok(channels)

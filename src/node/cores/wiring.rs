@@ -45,9 +45,29 @@ pub struct Channels {
 
 /// What a core receives once all cores are ready.
 pub(super) struct Wiring {
-    pub channels: Arc<Channels>,
-    pub listeners: Listeners,
-    pub handshake_workers: HandshakeWorkers,
+    channels: Arc<Channels>,
+    listeners: Listeners,
+    handshake_workers: HandshakeWorkers,
+}
+
+impl Wiring {
+    /// Takes the listeners of these roles from those of the node.
+    pub fn new(
+        roles: Roles,
+        channels: &Arc<Channels>,
+        all: &mut Listeners,
+        workers: &HandshakeWorkers,
+    ) -> Self {
+        let mut listeners = Listeners::default();
+        if roles.net == Some(0) {
+            listeners.clients = std::mem::take(&mut all.clients);
+            listeners.sentinels = std::mem::take(&mut all.sentinels);
+        }
+        if roles.raft {
+            listeners.peers = std::mem::take(&mut all.peers);
+        }
+        Self { channels: Arc::clone(channels), listeners, handshake_workers: workers.clone() }
+    }
 }
 
 impl Channels {
@@ -78,6 +98,11 @@ impl Channels {
         let cores = self.layout.cores.iter().zip(&self.doorbells);
         let reporting = cores.filter(|(core, _)| core.roles.raft || core.roles.apply);
         reporting.map(|(_, doorbell)| doorbell.clone()).collect()
+    }
+
+    #[cfg(test)]
+    pub(super) fn has_mail_for_apply(&self) -> bool {
+        !self.apply.receiver.is_empty()
     }
 
     fn schedule(&self, roles: Roles) -> Schedule {

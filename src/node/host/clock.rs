@@ -17,12 +17,20 @@ const AHEAD_MICROS_MAX: u64 = 10_000;
 /// Nanoseconds since an arbitrary moment of this process, to measure durations.
 pub fn nanoseconds() -> u64 {
     static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
+    #[cfg(test)]
+    if let Some(time) = super::virtual_time::step() {
+        return time.as_nanos() as u64;
+    }
     ORIGIN.elapsed().as_nanos() as u64
 }
 
 /// The clock for read leases. Unlike the monotonic clock, it keeps counting while the machine is
 /// suspended.
 pub fn lease_clock_ms() -> Millis {
+    #[cfg(test)]
+    if let Some(time) = super::virtual_time::now() {
+        return time.as_millis() as u64;
+    }
     sys::since_boot().as_millis() as u64
 }
 
@@ -65,6 +73,10 @@ impl Clock {
     }
 
     pub fn now(&self) -> Now {
+        #[cfg(test)]
+        if let Some(ms) = super::virtual_time::now().map(|it| it.as_millis() as u64) {
+            return Now { monotonic_ms: ms, unix_ms: (1 << 40) + ms };
+        }
         // A time before 1970 counts as 1970. The log clock never goes backwards anyway.
         let unix = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         Now {

@@ -11,3 +11,5 @@ pub(crate) mod stalls;
 pub mod system_check;
 pub mod tcp_table;
 pub mod topology;
+#[cfg(test)]
+pub(crate) mod virtual_time;

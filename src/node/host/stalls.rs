@@ -22,12 +22,17 @@ const USUAL_GAP_MS: Millis = 2 * TICK_MS;
 pub(crate) struct CoreLoads(Mutex<Vec<Load>>);
 
 impl CoreLoads {
-    /// The load of a starved core if there is one, or else of the busiest.
+    /// The load of a starved core if there is one, or else of the busiest. The cores share one CPU
+    /// quota, so a starved one reports the running time of them all.
     pub fn worst(&self) -> Load {
         let loads = self.lock();
         let rank = |it: &Load| (it.is_starved(), it.running_percent + it.stalled_percent);
-        let pause_ms = loads.iter().map(|it| it.pause_ms).max().unwrap_or(0);
-        Load { pause_ms, ..loads.iter().copied().max_by_key(rank).unwrap_or_default() }
+        let mut worst = loads.iter().copied().max_by_key(rank).unwrap_or_default();
+        worst.pause_ms = loads.iter().map(|it| it.pause_ms).max().unwrap_or(0);
+        if worst.is_starved() {
+            worst.running_percent = loads.iter().map(|it| it.running_percent).sum();
+        }
+        worst
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<Load>> {
@@ -57,7 +62,10 @@ impl StallMeter {
         let is_due = now_ms >= self.window.last.0 + TICK_MS;
         let Some(clock) = self.clock.filter(|_| is_due) else { return false };
         let stalled_ms = self.window.stalled_ms;
-        if let Some(load) = self.window.add(now_ms, clock.now()) {
+        let cpu = clock.now();
+        #[cfg(test)]
+        let cpu = super::virtual_time::cpu_time().unwrap_or(cpu);
+        if let Some(load) = self.window.add(now_ms, cpu) {
             loads.lock()[self.core] = load;
         }
         self.window.stalled_ms > stalled_ms
@@ -114,4 +122,13 @@ fn a_core_that_is_idle_or_busy_is_not_starved() {
     assert!(is_starved(100, 10) && is_starved(200, 0));
     let mut window = Window { excused_ms: WINDOW_MS, ..Window::default() };
     assert_eq!(window.add(WINDOW_MS, Duration::ZERO), Some(Load::default()), "it chose to sleep");
+}
+
+#[test]
+fn cores_that_share_a_fair_quota_are_not_starved() {
+    let is_starved = |running_percent| {
+        let core = Load { running_percent, stalled_percent: 50, ..Load::default() };
+        CoreLoads(Mutex::new(vec![core; 3])).worst().is_starved()
+    };
+    assert!(is_starved(4) && !is_starved(15));
 }

@@ -35,6 +35,10 @@ pub async fn is_ready(source: &Source, goal: Ready) -> Result<(), String> {
     if let Some(obstacle) = readiness::obstacle_of_node(goal, source.shared.state(), &raft) {
         return Err(obstacle);
     }
+    // Taking a busy node out of service would only add to the load of the others.
+    if goal == Ready::Serves && source.shared.raft.is_busy.load(Ordering::Relaxed) {
+        return Ok(());
+    }
     // Under load the apply role always lags a little, so wait only for the commit index as of the
     // request.
     while source.shared.apply.applied_index.load(Ordering::Acquire) < raft.committed().0 {

@@ -11,6 +11,7 @@ use crate::node::runtime::state::STALE;
 use crate::node::session::{Session, is_keyword};
 use crate::shard::{self, Request};
 
+use super::busy::is_kill;
 use super::env::Env;
 use super::users::Users;
 
@@ -87,7 +88,9 @@ fn refusal_for_memory(
 /// Whether the command cannot be answered from outdated local data.
 #[cold]
 fn needs_log(spec: &'static CommandSpec, argv: &[&[u8]], env: &Env) -> bool {
-    needs_cluster(spec, argv) && (env.settings.quorum_reads || spec.changes(argv))
+    needs_cluster(spec, argv)
+        && (env.settings.quorum_reads || spec.changes(argv))
+        && !is_kill(spec, argv)
 }
 
 /// The checks for commands that the first release does not have.

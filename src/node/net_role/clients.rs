@@ -126,6 +126,8 @@ pub(super) enum Hold {
     PreReplication,
     /// The next command is a write, and no leader takes proposals.
     NoLeader,
+    /// The next command needs the engine, which is running a slow batch.
+    SlowBatch,
     /// It has parsed a chunk of its backlog, and lets other clients run before the next.
     Yielded,
     /// Its last commands have overrun its time slice, so its pipeline pauses.

@@ -197,6 +197,7 @@ impl NetRole {
             env.shared.clients.connected.fetch_sub(1, Relaxed);
         }
         self.backpressured.retain(|other| *other != connection);
+        self.behind_slow_batch.retain(|other| *other != connection);
         self.throttle.remove(connection);
         self.sharding.remove(connection);
         self.outage.remove(connection);

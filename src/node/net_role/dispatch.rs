@@ -8,6 +8,7 @@ use crate::engine::base::error::CommandError;
 use crate::engine::command::{
     CommandId, CommandSpec, Handler, NodeCommand, SessionCommand, lookup, spec, stat_slot,
 };
+use crate::engine::script::NOT_BUSY;
 use crate::net::resp::{Limits, Parsed, parse};
 use crate::net::ring::Ring;
 use crate::node::commands;
@@ -18,8 +19,8 @@ use super::clients::{Client, Hold};
 use super::outage::Verdict;
 use super::pool::ADMITTED_BYTES_MIN;
 use super::{
-    NetRole, access, admission, attachments, pipeline, proposals, pubsub, redirects, sharding,
-    time_slice,
+    NetRole, access, admission, attachments, busy, pipeline, proposals, pubsub, redirects,
+    sharding, time_slice,
 };
 
 /// The outcome of [`NetRole::dispatch`].
@@ -41,7 +42,7 @@ impl NetRole {
             {
                 break;
             }
-            if self.pass.is_congested(&self.env) {
+            if self.is_backpressured() {
                 client.hold = Hold::ProposalBackpressure;
                 self.backpressured.push(client.connection);
                 break;
@@ -145,7 +146,9 @@ impl NetRole {
             return self.dispatch_unknown(ring, client, argv, bytes);
         };
         let spec = spec(id);
-        let may_wait = self.pause.is_active() | self.sharding.is_active();
+        let may_wait = self.pause.is_active()
+            | self.sharding.is_active()
+            | self.env.shared.long_script.is_slow();
         if may_wait && let Some(dispatched) = self.hold_or_redirect(ring, client, id, argv) {
             return dispatched;
         }
@@ -163,8 +166,10 @@ impl NetRole {
         {
             return dispatched;
         }
-        if spec.may_be_slow() && time_slice::try_hold(client, (id, spec), argv, &mut self.pass) {
-            return Dispatched::NotYet;
+        if spec.may_be_slow()
+            && let Some(dispatched) = self.hold_or_refuse_slow(ring, client, (id, spec), argv)
+        {
+            return dispatched;
         }
         let is_queued =
             client.session.transaction.is_some() && self.try_queue(ring, client, id, spec, argv);
@@ -205,8 +210,25 @@ impl NetRole {
         Dispatched::Done
     }
 
-    /// Holds the client if its command is paused or its slot is moving, and redirects it if the
-    /// node is about to stop. Returns `None` if the command proceeds.
+    /// Decides on a command that may be slow. Returns `None` if it proceeds.
+    #[inline(never)]
+    fn hold_or_refuse_slow(
+        &mut self,
+        ring: &mut Ring,
+        client: &mut Client,
+        (id, spec): (CommandId, &'static CommandSpec),
+        argv: &[&[u8]],
+    ) -> Option<Dispatched> {
+        // In a pass, a kill could end up waiting for the very script that it is meant for.
+        if busy::is_kill(spec, argv) && client.session.transaction.is_none() {
+            self.admit_or_refuse(ring, client, (id, spec), argv, Some(NOT_BUSY));
+            return Some(Dispatched::Done);
+        }
+        time_slice::try_hold(client, (id, spec), argv, &mut self.pass).then_some(Dispatched::NotYet)
+    }
+
+    /// Holds the client if its command is paused, its slot is moving or the engine is slow, and
+    /// redirects it if the node is about to stop. Returns `None` if the command proceeds.
     #[cold]
     fn hold_or_redirect(
         &mut self,
@@ -221,7 +243,8 @@ impl NetRole {
         }
         let is_held = !self.drain.is_stopping()
             && (self.pause.try_hold(client, spec(id), argv, &self.env)
-                || self.sharding.try_hold(client, (id, argv), &self.env));
+                || self.sharding.try_hold(client, (id, argv), &self.env)
+                || self.hold_for_engine(client, spec(id), argv));
         is_held.then_some(Dispatched::NotYet)
     }
 

@@ -37,10 +37,19 @@ impl NetRole {
         self.release(ring, connection, &Hold::PreReplication);
     }
 
+    /// Whether a client must wait before its next command is parsed. It queues behind those that
+    /// already wait, who would otherwise starve under a steady load. While the engine refuses
+    /// commands, nobody waits: one of them may be SCRIPT KILL.
+    #[inline]
+    pub(super) fn is_backpressured(&self) -> bool {
+        (self.pass.is_congested(&self.env) || !self.backpressured.is_empty())
+            && !self.env.shared.long_script.is_refusing()
+    }
+
     /// Resumes the clients under proposal backpressure, round-robin, until the limit is reached.
     pub(super) fn resume_backpressured(&mut self, ring: &mut Ring) {
         let mut queue = std::mem::take(&mut self.backpressured).into_iter();
-        while !self.pass.is_congested(&self.env)
+        while !self.is_backpressured()
             && let Some(connection) = queue.next()
         {
             self.release(ring, connection, &Hold::ProposalBackpressure);
@@ -75,6 +84,7 @@ impl NetRole {
             }
         }
         self.resume_paused(ring);
+        self.resume_after_slow_batch(ring);
         while let Some(connection) = self.sharding.next_overdue(&self.env) {
             self.release(ring, connection, &Hold::SlotMoving);
         }

@@ -22,8 +22,8 @@
 //! The role stops parsing a client while it waits for another role, while it has too many unread
 //! replies (output backpressure), while too many bytes are uncommitted (proposal backpressure), and
 //! while its next command must wait for eviction (`throttle`), for a slot to change owners
-//! (`sharding`) or for a leader (`outage`). The client is then *on hold*: its input goes to a
-//! `backlog`, and `read_ahead` decides when to stop reading from its socket.
+//! (`sharding`), for a slow batch (`busy`) or for a leader (`outage`). The client is then *on
+//! hold*: its input goes to a `backlog`, and `read_ahead` decides when to stop reading its socket.
 
 mod aborted;
 mod access;
@@ -32,6 +32,7 @@ mod attachments;
 mod backlog;
 mod blocked;
 mod buffers;
+mod busy;
 mod cleanup;
 mod clients;
 mod command_stats;
@@ -146,6 +147,7 @@ pub struct NetRole {
 
     /// Clients under proposal backpressure, in the order in which they will resume.
     backpressured: Vec<Connection>,
+    behind_slow_batch: Vec<Connection>,
     /// Clients that continue with their backlog in the next turn.
     yielded: Vec<Connection>,
     /// The net role that gets the next accepted connection.
@@ -190,6 +192,7 @@ impl NetRole {
             resender: Resender::default(),
             scratch: Scratch::default(),
             backpressured: Vec::new(),
+            behind_slow_batch: Vec::new(),
             yielded: Vec::new(),
             next_net: 0,
             env,
@@ -209,7 +212,9 @@ impl NetRole {
         self.cleanup.propose(&mut self.pass, &self.env);
         self.users.propose_seed(&mut self.pass, &self.env);
         let mut worked = self.pass.submit(&self.env);
-        while let Ok(message) = self.inbox.try_recv() {
+        // Later messages wait for the next turn, or a steady stream would keep the sockets waiting.
+        for _ in 0..self.inbox.len() {
+            let Ok(message) = self.inbox.try_recv() else { break };
             worked = true;
             self.on_message(ring, message);
             self.check_growth(ring);

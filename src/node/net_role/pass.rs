@@ -377,7 +377,6 @@ impl Pass {
     fn send(&mut self, mut pending: Pending, has_writes: bool, env: &Env) {
         let (stream, ticket) = (env.stream, pending.ticket);
         pending.stream = stream;
-        pending.created_ms = env.now.monotonic_ms;
         self.submitted_write_bytes += pending.write_bytes as u64;
         pending.reply_bytes_max = env.settings.client_output_buffer_limit.normal.hard as usize;
         pending.wants = if has_writes {

@@ -119,7 +119,7 @@ fn kind_of(id: CommandId, spec: &CommandSpec, argv: &[&[u8]]) -> Kinds {
 
 /// Counts a command that may be slow, or holds its client until the next round. Returns whether the
 /// client is held.
-#[inline(never)]
+#[inline]
 pub(super) fn try_hold(
     client: &mut Client,
     (id, spec): (CommandId, &'static CommandSpec),

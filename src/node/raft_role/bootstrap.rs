@@ -88,7 +88,7 @@ impl RaftRole {
         }
     }
 
-    fn carry_out(&mut self, decision: Decision) {
+    pub(in crate::node) fn carry_out(&mut self, decision: Decision) {
         // All nodes of a cluster have the same password, so this node's own is used.
         let credentials = || Credentials::of(&self.live);
         match decision {

@@ -1,16 +1,12 @@
 //! Notices that the leader is stuck in slow commands. Raft pauses request timeouts meanwhile, so a
-//! follower's clients would otherwise wait without any limit.
+//! follower refuses new commands, which would otherwise wait without any limit.
 
 use super::member::MemberState;
 use crate::node::runtime::admin::Answers;
 use crate::node::runtime::long_script::{Stall, stall_timeout};
-use crate::node::runtime::mailbox::{Mailbox, ToApply};
 use crate::node::runtime::settings::Live;
 use crate::node::runtime::shared::Shared;
 use crate::numbers::{Index, Millis};
-
-/// How often waiting requests are timed out during a stall.
-const REPORT_MS: Millis = 100;
 
 /// A stall survives this long without a keepalive from the leader, plus an election timeout.
 const SILENCE_MS: Millis = 1000;
@@ -20,7 +16,6 @@ pub(super) struct LeaderStall {
     /// The commit index at which this node is stuck, and since when.
     stuck: Option<(Index, Millis)>,
     heard_ms: Millis,
-    reported_ms: Millis,
 }
 
 impl LeaderStall {
@@ -28,28 +23,30 @@ impl LeaderStall {
         &mut self,
         member: &mut MemberState,
         (shared, settings): (&Shared, &Live),
-        (apply, answers): (&Mailbox<ToApply>, &Answers),
+        answers: &Answers,
         now_ms: Millis,
     ) {
         let commit_index = member.raft.commit_index();
         let silence_ms = SILENCE_MS + settings.election_timeout.as_millis() as Millis;
         self.stuck.take_if(|it| it.0 != commit_index || now_ms > self.heard_ms + silence_ms);
-        if member.busy_commit_index.take().is_some_and(|index| index > commit_index) {
+        // A slow read holds back no commit. It is over as soon as the leader responds.
+        let has_responded =
+            member.told_commit_index <= commit_index && !member.raft.awaits_leader();
+        if has_responded {
+            self.stuck = None;
+        }
+        if std::mem::take(&mut member.is_leader_busy) && !has_responded {
             self.heard_ms = now_ms;
             self.stuck.get_or_insert((commit_index, now_ms));
         }
-        let is_overdue = |since_ms: &Millis| {
-            stall_timeout(settings).is_some_and(|it| now_ms - since_ms >= it.as_millis() as Millis)
-        };
-        let since_ms = self.stuck.map(|it| it.1).filter(is_overdue);
-        shared.long_script.set_stall(Stall::Leader, since_ms.is_some());
-        if let Some(since_ms) = since_ms.filter(|_| now_ms >= self.reported_ms + REPORT_MS) {
-            self.reported_ms = now_ms;
-            apply.send(ToApply::LeaderStalled { since_ms });
-            // This makes the net roles look at the writes that they hold.
-            if member.raft.awaits_leader() {
-                answers.report_leaderless(Some(member.raft.request_clock_ms()));
-            }
+        let is_stalled =
+            (self.stuck.zip(stall_timeout(settings))).is_some_and(|((_, since_ms), timeout)| {
+                now_ms - since_ms >= timeout.as_millis() as Millis
+            });
+        shared.long_script.set_stall(Stall::Leader, is_stalled);
+        // This makes the net roles look at the writes that they hold.
+        if is_stalled && member.raft.awaits_leader() {
+            answers.report_leaderless(Some(member.raft.request_clock_ms()));
         }
     }
 }

@@ -14,6 +14,8 @@ pub(super) struct Timekeeper {
     machine: Machine,
     /// The current time of the log clock.
     log_ms: Millis,
+    /// The applied index when the last tick entry was appended.
+    ticked_after: Index,
     /// The deletion step that is in flight, and when it was appended.
     deletion: Option<(Index, Millis)>,
     next_deletion_ms: Millis,
@@ -24,6 +26,7 @@ impl Timekeeper {
         Self {
             machine: Machine::default(),
             log_ms: now.unix_ms,
+            ticked_after: Index::ZERO,
             deletion: None,
             next_deletion_ms: 0,
         }
@@ -71,14 +74,16 @@ impl Timekeeper {
     }
 
     /// On the leader, appends a tick entry if a deadline has passed and no entry has advanced the
-    /// log clock beyond it.
-    pub fn pass_deadlines(&self, member: &mut MemberState, apply: &ApplyStatus) {
+    /// log clock beyond it, or if keys expire faster than the entries remove them.
+    pub fn pass_deadlines(&mut self, member: &mut MemberState, apply: &ApplyStatus) {
         if apply.next_deadline_ms.load(Ordering::Acquire) <= self.log_ms
             && member.tick_asked_at_ms != self.log_ms
             && member.raft.is_leader()
-            && member.raft.commit_index().0 == apply.applied_index.load(Ordering::Acquire)
+            && let applied = Index(apply.applied_index.load(Ordering::Acquire))
+            && (member.raft.commit_index() == applied
+                || applied > self.ticked_after && apply.is_expiry_behind.load(Ordering::Relaxed))
         {
-            member.tick_asked_at_ms = self.log_ms;
+            (member.tick_asked_at_ms, self.ticked_after) = (self.log_ms, applied);
             member.raft.tick_entry();
         }
     }

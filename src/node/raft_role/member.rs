@@ -35,8 +35,8 @@ pub struct MemberState {
     pub told_commit_index: Index,
     pub(super) monitor: Monitor,
     pub(super) slow_receivers: SlowReceivers,
-    /// The commit index in a keepalive that the leader has sent since the last tick.
-    pub(super) busy_commit_index: Option<Index>,
+    /// The leader has sent a keepalive since the last tick.
+    pub(super) is_leader_busy: bool,
     compactor: Compactor,
 }
 
@@ -58,7 +58,7 @@ impl MemberState {
             told_commit_index: Index::ZERO,
             monitor: Monitor::default(),
             slow_receivers: SlowReceivers::default(),
-            busy_commit_index: None,
+            is_leader_busy: false,
             compactor: Compactor::new(),
         }
     }
@@ -73,9 +73,10 @@ impl MemberState {
             &message.body
         {
             self.told_commit_index = self.told_commit_index.max(*commit_index);
-            if matches!(message.body, Body::Busy { .. }) {
-                self.busy_commit_index = Some(*commit_index);
-            }
+        }
+        if let Body::Busy { leads, .. } = message.body {
+            self.is_leader_busy |= leads;
+            self.monitor.on_keepalive(message.from);
         }
         self.raft.step(message);
     }

@@ -111,8 +111,6 @@ pub struct RaftRole {
     /// The apply role has been told that this node was removed.
     is_removal_reported: bool,
     is_stopping: bool,
-    /// Messages wait in the inbox until the apply role has caught up.
-    is_inbox_paused: bool,
     /// This node restores a listed cluster, and serves no client while it is the only voter. If it
     /// crashed, the file would be loaded again and acknowledged writes would silently be lost.
     awaits_second_voter: bool,
@@ -172,7 +170,6 @@ impl RaftRole {
             settled: Index::ZERO,
             is_removal_reported: false,
             is_stopping: false,
-            is_inbox_paused: false,
             awaits_second_voter: false,
             bootstrap: Bootstrap::new(&shared),
             inbound_peers: InboundPeers::default(),
@@ -233,8 +230,7 @@ impl RaftRole {
     #[inline]
     pub(crate) fn is_polling(&self) -> bool {
         let Some(MemberState { raft, links, outgoing, .. }) = &self.member else { return true };
-        self.is_inbox_paused
-            || raft.has_output()
+        raft.has_output()
             || raft.awaits_applied()
             || raft.awaits_lease_clock()
             || links.has_work()
@@ -286,20 +282,14 @@ impl RaftRole {
         worked
     }
 
+    /// Messages that arrive meanwhile wait for the next turn, so that they cannot hold up the tick.
     fn drain_inbox(&mut self, ring: &mut Ring) -> bool {
-        let mut worked = false;
-        loop {
-            // A node that waits for memory refuses writes, and must still answer INFO.
-            self.is_inbox_paused =
-                self.apply_lags() && !self.shared.apply.waits_for_memory.load(Ordering::Relaxed);
-            if self.is_inbox_paused {
-                break;
-            }
+        let queued = self.inbox.len();
+        for _ in 0..queued {
             let Ok(message) = self.inbox.try_recv() else { break };
-            worked = true;
             self.on_message(ring, message);
         }
-        worked
+        queued > 0
     }
 
     /// Whether the apply role is so far behind that clients should wait.
@@ -440,6 +430,8 @@ impl RaftRole {
     fn tick(&mut self, ring: &mut Ring) {
         self.timekeeper.tick(&self.shared.raft, self.now);
         self.refresh_settings();
+        // A node that waits for memory refuses writes instead.
+        let lags = self.apply_lags() && !self.shared.apply.waits_for_memory.load(Ordering::Relaxed);
         let Some(member) = &mut self.member else { return };
         let (shared, settings, now_ms) = (&*self.shared, &self.settings, self.now.monotonic_ms);
         let (election_ms, heartbeat_ms) =
@@ -453,6 +445,7 @@ impl RaftRole {
         member.raft.tick();
         self.coalescer.tick(&member.raft, now_ms);
         self.slow_members.tick(ring, member, (shared, &self.live), now_ms);
+        member.raft.pause_appends(lags || member.monitor.is_resting());
         member.tick_slow_receivers(ring, now_ms);
         member.links.tick(ring, now_ms);
         member.tick_kept_snapshot(shared, self.live.snapshot_interval.is_some());
@@ -483,7 +476,7 @@ impl RaftRole {
         reporting::publish_other_members(raft, links, shared);
 
         member.abort_stalled_snapshots(ring, &self.apply, now_ms);
-        self.leader_stall.tick(member, (shared, &self.live), (&self.apply, &self.answers), now_ms);
+        self.leader_stall.tick(member, (shared, &self.live), &self.answers, now_ms);
         self.shard_watch.tick(member, &self.shared, &self.live);
         let is_held_back = self.awaits_second_voter || self.shard_watch.is_pending(shared);
         let may_serve = shared.state() == NodeState::Joining && !is_held_back;

@@ -3,7 +3,6 @@
 
 use std::sync::atomic::Ordering::SeqCst;
 
-use super::failover::hand_over;
 use crate::level::{Feature, LEVELS, Level};
 use crate::limits::BUSY_MS_MAX;
 use crate::net::peer::Links;
@@ -40,11 +39,11 @@ pub(super) struct ApplyWatch {
 
 impl ApplyWatch {
     /// While the leader's apply role is slow, tells the followers that the leader is busy, as the
-    /// keepalive thread does for a busy core. If the apply role hangs, transfers leadership.
+    /// keepalive thread does for a busy core.
     pub fn tick(
         &mut self,
         ring: &mut Ring,
-        raft: &mut Raft,
+        raft: &Raft,
         links: &mut Links,
         apply: &ApplyStatus,
         heartbeat_interval_ms: Millis,
@@ -59,9 +58,7 @@ impl ApplyWatch {
         let is_stuck = lags && survived_index == self.survived_index;
         let moved_ms = if is_stuck { self.moved_ms } else { now_ms };
         *self = Self { checked_ms: now_ms, commit_index, survived_index, moved_ms };
-        if now_ms - moved_ms > BUSY_MS_MAX {
-            hand_over(raft);
-        } else if lags {
+        if lags && now_ms - moved_ms <= BUSY_MS_MAX {
             for peer in raft.status().peers.iter().filter(|peer| peer.last_heard_ms.is_some()) {
                 let (from, to, term) = (raft.id(), peer.id, raft.term());
                 let body = Body::Busy { leads: true, commit_index };

@@ -1,7 +1,7 @@
 //! Connects the monitor of slow members ([`crate::raft::slow`]) to the links and the other roles.
 
 use std::path::Path;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::Ordering::{Acquire, Relaxed};
 
 use super::applied_index;
 use super::member::MemberState;
@@ -15,7 +15,7 @@ use crate::node::runtime::state::NodeState;
 use crate::numbers::{MemberId, Millis};
 use crate::raft::slow::{Handover, Load, Local, Reason, Slowness};
 
-/// How often the CPU quota is read while the leader is slow. It can change at run time.
+/// How often the CPU quota is read while a member is slow. It can change at run time.
 const QUOTA_INTERVAL_MS: Millis = 1000;
 
 #[derive(Default)]
@@ -39,12 +39,13 @@ impl SlowMembers {
         for it in links.take_vitals() {
             monitor.on_vitals(it.from, it.vitals, it.arrived_ms, it.received_bytes);
         }
-        let is_leader_slow = raft.leader_id().is_some_and(|id| raft.slowness(id) > Slowness::None);
-        if is_leader_slow && now_ms >= self.quota_due_ms {
+        let is_slow = |id: &MemberId| raft.slowness(*id) > Slowness::None;
+        if raft.configuration().voters.iter().any(is_slow) && now_ms >= self.quota_due_ms {
             self.quota_percent = cpu_quota_percent(Path::new("/")).unwrap_or(0);
             self.quota_due_ms = now_ms + QUOTA_INTERVAL_MS;
         }
         let is_up = shared.state() == NodeState::Up;
+        monitor.set_work_ms(shared.apply.work_nanos.load(Acquire) / 1_000_000);
         let local = Local {
             unit_ms: (settings.election_timeout.as_millis() as Millis).max(2 * PING_INTERVAL_MS),
             applied: applied_index(shared),
@@ -70,6 +71,7 @@ impl SlowMembers {
         }
         links.set_slow(|id| raft.slowness(id) >= Slowness::Unawaited);
         set_stale(shared, is_up && monitor.is_too_stale());
+        shared.raft.is_busy.store(monitor.is_busy(raft.id()), Relaxed);
         self.log_verdicts(member);
     }
 

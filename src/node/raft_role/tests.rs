@@ -36,3 +36,20 @@ fn a_stopping_node_ignores_its_removal() {
     role.on_configuration(Index(9), &Configuration::default());
     assert_eq!(role.shared.state(), NodeState::Stopping);
 }
+
+#[test]
+fn expired_keys_get_entries_of_their_own_while_the_apply_role_is_behind() {
+    let (mut role, mut ring) = (role(), Ring::new(8).unwrap());
+    (0..9).for_each(|_| role.member.as_mut().unwrap().raft.tick_entry());
+    role.turn(&mut ring, Now::default());
+    role.shared.apply.next_deadline_ms.store(0, Ordering::Relaxed);
+    let cases = [(1, false, 0), (2, true, 1), (2, true, 0), (3, true, 1), (4, false, 0)];
+    for (ms, (applied, is_expiry_behind, appended)) in (1..).zip(cases) {
+        role.shared.apply.applied_index.store(applied, Ordering::Relaxed);
+        role.shared.apply.is_expiry_behind.store(is_expiry_behind, Ordering::Relaxed);
+        let before = role.member.as_ref().unwrap().raft.commit_index();
+        role.turn(&mut ring, Now { monotonic_ms: ms, unix_ms: ms });
+        let after = role.member.as_ref().unwrap().raft.commit_index();
+        assert_eq!(after.0 - before.0, appended, "at {ms} ms");
+    }
+}

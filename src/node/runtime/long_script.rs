@@ -1,17 +1,17 @@
 //! Handles a script that runs longer than `busy-reply-threshold`: other clients get `BUSY`, and may
 //! kill the script if that cannot affect replicated state.
 //!
-//! Any other slow commands, here or on the leader, count as a *stall* once they have run for too
-//! long together. Clients get `BUSY` then too.
+//! Any other batch, here or on the leader, counts as a *stall* once it has run for too long. New
+//! commands get `BUSY` then too. Those that are already submitted wait for their real replies.
 //!
 //! Both occupy the apply role's thread, so the engine's hooks run passes of the other roles on that
-//! core.
+//! core. Apart from that, they only set the flags in [`LongScript`].
 
 use std::cell::RefCell;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU8;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::panics;
 use super::settings::Live;
@@ -19,15 +19,22 @@ use super::shared::Shared;
 use crate::engine::base::error::CommandError;
 use crate::engine::command::{CommandSpec, Flags};
 use crate::engine::script::Running;
+use crate::node::host::clock::nanoseconds;
 
 /// How long the script runs between two passes of the other roles.
 const BETWEEN_PASSES: Duration = Duration::from_millis(1);
+
+/// Once a batch has run for this long, new commands wait in their connections, where they can still
+/// be refused.
+const SLOW_AFTER: Duration = Duration::from_millis(100);
 
 const BUSY: u8 = 1;
 const OF_LIBRARY: u8 = 2;
 const MAY_WRITE: u8 = 4;
 const KILLED: u8 = 8;
-const STALLS: u8 = Stall::Local as u8 | Stall::Leader as u8;
+/// A hook has been called during the current batch.
+const TIMED: u8 = 64;
+const SLOW: u8 = 128;
 
 pub(crate) const STALLED: CommandError =
     CommandError::text("BUSY the cluster is running slow commands; try again later");
@@ -39,7 +46,7 @@ pub(crate) enum Stall {
     Leader = 32,
 }
 
-/// How long slow commands may hold up other clients' requests before those fail.
+/// How long slow commands may run before new commands are refused.
 pub(crate) fn stall_timeout(settings: &Live) -> Option<Duration> {
     let threshold = Duration::from_millis(settings.busy_reply_ms);
     (!threshold.is_zero()).then(|| threshold.max(settings.no_leader_timeout))
@@ -50,9 +57,22 @@ pub(crate) fn stall_timeout(settings: &Live) -> Option<Duration> {
 pub struct LongScript(AtomicU8);
 
 impl LongScript {
+    /// Whether new commands may be refused.
     #[inline]
     pub fn is_busy(&self) -> bool {
-        self.0.load(Relaxed) != 0
+        self.has(!(TIMED | SLOW))
+    }
+
+    /// Whether this node's engine takes no new commands.
+    #[inline]
+    pub(crate) fn is_refusing(&self) -> bool {
+        self.has(BUSY | Stall::Local as u8)
+    }
+
+    /// Whether new commands wait until the running batch ends or they are refused.
+    #[inline]
+    pub(crate) fn is_slow(&self) -> bool {
+        self.0.load(Relaxed) & (SLOW | BUSY | Stall::Local as u8) == SLOW
     }
 
     pub(crate) fn is_stalled(&self, stall: Stall) -> bool {
@@ -66,8 +86,13 @@ impl LongScript {
         }
     }
 
-    pub(crate) fn end_stalls(&self) {
-        self.clear(STALLS);
+    /// Called after each entry and each pass of reads. A stall of the leader ends too, since this
+    /// may be the entry that caused it. If not, the raft role's next tick sets it again.
+    #[inline]
+    pub(crate) fn end_batch(&self) {
+        if self.has(TIMED) {
+            self.0.store(0, Relaxed);
+        }
     }
 
     fn has(&self, bits: u8) -> bool {
@@ -117,10 +142,10 @@ pub(crate) struct Overseer {
     pub shared: Arc<Shared>,
     pub settings: Live,
     pass: Box<dyn FnMut()>,
-    /// Called every few milliseconds while the engine runs slow commands.
-    pub on_busy: Box<dyn Fn(&Live)>,
+    /// When a hook was first called during the current batch.
+    batch_began: Duration,
     /// When the running script was first seen, and when the other roles last had a pass.
-    seen: Option<(Instant, Instant)>,
+    seen: Option<(Duration, Duration)>,
 }
 
 thread_local! {
@@ -130,8 +155,12 @@ thread_local! {
 /// Watches the scripts that run on the calling thread. `pass` runs the other roles of its core
 /// once.
 pub fn oversee(shared: Arc<Shared>, settings: Live, pass: impl FnMut() + 'static) {
-    let (pass, on_busy) = (Box::new(pass), Box::new(|_: &Live| {}));
-    OVERSEER.set(Some(Overseer { shared, settings, pass, on_busy, seen: None }));
+    let (pass, batch_began) = (Box::new(pass), Duration::ZERO);
+    OVERSEER.set(Some(Overseer { shared, settings, pass, batch_began, seen: None }));
+}
+
+fn uptime() -> Duration {
+    Duration::from_nanos(nanoseconds())
 }
 
 /// Stops watching in a forked process, which must not touch its parent's sockets.
@@ -148,7 +177,7 @@ pub fn look(running: Option<Running>) -> bool {
 pub(crate) fn between_commands() {
     with_overseer(|it| {
         it.settings.refresh();
-        it.serve_if_overdue();
+        it.serve_if_overdue(uptime());
     });
 }
 
@@ -163,9 +192,26 @@ impl Overseer {
         (self.pass)();
     }
 
-    fn serve_if_overdue(&mut self) {
-        (self.on_busy)(&self.settings);
-        if self.shared.long_script.is_busy() {
+    fn serve_if_overdue(&mut self, now: Duration) {
+        let state = &self.shared.long_script;
+        if !state.has(TIMED) {
+            state.0.fetch_or(TIMED, Relaxed);
+            self.batch_began = now;
+        }
+        let elapsed = now - self.batch_began;
+        if elapsed >= SLOW_AFTER {
+            state.0.fetch_or(SLOW, Relaxed);
+        }
+        let is_overdue = stall_timeout(&self.settings).is_some_and(|timeout| elapsed >= timeout);
+        if is_overdue && !state.is_stalled(Stall::Local) {
+            log::warn!(
+                "slow commands have blocked this node for {} ms; new commands get BUSY. See \
+                 SLOWLOG on each node",
+                elapsed.as_millis()
+            );
+            state.set_stall(Stall::Local, true);
+        }
+        if state.is_busy() {
             self.run_other_roles();
         }
     }
@@ -174,10 +220,10 @@ impl Overseer {
         let script = &self.shared.long_script;
         let Some(Running { is_of_library, may_write }) = running else {
             self.seen = None;
-            script.clear(!STALLS);
+            script.clear(BUSY | OF_LIBRARY | MAY_WRITE | KILLED);
             return false;
         };
-        let now = Instant::now();
+        let now = uptime();
         let (began, passed) = *self.seen.get_or_insert((now, now));
         if now - passed < BETWEEN_PASSES {
             return false;
@@ -192,8 +238,8 @@ impl Overseer {
             let kind = (OF_LIBRARY * u8::from(is_of_library)) | (MAY_WRITE * u8::from(may_write));
             script.0.fetch_or(BUSY | kind, Relaxed);
         }
-        self.serve_if_overdue();
-        self.seen = Some((began, Instant::now()));
+        self.serve_if_overdue(now);
+        self.seen = Some((began, uptime()));
         self.shared.long_script.0.load(Relaxed) & KILLED != 0
     }
 }

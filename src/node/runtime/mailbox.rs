@@ -296,7 +296,7 @@ pub enum ToApply {
     /// On the leader: the members that are unreachable or have left, each with the highest commit
     /// index that it can have learned.
     Silent(Vec<(MemberId, Index)>),
-    /// The leader has been stuck in slow commands for too long.
+    /// Ignored. It remains for programs written against version 0.5.
     LeaderStalled { since_ms: Millis },
     /// Reports of another member's reads.
     Usage(Queued<UsageBatch>),
@@ -351,8 +351,6 @@ pub struct Pending {
     pub(crate) may_be_slow: bool,
     /// The engine time that the steps have taken.
     pub(crate) client_nanos: Vec<(Connection, u64)>,
-    /// When it was submitted, on the monotonic clock.
-    pub(crate) created_ms: Millis,
     /// The pass proposes keys to evict.
     pub evicts: bool,
     /// The pass proposes imported commands.

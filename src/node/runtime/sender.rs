@@ -62,6 +62,8 @@ impl<T> Mailbox<T> {
     /// For a message on which the role cannot act before it gets a later one.
     #[inline]
     pub(crate) fn send_without_waking(&self, message: T) {
+        #[cfg(test)]
+        crate::node::host::virtual_time::step();
         // The receiver is gone only during shutdown, when the message no longer matters.
         let _ = self.sender.send(message);
     }

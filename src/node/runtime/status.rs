@@ -41,6 +41,8 @@ pub struct RaftStatus {
     pub(crate) is_memory_exhausted: AtomicBool,
     /// This node is so far behind the majority that it refuses requests.
     pub(crate) is_stale: AtomicBool,
+    /// Committed entries wait for its engine, but only because of load.
+    pub(crate) is_busy: AtomicBool,
     /// Bytes left below the memory limit, as last measured.
     pub memory_headroom: AtomicUsize,
     /// Incremented to make all cores return freed memory to the operating system.
@@ -66,6 +68,7 @@ impl Default for RaftStatus {
             is_short_of_memory: AtomicBool::new(false),
             is_memory_exhausted: AtomicBool::new(false),
             is_stale: AtomicBool::new(false),
+            is_busy: AtomicBool::new(false),
             memory_headroom: AtomicUsize::new(usize::MAX),
             memory_returns: AtomicU64::new(0),
             survived_losses: AtomicU64::new(0),
@@ -85,6 +88,11 @@ pub struct ApplyStatus {
     /// The earliest expiry time, in Unix milliseconds; `u64::MAX` if there is none. The leader
     /// appends an entry that advances the log clock past it.
     pub next_deadline_ms: AtomicU64,
+    /// More keys have expired than the entries so far could remove.
+    pub(crate) is_expiry_behind: AtomicBool,
+    /// The total time spent on entries. A follower leaves out its own, which include its clients'
+    /// reads. Stored after `applied_index`.
+    pub(crate) work_nanos: AtomicU64,
     /// The shard has keys of lost slots to delete.
     pub has_garbage: AtomicBool,
     /// The bytes that count towards `maxmemory`.
@@ -141,6 +149,8 @@ impl Default for ApplyStatus {
             applied_index: AtomicU64::new(0),
             survived_index: AtomicU64::new(0),
             lease_reads: AtomicU64::new(0),
+            is_expiry_behind: AtomicBool::new(false),
+            work_nanos: AtomicU64::new(0),
             has_garbage: AtomicBool::new(false),
             next_deadline_ms: AtomicU64::new(u64::MAX),
             data_bytes: AtomicUsize::new(0),

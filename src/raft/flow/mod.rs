@@ -4,9 +4,10 @@
 //! that falls behind the start of the log needs a snapshot, and its clients never learn the outcome
 //! of the commands that the snapshot covers. So batches are queued here, in arrival order, while a
 //! responsive voter lags too far. A voter that is unresponsive, disconnected, already receiving a
-//! snapshot or much slower than the majority (`slow`) does not block anything.
+//! snapshot or much slower than the majority (`slow`) does not block anything. One that is merely
+//! busy does, even if it sends only keepalives or drops the entries that it has no room for.
 //!
-//! The caller can also limit the rate of batches, while it cannot compact the log.
+//! The caller can also limit the rate of batches, while it cannot compact the log, or pause them.
 
 use std::collections::VecDeque;
 
@@ -14,7 +15,7 @@ use super::Raft;
 use super::progress::{Progress, ProgressState};
 use super::role::Role;
 use super::slow::Slowness;
-use super::types::{ENTRY_HEADER_BYTES, EntryBody, Index, MemberId, Payload, Seq, Stream};
+use super::types::{ENTRY_HEADER_BYTES, EntryBody, Index, MemberId, Millis, Payload, Seq, Stream};
 
 /// Credit and debt are limited to this many refills. The first bounds a burst, and the second how
 /// long a proposal queue waits for its turn.
@@ -38,6 +39,7 @@ pub(crate) struct Flow {
     held: VecDeque<HeldBatch>,
     /// Under a rate limit, the bytes that may still be appended.
     credit: Option<isize>,
+    is_paused: bool,
 }
 
 impl Flow {
@@ -65,6 +67,12 @@ impl Raft {
         self.flow.hold_below = index;
     }
 
+    /// Makes the leader hold all batches, or ends that.
+    pub(crate) fn pause_appends(&mut self, is_paused: bool) {
+        self.dirty |= self.flow.is_paused && !is_paused;
+        self.flow.is_paused = is_paused;
+    }
+
     /// Lets the leader append `refill` more bytes of batches, or any amount. Called at a fixed
     /// interval, this limits their rate.
     pub(crate) fn limit_rate(&mut self, refill: Option<usize>) {
@@ -82,19 +90,24 @@ impl Raft {
         self.origin.bytes() + forwarded.map(|batch| batch.payload.weight()).sum::<usize>()
     }
 
-    /// Whether a responsive voter lags too far behind.
+    /// Whether appends are paused, or a responsive voter lags too far behind.
     pub(super) fn is_held(&self) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
-        leader.peers.iter().any(|peer| self.is_held_by(peer))
+        self.flow.is_paused || leader.peers.iter().any(|peer| self.is_held_by(peer))
     }
 
     fn is_held_by(&self, peer: &Progress) -> bool {
         let timeout_ms = self.config.election_timeout_ms;
-        self.is_beyond_lag_limit(peer)
-            && peer.state == ProgressState::Replicate
-            && peer.last_heard_ms.is_some_and(|ms| ms + timeout_ms > self.now.monotonic_ms)
-            && self.configuration().is_voter(peer.id)
-            && self.slowness(peer.id) < Slowness::Unawaited
+        let is_recent = |ms: Millis| ms + timeout_ms > self.now.monotonic_ms;
+        let is_awaited = || match peer.is_busy {
+            true => peer.state != ProgressState::Snapshot && peer.alive_ms.is_some_and(is_recent),
+            false => {
+                peer.state == ProgressState::Replicate
+                    && peer.last_heard_ms.is_some_and(is_recent)
+                    && self.slowness(peer.id) < Slowness::Unawaited
+            }
+        };
+        self.is_beyond_lag_limit(peer) && is_awaited() && self.configuration().is_voter(peer.id)
     }
 
     /// Whether batches have to wait for `peer`, although not for a quorum, which has `reached`.

@@ -37,8 +37,8 @@ pub(super) struct Drag {
     stalled: u64,
     /// The length of the current wait.
     stretch_ms: Millis,
-    /// The least lag since the member was last silent, joining or out of step. Lag from such a time
-    /// says nothing about its speed.
+    /// The least lag since the member was last silent, busy, joining or out of step. Lag from such a
+    /// time says nothing about its speed.
     least_lag_ms: Option<Millis>,
     is_too_slow: bool,
     too_slow: Backoff,
@@ -64,8 +64,9 @@ pub(super) fn measure(members: &mut [Member], raft: &Raft, time: Time) {
         member.drag.queued.update(counts && is_idle && late_ms >= QUEUED_MS, time, 2);
         member.drag.add_lateness(if counts { late_ms } else { 0 }, time);
 
-        let holds = raft.is_held_only_by(peer, quorum);
-        let lag_ms = (follows && member.fresh_vitals(time).is_some()).then_some(member.lag_ms);
+        let holds = !peer.is_busy && raft.is_held_only_by(peer, quorum);
+        let lag_ms = (follows && !peer.is_busy && member.fresh_vitals(time).is_some())
+            .then_some(member.lag_ms);
         let has_caught_up = follows && !member.is_behind && !member.starved.is_on();
         let drag = &mut member.drag;
         if drag.add_hold(holds, time) | drag.has_fallen_behind(lag_ms, time) {

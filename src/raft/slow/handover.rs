@@ -1,12 +1,16 @@
-//! Decides when a leader hands over by itself: it is slow and another voter is not, or another
-//! healthy voter has a higher priority.
+//! Decides on every voluntary handover: the leader is slow or stuck and another voter is not, or
+//! another healthy voter has a higher priority.
+//!
+//! One back-off keeps the leadership from circling, whatever the reason: a member that has lost it,
+//! or has failed to take it, is ineligible for a time that doubles with each relapse.
 //!
 //! The leader works harder than its followers, so it is the first to hit a limit that all of them
 //! share. Its symptoms alone are therefore not enough. For CPU, the successor's quota must be well
 //! above what the leader gets. For the network, followers that see the leader's messages delayed
 //! send each other a probe of the leader's recent traffic, which must arrive several times faster.
 
-use super::timers::{Backoff, Debounce};
+use super::timers::{Backoff, Debounce, Time};
+use super::trial::{Step, Trial};
 use super::{Local, Member, Monitor, Resource, SUSTAINED_UNITS, Slowness};
 use crate::numbers::{MemberId, Millis};
 use crate::raft::Raft;
@@ -17,10 +21,10 @@ use crate::raft::progress::ProgressState;
 const PROBE_UNITS: Millis = 2;
 
 /// A link that would need a larger probe counts as busy, not as slow.
-const PROBE_BYTES_MAX: u64 = 8 << 20;
+pub(super) const PROBE_BYTES_MAX: u64 = 8 << 20;
 
 /// The units between two attempts at anything here: at first, and after many.
-const RETRY_UNITS: (Millis, Millis) = (12, 1500);
+pub(super) const RETRY_UNITS: (Millis, Millis) = (12, 1500);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {
@@ -36,20 +40,63 @@ pub struct Handover {
 
 #[derive(Debug, Default)]
 pub(super) struct Succession {
-    /// This member was slow as a leader. Without a wait, the leadership would keep circling if the
-    /// slowness comes with the role.
-    declines: Backoff,
-    /// Each failed transfer pauses writes.
-    retry: Backoff,
+    was_leader: bool,
+    /// This member's configured priority. It reports none until it has passed its `trial`.
+    priority: u64,
+    pub trial: Option<Trial>,
     leader_delayed: Debounce,
     probe: Backoff,
 }
 
+fn back_off(backoff: &mut Backoff, Time { now_ms, unit_ms, .. }: Time) {
+    backoff.start(now_ms, RETRY_UNITS.0 * unit_ms, RETRY_UNITS.1 * unit_ms);
+}
+
+impl Member {
+    /// The bytes per second on the link to this member, in the busier direction.
+    fn traffic(&self) -> u64 {
+        self.vitals.map_or(0, |it| it.received_per_second).max(self.path.received_per_second)
+    }
+}
+
 impl Monitor {
+    pub(super) fn follow_leadership(&mut self, raft: &Raft, local: &Local) {
+        self.succession.priority = local.priority;
+        let was_leader = std::mem::replace(&mut self.succession.was_leader, raft.is_leader());
+        if raft.is_leader() {
+            self.succession.trial = None;
+        } else if was_leader {
+            self.succession.trial = Some(Trial::default());
+            self.make_ineligible(raft.id);
+        }
+    }
+
+    fn make_ineligible(&mut self, id: MemberId) {
+        let members = self.members.iter_mut().filter(|it| it.id == id);
+        members.for_each(|it| back_off(&mut it.ineligible, self.time));
+    }
+
+    /// The size of the probe to send to the leader now, or 0.
+    pub(super) fn take_trial_probe(&mut self, raft: &Raft) -> u64 {
+        let leader = self.members.iter().find(|it| Some(it.id) == raft.leader_id());
+        let (Some(leader), Some(trial)) = (leader, &mut self.succession.trial) else { return 0 };
+        let theirs = leader.fresh_vitals(self.time).filter(|_| self.own.may_lead);
+        let Some(theirs) = theirs.filter(|it| it.priority < self.succession.priority) else {
+            return 0;
+        };
+        let per_second = leader.traffic().saturating_mul(self.members.len() as u64 - 1);
+        match trial.advance(per_second, theirs.passed_probe_bytes, self.time) {
+            Step::Probe(bytes) => return bytes,
+            Step::Passed => self.succession.trial = None,
+            Step::Wait => {}
+        }
+        0
+    }
+
     pub(super) fn could_lead(&self, raft: &Raft) -> bool {
         let is_near = |it: &Member| it.fresh_vitals(self.time).is_some() && !it.path.is_delayed;
         raft.has_state()
-            && !self.succession.declines.is_waiting(self.time.now_ms)
+            && self.member(raft.id).is_some_and(|it| !it.ineligible.is_waiting(self.time.now_ms))
             && self.is_quorum_with(raft, is_near)
     }
 
@@ -62,16 +109,14 @@ impl Monitor {
     /// The size of the probe to send now, or 0.
     pub(super) fn take_probe(&mut self, raft: &Raft) -> u64 {
         let Some(leader) = raft.leader_id().and_then(|id| self.member(id)) else { return 0 };
-        let sent = leader.vitals.map_or(0, |it| it.received_per_second);
-        let per_second = sent.max(leader.path.received_per_second);
-        let bytes = per_second.saturating_mul(PROBE_UNITS * self.time.unit_ms) / 1000;
+        let bytes = leader.traffic().saturating_mul(PROBE_UNITS * self.time.unit_ms) / 1000;
         let is_due = self.succession.leader_delayed.is_on()
             && leader.path.is_delayed
             && !self.succession.probe.is_waiting(self.time.now_ms);
         if !is_due || bytes > PROBE_BYTES_MAX || !raft.configuration().is_voter(raft.id) {
             return 0;
         }
-        self.back_off(|it| &mut it.probe);
+        back_off(&mut self.succession.probe, self.time);
         bytes.max(1)
     }
 
@@ -80,7 +125,6 @@ impl Monitor {
         let is_delayed = leader.is_some_and(|it| it.path.is_delayed);
         self.succession.leader_delayed.update(is_delayed, time, PROBE_UNITS);
         if !raft.is_leader() {
-            self.succession.retry = Backoff::default();
             self.members.iter_mut().for_each(|it| it.better = Debounce::default());
             return None;
         }
@@ -88,7 +132,7 @@ impl Monitor {
             let is_better = self.advantage(&self.members[at], raft, local).is_some();
             self.members[at].better.update(is_better, time, SUSTAINED_UNITS);
         }
-        if self.succession.retry.is_waiting(time.now_ms) || raft.check_change().is_err() {
+        if raft.check_change().is_err() {
             return None;
         }
         let candidates = self.members.iter().filter(|it| it.better.is_on()).filter_map(|it| {
@@ -99,10 +143,9 @@ impl Monitor {
         });
         let (_, handover) = candidates.max_by_key(|(rank, _)| *rank)?;
         raft.transfer_leadership(Some(handover.target)).ok()?;
-        self.back_off(|it| &mut it.retry);
-        if handover.reason != Reason::Priority {
-            self.back_off(|it| &mut it.declines);
-        }
+        // Each failed transfer pauses writes, so the other candidates must qualify again too.
+        self.make_ineligible(handover.target);
+        self.members.iter_mut().for_each(|it| it.better = Debounce::default());
         Some(handover)
     }
 
@@ -110,15 +153,16 @@ impl Monitor {
     fn advantage(&self, member: &Member, raft: &Raft, local: &Local) -> Option<Reason> {
         let theirs = member.fresh_vitals(self.time)?;
         let is_fit = theirs.may_lead
+            && !member.ineligible.is_waiting(self.time.now_ms)
             && raft.peer_status(member.id)?.state == ProgressState::Replicate
             && raft.configuration().voters.contains(&member.id)
             && raft.slowness(member.id) <= Slowness::Late
             && !raft.is_ending(member.id);
         let (own, load) = (local.load, theirs.load);
-        let has_more_cpu = load.stalled_percent <= own.stalled_percent / 4
-            && (load.quota_percent == 0 || load.quota_percent >= 2 * own.running_percent);
+        let has_more_cpu = load.stalled_percent <= own.stalled_percent / 4 && load.may_outrun(own);
         match () {
             () if !is_fit || load.is_starved() => None,
+            () if self.workload.is_stuck(self.time) => Some(Reason::Slow(Resource::Cpu)),
             () if local.hands_over_if_slow && own.is_starved() && has_more_cpu => {
                 Some(Reason::Slow(Resource::Cpu))
             }
@@ -129,10 +173,5 @@ impl Monitor {
             }
             () => (theirs.priority > local.priority).then_some(Reason::Priority),
         }
-    }
-
-    fn back_off(&mut self, which: fn(&mut Succession) -> &mut Backoff) {
-        let (now_ms, unit_ms) = (self.time.now_ms, self.time.unit_ms);
-        which(&mut self.succession).start(now_ms, RETRY_UNITS.0 * unit_ms, RETRY_UNITS.1 * unit_ms);
     }
 }

@@ -53,8 +53,10 @@ impl Monitor {
             let units = if member.is_behind { 1 } else { BEHIND_UNITS };
             member.is_behind = member.lag_ms >= units * time.unit_ms;
         }
-        let units = if self.is_too_stale { BEHIND_UNITS } else { SUSTAINED_UNITS };
-        self.is_too_stale =
-            self.member(raft.id).is_some_and(|own| own.lag_ms >= units * time.unit_ms);
+        let own = self.member(raft.id).filter(|_| !raft.is_leader());
+        self.is_too_stale = own.is_some_and(|own| match self.is_too_stale {
+            true => own.lag_ms >= BEHIND_UNITS * time.unit_ms,
+            false => own.lag_ms >= SUSTAINED_UNITS * time.unit_ms && !own.occupation.is_busy,
+        });
     }
 }

@@ -1,24 +1,28 @@
 //! Slow members: detects them, so that the cluster neither waits for them nor is led by them.
 //!
 //! Members exchange [`Vitals`] outside of consensus. From these, each member's [`Monitor`] derives
-//! how far all members lag (`lag`) and how late their messages are (`path`). The leader's also
-//! measures what each follower costs the others (`drag`), and decides when to hand over
-//! (`handover`). Every judgment compares members with each other, so a cluster that is busy, or
-//! slow everywhere, has no slow member. Safety depends on none of this.
+//! how far all members lag (`lag`), whether that is only because of load (`busy`), and how late
+//! their messages are (`path`). The leader's also measures what each follower costs the others
+//! (`drag`), and decides when to hand over (`handover`, `trial`). Every judgment compares members
+//! with each other, so a cluster that is busy, or slow everywhere, has no slow member. Safety
+//! depends on none of this.
 //!
 //! All thresholds are multiples of one unit of time, normally the election timeout.
 
+mod busy;
 mod drag;
 mod handover;
 mod lag;
 mod path;
 mod timers;
+mod trial;
 mod vitals;
 
 pub use self::handover::{Handover, Reason};
 pub(crate) use self::timers::Backoff;
 pub use self::vitals::{Load, Vitals};
 
+use self::busy::{Occupation, Workload};
 use self::drag::Drag;
 use self::lag::History;
 use self::path::Path;
@@ -96,6 +100,7 @@ pub struct Monitor {
     /// The applied index in the last vitals that were sent, and when.
     sent: (Index, Millis),
     is_too_stale: bool,
+    workload: Workload,
     succession: handover::Succession,
 }
 
@@ -109,10 +114,15 @@ struct Member {
     heard_ms: Millis,
     lag_ms: Millis,
     is_behind: bool,
-    /// It is starved of CPU while a majority is not.
+    occupation: Occupation,
+    /// It is starved of CPU, while a majority is not and may use much more.
+    is_deprived: bool,
+    /// That has lasted.
     starved: Debounce,
     /// It would be a better leader than this member.
     better: Debounce,
+    /// It has lost the leadership, or has failed to take it, so it is no candidate for a while.
+    ineligible: Backoff,
     path: Path,
     drag: Drag,
 }
@@ -141,6 +151,9 @@ impl Monitor {
         member.path.on_vitals(&vitals, arrived_ms, received_bytes, self.time);
         (member.vitals, member.last_vitals) = (Some(vitals), Some(vitals));
         member.heard_ms = self.time.now_ms;
+        if vitals.is_occupied {
+            member.occupation.extend(self.time);
+        }
     }
 
     /// Until new vitals arrive, the member is assumed to have made no progress.
@@ -152,7 +165,9 @@ impl Monitor {
     }
 
     pub fn on_disconnected(&mut self, id: MemberId) {
-        self.members.iter_mut().filter(|it| it.id == id).for_each(|it| it.vitals = None);
+        if let Some(member) = self.members.iter_mut().find(|it| it.id == id) {
+            (member.vitals, member.occupation) = (None, Occupation::default());
+        }
     }
 
     /// Updates all judgments and passes them to `raft`. Returns the leadership transfer that it has
@@ -160,15 +175,19 @@ impl Monitor {
     pub fn tick(&mut self, raft: &mut Raft, local: &Local) -> Option<Handover> {
         self.time.advance(raft.now.monotonic_ms, local.unit_ms);
         self.follow_configuration(raft);
+        self.follow_leadership(raft, local);
         self.update_own(raft, local);
         self.measure_lag(raft);
-        let (time, configuration) = (self.time, raft.configuration());
-        let is_fed = |id| self.member(id).is_some_and(|it| it.vitals.is_some() && !it.is_starved());
-        let is_majority_fed = is_quorum(configuration, is_fed);
-        for member in &mut self.members {
-            member.starved.update(member.is_starved() && is_majority_fed, time, SUSTAINED_UNITS);
+        let time = self.time;
+        for at in 0..self.members.len() {
+            let is_deprived = self.is_deprived(&self.members[at], raft);
+            let member = &mut self.members[at];
+            member.is_deprived = is_deprived;
+            member.starved.update(is_deprived, time, SUSTAINED_UNITS);
             member.path.tick(member.vitals.as_ref(), local.load, time);
         }
+        self.find_busy_members(raft);
+        raft.request_clock.is_stopped = self.is_cluster_working(raft);
         drag::measure(&mut self.members, raft, time);
         let degrees = self.members.iter().map(|it| (it.id, self.slowness(it, raft)));
         raft.set_slow_members(degrees.filter(|it| it.1 > Slowness::None).collect());
@@ -177,19 +196,26 @@ impl Monitor {
 
     /// Whether vitals should be sent now. Send them at least twice per unit in any case.
     pub fn has_news(&self) -> bool {
-        self.own.applied != self.sent.0 && self.time.now_ms >= self.sent.1 + self.time.unit_ms / 4
+        (self.own.applied != self.sent.0 || self.own.is_occupied)
+            && self.time.now_ms >= self.sent.1 + self.time.unit_ms / 4
     }
 
     /// The vitals to send to each other member.
     pub fn take_vitals(&mut self, raft: &Raft) -> impl Iterator<Item = (MemberId, Vitals)> {
         self.sent = (self.own.applied, self.time.now_ms);
-        let (probe_bytes, own) = (self.take_probe(raft), self.own);
+        let (probe_bytes, trial_bytes, own) =
+            (self.take_probe(raft), self.take_trial_probe(raft), self.own);
         self.members.iter().filter(|it| it.id != raft.id).map(move |Member { id, path, .. }| {
-            let is_probed = raft.configuration().is_voter(*id) && raft.leader_id() != Some(*id);
+            let probe_bytes = match raft.configuration().is_voter(*id) {
+                _ if raft.leader_id() == Some(*id) => trial_bytes,
+                true => probe_bytes,
+                false => 0,
+            };
             let vitals = Vitals {
                 transit_micros: path.transit_micros,
                 received_per_second: path.received_per_second,
-                probe_bytes: if is_probed { probe_bytes } else { 0 },
+                probe_bytes,
+                passed_probe_bytes: path.passed_probe_bytes,
                 ..own
             };
             (*id, vitals)
@@ -200,7 +226,8 @@ impl Monitor {
     pub fn assessments(&self) -> impl Iterator<Item = Assessment> {
         self.members.iter().filter_map(|it| {
             let Member { id, lag_ms, is_behind, .. } = *it;
-            let is_slow = is_behind || it.starved.is_on() || it.drag.is_too_slow();
+            let is_slow =
+                is_behind && !it.occupation.is_busy || it.starved.is_on() || it.drag.is_too_slow();
             let resource = |vitals: &Vitals| match vitals.load.is_busy() || it.starved.is_on() {
                 true => Resource::Cpu,
                 false => Resource::Network,
@@ -228,6 +255,16 @@ impl Monitor {
         self.members.iter().find(|it| it.id == id)
     }
 
+    fn is_deprived(&self, member: &Member, raft: &Raft) -> bool {
+        let Some(Vitals { load, .. }) = member.vitals.filter(|_| member.is_starved()) else {
+            return false;
+        };
+        let has_more = |it: Vitals| !it.load.is_starved() && it.load.may_outrun(load);
+        is_quorum(raft.configuration(), |id| {
+            self.member(id).and_then(|it| it.vitals).is_some_and(has_more)
+        })
+    }
+
     fn follow_configuration(&mut self, raft: &Raft) {
         let configuration = raft.configuration();
         self.members.retain(|it| configuration.member(it.id).is_some());
@@ -240,6 +277,7 @@ impl Monitor {
 
     fn update_own(&mut self, raft: &Raft, local: &Local) {
         let Local { applied, load, priority, .. } = *local;
+        let is_occupied = self.workload.update(raft, local, self.time);
         let applied_by = |id| match self.member(id).and_then(|it| it.vitals) {
             _ if id == raft.id => applied.0,
             vitals => vitals.map_or(0, |it| it.applied.0),
@@ -249,13 +287,18 @@ impl Monitor {
             applied,
             majority_applied: Index(reached_by_quorum(raft.configuration(), applied_by)),
             load,
-            priority,
+            is_occupied,
+            work_ms: self.own.work_ms,
+            priority: if self.succession.trial.is_some() { 0 } else { priority },
             may_lead: local.is_up && self.could_lead(raft),
             has_faster_links: self.is_quorum_with(raft, |it| it.path.is_proven(self.time)),
             ..Vitals::default()
         };
         if let Some(own) = self.members.iter_mut().find(|it| it.id == raft.id) {
             (own.vitals, own.heard_ms) = (Some(self.own), self.time.now_ms);
+            if is_occupied {
+                own.occupation.extend(self.time);
+            }
         }
     }
 

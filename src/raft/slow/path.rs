@@ -16,7 +16,7 @@ const DELAY_SHARE: Millis = 8;
 const QUEUE_SHARE: Millis = 4;
 
 /// A probe that arrives within this fraction of a unit proves a path fast, for some units.
-const PROBE_SHARE: Millis = 4;
+pub(super) const PROBE_SHARE: Millis = 4;
 const PROOF_UNITS: Millis = 25;
 
 #[derive(Debug, Default)]
@@ -27,6 +27,8 @@ pub(super) struct Path {
     pub is_delayed: bool,
     /// It has at least a slight delay, as when it shares a bottleneck with a busier path.
     pub has_queue: bool,
+    /// The size of the last probe from the member, or 0 if that was late.
+    pub passed_probe_bytes: u64,
     round_trip_micros: u64,
     /// The shortest round trip. It rises by a millisecond in ten seconds, since routes change.
     usual_micros: Option<u64>,
@@ -43,6 +45,9 @@ impl Path {
             *average += (transit - *average) / 4;
         } else if (transit - *average) / 1000 <= (time.unit_ms / PROBE_SHARE) as i64 {
             self.proven_until_ms = time.now_ms + PROOF_UNITS * time.unit_ms;
+            self.passed_probe_bytes = vitals.probe_bytes;
+        } else {
+            self.passed_probe_bytes = 0;
         }
         if let Some(back) = vitals.transit_micros {
             let round_trip = (*average + back).max(0) as u64;

@@ -28,6 +28,11 @@ impl Load {
         self.stalled_percent >= 40 && self.running_percent <= 25
     }
 
+    /// Whether this quota allows for twice the CPU time that `other` gets.
+    pub(super) fn may_outrun(self, other: Self) -> bool {
+        self.quota_percent == 0 || self.quota_percent >= 2 * other.running_percent
+    }
+
     pub(super) fn is_busy(self) -> bool {
         self.running_percent + self.stalled_percent >= 50
     }
@@ -41,6 +46,10 @@ pub struct Vitals {
     /// A member with a congested link from the leader learns only this way how far the others are.
     pub(super) majority_applied: Index,
     pub(super) load: Load,
+    /// Committed entries are waiting for its engine.
+    pub(super) is_occupied: bool,
+    /// The total time that it has spent on entries.
+    pub(super) work_ms: Millis,
     pub(super) priority: u64,
     pub(super) may_lead: bool,
     /// Probes have shown that its links to a quorum are much faster than the leader's.
@@ -48,12 +57,13 @@ pub struct Vitals {
     /// The sender's measurements of the path from the receiver.
     pub(super) transit_micros: Option<i64>,
     pub(super) received_per_second: u64,
+    pub(super) passed_probe_bytes: u64,
     /// The caller sends this much padding ahead of these vitals, or resets it to 0.
     pub probe_bytes: u64,
 }
 
 impl Vitals {
-    /// Little-endian 64-bit words. A later version may append more.
+    /// Little-endian 64-bit words. Level 5 has the first 13, and ignores other words and flags.
     pub fn encode(&self) -> Vec<u8> {
         let words = [
             VERSION,
@@ -66,19 +76,27 @@ impl Vitals {
             self.load.pause_ms,
             self.load.quota_percent,
             self.priority,
-            u64::from(self.may_lead) | u64::from(self.has_faster_links) << 1,
+            u64::from(self.may_lead)
+                | u64::from(self.has_faster_links) << 1
+                | u64::from(self.is_occupied) << 2,
             self.received_per_second,
             self.probe_bytes,
+            self.work_ms,
+            self.passed_probe_bytes,
         ];
         words.map(u64::to_le_bytes).concat()
     }
 
     pub fn decode(bytes: &[u8]) -> Option<Self> {
-        let words = bytes.as_chunks().0.first_chunk::<13>()?.map(u64::from_le_bytes);
+        let sent = bytes.as_chunks().0;
+        let words: [u64; 15] =
+            std::array::from_fn(|at| sent.get(at).copied().map_or(0, u64::from_le_bytes));
         let [version, applied, majority_applied, transit, quantities @ ..] = words;
         let [sent_ms, running_percent, stalled_percent, pause_ms, rest @ ..] = quantities;
-        let [quota_percent, priority, flags, received_per_second, probe_bytes] = rest;
+        let [quota_percent, priority, flags, received_per_second, probe_bytes, rest @ ..] = rest;
+        let [work_ms, passed_probe_bytes] = rest;
         let is_valid = version == VERSION
+            && sent.len() >= 13
             && transit < 2 * TRANSIT_BIAS as u64
             && quantities.iter().all(|it| *it < QUANTITY_MAX);
         is_valid.then(|| Self {
@@ -86,11 +104,14 @@ impl Vitals {
             applied: Index(applied),
             majority_applied: Index(majority_applied),
             load: Load { running_percent, stalled_percent, pause_ms, quota_percent },
+            is_occupied: flags & 4 != 0,
+            work_ms,
             priority,
             may_lead: flags & 1 != 0,
             has_faster_links: flags & 2 != 0,
             transit_micros: (transit > 0).then(|| transit as i64 - TRANSIT_BIAS),
             received_per_second,
+            passed_probe_bytes,
             probe_bytes,
         })
     }
@@ -109,11 +130,16 @@ fn the_encoding_is_fixed_and_validated() {
         has_faster_links: true,
         received_per_second: 12,
         probe_bytes: 13,
+        is_occupied: true,
+        work_ms: 14,
+        passed_probe_bytes: 15,
     };
-    let words = [1, 2, 3, (1 << 58) - 4, 5, 6, 7, 8, 9, 10, 2, 12, 13];
+    let words = [1, 2, 3, (1 << 58) - 4, 5, 6, 7, 8, 9, 10, 6, 12, 13, 14, 15];
     let mut bytes = words.map(u64::to_le_bytes).concat();
     assert_eq!(vitals.encode(), bytes);
-    assert_eq!(Vitals::decode(&bytes[..bytes.len() - 1]), None);
+    let of_level_5 = Vitals { work_ms: 0, passed_probe_bytes: 0, ..vitals };
+    assert_eq!(Vitals::decode(&bytes[..13 * 8]), Some(of_level_5));
+    assert_eq!(Vitals::decode(&bytes[..13 * 8 - 1]), None);
     bytes.push(7);
     assert_eq!(Vitals::decode(&bytes), Some(vitals));
     bytes[39] = 1;

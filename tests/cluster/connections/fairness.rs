@@ -8,7 +8,7 @@ use crate::client::{Client, Value, encode};
 use crate::cluster::{Cluster, Layout, check_same_digests, on_both_layouts, on_one_layout};
 use crate::wait::{self, LONG};
 
-on_both_layouts!(slow_pipelines_take_turns, requests_fail_in_time_while_the_engine_is_stalled,);
+on_both_layouts!(slow_pipelines_take_turns, new_requests_are_refused_while_the_engine_is_stalled,);
 on_one_layout!(cheap_pipelines_stay_batched,);
 
 const STEADY: &str = "--raft.election-timeout 3000";
@@ -91,7 +91,7 @@ fn cheap_pipelines_stay_batched(layout: Layout) {
 }
 
 /// A transaction cannot take turns, and none of its scripts is long enough for Redis's BUSY.
-fn requests_fail_in_time_while_the_engine_is_stalled(layout: Layout) {
+fn new_requests_are_refused_while_the_engine_is_stalled(layout: Layout) {
     let cluster = Cluster::start_with(layout, "--raft.election-timeout 1000");
     let nodes = [cluster.leader(), cluster.followers()[0]];
     let words = ["eval", SPIN, "0", "5e5"];
@@ -104,42 +104,44 @@ fn requests_fail_in_time_while_the_engine_is_stalled(layout: Layout) {
     };
     set_timeouts(200);
     // The machine may have been slower while the script was measured.
-    let fails_in_time = |times: usize| {
+    let is_refused = |times: usize| {
         let mut slow = cluster.client(nodes[0]);
         slow.set_timeout(4 * LONG).unwrap();
         let queued = [request(&["MULTI"]), request(&words).repeat(times)].concat();
         repeat(&mut slow, (&queued, times + 1), 1);
-        let mut others = nodes.map(|node| cluster.client(node));
         let (socket, is_done) = (slow.socket().try_clone().unwrap(), AtomicBool::new(false));
-        let ask = |other: &mut Client| loop {
-            wait::rest(Duration::from_millis(50));
-            let first = other.call("INCR n");
-            if matches!(first, Value::Error(_)) || is_done.load(Relaxed) {
+        // Each request has a new connection, because a submitted one waits for the transaction.
+        let ask = |node: usize| {
+            let mut waiting = Vec::new();
+            while !is_done.load(Relaxed) {
+                wait::rest(Duration::from_millis(100));
+                let client = waiting.push_mut(cluster.client(node));
+                client.set_timeout(4 * LONG).unwrap();
+                client.send_command(&format!("INCR n{times}"));
                 // The reply to this must not overtake that to EXEC.
                 (&socket).write_all(&request(&["PING"])).unwrap();
-                return [first, other.call(&format!("SET refused{times} 1"))];
             }
+            waiting.iter_mut().map(|it| it.receive().unwrap()).collect::<Vec<_>>()
         };
         slow.send_command("EXEC");
-        let errors = std::thread::scope(|scope| {
-            let asking = others.each_mut().map(|other| scope.spawn(|| ask(other)));
+        let replies = std::thread::scope(|scope| {
+            let asking = nodes.map(|node| scope.spawn(move || ask(node)));
             let reply = slow.receive();
             is_done.store(true, Relaxed);
             assert!(matches!(reply.unwrap(), Value::Array(all) if all.len() == times));
             asking.map(|thread| thread.join().unwrap())
         });
-        println!("{times} scripts: {errors:?}");
-        let exists = wait::until("the end of the stall", 4 * LONG, || {
-            Some(others[1].call(&format!("EXISTS refused{times}")))
-                .filter(|reply| matches!(reply, Value::Integer(_)))
+        let is_busy = |reply: &Value| reply.text().starts_with("BUSY");
+        let count = wait::until("the end of the stall", 4 * LONG, || {
+            Some(cluster.client(nodes[1]).call(&format!("INCRBY n{times} 0")))
+                .filter(|it| !is_busy(it))
         });
-        let has = |reply: &Value, code| matches!(reply, Value::Error(it) if it.starts_with(code));
-        let in_time = errors.iter().all(|[_, second]| has(second, "BUSY"))
-            && errors.iter().any(|[first, _]| has(first, "TIMEOUT"));
-        assert!(!in_time || exists == Value::Integer(0), "a refused command has run");
-        in_time
+        let served: Vec<_> = replies.iter().flatten().filter(|it| !is_busy(it)).collect();
+        assert!(served.iter().all(|it| matches!(it, Value::Integer(_))), "{replies:?}");
+        assert_eq!(count, Value::Integer(served.len() as i64), "a refused command has run");
+        replies.iter().all(|of_node| of_node.iter().any(is_busy))
     };
-    assert!([times, 2 * times, 3 * times, 4 * times].into_iter().any(fails_in_time));
+    assert!([times, 2 * times, 3 * times, 4 * times].into_iter().any(is_refused));
     set_timeouts(30_000);
     wait::until_true("all nodes", 4 * LONG, || {
         (0..3).all(|node| matches!(cluster.client(node).try_call("DBSIZE"), Ok(Value::Integer(_))))

@@ -265,6 +265,25 @@ fn a_slow_leader_hands_over_once() {
 }
 
 #[test]
+fn priority_does_not_return_the_leadership_to_a_narrow_uplink() {
+    for seed in seeds() {
+        let mut world = World::new(seed);
+        let [leader, healthy, _] = world.roles();
+        world.host(leader).priority = 1;
+        // That is enough for a follower.
+        for other in world.cluster.alive.clone() {
+            world.cluster.network.narrow(leader, other, 2 * NARROW_BYTES_PER_MS);
+            // Only a limited link counts its traffic.
+            world.cluster.network.narrow(other, leader, 1 << 20);
+        }
+        assert_eq!(world.run(healthy, 150 * T).elections, 1);
+        world.cure();
+        world.run(healthy, 30 * T);
+        assert_eq!(world.roles()[0], leader);
+    }
+}
+
+#[test]
 fn a_cluster_that_is_slow_everywhere_keeps_its_leader() {
     for seed in seeds() {
         for ailment in [Some(Ailment::Starved), Some(Ailment::Narrow), None] {

@@ -65,9 +65,12 @@ fn flush(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Ok(())
 }
 
+pub(crate) const NOT_BUSY: CommandError =
+    CommandError::text("NOTBUSY No scripts in execution right now.");
+
 /// There is never a script to kill here, since this handler cannot run at the same time as one.
 pub(super) fn kill(_: &mut Context<'_>, _: &[&[u8]]) -> Result {
-    Err(CommandError::text("NOTBUSY No scripts in execution right now."))
+    Err(NOT_BUSY)
 }
 
 fn debug(_: &mut Context<'_>, arguments: &[&[u8]]) -> Result {

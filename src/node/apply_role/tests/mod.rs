@@ -543,7 +543,7 @@ fn a_message_travels_with_the_reply_to_its_publisher() {
 }
 
 #[test]
-fn a_net_role_that_falls_behind_loses_its_subscribers_and_recovers() {
+fn entries_wait_for_a_net_role_that_falls_behind_with_its_messages() {
     let mut bench = with_subscribers();
     let payload = vec![b'x'; crate::limits::PUBLISHED_BYTES_MAX / 4];
     let lost = |bench: &Bench| {
@@ -557,9 +557,13 @@ fn a_net_role_that_falls_behind_loses_its_subscribers_and_recovers() {
     for index in 1..=5 {
         bench.send(publishes(index, b"a", &payload, None));
     }
-    assert_eq!(lost(&bench), [false, false, false, true, true]);
-    // The net role has caught up by now.
-    bench.send(publishes(6, b"b", &payload, None));
+    for index in 1..=5 {
+        assert_eq!((bench.role.machine.applied_index(), lost(&bench)), (Index(index), vec![false]));
+        while bench.role.turn() {}
+    }
+    bench.send(publishes(6, b"a", &payload.repeat(5), None));
+    assert_eq!(lost(&bench), [true], "it exceeds the limit by itself");
+    bench.send(publishes(7, b"b", &payload, None));
     assert_eq!(lost(&bench), [false]);
     bench.read(1, &chunks());
     bench.send(ToApply::InstallSnapshot { transfer: 1, level: Level::FIRST });
