@@ -422,7 +422,8 @@ pub(super) static GENERAL: &[D] = &[
         "no-leader-timeout",
         "5s",
         milliseconds(1),
-        "Fail a request after it has waited this long for a leader, or for the leader's response",
+        "Fail a request after it has waited this long for a leader, or for a response that load \
+         does not explain",
     ),
     D::at_start(
         Cores,

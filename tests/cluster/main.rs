@@ -23,6 +23,7 @@ mod memory;
 mod namespaces;
 mod overload;
 mod pages;
+mod saturation;
 mod shards;
 
 use support::{client, cluster, permit, process, skip, wait, writers};

@@ -27,21 +27,11 @@ mod source;
 mod status;
 mod table;
 
-use std::fs;
-
 const REWRITE: &str = "REWRITE=1 cargo test --test coverage";
 
 fn check_or_rewrite(name: &str, page: &str) {
-    let path = format!("{}/src/manual/{name}", env!("CARGO_MANIFEST_DIR"));
     let wanted = format!("{}\n\n<!-- Generated. Update with: {REWRITE} -->\n", page.trim_end());
-    let found = fs::read_to_string(&path).unwrap_or_default();
-    if found != wanted && std::env::var_os("REWRITE").is_some() {
-        return fs::write(&path, wanted).unwrap();
-    }
-    for (found, wanted) in found.lines().zip(wanted.lines()) {
-        assert_eq!(found, wanted, "{name} is stale; run {REWRITE}");
-    }
-    assert!(found == wanted, "{name} is stale; run {REWRITE}");
+    support::generated::check(&format!("src/manual/{name}"), &wanted);
 }
 
 #[test]

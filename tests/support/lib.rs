@@ -6,6 +6,7 @@
 pub mod builds;
 pub mod client;
 pub mod cluster;
+pub mod generated;
 pub mod hostile;
 pub mod lines;
 pub mod node;

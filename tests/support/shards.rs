@@ -82,8 +82,9 @@ impl Shards {
 
     fn node_options(&self, shard: usize, peers: &[u16]) -> String {
         let names: Vec<_> = (0..self.initial.len()).map(Self::name).collect();
+        let layout = if self.options.contains("--layout") { "" } else { "--layout folded" };
         format!(
-            "--layout folded --peers {} --shard {} --shard-seeds {} --initial-shards {} {}",
+            "{layout} --peers {} --shard {} --shard-seeds {} --initial-shards {} {}",
             addresses(peers),
             Self::name(shard),
             addresses(&self.initial.concat()),

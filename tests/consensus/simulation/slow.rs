@@ -272,11 +272,11 @@ fn priority_does_not_return_the_leadership_to_a_narrow_uplink() {
         world.host(leader).priority = 1;
         // That is enough for a follower.
         for other in world.cluster.alive.clone() {
-            world.cluster.network.narrow(leader, other, 2 * NARROW_BYTES_PER_MS);
+            world.cluster.network.narrow(leader, other, NARROW_BYTES_PER_MS);
             // Only a limited link counts its traffic.
             world.cluster.network.narrow(other, leader, 1 << 20);
         }
-        assert_eq!(world.run(healthy, 150 * T).elections, 1);
+        assert_eq!(world.run(healthy, 80 * T).elections, 1);
         world.cure();
         world.run(healthy, 30 * T);
         assert_eq!(world.roles()[0], leader);

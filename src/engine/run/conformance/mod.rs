@@ -6,6 +6,7 @@
 mod cases;
 mod memory;
 mod samples;
+mod workload;
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;

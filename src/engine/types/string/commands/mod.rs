@@ -542,7 +542,7 @@ static COMMANDS: &[CommandSpec] = &[
         .costs(Plain).sends(Journaled).samples(&["k 1"]),
     CommandSpec::engine("get", 2, READ_FAST, Keys::FIRST, get,
         docs("1.0.0", "O(1)", "Reads a string."))
-        .takes("key:key#0").costs(Plain).samples(&["k | HOTKEYS START METRICS 2 CPU NET"]),
+        .takes("key:key#0").costs(Plain).samples(&["k", "k | HOTKEYS START METRICS 2 CPU NET"]),
     CommandSpec::engine("getdel", 2, WRITE_FAST, Keys::FIRST, getdel,
         docs("6.2.0", "O(1)", "Reads a string and removes its key."))
         .returns_data()

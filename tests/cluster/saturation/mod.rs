@@ -1,0 +1,105 @@
+//! Load makes a healthy cluster slower, never wrong.
+//!
+//! Each [`Phase`] saturates first the leader and then a follower, for longer than any timeout.
+//! Meanwhile every node serves a job queue, subscribers and the command table's samples.
+
+mod clients;
+mod slow_requests;
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use support::shards::Shards;
+
+use self::clients::{Load, Phase};
+use crate::cluster::{Cluster, Node, check_same_digests};
+use crate::process::variable;
+use crate::{permit, wait};
+
+/// Requests would time out after 1.6 s, and a lag of 2 s would make a node stale.
+const OPTIONS: &str = "--no-leader-timeout 1000 --busy-reply-threshold 1000 --memory-limit 1gb \
+                       --script-max-instructions 1000000000000 --raft.log-max-cache-size 16mb";
+
+/// The log's limit, and the batches that the clients can have in flight.
+const LOG_BYTES_MAX: u64 = 64 << 20;
+
+/// Takes clusters, each with a hash tag that it owns.
+fn saturate(clusters: &[(&Cluster, String)]) {
+    let seconds = Duration::from_secs(variable("MAYFLY_SATURATION_SECONDS").unwrap_or(3));
+    let nodes = || clusters.iter().flat_map(|(cluster, _)| cluster.iter());
+    nodes().for_each(Node::wait_for_level);
+    let terms: Vec<_> = nodes().map(Node::term).collect();
+    for phase in [Phase::Apply, Phase::Raft, Phase::Net, Phase::SlowRequests] {
+        for on_leader in [true, false] {
+            println!("{phase:?}, on the leader: {on_leader}");
+            thread::scope(|scope| {
+                for (cluster, tag) in clusters {
+                    let target = if on_leader { cluster.leader() } else { cluster.followers()[0] };
+                    let load = Load::new(cluster.ports(), tag, Instant::now() + seconds);
+                    scope.spawn(move || load.run(phase, target));
+                }
+                nodes().for_each(|node| _ = scope.spawn(|| watch_log(node, seconds)));
+            });
+            assert_eq!(nodes().map(Node::term).collect::<Vec<_>>(), terms);
+        }
+    }
+    for reaction in ["transferring leadership", "too slow", "far behind", "restored snapshot"] {
+        assert!(!nodes().any(|node| node.log().contains(reaction)), "{reaction}");
+    }
+    clusters.iter().for_each(|(cluster, _)| check_same_digests(cluster, &cluster.all()));
+}
+
+fn watch_log(node: &Node, time: Duration) {
+    let began = Instant::now();
+    while began.elapsed() < time {
+        // INFO gets BUSY during a slow script.
+        let bytes: u64 = node.info("raft_cache_memory_size").map_or(0, |it| it.parse().unwrap());
+        assert!(bytes < LOG_BYTES_MAX, "the log has {bytes} bytes");
+        wait::rest(Duration::from_millis(200));
+    }
+}
+
+fn saturate_cluster(options: &str) {
+    let _permit = permit::exclusive();
+    let cluster = Cluster::listed(3, &format!("{OPTIONS} {options}")).started();
+    saturate(&[(&cluster, "tag".to_owned())]);
+}
+
+#[test]
+fn folded() {
+    saturate_cluster("--layout folded");
+}
+
+#[test]
+fn split() {
+    saturate_cluster("--layout split");
+}
+
+#[test]
+fn split_with_leases() {
+    saturate_cluster("--layout split --raft.read-leases yes");
+}
+
+/// With fewer than four CPUs, net roles share cores with the other two.
+#[test]
+fn several_net_roles_with_leases() {
+    let allowed = rustix::thread::sched_getaffinity(None).unwrap();
+    let cpus: Vec<_> =
+        (0..rustix::thread::CpuSet::MAX_CPU).filter(|it| allowed.is_set(*it)).collect();
+    if cpus.len() < 2 {
+        return crate::skip::report("several net roles need two CPUs");
+    }
+    let [raft, apply, first, second] = std::array::from_fn(|at| cpus[at % cpus.len()]);
+    saturate_cluster(&format!(
+        "--raft-core {raft} --apply-core {apply} --net-cores {first},{second} \
+         --raft.read-leases yes"
+    ));
+}
+
+#[test]
+fn two_split_shards() {
+    let _permit = permit::exclusive();
+    let all = Shards::start_with(2, 3, &format!("{OPTIONS} --layout split"));
+    let tags = [0, 1].map(|at| (&all.shards[at], all.key_in(at).replace(['{', '}'], "")));
+    saturate(&tags);
+}

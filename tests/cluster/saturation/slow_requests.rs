@@ -1,0 +1,102 @@
+//! What other requests get while one occupies an engine, in orders that load produces only by chance.
+
+use std::time::Duration;
+
+use super::OPTIONS;
+use super::clients::{connect, insist, is_busy, spin};
+use crate::client::{Client, Value};
+use crate::cluster::{Cluster, Layout, Node, check_same_digests, on_both_layouts};
+use crate::permit;
+use crate::wait::{self, LONG};
+
+on_both_layouts!(
+    a_write_that_commits_behind_a_slow_read_gets_its_reply,
+    a_slow_read_is_not_lag,
+    writers_wait_for_a_busy_follower_that_has_no_room_for_entries,
+);
+
+fn start(layout: Layout, options: &str) -> Cluster {
+    let cluster = Cluster::start_with(layout, options);
+    cluster.iter().for_each(Node::wait_for_level);
+    cluster
+}
+
+fn start_endless_read(node: &Node) -> Client {
+    let mut reader = connect(node.port);
+    assert_eq!(reader.call("PING").text(), "PONG");
+    reader.send_command(&spin("EVAL_RO", u64::MAX));
+    reader
+}
+
+fn wait_for_busy(node: &Node) {
+    wait::until_true("BUSY", LONG, || is_busy(&node.client().call("PING")));
+}
+
+fn kill(node: &Node, mut reader: Client) {
+    assert_eq!(node.client().call("SCRIPT KILL"), Value::ok());
+    assert!(reader.receive().unwrap().text().starts_with("ERR Script killed"));
+}
+
+/// The write also puts the node under proposal backpressure, which must not hold SCRIPT KILL.
+fn a_write_that_commits_behind_a_slow_read_gets_its_reply(layout: Layout) {
+    let _permit = permit::heavy();
+    let options = format!("{OPTIONS} --raft.election-timeout 2000 --uncommitted-bytes-max 1mb");
+    let mut cluster = start(layout, &options);
+    let (leader, followers) = (&cluster[cluster.leader()], cluster.followers());
+    let mut writers = [connect(leader.port), connect(leader.port)];
+    let is_submitted = |command: &str| leader.client().call("CLIENT LIST").text().contains(command);
+    followers.iter().for_each(|it| cluster[*it].pause());
+    let reader = start_endless_read(leader);
+    wait::until_true("the read", LONG, || is_submitted("cmd=eval_ro"));
+    writers[0].send_command("INCR n");
+    wait::until_true("the write", LONG, || is_submitted("cmd=incr"));
+    writers[1].send_command(&format!("SET large {}", "v".repeat(1_500_000)));
+    followers.iter().for_each(|it| cluster[*it].resume());
+    wait_for_busy(leader);
+    leader.wait_for_log("slow commands have blocked this node");
+    kill(leader, reader);
+    let [small, large] = writers.map(|mut it| it.receive().unwrap());
+    assert_eq!(small, Value::Integer(1));
+    let has_run = insist(&mut leader.client(), "EXISTS large") == Value::Integer(1);
+    assert!(if has_run { large == Value::ok() } else { is_busy(&large) }, "{large:?}");
+    cluster.check_alive();
+}
+
+fn a_slow_read_is_not_lag(layout: Layout) {
+    let _permit = permit::heavy();
+    let cluster = start(layout, OPTIONS);
+    let (leader, follower) = (&cluster[cluster.leader()], &cluster[cluster.followers()[0]]);
+    let (reader, mut writer) = (start_endless_read(follower), leader.client());
+    wait_for_busy(follower);
+    for count in 1..=30 {
+        assert_eq!(writer.call("INCR n"), Value::Integer(count));
+        let reply = follower.client().call("GET n");
+        assert!(is_busy(&reply), "{reply:?}");
+        wait::rest(Duration::from_millis(100));
+    }
+    kill(follower, reader);
+    assert_eq!(follower.client().call("GET n").text(), "30");
+}
+
+/// A snapshot would disconnect the follower's subscribers, and lose the replies to its writes.
+fn writers_wait_for_a_busy_follower_that_has_no_room_for_entries(layout: Layout) {
+    let _permit = permit::exclusive();
+    let cluster = start(layout, &OPTIONS.replace("1gb", "256mb"));
+    let (leader, follower) = (&cluster[cluster.leader()], &cluster[cluster.followers()[0]]);
+    let mut subscriber = connect(follower.port);
+    subscriber.call("SUBSCRIBE news");
+    let (reader, mut writer) = (start_endless_read(follower), leader.client());
+    wait_for_busy(follower);
+    // That is longer than the timeout of a request.
+    writer.set_timeout(Duration::from_secs(3)).unwrap();
+    let write = format!("SET k {}", "v".repeat(200_000));
+    let replies = std::iter::from_fn(|| writer.try_call(&write).ok()).take(2000);
+    let written = replies.inspect(|it| assert_eq!(*it, Value::ok())).count();
+    assert!(written < 2000, "the follower cannot hold that much");
+    kill(follower, reader);
+    writer.set_timeout(LONG).unwrap();
+    assert_eq!(writer.receive().unwrap(), Value::ok());
+    writer.call("PUBLISH news done");
+    assert_eq!(subscriber.receive().unwrap().elements()[2].text(), "done");
+    check_same_digests(&cluster, &cluster.all());
+}
