@@ -26,7 +26,7 @@ bitflags! {
         const STREAM = 1 << 10;
         /// A command looked up a key that does not exist.
         const MISS = 1 << 11;
-        /// Events of module types. Never raised, since modules are not supported.
+        /// Events of the types that Redis has as modules, such as JSON.
         const MODULE = 1 << 12;
         /// A key was created.
         const NEW = 1 << 13;

@@ -71,9 +71,11 @@ pub fn all(level: Level) -> impl Iterator<Item = Found> {
 
 /// The modules that have commands at this level.
 pub(crate) fn modules(level: Level) -> Modules {
-    // HELLO asks for every connection. Only the last rows are new enough to belong to a module.
-    let rows = table::newest_first().take_while(|spec| spec.level > Level::FOURTH_RELEASE);
-    rows.filter(|it| it.level <= level).filter_map(|it| Module::of_command(it.name)).collect()
+    let feature = |module: &Module| match module {
+        Module::Json => Feature::Json,
+        Module::Bloom => Feature::Bloom,
+    };
+    Module::ALL.into_iter().filter(|it| level.has(feature(it))).collect()
 }
 
 /// The named commands, skipping unknown ones, or all commands if `names` is empty.

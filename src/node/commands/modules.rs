@@ -16,7 +16,9 @@ pub(super) fn run(
         "list" => write_list(describe::modules(view.shared.level()), reply),
         "help" => help(reply, "MODULE", HELP),
         "load" | "loadex" | "unload" => {
-            return Err(CommandError::text("ERR modules cannot be loaded or unloaded"));
+            return Err(CommandError::text(
+                "ERR modules are not supported: modules cannot be loaded or unloaded",
+            ));
         }
         _ => return Err(unknown_subcommand(argv)),
     }

@@ -236,10 +236,6 @@ pub fn all() -> impl Iterator<Item = &'static CommandSpec> {
     TABLE.specs.iter().copied()
 }
 
-pub(super) fn newest_first() -> impl Iterator<Item = &'static CommandSpec> {
-    TABLE.specs.iter().rev().copied()
-}
-
 /// A hash of the level-1 command names. Nodes with different fingerprints must not exchange command
 /// ids. For later commands, comparing levels is enough.
 pub fn fingerprint() -> u64 {

@@ -6,34 +6,6 @@ use crate::engine::command::{
     CommandId, CommandSpec, category_names, command_count, lookup, spec, table,
 };
 
-/// The categories of the first release, in the bit order of [`Categories`]. Unused, and kept
-/// because it was released.
-///
-/// [`Categories`]: crate::engine::command::Categories
-pub const CATEGORIES: [&str; 21] = [
-    "keyspace",
-    "read",
-    "write",
-    "set",
-    "sortedset",
-    "list",
-    "hash",
-    "string",
-    "bitmap",
-    "hyperloglog",
-    "geo",
-    "stream",
-    "pubsub",
-    "admin",
-    "fast",
-    "slow",
-    "blocking",
-    "dangerous",
-    "connection",
-    "transaction",
-    "scripting",
-];
-
 /// All commands, each followed by its subcommands.
 struct Units {
     units: Vec<Unit>,

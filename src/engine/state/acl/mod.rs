@@ -31,6 +31,7 @@
 
 mod added;
 mod commands;
+mod compat;
 mod databases;
 mod foreign;
 mod ordered_map;
@@ -47,7 +48,8 @@ use crate::engine::keyspace::DATABASES_DEFAULT;
 use crate::level::Level;
 
 pub(crate) use added::AddedPasswords;
-pub use commands::{CATEGORIES, category, full_name, names_of_category};
+pub use commands::{category, full_name, names_of_category};
+pub use compat::CATEGORIES;
 pub(crate) use foreign::{is_foreign_category, is_foreign_rule};
 pub use selector::Selector;
 pub use user::{User, is_name};
