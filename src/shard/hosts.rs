@@ -10,7 +10,7 @@ fn host_of(address: &str) -> &str {
 }
 
 fn is_loopback(host: &str) -> bool {
-    ["localhost", "::1"].contains(&host) || host.starts_with("127.")
+    host == "localhost" || host.parse().is_ok_and(|ip: core::net::IpAddr| ip.is_loopback())
 }
 
 fn leader_host(record: &Record) -> Option<&str> {
@@ -55,4 +55,10 @@ impl Shard {
         let turn = shards().filter(can_improve).position(|it| it.name == self.view.name);
         turn.filter(|_| is_idle && is_better(self.view.own(), address))
     }
+}
+
+#[test]
+fn a_name_that_starts_like_a_loopback_address_is_not_one() {
+    assert!(["localhost", "::1", "127.0.0.2"].into_iter().all(is_loopback));
+    assert!(!is_loopback("127.nodes.test"));
 }

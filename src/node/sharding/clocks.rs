@@ -8,8 +8,8 @@ use super::link::{LinkError, ShardLink, Target};
 use crate::client::Reply;
 use crate::engine::base::skew::Skew;
 use crate::level::Feature;
-use crate::node::tasks::timeout;
-use crate::shard::View;
+use crate::node::tasks::{Queue, Task, timeout};
+use crate::shard::{Record, View};
 
 /// Equal clocks can seem this far apart, since each is rounded to milliseconds.
 const ROUNDING_MS: i64 = 2;
@@ -73,9 +73,13 @@ pub(super) fn skew_within(bounds: &RangeInclusive<i64>) -> Skew {
 /// Makes a new incarnation issue higher fencing tokens than its predecessor, which may have
 /// received its last one from a shard whose clock is ahead.
 pub(super) async fn adopt_tokens(local: &Local, view: &View) -> Result<(), LinkError> {
-    for record in view.others().filter(|_| local.shared.level().has(Feature::DrainedHandover)) {
+    let others = view.others().filter(|_| local.shared.level().has(Feature::DrainedHandover));
+    let ask = |record: &Record| {
         let mut link = local.link(Target::Shard(record.name.clone()));
-        if let Some(Ok(Some(theirs))) = timeout(TOKEN_TIMEOUT, read(&mut link, 0)).await
+        Task::start(Queue::Control, async move { timeout(TOKEN_TIMEOUT, read(&mut link, 0)).await })
+    };
+    for asked in others.map(ask).collect::<Vec<_>>() {
+        if let Some(Ok(Some(theirs))) = asked.join().await
             && theirs.last_token > 0
         {
             read(&mut local.own(), theirs.last_token.max(theirs.now_ms.saturating_mul(1000)))
