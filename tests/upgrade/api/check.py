@@ -1,25 +1,32 @@
 """Checks that programs written against any release still compile with today's libraries.
 
 Run `python3 -B tests/upgrade/api/check.py`. It compares every public item, also in hidden modules,
-and fails unless the breaks are exactly those in `breaks.txt`. Lifetimes, the bounds of `impl`
-blocks, and the values of constants are not compared.
+and fails on any break, except those that earlier releases made and `breaks.txt` records. It also
+fails on a new public item outside the documented API, since that could never be changed again.
+Lifetimes, the bounds of `impl` blocks, and the values of constants are not compared.
 """
 
 from __future__ import annotations
 
 import gc
 import json
+import re
 import subprocess
 import sys
 import tempfile
 from pathlib import Path
 
 from compare import Comparison
-from rustdoc import Crate, UnknownFormat, document
+from rustdoc import FORMAT, Crate, Json, UnknownFormat, document
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[2]
 LIBRARIES = {"mayfly": "src/lib.rs", "mayfly_loadgen": "loadgen/src/lib.rs"}
+CACHE = ROOT / f"target/released/api-{FORMAT}"
+DOCUMENTED = re.compile(r"mayfly::(client|numbers|raft(?!::slow))::")
+
+# Only these releases may have entries in breaks.txt.
+BROKEN_RELEASES = {"31b838e", "a35579b", "f69f498", "5d02f99"}
 
 # A release's abbreviated commit, and an item of it.
 Entry = tuple[str, str]
@@ -34,11 +41,11 @@ def lines(path: Path) -> list[str]:
 
 
 def dependencies() -> dict[str, Path]:
-    """The compiled dependencies of the workspace's tests, by the name that code uses for them.
+    """The compiled dependencies of the workspace, by the name that code uses for them.
 
     They serve for the releases too, because rustdoc does not check the bodies of functions.
     """
-    messages = output("cargo test --workspace --lib --no-run --message-format=json").splitlines()
+    messages = output("cargo build --workspace --lib --message-format=json").splitlines()
     built = [it for it in map(json.loads, messages) if it["reason"] == "compiler-artifact"]
     # Build scripts have their own copies of some crates, with fewer features.
     built.sort(key=lambda it: (len(it["features"]), bool(it["profile"]["debuginfo"])))
@@ -54,21 +61,34 @@ def find_breaks(releases: list[str]) -> dict[Entry, str]:
     """Describes each break, under the newest release that it affects."""
     built = dependencies()
 
-    def read(workspace: Path, library: str) -> Crate:
+    def read(workspace: Path, library: str) -> Json:
         options = [f"--extern={name}={file}" for name, file in built.items() if name != library]
         options += {f"-Ldependency={file.parent}" for file in built.values()}
-        return Crate(document(workspace / LIBRARIES[library], library, options))
+        return document(workspace / LIBRARIES[library], library, options)
 
-    breaks = {}
-    for library in LIBRARIES:
-        today = read(ROOT, library)
-        names: dict[int, str] = {}
-        for commit in releases:
+    def released(commit: str, library: str) -> Crate:
+        cached = CACHE / f"{commit}-{library}.json"
+        if not cached.exists():
+            CACHE.mkdir(parents=True, exist_ok=True)
             with tempfile.TemporaryDirectory() as source:
                 archive = output(f"git archive {commit}")
                 subprocess.run(["tar", "-xC", source], input=archive, check=True)
-                released = read(Path(source), library)
-            for item, change in Comparison(released, today, names).breaks():
+                part = cached.with_suffix(".part")
+                part.write_text(json.dumps(read(Path(source), library)))
+                part.rename(cached)
+        return Crate(json.loads(cached.read_bytes()))
+
+    breaks = {}
+    for library in LIBRARIES:
+        today = Crate(read(ROOT, library))
+        names: dict[int, str] = {}
+        for commit in releases:
+            comparison = Comparison(released(commit, library), today, names)
+            changes = dict(comparison.breaks())
+            if commit == releases[-1]:
+                hidden = [it for it in comparison.added if not DOCUMENTED.match(it)]
+                changes = dict.fromkeys(hidden, "new; make it pub(crate)") | changes
+            for item, change in changes.items():
                 breaks[item.removeprefix("mayfly::")] = (commit[:7], change)
     return {(commit, item): change for item, (commit, change) in breaks.items()}
 
@@ -90,7 +110,7 @@ def problems(breaks: dict[Entry, str], known: set[Entry]) -> list[str]:
     for (commit, item), change in sorted(breaks.items()):
         entries = known & {(commit, item), (commit, "".join(item.partition("+")[:2]))}
         stale -= entries
-        if not entries:
+        if not entries or commit not in BROKEN_RELEASES:
             found.append(f"[{commit}] {item}\n    {change}")
     return found + [f"[{at}] {item}\n    stale entry in breaks.txt" for at, item in sorted(stale)]
 
@@ -109,7 +129,7 @@ def main() -> None:
         return
     if found := problems(breaks, known_breaks(lines(HERE / "breaks.txt"))):
         print("\n".join(found))
-        sys.exit("FAIL: public API: restore these items in a compat.rs, or update breaks.txt")
+        sys.exit("FAIL: public API: keep released items in a compat.rs, and new ones private")
     print(f"public API: {len(releases)} releases compared, {len(breaks)} known breaks")
 
 

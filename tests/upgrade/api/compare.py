@@ -22,10 +22,12 @@ class Comparison:
         self.old, self.new, self.names = old, new, names
         self.counterparts: dict[int, int] = {}
         self.pending: deque[tuple[str, Json, Json]] = deque()
+        # The new items, once `breaks` has run. Variants cannot be private, so they do not count.
+        self.added: set[str] = set()
 
     def breaks(self) -> Iterator[Break]:
         self.pair_modules(self.old.root["name"], self.old.root, self.new.root)
-        nameable = set(self.counterparts)
+        nameable = set(self.counterparts) | {old["id"] for _, old, _ in self.pending}
         while self.pending:
             path, old, new = self.pending.popleft()
             # These mirror the type that rkyv derives them from.
@@ -34,6 +36,12 @@ class Comparison:
                 yield from self.lost_traits(path, old, new)
                 if old["id"] in nameable:
                     yield from self.additions(path, old, new)
+                    self.note_added(path, old, new)
+
+    def note_added(self, path: str, old: Json, new: Json) -> None:
+        members = self.new.members(new)
+        names = members.keys() - self.old.members(old).keys()
+        self.added |= {f"{path}::{it}" for it in names if "variant" not in members[it]["inner"]}
 
     def pair_modules(self, path: str, old: Json, new: Json) -> None:
         self.pending.append((path, old, new))

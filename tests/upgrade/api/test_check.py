@@ -60,10 +60,25 @@ class CheckTest(unittest.TestCase):
         expected = {f"it::m{at}::{it}" for at, case in enumerate(CASES) for it in case[2].split()}
         self.assertEqual(found, expected)
 
+    def test_new_public_items_are_found(self) -> None:
+        try:
+            comparison = Comparison(crate(0), crate(1), {})
+        except UnknownFormat as error:
+            self.skipTest(str(error))
+        list(comparison.breaks())
+        added = {it.split("::", 2)[2] for it in comparison.added}
+        self.assertLessEqual({"g()", "B", "S::b", "T::c()"}, added)
+        self.assertFalse({"f()", "E::B"} & added)
+
     def test_unlisted_breaks_and_stale_entries_fail(self) -> None:
-        known = known_breaks(["[old] m::E: + f()", "[new] m::E: +B"])
-        breaks = [("old", "m::E::+A"), ("new", "m::E::+B"), ("new", "m::E::+C")]
+        old, new = "f69f498", "5d02f99"
+        known = known_breaks([f"[{old}] m::E: + f()", f"[{new}] m::E: +B"])
+        breaks = [(old, "m::E::+A"), (new, "m::E::+B"), (new, "m::E::+C")]
         self.assertEqual(
             problems(dict.fromkeys(breaks, "added"), known),
-            ["[new] m::E::+C\n    added", "[old] m::E::f()\n    stale entry in breaks.txt"],
+            [f"[{new}] m::E::+C\n    added", f"[{old}] m::E::f()\n    stale entry in breaks.txt"],
         )
+
+    def test_a_break_of_a_later_release_cannot_be_listed(self) -> None:
+        found = problems({("c0ed2ff", "m::f()"): "removed"}, known_breaks(["[c0ed2ff] m: f()"]))
+        self.assertEqual(found, ["[c0ed2ff] m::f()\n    removed"])
