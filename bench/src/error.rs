@@ -56,10 +56,10 @@ pub enum Error {
     #[error("the baseline has no valid line for '{0}'; run with --rewrite")]
     NoBaseline(&'static str),
     #[error(
-        "more than {limit} % above the baseline: {}; if that is intended, run with --rewrite",
+        "too far above the baseline: {}; if that is intended, run with --rewrite",
         rows.join(", ")
     )]
-    Regression { limit: u32, rows: Vec<&'static str> },
+    Regression { rows: Vec<&'static str> },
     #[error("{name}: {keys} keys were set, and it holds {held}")]
     Loaded { name: &'static str, keys: u32, held: String },
     #[error("{name}: the leader has {expected} keys, and the node that joined has {found}")]

@@ -23,7 +23,12 @@ use callgrind::Callgrind;
 
 const BASELINE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/instructions.txt");
 
-/// Allocations per request that are tolerated on top of the limit, since many rows are near zero.
+/// Unrelated edits move single rows by changing what is inlined, but hardly move their mean. It may
+/// rise by this share of the limit.
+const MEAN_SHARE: f64 = 0.3;
+
+/// Inlining does not affect allocations. The slack is for the many rows that are near zero.
+const ALLOCATIONS_FACTOR: f64 = 1.01;
 const ALLOCATIONS_SLACK: f64 = 0.01;
 
 #[derive(Args)]
@@ -36,8 +41,9 @@ pub struct Options {
     /// Write the counts to the baseline instead of comparing them
     #[arg(long, conflicts_with = "rows")]
     rewrite: bool,
-    /// Fail if a request costs more than this many percent above the baseline
-    #[arg(long, default_value_t = 1, value_name = "PERCENT")]
+    /// Fail if a row's instructions exceed the baseline by this many percent, or the mean of all
+    /// rows by 0.3 times that
+    #[arg(long, default_value_t = 5, value_name = "PERCENT")]
     limit: u32,
     /// Run only these workloads
     #[arg(long, value_delimiter = ',')]
@@ -65,7 +71,7 @@ impl Cost {
     fn exceeds(self, other: Self, percent: u32) -> bool {
         let factor = 1.0 + f64::from(percent) / 100.0;
         self.instructions > other.instructions * factor
-            || self.allocations > other.allocations * factor + ALLOCATIONS_SLACK
+            || self.allocations > other.allocations * ALLOCATIONS_FACTOR + ALLOCATIONS_SLACK
     }
 
     fn cells(self) -> [String; 2] {
@@ -107,6 +113,7 @@ fn compare(options: &Options, platform: &str) -> Result<()> {
     let callgrind = Callgrind::new()?;
     let head = ["per request", "instructions", "baseline", "change", "allocations", "baseline", ""];
     let (mut table, mut above, mut below) = (Table::new(&head), Vec::new(), Vec::new());
+    let mut percents = Vec::new();
     let is_selected = |name| rows.is_empty() || rows.iter().any(|row| row == name);
     for workload in workloads::ALL.iter().filter(|it| is_selected(it.name)) {
         let name = workload.name;
@@ -115,15 +122,20 @@ fn compare(options: &Options, platform: &str) -> Result<()> {
         let is_above = cost.exceeds(base, *limit);
         above.extend(is_above.then_some(name));
         below.extend(base.exceeds(cost, *limit).then_some(name));
-        let change = format!("{:+.2} %", (cost.instructions / base.instructions - 1.0) * 100.0);
+        let percent = (cost.instructions / base.instructions - 1.0) * 100.0;
+        percents.push(percent);
+        let change = format!("{percent:+.2} %");
         let verdict = if is_above { "FAILS" } else { "ok" };
         let (cost, base) = (cost.cells(), base.cells());
         let row = [name, &cost[0], &base[0], &change, &cost[1], &base[1], verdict];
         table.push(row.map(str::to_owned).into());
     }
     print!("{}", table.to_text());
+    let mean = percents.iter().sum::<f64>() / percents.len() as f64;
+    println!("instructions: the mean change is {mean:+.2} %");
+    above.extend((rows.is_empty() && mean > f64::from(*limit) * MEAN_SHARE).then_some("the mean"));
     if !above.is_empty() {
-        return Err(Error::Regression { limit: *limit, rows: above });
+        return Err(Error::Regression { rows: above });
     }
     println!("instructions: at most {limit} % above the baseline");
     if !below.is_empty() {
@@ -150,8 +162,8 @@ fn platform(server: &str) -> Result<String> {
 #[test]
 fn either_count_can_exceed_the_limit() {
     let base = Cost::in_baseline("set-new 5 5\nset  1000.0  0.020\n", "set").unwrap();
-    let exceeds = |instructions, allocations| Cost { instructions, allocations }.exceeds(base, 1);
-    assert!(exceeds(1011.0, 0.02) && exceeds(900.0, 0.04));
-    assert!(!exceeds(1009.0, 0.025));
+    let exceeds = |instructions, allocations| Cost { instructions, allocations }.exceeds(base, 5);
+    assert!(exceeds(1051.0, 0.02) && exceeds(900.0, 0.04));
+    assert!(!exceeds(1049.0, 0.025));
     assert_eq!(Cost::in_baseline("set NaN 1\n", "set"), None);
 }
