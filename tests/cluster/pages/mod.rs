@@ -90,7 +90,7 @@ fn the_readme_can_be_typed() {
     page.check_complete(&[
         ("cargo install", "it builds for minutes"),
         ("cargo run --release -p mayfly-loadgen -- failover", "loadgen/tests does the same"),
-        ("docker run", "it needs Docker; tests/deploy runs the image without it"),
+        ("docker", "it needs Docker; tests/deploy runs the image without it"),
         ("tests/run", "it runs this test"),
         ("cargo doc --open", "it opens a browser"),
     ]);
