@@ -9,8 +9,11 @@
 //! many test threads, this runs the light tests together instead of draining for each large one.
 
 use std::cell::RefCell;
+use std::fs::File;
+use std::io::Write;
 use std::sync::{Arc, Condvar, Mutex, Weak};
 use std::thread;
+use std::time::Instant;
 
 /// Light tests that share one core.
 const UNITS_PER_CORE: usize = 3;
@@ -32,12 +35,22 @@ pub struct Permit {
     _units: Arc<Units>,
 }
 
-struct Units(usize);
+struct Units {
+    count: usize,
+    test: String,
+    taken: Instant,
+}
 
 impl Drop for Units {
     fn drop(&mut self) {
-        *USED.lock().unwrap() -= self.0;
+        *USED.lock().unwrap() -= self.count;
         RELEASED.notify_all();
+        // For the summary of tests/run: the seconds for which the test occupied the whole machine.
+        if let Some(path) = std::env::var_os("MAYFLY_TEST_COSTS") {
+            let cost = self.taken.elapsed().as_secs_f64() * self.count as f64 / capacity() as f64;
+            let mut file = File::options().append(true).create(true).open(path).unwrap();
+            file.write_all(format!("{cost:.1} {}\n", self.test).as_bytes()).unwrap();
+        }
     }
 }
 
@@ -63,12 +76,13 @@ fn capacity() -> usize {
 fn acquire(count: usize) -> Permit {
     if let Some(units) = HELD.with_borrow(Weak::upgrade) {
         // Two tests that each wait for more while they hold some would deadlock.
-        assert!(units.0 >= count, "a test must take its largest permit first");
+        assert!(units.count >= count, "a test must take its largest permit first");
         return Permit { _units: units };
     }
     let capacity = capacity();
     *RELEASED.wait_while(USED.lock().unwrap(), |used| *used + count > capacity).unwrap() += count;
-    let units = Arc::new(Units(count));
+    let test = thread::current().name().unwrap_or_default().to_owned();
+    let units = Arc::new(Units { count, test, taken: Instant::now() });
     HELD.set(Arc::downgrade(&units));
     Permit { _units: units }
 }

@@ -1,27 +1,25 @@
 //! Project rules that the compiler, rustfmt and clippy do not check. Runs in `cargo test`.
 //!
 //! [`rules`] has the rules for one file, [`circles`] the one for all modules together. [`source`]
-//! splits a Rust file into code and comments. [`samples`] shows that each rule can fail. [`value`]
-//! checks properties of the consensus core that other checks depend on. [`mutants`] checks the
-//! patches of the mutants, since changes of the sources can break them. [`links`] checks the links
-//! in Markdown files.
+//! splits a Rust file into code and comments. [`samples`] shows that each rule can fail.
+//! [`mutants`] checks the patches of the mutants, since changes of the sources can break them.
+//! [`links`] and [`specification`] check documents, and [`builds`] the manifests.
 //!
 //! A violation is printed as `file:line: rule`.
 
 // Tests fail by panicking, which clippy allows in test functions, but not in their helpers.
 #![allow(clippy::unwrap_used)]
 
+mod builds;
 mod circles;
 mod engine_layers;
-#[path = "../consensus/fixtures.rs"]
-mod fixtures;
 mod links;
 mod mutants;
 mod node_layers;
 mod rules;
 mod samples;
 mod source;
-mod value;
+mod specification;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -45,7 +43,7 @@ const TOP_LEVEL: [&str; 9] = [
 
 fn root() -> PathBuf {
     let manifest = std::env::var_os("CARGO_MANIFEST_DIR").expect("cargo test sets it");
-    PathBuf::from(manifest)
+    Path::new(&manifest).ancestors().nth(2).unwrap().to_owned()
 }
 
 /// Paths of all files of the repository, relative to its root. Without git, all files of the

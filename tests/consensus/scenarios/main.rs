@@ -26,3 +26,4 @@ mod replication;
 mod snapshots;
 mod succession;
 mod transfer;
+mod value;

@@ -1,0 +1,23 @@
+//! All selections of packages and targets share one build of the library.
+
+use std::collections::BTreeSet;
+use std::process::Command;
+
+/// Each package with its features.
+fn packages(selection: &str) -> BTreeSet<String> {
+    let mut command = Command::new(env!("CARGO"));
+    command.args(["tree", "--locked", "--prefix=none", "--color=never", "--format={p} {f}"]);
+    let output = command.args(selection.split(' ')).current_dir(crate::root()).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let text = String::from_utf8(output.stdout).unwrap();
+    text.lines().map(|line| line.trim_end_matches("(*)").trim_end().to_owned()).collect()
+}
+
+/// Features only add up, so the smallest selection and the largest stand for all.
+#[test]
+fn the_tools_and_the_tests_add_no_feature_to_the_librarys_dependencies() {
+    let (alone, all) = (packages("--package=mayfly --edges=no-dev"), packages("--workspace"));
+    assert!(alone.len() > 100, "{alone:?}");
+    let changed = &alone - &all;
+    assert!(changed.is_empty(), "give these the workspace's features in Cargo.toml: {changed:#?}");
+}
