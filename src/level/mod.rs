@@ -208,6 +208,8 @@ pub enum Feature {
     Throttle,
     /// A script that calls a command of an unsupported data type gets an error that names the type.
     MissingFeatures,
+    /// The source addresses of a shard's import count as metadata.
+    CountedUpstreams,
 }
 
 /// The announcement channel for the cluster level.
@@ -347,6 +349,7 @@ impl Feature {
             Self::Rdb15 | Self::ForeignAclRules | Self::RecoveryAsksSeeds => Level(5),
             Self::ChunkedCollections | Self::CountedState | Self::Backstop => Level(5),
             Self::Json | Self::Bloom | Self::Throttle | Self::MissingFeatures => Level(5),
+            Self::CountedUpstreams => Level(6),
         }
     }
 }

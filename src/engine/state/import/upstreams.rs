@@ -44,6 +44,13 @@ impl Origin {
 }
 
 impl Upstream {
+    /// Counts each address at its greatest length, because every entry asks for this.
+    pub(in crate::engine) fn footprint(&self) -> usize {
+        const OWN_BYTES: usize = 256;
+        const STRING_BYTES: usize = 24;
+        OWN_BYTES + self.origin.nodes.len() * (STRING_BYTES + SHARD_TEXT_BYTES_MAX)
+    }
+
     /// The state in one word, for INFO.
     pub fn state(&self) -> &'static str {
         if self.is_linked { self.reached.phase.name() } else { "connecting" }

@@ -12,6 +12,7 @@
 
 use super::replicated::Replicated;
 use crate::engine::base::pools::{Kind, Pools};
+use crate::level::Feature;
 
 impl Replicated {
     #[inline]
@@ -32,7 +33,11 @@ impl Replicated {
     /// The footprint of all metadata, at any level.
     #[inline]
     pub(crate) fn metadata_bytes(&self) -> usize {
-        Kind::ALL.into_iter().map(|kind| self.footprint_of(kind)).sum()
+        // These need no quota, since requests cannot grow them.
+        let upstreams = self.import.upstreams().iter();
+        let counted = upstreams.filter(|_| self.level.has(Feature::CountedUpstreams));
+        Kind::ALL.into_iter().map(|kind| self.footprint_of(kind)).sum::<usize>()
+            + counted.map(|it| it.footprint()).sum::<usize>()
     }
 
     /// Whether clients would get errors if the quotas of these pools applied.

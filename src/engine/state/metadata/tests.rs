@@ -173,3 +173,20 @@ fn a_large_request_leaves_no_large_buffer_behind() {
     let kept = heap_bytes().wrapping_sub(before);
     assert!(kept < 256 << 10, "{kept}");
 }
+
+#[test]
+fn the_sources_of_an_import_count_from_level_6() {
+    use crate::engine::state::import::{Import, Origin, Reached, Upstream};
+
+    let origin = Origin { slots: Default::default(), nodes: vec!["a".repeat(200); 64] };
+    let upstream =
+        Upstream { origin, session: 0, units: 0, reached: Reached::default(), is_linked: false };
+    let [old, new] = [5, 6].map(|level| {
+        let mut engine = crate::engine::Engine::new(1);
+        engine.set_level(crate::level::Level::from_hello(level));
+        let before = engine.metadata_bytes();
+        engine.set_import(Import::default().with_upstreams(vec![upstream.clone()], false));
+        engine.metadata_bytes() - before
+    });
+    assert!(old == 0 && new > 64 * 200, "{old}, {new}");
+}
