@@ -317,8 +317,8 @@ impl ApplyRole {
         self.free_some() || self.background.work_while_idle(&mut self.machine, &self.outbox)
     }
 
-    /// Frees a part of the flushed data, if there is any. Entries do that too, but a cluster that is
-    /// idle or only serves reads has none.
+    /// Frees a part of the flushed data, if there is any. Entries do that too, but a cluster that
+    /// is idle or only serves reads has none.
     fn free_some(&mut self) -> bool {
         let keyspace = &mut self.machine.engine.keyspace;
         let has_freed = keyspace.free_some();

@@ -34,6 +34,7 @@ impl NetRole {
         !self.behind_slow_batch.is_empty()
     }
 
+    /// Resumes the clients whose commands can now run or be refused.
     #[inline]
     pub(super) fn resume_after_slow_batch(&mut self, ring: &mut Ring) {
         if self.awaits_engine() && !self.env.shared.long_script.is_slow() {
@@ -42,7 +43,9 @@ impl NetRole {
             }
         }
         if !self.backpressured.is_empty() && self.env.shared.long_script.is_refusing() {
-            self.resume_backpressured(ring);
+            for connection in std::mem::take(&mut self.backpressured) {
+                self.release(ring, connection, &Hold::ProposalBackpressure);
+            }
         }
     }
 }

@@ -42,7 +42,7 @@ impl NetRole {
             {
                 break;
             }
-            if self.is_backpressured() {
+            if self.is_backpressured(client) {
                 client.hold = Hold::ProposalBackpressure;
                 self.backpressured.push(client.connection);
                 break;
@@ -146,16 +146,14 @@ impl NetRole {
             return self.dispatch_unknown(ring, client, argv, bytes);
         };
         let spec = spec(id);
-        let may_wait = self.pause.is_active()
-            | self.sharding.is_active()
-            | self.env.shared.long_script.is_slow();
-        if may_wait && let Some(dispatched) = self.hold_or_redirect(ring, client, id, argv) {
+        if self.may_hold()
+            && let Some(dispatched) = self.hold_or_redirect(ring, client, id, argv)
+        {
             return dispatched;
         }
-        if client.window.is_full() && pipeline::try_hold(client, spec, argv, self.pass.ticket()) {
-            return Dispatched::NotYet;
-        }
-        if self.throttle.is_closed(&self.pass) && self.throttle.try_hold(client, spec, argv) {
+        if client.window.is_full() && pipeline::try_hold(client, spec, argv, self.pass.ticket())
+            || self.throttle.is_closed(&self.pass) && self.throttle.try_hold(client, spec, argv)
+        {
             return Dispatched::NotYet;
         }
         if !self.admit(ring, client, (id, spec), argv) {
@@ -184,21 +182,15 @@ impl NetRole {
                 }
             }
             Handler::Session(command) => {
-                let dispatched = self.run_session_command(ring, client, (id, command), argv);
-                if dispatched == Dispatched::NotYet {
-                    return dispatched;
-                }
-            }
-            Handler::Node(command) => {
-                if commands::needs_order(command, argv)
-                    && client.outstanding > 0
-                    && !pubsub::continues_run(client, command, &self.pass)
-                {
-                    client.hold = Hold::Barrier;
+                if self.run_session_command(ring, client, (id, command), argv) != Dispatched::Done {
                     return Dispatched::NotYet;
                 }
-                self.run_local(ring, client, (id, command), argv);
             }
+            Handler::Node(command) if self.needs_barrier(client, command, argv) => {
+                client.hold = Hold::Barrier;
+                return Dispatched::NotYet;
+            }
+            Handler::Node(command) => self.run_local(ring, client, (id, command), argv),
         }
         if self.monitor.is_active() && !is_queued {
             self.monitor.record(&client.session, spec, argv);
@@ -208,6 +200,19 @@ impl NetRole {
         client.session.commands += 1;
         self.pass.count_processed();
         Dispatched::Done
+    }
+
+    /// Whether a local command must wait for the replies to the client's earlier ones.
+    fn needs_barrier(&self, client: &Client, command: NodeCommand, argv: &[&[u8]]) -> bool {
+        commands::needs_order(command, argv)
+            && client.outstanding > 0
+            && !pubsub::continues_run(client, command, &self.pass)
+    }
+
+    /// Whether commands must pass [`Self::hold_or_redirect`].
+    #[inline(always)]
+    fn may_hold(&self) -> bool {
+        self.pause.is_active() | self.sharding.is_active() | self.env.shared.long_script.is_slow()
     }
 
     /// Decides on a command that may be slow. Returns `None` if it proceeds.

@@ -39,17 +39,18 @@ impl NetRole {
 
     /// Whether a client must wait before its next command is parsed. It queues behind those that
     /// already wait, who would otherwise starve under a steady load. While the engine refuses
-    /// commands, nobody waits: one of them may be SCRIPT KILL.
+    /// commands, an idle client does not wait, since it may be sending SCRIPT KILL. The refusals of
+    /// the others would pile up behind their earlier commands.
     #[inline]
-    pub(super) fn is_backpressured(&self) -> bool {
+    pub(super) fn is_backpressured(&self, client: &Client) -> bool {
         (self.pass.is_congested(&self.env) || !self.backpressured.is_empty())
-            && !self.env.shared.long_script.is_refusing()
+            && (client.outstanding > 0 || !self.env.shared.long_script.is_refusing())
     }
 
     /// Resumes the clients under proposal backpressure, round-robin, until the limit is reached.
     pub(super) fn resume_backpressured(&mut self, ring: &mut Ring) {
         let mut queue = std::mem::take(&mut self.backpressured).into_iter();
-        while !self.is_backpressured()
+        while !self.pass.is_congested(&self.env)
             && let Some(connection) = queue.next()
         {
             self.release(ring, connection, &Hold::ProposalBackpressure);

@@ -10,6 +10,7 @@ use crate::level::Level;
 use crate::limits::TICK_MS;
 use crate::net::ring::OwnedRing;
 use crate::node::memory::Ledger;
+use crate::node::runtime::long_script::Stall;
 use crate::node::runtime::mailbox::{Mailbox, Pending, ToApply, ToRaft};
 use crate::node::runtime::settings::SharedSettings;
 use crate::node::runtime::state::NodeState;
@@ -210,4 +211,29 @@ fn writes_are_rationed_while_a_voter_is_short_of_memory() {
         submitted(&mut fixture);
         assert_eq!(fixture.client().session.commands, commands);
     }
+}
+
+#[test]
+fn refusals_behind_an_unanswered_command_are_bounded() {
+    let mut settings = Settings::default();
+    settings.set("uncommitted-bytes-max", "1mb").unwrap();
+    let mut fixture = Fixture::with(settings);
+    fixture.receive(&set(1));
+    fixture.role.env.shared.long_script.set_stall(Stall::Local, true);
+    for _ in 0..50 {
+        fixture.receive(&b"INCR n\r\n".repeat(1000));
+        fixture.role.turn(&mut fixture.ring);
+    }
+    assert_eq!(fixture.client().hold, Hold::ProposalBackpressure);
+    assert!(fixture.role.pass.in_flight_bytes() < 2 << 20);
+}
+
+#[test]
+fn a_client_does_not_overtake_those_under_proposal_backpressure() {
+    let mut fixture = Fixture::new();
+    fixture.role.backpressured.push(Connection::NONE);
+    fixture.receive(&set(1));
+    assert_eq!(fixture.client().outstanding, 0);
+    fixture.role.resume_backpressured(&mut fixture.ring);
+    assert_eq!(fixture.client().outstanding, 1);
 }

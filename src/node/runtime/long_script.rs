@@ -31,6 +31,7 @@ const SLOW_AFTER: Duration = Duration::from_millis(100);
 const BUSY: u8 = 1;
 const OF_LIBRARY: u8 = 2;
 const MAY_WRITE: u8 = 4;
+const SCRIPT: u8 = BUSY | OF_LIBRARY | MAY_WRITE;
 const KILLED: u8 = 8;
 /// A hook has been called during the current batch.
 const TIMED: u8 = 64;
@@ -133,7 +134,8 @@ impl LongScript {
                  itself at 'script-max-instructions'.",
             )));
         }
-        self.0.compare_exchange(state, state | KILLED, Relaxed, Relaxed).ok().map(|_| Ok(()))
+        let kill = |now: u8| (now & SCRIPT == state & SCRIPT).then_some(now | KILLED);
+        self.0.fetch_update(Relaxed, Relaxed, kill).ok().map(|_| Ok(()))
     }
 }
 
@@ -220,7 +222,7 @@ impl Overseer {
         let script = &self.shared.long_script;
         let Some(Running { is_of_library, may_write }) = running else {
             self.seen = None;
-            script.clear(BUSY | OF_LIBRARY | MAY_WRITE | KILLED);
+            script.clear(SCRIPT | KILLED);
             return false;
         };
         let now = uptime();

@@ -1,9 +1,10 @@
 //! Tells a busy member from a slow one.
 //!
-//! A member is *occupied* while committed entries wait for its engine. That alone proves nothing: it
-//! may be running its own clients' reads, or a slow entry that the leader has run before. It counts
-//! as *busy* unless it was already behind, is starved of CPU, or takes several times as long as the
-//! leader for the same entries. The lag of a busy member leads to no verdict and to no error.
+//! A member is *occupied* while committed entries wait for its engine. That alone proves nothing:
+//! it may be running its own clients' reads, or a slow entry that the leader has run before. It
+//! counts as *busy* unless it was already behind, is starved of CPU, or takes several times as long
+//! as the leader for the same entries. The lag of a busy member leads to no verdict and to no
+//! error.
 //!
 //! Flow control counts bytes, which says little about time. So while a busy voter has a backlog of
 //! work, the leader also *rests* in proportion to its own work. That costs a lightly loaded cluster

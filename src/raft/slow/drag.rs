@@ -37,8 +37,8 @@ pub(super) struct Drag {
     stalled: u64,
     /// The length of the current wait.
     stretch_ms: Millis,
-    /// The least lag since the member was last silent, busy, joining or out of step. Lag from such a
-    /// time says nothing about its speed.
+    /// The least lag since the member was last silent, busy, joining or out of step. Lag from such
+    /// a time says nothing about its speed.
     least_lag_ms: Option<Millis>,
     is_too_slow: bool,
     too_slow: Backoff,

@@ -175,3 +175,29 @@ impl Monitor {
         }
     }
 }
+
+#[test]
+fn a_leader_hands_over_if_its_engine_is_stuck_but_not_while_it_advances() {
+    use crate::limits::BUSY_MS_MAX;
+    use crate::numbers::Index;
+    use crate::raft::testing::{at, configuration, settled_leader};
+
+    let handover_ms = |ms_per_entry: Millis| {
+        let mut raft = settled_leader(configuration(&[1, 2, 3], &[], &[]), &[2, 3]);
+        let mut monitor = Monitor::default();
+        (0..3 * BUSY_MS_MAX).step_by(50).find(|&ms| {
+            raft.set_now(at(ms));
+            monitor.on_vitals(
+                MemberId(2),
+                super::Vitals { may_lead: true, ..Default::default() },
+                0,
+                0,
+            );
+            let applied = Index(ms / ms_per_entry);
+            let local = Local { unit_ms: 400, applied, is_up: true, ..Local::default() };
+            monitor.tick(&mut raft, &local).is_some()
+        })
+    };
+    assert!(handover_ms(Millis::MAX).is_some_and(|ms| ms.abs_diff(BUSY_MS_MAX) < 3000));
+    assert_eq!(handover_ms(BUSY_MS_MAX - 1000), None);
+}

@@ -1,8 +1,8 @@
 //! The test that a member which has lost the leadership must pass before its priority counts again.
 //!
-//! A follower sends little, so one with a narrow uplink looks healthy. It therefore sends the leader
-//! probes, which end at twice the rate that it would need as the leader. They start small and grow
-//! only while they arrive in time, so that a failed trial does not clog the link.
+//! A follower sends little, so one with a narrow uplink looks healthy. It therefore sends the
+//! leader probes, which end at twice the rate that it would need as the leader. They start small
+//! and grow only while they arrive in time, so that a failed trial does not clog the link.
 
 use super::handover::{PROBE_BYTES_MAX, RETRY_UNITS};
 use super::path::PROBE_SHARE;
@@ -29,8 +29,8 @@ pub(super) enum Step {
 }
 
 impl Trial {
-    /// `per_second` is what the leader sends to all members, and `confirmed` is the size of the last
-    /// probe if that has reached it in time.
+    /// `per_second` is what the leader sends to all members, and `confirmed` is the size of the
+    /// last probe if that has reached it in time.
     pub fn advance(&mut self, per_second: u64, confirmed: u64, time: Time) -> Step {
         let goal = (per_second.saturating_mul(2 * time.unit_ms / PROBE_SHARE) / 1000)
             .clamp(1, PROBE_BYTES_MAX);

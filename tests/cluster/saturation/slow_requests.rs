@@ -1,4 +1,4 @@
-//! What other requests get while one occupies an engine, in orders that load produces only by chance.
+//! What other requests get while one occupies an engine, in orders that are rare under load.
 
 use std::time::Duration;
 
