@@ -26,13 +26,19 @@ SERIES = [
     ("leader", "Mayfly, three nodes", "#0969da"),
     ("Redis, 2 replicas", "Redis with two asynchronous replicas", "#afb8c1"),
 ]
+ROWS = [
+    "SET, one client", "SET, no pipeline", "SET P=16, 1M keys", "SET P=64, 1M keys",
+    "GET, no pipeline", "GET P=16, 1M keys", "Lua rate limiter, P=16", "BullMQ jobs",
+]
 CLUSTER_PORT_OFFSET, HTTP_PORT_OFFSET = 10_000, 20_000
 
 
 def chart(page: str) -> str:
     table = re.findall(r"(?:^\|.*\n)+", page, re.MULTILINE)[0].splitlines()
     headings, _, *rows = ([cell.strip() for cell in line.split("|")[1:-1]] for line in table)
-    left, unit, top, step = 236, 320, 78, 27
+    rows = [next(row for row in rows if row[0] == name) for name in ROWS]
+    largest = max(float(row[headings.index(it[0])] or 0) for row in rows for it in SERIES)
+    left, unit, top, step = 170, round(580 / max(largest, 1)), 78, 38
     bottom = top + step * len(rows)
     parts = [
         f'<svg xmlns="http://www.w3.org/2000/svg" width="800" viewBox="0 0 800 {bottom + 10}"'
@@ -49,13 +55,13 @@ def chart(page: str) -> str:
                      f'<text x="{x + 16}" y="50">{legend}</text>')
     for number, row in enumerate(rows):
         y = top + step * number
-        line = f'<text x="{left - 8}" y="{y + 15}" text-anchor="end">{html.escape(row[0])}</text>'
+        line = f'<text x="{left - 8}" y="{y + 19}" text-anchor="end">{html.escape(row[0])}</text>'
         for column, _, color in SERIES:
             if ratio := row[headings.index(column)]:
                 width = round(float(ratio) * unit)
-                line += (f'<rect x="{left}" y="{y}" width="{width}" height="10" fill="{color}"/>'
-                         f'<text x="{left + width + 4}" y="{y + 9}" font-size="11">{ratio}</text>')
-            y += 11
+                line += (f'<rect x="{left}" y="{y}" width="{width}" height="14" fill="{color}"/>'
+                         f'<text x="{left + width + 4}" y="{y + 12}">{ratio}</text>')
+            y += 15
         parts.append(line)
     return "\n".join([*parts, "</svg>\n"])
 
@@ -96,7 +102,7 @@ def screenshot(programs: Path, chromium: str, seconds: int) -> None:
         hosts = " ".join(f"-h 127.0.0.1:{port}" for port in ports)
         load = stack.enter_context(running(
             programs / "mayfly-loadgen",
-            f"{hosts} -q -c 12 --cache zipf -d 1000 --rate 1000 --duration {seconds + 120}s"))
+            f"{hosts} -q -c 12 --cache zipf -d 1000 -P 4 --rate 40000 --duration {seconds + 120}s"))
         time.sleep(seconds)
         if load.poll() is not None:
             raise SystemExit("the load generator exited early")
