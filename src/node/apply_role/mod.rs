@@ -420,6 +420,7 @@ impl ApplyRole {
     fn continue_run(&mut self, run: Box<Run>) {
         let start = self.shared.observed.sampling.begin(!self.gate.waiting.is_empty());
         if self.apply_waiting() {
+            self.outbox.publish_users(&self.machine.engine);
             self.conclude(*run);
         } else {
             self.conclude(Run { settled: self.responder.blocked.settled_index, ..Run::default() });
@@ -452,7 +453,6 @@ impl ApplyRole {
     fn conclude(&mut self, run: Run) {
         let Self { machine, outbox, responder, lease_check, eviction, .. } = self;
         outbox.publish_survival(machine.applied_index());
-        outbox.publish_users(&machine.engine);
         responder.blocked.report_members(&machine.engine, outbox);
         for ReadReady { stream, ticket, index, at_ms } in run.reads {
             responder.queues[usize::from(stream)]

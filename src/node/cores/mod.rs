@@ -13,6 +13,7 @@ use self::wiring::{Channels, Wiring, assemble};
 use crate::config::{NodeConfig, Start};
 use crate::limits::{CORE_STACK_BYTES, RING_DEPTH};
 use crate::net::ring::{BufferShape, Doorbell, HandshakeWorkers, Interface, Ring};
+use crate::node::bootstrap::Startup;
 use crate::node::host::clock::Clock;
 use crate::node::host::placement::{CorePlan, Layout};
 use crate::node::lifecycle::error::NodeError;
@@ -151,7 +152,10 @@ fn start_core(number: usize, core: CorePlan, plan: Plan) -> Result<Starting, Nod
         let _ = doorbell_sender.send(Ok(ring.doorbell()));
         // The channel is closed if another core has failed to start.
         let Ok(wiring) = wiring_receiver.recv() else { return };
-        let (core, apply) = assemble(number, core, plan, ring, wiring);
+        let (mut core, apply) = assemble(number, core, plan.clone(), ring, wiring);
+        if let Some(raft) = &mut core.raft {
+            raft.start(Startup::of(&plan.start, &plan.settings));
+        }
         core.run(apply);
     };
     let builder = thread::Builder::new();

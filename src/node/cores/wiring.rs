@@ -9,7 +9,6 @@ use super::event_loop::Core;
 use super::schedule::Schedule;
 use crate::net::ring::{Doorbell, HandshakeWorkers, OwnedRing};
 use crate::node::apply_role::ApplyRole;
-use crate::node::bootstrap::Startup;
 use crate::node::host::placement::{CorePlan, Layout, Roles};
 use crate::node::host::stalls::StallMeter;
 use crate::node::lifecycle::preflight::Listeners;
@@ -136,7 +135,7 @@ pub(super) fn assemble(
     wiring: Wiring,
 ) -> (Core, Option<ApplyRole>) {
     let Wiring { channels, listeners, handshake_workers } = wiring;
-    let Plan { shared, settings, start, clock, layout } = plan;
+    let Plan { shared, settings, clock, layout, .. } = plan;
     ring.shake_on(handshake_workers);
     let Mailboxes { raft: to_raft, apply: to_apply, nets: to_nets } =
         channels.mailboxes(Some(number));
@@ -151,7 +150,7 @@ pub(super) fn assemble(
         )
     });
     let raft = core.roles.raft.then(|| {
-        let mut role = RaftRole::new(
+        RaftRole::new(
             Live::new(Arc::clone(&settings)),
             channels.raft.receiver.clone(),
             channels.mailboxes(None).raft,
@@ -159,9 +158,7 @@ pub(super) fn assemble(
             to_nets.clone(),
             Arc::clone(&shared),
             clock.now(),
-        );
-        role.start(Startup::of(&start, &settings));
-        role
+        )
     });
     let apply = core.roles.apply.then(|| {
         shared.importing.set_net(channels.mailboxes(None).nets.swap_remove(0));

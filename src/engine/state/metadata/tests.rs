@@ -182,8 +182,8 @@ fn the_sources_of_an_import_count_from_level_6() {
     let upstream =
         Upstream { origin, session: 0, units: 0, reached: Reached::default(), is_linked: false };
     let [old, new] = [5, 6].map(|level| {
-        let mut engine = crate::engine::Engine::new(1);
-        engine.set_level(crate::level::Level::from_hello(level));
+        let mut engine = Engine::new(1);
+        engine.set_level(Level::from_hello(level));
         let before = engine.metadata_bytes();
         engine.set_import(Import::default().with_upstreams(vec![upstream.clone()], false));
         engine.metadata_bytes() - before
