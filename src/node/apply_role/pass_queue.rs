@@ -46,8 +46,9 @@ impl PassQueue {
     }
 
     /// Ignores an unknown ticket: reads that ran ahead of a later entry are already answered.
+    /// An abort is final, since a read index may still arrive for a read that was overtaken.
     pub fn decide(&mut self, ticket: Ticket, verdict: Verdict) {
-        if let Some(position) = self.position(ticket) {
+        if let Some(position) = self.position_unless_aborted(ticket) {
             self.0[position].verdict = verdict;
         }
     }
@@ -85,8 +86,13 @@ impl PassQueue {
 
     /// Removes a pass wherever it is in the queue, if it [may overtake](Pending::is_independent).
     pub fn remove_independent(&mut self, ticket: Ticket) -> Option<Pending> {
-        let position = self.position(ticket).filter(|at| self.0[*at].pass.is_independent)?;
+        let position =
+            self.position_unless_aborted(ticket).filter(|at| self.0[*at].pass.is_independent)?;
         self.0.remove(position).map(|queued| queued.pass)
+    }
+
+    fn position_unless_aborted(&self, ticket: Ticket) -> Option<usize> {
+        self.position(ticket).filter(|at| !matches!(self.0[*at].verdict, Verdict::Aborted(_)))
     }
 
     fn position(&self, ticket: Ticket) -> Option<usize> {

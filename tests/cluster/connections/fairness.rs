@@ -30,6 +30,8 @@ fn repeat(client: &mut Client, (requests, replies): (&[u8], usize), times: usize
 
 /// How often a request must run to take `micros` by the node's statistics.
 fn times_for(client: &mut Client, words: &[&str], micros: u64) -> usize {
+    // A read waits until the node has run the earlier requests, which must not be counted.
+    client.call("DBSIZE");
     let fastest = (0..3).map(|_| {
         assert_eq!(client.call("CONFIG RESETSTAT"), Value::ok());
         repeat(client, (&request(words), 1), 1);

@@ -154,6 +154,21 @@ fn a_read_never_sees_a_later_write_of_its_client() {
 }
 
 #[test]
+fn a_late_read_index_does_not_revive_an_overtaken_read() {
+    let mut bench = Bench::new();
+    bench.wait(1, Wants::Commit, Source::Entry, Batch::default());
+    bench.wait(2, Wants::ReadIndex, Source::Reads, get_key());
+    bench.wait(3, Wants::Commit, Source::Entry, Batch::default());
+    bench.read(1, &chunks());
+    bench.send(ToApply::InstallSnapshot { transfer: 1, level: Level::FIRST });
+    let reason = GiveUpReason::OutcomeUnknown;
+    let given_up = [1, 3].map(|it| GivenUp { stream: 0, ticket: Ticket(it), reason }).into();
+    let reads = vec![ReadReady { stream: 0, ticket: Ticket(2), index: Index(8), at_ms: 0 }];
+    bench.send(ToApply::Run(Box::new(Run { given_up, reads, ..Run::default() })));
+    assert_eq!(bench.replies(), ["OutcomeUnknown"; 3]);
+}
+
+#[test]
 fn slow_commands_are_reported_before_their_replies() {
     let mut bench = Bench::new();
     let mut settings = crate::config::Settings::default();
