@@ -282,6 +282,8 @@ impl ApplyRole {
         {
             handled += 1;
             self.on_message(message);
+            // The hooks also run outside passes and entries, as for RAFT.DEBUG EXEC.
+            self.shared.long_script.end_batch();
             // The other roles must know at once what can be shed.
             if self.shared.raft.is_short_of_memory.load(Relaxed) {
                 self.charge_engine();

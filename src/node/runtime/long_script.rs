@@ -87,7 +87,7 @@ impl LongScript {
         }
     }
 
-    /// Called after each entry and each pass of reads. A stall of the leader ends too, since this
+    /// Called after each entry, pass and message. A stall of the leader ends too, since this
     /// may be the entry that caused it. If not, the raft role's next tick sets it again.
     #[inline]
     pub(crate) fn end_batch(&self) {
