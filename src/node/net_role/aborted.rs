@@ -7,6 +7,7 @@ use crate::raft::GiveUpReason;
 
 use super::clients::Clients;
 use super::command_stats::CommandStats;
+use super::hold_queues::HoldQueues;
 use super::outage::Outage;
 
 #[cold]
@@ -14,7 +15,7 @@ pub(super) fn replies(
     pending: Pending,
     reason: GiveUpReason,
     clients: &mut Clients,
-    outage: &mut Outage,
+    (outage, held): (&mut Outage, &mut HoldQueues),
     stats: &mut CommandStats,
 ) -> Replies {
     let (mut reply, mut segments) = (Reply::default(), Vec::new());
@@ -25,7 +26,7 @@ pub(super) fn replies(
             Source::Canned => step.take_canned(&mut canned, &mut reply.buffer),
             Source::Quiet => {}
             Source::Entry | Source::Reads => {
-                let text = abort_step(step, &pending, reason, clients, outage);
+                let text = abort_step(step, &pending, reason, clients, (outage, held));
                 for _ in 0..step.count {
                     reply.error_text(text);
                     stats.counts().error(text);
@@ -45,12 +46,12 @@ fn abort_step(
     pass: &Pending,
     reason: GiveUpReason,
     clients: &mut Clients,
-    outage: &mut Outage,
+    (outage, held): (&mut Outage, &mut HoldQueues),
 ) -> &'static str {
     let client = clients.get_mut(step.connection);
     let is_followed = client.as_ref().is_some_and(|it| it.last_write > pass.ticket);
     if reason == GiveUpReason::NeverSent && !is_followed {
-        client.into_iter().for_each(|client| outage.refuse(client));
+        client.into_iter().for_each(|client| outage.refuse(client, held));
         NO_LEADER
     } else if step.source == Source::Entry {
         OUTCOME_UNKNOWN

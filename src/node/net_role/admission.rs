@@ -11,7 +11,6 @@ use crate::node::runtime::state::STALE;
 use crate::node::session::{Session, is_keyword};
 use crate::shard::{self, Request};
 
-use super::busy::is_kill;
 use super::env::Env;
 use super::users::Users;
 
@@ -181,4 +180,17 @@ pub(super) fn needs_cluster(spec: &'static CommandSpec, argv: &[&[u8]]) -> bool 
         Handler::Node(it) => commands::is_subscription(it) || spec.is_of_engine(argv.get(1)),
         Handler::Session(_) => false,
     }
+}
+
+/// Whether the command would queue behind a slow batch, where it could no longer be refused. As in
+/// Redis, it waits in its connection instead, and then either runs or gets `BUSY`.
+pub(super) fn awaits_slow_batch(spec: &'static CommandSpec, argv: &[&[u8]], env: &Env) -> bool {
+    let is_exec = matches!(spec.handler, Handler::Session(SessionCommand::Exec));
+    env.shared.long_script.is_slow() && (is_exec || needs_cluster(spec, argv))
+}
+
+/// Whether the command is SCRIPT KILL or FUNCTION KILL.
+#[inline]
+pub(super) fn is_kill(spec: &CommandSpec, argv: &[&[u8]]) -> bool {
+    argv.len() == 2 && matches!(spec.name, "script" | "function") && is_keyword(argv[1], "KILL")
 }

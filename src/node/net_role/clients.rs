@@ -15,6 +15,7 @@ use crate::shared_bytes::SharedBytes;
 use super::attachments::PartialArgument;
 use super::backlog::Backlog;
 use super::cleanup::SubmittedLock;
+use super::hold_queues::Cause;
 use super::pending_exec::PendingExec;
 use super::pipeline::PipelineWindow;
 use super::read_ahead::{Progress, Reading};
@@ -79,6 +80,8 @@ pub(super) struct Client {
     pub independent: (Ticket, u32),
     pub window: PipelineWindow,
     pub hold: Hold,
+    /// The slot that it waits for under [`Cause::SlotMoving`]; `None` for all held slots.
+    pub awaited_slot: Option<u16>,
     /// Its most recent blocking command, if that was a LOCK.
     pub lock: Option<SubmittedLock>,
     /// The size of its subscriptions, as included in the node's total.
@@ -114,24 +117,10 @@ pub(super) enum Hold {
     Blocking,
     /// The client has too many unread replies.
     OutputBackpressure,
-    /// This role has too many uncommitted bytes.
-    ProposalBackpressure,
-    /// The next command is a write, and must wait for eviction.
-    EvictionBackpressure,
-    /// CLIENT PAUSE applies to the next command.
-    Paused,
-    /// The hash slot of the next command is changing owners.
-    SlotMoving,
     /// The attachments of the next command are being sent to the other members.
     PreReplication,
-    /// The next command is a write, and no leader takes proposals.
-    NoLeader,
-    /// The next command needs the engine, which is running a slow batch.
-    SlowBatch,
-    /// It has parsed a chunk of its backlog, and lets other clients run before the next.
-    Yielded,
-    /// Its last commands have overrun its time slice, so its pipeline pauses.
-    Overrun,
+    /// It waits its turn among other clients.
+    Queued(Cause),
 }
 
 /// When to close a connection. Pending replies are always sent first.
@@ -221,6 +210,7 @@ impl Client {
             independent: Default::default(),
             window: PipelineWindow::default(),
             hold: Hold::None,
+            awaited_slot: None,
             lock: None,
             subscription_bytes: 0,
             exec: None,
@@ -399,7 +389,7 @@ impl Client {
         let is_answered = match self.closing {
             Closing::No => false,
             // As in Redis, paused commands do not outlive their client.
-            Closing::AfterInput if self.hold == Hold::Paused => {
+            Closing::AfterInput if self.hold == Hold::Queued(Cause::Pause) => {
                 return self.close_after_replies(ring);
             }
             // Any input that is left is an incomplete command.

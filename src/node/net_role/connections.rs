@@ -14,6 +14,7 @@ use crate::node::session::{ListenerKind, Session};
 use crate::numbers::Millis;
 
 use super::clients::{Client, Closing, Hold};
+use super::hold_queues::Cause;
 use super::{NetRole, access, pipeline, pubsub, redirects, replicas, reserve, tracking};
 
 /// Shown for a socket whose address the kernel no longer reports.
@@ -190,17 +191,15 @@ impl NetRole {
                 self.cleanup.propose(&mut self.pass, env);
             }
         }
-        if client.session.is_blocked || client.hold == Hold::Paused {
+        if client.session.is_blocked || client.hold == Hold::Queued(Cause::Pause) {
             env.shared.clients.blocked.fetch_sub(1, Relaxed);
         }
         if !client.is_over_limit {
             env.shared.clients.connected.fetch_sub(1, Relaxed);
         }
-        self.backpressured.retain(|other| *other != connection);
-        self.behind_slow_batch.retain(|other| *other != connection);
-        self.throttle.remove(connection);
-        self.sharding.remove(connection);
-        self.outage.remove(connection);
+        if let Hold::Queued(cause) = client.hold {
+            self.held.remove(cause, connection);
+        }
     }
 
     /// Starts a graceful shutdown: every command received so far is answered, and each connection
@@ -209,7 +208,7 @@ impl NetRole {
         self.drain.begin();
         self.moving.end();
         self.pause.lift();
-        self.resume_paused(ring);
+        self.resume_queue(ring, Cause::Pause);
         self.sharding.stop_holding();
         self.resume_settled(ring);
         self.on_leaderless(ring, None);

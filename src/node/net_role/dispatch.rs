@@ -2,6 +2,8 @@
 //!
 //! `argv` is a whole command, starting with its name, and `bytes` is its size on the wire.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use smallvec::SmallVec;
 
 use crate::engine::base::error::CommandError;
@@ -9,6 +11,7 @@ use crate::engine::command::{
     CommandId, CommandSpec, Handler, NodeCommand, SessionCommand, lookup, spec, stat_slot,
 };
 use crate::engine::script::NOT_BUSY;
+use crate::limits::SLOT_HOLD_MS_MAX;
 use crate::net::resp::{Limits, Parsed, parse};
 use crate::net::ring::Ring;
 use crate::node::commands;
@@ -16,11 +19,12 @@ use crate::node::runtime::long_script::STALLED;
 use crate::node::session::{ListenerKind, ReplyMode, Subscriptions, Transaction};
 
 use super::clients::{Client, Hold};
+use super::hold_queues::Cause;
 use super::outage::Verdict;
 use super::pool::ADMITTED_BYTES_MIN;
 use super::{
-    NetRole, access, admission, attachments, busy, pipeline, proposals, pubsub, redirects,
-    sharding, time_slice,
+    NetRole, access, admission, attachments, pipeline, proposals, pubsub, redirects, sharding,
+    throttle, time_slice,
 };
 
 /// The outcome of [`NetRole::dispatch`].
@@ -43,8 +47,7 @@ impl NetRole {
                 break;
             }
             if self.is_backpressured(client) {
-                client.hold = Hold::ProposalBackpressure;
-                self.backpressured.push(client.connection);
+                self.held.add(client, Cause::Backpressure);
                 break;
             }
             let limits = Limits::new(self.env.settings.proto_max_bulk_len, client.authentication());
@@ -151,9 +154,13 @@ impl NetRole {
         {
             return dispatched;
         }
-        if client.window.is_full() && pipeline::try_hold(client, spec, argv, self.pass.ticket())
-            || self.throttle.is_closed(&self.pass) && self.throttle.try_hold(client, spec, argv)
+        if client.window.is_full() && pipeline::try_hold(client, spec, argv, self.pass.ticket()) {
+            return Dispatched::NotYet;
+        }
+        if (self.throttle.is_exhausted(&self.pass) || self.held.has_earlier(Cause::Eviction))
+            && throttle::submits_write(client, spec, argv)
         {
+            self.held.add(client, Cause::Eviction);
             return Dispatched::NotYet;
         }
         if !self.admit(ring, client, (id, spec), argv) {
@@ -225,8 +232,16 @@ impl NetRole {
         argv: &[&[u8]],
     ) -> Option<Dispatched> {
         // In a pass, a kill could end up waiting for the very script that it is meant for.
-        if busy::is_kill(spec, argv) && client.session.transaction.is_none() {
-            self.admit_or_refuse(ring, client, (id, spec), argv, Some(NOT_BUSY));
+        if admission::is_kill(spec, argv) && client.session.transaction.is_none() {
+            let waited_ms = self.env.now.monotonic_ms.saturating_sub(client.session.active_at_ms);
+            if self.env.shared.long_script.may_turn_slow(waited_ms) {
+                self.held.add(client, Cause::SlowBatch);
+                return Some(Dispatched::NotYet);
+            }
+            let (counts, slot) = (self.stats.counts(), stat_slot(id, argv.get(1)));
+            counts.call(slot, true);
+            counts.fail(slot, &NOT_BUSY.to_string());
+            self.reply(ring, client, |reply| reply.error(&NOT_BUSY));
             return Some(Dispatched::Done);
         }
         time_slice::try_hold(client, (id, spec), argv, &mut self.pass).then_some(Dispatched::NotYet)
@@ -246,11 +261,22 @@ impl NetRole {
             self.admit_or_refuse(ring, client, (id, spec(id)), argv, Some(moved));
             return Some(Dispatched::Done);
         }
-        let is_held = !self.drain.is_stopping()
-            && (self.pause.try_hold(client, spec(id), argv, &self.env)
-                || self.sharding.try_hold(client, (id, argv), &self.env)
-                || self.hold_for_engine(client, spec(id), argv));
-        is_held.then_some(Dispatched::NotYet)
+        let Self { held, env, .. } = self;
+        // The engine decides on the commands of a client that has waited too long for its slot.
+        let is_overdue = held.resuming == Some(Cause::SlotMoving);
+        if self.drain.is_stopping() {
+            return None;
+        } else if self.pause.applies_to(client, spec(id), argv) {
+            env.shared.clients.blocked.fetch_add(1, Relaxed);
+            held.add(client, Cause::Pause);
+        } else if !is_overdue && self.sharding.must_wait(client, (id, argv), env) {
+            held.add_until(client, Cause::SlotMoving, env.now.monotonic_ms + SLOT_HOLD_MS_MAX);
+        } else if admission::awaits_slow_batch(spec(id), argv, env) {
+            held.add(client, Cause::SlowBatch);
+        } else {
+            return None;
+        }
+        Some(Dispatched::NotYet)
     }
 
     /// Replaces LOADING with MOVED if the leader can run the command.
@@ -339,7 +365,11 @@ impl NetRole {
     ) -> Option<Dispatched> {
         let text = match self.outage.judge(client, spec, argv) {
             Verdict::Run => return None,
-            Verdict::Held => return Some(Dispatched::NotYet),
+            Verdict::Hold(now_ms) => {
+                let timeout_ms = self.env.settings.no_leader_timeout.as_millis() as u64;
+                self.held.add_until(client, Cause::NoLeader, now_ms + timeout_ms);
+                return Some(Dispatched::NotYet);
+            }
             Verdict::Refuse(text) => text,
         };
         let moved = self.redirect_if_loading(&text, client, id, argv);

@@ -1,11 +1,14 @@
-//! Resumes clients on hold. The component that has held a client decides when.
+//! Resumes clients on hold.
 
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::net::ring::{Connection, Ring};
+use crate::node::host::clock::nanoseconds;
+use crate::node::runtime::long_script::Stall;
 use crate::numbers::Millis;
 
 use super::clients::{Client, Hold};
+use super::hold_queues::Cause;
 use super::{NetRole, read_ahead};
 
 impl NetRole {
@@ -37,57 +40,66 @@ impl NetRole {
         self.release(ring, connection, &Hold::PreReplication);
     }
 
-    /// Whether a client must wait before its next command is parsed. It queues behind those that
-    /// already wait, who would otherwise starve under a steady load. While the engine refuses
+    /// Whether a client must wait before its next command is parsed. While the engine refuses
     /// commands, an idle client does not wait, since it may be sending SCRIPT KILL. The refusals of
     /// the others would pile up behind their earlier commands.
     #[inline]
     pub(super) fn is_backpressured(&self, client: &Client) -> bool {
-        (self.pass.is_congested(&self.env) || !self.backpressured.is_empty())
+        (self.pass.is_congested(&self.env) || self.held.has_earlier(Cause::Backpressure))
             && (client.outstanding > 0 || !self.env.shared.long_script.is_refusing())
     }
 
-    /// Resumes the clients under proposal backpressure, round-robin, until the limit is reached.
-    pub(super) fn resume_backpressured(&mut self, ring: &mut Ring) {
-        let mut queue = std::mem::take(&mut self.backpressured).into_iter();
-        while !self.pass.is_congested(&self.env)
-            && let Some(connection) = queue.next()
-        {
-            self.release(ring, connection, &Hold::ProposalBackpressure);
+    /// Resumes the clients of a queue in order, until one has to keep waiting. Each gets one turn.
+    #[inline]
+    pub(super) fn resume_queue(&mut self, ring: &mut Ring, cause: Cause) {
+        let mut turns = self.held.of(cause).len();
+        while turns > 0 && self.resume_first(ring, cause) {
+            turns -= 1;
         }
-        let held_again = std::mem::take(&mut self.backpressured);
-        self.backpressured = queue.chain(held_again).collect();
     }
 
-    /// Resumes the clients that CLIENT PAUSE has held, if the pause is over.
-    pub(super) fn resume_paused(&mut self, ring: &mut Ring) {
-        let Some(connections) = self.pause.take_released() else { return };
-        for connection in connections {
-            if self.owns(connection) {
-                self.env.shared.clients.blocked.fetch_sub(1, Relaxed);
+    #[inline(never)]
+    fn resume_first(&mut self, ring: &mut Ring, cause: Cause) -> bool {
+        let Some(&(connection, deadline)) = self.held.of(cause).front() else { return false };
+        let (env, engine) = (&self.env, &self.env.shared.long_script);
+        let is_due = match cause {
+            Cause::Backpressure => !self.pass.is_congested(env) || engine.is_refusing(),
+            Cause::Eviction => {
+                self.throttle.refresh(&self.pass, env);
+                !self.throttle.is_exhausted(&self.pass)
             }
-            self.release(ring, connection, &Hold::Paused);
+            Cause::Pause => !self.pause.is_active(),
+            Cause::SlotMoving => deadline <= env.now.monotonic_ms,
+            // Raft's clock stands still while the leader is busy. Resumed clients get BUSY then.
+            Cause::NoLeader => !self.outage.is_leaderless() || engine.is_stalled(Stall::Leader),
+            Cause::SlowBatch => !engine.is_slow(),
+            Cause::Yield => true,
+            Cause::Overrun => deadline <= nanoseconds(),
+        };
+        if is_due {
+            if cause == Cause::Pause && self.owns(connection) {
+                env.shared.clients.blocked.fetch_sub(1, Relaxed);
+            }
+            self.held.remove(cause, connection);
+            self.held.resuming = Some(cause);
+            self.release(ring, connection, &Hold::Queued(cause));
+            self.held.resuming = None;
         }
+        is_due
     }
 
-    /// Ends the holds that only time ends.
+    /// Ends the holds whose end no message announces.
     #[inline]
     pub(super) fn resume_due(&mut self, ring: &mut Ring) {
+        use Cause::{Overrun, Pause, SlotMoving, SlowBatch, Yield};
         if self.read_ahead.is_check_due(&self.env) {
             self.check_stalled(ring);
         }
-        for connection in std::mem::take(&mut self.yielded) {
-            self.release(ring, connection, &Hold::Yielded);
+        for cause in [Yield, Overrun, Pause, SlowBatch, SlotMoving] {
+            self.resume_queue(ring, cause);
         }
-        if !self.overruns.is_empty() {
-            for connection in self.overruns.take_due() {
-                self.release(ring, connection, &Hold::Overrun);
-            }
-        }
-        self.resume_paused(ring);
-        self.resume_after_slow_batch(ring);
-        while let Some(connection) = self.sharding.next_overdue(&self.env) {
-            self.release(ring, connection, &Hold::SlotMoving);
+        if self.env.shared.long_script.is_refusing() {
+            self.resume_queue(ring, Cause::Backpressure);
         }
     }
 
@@ -101,20 +113,15 @@ impl NetRole {
         }
     }
 
-    #[inline]
-    pub(super) fn resume_throttled(&mut self, ring: &mut Ring) {
-        if self.throttle.holds_any() {
-            self.throttle.refresh(&self.pass, &self.env);
-            while let Some(connection) = self.throttle.next_turn(&self.pass) {
-                self.release(ring, connection, &Hold::EvictionBackpressure);
-            }
-        }
-    }
-
+    /// Resumes the clients whose slots are no longer held.
     #[cold]
     pub(super) fn resume_settled(&mut self, ring: &mut Ring) {
-        for connection in self.sharding.take_settled() {
-            self.release(ring, connection, &Hold::SlotMoving);
+        for (connection, _) in self.held.of(Cause::SlotMoving).clone() {
+            if !self.clients.get(connection).is_some_and(|it| self.sharding.holds(it.awaited_slot))
+            {
+                self.held.remove(Cause::SlotMoving, connection);
+                self.release(ring, connection, &Hold::Queued(Cause::SlotMoving));
+            }
         }
     }
 
@@ -122,11 +129,12 @@ impl NetRole {
     #[cold]
     pub(super) fn on_leaderless(&mut self, ring: &mut Ring, clock_ms: Option<Millis>) {
         // A stopping node leaves all timeouts to the raft role, which shortens them.
-        let clock_ms = clock_ms.filter(|_| !self.drain.is_stopping());
-        if let Some(resumed) = self.outage.set_clock(clock_ms, &self.env) {
-            return resumed.into_iter().for_each(|it| self.release(ring, it, &Hold::NoLeader));
-        }
-        while let Some(connection) = self.outage.next_overdue(&self.env) {
+        self.outage.clock_ms = clock_ms.filter(|_| !self.drain.is_stopping());
+        self.resume_queue(ring, Cause::NoLeader);
+        while let Some(&(connection, deadline)) = self.held.of(Cause::NoLeader).front()
+            && Some(deadline) <= self.outage.clock_ms
+        {
+            self.held.remove(Cause::NoLeader, connection);
             let Some(mut client) = self.clients.take(connection) else { continue };
             client.hold = Hold::Barrier;
             self.refuse_input(ring, &mut client);
@@ -136,7 +144,7 @@ impl NetRole {
 
     /// Refuses the rest of the client's input for lack of a leader.
     pub(super) fn refuse_input(&mut self, ring: &mut Ring, client: &mut Client) {
-        self.outage.refuse(client);
+        self.outage.refuse(client, &mut self.held);
         if client.hold == Hold::Barrier && client.outstanding == 0 {
             client.hold = Hold::None;
             self.resume(ring, client);

@@ -15,7 +15,8 @@ use crate::net::ring::{AHEAD_BYTES_MAX, Ring};
 
 use super::NetRole;
 use super::attachments::{self, CRLF_BYTES};
-use super::clients::{Client, Hold};
+use super::clients::Client;
+use super::hold_queues::Cause;
 use super::read_ahead;
 
 /// The rest of an argument of at least this length is received directly.
@@ -45,8 +46,7 @@ impl NetRole {
             self.consume(ring, client, &chunk);
             self.read_ahead.on_consumed(ring, client, &self.env);
             if client.may_parse() && !client.backlog.is_empty() {
-                client.hold = Hold::Yielded;
-                self.yielded.push(client.connection);
+                self.held.add(client, Cause::Yield);
             }
         }
     }

@@ -20,10 +20,8 @@
 //! together, and `fan_out` stores the output for many of them once.
 //!
 //! The role stops parsing a client while it waits for another role, while it has too many unread
-//! replies (output backpressure), while too many bytes are uncommitted (proposal backpressure), and
-//! while its next command must wait for eviction (`throttle`), for a slot to change owners
-//! (`sharding`), for a slow batch (`busy`) or for a leader (`outage`). The client is then *on
-//! hold*: its input goes to a `backlog`, and `read_ahead` decides when to stop reading its socket.
+//! replies (output backpressure), or while it is in one of the `hold_queues`. The client is then
+//! *on hold*: its input goes to a `backlog`, and `read_ahead` decides when to stop reading.
 
 mod aborted;
 mod access;
@@ -32,7 +30,6 @@ mod attachments;
 mod backlog;
 mod blocked;
 mod buffers;
-mod busy;
 mod cleanup;
 mod clients;
 mod command_stats;
@@ -41,6 +38,7 @@ mod dispatch;
 mod drain;
 mod env;
 mod fan_out;
+mod hold_queues;
 mod holds;
 mod input;
 mod local_commands;
@@ -98,6 +96,7 @@ use command_stats::CommandStats;
 use drain::Drain;
 use env::Env;
 pub use env::Mailboxes;
+use hold_queues::{Cause, HoldQueues};
 use migrations::Migrations;
 use monitor::Monitor;
 use moving::Moving;
@@ -112,7 +111,6 @@ use reserve::Reserve;
 use sharding::Sharding;
 use surveys::Surveys;
 use throttle::Throttle;
-use time_slice::Overruns;
 use users::Users;
 
 pub struct NetRole {
@@ -141,15 +139,9 @@ pub struct NetRole {
     cleanup: SessionCleanup,
     drain: Drain,
     moving: Moving,
-    overruns: Overruns,
+    held: HoldQueues,
     resender: Resender,
     scratch: Scratch,
-
-    /// Clients under proposal backpressure, in the order in which they will resume.
-    backpressured: Vec<Connection>,
-    behind_slow_batch: Vec<Connection>,
-    /// Clients that continue with their backlog in the next turn.
-    yielded: Vec<Connection>,
     /// The net role that gets the next accepted connection.
     next_net: usize,
 }
@@ -188,12 +180,9 @@ impl NetRole {
             cleanup: SessionCleanup::default(),
             drain: Drain::default(),
             moving: Moving::default(),
-            overruns: Overruns::default(),
+            held: HoldQueues::default(),
             resender: Resender::default(),
             scratch: Scratch::default(),
-            backpressured: Vec::new(),
-            behind_slow_batch: Vec::new(),
-            yielded: Vec::new(),
             next_net: 0,
             env,
         };
@@ -229,7 +218,7 @@ impl NetRole {
             let Self { resender, clients, monitor, pass, env, .. } = self;
             resender.resend_if_due(clients, monitor, pass, env);
         }
-        self.resume_throttled(ring);
+        self.resume_queue(ring, Cause::Eviction);
         self.monitor.renew_if_due(&self.clients, &mut self.surveys, &mut self.pass, &self.env);
         self.monitor.broadcast(&mut self.pass, &self.env);
         self.cleanup.propose(&mut self.pass, &self.env);
@@ -246,20 +235,26 @@ impl NetRole {
         if self.pool.is_check_due(&self.env) {
             self.memory().check(ring);
         }
-        worked || !self.yielded.is_empty()
+        worked || self.held.has(Cause::Yield)
     }
 
     /// Whether it has, or waits for, work that no message or request announces.
     #[inline]
     pub(crate) fn is_polling(&self) -> bool {
         !self.pass.is_empty()
-            || !self.yielded.is_empty()
+            || self.held.has(Cause::Yield)
             || !self.cleanup.is_empty()
             || !self.surveys.is_empty()
-            || self.throttle.holds_any()
+            || self.held.has(Cause::Eviction)
             || self.deletes.has_waiting()
-            || self.pause.is_releasing()
+            || self.held.has(Cause::Pause) && !self.pause.is_active()
             || self.drain.is_stopping()
+    }
+
+    /// Whether clients wait for the end of a batch, which no message announces.
+    #[inline]
+    pub(crate) fn awaits_engine(&self) -> bool {
+        self.held.has(Cause::SlowBatch)
     }
 
     pub fn set_now(&mut self, now: Now) {

@@ -1,14 +1,11 @@
-//! CLIENT PAUSE: holds the clients whose next command is paused.
-
-use std::sync::atomic::Ordering::Relaxed;
+//! CLIENT PAUSE: which commands have to wait.
 
 use crate::engine::command::{CommandSpec, Flags, Handler, SessionCommand, resolve};
-use crate::net::ring::Connection;
 use crate::node::commands;
 use crate::node::runtime::pause::Paused;
 use crate::node::session::may_write;
 
-use super::clients::{Client, Hold};
+use super::clients::Client;
 use super::env::Env;
 use super::proposals::RAFT_PREFIX;
 
@@ -16,7 +13,6 @@ use super::proposals::RAFT_PREFIX;
 pub(super) struct ClientPause {
     /// This role's copy of the node-wide pause.
     paused: Option<Paused>,
-    held: Vec<Connection>,
 }
 
 impl ClientPause {
@@ -35,15 +31,8 @@ impl ClientPause {
         self.paused.is_some()
     }
 
-    /// Holds the client if the pause applies to this command. Returns whether it does.
     #[cold]
-    pub fn try_hold(
-        &mut self,
-        client: &mut Client,
-        spec: &'static CommandSpec,
-        argv: &[&[u8]],
-        env: &Env,
-    ) -> bool {
+    pub fn applies_to(&self, client: &Client, spec: &'static CommandSpec, argv: &[&[u8]]) -> bool {
         let Some(paused) = self.paused else { return false };
         let (argv, _) = commands::split_scope(argv);
         let resolved = resolve(spec, &argv[1..]).map_or(spec, |(resolved, _)| resolved);
@@ -64,23 +53,6 @@ impl ClientPause {
             Paused::All => resolved.name != "unpause",
             Paused::Writes => writes(),
         };
-        if !applies || client.session.monitors {
-            return false;
-        }
-        client.hold = Hold::Paused;
-        env.shared.clients.blocked.fetch_add(1, Relaxed);
-        self.held.push(client.connection);
-        true
-    }
-
-    /// The held clients, once the pause is over. Some may have disconnected.
-    #[inline]
-    pub fn take_released(&mut self) -> Option<Vec<Connection>> {
-        self.is_releasing().then(|| std::mem::take(&mut self.held))
-    }
-
-    #[inline]
-    pub fn is_releasing(&self) -> bool {
-        !self.held.is_empty() && self.paused.is_none()
+        applies && !client.session.monitors
     }
 }

@@ -18,6 +18,7 @@ use crate::numbers::Millis;
 
 use super::clients::{Client, Clients, Closing, Hold};
 use super::env::Env;
+use super::hold_queues::Cause;
 use super::pool;
 
 const WINDOW_BYTES: usize = 16 << 10;
@@ -113,7 +114,10 @@ impl ReadAhead {
                 return true;
             }
             let is_stuck = ring.queued_bytes(connection) > 0 || client.session.is_blocked;
-            if !is_stopped || stalled_ms < STALL_MS || !is_stuck && client.hold != Hold::Paused {
+            if !is_stopped
+                || stalled_ms < STALL_MS
+                || !is_stuck && client.hold != Hold::Queued(Cause::Pause)
+            {
                 return true;
             }
             let is_deadlocked = is_stuck && stalled_ms >= DEADLOCK_MS;

@@ -14,7 +14,9 @@ use crate::shared_bytes::SharedBytes;
 
 use super::cleanup::SubmittedLock;
 use super::clients::{Client, Closing, Hold};
+use super::hold_queues::Cause;
 use super::reply_buffer::{self, ClientReplies, PassReplies};
+use super::time_slice::pause_if_overrun;
 use super::{
     NetRole, aborted, blocked, command_stats, fan_out, pipeline, redirects, replicas, tracking,
 };
@@ -127,8 +129,8 @@ impl NetRole {
         drop(shared);
         self.check_growth(ring);
         let has_room = self.pass.in_flight_bytes() <= self.env.settings.uncommitted_bytes_max / 2;
-        if has_room && !self.backpressured.is_empty() {
-            self.resume_backpressured(ring);
+        if has_room {
+            self.resume_queue(ring, Cause::Backpressure);
         }
     }
 
@@ -189,7 +191,7 @@ impl NetRole {
         }
         if client.outstanding == 0 {
             client.send_deferred_pushes(ring, ticket);
-            self.overruns.pause_if_overrun(client);
+            pause_if_overrun(client, &mut self.held);
             client.window.reset(client.session.commands);
             match client.hold {
                 Hold::Barrier => self.release(ring, connection, &Hold::Barrier),
@@ -201,8 +203,8 @@ impl NetRole {
 
     #[cold]
     pub(super) fn on_aborted(&mut self, ring: &mut Ring, pending: Pending, reason: GiveUpReason) {
-        let Self { clients, outage, stats, .. } = self;
-        let replies = aborted::replies(pending, reason, clients, outage, stats);
+        let Self { clients, outage, held, stats, .. } = self;
+        let replies = aborted::replies(pending, reason, clients, (outage, held), stats);
         self.deliver(ring, replies);
     }
 

@@ -7,7 +7,6 @@
 //! - **MULTI.** A command that cannot run here is refused when it is queued, as in Redis.
 //! - **Shard channels.** Their subscribers are unsubscribed when the slot has moved away.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::pass::Pass;
@@ -17,13 +16,11 @@ use crate::engine::base::slot::key_slot;
 use crate::engine::command::{CommandId, Handler, SessionCommand, resolve, spec};
 use crate::engine::state::sharding::{CROSS_SLOT, Route, redirection, route};
 use crate::level::Feature;
-use crate::limits::SLOT_HOLD_MS_MAX;
-use crate::net::ring::{Connection, Ring};
+use crate::net::ring::Ring;
 use crate::node::session::{Transaction, is_never_queued};
-use crate::numbers::Millis;
 use crate::shard::{self, JobId, Shard, SlotSet};
 
-use super::clients::{Client, Clients, Hold};
+use super::clients::{Client, Clients};
 use super::env::Env;
 use super::{proposals, pubsub, redirects};
 
@@ -33,10 +30,6 @@ pub(super) struct Sharding {
     held: SlotSet,
     /// The slots that are served or held.
     present: SlotSet,
-    /// In order of arrival, and therefore of deadline. A client is in it at most once.
-    waiting: VecDeque<Waiting>,
-    /// The client that is being resumed has waited long enough.
-    is_overdue: bool,
     /// The last job for which this role has reported its drain.
     drained: Option<JobId>,
     /// The node is about to stop.
@@ -45,15 +38,8 @@ pub(super) struct Sharding {
     is_active: bool,
 }
 
-struct Waiting {
-    connection: Connection,
-    /// `None` if it waits for all held slots.
-    slot: Option<u16>,
-    until_ms: Millis,
-}
-
 impl Sharding {
-    /// Whether commands must pass [`Self::redirect`] and [`Self::try_hold`].
+    /// Whether commands must pass [`Self::redirect`] and [`Self::must_wait`].
     #[inline]
     pub fn is_active(&self) -> bool {
         self.is_active
@@ -96,14 +82,14 @@ impl Sharding {
         if self.shard.is_some() { 1 } else { env.settings.shared().databases() }
     }
 
-    /// Holds the client if this command would run on a held slot. Returns whether it does.
-    pub fn try_hold(
-        &mut self,
+    /// Whether this command would run on a held slot, which is then noted in the client.
+    pub fn must_wait(
+        &self,
         client: &mut Client,
         (id, argv): (CommandId, &[&[u8]]),
         env: &Env,
     ) -> bool {
-        if self.held.is_empty() || self.is_overdue || !client.session.authenticated {
+        if self.held.is_empty() || !client.session.authenticated {
             return false;
         }
         let route = match (&client.session.transaction, spec(id).handler) {
@@ -113,16 +99,13 @@ impl Sharding {
             (None, _) => route_of(id, argv),
             (Some(_), _) => return false,
         };
-        let slot = match route {
+        client.awaited_slot = match route {
             Route::Slot(slot) if self.held.contains(slot) => Some(slot),
             _ if env.shared.level().has(Feature::MovingDeletes) => return false,
             // These would miss the keys that are changing owners.
             _ if matches!(spec(id).name, "flushall" | "flushdb" | "delmatch") => None,
             _ => return false,
         };
-        client.hold = Hold::SlotMoving;
-        let until_ms = env.now.monotonic_ms + SLOT_HOLD_MS_MAX;
-        self.waiting.push_back(Waiting { connection: client.connection, slot, until_ms });
         true
     }
 
@@ -148,11 +131,6 @@ impl Sharding {
         }
     }
 
-    /// Forgets a client that has disconnected.
-    pub fn remove(&mut self, connection: Connection) {
-        self.waiting.retain(|it| it.connection != connection);
-    }
-
     /// Adopts a new state. Returns whether slots may have moved away.
     pub fn update(&mut self, shard: Arc<Shard>, pass: &mut Pass, env: &Env) -> bool {
         let mut held = shard.held();
@@ -176,22 +154,9 @@ impl Sharding {
         self.held = SlotSet::default();
     }
 
-    /// Takes the clients whose slots are no longer held.
-    pub fn take_settled(&mut self) -> Vec<Connection> {
-        let Self { waiting, held, .. } = self;
-        let settled: VecDeque<_>;
-        let is_held = |it: &Waiting| it.slot.map_or(!held.is_empty(), |slot| held.contains(slot));
-        (*waiting, settled) = waiting.drain(..).partition(is_held);
-        settled.into_iter().map(|it| it.connection).collect()
-    }
-
-    /// The next client that has waited too long; the engine decides on its commands. Nothing is
-    /// held until the next call, so call this until it returns `None`.
-    #[inline]
-    pub fn next_overdue(&mut self, env: &Env) -> Option<Connection> {
-        let due = self.waiting.pop_front_if(|it| it.until_ms <= env.now.monotonic_ms);
-        self.is_overdue = due.is_some();
-        due.map(|it| it.connection)
+    /// Whether this slot is held or, for `None`, any.
+    pub fn holds(&self, slot: Option<u16>) -> bool {
+        slot.map_or(!self.held.is_empty(), |slot| self.held.contains(slot))
     }
 
     /// Sends `sunsubscribe` for the shard channels of other shards, on which cluster clients

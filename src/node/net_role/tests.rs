@@ -4,12 +4,14 @@ use std::net::{TcpListener, TcpStream};
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::clients::{Client, Hold};
+use super::hold_queues::Cause;
 use super::*;
 use crate::config::Settings;
 use crate::level::Level;
 use crate::limits::TICK_MS;
 use crate::net::ring::OwnedRing;
 use crate::node::memory::Ledger;
+use crate::node::runtime::long_script;
 use crate::node::runtime::long_script::Stall;
 use crate::node::runtime::mailbox::{Mailbox, Pending, ToApply, ToRaft};
 use crate::node::runtime::settings::SharedSettings;
@@ -119,7 +121,7 @@ fn a_large_argument_may_be_completed_while_its_client_is_on_hold() {
     fixture.client().hold = Hold::OutputBackpressure;
     fixture.receive(&bytes[1000..]);
     fixture.role.release(&mut fixture.ring, fixture.connection, &Hold::OutputBackpressure);
-    assert_eq!(fixture.client().hold, Hold::Yielded, "other clients get their turn");
+    assert_eq!(fixture.client().hold, Hold::Queued(Cause::Yield), "other clients get their turn");
     while fixture.role.turn(&mut fixture.ring) {}
     assert_eq!((fixture.client().outstanding, fixture.client().input_bytes()), (2, 0));
 }
@@ -187,12 +189,12 @@ fn writes_wait_for_earlier_ones_while_eviction_is_behind() {
     fixture.receive(&large_writes(3));
     let passes = submitted(&mut fixture);
     assert_eq!(fixture.client().session.commands, 2);
-    assert_eq!(fixture.client().hold, Hold::EvictionBackpressure);
+    assert_eq!(fixture.client().hold, Hold::Queued(Cause::Eviction));
     passes.iter().for_each(|pass| fixture.role.pass.on_answered(pass));
     submitted(&mut fixture);
     assert_eq!(fixture.client().session.commands, 3);
     fixture.receive(&[large_writes(1), b"GET k\r\n".to_vec()].concat());
-    assert!(fixture.role.throttle.is_closed(&fixture.role.pass));
+    assert!(fixture.role.throttle.is_exhausted(&fixture.role.pass));
     assert_eq!(fixture.client().session.commands, 5, "a read is not held");
 }
 
@@ -224,16 +226,36 @@ fn refusals_behind_an_unanswered_command_are_bounded() {
         fixture.receive(&b"INCR n\r\n".repeat(1000));
         fixture.role.turn(&mut fixture.ring);
     }
-    assert_eq!(fixture.client().hold, Hold::ProposalBackpressure);
+    assert_eq!(fixture.client().hold, Hold::Queued(Cause::Backpressure));
     assert!(fixture.role.pass.in_flight_bytes() < 2 << 20);
 }
 
 #[test]
 fn a_client_does_not_overtake_those_under_proposal_backpressure() {
     let mut fixture = Fixture::new();
-    fixture.role.backpressured.push(Connection::NONE);
+    let mut other = Fixture::new();
+    other.role.clients.iter_mut().for_each(|earlier| {
+        earlier.connection = Connection::NONE;
+        fixture.role.held.add(earlier, Cause::Backpressure);
+    });
     fixture.receive(&set(1));
     assert_eq!(fixture.client().outstanding, 0);
-    fixture.role.resume_backpressured(&mut fixture.ring);
+    fixture.role.resume_queue(&mut fixture.ring, Cause::Backpressure);
     assert_eq!(fixture.client().outstanding, 1);
+}
+
+#[test]
+fn a_kill_waits_for_a_young_batch_but_not_for_a_series_of_short_ones() {
+    let mut fixture = Fixture::new();
+    let env = &fixture.role.env;
+    let settings = Live::new(Arc::new(SharedSettings::new(Settings::default(), None)));
+    long_script::oversee(Arc::clone(&env.shared), settings, || {});
+    long_script::between_commands();
+    fixture.receive(b"SCRIPT KILL\r\n");
+    for (monotonic_ms, is_answered) in [(100, false), (1000, true)] {
+        fixture.role.set_now(Now { monotonic_ms, ..Now::default() });
+        fixture.role.resume_due(&mut fixture.ring);
+        let output = fixture.ring.output(fixture.connection).unwrap();
+        assert_eq!(output.starts_with(b"-NOTBUSY"), is_answered);
+    }
 }

@@ -8,16 +8,14 @@
 //! A writer is therefore held only until a pass is answered or a tick ends, and then takes its turn
 //! in order of arrival. Reads and the node's own proposals are never held.
 
-use std::collections::VecDeque;
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::engine::base::ceiling::reserve;
 use crate::engine::command::{CommandSpec, Handler, SessionCommand};
 use crate::limits::{BATCH_WRITTEN_BYTES_MAX, TICK_MS};
-use crate::net::ring::Connection;
 use crate::numbers::Millis;
 
-use super::clients::{Client, Hold};
+use super::clients::Client;
 use super::env::Env;
 use super::pass::Pass;
 
@@ -35,9 +33,6 @@ pub(super) struct Throttle {
     /// `None` if the data is not a cache that can make room.
     window: Option<u64>,
     quota: Option<Quota>,
-    held: VecDeque<Connection>,
-    /// The client that is being resumed has waited for its turn.
-    is_resuming: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -73,53 +68,19 @@ impl Throttle {
 
     /// Whether a write would have to wait.
     #[inline]
-    pub fn is_closed(&self, pass: &Pass) -> bool {
-        self.is_exhausted(pass) || (!self.held.is_empty() && !self.is_resuming)
-    }
-
-    #[inline]
-    fn is_exhausted(&self, pass: &Pass) -> bool {
+    pub fn is_exhausted(&self, pass: &Pass) -> bool {
         self.window.is_some_and(|window| {
             pass.unanswered_write_bytes() >= window
                 || self.quota.is_some_and(|quota| pass.written_bytes() >= quota.end_bytes)
         })
     }
+}
 
-    /// Holds the client if this command would submit a write. Returns whether it does.
-    #[cold]
-    pub fn try_hold(
-        &mut self,
-        client: &mut Client,
-        spec: &'static CommandSpec,
-        argv: &[&[u8]],
-    ) -> bool {
-        let writes = match (&client.session.transaction, spec.handler) {
-            (Some(queued), Handler::Session(SessionCommand::Exec)) => queued.may_change,
-            (Some(_), _) => false,
-            (None, _) => spec.changes(argv),
-        };
-        if writes {
-            client.hold = Hold::EvictionBackpressure;
-            self.held.push_back(client.connection);
-        }
-        writes
-    }
-
-    /// Forgets a client that has disconnected.
-    pub fn remove(&mut self, connection: Connection) {
-        self.held.retain(|other| *other != connection);
-    }
-
-    #[inline]
-    pub fn holds_any(&self) -> bool {
-        !self.held.is_empty()
-    }
-
-    /// The next writer to resume, until the window or the quota is used up. Its turn lasts until
-    /// the next call, so call this until it returns `None`.
-    pub fn next_turn(&mut self, pass: &Pass) -> Option<Connection> {
-        let next = if self.is_exhausted(pass) { None } else { self.held.pop_front() };
-        self.is_resuming = next.is_some();
-        next
+#[cold]
+pub(super) fn submits_write(client: &Client, spec: &'static CommandSpec, argv: &[&[u8]]) -> bool {
+    match (&client.session.transaction, spec.handler) {
+        (Some(queued), Handler::Session(SessionCommand::Exec)) => queued.may_change,
+        (Some(_), _) => false,
+        (None, _) => spec.changes(argv),
     }
 }

@@ -12,10 +12,10 @@ use rapidhash::v3::rapidhash_v3;
 
 use crate::engine::command::{CommandId, CommandSpec, Handler, SessionCommand};
 use crate::limits::CLIENT_SLICE_NANOS;
-use crate::net::ring::Connection;
 use crate::node::host::clock::nanoseconds;
 
 use super::clients::{Client, Hold};
+use super::hold_queues::{Cause, HoldQueues};
 use super::pass::Pass;
 use super::pipeline;
 
@@ -155,35 +155,13 @@ pub(super) fn try_hold(
     false
 }
 
-/// The clients that have overrun their time slice, each with the end of its pause in nanoseconds.
-#[derive(Default)]
-pub(super) struct Overruns(Vec<(Connection, u64)>);
-
-impl Overruns {
-    /// Pauses a pipeline whose round has just ended, if that round was too long.
-    #[inline]
-    pub fn pause_if_overrun(&mut self, client: &mut Client) {
-        if matches!(client.hold, Hold::Barrier)
-            && let Some(nanos) = client.window.slice.pause_nanos()
-        {
-            client.hold = Hold::Overrun;
-            self.0.push((client.connection, nanoseconds() + nanos));
-        }
-    }
-
-    #[inline]
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    /// Takes the clients whose pause is over.
-    #[cold]
-    pub fn take_due(&mut self) -> Vec<Connection> {
-        let now = nanoseconds();
-        self.0
-            .extract_if(.., |(_, until)| *until <= now)
-            .map(|(connection, _)| connection)
-            .collect()
+/// Pauses a pipeline whose round has just ended, if that round was too long.
+#[inline]
+pub(super) fn pause_if_overrun(client: &mut Client, held: &mut HoldQueues) {
+    if matches!(client.hold, Hold::Barrier)
+        && let Some(nanos) = client.window.slice.pause_nanos()
+    {
+        held.add_until(client, Cause::Overrun, nanoseconds() + nanos);
     }
 }
 

@@ -76,6 +76,11 @@ impl LongScript {
         self.0.load(Relaxed) & (SLOW | BUSY | Stall::Local as u8) == SLOW
     }
 
+    /// Whether a batch that was running `ago_ms` ago may be yet to count as slow.
+    pub(crate) fn may_turn_slow(&self, ago_ms: u64) -> bool {
+        self.has(TIMED) && Duration::from_millis(ago_ms) < 5 * SLOW_AFTER
+    }
+
     pub(crate) fn is_stalled(&self, stall: Stall) -> bool {
         self.has(stall as u8)
     }

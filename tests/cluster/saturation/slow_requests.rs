@@ -12,6 +12,7 @@ use crate::wait::{self, LONG};
 on_both_layouts!(
     a_write_that_commits_behind_a_slow_read_gets_its_reply,
     a_slow_read_is_not_lag,
+    a_slow_command_outside_the_log_holds_nobody_afterwards,
     writers_wait_for_a_busy_follower_that_has_no_room_for_entries,
 );
 
@@ -99,4 +100,16 @@ fn writers_wait_for_a_busy_follower_that_has_no_room_for_entries(layout: Layout)
     writer.call("PUBLISH news done");
     assert_eq!(subscriber.receive().unwrap().elements()[2].text(), "done");
     check_same_digests(&cluster, &cluster.all());
+}
+
+fn a_slow_command_outside_the_log_holds_nobody_afterwards(layout: Layout) {
+    let _permit = permit::heavy();
+    let cluster = start(layout, OPTIONS);
+    let node = &cluster[cluster.followers()[0]];
+    let mut reader = connect(node.port);
+    reader.send_command(&format!("RAFT.DEBUG EXEC {}", spin("EVAL_RO", u64::MAX)));
+    node.wait_for_log("slow commands have blocked this node");
+    kill(node, reader);
+    wait::until_true("the end of BUSY", LONG, || !is_busy(&node.client().call("PING")));
+    assert_eq!(node.client().call("GET k"), Value::Null);
 }

@@ -8,17 +8,14 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::VecDeque;
-
 use crate::engine::command::{CommandSpec, Handler, NodeCommand, SessionCommand};
 use crate::net::ring::{Connection, Ring};
-use crate::node::runtime::long_script::Stall;
 use crate::node::runtime::state::NO_LEADER;
 use crate::numbers::Millis;
 
 use super::admission;
 use super::clients::{Client, Clients, Hold};
-use super::env::Env;
+use super::hold_queues::{Cause, HoldQueues};
 
 /// The codes of the errors that mean: this did not run, send it again.
 const RETRY_CODES: [&str; 3] = ["CLUSTERDOWN ", "LOADING ", "NOCLUSTER "];
@@ -26,16 +23,15 @@ const RETRY_CODES: [&str; 3] = ["CLUSTERDOWN ", "LOADING ", "NOCLUSTER "];
 #[derive(Default)]
 pub(super) struct Outage {
     /// While no leader takes proposals: the time on Raft's clock for request timeouts.
-    clock_ms: Option<Millis>,
-    /// The held clients in order of arrival, each with that time.
-    held: VecDeque<(Connection, Millis)>,
+    pub clock_ms: Option<Millis>,
     /// The clients that have a [`Client::refusal`].
     refused: Vec<Connection>,
 }
 
 pub(super) enum Verdict {
     Run,
-    Held,
+    /// From this time on Raft's clock.
+    Hold(Millis),
     /// With this error.
     Refuse(String),
 }
@@ -61,10 +57,10 @@ impl Outage {
     }
 
     /// Refuses the rest of the client's input. A held write then waits only for earlier replies.
-    pub fn refuse(&mut self, client: &mut Client) {
+    pub fn refuse(&mut self, client: &mut Client, held: &mut HoldQueues) {
         self.on_refused(client, NO_LEADER);
-        if client.hold == Hold::NoLeader {
-            self.remove(client.connection);
+        if client.hold == Hold::Queued(Cause::NoLeader) {
+            held.remove(Cause::NoLeader, client.connection);
             client.hold = Hold::Barrier;
         }
     }
@@ -80,17 +76,8 @@ impl Outage {
         });
     }
 
-    pub fn remove(&mut self, connection: Connection) {
-        self.held.retain(|(other, _)| *other != connection);
-    }
-
-    /// Decides on an admitted command, and holds its client if it has to wait.
-    pub fn judge(
-        &mut self,
-        client: &mut Client,
-        spec: &'static CommandSpec,
-        argv: &[&[u8]],
-    ) -> Verdict {
+    /// Decides on an admitted command.
+    pub fn judge(&self, client: &Client, spec: &'static CommandSpec, argv: &[&[u8]]) -> Verdict {
         let is_exec = matches!(spec.handler, Handler::Session(SessionCommand::Exec));
         let session = &client.session;
         let executed = session.transaction.as_deref().filter(|it| is_exec && !it.aborted);
@@ -107,25 +94,6 @@ impl Outage {
             | (_, Handler::Session(SessionCommand::Watch)) => true,
             _ => spec.changes(argv) || spec.may_block(argv),
         };
-        let Some(now_ms) = self.clock_ms.filter(|_| is_logged) else { return Verdict::Run };
-        client.hold = Hold::NoLeader;
-        self.held.push_back((client.connection, now_ms));
-        Verdict::Held
-    }
-
-    /// Follows Raft's clock, which is `None` if there is a leader. Returns the clients to resume,
-    /// or `None` if they keep waiting.
-    pub fn set_clock(&mut self, clock_ms: Option<Millis>, env: &Env) -> Option<Vec<Connection>> {
-        self.clock_ms = clock_ms;
-        // Raft's clock stands still while the leader is busy. Resumed clients get BUSY then.
-        let is_over = clock_ms.is_none() || env.shared.long_script.is_stalled(Stall::Leader);
-        is_over.then(|| std::mem::take(&mut self.held).into_iter().map(|it| it.0).collect())
-    }
-
-    /// Takes the next client that has been held for `no-leader-timeout`.
-    pub fn next_overdue(&mut self, env: &Env) -> Option<Connection> {
-        let now_ms = self.clock_ms?;
-        let timeout_ms = env.settings.no_leader_timeout.as_millis() as Millis;
-        self.held.pop_front_if(|(_, since_ms)| now_ms >= *since_ms + timeout_ms).map(|it| it.0)
+        self.clock_ms.filter(|_| is_logged).map_or(Verdict::Run, Verdict::Hold)
     }
 }
