@@ -451,9 +451,9 @@ impl RaftRole {
         member.tick_kept_snapshot(shared, self.live.snapshot_interval.is_some());
         self.pool.tick(ring, member, shared, now_ms);
         self.memory_watch.tick(member, settings.log_budget, shared, now_ms);
+        self.apply_watch.tick(ring, member, &shared.apply, heartbeat_ms, now_ms);
 
         let MemberState { raft, links, outgoing, incoming, .. } = member;
-        self.apply_watch.tick(ring, raft, links, &shared.apply, heartbeat_ms, now_ms);
         let data_cap = self.memory_watch.data_cap(shared);
         // The memory that loading takes is no reason for the other members to evict keys.
         if raft.has_state() && !incoming.is_busy() {

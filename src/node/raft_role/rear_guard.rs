@@ -3,9 +3,8 @@
 
 use std::sync::atomic::Ordering::SeqCst;
 
+use super::member::MemberState;
 use crate::level::{Feature, LEVELS, Level};
-use crate::limits::BUSY_MS_MAX;
-use crate::net::peer::Links;
 use crate::net::ring::Ring;
 use crate::node::recovery::has_rear_guard;
 use crate::node::runtime::shared::Shared;
@@ -32,9 +31,6 @@ pub(super) fn report_applied(raft: &mut Raft, shared: &Shared) {
 pub(super) struct ApplyWatch {
     checked_ms: Millis,
     commit_index: Index,
-    survived_index: Index,
-    /// When the apply role last advanced or had nothing to do.
-    moved_ms: Millis,
 }
 
 impl ApplyWatch {
@@ -43,8 +39,7 @@ impl ApplyWatch {
     pub fn tick(
         &mut self,
         ring: &mut Ring,
-        raft: &Raft,
-        links: &mut Links,
+        MemberState { raft, links, monitor, .. }: &mut MemberState,
         apply: &ApplyStatus,
         heartbeat_interval_ms: Millis,
         now_ms: Millis,
@@ -52,13 +47,10 @@ impl ApplyWatch {
         if now_ms < self.checked_ms + heartbeat_interval_ms {
             return;
         }
-        let (commit_index, survived_index) =
-            (raft.commit_index(), Index(apply.survived_index.load(SeqCst)));
-        let lags = survived_index < self.commit_index && raft.is_leader() && has_rear_guard(raft);
-        let is_stuck = lags && survived_index == self.survived_index;
-        let moved_ms = if is_stuck { self.moved_ms } else { now_ms };
-        *self = Self { checked_ms: now_ms, commit_index, survived_index, moved_ms };
-        if lags && now_ms - moved_ms <= BUSY_MS_MAX {
+        let commit_index = raft.commit_index();
+        let lags = Index(apply.survived_index.load(SeqCst)) < self.commit_index;
+        *self = Self { checked_ms: now_ms, commit_index };
+        if lags && raft.is_leader() && has_rear_guard(raft) && !monitor.is_stuck() {
             for peer in raft.status().peers.iter().filter(|peer| peer.last_heard_ms.is_some()) {
                 let (from, to, term) = (raft.id(), peer.id, raft.term());
                 let body = Body::Busy { leads: true, commit_index };

@@ -82,7 +82,7 @@ impl Workload {
     }
 
     /// Whether the engine has been blocked for longer than any command should take.
-    pub fn is_stuck(&self, time: Time) -> bool {
+    fn is_stuck(&self, time: Time) -> bool {
         self.awaited.age_ms(time).min(self.applied.age_ms(time)) > BUSY_MS_MAX
     }
 }
@@ -186,6 +186,10 @@ impl Monitor {
 
     pub(crate) fn is_busy(&self, id: MemberId) -> bool {
         self.member(id).is_some_and(|it| it.occupation.is_busy)
+    }
+
+    pub(crate) fn is_stuck(&self) -> bool {
+        self.workload.is_stuck(self.time)
     }
 
     /// Whether the leader should append no batches until the next tick.

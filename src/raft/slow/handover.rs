@@ -162,7 +162,7 @@ impl Monitor {
         let has_more_cpu = load.stalled_percent <= own.stalled_percent / 4 && load.may_outrun(own);
         match () {
             () if !is_fit || load.is_starved() => None,
-            () if self.workload.is_stuck(self.time) => Some(Reason::Slow(Resource::Cpu)),
+            () if self.is_stuck() => Some(Reason::Slow(Resource::Cpu)),
             () if local.hands_over_if_slow && own.is_starved() && has_more_cpu => {
                 Some(Reason::Slow(Resource::Cpu))
             }
