@@ -121,7 +121,7 @@ fn text_of(reply: Reply) -> Result<String, String> {
 }
 
 /// The reply to INFO.
-pub struct Info(String);
+pub struct Info(pub String);
 
 impl From<&str> for Info {
     fn from(text: &str) -> Self {

@@ -54,12 +54,12 @@ pub enum Error {
     #[error("the profile of {0} has no instructions or no allocations; is the server stripped?")]
     EmptyProfile(&'static str),
     #[error("the baseline has no valid line for '{0}'; run with --rewrite")]
-    NoBaseline(&'static str),
+    NoBaseline(String),
     #[error(
         "too far above the baseline: {}; if that is intended, run with --rewrite",
         rows.join(", ")
     )]
-    Regression { rows: Vec<&'static str> },
+    Regression { rows: Vec<String> },
     #[error("{name}: {keys} keys were set, and it holds {held}")]
     Loaded { name: &'static str, keys: u32, held: String },
     #[error("{name}: the leader has {expected} keys, and the node that joined has {found}")]

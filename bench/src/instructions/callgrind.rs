@@ -1,21 +1,25 @@
-//! Runs a workload on a fresh node under Callgrind, and reads the profile.
+//! Runs a workload on a fresh cluster under Callgrind, and reads the profiles.
 
 use std::fs;
 use std::ops::Range;
+use std::os::unix::net::UnixListener;
 use std::path::Path;
 use std::time::Duration;
 
-use crate::client::Client;
+use crate::client::{Client, Info};
 use crate::error::{Error, Result, file_error};
-use crate::interrupt;
 use crate::process::{Guard, free_ports, run_tool, wait_for};
 use crate::scratch::Scratch;
 use crate::server::words;
 
 use super::Cost;
+use super::lockstep::{Lockstep, START_COUNT, WRITE_PROFILE};
 use super::workloads::Workload;
 
 const START_TIME: Duration = Duration::from_secs(120);
+
+/// The simulated time between two checks of a node that is starting.
+const START_STEP: Duration = Duration::from_millis(10);
 
 /// Valgrind shows the same CPU model on all hosts with AVX2, so libc picks the same functions. But
 /// it counts each byte of a `rep movsb` as an instruction.
@@ -26,7 +30,7 @@ const VALGRIND: &str = "valgrind --tool=callgrind --quiet --vgdb=no --instr-atst
     --collect-atstart=no --compress-strings=no";
 
 /// The memory limit is fixed, since other bounds follow from it.
-const NODE: &str = "node --init-now --bind 127.0.0.1 --layout folded --io epoll \
+const NODE: &str = "node --bind 127.0.0.1 --layout folded --io epoll \
     --memory-limit 4gb --loglevel warning";
 
 pub struct Callgrind(Scratch);
@@ -47,71 +51,101 @@ impl Callgrind {
         self.0.path().join(name).display().to_string()
     }
 
-    /// Also saves the profile in the folder `profiles`, if there is one.
+    /// Returns a named cost for a lone node, or else for the leader and for the busier follower.
+    /// Also saves their profiles in the folder `profiles`, if there is one.
     pub fn measure(
         &self,
         server: &str,
         workload: &Workload,
         profiles: Option<&Path>,
-    ) -> Result<Cost> {
-        let port = free_ports(1)?;
-        let output = self.file(workload.name);
+    ) -> Result<Vec<(String, Cost)>> {
+        let first = free_ports(workload.nodes)?;
+        let ports = first..first + workload.nodes;
+        // The lockstep is dropped first, which ends the nodes. A graceful shutdown would wait for
+        // the simulated clock.
+        let (mut nodes, mut lockstep, mut clients) = (Vec::new(), Lockstep::default(), Vec::new());
+        for port in ports.clone() {
+            nodes.push(self.start(server, first, port, &mut lockstep)?);
+            clients.push(connect(port, &mut lockstep)?);
+        }
+        run(&mut clients[usize::from(workload.is_forwarded)], workload, &mut lockstep)?;
+        let mut found = Vec::new();
+        for port in ports {
+            let output = self.file(&format!("{port}.1"));
+            let profile = fs::read_to_string(&output).map_err(file_error(&output))?;
+            let cost = cost(&profile, workload.requests);
+            found.push((cost.ok_or(Error::EmptyProfile(workload.name))?, profile));
+        }
+        found[1..].sort_by(|a, b| b.0.instructions.total_cmp(&a.0.instructions));
+        let roles: &[&str] = if found.len() == 1 { &[""] } else { &[".leader", ".follower"] };
+        let mut rows = Vec::new();
+        for (role, (cost, profile)) in roles.iter().zip(found) {
+            let name = format!("{}{role}", workload.name);
+            if let Some(folder) = profiles {
+                let save = |()| fs::write(folder.join(&name), &profile);
+                fs::create_dir_all(folder).and_then(save).map_err(file_error(folder))?;
+            }
+            rows.push((name, cost));
+        }
+        Ok(rows)
+    }
+
+    /// Starts a node of the cluster whose leader has the port `first`.
+    fn start(&self, server: &str, first: u16, port: u16, lockstep: &mut Lockstep) -> Result<Guard> {
+        let socket = self.file("socket");
+        let listener = UnixListener::bind(&socket).map_err(file_error(&socket))?;
+        listener.set_nonblocking(true).map_err(file_error(&socket))?;
         // The server takes settings from its environment.
         let path = format!("PATH={}", std::env::var("PATH").unwrap_or_default());
+        let join = format!("--join 127.0.0.1:{first}");
         let line = [
             vec!["-i".to_owned(), path, format!("LD_PRELOAD={}", self.file("lockstep.so"))],
+            vec![format!("LOCKSTEP_SOCKET={socket}"), format!("LOCKSTEP_SEED={}", port - first)],
             words(&format!("{ENVIRONMENT} {VALGRIND}")),
-            vec![format!("--callgrind-out-file={output}"), server.to_owned()],
+            vec![format!("--callgrind-out-file={}", self.file(&port.to_string())), server.into()],
             words(&format!("{NODE} --port {port}")),
+            words(if port == first { "--init-now" } else { &join }),
         ];
         let mut node = Guard::start("env", &line.concat())?;
-        let outcome = connect(&mut node, port).and_then(|client| run(client, workload));
-        // A graceful shutdown would wait for the simulated clock.
-        let _already_gone = node.kill();
-        outcome?;
-        let output = format!("{output}.1");
-        let profile = fs::read_to_string(&output).map_err(file_error(&output))?;
-        if let Some(folder) = profiles {
-            let save = |()| fs::write(folder.join(workload.name), &profile);
-            fs::create_dir_all(folder).and_then(save).map_err(file_error(folder))?;
-        }
-        cost(&profile, workload.requests).ok_or(Error::EmptyProfile(workload.name))
+        let (core, _) = wait_for("start of the node", START_TIME, || match node.is_running() {
+            true => listener.accept().ok().map(Ok),
+            false => Some(Err(Error::Ended(port))),
+        })??;
+        fs::remove_file(&socket).map_err(file_error(&socket))?;
+        lockstep.add(port, core).map(|()| node)
     }
 }
 
-/// Returns once the node has reached its highest level.
-fn connect(node: &mut Guard, port: u16) -> Result<Client> {
-    let mut client = wait_for("start of the node", START_TIME, || match node.is_running() {
-        true => Client::connect(port).ok().map(Ok),
-        false => Some(Err(Error::Ended(port))),
-    })??;
-    wait_for("rise to the highest level", START_TIME, || match client.info("raft") {
-        Ok(info) => (info.field("raft_role") == Some("leader")
-            && info.count("raft_level") == info.count("raft_level_max"))
-        .then_some(Ok(())),
-        Err(error) => Some(Err(error)),
-    })??;
+/// Returns once the node is a voter at its highest level.
+fn connect(port: u16, lockstep: &mut Lockstep) -> Result<Client> {
+    let mut client = Client::connect(port)?;
+    let mut check = || -> Result<Option<()>> {
+        lockstep.advance(START_STEP)?;
+        let info = Info(lockstep.call(&mut client, &["INFO", "raft"])?);
+        let is_ready = info.field("raft_state") == Some("up")
+            && info.field("raft_is_voting") == Some("yes")
+            && info.count("raft_level") == info.count("raft_level_max");
+        Ok(is_ready.then_some(()))
+    };
+    wait_for("rise to the highest level", START_TIME, || check().transpose())??;
     Ok(client)
 }
 
-fn run(mut client: Client, workload: &Workload) -> Result<()> {
+fn run(client: &mut Client, workload: &Workload, lockstep: &mut Lockstep) -> Result<()> {
     let Workload { setup, keyspace, requests, pipeline, .. } = *workload;
-    let setup_reply = if setup.is_empty() { String::new() } else { client.call(setup)? };
-    for Range { start, end } in [0..keyspace, keyspace..keyspace + requests] {
+    let setup_reply =
+        if setup.is_empty() { String::new() } else { lockstep.call(client, setup)? };
+    let phases = [(0..keyspace, START_COUNT), (keyspace..keyspace + requests, WRITE_PROFILE)];
+    for (Range { start, end }, order) in phases {
         for first in (start..end).step_by(pipeline) {
-            interrupt::check()?;
-            let batch = first..end.min(first + pipeline as u64);
-            for position in batch.clone() {
+            let count = (end - first).min(pipeline as u64);
+            for position in first..first + count {
                 let arguments = workload.arguments(position, &setup_reply);
                 client.queue(&arguments.iter().map(String::as_str).collect::<Vec<_>>());
             }
-            client.send()?;
-            for _ in batch {
-                client.receive()?;
-            }
+            lockstep.exchange(client, count)?;
         }
-        // Starts or ends the count: see `lockstep.c`.
-        client.call(&["PING"])?;
+        lockstep.order(order)?;
     }
     Ok(())
 }

@@ -17,6 +17,10 @@ pub struct Workload {
     /// Requests per batch. A batch must fit in one TCP segment on loopback, to arrive in one piece.
     pub pipeline: usize,
     pub requests: u64,
+    /// Replication costs the same for every command, so most workloads do with one node.
+    pub nodes: u16,
+    /// The client is connected to a follower.
+    pub is_forwarded: bool,
 }
 
 const LIMITER: &str = "local count = redis.call('INCR', KEYS[1])
@@ -50,13 +54,15 @@ const HSET: &str = "HSET myhash element:# xxx";
 const JSON_SET: &str = "JSON.SET key:# . {}";
 const ZADD: &str = "ZADD myzset % element:#";
 
-pub const ALL: [Workload; 21] = [
+pub const ALL: [Workload; 23] = [
     plain("set", SET),
     Workload { grows: true, ..plain("set-new", SET) },
-    small("set-1k", "SET key:# $", 16),
-    small("set-p1", SET, 1),
+    replicated("set-p16", SET, 16),
+    replicated("set-1k", "SET key:# $", 16),
+    replicated("set-p1", SET, 1),
+    Workload { is_forwarded: true, ..replicated("set-forwarded", SET, 1) },
     Workload { fill: Some(SET), ..plain("get", "GET key:#") },
-    Workload { fill: Some(SET), ..small("get-p1", "GET key:#", 1) },
+    Workload { fill: Some(SET), ..replicated("get-p1", "GET key:#", 1) },
     plain("incr", "INCR counter:#"),
     plain("throttle", "CL.THROTTLE counter:# 19 100 3600"),
     plain("hset", HSET),
@@ -92,11 +98,18 @@ const fn plain(name: &'static str, request: &'static str) -> Workload {
         grows: false,
         pipeline: 250,
         requests,
+        nodes: 1,
+        is_forwarded: false,
     }
 }
 
 const fn small(name: &'static str, request: &'static str, pipeline: usize) -> Workload {
     Workload { keyspace: 400, pipeline, requests: 2000, ..plain(name, request) }
+}
+
+/// It has enough batches that a heartbeat more or less does not matter.
+const fn replicated(name: &'static str, request: &'static str, pipeline: usize) -> Workload {
+    Workload { nodes: 3, requests: 1000 * pipeline as u64, ..small(name, request, pipeline) }
 }
 
 impl Workload {
