@@ -72,6 +72,14 @@ class Shards(unittest.TestCase):
             labels = one(self.manifest, "Job", job)["spec"]["template"]["metadata"]["labels"]
             self.assertTrue(selects(hooks, labels) and not selects(nodes, labels))
 
+    def test_pods_of_an_older_image_can_read_the_new_configuration(self):
+        old = render(shards=3, image={"repository": "m", "tag": "0.4.0"})
+        self.assertEqual(settings(old, "mayfly"), settings(render(shards=3), "mayfly"))
+        overridden = render(shards=3, config={"shard-seed-timeout": 9})
+        for manifest, count in [(self.manifest, 1), (old, 0), (overridden, 0)]:
+            options = arguments(template(manifest, "mayfly"))
+            self.assertEqual(options.count("--shard-seed-timeout=3"), count)
+
     def test_another_number_of_shards_restarts_no_pod(self):
         fewer = render(shards=1)
         self.assertEqual(template(fewer, "mayfly"), template(self.manifest, "mayfly"))

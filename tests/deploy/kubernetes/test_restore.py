@@ -22,8 +22,8 @@ class Restore(Release):
         stop, restore = manual("Stop and restore")
         *uninstall, delete = stop.splitlines()
         self.shell("\n".join(uninstall))
-        file = shutil.copy(self.folder / "dump.rdb", self.create_claim("ReadOnlyMany"))
-        run("chmod", "a+r", file)
+        copy = shutil.copytree(self.folder / "dump", self.create_claim("ReadOnlyMany") / "dump")
+        run("chmod", "-R", "a+rX", copy)
         with self.assertRaisesRegex(CommandError, "of the previous cluster is still there"):
             self.shell(restore)
         began = time.monotonic()

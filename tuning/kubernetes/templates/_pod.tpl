@@ -35,7 +35,10 @@ volumeMounts:
   {{- end }}
 {{- end }}
 
-{{/* Ends inside the list of arguments, so that a template can append its own. */}}
+{{/*
+Ends inside the list of arguments, so that a template can append its own. A setting that an older
+image lacks belongs here: during an upgrade, old pods that restart read the new ConfigMap.
+*/}}
 {{- define "mayfly.container" -}}
 {{ include "mayfly.image" . }}
   {{- if (.Values.restore).file }}
@@ -56,6 +59,10 @@ args:
   {{- end }}
   {{- with .shard }}
   - --shard={{ . }}
+  {{- if not (or (regexMatch "^v?0\\.4\\." ($.Values.image.tag | default "")) (hasKey ($.Values.config | default dict) "shard-seed-timeout")) }}
+  # Some networks drop what is sent to an empty Service. initial-shards lists every owner.
+  - --shard-seed-timeout=3
+  {{- end }}
   {{- end }}
   {{- if (.Values.restore).file }}
   - {{ print "--load=/restore/" .Values.restore.file | replace "{shard}" .shard | quote }}

@@ -89,10 +89,6 @@ initial-shards {{ include "mayfly.shards" . | replace " " "," }}
 {{- end }}
 {{- with $seeds }}
 shard-seeds {{ join "," . }}
-{{- /* Some networks drop what is sent to an empty Service. initial-shards lists every owner. */}}
-{{- if not (regexMatch "^v?0\\.4\\." ($.Values.image.tag | default "")) }}
-shard-seed-timeout 3
-{{- end }}
 {{- end }}
 {{- if and (.Values.restore).file (or .Values.restore.slots (contains "{shard}" .Values.restore.file)) }}
 {{- if ne (len (.Values.restore.slots | default list)) (int .Values.shards) }}
