@@ -31,9 +31,12 @@
 //! The other modules are public only for the binaries and tests of this repository. They are hidden
 //! from the documentation and may change.
 
+#![deny(clippy::print_stderr, clippy::print_stdout)]
+
 /// The version of this build, with its commit if that is known.
 pub const VERSION: &str = env!("MAYFLY_VERSION");
 
+mod address;
 #[doc(hidden)]
 pub mod attachment;
 #[doc(hidden)]
@@ -52,6 +55,7 @@ pub mod level;
 #[doc(hidden)]
 pub mod limits;
 #[doc(hidden)]
+#[allow(clippy::print_stderr, clippy::print_stdout)]
 pub mod local;
 #[doc(hidden)]
 pub mod logging;

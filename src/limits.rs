@@ -1,4 +1,4 @@
-//! Every built-in limit, the reason for its value, and the constraints between limits.
+//! Shared and released limits, with their reasons. A new one with one user belongs beside its code.
 
 use std::time::Duration;
 
@@ -240,10 +240,6 @@ pub const PENDING_HELLOS_MAX: usize = 64;
 
 /// Maximum bytes that a connection may send before its hello is complete.
 pub const HELLO_BYTES_MAX: usize = 4096;
-
-/// The most data that is rehashed when a cluster gets its secret hash seed. All nodes pause for it,
-/// at the same entry. Changing this needs a new level.
-pub(crate) const RESEED_BYTES_MAX: usize = 8 << 20;
 
 /// Maximum expired keys removed per entry. Later entries remove the rest.
 pub const EXPIRE_PER_ENTRY_MAX: usize = 1000;
@@ -753,14 +749,6 @@ pub const MIGRATION_BUSY_MS: u64 = 300_000;
 
 /// A migration is aborted if the target has not caught up this long after the last key was sent.
 pub const MIGRATION_CATCH_UP_MS: u64 = 30_000;
-
-/// How long a source waits for the writes that its nodes have in flight, before it freezes the
-/// slots. Together with [`MIGRATION_FROZEN_MS`], it is below [`SLOT_HOLD_MS_MAX`].
-pub(crate) const MIGRATION_DRAIN_MS: u64 = 500;
-
-/// The keyspace events of a sealed copy wait for the handover in up to this fraction of the memory
-/// limit. Further ones are dropped. Each is for a key or field whose memory has been freed.
-pub(crate) const SEALED_EVENTS_SHARE: u64 = 64;
 
 /// A migration is aborted if its slots have been frozen for this long.
 pub const MIGRATION_FROZEN_MS: u64 = 1_000;

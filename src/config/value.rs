@@ -8,6 +8,7 @@ use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use super::units::{NotWhole, Unit};
+use crate::address::{self, unbracketed};
 use crate::engine::base::settings::{self, Kind as Scalar, SettingId, SettingValue, parse_bytes};
 
 /// What a directive accepts.
@@ -242,11 +243,7 @@ impl HostPort {
 
 impl fmt::Display for HostPort {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.host.contains(':') {
-            write!(f, "[{}]:{}", self.host, self.port)
-        } else {
-            write!(f, "{}:{}", self.host, self.port)
-        }
+        f.write_str(&address::join(&self.host, self.port))
     }
 }
 
@@ -466,10 +463,8 @@ fn address(word: &str) -> Result<BindAddress, ValueError> {
 }
 
 fn host_port(text: &str) -> Result<HostPort, ValueError> {
-    let (host, port) = text.rsplit_once(':').ok_or(ValueError::NotHostPort)?;
-    let port = port_number(port)?;
-    let host = unbracketed(host);
-    if !is_host(host) {
+    let (host, port) = address::host_and_port(text);
+    if port == 0 || !is_host(host) {
         return Err(ValueError::NotHostPort);
     }
     Ok(HostPort { host: host.to_owned(), port })
@@ -477,12 +472,6 @@ fn host_port(text: &str) -> Result<HostPort, ValueError> {
 
 fn port_number(text: &str) -> Result<u16, ValueError> {
     text.parse().ok().filter(|port| *port > 0).ok_or(ValueError::NotHostPort)
-}
-
-/// Removes brackets, which only an IPv6 address may have.
-fn unbracketed(host: &str) -> &str {
-    let inner = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
-    inner.filter(|inner| inner.contains(':')).unwrap_or(host)
 }
 
 /// Parses a host without a port; empty for none.

@@ -8,6 +8,8 @@ use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::sync::{Mutex, PoisonError};
 
+use crate::address::split;
+
 /// A member's announced host name, and its IP address according to the cluster.
 pub type LearnedHost = (String, IpAddr);
 
@@ -49,13 +51,6 @@ pub fn look_up(address: &str) -> io::Result<Vec<SocketAddr>> {
         return Err(io::Error::new(io::ErrorKind::InvalidInput, "not of the form host:port"));
     };
     Ok((host, port).to_socket_addrs()?.collect())
-}
-
-/// Splits an address into host and port, stripping IPv6 brackets.
-pub(super) fn split(address: &str) -> Option<(&str, u16)> {
-    let (host, port) = address.rsplit_once(':')?;
-    let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
-    Some((host, port.parse().ok()?))
 }
 
 #[cfg(test)]

@@ -71,6 +71,9 @@ pub fn run(prepared: Prepared, signals: &Signals) -> Result<(), NodeError> {
         cores => cores?,
     };
     let Plan { shared, settings, clock, .. } = plan;
+    if shared.bus.options.is_some() {
+        tasks::use_task_queues(shared.interface);
+    }
     memory::set_process_limit(shared.memory.limit.bytes);
     let mut reserve = shared.ledger.charge(Pool::Reserve);
     reserve.set(live_bytes() as usize);

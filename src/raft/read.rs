@@ -120,12 +120,7 @@ impl OwnReads {
     }
 
     /// Aborts reads that have waited for `timeout`.
-    pub(crate) fn give_up(
-        &mut self,
-        timeout: Millis,
-        awake_ms: Millis,
-        given_up: &mut Vec<GivenUp>,
-    ) {
+    pub(crate) fn abort(&mut self, timeout: Millis, awake_ms: Millis, given_up: &mut Vec<GivenUp>) {
         let is_over = |submitted_ms: Millis| awake_ms.saturating_sub(submitted_ms) >= timeout;
         let reason = GiveUpReason::NeverSent;
         let over = self.confirmed.iter().take_while(|(_, submitted_ms)| is_over(*submitted_ms));
@@ -279,11 +274,11 @@ mod tests {
         own.ready(first, Index(9), 0);
         own.submit(0, Ticket(2), 1);
         let mut given_up = Vec::new();
-        own.give_up(5, 4, &mut given_up);
+        own.abort(5, 4, &mut given_up);
         assert!(given_up.is_empty());
-        own.give_up(5, 5, &mut given_up);
+        own.abort(5, 5, &mut given_up);
         assert_eq!(given_up.iter().map(|it| it.ticket.0).collect::<Vec<_>>(), [1]);
-        own.give_up(5, 6, &mut given_up);
+        own.abort(5, 6, &mut given_up);
         assert_eq!(given_up.iter().map(|it| it.ticket.0).collect::<Vec<_>>(), [1, 2]);
         own.take_readable(Index(9), &mut Vec::new());
         assert_eq!((own.pending(), own.take_request(20)), (0, None));

@@ -81,8 +81,8 @@ impl Raft {
         let awake_ms = self.request_clock.awake_ms;
         let given_up = &mut self.out.given_up;
         let before = given_up.len();
-        self.origin.give_up(timeout, bytes_per_ms, awake_ms, given_up);
-        self.own_reads.give_up(timeout, awake_ms, given_up);
+        self.origin.abort(timeout, bytes_per_ms, awake_ms, given_up);
+        self.own_reads.abort(timeout, awake_ms, given_up);
         self.dirty |= given_up.len() > before;
     }
 }

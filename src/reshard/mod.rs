@@ -10,18 +10,18 @@
 //! | `plan` (pure) | Whether the shards' states are consistent, and which slots to move |
 //! | `enable`, `add`, `remove`, `apply` | The subcommands of those names |
 //! | `import` | Following a Redis Cluster, and cutting over |
-//! | `give_up` | Removing shards that are lost |
+//! | `abandon` | Removing shards that are lost |
 //! | `sizes` | Reading how much data the slots hold |
 //! | `rebalance` | Reading all states, and showing a plan |
 //! | `mover` | Running a plan |
 //! | `links` | Connections to nodes, and failover between the nodes of a shard |
 //! | `console` | Output, confirmation, waiting and signals |
 
+mod abandon;
 mod add;
 mod apply;
 mod console;
 mod enable;
-mod give_up;
 mod import;
 mod links;
 mod mover;
@@ -86,7 +86,7 @@ fn run_task(job: &ShardJob) -> Result {
             Goal::RemoveAllExcept(names) => remove::all_except(console, links, names, *measure),
             Goal::Rebalance => rebalance::run(console, links, *measure),
         },
-        Task::GiveUp(names) => give_up::run(console, links, names),
+        Task::GiveUp(names) => abandon::run(console, links, names),
         Task::Import(task) => import::run(console, links, task),
         Task::Apply { command, .. } => {
             apply::run(console, links, &Vec::from_iter(command.iter().cloned().chain(input)))

@@ -30,7 +30,7 @@ impl Enrollment {
 impl View {
     /// Whether `other` shows that this shard was given up. It may be unrelated by now, if all other
     /// shards have been restarted since.
-    pub(crate) fn is_given_up_in(&self, other: &Self) -> bool {
+    pub(crate) fn is_abandoned_in(&self, other: &Self) -> bool {
         let has_same_id = self.cluster_id().is_some_and(|id| other.cluster_id() == Some(id));
         let is_successor = |it: &Record| it.is_removed && it.incarnation > self.own().incarnation;
         (has_same_id || self.is_related(other)) && other.shard(&self.name).is_some_and(is_successor)

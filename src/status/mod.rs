@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
+use crate::address::host_of;
 use crate::client::Client;
 use crate::config::StatusConfig;
 use crate::net::resolve::look_up;
@@ -98,7 +99,7 @@ impl<'a> Poller<'a> {
 
 /// Connects as an ordinary client, without peer authentication.
 pub(crate) fn dial(address: &str, config: &StatusConfig) -> Result<Client, Unreachable> {
-    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    let host = host_of(address);
     let connect = |found| Client::connect_with(found, config.timeout, config.tls.as_ref(), host);
     let mut outcome = Err(Unreachable::Absent);
     for found in look_up(address).map_err(Unreachable::Name)? {

@@ -12,8 +12,8 @@ use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, Sender};
 
 use super::Links;
+use crate::address::split;
 use crate::net::frame::Purpose;
-use crate::net::resolve::split;
 use crate::numbers::MemberId;
 use crate::sys;
 

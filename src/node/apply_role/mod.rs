@@ -412,7 +412,7 @@ impl ApplyRole {
     /// Carries out a run: everything that Raft decided in one iteration of its event loop.
     fn on_run(&mut self, mut run: Box<Run>) {
         if !run.given_up.is_empty() {
-            self.responder.on_given_up(std::mem::take(&mut run.given_up));
+            self.responder.on_aborted(std::mem::take(&mut run.given_up));
         }
         self.machine.engine.inbox.member = MemberId(self.shared.raft.member.load(Relaxed));
         self.gate.waiting.extend(std::mem::take(&mut run.committed));

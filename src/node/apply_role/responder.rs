@@ -60,7 +60,7 @@ impl Responder {
     /// Marks passes as aborted. If such a write commits after all, it is applied like another
     /// node's.
     #[cold]
-    pub fn on_given_up(&mut self, given_up: Vec<GivenUp>) {
+    pub fn on_aborted(&mut self, given_up: Vec<GivenUp>) {
         for GivenUp { stream, ticket, reason } in given_up {
             self.queues[usize::from(stream)].decide(ticket, Verdict::Aborted(reason));
         }

@@ -1,6 +1,7 @@
 //! REPLICAOF and SLAVEOF: start or stop importing into the whole cluster from a Redis server.
 
 use super::{Arguments, NodeView, Outcome, is_keyword};
+use crate::address;
 use crate::config::raw;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::parse_integer;
@@ -29,10 +30,7 @@ pub fn replica_of(
     }
     let number = parse_integer(port).filter(|port| (0..=65535).contains(port));
     let number = number.ok_or(CommandError::text("ERR Invalid master port"))?;
-    let address = match host.contains(&b':') {
-        true => format!("[{}]:{number}", String::from_utf8_lossy(host)),
-        false => format!("{}:{number}", String::from_utf8_lossy(host)),
-    };
+    let address = address::join(&String::from_utf8_lossy(host), number);
     if address == view.shared.client_address || view.shared.importing.is_member(&address) {
         return Err(CommandError::text(
             "ERR that address is a node of this cluster: REPLICAOF imports from an external \

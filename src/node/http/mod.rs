@@ -20,7 +20,6 @@ use std::convert::Infallible;
 use std::io;
 use std::net::{IpAddr, TcpListener};
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::server::conn::http1;
@@ -54,8 +53,8 @@ pub fn begin(sockets: Vec<Socket>, config: &HttpConfig, source: Source) -> io::R
     }
     source.shared.observed.sampling.switch_on();
     sockets.iter().try_for_each(|socket| socket.set_nonblocking(true))?;
-    let (shared, password) = (Arc::clone(&source.shared), config.password.clone());
-    shared.spawn(Queue::Control, async move || {
+    let password = config.password.clone();
+    tasks::submit(Queue::Control, async move || {
         let routes = Rc::new(Routes::new(source.clone(), password.as_deref()));
         for socket in sockets {
             match Pollable::new(TcpListener::from(socket)) {

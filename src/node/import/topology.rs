@@ -3,6 +3,7 @@
 use std::io::ErrorKind::ConnectionReset;
 use std::time::Duration;
 
+use crate::address;
 use crate::client::{Client, ClientError, Reply};
 use crate::config::HostPort;
 use crate::limits::SHARD_NODES_MAX;
@@ -112,12 +113,12 @@ impl Topology {
         let rows: Vec<Vec<&str>> = text.lines().map(|line| line.split(' ').collect()).collect();
         let address_of = |row: &[&str]| {
             let (endpoint, rest) = row.get(1)?.split_once('@').unwrap_or((row[1], ""));
-            let (ip, port) = endpoint.rsplit_once(':')?;
+            let (ip, port) = address::split(endpoint)?;
             let name = rest.split(',').nth(1).filter(|name| uses_tls && !name.is_empty());
             match name.unwrap_or(ip) {
                 // A node that has never met another does not know its own address.
                 "" => row.get(2)?.contains("myself").then(|| asked_at.to_owned()),
-                host => Some(HostPort { host: host.into(), port: port.parse().ok()? }.to_string()),
+                host => Some(address::join(host, port)),
             }
         };
         let (mut groups, mut moving) = (Vec::new(), Vec::new());

@@ -1,15 +1,9 @@
 //! Members as Redis tools see them: addresses, run ids and replicas.
 
+use crate::address::host_and_port;
 use crate::node::stats::report::RaftReport;
 use crate::numbers::{Boot, MemberId};
 use crate::raft::PeerStatus;
-
-/// Splits an address into host and port, removing the brackets around an IPv6 host.
-pub fn host_and_port(address: &str) -> (&str, u16) {
-    let (host, port) = address.rsplit_once(':').unwrap_or((address, "0"));
-    let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
-    (host, port.parse().unwrap_or(0))
-}
 
 /// The incarnation id as the 40 hexadecimal digits that Redis tools expect. It has only 32, so the
 /// first eight are repeated.

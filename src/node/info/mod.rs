@@ -20,12 +20,13 @@ mod value;
 mod view;
 
 pub(crate) use self::members::replicas;
-pub use self::members::{host_and_port, run_id};
+pub use self::members::run_id;
 pub(crate) use self::memory::Usage;
 pub use self::raft::{has_quorum, raft_info};
 pub use self::statistics::counted;
 pub use self::value::{Fields, Value};
 pub use self::view::NodeView;
+pub use crate::address::host_and_port;
 use crate::level::Level;
 use crate::node::stats::counts::Counted;
 use crate::node::stats::report::{EngineReport, RaftReport};

@@ -26,13 +26,13 @@ use crate::node::runtime::payloads::membership::{Permission, Standing};
 use crate::numbers::MemberId;
 use crate::signals::Signals;
 
-use crate::node::runtime::contact::{Credentials, try_contact};
+use crate::node::runtime::contact::{Credentials, try_ask, try_contact};
 use crate::node::runtime::mailbox::{Mailbox, ToNet, ToRaft};
 use crate::node::runtime::refusal::NodeRefusal;
 use crate::node::runtime::settings::Live;
 use crate::node::runtime::shared::Shared;
 use crate::node::runtime::state::{NodeEvent, NodeState};
-use crate::sys;
+use crate::node::tasks::{self, Queue};
 
 /// The pause between two requests for permission to exit.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -212,17 +212,15 @@ impl Shutdown {
         for address in standing.others.iter().cloned() {
             let (done, credentials) = (done.clone(), self.credentials.clone());
             let (id, boot) = (standing.id.to_string(), format!("{:032x}", standing.boot));
-            let notify = move || {
-                let reply = try_contact(&address, &credentials, ANSWER_TIMEOUT)
-                    .and_then(|mut client| client.call(&["RAFT.NODE", "ENDS", &id, &boot]).ok());
-                match reply {
+            let notify = async move || {
+                let request = ["RAFT.NODE", "ENDS", &id, &boot];
+                if try_ask(&address, &credentials, ANSWER_TIMEOUT, &request).await.is_some() {
                     // The receiver is gone after the timeout.
-                    Some(_) => _ = done.send(address),
-                    None => log::debug!("cannot announce the shutdown to {address}"),
+                    let _ = done.send(address);
                 }
             };
-            if let Err(error) = sys::spawn("farewell", notify) {
-                log::warn!("cannot start a thread to announce the shutdown: {error}");
+            if let Err(error) = tasks::submit(Queue::Control, notify) {
+                log::warn!("cannot announce the shutdown: {error}");
             }
         }
         drop(done);

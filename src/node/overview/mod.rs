@@ -15,6 +15,8 @@ mod tests;
 
 use std::collections::BTreeMap;
 
+use crate::address;
+
 pub(crate) use self::document::CACHE_COLUMNS;
 pub use self::document::COLUMNS;
 pub(crate) use self::health::recovery::redis_cli;
@@ -296,8 +298,5 @@ fn member_lines(info: &Info) -> impl Iterator<Item = &str> {
 }
 
 fn address_of(line: &str) -> String {
-    match (part(line, "addr").trim_matches(['[', ']']), part(line, "port")) {
-        (host, port) if host.contains(':') => format!("[{host}]:{port}"),
-        (host, port) => format!("{host}:{port}"),
-    }
+    address::join(part(line, "addr"), part(line, "port"))
 }

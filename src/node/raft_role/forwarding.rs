@@ -7,12 +7,12 @@ use crate::client::Reply;
 use crate::config::Tunables;
 use crate::limits::FORWARDED_ADMIN_MAX;
 use crate::node::runtime::admin::{Admin, Answers};
-use crate::node::runtime::contact::{Credentials, try_contact};
+use crate::node::runtime::contact::{Credentials, try_ask};
 use crate::node::runtime::mailbox::{AdminCommand, FailoverTarget};
 use crate::node::runtime::refusal::NodeRefusal;
+use crate::node::tasks::{self, Queue};
 use crate::numbers::Millis;
 use crate::raft::Raft;
-use crate::sys;
 
 /// Timeout for the leader's reply. It is longer than any transfer or membership change takes. The
 /// TIMEOUT of a FAILOVER is added to it.
@@ -75,12 +75,11 @@ impl Forwarded {
         Some(Self { leader, command, timeout: REPLY_TIMEOUT })
     }
 
-    fn call(mut self, credentials: &Credentials) -> Option<Reply> {
+    async fn call(mut self, credentials: &Credentials) -> Option<Reply> {
         let command: Vec<&str> = self.command.iter().map(String::as_str).collect();
         let mut reply = None;
         for _ in 0..LEADERS_ASKED {
-            reply = try_contact(&self.leader, credentials, self.timeout)
-                .and_then(|mut client| client.call(&command).ok());
+            reply = try_ask(&self.leader, credentials, self.timeout, &command).await;
             let Some(Reply::Error(text)) = &reply else { break };
             let NodeRefusal::Moved(leader) = NodeRefusal::parse(text) else { break };
             self.leader = leader;
@@ -96,7 +95,7 @@ pub(super) struct Forwarder {
 }
 
 impl Forwarder {
-    /// Sends the command on a new thread, which also replies to the client.
+    /// Sends the command from a task, which also replies to the client.
     pub fn send(&self, admin: Admin, command: Forwarded, answers: &Answers, settings: &Tunables) {
         // Without a limit, two members that each believe the other to be the leader would forward a
         // command forever.
@@ -105,8 +104,8 @@ impl Forwarder {
         }
         let (credentials, in_flight) = (Credentials::of(settings), Arc::clone(&self.in_flight));
         let net = answers.mailbox_of(admin);
-        let forward = move || {
-            let result = command.call(&credentials);
+        let forward = async move || {
+            let result = command.call(&credentials).await;
             drop(in_flight);
             admin.answer(&net, |reply| match result {
                 Some(Reply::Simple(_)) => reply.ok(),
@@ -117,8 +116,8 @@ impl Forwarder {
                 _ => reply.error_text("TIMEOUT no reply from leader"),
             });
         };
-        if let Err(error) = sys::spawn("leader", forward) {
-            log::error!("cannot start a thread to forward a command to the leader: {error}");
+        if let Err(error) = tasks::submit(Queue::Control, forward) {
+            log::error!("cannot forward a command to the leader: {error}");
             answers.error(admin, "ERR cannot forward the command to the leader");
         }
     }

@@ -6,17 +6,18 @@
 
 use std::time::Duration;
 
-use crate::client::{Client, Reply};
+use crate::client::Reply;
 use crate::config::Tunables;
 use crate::limits::REPLICA_WAITERS_MAX;
 use crate::node::runtime::admin::{Admin, Answers};
 use crate::node::runtime::contact::{self, Credentials, Unreachable};
 use crate::node::runtime::mailbox::{Mailbox, ToNet};
+use crate::node::tasks::client::{AsyncClient, Transport};
+use crate::node::tasks::{self, Queue};
 use crate::numbers::{Index, Millis};
 use crate::raft::{PeerStatus, Raft, Status};
-use crate::sys;
 
-/// The thread that asks the leader exits after this long without a query.
+/// The connection to the leader is closed after this long without a query.
 const IDLE: Duration = Duration::from_secs(10);
 
 /// Timeout for connecting to the leader, and for its reply.
@@ -29,7 +30,7 @@ const FORWARDED_MS_MAX: Millis = 500;
 pub(super) struct ReplicaWaits {
     /// The clients that wait while this node leads. At most [`REPLICA_WAITERS_MAX`].
     waiters: Vec<Waiter>,
-    /// The queue of the thread that asks the leader, once it has been started.
+    /// The queue of the task that asks the leader, once it has been started.
     queries: Option<flume::Sender<Query>>,
 }
 
@@ -119,24 +120,15 @@ impl ReplicaWaits {
             credentials: Credentials::of(settings),
             at_least,
         };
-        let unsent = match &self.queries {
-            Some(queries) => queries.try_send(query).err().map(flume::TrySendError::into_inner),
-            None => Some(query),
-        };
-        let Some(query) = unsent else { return };
-        // The thread is still running, so its queue is full.
-        if self.queries.as_ref().is_some_and(|queries| !queries.is_disconnected()) {
-            return answers.count(admin, at_least);
-        }
-        let (sender, queries) = flume::bounded(REPLICA_WAITERS_MAX);
-        // The new queue has room and a receiver.
-        let _ = sender.send(query);
-        match sys::spawn("wait", || serve(queries)) {
-            Ok(_) => self.queries = Some(sender),
-            Err(error) => {
-                log::error!("cannot start the thread that forwards WAIT to the leader: {error}");
-                answers.count(admin, at_least);
+        if self.queries.is_none() {
+            let (sender, queries) = flume::bounded(REPLICA_WAITERS_MAX);
+            match tasks::submit(Queue::Control, async || serve(queries).await) {
+                Ok(()) => self.queries = Some(sender),
+                Err(error) => log::error!("cannot forward WAIT to the leader: {error}"),
             }
+        }
+        if self.queries.as_ref().is_none_or(|it| it.try_send(query).is_err()) {
+            answers.count(admin, at_least);
         }
     }
 }
@@ -159,12 +151,19 @@ fn others(status: &Status) -> impl Iterator<Item = &PeerStatus> {
 }
 
 /// Sends the leader one WAIT for all queued queries, reusing the connection.
-fn serve(queries: flume::Receiver<Query>) {
+async fn serve(queries: flume::Receiver<Query>) {
     let mut link = None;
-    while let Ok(first) = queries.recv_timeout(IDLE) {
+    while !queries.is_disconnected() {
+        let Some(Ok(first)) = tasks::timeout(IDLE, queries.recv_async()).await else {
+            link = None;
+            continue;
+        };
         let all: Vec<Query> = std::iter::once(first).chain(queries.try_iter()).collect();
         // The reused connection may have been closed, which says nothing about the leader.
-        let count = ask(&mut link, &all).or_else(|_| ask(&mut link, &all));
+        let count = match ask(&mut link, &all).await {
+            Err(_) => ask(&mut link, &all).await,
+            count => count,
+        };
         if let Err(error) = &count {
             log::debug!("the leader did not reply to WAIT: {error}");
         }
@@ -175,16 +174,19 @@ fn serve(queries: flume::Receiver<Query>) {
     }
 }
 
-fn ask(link: &mut Option<(String, Client)>, all: &[Query]) -> Result<usize, Unreachable> {
-    let last = all.last().expect("invariant: a query woke the thread");
+async fn ask(
+    link: &mut Option<(String, AsyncClient)>,
+    all: &[Query],
+) -> Result<usize, Unreachable> {
+    let last = all.last().expect("invariant: a query woke the task");
     let wanted = all.iter().map(|query| query.wait.wanted).max().unwrap_or(0).to_string();
     let timeouts = all.iter().map(|query| query.wait.timeout_ms).filter(|ms| *ms > 0);
     let timeout_ms = timeouts.fold(FORWARDED_MS_MAX, Millis::min).to_string();
     let mut client = match link.take() {
         Some((leader, client)) if leader == last.leader => client,
-        _ => contact::contact(&last.leader, &last.credentials, TIMEOUT)?,
+        _ => contact::contact_over(&last.leader, &last.credentials, TIMEOUT).await?,
     };
-    match client.call(&["WAIT", &wanted, &timeout_ms])? {
+    match client.request(&["WAIT", &wanted, &timeout_ms]).await? {
         Reply::Integer(count) => {
             *link = Some((last.leader.clone(), client));
             Ok(count.max(0) as usize)

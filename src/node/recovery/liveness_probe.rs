@@ -1,6 +1,6 @@
 //! Looks for proof that the other voters are dead, for `on-majority-loss recover`. The probe asks
 //! which process runs at each voter's address, then asks the other survivors to give way to this
-//! node. The requests block, so they run on their own thread.
+//! node.
 //!
 //! [`crate::raft::Raft::judge`] evaluates the answers, on the raft role.
 
@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use crate::client::Reply;
 use crate::node::bootstrap::discovery::{self, Identity};
-use crate::node::runtime::contact::{Credentials, try_contact};
+use crate::node::runtime::contact::{Credentials, try_ask};
 use crate::node::runtime::mailbox::{Mailbox, ToRaft};
 use crate::node::runtime::payloads::membership::{ProbeAnswers, ProbeNews, Verdict};
+use crate::node::tasks::{self, Queue};
 use crate::numbers::{ClusterId, MemberId};
 use crate::raft::types::Member;
 use crate::raft::{LogId, Witness};
-use crate::sys;
 
 /// Timeout for connecting to another node, and for each request.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -28,41 +28,45 @@ pub struct LivenessProbe {
 }
 
 impl LivenessProbe {
-    /// Starts the thread. Its last message is [`ProbeNews::Clear`] or [`ProbeNews::Inconclusive`].
+    /// Starts the task. Its last message is [`ProbeNews::Clear`] or [`ProbeNews::Inconclusive`].
     pub fn start(self, raft: Mailbox<ToRaft>) {
         let own_raft = raft.clone();
-        let body = move || {
-            let end = self.run(&raft).map_or(ProbeNews::Inconclusive, ProbeNews::Clear);
+        let body = async move || {
+            let end = self.run(&raft).await.map_or(ProbeNews::Inconclusive, ProbeNews::Clear);
             raft.send(ToRaft::Witnesses(end));
         };
-        if let Err(error) = sys::spawn("liveness-probe", body) {
-            log::error!("cannot start the thread that probes the other voters: {error}");
+        if let Err(error) = tasks::submit(Queue::Control, body) {
+            log::error!("cannot probe the other voters: {error}");
             own_raft.send(ToRaft::Witnesses(ProbeNews::Inconclusive));
         }
     }
 
-    fn run(&self, raft: &Mailbox<ToRaft>) -> Option<LogId> {
+    async fn run(&self, raft: &Mailbox<ToRaft>) -> Option<LogId> {
         let mut recovered = None;
         // The proof requires that the second round starts after the first has ended.
-        let [before, after] = [0, 1].map(|_| self.probe_all(&mut recovered));
+        let [before, after] =
+            [self.probe_all(&mut recovered).await, self.probe_all(&mut recovered).await];
         let (verdict, decided) = flume::bounded(1);
         let answers = ProbeAnswers { before, after, recovered, verdict };
         raft.send(ToRaft::Witnesses(ProbeNews::Answers(answers)));
-        let Verdict { last, survivors } = decided.recv().ok()?;
-        let gives_way = |id: &MemberId| {
-            let voter = self.voters.iter().find(|voter| voter.id == *id);
-            voter.is_some_and(|voter| self.ask_to_give_way(voter, last))
-        };
-        survivors.iter().all(gives_way).then_some(last)
+        let Verdict { last, survivors } = decided.recv_async().await.ok()?;
+        for id in survivors {
+            let voter = self.voters.iter().find(|voter| voter.id == id)?;
+            self.ask_to_give_way(voter, last).await.then_some(())?;
+        }
+        Some(last)
     }
 
-    fn probe_all(&self, recovered: &mut Option<MemberId>) -> Vec<(MemberId, Witness)> {
-        let probe = |voter: &Member| (voter.id, self.probe(voter, recovered));
-        self.voters.iter().map(probe).collect()
+    async fn probe_all(&self, recovered: &mut Option<MemberId>) -> Vec<(MemberId, Witness)> {
+        let mut answers = Vec::new();
+        for voter in &self.voters {
+            answers.push((voter.id, self.probe(voter, recovered).await));
+        }
+        answers
     }
 
-    fn probe(&self, voter: &Member, recovered: &mut Option<MemberId>) -> Witness {
-        let reply = self.call(voter, &["RAFT.CLUSTER", "STATE"]);
+    async fn probe(&self, voter: &Member, recovered: &mut Option<MemberId>) -> Witness {
+        let reply = self.call(voter, &["RAFT.CLUSTER", "STATE"]).await;
         let Some(Identity { node, cluster }) = reply.as_ref().and_then(discovery::identity) else {
             return Witness::Silent;
         };
@@ -80,10 +84,10 @@ impl LivenessProbe {
         }
     }
 
-    fn ask_to_give_way(&self, voter: &Member, last: LogId) -> bool {
+    async fn ask_to_give_way(&self, voter: &Member, last: LogId) -> bool {
         let (cluster, own) = (format!("{:032x}", self.cluster), self.own.to_string());
         let command = ["RAFT.CLUSTER", "MAKE-WAY", &cluster, &own, &last.to_string()];
-        let reason = match self.call(voter, &command) {
+        let reason = match self.call(voter, &command).await {
             Some(Reply::Simple(_)) => return true,
             Some(Reply::Error(text)) => text,
             Some(_) => "unexpected reply".to_owned(),
@@ -93,7 +97,7 @@ impl LivenessProbe {
         false
     }
 
-    fn call(&self, voter: &Member, command: &[&str]) -> Option<Reply> {
-        try_contact(&voter.client_address, &self.credentials, TIMEOUT)?.call(command).ok()
+    async fn call(&self, voter: &Member, command: &[&str]) -> Option<Reply> {
+        try_ask(&voter.client_address, &self.credentials, TIMEOUT, command).await
     }
 }

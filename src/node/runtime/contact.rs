@@ -7,11 +7,12 @@ use std::time::Duration;
 use futures_lite::future::block_on;
 
 use super::addresses;
+use crate::address::host_of;
 use crate::client::{Client, ClientError, Reply};
 use crate::config::{Tunables, raw};
 use crate::limits::LEARNED_CONNECT_MS;
 use crate::net::resolve::learned;
-use crate::node::tasks::client::Transport;
+use crate::node::tasks::client::{AsyncClient, Transport};
 use crate::tls::{Keys, SharedKeys};
 
 /// The user, password and TLS keys with which a node connects to other nodes.
@@ -104,7 +105,7 @@ pub(crate) async fn contact_over<T: Transport>(
     credentials: &Credentials,
     timeout: Duration,
 ) -> Result<T, Unreachable> {
-    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    let host = host_of(address);
     if let Some(client) = open_learned(address, host, credentials, timeout).await {
         return Ok(client);
     }
@@ -197,6 +198,18 @@ pub fn ask(
 pub fn try_contact(address: &str, credentials: &Credentials, timeout: Duration) -> Option<Client> {
     let unreachable = |error: &Unreachable| log::debug!("cannot reach {address}: {error}");
     contact(address, credentials, timeout).inspect_err(unreachable).ok()
+}
+
+/// [`ask`] for tasks. It logs a failure at debug level, and returns `None`.
+pub(crate) async fn try_ask(
+    address: &str,
+    credentials: &Credentials,
+    timeout: Duration,
+    argv: &[&str],
+) -> Option<Reply> {
+    let log = |error: Unreachable| log::debug!("no answer from {address}: {error}");
+    let client = contact_over::<AsyncClient>(address, credentials, timeout).await;
+    client.map_err(log).ok()?.request(argv).await.map_err(|it| log(it.into())).ok()
 }
 
 #[cfg(test)]

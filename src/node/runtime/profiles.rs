@@ -99,6 +99,7 @@ impl Profiles {
 
     /// An advertised address with its node's port of this kind, if that is known.
     pub fn translate(&self, address: &str, kind: PortKind) -> Option<String> {
+        // In a redirect, an IPv6 host has no brackets, and must not get any.
         Some(format!("{}:{}", address.rsplit_once(':')?.0, self.get(address)?.port(kind)?))
     }
 }

@@ -2,19 +2,21 @@
 //! and the leader before this node is a member.
 //!
 //! These ports are not part of the cluster configuration. A process never changes its port, so a
-//! background thread asks each new member once (RAFT.CLUSTER SENTINEL).
+//! background task asks each new member once (RAFT.CLUSTER SENTINEL).
 
 use std::io;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use super::contact::{Credentials, ask};
+use tokio::sync::Notify;
+
+use super::contact::{Credentials, try_ask};
 use super::settings::{Live, SharedSettings};
 use super::shared::Shared;
 use crate::client::Reply;
+use crate::node::tasks::{self, Queue};
 use crate::numbers::Boot;
 use crate::raft::types::Member;
-use crate::sys;
 
 /// How long a member may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -27,7 +29,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(10);
 pub struct Sentinels {
     members: Mutex<Vec<Known>>,
     /// Notified when the members change.
-    news: Condvar,
+    news: Notify,
     join_leader: Mutex<Option<String>>,
 }
 
@@ -48,7 +50,7 @@ impl Sentinels {
             port: known.iter().find(|it| it.boot == member.boot).and_then(|it| it.port),
         };
         *known = members.iter().map(of).collect();
-        self.news.notify_all();
+        self.news.notify_waiters();
     }
 
     /// The other members that are known to have a Sentinel port, with that port.
@@ -78,36 +80,35 @@ impl Sentinels {
     }
 }
 
-/// Starts the thread, if this node has a Sentinel port.
+/// Starts the task, if this node has a Sentinel port.
 pub fn begin(shared: &Arc<Shared>, settings: &Arc<SharedSettings>) -> io::Result<()> {
     if settings.get("sentinel-port") == "0" {
         return Ok(());
     }
     let (shared, settings) = (Arc::clone(shared), Live::new(Arc::clone(settings)));
-    let work = move || ask_members(&shared, settings);
-    sys::spawn("sentinels", work).map(drop)
+    tasks::submit(Queue::Control, async move || ask_members(&shared, settings).await)
 }
 
-fn ask_members(shared: &Shared, mut settings: Live) {
+async fn ask_members(shared: &Shared, mut settings: Live) {
     let sentinels = &shared.sentinels;
     let mut pause = BACKOFF;
     loop {
         settings.refresh();
         let seen = sentinels.lock().clone();
         for member in seen.iter().filter(|it| it.port.is_none() && it.boot != shared.boot) {
-            let port = port_at(&member.client_address, &Credentials::of(&settings));
+            let port = port_at(&member.client_address, &Credentials::of(&settings)).await;
             if let Some(known) = sentinels.lock().iter_mut().find(|it| it.boot == member.boot) {
                 known.port = port;
             }
         }
-        let waited = sentinels.news.wait_timeout_while(sentinels.lock(), pause, |now| *now == seen);
-        let is_same = waited.unwrap_or_else(PoisonError::into_inner).1.timed_out();
+        let change = tasks::wait_until(&sentinels.news, || *sentinels.lock() != seen);
+        let is_same = tasks::timeout(pause, change).await.is_none();
         pause = if is_same { (pause * 2).min(BACKOFF_MAX) } else { BACKOFF };
     }
 }
 
-fn port_at(address: &str, credentials: &Credentials) -> Option<u16> {
-    match ask(address, credentials, TIMEOUT, &["RAFT.CLUSTER", "SENTINEL"]).ok()? {
+async fn port_at(address: &str, credentials: &Credentials) -> Option<u16> {
+    match try_ask(address, credentials, TIMEOUT, &["RAFT.CLUSTER", "SENTINEL"]).await? {
         Reply::Integer(port) => port.try_into().ok(),
         // The first release does not have this subcommand.
         Reply::Error(text) if text.starts_with("RAFT.CLUSTER supports") => Some(0),

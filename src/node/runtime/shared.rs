@@ -3,7 +3,7 @@
 
 use std::fmt::Display;
 use std::fs::File;
-use std::io::{self, Read};
+use std::io::Read;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
@@ -17,7 +17,6 @@ use crate::net::ring::Interface;
 use crate::node::host::stalls::CoreLoads;
 use crate::node::memory::{Ledger, Memory};
 use crate::node::stats::Observed;
-use crate::node::tasks::{Executor, Queue};
 use crate::numbers::{Boot, Millis};
 use crate::raft::FreshNode;
 use crate::signals::request_stop;
@@ -92,7 +91,6 @@ pub struct Shared {
     pub(crate) kept_snapshot: KeptSnapshot,
     pub long_script: LongScript,
     pub refusals: Refusals,
-    executor: Executor,
 }
 
 /// What the process does after the node has stopped itself.
@@ -158,7 +156,6 @@ impl Shared {
             core_loads: CoreLoads::default(),
             keepalive: Keepalive::default(),
             refusals: Refusals::default(),
-            executor: Executor::default(),
         }
     }
 
@@ -196,17 +193,6 @@ impl Shared {
         (self.findings, self.memory) = (findings, memory);
         self.ledger = Ledger::new(memory.limit.bytes);
         self
-    }
-
-    /// Starts a [background task](crate::node::tasks) from any thread.
-    pub(crate) fn spawn(
-        &self,
-        queue: Queue,
-        task: impl AsyncFnOnce() + Send + 'static,
-    ) -> io::Result<()> {
-        // A thread that waits in glommio counts as iowait, and only shards need its task queues.
-        let is_shard = self.bus.options.is_some() || self.sharding.get().is_some();
-        self.executor.submit(if is_shard { self.interface } else { Interface::Epoll }, queue, task)
     }
 
     /// Whether this node is so close to its memory limit that it refuses commands that add data.

@@ -40,7 +40,7 @@ use crate::node::runtime::admin::Admin;
 use crate::node::runtime::mailbox::{Mailbox, ToNet};
 use crate::node::runtime::settings::SharedSettings;
 use crate::node::runtime::shared::Shared;
-use crate::node::tasks::Queue;
+use crate::node::tasks::{self, Queue};
 use crate::shard::{Refusal, Shard};
 
 /// This node, as its sharding tasks see it.
@@ -86,7 +86,8 @@ impl Local {
     /// Starts a task from any thread.
     fn spawn(&self, task: impl AsyncFnOnce(Self) + Send + 'static) -> io::Result<()> {
         let local = self.clone();
-        self.shared.spawn(Queue::Control, async move || task(local).await)
+        tasks::use_task_queues(self.shared.interface);
+        tasks::submit(Queue::Control, async move || task(local).await)
     }
 
     fn shard(&self) -> Result<Arc<Shard>, LinkError> {

@@ -220,12 +220,21 @@ pub(super) async fn exchange(
     to: ClusterId,
 ) -> Result<(), LinkError> {
     let view = link.apply(&Request::Learn { view, to: Some(to) }).await?;
-    let (request, before) = (Request::Learn { view, to: None }, local.shard()?);
-    let mut after = Some(Shard::clone(&before));
-    let expected = shard::apply(&mut after, &request);
-    match after.as_ref() == Some(&*before) {
+    let before = local.shard()?;
+    apply_if_new(&mut local.own(), &before, &Request::Learn { view, to: None }).await
+}
+
+/// Appends a request to the log of the shard at `link`, unless it would not change `state`.
+pub(super) async fn apply_if_new(
+    link: &mut ShardLink,
+    state: &Shard,
+    request: &Request,
+) -> Result<(), LinkError> {
+    let mut after = Some(state.clone());
+    let expected = shard::apply(&mut after, request);
+    match after.as_ref() == Some(state) {
         true => expected.map_err(|refusal| LinkError::Refused(refusal.to_string())),
-        false => local.own().apply(&request).await.map(drop),
+        false => link.apply(request).await.map(drop),
     }
 }
 

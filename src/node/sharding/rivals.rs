@@ -6,15 +6,16 @@
 use std::cell::RefCell;
 
 use super::link::{LinkError, ShardLink};
+use super::peer::apply_if_new;
 use super::{Local, seeds};
-use crate::shard::{self, Record, Request, Shard, View};
+use crate::shard::{Record, Request, Shard, View};
 
 /// Confronts the shards to which `theirs` gives slots of this one, unless they are unrelated.
 /// Nothing is retried here: the next probe finds the same view.
 pub(super) async fn confront(local: &Local, theirs: &View) {
     let Ok(shard) = local.shard() else { return };
     let ours = shard.view();
-    if ours.is_given_up_in(theirs) {
+    if ours.is_abandoned_in(theirs) {
         // This supersedes the shard.
         let _ = local.own().apply(&Request::Learn { view: theirs.clone(), to: None }).await;
         return;
@@ -52,23 +53,14 @@ async fn shares_slots(local: &Local, ours: &View, theirs: &View) -> bool {
 }
 
 async fn contest(local: &Local, link: &mut ShardLink, rival: &Record) -> Result<(), LinkError> {
-    let is_meant = |it: &Shard| it.view().own().incarnation == rival.incarnation;
+    let is_meant = |it: &Shard| it.is_valid() && it.view().own().incarnation == rival.incarnation;
     let theirs = link.state().await?.filter(is_meant).ok_or_else(|| link.fail_unexpected())?;
     let ours = local.shard()?;
-    if theirs.view().is_given_up_in(ours.view()) {
+    if theirs.view().is_abandoned_in(ours.view()) {
         let (view, to) = (ours.view().clone(), Some(rival.incarnation.cluster));
         return link.apply(&Request::Learn { view, to }).await.map(drop);
     }
     // Either side may be at a level without disputes, which must not spare the other.
-    let here = challenge(&theirs, &ours, &mut local.own()).await;
-    challenge(&ours, &theirs, link).await.and(here)
-}
-
-/// Appends an entry at `to`, unless it would change nothing.
-async fn challenge(from: &Shard, to: &Shard, link: &mut ShardLink) -> Result<(), LinkError> {
-    let (request, mut after) = (from.challenge(to.view()), Some(to.clone()));
-    if to.is_valid() && shard::apply(&mut after, &request).is_ok() && after.as_ref() != Some(to) {
-        link.apply(&request).await?;
-    }
-    Ok(())
+    let here = apply_if_new(&mut local.own(), &ours, &theirs.challenge(ours.view())).await;
+    apply_if_new(link, &theirs, &ours.challenge(theirs.view())).await.and(here)
 }

@@ -1,4 +1,4 @@
-//! Background I/O: one thread runs the links between shards and the HTTP port as tasks.
+//! Background I/O: one thread runs shard links, the HTTP port and requests to other nodes.
 //!
 //! In a shard, its executor is glommio's, unless the node uses epoll or glommio cannot start.
 //! Otherwise it is tokio's. Only `backend` knows which. Tasks wait for sockets with [`Pollable`],
@@ -13,7 +13,7 @@ pub mod client;
 mod timer;
 
 use std::io;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use futures_lite::future::or;
@@ -24,8 +24,8 @@ pub use self::timer::{Sleep, sleep, sleep_until, timeout, timeout_at};
 use crate::net::ring::Interface;
 use crate::sys;
 
-/// How many tasks may wait to be started. Other threads submit at most one of each kind.
-const JOBS_MAX: usize = 64;
+/// How many tasks may wait to be started. No submitter has more than one per member.
+const JOBS_MAX: usize = 4 * crate::limits::MEMBERS_MAX;
 
 /// How many blocking calls run at a time. The others wait in order.
 const BLOCKING_THREADS_MAX: usize = 8;
@@ -44,14 +44,26 @@ pub enum Queue {
 
 type Job = Box<dyn FnOnce() + Send>;
 
+static EXECUTOR: Executor = Executor(Mutex::new(None));
+static INTERFACE: OnceLock<Interface> = OnceLock::new();
+
+/// Selects glommio if `interface` allows it, unless a task has already started. Only shards need
+/// its task queues, and a thread that waits in it counts as iowait.
+pub fn use_task_queues(interface: Interface) {
+    INTERFACE.get_or_init(|| interface);
+}
+
+/// Starts a task from any thread, without waiting.
+pub fn submit(queue: Queue, task: impl AsyncFnOnce() + Send + 'static) -> io::Result<()> {
+    EXECUTOR.submit(*INTERFACE.get_or_init(|| Interface::Epoll), queue, task)
+}
+
 /// The background thread. It starts with the first task, so a node that has none does without.
-#[derive(Default)]
-pub struct Executor(Mutex<Option<flume::Sender<Job>>>);
+struct Executor(Mutex<Option<flume::Sender<Job>>>);
 
 impl Executor {
-    /// Starts a task from any thread, without waiting. The first call's `interface` selects the
-    /// runtime.
-    pub fn submit(
+    /// The first call's `interface` selects the runtime.
+    fn submit(
         &self,
         interface: Interface,
         queue: Queue,
@@ -79,7 +91,7 @@ fn start(interface: Interface) -> io::Result<flume::Sender<Job>> {
     };
     sys::spawn("background", move || {
         while let Err(error) = backend::run(interface, serve()) {
-            log::error!("cannot start the executor for HTTP and shard links: {error}; retrying");
+            log::error!("cannot start the background executor: {error}; retrying");
             std::thread::sleep(START_RETRY_PAUSE);
         }
     })?;

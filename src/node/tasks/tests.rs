@@ -21,7 +21,7 @@ fn on_both_runtimes(test: impl AsyncFnOnce() + Copy + Send + 'static) {
             test().await;
             sender.send(tokio::runtime::Handle::try_current().is_ok()).unwrap();
         };
-        Executor::default().submit(interface, Queue::Control, task).unwrap();
+        Executor(Mutex::default()).submit(interface, Queue::Control, task).unwrap();
         assert_eq!(is_tokio.recv_timeout(LONG), Ok(interface == Interface::Epoll));
     }
 }

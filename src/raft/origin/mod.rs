@@ -137,7 +137,7 @@ impl StreamQueue {
 
     /// Aborts the first `count` batches. A batch that was already sent is replaced by an empty one,
     /// in case the leader never received it.
-    fn give_up_first(&mut self, count: usize, given_up: &mut Vec<GivenUp>) {
+    fn abort_first(&mut self, count: usize, given_up: &mut Vec<GivenUp>) {
         self.rewind(0);
         let stream = self.stream;
         let mut position = 0;
@@ -293,7 +293,7 @@ impl Origin {
     /// Aborts batches that have waited for `timeout` plus the time needed to transfer them and
     /// their predecessors at `bytes_per_ms`. The wait starts at submission or at the queue's last
     /// commit, whichever is later.
-    pub(crate) fn give_up(
+    pub(crate) fn abort(
         &mut self,
         timeout: Millis,
         bytes_per_ms: u64,
@@ -311,7 +311,7 @@ impl Origin {
             let over = stream.queue.iter().take_while(is_over);
             let last = over.enumerate().filter(|(_, item)| item.ticket.is_some()).last();
             if let Some(count) = last.map(|(position, _)| position + 1) {
-                stream.give_up_first(count, given_up);
+                stream.abort_first(count, given_up);
             }
         }
     }

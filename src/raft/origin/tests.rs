@@ -104,12 +104,12 @@ fn an_aborted_batch_keeps_its_number_only_if_it_was_sent() {
     origin.rewind();
     origin.submit(0, Ticket(2), payload(b"b"), 5);
     let mut given_up = Vec::new();
-    origin.give_up(10, u64::MAX, 9, &mut given_up);
+    origin.abort(10, u64::MAX, 9, &mut given_up);
     assert!(given_up.is_empty());
-    origin.give_up(10, u64::MAX, 10, &mut given_up);
+    origin.abort(10, u64::MAX, 10, &mut given_up);
     assert_eq!((given_up.len(), given_up[0].ticket), (1, Ticket(1)));
     assert_eq!(given_up[0].reason, GiveUpReason::OutcomeUnknown);
-    origin.give_up(10, u64::MAX, 15, &mut given_up);
+    origin.abort(10, u64::MAX, 15, &mut given_up);
     assert_eq!((given_up.len(), given_up[1].ticket), (2, Ticket(2)));
     assert_eq!(given_up[1].reason, GiveUpReason::NeverSent);
     origin.submit(0, Ticket(3), payload(b"c"), 16);
@@ -127,13 +127,13 @@ fn progressing_queues_and_large_batches_get_more_time() {
     seqs(&mut origin, 0);
     let mut given_up = Vec::new();
     origin.committed(0, Seq(1), 9, 9);
-    origin.give_up(10, u64::MAX, 18, &mut given_up);
+    origin.abort(10, u64::MAX, 18, &mut given_up);
     assert!(given_up.is_empty());
     // Of the remaining batches, the first takes just over 10 ms to transfer, and both together over
     // 20.
-    origin.give_up(10, 100, 28, &mut given_up);
+    origin.abort(10, 100, 28, &mut given_up);
     assert!(given_up.is_empty());
-    origin.give_up(10, 100, 31, &mut given_up);
+    origin.abort(10, 100, 31, &mut given_up);
     assert_eq!(given_up.iter().map(|it| it.ticket.0).collect::<Vec<_>>(), [2]);
     // The aborted batch became an empty one, which is resent along with the later batches.
     let sent = pumped(&mut origin, WINDOW, 31);

@@ -155,7 +155,7 @@ impl Raft {
         // An entry known to be committed was applied without a crash, and may have been
         // acknowledged.
         self.log.empty_batches_from(fatal.max(self.commit_index.next()));
-        self.origin.give_up(0, u64::MAX, self.request_clock.awake_ms, &mut self.out.given_up);
+        self.origin.abort(0, u64::MAX, self.request_clock.awake_ms, &mut self.out.given_up);
         let index = self.force_recover(last)?;
         self.append_notice(notice);
         Ok(index)

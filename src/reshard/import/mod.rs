@@ -6,7 +6,7 @@
 
 mod source;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use indicatif::HumanBytes;
@@ -16,7 +16,8 @@ use super::console::{Console, Wait};
 use super::links::Links;
 use super::rebalance::{ranges, survey};
 use super::{Error, Result, count};
-use crate::config::{HostPort, ImportTask};
+use crate::address;
+use crate::config::ImportTask;
 use crate::node::overview::{Info, part};
 use crate::shard::SlotSet;
 
@@ -40,7 +41,7 @@ pub fn run(console: &Console<'_>, links: &mut Links<'_>, task: &ImportTask) -> R
     }
     let source = &mut Source::new(task, links.timeout());
     let primaries = console.persist(|| source.primaries())?;
-    let to_start = shards_to_start(&shards, &primaries, &task.source)?;
+    let to_start = shards_to_start(&shards, &primaries, &source.members)?;
     console.persist(|| source.check_functions(&primaries))?;
     show_plan(console, task, &primaries, &to_start);
     let changes_something = task.cuts_over || !to_start.is_empty();
@@ -81,18 +82,20 @@ fn keys_of(shard: &Info) -> u64 {
 }
 
 /// Fails if an import would replace data that it has not brought itself.
-fn shards_to_start(shards: &Shards, primaries: &[Primary], seed: &HostPort) -> Result<Vec<String>> {
+fn shards_to_start(
+    shards: &Shards,
+    primaries: &[Primary],
+    members: &BTreeSet<String>,
+) -> Result<Vec<String>> {
     let mut to_start = Vec::new();
     for (name, shard) in shards {
-        let port = shard.number("master_port").and_then(|it| it.try_into().ok()).unwrap_or(0);
-        let followed = HostPort { host: shard.text("master_host").to_owned(), port };
+        let followed = address::join(shard.text("master_host"), shard.text("master_port"));
         let is_followed = |primary: &Primary| {
-            primary.members.contains(&followed.to_string())
-                || shard.numbered("import_primary").any(|it| part(it, "replid") == primary.replid)
+            shard.numbered("import_primary").any(|it| part(it, "replid") == primary.replid)
         };
         match (shard.get("import_state"), keys_of(shard)) {
             (Some("failed"), _) | (None, 0) => to_start.push(name.clone()),
-            (Some(_), _) if followed == *seed || primaries.iter().any(is_followed) => {}
+            (Some(_), _) if members.contains(&followed) || primaries.iter().any(is_followed) => {}
             (Some(_), _) => {
                 return Err(Error::Failed(format!(
                     "shard '{name}' is importing from {followed}; send it REPLICAOF NO ONE first"
@@ -296,8 +299,7 @@ mod tests {
     fn primary(slots: &str, replid: &str, offset: u64) -> Primary {
         let (slots, primary) = (slots.parse().unwrap(), format!("{replid}:1"));
         let group = Group { slots, primary, replicas: Vec::new(), is_own: true };
-        let members = group.nodes().cloned().collect();
-        Primary { group, members, replid: replid.to_owned(), offset, keys: 0, bytes: 0 }
+        Primary { group, replid: replid.to_owned(), offset, keys: 0, bytes: 0 }
     }
 
     fn shard(fields: &str) -> Shards {
@@ -331,7 +333,8 @@ mod tests {
 
     #[test]
     fn an_import_replaces_only_its_own_data() {
-        let (primaries, seed) = ([primary("0-16383", "x", 0)], HostPort::parse("seed:1").unwrap());
+        let primaries = [primary("0-16383", "x", 0)];
+        let members = ["seed:1", "x:1"].map(String::from).into();
         let from = |host| format!("import_state:loading\nmaster_host:{host}\nmaster_port:1");
         for (fields, expected) in [
             (String::new(), Some(1)),
@@ -341,7 +344,7 @@ mod tests {
             (from("x"), Some(0)),
             (from("other"), None),
         ] {
-            let found = shards_to_start(&shard(&fields), &primaries, &seed);
+            let found = shards_to_start(&shard(&fields), &primaries, &members);
             assert_eq!(found.ok().map(|it| it.len()), expected, "{fields}");
         }
     }

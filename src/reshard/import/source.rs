@@ -21,6 +21,8 @@ pub struct Source {
     access: Access,
     /// The nodes to ask for the others.
     seeds: Vec<String>,
+    /// The given node, and all that a primary has listed.
+    pub members: BTreeSet<String>,
     connections: BTreeMap<String, SourceNode>,
     /// The settings that [`FENCE`] has replaced, by address.
     fenced: BTreeMap<String, Vec<(&'static str, Vec<u8>)>>,
@@ -29,8 +31,6 @@ pub struct Source {
 /// A primary, by its own account.
 pub struct Primary {
     pub group: Group,
-    /// All nodes of the cluster.
-    pub members: Vec<String>,
     pub replid: String,
     pub offset: u64,
     pub keys: u64,
@@ -50,6 +50,7 @@ impl Source {
         Self {
             access: Access { user, password, tls: task.tls.clone(), timeout },
             seeds: vec![task.source.to_string()],
+            members: BTreeSet::from([task.source.to_string()]),
             connections: BTreeMap::new(),
             fenced: BTreeMap::new(),
         }
@@ -112,9 +113,9 @@ impl Source {
             self.seeds.insert(0, address.clone());
             return Err(Error::Pending(format!("{address} is not the primary of slots {slots}")));
         };
+        self.members.extend(members);
         Ok(Primary {
             group,
-            members,
             replid: info.text("master_replid").to_owned(),
             offset: info.number("master_repl_offset").unwrap_or(0),
             keys: info.numbered("db").filter_map(|it| part(it, "keys").parse::<u64>().ok()).sum(),

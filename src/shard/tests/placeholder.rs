@@ -22,17 +22,17 @@ fn given_up() -> [Shard; 3] {
 }
 
 #[test]
-fn a_shard_that_was_given_up_stops_serving_at_its_first_contact() {
+fn a_shard_that_was_abandoned_stops_serving_at_its_first_contact() {
     let [mut a, mut b, _] = given_up();
-    assert!(a.view.is_given_up_in(&b.view) && !b.view.is_given_up_in(&a.view));
-    assert!(!alone("a", 5, "0").view.is_given_up_in(&b.view));
+    assert!(a.view.is_abandoned_in(&b.view) && !b.view.is_abandoned_in(&a.view));
+    assert!(!alone("a", 5, "0").view.is_abandoned_in(&b.view));
     b.hear(&a);
     a.hear(&b);
     assert_eq!((a.phase(), b.served()), (&Phase::Superseded, set("0-19")));
 }
 
 #[test]
-fn a_shard_that_was_given_up_recovers_without_slots() {
+fn a_shard_that_was_abandoned_recovers_without_slots() {
     let mut shards = given_up();
     shards[0].recover().unwrap();
     gossip(&mut shards.each_mut());

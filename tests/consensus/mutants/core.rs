@@ -17,9 +17,10 @@ use crate::patch::{self, Patch, Sources};
 pub const SWITCH: &str = "MAYFLY_MUTANT";
 
 /// The sources of the core.
-const SOURCES: [&str; 7] = [
+const SOURCES: [&str; 8] = [
     "src/raft",
     "src/shard",
+    "src/address.rs",
     "src/attachment.rs",
     "src/limits.rs",
     "src/numbers.rs",
@@ -55,7 +56,7 @@ pub fn build(patches: &[Patch]) -> Programs {
     patch::apply_switchable(&mut sources, patches, "crate::mutant::is")
         .unwrap_or_else(|e| panic!("{e}"));
     sources.insert("src/mutant.rs".to_owned(), switch_source(patches));
-    let modules = "//! The core.\npub mod attachment;\npub mod limits;\nmod mutant;\n\
+    let modules = "//! The core.\npub mod address;\npub mod attachment;\npub mod limits;\nmod mutant;\n\
                    pub mod numbers;\npub mod raft;\npub mod random;\npub mod shard;\n\
                    pub mod shared_bytes;\n";
     sources.insert("src/lib.rs".to_owned(), modules.to_owned());

@@ -9,7 +9,10 @@ use std::mem;
 
 use crate::engine::keyspace::Keyspace;
 use crate::engine::keyspace::table::{Detached, Hasher};
-use crate::limits::RESEED_BYTES_MAX;
+
+/// The most data that is rehashed when a cluster gets its secret hash seed. All nodes pause for it,
+/// at the same entry. Changing this needs a new level.
+const RESEED_BYTES_MAX: usize = 8 << 20;
 
 impl Keyspace {
     /// Rehashes all keys with `seed`, unless there is too much data.

@@ -10,9 +10,12 @@ use crate::engine::keyspace::table::Position;
 use crate::engine::keyspace::{EntryRef, KeyCounts, Keyspace};
 use crate::engine::types::value::Value;
 use crate::level::Feature;
-use crate::limits::SEALED_EVENTS_SHARE;
 use crate::numbers::Millis;
 use crate::shard::{Shard, SlotSet};
+
+/// The keyspace events of a sealed copy wait for the handover in up to this fraction of the memory
+/// limit. Further ones are dropped. Each is for a key or field whose memory has been freed.
+const SEALED_EVENTS_SHARE: u64 = 64;
 
 /// The work of deleting a key, apart from its size. Visiting a key is 1.
 const DELETION_WORK: u64 = 4;

@@ -8,6 +8,7 @@
 
 use std::time::{Duration, Instant};
 
+use crate::address;
 use crate::client::{Client, ClientError, Reply};
 use crate::engine::base::number::parse_integer;
 use crate::engine::export::rdb::for_valkey;
@@ -177,11 +178,7 @@ fn try_send(
 
 fn connect(target: &Target) -> Result<Client, SendError> {
     let Target { host, port, timeout, .. } = target;
-    let address = match host.contains(':') {
-        true => format!("[{host}]:{port}"),
-        false => format!("{host}:{port}"),
-    };
-    let resolved = resolve(&address);
+    let resolved = resolve(&address::join(host, port));
     if resolved.is_empty() {
         return Err(SendError::Connect);
     }

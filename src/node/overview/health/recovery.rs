@@ -4,6 +4,7 @@
 use std::cmp::Reverse;
 
 use super::{Condition, Warning};
+use crate::address::host_and_port;
 use crate::node::overview::{Member, Overview};
 
 impl Overview {
@@ -53,8 +54,9 @@ impl Overview {
 
 /// The start of a shell command that sends a request to the node at `address`.
 pub(crate) fn redis_cli(address: &str, options: &[String]) -> String {
-    let (host, port) = address.rsplit_once(':').unwrap_or((address, ""));
-    let words = ["redis-cli", "-h", host.trim_matches(['[', ']']), "-p", port].into_iter();
+    let (host, port) = host_and_port(address);
+    let port = port.to_string();
+    let words = ["redis-cli", "-h", host, "-p", &port].into_iter();
     let words = words.chain(options.iter().map(String::as_str));
     words.map(quoted).collect::<Vec<_>>().join(" ")
 }

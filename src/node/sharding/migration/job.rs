@@ -7,13 +7,17 @@ use super::units::Units;
 use super::{LEADER_CHANGED, Node, POLL_INTERVAL};
 use crate::level::Feature;
 use crate::limits::{
-    MIGRATION_BUSY_MS, MIGRATION_CATCH_UP_MS, MIGRATION_DRAIN_MS, MIGRATION_FROZEN_MS,
-    MIGRATION_SILENCE_MS, MIGRATION_WINDOW_BYTES,
+    MIGRATION_BUSY_MS, MIGRATION_CATCH_UP_MS, MIGRATION_FROZEN_MS, MIGRATION_SILENCE_MS,
+    MIGRATION_WINDOW_BYTES,
 };
 use crate::node::sharding::clocks;
 use crate::node::sharding::link::{LinkError, ShardLink, Target};
 use crate::node::tasks::{sleep, timeout_at};
 use crate::shard::{self, Health, JobId, Outgoing, Refusal, Request, View};
+
+/// How long a source waits for the writes that its nodes have in flight, before it freezes the
+/// slots. Together with [`MIGRATION_FROZEN_MS`], it is below [`SLOT_HOLD_MS_MAX`].
+const MIGRATION_DRAIN_MS: u64 = 500;
 
 /// The slots are frozen once the target is at most this far behind, which takes it about a
 /// millisecond to make up.

@@ -18,7 +18,7 @@ use crate::limits::MIGRATION_SILENCE_MS;
 use crate::node::runtime::mailbox::{Mailbox, ToApply};
 use crate::node::runtime::settings::SharedSettings;
 use crate::node::runtime::shared::Shared;
-use crate::node::tasks::{Queue, timeout};
+use crate::node::tasks::{self, Queue, timeout};
 use crate::shard::{JobId, Request, Shard, Stage};
 
 /// How often a task checks whether this node leads, and retries a request.
@@ -100,7 +100,7 @@ impl Node {
             // A job may have been added just now.
             node.start::<D>(&flag);
         };
-        if let Err(error) = self.shared.spawn(D::QUEUE, run) {
+        if let Err(error) = tasks::submit(D::QUEUE, run) {
             log::error!("cannot start a task for slot migrations: {error}");
             is_running.store(false, SeqCst);
         }

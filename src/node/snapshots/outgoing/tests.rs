@@ -5,7 +5,7 @@ use crate::raft::types::{Applicant, Member, Round as RaftRound};
 use crate::raft::{Config, Now};
 
 /// An id that no member has.
-const STRANGER: MemberId = MemberId(77);
+const NON_MEMBER: MemberId = MemberId(77);
 const ME: MemberId = MemberId(1);
 
 fn at(monotonic_ms: Millis) -> Now {
@@ -150,7 +150,7 @@ fn apply_may_make_what_the_window_takes_and_more_as_it_is_read() {
     assert_eq!(granted(&mut outgoing), [WINDOW + 2 * CHUNK as u64]);
     assert_eq!(held(&outgoing), 1, "what is read is dropped");
     outgoing.on_read(peer, last_index, 3, 1);
-    outgoing.on_read(STRANGER, last_index, 4, 1);
+    outgoing.on_read(NON_MEMBER, last_index, 4, 1);
     outgoing.on_read(peer, last_index.next(), 4, 1);
     assert_eq!(held(&outgoing), 1);
     outgoing.made(1, chunks(1, CHUNK), 100, true);
@@ -231,7 +231,7 @@ fn nothing_is_made_for_a_member_that_is_not_there() {
     outgoing.begin_if_wanted(&raft, 0, |_| true);
     assert!(outgoing.is_busy(), "it is wanted still");
     let mut outsiders = OutgoingSnapshots::default();
-    outsiders.want(STRANGER);
+    outsiders.want(NON_MEMBER);
     outsiders.begin_if_wanted(&raft, 0, |_| true);
     assert!(!outsiders.is_busy());
 }
@@ -288,7 +288,7 @@ fn a_refusal_ends_the_transfer_that_it_is_about() {
     let raft = leader_with_a_learner_behind();
     let (peer, last_index) = (learner_of(&raft), raft.commit_index());
     let (mut outgoing, _) = sending(&raft);
-    assert!(!outgoing.on_refused(STRANGER, last_index));
+    assert!(!outgoing.on_refused(NON_MEMBER, last_index));
     assert!(!outgoing.on_refused(peer, last_index.next()));
     assert!(outgoing.on_refused(peer, last_index));
     assert!(!outgoing.is_busy());
@@ -316,13 +316,13 @@ fn an_aborted_round_is_retried_with_backoff() {
     for given_up in 1..10 {
         assert_eq!(outgoing.give_up(u64::from(given_up), now_ms), [peer]);
         outgoing.want(peer);
-        let gave_up_ms = now_ms;
+        let aborted_ms = now_ms;
         while orders(&mut outgoing) != [(u64::from(given_up) + 1, MakingOrder::Begin { given_up })]
         {
             now_ms += 50;
             outgoing.begin_if_wanted(&raft, now_ms, |_| true);
         }
-        pauses.push(now_ms - gave_up_ms);
+        pauses.push(now_ms - aborted_ms);
         outgoing.begun(u64::from(given_up) + 1, raft.snapshot_state(raft.commit_index()), now_ms);
     }
     assert_eq!(pauses[..4], [100, 200, 400, 800]);

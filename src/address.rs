@@ -1,0 +1,30 @@
+//! Addresses of the form `host:port`, in which an IPv6 host has brackets.
+
+use std::fmt::Display;
+
+pub fn split(address: &str) -> Option<(&str, u16)> {
+    let (host, port) = address.rsplit_once(':')?;
+    Some((unbracketed(host), port.parse().ok()?))
+}
+
+/// Splits an address into host and port. One without a valid port is a host with port 0.
+pub fn host_and_port(address: &str) -> (&str, u16) {
+    split(address).unwrap_or((address, 0))
+}
+
+pub fn host_of(address: &str) -> &str {
+    host_and_port(address).0
+}
+
+pub fn join(host: &str, port: impl Display) -> String {
+    match unbracketed(host) {
+        host if host.contains(':') => format!("[{host}]:{port}"),
+        host => format!("{host}:{port}"),
+    }
+}
+
+/// Removes brackets, which only an IPv6 address may have.
+pub fn unbracketed(host: &str) -> &str {
+    let inner = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
+    inner.filter(|inner| inner.contains(':')).unwrap_or(host)
+}
