@@ -1,11 +1,10 @@
 //! All selections of packages and targets share one build of the library.
 
 use std::collections::BTreeSet;
-use std::process::Command;
 
 /// Each package with its features.
 fn packages(selection: &str) -> BTreeSet<String> {
-    let mut command = Command::new(env!("CARGO"));
+    let mut command = support::builds::plain_cargo();
     command.args(["tree", "--locked", "--prefix=none", "--color=never", "--format={p} {f}"]);
     let output = command.args(selection.split(' ')).current_dir(crate::root()).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));

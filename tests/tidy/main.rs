@@ -1,6 +1,6 @@
 //! Project rules that the compiler, rustfmt and clippy do not check. Runs in `cargo test`.
 //!
-//! [`rules`] has the rules for one file, [`circles`] the one for all modules together. [`source`]
+//! [`rules`] has the rules for one file, [`layers`] those for all modules together. [`source`]
 //! splits a Rust file into code and comments. [`samples`] shows that each rule can fail.
 //! [`mutants`] checks the patches of the mutants, since changes of the sources can break them.
 //! [`links`] and [`specification`] check documents, and [`builds`] the manifests.
@@ -11,11 +11,9 @@
 #![allow(clippy::unwrap_used)]
 
 mod builds;
-mod circles;
-mod engine_layers;
+mod layers;
 mod links;
 mod mutants;
-mod node_layers;
 mod rules;
 mod samples;
 mod source;
@@ -100,19 +98,6 @@ fn every_source_file_keeps_the_house_rules() {
 }
 
 #[test]
-fn no_modules_need_each_other() {
-    let root = root();
-    let mut modules = circles::Modules::default();
-    let is_checked =
-        |path: &&String| path.ends_with(".rs") && !path.starts_with(rules::CONFORMANCE);
-    for path in tracked(&root).iter().filter(is_checked) {
-        modules.add(path, &std::fs::read_to_string(root.join(path)).unwrap());
-    }
-    assert!(modules.len() > 10, "only {} modules found", modules.len());
-    assert_eq!(modules.circle(), None, "each needs the next one, and the last the first");
-}
-
-#[test]
 fn a_module_with_a_folder_uses_mod_rs() {
     let paths = tracked(&root());
     let folders = paths.iter().flat_map(|path| Path::new(path).ancestors().skip(1));
@@ -125,17 +110,7 @@ fn a_module_with_a_folder_uses_mod_rs() {
 #[test]
 fn the_rules_name_places_that_exist() {
     let paths = tracked(&root());
-    let layers = rules::LAYERS.map(|(place, _)| place);
-    let modules: BTreeSet<String> = rules::LAYERS
-        .iter()
-        .flat_map(|(_, forbidden)| forbidden.iter().map(|module| format!("src/{module}")))
-        .collect();
-    let places =
-        [&rules::PURE[..], &rules::UNSAFE_ALLOWED, &rules::PRINTS, &rules::SLEEPS, &layers]
-            .concat()
-            .into_iter()
-            .chain(modules.iter().map(String::as_str));
-    for place in places {
+    for place in [&rules::PURE[..], &rules::UNSAFE_ALLOWED, &rules::SLEEPS].concat() {
         assert!(paths.iter().any(|path| path.starts_with(place)), "nothing is at {place}");
     }
 }

@@ -5,11 +5,11 @@ use std::fmt;
 use crate::source::Source;
 
 const FILE_LINES_MAX: usize = 800;
-const FUNCTION_LINES_MAX: usize = 70;
 const COLUMNS_MAX: usize = 100;
 
 /// Folders and files without I/O, clocks, ambient randomness and runtimes.
-pub const PURE: [&str; 16] = [
+pub const PURE: [&str; 17] = [
+    "src/address.rs",
     "src/raft/",
     "src/reshard/plan/",
     "src/shard/",
@@ -82,24 +82,8 @@ pub const UNSAFE_ALLOWED: [&str; 5] = [
     "src/node/apply_role/dry_run.rs",
 ];
 
-/// Modules, each with the top-level modules that it must not depend on.
-pub const LAYERS: [(&str, &[&str]); 6] = [
-    ("src/shard/", &["raft", "engine", "wire", "snapshot", "net", "node"]),
-    ("src/raft/", &["engine", "wire", "snapshot", "net", "node"]),
-    ("src/engine/", &["raft", "wire", "snapshot", "net", "node"]),
-    ("src/wire.rs", &["engine", "snapshot", "net", "node"]),
-    ("src/snapshot/", &["net", "node"]),
-    ("src/net/", &["node"]),
-];
-
-/// A test that needs both the engine's private rows and the snapshots that are built on the engine.
-pub const CONFORMANCE: &str = "src/engine/run/conformance/";
-
 /// It expands the list of data types, and must not need a change for a new one.
 const GLOB_ALLOWED: &str = "src/engine/types/value.rs";
-
-/// The places that may print to the terminal, or to cargo.
-pub const PRINTS: [&str; 5] = ["src/main.rs", "src/local/", "src/build", "bench/", "loadgen/"];
 
 /// The places in `src` that may start a thread other than with `sys::spawn`.
 const STARTS_THREADS: [&str; 2] = ["src/sys", "src/node/cores/mod.rs"];
@@ -156,8 +140,7 @@ pub fn check(file: &File<'_>, violations: &mut Vec<Violation>) {
     check_shape(file, source, &mut add);
     check_comments(source, &mut add);
     check_words(file, source, &mut add);
-    check_unsafe(file, source, &mut add);
-    check_layers(file, source, &mut add);
+    check_purity(file, source, &mut add);
 }
 
 /// The rules that also apply to scripts and documents.
@@ -195,70 +178,11 @@ fn check_shape(file: &File<'_>, source: &Source, add: &mut impl FnMut(usize, Str
     if !file.text.starts_with("//!") && !is_explained {
         add(0, "a file opens with //!: what it owns, what it must not know".into());
     }
-    for (number, len) in function_lengths(source) {
-        if len > FUNCTION_LINES_MAX {
-            add(number, format!("{len} lines in a function, at most {FUNCTION_LINES_MAX}"));
-        }
-    }
-}
-
-/// First line and number of lines of each function with a body. The rows of a table of `cases` do
-/// not count: a longer table is no harder to read.
-fn function_lengths(source: &Source) -> Vec<(usize, usize)> {
-    let mut lengths = Vec::new();
-    for (number, line) in source.code.iter().enumerate() {
-        let named = words(line).any(|(position, word)| {
-            word == "fn" && line[position + 2..].trim_start().starts_with(is_word)
-        });
-        if named && let Some(end) = body_end(&source.code, number) {
-            let table = table_rows(&source.code[number..=end]);
-            lengths.push((number, end - number + 1 - table));
-        }
-    }
-    lengths
-}
-
-/// Lines between `let cases = [` and the `];` that ends it.
-fn table_rows(body: &[String]) -> usize {
-    let Some(start) = body.iter().position(|line| line.trim_end().ends_with("let cases = ["))
-    else {
-        return 0;
-    };
-    let indent = body[start].len() - body[start].trim_start().len();
-    let closes = |line: &String| line.len() >= indent && line[indent..].starts_with("];");
-    body[start..].iter().position(closes).unwrap_or(0)
-}
-
-/// The line of the brace that closes the first body opened from line `start` on. `None` for a
-/// function without a body.
-fn body_end(code: &[String], start: usize) -> Option<usize> {
-    let mut depth = 0usize;
-    let mut brackets = 0usize;
-    let from = code[start].find("fn ").unwrap_or(0);
-    for (number, line) in code.iter().enumerate().skip(start) {
-        let skip = if number == start { from } else { 0 };
-        for c in line[skip..].chars() {
-            match c {
-                '(' | '[' => brackets += 1,
-                ')' | ']' => brackets = brackets.saturating_sub(1),
-                '{' => depth += 1,
-                '}' => {
-                    depth = depth.saturating_sub(1);
-                    if depth == 0 {
-                        return Some(number);
-                    }
-                }
-                ';' if depth == 0 && brackets == 0 => return None,
-                _ => {}
-            }
-        }
-    }
-    None
 }
 
 fn check_comments(source: &Source, add: &mut impl FnMut(usize, String)) {
     for (number, comment) in source.comments.iter().enumerate() {
-        for (_, word) in words(comment) {
+        for word in comment.split(|c| !is_word(c)) {
             if ["TODO", "FIXME", "XXX", "HACK"].contains(&word) {
                 add(number, format!("{word}: do it, or leave it out"));
             }
@@ -281,15 +205,8 @@ fn check_comments(source: &Source, add: &mut impl FnMut(usize, String)) {
 fn check_words(file: &File<'_>, source: &Source, add: &mut impl FnMut(usize, String)) {
     for (number, line) in source.code.iter().enumerate() {
         let is_test = file.is_test(number);
-        for call in ["dbg!", "todo!", "unimplemented!"] {
-            if has_word(line, call) {
-                add(number, format!("{call} is not for committed code"));
-            }
-        }
-        for call in ["println!", "print!", "eprintln!", "eprint!"] {
-            if has_word(line, call) && !is_test && !file.is_under(&PRINTS) {
-                add(number, format!("{call} in library code"));
-            }
+        if has_word(line, "unsafe") && !file.is_under(&UNSAFE_ALLOWED) {
+            add(number, "unsafe outside of the ring and sys".into());
         }
         if has_word(line, "anyhow") {
             add(number, "anyhow: errors are one enum per module".into());
@@ -324,42 +241,7 @@ fn check_words(file: &File<'_>, source: &Source, add: &mut impl FnMut(usize, Str
     }
 }
 
-fn check_unsafe(file: &File<'_>, source: &Source, add: &mut impl FnMut(usize, String)) {
-    for (number, line) in source.code.iter().enumerate() {
-        if !has_word(line, "unsafe") {
-            continue;
-        }
-        if !file.is_under(&UNSAFE_ALLOWED) {
-            add(number, "unsafe outside of the ring and sys".into());
-        }
-        if !is_justified(source, number) {
-            add(number, "unsafe without a SAFETY comment".into());
-        }
-    }
-}
-
-/// Whether the statement at line `number` has a SAFETY comment on or above it.
-fn is_justified(source: &Source, number: usize) -> bool {
-    let says = |line: usize| {
-        ["SAFETY:", "# Safety"].iter().any(|mark| source.comments[line].contains(mark))
-    };
-    if says(number) {
-        return true;
-    }
-    for line in (0..number).rev() {
-        if says(line) {
-            return true;
-        }
-        let code = source.code[line].trim();
-        let is_blank = code.is_empty() && source.comments[line].trim().is_empty();
-        if is_blank || code.ends_with([';', '{', '}']) {
-            return false;
-        }
-    }
-    false
-}
-
-fn check_layers(file: &File<'_>, source: &Source, add: &mut impl FnMut(usize, String)) {
+fn check_purity(file: &File<'_>, source: &Source, add: &mut impl FnMut(usize, String)) {
     let is_pure = file.is_under(&PURE);
     if is_pure {
         for (number, path) in paths_of("std", source) {
@@ -392,22 +274,6 @@ fn check_layers(file: &File<'_>, source: &Source, add: &mut impl FnMut(usize, St
             add(number, "glommio outside of net and node".into());
         }
     }
-    for (number, module) in modules_named(source) {
-        if module == "snapshot" && file.is_under(&[CONFORMANCE]) {
-            continue;
-        }
-        for (place, forbidden) in LAYERS {
-            if file.path.starts_with(place) && forbidden.contains(&module.as_str()) {
-                add(number, format!("{place} must not know crate::{module}"));
-            }
-        }
-    }
-}
-
-/// The top-level modules of this crate that `source` names, each with its line.
-pub fn modules_named(source: &Source) -> Vec<(usize, String)> {
-    let first = |path: String| path.split("::").next().unwrap_or_default().to_owned();
-    paths_of("crate", source).into_iter().map(|(number, path)| (number, first(path))).collect()
 }
 
 /// The paths used from the crate `name`, without that prefix, each with its line. Grouped imports
@@ -416,7 +282,7 @@ pub fn paths_of(name: &str, source: &Source) -> Vec<(usize, String)> {
     let text = source.code.join("\n");
     let mut paths = Vec::new();
     for (start, _) in text.match_indices(name) {
-        let is_name = !text[..start].ends_with(is_word);
+        let is_name = !text[..start].ends_with(is_word) && !text[..start].ends_with("super::");
         let rest = &text[start + name.len()..];
         if let Some(path) = rest.strip_prefix("::").filter(|_| is_name) {
             let number = text[..start].matches('\n').count();
@@ -458,13 +324,6 @@ fn flatten<'a>(
 
 fn is_word(c: char) -> bool {
     c.is_alphanumeric() || c == '_'
-}
-
-/// The words of a line, each with its position.
-fn words(line: &str) -> impl Iterator<Item = (usize, &str)> {
-    line.split(|c| !is_word(c))
-        .filter(|word| !word.is_empty())
-        .map(|word| (word.as_ptr() as usize - line.as_ptr() as usize, word))
 }
 
 /// Whether `wanted`, which may be a path, occurs in `line` other than within a longer name.

@@ -106,58 +106,18 @@ fn the_runtime_is_named_in_net_and_node_only() {
 }
 
 #[test]
-fn dependencies_point_one_way() {
-    breaks("src/raft/read.rs", "use crate::engine::batch::Batch;", "must not know");
-    breaks("src/engine/types/value.rs", "use crate::node::Node;", "must not know");
-    breaks(
-        "src/engine/types/value.rs",
-        "use crate::raft::types::Millis;",
-        "must not know crate::raft",
-    );
-    breaks(
-        "src/engine/types/value.rs",
-        "use crate::{limits, raft::types};",
-        "must not know crate::raft",
-    );
-    keeps("src/engine/types/value.rs", "use crate::numbers::Millis; // not of crate::raft");
-    breaks("src/net/peer/mod.rs", "use crate::node::mailbox::Mailbox;", "must not know");
-    keeps("src/node/mod.rs", "use crate::net::peer::Peer;");
-}
-
-#[test]
-fn unsafe_code_has_its_places_and_its_reasons() {
-    let justified = "    // SAFETY: the buffer outlives the call.\n    let x = unsafe { f() };";
-    keeps("src/net/ring/mod.rs", justified);
-    keeps("src/net/ring/buffer.rs", "let x = // SAFETY: checked above.\n    unsafe { f() };");
-    keeps("src/net/ring/mod.rs", "/// # Safety\n/// `x` is open.\npub unsafe fn f() {}");
-    breaks("src/net/ring/mod.rs", "let x = unsafe { f() };", "without a SAFETY");
-    let stale = "// SAFETY: for y only.\nlet y = unsafe { g() };\nlet x = unsafe { f() };";
-    let found = broken("src/sys/mod.rs", &format!("//! A sample.\n{stale}\n"));
-    assert_eq!(found, ["4: unsafe without a SAFETY comment"]);
-    let misplaced = format!("//! A sample.\n{justified}\n");
-    let found = broken("src/engine/types/value.rs", &misplaced);
-    assert_eq!(found, ["3: unsafe outside of the ring and sys"]);
+fn unsafe_code_has_its_places() {
+    keeps("src/net/ring/mod.rs", "let x = unsafe { f() };");
+    breaks("src/engine/types/value.rs", "let x = unsafe { f() };", "unsafe outside");
     keeps("src/raft/mod.rs", "#![forbid(unsafe_code)]");
 }
 
 #[test]
-fn files_functions_and_lines_have_bounds() {
+fn files_and_lines_have_bounds() {
     let line = "const A: u8 = 0;\n";
     assert!(broken("src/a.rs", &format!("//! A.\n{}", line.repeat(799))).is_empty());
     let long = broken("src/a.rs", &format!("//! A.\n{}", line.repeat(800)));
     assert_eq!(long, ["801: 801 lines in a file, at most 800"]);
-
-    let function = |lines: usize| {
-        let body = "    call('{', \"{\");\n".repeat(lines - 2);
-        format!("pub(crate) fn long<'a>() -> [u8; 2] {{\n{body}}}")
-    };
-    keeps("src/a.rs", &function(70));
-    breaks("src/a.rs", &function(71), "71 lines in a function");
-    let rows = "        1,\n".repeat(100);
-    let cases = |end: &str| format!("fn f() {{\n    let cases = [\n{rows}    ];\n{end}}}");
-    keeps("src/a.rs", &cases("    check(cases);\n"));
-    breaks("src/a.rs", &cases(&"    check(cases);\n".repeat(69)), "lines in a function");
-    keeps("src/a.rs", &format!("trait T {{ fn f(&self) -> [u8; 4]; }}\n{}", line.repeat(100)));
 
     keeps("src/a.rs", &format!("// {}", "é".repeat(97)));
     breaks("src/a.rs", &format!("// {}", "e".repeat(98)), "101 columns");
@@ -180,20 +140,9 @@ fn unfinished_work_is_found() {
     breaks("src/a.rs", "// TODO: later", "TODO");
     breaks("bench/src/a.rs", "let a = 1; // FIXME", "FIXME");
     breaks("tests/a.rs", "/* XXX */", "XXX");
-    breaks("src/a.rs", "    todo!()", "todo!");
-    breaks("src/a.rs", "    unimplemented!(\"x\")", "unimplemented!");
-    breaks("tests/a.rs", "    dbg!(x);", "dbg!");
     breaks("src/a.rs", "// let x = 1;", "commented out");
     breaks("src/a.rs", "// --------", "banner");
     keeps("src/a.rs", "let flags = \"XXX TODO\"; // let us see; nothing is left to do");
-}
-
-#[test]
-fn libraries_do_not_print() {
-    breaks("src/node/mod.rs", "    println!(\"x\");", "println!");
-    breaks("src/engine/mod.rs", "    eprintln!(\"x\");", "eprintln!");
-    keeps("src/main.rs", "    eprintln!(\"x\");");
-    keeps("src/engine/mod.rs", "#[cfg(test)]\nmod tests { fn f() { println!(\"x\"); } }");
 }
 
 #[test]

@@ -114,10 +114,6 @@ fn build(commit: &str, place: &Path, build: &Path) {
     fs::remove_dir_all(source).unwrap();
 }
 
-pub fn cargo() -> Command {
-    Command::new(env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned()))
-}
-
 fn git(arguments: &[&str]) -> bool {
     let mut command = Command::new("git");
     command.args(arguments).current_dir(env!("CARGO_MANIFEST_DIR"));

@@ -55,7 +55,7 @@ impl Suite {
 
     /// Runs some tests of one test program.
     pub fn run(&self, target: &str, tests: &[String], program: &str) -> Outcomes {
-        let mut command = released::cargo();
+        let mut command = support::builds::plain_cargo();
         command.args(["test", "--offline", "--test", target, "--", "--exact"]);
         command.args(tests).current_dir(&self.package);
         let output = command.env("MAYFLY_BIN", program).output().unwrap();
