@@ -12,7 +12,7 @@ use support::wait::{self, LONG};
 
 use crate::site::{Site, expect_logged};
 
-const FORMER: &str = "the-former-secret";
+const PREVIOUS: &str = "the-previous-secret";
 const PRESENT: &str = "the-present-secret";
 
 fn roll(cluster: &mut Cluster, options: &str) {
@@ -50,9 +50,9 @@ fn expect_kept_out(cluster: &Cluster, options: &str, words: &str) {
 #[test]
 fn a_secret_is_switched_on_and_rotated_in_a_running_cluster() {
     let mut cluster = Cluster::start(Layout::Folded);
-    roll(&mut cluster, &format!("--cluster-secret {FORMER} --cluster-auth optional"));
-    roll(&mut cluster, &format!("--cluster-secret {FORMER} --slowlog-log-slower-than 0"));
-    for secrets in [&format!("{FORMER} {PRESENT}"), &format!("{PRESENT} {FORMER}"), PRESENT] {
+    roll(&mut cluster, &format!("--cluster-secret {PREVIOUS} --cluster-auth optional"));
+    roll(&mut cluster, &format!("--cluster-secret {PREVIOUS} --slowlog-log-slower-than 0"));
+    for secrets in [&format!("{PREVIOUS} {PRESENT}"), &format!("{PRESENT} {PREVIOUS}"), PRESENT] {
         set_on_all(&cluster, "cluster-secret", secrets);
     }
     assert_eq!(cluster.client(0).call("GET n").text(), "45");
@@ -60,7 +60,11 @@ fn a_secret_is_switched_on_and_rotated_in_a_running_cluster() {
     let node = &cluster.nodes[0];
     expect_kept_out(&cluster, "", "NOPERM only a node");
     expect_logged(|| node.log(), "did not authenticate as a node");
-    expect_kept_out(&cluster, &format!("--cluster-secret {FORMER}"), "a different cluster-secret");
+    expect_kept_out(
+        &cluster,
+        &format!("--cluster-secret {PREVIOUS}"),
+        "a different cluster-secret",
+    );
     expect_logged(|| node.log(), "a different cluster-secret");
     assert_eq!(node.info("cluster_proof").unwrap(), "secret");
     let mut shown =
@@ -68,16 +72,16 @@ fn a_secret_is_switched_on_and_rotated_in_a_running_cluster() {
     for command in ["INFO everything", "CONFIG GET *", "SLOWLOG GET -1"] {
         shown += &crate::site::cli(&format!("-p {} {command}", node.port));
     }
-    assert!(!shown.contains(FORMER) && !shown.contains(PRESENT), "{shown}");
+    assert!(!shown.contains(PREVIOUS) && !shown.contains(PRESENT), "{shown}");
 }
 
 #[test]
 fn an_authority_is_switched_on_and_rotated_in_a_running_cluster() {
-    let (former, present) = (Site::new(), Site::new());
+    let (previous, present) = (Site::new(), Site::new());
     let mut cluster = Cluster::start(Layout::Folded);
-    roll(&mut cluster, &format!("{} --tls-cluster yes --cluster-auth optional", former.files()));
+    roll(&mut cluster, &format!("{} --tls-cluster yes --cluster-auth optional", previous.files()));
     set_on_all(&cluster, "cluster-auth", "required");
-    present.shell(&format!("cat ca.crt {}/ca.crt >both.crt", former.folder));
+    present.shell(&format!("cat ca.crt {}/ca.crt >both.crt", previous.folder));
     let both = format!("{}/both.crt", present.folder);
     set_on_all(&cluster, "tls-ca-cert-file", &both);
     let trusting =
@@ -85,13 +89,13 @@ fn an_authority_is_switched_on_and_rotated_in_a_running_cluster() {
     roll(&mut cluster, &trusting(&present));
     set_on_all(&cluster, "tls-ca-cert-file", &format!("{}/ca.crt", present.folder));
     assert_eq!(cluster.client(0).call("GET n").text(), "45");
-    expect_kept_out(&cluster, &trusting(&former), "not admitted yet");
+    expect_kept_out(&cluster, &trusting(&previous), "not admitted yet");
     expect_logged(|| cluster.nodes[0].log(), "unknown authority");
 }
 
 #[test]
 fn a_member_with_a_revoked_secret_is_cut_off_and_does_not_bootstrap() {
-    let mut cluster = Cluster::start_with(Layout::Folded, &format!("--cluster-secret {FORMER}"));
+    let mut cluster = Cluster::start_with(Layout::Folded, &format!("--cluster-secret {PREVIOUS}"));
     for position in [1, 2] {
         let set = format!("CONFIG SET cluster-secret {PRESENT}");
         assert_eq!(cluster.client(position).call(&set), Value::ok());
@@ -110,7 +114,7 @@ fn a_node_whose_credentials_are_rejected_names_the_cause_and_the_fix() {
     let (secret, open) = (format!("--cluster-secret {PRESENT}"), member + 1);
     let _member = start_node(member, &format!("--init-now {secret} --requirepass word"));
     let _open = start_node(open, "--init-now");
-    let (other, same) = (format!("--cluster-secret {FORMER}"), "the same cluster-secret");
+    let (other, same) = (format!("--cluster-secret {PREVIOUS}"), "the same cluster-secret");
     let optional = format!("--masterauth word {other} --cluster-auth optional");
     let cases = [
         (member, format!("--masterauth word {other}"), "a different cluster-secret", same),

@@ -277,9 +277,9 @@ impl Worker<'_> {
         let brief = format!("brief:{}:{round}", self.name);
         commands.push(["SET", &brief, "v", "PX", "700"].map(str::to_owned).to_vec());
         // A key from some time ago.
-        let former = format!("{}:{}", self.name, round * width / 2);
-        if self.account.set.contains_key(&former) {
-            commands.push(["GET".to_owned(), former].to_vec());
+        let previous = format!("{}:{}", self.name, round * width / 2);
+        if self.account.set.contains_key(&previous) {
+            commands.push(["GET".to_owned(), previous].to_vec());
         }
         commands
     }

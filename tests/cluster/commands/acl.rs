@@ -330,7 +330,7 @@ fn revoking_a_user_or_its_channels_closes_clients_on_every_node(layout: Layout) 
 
 fn a_password_set_on_one_node_is_asked_for_on_all(layout: Layout) {
     let cluster = Cluster::start(layout);
-    let mut former = cluster.client(2);
+    let mut earlier = cluster.client(2);
     let mut admin = cluster.client(1);
     assert_eq!(admin.call("CONFIG SET requirepass sesame"), Value::ok());
     let refused = Value::error("NOAUTH Authentication required.");
@@ -345,7 +345,7 @@ fn a_password_set_on_one_node_is_asked_for_on_all(layout: Layout) {
         assert_eq!(shown, Value::Array(vec![Value::bulk("requirepass"), Value::bulk("sesame")]));
     }
     // Clients that were connected before stay connected.
-    assert_eq!(former.call("GET k"), Value::bulk("v"));
+    assert_eq!(earlier.call("GET k"), Value::bulk("v"));
     assert_eq!(admin.call("CONFIG SET requirepass \"\""), Value::ok());
 }
 

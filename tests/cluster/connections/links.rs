@@ -71,12 +71,12 @@ fn a_node_removed_while_unreachable_finds_out_when_it_returns(layout: Layout) {
 fn a_restarted_node_disturbs_nobody_and_no_log(layout: Layout) {
     let mut cluster = Cluster::start(layout);
     let follower = cluster.followers()[0];
-    let former = cluster.nodes[follower].info("raft_node_id");
+    let previous = cluster.nodes[follower].info("raft_node_id");
     cluster.nodes[follower].kill();
     cluster.restart(follower, layout.option());
     // Until its predecessor is removed, the node shares its address with that member.
     cluster.wait_until_complete();
-    assert_ne!(cluster.nodes[follower].info("raft_node_id"), former);
+    assert_ne!(cluster.nodes[follower].info("raft_node_id"), previous);
     check_replication(&cluster);
     for node in &cluster.nodes {
         let log = node.log();

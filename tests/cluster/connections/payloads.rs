@@ -124,14 +124,14 @@ fn a_partial_payload_from_a_dying_node_is_dropped(layout: Layout) {
     let mut cluster = start(layout);
     let (leader, followers) = (cluster.leader(), cluster.followers());
     let (sender, others) = (followers[0], [leader, followers[1]]);
-    assert_eq!(cluster.client(sender).call("SET k former"), Value::ok());
+    assert_eq!(cluster.client(sender).call("SET k previous"), Value::ok());
     let mut client = cluster.client(sender);
     others.iter().for_each(|other| cluster.nodes[*other].pause());
     client.send(&encode(&[b"SET", b"k", &value(LEN, 1)])).unwrap();
     cluster.nodes[sender].kill();
     others.iter().for_each(|other| cluster.nodes[*other].resume());
     for other in others {
-        assert_eq!(cluster.client(other).call("GET k"), Value::bulk("former"));
+        assert_eq!(cluster.client(other).call("GET k"), Value::bulk("previous"));
         assert!(matches!(cluster.client(other).call("INCR n"), Value::Integer(_)));
     }
     check_same_digests(&cluster, &others);

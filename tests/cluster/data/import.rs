@@ -283,8 +283,8 @@ fn a_stream_of_writes_is_applied_exactly_once_across_leaders(layout: Layout) {
         wait::until_true("the link", LONG, || is_up(&mut here));
         let replid = here.info("import_replid");
         for _ in 0..2 {
-            let former = cluster.leader();
-            cluster.client(former).call("RAFT.TRANSFER_LEADER");
+            let previous = cluster.leader();
+            cluster.client(previous).call("RAFT.TRANSFER_LEADER");
             let leader = cluster.leader();
             let mut here = cluster.client(leader);
             let before = here.info("import_commands");

@@ -451,11 +451,11 @@ fn clean_restarts_and_transfers_leave_no_lease_to_wait_for(layout: Layout) {
             assert_eq!(call(fleet, *node, "GET k"), Value::bulk(value), "at node {node}");
         }
     };
-    let former = fleet.leader();
-    run(&fleet, former, "RAFT.TRANSFER_LEADER");
+    let previous = fleet.leader();
+    run(&fleet, previous, "RAFT.TRANSFER_LEADER");
     check_write(&fleet, &fleet.all(), "transferred");
     let [leader, follower, _] = roles(&fleet);
-    assert_ne!(leader, former);
+    assert_ne!(leader, previous);
     for victim in [follower, OBSERVER, leader] {
         enable_leases(&fleet, &fleet.all(), ENDLESS_MS);
         fleet.terminate(victim);

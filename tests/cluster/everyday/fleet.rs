@@ -170,7 +170,7 @@ impl Fleet {
     }
 
     /// Removes a machine whose node has exited.
-    pub fn give_up(&mut self, position: usize) {
+    pub fn abandon(&mut self, position: usize) {
         let machine = self.machines.remove(position);
         assert!(!machine.is_up);
         self.spare.push_back(machine.node.port);
@@ -186,8 +186,8 @@ impl Fleet {
     /// Gives a machine another address for its next start.
     pub fn move_away(&mut self, position: usize) {
         let port = self.spare.pop_front().unwrap();
-        let former = std::mem::replace(&mut self.machines[position].node.port, port);
-        self.spare.push_back(former);
+        let previous = std::mem::replace(&mut self.machines[position].node.port, port);
+        self.spare.push_back(previous);
         self.publish();
     }
 

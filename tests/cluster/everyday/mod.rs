@@ -84,7 +84,7 @@ fn everyday_operations_lose_nothing_and_leave_no_riddle() {
 /// Starts three nodes in any order.
 fn found(fleet: &mut Fleet, style: Style, random: &mut Random) {
     while fleet.len() > 3 {
-        fleet.give_up(fleet.len() - 1);
+        fleet.abandon(fleet.len() - 1);
     }
     while fleet.len() < 3 {
         fleet.add();

@@ -244,7 +244,7 @@ impl<'a, 'b> Operator<'a, 'b> {
             for _ in 0..count.min(spare) {
                 let (victim, end) = (self.any(), self.random.pick(&[End::Leave, End::Terminate]));
                 self.end(victim, end);
-                self.fleet.give_up(victim);
+                self.fleet.abandon(victim);
             }
             return;
         }

@@ -113,13 +113,13 @@ fn listed_nodes_find_each_other_behind_their_password() {
 
 fn a_fresh_majority_waits_for_its_survivor_until_an_operator_decides(layout: Layout) {
     let mut listed = start(&format!("{QUICK} {}", layout.option()));
-    let former = listed[0].cluster_id();
+    let previous = listed[0].cluster_id();
     assert_eq!(listed.client(1).call("SET k v"), Value::ok());
     assert_eq!(listed.client(0).call("INCR n"), Value::Integer(1));
     let recover = |cluster: &str, last: &str| {
         format!("RAFT.CLUSTER FORCE-RECOVER {cluster} {last} ACCEPT-DATA-LOSS")
     };
-    let healthy = listed.client(0).call(&recover(&former, "2:5"));
+    let healthy = listed.client(0).call(&recover(&previous, "2:5"));
     assert_eq!(healthy, Value::error("ERR the quorum is not lost"));
     let known = listed[2].info("raft_node_id").unwrap();
     [1, 2].into_iter().for_each(|position| listed[position].kill());
@@ -144,19 +144,19 @@ fn a_fresh_majority_waits_for_its_survivor_until_an_operator_decides(layout: Lay
     let last = listed[0].info("raft_last_log_id").unwrap();
     let other = "0".repeat(32);
     for (command, refusal) in [
-        (recover(&other, &last), format!("ERR this node belongs to cluster {former}")),
-        (recover(&former, "1:1"), format!("ERR the log of this node ends with {last}")),
+        (recover(&other, &last), format!("ERR this node belongs to cluster {previous}")),
+        (recover(&previous, "1:1"), format!("ERR the log of this node ends with {last}")),
     ] {
         assert_eq!(listed.client(0).call(&command), Value::error(&refusal));
     }
-    let fresh = listed.client(1).call(&recover(&former, &last));
+    let fresh = listed.client(1).call(&recover(&previous, &last));
     assert_eq!(fresh, Value::error("LOADING No Raft Cluster (joining now)"));
     let created = listed.client(1).call("RAFT.CLUSTER INIT");
     assert_eq!(created, Value::error("ERR a listed node is in a cluster"));
     assert_eq!(listed[0].info("raft_state").as_deref(), Some("quorum_lost"));
-    let recovered = listed.client(0).call(&recover(&former, &last)).text();
+    let recovered = listed.client(0).call(&recover(&previous, &last)).text();
     let cluster = recovered.strip_prefix("OK ").unwrap_or_else(|| panic!("{recovered}"));
-    assert_ne!(cluster, former);
+    assert_ne!(cluster, previous);
     // The survivor's data is served again, and the fresh nodes have joined under new ids.
     wait_for_quorum(&listed);
     for position in 0..3 {
@@ -173,12 +173,12 @@ fn a_fresh_majority_waits_for_its_survivor_until_an_operator_decides(layout: Lay
 #[test]
 fn a_majority_that_was_only_silent_never_mixes_with_what_was_recovered() {
     let listed = start(QUICK);
-    let former = listed[0].cluster_id();
+    let previous = listed[0].cluster_id();
     assert_eq!(listed.client(0).call("SET k both"), Value::ok());
     [1, 2].into_iter().for_each(|position| listed[position].signal(Signal::STOP));
     listed[0].wait_for("raft_state", "quorum_lost");
     let last = listed[0].info("raft_last_log_id").unwrap();
-    let recover = format!("RAFT.CLUSTER FORCE-RECOVER {former} {last} ACCEPT-DATA-LOSS");
+    let recover = format!("RAFT.CLUSTER FORCE-RECOVER {previous} {last} ACCEPT-DATA-LOSS");
     let recovered = listed.client(0).call(&recover).text();
     assert!(recovered.starts_with("OK "), "{recovered}");
     assert_eq!(listed.client(0).call("SET k survivor"), Value::ok());
@@ -192,8 +192,8 @@ fn a_majority_that_was_only_silent_never_mixes_with_what_was_recovered() {
     for (position, value) in [(0, "survivor"), (1, "majority"), (2, "majority")] {
         assert_eq!(listed.client(position).call("GET k"), Value::bulk(value));
     }
-    assert_eq!(listed[1].cluster_id(), former);
-    assert_eq!(listed[2].cluster_id(), former);
+    assert_eq!(listed[1].cluster_id(), previous);
+    assert_eq!(listed[2].cluster_id(), previous);
     assert_eq!(recovered, format!("OK {}", listed[0].cluster_id()));
     assert_eq!(listed[0].info("raft_num_nodes").as_deref(), Some("1"));
 }
@@ -224,13 +224,13 @@ fn when_all_are_lost_the_nodes_of_a_file_found_a_new_empty_cluster() {
     listed.iter_mut().for_each(|node| node.options = format!("--cluster-config-file {file}"));
     (0..3).for_each(|position| listed[position].start());
     wait_for_quorum(&listed);
-    let former = listed[0].cluster_id();
+    let previous = listed[0].cluster_id();
     assert_eq!(listed.client(0).call("SET k v"), Value::ok());
     (0..3).for_each(|position| listed[position].kill());
     (0..3).for_each(|position| listed[position].start());
     wait_for_quorum(&listed);
     let cluster = listed[0].cluster_id();
-    assert_ne!(cluster, former, "clients can tell that their data is gone");
+    assert_ne!(cluster, previous, "clients can tell that their data is gone");
     assert_eq!(listed.client(2).call("GET k"), Value::Null);
     assert_eq!(listed.client(1).call("SET k w"), Value::ok());
     assert_eq!(listed.client(0).call("GET k"), Value::bulk("w"));

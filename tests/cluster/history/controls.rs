@@ -113,15 +113,15 @@ fn check_control(name: &str, schedule: Schedule) {
 
 /// Reads a newer value from a deposed leader that does not know about its successor.
 fn ask_a_deposed_leader(stage: &mut Stage<'_>) {
-    let former = stage.fleet.leader();
-    let others = stage.fleet.others(&[former]);
+    let previous = stage.fleet.leader();
+    let others = stage.fleet.others(&[previous]);
     // The long timeout keeps it from stepping down.
-    stage.set_election_timeout(former, NEVER_MS);
-    stage.acknowledged(former, "register:0:0", Op::Set(1));
-    stage.fleet.network.set_between(&[former], &others, Passage::Stalled);
+    stage.set_election_timeout(previous, NEVER_MS);
+    stage.acknowledged(previous, "register:0:0", Op::Set(1));
+    stage.fleet.network.set_between(&[previous], &others, Passage::Stalled);
     let leader = stage.leader_among(&others);
     stage.acknowledged(leader, "register:0:0", Op::Set(2));
-    stage.perform(former, "register:0:0", Op::Get);
+    stage.perform(previous, "register:0:0", Op::Get);
 }
 
 /// A follower misses the commit of its command, and resends it.

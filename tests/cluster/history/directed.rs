@@ -23,25 +23,25 @@ fn voters(stage: &Stage<'_>, node: usize) -> String {
 
 /// An isolated leader is told to remove all other nodes, which go on without it.
 fn remove_all_others_from_an_island(stage: &mut Stage<'_>) {
-    let former = stage.fleet.leader();
-    let others = stage.fleet.others(&[former]);
+    let previous = stage.fleet.leader();
+    let others = stage.fleet.others(&[previous]);
     let ids: Vec<String> = others
         .iter()
         .map(|node| stage.fleet.info(*node).unwrap().get("node_id").to_owned())
         .collect();
     // The long timeout keeps it from stepping down.
-    stage.set_election_timeout(former, NEVER_MS);
-    stage.acknowledged(former, "register:0:0", Op::Set(1));
-    stage.fleet.network.set_between(&[former], &others, Passage::Stalled);
+    stage.set_election_timeout(previous, NEVER_MS);
+    stage.acknowledged(previous, "register:0:0", Op::Set(1));
+    stage.fleet.network.set_between(&[previous], &others, Passage::Stalled);
     for id in &ids {
-        let answered = stage.administer(former, &format!("RAFT.NODE REMOVE {id}"));
+        let answered = stage.administer(previous, &format!("RAFT.NODE REMOVE {id}"));
         assert_ne!(answered, Some(Value::ok()), "the removal of {id}");
     }
-    let unheard = stage.perform(former, "register:0:0", Op::Set(2));
+    let unheard = stage.perform(previous, "register:0:0", Op::Set(2));
     assert!(matches!(unheard, Outcome::Unknown(_)), "{unheard:?}");
     let leader = stage.leader_among(&others);
     stage.acknowledged(leader, "register:0:0", Op::Set(3));
-    stage.perform(former, "register:0:0", Op::Get);
+    stage.perform(previous, "register:0:0", Op::Get);
     stage.fleet.settle();
     for node in stage.fleet.all() {
         assert_eq!(voters(stage, node), "3", "at node {node}");
@@ -50,17 +50,17 @@ fn remove_all_others_from_an_island(stage: &mut Stage<'_>) {
 
 /// A paused leader has a read waiting, while the others elect a new leader and write.
 fn ask_a_paused_leader(stage: &mut Stage<'_>) {
-    let former = stage.fleet.leader();
-    let others = stage.fleet.others(&[former]);
-    stage.acknowledged(former, "register:0:0", Op::Set(1));
-    stage.fleet.pause(former);
-    let asked = stage.ask_aside(former, "register:0:0", Op::Get);
+    let previous = stage.fleet.leader();
+    let others = stage.fleet.others(&[previous]);
+    stage.acknowledged(previous, "register:0:0", Op::Set(1));
+    stage.fleet.pause(previous);
+    let asked = stage.ask_aside(previous, "register:0:0", Op::Get);
     let leader = stage.leader_among(&others);
     stage.acknowledged(leader, "register:0:0", Op::Set(2));
-    let asked_late = stage.ask_aside(former, "register:0:0", Op::Get);
+    let asked_late = stage.ask_aside(previous, "register:0:0", Op::Get);
     // By now the request has reached the paused node.
     wait::rest(Duration::from_millis(50));
-    stage.fleet.resume(former);
+    stage.fleet.resume(previous);
     stage.answer_of(asked);
     stage.answer_of(asked_late);
 }
@@ -79,16 +79,16 @@ fn a_leader_that_stood_still_answers_with_what_was_written_meanwhile() {
 fn a_leader_is_deposed_whichever_way_it_is_cut_off() {
     let mut fleet = Fleet::start(3, Layout::Folded, "", &this_build());
     for way in [Passage::Stalled, Passage::Lost, Passage::Refused] {
-        let former = fleet.leader();
-        let others = fleet.others(&[former]);
-        fleet.network.set_between(&[former], &others, way);
+        let previous = fleet.leader();
+        let others = fleet.others(&[previous]);
+        fleet.network.set_between(&[previous], &others, way);
         wait::until_true(&format!("another leader, {way:?}"), PATIENCE, || {
-            fleet.try_leader().is_some_and(|leader| leader != former)
+            fleet.try_leader().is_some_and(|leader| leader != previous)
         });
-        let cut_off = fleet.ask(former, "SET k v");
+        let cut_off = fleet.ask(previous, "SET k v");
         assert_ne!(cut_off, Some(Value::ok()), "{way:?}");
         fleet.settle();
-        assert_eq!(Client::connect(fleet.nodes[former].port).call("SET k v"), Value::ok());
+        assert_eq!(Client::connect(fleet.nodes[previous].port).call("SET k v"), Value::ok());
     }
 }
 

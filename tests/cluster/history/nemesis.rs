@@ -319,8 +319,8 @@ impl Nemesis<'_> {
     fn ring(&mut self) {
         let count = self.fleet.len();
         for node in 0..count {
-            let (next, former) = ((node + 1) % count, (node + count - 1) % count);
-            self.cut(&[node], &self.fleet.others(&[node, next, former]));
+            let (next, previous) = ((node + 1) % count, (node + count - 1) % count);
+            self.cut(&[node], &self.fleet.others(&[node, next, previous]));
         }
     }
 

@@ -366,8 +366,8 @@ fn long_histories_of_ten_clients_are_judged_in_bounded_time() {
         assert_eq!(check(&history), Ok(()), "seed {seed}");
         // Replaces one read by a value that was overwritten long before.
         let is_answered_write = |one: &&Operation| matches!(one.op, Set(_));
-        let former = history.iter().find(is_answered_write).unwrap().clone();
-        let Set(value) = former.op else { unreachable!("it is a SET") };
+        let previous = history.iter().find(is_answered_write).unwrap().clone();
+        let Set(value) = previous.op else { unreachable!("it is a SET") };
         let end = history.iter().map(|one| one.returned_ns).max().unwrap();
         let times = [(end + 1, end + 2), (end + 3, end + 4)];
         history.push(answered(times[0], Delete, Number(1)));

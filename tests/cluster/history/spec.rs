@@ -34,8 +34,8 @@ impl State {
             Op::Delete => self.delete(true),
             Op::DeleteIfEqual(value) => self.delete(*self == State::Number(value)),
             Op::Increment => {
-                let State::Number(former) = *self else { return self.count(1) };
-                self.count(former + 1)
+                let State::Number(previous) = *self else { return self.count(1) };
+                self.count(previous + 1)
             }
             Op::Append(value) => Reply::Number(self.append(value).len() as i64),
             Op::Range => match self {

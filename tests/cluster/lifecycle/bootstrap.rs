@@ -120,7 +120,7 @@ fn who_calls(nodes: &Cluster) -> Option<String> {
 fn a_member_with_a_partial_snapshot_restarts_without_delaying_others() {
     let mut nodes =
         Cluster::listed(3, "--no-leader-timeout 1s --enable-debug-command local").started();
-    let former = nodes[0].cluster_id();
+    let previous = nodes[0].cluster_id();
     nodes.fill(300);
     nodes[2].kill();
     nodes[2].start();
@@ -135,13 +135,13 @@ fn a_member_with_a_partial_snapshot_restarts_without_delaying_others() {
     nodes[0].start();
     nodes[1].start();
     nodes.wait_until_ready();
-    assert_ne!(nodes[2].cluster_id(), former);
+    assert_ne!(nodes[2].cluster_id(), previous);
     assert_eq!(nodes.client(2).call("DBSIZE"), 0.into());
     assert_eq!(nodes.client(2).call("SET k v"), Value::ok());
 }
 
 #[test]
-fn a_node_that_nobody_admits_says_why_and_may_give_up() {
+fn a_node_that_nobody_admits_says_why_and_may_exit() {
     let _permit = permit::light();
     let first = free_ports(3);
     let (port, other, nobody) = (first, first + 1, first + 2);

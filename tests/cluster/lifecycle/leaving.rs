@@ -241,8 +241,8 @@ fn commands_of_the_leader_work_at_any_node() {
     wait::until_true("the new leader is known", LONG, || {
         admin.call("RAFT.NODE REMOVE 4711") == unknown
     });
-    let former = (0..3).find(|position| !followers.contains(position)).unwrap();
-    assert_eq!(admin.call(&format!("RAFT.NODE REMOVE {}", ids[former])), Value::ok());
+    let earlier = (0..3).find(|position| !followers.contains(position)).unwrap();
+    assert_eq!(admin.call(&format!("RAFT.NODE REMOVE {}", ids[earlier])), Value::ok());
     wait_for_voters(&cluster.nodes[followers[0]], 2);
 }
 

@@ -67,7 +67,7 @@ fn a_diverged_node_restarts(layout: Layout) {
         assert_eq!(client.call(&format!("SET key:{number} {number}")), Value::ok());
     }
     for node in [cluster.followers()[0], cluster.leader()] {
-        let former = cluster.nodes[node].id();
+        let previous = cluster.nodes[node].id();
         let diverged = cluster.client(node).call("RAFT.DEBUG DIVERGE SET key:500 wrong");
         assert_eq!(diverged, Value::ok());
         let other = cluster.followers().into_iter().find(|other| *other != node).unwrap();
@@ -76,10 +76,10 @@ fn a_diverged_node_restarts(layout: Layout) {
             assert!(matches!(client.call("INCR written"), Value::Integer(_)));
             cluster.nodes[node]
                 .info("raft_node_id")
-                .is_some_and(|id| id != "0" && id != former.to_string())
+                .is_some_and(|id| id != "0" && id != previous.to_string())
         });
         cluster.nodes[node].wait_ready();
-        let text = format!("the data of member {former} differs from the majority's");
+        let text = format!("the data of member {previous} differs from the majority's");
         assert!(cluster.nodes[other].log().contains(&text));
         assert_eq!(cluster.client(node).call("GET key:500"), Value::bulk("500"));
         check_same_digests(&cluster, &[0, 1, 2]);

@@ -71,10 +71,10 @@ fn an_observer_that_restarts_takes_its_own_place(layout: Layout) {
     let port = free_ports(1);
     let mut observer = join(&cluster, port, layout);
     assert_eq!(observer.client().call("SET k v"), Value::ok());
-    let former = observer.client().info("raft_node_id");
+    let previous = observer.client().info("raft_node_id");
     observer.kill();
     let again = join(&cluster, port, layout);
-    assert_ne!(again.client().info("raft_node_id"), former);
+    assert_ne!(again.client().info("raft_node_id"), previous);
     assert_eq!(again.client().call("GET k"), Value::bulk("v"));
     assert_eq!(again.client().info("raft_num_nodes").as_deref(), Some("4"));
 }

@@ -68,7 +68,7 @@ fn skew_is_reported_and_rebalanced_by_memory() {
 }
 
 #[test]
-fn lost_shards_are_given_up_and_get_no_slots_if_they_return() {
+fn lost_shards_are_abandoned_and_get_no_slots_if_they_return() {
     let mut shards = Shards::start(4, 1);
     let [kept, lost] = [0, 3].map(|shard| shards.key_in(shard));
     fill(&shards, [kept.clone(), lost.clone()].into_iter());
@@ -98,7 +98,7 @@ fn lost_shards_are_given_up_and_get_no_slots_if_they_return() {
 }
 
 #[test]
-fn a_shard_with_a_survivor_is_not_given_up() {
+fn a_shard_with_a_survivor_is_not_abandoned() {
     let mut shards = Shards::start_with(1, 1, "--no-leader-timeout 1000");
     let added = shards.add(2);
     shards.shards[added].nodes[0].kill();
@@ -109,7 +109,7 @@ fn a_shard_with_a_survivor_is_not_given_up() {
 }
 
 #[test]
-fn an_initial_shard_that_never_starts_is_given_up() {
+fn an_initial_shard_that_never_starts_is_abandoned() {
     let mut shards = Shards::plan(3, 1, "--cluster-secret 0123456789abcdef");
     (0..2).for_each(|_| shards.start_next());
     check(&shards.shards[0], "remove 3 --accept-data-loss --yes", 0, &["has 2 shards"]);

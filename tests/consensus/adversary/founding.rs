@@ -167,7 +167,7 @@ impl Founding {
             let cluster = &mut self.clusters[place];
             cluster.is_changed = true;
             let own = self.nodes[at].own.clone();
-            let seat = cluster.founders.iter_mut().find(|first_node| first_node.slot == own.slot);
+            let seat = cluster.founders.iter_mut().find(|it| it.slot == own.slot);
             if let Some(seat) = seat {
                 *seat = own.clone();
             }

@@ -291,13 +291,13 @@ impl Laws {
             self.voters.extend(known.voters.iter().chain(&known.voters_outgoing));
             let before = self.configuration_at(Index(u64::MAX)).cloned().unwrap_or_default();
             for member in &known.members {
-                let former = self.bound.insert(member.boot, member.id);
+                let earlier = self.bound.insert(member.boot, member.id);
                 // A joining process that was removed as dead before it became a voter may be
                 // admitted again.
-                let is_new = former.is_none_or(|id| {
+                let is_new = earlier.is_none_or(|id| {
                     id == member.id || !self.voters.contains(&id) && before.member(id).is_none()
                 });
-                assert!(is_new, "a process was admitted twice: {former:?} and {:?}", member.id);
+                assert!(is_new, "a process was admitted twice: {earlier:?} and {:?}", member.id);
             }
         }
         self.committed.push(entry.clone());

@@ -141,7 +141,7 @@ fn shards_return_with_stale_options() {
 }
 
 #[test]
-fn shards_are_given_up() {
+fn shards_are_abandoned() {
     shuffle(&GIVING_UP);
 }
 

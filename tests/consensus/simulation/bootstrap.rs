@@ -100,7 +100,7 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
     fn found(&mut self, node_index: usize, boot: Boot, cluster: u128, founders: &[FreshNode]) {
         let known = self.lineages.iter().position(|lineage| lineage.cluster == cluster);
         let lineage = known.unwrap_or_else(|| self.add_lineage(cluster));
-        let position = founders.iter().position(|first_node| first_node.boot == boot);
+        let position = founders.iter().position(|it| it.boot == boot);
         let id = MemberId(position.expect("a founder") as u64 + 1);
         let (config, clock) = (self.config(), self.new_clock());
         let joining = Joining::Founder { cluster, id, founders };
@@ -184,9 +184,9 @@ impl<C: Consensus, M: Machine> Cluster<C, M> {
             &mut self.processes[pid];
         let Some(recovered) = raft.force_recover(raft.last_log_id()) else { return false };
         let parent = *lineage;
-        let former = &self.lineages[parent];
-        let checker = former.checker.fork(raft, watched, recovered);
-        let oracle = former.oracle.fork(watched.applied, &self.batches);
+        let previous = &self.lineages[parent];
+        let checker = previous.checker.fork(raft, watched, recovered);
+        let oracle = previous.oracle.fork(watched.applied, &self.batches);
         let founders = Vec::new();
         let pids = [(*id, pid)].into();
         *lineage = self.lineages.len();

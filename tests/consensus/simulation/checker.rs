@@ -383,7 +383,7 @@ impl Checker {
         peers: &impl Peers<C>,
     ) {
         self.news.configurations += 1;
-        let Some((at, former)) = watched.configurations.last() else {
+        let Some((at, previous)) = watched.configurations.last() else {
             ensure!(!self.knows_configuration, OneChangeInFlight, "a second first configuration");
             self.knows_configuration = true;
             return;
@@ -393,15 +393,15 @@ impl Checker {
             OneChangeInFlight,
             "configuration {index} follows {at}, which is not committed yet"
         );
-        let same_voters = next.voters == former.voters;
-        let is_sound = match (former.is_joint(), next.is_joint()) {
+        let same_voters = next.voters == previous.voters;
+        let is_sound = match (previous.is_joint(), next.is_joint()) {
             (true, false) | (false, false) => same_voters,
-            (false, true) => next.voters_outgoing == former.voters && !same_voters,
+            (false, true) => next.voters_outgoing == previous.voters && !same_voters,
             (true, true) => false,
         };
-        ensure!(is_sound, OneChangeInFlight, "{next:?} at {index} follows {former:?}");
+        ensure!(is_sound, OneChangeInFlight, "{next:?} at {index} follows {previous:?}");
         for member in &next.members {
-            let is_known = former.member(member.id).is_some();
+            let is_known = previous.member(member.id).is_some();
             ensure!(
                 is_known || member.id.0 == index.0,
                 Identity,
@@ -409,14 +409,14 @@ impl Checker {
                 member.id
             );
         }
-        for id in next.voters.iter().filter(|id| !former.is_voter(**id)) {
+        for id in next.voters.iter().filter(|id| !previous.is_voter(**id)) {
             self.news.promotions += 1;
             let goal = commit_at(&watched.commits, local_ms, self.election_timeout_ms);
             let last = peers.peer(*id).map_or(Index::ZERO, |peer| peer.view().last_index);
             ensure!(
-                former.is_learner(*id) && !former.is_observer(*id) && last >= goal,
+                previous.is_learner(*id) && !previous.is_observer(*id) && last >= goal,
                 PromotionAfterCatchUp,
-                "{id} becomes a voter with entries up to {last}, {goal} was committed; {former:?}"
+                "{id} becomes a voter with entries up to {last}, {goal} was committed; {previous:?}"
             );
         }
     }

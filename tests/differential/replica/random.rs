@@ -56,11 +56,11 @@ pub fn send(ports: &[u16], steps: &[Step]) {
 }
 
 fn change_leader(cluster: &Cluster) {
-    let former = cluster.leader();
-    let next = cluster.nodes[(former + 1) % cluster.nodes.len()].id();
+    let previous = cluster.leader();
+    let next = cluster.nodes[(previous + 1) % cluster.nodes.len()].id();
     wait::until_true("another leader", LONG, || {
-        cluster.client(former).call(&format!("RAFT.TRANSFER_LEADER {next}"));
-        cluster.leader() != former
+        cluster.client(previous).call(&format!("RAFT.TRANSFER_LEADER {next}"));
+        cluster.leader() != previous
     });
 }
 

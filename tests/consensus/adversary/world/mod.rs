@@ -133,8 +133,8 @@ impl World {
             gone_on: 0,
             laws: Laws::default(),
         };
-        let first_node = |slot| fixtures::fresh_node(&slot_name(slot), slot as Boot + 1);
-        let founders: Vec<FreshNode> = (0..style.voters).map(first_node).collect();
+        let fresh_node = |slot| fixtures::fresh_node(&slot_name(slot), slot as Boot + 1);
+        let founders: Vec<FreshNode> = (0..style.voters).map(fresh_node).collect();
         for slot in 0..founders.len() {
             let (config, id) = (world.config(), MemberId(slot as u64 + 1));
             let raft = Raft::found(config, 7, id, &founders, Now::default());

@@ -62,13 +62,13 @@ pub fn three_voters() -> Cluster {
 
 impl Cluster {
     fn elected() -> Self {
-        let first_node = |number: u64| FreshNode {
+        let fresh_node = |number: u64| FreshNode {
             slot: format!("slot-{number}"),
             boot: u128::from(number),
             client_address: "h:1".to_owned(),
             peer_address: "h:2".to_owned(),
         };
-        let founders: Vec<FreshNode> = (1..=3).map(first_node).collect();
+        let founders: Vec<FreshNode> = (1..=3).map(fresh_node).collect();
         let now = Now { monotonic_ms: 0, unix_ms: 1_000 };
         let found = |id| Raft::found(config(), 77, MemberId(id), &founders, now);
         let rafts: Vec<Raft> = (1..=3).map(found).collect();
