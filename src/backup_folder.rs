@@ -10,6 +10,7 @@ use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Read, Seek};
 use std::path::{Path, PathBuf};
 
+use crate::cold_sort::ColdSort;
 use crate::engine::base::rdb::crc64;
 use crate::engine::export::rdb::backup::{MANIFEST, Manifest};
 use crate::engine::export::rdb::file::{Feed, FileReader, Item};
@@ -88,7 +89,7 @@ fn names(folder: &Path) -> io::Result<Vec<String>> {
 pub fn list(folder: &Path) -> io::Result<Vec<Backup>> {
     let mut all: Vec<_> =
         names(folder)?.iter().filter_map(|it| Backup::parse(folder, it)).collect();
-    all.sort_by(|a, b| b.cmp(a));
+    all.cold_sort_by(|a, b| b.cmp(a));
     Ok(all)
 }
 

@@ -32,6 +32,8 @@
 //! from the documentation and may change.
 
 #![deny(clippy::print_stderr, clippy::print_stdout)]
+// A long table of cases is no harder to read than a short one.
+#![cfg_attr(test, allow(clippy::too_many_lines))]
 
 /// The version of this build, with its commit if that is known.
 pub const VERSION: &str = env!("MAYFLY_VERSION");
@@ -43,6 +45,7 @@ pub mod attachment;
 pub mod backup;
 mod backup_folder;
 pub mod client;
+mod cold_sort;
 #[doc(hidden)]
 pub mod config;
 #[doc(hidden)]

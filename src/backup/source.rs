@@ -8,6 +8,7 @@ use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 
 use super::{Error, Result, warn};
 use crate::client::{Client, ClientError, Reply};
+use crate::cold_sort::ColdSort;
 use crate::config::BackupCommand;
 use crate::limits::REPLICA_TIMEOUT_MS;
 use crate::node::overview::{Dial, Info, Member, Overview, Role, Survey, part};
@@ -230,7 +231,7 @@ fn sources(overview: &Overview, asked_at: &str) -> Vec<String> {
     if members.is_empty() || overview.leader().is_none() {
         return vec![asked_at.to_owned()];
     }
-    members.sort_by_key(|it| {
+    members.cold_sort_by_key(|it| {
         let lag = it.lag.unwrap_or(0).max(it.apply_lag().unwrap_or(0));
         let slow = part(overview.view.text("health_slow_members"), &it.id.to_string());
         (lag > LAG_MAX || !slow.is_empty(), it.role == Role::Leader, it.id != overview.asked, lag)

@@ -15,6 +15,7 @@ use super::raw;
 use super::renames::RenameError;
 use super::settings::Settings;
 use super::value::ValueError;
+use crate::cold_sort::ColdSort;
 use crate::engine::state::acl::{Acl, AclError};
 use crate::glob::{glob_match, is_glob};
 use crate::text_file;
@@ -197,7 +198,7 @@ fn matching(path: &Path) -> Vec<PathBuf> {
     };
     let mut files: Vec<PathBuf> =
         names.filter(fits).map(|name| path.with_file_name(name)).collect();
-    files.sort();
+    files.cold_sort_by(Ord::cmp);
     files
 }
 

@@ -7,6 +7,7 @@ use super::plan::{Layout, Picture};
 use super::rebalance::{even_out, finish, show_plan, survey};
 use super::sizes::{self, Plan};
 use super::{Error, Result, count};
+use crate::cold_sort::ColdSort;
 use crate::config::{Measure, NewShard};
 use crate::shard::{Enrollment, Incarnation, Record, Request, SlotSet, View};
 
@@ -89,11 +90,11 @@ fn expect<'a>(
 fn seeds(picture: &Picture) -> String {
     let nodes = picture.members().flat_map(|record| {
         let mut addresses: Vec<_> = record.details.nodes.iter().map(|it| &*it.address).collect();
-        addresses.sort_unstable();
+        addresses.cold_sort_by(Ord::cmp);
         addresses.into_iter().enumerate()
     });
     let mut nodes: Vec<(usize, &str)> = nodes.collect();
-    nodes.sort_unstable();
+    nodes.cold_sort_by(Ord::cmp);
     nodes.iter().take(3).map(|(_, address)| *address).collect::<Vec<_>>().join(",")
 }
 

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::console::Console;
 use super::links::{Links, Node};
 use super::{Error, Result, count};
+use crate::cold_sort::ColdSort;
 use crate::engine::command::{Find, table};
 use crate::level::Feature;
 use crate::node::overview::{Info, member_addresses, part};
@@ -89,7 +90,7 @@ pub fn run(console: &Console<'_>, links: &mut Links<'_>, name: &str) -> Result {
     }
     candidate.check_name(name, &address)?;
     let mut nodes: Vec<_> = member_addresses(&candidate.info).collect();
-    nodes.sort_unstable();
+    nodes.cold_sort_by(Ord::cmp);
     nodes.insert(0, address.clone());
     console.say(format!(
         "Plan: make the cluster at {address} ({}, {}) the shard '{name}', with all slots.",

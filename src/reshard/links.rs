@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::{Error, Result};
 use crate::client::{Client, Reply};
+use crate::cold_sort::ColdSort;
 use crate::config::ShardJob;
 use crate::node::overview::{Info, redis_cli};
 use crate::node::runtime::contact::{Credentials, Unreachable, contact};
@@ -199,7 +200,7 @@ impl<'a> Links<'a> {
         let mut found = None;
         if let Some(mut node) = link.node.take() {
             // If this node hangs, it should not be the next one to try.
-            addresses.sort_by_key(|address| *address == node.address);
+            addresses.cold_sort_by_key(|address| *address == node.address);
             found = ask(&mut node).ok().map(|state| (node, state));
         }
         let (node, state) = match found.map_or_else(|| self.first(&addresses, ask), Ok) {

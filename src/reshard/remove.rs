@@ -6,6 +6,7 @@ use super::plan::Picture;
 use super::rebalance::{read_all, show_layout, show_plan, survey};
 use super::sizes::{self, Plan};
 use super::{Error, Result, mover};
+use crate::cold_sort::ColdSort;
 use crate::config::Measure;
 use crate::shard::Request;
 
@@ -119,7 +120,7 @@ fn describe_removal(console: &Console<'_>, links: &Links<'_>, picture: &Picture,
         ));
         let mut addresses: Vec<_> =
             state.view().own().details.nodes.iter().map(|it| &it.address).collect();
-        addresses.sort_unstable();
+        addresses.cold_sort_by(Ord::cmp);
         for address in addresses {
             console.say(format!("  {} SHUTDOWN NOW", links.redis_cli(address)));
         }

@@ -33,6 +33,14 @@ pub fn spawn<T: Send + 'static>(
     name: &str,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<JoinHandle<T>> {
+    // One type for all helpers, so that the generic code of threads is compiled once.
+    spawn_boxed(name, Box::new(work))
+}
+
+fn spawn_boxed<T: Send + 'static>(
+    name: &str,
+    work: Box<dyn FnOnce() -> T + Send>,
+) -> io::Result<JoinHandle<T>> {
     thread::Builder::new().name(name.to_owned()).spawn(|| {
         let outcome = unpinned(work);
         super::allocator::live::publish();

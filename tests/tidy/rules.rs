@@ -8,8 +8,9 @@ const FILE_LINES_MAX: usize = 800;
 const COLUMNS_MAX: usize = 100;
 
 /// Folders and files without I/O, clocks, ambient randomness and runtimes.
-pub const PURE: [&str; 17] = [
+pub const PURE: [&str; 18] = [
     "src/address.rs",
+    "src/cold_sort.rs",
     "src/raft/",
     "src/reshard/plan/",
     "src/shard/",

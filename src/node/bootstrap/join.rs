@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use super::denial;
 use super::locate::{is_unlocated, learn_from, locate};
 use crate::client::Reply;
+use crate::cold_sort::ColdSort;
 use crate::level::Level;
 use crate::net::resolve::learned;
 use crate::node::runtime::contact::{self, Credentials};
@@ -189,7 +190,7 @@ impl Attempt {
         let mut addresses = self.request.addresses.clone();
         locate(&addresses, &self.shared.seeds, &self.request.credentials);
         // Another address may belong to a node that is gone, and cost a timeout.
-        addresses.sort_by_key(|address| learned(address).is_none());
+        addresses.cold_sort_by_key(|address| learned(address).is_none());
         for address in addresses {
             let reason = match self.ask_and_follow(&address) {
                 Answer::Admitted(admission) => return Round::Admitted(admission),

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use glommio::CpuSet;
 
 use super::topology::Topology;
+use crate::cold_sort::ColdSort;
 use crate::sys;
 
 /// A request crosses cores four times, so slower wake-ups would add a millisecond on an idle node.
@@ -52,7 +53,7 @@ fn time_of_a_wake([from, to]: [usize; 2]) -> io::Result<Duration> {
     })?;
     waking.join().expect("invariant: a panic aborts")?;
     let mut times = woken.join().expect("invariant: a panic aborts")?;
-    times.sort_unstable();
+    times.cold_sort_by(Ord::cmp);
     Ok(times[ROUNDS / 2])
 }
 

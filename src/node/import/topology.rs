@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::address;
 use crate::client::{Client, ClientError, Reply};
+use crate::cold_sort::ColdSort;
 use crate::config::HostPort;
 use crate::limits::SHARD_NODES_MAX;
 use crate::net::resolve::look_up;
@@ -138,7 +139,7 @@ impl Topology {
                 });
             }
         }
-        groups.sort_by_key(|it| it.slots.iter().next());
+        groups.cold_sort_by_key(|it| it.slots.iter().next());
         let members = rows.iter().filter_map(|it| address_of(it)).collect();
         Some(Self { groups, moving: moving.join(",").parse().ok()?, members })
     }

@@ -2,6 +2,7 @@
 
 use super::json::Json;
 use super::{Info, Listed, Member, Migration, Overview, Shards, Warning};
+use crate::cold_sort::ColdSort;
 use crate::engine::base::pools::Pool;
 
 /// The values that follow the timestamp in each point of INFO timeline.
@@ -101,7 +102,7 @@ impl Overview {
         let mut infos: Vec<&Info> =
             infos.filter(|it| it.get("timeline_points").is_some()).collect();
         // Member ids are assigned in increasing order, so the oldest member comes first.
-        infos.sort_by_key(|info| info.number("raft_node_id"));
+        infos.cold_sort_by_key(|info| info.number("raft_node_id"));
         let mut events = Vec::new();
         for (position, info) in infos.into_iter().enumerate() {
             for line in info.numbered("timeline_event") {
@@ -113,7 +114,7 @@ impl Overview {
             }
         }
         events.reverse();
-        events.sort_by_key(|(age_ms, ..)| *age_ms);
+        events.cold_sort_by_key(|(age_ms, ..)| *age_ms);
         Json::array(events.into_iter().take(EVENTS_MAX).map(|(age_ms, tone, text)| {
             Json::object([("age_ms", age_ms.into()), ("tone", tone.into()), ("text", text.into())])
         }))

@@ -16,6 +16,7 @@ mod tests;
 use std::collections::BTreeMap;
 
 use crate::address;
+use crate::cold_sort::ColdSort;
 
 pub(crate) use self::document::CACHE_COLUMNS;
 pub use self::document::COLUMNS;
@@ -137,7 +138,7 @@ impl Overview {
             lag: None,
             answer: Ok(first.clone()),
         });
-        members.sort_by(|a, b| (&a.address, a.id).cmp(&(&b.address, b.id)));
+        members.cold_sort_by(|a, b| (&a.address, a.id).cmp(&(&b.address, b.id)));
         let infos = members.iter().filter_map(Member::info);
         let leaders = infos.filter(|info| info.text("raft_role") == "leader");
         let view =

@@ -8,6 +8,7 @@ use super::health::{capacity_warnings, silent_shard};
 use super::{
     Answer, Ask, Health, Info, NOT_ASKED, Overview, Warning, address_of, member_lines, part,
 };
+use crate::cold_sort::ColdSort;
 
 /// Maximum nodes of other shards to query, because each one needs a socket. Every shard gets at
 /// least one.
@@ -72,7 +73,7 @@ impl Shards {
             Listed { name, overview, line }
         });
         let mut all: Vec<_> = listed.collect();
-        all.sort_by_key(|it| (it.name.len(), it.name));
+        all.cold_sort_by_key(|it| (it.name.len(), it.name));
         all
     }
 
@@ -95,7 +96,9 @@ impl Shards {
             }
         }
         let mut all: Vec<_> = by_id.into_values().map(|lines| Migration { lines }).collect();
-        all.sort_by_key(|it| (it.text("stage") == "queued", it.text("source"), it.text("target")));
+        all.cold_sort_by_key(|it| {
+            (it.text("stage") == "queued", it.text("source"), it.text("target"))
+        });
         all
     }
 
@@ -116,7 +119,7 @@ impl Shards {
             }
         }
         all.extend(capacity_warnings(self));
-        all.sort_by_key(|warning| Reverse(warning.severity));
+        all.cold_sort_by_key(|warning| Reverse(warning.severity));
         all
     }
 

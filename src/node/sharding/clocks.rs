@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::Local;
 use super::link::{LinkError, ShardLink, Target};
 use crate::client::Reply;
+use crate::cold_sort::ColdSort;
 use crate::engine::base::skew::Skew;
 use crate::level::Feature;
 use crate::node::tasks::{Queue, Task, timeout};
@@ -58,7 +59,7 @@ pub(super) async fn compare(
         samples.push(bounds);
         before = after;
     }
-    samples.sort_by_key(|bounds| *bounds.end());
+    samples.cold_sort_by_key(|bounds| *bounds.end());
     Ok(Some(samples.swap_remove(1)))
 }
 

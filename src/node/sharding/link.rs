@@ -12,6 +12,7 @@ use std::time::Duration;
 
 pub use super::compat::Link;
 use crate::client::{self, ClientError, Reply};
+use crate::cold_sort::ColdSort;
 use crate::config::raw;
 use crate::node::bootstrap::denial;
 use crate::node::runtime::bus::{Bus, Traffic};
@@ -247,7 +248,7 @@ impl<T: Transport> ShardLink<T> {
         let Some(shard) = self.shared.sharding.get() else { return Vec::new() };
         let record = shard.view().shard(name);
         let mut nodes: Vec<_> = record.iter().flat_map(|it| &it.details.nodes).collect();
-        nodes.sort_by_key(|node| {
+        nodes.cold_sort_by_key(|node| {
             (self.failed.iter().position(|it| *it == node.address), node.health != Health::Online)
         });
         nodes.into_iter().map(|node| node.address.clone()).collect()

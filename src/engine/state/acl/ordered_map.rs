@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::cold_sort::ColdSort;
 use crate::engine::base::heap::allocated;
 
 #[derive(Clone, Debug)]
@@ -72,7 +73,7 @@ impl<T> OrderedMap<T> {
     /// All entries, in insertion order.
     pub fn in_order(&self) -> impl Iterator<Item = (&[u8], &T)> {
         let mut entries: Vec<_> = self.entries.iter().collect();
-        entries.sort_unstable_by_key(|(_, (place, _))| *place);
+        entries.cold_sort_by_key(|(_, (place, _))| *place);
         entries.into_iter().map(|(key, (_, value))| (key.as_slice(), value))
     }
 }

@@ -21,6 +21,7 @@ use std::cmp::Reverse;
 pub(super) use self::capacity::capacity_warnings;
 pub(super) use self::sharding::silent_shard;
 use super::Overview;
+use crate::cold_sort::ColdSort;
 
 /// The value of `raft_wrong_members` if the voters differ and no majority agrees.
 pub(crate) const UNDECIDED: &str = "undecided";
@@ -141,7 +142,7 @@ impl Overview {
         let mut all: Vec<Warning> = cluster::warnings(self).chain(of_members).collect();
         all.extend(configuration::warnings(self));
         all.extend(sharding::warnings(self));
-        all.sort_by_key(|warning| Reverse(warning.severity));
+        all.cold_sort_by_key(|warning| Reverse(warning.severity));
         all
     }
 
