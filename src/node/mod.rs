@@ -74,7 +74,7 @@ pub fn run(prepared: Prepared, signals: &Signals) -> Result<(), NodeError> {
     if shared.bus.options.is_some() {
         tasks::use_task_queues(shared.interface);
     }
-    memory::set_process_limit(shared.memory.limit.bytes);
+    memory::limit_watch::begin(Arc::clone(&shared.ledger)).map_err(NodeError::Thread)?;
     let mut reserve = shared.ledger.charge(Pool::Reserve);
     reserve.set(live_bytes() as usize);
     memory::gauge::measure();

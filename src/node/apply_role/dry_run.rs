@@ -64,7 +64,7 @@ fn fork_and_watch(
     // The other members would have replaced a leader that took longer for one step.
     steps.set_read_timeout(Some(Duration::from_millis(BUSY_MS_MAX)))?;
     let used = gauge::purge_and_measure();
-    let free = outbox.shared.memory.limit.bytes.saturating_sub(used + used / PAGE_TABLE_SHARE);
+    let free = outbox.shared.ledger.pools().limit().saturating_sub(used + used / PAGE_TABLE_SHARE);
     // The rest is for the pages that this process writes to in the meantime.
     let bytes_max = free - (free / 2).min(outbox.shared.ledger.pools().margin());
     if bytes_max < CHILD_BYTES_MIN {

@@ -189,7 +189,7 @@ impl Outbox {
         status.footprint.store(keyspace.footprint(), Relaxed);
         status.overcount.store(keyspace.overcount(), Relaxed);
         if !machine.engine.level().has(Feature::CountedState) {
-            let limit = keyspace.ceiling().bytes().unwrap_or(self.shared.memory.limit.bytes);
+            let limit = keyspace.ceiling().bytes().unwrap_or(self.shared.ledger.limits().planned);
             status.ceiling_bytes.store(limit, Relaxed);
             status.metadata_bytes.store(machine.engine.metadata_bytes(), Relaxed);
             status.exceeds_quotas.store(machine.engine.exceeds_quotas(Pools::of(limit)), Relaxed);

@@ -6,7 +6,7 @@ use super::value::fields;
 use super::{Fields, NodeView, Sources, Value};
 use crate::engine::base::pools::Pool;
 use crate::node::host::process;
-use crate::node::memory::Ledger;
+use crate::node::memory::{Ledger, Limits};
 use crate::node::stats::report::EngineReport;
 use crate::sys::allocator::live_bytes;
 
@@ -110,11 +110,12 @@ fn pools(ledger: &Ledger) -> Fields {
 /// The memory limit, and the worst-case usage that the settings allow.
 fn limits(sources: &Sources<'_>) -> Fields {
     let shared = sources.view.shared;
-    let limit = shared.memory.limit;
+    let Limits { hard: limit, usable, .. } = shared.ledger.limits();
     let reach = shared.memory.reach(|name| sources.view.number(name));
     fields![
         ("mem_limit", limit.bytes),
         ("mem_limit_source", limit.source.name()),
+        ("mem_usable", usable),
         ("mem_ceiling", sources.engine.memory_ceiling),
         ("mem_is_short", shared.raft.is_short_of_memory.load(Relaxed)),
         ("mem_refuses_writes", sources.engine.rejects_growth || shared.is_out_of_memory()),

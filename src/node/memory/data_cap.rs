@@ -40,7 +40,7 @@ impl DataCap {
             return *self = Self::default();
         }
         let (taken, step) = (pressure.last_taken, pressure.pools.step());
-        let target = pressure.enough_below.saturating_sub(step);
+        let target = pressure.enough_below().saturating_sub(step);
         if pressure.is_short() {
             let cap = self.bytes.unwrap_or(u64::MAX);
             let (size, excess) = match self.last_cut {

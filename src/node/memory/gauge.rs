@@ -24,13 +24,17 @@ pub(crate) fn in_use() -> u64 {
     (live_bytes().wrapping_add(OVERHEAD.load(Relaxed)) as i64).max(0) as u64
 }
 
-/// Reads the resident size, and corrects the gauge by it. Without `/proc`, only live bytes count.
-pub(crate) fn measure() -> u64 {
+/// Without `/proc`, the live bytes stand in for it.
+pub(super) fn resident() -> u64 {
     static RESIDENT: LazyLock<ResidentMemory> = LazyLock::new(ResidentMemory::of_this_process);
-    let live = live_bytes();
-    let resident = RESIDENT.bytes().unwrap_or(live);
-    OVERHEAD.store(resident.wrapping_sub(live), Relaxed);
-    resident
+    RESIDENT.bytes().unwrap_or_else(live_bytes)
+}
+
+/// Reads the resident size, and corrects the gauge by it.
+pub(crate) fn measure() -> u64 {
+    let (live, in_use) = (live_bytes(), resident());
+    OVERHEAD.store(in_use.wrapping_sub(live), Relaxed);
+    in_use
 }
 
 /// Returns freed memory to the system, and then measures. This can take milliseconds.

@@ -6,10 +6,10 @@
 //! nodes, and must never decide the result of a log entry.
 
 use std::fmt;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, PoisonError};
 
-use super::gauge;
+use super::{Limits, MemoryLimit, Source, gauge};
 use crate::engine::base::pools::{Pool, Pools};
 use crate::sys::allocator::live_bytes;
 
@@ -19,7 +19,9 @@ const KEPT_SHARE: usize = 8;
 
 #[derive(Debug)]
 pub(crate) struct Ledger {
-    pools: Pools,
+    limits: Mutex<Limits>,
+    /// A copy of [`Limits::usable`] that needs no lock.
+    usable: AtomicU64,
     used: [AtomicUsize; Pool::ALL.len()],
     in_use: fn() -> u64,
 }
@@ -31,11 +33,22 @@ impl Ledger {
 
     /// `in_use` returns the memory that the process uses.
     pub fn with_gauge(limit: u64, in_use: fn() -> u64) -> Arc<Self> {
-        Arc::new(Self { pools: Pools::of(limit), used: Default::default(), in_use })
+        let limits = Limits::of(MemoryLimit { bytes: limit, source: Source::Machine }).into();
+        Arc::new(Self { limits, usable: limit.into(), used: Default::default(), in_use })
     }
 
+    pub fn limits(&self) -> Limits {
+        *self.limits.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn set_limits(&self, limits: Limits) {
+        *self.limits.lock().unwrap_or_else(PoisonError::into_inner) = limits;
+        self.usable.store(limits.usable, Relaxed);
+    }
+
+    #[inline]
     pub fn pools(&self) -> Pools {
-        self.pools
+        Pools::of(self.usable.load(Relaxed))
     }
 
     /// An empty charge to `pool`.
@@ -54,7 +67,7 @@ impl Ledger {
 
     /// The bytes that `pool` may still allocate.
     pub fn room(&self, pool: Pool) -> usize {
-        self.allowance(pool, self.pools.lend_below()).saturating_sub(self.used(pool))
+        self.allowance(pool, self.pools().lend_below()).saturating_sub(self.used(pool))
     }
 
     /// Whether `pool` may allocate `bytes`, if necessary after returning freed memory to the
@@ -66,7 +79,7 @@ impl Ledger {
     /// The bytes that `pool` must free now.
     pub fn excess(&self, pool: Pool) -> usize {
         let excess =
-            || self.used(pool).saturating_sub(self.allowance(pool, self.pools.reclaim_above()));
+            || self.used(pool).saturating_sub(self.allowance(pool, self.pools().reclaim_above()));
         match excess() {
             1.. if gauge::purge() => excess(),
             bytes => bytes,
@@ -77,8 +90,8 @@ impl Ledger {
     fn allowance(&self, pool: Pool, borrow_below: u64) -> usize {
         let others = (self.in_use)().saturating_sub(self.used(pool) as u64);
         let left_below = |threshold: u64| threshold.saturating_sub(others) as usize;
-        let size = self.pools.size(pool) as usize;
-        left_below(self.pools.shed_above())
+        let size = self.pools().size(pool) as usize;
+        left_below(self.pools().shed_above())
             .clamp(size / KEPT_SHARE, size)
             .max(left_below(borrow_below))
     }
@@ -87,7 +100,7 @@ impl Ledger {
 impl fmt::Display for Ledger {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         for pool in Pool::ALL {
-            let (used, size) = (self.used(pool) >> 20, self.pools.size(pool) >> 20);
+            let (used, size) = (self.used(pool) >> 20, self.pools().size(pool) >> 20);
             write!(out, "{} {used} of {size} MB, ", pool.name())?;
         }
         write!(out, "unaccounted {} MB", self.unaccounted() >> 20)

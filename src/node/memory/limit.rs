@@ -37,20 +37,20 @@ const FILES: [&str; 3] = ["memory.max", "memory.high", "memory.limit_in_bytes"];
 pub fn find(root: &Path) -> MemoryLimit {
     let machine = memory_of_machine(root);
     let groups = cgroup::directories(root, "memory");
-    let files = groups.iter().flat_map(|group| FILES.map(|file| group.join(file)));
-    let limits = files.filter_map(|file| fs::read_to_string(file).ok()?.trim().parse().ok());
-    match limits.min().filter(|limit| *limit < machine) {
+    match groups.iter().filter_map(|it| of_group(it)).min().filter(|limit| *limit < machine) {
         Some(bytes) => MemoryLimit { bytes, source: Source::ControlGroup },
         None => MemoryLimit { bytes: machine, source: Source::Machine },
     }
 }
 
+pub(super) fn of_group(group: &Path) -> Option<u64> {
+    FILES.iter().filter_map(|it| fs::read_to_string(group.join(it)).ok()?.trim().parse().ok()).min()
+}
+
 /// The memory of the machine; `u64::MAX` if it is unknown.
 fn memory_of_machine(root: &Path) -> u64 {
     let text = fs::read_to_string(root.join("proc/meminfo")).unwrap_or_default();
-    let line = text.lines().find_map(|line| line.strip_prefix("MemTotal:"));
-    let kilobytes = line.and_then(|line| line.trim().trim_end_matches(" kB").parse::<u64>().ok());
-    kilobytes.map_or(u64::MAX, |kilobytes| kilobytes * 1024)
+    super::headroom::field(&text, "MemTotal:").map_or(u64::MAX, |kilobytes| kilobytes * 1024)
 }
 
 #[cfg(test)]

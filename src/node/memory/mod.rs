@@ -1,9 +1,9 @@
 //! The memory of a node: its limit, the worst case that the settings allow, and what happens near
 //! the limit.
 //!
-//! 1. A node's limit is the lowest of its cgroup limits, or else the machine's memory. It is
-//!    divided into pools (`Pools`), whose use the `ledger` tracks. Settings that do not fit
-//!    are reported at startup.
+//! 1. A node's limit is the lowest of its cgroup limits, or else the machine's memory. What other
+//!    processes leave of it (`limit_watch`) is divided into pools (`Pools`), whose use the `ledger`
+//!    tracks. Settings that do not fit are reported at startup.
 //! 2. Near its limit, a node keeps a shorter log. If keys can be evicted, it slows down writes and
 //!    asks for the cache to shrink (`data_cap`). Otherwise commands that may allocate are refused.
 //! 3. Voters publish their limits through the log (`engine::ceiling`). The smallest determines each
@@ -15,8 +15,10 @@
 
 mod data_cap;
 pub(super) mod gauge;
+mod headroom;
 mod ledger;
 pub(crate) mod limit;
+pub(super) mod limit_watch;
 mod pressure;
 mod process;
 mod resident;
@@ -28,6 +30,7 @@ use std::path::Path;
 pub(super) use data_cap::DataCap;
 pub(crate) use ledger::{Charge, Ledger};
 pub use limit::{MemoryLimit, Source};
+pub(crate) use limit_watch::Limits;
 pub use pressure::Pressure;
 pub(super) use process::unchecked_reply_bytes;
 pub use process::{ALLOCATOR, Allocator};
@@ -36,6 +39,7 @@ pub(super) use resident::ResidentMemory;
 pub(super) use trimmer::{Sizes, Trimmer};
 
 use crate::config::{Settings, Tunables};
+use crate::engine::base::pools::Pools;
 use crate::limits::{
     EVICTION_SLACK_BYTES, NODE_BYTES, RING_BYTES, SNAPSHOT_COW_BYTES, SNAPSHOT_WINDOW_BYTES,
 };
@@ -115,8 +119,7 @@ impl Memory {
         };
         let data = match maxmemory {
             0 => self.limit.bytes.saturating_sub(others.sum()),
-            // Eviction lags a little, and memory is fragmented for a while when value sizes change.
-            _ => maxmemory.saturating_add(maxmemory / 4 + EVICTION_SLACK_BYTES as u64),
+            _ => data_reach(maxmemory),
         };
         Reach { data, ..others }
     }
@@ -135,22 +138,24 @@ impl Memory {
         NODE_BYTES + self.cores * RING_BYTES
     }
 
-    /// Fails if even an empty node does not fit. Returns a warning if the settings allow more
-    /// memory use than the limit.
+    /// Fails if even an empty node does not fit. Returns a warning if the settings exceed the
+    /// pools.
     pub fn check(&self, reach: &Reach) -> Result<Option<String>, MemoryError> {
         let Self { limit, cores, .. } = *self;
         let needed = self.program() + self.program() / 4;
         if limit.bytes < needed {
             return Err(MemoryError::TooLittle { limit, needed, cores });
         }
-        if reach.sum() <= limit.bytes {
+        let pools = Pools::of(limit.bytes);
+        // The other parts of the worst case give way when the data needs their memory.
+        let advice = if reach.sum() <= limit.bytes {
             return Ok(None);
-        }
-        let beside = reach.sum() - reach.data + EVICTION_SLACK_BYTES as u64;
-        let fits = limit.bytes.saturating_sub(beside) / 5 * 4;
-        let advice = match fits >> 20 {
-            0 => "raise the limit, or lower raft.log-max-cache-size".to_owned(),
-            fits => format!("raise the limit, or lower maxmemory to {fits}mb"),
+        } else if reach.log > 2 * pools.log() || reach.writes > self.nets * pools.uncommitted() {
+            "raise the limit, or lower raft.log-max-cache-size and uncommitted-bytes-max".to_owned()
+        } else if reach.data > data_reach(pools.cache()) {
+            format!("raise the limit, or lower maxmemory to {}mb", pools.cache() >> 20)
+        } else {
+            return Ok(None);
         };
         let Reach { data, log, writes, snapshot, client, program } = *reach;
         let [data, log, writes, snapshot, client, program] =
@@ -164,6 +169,11 @@ impl Memory {
             limit.source.name(),
         )))
     }
+}
+
+/// Eviction lags a little, and memory is fragmented for a while when value sizes change.
+fn data_reach(maxmemory: u64) -> u64 {
+    maxmemory.saturating_add(maxmemory / 4 + EVICTION_SLACK_BYTES as u64)
 }
 
 #[cfg(test)]
@@ -201,8 +211,10 @@ mod tests {
         // Following the advice must silence the warning.
         let advised = text.rsplit_once("maxmemory to ").unwrap().1;
         assert_eq!(check(400, advised), Ok(None), "{advised}");
-        let text = check(100, "4gb").unwrap().unwrap();
-        assert!(text.ends_with("; raise the limit, or lower raft.log-max-cache-size"), "{text}");
+        for megabytes in [128, 256, 512, 1024, 4096, 1 << 20] {
+            let recommended = Pools::of(megabytes * MB).cache().to_string();
+            assert_eq!(check(megabytes, &recommended), Ok(None), "{megabytes}");
+        }
     }
 
     #[test]

@@ -8,11 +8,8 @@ use crate::numbers::Millis;
 
 #[derive(Debug)]
 pub struct Pressure {
-    /// Hysteresis: memory becomes short above `short_above`, and stays so until it falls below the
-    /// next threshold.
-    short_above: u64,
-    pub(super) enough_below: u64,
-    pub(super) pools: Pools,
+    outstanding: u64,
+    pub(crate) pools: Pools,
     /// Bytes in use at the last measurement.
     pub(super) last_taken: u64,
     next_look_ms: Millis,
@@ -24,17 +21,23 @@ impl Pressure {
     /// `limit` is the memory limit of the process. `outstanding` is the most bytes of writes that
     /// it may already have accepted when it starts refusing.
     pub fn new(limit: u64, outstanding: u64) -> Self {
-        let pools = Pools::of(limit);
-        let short_above = pools.short_above(outstanding);
         Self {
-            short_above,
-            enough_below: short_above.saturating_sub(2 * pools.step()),
-            pools,
+            outstanding,
+            pools: Pools::of(limit),
             last_taken: 0,
             next_look_ms: 0,
             is_short: false,
             is_exhausted: false,
         }
+    }
+
+    fn short_above(&self) -> u64 {
+        self.pools.short_above(self.outstanding)
+    }
+
+    /// Memory that is short stays so until it falls below this.
+    pub(super) fn enough_below(&self) -> u64 {
+        self.short_above().saturating_sub(2 * self.pools.step())
     }
 
     /// Measures if that is due; returns whether memory is short, but only when that changes.
@@ -53,7 +56,7 @@ impl Pressure {
     /// Whether the process has passed its next threshold since the last measurement.
     #[inline]
     pub(crate) fn has_risen(&self) -> bool {
-        let next = if self.is_short { self.pools.shed_above() } else { self.short_above };
+        let next = if self.is_short { self.pools.shed_above() } else { self.short_above() };
         !self.is_exhausted && gauge::in_use() > next
     }
 
@@ -65,7 +68,7 @@ impl Pressure {
         self.last_taken = taken;
         let hysteresis = if self.is_exhausted { self.pools.step() } else { 0 };
         self.is_exhausted = taken + hysteresis > self.pools.shed_above();
-        let bound = if self.is_short { self.enough_below } else { self.short_above };
+        let bound = if self.is_short { self.enough_below() } else { self.short_above() };
         let is_short = taken > bound;
         (std::mem::replace(&mut self.is_short, is_short) != is_short).then_some(is_short)
     }
@@ -99,6 +102,6 @@ mod tests {
         assert_eq!(seen, [None, None, short, None, None, enough, None, short]);
         assert_eq!(pressure.headroom() as u64, 55 * MB);
         let large = Pressure::new(1 << 40, 64 * MB);
-        assert!(large.short_above > (1 << 40) - 1200 * MB, "a large machine gives up little");
+        assert!(large.short_above() > (1 << 40) - 1200 * MB, "a large machine gives up little");
     }
 }

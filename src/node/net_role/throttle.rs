@@ -10,7 +10,6 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use crate::engine::base::ceiling::reserve;
 use crate::engine::command::{CommandSpec, Handler, SessionCommand};
 use crate::limits::{BATCH_WRITTEN_BYTES_MAX, TICK_MS};
 use crate::numbers::Millis;
@@ -60,7 +59,7 @@ impl Throttle {
             self.quota = None;
         } else if self.quota.is_none_or(|quota| now_ms >= quota.renewal_ms) {
             let free = shared.raft.memory_headroom.load(Relaxed) as u64;
-            let bytes = free.min(reserve(shared.memory.limit.bytes)) / QUOTA_SHARE / nets;
+            let bytes = free.min(shared.ledger.pools().margin()) / QUOTA_SHARE / nets;
             let end_bytes = pass.written_bytes() + bytes.max(QUOTA_BYTES_MIN);
             self.quota = Some(Quota { end_bytes, renewal_ms: now_ms + TICK_MS });
         }

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use super::compaction::LogBudget;
 use super::member::MemberState;
 use crate::level::Feature;
-use crate::node::memory::{DataCap, Pressure};
+use crate::node::memory::{DataCap, Limits, Pressure};
 use crate::node::runtime::shared::Shared;
 use crate::numbers::{Index, Millis};
 use crate::sys;
@@ -90,10 +90,14 @@ impl MemoryWatch {
 
     /// Publishes how much memory is left, and whether it is short.
     fn measure(&mut self, shared: &Shared, now_ms: Millis) {
+        self.pressure.pools = shared.ledger.pools();
         if let Some(is_short) = self.pressure.look(now_ms) {
             shared.raft.is_short_of_memory.store(is_short, Ordering::Relaxed);
-            let limit = shared.memory.limit;
-            let (megabytes, source) = (limit.bytes >> 20, limit.source.name());
+            let Limits { hard, usable, .. } = shared.ledger.limits();
+            let (megabytes, mut source) = (hard.bytes >> 20, hard.source.name().to_owned());
+            if let others @ 1.. = (hard.bytes - usable) >> 20 {
+                source += &format!("; other processes and the kernel use {others} MB of it");
+            }
             match is_short {
                 true if shared.apply.can_make_room.load(Ordering::Relaxed) => log::warn!(
                     "close to the memory limit of {megabytes} MB ({source}); evicting more keys \

@@ -45,8 +45,9 @@ impl MemoryReporter {
             return;
         }
         self.voter_since_ms.get_or_insert(now_ms);
+        let planned = shared.ledger.limits().planned.min(i64::MAX as u64);
         let report = MemoryReport {
-            limit_bytes: self.limit(raft, (shared, live), now_ms).min(i64::MAX as u64),
+            limit_bytes: self.limit(raft, (shared, live), now_ms).min(planned),
             is_short: shared.raft.is_short_of_memory.load(Ordering::Relaxed),
             data_cap,
         };
@@ -66,7 +67,7 @@ impl MemoryReporter {
     /// The memory that the cluster may plan for on this node. A limit from the operator or from a
     /// cgroup is taken to be this node's alone.
     fn limit(&mut self, raft: &Raft, (shared, live): (&Shared, &Live), now_ms: Millis) -> u64 {
-        let MemoryLimit { bytes: machine, source } = shared.memory.limit;
+        let MemoryLimit { bytes: machine, source } = shared.ledger.limits().hard;
         let complete_at = *self.complete_at.get_or_insert(raft.commit_index().0);
         let (previous, changes) =
             (self.share.map_or(machine, |it| it.0), shared.sharding.changes());

@@ -15,7 +15,7 @@ use super::status::{ApplyStatus, ClientCounters, ExitRequest, NetStatus, RaftSta
 use crate::level::Level;
 use crate::net::ring::Interface;
 use crate::node::host::stalls::CoreLoads;
-use crate::node::memory::{Ledger, Memory};
+use crate::node::memory::{Ledger, Limits, Memory};
 use crate::node::stats::Observed;
 use crate::numbers::{Boot, Millis};
 use crate::raft::FreshNode;
@@ -191,7 +191,7 @@ impl Shared {
     /// Sets the results of the system check, and the memory limit.
     pub fn on_machine(mut self, findings: Vec<&'static str>, memory: Memory) -> Self {
         (self.findings, self.memory) = (findings, memory);
-        self.ledger = Ledger::new(memory.limit.bytes);
+        self.ledger.set_limits(Limits::of(memory.limit));
         self
     }
 

@@ -39,7 +39,11 @@ impl Fit {
             logical: shared.apply.data_bytes.load(Relaxed),
             maxmemory: setting("maxmemory").parse().ok().filter(|bytes| *bytes > 0),
             evicts: setting("maxmemory-policy") != "noeviction",
-            limit_bytes: shared.memory.limit.bytes.min(shared.apply.ceiling_bytes.load(Relaxed)),
+            limit_bytes: shared
+                .ledger
+                .limits()
+                .planned
+                .min(shared.apply.ceiling_bytes.load(Relaxed)),
             metadata_bytes: shared.apply.metadata_bytes.load(Relaxed),
             exceeds_quotas: shared.apply.exceeds_quotas.load(Relaxed),
             can_make_room: shared.apply.can_make_room.load(Relaxed),
