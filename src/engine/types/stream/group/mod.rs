@@ -7,12 +7,15 @@
 #[cfg(test)]
 mod tests;
 
+mod by_time;
+
 use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};
 use std::ops::RangeInclusive;
 use std::ptr;
 use std::sync::Arc;
 
+use self::by_time::ByTime;
 use super::{StreamId, StreamLog};
 use crate::engine::base::defrag::Defrag;
 use crate::engine::types::containers::capacity::{shared_footprint, sum_of_shares, tree_footprint};
@@ -52,29 +55,6 @@ pub struct Group {
     name_bytes: usize,
     by_time: ByTime,
     pub(super) undo_log: UndoLog<Self>,
-}
-
-/// An index of pending entries by delivery time, for XREADGROUP with CLAIM. It is built on first
-/// use and is not part of the replicated state.
-#[derive(Clone, Debug, Default)]
-struct ByTime(Option<Box<ChunkedMap<(Millis, StreamId), ()>>>);
-
-impl Hash for ByTime {
-    fn hash<H: Hasher>(&self, _: &mut H) {}
-}
-
-impl ByTime {
-    fn insert(&mut self, id: StreamId, delivery: &Delivery) {
-        if let Some(times) = &mut self.0 {
-            times.insert((delivery.at_ms, id), ());
-        }
-    }
-
-    fn remove(&mut self, id: StreamId, delivery: &Delivery) {
-        if let Some(times) = &mut self.0 {
-            times.remove(&(delivery.at_ms, id));
-        }
-    }
 }
 
 /// The delivery of a pending entry.
@@ -321,22 +301,12 @@ impl Group {
     /// The entries delivered at or before `at_ms`, oldest first. Released entries come before all
     /// others.
     pub fn pending_since(&mut self, at_ms: Millis) -> impl Iterator<Item = StreamId> {
-        self.times().range(..=(at_ms, StreamId::MAX)).map(|((_, id), ())| *id)
+        self.by_time.iter(&self.pending).take_while(move |it| it.0 <= at_ms).map(|it| it.1)
     }
 
     /// The earliest delivery time after `at_ms` among the pending entries.
     pub fn next_delivery(&mut self, at_ms: Millis) -> Option<Millis> {
-        let ((next_ms, _), ()) =
-            self.times().range((at_ms.checked_add(1)?, StreamId::MIN)..).next()?;
-        Some(*next_ms)
-    }
-
-    fn times(&mut self) -> &ChunkedMap<(Millis, StreamId), ()> {
-        if self.by_time.0.is_none() {
-            self.by_time.0 = Some(Box::default());
-            self.pending.iter().for_each(|(id, delivery)| self.by_time.insert(*id, delivery));
-        }
-        self.by_time.0.get_or_insert_default()
+        self.by_time.iter(&self.pending).map(|it| it.0).find(|next_ms| *next_ms > at_ms)
     }
 
     /// The lowest and the highest id that are pending.
@@ -456,7 +426,7 @@ impl Group {
         self.note_delivery(id);
         let name = Arc::clone(&delivery.consumer);
         if let Some(previous) = self.pending.get(&id) {
-            self.by_time.remove(id, previous);
+            self.by_time.remove(id, previous, self.pending.len());
         }
         self.by_time.insert(id, &delivery);
         let previous = self.pending.insert(id, delivery);
@@ -493,7 +463,7 @@ impl Group {
         self.note_delivery(id);
         let previous = self.pending.remove(&id);
         if let Some(previous) = &previous {
-            self.by_time.remove(id, previous);
+            self.by_time.remove(id, previous, self.pending.len());
         }
         let was_pending = previous.is_some();
         self.forget(id, previous);
