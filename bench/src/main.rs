@@ -60,21 +60,34 @@ struct Arguments {
 enum Command {
     /// Compare a local cluster with Redis and Valkey: throughput, CPU time, and latency over slow
     /// links
+    ///
+    /// A workload with more than 256 MiB in flight is skipped. With --tls, clients present a
+    /// certificate, nodes run folded, and redis-server replicates in plain text. redis-benchmark
+    /// includes handshakes in its rates and latencies; --loadgen does not. CPU time includes
+    /// connecting, so use --seconds 5 with thousands of clients.
     Compare(Box<compare::Options>),
     /// Run one process of the relay floor, which `compare` starts
     #[command(hide = true)]
     Floor(floor::Options),
     /// Build another commit, and fail if a request costs over 5 % more CPU time or instructions now
     Guard(guard::Options),
-    /// Count instructions and allocations per request, and fail if they are 1 % above a baseline
+    /// Count instructions and allocations per request, and fail if they are above a baseline
     Instructions(instructions::Options),
     /// Measure a node joining a loaded cluster, compared with a redis-server replica's full sync
+    ///
+    /// `bench join` adds a fresh node to a cluster with 5 million keys (16-byte keys, 64-byte
+    /// values), with and without load. The same run measures a redis-server replica's full sync of
+    /// that data, with the settings that favour redis-server, and then log compaction alone. Use
+    /// `--keys` on smaller machines.
     Join(join::Options),
     /// Kill, stop and pause nodes, and measure the pause that clients see
     Failover(failover::Options),
     /// Run microbenchmarks of consensus, parsing and the keyspace
     Micro(micro::Options),
     /// Compare the consensus core with the `raft` crate: ns per entry, 3 replicas, 1 thread
+    ///
+    /// `bench core` compares the consensus core with the `raft` crate, running three replicas on
+    /// one thread. It reports nanoseconds per entry, as medians of 9 interleaved runs.
     Core(consensus::Options),
     /// Compare the memory per key and per member of one node, Redis and Valkey
     Memory(footprint::Options),
@@ -84,14 +97,34 @@ enum Command {
     Soak(cache::soak::Options),
     /// Compare locks, rate limits, queues and sessions with redis-server, with and without a
     /// failover
+    ///
+    /// In `bench uses`, each client repeatedly acquires and releases a lock, counts a request,
+    /// pushes and pops a job, or writes and reads a session. Each workload runs once undisturbed
+    /// and once while the leader is killed. When the redis-server master is killed, its first
+    /// replica is promoted immediately; Sentinel would take seconds.
     Uses(uses::Options),
     /// Compare the CPU time per request of mayfly-loadgen and redis-benchmark
+    ///
+    /// `bench generator --rounds 3 --requests 60000` runs `mayfly-loadgen` and redis-benchmark
+    /// against the same servers, interleaved. When generator and server share cores, the
+    /// generator's CPU time is taken away from the server.
     Generator(generator::Options),
     /// Measure how long large requests stall other clients, compared with redis-server
     Stalls(stalls::Options),
     /// Measure how 1,000 simultaneous connects raise other clients' p99, with and without TLS
+    ///
+    /// `bench handshakes` connects 1,000 clients at once, in plain text and with full TLS
+    /// handshakes, while four other clients each send 1,000 requests per second. It reports how
+    /// much their p99 rises, counting a stall against every request that fell due during it. The
+    /// connecting clients share the CPUs with the servers. `--nice 19` makes them yield, which
+    /// needs an otherwise idle machine.
     Handshakes(handshakes::Options),
     /// Measure CPU time and sleeps per request on each core of a leader, in both layouts
+    ///
+    /// `bench roles` shows the CPU time per SET on each core of a leader, in µs, with a million
+    /// keys. In parentheses, it adds how often the core sleeps per 1,000 requests. More CPUs add
+    /// net roles, so the single apply role sets the limit. Nothing has been measured on more than
+    /// two cores.
     Roles(roles::Options),
     /// Measure the memory, CPU time, traffic and migrations of shards, and scale them under faults
     Shards(shards::Options),

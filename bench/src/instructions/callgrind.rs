@@ -27,7 +27,7 @@ const ENVIRONMENT: &str = "GLIBC_TUNABLES=glibc.cpu.x86_rep_movsb_threshold=0x40
     :glibc.cpu.x86_rep_stosb_threshold=0x40000000";
 
 const VALGRIND: &str = "valgrind --tool=callgrind --quiet --vgdb=no --instr-atstart=no \
-    --collect-atstart=no --compress-strings=no";
+    --collect-atstart=no --compress-strings=no --separate-threads=yes";
 
 /// The memory limit is fixed, since other bounds follow from it.
 const NODE: &str = "node --bind 127.0.0.1 --layout folded --io epoll \
@@ -69,13 +69,9 @@ impl Callgrind {
             clients.push(connect(port, &mut lockstep)?);
         }
         run(&mut clients[usize::from(workload.is_forwarded)], workload, &mut lockstep)?;
-        let mut found = Vec::new();
-        for port in ports {
-            let output = self.file(&format!("{port}.1"));
-            let profile = fs::read_to_string(&output).map_err(file_error(&output))?;
-            let cost = cost(&profile, workload.requests);
-            found.push((cost.ok_or(Error::EmptyProfile(workload.name))?, profile));
-        }
+        let found: Option<Vec<_>> =
+            ports.map(|it| self.take_profile(it, workload.requests)).collect();
+        let mut found = found.ok_or(Error::EmptyProfile(workload.name))?;
         found[1..].sort_by(|a, b| b.0.instructions.total_cmp(&a.0.instructions));
         let roles: &[&str] = if found.len() == 1 { &[""] } else { &[".leader", ".follower"] };
         let mut rows = Vec::new();
@@ -88,6 +84,16 @@ impl Callgrind {
             rows.push((name, cost));
         }
         Ok(rows)
+    }
+
+    /// Callgrind numbers its files by thread, and only a core's has instructions.
+    fn take_profile(&self, port: u16, requests: u64) -> Option<(Cost, String)> {
+        (1..100).find_map(|thread| {
+            let path = self.file(&format!("{port}.1-{thread:02}"));
+            let profile = fs::read_to_string(&path).ok()?;
+            fs::remove_file(path).ok()?;
+            Some((cost(&profile, requests)?, profile))
+        })
     }
 
     /// Starts a node of the cluster whose leader has the port `first`.
