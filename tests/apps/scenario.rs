@@ -9,7 +9,7 @@ use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout, NODES};
 use crate::process::{Process, free_ports, run_tool};
 
-const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/apps");
+const FOLDER: &str = env!("CARGO_MANIFEST_DIR");
 
 /// A program prints this to have the leader killed.
 const KILL: &str = "kill the leader";
@@ -153,7 +153,7 @@ pub fn node_line(script: &str) -> String {
 }
 
 fn modules() -> String {
-    let installed = concat!(env!("CARGO_MANIFEST_DIR"), "/target/node");
+    let installed = concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/node");
     std::env::var("MAYFLY_NODE_MODULES").unwrap_or_else(|_| installed.to_owned())
 }
 

@@ -11,7 +11,7 @@ use crate::process::{Process, free_ports, run_tool};
 use crate::scenario::{Stage, existing};
 use crate::wait::{self, LONG};
 
-const UNPACKED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/target/services/usr");
+const UNPACKED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/services/usr");
 const FOLDER: &str = env!("CARGO_TARGET_TMPDIR");
 
 #[test]

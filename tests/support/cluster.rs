@@ -274,6 +274,16 @@ impl Cluster {
     }
 }
 
+/// Returns once these nodes have applied every acknowledged write. Call it before checking what a
+/// node reports locally, such as INFO.
+pub fn wait_until_applied<'a>(nodes: impl IntoIterator<Item = &'a Node>) {
+    for node in nodes {
+        // A linearizable read waits for them.
+        let reply = call_when_caught_up(&mut node.client(), "DBSIZE");
+        assert!(matches!(reply, Value::Integer(_)), "{reply:?}");
+    }
+}
+
 /// Repeats a command while its node refuses it for lagging, or is still running a slow command.
 pub fn call_when_caught_up(client: &mut Client, command: &str) -> Value {
     wait::until("the node has caught up", LONG, || match client.call(command) {

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 
 use crate::client::{Client, Value};
-use crate::cluster::{Cluster, Layout, on_both_layouts, on_one_layout};
+use crate::cluster::{Cluster, Layout, on_both_layouts, on_one_layout, wait_until_applied};
 use crate::wait::{self, LONG};
 use crate::writers::SetOnDrop;
 
@@ -320,7 +320,8 @@ fn sessions_that_end_leave_nothing_behind(layout: Layout) {
     let (nobody, somebody) = (("0".into(), "0".into()), ("1".into(), "3".into()));
     let mut client = cluster.client(follower);
     client.call("WATCH a b c");
-    wait::until_true("the leader has applied it", LONG, || watching(&cluster) == somebody);
+    wait_until_applied([&cluster[cluster.leader()]]);
+    assert_eq!(watching(&cluster), somebody);
     client.call("MULTI");
     drop(client);
     wait::until_true("the client is forgotten", LONG, || watching(&cluster) == nobody);
@@ -329,7 +330,8 @@ fn sessions_that_end_leave_nothing_behind(layout: Layout) {
     client.call("RESET");
     wait::until_true("the session is forgotten", LONG, || watching(&cluster) == nobody);
     client.call("WATCH a b c");
-    wait::until_true("the leader has applied it", LONG, || watching(&cluster) == somebody);
+    wait_until_applied([&cluster[cluster.leader()]]);
+    assert_eq!(watching(&cluster), somebody);
     cluster.nodes[follower].kill();
     assert_eq!(watching(&cluster), somebody);
     cluster.restart(follower, layout.option());

@@ -51,7 +51,7 @@ fn patched_binary() -> &'static str {
         let root = Path::new(env!("CARGO_MANIFEST_DIR"));
         let folder = root.join("target/controls");
         // The manifest names all of these.
-        let packages = ["src", "bench", "loadgen", "tests/support", "tests/tidy"];
+        let packages = ["src", "bench", "loadgen", "tests/apps", "tests/support", "tests/tidy"];
         let kept = [&["Cargo.toml", "Cargo.lock", "tuning"][..], &packages].concat();
         let mut sources = patch::read_sources(root, &kept).unwrap();
         patch::apply_switchable(&mut sources, &patches(), "crate::control::is_on").unwrap();

@@ -61,9 +61,12 @@ fn a_leak_that_cannot_be_refused_stalls_the_node(layout: Layout) {
     let leader = &cluster.nodes[cluster.leader()];
     let mut client = leader.client();
     assert_eq!(client.call("SET key precious"), Value::ok());
+    // The gate may open for a moment just after the timeout.
+    let mut has_timed_out = false;
     wait::until_true("a lasting stall", LONG, || {
         let refusal = until_refused(&mut client, "DEBUG LEAK 262144 FORCE");
-        refusal.starts_with("TIMEOUT")
+        has_timed_out |= refusal.starts_with("TIMEOUT");
+        has_timed_out
             && client.call("GET key").text().starts_with("OOM this node has stopped applying")
     });
     check_within_limit(&cluster);

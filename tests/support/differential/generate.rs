@@ -86,6 +86,8 @@ impl Generator<'_> {
             };
             for _ in 0..burst.min((count - steps.len()) as u64) {
                 let family = self.family(&mut rng, &weights, is_subscriber);
+                // A stream of its own, so that a change to one family leaves the others' commands.
+                let mut rng = Rng::new(rng.next());
                 let step = loop {
                     let step = self.step(&mut rng, connection, family);
                     if !is_costly(&step) {
