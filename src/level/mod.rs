@@ -210,6 +210,11 @@ pub enum Feature {
     MissingFeatures,
     /// The source addresses of a shard's import count as metadata.
     CountedUpstreams,
+    /// A recovery keeps the requests that precede a fatal one in its entry, so a node may answer
+    /// them before it has applied the rest.
+    PartialReplies,
+    /// A script or transaction that may start on a full store may also add a little to it.
+    DrainingScripts,
 }
 
 /// The announcement channel for the cluster level.
@@ -350,6 +355,7 @@ impl Feature {
             Self::ChunkedCollections | Self::CountedState | Self::Backstop => Level(5),
             Self::Json | Self::Bloom | Self::Throttle | Self::MissingFeatures => Level(5),
             Self::CountedUpstreams => Level(6),
+            Self::PartialReplies | Self::DrainingScripts => Level(6),
         }
     }
 }

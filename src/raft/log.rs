@@ -134,11 +134,13 @@ impl Log {
         }
     }
 
-    /// Clears the payloads of all batches from `index` onward. The entries keep their indexes.
-    pub(crate) fn empty_batches_from(&mut self, index: Index) {
+    /// Clears the payloads of all batches from `index` onward. That entry gets `kept` instead.
+    pub(crate) fn empty_batches_from(&mut self, index: Index, kept: &Payload) {
         for entry in self.entries.iter_mut().rev().take_while(|entry| entry.index >= index) {
             if let EntryBody::Batch { payload, .. } = &mut entry.body {
-                self.bytes -= std::mem::replace(payload, Payload::empty()).weight();
+                let new = if entry.index == index { kept.clone() } else { Payload::empty() };
+                self.bytes += new.weight();
+                self.bytes -= std::mem::replace(payload, new).weight();
             }
         }
     }

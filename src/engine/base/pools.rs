@@ -173,6 +173,12 @@ impl Pools {
         (self.limit <= 4 << 30).then_some((self.limit >> 12) as u32)
     }
 
+    /// SO_RCVBUF for a new client among this many, unless the kernel may size that buffer itself.
+    /// Any less than the minimum would take back a part of the window that the handshake offered.
+    pub fn socket_input(self, clients: usize) -> Option<usize> {
+        Some((self.limit as usize / 128 / clients).max(64 << 10)).filter(|bytes| *bytes < 1 << 20)
+    }
+
     /// The output that is encrypted at a time per client: at least one TLS record.
     pub fn encrypted_output(self) -> usize {
         ((self.limit >> 28).max(1) << 14) as usize
@@ -246,6 +252,11 @@ impl Pools {
         self.limit - self.margin() / 2
     }
 
+    /// Above this, the largest clients are disconnected without time to free their buffers.
+    pub fn disconnect_above(self) -> u64 {
+        self.shed_above() + self.step()
+    }
+
     /// Above this, a node whose memory still grows stops applying entries.
     pub fn wait_above(self) -> u64 {
         self.limit - self.margin() / 4
@@ -275,6 +286,7 @@ fn the_pools_add_up_and_the_thresholds_ascend_at_every_size() {
             pools.short_above(u64::MAX),
             pools.short_above(0),
             pools.shed_above(),
+            pools.disconnect_above(),
             pools.wait_above(),
             limit,
         ];

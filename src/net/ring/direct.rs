@@ -99,8 +99,9 @@ impl Ring {
             self.mark_dirty(connection.index);
             return 0;
         }
+        let ahead = ahead.min(endpoint.receive_limit.unwrap_or(AHEAD_BYTES_MAX));
         let (fd, direct) = (endpoint.fd(), &mut self.direct);
-        let (count, ahead) = (count.min(direct.budget), ahead.min(AHEAD_BYTES_MAX));
+        let count = count.min(direct.budget);
         match receive(fd, (buffer, count), (&mut direct.ahead, ahead)) {
             Ok(received) => {
                 direct.budget = direct.budget.saturating_sub(received);
@@ -122,6 +123,20 @@ impl Ring {
         if self.live(connection).is_some_and(|it| !it.uring.switch_to_single(SINGLE_RECEIVES)) {
             self.mark_dirty(connection.index);
         }
+    }
+
+    /// Limits each receive to `bytes`, and starts none before the owner has seen the last.
+    pub(crate) fn limit_receives(&mut self, connection: Connection, bytes: Option<usize>) {
+        if self
+            .live(connection)
+            .is_some_and(|it| mem::replace(&mut it.receive_limit, bytes) != bytes)
+        {
+            self.pace(connection);
+        }
+    }
+
+    pub(crate) fn receive_limit(&self, connection: Connection) -> Option<usize> {
+        self.get(connection)?.receive_limit
     }
 
     /// Dispatches a full buffer of plaintext, and then whatever direct receives have read ahead.

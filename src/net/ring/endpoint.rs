@@ -118,8 +118,10 @@ pub(super) struct Endpoint {
     owned_bytes: usize,
     /// The largest shared buffer that was queued since the queue was last empty.
     pinned_bytes: usize,
-    /// If it is metered: its part of the meter's count, without shared buffers.
-    metered: Option<usize>,
+    /// If it is metered: its part of the meter's memory without shared buffers, and of its output.
+    metered: Option<(usize, usize)>,
+    /// The most that the driver receives at a time.
+    pub(super) receive_limit: Option<usize>,
     /// Maximum plaintext bytes per TLS send.
     seal_bytes: usize,
     /// Bytes of the first piece that are already sent.
@@ -164,6 +166,7 @@ impl Endpoint {
             owned_bytes: 0,
             pinned_bytes: 0,
             metered: None,
+            receive_limit: None,
             seal_bytes: SEAL_BYTES_MAX,
             front_sent: 0,
             sending: false,
@@ -207,13 +210,14 @@ impl Endpoint {
     }
 
     pub(super) fn start_metering(&mut self, seal_bytes: usize, meter: &mut Meter) {
-        (self.metered, self.seal_bytes) = (Some(0), seal_bytes.min(SEAL_BYTES_MAX));
+        (self.metered, self.seal_bytes) = (Some((0, 0)), seal_bytes.min(SEAL_BYTES_MAX));
         self.recount(meter);
     }
 
     pub(super) fn stop_metering(&mut self, meter: &mut Meter) {
-        let Some(counted) = self.metered.take() else { return };
+        let Some((counted, unsent)) = self.metered.take() else { return };
         meter.bytes -= counted;
+        meter.unsent_bytes -= unsent;
         for piece in &self.queue {
             if let Piece::Shared(slice) = piece {
                 meter.remove_slice(slice);
@@ -223,14 +227,15 @@ impl Endpoint {
 
     #[inline]
     pub(super) fn recount(&mut self, meter: &mut Meter) {
-        let Some(counted) = self.metered else { return };
+        let Some((counted, unsent)) = self.metered else { return };
         let mut bytes =
             self.output.capacity() + self.owned_bytes + self.queue.capacity() * size_of::<Piece>();
         if let Layer::Tls(tls) = &self.layer {
             bytes += tls.bytes(self.queued_bytes().min(self.seal_bytes));
         }
         meter.bytes = meter.bytes + bytes - counted;
-        self.metered = Some(bytes);
+        meter.unsent_bytes = meter.unsent_bytes + self.queued_bytes() - unsent;
+        self.metered = Some((bytes, self.queued_bytes()));
     }
 
     /// A connection is not to blame for the size of the spare buffers that it was given.

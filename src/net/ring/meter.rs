@@ -14,6 +14,7 @@ const SHARING_BYTES: usize = 80;
 #[derive(Default)]
 pub(super) struct Meter {
     pub bytes: usize,
+    pub unsent_bytes: usize,
     /// The number of queued slices of each shared buffer.
     slices: BTreeMap<usize, usize>,
 }
@@ -55,6 +56,11 @@ impl Ring {
     #[inline]
     pub(crate) fn metered_bytes(&self) -> usize {
         self.meter.bytes
+    }
+
+    /// The queued output of all metered connections.
+    pub(crate) fn unsent_bytes(&self) -> usize {
+        self.meter.unsent_bytes
     }
 
     /// The memory that a connection's output keeps alive, whether or not others share it.

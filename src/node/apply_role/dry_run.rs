@@ -13,7 +13,7 @@ use std::fs;
 use std::io::{self, BufReader, ErrorKind, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use super::outbox::Outbox;
@@ -89,9 +89,10 @@ fn fork_and_watch(
     // script callback, which would take locks that other threads use.
     let child = unsafe { sys::fork(work) }?;
     drop(progress);
-    let raft = outbox.raft.clone();
+    let (raft, shared) = (outbox.raft.clone(), Arc::clone(&outbox.shared));
     sys::spawn("dry-run", move || {
-        raft.send(ToRaft::DryRun(watch(child, steps, entries).unwrap_or_else(DryRun::Failed)));
+        let result = watch(child, steps, entries, &shared.apply.fatal_position);
+        raft.send(ToRaft::DryRun(result.unwrap_or_else(DryRun::Failed)));
     })?;
     Ok(())
 }
@@ -145,7 +146,12 @@ fn run(machine: &mut StateMachine, entry: &Entry, mut report: impl FnMut(u32)) {
 }
 
 /// Follows the child until it exits or is stuck. Returning kills it, and so frees its memory.
-fn watch(_child: Forked, steps: UnixStream, mut entries: Vec<Entry>) -> io::Result<DryRun> {
+fn watch(
+    _child: Forked,
+    steps: UnixStream,
+    mut entries: Vec<Entry>,
+    fatal_position: &AtomicU32,
+) -> io::Result<DryRun> {
     let (mut steps, mut last, mut bytes) = (BufReader::new(steps), None, [[0; 4]; 2]);
     let is_interrupted = loop {
         match steps.read_exact(bytes.as_flattened_mut()).map(|()| bytes.map(u32::from_le_bytes)) {
@@ -160,6 +166,7 @@ fn watch(_child: Forked, steps: UnixStream, mut entries: Vec<Entry>) -> io::Resu
     };
     let last = last.ok_or_else(|| io::Error::other("the dry run process did not start"))?;
     if !is_interrupted {
+        fatal_position.store(last[1], Relaxed);
         return Ok(result_of(&entries, last));
     }
     // A later entry gets another try, with all of the memory.

@@ -6,6 +6,7 @@
 
 use std::collections::HashMap;
 
+use super::reply_pacer::REPLY_BOUND;
 use crate::engine::base::reply::Reply;
 use crate::engine::command::batch::Commands;
 use crate::engine::command::prefetch::Prefetched;
@@ -16,13 +17,13 @@ use crate::engine::state::timing::Notable;
 use crate::engine::{Engine, Quota, Ran};
 use crate::limits::{CLIENT_OUTPUT_SOFT_BYTES, CLIENT_SLICE_NANOS};
 use crate::net::ring::Connection;
-use crate::node::memory::{REPLY_BOUND, unchecked_reply_bytes};
-use crate::node::runtime::mailbox::{Pending, Segment, Source, Step, Undone};
+use crate::node::memory::unchecked_reply_bytes;
+use crate::node::runtime::mailbox::{Pending, Replies, Segment, Source, Step, Undone};
 use crate::numbers::{Millis, Stream};
 use crate::random::Random;
 
 pub(super) struct Execution<'a> {
-    engine: &'a mut Engine,
+    pub engine: &'a mut Engine,
     pub reply: Reply,
     pub segments: Vec<Segment>,
     /// Seeded by the entry, so that all nodes draw the same numbers.
@@ -34,10 +35,35 @@ pub(super) struct Execution<'a> {
     pub notable: Vec<(Connection, Notable)>,
     /// Commands that scripts were denied.
     pub denials: Vec<(Connection, ScriptDenial)>,
+    pub client_nanos: Vec<(Connection, u64)>,
     /// Deferred reads.
     pub undone: Vec<Undone>,
     /// Per client: the reply bytes and nanoseconds so far of reads that could have been deferred.
     owed: HashMap<Connection, (usize, u64)>,
+    /// The size of the replies at which the current part ends.
+    part_bytes: usize,
+}
+
+/// The commands of a pass that have not run yet.
+pub(super) struct Remaining<'a> {
+    /// The rest of a step that the last part has left unfinished.
+    begun: Option<Step>,
+    steps: std::slice::Iter<'a, Step>,
+    writes: Option<Prefetched<'a>>,
+    reads: Prefetched<'a>,
+    canned: &'a [u8],
+}
+
+impl<'a> Remaining<'a> {
+    #[inline]
+    pub fn all(pass: &'a Pending, writes: Option<Commands<'a>>) -> Self {
+        let (writes, reads) = (writes.map(Prefetched::new), Prefetched::new(pass.reads.commands()));
+        Self { begun: None, steps: pass.steps.iter(), writes, reads, canned: &pass.canned }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.begun.is_none() && self.steps.len() == 0
+    }
 }
 
 impl<'a> Execution<'a> {
@@ -59,44 +85,49 @@ impl<'a> Execution<'a> {
             denials: Vec::new(),
             undone: Vec::new(),
             owed: HashMap::new(),
+            part_bytes: 0,
+            client_nanos: std::mem::take(&mut pending.client_nanos),
         }
     }
 
-    pub fn run(
+    /// Runs commands until none is left or their replies take about `spare_bytes`.
+    pub fn run_part(
         &mut self,
-        pending: &mut Pending,
-        entry: Option<Commands<'_>>,
+        pending: &Pending,
+        Remaining { begun, steps, writes, reads, canned }: &mut Remaining<'_>,
+        spare_bytes: usize,
         read_random: &mut Random,
     ) {
-        let mut entry = entry.map(Prefetched::new);
-        let mut reads = Prefetched::new(pending.reads.commands());
-        let mut canned = &pending.canned[..];
-        self.reply.set_bound_after(REPLY_BOUND, unchecked_reply_bytes());
+        let unchecked_bytes = unchecked_reply_bytes();
+        self.reply.set_bound_after(REPLY_BOUND, unchecked_bytes);
+        self.part_bytes = spare_bytes.max(unchecked_bytes / 2);
         let bytes_max = pending.reply_bytes_max;
         let bytes_max = if bytes_max == 0 { usize::MAX } else { bytes_max };
         let mut timed = self.engine.timed_nanos();
-        for step in &pending.steps {
-            if !self.undone.is_empty() && self.defer_if_behind(step, &mut reads, &mut canned) {
+        while self.reply.written() <= self.part_bytes
+            && let Some(step) = &begun.take().or_else(|| steps.next().copied())
+        {
+            if !self.undone.is_empty() && self.defer_if_behind(step, reads, canned) {
                 continue;
             }
             let (start, written) = (self.reply.buffer.len(), self.reply.written());
             self.reply.protocol = step.protocol;
             self.reply.begin_client(bytes_max);
-            let mut waits = false;
+            let (mut left, mut waits, deferred) = (0, false, self.undone.len());
             if self.engine.tracking.is_active() {
                 self.begin_client(pending.stream, step);
             }
             match step.source {
-                Source::Canned => step.take_canned(&mut canned, &mut self.reply.buffer),
+                Source::Canned => step.take_canned(canned, &mut self.reply.buffer),
                 Source::Reads => {
                     self.engine.keyspace.set_local_reads(true);
-                    self.read(pending, step, &mut reads, read_random);
+                    left = self.read(pending, step, reads, read_random);
                     self.engine.keyspace.set_local_reads(false);
                 }
                 Source::Entry | Source::Quiet => {
                     let commands =
-                        entry.as_mut().expect("invariant: a pass with writes is an entry");
-                    waits = self.write(step, commands);
+                        writes.as_mut().expect("invariant: a pass with writes is an entry");
+                    (left, waits) = self.write(step, commands);
                     if step.source == Source::Quiet {
                         self.reply.truncate(start);
                     }
@@ -106,7 +137,7 @@ impl<'a> Execution<'a> {
                 self.engine.end_timing();
                 let began = std::mem::replace(&mut timed, self.engine.timed_nanos());
                 // A coarse clock may not have advanced, and no time at all means aborted.
-                pending.client_nanos.push((step.connection, timed.saturating_sub(began).max(1)));
+                self.client_nanos.push((step.connection, timed.saturating_sub(began).max(1)));
             }
             if self.engine.has_notable() {
                 let noted = self.engine.take_notable().into_iter();
@@ -123,21 +154,45 @@ impl<'a> Execution<'a> {
             let cut =
                 bytes > bytes_max || (self.reply.is_exhausted() && pending.reply_bytes_max > 0);
             Segment::push(&mut self.segments, step, self.reply.buffer.len() - start, cut, waits);
+            if left > 0 || self.undone.len() > deferred {
+                *begun = Some(Step { count: left, ..*step }).filter(|_| left > 0);
+                // The step has some of its replies, but must not count as answered.
+                self.segments.last_mut().expect("invariant: it was just added").steps -= 1;
+            }
         }
         self.engine.end_timing();
         if self.engine.tracking.is_active() {
             self.engine.end_client();
         }
-        self.uncount_deferred_steps();
     }
 
-    /// Runs the writes of a step. Returns whether its client is now blocked.
-    fn write(&mut self, step: &Step, commands: &mut Prefetched<'_>) -> bool {
-        let Self { engine, reply, now_ms, random, blocked, .. } = self;
+    /// The replies to the last part, without deferred reads or published messages.
+    #[inline]
+    pub fn take_replies(&mut self, mut pending: Pending) -> Box<Replies> {
+        pending.client_nanos = std::mem::take(&mut self.client_nanos);
+        Box::new(Replies {
+            given_up: false,
+            lent: self.reply.take_lent(),
+            bytes: std::mem::take(&mut self.reply.buffer),
+            segments: std::mem::take(&mut self.segments),
+            undone: Vec::new(),
+            published: None,
+            pending,
+        })
+    }
+
+    /// Runs the writes of a step. Returns how many are left for the next part, and whether its
+    /// client is now blocked.
+    fn write(&mut self, step: &Step, commands: &mut Prefetched<'_>) -> (u32, bool) {
+        let Self { engine, reply, now_ms, random, blocked, part_bytes, .. } = self;
         let (mut left, mut waits) = (step.count, false);
         while left > 0
-            && let Some(ran) = engine.run_some(commands, Quota::of(left), reply, *now_ms, random)
+            && let Some(reply_bytes) = part_bytes.checked_sub(reply.written())
         {
+            let quota = Quota { requests: left, reply_bytes };
+            let Some(ran) = engine.run_some(commands, quota, reply, *now_ms, random) else {
+                return (0, waits);
+            };
             left -= ran.requests;
             // A blocking command is its client's last in the pass, since the net role stops parsing
             // there.
@@ -146,17 +201,18 @@ impl<'a> Execution<'a> {
                 waits = true;
             }
         }
-        waits
+        (left, waits)
     }
 
     /// Runs the reads of a step until the client exceeds its output limit or its time slice.
+    /// Returns how many are left for the next part.
     fn read(
         &mut self,
         pending: &Pending,
         step: &Step,
         reads: &mut Prefetched<'_>,
         read_random: &mut Random,
-    ) {
+    ) -> u32 {
         let (start, began) = (self.reply.written(), self.engine.timed_nanos());
         let ((owed, nanos), bytes_max) = match (step.may_stay, pending.reply_bytes_max) {
             (true, 0) => (self.owed_to(step.connection), CLIENT_OUTPUT_SOFT_BYTES),
@@ -167,14 +223,15 @@ impl<'a> Execution<'a> {
         let spent = |engine: &Engine| nanos + engine.timed_nanos().saturating_sub(began);
         let is_sliced = step.may_stay && pending.may_be_slow;
         let mut requests = step.count;
-        while requests > 0 {
-            let Some(reply_bytes) = bytes_max.checked_sub(owed + self.reply.written() - start)
-            else {
-                return self.defer(step, requests, reads);
+        while requests > 0
+            && let Some(part_bytes) = self.part_bytes.checked_sub(self.reply.written())
+        {
+            let has_time = !is_sliced || spent(self.engine) <= CLIENT_SLICE_NANOS;
+            let allowed = bytes_max.checked_sub(owed + self.reply.written() - start);
+            let Some(reply_bytes) = allowed.filter(|_| has_time).min(Some(part_bytes)) else {
+                self.defer(step, requests, reads);
+                return 0;
             };
-            if is_sliced && spent(self.engine) > CLIENT_SLICE_NANOS {
-                return self.defer(step, requests, reads);
-            }
             let Self { engine, reply, now_ms, .. } = self;
             let quota = Quota { requests: if is_sliced { 1 } else { requests }, reply_bytes };
             let ran = engine.run_some(reads, quota, reply, *now_ms, read_random);
@@ -184,6 +241,7 @@ impl<'a> Execution<'a> {
             self.owed
                 .insert(step.connection, (owed + self.reply.written() - start, spent(self.engine)));
         }
+        requests
     }
 
     /// The reply bytes and nanoseconds of a client's earlier steps.
@@ -223,15 +281,6 @@ impl<'a> Execution<'a> {
             (_, Source::Entry | Source::Quiet) | (None, _) => return false,
         }
         true
-    }
-
-    /// A partly deferred step has some of its replies, but must not count as answered.
-    fn uncount_deferred_steps(&mut self) {
-        for undone in &self.undone {
-            let of_client = |segment: &&mut Segment| segment.connection == undone.connection;
-            let last = self.segments.iter_mut().rev().find(of_client);
-            last.expect("invariant: the earlier replies have a segment").steps -= 1;
-        }
     }
 
     #[cold]

@@ -15,6 +15,7 @@
 //! - `hotkeys` gathers the counts of all nodes for HOTKEYS GET.
 //! - `defragmenter` keeps the resident memory close to the size of the data.
 //! - `reclaim` pauses an entry until there is memory for it.
+//! - `reply_pacer` pauses a pass until there is memory for its replies.
 //! - `memory_gate` holds back the entries that the node cannot afford.
 //! - `dry_run` tries entries in a forked process before a recovery.
 //! - `outbox` is how all of them reach the other roles.
@@ -36,6 +37,7 @@ mod pass_queue;
 mod periodic_snapshot;
 mod push_messages;
 mod reclaim;
+mod reply_pacer;
 mod responder;
 mod slow_log;
 mod snapshot_builder;
@@ -70,7 +72,7 @@ use crate::engine::state::sharding::{Deleted, News};
 use crate::level::{CHECKS, LEASES, Level, QUARANTINED, RECEIVED, RETURNS, SILENT_REMOVALS};
 use crate::net::frame::Finding;
 use crate::node::host::clock::{nanoseconds, unix_micros, unix_seconds};
-use crate::node::memory::{Charge, REPLY_BOUND};
+use crate::node::memory::Charge;
 use crate::node::runtime::mailbox::{ClientHandle, DryRun, Mailbox, Run, ToApply, ToNet, ToRaft};
 use crate::node::runtime::payloads::migration::Order;
 use crate::node::runtime::payloads::transfer::{FromReplica, ToReplica};
@@ -143,7 +145,7 @@ impl ApplyRole {
         engine.set_stopwatch(nanoseconds);
         engine.script_clock.wall_clock = Some(unix_micros);
         engine.crash = |crash| signals::crash(crash == Crash::Kill);
-        engine.set_reply_bound(REPLY_BOUND);
+        engine.set_reply_bound(reply_pacer::REPLY_BOUND);
         engine.set_growth_hook(reclaim::on_growth);
         engine.shared_replies = Some(SharedReplies::default());
         engine.subscribers.bytes_max = Some(shared.ledger.pools().pushes());

@@ -20,8 +20,9 @@ use crate::sys::allocator::SparsePages;
 /// The time between two purges and measurements.
 const ROUND: Duration = Duration::from_millis(5);
 
-/// How many rounds the other pools get to return their memory.
-const RETURN_ROUNDS: usize = 50;
+/// How many rounds the other pools get to return their memory. Clients keep their connections for
+/// the first half.
+const RETURN_ROUNDS: usize = 100;
 
 /// The longest that one pause defragments. A sweep over a large keyspace takes far longer, so the
 /// next pause continues it.
@@ -64,11 +65,14 @@ impl Reclaimer {
         let mut rounds = 0..RETURN_ROUNDS;
         let wait_for_pools = |core: &Overseer| {
             core.shared.raft.memory_returns.fetch_add(1, Relaxed);
+            core.shared.net.pressure.is_urgent.store(rounds.len() < RETURN_ROUNDS / 2, Relaxed);
             thread::sleep(ROUND);
             let owed = [Pool::Clients, Pool::Replication].map(|it| core.shared.ledger.excess(it));
             owed != [0, 0] && rounds.next().is_some()
         };
-        if work_until(core, target, wait_for_pools) {
+        let is_reached = work_until(core, target, wait_for_pools);
+        core.shared.net.pressure.is_urgent.store(false, Relaxed);
+        if is_reached {
             return true;
         }
         core.settings.refresh();

@@ -4,11 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::blocked_clients::LocalBlockedClients;
-use super::execution::Execution;
+use super::execution::{Execution, Remaining};
 use super::leased_reads::LeaseCheck;
 use super::outbox::Outbox;
 use super::pass_queue::{Action, PassQueue, Verdict};
 use super::push_messages::PushMessages;
+use super::reply_pacer::ReplyPacer;
 use super::slow_log::send_notable;
 use super::state_machine::StateMachine;
 use crate::engine::Engine;
@@ -16,8 +17,9 @@ use crate::engine::base::reply::{Protocol, Reply};
 use crate::engine::command::batch::{Command, Commands};
 use crate::engine::command::lookup;
 use crate::engine::state::script_log::ScriptCall;
-use crate::node::memory::{Ledger, REPLY_BOUND};
-use crate::node::runtime::mailbox::{ClientHandle, LeasedReads, Pending, Replies, ToNet, ToRaft};
+use crate::level::Feature;
+use crate::node::memory::{Ledger, REPLY_BOUND, gauge};
+use crate::node::runtime::mailbox::{ClientHandle, LeasedReads, Pending, Queued, ToNet, ToRaft};
 use crate::node::stats::monitor::{SCRIPT, write_line};
 use crate::numbers::{Millis, Stream, Ticket};
 use crate::raft::types::Entry;
@@ -35,6 +37,7 @@ pub(super) struct Responder {
     read_random: Random,
     /// Cleared by [`Responder::take_eviction_ended`].
     eviction_ended: bool,
+    pacer: ReplyPacer,
 }
 
 impl Responder {
@@ -46,6 +49,7 @@ impl Responder {
             has_state: true,
             read_random: Random::new(seed),
             eviction_ended: false,
+            pacer: ReplyPacer::default(),
         }
     }
 
@@ -221,38 +225,73 @@ impl Responder {
         // keys. Invalidations and messages that the pass itself causes follow its replies.
         self.send_invalidations(engine, outbox);
         self.pushes.send_published_to(engine, outbox, net);
-        let observed = &outbox.shared.observed;
-        engine.witness.begin(observed.monitoring.has_monitors());
-        engine.begin_timing(true, observed.thresholds());
+        engine.witness.begin(outbox.shared.observed.monitoring.has_monitors());
         let mut execution = Execution::new(engine, &mut pass, Random::new(seed), now_ms);
-        execution.run(&mut pass, writes, &mut self.read_random);
+        let mut remaining = Remaining::all(&pass, writes);
+        let undelivered = loop {
+            let undelivered = self.run_part(&mut execution, outbox, &pass, &mut remaining);
+            if remaining.is_empty() {
+                break undelivered;
+            }
+            let part = Pending {
+                stream,
+                ticket: pass.ticket,
+                is_partial: true,
+                undelivered,
+                ..Pending::default()
+            };
+            outbox.nets[net].send(ToNet::Replies(execution.take_replies(part)));
+        };
         // Before the replies, or a client could be refused because of its own finished request.
         outbox.shared.long_script.end_batch();
-        let Execution { mut reply, segments, blocked, notable, denials, undone, .. } = execution;
-        if !notable.is_empty() {
-            send_notable(outbox, net, notable);
+        execution.engine.witness.end();
+        if execution.engine.witness.has_news() {
+            send_script_calls(execution.engine, outbox, net);
         }
-        engine.witness.end();
-        if engine.witness.has_news() {
-            send_script_calls(engine, outbox, net);
+        pass.undelivered = undelivered;
+        let mut replies = execution.take_replies(pass);
+        replies.undone = execution.undone;
+        replies.published = self.pushes.take_published(engine, net);
+        outbox.nets[net].send(ToNet::Replies(replies));
+    }
+
+    /// Runs as much of a pass as there is memory for, and sends all that must precede its replies.
+    #[inline]
+    fn run_part(
+        &mut self,
+        execution: &mut Execution<'_>,
+        outbox: &mut Outbox,
+        pass: &Pending,
+        remaining: &mut Remaining<'_>,
+    ) -> Option<Queued<()>> {
+        let (stream, net, shared) = (pass.stream, usize::from(pass.stream), &outbox.shared);
+        self.pacer.wait(shared);
+        // The buffer is copied as it grows, and again for the clients.
+        let spare_bytes = match execution.engine.level().has(Feature::PartialReplies) {
+            true => shared.ledger.pools().lend_below().saturating_sub(gauge::in_use()) as usize / 4,
+            false => usize::MAX,
+        };
+        let data_bytes = execution.engine.keyspace.memory();
+        execution.engine.begin_timing(true, shared.observed.thresholds());
+        execution.run_part(pass, remaining, spare_bytes, &mut self.read_random);
+        let Execution { engine, reply, blocked, notable, denials, .. } = execution;
+        if !notable.is_empty() {
+            send_notable(outbox, net, std::mem::take(notable));
         }
         if !denials.is_empty() {
-            outbox.nets[net].send(ToNet::ScriptDenials(denials));
+            outbox.nets[net].send(ToNet::ScriptDenials(std::mem::take(denials)));
         }
-        for (session, connection, command) in blocked {
+        while let Some((session, connection, command)) = blocked.pop() {
             self.blocked.insert(session, ClientHandle { stream, connection }, command);
         }
         outbox.publish_users(engine);
-        let published = self.pushes.take_published(engine, net);
         // A client that changes a setting or the shard must see the new state after the reply.
         if engine.has_news_for_node() {
             outbox.publish_settings(engine);
             outbox.publish_shard(engine);
         }
-        let (lent, bytes) = (reply.take_lent(), reply.buffer);
-        let replies =
-            Replies { given_up: false, bytes, lent, segments, undone, published, pending: pass };
-        outbox.nets[net].send(ToNet::Replies(Box::new(replies)));
+        let freed_bytes = data_bytes.saturating_sub(engine.keyspace.memory());
+        self.pacer.count(reply.written(), freed_bytes, &outbox.shared)
     }
 }
 

@@ -95,7 +95,7 @@ impl Core {
             self.ring.wake_within(Duration::from_millis(longest_ms))?;
         } else if self.schedule.is_idle()
             && self.shared.state() == NodeState::Up
-            && !self.net.as_ref().is_some_and(NetRole::awaits_engine)
+            && !self.net.as_ref().is_some_and(NetRole::has_waiting_clients)
         {
             return self.sleep_while_idle();
         }

@@ -19,6 +19,26 @@ const PURGE_INTERVAL: Duration = Duration::from_millis(100);
 /// block becomes resident only as it is written.
 static OVERHEAD: AtomicU64 = AtomicU64::new(0);
 
+/// The sum of all [`Unfilled`].
+static UNFILLED: AtomicU64 = AtomicU64::new(0);
+
+/// The part of a buffer that is certain to be written, and therefore counts as resident already.
+#[derive(Default)]
+pub(crate) struct Unfilled(u64);
+
+impl Unfilled {
+    pub fn set(&mut self, bytes: usize) {
+        let before = std::mem::replace(&mut self.0, bytes as u64);
+        UNFILLED.fetch_add(self.0.wrapping_sub(before), Relaxed);
+    }
+}
+
+impl Drop for Unfilled {
+    fn drop(&mut self) {
+        self.set(0);
+    }
+}
+
 #[inline]
 pub(crate) fn in_use() -> u64 {
     (live_bytes().wrapping_add(OVERHEAD.load(Relaxed)) as i64).max(0) as u64
@@ -32,7 +52,7 @@ pub(super) fn resident() -> u64 {
 
 /// Reads the resident size, and corrects the gauge by it.
 pub(crate) fn measure() -> u64 {
-    let (live, in_use) = (live_bytes(), resident());
+    let (live, in_use) = (live_bytes(), resident() + UNFILLED.load(Relaxed));
     OVERHEAD.store(in_use.wrapping_sub(live), Relaxed);
     in_use
 }

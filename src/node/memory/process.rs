@@ -67,7 +67,7 @@ fn can_allocate(bytes: usize) -> bool {
 #[inline]
 pub(crate) fn unchecked_reply_bytes() -> usize {
     let pools = Pools::of(LIMIT_BYTES.load(Relaxed));
-    let left = (pools.shed_above() + pools.step()).saturating_sub(gauge::in_use());
+    let left = pools.disconnect_above().saturating_sub(gauge::in_use());
     (left as usize / 16).clamp(UNCHECKED_REPLY_BYTES_MIN, REPLY_UNCHECKED_BYTES)
 }
 

@@ -13,6 +13,7 @@ use crate::engine::command::{lookup, spec};
 use crate::level::Feature;
 use crate::limits::{FRAME_BYTES_MAX, PRE_REPLICATION_BYTES_MIN};
 use crate::net::ring::{AHEAD_BYTES_MAX, Connection, Ring};
+use crate::node::memory::gauge::Unfilled;
 use crate::node::runtime::mailbox::ToRaft;
 
 use super::clients::{Client, Hold};
@@ -34,6 +35,7 @@ pub(super) struct PartialArgument {
     start: usize,
     buffer: AlignedVec,
     len: usize,
+    unfilled: Unfilled,
     /// How much of the trailing CRLF is still to be skipped. Keeping it would push an argument of a
     /// round size into the allocator's next size class.
     crlf_left: usize,
@@ -52,7 +54,9 @@ impl PartialArgument {
     /// Receives directly from the socket. Returns the number of bytes.
     pub fn receive_rest(&mut self, ring: &mut Ring, connection: Connection) -> usize {
         let missing = self.len - self.buffer.len();
-        ring.receive_into(connection, &mut self.buffer, missing, AHEAD_BYTES_MAX)
+        let received = ring.receive_into(connection, &mut self.buffer, missing, AHEAD_BYTES_MAX);
+        self.unfilled.set(missing - received);
+        received
     }
 
     /// Consumes bytes from the start of `input`. Returns whether the argument is complete.
@@ -60,6 +64,7 @@ impl PartialArgument {
         let count = (self.len - self.buffer.len()).min(input.len());
         let (taken, rest) = input.split_at(count);
         self.buffer.extend_from_slice(taken);
+        self.unfilled.set(self.len - self.buffer.len());
         let skipped = self.crlf_left.min(rest.len());
         self.crlf_left -= skipped;
         *input = &rest[skipped..];
@@ -101,8 +106,8 @@ pub(super) fn separate(client: &mut Client) {
     let len = end - start;
     client.parse.take_cut();
     // The kernel commits the buffer's pages only as they are filled.
-    let buffer = AlignedVec::with_capacity(len);
-    let mut partial = PartialArgument { start, buffer, len, crlf_left: CRLF_BYTES };
+    let (buffer, unfilled) = (AlignedVec::with_capacity(len), Unfilled::default());
+    let mut partial = PartialArgument { start, buffer, len, unfilled, crlf_left: CRLF_BYTES };
     partial.fill(&mut &client.input[start..]);
     client.input.truncate(start);
     client.partial_argument = Some(partial);

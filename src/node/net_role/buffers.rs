@@ -96,6 +96,7 @@ fn sweep(ring: &mut Ring, clients: &mut Clients, env: &Env) -> BufferSizes {
         let is_over = soft > 0 && queued as u64 > soft;
         client.over_soft_since_ms = is_over.then(|| client.over_soft_since_ms.unwrap_or(now_ms));
         let over_ms = client.over_soft_since_ms.map_or(0, |since_ms| now_ms - since_ms);
+        let stalled_ms = client.stalled_ms(ring, now_ms);
         let idle_ms = now_ms.saturating_sub(client.session.active_at_ms);
         let expects_output = client.outstanding > 0
             || client.hold != Hold::None
@@ -110,7 +111,7 @@ fn sweep(ring: &mut Ring, clients: &mut Clients, env: &Env) -> BufferSizes {
             ring.close(client.connection);
         } else if client.closing == Closing::AfterReplies
             && queued > 0
-            && client.flush.stalled_ms(client.position(ring), now_ms) >= FLUSH_TIMEOUT_MS
+            && stalled_ms >= FLUSH_TIMEOUT_MS
         {
             log::warn!("closing client {id}: it does not read its last replies");
             ring.close(client.connection);

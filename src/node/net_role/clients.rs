@@ -92,8 +92,7 @@ pub(super) struct Client {
     pub over_soft_since_ms: Option<Millis>,
     pub tracker: Tracker,
     pub closing: Closing,
-    /// Its progress in reading the last replies before it is closed.
-    pub flush: Progress,
+    pub progress: Progress,
 }
 
 /// Push messages that must follow the client's replies in a pass: the confirmation of their
@@ -218,7 +217,7 @@ impl Client {
             over_soft_since_ms: None,
             tracker: Tracker::default(),
             closing: Closing::No,
-            flush: Progress::default(),
+            progress: Progress::default(),
         }
     }
 
@@ -352,6 +351,28 @@ impl Client {
         let partial = self.partial_argument.as_ref().map_or(0, PartialArgument::bytes);
         let unparsed = self.input.len() + partial + self.backlog.len();
         unparsed + self.parse.long_bytes() + self.window.deferred_bytes()
+    }
+
+    /// What has arrived of the request or transaction that it is sending.
+    #[inline]
+    pub fn request_bytes(&self) -> usize {
+        let partial = self.partial_argument.as_ref().map_or(0, PartialArgument::bytes);
+        self.input.len() + partial + self.parse.long_bytes() + self.session.queued_bytes()
+    }
+
+    /// For how long the node has waited for it to read or send, as far as these calls have seen. A
+    /// trickle of input is no progress.
+    pub fn stalled_ms(&mut self, ring: &Ring, now_ms: Millis) -> Millis {
+        let is_awaited = ring.queued_bytes(self.connection) > 0
+            || self.session.is_blocked
+            || self.hold == Hold::None && self.outstanding == 0;
+        if !is_awaited {
+            self.progress = Progress::default();
+            return 0;
+        }
+        let (commands, sent_bytes) = self.position(ring);
+        let input = commands + (self.session.totals.received_bytes >> 16);
+        self.progress.stalled_ms((input, sent_bytes), now_ms)
     }
 
     /// Closes the connection and frees its buffers. The rest goes when the ring reports the close.

@@ -62,10 +62,16 @@ impl NetRole {
         {
             log::debug!("cannot limit the send buffer of a client: {error}");
         }
+        if let Some(bytes) = pools.socket_input(connected)
+            && let Err(error) = socket.set_recv_buffer_size(bytes)
+        {
+            log::debug!("cannot limit the receive buffer of a client: {error}");
+        }
         let gate = access::tls_gate(kind, local, env);
         let (is_plain, fd) = (gate.takes_plain, socket.as_raw_fd());
         let connection = ring.adopt_through(socket, gate);
         ring.start_metering(connection, pools.encrypted_output());
+        ring.limit_receives(connection, self.pool.window.bytes());
         let mut session = Session::new(
             env.shared.net.client_ids.take(),
             peer,

@@ -15,6 +15,8 @@ pub(super) enum Cause {
     Backpressure,
     /// The next command is a write, and must wait for eviction.
     Eviction,
+    /// There is no memory for the rest of its request.
+    Credit,
     /// CLIENT PAUSE applies to the next command.
     Pause,
     /// The hash slot of the next command is changing owners. Monotonic milliseconds.

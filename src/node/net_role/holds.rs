@@ -68,6 +68,7 @@ impl NetRole {
                 self.throttle.refresh(&self.pass, env);
                 !self.throttle.is_exhausted(&self.pass)
             }
+            Cause::Credit => self.credit.grant_to_first(connection, &self.clients, env),
             Cause::Pause => !self.pause.is_active(),
             Cause::SlotMoving => deadline <= env.now.monotonic_ms,
             // Raft's clock stands still while the leader is busy. Resumed clients get BUSY then.

@@ -22,7 +22,8 @@ use super::read_ahead;
 /// The rest of an argument of at least this length is received directly.
 const DIRECT_ARGUMENT_BYTES_MIN: usize = 4 << 10;
 
-/// A client must send this much of a request before memory is reserved for the rest.
+/// A client must send this much of a request before memory is reserved for the rest, unless
+/// memory is tight and it has been given credit for that.
 const RESERVE_AFTER_BYTES: usize = 8 << 10;
 
 impl NetRole {
@@ -32,14 +33,17 @@ impl NetRole {
         }
         self.consume(ring, client, bytes);
         self.pass.expect_replies(client.window.expected_bytes(), &self.env);
-        if !client.input.is_empty() {
+        if !client.input.is_empty() && client.may_parse() {
             self.receive_rest_of_argument(ring, client);
         }
     }
 
     /// Runs the client's input buffer, and then one chunk of its backlog.
     pub(super) fn continue_input(&mut self, ring: &mut Ring, client: &mut Client) {
-        self.parse_input(ring, client);
+        match self.held.resuming {
+            Some(Cause::Credit) => self.reserve_for_partial_argument(ring, client),
+            _ => self.parse_input(ring, client),
+        }
         if client.may_parse()
             && let Some(chunk) = client.backlog.pop()
         {
@@ -58,19 +62,22 @@ impl NetRole {
             if self.attachments.receive(client, bytes, &self.env) {
                 self.parse_input(ring, client);
             }
-            self.memory().on_argument_filled(ring, client, bytes.len());
         } else if client.input.is_empty() {
             bytes = &bytes[self.parse(ring, client, bytes)..];
-            if bytes.is_empty() {
+            if !bytes.is_empty() {
+                client.input = std::mem::take(&mut self.scratch.input);
+                client.input.extend_from_slice(bytes);
+            } else if client.session.transaction.is_none() {
                 return;
             }
-            client.input = std::mem::take(&mut self.scratch.input);
-            client.input.extend_from_slice(bytes);
         } else if self.reserve_input(ring, client, bytes.len()) {
             client.input.extend_from_slice(bytes);
             self.parse_input(ring, client);
         }
-        self.reserve_for_partial_argument(ring, client);
+        let Self { credit, pool, held, env, .. } = self;
+        if client.may_parse() && credit.admit(client, &pool.window, held, env) {
+            self.reserve_for_partial_argument(ring, client);
+        }
         self.check_request_size(ring, client);
     }
 
@@ -84,7 +91,9 @@ impl NetRole {
             if len.is_some_and(|len| self.admit_bytes(ring, client, len)) {
                 attachments::separate(client);
             }
-        } else if (RESERVE_AFTER_BYTES..range.end).contains(&client.input.len()) {
+        } else if client.input.len() < range.end
+            && (client.input.len() >= RESERVE_AFTER_BYTES || self.pool.window.bytes().is_some())
+        {
             let missing = range.end + CRLF_BYTES - client.input.len();
             self.reserve_input(ring, client, missing);
         }
@@ -125,8 +134,6 @@ impl NetRole {
             if client.partial_argument.is_none() {
                 self.parse_input(ring, client);
                 self.check_request_size(ring, client);
-            } else {
-                self.memory().on_argument_filled(ring, client, received);
             }
         }
     }

@@ -7,7 +7,7 @@
 //! call the role. Its own methods move requests between them, with one file for each stage:
 //!
 //! 1. `connections` accepts clients, `reserve` handles those beyond `maxclients`, and `input`
-//!    receives their bytes.
+//!    receives their bytes, as far as they have `credit`.
 //! 2. `dispatch` parses each command, checks it (`admission`) and routes it: to the client's open
 //!    `transaction`, to `local_commands` if the node answers it itself, or else into the `pass`.
 //! 3. [`NetRole::turn`] submits the pass and handles the messages from other roles.
@@ -34,6 +34,7 @@ mod cleanup;
 mod clients;
 mod command_stats;
 mod connections;
+mod credit;
 mod dispatch;
 mod drain;
 mod env;
@@ -93,6 +94,7 @@ use buffers::BufferLimits;
 use cleanup::SessionCleanup;
 use clients::{Client, Clients};
 use command_stats::CommandStats;
+use credit::Credit;
 use drain::Drain;
 use env::Env;
 pub use env::Mailboxes;
@@ -124,6 +126,7 @@ pub struct NetRole {
     http_guard: HttpGuard,
     buffers: BufferLimits,
     pool: ClientsPool,
+    credit: Credit,
     read_ahead: ReadAhead,
     outage: Outage,
     attachments: Attachments,
@@ -165,6 +168,7 @@ impl NetRole {
             http_guard: HttpGuard::default(),
             buffers: BufferLimits::new(&env),
             pool: ClientsPool::new(&env),
+            credit: Credit::default(),
             read_ahead: ReadAhead::default(),
             outage: Outage::default(),
             attachments: Attachments::default(),
@@ -219,6 +223,7 @@ impl NetRole {
             resender.resend_if_due(clients, monitor, pass, env);
         }
         self.resume_queue(ring, Cause::Eviction);
+        self.resume_queue(ring, Cause::Credit);
         self.monitor.renew_if_due(&self.clients, &mut self.surveys, &mut self.pass, &self.env);
         self.monitor.broadcast(&mut self.pass, &self.env);
         self.cleanup.propose(&mut self.pass, &self.env);
@@ -234,6 +239,9 @@ impl NetRole {
         self.outage.end_refusals(ring, &mut self.clients);
         if self.pool.is_check_due(&self.env) {
             self.memory().check(ring);
+        } else if self.pool.window.bytes().is_some() {
+            // Clients or the apply role may be waiting for what has just been freed.
+            self.memory().update_charge(ring);
         }
         worked || self.held.has(Cause::Yield)
     }
@@ -251,10 +259,10 @@ impl NetRole {
             || self.drain.is_stopping()
     }
 
-    /// Whether clients wait for the end of a batch, which no message announces.
+    /// Whether clients wait for the end of a batch or for memory, which no message announces.
     #[inline]
-    pub(crate) fn awaits_engine(&self) -> bool {
-        self.held.has(Cause::SlowBatch)
+    pub(crate) fn has_waiting_clients(&self) -> bool {
+        self.held.has(Cause::SlowBatch) || self.held.has(Cause::Credit)
     }
 
     pub fn set_now(&mut self, now: Now) {

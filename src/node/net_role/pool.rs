@@ -2,11 +2,13 @@
 //!
 //! The client table counts what each client holds, and the ring counts their output, both as it
 //! changes. The sum is charged and checked whenever it has grown by [`STEP_BYTES`], and a large
-//! allocation is [admitted](ClientMemory::admit) first. If there is too much:
+//! allocation is [admitted](ClientMemory::admit) first. Input waits for `credit`, and the apply
+//! role waits for output to drain. If there is too much all the same:
 //!
 //! 1. Buffers that are kept for reuse are freed.
-//! 2. The largest clients are disconnected. Each net role publishes the size of its largest, and
-//!    leaves this step to a role that has a larger one.
+//! 2. Clients that waiting cannot cure are disconnected, largest first. If the node is about to run
+//!    out of memory, so are others. Each net role publishes the size of its largest, and leaves
+//!    this step to a role that has a larger one.
 //! 3. If only small clients are left, new connections are treated as beyond `maxclients`.
 //!
 //! CLIENT NO-EVICT exempts a client from `maxmemory-clients`, but not from the pool. The output of
@@ -18,15 +20,17 @@ use crate::engine::base::pools::Pool;
 use crate::engine::base::reply::Reply;
 use crate::limits::BATCH_BYTES_MAX;
 use crate::net::resp::Arguments;
-use crate::net::ring::Ring;
+use crate::net::ring::{Connection, Ring};
 use crate::node::memory::{Charge, gauge};
-use crate::node::runtime::status::ClientEviction;
+use crate::node::runtime::client_pressure::STALL_MS;
 use crate::numbers::Millis;
 
 use super::clients::{Client, Clients};
+use super::credit::Window;
 use super::env::Env;
 use super::monitor::Monitor;
 use super::pass::Pass;
+use super::read_ahead::Reading;
 
 /// How much a role's clients may grow between two checks.
 const STEP_BYTES: usize = 64 << 10;
@@ -43,6 +47,10 @@ const SMALL_CLIENT_BYTES: usize = 64 << 10;
 /// How long the memory of a disconnected client may take to return to the system.
 const RELEASE_MS: Millis = 250;
 
+/// Replaces [`STALL_MS`] while stalled clients keep turning up. A crowd of them would otherwise
+/// fill the pool many times over, and have everybody wait each time.
+const REPEATED_STALL_MS: Millis = 250;
+
 /// A larger buffer is not kept for reuse.
 const REUSED_BYTES_MAX: usize = 3 * BATCH_BYTES_MAX;
 
@@ -53,8 +61,11 @@ pub(super) struct ClientsPool {
     client_bytes: usize,
     /// The part that is buffers for reuse.
     reused_bytes: usize,
-    /// Bytes of large arguments received since the resident size was measured for them.
-    filled_bytes: u64,
+    /// Its part of the node's unsent output.
+    unsent_bytes: usize,
+    pub window: Window,
+    /// When a client was last disconnected for lack of progress.
+    stall_seen_ms: Option<Millis>,
     next_check_ms: Millis,
     /// The pool has an excess, and no client is worth disconnecting.
     is_full: bool,
@@ -62,13 +73,15 @@ pub(super) struct ClientsPool {
 
 impl ClientsPool {
     pub fn new(env: &Env) -> Self {
-        ClientEviction::lock(&env.shared.net).largest.resize(env.mailboxes.nets.len(), 0);
+        env.shared.net.pressure.eviction().largest.resize(env.mailboxes.nets.len(), 0);
         let charge = env.shared.ledger.charge(Pool::Clients);
         Self {
             charge,
             client_bytes: 0,
             reused_bytes: 0,
-            filled_bytes: 0,
+            unsent_bytes: 0,
+            window: Window::default(),
+            stall_seen_ms: None,
             next_check_ms: 0,
             is_full: false,
         }
@@ -106,11 +119,14 @@ fn exceeded_allowance(added: usize, env: &Env) -> Option<usize> {
         return None;
     }
     let (excess, used) = (ledger.excess(Pool::Clients), ledger.used(Pool::Clients));
+    if let wanted @ 1.. = env.shared.net.pressure.wanted_bytes.load(Relaxed) {
+        return Some(used.saturating_sub(wanted.max(excess)));
+    }
     if excess + added == 0 {
         return None;
     }
     let mut allowance = used.saturating_sub(excess) + ledger.room(Pool::Clients);
-    let eviction = ClientEviction::lock(&env.shared.net);
+    let eviction = env.shared.net.pressure.eviction();
     if env.now.monotonic_ms < eviction.released_at_ms {
         allowance = allowance.max(eviction.allowance);
     }
@@ -120,7 +136,7 @@ fn exceeded_allowance(added: usize, env: &Env) -> Option<usize> {
 /// Publishes the size of this role's largest client. Returns whether another role has a clearly
 /// larger one.
 fn publish_largest(bytes: usize, env: &Env) -> bool {
-    let largest = &mut ClientEviction::lock(&env.shared.net).largest;
+    let largest = &mut env.shared.net.pressure.eviction().largest;
     largest[usize::from(env.stream)] = bytes;
     largest.iter().any(|other| *other > bytes + bytes / 8)
 }
@@ -161,17 +177,6 @@ impl ClientMemory<'_> {
         }
     }
 
-    /// The buffer of a large argument becomes resident as it fills, unseen by the allocator.
-    pub fn on_argument_filled(&mut self, ring: &mut Ring, client: &mut Client, bytes: usize) {
-        self.pool.filled_bytes += bytes as u64;
-        if self.pool.filled_bytes >= self.env.shared.ledger.pools().step() {
-            self.pool.filled_bytes = 0;
-            gauge::measure();
-            client.recount();
-            self.make_room(ring, Some(client), 0);
-        }
-    }
-
     /// The periodic check.
     pub fn check(&mut self, ring: &mut Ring) {
         self.pool.next_check_ms = self.env.now.monotonic_ms + CHECK_MS;
@@ -191,6 +196,9 @@ impl ClientMemory<'_> {
     #[cold]
     fn make_room(&mut self, ring: &mut Ring, asking: Option<&mut Client>, added: usize) {
         self.update_charge(ring);
+        if asking.is_none() {
+            self.pool.window.adjust(ring, self.clients, self.env);
+        }
         let mut allowance = exceeded_allowance(added, self.env);
         if allowance.is_some() {
             ring.drop_spares();
@@ -209,7 +217,10 @@ impl ClientMemory<'_> {
         }
     }
 
-    fn update_charge(&mut self, ring: &Ring) {
+    pub fn update_charge(&mut self, ring: &Ring) {
+        let before = std::mem::replace(&mut self.pool.unsent_bytes, ring.unsent_bytes());
+        let change = self.pool.unsent_bytes.wrapping_sub(before);
+        self.env.shared.net.pressure.unsent_bytes.fetch_add(change, Relaxed);
         let bytes = self.clients.bytes() + ring.metered_bytes();
         let before = std::mem::replace(&mut self.pool.client_bytes, bytes);
         let change = (bytes as u64).wrapping_sub(before as u64);
@@ -244,25 +255,27 @@ impl ClientMemory<'_> {
         mut added: usize,
         allowance: Option<usize>,
     ) {
-        let all = self.clients.iter().map(|it| (it, 0)).chain(asking.as_deref().zip(Some(added)));
-        let mut candidates: Vec<_> = all
-            .filter(|(it, _)| !it.is_own_thread && !it.session.is_replica())
-            .map(|(it, added)| (it.size(ring) + added, it.connection, it.session.no_evict))
-            .filter(|(bytes, ..)| *bytes > 0)
-            .collect();
-        candidates.sort_unstable_by_key(|(bytes, ..)| *bytes);
-        let mut sum: usize = candidates.iter().map(|(bytes, ..)| bytes).sum();
-        let pools = self.env.shared.ledger.pools();
-        let limit = self.env.settings.maxmemory_clients.unwrap_or(u64::MAX);
-        let share = limit.min(pools.size(Pool::Clients)) as usize / self.env.mailboxes.nets.len();
+        let (env, ledger) = (self.env, &self.env.shared.ledger);
+        let (pools, now_ms) = (ledger.pools(), env.now.monotonic_ms);
+        let mut candidates =
+            self.candidates(ring, asking.as_deref_mut().zip(Some(added)), allowance);
+        let mut sum: usize = candidates.iter().map(|it| it.bytes).sum();
+        let limit = env.settings.maxmemory_clients.unwrap_or(u64::MAX);
+        let share = limit.min(pools.size(Pool::Clients)) as usize / env.mailboxes.nets.len();
+        let is_large = |it: &Candidate, sum| it.bytes > SMALL_CLIENT_BYTES || sum > share / 2;
+        let has_large = candidates.iter().any(|it| is_large(it, sum));
+        let is_urgent = env.shared.net.pressure.is_urgent.load(Relaxed)
+            || has_large && gauge::exceeds(pools.disconnect_above().saturating_sub(added as u64));
+        candidates
+            .retain(|it| it.is_stalled || it.is_unbounded || is_urgent || exceeds_setting(0, env));
+        candidates.sort_unstable_by_key(|it| it.bytes);
         loop {
-            let env = self.env;
-            let allowance =
-                allowance.filter(|it| env.shared.ledger.used(Pool::Clients) + added > *it);
-            let largest = candidates.pop_if(|it| it.0 > SMALL_CLIENT_BYTES || sum > share / 2);
-            let has_larger = publish_largest(largest.map_or(0, |it| it.0), env);
-            self.pool.is_full = allowance.is_some() && largest.is_none() && !has_larger;
-            let Some((bytes, connection, no_evict)) = largest else { return };
+            let allowance = allowance.filter(|it| ledger.used(Pool::Clients) + added > *it);
+            let largest = candidates.pop_if(|it| is_large(it, sum));
+            let has_larger = publish_largest(largest.as_ref().map_or(0, |it| it.bytes), env);
+            let may_shrink = has_large || env.shared.net.pressure.output_bytes() > STEP_BYTES;
+            self.pool.is_full = allowance.is_some() && !may_shrink && !has_larger;
+            let Some(Candidate { bytes, connection, is_stalled, .. }) = largest else { return };
             let can_wait = gauge::in_use() + added as u64 <= pools.shed_above();
             if has_larger && can_wait || allowance.is_none() && !exceeds_setting(0, env) {
                 return;
@@ -270,20 +283,55 @@ impl ClientMemory<'_> {
             sum -= bytes;
             let asker = asking.take_if(|it| it.connection == connection).inspect(|_| added = 0);
             if let Some(client) = asker.or(self.clients.get_mut(connection))
-                && (allowance.is_some() || !no_evict)
+                && (allowance.is_some() || !client.session.no_evict)
             {
                 evict(ring, client, bytes, allowance, env);
+                self.pool.stall_seen_ms = is_stalled.then_some(now_ms).or(self.pool.stall_seen_ms);
                 self.update_charge(ring);
             }
         }
     }
+
+    /// The clients that hold any memory. `asking` comes with the bytes that it is about to add.
+    fn candidates(
+        &mut self,
+        ring: &Ring,
+        asking: Option<(&mut Client, usize)>,
+        allowance: Option<usize>,
+    ) -> Vec<Candidate> {
+        let now_ms = self.env.now.monotonic_ms;
+        let is_repeated = self.pool.stall_seen_ms.is_some_and(|ms| now_ms < ms + STALL_MS);
+        let stall_ms = if is_repeated { REPEATED_STALL_MS } else { STALL_MS };
+        let usual_max = self.env.shared.ledger.pools().client_input() as usize;
+        let input_max = allowance.unwrap_or(usize::MAX).max(usual_max);
+        let judge = |(client, added): (&mut Client, usize)| Candidate {
+            bytes: client.size(ring) + added,
+            connection: client.connection,
+            is_stalled: client.stalled_ms(ring, now_ms) >= stall_ms,
+            is_unbounded: client.session.monitors
+                || !client.session.subscriptions.is_empty()
+                || client.reading == Reading::ToLimit
+                || client.request_bytes() + added > input_max,
+        };
+        let all = self.clients.iter_mut().map(|it| (it, 0)).chain(asking);
+        let others = all.filter(|(it, _)| !it.is_own_thread && !it.session.is_replica());
+        others.map(judge).filter(|it| it.bytes > 0).collect()
+    }
+}
+
+struct Candidate {
+    bytes: usize,
+    connection: Connection,
+    is_stalled: bool,
+    /// No backpressure limits its memory, or its request alone is too large.
+    is_unbounded: bool,
 }
 
 fn evict(ring: &mut Ring, client: &mut Client, bytes: usize, allowance: Option<usize>, env: &Env) {
     let mut cause = "maxmemory-clients is exceeded";
     if let Some(allowance) = allowance {
         cause = "no memory is left for clients (see mem_pool_clients in INFO memory)";
-        let (mut eviction, now_ms) = (ClientEviction::lock(&env.shared.net), env.now.monotonic_ms);
+        let (mut eviction, now_ms) = (env.shared.net.pressure.eviction(), env.now.monotonic_ms);
         if now_ms >= eviction.released_at_ms {
             (eviction.allowance, eviction.released_at_ms) = (allowance, now_ms + RELEASE_MS);
         }

@@ -66,7 +66,7 @@ impl ReadAhead {
     pub fn add(&mut self, ring: &mut Ring, client: &mut Client, bytes: &[u8], env: &Env) {
         client.backlog.push(bytes);
         let is_full = match client.reading {
-            Reading::ToWindow => client.backlog.len() >= WINDOW_BYTES,
+            Reading::ToWindow => is_window_full(ring, client),
             Reading::ToRoom | Reading::ToLimit => {
                 ring.pace(client.connection);
                 is_at_limit(client, env) || client.reading == Reading::ToRoom && !has_room(env)
@@ -83,7 +83,7 @@ impl ReadAhead {
     pub fn on_consumed(&mut self, ring: &mut Ring, client: &mut Client, env: &Env) {
         match client.reading {
             Reading::ToWindow | Reading::ToEnd => {}
-            _ if client.backlog.len() >= WINDOW_BYTES => {
+            _ if is_window_full(ring, client) => {
                 set_reading(ring, client, Reading::Stopped, env);
             }
             _ => {
@@ -148,6 +148,11 @@ fn set_reading(ring: &mut Ring, client: &mut Client, reading: Reading, env: &Env
         client.session.active_at_ms = env.now.monotonic_ms;
         ring.resume(client.connection);
     }
+}
+
+/// While memory is tight, one receive is enough.
+fn is_window_full(ring: &Ring, client: &Client) -> bool {
+    client.backlog.len() >= ring.receive_limit(client.connection).map_or(WINDOW_BYTES, |_| 1)
 }
 
 fn is_at_limit(client: &Client, env: &Env) -> bool {

@@ -7,7 +7,7 @@ use crate::engine::base::reply::Reply;
 use crate::engine::state::blocked::{Served, WaitEnd};
 use crate::net::ring::{Connection, Ring};
 use crate::node::commands::{self, Wait};
-use crate::node::runtime::mailbox::{Pending, Replies, Segment, Source};
+use crate::node::runtime::mailbox::{Pending, Replies, Segment, Source, Undone};
 use crate::numbers::Ticket;
 use crate::raft::GiveUpReason;
 use crate::shared_bytes::SharedBytes;
@@ -79,8 +79,10 @@ impl NetRole {
             fan_out::publish(&mut self.memory(), ring, &published.content, own);
             pending.defers_pushes = true;
         }
-        command_stats::record_pass_latency(&pending, &self.env);
-        self.pass.on_answered(&pending);
+        if !pending.is_partial {
+            command_stats::record_pass_latency(&pending, &self.env);
+            self.pass.on_answered(&pending);
+        }
         while let Some((connection, nanos)) = pending.client_nanos.pop() {
             if let Some(client) = self.clients.get_mut(connection) {
                 client.window.slice.add_time(nanos);
@@ -105,21 +107,13 @@ impl NetRole {
             }
             self.deliver_to(ring, pending.ticket, segment, &replies);
         }
-        if pending.defers_pushes {
-            for segment in &segments {
-                let client = self.clients.get_mut(segment.connection);
-                client.into_iter().for_each(|it| it.send_deferred_pushes(ring, pending.ticket));
-            }
+        if let Some(_counted_until_charged) = pending.undelivered.take() {
+            self.memory().update_charge(ring);
         }
-        // An independent pass says nothing about the earlier ones.
-        if !pending.is_independent {
-            self.cleanup.settle_orphans(pending.ticket);
+        if pending.is_partial {
+            return;
         }
-        for reads in undone {
-            if let Some(client) = self.clients.get_mut(reads.connection) {
-                pipeline::defer(ring, client, reads, &mut self.pass, &self.env);
-            }
-        }
+        self.end_pass(ring, &pending, undone);
         if is_aborted {
             self.on_pass_aborted(&mut pending);
         }
@@ -131,6 +125,26 @@ impl NetRole {
         let has_room = self.pass.in_flight_bytes() <= self.env.settings.uncommitted_bytes_max / 2;
         if has_room {
             self.resume_queue(ring, Cause::Backpressure);
+        }
+    }
+
+    /// Does what follows the last replies to a pass.
+    #[inline]
+    fn end_pass(&mut self, ring: &mut Ring, pending: &Pending, undone: Vec<Undone>) {
+        if pending.defers_pushes {
+            for step in &pending.steps {
+                let client = self.clients.get_mut(step.connection);
+                client.into_iter().for_each(|it| it.send_deferred_pushes(ring, pending.ticket));
+            }
+        }
+        // An independent pass says nothing about the earlier ones.
+        if !pending.is_independent {
+            self.cleanup.settle_orphans(pending.ticket);
+        }
+        for reads in undone {
+            if let Some(client) = self.clients.get_mut(reads.connection) {
+                pipeline::defer(ring, client, reads, &mut self.pass, &self.env);
+            }
         }
     }
 

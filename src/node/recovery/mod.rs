@@ -24,7 +24,7 @@ use self::automatic::AutomaticRecovery;
 pub use self::automatic::give_way;
 use self::quorum::QuorumWatch;
 use crate::config::Tunables;
-use crate::engine::command::batch::Batch;
+use crate::engine::command::batch::{ArchivedBatch, Batch};
 use crate::engine::command::lookup;
 use crate::engine::state::quarantine::Request;
 use crate::level::{Feature, LEVELS, Level, QUARANTINED};
@@ -35,7 +35,7 @@ use crate::node::runtime::shared::{Shared, random_id};
 use crate::node::runtime::state::NodeState;
 use crate::node::stats::report::LostQuorum;
 use crate::numbers::{ClusterId, Index, Millis};
-use crate::raft::types::{Applicant, Entry, Payload};
+use crate::raft::types::{Applicant, Entry, EntryBody, Payload};
 use crate::raft::{LogId, Raft};
 
 pub struct Recovery {
@@ -199,7 +199,9 @@ impl Recovery {
         let recovered = match &fatal {
             None => raft.force_recover(last),
             Some((index, request)) => {
-                raft.force_recover_skipping(last, *index, (QUARANTINED, quarantine(request)))
+                let position = self.shared.apply.fatal_position.load(Ordering::Relaxed);
+                let kept = requests_before(position, raft.entry(*index));
+                raft.force_recover_within(last, (*index, kept), (QUARANTINED, quarantine(request)))
             }
         };
         let index = match recovered {
@@ -219,7 +221,7 @@ impl Recovery {
         if let Some((index, Request { id, summary })) = fatal {
             log::error!(
                 "a request in entry {index} crashes nodes: {summary}. Skipped the unacknowledged \
-                 writes from that entry on, and quarantined the request as {id:016x}. Writes are \
+                 writes from that request on, and quarantined it as {id:016x}. Writes are \
                  paused until a second voter has joined"
             );
         }
@@ -247,6 +249,18 @@ impl Recovery {
 fn refuse(admin: Option<Admin>, reason: &str) -> Outcome {
     log::warn!("cannot recover from the lost quorum: {reason}");
     admin.map_or(Outcome::Nothing, |admin| Outcome::Refused(admin, format!("ERR {reason}")))
+}
+
+/// The first `count` requests of a fatal entry, which may have been acknowledged.
+fn requests_before(count: u32, entry: Option<&Entry>) -> Payload {
+    let Some(EntryBody::Batch { payload, .. }) = entry.filter(|_| count > 0).map(|it| &it.body)
+    else {
+        return Payload::empty();
+    };
+    let mut kept = Batch::default();
+    ArchivedBatch::commands_with(payload.as_slice(), payload.attached())
+        .move_next(count as usize, &mut kept);
+    Payload::new(kept.to_archive()).with_attached(kept.take_attached())
 }
 
 /// The batch that quarantines a request.

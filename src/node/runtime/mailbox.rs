@@ -351,6 +351,10 @@ pub struct Pending {
     pub(crate) may_be_slow: bool,
     /// The engine time that the steps have taken.
     pub(crate) client_nanos: Vec<(Connection, u64)>,
+    /// It only stands in for its pass, more of whose replies follow.
+    pub(crate) is_partial: bool,
+    /// Counts large replies until the net role has them.
+    pub(crate) undelivered: Option<Queued<()>>,
     /// The pass proposes keys to evict.
     pub evicts: bool,
     /// The pass proposes imported commands.

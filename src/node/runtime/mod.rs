@@ -5,6 +5,7 @@ pub mod addresses;
 pub mod admin;
 pub mod bus;
 pub mod client_ids;
+pub(crate) mod client_pressure;
 pub mod contact;
 pub mod defrag_status;
 pub mod importing;

@@ -8,6 +8,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use super::client_ids::ClientIds;
+use super::client_pressure::ClientPressure;
 use super::defrag_status::DefragStatus;
 use super::refused_clients::RefusedClients;
 use crate::engine::base::ceiling::MemoryReport;
@@ -93,6 +94,8 @@ pub struct ApplyStatus {
     /// The total time spent on entries. A follower leaves out its own, which include its clients'
     /// reads. Stored after `applied_index`.
     pub(crate) work_nanos: AtomicU64,
+    /// The position within its entry of the request that has crashed the last dry run.
+    pub(crate) fatal_position: AtomicU32,
     /// The shard has keys of lost slots to delete.
     pub has_garbage: AtomicBool,
     /// The bytes that count towards `maxmemory`.
@@ -150,6 +153,7 @@ impl Default for ApplyStatus {
             survived_index: AtomicU64::new(0),
             lease_reads: AtomicU64::new(0),
             is_expiry_behind: AtomicBool::new(false),
+            fatal_position: AtomicU32::new(0),
             work_nanos: AtomicU64::new(0),
             has_garbage: AtomicBool::new(false),
             next_deadline_ms: AtomicU64::new(u64::MAX),
@@ -217,24 +221,7 @@ pub struct NetStatus {
     /// The memory that the subscriptions of all clients take.
     pub(crate) subscription_bytes: AtomicUsize,
     pub(crate) refused: RefusedClients,
-    eviction: Mutex<ClientEviction>,
-}
-
-/// How the net roles agree on which clients to disconnect for lack of memory.
-#[derive(Default)]
-pub(crate) struct ClientEviction {
-    /// Per net role: at least the size of its largest client.
-    pub largest: Vec<usize>,
-    /// What the clients pool could hold at a recent eviction. It may hold that much until the
-    /// memory is released, so that no further client is disconnected for the same shortage.
-    pub allowance: usize,
-    pub released_at_ms: u64,
-}
-
-impl ClientEviction {
-    pub fn lock(status: &NetStatus) -> MutexGuard<'_, Self> {
-        status.eviction.lock().unwrap_or_else(PoisonError::into_inner)
-    }
+    pub(crate) pressure: ClientPressure,
 }
 
 impl NetStatus {
@@ -244,7 +231,7 @@ impl NetStatus {
             drained_nets: AtomicUsize::new(0),
             subscription_bytes: AtomicUsize::new(0),
             refused: RefusedClients::default(),
-            eviction: Mutex::default(),
+            pressure: ClientPressure::default(),
         }
     }
 }

@@ -151,10 +151,23 @@ impl Raft {
         fatal: Index,
         notice: (Stream, Payload),
     ) -> Result<Index, RecoverError> {
+        self.force_recover_within(last, (fatal, Payload::empty()), notice)
+    }
+
+    /// Like [`Self::force_recover_skipping`], but keeps a part of the fatal entry.
+    pub(crate) fn force_recover_within(
+        &mut self,
+        last: LogId,
+        (fatal, kept): (Index, Payload),
+        notice: (Stream, Payload),
+    ) -> Result<Index, RecoverError> {
         self.check_recovery(last)?;
         // An entry known to be committed was applied without a crash, and may have been
         // acknowledged.
-        self.log.empty_batches_from(fatal.max(self.commit_index.next()));
+        match fatal > self.commit_index {
+            true => self.log.empty_batches_from(fatal, &kept),
+            false => self.log.empty_batches_from(self.commit_index.next(), &Payload::empty()),
+        }
         self.origin.abort(0, u64::MAX, self.request_clock.awake_ms, &mut self.out.given_up);
         let index = self.force_recover(last)?;
         self.append_notice(notice);

@@ -125,7 +125,7 @@ fn crash_and_recover(layout: Layout, has_leases: bool) {
     // With one voter down already, whichever node does not try the entry is the last copy.
     cluster.nodes[followers[1]].kill();
     let mut client = cluster.client(origin);
-    client.send(b"PING\r\nDEBUG CRASH-IN-APPLY segv\r\nSET k later\r\n").unwrap();
+    client.send(b"PING\r\nINCR earlier\r\nDEBUG CRASH-IN-APPLY segv\r\nSET k later\r\n").unwrap();
     let (victim, survivor) = wait::until("the crash", LONG, || {
         let mut pairs = [(leader, origin), (origin, leader)].into_iter();
         pairs.find(|(victim, _)| try_call(cluster.nodes[*victim].port, "PING").is_none())
@@ -139,8 +139,9 @@ fn crash_and_recover(layout: Layout, has_leases: bool) {
     let reply = operator.call(&format!("RAFT.CLUSTER FORCE-RECOVER {id} {last} ACCEPT-DATA-LOSS"));
     assert!(reply.text().starts_with("OK"), "{reply:?}");
     assert_eq!(operator.call("GET k"), Value::bulk("acknowledged"));
+    assert_eq!(operator.call("GET earlier"), Value::bulk("1"), "it may have been answered");
     if survivor == origin {
-        let replies = [(); 3].map(|()| client.receive().unwrap().text());
+        let replies = [(); 4].map(|()| client.receive().unwrap().text());
         assert!(replies[1..].iter().all(|reply| reply.starts_with("TIMEOUT")), "{replies:?}");
     }
 

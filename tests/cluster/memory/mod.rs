@@ -2,6 +2,7 @@
 
 mod backstop;
 pub mod budgets;
+pub mod cgroup;
 pub mod client_memory;
 mod defrag;
 mod eviction;

@@ -2,7 +2,6 @@
 //! its memory limit, all hold the same data, and a well-behaved client is served after each round.
 //! tests/README.md lists the variables for longer runs.
 
-mod cgroup;
 mod offenders;
 
 use std::time::{Duration, Instant};
@@ -10,10 +9,10 @@ use std::{env, thread};
 
 use support::rng::Rng;
 
-use self::cgroup::Cgroup;
 use self::offenders::{CLEANUP, OFFENDERS, Run};
 use crate::client::{Client, Value, encode};
 use crate::cluster::{Cluster, Layout, check_same_digests, on_both_layouts};
+use crate::memory::cgroup::Cgroup;
 use crate::permit;
 use crate::process::peak_anonymous_memory;
 use crate::wait::{self, LONG};

@@ -3,6 +3,7 @@
 //! Each [`Phase`] saturates first the leader and then a follower, for longer than any timeout.
 //! Meanwhile every node serves a job queue, subscribers and the command table's samples.
 
+mod bursts;
 mod clients;
 mod slow_requests;
 

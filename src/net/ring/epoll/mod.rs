@@ -295,7 +295,8 @@ impl Epoll {
         let endpoint = ring.slots[index as usize].endpoint.as_mut();
         let is_due = |endpoint: &&mut Endpoint| endpoint.receives() && endpoint.epoll.is_readable;
         let Some(endpoint) = endpoint.filter(is_due) else { return false };
-        let received = calls::receive(endpoint.fd(), &mut self.buffer);
+        let capacity = self.buffer.len().min(endpoint.receive_limit.unwrap_or(usize::MAX));
+        let received = calls::receive(endpoint.fd(), &mut self.buffer[..capacity]);
         let epoll = &mut endpoint.epoll;
         match received {
             Ok(0) => {
@@ -305,7 +306,7 @@ impl Epoll {
             }
             Ok(len) => {
                 // A short read means that the socket is drained. New input will trigger a new edge.
-                let is_full = len == self.buffer.len();
+                let is_full = len == capacity;
                 epoll.is_readable = is_full || epoll.is_read_to_the_end;
                 let may_have_more = epoll.is_readable;
                 ring.on_received(index, &self.buffer[..len], is_full, handle);

@@ -257,13 +257,14 @@ impl Uring {
         let (fd, operations) = (Fd(endpoint.fd()), &mut endpoint.uring);
         operations.receive = Multishot::Armed;
         (operations.has_received, operations.must_switch) = (false, false);
-        let receive = match operations.single_receives.checked_sub(1) {
-            Some(left) => {
-                operations.single_receives = left;
-                let single = opcode::Recv::new(fd, ptr::null_mut(), 0).buf_group(BUFFER_GROUP);
-                single.build().flags(squeue::Flags::BUFFER_SELECT)
-            }
-            None => opcode::RecvMulti::new(fd, BUFFER_GROUP).build(),
+        let receive = if operations.single_receives > 0 || endpoint.receive_limit.is_some() {
+            operations.single_receives = operations.single_receives.saturating_sub(1);
+            // A length of 0 stands for the whole buffer.
+            let len = endpoint.receive_limit.unwrap_or(0) as u32;
+            let single = opcode::Recv::new(fd, ptr::null_mut(), len).buf_group(BUFFER_GROUP);
+            single.build().flags(squeue::Flags::BUFFER_SELECT)
+        } else {
+            opcode::RecvMulti::new(fd, BUFFER_GROUP).build()
         };
         self.push_for(endpoint, receive, Operation::Receive, index);
     }

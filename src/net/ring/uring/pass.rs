@@ -131,7 +131,7 @@ impl Uring {
     ) {
         let result = completion.result();
         let endpoint = ring.endpoint(index);
-        let is_open = endpoint.is_open();
+        let (is_open, limit) = (endpoint.is_open(), endpoint.receive_limit);
         endpoint.uring.has_received |= result > 0;
         if !cqueue::more(completion.flags()) {
             // Unless the peer has closed its side, the receive is rearmed, either immediately or
@@ -147,7 +147,7 @@ impl Uring {
         let loan = cqueue::buffer_select(completion.flags()).map(lend);
         match (result, &loan) {
             (len @ 1.., Some(loan)) if is_open => {
-                let is_full = len as usize == loan.capacity();
+                let is_full = len as usize == loan.capacity() || Some(len as usize) == limit;
                 ring.on_received(index, loan.bytes(len as usize), is_full, handle);
             }
             (0, _) if is_open => ring.on_ended(ring.connection(index), handle),

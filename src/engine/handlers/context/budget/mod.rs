@@ -104,6 +104,7 @@ impl Budget {
             true => start,
             false => keyspace.full_bytes().max(start),
         };
+        let by_ceiling = by_ceiling.max(start + drain_allowance(keyspace, level));
         Self { data_bytes_max: by_maxmemory.min(by_ceiling), held_bytes_max }
     }
 
@@ -118,6 +119,18 @@ impl Budget {
     fn room(self, keyspace: &Keyspace) -> Room {
         Room(self.held_bytes_max.saturating_sub(keyspace.memory() + keyspace.undo_bytes()))
     }
+}
+
+/// What a request may add to a full store, so that a worker can note the job that it has taken.
+/// While a voter is short of memory, all such requests together must fit into its margin.
+#[inline]
+fn drain_allowance(keyspace: &Keyspace, level: Level) -> usize {
+    let (full, bytes) = (keyspace.full_bytes(), keyspace.memory());
+    let pools = keyspace.pools().filter(|_| level.has(Feature::DrainingScripts));
+    let is_about_full = pools.is_some_and(|it| {
+        bytes + it.margin() as usize * 3 / 4 >= full && bytes <= full.saturating_add(it.grace())
+    });
+    if is_about_full { COMMAND_GROWTH_BYTES } else { 0 }
 }
 
 /// The share of the headroom that a script or transaction may use for its changes. A script gets

@@ -379,3 +379,16 @@ fn only_the_node_of_a_blocked_client_builds_its_reply() {
     });
     assert_eq!(replies.collect::<Vec<_>>(), [error(&CommandError::ReplyTooLarge), String::new()]);
 }
+
+#[test]
+fn workers_can_drain_a_full_store_but_not_grow_it_without_end() {
+    let mut engine = small();
+    let fill = |key: u32| run_line(&mut engine, Resp2, &format!("SETRANGE {key} 100000 x"));
+    assert!((0..1000).map(fill).any(|reply| reply.starts_with(b"-OOM")));
+    let take = "redis.call('LPOP', 'jobs') return redis.call('RPUSH', 'taken', ('x'):rep(10000))";
+    for is_short in [false, true] {
+        report(&mut engine, 1, 64, is_short);
+        assert!(eval(&mut engine, take).starts_with(':'));
+    }
+    assert!((0..200).any(|_| eval(&mut engine, take).starts_with(SCRIPT_OVER_BUDGET)));
+}

@@ -1,0 +1,171 @@
+//! Many clients send at once to nodes whose memory is full. All are served, and no node exceeds its
+//! limit. tests/README.md lists the variables for longer runs.
+
+use std::sync::Barrier;
+use std::time::{Duration, Instant};
+use std::{env, thread};
+
+use crate::client::{Client, Value, encode, encode_line};
+use crate::cluster::{Cluster, Layout, Node, check_same_digests, on_both_layouts};
+use crate::memory::cgroup::Cgroup;
+use crate::permit;
+use crate::process::{peak_anonymous_memory, raise_open_files, variable};
+
+on_both_layouts!(
+    a_full_cache_serves_every_burst,
+    a_full_store_delivers_every_job,
+    only_clients_that_stall_are_disconnected,
+);
+
+const MB: usize = 1_000_000;
+
+struct Rig {
+    cluster: Cluster,
+    megabytes: usize,
+    _cgroups: Vec<Cgroup>,
+}
+
+impl Rig {
+    fn start(layout: Layout, nodes: usize, policy: &str) -> Self {
+        raise_open_files();
+        let megabytes = variable("MAYFLY_BURST_MEGABYTES").unwrap_or(256);
+        let options = format!("--memory-limit {megabytes}mb --maxmemory-policy {policy}");
+        let cluster = Cluster::start_many(nodes as _, layout, &options);
+        cluster.iter().for_each(Node::wait_for_level);
+        let confine = |node: &Node| {
+            let cgroup =
+                Cgroup::new(env::var_os("MAYFLY_BURST_CGROUP")?.as_ref(), megabytes as u64);
+            cgroup.add(node.pid());
+            Some(cgroup)
+        };
+        Self { _cgroups: cluster.iter().filter_map(confine).collect(), cluster, megabytes }
+    }
+
+    /// Runs `round` on the leader and a follower in turn. Each layout starts with another one.
+    fn repeat(&self, layout: Layout, round: impl Fn(&Node)) {
+        let time = Duration::from_secs(variable("MAYFLY_BURST_SECONDS").unwrap_or(0));
+        let (cluster, began) = (&self.cluster, Instant::now());
+        for turn in layout as usize.. {
+            round(&cluster[[cluster.followers()[0], cluster.leader()][turn % 2]]);
+            self.check_peaks();
+            if began.elapsed() >= time {
+                break;
+            }
+        }
+        check_same_digests(cluster, &cluster.all());
+    }
+
+    fn check_peaks(&self) {
+        for node in self.cluster.iter() {
+            let peak = peak_anonymous_memory(node.pid()) as usize >> 20;
+            assert!(peak < self.megabytes, "{peak} MB: {}", node.log());
+        }
+    }
+
+    fn fill_cache(&self) {
+        let mut client = self.cluster.client(0);
+        for batch in 0..self.megabytes * 3 / 5 {
+            let keys = (0..250).map(|key| format!("SETRANGE {batch}:{key} 4000 x"));
+            client.pipeline(&keys.collect::<Vec<_>>()).unwrap();
+        }
+    }
+}
+
+/// Each client sends the requests, and then reads their replies. Returns the bytes of all strings
+/// in those.
+fn burst(node: &Node, clients: usize, requests: &[Vec<u8>]) -> usize {
+    let (start, bytes, began) = (Barrier::new(clients), requests.concat(), Instant::now());
+    let run = |mut client: Client| {
+        start.wait();
+        client.send(&bytes).unwrap();
+        requests.iter().map(|_| string_bytes(&client.receive().unwrap())).sum::<usize>()
+    };
+    let connections: Vec<_> = (0..clients).map(|_| node.client()).collect();
+    let received = thread::scope(|scope| {
+        let threads = Vec::from_iter(connections.into_iter().map(|it| scope.spawn(|| run(it))));
+        threads.into_iter().map(|it| it.join().unwrap()).sum()
+    });
+    println!("{clients} x {} bytes, {received} back: {:?}", bytes.len(), began.elapsed());
+    received
+}
+
+fn string_bytes(reply: &Value) -> usize {
+    match reply {
+        Value::Error(text) => panic!("{text}"),
+        Value::Bulk(bytes) => bytes.len(),
+        Value::Array(items) => items.iter().map(string_bytes).sum(),
+        _ => 0,
+    }
+}
+
+fn write(command: &str, key: &str, len: usize) -> Vec<u8> {
+    encode(&[command.as_bytes(), key.as_bytes(), &vec![b'v'; len]])
+}
+
+fn a_full_cache_serves_every_burst(layout: Layout) {
+    let _permit = permit::exclusive();
+    let rig = Rig::start(layout, 3, "allkeys-lru");
+    let sets =
+        |count, len| Vec::from_iter((0..count).map(|at| write("SET", &format!("{at}"), len)));
+    rig.repeat(layout, |node| {
+        rig.fill_cache();
+        for (clients, count, len) in
+            [(3000, 50, 100), (3000, 1, 50_000), (500, 100, 4000), (200, 1, MB)]
+        {
+            burst(node, clients, &sets(count, len));
+        }
+        let [multi, exec] = ["MULTI", "EXEC"].map(|it| vec![encode_line(it)]);
+        burst(node, 200, &[multi, sets(100, 10_000), exec].concat());
+        burst(node, 1, &[encode_line("DEL list"), write("RPUSH", "list", MB / 2)]);
+        assert_eq!(burst(node, 500, &[encode_line("LRANGE list 0 -1")]), 250 * MB);
+        let paint = ["SETBIT canvas 15999999 1", "SETBIT canvas 15999999 0", "GET canvas"];
+        assert_eq!(burst(node, 150, &paint.map(encode_line)), 300 * MB);
+        burst(node, 10, &sets(1, 20 * MB));
+    });
+}
+
+fn a_full_store_delivers_every_job(layout: Layout) {
+    const JOB_BYTES: usize = 100_000;
+    const TAKE: &[u8] = b"local job = redis.call('LPOP', 'jobs') return job";
+    let _permit = permit::exclusive();
+    let rig = Rig::start(layout, 3, "noeviction");
+    let ways = [
+        vec![encode_line("RPOP jobs 10")],
+        vec![encode_line("LPOP jobs"); 10],
+        vec![encode(&[b"EVAL", TAKE, b"0"]); 10],
+        ["MULTI", "LRANGE jobs 0 9", "LTRIM jobs 10 -1", "EXEC"].map(encode_line).into(),
+    ];
+    rig.repeat(layout, |node| {
+        let (mut client, job) = (node.client(), vec![b'j'; JOB_BYTES]);
+        for requests in &ways {
+            let mut len = 0;
+            crate::wait::until_true("a full queue", crate::wait::LONG, || {
+                while let Value::Integer(now) = client.call_argv(&[b"RPUSH", b"jobs", &job]) {
+                    len = now;
+                }
+                len >= 600
+            });
+            assert_eq!(burst(node, 60, requests), 600 * JOB_BYTES);
+            assert_eq!(client.call("LLEN jobs"), Value::Integer(len - 600));
+        }
+    });
+}
+
+fn only_clients_that_stall_are_disconnected(layout: Layout) {
+    let _permit = permit::heavy();
+    let rig = Rig::start(layout, 1, "allkeys-lru");
+    let (node, read, upload) =
+        (&rig.cluster[0], encode_line("LINDEX list 0"), write("SET", "k", MB));
+    rig.fill_cache();
+    burst(node, 1, &[write("RPUSH", "list", MB)]);
+    let stall = |request: &[u8]| {
+        let mut client = node.client();
+        client.send(request).unwrap();
+        client
+    };
+    let _stalled: Vec<_> =
+        (0..rig.megabytes / 2).map(|_| [stall(&upload[..100]), stall(&read)]).collect();
+    assert_eq!(burst(node, 1, &[upload, read]), MB);
+    assert!(node.number::<u64>("evicted_clients") > 0);
+    rig.check_peaks();
+}
