@@ -213,8 +213,10 @@ pub enum Feature {
     /// A recovery keeps the requests that precede a fatal one in its entry, so a node may answer
     /// them before it has applied the rest.
     PartialReplies,
-    /// A script or transaction that may start on a full store may also add a little to it.
+    /// A script or transaction that starts by removing data may add a little to a full store.
     DrainingScripts,
+    /// A pop fails before it runs if its reply might not fit into memory.
+    BoundedPops,
 }
 
 /// The announcement channel for the cluster level.
@@ -355,7 +357,7 @@ impl Feature {
             Self::ChunkedCollections | Self::CountedState | Self::Backstop => Level(5),
             Self::Json | Self::Bloom | Self::Throttle | Self::MissingFeatures => Level(5),
             Self::CountedUpstreams => Level(6),
-            Self::PartialReplies | Self::DrainingScripts => Level(6),
+            Self::PartialReplies | Self::DrainingScripts | Self::BoundedPops => Level(6),
         }
     }
 }

@@ -133,6 +133,9 @@ impl Context<'_> {
         if let Some(state) = spec.touches {
             self.save(state, database, arguments);
         }
+        if spec.is_write() {
+            self.entry.checkpoints.budget.on_write(spec);
+        }
         let data_bytes = self.keyspace.memory();
         run(self);
         // Skip the first argument: it is a key, and keys are charged when first modified.

@@ -15,11 +15,12 @@
 //! help, because the memory of scattered keys does not return to the system at once.
 //!
 //! Replies are not part of the budget. They exist on one node only, which limits them according to
-//! its own free memory ([`crate::engine::base::reply::ReplyBound`]).
+//! its own free memory ([`crate::engine::base::reply::ReplyBound`]). Pops are checked beforehand,
+//! since nothing could bring back what a dropped reply contained.
 
 use crate::engine::base::error::CommandError;
 use crate::engine::base::pools::Kind;
-use crate::engine::command::spec;
+use crate::engine::command::{CommandSpec, Flags, spec};
 use crate::engine::handlers::Context;
 use crate::engine::keyspace::Keyspace;
 use crate::engine::keyspace::Place;
@@ -77,19 +78,25 @@ pub(in crate::engine) struct Budget {
     data_bytes_max: usize,
     /// Limit on the data plus the undo log.
     held_bytes_max: usize,
+    /// How much more data is allowed if the first write is one that can only remove some.
+    drain_bytes: usize,
 }
 
 impl Budget {
     #[inline]
     pub fn new(keyspace: &Keyspace, level: Level) -> Self {
         if !level.has(Feature::Budgets) {
-            return Self { data_bytes_max: usize::MAX, held_bytes_max: usize::MAX };
+            return Self { data_bytes_max: usize::MAX, held_bytes_max: usize::MAX, drain_bytes: 0 };
         }
         let (ceiling, start) = (keyspace.ceiling(), keyspace.memory());
         let held_bytes_max = start.saturating_add(request_share(keyspace));
         if keyspace.can_make_room() {
             let growth = keyspace.bound().unwrap_or(usize::MAX).max(REQUEST_OVERSHOOT_BYTES_MIN);
-            return Self { data_bytes_max: start.saturating_add(growth), held_bytes_max };
+            return Self {
+                data_bytes_max: start.saturating_add(growth),
+                held_bytes_max,
+                drain_bytes: 0,
+            };
         }
         let by_maxmemory = keyspace.maxmemory().map_or(usize::MAX, |maxmemory| {
             let overshoot = (maxmemory / REQUEST_OVERSHOOT_SHARE).max(REQUEST_OVERSHOOT_BYTES_MIN);
@@ -104,8 +111,16 @@ impl Budget {
             true => start,
             false => keyspace.full_bytes().max(start),
         };
-        let by_ceiling = by_ceiling.max(start + drain_allowance(keyspace, level));
-        Self { data_bytes_max: by_maxmemory.min(by_ceiling), held_bytes_max }
+        let draining = by_ceiling.max(start + drain_allowance(keyspace, level));
+        let [data_bytes_max, draining] = [by_ceiling, draining].map(|it| it.min(by_maxmemory));
+        Self { data_bytes_max, held_bytes_max, drain_bytes: draining - data_bytes_max }
+    }
+
+    /// As in Redis, the first write decides whether a request may go on in a full store.
+    #[inline]
+    pub fn on_write(&mut self, spec: &CommandSpec) {
+        let bytes = std::mem::take(&mut self.drain_bytes);
+        self.data_bytes_max += if spec.flags.contains(Flags::DENYOOM) { 0 } else { bytes };
     }
 
     /// Whether the request stays within its budget after adding `bytes` of data.
@@ -200,6 +215,31 @@ impl Context<'_> {
             _ if self.request.is_imported => Room::UNLIMITED,
             Some(budget) => Room(budget.room(self.keyspace).0.max(COMMAND_GROWTH_BYTES)),
             None => Room(headroom(self.keyspace)),
+        }
+    }
+
+    /// Checks that any node can build the reply to a pop of `count` elements. `size` returns their
+    /// number and total length. A single element can always be taken.
+    pub(in crate::engine) fn check_pop(
+        &self,
+        key: &[u8],
+        count: usize,
+        size: impl FnOnce(ValueRef<'_>) -> Option<(usize, usize)>,
+    ) -> Result<(), CommandError> {
+        const FRAMING_BYTES: usize = 16;
+        let applies =
+            count > 1 && self.level.has(Feature::BoundedPops) && !self.request.is_imported;
+        let Some(pools) = self.keyspace.pools().filter(|_| applies) else { return Ok(()) };
+        // A reply is copied as it grows.
+        let bytes_max = (headroom(self.keyspace) / 2).max(pools.grace());
+        match self.keyspace.peek(self.database, key).and_then(|it| size(it.value)) {
+            Some((count @ 2.., bytes)) if bytes + count * FRAMING_BYTES > bytes_max => {
+                Err(CommandError::text(
+                    "OOM the reply would not fit into memory, so nothing was removed. Use a \
+                     smaller count.",
+                ))
+            }
+            _ => Ok(()),
         }
     }
 

@@ -392,3 +392,20 @@ fn workers_can_drain_a_full_store_but_not_grow_it_without_end() {
     }
     assert!((0..200).any(|_| eval(&mut engine, take).starts_with(SCRIPT_OVER_BUDGET)));
 }
+
+#[test]
+fn a_pop_whose_reply_might_not_fit_removes_nothing() {
+    let mut engine = engine();
+    let fill = "for i = 1, 100 do
+        local it = i .. ('x'):rep(1e5)
+        redis.call('RPUSH', 'l', it) redis.call('SADD', 's', it) redis.call('ZADD', 'z', i, it)
+    end";
+    assert_eq!(eval(&mut engine, fill), "$-1\r\n");
+    report(&mut engine, 1, 64, false);
+    for pop in ["RPOP l", "BLMPOP 0 1 l LEFT COUNT", "SPOP s", "ZPOPMAX z", "ZMPOP 1 z MIN COUNT"] {
+        let before = keys(&engine);
+        assert!(run_line(&mut engine, Resp2, &format!("{pop} 80")).starts_with(b"-OOM"), "{pop}");
+        assert_eq!(keys(&engine), before);
+        assert!(run_line(&mut engine, Resp2, &format!("{pop} 10")).len() > 1_000_000, "{pop}");
+    }
+}

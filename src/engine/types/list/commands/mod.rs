@@ -19,6 +19,7 @@ use crate::engine::handlers::cost::measure;
 use crate::engine::handlers::options::negatable;
 use crate::engine::state::handover::Elements;
 use crate::engine::types::list::{End, List};
+use crate::engine::types::value::ValueRef;
 
 type Result<T = ()> = std::result::Result<T, CommandError>;
 
@@ -120,6 +121,7 @@ fn pop(context: &mut Context<'_>, arguments: &[&[u8]], end: End, name: &'static 
         [] => pop_one(context, key, end),
         [count] => {
             let count = parse_count(count, 0, "ERR value is out of range, must be positive")?;
+            check_pop(context, key, end, count)?;
             if !pop_count(context, key, end, count)? {
                 context.reply.null_array();
             }
@@ -143,6 +145,18 @@ fn pop_one(context: &mut Context<'_>, key: &[u8], end: End) -> Result {
         context.notify(EventClasses::GENERIC, "del", key);
     }
     Ok(())
+}
+
+fn check_pop(context: &Context<'_>, key: &[u8], end: End, count: usize) -> Result {
+    context.check_pop(key, count, |value| {
+        let ValueRef::List(list) = value else { return None };
+        let count = count.min(list.len());
+        let bytes = match end {
+            End::Left => list.iter().take(count).map(<[u8]>::len).sum(),
+            End::Right => list.iter().rev().take(count).map(<[u8]>::len).sum(),
+        };
+        Some((count, bytes))
+    })
 }
 
 /// Pops up to `count` elements from one end and replies with them as an array. If there is no list,
@@ -458,6 +472,7 @@ impl<'a, 'b> MultiPop<'a, 'b> {
     pub(super) fn run(&self, context: &mut Context<'_>) -> Result<bool> {
         for key in self.keys {
             if context.keyspace.read::<List>(context.database, key)?.is_some() {
+                check_pop(context, key, self.end, self.count)?;
                 context.note_taken(key, |list| Elements::at_end(list, self.end, self.count));
                 context.reply.array(2);
                 context.reply.bulk(key);

@@ -25,6 +25,7 @@ use crate::engine::keyspace::Keyspace;
 use crate::engine::types::hash::commands::field_expiry::Family as _;
 use crate::engine::types::set::{Member, Set, View};
 use crate::engine::types::value::Value;
+use crate::engine::types::value::ValueRef;
 use crate::numbers::Millis;
 use crate::random::Random;
 
@@ -174,6 +175,11 @@ fn spop_one(context: &mut Context<'_>, key: &[u8]) -> Result {
 
 fn spop_count(context: &mut Context<'_>, key: &[u8], count: usize) -> Result {
     let count = count.min(read(context, key)?.filter(|_| count > 0).map_or(0, View::len));
+    // The members are random, so their mean size has to do.
+    context.check_pop(key, count, |value| match value {
+        ValueRef::Set(set) => Some((count, value.logical_bytes() / set.len().max(1) * count)),
+        _ => None,
+    })?;
     context.reply.set(count);
     if count == 0 {
         return Ok(());

@@ -14,6 +14,7 @@ use crate::engine::handlers::blocking::deadline_of_seconds;
 use crate::engine::handlers::collection::{Picks, ScanOptions, parse_cursor, write_scan};
 use crate::engine::state::handover::Elements;
 use crate::engine::types::sorted_set::SortedSet;
+use crate::engine::types::value::ValueRef;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum End {
@@ -63,6 +64,14 @@ fn pop_command(
     pop(context, key, end, count, layout)
 }
 
+/// Precondition: the set has `count` members.
+fn ranks_at(set: &SortedSet, end: End, count: usize) -> std::ops::Range<usize> {
+    match end {
+        End::Min => 0..count,
+        End::Max => set.len() - count..set.len(),
+    }
+}
+
 /// The next `count` members at one end of a sorted set.
 fn members_at(set: &SortedSet, end: End, count: usize) -> Elements {
     let scored = |(member, score): (&[u8], f64)| (SmallBytes::new(member), score.to_bits());
@@ -81,16 +90,19 @@ fn pop(
     count: usize,
     layout: Layout,
 ) -> Result<(), CommandError> {
+    context.check_pop(key, count, |value| {
+        const SCORE_BYTES: usize = 32;
+        let ValueRef::SortedSet(set) = value else { return None };
+        let ranks = ranks_at(set, end, count.min(set.len()));
+        Some((ranks.len(), set.range(ranks).map(|(member, _)| member.len() + SCORE_BYTES).sum()))
+    })?;
     context.note_taken(key, |set| members_at(set, end, count));
     let set = context
         .keyspace
         .change_quietly::<SortedSet>(context.database, key)?
         .expect("invariant: the caller has seen the set");
     let count = count.min(set.len());
-    let ranks = match end {
-        End::Min => 0..count,
-        End::Max => set.len() - count..set.len(),
-    };
+    let ranks = ranks_at(set, end, count);
     match layout {
         Layout::Flat => context.reply.array(count * 2),
         Layout::Pairs => context.reply.array(count),
