@@ -82,6 +82,13 @@ pub fn check_all(engine: &mut Engine, cases: &[(&str, &str)]) {
     }
 }
 
+/// The lines of a RESP2 reply, joined by spaces, without the lengths of arrays and strings.
+pub fn flat(engine: &mut Engine, line: &str) -> String {
+    let reply = String::from_utf8(run_line(engine, Protocol::Resp2, line)).unwrap();
+    let is_shown = |line: &&str| !line.starts_with(['*', '$']) || line.ends_with("-1");
+    reply.lines().filter(is_shown).collect::<Vec<_>>().join(" ")
+}
+
 /// EXEC with these commands.
 pub fn transaction(commands: &[Vec<Vec<u8>>]) -> Batch {
     let (mut queued, mut batch) = (Batch::default(), Batch::default());

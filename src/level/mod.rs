@@ -217,6 +217,8 @@ pub enum Feature {
     DrainingScripts,
     /// A pop fails before it runs if its reply might not fit into memory.
     BoundedPops,
+    /// The list, set and sorted set commands of Redis 8.10 and 8.12, and the reply caps of XREAD.
+    Redis812,
 }
 
 /// The announcement channel for the cluster level.
@@ -358,6 +360,7 @@ impl Feature {
             Self::Json | Self::Bloom | Self::Throttle | Self::MissingFeatures => Level(5),
             Self::CountedUpstreams => Level(6),
             Self::PartialReplies | Self::DrainingScripts | Self::BoundedPops => Level(6),
+            Self::Redis812 => Level(6),
         }
     }
 }

@@ -118,10 +118,12 @@ impl Engine {
         let is_wanted = waiter.session.member == self.local.member
             || matches!(self.local.reply_bound, ReplyBound::None);
         let mut reply = Reply::new(waiter.protocol);
+        let spec = spec(waiter.command);
         if !is_wanted {
             reply.set_bound(self.discarded_reply_bound());
-        } else if matches!(spec(waiter.command).awaits, Some(Awaited::Stream | Awaited::Group)) {
-            // One stream entry goes to any number of readers, whereas a popped element goes to one.
+        } else if spec.awaits == Some(Awaited::Stream) || spec.may_amplify() {
+            // Stream entries and moved batches can go to any number of clients, whereas a popped
+            // element goes to one.
             reply.set_bound_after(self.local.reply_bound, BLOCKED_REPLY_UNCHECKED_BYTES);
         }
         let counted = self.replicated.keyspace.count_lookups(is_wanted);

@@ -33,7 +33,7 @@ fn refused(error: &AclError) -> CommandError {
 }
 
 /// Rejects rules that are above the cluster's level, or name commands that are. Older nodes do not
-/// know them, and all nodes must reject the same rules.
+/// know them, and all nodes must reject the same rules. From level 5, they know the foreign ones.
 fn check_level(context: &Context<'_>, rules: &[&[u8]]) -> Result {
     if let Some(refusal) = context.level.refuse(Level::FOURTH_RELEASE, "an ACL database rule")
         && has_database_rule(rules)
@@ -53,7 +53,9 @@ fn check_level(context: &Context<'_>, rules: &[&[u8]]) -> Result {
         let subcommand = names.next().and_then(|name| command.subcommand(name));
         command.level > context.level || subcommand.is_some_and(|it| it.level > context.level)
     };
-    let Some(rule) = rules.into_iter().find(is_above) else { return Ok(()) };
+    let Some(rule) = rules.into_iter().find(|it| is_above(it) && !is_foreign_rule(it)) else {
+        return Ok(());
+    };
     let rule = String::from_utf8_lossy(&rule).into_owned();
     Err(refused(&AclError::Rule { rule, source: RuleError::Unknown }))
 }

@@ -209,3 +209,22 @@ fn a_second_seed_adds_foreign_rules_only_to_unchanged_users() {
         assert_eq!(text(&mut engine, "ACL LIST").contains("+vadd"), is_added, "{level}: {change}");
     }
 }
+
+#[test]
+fn rules_that_level_5_accepts_for_later_commands_apply_once_those_exist() {
+    for (rules, stored, is_allowed) in [
+        ("+@list -lmovem", "+@list -lmovem", false),
+        ("+lmovem", "+lmovem", true),
+        ("+lmovem|k", "+lmovem|k", true),
+        ("+lmovem|k -lmovem|K", "-lmovem|k", false),
+    ] {
+        let mut engine = engine();
+        engine.set_level(crate::level::Feature::ForeignAclRules.level());
+        assert!(text(&mut engine, "ACL SETUSER a \"+lmovem|k x\"").contains("Unknown command"));
+        check(&mut engine, &format!("ACL SETUSER a ~* {rules}"), "+OK\r\n");
+        assert!(text(&mut engine, "ACL LIST").contains(&format!("-@all {stored} ")), "{rules}");
+        engine.set_level(Level::HIGHEST);
+        let reply = text(&mut engine, "ACL DRYRUN a LMOVEM k l LEFT LEFT");
+        assert_eq!(reply == "+OK ", is_allowed, "{rules}: {reply}");
+    }
+}

@@ -181,6 +181,12 @@ impl Keyspace {
         self.undo.charge.displaced_bytes += bytes;
     }
 
+    /// Charges undo steps for elements that move to another key. Unlike old data, these are not
+    /// bounded by the size of the data: every key that they pass through keeps a copy.
+    pub(in crate::engine) fn charge_undo_of_move(&mut self, bytes: usize) {
+        self.undo.charge.step_bytes += bytes;
+    }
+
     /// Must be called after each command while recording. `data_bytes` is the data size before the
     /// command, and `written_bytes` is what the command added. Any shortfall from their sum is old
     /// data that the undo log now retains.

@@ -10,10 +10,11 @@ const OK: &str = "+OK\r\n";
 const NO_KEY: &str = "-NOPERM No permissions to access a key\r\n";
 
 /// A blocking command, the command that prepares its key `k`, and the one that would unblock it.
-const CASES: [(&str, &str, &str); 12] = [
+const CASES: [(&str, &str, &str); 13] = [
     ("BLPOP k 0", "DEL k", "RPUSH k a"),
     ("BRPOP other k 0", "DEL k", "RPUSH k a"),
     ("BLMOVE k other LEFT LEFT 0", "DEL k", "RPUSH k a"),
+    ("BLMOVEM k other LEFT LEFT 0 EXACTLY 2 OBO", "RPUSH k a", "RPUSH k b"),
     ("BRPOPLPUSH k other 0", "DEL k", "RPUSH k a"),
     ("BLMPOP 0 1 k LEFT", "DEL k", "RPUSH k a"),
     ("BZPOPMIN k 0", "DEL k", "ZADD k 1 a"),

@@ -8,7 +8,7 @@ use super::databases::Databases;
 use super::ordered_map::OrderedMap;
 use super::{CallSite, Denial, RuleError, is_foreign_rule};
 use crate::engine::command::{
-    Channels, CommandId, Flags, KeyAccess, key_accesses, spec, used_keys,
+    Channels, CommandId, Flags, KeyAccess, key_accesses, lookup, spec, used_keys,
 };
 use crate::glob::{covers, glob_match};
 use crate::level::Feature;
@@ -110,6 +110,16 @@ impl Selector {
             }
             [b'&', pattern @ ..] => self.add_channel(pattern)?,
             [sign @ (b'+' | b'-'), what @ ..] => match self.add_commands(*sign == b'+', what) {
+                // Level 5 stores `-command|suffix` for a command that it does not have.
+                Err(RuleError::Unknown)
+                    if is_foreign_rule(rule)
+                        && let Some((id, suffix)) = newer_command(what) =>
+                {
+                    if let Some(arguments) = self.first_arguments.get_mut(&id.0) {
+                        arguments.remove(&suffix.to_ascii_lowercase());
+                    }
+                    self.note_rule(*sign == b'+', what);
+                }
                 Err(RuleError::Unknown) if is_foreign_rule(rule) && !has_first_argument(what) => {
                     self.note_rule(*sign == b'+', what);
                 }
@@ -351,6 +361,14 @@ impl Selector {
 fn has_first_argument(what: &[u8]) -> bool {
     let command = what.iter().position(|byte| *byte == b'|').and_then(|bar| find(&what[..bar]));
     matches!(command, Some(Named::Command(id)) if spec(id).shown_subcommands().is_empty())
+}
+
+/// Splits `command|suffix`, if the command is newer than foreign rules are.
+fn newer_command(what: &[u8]) -> Option<(CommandId, &[u8])> {
+    let bar = what.iter().position(|byte| *byte == b'|')?;
+    let id =
+        lookup(&what[..bar]).filter(|id| spec(*id).level > Feature::ForeignAclRules.level())?;
+    Some((id, &what[bar + 1..]))
 }
 
 /// Repairs snapshot rules that a node of level 3 or below split at spaces. This is best effort:

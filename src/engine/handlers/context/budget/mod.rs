@@ -20,6 +20,7 @@
 
 use crate::engine::base::error::CommandError;
 use crate::engine::base::pools::Kind;
+use crate::engine::base::work::steps_of_bytes;
 use crate::engine::command::{CommandSpec, Flags, spec};
 use crate::engine::handlers::Context;
 use crate::engine::keyspace::Keyspace;
@@ -248,6 +249,21 @@ impl Context<'_> {
         if self.entry.checkpoints.budget().is_some() {
             self.room().check(bytes)?;
             self.keyspace.charge_undo(bytes);
+        }
+        Ok(())
+    }
+
+    /// Charges the work and checks the memory for moving elements of this total accounted size.
+    /// They are copied twice, while a snapshot or the undo log may keep the originals.
+    pub(in crate::engine) fn admit_move(
+        &mut self,
+        steps: usize,
+        bytes: usize,
+    ) -> Result<(), CommandError> {
+        self.request.work.add(steps as u64 + 2 * steps_of_bytes(bytes));
+        self.room().check(2 * bytes)?;
+        if self.entry.checkpoints.budget().is_some() {
+            self.keyspace.charge_undo_of_move(bytes);
         }
         Ok(())
     }

@@ -409,3 +409,28 @@ fn a_pop_whose_reply_might_not_fit_removes_nothing() {
         assert!(run_line(&mut engine, Resp2, &format!("{pop} 10")).len() > 1_000_000, "{pop}");
     }
 }
+
+#[test]
+fn a_move_needs_room_for_its_copies() {
+    for (add, moving) in [("'RPUSH', key, element", "LMOVEM {keys} LEFT LEFT COUNT {count} BULK")] {
+        let mut engine = engine();
+        let fill = format!(
+            "local function add(key, element) redis.call({add}) end
+             for i = 1, 100 do add(0, i .. ('x'):rep(1e5)) add(i, ('y'):rep(300)) end"
+        );
+        assert_eq!(eval(&mut engine, &fill), "$-1\r\n");
+        report(&mut engine, 1, 64, false);
+        let line = |from: usize, count| {
+            moving.replace("{keys}", &format!("{from} {}", from + 1)).replace("{count}", count)
+        };
+        let before = keys(&engine);
+        check(&mut engine, &line(0, "100"), &error(&CommandError::OverBudget));
+        // Each key would keep the elements in its undo log.
+        let chain: Vec<_> = (0..100).map(|from| line(from, "2")).collect();
+        let chain: Vec<_> = chain.iter().map(String::as_str).collect();
+        assert!(exec(&mut engine, &chain) == aborted(), "{moving}");
+        assert_eq!(keys(&engine), before);
+        assert!(exec(&mut engine, &chain[..2]).starts_with("*2\r\n*2\r\n"), "{moving}");
+        assert!(run_line(&mut engine, Resp2, &line(0, "10")).starts_with(b"*10\r\n"), "{moving}");
+    }
+}

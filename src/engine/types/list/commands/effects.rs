@@ -43,3 +43,25 @@ fn moved(writer: &mut CommandWriter<'_>, edit: &Edit<'_>, from: End, to: End) ->
     }
     Some(())
 }
+
+/// LMOVEM and BLMOVEM, whose reply has the moved elements.
+pub(super) fn lmovem(writer: &mut CommandWriter<'_>, edit: &Edit<'_>) -> Option<()> {
+    let (list, count) = (edit.value::<List>()?, edit.replied().count());
+    if writer.key == edit.arguments[0] {
+        // Popping all of a list that gets its elements back would lose its TTL.
+        if count == edit.before.len {
+            return None;
+        }
+        writer.write_pop(if edit.has_keyword(2, "LEFT") { "LPOP" } else { "RPOP" }, count);
+    }
+    if writer.key == edit.arguments[1] {
+        match parse_end(edit.arguments[3]).ok()? {
+            End::Left => {
+                let head: Vec<_> = list.range(0, count).collect();
+                writer.write_many("LPUSH", head.into_iter().rev());
+            }
+            End::Right => writer.write_many("RPUSH", list.range(list.len() - count, count)),
+        }
+    }
+    Some(())
+}

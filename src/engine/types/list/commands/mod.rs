@@ -1,6 +1,7 @@
 //! List commands.
 
 mod effects;
+mod move_many;
 
 use smallvec::SmallVec;
 
@@ -579,7 +580,7 @@ const PER_KEY: &str = "O(N) where N is the number of keys.";
 const PER_LENGTH: &str = "O(N) where N is the length of the list.";
 
 pub(in crate::engine) static FAMILY: Family = Family::new(
-    &[COMMANDS],
+    &[COMMANDS, move_many::COMMANDS],
     &["RPUSH k {} an-element-that-is-long-enough-for-a-list-to-need-several-chunks"],
 );
 
