@@ -10,7 +10,7 @@ const OK: &str = "+OK\r\n";
 const NO_KEY: &str = "-NOPERM No permissions to access a key\r\n";
 
 /// A blocking command, the command that prepares its key `k`, and the one that would unblock it.
-const CASES: [(&str, &str, &str); 13] = [
+const CASES: [(&str, &str, &str); 14] = [
     ("BLPOP k 0", "DEL k", "RPUSH k a"),
     ("BRPOP other k 0", "DEL k", "RPUSH k a"),
     ("BLMOVE k other LEFT LEFT 0", "DEL k", "RPUSH k a"),
@@ -19,6 +19,7 @@ const CASES: [(&str, &str, &str); 13] = [
     ("BLMPOP 0 1 k LEFT", "DEL k", "RPUSH k a"),
     ("BZPOPMIN k 0", "DEL k", "ZADD k 1 a"),
     ("BZPOPMAX k 0", "DEL k", "ZADD k 1 a"),
+    ("BZMOVE k other MIN 0", "DEL k", "ZADD k 1 a"),
     ("BZMPOP 0 1 k MIN", "DEL k", "ZADD k 1 a"),
     ("XREAD BLOCK 0 STREAMS k $", "DEL k", "XADD k 1-1 f v"),
     ("XREADGROUP GROUP g c BLOCK 0 STREAMS k >", "XGROUP CREATE k g 0 MKSTREAM", "XADD k 1-1 f v"),

@@ -412,7 +412,10 @@ fn a_pop_whose_reply_might_not_fit_removes_nothing() {
 
 #[test]
 fn a_move_needs_room_for_its_copies() {
-    for (add, moving) in [("'RPUSH', key, element", "LMOVEM {keys} LEFT LEFT COUNT {count} BULK")] {
+    for (add, moving) in [
+        ("'RPUSH', key, element", "LMOVEM {keys} LEFT LEFT COUNT {count} BULK"),
+        ("'ZADD', key, 0, element", "ZMOVE {keys} MIN COUNT {count}"),
+    ] {
         let mut engine = engine();
         let fill = format!(
             "local function add(key, element) redis.call({add}) end

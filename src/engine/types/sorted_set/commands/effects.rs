@@ -45,3 +45,18 @@ pub(super) fn ranks(writer: &mut CommandWriter<'_>, edit: &Edit<'_>) -> Option<(
     }
     Some(())
 }
+
+/// For the commands that reply with the members that they have moved, each with its score.
+pub(super) fn moved(writer: &mut CommandWriter<'_>, edit: &Edit<'_>) -> Option<()> {
+    // The reply ends with a score, which is a bulk string only in RESP2.
+    let last_line = edit.reply.trim_ascii_end().rsplit(|byte| *byte == b'\n').next()?;
+    let members = edit.replied().step_by(if last_line.starts_with(b",") { 1 } else { 2 });
+    if writer.key == edit.arguments[0] {
+        writer.write_many("ZREM", members);
+    } else {
+        let target = edit.value::<SortedSet>()?;
+        let scores = members.filter_map(|it| Some((it, target.score(it)?)));
+        writer.write_many("ZADD", zadd_arguments(scores));
+    }
+    Some(())
+}

@@ -5,6 +5,7 @@
 
 mod combine;
 pub(crate) mod effects;
+mod moves;
 mod pick;
 mod range;
 mod table;

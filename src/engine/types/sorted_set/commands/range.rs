@@ -153,23 +153,24 @@ fn clamp(start: i64, stop: i64, len: usize) -> Range<usize> {
 const NOT_A_BOUND: CommandError = CommandError::text("ERR min or max is not a float");
 
 fn score_span<'a>(min: &[u8], max: &[u8]) -> Result<Span<'a>, CommandError> {
-    let bound = |text: &[u8]| {
-        let (exclusive, number) = match text.split_first() {
-            Some((b'(', rest)) => (true, rest),
-            _ => (false, text),
-        };
-        let number = number.trim_ascii_start();
-        // Unlike a score, a bound may be empty (meaning 0) or overflow a double.
-        let score = if number.is_empty() { Some(0.0) } else { parse_float(number) };
-        let score = score.or_else(|| std::str::from_utf8(number).ok()?.parse().ok());
-        match score {
-            Some(score) if score.is_nan() => Err(NOT_A_BOUND),
-            Some(score) if exclusive => Ok(Bound::Excluded(score)),
-            Some(score) => Ok(Bound::Included(score)),
-            None => Err(NOT_A_BOUND),
-        }
+    Ok(Span::Score(score_bound(min)?, score_bound(max)?))
+}
+
+pub(super) fn score_bound(text: &[u8]) -> Result<Bound<f64>, CommandError> {
+    let (exclusive, number) = match text.split_first() {
+        Some((b'(', rest)) => (true, rest),
+        _ => (false, text),
     };
-    Ok(Span::Score(bound(min)?, bound(max)?))
+    let number = number.trim_ascii_start();
+    // Unlike a score, a bound may be empty (meaning 0) or overflow a double.
+    let score = if number.is_empty() { Some(0.0) } else { parse_float(number) };
+    let score = score.or_else(|| std::str::from_utf8(number).ok()?.parse().ok());
+    match score {
+        Some(score) if score.is_nan() => Err(NOT_A_BOUND),
+        Some(score) if exclusive => Ok(Bound::Excluded(score)),
+        Some(score) => Ok(Bound::Included(score)),
+        None => Err(NOT_A_BOUND),
+    }
 }
 
 fn member_span<'a>(min: &'a [u8], max: &'a [u8]) -> Result<Span<'a>, CommandError> {

@@ -2,6 +2,7 @@
 
 use super::combine::{zdiff, zdiffstore, zinter, zintercard, zinterstore, zunion, zunionstore};
 use super::effects;
+use super::moves::{bzmove, zmove, zmovemember};
 use super::pick::{bzmpop, bzpopmax, bzpopmin, zmpop, zpopmax, zpopmin, zrandmember, zscan};
 use super::range::{
     zcount, zlexcount, zrange, zrangebylex, zrangebyscore, zrangestore, zremrangebylex,
@@ -14,6 +15,7 @@ use crate::engine::command::{
     Awaited, CommandSpec, Docs, Family, Flags, KeySpec, Keys, Members, access,
 };
 use crate::engine::handlers::cost;
+use crate::level::Feature;
 
 const READ_FAST: Flags = Flags::READONLY.union(Flags::FAST);
 const READ_MOVABLE: Flags = Flags::READONLY.union(Flags::MOVABLE_KEYS);
@@ -25,6 +27,7 @@ const GROW_MOVABLE: Flags = GROW.union(Flags::MOVABLE_KEYS);
 /// All arguments but the last, which is the timeout.
 const KEYS_THEN_TIMEOUT: Keys = Keys { first: 1, last: -2, step: 1 };
 const TWO_KEYS: Keys = Keys { first: 1, last: 2, step: 1 };
+const MOVE_KEYS: &[KeySpec] = &[KeySpec::at(1, access::TAKE), KeySpec::at(2, access::UPDATE)];
 
 const fn docs(since: &'static str, complexity: &'static str, summary: &'static str) -> Docs {
     Docs::new("sorted-set", since, complexity, summary)
@@ -41,6 +44,7 @@ const POP_ANY: &str = "O(K) + O(M*log(N)) with K keys, N members in the sorted s
 const PER_MEMBER: &str = "O(N) where N is the number of members asked for.";
 const POP: &str =
     "O(log(N)*M) with N the length of the sorted set and M the number of members removed.";
+const PER_MOVED: &str = "O(M*log(N)) with N members in the larger sorted set and M moved.";
 const PER_PICK: &str = "O(N) where N is the number of members given.";
 const RANGE: &str =
     "O(log(N)+M) with N the length of the sorted set and M the number of members given.";
@@ -58,6 +62,14 @@ pub(in crate::engine) static FAMILY: Family = Family::new(&[COMMANDS], &["ZADD k
 
 #[rustfmt::skip]
 static COMMANDS: &[CommandSpec] = &[
+    CommandSpec::engine("bzmove", -5, GROW, TWO_KEYS, bzmove,
+        docs("8.12.0", PER_MOVED,
+            "Moves members between sorted sets, blocking until there is one."))
+        .takes("source:key#0 destination:key#1 where:oneof(min:token='MIN' max:token='MAX') \
+            timeout:double count:integer?='COUNT'")
+        .keys_at(MOVE_KEYS).awaits(Awaited::SortedSet).since(Feature::Redis812.level())
+        .notifies(&["zpopmin", "zpopmax", "zadd", "del"])
+        .amplifies().costs(Metered).sends(Parts(effects::moved)).samples(&["k new MIN 1"]),
     CommandSpec::engine("bzmpop", -5, WRITE_MOVABLE, Keys::NONE, bzmpop,
         docs("7.0.0", POP_ANY,
             "Pops from the first non-empty sorted set, blocking until there is one."))
@@ -136,6 +148,23 @@ static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("zlexcount", 4, READ_FAST, Keys::FIRST, zlexcount,
         docs("2.8.9", PER_SEARCH, "Counts the members in a lexicographic range."))
         .takes("key:key#0 min:string max:string").costs(Plain).samples(&["k - +"]),
+    CommandSpec::engine("zmove", -4, GROW, TWO_KEYS, zmove,
+        docs("8.12.0", PER_MOVED, "Moves members between sorted sets, by rank or by score."))
+        .returns_data()
+        .takes("source:key#0 destination:key#1 selection:oneof(min:token='MIN' max:token='MAX' \
+            score-range:block(byscore:token='BYSCORE' score-min:double score-max:double)) \
+            count:integer?='COUNT'")
+        .keys_at(MOVE_KEYS).since(Feature::Redis812.level())
+        .notifies(&["zpopmin", "zpopmax", "zremrangebyscore", "zadd", "del"])
+        .amplifies().costs(Metered).sends(Parts(effects::moved))
+        .samples(&["k new BYSCORE (1 5", "z k MAX COUNT 2 | ZADD z 7 1 8 m{}"]),
+    CommandSpec::engine("zmovemember", -6, GROW, TWO_KEYS, zmovemember,
+        docs("8.12.0", PER_MOVED, "Moves the given members between sorted sets."))
+        .takes("source:key#0 destination:key#1 condition:oneof?(nx:token='NX' xx:token='XX') \
+            members:block='MEMBERS'(num-members:integer member:string*)")
+        .keys_at(MOVE_KEYS).since(Feature::Redis812.level()).notifies(&["zrem", "zadd", "del"])
+        .amplifies().costs(Metered).sends(Parts(effects::moved))
+        .samples(&["k z NX MEMBERS 2 1 2 | ZADD z 7 1"]),
     CommandSpec::engine("zmpop", -4, WRITE_MOVABLE, Keys::NONE, zmpop,
         docs("7.0.0", POP_ANY,
             "Pops members from the first non-empty sorted set."))

@@ -1,5 +1,6 @@
 //! Property tests for commands that have several valid replies. Exact replies are in [`replies`].
 
+mod moves;
 mod replies;
 
 use std::collections::{BTreeMap, BTreeSet};
