@@ -109,6 +109,11 @@ impl Union {
         })
     }
 
+    pub(crate) fn add_element(&mut self, element: &[u8]) {
+        let (register, value) = observe(element);
+        self.registers[register] = value.max(self.registers[register]);
+    }
+
     pub fn estimate(&self) -> u64 {
         let mut histogram = [0; 64];
         self.registers.iter().for_each(|&value| histogram[usize::from(value)] += 1);

@@ -73,6 +73,7 @@ fn a_command_whose_result_does_not_fit_changes_nothing() {
         "COPY big k",
         "DUMP set",
         "SUNION set",
+        "SUNIONCARD 1 set",
         "SUNIONSTORE k set",
         "SINTERSTORE k set set",
         "SDIFFSTORE k set none",
@@ -93,6 +94,7 @@ fn a_command_whose_result_does_not_fit_changes_nothing() {
         assert!(reply == error(&CommandError::OverBudget).as_bytes(), "{name}");
     }
     assert_eq!(keys(&engine), before);
+    check(&mut engine, "SUNIONCARD 1 set APPROX LIMIT 250", ":250\r\n");
     check(&mut engine, "SETBIT big 7 1", ":0\r\n");
 }
 

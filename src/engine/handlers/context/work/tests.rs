@@ -56,6 +56,7 @@ const SLOW: &str = "KEYS none*|SCAN 0 MATCH none COUNT 1000|RANDOMKEY|COPY set c
     BITPOS string 1|BITOP NOT copy string|LCS short short LEN|PFCOUNT hll hll|PFMERGE hll|\
     GEOSEARCH zset FROMLONLAT 0 0 BYRADIUS 9 km COUNT 1|XPENDING stream 1 IDLE 9 - + 1|\
     XAUTOCLAIM stream 1 c 9 0 COUNT 200|XINFO STREAM stream|XDELEX stream DELREF IDS 1 1-1|\
+    SUNIONCARD 1 set|SUNIONCARD 1 none APPROX|SDIFFCARD 2 set set|\
     XTRIM stream MAXLEN 0 ACKED|DELEX string IFDEQ 0000000000000000|INCRBYFLOAT f 1e-4000";
 
 #[test]
@@ -87,6 +88,7 @@ fn searches_that_end_early_cost_little() {
         "LINSERT list AFTER 1 x",
         "SINTERCARD 2 set set LIMIT 1",
         "ZINTERCARD 2 zset set LIMIT 1",
+        "SUNIONCARD 2 set set LIMIT 1",
         "SSCAN set 0 MATCH 1*",
         "ZRANGESTORE copy zset 0 0",
         "BITCOUNT string 0 100",

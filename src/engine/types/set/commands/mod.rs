@@ -1,11 +1,12 @@
 //! Set commands. Reads see only live members, and a write first removes the expired ones.
 
+mod cardinality;
 mod effects;
 mod member_expiry;
 
 use std::collections::BTreeSet;
 
-use crate::engine::base::bytes::is_word;
+use self::cardinality::{sdiffcard, sintercard, sunioncard};
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
 use crate::engine::base::number::integer;
@@ -26,6 +27,7 @@ use crate::engine::types::hash::commands::field_expiry::Family as _;
 use crate::engine::types::set::{Member, Set, View};
 use crate::engine::types::value::Value;
 use crate::engine::types::value::ValueRef;
+use crate::level::Feature;
 use crate::numbers::Millis;
 use crate::random::Random;
 
@@ -372,35 +374,6 @@ fn sunionstore(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Ok(())
 }
 
-fn sintercard(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    let key_count = match integer(arguments[0]) {
-        Ok(count @ 1..) => count as usize,
-        _ => return Err(CommandError::text("ERR numkeys should be greater than 0")),
-    };
-    if key_count > arguments.len() - 1 {
-        let text = "ERR Number of keys can't be greater than number of args";
-        return Err(CommandError::text(text));
-    }
-    let (keys, options) = arguments[1..].split_at(key_count);
-    let mut limit = 0;
-    for pair in options.chunks(2) {
-        limit = match *pair {
-            [name, argument] if is_word(name, "LIMIT") => integer(argument)
-                .ok()
-                .and_then(|limit| usize::try_from(limit).ok())
-                .ok_or(CommandError::text("ERR LIMIT can't be negative"))?,
-            _ => return Err(CommandError::Syntax),
-        };
-    }
-    let limit = if limit == 0 { usize::MAX } else { limit };
-    let count =
-        intersection(&read_sets(context.keyspace, context.database, keys)?, &context.request.work)
-            .take(limit)
-            .count();
-    context.reply.count(count);
-    Ok(())
-}
-
 const READ_FAST: Flags = Flags::READONLY.union(Flags::FAST);
 const WRITE_FAST: Flags = Flags::WRITE.union(Flags::FAST);
 const GROW: Flags = Flags::WRITE.union(Flags::DENYOOM);
@@ -440,6 +413,11 @@ static COMMANDS: &[CommandSpec] = &[
         docs("1.0.0", PER_TOTAL, "Reads the members of a set that other sets lack."))
         .takes("key:key#0*")
         .unordered().costs(Product(cost::difference)).samples(&["k"]),
+    CommandSpec::engine("sdiffcard", -3, READ_MOVABLE, Keys::NONE, sdiffcard,
+        docs("8.10.0", PER_TOTAL, "Counts the members of a set that other sets lack."))
+        .takes("numkeys:integer key:key#0* limit:integer?='LIMIT'")
+        .keys_at(&[KeySpec::counted(1, access::READ)]).since(Feature::Redis812.level())
+        .costs(Product(|it, args| cost::difference(it, cost::counted(args)))).samples(&["1 k"]),
     CommandSpec::engine("sdiffstore", -3, GROW, Keys::ALL, sdiffstore,
         docs("1.0.0", PER_TOTAL, "Stores the members of a set that other sets lack."))
         .takes("destination:key#0 key:key#1*")
@@ -504,6 +482,12 @@ static COMMANDS: &[CommandSpec] = &[
         docs("1.0.0", PER_TOTAL, "Reads the members that are in any of the sets."))
         .takes("key:key#0*")
         .unordered().costs(Product(cost::union)).samples(&["k"]),
+    CommandSpec::engine("sunioncard", -3, READ_MOVABLE, Keys::NONE, sunioncard,
+        docs("8.10.0", PER_TOTAL, "Counts the members that are in any of the sets."))
+        .takes("numkeys:integer key:key#0* approx:token?='APPROX' limit:integer?='LIMIT'")
+        .keys_at(&[KeySpec::counted(1, access::READ)]).since(Feature::Redis812.level())
+        .costs(Bounded(|it, args| cost::union(it, cost::counted(args))))
+        .samples(&["2 k k", "1 k APPROX"]),
     CommandSpec::engine("sunionstore", -3, GROW, Keys::ALL, sunionstore,
         docs("1.0.0", PER_TOTAL, "Stores the members that are in any of the sets."))
         .takes("destination:key#0 key:key#1*")

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::engine::Engine;
 use crate::engine::base::reply::Protocol;
-use crate::engine::testing::{check, check_all, check3, engine, run_line};
+use crate::engine::testing::{check, check_all, check3, engine, flat, run_line};
 
 const WRONG_TYPE: &str = "-WRONGTYPE Operation against a key holding the wrong kind of value\r\n";
 const NOT_INTEGER: &str = "-ERR value is not an integer or out of range\r\n";
@@ -268,4 +268,48 @@ fn a_small_set_is_scanned_in_one_part() {
         ],
     );
     check3(&mut engine, "SSCAN a 0", all);
+}
+
+#[test]
+fn unions_and_differences_are_counted_up_to_a_limit() {
+    let cases = [
+        ("SADD a 1 2 3 x", ":4\r\n"),
+        ("SADD b 3 4", ":2\r\n"),
+        ("SET s v", "+OK\r\n"),
+        ("SUNIONCARD 4 a none b a", ":5\r\n"),
+        ("SUNIONCARD 2 a b LIMIT 2", ":2\r\n"),
+        ("SUNIONCARD 2 a b LIMIT 2 approx LIMIT 0", ":5\r\n"),
+        ("SUNIONCARD 1 none APPROX", ":0\r\n"),
+        ("SUNIONCARD 2 a s LIMIT 1", WRONG_TYPE),
+        ("SUNIONCARD 1 a LIMIT", SYNTAX),
+        ("SUNIONCARD 1 a LIMIT -1", "-ERR LIMIT can't be negative\r\n"),
+        ("SDIFFCARD 3 a none b", ":3\r\n"),
+        ("SDIFFCARD 2 a b LIMIT 2", ":2\r\n"),
+        ("SDIFFCARD 2 a a", ":0\r\n"),
+        ("SDIFFCARD 2 none a", ":0\r\n"),
+        ("SDIFFCARD 2 none s", WRONG_TYPE),
+        ("SDIFFCARD 1 a APPROX", SYNTAX),
+        ("SDIFFCARD 0 a", "-ERR numkeys should be greater than 0\r\n"),
+    ];
+    check_all(&mut engine(), &cases);
+}
+
+#[test]
+fn an_approximate_union_has_the_count_of_a_hyperloglog() {
+    let mut engine = engine();
+    for (key, numbers) in [("a", 0..1000), ("b", 500..3000)] {
+        let members: String = numbers.map(|it| format!(" {it}")).collect();
+        flat(&mut engine, &format!("SADD {key}{members}"));
+        flat(&mut engine, &format!("PFADD sketch{members}"));
+    }
+    let estimate = flat(&mut engine, "PFCOUNT sketch");
+    assert_ne!(estimate, ":3000");
+    for (options, expected) in [
+        ("", ":3000"),
+        ("APPROX", &estimate),
+        ("APPROX LIMIT 3500", &estimate),
+        ("APPROX LIMIT 1200", ":1200"),
+    ] {
+        assert_eq!(flat(&mut engine, &format!("SUNIONCARD 3 a a b {options}")), expected);
+    }
 }
