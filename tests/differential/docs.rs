@@ -22,6 +22,9 @@ const VALUE: &str = "<value>";
 /// What the grammar draws from its pools of words, instead of naming it in a rule.
 const FROM_POOLS: [&str; 6] = [KEY, VALUE, "M", "KM", "FT", "MI"];
 
+/// Options of Redis 8.10, which neither reference has.
+const TOO_NEW: [&str; 2] = ["MAXCOUNT", "MAXSIZE"];
+
 /// Tokens, and placeholders for the other arguments.
 type Form = Vec<String>;
 
@@ -195,6 +198,7 @@ fn the_grammar_has_every_option_of_the_commands_with_keys() {
         // The coverage test demands a reason for a command that has no rule at all.
         if words.contains(KEY) && !sent.is_empty() {
             let tokens = words.iter().filter(|word| !FROM_POOLS.contains(&word.as_str()));
+            let tokens = tokens.filter(|token| !TOO_NEW.contains(&token.as_str()));
             let tokens = tokens.filter(|token| !sent.contains(token.as_str()));
             absent.extend(tokens.map(|token| format!("{name} {token}")));
         }

@@ -4,6 +4,7 @@
 //! timestamp, or follows the stream's last id if the clock is not ahead of it. Deliveries also use
 //! the log entry's timestamp.
 
+mod caps;
 mod claim;
 mod cost;
 mod delete;

@@ -1,5 +1,6 @@
 //! XREAD and XREADGROUP, which read the entries after an id, or those not yet delivered to a group.
 
+use super::caps::Caps;
 use super::{
     Result, claim, drain, millis_since, no_group, notify_group, parse_id, write_entries,
     write_entry, write_id, write_parts,
@@ -26,6 +27,7 @@ struct Request<'a, 'b> {
     reader: Option<(&'b [u8], &'b [u8])>,
     /// The maximum number of entries per stream.
     count: usize,
+    caps: Caps,
     /// Entries are delivered without becoming pending.
     noack: bool,
     /// Entries that have been pending for this long are delivered before new ones.
@@ -52,13 +54,14 @@ impl<'a, 'b> Request<'a, 'b> {
         let mut request = Self {
             reader: None,
             count: 0,
+            caps: Caps::NONE,
             noack: false,
             claim_ms: None,
             block: None,
             keys: &[],
             ids: &[],
         };
-        let mut rest = args;
+        let (mut rest, has_caps) = (args, level.has(Feature::Redis812));
         while let Some((arg, tail)) = rest.split_first() {
             rest = match tail {
                 [millis, tail @ ..] if is_word(arg, "BLOCK") => {
@@ -78,27 +81,25 @@ impl<'a, 'b> Request<'a, 'b> {
                     break;
                 }
                 [group, consumer, tail @ ..] if is_word(arg, "GROUP") => {
-                    if !of_group {
-                        return Err(CommandError::text(
-                            "ERR The GROUP option is only supported by XREADGROUP. You called \
-                             XREAD instead.",
-                        ));
-                    }
+                    require_group("GROUP", of_group)?;
                     request.reader = Some((group, consumer));
                     tail
                 }
                 _ if is_word(arg, "NOACK") => {
-                    if !of_group {
-                        return Err(CommandError::text(
-                            "ERR The NOACK option is only supported by XREADGROUP. You called \
-                             XREAD instead.",
-                        ));
-                    }
+                    require_group("NOACK", of_group)?;
                     request.noack = true;
                     tail
                 }
                 [idle, tail @ ..] if is_word(arg, "CLAIM") && level >= Level::SECOND_RELEASE => {
                     request.claim_ms = Some(claim::idle_of_reader(idle, of_group)?);
+                    tail
+                }
+                [count, tail @ ..] if has_caps && is_word(arg, "MAXCOUNT") => {
+                    request.caps.set_count(count)?;
+                    tail
+                }
+                [size, tail @ ..] if has_caps && is_word(arg, "MAXSIZE") => {
+                    request.caps.set_size(size)?;
                     tail
                 }
                 _ => return Err(CommandError::Syntax),
@@ -110,9 +111,7 @@ impl<'a, 'b> Request<'a, 'b> {
         if of_group && request.reader.is_none() {
             return Err(CommandError::text("ERR Missing GROUP option for XREADGROUP"));
         }
-        if request.count == 0 {
-            request.count = usize::MAX;
-        }
+        request.count = request.caps.per_stream(request.count)?;
         Ok(request)
     }
 
@@ -267,6 +266,16 @@ pub(super) fn group_and_keys<'a, 'b>(
     Some((request.reader?.0, request.keys))
 }
 
+fn require_group(option: &str, of_group: bool) -> Result {
+    if of_group {
+        return Ok(());
+    }
+    let text = format!(
+        "ERR The {option} option is only supported by XREADGROUP. You called XREAD instead."
+    );
+    Err(CommandError::Text(text.into()))
+}
+
 fn unbalanced(of_group: bool, level: Level) -> CommandError {
     CommandError::text(if of_group {
         "ERR Unbalanced 'xreadgroup' list of streams: for each stream key an ID or '>' must be \
@@ -289,7 +298,8 @@ fn meaningless_id(id: char) -> CommandError {
     CommandError::Text(text.into())
 }
 
-fn begin_stream(reply: &mut Reply, key: &[u8]) {
+fn begin_stream(reply: &mut Reply, key: &[u8], caps: &mut Caps) {
+    caps.begin_stream(key);
     if reply.protocol == Protocol::Resp2 {
         reply.array(2);
     }
@@ -310,8 +320,11 @@ pub(super) fn xread(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let request = Request::parse(arguments, false, context.level)?;
     let streams = request.streams(context)?;
     let header = context.reply.defer();
-    let mut served = 0;
+    let (mut served, mut caps) = (0, request.caps);
     for &(key, start) in &streams {
+        if caps.are_reached() {
+            break;
+        }
         let stream = context.keyspace.read::<Stream>(context.database, key)?;
         let stream = stream.filter(|stream| request.serves(stream, start));
         let Some(stream) = stream else { continue };
@@ -320,8 +333,10 @@ pub(super) fn xread(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
             Start::Last | Start::Undelivered => stream.log.last_entry_id(),
         };
         let Some(first) = first else { continue };
-        begin_stream(context.reply, key);
-        write_entries(context.reply, stream.log.range(first, StreamId::MAX), request.count);
+        begin_stream(context.reply, key, &mut caps);
+        let entries = stream.log.range(first, StreamId::MAX);
+        let entries = entries.take_while(|entry| caps.admit(entry.id, Some(entry)));
+        write_entries(context.reply, entries, request.count);
         served += 1;
     }
     if served > 0 || !request.wait(context, arguments, &streams, None)? {
@@ -352,8 +367,11 @@ pub(super) fn xreadgroup(context: &mut Context<'_>, arguments: &[&[u8]]) -> Resu
     }
     request.check_room(context, &streams)?;
     let header = context.reply.defer();
-    let mut served = 0;
+    let (mut served, mut caps) = (0, request.caps);
     for &(key, start) in &streams {
+        if caps.are_reached() {
+            break;
+        }
         let stream = context.keyspace.change_quietly::<Stream>(context.database, key)?;
         let Some(stream) = stream else { continue };
         let is_served = request.serves(stream, start);
@@ -367,9 +385,9 @@ pub(super) fn xreadgroup(context: &mut Context<'_>, arguments: &[&[u8]]) -> Resu
             }
             continue;
         }
-        begin_stream(context.reply, key);
+        begin_stream(context.reply, key, &mut caps);
         let (now_ms, level) = (context.now_ms, context.level);
-        let reader = Reader { log, group, consumer, now_ms, level };
+        let reader = Reader { log, group, consumer, now_ms, level, caps: &mut caps };
         match start {
             Start::After(id) => reader.read_history(context.reply, id, request.count),
             Start::Undelivered | Start::Last => reader.read_new(context.reply, &request, &claimed),
@@ -401,17 +419,20 @@ struct Reader<'a> {
     consumer: Name,
     now_ms: Millis,
     level: Level,
+    caps: &'a mut Caps,
 }
 
 impl Reader<'_> {
     /// Delivers the claimed entries, then new ones.
     fn read_new(mut self, reply: &mut Reply, request: &Request<'_, '_>, claimed: &[StreamId]) {
         let header = reply.defer();
-        self.claim(reply, claimed);
-        let Self { log, group, consumer, now_ms, .. } = self;
+        let mut written = self.claim(reply, claimed);
+        let Self { log, group, consumer, now_ms, caps, .. } = self;
         let first = group.last_id().next().unwrap_or(StreamId::MAX);
-        let mut written = claimed.len();
         for entry in log.range(first, StreamId::MAX).take(request.count - claimed.len()) {
+            if !caps.admit(entry.id, Some(&entry)) {
+                break;
+            }
             group.advance(log, entry.id);
             match request.claim_ms {
                 Some(_) => write_delivered(reply, &entry, 0, 0),
@@ -429,30 +450,42 @@ impl Reader<'_> {
         reply.fill_array(header, written);
     }
 
-    /// Delivers pending entries of any consumer. They stay pending even with NOACK.
-    fn claim(&mut self, reply: &mut Reply, claimed: &[StreamId]) {
+    /// Delivers pending entries of any consumer, and counts them. They stay pending even with
+    /// NOACK.
+    fn claim(&mut self, reply: &mut Reply, claimed: &[StreamId]) -> usize {
+        let mut written = 0;
         for id in claimed {
             let Some((entry, delivery)) = self.log.get(*id).zip(self.group.delivery(*id)) else {
                 continue;
             };
+            if !self.caps.admit(*id, Some(&entry)) {
+                break;
+            }
+            written += 1;
             let count = delivery.count;
             write_delivered(reply, &entry, millis_since(delivery.at_ms, self.now_ms), count);
             let count = claim::one_more(count, self.level);
             let consumer = Name::clone(&self.consumer);
             self.group.deliver(*id, Delivery { consumer, at_ms: self.now_ms, count });
         }
+        written
     }
 
     /// Redelivers the consumer's pending entries. For a deleted entry, only the id is returned.
     fn read_history(self, reply: &mut Reply, after: StreamId, count: usize) {
-        let Self { log, group, consumer, now_ms, level } = self;
+        let Self { log, group, consumer, now_ms, level, caps } = self;
         let known = group.consumer(&consumer).map(|(_, known)| known);
         let first = after.next().unwrap_or(StreamId::MAX);
         let pending = known.map(|known| known.pending(first..=StreamId::MAX).take(count));
         let ids: Vec<StreamId> = pending.into_iter().flatten().collect();
-        reply.array(ids.len());
+        let (header, mut written) = (reply.defer(), 0);
         for id in ids {
-            let Some(entry) = log.get(id) else {
+            let entry = log.get(id);
+            if !caps.admit(id, entry.as_ref()) {
+                break;
+            }
+            written += 1;
+            let Some(entry) = entry else {
                 reply.array(2);
                 write_id(reply, id);
                 reply.null_array();
@@ -464,5 +497,6 @@ impl Reader<'_> {
             let count = claim::one_more(delivered, level);
             group.deliver(id, Delivery { consumer, at_ms: now_ms, count });
         }
+        reply.fill_array(header, written);
     }
 }

@@ -139,14 +139,16 @@ static COMMANDS: &[CommandSpec] = &[
         .costs(Plain).samples(&["k - +"]),
     CommandSpec::engine("xread", -4, READ_MOVABLE, Keys::NONE, read::xread,
         docs("5.0.0", PER_READ, "Reads the entries after the given ids from streams."))
-        .takes("count:integer?='COUNT' milliseconds:integer?='BLOCK' \
-            streams:block='STREAMS'(key:key#0* id:string*)")
+        .takes("count:integer?='COUNT' \
+            maxcount:integer?^8.10.0='MAXCOUNT' maxsize:integer?^8.10.0='MAXSIZE' \
+            milliseconds:integer?='BLOCK' streams:block='STREAMS'(key:key#0* id:string*)")
         .keys_at(&[KeySpec::streams(1)]).awaits(Awaited::Stream)
         .costs(Plain).samples(&["BLOCK 0 STREAMS k $"]),
     CommandSpec::engine("xreadgroup", -7, WRITE_MOVABLE, Keys::NONE, read::xreadgroup,
         docs("5.0.0", PER_READ, "Reads entries from streams as a consumer in a group."))
         .returns_data()
         .takes("group_consumer:block='GROUP'(group:string consumer:string) count:integer?='COUNT' \
+            maxcount:integer?^8.10.0='MAXCOUNT' maxsize:integer?^8.10.0='MAXSIZE' \
             milliseconds:integer?='BLOCK' min-idle-time:integer?^8.4.0='CLAIM' \
             noack:token?='NOACK' streams:block='STREAMS'(key:key#0* id:string*)")
         .keys_at(&[KeySpec::streams(4)]).awaits(Awaited::Group)
@@ -154,6 +156,7 @@ static COMMANDS: &[CommandSpec] = &[
         .amplifies().replayed().costs(Bounded(cost::claim)).sends(Parts(effects::read))
         .samples(&["GROUP 1 worker COUNT 1 STREAMS k > | XADD k {} f v", "GROUP 1 1 STREAMS k 0",
             "GROUP 1 worker COUNT 3 BLOCK 0 CLAIM 9999 STREAMS k >",
+            "GROUP 1 2 MAXCOUNT 3 MAXSIZE 50 CLAIM 0 STREAMS k >",
             "GROUP 1 2 COUNT 1 CLAIM 0 STREAMS k >", "GROUP 1 2 COUNT 3 CLAIM 0 STREAMS k >"]),
     CommandSpec::engine("xrevrange", -4, Flags::READONLY, Keys::FIRST, xrevrange,
         docs("5.0.0", PER_READ,

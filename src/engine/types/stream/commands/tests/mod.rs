@@ -1,5 +1,6 @@
 //! Commands with the replies that redis-server gives, and tests of auto-generated ids.
 
+mod caps;
 mod claim;
 mod delete;
 mod groups;
