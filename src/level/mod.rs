@@ -219,6 +219,8 @@ pub enum Feature {
     BoundedPops,
     /// The list, set and sorted set commands of Redis 8.10 and 8.12, and the reply caps of XREAD.
     Redis812,
+    /// CL.THROTTLE stores its exact rate, and takes tokens back.
+    ExactThrottle,
 }
 
 /// The announcement channel for the cluster level.
@@ -361,6 +363,7 @@ impl Feature {
             Self::CountedUpstreams => Level(6),
             Self::PartialReplies | Self::DrainingScripts | Self::BoundedPops => Level(6),
             Self::Redis812 => Level(6),
+            Self::ExactThrottle => Level(6),
         }
     }
 }

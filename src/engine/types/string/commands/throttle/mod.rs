@@ -1,9 +1,17 @@
 //! CL.THROTTLE, the rate limiter of redis-cell and Dragonfly: the generic cell rate algorithm.
 //!
-//! Each request takes one *interval* of time on credit. The key holds the time at which all credit
-//! is paid back, in Unix nanoseconds as with those two, and expires then. A request is refused if
-//! it would take the debt beyond `max_burst + 1` intervals. The time is that of the log entry, so
-//! all nodes decide alike, and a new leader continues where the old one stopped.
+//! Each token takes one *interval* of time on credit. The key holds the time at which all credit is
+//! paid back, and expires then. A request is refused if it would take the debt beyond
+//! `max_burst + 1` intervals. The time is that of the log entry, so all nodes decide alike, and a
+//! new leader continues where the old one stopped.
+//!
+//! The value is `time count interval`: the Unix time in ticks, and the [`Rate`]. With the rate, a
+//! debt is a number of tokens, which stays the same if the next call has another rate. Level 5,
+//! redis-cell and Dragonfly store only the time, in nanoseconds.
+
+use std::num::NonZeroU64;
+
+use smallvec::SmallVec;
 
 use super::{GROW_FAST, Result};
 use crate::engine::base::error::CommandError;
@@ -14,33 +22,54 @@ use crate::engine::command::Effect::Journaled;
 use crate::engine::command::{CommandSpec, Docs, Keys};
 use crate::engine::handlers::Context;
 use crate::engine::keyspace::Deadline;
-use crate::engine::types::string::StringValue;
+use crate::engine::types::string::{Digits, StringValue};
 use crate::level::Feature;
 
-const NANOS_PER_MS: u64 = 1_000_000;
+const NANOS_PER_MS: u128 = 1_000_000;
 const NANOS_PER_SECOND: u64 = 1_000_000_000;
 
-/// Times are in nanoseconds.
+/// The latest time that a limiter can hold, which is in the year 2262.
+const NANOS_MAX: u128 = i64::MAX as u128;
+
+/// `count` tokens in `interval` nanoseconds. Time is measured in *ticks* of `1 / count`
+/// nanoseconds, so one token takes exactly `interval` ticks.
+///
+/// Invariant: both are positive and fit in 64 bits.
+#[derive(Clone, Copy, PartialEq, Eq)]
 struct Rate {
-    /// The most requests that may come at once.
-    limit: u64,
-    interval: u64,
-    /// The highest debt. Invariant: the current time plus this fits in an `i64`.
-    credit: u64,
+    count: u128,
+    interval: u128,
 }
 
 impl Rate {
-    fn parse(max_burst: &[u8], count: &[u8], period: &[u8], now: u64) -> Result<Self> {
-        let (limit, count) = (unsigned(max_burst)? + 1, unsigned(count)?);
-        let period = unsigned(period)?.checked_mul(NANOS_PER_SECOND);
-        let interval = period.and_then(|it| it.checked_div(count));
-        let interval = interval.ok_or(CommandError::NotInteger)?;
-        let credit = interval.saturating_mul(limit);
-        match i64::try_from(now.saturating_add(credit)) {
-            _ if interval == 0 => Err(CommandError::text("ERR zero rates are not supported")),
-            Ok(_) => Ok(Self { limit, interval, credit }),
-            Err(_) => Err(CommandError::NotInteger),
+    fn parse(count: &[u8], period: &[u8], is_exact: bool) -> Result<Self> {
+        let (count, period) = (unsigned(count)?, unsigned(period)?.checked_mul(NANOS_PER_SECOND));
+        let period = period.filter(|_| count > 0).ok_or(CommandError::NotInteger)?;
+        // Most intervals are whole nanoseconds, which make a shorter value.
+        let is_whole = period.is_multiple_of(count) || !is_exact;
+        match if is_whole { (1, period / count) } else { (count, period) } {
+            (_, 0) => Err(CommandError::text("ERR zero rates are not supported")),
+            (count, interval) => Ok(Self { count: count.into(), interval: interval.into() }),
         }
+    }
+
+    /// Rounds up, so that a client that waits this long is not early.
+    fn seconds(self, ticks: u128) -> i64 {
+        ticks.div_ceil(self.count * u128::from(NANOS_PER_SECOND)) as i64
+    }
+
+    /// The longest debt that can start at `now`, which is in nanoseconds.
+    fn debt_max(self, now: u128) -> u128 {
+        (NANOS_MAX - now) * self.count
+    }
+
+    /// The debt for as many tokens as `debt` is at the old rate.
+    fn converted(self, debt: u128, old: Self) -> u128 {
+        if old == self {
+            return debt;
+        }
+        let fraction = debt % old.interval * self.interval / old.interval;
+        (debt / old.interval).saturating_mul(self.interval).saturating_add(fraction)
     }
 }
 
@@ -48,46 +77,81 @@ fn unsigned(argument: &[u8]) -> Result<u64> {
     u64::try_from(integer(argument)?).map_err(|_| CommandError::NotInteger)
 }
 
-/// Rounds up, so that a client that waits this long is not early.
-fn seconds(nanos: u64) -> i64 {
-    nanos.div_ceil(NANOS_PER_SECOND) as i64
+/// Parses a value that includes its rate.
+fn decode(text: &[u8]) -> Option<(u128, Rate)> {
+    const BYTES_MAX: usize = 100;
+    let text = Some(text).filter(|it| it.len() <= BYTES_MAX)?;
+    let mut numbers = str::from_utf8(text).ok()?.splitn(3, ' ');
+    let paid_at = numbers.next()?.parse().ok()?;
+    let mut positive = || Some(numbers.next()?.parse::<NonZeroU64>().ok()?.get().into());
+    Some((paid_at, Rate { count: positive()?, interval: positive()? }))
 }
 
 fn throttle(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    let (key, now) = (arguments[0], context.now_ms.saturating_mul(NANOS_PER_MS));
-    let Rate { limit, interval, credit } =
-        Rate::parse(arguments[1], arguments[2], arguments[3], now)?;
-    let cost = match arguments[4..] {
-        [] => interval,
-        [quantity] => interval.saturating_mul(unsigned(quantity)?),
+    let is_exact = context.level.has(Feature::ExactThrottle);
+    let (key, now) = (arguments[0], (u128::from(context.now_ms) * NANOS_PER_MS).min(NANOS_MAX));
+    let limit = unsigned(arguments[1])? + 1;
+    let rate = Rate::parse(arguments[2], arguments[3], is_exact)?;
+    let credit = rate.interval * u128::from(limit);
+    let limit = i64::try_from(limit).ok().filter(|_| credit <= rate.debt_max(now));
+    let limit = limit.ok_or(CommandError::NotInteger)?;
+    let quantity = match arguments[4..] {
+        [] => 1,
+        [quantity] if is_exact => integer(quantity)?,
+        [quantity] => unsigned(quantity)?.cast_signed(),
         _ => return Err(CommandError::Syntax),
     };
-    let paid_at = match context.keyspace.read::<StringValue>(context.database, key)? {
-        Some(value) => value.integer().ok_or(CommandError::NotInteger)?.max(0).unsigned_abs(),
-        None => 0,
+    let stored = context.keyspace.read::<StringValue>(context.database, key)?;
+    let mut digits = Digits::default();
+    let (old_debt, is_new_rate) = match stored {
+        None => (0, false),
+        Some(value)
+            if is_exact && let Some((paid_at, old)) = decode(value.as_bytes(&mut digits)) =>
+        {
+            let debt = rate.converted(paid_at.saturating_sub(now * old.count), old);
+            (debt.min(rate.debt_max(now)), old != rate)
+        }
+        Some(value) => {
+            let paid_at = value.integer().ok_or(CommandError::NotInteger)?.max(0) as u128;
+            let debt = paid_at.saturating_sub(now) * rate.count;
+            // Its rate is unknown, and may have been far lower.
+            if is_exact { (debt.min(credit), true) } else { (debt, false) }
+        }
     };
-    let mut debt = paid_at.saturating_sub(now);
-    let excess = debt.saturating_add(cost).saturating_sub(credit);
-    if excess == 0 && cost > 0 {
-        debt += cost;
-        store(context, key, now + debt);
+    let cost = rate.interval * u128::from(quantity.unsigned_abs());
+    let (debt, excess) = match (old_debt + cost).saturating_sub(credit) {
+        _ if quantity < 0 => (old_debt.saturating_sub(cost), 0),
+        0 => (old_debt + cost, 0),
+        excess => (old_debt, excess),
+    };
+    // Even a refused call changes the rate, or its retry would come too early.
+    if debt > 0 && (debt != old_debt || is_new_rate) {
+        store(context, key, now * rate.count + debt, rate, is_exact);
+    } else if debt != old_debt {
+        context.keyspace.remove(context.database, key);
+        context.notify(EventClasses::GENERIC, "del", key);
     }
     // Waiting does not help a request that exceeds the whole credit.
-    let retry_after = if excess > 0 && cost <= credit { seconds(excess) } else { -1 };
-    let remaining = credit.saturating_sub(debt) / interval;
+    let retry_after = if excess > 0 && cost <= credit { rate.seconds(excess) } else { -1 };
+    let remaining = credit.saturating_sub(debt) / rate.interval;
     context.reply.array(5);
-    for number in [(excess > 0).into(), limit as i64, remaining as i64, retry_after, seconds(debt)]
-    {
+    for number in [(excess > 0).into(), limit, remaining as i64, retry_after, rate.seconds(debt)] {
         context.reply.integer(number);
     }
     Ok(())
 }
 
-fn store(context: &mut Context<'_>, key: &[u8], paid_at: u64) {
-    let (mut digits, deadline) =
-        (itoa::Buffer::new(), Deadline::At(paid_at.div_ceil(NANOS_PER_MS)));
-    let digits = digits.format(paid_at).as_bytes();
-    context.keyspace.store_string(context.database, key, digits, deadline);
+fn store(context: &mut Context<'_>, key: &[u8], paid_at: u128, rate: Rate, with_rate: bool) {
+    let mut digits = itoa::Buffer::new();
+    let mut text = SmallVec::<[u8; 128]>::from_slice(digits.format(paid_at).as_bytes());
+    if with_rate {
+        for number in [rate.count, rate.interval] {
+            text.push(b' ');
+            text.extend_from_slice(digits.format(number as u64).as_bytes());
+        }
+    }
+    let deadline = Deadline::At(paid_at.div_ceil(rate.count * NANOS_PER_MS) as u64);
+    context.keyspace.store_string(context.database, key, &text, deadline);
     context.notify(EventClasses::STRING, "set", key);
     context.notify(EventClasses::GENERIC, "expire", key);
 }
@@ -98,8 +162,9 @@ pub static COMMANDS: &[CommandSpec] = &[
         Docs::new("string", "1.0.0", "O(1)",
             "Takes tokens from a rate limit, and reports whether that has failed."))
         .takes("key:key#0 max-burst:integer count:integer period:integer quantity:integer?")
-        .notifies(&["set", "expire"]).since(Feature::Throttle.level())
-        .costs(Plain).sends(Journaled).samples(&["k 999 1 60", "new 9 10 60 2"]),
+        .notifies(&["set", "expire", "del"]).since(Feature::Throttle.level())
+        .costs(Plain).sends(Journaled)
+        .samples(&["k 999 1 60", "new 9 10 60 2", "new 9 1 60 -1 | CL.THROTTLE new 9 1 60"]),
 ];
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 use crate::engine::Engine;
 use crate::engine::base::reply::Protocol::Resp2;
-use crate::engine::testing::{START_MS, advance, check, engine, run_line};
+use crate::engine::testing::{START_MS, advance, check, engine, flat, run_line};
+use crate::level::{Feature, Level};
 
 fn throttle(engine: &mut Engine, arguments: &str) -> Vec<i64> {
     let reply = run_line(engine, Resp2, &format!("CL.THROTTLE k {arguments}"));
@@ -33,11 +34,70 @@ fn a_burst_is_admitted_and_then_one_request_per_interval() {
 }
 
 #[test]
-fn the_key_holds_nanoseconds_and_expires_when_the_limit_is_full_again() {
+fn the_key_holds_the_time_and_the_rate_and_expires_when_the_limit_is_full_again() {
     let mut engine = engine();
     throttle(&mut engine, "0 3 1");
-    check(&mut engine, "GET k", &format!("$19\r\n{}\r\n", START_MS * 1_000_000 + 333_333_333));
+    let paid_at = 3 * START_MS * 1_000_000 + 1_000_000_000;
+    assert_eq!(flat(&mut engine, "GET k"), format!("{paid_at} 3 1000000000"));
     check(&mut engine, "PTTL k", ":334\r\n");
+}
+
+#[test]
+fn a_limiter_of_level_5_keeps_its_state() {
+    for (arguments, expected) in [("9 3 1", [0, 10, 5, -1, 2]), ("9 3000 1", [1, 10, 0, 1, 1])] {
+        let mut engine = engine();
+        engine.set_level(Feature::Throttle.level());
+        assert_eq!(throttle(&mut engine, "9 3 1 4"), [0, 10, 6, -1, 2]);
+        assert!(flat(&mut engine, "CL.THROTTLE k 9 3 1 -1").starts_with("-ERR value is not"));
+        assert!(flat(&mut engine, "CL.THROTTLE k 9 2000000000 1").starts_with("-ERR zero rates"));
+        assert_eq!(throttle(&mut engine, "9 3000 1"), [1, 10, 0, 2, 2]);
+        assert_eq!(flat(&mut engine, "GET k"), (START_MS * 1_000_000 + 1_333_333_332).to_string());
+        engine.set_level(Level::HIGHEST);
+        assert_eq!(throttle(&mut engine, arguments), expected);
+        advance(&mut engine, 1);
+        assert_eq!(throttle(&mut engine, arguments)[0], 0);
+    }
+}
+
+#[test]
+fn a_negative_quantity_gives_tokens_back_up_to_the_limit() {
+    let mut engine = engine();
+    for (quantity, remaining) in [(-1, 6), (5, 1), (-2, 3), (i64::MIN, 6), (6, 0), (-6, 6)] {
+        let reply = throttle(&mut engine, &format!("5 1 60 {quantity}"));
+        assert_eq!(reply, [0, 6, remaining, -1, 60 * (6 - remaining)]);
+        check(&mut engine, "EXISTS k", if remaining == 6 { ":0\r\n" } else { ":1\r\n" });
+    }
+}
+
+#[test]
+fn every_rate_is_exact() {
+    for count in [7, 600_000_000, 1_250_000_000, 999_999_999_989, i64::MAX / 100] {
+        let (mut engine, limit) = (engine(), 100 * count);
+        let rate = format!("{} {count} 1", limit - 1);
+        // At the highest rates, one token takes a tiny part of a nanosecond.
+        assert_eq!(throttle(&mut engine, &format!("{rate} 1"))[2], limit - 1);
+        assert_eq!(throttle(&mut engine, &format!("{rate} {}", limit - 1)), [0, limit, 0, -1, 100]);
+        advance(&mut engine, 3000);
+        assert_eq!(throttle(&mut engine, &format!("{rate} 0")), [0, limit, 3 * count, -1, 97]);
+    }
+}
+
+#[test]
+fn a_new_rate_keeps_the_tokens_and_applies_from_then_on() {
+    let mut engine = engine();
+    for (wait_ms, arguments, expected) in [
+        (0, "99 100 86400 10", [0, 100, 90, -1, 8640]),
+        (0, "99 100000 86400", [0, 100, 89, -1, 10]),
+        (0, "99 7 3600 89", [0, 100, 0, -1, 51429]),
+        (0, "99 1 1", [1, 100, 0, 1, 100]),
+        (1000, "99 1 1", [0, 100, 0, -1, 100]),
+        (500, "199 1 10 0", [0, 200, 100, -1, 995]),
+        // A smaller burst does not forgive the debt.
+        (0, "9 1 10", [1, 10, 0, 905, 995]),
+    ] {
+        advance(&mut engine, wait_ms);
+        assert_eq!(throttle(&mut engine, arguments), expected, "{arguments}");
+    }
 }
 
 #[test]
@@ -54,15 +114,12 @@ fn intervals_that_are_not_whole_milliseconds_add_up() {
 fn extreme_and_invalid_arguments_change_nothing() {
     const MAX: i64 = i64::MAX;
     let (mut engine, not_integer) = (engine(), "-ERR value is not an integer or out of range\r\n");
-    let too_large = [format!("{MAX} 1 1"), format!("0 1 {MAX}"), "9 1 900000000".to_owned()];
-    let invalid = ["-1 1 1", "1 0 1", "1 -1 1", "1 1 -1", "1 1 1 -1", "1 1 0.5", "x 1 1"];
+    let too_large = [format!("{MAX} {MAX} 1"), format!("0 1 {MAX}"), "9 1 900000000".to_owned()];
+    let invalid = ["-1 1 1", "1 0 1", "1 -1 1", "1 1 -1", "1 1 1 x", "1 1 0.5", "x 1 1"];
     for arguments in too_large.iter().map(String::as_str).chain(invalid) {
         check(&mut engine, &format!("CL.THROTTLE k {arguments}"), not_integer);
     }
-    for arguments in ["1 1 0", &format!("1 {MAX} 1")] {
-        let line = format!("CL.THROTTLE k {arguments}");
-        check(&mut engine, &line, "-ERR zero rates are not supported\r\n");
-    }
+    check(&mut engine, "CL.THROTTLE k 1 1 0", "-ERR zero rates are not supported\r\n");
     check(&mut engine, "CL.THROTTLE k 1 1 1 1 1", "-ERR syntax error\r\n");
     assert_eq!(throttle(&mut engine, &format!("1 1 1 {MAX}")), [1, 2, 2, -1, 0]);
     check(&mut engine, "EXISTS k", ":0\r\n");
@@ -71,6 +128,12 @@ fn extreme_and_invalid_arguments_change_nothing() {
         check(&mut engine, &format!("SET k {value}"), "+OK\r\n");
         assert_eq!(throttle(&mut engine, "1 1 1")[0], is_limited);
     }
-    check(&mut engine, "SET k text", "+OK\r\n");
-    check(&mut engine, "CL.THROTTLE k 1 1 1", not_integer);
+    for number in [1, u64::MAX] {
+        flat(&mut engine, &format!("SET k \"{} {number} {number}\"", u128::MAX));
+        assert_eq!(throttle(&mut engine, &format!("1 {MAX} 18000000000 {MAX}"))[0], 1);
+    }
+    for value in ["text", "1 0 1", "1 1 0", "1 1", "1 1 1 1"] {
+        flat(&mut engine, &format!("SET k \"{value}\""));
+        check(&mut engine, "CL.THROTTLE k 1 1 1", not_integer);
+    }
 }
