@@ -130,8 +130,14 @@ impl Sections {
             }
             text.push_str(&format!("# {title}\r\n"));
             for (name, value) in fields {
-                // A line break in user-supplied text could otherwise forge a field.
-                text.push_str(&format!("{name}:{value}").replace(['\r', '\n'], " "));
+                // User-supplied text could otherwise forge a field, or control a terminal.
+                for c in format!("{name}:{value}").chars() {
+                    match c {
+                        '\r' | '\n' => text.push(' '),
+                        _ if c.is_control() => text.push_str(&format!("\\x{:02x}", u32::from(c))),
+                        _ => text.push(c),
+                    }
+                }
                 text.push_str("\r\n");
             }
         }
@@ -147,4 +153,11 @@ pub fn text(
     view: &NodeView<'_>,
 ) -> String {
     Sections::of(sections, raft, engine, view).to_text()
+}
+
+#[test]
+fn no_control_character_of_a_field_reaches_the_text() {
+    let fields = value::fields![("a\x07", "key 'é\x1b[2J\0\u{9b}'\r\nb:1")];
+    let text = Sections(vec![("Title", fields)]).to_text();
+    assert_eq!(text, "# Title\r\na\\x07:key 'é\\x1b[2J\\x00\\x9b'  b:1\r\n");
 }
