@@ -221,6 +221,8 @@ pub enum Feature {
     Redis812,
     /// CL.THROTTLE stores its exact rate, and takes tokens back.
     ExactThrottle,
+    /// A Bloom filter can exceed 512 MiB, and is imported in parts.
+    LargeFilters,
 }
 
 /// The announcement channel for the cluster level.
@@ -364,6 +366,7 @@ impl Feature {
             Self::PartialReplies | Self::DrainingScripts | Self::BoundedPops => Level(6),
             Self::Redis812 => Level(6),
             Self::ExactThrottle => Level(6),
+            Self::LargeFilters => Level(6),
         }
     }
 }

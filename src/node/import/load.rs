@@ -137,6 +137,7 @@ impl<'a> Loader<'a> {
         let mut reader = FileReader::new(feed);
         reader.limit_templates(self.proposer.shared.ledger.pools().templates());
         loop {
+            reader.set_level(self.proposer.level());
             let item = reader.next_item().map_err(|error| match error {
                 FileError::Feed(error) => error,
                 // A snapshot that was corrupted in transit may arrive intact next time.

@@ -263,3 +263,21 @@ fn a_periodic_snapshot_undoes_a_flushall() {
     assert!(matches!(client.call("TTL brief"), Value::Integer(1..=9000)));
     send(&mut client, &["AUTH ann word"]);
 }
+
+/// A filter above 512 MiB could not be restored otherwise.
+#[test]
+fn a_bloom_filter_is_restored_in_parts() {
+    let folder = Folder::new();
+    let mut nodes = Cluster::listed(1, &format!("--requirepass s3cret --load {}", folder.0));
+    nodes[0].start();
+    let mut client = log_in(&nodes, 0, "s3cret");
+    client.call("BF.INSERT seen CAPACITY 500000 ITEMS a b c");
+    client.call("EXPIRE seen 9999");
+    let questions = ["DUMP seen", "PEXPIRETIME seen"];
+    let answers = questions.map(|it| client.call(it));
+    folder.save(nodes[0].port, "-a s3cret");
+    cut_power(&mut nodes);
+    client = log_in(&nodes, 0, "s3cret");
+    assert!(questions.map(|it| client.call(it)) == answers);
+    assert!(client.call("INFO commandstats").text().contains("cmdstat_raft.extend:calls=2,"));
+}

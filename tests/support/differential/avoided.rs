@@ -20,8 +20,8 @@ pub struct Avoided {
 pub const AVOIDED: &[Avoided] = &[
     Avoided {
         commands: "bf.add bf.insert bf.loadchunk bf.madd bf.reserve",
-        reason: "Raise keyspace events, and refuse to make a filter larger than 512 MiB. Only a \
-                 call that changes the filter affects WATCH and client-side caches",
+        reason: "Raise keyspace events. Only a call that changes the filter affects WATCH and \
+                 client-side caches",
         only: REDIS,
         drops: None,
     },

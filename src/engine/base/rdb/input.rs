@@ -56,6 +56,10 @@ impl<'a> Input<'a> {
         self.rest.is_empty()
     }
 
+    pub(crate) fn unread(&self) -> usize {
+        self.rest.len()
+    }
+
     pub fn take(&mut self, len: usize) -> Result<&'a [u8]> {
         let (taken, rest) = self.rest.split_at_checked(len).ok_or(RdbError::Format)?;
         self.rest = rest;
@@ -94,6 +98,29 @@ impl<'a> Input<'a> {
         })
     }
 
+    /// Decompresses one literal run or back reference of LZF.
+    #[inline]
+    pub(crate) fn unpack_run(&mut self, out: &mut Vec<u8>) -> Result<()> {
+        let control = usize::from(self.byte()?);
+        if control < 0x20 {
+            out.extend_from_slice(self.take(control + 1)?);
+        } else {
+            let mut count = control >> 5;
+            if count == 7 {
+                count += usize::from(self.byte()?);
+            }
+            let distance = (control & 0x1f) << 8 | usize::from(self.byte()?);
+            let start = out.len().checked_sub(distance + 1).ok_or(RdbError::Format)?;
+            // A back reference may overlap its own output, which repeats the data.
+            let end = out.len() + count + 2;
+            while out.len() < end {
+                let len = (end - out.len()).min(out.len() - start);
+                out.extend_from_within(start..start + len);
+            }
+        }
+        Ok(())
+    }
+
     /// Visits each string of a count-prefixed list.
     pub fn strings(&mut self, visit: &mut Visit<'_>) -> Result<()> {
         for _ in 0..self.length()? {
@@ -115,23 +142,7 @@ fn unpack_lzf(packed: &[u8], len: usize) -> Result<Vec<u8>> {
     let mut out = Vec::with_capacity(len);
     let mut input = Input::new(packed);
     while !input.is_empty() {
-        let control = usize::from(input.byte()?);
-        if control < 0x20 {
-            out.extend_from_slice(input.take(control + 1)?);
-        } else {
-            let mut count = control >> 5;
-            if count == 7 {
-                count += usize::from(input.byte()?);
-            }
-            let distance = (control & 0x1f) << 8 | usize::from(input.byte()?);
-            let start = out.len().checked_sub(distance + 1).ok_or(RdbError::Format)?;
-            // A back reference may overlap its own output, which repeats the data.
-            let end = out.len() + count + 2;
-            while out.len() < end {
-                let len = (end - out.len()).min(out.len() - start);
-                out.extend_from_within(start..start + len);
-            }
-        }
+        input.unpack_run(&mut out)?;
         if out.len() > len {
             return Err(RdbError::Format);
         }

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use super::{Bytes, Input, RdbError, Result, Writer, kind};
+use super::{Bytes, Input, Result, Writer, kind};
 
 pub const END: u64 = 0;
 pub const SIGNED: u64 = 1;
@@ -21,7 +21,7 @@ pub fn name(id: u64) -> String {
 const VERSION_BITS: u32 = 10;
 
 /// Precondition: the name has nine of the [`LETTERS`].
-fn id(name: &str, version: u64) -> u64 {
+pub fn id(name: &str, version: u64) -> u64 {
     let code = |letter| LETTERS.iter().position(|it| *it == letter).expect("invariant: a letter");
     name.bytes().fold(0, |id, letter| id << 6 | code(letter) as u64) << VERSION_BITS | version
 }
@@ -61,27 +61,34 @@ impl<'a> Input<'a> {
     }
 
     pub fn unsigned_field(&mut self) -> Result<u64> {
-        self.tag(UNSIGNED)?;
-        self.length()
-    }
-
-    pub fn double_field(&mut self) -> Result<f64> {
-        self.tag(DOUBLE)?;
-        self.array().map(f64::from_le_bytes)
+        unsigned_field(self)
     }
 
     pub fn string_field(&mut self) -> Result<Cow<'a, [u8]>> {
-        self.tag(STRING)?;
+        tag(self, STRING)?;
         self.string()
     }
 
     pub fn end_module(&mut self) -> Result<()> {
-        self.tag(END)
+        tag(self, END)
     }
+}
 
-    fn tag(&mut self, expected: u64) -> Result<()> {
-        if self.length()? == expected { Ok(()) } else { Err(RdbError::Format) }
-    }
+/// The result of reading from a payload or from a file.
+type Read<T, I> = std::result::Result<T, <I as Bytes>::Error>;
+
+pub fn tag<I: Bytes>(input: &mut I, expected: u64) -> Read<(), I> {
+    if input.length()? == expected { Ok(()) } else { Err(I::DAMAGED) }
+}
+
+pub fn unsigned_field<I: Bytes>(input: &mut I) -> Read<u64, I> {
+    tag(input, UNSIGNED)?;
+    input.length()
+}
+
+pub fn double_field<I: Bytes>(input: &mut I) -> Read<f64, I> {
+    tag(input, DOUBLE)?;
+    input.array().map(f64::from_le_bytes)
 }
 
 #[test]
@@ -99,8 +106,8 @@ fn fields_are_read_back_only_with_their_own_tags() {
     let mut input = Input::new(&out.bytes[1..]);
     assert_eq!(input.module_version(), Ok(4));
     assert_eq!(input.unsigned_field(), Ok(1 << 40));
-    assert_eq!(input.double_field(), Ok(0.5));
+    assert_eq!(double_field(&mut input), Ok(0.5));
     assert_eq!(input.string_field().as_deref(), Ok(&b"ab"[..]));
     assert!(input.end_module().is_ok() && input.is_empty());
-    assert_eq!(Input::new(&out.bytes[10..]).double_field(), Err(RdbError::Format));
+    assert_eq!(double_field(&mut Input::new(&out.bytes[10..])), Err(super::RdbError::Format));
 }

@@ -27,6 +27,7 @@ use crate::engine::base::rdb::{
     VERSION_PRODUCERS, VERSION_TEMPLATES, VERSION_VALKEY, VERSION_VALKEY_NEWEST, Writer, crc64,
     kind, module,
 };
+use crate::engine::types::bloom::part::FilterPart;
 use crate::engine::types::data_type::TypeInfo;
 use crate::engine::types::value::{TYPES, Value, ValueRef};
 use crate::level::{Feature, Level};
@@ -100,6 +101,13 @@ pub fn load_within(payload: &[u8], room: usize) -> Result<Loaded<'_>> {
         kind => Loaded::Other((type_of(body).ok_or(RdbError::Format)?.read_rdb)(kind, &mut input)?),
     };
     if input.is_empty() { Ok(value) } else { Err(RdbError::Format) }
+}
+
+/// Decodes a payload that continues a Bloom filter.
+pub(in crate::engine) fn filter_part(payload: &[u8]) -> Option<FilterPart<'_>> {
+    // Spare other types a second checksum.
+    payload.first().filter(|first| **first == kind::MODULE)?;
+    FilterPart::decode(body_of(payload).ok()?.0)
 }
 
 /// The data type that can read a payload.

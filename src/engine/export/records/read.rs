@@ -36,9 +36,10 @@ impl Partial {
         Ok(Self { info, value, encoding, header })
     }
 
-    /// Fails if some nodes at this cluster level do not know the type.
+    /// Fails if some nodes at this cluster level do not know the type, or cannot hold the value.
     pub fn check_level(&self, level: Level) -> Result<(), Malformed> {
-        require(self.info.exists_at(level))
+        let is_too_large = matches!(&self.value, Value::Bloom(filter) if !filter.fits(level));
+        require(self.info.exists_at(level) && !is_too_large)
     }
 
     /// Continues with an incomplete value from [`Partial::end`]. Precondition: no item was read.

@@ -15,6 +15,8 @@ use crate::engine::export::effects::whole;
 use crate::engine::export::rdb;
 use crate::engine::keyspace::{Deadline, EntryRef};
 use crate::engine::state::import::{Origin, source};
+use crate::engine::types::bloom::Bloom;
+use crate::engine::types::bloom::part::FilterPart;
 use crate::engine::types::hash::rdb::check_field_deadlines;
 use crate::engine::types::set::Set;
 use crate::engine::types::value::Value;
@@ -22,6 +24,8 @@ use crate::level::Feature;
 use crate::shard::{self, Shard, SlotSet};
 
 type Result = std::result::Result<(), CommandError>;
+
+const BAD_FORMAT: CommandError = CommandError::text("ERR Bad data format");
 
 /// RAFT.IMPORT, except for units, which [`crate::engine::Engine`] runs together with their
 /// commands.
@@ -124,15 +128,20 @@ fn clear(context: &mut Context<'_>, slots: &[u8]) -> Result {
 fn extend(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let (key, deadline_ms) = (arguments[0], unsigned(arguments[1]).ok_or(CommandError::Syntax)?);
     context.check_growth()?;
-    let part = rdb::at_level(arguments[2], context.level).and_then(rdb::load);
-    let mut part = part.map_err(|_| CommandError::text("ERR Bad data format"))?;
-    check_field_deadlines(&part, context.level)?;
     let (database, clock_ms) = (context.database, context.keyspace.clock_ms());
+    let is_due = deadline_ms != 0 && deadline_ms <= clock_ms;
+    if context.level.has(Feature::LargeFilters)
+        && let Some(part) = rdb::filter_part(arguments[2])
+    {
+        return extend_filter(context, key, &part, is_due);
+    }
+    let part = rdb::at_level(arguments[2], context.level).and_then(rdb::load);
+    let mut part = part.map_err(|_| BAD_FORMAT)?;
+    check_field_deadlines(&part, context.level)?;
     if let Value::Hash(hash) = &mut part {
         hash.remove_due(clock_ms, usize::MAX);
     }
     let is_nothing = matches!(&part, Value::Hash(hash) if hash.is_empty());
-    let is_due = deadline_ms != 0 && deadline_ms <= clock_ms;
     if is_nothing || is_due {
         // There is nothing to add, or the key has expired.
     } else if context.keyspace.peek(database, key).is_none() {
@@ -148,6 +157,25 @@ fn extend(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
                 whole::write(writer, part, false);
             });
         }
+    }
+    context.reply.ok();
+    Ok(())
+}
+
+fn extend_filter(
+    context: &mut Context<'_>,
+    key: &[u8],
+    part: &FilterPart<'_>,
+    is_due: bool,
+) -> Result {
+    match context.keyspace.change::<Bloom>(context.database, key)? {
+        Some(filter) => part.append_to(filter).ok_or(BAD_FORMAT)?,
+        None if is_due => {}
+        None => return Err(CommandError::NoSuchKey),
+    }
+    // Redis has no command that enlarges a layer.
+    if part.is_last {
+        context.keyspace.send_change(context.database, key, |to, it| whole::write(to, it, true));
     }
     context.reply.ok();
     Ok(())

@@ -274,6 +274,7 @@ fn store_record(
         partial.resume(value)?;
     }
     partial.read_items(items, words)?;
+    partial.check_level(keyspace.level())?;
     let value = partial.end(flags & CONTINUES == 0)?;
     keyspace.store(0, key, value, deadline);
     Ok(())

@@ -41,14 +41,14 @@ impl Bits {
     }
 
     #[inline]
-    pub fn get(&self, bit: u32) -> bool {
-        let at = bit as usize / 8;
+    pub fn get(&self, bit: usize) -> bool {
+        let at = bit / 8;
         self.0[at / CHUNK_BYTES][at % CHUNK_BYTES] >> (bit % 8) & 1 == 1
     }
 
     #[inline]
-    pub fn flip(&mut self, bit: u32) {
-        let at = bit as usize / 8;
+    pub fn flip(&mut self, bit: usize) {
+        let at = bit / 8;
         self.0[at / CHUNK_BYTES].make_mut()[at % CHUNK_BYTES] ^= 1 << (bit % 8);
     }
 

@@ -12,13 +12,14 @@ use smallvec::SmallVec;
 use super::bits::Bits;
 use super::header::Header;
 use super::layer::Fields;
-use super::{BYTES_MAX, Bloom, Filter, LAYER_BYTES};
+use super::{BYTES_MAX, Bloom, Filter, LAYER_BYTES, PAYLOAD_BYTES_MAX};
 use crate::engine::base::defrag::Defrag;
-use crate::engine::base::rdb::{Input, RdbError, Writer};
+use crate::engine::base::rdb::module::{double_field, unsigned_field};
+use crate::engine::base::rdb::{Bytes, Input, RdbError, Writer};
 use crate::engine::base::records::{Flow, ItemSink, Malformed, Words, require};
 use crate::engine::types::containers::chunk::Sharing;
 use crate::engine::types::containers::undo_log::UndoLog;
-use crate::engine::types::data_type::DataType;
+use crate::engine::types::data_type::{CommandSink, DataType};
 use crate::engine::types::resume::Position;
 use crate::level::Feature;
 use crate::sys::prefetch_all;
@@ -29,7 +30,10 @@ const TAG_HEADER: u32 = 1;
 /// The record encoding of a filter of which a slot migration has delivered only a part.
 const INCOMPLETE: u8 = 1;
 
-const RDB_VERSION: u64 = 4;
+/// A replica gets a larger filter in chunks of this size, since RESTORE is limited.
+const SENT_BYTES_MAX: usize = 1 << 20;
+
+pub(super) const RDB_VERSION: u64 = 4;
 /// Versions 2 and 3 have no expansion, which is then 2.
 const RDB_VERSION_OLDEST: u64 = 2;
 
@@ -111,7 +115,7 @@ impl DataType for Bloom {
                     return false;
                 }
                 if next.index == span.start {
-                    write_layer_head(layer.fields(), out);
+                    write_layer_head(layer.fields(), layer.bytes(), out);
                 }
                 out.raw(piece);
                 next.index += piece.len();
@@ -136,6 +140,23 @@ impl DataType for Bloom {
         input.end_module()?;
         let layers = SmallVec::from_slice(&layers);
         Ok(Self(Box::new(Filter { layers, bits, scaling, undo_log: UndoLog::default() })))
+    }
+
+    fn write_commands(bloom: &Self, out: &mut impl CommandSink) {
+        let filter = &bloom.0;
+        if filter.bits.len() <= SENT_BYTES_MAX {
+            return out.restore(Self::rdb_bytes(bloom));
+        }
+        let mut send = |cursor: usize, data: &[u8]| {
+            out.add_all("BF.LOADCHUNK", [cursor.to_string().as_bytes(), data].into_iter());
+        };
+        send(1, &filter.header());
+        for (_, span) in filter.spans() {
+            for start in span.clone().step_by(SENT_BYTES_MAX) {
+                let end = span.end.min(start + SENT_BYTES_MAX);
+                send(end + 1, &filter.bits.copy(start..end));
+            }
+        }
     }
 
     fn begin_undo_log(&mut self) -> bool {
@@ -171,26 +192,33 @@ impl DataType for Bloom {
     }
 }
 
-fn write_layer_head(layer: Fields, out: &mut Writer) {
+/// Writes what precedes the `len` bytes of a layer.
+pub(super) fn write_layer_head(layer: Fields, len: usize, out: &mut Writer) {
     out.unsigned_field(layer.capacity);
     out.double_field(layer.error_rate);
     out.unsigned_field(layer.hashes);
     out.double_field(layer.bits_per_item);
     out.unsigned_field(layer.bits);
     out.unsigned_field(layer.exponent);
-    out.begin_string_field(layer.bytes() as usize);
+    out.begin_string_field(len);
+}
+
+/// Reads the fields that precede the bytes of a layer, which are all but `items`.
+pub(in crate::engine) fn read_layer_head<I: Bytes>(input: &mut I) -> Result<Fields, I::Error> {
+    let (capacity, error_rate) = (unsigned_field(input)?, double_field(input)?);
+    let (hashes, bits_per_item) = (unsigned_field(input)?, double_field(input)?);
+    let (bits, exponent) = (unsigned_field(input)?, unsigned_field(input)?);
+    Ok(Fields { capacity, items: 0, error_rate, bits_per_item, bits, hashes, exponent })
 }
 
 /// Appends the layer's bytes to `all`.
 fn read_layer(input: &mut Input<'_>, all: &mut Bits) -> Result<Fields, RdbError> {
-    let (capacity, error_rate) = (input.unsigned_field()?, input.double_field()?);
-    let (hashes, bits_per_item) = (input.unsigned_field()?, input.double_field()?);
-    let (bits, exponent) = (input.unsigned_field()?, input.unsigned_field()?);
+    let fields = read_layer_head(input)?;
     let (bytes, items) = (input.string_field()?, input.unsigned_field()?);
-    if 8 * bytes.len() as u64 != bits || all.len() + bytes.len() > BYTES_MAX {
+    if 8 * bytes.len() as u64 != fields.bits || all.len() + bytes.len() > PAYLOAD_BYTES_MAX {
         return Err(RdbError::Format);
     }
     input.allocate(bytes.len())?;
     all.append(&bytes);
-    Ok(Fields { capacity, items, error_rate, bits_per_item, bits, hashes, exponent })
+    Ok(Fields { items, ..fields })
 }

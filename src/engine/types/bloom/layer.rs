@@ -1,6 +1,7 @@
 //! The geometry of one fixed-size filter, and the bits that an item has in it. All of this must
 //! match Redis exactly, or an imported filter would give other answers.
 
+use super::BYTES_MAX;
 use crate::engine::types::murmur::{MULTIPLIER, murmur};
 
 /// Redis rounds both constants to 15 digits.
@@ -27,7 +28,7 @@ impl ItemHash {
 
 /// A layer's numbers as Redis serializes them, which may be invalid.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(super) struct Fields {
+pub(in crate::engine) struct Fields {
     pub capacity: u64,
     pub items: u64,
     pub error_rate: f64,
@@ -71,7 +72,9 @@ pub(super) struct Layer {
     pub items: u64,
     pub error_rate: f64,
     bits_per_item: f64,
-    bytes: u32,
+    /// The size has 40 bits, because the memory account has no room for a larger struct.
+    bytes_low: u32,
+    bytes_high: u8,
     pub hashes: u16,
     exponent: u8,
 }
@@ -85,20 +88,30 @@ impl Layer {
             && (1..=HASHES_MAX).contains(&hashes)
             && hashes == hashes_for(bits_per_item)
             && (exponent < 64 && bits >= 1 << exponent && bits.is_multiple_of(8));
-        let bytes = u32::try_from(fields.bytes()).ok().filter(|_| is_valid)?;
+        let bytes = Some(fields.bytes()).filter(|it| is_valid && *it <= BYTES_MAX as u64)?;
+        let (bytes_low, bytes_high) = (bytes as u32, (bytes >> 32) as u8);
         let (hashes, exponent) = (hashes as u16, exponent as u8);
-        Some(Self { capacity, items, error_rate, bits_per_item, bytes, hashes, exponent })
+        Some(Self {
+            capacity,
+            items,
+            error_rate,
+            bits_per_item,
+            bytes_low,
+            bytes_high,
+            hashes,
+            exponent,
+        })
     }
 
     pub fn fields(&self) -> Fields {
         let Self { capacity, items, error_rate, bits_per_item, .. } = *self;
-        let (bits, hashes) = (8 * u64::from(self.bytes), self.hashes.into());
+        let (bits, hashes) = (8 * self.bytes() as u64, self.hashes.into());
         let exponent = self.exponent.into();
         Fields { capacity, items, error_rate, bits_per_item, bits, hashes, exponent }
     }
 
     pub fn bytes(&self) -> usize {
-        self.bytes as usize
+        usize::from(self.bytes_high) << 32 | self.bytes_low as usize
     }
 
     /// How many more items it takes.
@@ -108,11 +121,20 @@ impl Layer {
 
     /// The bits of an item, in a filter where this layer starts at byte `start`.
     #[inline]
-    pub fn probes(&self, start: usize, hash: ItemHash) -> impl Iterator<Item = u32> + use<> {
-        let bits = if self.exponent > 0 { 1 << self.exponent } else { 8 * u64::from(self.bytes) };
+    pub fn probes(&self, start: usize, hash: ItemHash) -> impl Iterator<Item = usize> + use<> {
+        let bits = if self.exponent > 0 { 1 << self.exponent } else { 8 * self.bytes() as u64 };
         (0..u64::from(self.hashes)).map(move |round| {
             let bit = hash.0.wrapping_add(round.wrapping_mul(hash.1)) % bits;
-            (8 * start as u64 + bit) as u32
+            8 * start + bit as usize
         })
     }
+}
+
+#[test]
+fn sizes_and_probes_exceed_32_bits() {
+    let fields = Fields::new(1 << 32, 0.001, false);
+    let layer = Layer::new(fields).unwrap();
+    assert!(layer.bytes() > 1 << 32 && layer.fields() == fields);
+    let probes: Vec<_> = layer.probes(1 << 33, ItemHash(fields.bits - 1, 2)).take(2).collect();
+    assert_eq!(probes, [(8 << 33) + fields.bits as usize - 1, (8 << 33) + 1]);
 }

@@ -9,6 +9,7 @@ pub(in crate::engine) mod commands;
 mod data_type;
 mod header;
 mod layer;
+pub(in crate::engine) mod part;
 
 use std::ops::Range;
 
@@ -18,10 +19,14 @@ use self::bits::Bits;
 use self::layer::{Fields, ItemHash, Layer};
 use super::containers::undo_log::UndoLog;
 use crate::engine::base::heap::allocated;
+use crate::level::{Feature, Level};
 
-/// The size of all layers together. A backup or an import cannot split a filter, and this is the
-/// largest value that they take in one piece. It also lets a `u32` number every bit.
-const BYTES_MAX: usize = 512 << 20;
+/// The size of all layers together. Memory runs out long before.
+const BYTES_MAX: usize = (1 << 40) - 1;
+
+/// The most that RESTORE takes in one piece. Below level 6, an import cannot split a filter, so
+/// this limits every filter.
+const PAYLOAD_BYTES_MAX: usize = 512 << 20;
 
 /// More than a filter can reach by halving its error rate.
 const LAYERS_MAX: usize = 1100;
@@ -105,6 +110,17 @@ fn bytes_of(layers: &[Layer]) -> Option<usize> {
     ((1..=LAYERS_MAX).contains(&layers.len()) && bytes <= BYTES_MAX).then_some(bytes)
 }
 
+fn bytes_max(level: Level) -> usize {
+    if level.has(Feature::LargeFilters) { BYTES_MAX } else { PAYLOAD_BYTES_MAX }
+}
+
+impl Bloom {
+    /// Whether all nodes at this level can hold the filter.
+    pub(in crate::engine) fn fits(&self, level: Level) -> bool {
+        self.0.bits.len() <= bytes_max(level)
+    }
+}
+
 impl Filter {
     /// A filter without any set bits. Precondition: [`bytes_of`] accepts the layers.
     fn new(scaling: Scaling, layers: &[Layer]) -> Self {
@@ -155,7 +171,8 @@ impl Filter {
         }
         let last = self.layers.last_mut().expect("invariant: it has just grown");
         last.items += 1;
-        let mut flipped = Vec::new();
+        let mut flipped =
+            Vec::with_capacity(if self.undo_log.is_on() { last.hashes.into() } else { 0 });
         for bit in last.probes(self.bits.len() - last.bytes(), hash) {
             if !self.bits.get(bit) {
                 self.bits.flip(bit);

@@ -8,11 +8,13 @@
 //! the EOF opcode, CRC-64 of everything before it (8 bytes)
 //! ```
 //!
-//! Except for template hashes, values are not decoded here. They are parsed only far enough to find
+//! Only template hashes and Bloom filters are decoded here. Other values are parsed just to find
 //! their end, and copied verbatim with a footer appended. A collection larger than [`PART_BYTES`]
 //! is split into several payloads with the same key. For any input, reading ends at the end of the
 //! file or with an error, and buffers at most the hash templates and one part, string or stream.
 
+mod filter;
+mod long_string;
 mod names;
 mod templates;
 mod value;
@@ -22,8 +24,11 @@ use crate::engine::base::rdb::{
     self, Bytes, VERSION_EXPIRING, VERSION_MEMBER_TTLS, VERSION_NEWEST, VERSION_RELEASED_ENTRIES,
     VERSION_TEMPLATES, VERSION_VALKEY, VERSION_VALKEY_NEWEST, close, crc64, kind, module,
 };
+use crate::engine::types::bloom::part::FilterPart;
 use crate::engine::types::data_type::TypeInfo;
+use crate::level::{Feature, Level};
 use crate::numbers::Millis;
+use filter::OpenFilter;
 use templates::{Cursor, TEMPLATES_BYTES_MAX, Templates};
 
 /// The uncompressed size at which a collection is split. Loading a part blocks everything else.
@@ -153,6 +158,7 @@ pub(super) mod opcode {
 /// A value that is being read.
 enum Open {
     Verbatim(value::Open),
+    Filter(OpenFilter),
     TemplateListpack,
     TemplateArray(Cursor),
 }
@@ -173,6 +179,7 @@ pub struct FileReader<F> {
     last_set: Option<Part>,
     /// Whether the file header, which has the version, has been read.
     is_begun: bool,
+    splits_filters: bool,
 }
 
 impl<F: Feed> FileReader<F> {
@@ -185,12 +192,18 @@ impl<F: Feed> FileReader<F> {
             templates: Templates::default(),
             last_set: None,
             is_begun: false,
+            splits_filters: false,
         }
     }
 
     /// Lowers the memory limit for hash templates.
     pub(crate) fn limit_templates(&mut self, bytes: usize) {
         self.templates.bytes_max = Some(bytes);
+    }
+
+    /// Sets the level of the cluster that loads the following values.
+    pub(crate) fn set_level(&mut self, level: Level) {
+        self.splits_filters = level.has(Feature::LargeFilters);
     }
 
     /// The bytes that decompression adds to the last [`Item::Part`].
@@ -295,11 +308,17 @@ impl<F: Feed> FileReader<F> {
             kind::MODULE_PRERELEASE => return Err(FileError::ModuleValue(shown())),
             kind::MODULE => {
                 self.input.begin_taking(kind);
-                let name = module::name(self.input.length()?);
+                let id = self.input.length()?;
+                let name = module::name(id);
                 if TypeInfo::named(&name).is_none() {
                     return Err(FileError::ModuleType { key: shown(), name });
                 }
-                Open::Verbatim(value::Open::begin(kind, value::Form::Module))
+                if self.splits_filters && FilterPart::splits(id) {
+                    self.input.end_taking();
+                    Open::Filter(OpenFilter::begin(&mut self.input)?)
+                } else {
+                    Open::Verbatim(value::Open::begin(kind, value::Form::Module))
+                }
             }
             kind::HASH_TEMPLATE_LISTPACK_REF => Open::TemplateListpack,
             kind::HASH_TEMPLATE_ARRAY_REF => Open::TemplateArray(Cursor::new(self.input.length()?)),
@@ -326,6 +345,7 @@ impl<F: Feed> FileReader<F> {
             Open::Verbatim(value) => {
                 value.read_part(input, goes_on).map(|ended| (input.end_taking(), ended))
             }
+            Open::Filter(filter) => filter.read_part(input),
             Open::TemplateListpack => templates.read_listpack(input).map(|body| (body, true)),
             Open::TemplateArray(cursor) => templates.read_part(input, cursor),
         };

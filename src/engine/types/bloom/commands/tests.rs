@@ -207,7 +207,7 @@ fn sizes_are_checked_before_allocating() {
     take_largest();
     for (line, error) in [
         ("BF.RESERVE k 0.01 100000000", "-OOM the request exceeds"),
-        ("BF.RESERVE k 1e-300 1073741824", "-ERR a Bloom filter cannot exceed 512 MiB"),
+        ("BF.RESERVE k 1e-300 1073741824", "-OOM the request exceeds"),
         ("BF.INSERT k CAPACITY 100000000 ITEMS a", "-OOM the request exceeds"),
         (&format!("BF.MADD full{}", items(1100)), "-OOM the request exceeds"),
         (
@@ -223,6 +223,38 @@ fn sizes_are_checked_before_allocating() {
     assert_eq!(engine.keyspace.digest_of_values(), before);
     // Items that it has already need no room.
     assert!(text(&mut engine, &format!("BF.MADD full{}", items(990))).starts_with("*990\r\n:0"));
+}
+
+#[test]
+fn from_level_6_only_memory_and_work_limit_a_filter() {
+    // This takes 514 MiB.
+    let large = "BF.RESERVE k 0.01 391000000";
+    for (level, gibibytes, line, expected) in [
+        (5, 4, large, "-ERR a Bloom filter cannot exceed 512 MiB"),
+        (6, 0, large, "-OOM"),
+        (6, 4, "BF.RESERVE k 1e-9 1000000000", "-OOM"),
+        (6, 64, "BF.RESERVE k 1e-45 1000000000", "-ERR request exceeds the work limit"),
+        (6, 4, large, OK),
+    ] {
+        let mut engine = engine();
+        engine.set_level(Level::from_hello(level));
+        engine.begin_batch(MemberId(1));
+        if gibibytes > 0u64 {
+            check(&mut engine, &format!("RAFT.SETTING MEMORY {} 0", gibibytes << 30), OK);
+        }
+        assert!(text(&mut engine, line).starts_with(expected), "{level} {gibibytes} {line}");
+        if expected == OK {
+            text(&mut engine, &format!("BF.MADD k{}", items(200)));
+            assert!(!text(&mut engine, &format!("BF.MEXISTS k{}", items(200))).contains(":0"));
+            let tail = run_line(&mut engine, Resp2, &format!("BF.SCANDUMP k {}", (512 << 20) + 1));
+            assert!(tail[40..tail.len() - 2].iter().any(|byte| *byte != 0));
+            let header = run_line(&mut engine, Resp2, "BF.SCANDUMP k 0");
+            let header = read_argument(&mut &header[b"*2\r\n:1\r\n".len()..]).unwrap();
+            engine.set_level(Level::from_hello(5));
+            let reply = call(&mut engine, &[b"BF.LOADCHUNK", b"copy", b"1", header]);
+            assert_eq!(reply, "-ERR received bad data\r\n");
+        }
+    }
 }
 
 #[test]

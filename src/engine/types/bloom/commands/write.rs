@@ -6,15 +6,20 @@ use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
 use crate::engine::base::number::parse_integer;
 use crate::engine::base::reply::Reply;
-use crate::engine::base::work::steps_of_bytes;
+use crate::engine::base::work::{TOO_MUCH_WORK, steps_of_bytes};
 use crate::engine::command::Edit;
 use crate::engine::handlers::Context;
+use crate::engine::handlers::context::budget::headroom;
 use crate::engine::keyspace::Change;
 use crate::engine::keyspace::effects::CommandWriter;
 use crate::engine::types::bloom::bits::Bits;
 use crate::engine::types::bloom::header::{self, Header};
 use crate::engine::types::bloom::layer::Layer;
-use crate::engine::types::bloom::{BYTES_MAX, Bloom, Filter, Full, Outlook, Scaling};
+use crate::engine::types::bloom::{
+    Bloom, Filter, Full, Outlook, PAYLOAD_BYTES_MAX, Scaling, bytes_max,
+};
+use crate::level::{Feature, Level};
+use crate::limits::REQUEST_STEPS_MAX;
 
 const TOO_LARGE: CommandError = CommandError::text(
     "ERR a Bloom filter cannot exceed 512 MiB. Spread the items over several keys, or allow a \
@@ -34,17 +39,34 @@ impl From<Full> for CommandError {
     }
 }
 
-fn first_layer(parameters: Parameters) -> Result<Layer> {
-    match parameters.first_layer() {
-        fields if fields.error_rate > 0.0 && fields.bytes() > BYTES_MAX as u64 => Err(TOO_LARGE),
-        fields => Layer::new(fields).ok_or(CommandError::text("ERR could not create filter")),
+fn too_large(level: Level) -> CommandError {
+    if level.has(Feature::LargeFilters) { CommandError::OverBudget } else { TOO_LARGE }
+}
+
+fn first_layer(parameters: Parameters, level: Level) -> Result<Layer> {
+    let fields = parameters.first_layer();
+    if fields.error_rate > 0.0 && fields.bytes() > bytes_max(level) as u64 {
+        return Err(too_large(level));
     }
+    Layer::new(fields).ok_or(CommandError::text("ERR could not create filter"))
+}
+
+/// The most that one command may add. This also holds where there is no budget: in an import, whose
+/// source need not have touched its pages, and until the voters have reported their memory.
+fn growth_max(context: &Context<'_>) -> u64 {
+    let is_known = context.keyspace.ceiling().bytes().is_some();
+    let free = if is_known { headroom(context.keyspace) } else { 0 };
+    free.clamp(PAYLOAD_BYTES_MAX, bytes_max(context.level)) as u64
 }
 
 /// Checks that a filter with `len` bytes of bits may get `growth` more.
 fn check_size(context: &Context<'_>, len: usize, growth: u64) -> Result {
-    if growth > (BYTES_MAX - len) as u64 {
-        return Err(TOO_LARGE);
+    if growth > growth_max(context).min((bytes_max(context.level) - len) as u64) {
+        return Err(too_large(context.level));
+    }
+    // A linear cost is not checked for a single command, but tens of gigabytes take too long.
+    if steps_of_bytes(growth as usize) > context.work_left().max(REQUEST_STEPS_MAX) {
+        return Err(TOO_MUCH_WORK);
     }
     context.room().check(Bits::footprint(growth as usize))
 }
@@ -59,7 +81,7 @@ pub(super) fn reserve(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result 
     if peek(context, key)?.is_some() {
         return Err(CommandError::text("ERR item exists"));
     }
-    let layer = first_layer(parameters)?;
+    let layer = first_layer(parameters, context.level)?;
     check_size(context, 0, layer.bytes() as u64)?;
     create(context, key, parameters.scaling(), &[layer]);
     context.notify(EventClasses::MODULE, "bf.reserve", key);
@@ -82,7 +104,7 @@ fn prepare(context: &mut Context<'_>, key: &[u8], insertion: Insertion<'_>) -> R
         }
         None => {
             let parameters = insertion.parameters.ok_or(NOT_FOUND)?;
-            let (scaling, layer) = (parameters.scaling(), first_layer(parameters)?);
+            let (scaling, layer) = (parameters.scaling(), first_layer(parameters, context.level)?);
             let outlook = scaling.outlook(&[layer], items.len());
             check_size(context, 0, outlook.growth.saturating_add(layer.bytes() as u64))?;
             (outlook, Some((scaling, layer)))
@@ -161,7 +183,8 @@ pub(super) fn load_chunk(context: &mut Context<'_>, arguments: &[&[u8]]) -> Resu
         .ok_or(CommandError::text("ERR Second argument must be numeric"))?;
     match peek(context, key)? {
         None if cursor == 1 => {
-            let Header { scaling, layers, bytes } = Header::decode(data).ok_or(BAD_DATA)?;
+            let header = Header::decode(data).filter(|it| it.bytes <= bytes_max(context.level));
+            let Header { scaling, layers, bytes } = header.ok_or(BAD_DATA)?;
             check_size(context, 0, bytes as u64)?;
             create(context, key, scaling, &layers);
         }
@@ -184,18 +207,18 @@ pub(super) fn load_chunk(context: &mut Context<'_>, arguments: &[&[u8]]) -> Resu
 }
 
 /// New memory counts only if the command may get it.
-fn allocation_steps(bytes: u64) -> u64 {
-    if bytes <= BYTES_MAX as u64 { steps_of_bytes(bytes as usize) } else { 0 }
+fn allocation_steps(context: &Context<'_>, bytes: u64) -> u64 {
+    if bytes > 0 && bytes <= growth_max(context) { steps_of_bytes(bytes as usize) } else { 0 }
 }
 
-pub(super) fn reserve_steps(_: &Context<'_>, arguments: &[&[u8]]) -> u64 {
+pub(super) fn reserve_steps(context: &Context<'_>, arguments: &[&[u8]]) -> u64 {
     let parameters = Parameters::of_reserve(&arguments[1..]);
-    parameters.map_or(0, |parameters| allocation_steps(parameters.first_layer().bytes()))
+    parameters.map_or(0, |parameters| allocation_steps(context, parameters.first_layer().bytes()))
 }
 
-pub(super) fn load_steps(_: &Context<'_>, arguments: &[&[u8]]) -> u64 {
+pub(super) fn load_steps(context: &Context<'_>, arguments: &[&[u8]]) -> u64 {
     let header = (arguments[1] == b"1").then(|| Header::decode(arguments[2])).flatten();
-    header.map_or(0, |header| allocation_steps(header.bytes as u64))
+    header.map_or(0, |header| allocation_steps(context, header.bytes as u64))
 }
 
 pub(super) fn add_steps(context: &Context<'_>, arguments: &[&[u8]]) -> u64 {
@@ -211,12 +234,12 @@ fn insertion_steps(context: &Context<'_>, key: &[u8], insertion: Insertion<'_>) 
     let (created, Outlook { growth, probes, .. }) = match (peek(context, key), insertion.parameters)
     {
         (Ok(Some(filter)), _) => (0, filter.scaling.outlook(&filter.layers, items)),
-        (Ok(None), Some(parameters)) if let Ok(layer) = first_layer(parameters) => {
+        (Ok(None), Some(parameters)) if let Ok(layer) = first_layer(parameters, context.level) => {
             (layer.bytes() as u64, parameters.scaling().outlook(&[layer], items))
         }
         _ => return 0,
     };
-    super::probe_steps(items, probes) + allocation_steps(growth.saturating_add(created))
+    super::probe_steps(items, probes) + allocation_steps(context, growth.saturating_add(created))
 }
 
 /// Sends the items that the filter has taken. A new filter is first sent empty, as a header, which

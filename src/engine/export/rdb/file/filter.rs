@@ -1,0 +1,49 @@
+//! Splits a Bloom filter into [`FilterPart`]s. Their numbers are validated when they are loaded.
+
+use super::long_string::LongString;
+use super::{Feed, FileError, Input, Result};
+use crate::engine::base::rdb::module::{END, STRING, tag, unsigned_field};
+use crate::engine::types::bloom::part::{Fields, FilterPart, read_layer_head};
+
+/// A filter that is being read.
+pub(super) struct OpenFilter {
+    /// Until the first part has taken it.
+    scaling: Option<[u64; 2]>,
+    /// Including the current one.
+    layers_left: u64,
+    layer: Fields,
+    bits: LongString,
+    bits_read: u64,
+}
+
+impl OpenFilter {
+    /// Reads what follows the module id.
+    pub fn begin<F: Feed>(input: &mut Input<F>) -> Result<Self, F> {
+        let mut next = || unsigned_field(input);
+        let (_items, layers_left, scaling) = (next()?, next()?, Some([next()?, next()?]));
+        let (layer, bits) = Default::default();
+        Ok(Self { scaling, layers_left, layer, bits, bits_read: 0 })
+    }
+
+    /// Returns the body of a payload, and whether it is the last.
+    pub fn read_part<F: Feed>(&mut self, input: &mut Input<F>) -> Result<(Vec<u8>, bool), F> {
+        if self.bits.is_finished() {
+            self.layer = read_layer_head(input)?;
+            tag(input, STRING)?;
+            (self.bits, self.bits_read) = (LongString::begin(input)?, 0);
+        }
+        let bytes = self.bits.next_piece(input)?.to_vec();
+        self.bits_read += 8 * bytes.len() as u64;
+        let mut layer = Fields { bits: self.bits_read, exponent: 0, ..self.layer };
+        if self.bits.is_finished() {
+            layer = Fields { items: unsigned_field(input)?, ..self.layer };
+            self.layers_left = self.layers_left.checked_sub(1).ok_or(FileError::Damaged)?;
+        }
+        let is_last = self.bits.is_finished() && self.layers_left == 0;
+        if is_last {
+            tag(input, END)?;
+        }
+        let part = FilterPart { layer, bytes: bytes.into(), is_last };
+        Ok((part.encode(self.scaling.take()), is_last))
+    }
+}
