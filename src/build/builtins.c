@@ -1,5 +1,5 @@
 /* The most used functions of the script environment, from level 5. Lower levels have them in
- * prelude.lua, whose instructions count toward their limits. The weights are part of level 5.
+ * prelude.lua, whose instructions count toward their limits. The weights are part of a level.
  *
  * All have the same upvalues, which builtins.lua passes to `mayfly_builtins`. */
 
@@ -48,37 +48,70 @@ static void sort_keys(lua_State *L, TValue *keys, int count, TValue *spare, int 
   }
 }
 
-/* Pushes a sorted list of the table's keys. */
-static void push_keys(lua_State *L, const Table *table) {
-  enum { MANY_KEYS = 8192 };
+/* Many keys do not fit in the processor's caches. */
+enum { MANY_KEYS = 8192 };
+static int comparison_cost(int count) { return count > MANY_KEYS ? 12 : 2; }
+
+/* Pushes a list of the table's keys. Returns true if it has left the sorting to a lazy caller. */
+static int push_keys(lua_State *L, const Table *table, int is_lazy) {
   int listed = 0, hashed = 0;
   SPEND(L, 20 + table->sizearray + 2 * sizenode(table));
   for (int at = 0; at < table->sizearray; at++) listed += !ttisnil(&table->array[at]);
   for (int at = 0; at < sizenode(table); at++) hashed += !ttisnil(gval(gnode(table, at)));
-  int count = listed + hashed, spare = hashed > 0 ? count / 2 : 0;
+  int count = listed + hashed, spare = hashed > 0 && !is_lazy ? count / 2 : 0;
   lua_createtable(L, count + spare, 0);
   TValue *keys = hvalue(L->top - 1)->array, *end = keys;
   for (int at = 0; at < table->sizearray; at++)
     if (!ttisnil(&table->array[at])) setnvalue(end++, at + 1);
   for (int at = 0; at < sizenode(table); at++)
     if (!ttisnil(gval(gnode(table, at)))) setobj(L, end++, key2tval(gnode(table, at)));
-  /* Many keys do not fit in the processor's caches. */
-  if (spare > 0) sort_keys(L, keys, count, end, count > MANY_KEYS ? 12 : 2);
+  if (spare > 0) sort_keys(L, keys, count, end, comparison_cost(count));
   for (int at = 0; at < spare; at++) setnilvalue(&end[at]);
   /* The hook collects garbage, so run it before dozens of large lists pile up. */
   if (count > MANY_KEYS) L->hookcount = 1;
+  return is_lazy && hashed > 0;
+}
+
+/* Moves the first few keys into place in one pass, for a loop that ends early. Returns how many. */
+static int sort_head(lua_State *L, TValue *keys, int count) {
+  int head = count < 512 ? 1 + count / 32 : 16, cost = comparison_cost(count);
+  for (int next = 1; next < count; next++) {
+    TValue key = keys[next];
+    int gap = next;
+    for (int at = (next < head ? next : head) - 1; at >= 0; gap = at--) {
+      SPEND(L, cost);
+      if (!is_before(&key, &keys[at])) break;
+      keys[gap] = keys[at];
+    }
+    keys[gap] = key;
+  }
+  return head;
+}
+
+/* Sorts the keys after the head. A large spare array stays on Lua's stack. */
+static void sort_tail(lua_State *L, TValue *keys, int count) {
+  enum { SMALL = 128 };
+  TValue small[SMALL], *spare = small;
+  if (count / 2 > SMALL) {
+    lua_createtable(L, count / 2, 0);
+    spare = hvalue(L->top - 1)->array;
+  }
+  if (count > 1) sort_keys(L, keys, count, spare, comparison_cost(count));
 }
 
 static int native_keys_of(lua_State *L) {
   luaL_checktype(L, 1, LUA_TTABLE);
-  push_keys(L, hvalue(L->base));
+  push_keys(L, hvalue(L->base), 0);
   return 1;
 }
 
-/* The iterator of `pairs`. Its upvalues are the table, its keys, and the position among them. */
+/* The iterator of `pairs`. Its upvalues are the table, its keys, and the position among them. A
+ * fourth, if any, is the position at which the sorted keys end. */
 static int next_pair(lua_State *L) {
   const Table *keys = hvalue(upvalue(L, 2));
+  int sorted = curr_func(L)->c.nupvalues > 3 ? (int)nvalue(upvalue(L, 4)) : keys->sizearray;
   for (int at = (int)nvalue(upvalue(L, 3)); at < keys->sizearray; at++) {
+    if (at == sorted) sort_tail(L, keys->array + at, keys->sizearray - at);
     const TValue *key = &keys->array[at];
     if (ttisnil(key)) break;
     SPEND(L, 2);
@@ -96,9 +129,11 @@ static int next_pair(lua_State *L) {
 static int native_pairs(lua_State *L) {
   Table *table = table_argument(L, "pairs");
   sethvalue(L, L->top++, table);
-  push_keys(L, table);
+  int is_unsorted = push_keys(L, table, mayfly.sorts_lazily);
+  const Table *keys = hvalue(L->top - 1);
   lua_pushnumber(L, 0);
-  lua_pushcclosure(L, next_pair, 3);
+  if (is_unsorted) lua_pushnumber(L, sort_head(L, keys->array, keys->sizearray));
+  lua_pushcclosure(L, next_pair, 3 + is_unsorted);
   lua_pushvalue(L, 1);
   lua_pushnil(L);
   return 3;

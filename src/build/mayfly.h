@@ -26,6 +26,7 @@ struct mayfly_context {
   uint32_t last_id;
   uint8_t is_metered;
   uint8_t models_cache;
+  uint8_t sorts_lazily;
 };
 
 extern __thread struct mayfly_context mayfly __attribute__((tls_model("initial-exec")));

@@ -223,6 +223,8 @@ pub enum Feature {
     ExactThrottle,
     /// A Bloom filter can exceed 512 MiB, and is imported in parts.
     LargeFilters,
+    /// `pairs` sorts most keys of a table only when the loop reaches them.
+    LazyPairs,
 }
 
 /// The announcement channel for the cluster level.
@@ -367,6 +369,7 @@ impl Feature {
             Self::Redis812 => Level(6),
             Self::ExactThrottle => Level(6),
             Self::LargeFilters => Level(6),
+            Self::LazyPairs => Level(6),
         }
     }
 }

@@ -190,7 +190,8 @@ const CREATED: &str = "invariant: a state without limits can be set up";
 
 impl Vm {
     pub fn new(kind: Kind, limits: Limits, level: Level) -> Self {
-        let meter = Meter::new(level.has(Feature::MeteredLua));
+        let meter = Meter::new(level.has(Feature::MeteredLua))
+            .with_lazy_pairs(level.has(Feature::LazyPairs));
         meter.begin();
         let mut vm = Self::create(kind, limits, meter, level).expect(CREATED);
         vm.meter.end_setup();

@@ -37,6 +37,8 @@ struct Context {
     is_metered: Cell<bool>,
     /// Whether accesses that miss a simulated processor cache count as work.
     models_cache: Cell<bool>,
+    /// Whether `pairs` puts off sorting, which changes its cost but not its order.
+    sorts_lazily: Cell<bool>,
 }
 
 // SAFETY: the signatures are those in `src/build`.
@@ -74,6 +76,7 @@ const STALE_IDS_MAX: u32 = 1 << 16;
 #[derive(Debug)]
 pub struct Meter {
     is_metered: bool,
+    sorts_lazily: bool,
     permanent_ids: u32,
     last_id: u32,
 }
@@ -81,7 +84,11 @@ pub struct Meter {
 impl Meter {
     /// Work is unlimited unless `is_metered` is true.
     pub fn new(is_metered: bool) -> Self {
-        Self { is_metered, permanent_ids: 0, last_id: 0 }
+        Self { is_metered, sorts_lazily: false, permanent_ids: 0, last_id: 0 }
+    }
+
+    pub(crate) fn with_lazy_pairs(self, sorts_lazily: bool) -> Self {
+        Self { sorts_lazily, ..self }
     }
 
     pub fn is_metered(&self) -> bool {
@@ -102,6 +109,7 @@ impl Meter {
             context.stale_ids.set(self.last_id);
             context.last_id.set(self.last_id);
             context.is_metered.set(self.is_metered);
+            context.sorts_lazily.set(self.sorts_lazily);
             context.models_cache.set(false);
         });
     }

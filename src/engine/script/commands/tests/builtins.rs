@@ -19,6 +19,9 @@ fn native_builtins_match_those_of_level_4() {
         "for i = 1, 300 do t['k' .. i * 7919 % 1000], t[i * 31 % 97] = i, i end return all(t)",
         "t = {a = 1, b = 2, c = 3} local s = ''
          for k, v in pairs(t) do t.b, t.c, t.d = nil, 9, 4 s = s .. k .. v end return s",
+        "local out = {} for i = 1, 70 do t['k' .. i * 37 % 71] = i out[i] = all(t) end return out",
+        "for i = 1, 600 do t[-i] = i end local out = {}
+         for k in pairs(t) do out[#out + 1] = k for i = 1, 20 do t[k + i] = nil end end return out",
         "local f = pairs({1}) return {show(f()), show(f()), show(f())}",
         "return {all(t), all(table), {map = {b = 1, a = 2}}}",
         "return tostring(setmetatable(t, {__tostring = function() return 'mine' end}))",

@@ -167,3 +167,11 @@ fn the_steps_of_a_script_are_fixed_for_each_level() {
         assert!(eval(&mut engine_with(level, steps - 1), script).starts_with(STOPPED), "{level}");
     }
 }
+
+#[test]
+fn from_level_6_a_loop_that_ends_early_does_not_pay_for_sorting() {
+    let script = "local t = {} for i = 1, 1000 do t['k' .. i] = i end
+        for i = 1, 50 do for k in pairs(t) do if k == 'k1000' then break end end end return 1";
+    assert!(eval(&mut engine_with(Level::from_hello(5), 100_000), script).starts_with(STOPPED));
+    check_script(&mut engine_with(Level::HIGHEST, 100_000), script, ":1\r\n");
+}
