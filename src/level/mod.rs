@@ -225,6 +225,8 @@ pub enum Feature {
     LargeFilters,
     /// `pairs` sorts most keys of a table only when the loop reaches them.
     LazyPairs,
+    /// Scripts and transactions pay for each element that they scan, and scripts for long replies.
+    ScanCharges,
 }
 
 /// The announcement channel for the cluster level.
@@ -370,6 +372,7 @@ impl Feature {
             Self::ExactThrottle => Level(6),
             Self::LargeFilters => Level(6),
             Self::LazyPairs => Level(6),
+            Self::ScanCharges => Level(6),
         }
     }
 }

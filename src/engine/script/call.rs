@@ -34,6 +34,9 @@ const COMMAND_COST_AT_FIRST: u64 = 100;
 const ARGS_INCLUDED: usize = 5;
 const ARG_COST: u64 = 3;
 
+/// The elements of a reply up to this size are included in a command's base charge.
+const SHORT_REPLY_BYTES: usize = 256;
+
 /// The maximum buffer capacity retained between scripts.
 const BUFFER_KEPT: usize = 4096;
 
@@ -283,7 +286,7 @@ impl<'a, 'b> Caller<'a, 'b> {
         }
         let metered =
             if self.pays_for_work { self.context.request.work.spent() - spent } else { 0 };
-        let reply_cost = cost_of(&self.reply.buffer);
+        let reply_cost = cost_of(&self.reply.buffer, self.context.level);
         if !self.runs_once {
             host.charge(reply_cost)?;
         }
@@ -326,7 +329,7 @@ impl<'a, 'b> Caller<'a, 'b> {
         if args[0].eq_ignore_ascii_case(b"SELECT") && !was_refused {
             let _ = self.select(args);
         }
-        host.charge(if is_exact { cost_of(self.reply()) } else { 0 })
+        host.charge(if is_exact { cost_of(self.reply(), self.context.level) } else { 0 })
     }
 
     fn estimate(&mut self, id: CommandId, arguments: &[&[u8]]) -> u64 {
@@ -457,9 +460,14 @@ fn cost_of_args(args: &[&[u8]]) -> u64 {
     ARG_COST * args.len().saturating_sub(ARGS_INCLUDED) as u64 + steps_of_bytes(bytes)
 }
 
-/// The charge for a reply, in instructions.
-fn cost_of(reply: &[u8]) -> u64 {
-    reply.len() as u64 / 16
+/// The charge for a reply, in instructions. Each element of a long one becomes a Lua value, which
+/// takes about as long whatever its size.
+#[inline]
+fn cost_of(reply: &[u8], level: Level) -> u64 {
+    let is_long = reply.len() > SHORT_REPLY_BYTES && reply[0] != b'$';
+    let counts_lines = is_long && level.has(Feature::ScanCharges);
+    let lines = if counts_lines { memchr::memchr_iter(b'\n', reply).count() } else { 0 };
+    (reply.len() / 16 + lines) as u64
 }
 
 /// Checks whether a script may run a command at all. Every command of every script passes through

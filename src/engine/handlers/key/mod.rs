@@ -13,6 +13,7 @@ use crate::engine::command::Cost::{Linear, Plain};
 use crate::engine::command::Effect::{Journaled, Whole};
 use crate::engine::command::{Categories, CommandSpec, Docs, Flags, KeySpec, Keys, access};
 use crate::engine::keyspace::{Deadline, EntryRef};
+use crate::level::Feature;
 
 /// SCAN's default COUNT.
 const SCAN_COUNT_DEFAULT: usize = 10;
@@ -311,6 +312,9 @@ fn randomkey(context: &mut Context<'_>, _: &[&[u8]]) -> Result {
     Ok(())
 }
 
+/// The work of hashing and sorting one key that KEYS returns.
+const SORTED_KEY_STEPS: u64 = 3;
+
 fn keys(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let header = context.reply.defer();
     let mut count = 0;
@@ -329,7 +333,12 @@ fn keys(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         keys.for_each(write);
     }
     context.reply.fill_array(header, count);
-    matcher.finish(&context.request.work)
+    matcher.finish(&context.request.work)?;
+    // If the matcher has failed, the count differs between nodes.
+    if context.level.has(Feature::ScanCharges) {
+        context.request.work.add(SORTED_KEY_STEPS * count as u64);
+    }
+    Ok(())
 }
 
 fn scan(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {

@@ -36,6 +36,7 @@ impl Context<'_> {
 
     pub(in crate::engine) fn matcher<'p>(&self, pattern: Option<&'p [u8]>) -> Matcher<'p> {
         Matcher::new(pattern, self.work_left())
+            .charging_visits(self.level.has(Feature::ScanCharges))
     }
 
     /// Rejects a command that exceeds the work limit. Scripts check their own commands.

@@ -78,6 +78,28 @@ fn a_loop_over_a_slow_command_is_stopped_and_undone() {
     assert_eq!(eval(&mut engine, &looped(&call("LPOS list x"))), "$-1\r\n");
 }
 
+/// At level 5, each of these ran for 15 to 100 s before the default limit stopped it.
+#[test]
+fn from_level_6_each_scanned_or_returned_element_is_charged() {
+    let mut engine = filled();
+    engine.runtime.limits.allotted_instructions = 0;
+    for (line, steps) in [
+        ("KEYS *", 12_000),
+        ("KEYS *x", 1500),
+        ("SSCAN set 0 MATCH x COUNT 2000", 1000),
+        ("HSCAN hash 0 MATCH x COUNT 2000", 1000),
+        ("ZSCAN zset 0 MATCH x COUNT 2000", 1000),
+        ("SMEMBERS set", 5000),
+    ] {
+        let script = format!("for i = 1, 10 do redis.call('{}') end", line.replace(' ', "', '"));
+        for (level, calls, expected) in [(5, 10, "$-1"), (6, 10, STOPPED), (6, 20, "$-1")] {
+            engine.set_level(Level::from_hello(level));
+            engine.runtime.limits.long_instructions = calls * steps;
+            assert!(eval(&mut engine, &script).starts_with(expected), "{line}: {level} {calls}");
+        }
+    }
+}
+
 #[test]
 fn searches_that_end_early_cost_little() {
     let mut engine = filled();
