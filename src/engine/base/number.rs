@@ -71,7 +71,9 @@ fn parse_hexadecimal(bytes: &[u8]) -> Option<f64> {
         return None;
     }
     let mantissa = u64::from_str_radix(&digits, 16).ok()? as f64;
-    let value = mantissa * 2f64.powi(exponent.checked_sub(fraction.len() as i32 * 4)?);
+    let exponent = exponent.checked_sub(fraction.len() as i32 * 4)?;
+    // Released versions divide by the inverse power, which overflows below this.
+    let value = mantissa * if exponent < -1023 { 0.0 } else { libm::scalbn(1.0, exponent) };
     (value.is_finite() && (value != 0.0 || mantissa == 0.0)).then_some(value)
 }
 

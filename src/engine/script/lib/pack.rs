@@ -123,7 +123,7 @@ fn pack<C: Call>(call: &C) -> Result {
                 push_integer(&mut out, value, item.size as usize, format.is_big_endian);
             }
             b'f' => {
-                let bits = (present(call, number)? as f32).to_bits();
+                let bits = float_bits(present(call, number)?);
                 number += 1;
                 push_integer(&mut out, bits.into(), 4, format.is_big_endian);
             }
@@ -368,4 +368,20 @@ pub fn open<B: Binding>(lua: &Lua, binding: &B) -> mlua::Result<()> {
     B::set_multi(lua, &library, "unpack", |call| unpack(call))?;
     B::set(lua, &library, "size", |call| size(call))?;
     lua.globals().raw_set("struct", library)
+}
+
+/// The bits of the nearest `f32`. Rust does not specify what a cast makes of a NaN, so this keeps
+/// its sign and the top of its payload, as x86-64 does.
+fn float_bits(number: f64) -> u32 {
+    let bits = number.to_bits();
+    match number.is_nan() {
+        true => (bits >> 63 << 31 | 0x7fc0_0000 | bits >> 29 & 0x3f_ffff) as u32,
+        false => (number as f32).to_bits(),
+    }
+}
+
+#[test]
+fn a_narrowed_nan_keeps_its_sign_and_payload() {
+    let numbers = [0xfff8 << 48, 0x7ff4 << 48, 0x3ff8 << 48].map(f64::from_bits);
+    assert_eq!(numbers.map(float_bits), [0xffc0_0000, 0x7fe0_0000, 0x3fc0_0000]);
 }

@@ -70,8 +70,10 @@ impl Aggregate {
     fn join(self, left: f64, right: f64) -> f64 {
         match self {
             Self::Sum => number_or_zero(left + right),
-            Self::Min => left.min(right),
-            Self::Max => left.max(right),
+            // `f64::min` may return either of 0 and -0, depending on the processor.
+            Self::Min if right < left => right,
+            Self::Max if right > left => right,
+            Self::Min | Self::Max => left,
         }
     }
 }

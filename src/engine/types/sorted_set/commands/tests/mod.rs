@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::engine::Engine;
 use crate::engine::base::reply::Protocol;
-use crate::engine::testing::{check, check_all, check3, engine, run_line};
+use crate::engine::testing::{check, check_all, check3, engine, flat, run_line};
 use crate::random::Random;
 
 /// Aggregates the weighted scores of one member.
@@ -302,5 +302,33 @@ fn members_may_count_in_place_of_their_scores() {
         ("ZINTER 2 a b AGGREGATE COUNT AGGREGATE MAX", "x 7"),
     ] {
         assert_eq!(ask(&mut engine, &format!("{line} WITHSCORES")).join(" "), expected, "{line}");
+    }
+}
+
+#[test]
+fn of_two_zeros_the_first_is_both_the_minimum_and_the_maximum() {
+    let mut engine = engine();
+    check(&mut engine, "ZADD z 0 m", ":1\r\n");
+    for (command, aggregate) in
+        ["ZUNION", "ZINTER"].into_iter().flat_map(|it| [(it, "MIN"), (it, "MAX")])
+    {
+        for (weights, expected) in [("1 -1", "m 0"), ("-1 1", "m -0")] {
+            let line =
+                format!("{command} 2 z z WEIGHTS {weights} AGGREGATE {aggregate} WITHSCORES");
+            assert_eq!(flat(&mut engine, &line), expected, "{line}");
+        }
+    }
+}
+
+#[test]
+fn hexadecimal_scores_have_the_same_range_on_every_platform() {
+    for (score, expected) in [
+        ("0x1p1023", "8.98846567431158e+307"),
+        ("0x1p-1023", "1.1125369292536007e-308"),
+        ("0x0p-5000", "0"),
+        ("0x1p-1024", "-ERR value is not a valid float"),
+        ("0x0p1024", "-ERR value is not a valid float"),
+    ] {
+        assert_eq!(flat(&mut engine(), &format!("ZINCRBY z {score} m")), expected);
     }
 }
