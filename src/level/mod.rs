@@ -227,6 +227,9 @@ pub enum Feature {
     LazyPairs,
     /// Scripts and transactions pay for each element that they scan, and scripts for long replies.
     ScanCharges,
+    /// JSON paths follow RFC 9535, JSON.MSET stores all or nothing, a bulk edit is one pass, and
+    /// imported JSON commands follow the rules of their source.
+    StandardJson,
 }
 
 /// The announcement channel for the cluster level.
@@ -366,6 +369,7 @@ impl Feature {
             Self::Rdb15 | Self::ForeignAclRules | Self::RecoveryAsksSeeds => Level(5),
             Self::ChunkedCollections | Self::CountedState | Self::Backstop => Level(5),
             Self::Json | Self::Bloom | Self::Throttle | Self::MissingFeatures => Level(5),
+            Self::StandardJson => Level(6),
             Self::CountedUpstreams => Level(6),
             Self::PartialReplies | Self::DrainingScripts | Self::BoundedPops => Level(6),
             Self::Redis812 => Level(6),

@@ -5,6 +5,7 @@ use crate::engine::command::batch::Command;
 use crate::engine::command::{spec, traits};
 use crate::engine::handlers::Context;
 use crate::engine::state::import::{UNIT, Unit};
+use crate::engine::types::json::dialect::Dialect;
 
 /// Whether the command starts an import unit. A client's EXEC has no arguments.
 #[inline]
@@ -30,6 +31,7 @@ impl Context<'_> {
         };
         let for_clients = self.keyspace.begin_unit();
         self.request.is_imported = true;
+        self.request.json_dialect = Some(Dialect::ASSUMED);
         // Errors go into the replicated state, so every node needs the replies.
         let bound = self.reply.set_bound(ReplyBound::None);
         let start = self.reply.buffer.len();
@@ -43,6 +45,7 @@ impl Context<'_> {
             self.reply.truncate(start);
         }
         self.request.is_imported = false;
+        self.request.json_dialect = None;
         self.reply.set_bound(bound);
         self.keyspace.end_unit(for_clients);
         self.replicated.import.advance(unit, count, self.now_ms);

@@ -208,10 +208,26 @@ pub const AVOIDED: &[Avoided] = &[
     },
     Avoided {
         commands: "json.*",
-        reason: "Documents and paths have [limits][json#limits]. In `=~`, classes such as `\\w` \
-                 and `(?i)` cover only ASCII, escapes work, and an invalid pattern is an error",
+        reason: "Documents and paths have [limits][json#limits]. In `=~`, escapes work, and an \
+                 invalid pattern is an error",
         only: REDIS,
         drops: None,
+    },
+    Avoided {
+        commands: "json.*",
+        reason: "Paths follow RFC 9535: an index before the start selects nothing, a quoted string \
+                 keeps its leading spaces, 64-bit integers compare exactly, two missing values are \
+                 equal, `<=` and `>=` hold for all equal values, booleans have no order, and `$` \
+                 is the root in nested filters too. The filter `false` selects nothing",
+        only: REDIS,
+        drops: Some(json::may_be_a_standard_path),
+    },
+    Avoided {
+        commands: "json.del json.forget",
+        reason: "An element that is selected twice is deleted once; RedisJSON also deletes the \
+                 next",
+        only: REDIS,
+        drops: Some(json::may_select_twice),
     },
     Avoided {
         commands: "json.arrpop json.get",
@@ -237,11 +253,18 @@ pub const AVOIDED: &[Avoided] = &[
         drops: Some(|words| words.iter().skip(2).any(|word| str::from_utf8(word).is_err())),
     },
     Avoided {
-        commands: "json.merge json.mset",
-        reason: "A match is skipped if the command has replaced the array around it with an \
-                 object, or vice versa; RedisJSON confuses indexes with member names",
+        commands: "json.merge",
+        reason: "A match inside another is patched first, so the outer one ends up as the patch \
+                 says",
         only: REDIS,
-        drops: Some(json::may_confuse_indexes),
+        drops: Some(|words| json::scans(words) > 0),
+    },
+    Avoided {
+        commands: "json.mset",
+        reason: "Stores the values in order, and fails without a change if one has no place; \
+                 RedisJSON evaluates all paths first, and skips such a value",
+        only: REDIS,
+        drops: Some(json::may_skip_a_triple),
     },
     Avoided {
         commands: "json.clear",

@@ -429,9 +429,12 @@ pub const DIFFERENCES: &[Difference] = &[
     },
     Difference {
         commands: "json.mset",
-        reason: "The number of arguments is checked first",
+        reason: "All arguments and keys are checked before a path is evaluated",
         only: REDIS,
-        applies: |words, redis, mayfly| words.len() % 3 != 1 && both_fail(words, redis, mayfly),
+        applies: |words, redis, mayfly| {
+            let is_of_path = redis.text().ends_with("wrong static path");
+            (is_of_path || words.len() % 3 != 1) && both_fail(words, redis, mayfly)
+        },
     },
 ];
 

@@ -3,6 +3,8 @@
 //!
 //! RedisJSON stores an array in a typed form if its first element is a number, and some commands
 //! then round or fail. So only the keys `numbers1` to `numbers3` get such arrays.
+//!
+//! The paths are those on which RedisJSON 8.8 and RFC 9535 agree.
 
 use super::wire::Value;
 use crate::rng::Rng;
@@ -31,10 +33,9 @@ const LITERALS: [&str; 11] =
 const PATTERNS: [&str; 6] = ["'a'", "'^a.c$'", "\"(?i)B|x\"", "'[a-c]+'", "''", "1"];
 
 #[rustfmt::skip]
-const ODD_PATHS: [&str; 24] = [
-    "", "$.", "$..", "$[", "$[]", "$.a.", "$a", "$$", "..", "$...a", "$[01]", "$[::0]", "$.é", "*",
-    "$[?()]", "$[?(!@.a)]", "$['a\\n']", "$. a [ 0 ]", "$.[0]", "$[' a']", "$['a',1]", " a", "[0]",
-    "$[99999999999999999999]",
+const ODD_PATHS: [&str; 18] = [
+    "", "$.", "$..", "$[", "$[]", "$.a.", "$a", "$$", "..", "$...a", "$[01]", "*", "$[?()]",
+    "$. a [ 0 ]", "$.[0]", " a", "[0]", "$[99999999999999999999]",
 ];
 
 fn one_of(rng: &mut Rng, from: &[&str]) -> String {
@@ -68,8 +69,13 @@ fn container(rng: &mut Rng, depth: u32) -> String {
     format!("{{{}}}", list(rng, count, member))
 }
 
-fn index(rng: &mut Rng) -> String {
+fn position(rng: &mut Rng) -> String {
     one_of(rng, &["0", "0", "0", "1", "1", "2", "3", "-1", "-1", "-2", "-9", "100"])
+}
+
+/// Never before the start of an array that has elements.
+fn index(rng: &mut Rng) -> String {
+    one_of(rng, &["0", "0", "0", "1", "1", "2", "3", "-1", "-1", "100"])
 }
 
 fn definite_segment(rng: &mut Rng) -> String {
@@ -81,7 +87,7 @@ fn definite_segment(rng: &mut Rng) -> String {
 }
 
 fn segment(rng: &mut Rng, depth: u32) -> String {
-    let bound = |rng: &mut Rng| if rng.once_in(3) { String::new() } else { index(rng) };
+    let bound = |rng: &mut Rng| if rng.once_in(3) { String::new() } else { position(rng) };
     match rng.below(16) {
         0 | 1 => one_of(rng, &[".*", ".*", "[*]"]),
         2..5 => format!("..{}", one_of(rng, &["a", "a", "b", "b", "c", "*", "[0]", "['a','b']"])),
@@ -98,17 +104,21 @@ fn segment(rng: &mut Rng, depth: u32) -> String {
 fn filter(rng: &mut Rng, depth: u32) -> String {
     let operand = |rng: &mut Rng| match rng.below(8) {
         0..3 => "@".to_owned(),
-        3 => format!("${}", segment(rng, depth)),
+        // Only an outermost filter has depth left.
+        3 if depth > 0 => format!("${}", segment(rng, depth)),
         _ => format!("@{}", segment(rng, depth)),
     };
+    let (literal, equality) = (one_of(rng, &LITERALS), one_of(rng, &OPERATORS[..3]));
+    let is_boolean = matches!(&*literal, "true" | "false");
+    let operator = if is_boolean { equality.clone() } else { one_of(rng, &OPERATORS) };
     match rng.below(12) {
         0 => operand(rng),
         1 => format!("{} =~ {}", operand(rng), one_of(rng, &PATTERNS)),
-        2 => operand(rng) + &one_of(rng, &OPERATORS) + &operand(rng),
-        3 => one_of(rng, &LITERALS) + &one_of(rng, &OPERATORS) + &operand(rng),
+        2 => operand(rng) + &equality + &one_of(rng, &["@", "@.*"]),
+        3 => literal + &operator + &operand(rng),
         4 | 5 => filter(rng, 0) + &one_of(rng, &["&&", " || "]) + &filter(rng, 0),
         6 => format!("({})", filter(rng, 0)),
-        _ => operand(rng) + &one_of(rng, &OPERATORS) + &one_of(rng, &LITERALS),
+        _ => operand(rng) + &operator + &literal,
     }
 }
 
@@ -146,7 +156,7 @@ pub fn word(rng: &mut Rng, pool: &str) -> String {
         "suffix" => one_of(rng, &OTHERS[5..]),
         "path" => path(rng, |rng| segment(rng, 2)),
         "onepath" => path(rng, definite_segment),
-        "position" => index(rng),
+        "position" => position(rng),
         "operand" => one_of(rng, &["1", "2", "-3", "0", "0.1", "-2.5", "1e3", "x", "true"]),
         "factor" => one_of(rng, &["2", "-1", "0", "1.5", "3000000000", "1e200", "\"2\""]),
         "exponent" => one_of(rng, &EXPONENTS),
@@ -210,19 +220,30 @@ pub fn may_fail_halfway(words: &[Vec<u8>]) -> bool {
     }
 }
 
-/// Whether the command may return to a value that it has replaced, through the index or name 1.
-pub fn may_confuse_indexes(words: &[Vec<u8>]) -> bool {
-    let has = |word: &[u8], part: &[u8]| word.windows(2).any(|it| it == part);
-    if is(&words[0], "JSON.MERGE") {
-        return matches!(words, [_, _, path, patch, ..]
-            if has(path, b"..") && (patch.starts_with(b"[") || has(patch, b"\"1")));
-    }
+/// How many descendant segments the command's path has.
+pub fn scans(words: &[Vec<u8>]) -> usize {
+    words.get(2).map_or(0, |path| path.windows(2).filter(|it| it == b"..").count())
+}
+
+pub fn may_select_twice(words: &[Vec<u8>]) -> bool {
+    scans(words) > 1 || words.get(2).is_some_and(|path| path.contains(&b','))
+}
+
+/// Whether a triple of JSON.MSET may have nowhere to go, or depend on an earlier one.
+pub fn may_skip_a_triple(words: &[Vec<u8>]) -> bool {
     let triples: Vec<_> = words[1..].chunks_exact(3).collect();
     triples.iter().enumerate().any(|(at, triple)| {
         let is_repeated = triples[..at].iter().any(|earlier| earlier[0] == triple[0]);
-        let path = &triple[1];
-        is_repeated && (has_several_matches(path) || path.iter().any(|it| b"1-".contains(it)))
+        let is_wildcard = triple[1].starts_with(b"$.*");
+        triple[1] != b"$" && (is_repeated || !is_wildcard)
     })
+}
+
+/// Whether an argument that was not generated as a path may be one in RFC 9535 only.
+pub fn may_be_a_standard_path(words: &[Vec<u8>]) -> bool {
+    let texts = words.iter().skip(2).filter_map(|word| str::from_utf8(word).ok());
+    let mut unquoted = texts.filter(|it| !it.contains(['"', '\'']) && !it.trim().is_empty());
+    unquoted.any(|it| !it.is_ascii() || it.contains(['\t', '\n', '\r']))
 }
 
 pub fn has_rare_exponent(words: &[Vec<u8>]) -> bool {

@@ -35,6 +35,7 @@ use crate::engine::state::scripts::cache::Scripts;
 use crate::engine::state::sharding::Sharding;
 use crate::engine::state::stats::EngineStats;
 use crate::engine::state::tracking::Tracking;
+use crate::engine::types::json::dialect::Dialect;
 use crate::level::Level;
 use crate::numbers::{MemberId, Millis};
 use crate::random::Random;
@@ -126,6 +127,8 @@ pub(in crate::engine) struct Request {
     pub work: Work,
     /// The command comes from an import source, which has already run it.
     pub is_imported: bool,
+    /// The rules of the server that has sent the command, if it does not come from a client.
+    pub json_dialect: Option<Dialect>,
     /// The command has blocked its client instead of replying.
     pub waits: bool,
     /// The command was blocked and is being retried. It may block again.

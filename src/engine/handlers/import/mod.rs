@@ -18,6 +18,7 @@ use crate::engine::state::import::{Origin, source};
 use crate::engine::types::bloom::Bloom;
 use crate::engine::types::bloom::part::FilterPart;
 use crate::engine::types::hash::rdb::check_field_deadlines;
+use crate::engine::types::json::dialect::Dialect;
 use crate::engine::types::set::Set;
 use crate::engine::types::value::Value;
 use crate::level::Feature;
@@ -86,6 +87,7 @@ fn import(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
             // The rest of the unit must still be able to write.
             return clear(context, slots);
         }
+        [module, version] if is_word(arg, "JSON") => return set_dialect(context, module, version),
         _ => return Err(CommandError::Syntax),
     }
     context.follow_import();
@@ -107,6 +109,16 @@ fn check_shard(context: &Context<'_>) -> Result {
         true => Err(CommandError::text("ERR this shard serves no slots")),
         false => Ok(()),
     }
+}
+
+/// RAFT.IMPORT JSON module version: whose rules the JSON commands in the rest of the unit follow.
+fn set_dialect(context: &mut Context<'_>, module: &[u8], version: &[u8]) -> Result {
+    let is_allowed = context.request.is_imported && context.level.has(Feature::StandardJson);
+    let version = unsigned(version).and_then(|it| it.try_into().ok()).filter(|_| is_allowed);
+    let dialect = version.and_then(|version| Dialect::of_module(module, version));
+    context.request.json_dialect = Some(dialect.ok_or(CommandError::Syntax)?);
+    context.reply.ok();
+    Ok(())
 }
 
 /// RAFT.IMPORT CLEAR slots: what FLUSHALL at one primary of the source means for a shard.

@@ -18,6 +18,7 @@ use crate::engine::export::transfer::payload::{self, GRANT, MARK, RECORDS, REPLA
 use crate::engine::handlers::Context;
 use crate::engine::keyspace::{Deadline, Keyspace};
 use crate::engine::state::locks::is_owned;
+use crate::engine::types::json::dialect::Dialect;
 use crate::engine::types::value::Value;
 use crate::level::Feature;
 use crate::numbers::Millis;
@@ -210,7 +211,9 @@ impl Context<'_> {
         // Errors are written regardless.
         reply.set_bound(ReplyBound::Discard);
         (self.now_ms, self.request.work) = (now_ms, Work::default());
+        self.request.json_dialect = Some(Dialect::Mayfly);
         self.call(&Command::new(id, 0, argv[1..].iter().copied().collect()), &mut reply);
+        self.request.json_dialect = None;
         let error = reply.buffer.strip_prefix(b"-").map(String::from_utf8_lossy);
         match error {
             _ if error.is_some() == must_fail => Ok(()),

@@ -181,7 +181,8 @@ impl Container {
         self.items_from(position).next().map(|(name, _)| hash_of(name))
     }
 
-    fn push_part(&mut self, count: usize, content: Content) {
+    /// It does not update the index.
+    pub fn push_part(&mut self, count: usize, content: Content) {
         let ((run_bytes, nested_bytes), end) = (content.sizes(), self.len() + count);
         self.run_bytes += run_bytes;
         self.nested_bytes += nested_bytes;

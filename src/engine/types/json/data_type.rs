@@ -186,7 +186,7 @@ fn digest(value: NodeRef<'_>, state: &mut impl Hasher) {
 
 fn decode_text(bytes: &[u8], has_room: &dyn Fn(usize) -> bool) -> Result<Decoded, RdbError> {
     let text = str::from_utf8(bytes).map_err(|_| RdbError::Format)?;
-    parse(text, None, has_room).map_err(|error| match error {
+    parse(text, None, false, has_room).map_err(|error| match error {
         ParseError::Syntax(_) => RdbError::Format,
         ParseError::Limit(limit) => limit.into(),
     })

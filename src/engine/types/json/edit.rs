@@ -7,6 +7,7 @@ use std::ops::Range;
 use smallvec::SmallVec;
 
 use super::container::Container;
+use super::dialect::Dialect;
 use super::meter::{Limit, Meter};
 use super::node::{Node, NodeRef};
 use super::packed::{Kind, View};
@@ -28,15 +29,17 @@ pub(super) struct Place {
     positions: SmallVec<[u32; 4]>,
     /// The work of getting there to make a change.
     steps: usize,
+    /// In a [draft](Editor::draft), the levels of the document above its root.
+    levels_above: usize,
 }
 
 impl Place {
     pub fn depth(&self) -> usize {
-        self.positions.len()
+        self.levels_above + self.positions.len()
     }
 
     /// The place of an item of the value `parent`, which is here.
-    fn enter(mut self, parent: NodeRef<'_>, position: usize, name: &[u8]) -> Self {
+    pub fn enter(mut self, parent: NodeRef<'_>, position: usize, name: &[u8]) -> Self {
         self.positions.push(position as u32);
         self.steps += LEVEL_STEPS + parent.seek_steps() + name.len() / COPIED_BYTES_PER_STEP;
         self
@@ -104,16 +107,35 @@ pub(super) struct Editor<'a> {
     pub meter: &'a Meter,
     inverses: SmallVec<[Edit; 1]>,
     is_touched: bool,
+    is_draft: bool,
 }
 
 impl<'a> Editor<'a> {
+    fn new(document: &'a mut Json, meter: &'a Meter) -> Self {
+        Self { document, meter, inverses: SmallVec::new(), is_touched: false, is_draft: false }
+    }
+
+    /// Changes a value that is to be stored `depth` levels below a root. It is dropped if `edit`
+    /// fails, so no inverses are kept.
+    pub fn draft<E>(
+        value: Node,
+        depth: usize,
+        meter: &Meter,
+        edit: impl FnOnce(&mut Editor<'_>, &Place) -> Result<(), E>,
+    ) -> Result<Node, E> {
+        let mut draft = Json::new(value);
+        let place = Place { levels_above: depth, ..Place::default() };
+        edit(&mut Editor { is_draft: true, ..Editor::new(&mut draft, meter) }, &place)?;
+        Ok(draft.into_root())
+    }
+
     /// Keeps the changes only if `edit` succeeds. Also returns whether there were any.
     pub fn run<T, E>(
         document: &'a mut Json,
         meter: &'a Meter,
         edit: impl FnOnce(&mut Self) -> Result<T, E>,
     ) -> Result<(T, bool), E> {
-        let mut editor = Self { document, meter, inverses: SmallVec::new(), is_touched: false };
+        let mut editor = Self::new(document, meter);
         let result = edit(&mut editor);
         let Self { document, inverses, is_touched, .. } = editor;
         let has_changed = !inverses.is_empty();
@@ -134,7 +156,7 @@ impl<'a> Editor<'a> {
         meter: &'a Meter,
         edit: impl FnOnce(&mut Self) -> Result<T, E>,
     ) -> Result<T, E> {
-        let mut editor = Self { document, meter, inverses: SmallVec::new(), is_touched: false };
+        let mut editor = Self::new(document, meter);
         let result = edit(&mut editor);
         editor.document.revert(editor.inverses.into_iter());
         result
@@ -150,10 +172,17 @@ impl<'a> Editor<'a> {
     }
 
     /// The value at an address, unless an earlier change has removed it.
-    pub fn find(&self, address: &[Step]) -> Result<Option<(Place, NodeRef<'_>)>, Limit> {
+    pub fn find(
+        &self,
+        address: &[Step],
+        dialect: Dialect,
+    ) -> Result<Option<(Place, NodeRef<'_>)>, Limit> {
         let (mut place, mut value) = (Place::default(), self.root());
         for step in address {
-            let (name, found) = match step {
+            // RedisJSON keeps addresses as text, so an index also finds a member, and the reverse.
+            let converted = matches!(dialect, Dialect::RedisJson(_)).then(|| step.converted(value));
+            let converted = converted.flatten();
+            let (name, found) = match converted.as_ref().unwrap_or(step) {
                 Step::Name(name) => (&name[..], value.member(name, self.meter)?),
                 Step::Index(_) if !value.is(Kind::Array) => return Ok(None),
                 Step::Index(index) => {
@@ -174,10 +203,14 @@ impl<'a> Editor<'a> {
         found.expect("invariant: the place holds")
     }
 
+    /// Like [`Editor::at`], but charges for getting there.
+    pub fn seek(&self, place: &Place) -> Result<NodeRef<'_>, Limit> {
+        self.meter.spend(place.steps / 2).map(|()| self.at(place))
+    }
+
     /// The place of a member of the object at `place`.
-    fn member(&self, place: &Place, name: &[u8]) -> Result<Option<Place>, Limit> {
-        self.meter.spend(place.steps / 2)?;
-        let object = self.at(place);
+    pub fn member(&self, place: &Place, name: &[u8]) -> Result<Option<Place>, Limit> {
+        let object = self.seek(place)?;
         let found = object.member(name, self.meter)?;
         Ok(found.map(|(position, _)| place.clone().enter(object, position, name)))
     }
@@ -189,9 +222,10 @@ impl<'a> Editor<'a> {
     }
 
     fn apply(&mut self, place: Place, change: Change) -> Result<(), Limit> {
-        match (&change, self.at(&place)) {
+        let old = self.at(&place);
+        match (&change, old) {
             // The old value, which may be a long string, is copied out of its block.
-            (Change::Replace(_), NodeRef::Packed(old)) if place.depth() > 0 => {
+            (Change::Replace(_), NodeRef::Packed(old)) if !place.positions.is_empty() => {
                 charge_copy(old.len(), self.meter)?;
             }
             (Change::InsertMember(..) | Change::RemoveMember(_), NodeRef::Container(object)) => {
@@ -200,12 +234,19 @@ impl<'a> Editor<'a> {
             _ => {}
         }
         let levels = usize::from(!matches!(change, Change::Replace(_)));
-        self.meter.spend(1 + place.steps + levels * 4 * LEVEL_STEPS)?;
-        self.meter.allocate(INVERSE_BYTES + 8 * place.depth())?;
+        if self.is_draft {
+            self.meter.spend(1 + place.steps + levels * (LEVEL_STEPS + 4 * old.seek_steps()))?;
+        } else {
+            self.meter.spend(1 + place.steps + levels * 4 * LEVEL_STEPS)?;
+            self.meter.allocate(INVERSE_BYTES + 8 * place.depth())?;
+        }
         let edit = Edit { place, change };
         // The new value is paid for, but the levels above it may turn into containers.
         let paid_bytes = self.root().footprint() + edit.footprint();
-        self.inverses.push(self.document.apply(edit));
+        let inverse = self.document.apply(edit);
+        if !self.is_draft {
+            self.inverses.push(inverse);
+        }
         match self.root().footprint() {
             bytes @ ..=DOCUMENT_BYTES_MAX => self.meter.allocate(bytes.saturating_sub(paid_bytes)),
             _ => Err(Limit::DocumentSize),

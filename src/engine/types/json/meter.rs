@@ -6,8 +6,8 @@ use std::cell::Cell;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::work::TOO_MUCH_WORK;
 
-/// The most steps of one command, which take about a second.
-const STEPS_MAX: u64 = 30_000_000;
+/// The most steps of one command at level 5.
+const LEVEL_5_STEPS_MAX: u64 = 30_000_000;
 
 /// Bytes of text that are parsed or printed in a step.
 const TEXT_BYTES_PER_STEP: usize = 16;
@@ -16,7 +16,7 @@ const TEXT_BYTES_PER_STEP: usize = 16;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Limit {
     CommandWork,
-    /// That of the script or transaction.
+    /// That of the command, script or transaction that the client has sent.
     RequestWork,
     Memory,
     DocumentSize,
@@ -41,14 +41,23 @@ impl From<Limit> for CommandError {
 pub(super) struct Meter {
     steps: Cell<u64>,
     steps_max: u64,
+    /// The limit that `steps_max` comes from.
+    work_limit: Limit,
     room: Cell<usize>,
 }
 
 impl Meter {
     /// Takes what the request has left. Its steps are `u64::MAX` if it must not be refused.
-    pub fn new(steps: u64, room: usize) -> Self {
-        let steps_max = if steps == u64::MAX { steps } else { steps.min(STEPS_MAX) };
-        Self { steps: Cell::new(0), steps_max, room: Cell::new(room) }
+    pub fn new(steps_max: u64, room: usize) -> Self {
+        let work_limit = Limit::RequestWork;
+        Self { steps: Cell::new(0), steps_max, work_limit, room: Cell::new(room) }
+    }
+
+    pub fn for_level_5(self) -> Self {
+        match (LEVEL_5_STEPS_MAX..u64::MAX).contains(&self.steps_max) {
+            true => Self { steps_max: LEVEL_5_STEPS_MAX, work_limit: Limit::CommandWork, ..self },
+            false => self,
+        }
     }
 
     pub fn unlimited() -> Self {
@@ -62,11 +71,7 @@ impl Meter {
     #[inline]
     pub fn spend(&self, steps: usize) -> Result<(), Limit> {
         self.steps.set(self.steps.get().saturating_add(steps as u64));
-        match self.steps_max {
-            max if self.steps.get() <= max => Ok(()),
-            STEPS_MAX => Err(Limit::CommandWork),
-            _ => Err(Limit::RequestWork),
-        }
+        if self.steps.get() <= self.steps_max { Ok(()) } else { Err(self.work_limit) }
     }
 
     #[inline]
@@ -82,6 +87,11 @@ impl Meter {
 
     pub fn room(&self) -> usize {
         self.room.get()
+    }
+
+    /// For memory that is needed only briefly.
+    pub fn check_room(&self, bytes: usize) -> Result<(), Limit> {
+        if bytes <= self.room() { Ok(()) } else { Err(Limit::Memory) }
     }
 
     /// Reserves memory for the rest of the command.

@@ -4,11 +4,14 @@
 //! `container`: a directory of such blocks and of further containers. A change therefore rewrites
 //! at most one block on each level, whatever the size of the document.
 
+mod append;
 mod build;
+mod bulk;
 mod cbor;
 pub(in crate::engine) mod commands;
 mod container;
 mod data_type;
+pub(crate) mod dialect;
 mod edit;
 mod meter;
 mod node;
@@ -60,6 +63,13 @@ impl Json {
             Node::Packed(bytes) => Form::Packed(bytes),
             root => Form::Tree(Box::new(Tree { root, undo_log: UndoLog::default() })),
         })
+    }
+
+    fn into_root(self) -> Node {
+        match self.0 {
+            Form::Packed(bytes) => Node::Packed(bytes),
+            Form::Tree(tree) => tree.root,
+        }
     }
 
     fn root(&self) -> NodeRef<'_> {

@@ -1,6 +1,7 @@
 //! A JSON value in either of its forms, owned or borrowed.
 
 use super::container::{Container, Items};
+use super::dialect::Dialect;
 use super::meter::{Limit, Meter};
 use super::number::Number;
 use super::packed::{self, BODY_BYTES_MAX, Kind, View};
@@ -117,6 +118,11 @@ impl<'a> NodeRef<'a> {
         self.items_from(position).next().map(|(_, value)| value)
     }
 
+    /// The name and the value of an item that exists.
+    pub fn item(self, position: usize) -> (&'a [u8], Self) {
+        self.items_from(position).next().expect("invariant: in range")
+    }
+
     /// The position and value of a member, if this is an object that has it.
     pub fn member(self, name: &[u8], meter: &Meter) -> Result<Option<(usize, Self)>, Limit> {
         if !self.is(Kind::Object) {
@@ -140,7 +146,13 @@ impl<'a> NodeRef<'a> {
     }
 
     /// The order of members does not matter.
-    pub fn equals(self, other: NodeRef<'_>, how: Equality, meter: &Meter) -> Result<bool, Limit> {
+    pub fn equals(
+        self,
+        other: NodeRef<'_>,
+        how: Equality,
+        dialect: Dialect,
+        meter: &Meter,
+    ) -> Result<bool, Limit> {
         meter.spend(1)?;
         let kind = match (self.view(), other.view()) {
             (View::Container(kind), View::Container(other)) if kind == other => kind,
@@ -148,7 +160,9 @@ impl<'a> NodeRef<'a> {
                 let is_integer = |number| matches!(number, Number::Integer(_));
                 let is_comparable =
                     how == Equality::ByValue || is_integer(one) == is_integer(other);
-                return Ok(is_comparable && one.compare(other).is_some_and(|it| it.is_eq()));
+                return Ok(
+                    is_comparable && one.compare(other, dialect).is_some_and(|it| it.is_eq())
+                );
             }
             (View::String(one), View::String(other)) => {
                 meter.spend(one.len().min(other.len()) / SKIPPED_BYTES_PER_STEP)?;
@@ -165,7 +179,7 @@ impl<'a> NodeRef<'a> {
                 Kind::Array => Some(element),
                 Kind::Object => other.member(name, meter)?.map(|(_, value)| value),
             };
-            if !counterpart.map_or(Ok(false), |it| value.equals(it, how, meter))? {
+            if !counterpart.map_or(Ok(false), |it| value.equals(it, how, dialect, meter))? {
                 return Ok(false);
             }
         }

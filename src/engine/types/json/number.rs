@@ -2,6 +2,7 @@
 
 use std::cmp::Ordering;
 
+use super::dialect::{Dialect, Fix};
 use crate::engine::base::error::CommandError;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -34,16 +35,35 @@ impl Number {
         }
     }
 
-    pub fn compare(self, other: Self) -> Option<Ordering> {
-        match (self, other) {
-            (Self::Integer(one), Self::Integer(other)) => Some(one.cmp(&other)),
-            _ => self.to_f64().partial_cmp(&other.to_f64()),
+    /// RedisJSON compares as floats unless both fit an `i64`.
+    pub fn compare(self, other: Self, dialect: Dialect) -> Option<Ordering> {
+        if let (Self::Integer(one), Self::Integer(other)) = (self, other) {
+            return Some(one.cmp(&other));
+        }
+        let whole = |number| match number {
+            Self::Integer(it) => i128::from(it),
+            Self::Unsigned(it) => i128::from(it),
+            Self::Float(it) => it as i128,
+        };
+        // Rounding keeps the order, and can only make large whole numbers look equal.
+        match self.to_f64().partial_cmp(&other.to_f64())? {
+            Ordering::Equal if !dialect.is_like_redis() => Some(whole(self).cmp(&whole(other))),
+            order => Some(order),
         }
     }
 
-    pub fn apply(self, operation: Operation, operand: Self) -> Result<Self, CommandError> {
+    pub fn apply(
+        self,
+        operation: Operation,
+        operand: Self,
+        dialect: Dialect,
+    ) -> Result<Self, CommandError> {
         if let (Self::Integer(left), Self::Integer(right)) = (self, operand) {
+            let wraps = dialect.lacks(Fix::Overflow);
             let result = match operation {
+                Operation::Add if wraps => Some(left.wrapping_add(right)),
+                Operation::Multiply if wraps => Some(left.wrapping_mul(right)),
+                Operation::Raise if wraps => Some(left.wrapping_pow(right as u32)),
                 Operation::Add => left.checked_add(right),
                 Operation::Multiply => left.checked_mul(right),
                 Operation::Raise => u32::try_from(right).ok().and_then(|it| left.checked_pow(it)),

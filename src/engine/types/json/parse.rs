@@ -28,6 +28,7 @@ impl From<ParseError> for CommandError {
 pub(super) fn parse(
     text: &str,
     precision: Option<Precision>,
+    ignores_rest: bool,
     has_room: &dyn Fn(usize) -> bool,
 ) -> Result<Decoded, ParseError> {
     // A string with escapes is first copied into the parser's own buffer, which grows by doubling.
@@ -38,7 +39,8 @@ pub(super) fn parse(
     let builder = Builder::new(text.len(), &has_room);
     let mut state = State { builder, precision, rounding: None, exceeded: None };
     let mut parser = serde_json::Deserializer::from_str(text);
-    match (&mut state).deserialize(&mut parser).and_then(|value| parser.end().map(|()| value)) {
+    let value = (&mut state).deserialize(&mut parser);
+    match value.and_then(|it| if ignores_rest { Ok(it) } else { parser.end().map(|()| it) }) {
         Ok(value) => state.builder.finish(value).map_err(ParseError::Limit),
         Err(error) => Err(state.exceeded.map_or(ParseError::Syntax(error), ParseError::Limit)),
     }

@@ -1,7 +1,8 @@
 //! The commands that change arrays.
 
+use super::each::{Action, Selection};
 use super::read::Format;
-use super::{Call, Result, Selection};
+use super::{Call, Result};
 use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::integer;
@@ -14,7 +15,7 @@ use crate::engine::types::json::print::{Style, print};
 
 const NO_ARRAY: &str = "not an array";
 
-const ARRAYS: Selection = Selection { is_wanted: |it| it.is(Kind::Array), is_inner_first: true };
+const ARRAYS: Selection = Selection { is_wanted: |it| it.is(Kind::Array), action: Action::Shift };
 
 /// The nearest position of an element to a possibly negative index, or 0 if there is none.
 pub(super) fn clamp(index: i64, len: usize) -> usize {
@@ -40,7 +41,8 @@ fn add(call: &mut Call<'_, '_>, event: &'static str, index: Option<i64>) -> Resu
         depth = depth.max(value.depth);
         elements.put(b"", value.node);
     }
-    let selection = Selection { is_inner_first: index.is_some(), ..ARRAYS };
+    let action = if index.is_some() { Action::Shift } else { Action::Modify };
+    let selection = Selection { action, ..ARRAYS };
     let results = call.edit_each(event, &path, selection, |editor, place| {
         let len = editor.at(&place).len();
         let index = index.map_or(len as i64, |it| if it < 0 { it + len as i64 } else { it });
@@ -76,7 +78,7 @@ pub(super) fn pop(call: &mut Call<'_, '_>) -> Result {
         _ => (Format::Text, call.arguments.to_vec()),
     };
     // Replicas get the command without FORMAT, which they would refuse.
-    let call = &mut Call { context: call.context, meter: call.meter, arguments: &arguments };
+    let call = &mut Call { context: call.context, arguments: &arguments, ..*call };
     let path = call.path(1)?;
     let index = arguments.get(2).map_or(Ok(-1), |it| integer(it));
     // RedisJSON ignores an invalid index, and replicates the command with it.

@@ -7,28 +7,31 @@
 //! the change, and not the work.
 
 mod array;
+mod delete;
+mod each;
 mod effects;
 mod read;
 mod scalar;
 mod set;
+mod set_many;
 mod table;
 #[cfg(test)]
 pub(super) mod tests;
 
-use self::effects::{Effect, may_be_typed};
+use self::effects::Effect;
 use super::Json;
 use super::build::Decoded;
-use super::edit::{Editor, Place};
+use super::dialect::{Dialect, Fix};
+use super::edit::Editor;
 use super::meter::Meter;
-use super::node::NodeRef;
 use super::number::Precision;
 use super::parse::parse;
-use super::path::{Path, inner_first};
+use super::path::Path;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
-use crate::engine::base::reply::Reply;
 use crate::engine::command::spec;
 use crate::engine::handlers::Context;
+use crate::level::Feature;
 
 pub(in crate::engine) use table::FAMILY;
 
@@ -50,6 +53,7 @@ fn wrong_type(expected: &str) -> CommandError {
 struct Call<'c, 'a> {
     context: &'c mut Context<'a>,
     meter: &'c Meter,
+    dialect: Dialect,
     arguments: &'c [&'c [u8]],
 }
 
@@ -60,27 +64,17 @@ fn metered(
     handler: fn(&mut Call<'_, '_>) -> Result,
 ) -> Result {
     let meter = Meter::new(context.work_left(), context.room().bytes());
-    let result = handler(&mut Call { context, meter: &meter, arguments });
+    let (meter, dialect) = match context.request.json_dialect {
+        _ if !context.level.has(Feature::StandardJson) => (meter.for_level_5(), Dialect::Level5),
+        dialect => (meter, dialect.unwrap_or(Dialect::Standard)),
+    };
+    let result = handler(&mut Call { context, meter: &meter, dialect, arguments });
     context.request.work.add(meter.spent());
     result
 }
 
 fn text(argument: &[u8]) -> Result<&str> {
     str::from_utf8(argument).map_err(|_| CommandError::text("ERR Couldn't parse as UTF-8 string"))
-}
-
-/// The results of a change, in the order of the selected values.
-struct Results<T> {
-    each: Vec<Option<T>>,
-    /// The one that was changed last.
-    last: Option<usize>,
-}
-
-/// Which of the selected values a command changes, and in which order.
-struct Selection {
-    is_wanted: fn(NodeRef<'_>) -> bool,
-    /// The change moves elements.
-    is_inner_first: bool,
 }
 
 impl<'c> Call<'c, '_> {
@@ -90,12 +84,17 @@ impl<'c> Call<'c, '_> {
 
     /// The path in an argument. The default is the legacy root.
     fn path(&self, position: usize) -> Result<Path<'c>> {
-        Path::parse(self.arguments.get(position).map_or(Ok("."), |it| text(it))?, self.meter)
+        Path::parse(
+            self.arguments.get(position).map_or(Ok("."), |it| text(it))?,
+            self.dialect,
+            self.meter,
+        )
     }
 
     fn value(&self, argument: &[u8], precision: Option<Precision>) -> Result<Decoded> {
         self.meter.spend_on_text(argument.len())?;
-        let value = parse(text(argument)?, precision, &|bytes| bytes <= self.meter.room())?;
+        let ignores_rest = self.dialect.lacks(Fix::TrailingText);
+        let value = parse(text(argument)?, precision, ignores_rest, &|it| it <= self.meter.room())?;
         self.meter.allocate(value.node.borrow().footprint())?;
         Ok(value)
     }
@@ -119,74 +118,8 @@ impl<'c> Call<'c, '_> {
         if has_changed {
             context.keyspace.tell(context.database, key);
             context.notify(EventClasses::MODULE, event, key);
-            self.send(key, &self.arguments[1..], &effect);
+            self.send(spec(self.context.request.command).name, key, &self.arguments[1..], &effect);
         }
         Ok(result)
-    }
-
-    /// Changes each wanted value that the path selects.
-    fn edit_each<T>(
-        &mut self,
-        event: &'static str,
-        path: &Path<'_>,
-        selection: Selection,
-        mut edit: impl FnMut(&mut Editor<'_>, Place) -> Result<T>,
-    ) -> Result<Results<T>> {
-        self.edit(event, |editor, effect| {
-            let addresses = path.locate(editor.root(), editor.meter, selection.is_wanted)?;
-            editor.meter.allocate(addresses.len() * (size_of::<Option<T>>() + 32))?;
-            let each = addresses.iter().map(|_| None).collect();
-            let mut results = Results { each, last: None };
-            let wanted =
-                addresses.iter().enumerate().filter_map(|(at, it)| Some((at, it.as_ref()?)));
-            let mut wanted: Vec<_> = wanted.collect();
-            if selection.is_inner_first {
-                wanted.sort_by(|one, other| inner_first(one.1, other.1));
-            }
-            let mut is_portable = true;
-            for (at, address) in wanted {
-                let found = editor.find(address)?;
-                // RedisJSON also fails at a value that an earlier change has removed.
-                is_portable &= found.as_ref().is_some_and(|it| !may_be_typed(address, it.1));
-                if let Some((place, _)) = found {
-                    (results.each[at], results.last) = (Some(edit(editor, place)?), Some(at));
-                }
-            }
-            if !is_portable {
-                *effect = Effect::enclosing(addresses.iter().flatten());
-            }
-            Ok(results)
-        })
-    }
-}
-
-impl<T> Results<T> {
-    /// The result for a legacy path. `lack` describes a value of the wrong type.
-    fn into_last(mut self, lack: &str) -> Result<T> {
-        self.last.and_then(|at| self.each[at].take()).ok_or_else(|| no_path_or(lack))
-    }
-
-    fn reply_each(self, reply: &mut Reply, mut write: impl FnMut(&mut Reply, T)) {
-        reply.array(self.each.len());
-        for result in self.each {
-            match result {
-                Some(result) => write(reply, result),
-                None => reply.null(),
-            }
-        }
-    }
-
-    fn reply(
-        self,
-        reply: &mut Reply,
-        path: &Path<'_>,
-        lack: &str,
-        mut write: impl FnMut(&mut Reply, T),
-    ) -> Result {
-        match path.is_legacy {
-            true => write(reply, self.into_last(lack)?),
-            false => self.reply_each(reply, write),
-        }
-        Ok(())
     }
 }

@@ -15,6 +15,9 @@ use crate::engine::types::json::packed::{Kind, View};
 use crate::engine::types::json::path::Path;
 use crate::engine::types::json::print::{Full, Printer, Style, brackets, print};
 
+/// The memory of a path in the list of JSON.GET. Level 5 has fixed the amount.
+const PATH_BYTES: usize = 192;
+
 /// How a value is written as a reply.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Format {
@@ -137,13 +140,15 @@ impl<'a> GetOptions<'a> {
                     options.format = Format::parse(value()?.as_bytes(), b"STRING")?;
                 }
                 _ => {
-                    call.meter.allocate(4 * size_of::<(&[u8], Path<'_>)>())?;
-                    options.paths.push((argument, Path::parse(text(argument)?, call.meter)?));
+                    call.meter.allocate(PATH_BYTES)?;
+                    options
+                        .paths
+                        .push((argument, Path::parse(text(argument)?, call.dialect, call.meter)?));
                 }
             }
         }
         if options.paths.is_empty() {
-            options.paths.push((b".", Path::parse(".", call.meter)?));
+            options.paths.push((b".", Path::parse(".", call.dialect, call.meter)?));
         }
         Ok(options)
     }
@@ -331,7 +336,7 @@ pub(super) fn array_index(call: &mut Call<'_, '_>) -> Result {
         let start = super::array::clamp(start, len);
         let end = if end > 0 { end } else { len as i64 + end };
         for (index, (_, element)) in (start as i64..end).zip(array.items_from(start)) {
-            if element.equals(wanted.borrow(), Equality::ByType, meter)? {
+            if element.equals(wanted.borrow(), Equality::ByType, path.dialect, meter)? {
                 found = index;
                 break;
             }

@@ -1,17 +1,18 @@
 //! The commands that change numbers, booleans and strings.
 
+use super::each::{Action, Selection, edit_each};
 use super::read::write_number;
-use super::{Call, Result, Selection, text, wrong_type};
+use super::{Call, Result, text, wrong_type};
 use crate::engine::base::error::CommandError;
 use crate::engine::base::reply::{Protocol, Reply};
-use crate::engine::types::json::edit::charge_copy;
+use crate::engine::types::json::edit::{Editor, Place, charge_copy};
 use crate::engine::types::json::node::{Node, NodeRef};
 use crate::engine::types::json::number::Operation;
 use crate::engine::types::json::packed::View;
 use crate::engine::types::json::print::printed;
 
 fn selection(is_wanted: fn(NodeRef<'_>) -> bool) -> Selection {
-    Selection { is_wanted, is_inner_first: false }
+    Selection { is_wanted, action: Action::Modify }
 }
 
 /// As in RedisJSON, an invalid operand is an error only if the path selects a number.
@@ -29,11 +30,23 @@ pub(super) fn calculate(
         });
     let growth = call.context.check_growth();
     let numbers = selection(|it| matches!(it.view(), View::Number(_)));
-    let results = call.edit_each(event, &path, numbers, |editor, place| {
+    let check_growth = |editor: &Editor<'_>, old_bytes| match editor.root().footprint() > old_bytes
+    {
+        true => growth.clone(),
+        false => Ok(()),
+    };
+    let mut change = |editor: &mut Editor<'_>, place: Place| {
         let View::Number(old) = editor.at(&place).view() else { unreachable!("a number") };
-        let (new, bytes) = (old.apply(operation, operand.clone()?)?, editor.root().footprint());
+        let new = old.apply(operation, operand.clone()?, path.dialect)?;
+        let bytes = editor.root().footprint();
         editor.replace(place, Node::scalar(View::Number(new)))?;
-        if editor.root().footprint() > bytes { growth.clone().map(|()| new) } else { Ok(new) }
+        check_growth(editor, bytes).map(|()| new)
+    };
+    let results = call.edit(event, |editor, effect| {
+        let bytes = editor.root().footprint();
+        let results = edit_each(editor, effect, &path, numbers, &mut change)?;
+        // A bulk edit changes drafts, which do not show whether the document grows.
+        check_growth(editor, bytes).map(|()| results)
     })?;
     let reply = &mut *call.context.reply;
     if reply.protocol == Protocol::Resp3 {

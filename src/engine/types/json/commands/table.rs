@@ -1,6 +1,6 @@
 //! The rows of the JSON commands.
 
-use super::{array, metered, read, scalar, set};
+use super::{array, delete, metered, read, scalar, set, set_many};
 use crate::engine::command::Cost::Metered;
 use crate::engine::command::Effect::ByHandler;
 use crate::engine::command::{
@@ -100,18 +100,18 @@ static COMMANDS: &[CommandSpec] = &[
         docs("1.0.0", VISITED, "Keeps only a range of each selected array."))
         .takes("key:key#0 path:string start:integer stop:integer").uses(access::TAKE)
         .notifies(&["json.arrtrim"]).samples(&["k $.a 1 -2", "k $.a 0 0"]),
-    writes("json.clear", -2, Flags::WRITE, run!(set::clear),
+    writes("json.clear", -2, Flags::WRITE, run!(delete::clear),
         docs("2.0.0", VISITED, "Empties the selected arrays and objects, and zeroes numbers."))
         .takes("key:key#0 path:string?").uses(access::READ_UPDATE)
         .notifies(&["json.clear"]).samples(&["k $.*", "k"]),
     CommandSpec::container("json.debug", -2, Flags::READONLY, Handler::Engine(help), DEBUG,
         docs("1.0.0", "Depends on the subcommand.", "Inspects JSON documents."))
         .since(Feature::Json.level()).costs(Metered),
-    writes("json.del", -2, Flags::WRITE, run!(set::delete),
+    writes("json.del", -2, Flags::WRITE, run!(delete::delete),
         docs("1.0.0", VISITED, "Deletes the selected values."))
         .takes("key:key#0 path:string?").uses(access::TAKE)
         .notifies(&["json.del"]).samples(&["k $..n", "k $.o.member2", "k $.*", "k"]),
-    writes("json.forget", -2, Flags::WRITE, run!(set::delete),
+    writes("json.forget", -2, Flags::WRITE, run!(delete::delete),
         docs("1.0.0", VISITED, "Deletes the selected values, like JSON.DEL."))
         .takes("key:key#0 path:string?").uses(access::TAKE)
         .notifies(&["json.del"]).samples(&["k $.a[::2]"]),
@@ -129,7 +129,7 @@ static COMMANDS: &[CommandSpec] = &[
     reads("json.mget", -3, run!(read::get_many),
         docs("1.0.0", SIZED, "Returns the selected values of several documents."))
         .keys(ALL_BUT_LAST).takes("key:key#0* path:string").samples(&["k new $.n"]),
-    writes("json.mset", -4, GROW, run!(set::set_many),
+    writes("json.mset", -4, GROW, run!(set_many::set_many),
         docs("2.6.0", SIZED, "Sets values in several documents atomically."))
         .keys(TRIPLES).takes("triple:block*(key:key#0 path:string value:string)")
         .uses(access::READ_UPDATE).notifies(&["json.mset"])

@@ -1,42 +1,53 @@
-//! Finds the values that a path selects, in document order.
+//! Finds the values that a path selects.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 
 use smallvec::SmallVec;
 
-use super::filter::Patterns;
+use super::filter::Filter;
+use super::regex::Patterns;
 use super::{Address, Path, Segment, Step};
 use crate::engine::base::error::CommandError;
+use crate::engine::types::json::dialect::{Dialect, Fix};
 use crate::engine::types::json::meter::Meter;
 use crate::engine::types::json::node::NodeRef;
-use crate::engine::types::json::packed::Kind;
+use crate::engine::types::json::packed::{Kind, View};
 
 /// The steps to store a selected value's address, and later to sort it, for each of its levels.
 const ADDRESS_STEPS: usize = 4;
+
+/// Packed elements can only be read forwards, so a backward slice reads this many at a time.
+const WINDOW_LEN: usize = 256;
 
 /// `Ok(true)` ends the search.
 pub(super) type Found = Result<bool, CommandError>;
 
 /// The items that the search has entered, innermost first.
-#[derive(Clone, Copy)]
-pub(super) enum Trail<'t> {
-    Root,
-    Member(&'t Trail<'t>, &'t [u8]),
-    Element(&'t Trail<'t>, usize),
+#[derive(Default)]
+pub(super) struct Trail<'t> {
+    /// `None` at the root.
+    pub outer: Option<&'t Trail<'t>>,
+    /// Only a member has one.
+    pub name: Option<&'t [u8]>,
+    pub position: usize,
+    /// For [`super::Matches`]: the last entry that it has made for an item of this value, or 0.
+    pub last_child: Cell<u32>,
 }
 
-impl Trail<'_> {
+impl<'t> Trail<'t> {
+    fn enter(&'t self, name: Option<&'t [u8]>, position: usize) -> Self {
+        Self { outer: Some(self), name, position, last_child: Cell::new(0) }
+    }
+
     fn address(&self, meter: &Meter) -> Result<Address, CommandError> {
         let (mut address, mut trail) = (Vec::new(), self);
         meter.allocate(2 * size_of::<Step>())?;
-        while let Self::Member(outer, _) | Self::Element(outer, _) = trail {
-            let name: &[u8] = if let Self::Member(_, name) = trail { name } else { &[] };
+        while let Some(outer) = trail.outer {
+            let name = trail.name.unwrap_or_default();
             meter.spend(ADDRESS_STEPS + name.len() / 8)?;
             meter.allocate(2 * size_of::<Step>() + name.len())?;
-            address.push(match trail {
-                Self::Element(_, index) => Step::Index(*index),
-                _ => Step::Name(name.into()),
-            });
+            address
+                .push(trail.name.map_or(Step::Index(trail.position), |it| Step::Name(it.into())));
             trail = outer;
         }
         address.reverse();
@@ -61,7 +72,7 @@ impl Path<'_> {
         meter: &Meter,
     ) -> Result<SmallVec<[NodeRef<'d>; 1]>, CommandError> {
         let mut values = SmallVec::new();
-        search(&self.segments, root, meter, &mut |_, value| {
+        self.search(&self.segments, root, meter, &mut |_, value| {
             meter.allocate(2 * size_of::<NodeRef<'_>>())?;
             values.push(value);
             Ok(values.len() == count)
@@ -77,7 +88,7 @@ impl Path<'_> {
         is_wanted: impl Fn(NodeRef<'_>) -> bool,
     ) -> Result<Vec<Option<Address>>, CommandError> {
         let mut addresses = Vec::new();
-        search(&self.segments, root, meter, &mut |trail, value| {
+        self.search(&self.segments, root, meter, &mut |trail, value| {
             meter.allocate(4 * size_of::<Address>())?;
             addresses.push(is_wanted(value).then(|| trail.address(meter)).transpose()?);
             Ok(false)
@@ -85,45 +96,41 @@ impl Path<'_> {
         Ok(addresses)
     }
 
-    /// The address of the value that all segments but the last select. Precondition: the path has a
-    /// [`Path::leaf`].
-    pub fn parent(
-        &self,
-        root: NodeRef<'_>,
-        meter: &Meter,
-    ) -> Result<Option<Address>, CommandError> {
-        let mut address = None;
-        search(&self.segments[..self.segments.len() - 1], root, meter, &mut |trail, _| {
-            address = Some(trail.address(meter)?);
-            Ok(true)
+    /// The addresses of the values that all segments but the last select. Precondition: the path is
+    /// not the root.
+    pub fn parents(&self, root: NodeRef<'_>, meter: &Meter) -> Result<Vec<Address>, CommandError> {
+        let mut addresses = Vec::new();
+        self.search(&self.segments[..self.segments.len() - 1], root, meter, &mut |trail, _| {
+            addresses.push(trail.address(meter)?);
+            Ok(false)
         })?;
-        Ok(address)
+        Ok(addresses)
+    }
+
+    pub(super) fn search<'d>(
+        &self,
+        segments: &[Segment<'_>],
+        root: NodeRef<'d>,
+        meter: &Meter,
+        visit: &mut Visit<'_, 'd>,
+    ) -> Found {
+        let (dialect, patterns) = (self.dialect, &RefCell::default());
+        let search = Search { root, dialect, is_in_filter: false, meter, patterns };
+        search.select(segments, &Trail::default(), root, visit)
     }
 }
 
 /// Receives the selected values.
 pub(super) type Visit<'v, 'd> = dyn FnMut(&Trail<'_>, NodeRef<'d>) -> Found + 'v;
 
-fn search<'d>(
-    segments: &[Segment<'_>],
-    root: NodeRef<'d>,
-    meter: &Meter,
-    visit: &mut Visit<'_, 'd>,
-) -> Found {
-    Search { root, meter, patterns: &RefCell::default() }.select(
-        segments,
-        &Trail::Root,
-        root,
-        visit,
-    )
-}
-
 #[derive(Clone, Copy)]
 pub(super) struct Search<'s, 'd> {
     /// What `$` means in a filter.
     pub root: NodeRef<'d>,
+    pub dialect: Dialect,
+    pub is_in_filter: bool,
     pub meter: &'s Meter,
-    pub patterns: &'s RefCell<Patterns>,
+    pub patterns: &'s RefCell<Option<Patterns>>,
 }
 
 impl<'d> Search<'_, 'd> {
@@ -137,39 +144,104 @@ impl<'d> Search<'_, 'd> {
         self.meter.spend(1)?;
         let [segment, rest @ ..] = segments else { return visit(trail, value) };
         let mut enter = |trail: &Trail<'_>, item| self.select(rest, trail, item, visit);
+        Ok(self.apply(segment, trail, value, &mut enter)?
+            || matches!(segment, Segment::Descendants)
+                && any_item(trail, value, |trail, it| self.select(segments, trail, it, visit))?)
+    }
+
+    /// Passes on what one segment selects.
+    fn apply(
+        &self,
+        segment: &Segment<'_>,
+        trail: &Trail<'_>,
+        value: NodeRef<'d>,
+        enter: &mut Visit<'_, 'd>,
+    ) -> Found {
         match segment {
             Segment::Names(_) if !value.is(Kind::Object) => Ok(false),
-            Segment::Names(names) => any(names, |name| {
-                let member = value.member(name.as_bytes(), self.meter)?;
-                let trail = Trail::Member(trail, name.as_bytes());
-                member.map_or(Ok(false), |(_, member)| enter(&trail, member))
-            }),
+            Segment::Names(names) => any(names, |name| self.member(name, trail, value, enter)),
             Segment::Indexes(_) | Segment::Slice { .. } if !value.is(Kind::Array) => Ok(false),
             Segment::Indexes(indexes) => any(indexes, |index| {
                 self.meter.spend(value.seek_steps())?;
-                let index = from_front(*index, value);
-                value.at(index).map_or(Ok(false), |it| enter(&Trail::Element(trail, index), it))
+                let at = from_front(*index, value);
+                // In RedisJSON, an index before the start means the first element.
+                let is_before = at == 0 && *index < 0 && index.unsigned_abs() > value.len() as u64;
+                let element = value.at(at).filter(|_| !is_before || self.dialect.is_like_redis());
+                element.map_or(Ok(false), |it| enter(&trail.enter(None, at), it))
             }),
             Segment::Slice { start, end, step } => {
-                self.meter.spend(2 * value.seek_steps())?;
-                let (start, end) = (from_front(*start, value), from_front(*end, value));
-                any((start..end).zip(value.items_from(start)), |(index, (_, element))| {
-                    self.meter.spend(1)?;
-                    let is_selected = (index - start).is_multiple_of(*step);
-                    Ok(is_selected && enter(&Trail::Element(trail, index), element)?)
-                })
+                self.slice([*start, *end, *step], value, |at, it| enter(&trail.enter(None, at), it))
             }
             Segment::Children => any_item(trail, value, enter),
-            Segment::Descendants => Ok(enter(trail, value)?
-                || any_item(trail, value, |trail, it| self.select(segments, trail, it, visit))?),
-            Segment::Filter(filter) => any_item(trail, value, |trail, item| {
-                Ok(self.passes(filter, item)? && enter(trail, item)?)
+            Segment::Descendants => enter(trail, value),
+            Segment::Filter(filter) => self.filter(filter, trail, value, enter),
+            Segment::Union(selectors) => any(selectors, |selector| {
+                self.meter.spend(1)?;
+                self.apply(selector, trail, value, enter)
             }),
         }
     }
+
+    fn member(
+        &self,
+        name: &str,
+        trail: &Trail<'_>,
+        object: NodeRef<'d>,
+        enter: &mut Visit<'_, 'd>,
+    ) -> Found {
+        let member = object.member(name.as_bytes(), self.meter)?;
+        member.map_or(Ok(false), |(at, it)| enter(&trail.enter(Some(name.as_bytes()), at), it))
+    }
+
+    fn slice(
+        &self,
+        [start, end, step]: [i64; 3],
+        array: NodeRef<'d>,
+        mut enter: impl FnMut(usize, NodeRef<'d>) -> Found,
+    ) -> Found {
+        self.meter.spend(2 * array.seek_steps())?;
+        let mut consider = |first: usize, index: usize, element| {
+            self.meter.spend(1)?;
+            let is_selected = (index.abs_diff(first) as u64).is_multiple_of(step.unsigned_abs());
+            Ok(is_selected && enter(index, element)?)
+        };
+        if step >= 0 {
+            let (start, end) = (from_front(start, array), from_front(end, array));
+            let elements = (start..end).zip(array.items_from(start));
+            return Ok(step > 0 && any(elements, |(index, (_, it))| consider(start, index, it))?);
+        }
+        let len = array.len() as i64;
+        let after = |it: i64| (if it < 0 { it + len } else { it }.clamp(-1, len - 1) + 1) as usize;
+        let (low, high) = (after(end), after(start));
+        any((low..high).step_by(WINDOW_LEN).rev(), |from| {
+            let window = (from..high).zip(array.items_from(from).map(|(_, it)| it));
+            let window: Vec<_> = window.take(WINDOW_LEN).collect();
+            self.meter.spend(array.seek_steps())?;
+            any(window.into_iter().rev(), |(index, it)| consider(high - 1, index, it))
+        })
+    }
+
+    fn filter(
+        &self,
+        filter: &Filter<'_>,
+        trail: &Trail<'_>,
+        value: NodeRef<'d>,
+        enter: &mut Visit<'_, 'd>,
+    ) -> Found {
+        if self.dialect.lacks(Fix::NodeLists) && !matches!(value.view(), View::Container(_)) {
+            return Ok(self.passes(filter, value)? && enter(trail, value)?);
+        }
+        let mistakes_names =
+            self.dialect.lacks(Fix::ObjectFilters) && !self.is_in_filter && value.is(Kind::Object);
+        any_item(trail, value, |inner, item| match self.passes(filter, item)? {
+            true if mistakes_names => self.member(&inner.position.to_string(), trail, value, enter),
+            true => enter(inner, item),
+            false => Ok(false),
+        })
+    }
 }
 
-/// As in RedisJSON, an index before the start of the array means its first element.
+/// Resolves a negative index. One before the start of the array gives 0.
 fn from_front(index: i64, array: NodeRef<'_>) -> usize {
     let distance = usize::try_from(index.unsigned_abs()).unwrap_or(usize::MAX);
     if index < 0 { array.len().saturating_sub(distance) } else { distance }
@@ -192,9 +264,8 @@ fn any_item<'d>(
     value: NodeRef<'d>,
     mut test: impl FnMut(&Trail<'_>, NodeRef<'d>) -> Found,
 ) -> Found {
-    let is_array = value.is(Kind::Array);
-    any(value.items().enumerate(), |(index, (name, item))| match is_array {
-        true => test(&Trail::Element(trail, index), item),
-        false => test(&Trail::Member(trail, name), item),
+    let is_object = value.is(Kind::Object);
+    any(value.items().enumerate(), |(position, (name, item))| {
+        test(&trail.enter(is_object.then_some(name), position), item)
     })
 }

@@ -1,8 +1,11 @@
+mod bulk;
+mod dialects;
+
 use crate::engine::Engine;
 use crate::engine::base::reply::Protocol::{self, Resp2, Resp3};
 use crate::engine::testing::{check, engine, exec, replicate, run_words, take_effects};
 use crate::engine::types::modules::Module;
-use crate::level::Level;
+use crate::level::{Feature, Level};
 use crate::numbers::MemberId;
 use crate::sys::counting::take_largest;
 
@@ -48,6 +51,12 @@ fn nested(depth: usize) -> String {
 
 fn array(element: &str, len: usize) -> String {
     format!("[{}]", vec![element; len].join(","))
+}
+
+fn level_5() -> Engine {
+    let mut engine = engine();
+    engine.set_level(Feature::Json.level());
+    engine
 }
 
 /// An engine whose only voter has 64 MiB.
@@ -125,6 +134,23 @@ fn numbers_are_printed_with_the_fewest_digits_that_are_exact() {
 }
 
 #[test]
+fn mset_stores_all_values_in_order_or_none() {
+    let mut engine = engine();
+    assert_eq!(call(&mut engine, "JSON.MSET k $ {} l $ 1 k $.a [1,2] k $.a[*] 3 l $ 2"), OK);
+    assert_eq!(call(&mut engine, "JSON.MGET k l ."), r#"*2 {"a":[3,3]} 2"#);
+    for last in ["l $.a 1", "new $.a.b 1", "k $.a[2] 1", "k $..none 1"] {
+        refuses(&mut engine, &format!("JSON.MSET new $ {{}} k $.a[*] 4 {last}"), "-ERR");
+    }
+}
+
+#[test]
+fn large_integers_are_found_exactly() {
+    let mut engine = engine();
+    call(&mut engine, "JSON.SET k $ [9223372036854775809,9223372036854775810]");
+    assert_eq!(call(&mut engine, "JSON.ARRINDEX k . 9223372036854775810"), ":1");
+}
+
+#[test]
 fn invalid_input_changes_nothing() {
     let mut engine = engine();
     call(&mut engine, r#"JSON.SET k $ {"a":[1],"b":[],"n":1,"o":9223372036854775807,"s":""}"#);
@@ -134,7 +160,7 @@ fn invalid_input_changes_nothing() {
             refuses(&mut engine, &format!("JSON.{command} {value}"), "-ERR");
         }
     }
-    for path in ["$.", "$[", "$[]", "$...a", "$[01]", "$[::0]", "$[?()]", "$['a", "$[?(@>)]"] {
+    for path in ["$.", "$[", "$[]", "$...a", "$[01]", "$[::-]", "$[?()]", "$['a", "$[?(@>)]"] {
         refuses(&mut engine, &format!("JSON.DEL k {path}"), "-ERR invalid JSON path at offset");
     }
     // Each of these fails after it has changed the first match.
@@ -167,8 +193,11 @@ fn paths_are_limited_in_length_nesting_and_patterns() {
     assert_eq!(call(&mut engine, &grouped(15)), r#"["a"]"#);
     refuses(&mut engine, &grouped(16), "-ERR JSON path nests more than 16");
     refuses(&mut engine, &get(".a".repeat(16 << 10)), "-ERR JSON path is longer than 32 KiB");
-    // The library counts the size of its own structs, which must be the same in every build.
     let repeated = |count: usize| get(format!("[?(@=~'a{{{count}}}')]"));
+    assert_eq!(call(&mut engine, &repeated(9999)), "[]");
+    refuses(&mut engine, &repeated(10_000), "-ERR regular expression in JSON path");
+    engine.set_level(Feature::Json.level());
+    // The library counts the size of its own structs, which must be the same in every build.
     let largest = (1..).map(|it| it * 10).find(|it| call(&mut engine, &repeated(*it)) != "[]");
     assert_eq!(largest, Some(1030));
     refuses(&mut engine, &get("[?(@=~'(')]".into()), "-ERR regular expression in JSON path");
@@ -176,11 +205,14 @@ fn paths_are_limited_in_length_nesting_and_patterns() {
 
 #[test]
 fn the_work_of_a_path_is_limited() {
-    let mut engine = engine();
+    let mut engine = level_5();
     // Matching is charged before it starts, so this reaches the limit without taking the time.
     call(&mut engine, &format!(r#"JSON.SET k $ ["a","{}"]"#, "b".repeat(500_000)));
     let error = "-ERR JSON command exceeds its work limit";
     refuses(&mut engine, "JSON.DEL k $[?(@=~'a|c{900}')]", error);
+
+    engine.set_level(Level::HIGHEST);
+    assert_eq!(call(&mut engine, "JSON.DEL k $[?(@=~'a|c{900}')]"), ":1");
 
     // Each step of this path doubles the number of matches.
     call(&mut engine, &format!("JSON.SET k $ {}", nested(100)));
@@ -261,8 +293,11 @@ fn replicas_get_the_result_of_a_command_that_redis_would_get_wrong() {
         ("MERGE k $.o.v[*] 2", r#"SET k $["o"]["v"] [2,2]"#),
         (r#"CLEAR k $.p['"'][0]"#, r#"SET k $["p"] {"\"":[0]}"#),
         ("CLEAR k $.o..*", r#"SET k $["o"]["v"] []"#),
-        ("MSET k $.n 3 k $.a[0] 4", "MSET k $.n 3 k $.a[0] 4"),
-        (r#"MSET k $ {"a":{"0":1}} k $.a[0] 2"#, r#"SET k $ {"a":{"0":1}}"#),
+        ("MSET k $.n 3 k $.a[0] 4", "MULTI JSON.SET k $.n 3 JSON.SET k $.a[0] 4 EXEC"),
+        ("SET k $.é [5,6,7,8,9] NX", r#"SET k $["é"] [5,6,7,8,9] NX"#),
+        ("DEL k $['é'][?@>8]", "DEL k $['é'][?@>8]"),
+        ("DEL k $['é'][?!(@<8)]", r#"DEL k $["é"][3]"#),
+        ("DEL k $['é'][:0:-1]", r#"SET k $["é"] [5]"#),
     ];
     let mut engine = engine();
     engine.keyspace.record_effects(usize::MAX);

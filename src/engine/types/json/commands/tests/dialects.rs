@@ -1,0 +1,79 @@
+//! The same write by the rules of each level and source.
+
+use super::{call, level_5, refuses};
+use crate::engine::Engine;
+use crate::engine::base::reply::Protocol::Resp2;
+use crate::engine::handlers::import::tests::unit;
+use crate::engine::state::sharding::tests::transfer::Transfer;
+use crate::engine::testing::{engine, run_line, walked};
+
+fn importing(mut engine: Engine) -> Engine {
+    call(&mut engine, "RAFT.IMPORT FOLLOW host 6379 user secret");
+    call(&mut engine, "RAFT.IMPORT ATTACH 7");
+    engine
+}
+
+/// Quotes each argument, and turns `␣` into a space.
+fn quoted(line: &str) -> String {
+    let quote = |it: &str| format!("\"{}\"", it.replace('\\', "\\\\").replace('"', "\\\""));
+    line.split(' ').map(quote).collect::<Vec<_>>().join(" ").replace('␣', " ")
+}
+
+fn result(rules: &str, document: &str, command: &str) -> String {
+    let mut engine = if rules == "level5" { level_5() } else { engine() };
+    run_line(&mut engine, Resp2, &quoted(&format!("JSON.SET k $ {document}")));
+    let command = quoted(&format!("JSON.{command}"));
+    let has_failed = if matches!(rules, "client" | "level5") {
+        run_line(&mut engine, Resp2, &command).starts_with(b"-")
+    } else {
+        let (module, version) = rules.parse().map_or((rules, 0), |it: u32| ("ReJSON", it));
+        engine = importing(engine);
+        unit(&mut engine, 7, 0, &[&format!("RAFT.IMPORT JSON {module} {version}"), &command]);
+        engine.import().progress().errors > 0
+    };
+    let found = call(&mut engine, "JSON.GET k").replace(' ', "␣");
+    if has_failed && found == document { "error".to_owned() } else { found }
+}
+
+#[test]
+fn a_write_follows_the_rules_of_its_origin() {
+    for case in include_str!("dialects.txt").split("\n\n").skip(1) {
+        let mut lines = case.lines();
+        let (document, command) = lines.next().unwrap().split_once(' ').unwrap();
+        for (origins, expected) in lines.map(|it| it.split_once(" => ").unwrap()) {
+            for rules in origins.split_whitespace() {
+                assert_eq!(result(rules, document, command), expected, "{command} by {rules}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_dialect_lasts_for_one_unit_and_needs_level_6() {
+    let (mut engine, announce) = (importing(engine()), "RAFT.IMPORT JSON ReJSON 20808");
+    refuses(&mut engine, announce, "-ERR syntax error");
+    unit(&mut engine, 7, 0, &[announce, "JSON.SET k $ [1]"]);
+    assert_eq!(call(&mut engine, "JSON.GET k $[0,-9]"), "[1]");
+    unit(&mut engine, 7, 1, &["JSON.DEL k $[-9]"]);
+    assert_eq!(call(&mut engine, "EXISTS k"), ":0");
+
+    let mut old = importing(level_5());
+    unit(&mut old, 7, 0, &[announce]);
+    assert_eq!(old.import().progress().errors, 1);
+}
+
+#[test]
+fn an_upgraded_shard_replays_a_migration_by_the_old_rules() {
+    let (mut transfer, mut source) = (Transfer::of_nearly_all_slots(), level_5());
+    let accepted = transfer.shards.b.sharding.shard().unwrap().clone();
+    call(&mut source, "JSON.SET k $ [1,2]");
+    transfer.restart(source, &accepted);
+    transfer.synchronize();
+    assert_eq!(call(&mut transfer.shards.a, "JSON.DEL k $[-9]"), ":1");
+    transfer.synchronize();
+    let [source, target] = [&mut transfer.shards.a, &mut transfer.shards.b].map(|it| {
+        it.keyspace.begin_walk();
+        walked(it)
+    });
+    assert_eq!(target, source);
+}
