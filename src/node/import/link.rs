@@ -150,6 +150,21 @@ impl Link {
         }
     }
 
+    /// Returns the next reply, which may have several lines.
+    pub(super) fn reply(
+        &mut self,
+        wait: &mut impl FnMut() -> Result<(), SessionError>,
+    ) -> Result<client::Reply, SessionError> {
+        loop {
+            if let Some((reply, len)) = client::Reply::parse(self.bytes()).map_err(lost)? {
+                self.take(len);
+                return Ok(reply);
+            }
+            self.read_some()?;
+            wait()?;
+        }
+    }
+
     /// Returns the next line without its terminator. Skips the empty lines that the source sends as
     /// keepalives while it prepares a snapshot.
     pub fn line(

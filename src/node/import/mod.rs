@@ -30,6 +30,7 @@
 //! `--load` imports a file the same way, before the node serves clients or admits members.
 
 mod file;
+mod json_module;
 mod link;
 mod load;
 mod propose;

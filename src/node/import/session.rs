@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use super::json_module::JsonModule;
 use super::link::Link;
 use super::load::Scope;
 use super::propose::{Commands, Idle, Proposer};
@@ -106,6 +107,7 @@ fn follow(
         Duration::from_secs(seconds),
     )?;
     handshake(proposer, &mut link, source)?;
+    let json = JsonModule::ask(proposer, &mut link)?;
     let offset = (reached.offset + 1).to_string();
     let (replid, offset) = match reached.phase {
         Phase::Following => (reached.replid.as_slice(), offset.as_bytes()),
@@ -120,7 +122,7 @@ fn follow(
             log::info!("import: reading the snapshot of {address} ({reply})");
             let replid = replid.as_bytes().to_vec();
             let reached = load::run(proposer, &mut link, (replid, offset), scope)?;
-            stream::run(proposer, &mut link, reached, scope)
+            stream::run(proposer, &mut link, reached, scope, json)
         }
         ["+CONTINUE", ref replid @ ..] if reached.phase == Phase::Following => {
             log::info!("import: resuming at offset {offset} ({reply})", offset = reached.offset);
@@ -130,7 +132,7 @@ fn follow(
             }
             link.acknowledges = true;
             proposer.propose(reached.clone(), &Commands::default(), &mut Idle)?;
-            stream::run(proposer, &mut link, reached, scope)
+            stream::run(proposer, &mut link, reached, scope, json)
         }
         _ => Err(refused(&reply)),
     }

@@ -1,5 +1,6 @@
 //! The replication stream: the source's writes that follow its snapshot.
 
+use super::json_module::JsonModule;
 use super::link::Link;
 use super::load::Scope;
 use super::propose::{Commands, Periodic, Proposer};
@@ -10,7 +11,8 @@ use crate::engine::command::{CommandId, Flags, Handler, lookup, resolve, spec};
 use crate::engine::keyspace::database_among;
 use crate::engine::state::import::Reached;
 use crate::engine::state::sharding::{Route, route};
-use crate::level::Level;
+use crate::engine::types::modules::Module;
+use crate::level::{Feature, Level};
 use crate::limits::TRANSACTION_BYTES_MAX;
 use crate::net::resp::{Arguments, Authentication, Limits, ParseState, Parsed, parse};
 
@@ -25,15 +27,16 @@ const LIMITS: Limits = Limits {
 const OF_RESHARDING: [&str; 3] = ["RESTORE-ASKING", "CLUSTER", "TRIMSLOTS"];
 
 /// Proposes the source's commands from the given position until the session ends.
-pub fn run(
+pub(super) fn run(
     proposer: &mut Proposer,
     link: &mut Link,
     reached: Reached,
     scope: &Scope,
+    json: Option<JsonModule>,
 ) -> Result<(), SessionError> {
     let mut state = ParseState::default();
     let mut found = Arguments::default();
-    let mut gathered = Gathered::new(reached, proposer.databases(), scope);
+    let mut gathered = Gathered { json, ..Gathered::new(reached, proposer.databases(), scope) };
     loop {
         match parse(link.bytes(), &LIMITS, &mut state, &mut found) {
             Ok(Parsed::Request { consumed }) => {
@@ -72,12 +75,24 @@ struct Gathered<'a> {
     is_open: bool,
     databases: usize,
     scope: &'a Scope,
+    json: Option<JsonModule>,
+    /// The commands name that module already.
+    has_announced_json: bool,
 }
 
 impl<'a> Gathered<'a> {
     fn new(reached: Reached, databases: usize, scope: &'a Scope) -> Self {
         let (commands, proposed_offset) = (Commands::default(), reached.offset);
-        Self { commands, reached, proposed_offset, is_open: false, databases, scope }
+        Self {
+            commands,
+            reached,
+            proposed_offset,
+            is_open: false,
+            databases,
+            scope,
+            json: None,
+            has_announced_json: false,
+        }
     }
 
     fn flush(&mut self, proposer: &mut Proposer, link: &mut Link) -> Result<(), SessionError> {
@@ -92,6 +107,7 @@ impl<'a> Gathered<'a> {
         proposer.propose(self.reached.clone(), &self.commands, link)?;
         self.proposed_offset = self.reached.offset;
         self.commands.clear();
+        self.has_announced_json = false;
         Ok(())
     }
 
@@ -127,6 +143,13 @@ impl<'a> Gathered<'a> {
         let id = command_of(arguments, level)?;
         if is_duplicate(spec(id).name, &arguments[1..]) {
             return Ok(false);
+        }
+        if let Some(json) = self.json.as_ref().filter(|_| !self.has_announced_json)
+            && Module::of_command(spec(id).name) == Some(Module::Json)
+            && level.has(Feature::StandardJson)
+        {
+            json.announce(&mut self.commands);
+            self.has_announced_json = true;
         }
         let changed = rewritten(spec(id).name, &arguments[1..]);
         let arguments = changed.as_deref().unwrap_or(&arguments[1..]);
@@ -223,6 +246,21 @@ mod tests {
         assert_eq!(gathered.reached.database, 4);
         assert_eq!(take(&mut gathered, "REPLCONF GETACK *"), Ok(true));
         assert_eq!(take(&mut gathered, "REPLCONF other"), Ok(false));
+    }
+
+    #[test]
+    fn the_json_module_precedes_its_first_command_from_level_6() {
+        for (level, expected) in [
+            (Feature::Json.level(), "del json.del json.del"),
+            (Level::HIGHEST, "del raft.import json.del json.del"),
+        ] {
+            let mut gathered = Gathered { json: JsonModule::new(b"ReJSON", 20808), ..gathered() };
+            for name in ["DEL", "JSON.DEL", "JSON.DEL"] {
+                assert_eq!(gathered.take(&[name.as_bytes(), b"k"], level), Ok(false));
+            }
+            let names = gathered.commands.batch.commands().map(|it| spec(it.id).name);
+            assert_eq!(names.collect::<Vec<_>>().join(" "), expected);
+        }
     }
 
     #[test]

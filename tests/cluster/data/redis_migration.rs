@@ -19,7 +19,7 @@ fn start_redis(port: u16, options: &str) -> (Process, Client) {
     (process, Client::wait_for_port(port))
 }
 
-/// Makes the node replicate from a mock source that sends `head` and an empty snapshot.
+/// Makes the node replicate from a mock Redis Stack that sends `head` and an empty snapshot.
 fn follow_script(here: &mut Client, head: &str) -> TcpStream {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
@@ -31,6 +31,8 @@ fn follow_script(here: &mut Client, head: &str) -> TcpStream {
     for line in lines.take_while(|line| line != "PSYNC") {
         if line == "PING" || line == "REPLCONF" {
             link.write_all(b"+OK\r\n").unwrap();
+        } else if line == "INFO" {
+            link.write_all(b"$28\r\nmodule:name=ReJSON,ver=20808\r\n").unwrap();
         }
     }
     let reply = format!("+FULLRESYNC {} 0\r\n$18\r\n{head}", "a".repeat(40));
@@ -66,6 +68,20 @@ fn an_unsupported_file_fails_the_import_and_deletes_nothing() {
     send(&mut link, "SET a 3 NEWER");
     assert!(failure(&mut here).ends_with("set 'a' in database 0: ERR syntax error"));
     assert_eq!(here.info("master_link_status").as_deref(), Some("down"));
+}
+
+#[test]
+fn a_document_that_redis_stack_has_emptied_can_be_filled_again() {
+    let cluster = Cluster::start_many(1, Layout::Folded, "");
+    cluster.nodes[0].wait_for("raft_level", &mayfly::level::Level::HIGHEST.to_string());
+    let mut here = cluster.client(0);
+    let mut link = follow_script(&mut here, "REDIS0012");
+    for (line, expected) in
+        [("SET cart $ [1]", "[1]"), ("DEL cart $[0]", "[]"), ("ARRAPPEND cart $ 2", "[2]")]
+    {
+        send(&mut link, &format!("JSON.{line}"));
+        here.wait_for_reply("JSON.GET cart", &Value::bulk(expected));
+    }
 }
 
 #[test]
