@@ -56,9 +56,9 @@ pub fn build(patches: &[Patch]) -> Programs {
     patch::apply_switchable(&mut sources, patches, "crate::mutant::is")
         .unwrap_or_else(|e| panic!("{e}"));
     sources.insert("src/mutant.rs".to_owned(), switch_source(patches));
-    let modules = "//! The core.\npub mod address;\npub mod attachment;\npub mod limits;\nmod mutant;\n\
-                   pub mod numbers;\npub mod raft;\npub mod random;\npub mod shard;\n\
-                   pub mod shared_bytes;\n";
+    let modules = "//! The core.\npub mod address;\npub mod attachment;\npub mod limits;\n\
+                   mod mutant;\npub mod numbers;\npub mod raft;\npub mod random;\n\
+                   pub mod shard;\npub mod shared_bytes;\n";
     sources.insert("src/lib.rs".to_owned(), modules.to_owned());
     sources.insert("Cargo.toml".to_owned(), manifest(&root, &sources));
     // The engine is not in this crate, so the simulator uses its lightweight state machine.
