@@ -369,14 +369,10 @@ impl Feature {
             Self::Rdb15 | Self::ForeignAclRules | Self::RecoveryAsksSeeds => Level(5),
             Self::ChunkedCollections | Self::CountedState | Self::Backstop => Level(5),
             Self::Json | Self::Bloom | Self::Throttle | Self::MissingFeatures => Level(5),
-            Self::StandardJson => Level(6),
-            Self::CountedUpstreams => Level(6),
+            Self::CountedUpstreams | Self::LazyPairs | Self::ScanCharges => Level(6),
             Self::PartialReplies | Self::DrainingScripts | Self::BoundedPops => Level(6),
-            Self::Redis812 => Level(6),
-            Self::ExactThrottle => Level(6),
-            Self::LargeFilters => Level(6),
-            Self::LazyPairs => Level(6),
-            Self::ScanCharges => Level(6),
+            Self::Redis812 | Self::ExactThrottle | Self::LargeFilters => Level(6),
+            Self::StandardJson => Level(6),
         }
     }
 }
