@@ -230,6 +230,8 @@ pub enum Feature {
     /// JSON paths follow RFC 9535, JSON.MSET stores all or nothing, a bulk edit is one pass, and
     /// imported JSON commands follow the rules of their source.
     StandardJson,
+    /// Extending a large string needs room only for what is added.
+    ChunkedStrings,
 }
 
 /// The announcement channel for the cluster level.
@@ -372,7 +374,7 @@ impl Feature {
             Self::CountedUpstreams | Self::LazyPairs | Self::ScanCharges => Level(6),
             Self::PartialReplies | Self::DrainingScripts | Self::BoundedPops => Level(6),
             Self::Redis812 | Self::ExactThrottle | Self::LargeFilters => Level(6),
-            Self::StandardJson => Level(6),
+            Self::StandardJson | Self::ChunkedStrings => Level(6),
         }
     }
 }

@@ -2,6 +2,8 @@
 //! is produced here. See the RESP specification
 //! (<https://redis.io/docs/latest/develop/reference/protocol-spec/>).
 
+use std::ops::Deref;
+
 use super::error::CommandError;
 use super::number::format_double;
 use crate::limits::{REPLY_UNCHECKED_BYTES, SHORT_REPLY_BYTES};
@@ -360,20 +362,44 @@ impl Reply {
     /// A bulk string made of `head`, a long value and `tail`. The value is lent if possible.
     #[cold]
     pub fn bulk_around(&mut self, head: &[u8], bytes: SharedBytes, tail: &[u8]) {
-        if !self.admits(if self.borrows { 0 } else { bytes.len() }) {
-            return;
+        self.lend((head, tail), bytes.len(), 0, std::iter::once(bytes));
+    }
+
+    /// Like [`Reply::bulk_around`], for a value of `len` bytes in pieces. Producing those allocates
+    /// `copied_bytes`.
+    pub(in crate::engine) fn lend(
+        &mut self,
+        (head, tail): (&[u8], &[u8]),
+        len: usize,
+        copied_bytes: usize,
+        pieces: impl Iterator<Item = SharedBytes>,
+    ) {
+        if !self.borrows {
+            return self.bulk_of_pieces((head, tail), len, pieces);
         }
-        self.put_header(b'$', head.len() + bytes.len() + tail.len());
-        self.buffer.extend_from_slice(head);
-        if self.borrows {
-            self.lent_bytes += bytes.len();
-            self.lent.push(Lent { at: self.buffer.len(), bytes });
-        } else {
-            self.buffer.reserve(bytes.len() + tail.len() + b"\r\n".len());
-            self.buffer.extend_from_slice(&bytes);
+        if self.admits(copied_bytes) {
+            self.put_header(b'$', head.len() + len + tail.len());
+            self.buffer.extend_from_slice(head);
+            self.lent_bytes += len;
+            self.lent.extend(pieces.map(|bytes| Lent { at: self.buffer.len(), bytes }));
+            self.buffer.extend(tail.iter().chain(b"\r\n"));
         }
-        self.buffer.extend_from_slice(tail);
-        self.buffer.extend_from_slice(b"\r\n");
+    }
+
+    /// Like [`Reply::lend`], but copies the pieces.
+    pub(in crate::engine) fn bulk_of_pieces(
+        &mut self,
+        (head, tail): (&[u8], &[u8]),
+        len: usize,
+        pieces: impl Iterator<Item: Deref<Target = [u8]>>,
+    ) {
+        if self.admits(len) {
+            self.put_header(b'$', head.len() + len + tail.len());
+            self.buffer.extend_from_slice(head);
+            self.buffer.reserve(len + tail.len() + b"\r\n".len());
+            pieces.for_each(|piece| self.buffer.extend_from_slice(&piece));
+            self.buffer.extend(tail.iter().chain(b"\r\n"));
+        }
     }
 
     /// A missing value: `$-1` or `_`.

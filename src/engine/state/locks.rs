@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::engine::base::bytes::SmallBytes;
 use crate::engine::keyspace::{Keyspace, Place, SessionId};
-use crate::engine::types::string::{Digits, StringValue};
+use crate::engine::types::string::StringValue;
 use crate::engine::types::value::Readable;
 use crate::limits::LOCKS_BYTES_MAX;
 use crate::numbers::{MemberId, Millis};
@@ -279,5 +279,5 @@ impl Locks {
 /// Whether the key holds the name of this owner.
 pub fn is_owned(keyspace: &Keyspace, (database, key): &Place, owner: &[u8]) -> bool {
     let value = keyspace.peek(*database, key).map(|entry| StringValue::read(entry.value));
-    matches!(value, Some(Ok(name)) if name.as_bytes(&mut Digits::default()) == owner)
+    matches!(value, Some(Ok(name)) if name.equals(owner))
 }

@@ -198,16 +198,16 @@ impl Value {
         &self,
         ranges: Vec<Range<usize>>,
     ) -> Option<UndoLog<Self>> {
-        fn bytes_of(value: &mut Value) -> &mut Vec<u8> {
-            StringValue::of_mut(value).expect("invariant: it stays a string").bytes_mut()
+        fn string_of(value: &mut Value) -> &mut StringValue {
+            StringValue::of_mut(value).expect("invariant: it stays a string")
         }
         let string = StringValue::of(self).ok().filter(|string| string.is_growing())?;
         let (mut undo_log, len) = (UndoLog::on(), string.len());
-        undo_log.note(0, move |value| bytes_of(value).truncate(len));
+        undo_log.note(0, move |value| string_of(value).truncate(len));
         for range in ranges {
-            let range = range.start.min(len)..range.end.min(len);
-            let old = string.as_bytes(&mut Digits::default())[range.clone()].to_vec();
-            undo_log.note(old.len(), move |value| bytes_of(value)[range].copy_from_slice(&old));
+            let start = range.start.min(len);
+            let old = string.view().range(range, &mut Digits::default()).to_vec();
+            undo_log.note(old.len(), move |value| _ = string_of(value).set_range(start, &old));
         }
         Some(undo_log)
     }

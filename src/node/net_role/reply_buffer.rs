@@ -125,8 +125,12 @@ impl ClientReplies<'_> {
         let mut from = self.start;
         let lent_len = |range: Range<usize>| {
             let next = self.lent.partition_point(|it| it.at < self.start + range.start);
-            let within = self.lent.get(next).filter(|it| it.at < self.start + range.end);
-            within.map_or(0, |it| it.bytes.len())
+            let at = self.lent.get(next).map(|it| it.at).filter(|at| *at < self.start + range.end);
+            self.lent[next..]
+                .iter()
+                .take_while(|it| Some(it.at) == at)
+                .map(|it| it.bytes.len())
+                .sum()
         };
         for (range, redirect) in redirects::translate_all(self.bytes, lent_len, kind, profiles) {
             self.send_range(ring, connection, from, self.start + range.start);

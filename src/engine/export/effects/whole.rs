@@ -17,11 +17,13 @@ pub(in crate::engine) fn write(
     // SET does all three steps in one command.
     if let ValueRef::String(string) = entry.value {
         let mut digits = Digits::default();
-        let bytes = string.as_bytes(&mut digits);
-        return match entry.deadline_ms {
+        let mut pieces = string.pieces(0..string.len(), &mut digits);
+        let bytes = &*pieces.next().unwrap_or_default();
+        match entry.deadline_ms {
             0 => writer.write("SET", &[bytes]),
             at_ms => writer.write("SET", &[bytes, b"PXAT", at_ms.to_string().as_bytes()]),
-        };
+        }
+        return pieces.for_each(|piece| writer.write("APPEND", &[&piece]));
     }
     if replaces {
         writer.write("DEL", &[]);

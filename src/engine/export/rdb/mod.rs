@@ -65,14 +65,21 @@ pub fn for_valkey(payload: &[u8]) -> Option<Vec<u8>> {
 
 /// The bytes that precede and follow a long string in its [`dump`] payload.
 pub fn around_string(bytes: &[u8]) -> (Vec<u8>, [u8; FOOTER_BYTES]) {
+    around_pieces(bytes.len(), std::iter::once(bytes))
+}
+
+/// Like [`around_string`], for a string of `len` bytes in pieces.
+pub(crate) fn around_pieces(
+    len: usize,
+    pieces: impl Iterator<Item: AsRef<[u8]>>,
+) -> (Vec<u8>, [u8; FOOTER_BYTES]) {
     let mut head = Writer::default();
-    head.begin(kind::STRING, bytes.len());
+    head.begin(kind::STRING, len);
     let mut footer = [0; FOOTER_BYTES];
     let (version, crc) = footer.split_at_mut(2);
     version.copy_from_slice(&VERSION.to_le_bytes());
-    let parts = [&head.bytes, bytes, version];
-    let sum = parts.into_iter().fold(0, crc64::update);
-    crc.copy_from_slice(&sum.to_le_bytes());
+    let sum = pieces.fold(crc64::update(0, &head.bytes), |sum, it| crc64::update(sum, it.as_ref()));
+    crc.copy_from_slice(&crc64::update(sum, version).to_le_bytes());
     (head.bytes, footer)
 }
 

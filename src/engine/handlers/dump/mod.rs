@@ -15,10 +15,12 @@ use crate::engine::export::rdb::{self, Loaded, RdbError};
 use crate::engine::keyspace::Deadline;
 use crate::engine::types::hash::rdb::check_field_deadlines;
 use crate::engine::types::stream;
+use crate::engine::types::string::Digits;
 use crate::engine::types::string::StringValue;
 use crate::engine::types::value::{Value, ValueRef};
 use crate::level::Feature;
 use crate::numbers::Millis;
+use crate::shared_bytes::SHARED_LEN_MIN;
 
 type Result<T = ()> = std::result::Result<T, CommandError>;
 
@@ -28,9 +30,10 @@ fn dump(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         return Ok(());
     };
     match entry.value {
-        ValueRef::String(string) if let Some(bytes) = string.shared() => {
-            let (head, footer) = rdb::around_string(&bytes);
-            context.reply.bulk_around(&head, bytes, &footer);
+        ValueRef::String(string) if string.len() >= SHARED_LEN_MIN => {
+            let (len, mut digits) = (string.len(), Digits::default());
+            let (head, footer) = rdb::around_pieces(len, string.pieces(0..len, &mut digits));
+            context.reply.long_string(&head, string, &footer);
         }
         value => {
             context.room().check(entry.dump_bytes())?;

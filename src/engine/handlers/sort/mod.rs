@@ -23,7 +23,6 @@ use crate::engine::command::{
 };
 use crate::engine::keyspace::{Deadline, Keyspace};
 use crate::engine::types::list::{End, List};
-use crate::engine::types::string::Digits;
 use crate::engine::types::value::{Value, ValueRef};
 use crate::level::Feature;
 use crate::numbers::Millis;
@@ -145,10 +144,11 @@ fn follow(
         // A key-miss event holds on to the name until the command ends.
         room.take(ELEMENT_BYTES + key.len())?;
     }
-    let mut digits = Digits::default();
     let found = match (keyspace.get(database, &key), field) {
         (Some(ValueRef::Hash(hash)), Some(field)) => hash.at_time(keyspace.clock_ms()).get(field),
-        (Some(ValueRef::String(string)), None) => Some(string.as_bytes(&mut digits)),
+        (Some(ValueRef::String(string)), None) => {
+            return room.take(string.len()).map(|()| Some(string.to_vec()));
+        }
         _ => None,
     };
     found.map(|bytes| copy(bytes, room)).transpose()

@@ -212,7 +212,8 @@ impl Keyspace {
         self.undo.add_undo_log((self.undo.origin(database), key), deadline_ms, undo_log);
     }
 
-    /// Records an undo step for an entry that is about to be modified or has just been created.
+    /// Records an undo step for an entry that is about to be modified or has just been created. One
+    /// that is about to be replaced is only charged, and needs [`Self::save_replaced`].
     #[cold]
     pub(super) fn save(&mut self, database: u8, position: Position, change: Change) {
         self.end_undo_log();
@@ -225,6 +226,9 @@ impl Keyspace {
                 undo.charge.displaced_bytes += self.account.bytes_of(entry.size());
             }
         }
+        if change == Change::Whole {
+            return;
+        }
         let place = undo.place(database, entry.key);
         if undo.spent(&place) == SAVED {
             return;
@@ -233,7 +237,7 @@ impl Keyspace {
             undo.set_spent(&place, SAVED);
             return undo.steps.push(Step::Made(place));
         }
-        if change == Change::Whole || undo.is_worth_a_copy(&place, entry) {
+        if undo.is_worth_a_copy(&place, entry) {
             return undo.copy(place, entry);
         }
         let deadline_ms = entry.deadline_ms;
@@ -247,6 +251,32 @@ impl Keyspace {
             undo.logged_key = Some(((database, place.1), deadline_ms));
         } else {
             undo.copy(place, home.table.at(position));
+        }
+    }
+
+    /// Moves the value of an entry that is about to be replaced into the undo log.
+    #[cold]
+    pub(super) fn save_replaced(
+        &mut self,
+        database: u8,
+        (hash, key): (u64, &[u8]),
+        position: Position,
+    ) {
+        let is_needed = self.snapshot_needs(database, hash, position);
+        let entry = self.databases[database].table.at(position);
+        match (self.snapshot_iter.as_mut().filter(|_| is_needed), entry.value) {
+            // The clone of a long string shares its bytes.
+            (Some(snapshot_iter), ValueRef::String(_)) => {
+                snapshot_iter.keep(database, entry.to_entry())
+            }
+            _ => self.before_change(database, hash, position),
+        }
+        let place = self.undo.place(database, key);
+        if self.undo.spent(&place) != SAVED {
+            self.undo.set_spent(&place, SAVED);
+            self.undo
+                .steps
+                .push(Step::Was(place.0, self.databases[database].table.take_entry(position)));
         }
     }
 

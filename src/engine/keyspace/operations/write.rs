@@ -60,12 +60,14 @@ impl Keyspace {
         let old = table.at(position);
         let (old_ms, fields) =
             (old.deadline_ms, (old.value.field_deadline(), content.field_deadline()));
-        if let Some(snapshot_iter) = &mut self.snapshot_iter
+        if self.undo.is_on {
+            self.save_replaced(database, (hash, key), position);
+        } else if let Some(snapshot_iter) = &mut self.snapshot_iter
             && snapshot_iter.needs(database, hash, old.stamp)
         {
             snapshot_iter.keep(database, table.take_entry(position));
         }
-        table.set(&self.hasher, position, key, content);
+        self.databases[database].table.set(&self.hasher, position, key, content);
         self.mark_written(database, position);
         let deadline = self.deadline_of_written(old_ms, deadline);
         self.touch(database, hash, key);

@@ -4,6 +4,7 @@
 //! new command or type without being edited.
 
 mod cases;
+mod copies;
 mod memory;
 mod samples;
 mod workload;

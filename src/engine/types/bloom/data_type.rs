@@ -9,10 +9,9 @@ use std::ops::ControlFlow::Continue;
 
 use smallvec::SmallVec;
 
-use super::bits::Bits;
 use super::header::Header;
 use super::layer::Fields;
-use super::{BYTES_MAX, Bloom, Filter, LAYER_BYTES, PAYLOAD_BYTES_MAX};
+use super::{BYTES_MAX, Bits, Bloom, Filter, LAYER_BYTES, PAYLOAD_BYTES_MAX};
 use crate::engine::base::defrag::Defrag;
 use crate::engine::base::rdb::module::{double_field, unsigned_field};
 use crate::engine::base::rdb::{Bytes, Input, RdbError, Writer};
@@ -53,7 +52,7 @@ impl DataType for Bloom {
 
     fn digest(bloom: &Self, state: &mut impl Hasher) {
         state.write(&bloom.0.header());
-        bloom.0.bits.digest(state);
+        bloom.0.bits.pieces(0..bloom.0.bits.len()).for_each(|piece| state.write(&piece));
     }
 
     fn record_encoding(bloom: &Self) -> u8 {
@@ -62,7 +61,7 @@ impl DataType for Bloom {
 
     fn write_records(Self(filter): &Self, out: &mut impl ItemSink, next: &mut Position) -> Flow {
         for piece in filter.bits.pieces(next.index..filter.bits.len()) {
-            out.item(&[TAG_BITS], &[piece], &[])?;
+            out.item(&[TAG_BITS], &[&piece], &[])?;
             next.index += piece.len();
         }
         match filter.layers.is_empty() {
@@ -117,7 +116,7 @@ impl DataType for Bloom {
                 if next.index == span.start {
                     write_layer_head(layer.fields(), layer.bytes(), out);
                 }
-                out.raw(piece);
+                out.raw(&piece);
                 next.index += piece.len();
             }
             out.unsigned_field(layer.items);

@@ -4,7 +4,6 @@
 //! `expansion` times its capacity and half its error rate is added, so that the rates add up to
 //! less than the one requested.
 
-mod bits;
 pub(in crate::engine) mod commands;
 mod data_type;
 mod header;
@@ -15,10 +14,10 @@ use std::ops::Range;
 
 use smallvec::SmallVec;
 
-use self::bits::Bits;
 use self::layer::{Fields, ItemHash, Layer};
 use super::containers::undo_log::UndoLog;
 use crate::engine::base::heap::allocated;
+use crate::engine::types::containers::chunked_bytes::ChunkedBytes;
 use crate::level::{Feature, Level};
 
 /// The size of all layers together. Memory runs out long before.
@@ -38,6 +37,8 @@ const _: () = assert!(size_of::<Filter>() <= FILTER_BYTES && size_of::<Layer>() 
 
 #[derive(Clone, Debug, Default)]
 pub struct Bloom(Box<Filter>);
+
+type Bits = ChunkedBytes<Box<[u8]>>;
 
 /// Invariant: the layers cover the bits exactly. Only while a filter is being read from records
 /// does it have bits but no layers.
@@ -157,7 +158,7 @@ impl Filter {
     }
 
     fn has_bits(&self, hash: ItemHash) -> bool {
-        self.spans().any(|(layer, span)| layer.probes(span.start, hash).all(|it| self.bits.get(it)))
+        self.spans().any(|(layer, span)| layer.probes(span.start, hash).all(|it| self.bits.bit(it)))
     }
 
     /// Returns whether the item is new. The caller must have checked the [`Outlook`].
@@ -174,7 +175,7 @@ impl Filter {
         let mut flipped =
             Vec::with_capacity(if self.undo_log.is_on() { last.hashes.into() } else { 0 });
         for bit in last.probes(self.bits.len() - last.bytes(), hash) {
-            if !self.bits.get(bit) {
+            if !self.bits.bit(bit) {
                 self.bits.flip(bit);
                 flipped.extend(self.undo_log.is_on().then_some(bit));
             }

@@ -67,6 +67,13 @@ impl<T> Chunk<T> {
     pub fn is_shared(&self) -> bool {
         matches!(&self.0, State::Shared(handle) if Arc::strong_count(&handle.shared) > 1)
     }
+
+    /// Charges the snapshot for memory that the live value allocates in order to avoid a copy.
+    pub fn charge(&self, bytes: usize) {
+        if let State::Shared(handle) = &self.0 {
+            handle.charge(bytes);
+        }
+    }
 }
 
 impl<T: Clone + Default> Chunk<T> {
@@ -121,14 +128,14 @@ impl<T: Clone + Default> Chunk<T> {
 impl<T> Handle<T> {
     /// Charges the snapshot for content that the live value no longer uses.
     fn leave_to_snapshot(&mut self) {
-        if mem::take(&mut self.is_live)
-            && Arc::strong_count(&self.shared) > 1
-            && let Some(retained) = self.shared.retained.upgrade()
-        {
-            let bytes = (self.shared.heap_bytes)(&self.shared.content);
-            if retained.charge(bytes) {
-                self.shared.charged.store(bytes, Relaxed);
-            }
+        if mem::take(&mut self.is_live) && Arc::strong_count(&self.shared) > 1 {
+            self.charge((self.shared.heap_bytes)(&self.shared.content));
+        }
+    }
+
+    fn charge(&self, bytes: usize) {
+        if self.shared.retained.upgrade().is_some_and(|it| it.charge(bytes)) {
+            self.shared.charged.fetch_add(bytes, Relaxed);
         }
     }
 }

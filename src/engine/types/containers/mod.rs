@@ -2,10 +2,12 @@
 
 pub(crate) mod capacity;
 pub(crate) mod chunk;
+pub(crate) mod chunked_bytes;
 pub(crate) mod chunked_map;
 pub(crate) mod column;
 pub(crate) mod indexed;
 pub(crate) mod lookup;
 pub mod packed;
+pub(crate) mod page;
 pub(crate) mod positions;
 pub mod undo_log;

@@ -1,13 +1,15 @@
-//! How the engine measures, copies and serializes a string.
+//! How the engine measures, copies and serializes a string. A position is a byte offset.
 
 use std::hash::{Hash as _, Hasher};
-use std::sync::Arc;
+use std::ops::ControlFlow::Continue;
 
 use super::{Digits, Repr, StringRef, StringValue};
 use crate::engine::base::defrag::Defrag;
 use crate::engine::base::rdb::{Input, RdbError, Writer, kind};
 use crate::engine::base::records::{CHUNK_BYTES, Flow, ItemSink, Malformed, Words};
 use crate::engine::base::settings::Settings;
+use crate::engine::types::containers::chunk::Sharing;
+use crate::engine::types::containers::page::Buffer;
 use crate::engine::types::data_type::DataType;
 use crate::engine::types::resume::Position;
 use crate::level::Feature;
@@ -54,8 +56,12 @@ impl DataType for StringValue {
 
     fn write_records(string: StringRef<'_>, out: &mut impl ItemSink, next: &mut Position) -> Flow {
         let mut digits = Digits::default();
-        let mut pieces = string.as_bytes(&mut digits).chunks(CHUNK_BYTES).skip(next.index);
-        pieces.try_for_each(|piece| out.element(&mut next.index, &[piece], &[]))
+        while let piece @ [_, ..] = string.range(next.index..next.index + CHUNK_BYTES, &mut digits)
+        {
+            out.item(&[], &[piece], &[])?;
+            next.index += piece.len();
+        }
+        Continue(())
     }
 
     fn begin_records(encoding: u8) -> Option<Self> {
@@ -63,15 +69,19 @@ impl DataType for StringValue {
     }
 
     fn read_records(&mut self, _: u8, items: u32, words: &mut Words<'_>) -> Result<(), Malformed> {
-        let bytes = self.bytes_mut();
-        (0..items).try_for_each(|_| words.bytes().map(|piece| bytes.extend_from_slice(piece)))
+        // Even a string without pieces must become a growing one.
+        self.append(b"");
+        (0..items).try_for_each(|_| words.bytes().map(|piece| _ = self.append(piece)))
     }
 
     fn end_records(&mut self, encoding: u8, _: &[u64], is_complete: bool) -> bool {
         // The pieces were collected in a buffer with spare capacity, which only a growing string
         // keeps.
         if is_complete && encoding != GROWING {
-            *self = Self::from_bytes(self.bytes_mut());
+            *self = match std::mem::take(self) {
+                Self(Repr::Chunked(chunks)) => Self::from_shared(chunks.into_vec().into()),
+                short => Self::from_bytes(short.as_bytes(&mut Digits::default())),
+            };
         }
         true
     }
@@ -83,18 +93,42 @@ impl DataType for StringValue {
     fn write_rdb_items(
         string: StringRef<'_>,
         out: &mut Writer,
-        _: &mut Position,
-        _: usize,
+        next: &mut Position,
+        goal: usize,
     ) -> bool {
-        out.string(string.as_bytes(&mut Digits::default()));
-        true
+        let Some(chunks) = string.chunks() else {
+            out.string(string.as_bytes(&mut Digits::default()));
+            return true;
+        };
+        if next.index == 0 {
+            out.length(chunks.len() as u64);
+        }
+        for piece in chunks.pieces(next.index..chunks.len()) {
+            out.raw(&piece);
+            next.index += piece.len();
+            if out.bytes.len() >= goal {
+                break;
+            }
+        }
+        next.index == chunks.len()
     }
 
     fn read_rdb(_: u8, input: &mut Input<'_>) -> Result<Self, RdbError> {
         Ok(Self::from_bytes(&input.string()?))
     }
 
-    fn defragment(&mut self, _: &mut usize, defrag: &mut Defrag<'_>) -> bool {
+    fn share(&mut self, sharing: &mut Sharing<'_>) -> Option<Self> {
+        let Repr::Chunked(chunks) = &mut self.0 else { return None };
+        Some(Self(Repr::Chunked(Box::new(chunks.share(sharing)))))
+    }
+
+    fn release_before(&mut self, next: Position) {
+        if let Repr::Chunked(chunks) = &mut self.0 {
+            chunks.release_before(next.index);
+        }
+    }
+
+    fn defragment(&mut self, cursor: &mut usize, defrag: &mut Defrag<'_>) -> bool {
         match &mut self.0 {
             Repr::Integer(_) | Repr::Inline { .. } => {}
             Repr::Heap(bytes) => defrag.slice(bytes),
@@ -102,14 +136,8 @@ impl DataType for StringValue {
                 defrag.shared(bytes);
                 defrag.boxed_with(bytes, || Vec::new().into());
             }
-            Repr::Growing(shared) => {
-                let moves = defrag.should_move(Arc::as_ptr(shared), size_of::<Vec<u8>>());
-                let Some(bytes) = Arc::get_mut(shared) else { return true };
-                defrag.vec(bytes);
-                if moves {
-                    *shared = Arc::new(std::mem::take(bytes));
-                }
-            }
+            Repr::Growing(bytes) => bytes.defragment(defrag),
+            Repr::Chunked(chunks) => return chunks.defragment(cursor, defrag),
         }
         true
     }

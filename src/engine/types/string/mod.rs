@@ -2,13 +2,15 @@
 //! [`StringRef`]. A [`StringValue`] owns its string: as an integer, inline, or on the heap.
 //!
 //! Long strings are shared with the log entry that wrote them, and with replies and snapshots in
-//! flight. They are copied on write while shared.
+//! flight. One that is changed in place is copied on write while shared: as a whole up to 1 MiB, and
+//! otherwise by the chunk.
 //!
 //! The representation is observable only through [`StringValue::encoding`]. Two values with the
 //! same bytes are equal.
 
 pub(crate) mod commands;
 mod data_type;
+mod ranges;
 
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -17,6 +19,7 @@ use crate::engine::base::bytes::INLINE_MAX;
 use crate::engine::base::heap::allocated;
 use crate::engine::base::number::parse_integer;
 use crate::engine::base::reply::Reply;
+use crate::engine::types::containers::chunked_bytes::ChunkedBytes;
 use crate::shared_bytes::{SHARED_LEN_MIN, SharedBytes};
 use crate::sys::{copy_cold, to_cold_vec};
 
@@ -30,6 +33,11 @@ const EMBSTR_LEN_MAX: usize = 44;
 
 /// Up to this length, a string is copied if its buffer takes more memory than a copy would.
 const COPIED_LEN_MAX: usize = 512 << 10;
+
+/// From this length, a string that is changed in place is kept in chunks.
+pub(in crate::engine) const CHUNKED_LEN_MIN: usize = 1 << 20;
+
+type Chunks = ChunkedBytes<Arc<Vec<u8>>>;
 
 #[derive(Clone, Debug)]
 pub struct StringValue(Repr);
@@ -48,11 +56,13 @@ enum Repr {
     /// A string that has been modified in place. It grows geometrically, so appends are amortized
     /// linear.
     Growing(Arc<Vec<u8>>),
+    /// Accounted and reported like `Growing`. Invariant: at least [`CHUNKED_LEN_MIN`] bytes.
+    Chunked(Box<Chunks>),
 }
 
-/// A buffer for the digits of an integer value. See [`StringValue::as_bytes`].
+/// A buffer for a value that is not stored as one slice. See [`StringValue::as_bytes`].
 #[derive(Default)]
-pub struct Digits(itoa::Buffer);
+pub struct Digits(itoa::Buffer, Vec<u8>);
 
 impl StringValue {
     #[inline]
@@ -130,7 +140,8 @@ impl StringValue {
         true
     }
 
-    /// The string's bytes. An integer is formatted into `digits`.
+    /// The string's bytes. An integer is formatted into `digits`, and a chunked string is copied
+    /// there, so commands must read a string of unknown length by ranges instead.
     #[inline]
     pub fn as_bytes<'a>(&'a self, digits: &'a mut Digits) -> &'a [u8] {
         match &self.0 {
@@ -139,11 +150,12 @@ impl StringValue {
             Repr::Heap(bytes) => bytes,
             Repr::Shared(bytes) => bytes,
             Repr::Growing(bytes) => bytes,
+            Repr::Chunked(_) => self.view().range(0..usize::MAX, digits),
         }
     }
 
     pub fn to_vec(&self) -> Vec<u8> {
-        self.as_bytes(&mut Digits::default()).to_vec()
+        self.view().to_vec()
     }
 
     pub fn len(&self) -> usize {
@@ -153,6 +165,7 @@ impl StringValue {
             Repr::Heap(bytes) => bytes.len(),
             Repr::Shared(bytes) => bytes.len(),
             Repr::Growing(bytes) => bytes.len(),
+            Repr::Chunked(chunks) => chunks.len(),
         }
     }
 
@@ -164,24 +177,28 @@ impl StringValue {
     pub fn integer(&self) -> Option<i64> {
         match &self.0 {
             Repr::Integer(integer) => Some(*integer),
+            Repr::Chunked(_) => None,
             _ => parse_integer(self.as_bytes(&mut Digits::default())),
         }
     }
 
     /// Appends `tail` and returns the new length.
     pub fn append(&mut self, tail: &[u8]) -> usize {
-        let bytes = self.bytes_mut();
-        reserve(bytes, bytes.len() + tail.len());
-        bytes.extend_from_slice(tail);
-        bytes.len()
+        self.set_range(self.len(), tail)
     }
 
     /// Writes `patch` at `offset`, zero-padding the string if necessary. Returns the new length.
     pub fn set_range(&mut self, offset: usize, patch: &[u8]) -> usize {
         let end = offset + patch.len();
-        let bytes = self.extend_to(end);
-        bytes[offset..end].copy_from_slice(patch);
-        bytes.len()
+        let len = self.len().max(end);
+        if len < CHUNKED_LEN_MIN {
+            self.extend_to(end)[offset..end].copy_from_slice(patch);
+        } else {
+            let chunks = self.chunks_mut();
+            chunks.resize(len);
+            chunks.overwrite(offset, patch);
+        }
+        len
     }
 
     /// The bytes for in-place modification, zero-padded to at least `len`.
@@ -200,7 +217,7 @@ impl StringValue {
             Repr::Integer(_) => "int",
             Repr::Inline { .. } => "embstr",
             Repr::Heap(bytes) if bytes.len() <= EMBSTR_LEN_MAX => "embstr",
-            Repr::Heap(_) | Repr::Shared(_) | Repr::Growing(_) => "raw",
+            Repr::Heap(_) | Repr::Shared(_) | Repr::Growing(_) | Repr::Chunked(_) => "raw",
         }
     }
 
@@ -211,13 +228,13 @@ impl StringValue {
             Repr::Integer(_) | Repr::Inline { .. } => 0,
             Repr::Heap(bytes) => bytes.len(),
             Repr::Shared(bytes) => bytes.len(),
-            Repr::Growing(bytes) => size_of::<Vec<u8>>() + bytes.len(),
+            Repr::Growing(_) | Repr::Chunked(_) => size_of::<Vec<u8>>() + self.len(),
         }
     }
 
     /// Whether the string has been modified in place, which OBJECT ENCODING reveals.
     pub fn is_growing(&self) -> bool {
-        matches!(self.0, Repr::Growing(_))
+        matches!(self.0, Repr::Growing(_) | Repr::Chunked(_))
     }
 
     #[inline]
@@ -232,17 +249,18 @@ impl StringValue {
             Repr::Integer(_) | Repr::Inline { .. } => 0,
             Repr::Heap(bytes) => allocated(bytes.len()),
             Repr::Shared(bytes) => size_of::<SharedBytes>() + ARC_BYTES + allocated(bytes.len()),
-            Repr::Growing(bytes) => ARC_BYTES + allocated(bytes.len()),
+            Repr::Growing(_) | Repr::Chunked(_) => ARC_BYTES + allocated(self.len()),
         }
     }
 
-    /// The bytes, for in-place modification.
+    /// The bytes in one piece, for in-place modification.
     pub fn bytes_mut(&mut self) -> &mut Vec<u8> {
         if !matches!(self.0, Repr::Growing(_)) {
             let old = std::mem::replace(&mut self.0, Repr::Integer(0));
             let bytes = match old {
                 Repr::Heap(bytes) => bytes.into_vec(),
                 Repr::Shared(bytes) => bytes.into_vec(),
+                Repr::Chunked(chunks) => chunks.into_vec(),
                 other => Self(other).to_vec(),
             };
             self.0 = Repr::Growing(Arc::new(bytes));
@@ -299,7 +317,10 @@ impl<'a> StringRef<'a> {
     }
 
     pub fn to_vec(self) -> Vec<u8> {
-        self.as_bytes(&mut Digits::default()).to_vec()
+        match self.chunks() {
+            Some(chunks) => chunks.copy(0..chunks.len()),
+            None => self.as_bytes(&mut Digits::default()).to_vec(),
+        }
     }
 
     #[inline]
@@ -386,16 +407,20 @@ impl Reply {
     #[inline]
     pub fn string<'a>(&mut self, value: impl Into<StringRef<'a>>) {
         let value = value.into();
-        match value.shared() {
-            Some(bytes) if self.borrows => self.bulk_around(&[], bytes, &[]),
-            _ => self.bulk(value.as_bytes(&mut Digits::default())),
+        let mut digits = Digits::default();
+        match value.0 {
+            Borrowed::Bytes(bytes) => self.bulk(bytes),
+            _ if value.len() < SHARED_LEN_MIN => self.bulk(value.as_bytes(&mut digits)),
+            _ => self.long_string(&[], value, &[]),
         }
     }
 }
 
 impl Hash for StringRef<'_> {
+    /// The same as for a slice, provided that the hasher does not care how its input is split.
     fn hash<H: Hasher>(&self, state: &mut H) {
-        self.as_bytes(&mut Digits::default()).hash(state);
+        state.write_usize(self.len());
+        self.pieces(0..usize::MAX, &mut Digits::default()).for_each(|piece| state.write(&piece));
     }
 }
 
@@ -418,7 +443,7 @@ impl Eq for StringValue {}
 
 impl Hash for StringValue {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        self.as_bytes(&mut Digits::default()).hash(state);
+        self.view().hash(state);
     }
 }
 

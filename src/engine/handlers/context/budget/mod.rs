@@ -26,6 +26,7 @@ use crate::engine::handlers::Context;
 use crate::engine::keyspace::Keyspace;
 use crate::engine::keyspace::Place;
 use crate::engine::state::locks::Locks;
+use crate::engine::types::string::CHUNKED_LEN_MIN;
 use crate::engine::types::value::ValueRef;
 use crate::level::{Feature, Level};
 use crate::limits::{
@@ -269,7 +270,7 @@ impl Context<'_> {
     }
 
     /// Checks that there is room to modify the string at `key` in place and extend it to `end(len)`
-    /// bytes. Extending the string, or modifying it for the first time, may reallocate it.
+    /// bytes. Extending a short string, or modifying any for the first time, may reallocate it.
     pub(in crate::engine) fn check_string_change(
         &self,
         key: &[u8],
@@ -280,8 +281,11 @@ impl Context<'_> {
             Some(_) => return Ok(()),
             None => (0, false),
         };
+        let is_chunked =
+            is_growing && len >= CHUNKED_LEN_MIN && self.level.has(Feature::ChunkedStrings);
         match end(len).max(len) {
             end if end <= COMMAND_GROWTH_BYTES || (end == len && is_growing) => Ok(()),
+            end if is_chunked => self.room().check(end - len),
             end => self.room().check(end),
         }
     }

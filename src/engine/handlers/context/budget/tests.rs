@@ -68,7 +68,7 @@ fn a_command_whose_result_does_not_fit_changes_nothing() {
         "SETRANGE k 100000000 x",
         "SETBIT k 2147483648 1",
         "BITFIELD k SET u8 2147483648 1",
-        "APPEND big x",
+        "SETRANGE big 30000000 x",
         "BITOP NOT k big",
         "COPY big k",
         "DUMP set",
@@ -438,4 +438,12 @@ fn a_move_needs_room_for_its_copies() {
         assert!(exec(&mut engine, &chain[..2]).starts_with("*2\r\n*2\r\n"), "{moving}");
         assert!(run_line(&mut engine, Resp2, &line(0, "10")).starts_with(b"*10\r\n"), "{moving}");
     }
+}
+
+#[test]
+fn extending_a_large_string_needs_room_only_for_the_addition() {
+    let mut engine = engine();
+    check(&mut engine, "SETRANGE k 20000000 x", ":20000001\r\n");
+    report(&mut engine, 1, 64, false);
+    check(&mut engine, "APPEND k x", ":20000002\r\n");
 }

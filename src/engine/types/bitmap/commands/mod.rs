@@ -1,6 +1,8 @@
 //! Bitmap commands: SETBIT, and the commands that count, search, combine or pack the bits of a
 //! string.
 
+use std::ops::Range;
+
 use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
@@ -14,12 +16,15 @@ use crate::engine::keyspace::Deadline;
 use crate::engine::types::bitmap::{self, Field, Operation, Overflow};
 use crate::engine::types::string::commands::VALUE_LEN_MAX;
 use crate::engine::types::string::commands::cost;
-use crate::engine::types::string::{Digits, StringValue};
+use crate::engine::types::string::{Digits, StringRef, StringValue};
 use crate::engine::types::value::Value;
 use crate::level::{Feature, Level};
 
 /// The maximum string length in bits.
 const BITS_MAX: u64 = VALUE_LEN_MAX as u64 * 8;
+
+/// How much of its result BITOP computes at a time.
+const BLOCK_BYTES: usize = 512 << 10;
 
 const BAD_OFFSET: CommandError =
     CommandError::text("ERR bit offset is not an integer or out of range");
@@ -38,7 +43,7 @@ fn bit_offset(argument: &[u8]) -> Result<u64> {
 }
 
 /// The byte range that contains bits `start..end`.
-fn bytes_with(start: u64, end: u64) -> std::ops::Range<usize> {
+fn bytes_with(start: u64, end: u64) -> Range<usize> {
     (start / 8) as usize..end.div_ceil(8) as usize
 }
 
@@ -53,7 +58,7 @@ fn setbit(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     context.keyspace.will_patch(Some(bytes_with(offset, offset + 1)));
     let value = context.keyspace.change_or_create_quietly::<StringValue>(context.database, key)?;
     let len = value.len();
-    let was = bitmap::set(value.extend_to((offset / 8) as usize + 1), offset, on);
+    let was = value.edit(bytes_with(offset, offset + 1), |it| bitmap::set(it, offset % 8, on));
     if was != on || value.len() > len {
         notify_bits(context, key);
     }
@@ -71,8 +76,8 @@ fn getbit(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let offset = bit_offset(arguments[1])?;
     let value = context.keyspace.read::<StringValue>(context.database, arguments[0])?;
     let mut digits = Digits::default();
-    let bytes = value.map_or(&b""[..], |value| value.as_bytes(&mut digits));
-    context.reply.integer(bitmap::get(bytes, offset).into());
+    let byte = value.unwrap_or(StringRef::EMPTY).range(bytes_with(offset, offset + 1), &mut digits);
+    context.reply.integer(bitmap::get(byte, offset % 8).into());
     Ok(())
 }
 
@@ -96,7 +101,7 @@ impl Unit {
 
     /// Resolves an inclusive range in a string of `len` bytes to a bit range. Negative offsets
     /// count from the end.
-    fn bits(self, start: i64, end: i64, len: usize) -> std::ops::Range<u64> {
+    fn bits(self, start: i64, end: i64, len: usize) -> Range<u64> {
         let bits_each = if self == Self::Bit { 1 } else { 8 };
         let len = (len * 8) as i64 / bits_each;
         let from_start = |position: i64| if position < 0 { position + len } else { position };
@@ -107,6 +112,22 @@ impl Unit {
         }
         (start * bits_each) as u64..((end + 1) * bits_each) as u64
     }
+}
+
+/// Calls `with` for each piece of a bit range, with the piece's bit offset in the string, its bytes,
+/// and the part of the range within it.
+fn map_pieces<'a, T>(
+    value: StringRef<'a>,
+    bits: Range<u64>,
+    digits: &'a mut Digits,
+    with: impl Fn(u64, &[u8], Range<u64>) -> T,
+) -> impl Iterator<Item = T> {
+    let mut end = bits.start / 8 * 8;
+    value.pieces(bytes_with(bits.start, bits.end), digits).map(move |piece| {
+        let start = end;
+        end += 8 * piece.len() as u64;
+        with(start, &piece, bits.start.saturating_sub(start)..bits.end.min(end) - start)
+    })
 }
 
 fn bitcount(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
@@ -121,17 +142,17 @@ fn bitcount(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         _ => return Err(CommandError::Syntax),
     };
     let value = context.keyspace.read::<StringValue>(context.database, arguments[0])?;
-    let mut digits = Digits::default();
-    let bytes = value.map_or(&b""[..], |value| value.as_bytes(&mut digits));
+    let value = value.unwrap_or(StringRef::EMPTY);
     let bits = match range {
-        None => 0..bytes.len() as u64 * 8,
+        None => 0..value.len() as u64 * 8,
         // Two negative offsets in the wrong order give an empty range, even if both are before the
         // start of the string.
         Some((start, end, _)) if start < 0 && end < 0 && start > end => 0..0,
-        Some((start, end, unit)) => unit.bits(start, end, bytes.len()),
+        Some((start, end, unit)) => unit.bits(start, end, value.len()),
     };
     context.request.work.add(steps_of_bytes(bytes_with(bits.start, bits.end).len()) / 2);
-    context.reply.integer(bitmap::count(bytes, bits) as i64);
+    let count = |_, piece: &[u8], bits| bitmap::count(piece, bits) as i64;
+    context.reply.integer(map_pieces(value, bits, &mut Digits::default(), count).sum());
     Ok(())
 }
 
@@ -155,10 +176,9 @@ fn bitpos(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         context.reply.integer(if on { -1 } else { 0 });
         return Ok(());
     };
-    let mut digits = Digits::default();
-    let bytes = value.as_bytes(&mut digits);
-    let bits = unit.bits(start, end.unwrap_or(-1), bytes.len());
-    let found = bitmap::find(bytes, bits.clone(), on);
+    let bits = unit.bits(start, end.unwrap_or(-1), value.len());
+    let find = |start, piece: &[u8], bits| Some(start + bitmap::find(piece, bits, on)?);
+    let found = map_pieces(value, bits.clone(), &mut Digits::default(), find).flatten().next();
     context
         .request
         .work
@@ -186,6 +206,11 @@ enum Combination {
 }
 
 impl Combination {
+    /// The working memory for a result of `len` bytes.
+    fn other_len(self, len: usize) -> usize {
+        if matches!(self, Self::FirstAndRest(_) | Self::One) { len } else { 0 }
+    }
+
     fn parse(name: &[u8], sources: usize, level: Level) -> Result<Self> {
         let name = name.to_ascii_uppercase();
         let found = match name.as_slice() {
@@ -223,31 +248,43 @@ fn bitop(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
             context.notify(EventClasses::GENERIC, "del", target);
         }
     } else {
-        let value = Value::String(StringValue::from_vec(result));
-        context.keyspace.store(context.database, target, value, Deadline::Clear);
+        context.keyspace.store(context.database, target, Value::String(result), Deadline::Clear);
         context.notify(EventClasses::STRING, "set", target);
     }
     Ok(())
 }
 
 /// Combines the sources. The result is as long as the longest of them.
-fn combine(context: &Context<'_>, combination: Combination, sources: &[&[u8]]) -> Result<Vec<u8>> {
-    let values = sources
-        .iter()
-        .map(|key| context.keyspace.read::<StringValue>(context.database, key))
-        .collect::<Result<Vec<_>>>()?;
+fn combine(
+    context: &Context<'_>,
+    combination: Combination,
+    sources: &[&[u8]],
+) -> Result<StringValue> {
+    let read = |key: &&[u8]| context.keyspace.read::<StringValue>(context.database, key);
+    let values = sources.iter().map(read).collect::<Result<Vec<_>>>()?;
     let len = values.iter().flatten().map(|value| value.len()).max().unwrap_or(0);
+    context.room().check(len + combination.other_len(len))?;
+    let block =
+        |start: usize| combine_range(combination, &values, start..len.min(start + BLOCK_BYTES));
+    let mut result = StringValue::from_vec(block(0));
+    for start in (BLOCK_BYTES..len).step_by(BLOCK_BYTES) {
+        result.append(&block(start));
+    }
+    Ok(result)
+}
+
+fn combine_range(
+    combination: Combination,
+    values: &[Option<StringRef<'_>>],
+    range: Range<usize>,
+) -> Vec<u8> {
     // For `FirstAndRest`, `other` is the OR of all strings but the first. For `One`, it holds the
     // bits that are set in more than one string.
-    let other_len = match combination {
-        Combination::Joined(_) | Combination::Not => 0,
-        Combination::FirstAndRest(_) | Combination::One => len,
-    };
-    context.room().check(len + other_len)?;
-    let (mut result, mut other) = (vec![0; len], vec![0; other_len]);
-    for (position, value) in values.into_iter().enumerate() {
+    let (mut result, mut other) =
+        (vec![0; range.len()], vec![0; combination.other_len(range.len())]);
+    for (position, value) in values.iter().enumerate() {
         let mut digits = Digits::default();
-        let bytes = value.map_or(&b""[..], |value| value.as_bytes(&mut digits));
+        let bytes = value.unwrap_or(StringRef::EMPTY).range(range.clone(), &mut digits);
         match combination {
             _ if position == 0 => result[..bytes.len()].copy_from_slice(bytes),
             Combination::Joined(operation) => operation.join(&mut result, bytes),
@@ -270,7 +307,7 @@ fn combine(context: &Context<'_>, combination: Combination, sources: &[&[u8]]) -
             result.iter_mut().zip(other).for_each(|(any, several)| *any &= !several);
         }
     }
-    Ok(result)
+    result
 }
 
 /// One BITFIELD operation.
@@ -338,8 +375,17 @@ impl Step {
         self.offset + u64::from(self.field.width())
     }
 
+    /// The bytes that the field spans. `old` and `run` take only these.
+    fn span(&self) -> Range<usize> {
+        bytes_with(self.offset, self.end())
+    }
+
     fn old(&self, bytes: &[u8]) -> i64 {
-        self.field.read(bytes, self.offset)
+        self.field.read(bytes, self.offset % 8)
+    }
+
+    fn get(&self, value: StringRef<'_>) -> i64 {
+        self.old(value.range(self.span(), &mut Digits::default()))
     }
 
     /// Runs the operation on `bytes` and returns the number to reply with. With OVERFLOW FAIL, an
@@ -358,7 +404,7 @@ impl Step {
             Action::Add(number, overflow) => (i128::from(old) + i128::from(number), overflow),
         };
         let new = self.field.fit(wanted, overflow)?;
-        self.field.write(bytes, self.offset, new);
+        self.field.write(bytes, self.offset % 8, new);
         Some(if matches!(self.action, Action::Set(..)) { old } else { new })
     }
 }
@@ -394,22 +440,24 @@ fn bitfield(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     }
     let key = arguments[0];
     context.check_string_change(key, |_| end.div_ceil(8) as usize)?;
-    context.keyspace.will_patch(steps.iter().map(|step| bytes_with(step.offset, step.end())));
+    context.keyspace.will_patch(steps.iter().map(Step::span));
     let value = context.keyspace.change_or_create_quietly::<StringValue>(context.database, key)?;
     let len = value.len();
-    let bytes = value.extend_to(end.div_ceil(8) as usize);
-    let is_longer = bytes.len() > len;
+    let is_longer = value.set_range(end.div_ceil(8) as usize, b"") > len;
     let mut is_changed = false;
     context.reply.array(steps.len());
     for step in steps {
-        let old = step.old(bytes);
-        let result = step.run(bytes, context.level);
+        if step.action == Action::Get {
+            context.reply.integer(step.get(value.view()));
+            continue;
+        }
+        let run = |it: &mut [u8]| (step.old(it), step.run(it, context.level), step.old(it));
+        let (old, result, new) = value.edit(step.span(), run);
         match result {
             Some(number) => context.reply.integer(number),
             None => context.reply.null(),
         }
-        let has_written = step.action != Action::Get && result.is_some();
-        is_changed |= step.old(bytes) != old || is_longer && has_written;
+        is_changed |= new != old || is_longer && result.is_some();
     }
     if is_changed {
         notify_bits(context, key);
@@ -429,10 +477,8 @@ fn bitfield_ro(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 
 fn read_fields(context: &mut Context<'_>, key: &[u8], steps: &[Step]) -> Result {
     let value = context.keyspace.read::<StringValue>(context.database, key)?;
-    let mut digits = Digits::default();
-    let bytes = value.map_or(&b""[..], |value| value.as_bytes(&mut digits));
     context.reply.array(steps.len());
-    steps.iter().for_each(|step| context.reply.integer(step.old(bytes)));
+    steps.iter().for_each(|step| context.reply.integer(value.map_or(0, |it| step.get(it))));
     Ok(())
 }
 

@@ -12,11 +12,10 @@ use crate::engine::handlers::Context;
 use crate::engine::handlers::context::budget::headroom;
 use crate::engine::keyspace::Change;
 use crate::engine::keyspace::effects::CommandWriter;
-use crate::engine::types::bloom::bits::Bits;
 use crate::engine::types::bloom::header::{self, Header};
 use crate::engine::types::bloom::layer::Layer;
 use crate::engine::types::bloom::{
-    Bloom, Filter, Full, Outlook, PAYLOAD_BYTES_MAX, Scaling, bytes_max,
+    Bits, Bloom, Filter, Full, Outlook, PAYLOAD_BYTES_MAX, Scaling, bytes_max,
 };
 use crate::level::{Feature, Level};
 use crate::limits::REQUEST_STEPS_MAX;

@@ -35,7 +35,7 @@ fn read<T>(
 ) -> Result<Option<T>> {
     let Some(value) = keyspace.read::<StringValue>(database, key)? else { return Ok(None) };
     let mut digits = Digits::default();
-    Ok(Some(with(checked(value.as_bytes(&mut digits))?)?))
+    Ok(Some(with(checked(value.head(&mut digits))?)?))
 }
 
 fn checked(bytes: &[u8]) -> Result<&[u8]> {
@@ -52,7 +52,7 @@ fn change_or_create<'a>(
     let entry = keyspace.peek(database, key);
     let is_new = entry.is_none();
     if let Some(entry) = entry {
-        checked(StringValue::read(entry.value)?.as_bytes(&mut Digits::default()))?;
+        checked(StringValue::read(entry.value)?.head(&mut Digits::default()))?;
     } else {
         let value = Value::String(StringValue::from_vec(hyperloglog::empty()));
         keyspace.insert(database, key, value);
@@ -115,9 +115,9 @@ fn pfadd_steps(context: &Context<'_>, arguments: &[&[u8]]) -> u64 {
     else {
         return 0;
     };
-    match hyperloglog::sparse_len(string.as_bytes(&mut Digits::default())) {
+    match hyperloglog::sparse_len(string.head(&mut Digits::default())) {
         ..4096 => 0,
-        len => (arguments.len() as u64).saturating_mul(len as u64 / 32),
+        _ => (arguments.len() as u64).saturating_mul(string.len() as u64 / 32),
     }
 }
 

@@ -69,7 +69,7 @@ impl Condition<'_> {
 /// Whether the key holds the string `expected`.
 fn holds(context: &Context<'_>, key: &[u8], expected: &[u8]) -> Result<bool> {
     let value = context.keyspace.read::<StringValue>(context.database, key)?;
-    Ok(value.is_some_and(|value| value.as_bytes(&mut Digits::default()) == expected))
+    Ok(value.is_some_and(|value| value.equals(expected)))
 }
 
 /// What SET replies with.
@@ -413,22 +413,21 @@ fn append(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 fn getrange(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let (start, end) = (integer(arguments[1])?, integer(arguments[2])?);
     let value = context.keyspace.read::<StringValue>(context.database, arguments[0])?;
-    let mut digits = Digits::default();
-    let bytes = value.map_or(&b""[..], |value| value.as_bytes(&mut digits));
-    context.reply.bulk(range(bytes, start, end));
+    let value = value.unwrap_or(StringRef::EMPTY);
+    let (range, mut digits) = (range(value.len() as i64, start, end), Digits::default());
+    context.reply.bulk_of_pieces((b"", b""), range.len(), value.pieces(range, &mut digits));
     Ok(())
 }
 
-/// The inclusive range of `bytes` from `start` to `end`. Negative offsets count from the end.
-fn range(bytes: &[u8], start: i64, end: i64) -> &[u8] {
-    let len = bytes.len() as i64;
+/// Resolves an inclusive range in a string of `len` bytes. Negative offsets count from the end.
+fn range(len: i64, start: i64, end: i64) -> std::ops::Range<usize> {
     if start < 0 && end < 0 && start > end {
-        return b"";
+        return 0..0;
     }
     let from_start = |position: i64| if position < 0 { position + len } else { position };
     let start = from_start(start).max(0);
     let end = from_start(end).max(0).min(len - 1);
-    if start > end { b"" } else { &bytes[start as usize..=end as usize] }
+    if start > end { 0..0 } else { start as usize..end as usize + 1 }
 }
 
 fn setrange(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
@@ -489,7 +488,7 @@ fn incrbyfloat(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let key = arguments[0];
     let value = context.keyspace.read::<StringValue>(context.database, key)?;
     let mut digits = Digits::default();
-    let old = value.map_or(&b"0"[..], |value| value.as_bytes(&mut digits));
+    let old = value.map_or(&b"0"[..], |value| value.head(&mut digits));
     let old = LongDouble::parse(old).ok_or(CommandError::NotFloat)?;
     let delta = LongDouble::parse(arguments[1]).ok_or(CommandError::NotFloat)?;
     let Some(sum) = old.finite_sum(&delta) else {

@@ -1,7 +1,7 @@
 //! String comparisons: the conditions of SET and DELEX, and DIGEST, which returns a short hash to
 //! compare instead of a long string.
 
-use xxhash_rust::xxh3::xxh3_64;
+use xxhash_rust::xxh3::Xxh3Default;
 
 use super::cost;
 use crate::engine::base::bytes::is_word;
@@ -11,7 +11,7 @@ use crate::engine::command::Cost::Linear;
 use crate::engine::command::Effect::Journaled;
 use crate::engine::command::{CommandSpec, Docs, Flags, Keys, access};
 use crate::engine::handlers::Context;
-use crate::engine::types::string::{Digits, StringValue};
+use crate::engine::types::string::{Digits, StringRef, StringValue};
 use crate::engine::types::value::{Readable, ValueRef};
 use crate::level::Level;
 
@@ -51,15 +51,14 @@ impl<'a> Comparison<'a> {
     /// Whether the condition holds. A missing key is unequal to any string.
     pub fn holds(&self, value: Option<ValueRef<'_>>) -> Result<bool> {
         let Some(value) = value else { return Ok(!self.wants_equal) };
-        let mut digits = Digits::default();
-        let bytes = StringValue::read(value)?.as_bytes(&mut digits);
+        let string = StringValue::read(value)?;
         let is_equal = if self.is_of_digest {
             if self.with.len() != DIGEST_LEN {
                 return Err(CommandError::text("ERR must be exactly 16 hexadecimal characters"));
             }
-            self.with.eq_ignore_ascii_case(digest_of(bytes).as_bytes())
+            self.with.eq_ignore_ascii_case(digest_of(string).as_bytes())
         } else {
-            self.with == bytes
+            string.equals(self.with)
         };
         Ok(is_equal == self.wants_equal)
     }
@@ -67,16 +66,15 @@ impl<'a> Comparison<'a> {
 
 const DIGEST_LEN: usize = 16;
 
-fn digest_of(bytes: &[u8]) -> String {
-    format!("{:016x}", xxh3_64(bytes))
+fn digest_of(string: StringRef<'_>) -> String {
+    let mut hasher = Xxh3Default::new();
+    string.pieces(0..string.len(), &mut Digits::default()).for_each(|piece| hasher.update(&piece));
+    format!("{:016x}", hasher.digest())
 }
 
 fn digest(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     match context.keyspace.read::<StringValue>(context.database, arguments[0])? {
-        Some(value) => {
-            let digest = digest_of(value.as_bytes(&mut Digits::default()));
-            context.reply.bulk(digest.as_bytes());
-        }
+        Some(value) => context.reply.bulk(digest_of(value).as_bytes()),
         None => context.reply.null(),
     }
     Ok(())

@@ -241,7 +241,7 @@ fn add<N: Number>(
         End::Kept | End::Removed => None,
     };
     let value = context.keyspace.read::<StringValue>(context.database, key)?;
-    let read = |value: StringRef<'_>| N::read("value", value.as_bytes(&mut Digits::default()));
+    let read = |value: StringRef<'_>| N::read("value", value.head(&mut Digits::default()));
     let old = value.map_or(Ok(N::ZERO), read)?;
     if !old.is_finite() {
         return Err(CommandError::text("ERR value cannot be Infinity"));

@@ -11,7 +11,7 @@ use crate::engine::command::{CommandSpec, Docs, Flags, Keys};
 use crate::engine::handlers::Context;
 use crate::engine::handlers::context::budget::Room;
 use crate::engine::keyspace::Keyspace;
-use crate::engine::types::string::Digits;
+use crate::engine::types::string::{Digits, StringRef};
 use crate::engine::types::value::ValueRef;
 
 type Result<T = ()> = std::result::Result<T, CommandError>;
@@ -60,23 +60,26 @@ struct Lengths {
 }
 
 impl Lengths {
-    fn new(a: &[u8], b: &[u8], room: Room) -> Result<Self> {
-        let row_len = b.len() + 1;
-        let count = (a.len() + 1) * row_len;
+    fn check_size(a_len: usize, b_len: usize, room: Room) -> Result {
+        let count = (a_len + 1) * (b_len + 1);
         if count * size_of::<u32>() > VALUE_LEN_MAX {
             return Err(CommandError::text(
                 "ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len",
             ));
         }
-        room.check(count * size_of::<u32>())?;
-        let mut cells = vec![0; count];
+        room.check(count * size_of::<u32>())
+    }
+
+    fn new(a: &[u8], b: &[u8]) -> Self {
+        let row_len = b.len() + 1;
+        let mut cells = vec![0; (a.len() + 1) * row_len];
         for (i, of_a) in a.iter().enumerate() {
             let (above, row) = cells[i * row_len..(i + 2) * row_len].split_at_mut(row_len);
             for (j, of_b) in b.iter().enumerate() {
                 row[j + 1] = if of_a == of_b { above[j] + 1 } else { above[j + 1].max(row[j]) };
             }
         }
-        Ok(Self { cells, row_len })
+        Self { cells, row_len }
     }
 
     fn of(&self, i: usize, j: usize) -> usize {
@@ -115,25 +118,22 @@ fn matches(a: &[u8], b: &[u8], lengths: &Lengths) -> Vec<Match> {
     matches
 }
 
-fn string_at<'a>(
-    keyspace: &'a Keyspace,
-    database: u8,
-    key: &[u8],
-    digits: &'a mut Digits,
-) -> Result<&'a [u8]> {
+fn string_at<'a>(keyspace: &'a Keyspace, database: u8, key: &[u8]) -> Result<StringRef<'a>> {
     match keyspace.get(database, key) {
-        None => Ok(b""),
-        Some(ValueRef::String(string)) => Ok(string.as_bytes(digits)),
+        None => Ok(StringRef::EMPTY),
+        Some(ValueRef::String(string)) => Ok(string),
         Some(_) => Err(CommandError::text("ERR The specified keys must contain string values")),
     }
 }
 
 fn lcs(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let (of_a, of_b) = (&mut Digits::default(), &mut Digits::default());
-    let a = string_at(context.keyspace, context.database, arguments[0], of_a)?;
-    let b = string_at(context.keyspace, context.database, arguments[1], of_b)?;
+    let a = string_at(context.keyspace, context.database, arguments[0])?;
+    let b = string_at(context.keyspace, context.database, arguments[1])?;
     let options = Options::parse(&arguments[2..])?;
-    let lengths = Lengths::new(a, b, context.room())?;
+    Lengths::check_size(a.len(), b.len(), context.room())?;
+    let (a, b) = (a.as_bytes(of_a), b.as_bytes(of_b));
+    let lengths = Lengths::new(a, b);
     let len = lengths.of(a.len(), b.len());
     if options.with_len {
         context.reply.count(len);

@@ -105,9 +105,7 @@ fn throttle(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let mut digits = Digits::default();
     let (old_debt, is_new_rate) = match stored {
         None => (0, false),
-        Some(value)
-            if is_exact && let Some((paid_at, old)) = decode(value.as_bytes(&mut digits)) =>
-        {
+        Some(value) if is_exact && let Some((paid_at, old)) = decode(value.head(&mut digits)) => {
             let debt = rate.converted(paid_at.saturating_sub(now * old.count), old);
             (debt.min(rate.debt_max(now)), old != rate)
         }
