@@ -220,6 +220,16 @@ impl Context<'_> {
         }
     }
 
+    /// The size of a reply that any node can build, for a command that hands over data only once.
+    pub(in crate::engine) fn taken_bytes_max(&self) -> Option<usize> {
+        let applies = self.level.has(Feature::BoundedPops) && !self.request.is_imported;
+        // A reply is copied as it grows.
+        self.keyspace
+            .pools()
+            .filter(|_| applies)
+            .map(|it| it.grace().max(headroom(self.keyspace) / 2))
+    }
+
     /// Checks that any node can build the reply to a pop of `count` elements. `size` returns their
     /// number and total length. A single element can always be taken.
     pub(in crate::engine) fn check_pop(
@@ -229,11 +239,9 @@ impl Context<'_> {
         size: impl FnOnce(ValueRef<'_>) -> Option<(usize, usize)>,
     ) -> Result<(), CommandError> {
         const FRAMING_BYTES: usize = 16;
-        let applies =
-            count > 1 && self.level.has(Feature::BoundedPops) && !self.request.is_imported;
-        let Some(pools) = self.keyspace.pools().filter(|_| applies) else { return Ok(()) };
-        // A reply is copied as it grows.
-        let bytes_max = (headroom(self.keyspace) / 2).max(pools.grace());
+        let Some(bytes_max) = (count > 1).then(|| self.taken_bytes_max()).flatten() else {
+            return Ok(());
+        };
         match self.keyspace.peek(self.database, key).and_then(|it| size(it.value)) {
             Some((count @ 2.., bytes)) if bytes + count * FRAMING_BYTES > bytes_max => {
                 Err(CommandError::text(

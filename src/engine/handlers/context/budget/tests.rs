@@ -401,9 +401,19 @@ fn a_pop_whose_reply_might_not_fit_removes_nothing() {
     let fill = "for i = 1, 100 do
         local it = i .. ('x'):rep(1e5)
         redis.call('RPUSH', 'l', it) redis.call('SADD', 's', it) redis.call('ZADD', 'z', i, it)
+        redis.call('HSET', 'h', i, it) redis.call('XADD', 'x', i, 'f', it)
     end";
     assert_eq!(eval(&mut engine, fill), "$-1\r\n");
-    report(&mut engine, 1, 64, false);
+    check(&mut engine, "XGROUP CREATE x g 0", OK);
+    report(&mut engine, 1, 112, false);
+    let read = |_| run_line(&mut engine, Resp2, "XREADGROUP GROUP g c NOACK STREAMS x >").len();
+    let sizes: Vec<_> = (0..10).map(read).collect();
+    assert!(sizes[0] < 7 << 20 && sizes.iter().sum::<usize>() > 10_000_000, "{sizes:?}");
+    for (count, start) in [(80, "-OOM"), (10, "*10\r\n$100001")] {
+        let fields: Vec<_> = (1..=count).map(|it| it.to_string()).collect();
+        let line = format!("HGETDEL h FIELDS {count} {}", fields.join(" "));
+        assert!(run_line(&mut engine, Resp2, &line).starts_with(start.as_bytes()));
+    }
     for pop in ["RPOP l", "BLMPOP 0 1 l LEFT COUNT", "SPOP s", "ZPOPMAX z", "ZMPOP 1 z MIN COUNT"] {
         let before = keys(&engine);
         assert!(run_line(&mut engine, Resp2, &format!("{pop} 80")).starts_with(b"-OOM"), "{pop}");

@@ -33,6 +33,10 @@ impl Caps {
         Ok(())
     }
 
+    pub fn limit_size(&mut self, bytes: usize) {
+        self.bytes = self.bytes.min(bytes);
+    }
+
     /// The most entries that one stream can yield with this COUNT, where 0 means all.
     pub fn per_stream(self, count: usize) -> Result<usize> {
         if count > self.entries {

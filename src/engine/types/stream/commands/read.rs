@@ -366,6 +366,11 @@ pub(super) fn xreadgroup(context: &mut Context<'_>, arguments: &[&[u8]]) -> Resu
         }
     }
     request.check_room(context, &streams)?;
+    if let Some(bytes) =
+        context.taken_bytes_max().filter(|_| request.count > 1 || streams.len() > 1)
+    {
+        request.caps.limit_size(bytes);
+    }
     let header = context.reply.defer();
     let (mut served, mut caps) = (0, request.caps);
     for &(key, start) in &streams {

@@ -20,6 +20,7 @@ use crate::engine::handlers::collection::notify_if_gone;
 use crate::engine::handlers::options::TimeForm;
 use crate::engine::types::expiring::Expiring;
 use crate::engine::types::hash::{Hash, View};
+use crate::engine::types::value::ValueRef;
 use crate::numbers::Millis;
 
 type Result<T = ()> = std::result::Result<T, CommandError>;
@@ -348,6 +349,12 @@ fn hgetdel(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 
 /// Replies with the values of the fields, applying `touch` to each after reading it.
 fn read_and(context: &mut Context<'_>, key: &[u8], fields: &[&[u8]], touch: Touch) -> Result {
+    if matches!(touch, Touch::Expire(it) if it.at_ms <= it.clock_ms) {
+        context.check_pop(key, fields.len(), |value| {
+            let ValueRef::Hash(hash) = value else { return None };
+            Some((fields.len(), fields.iter().filter_map(|it| hash.get(it)).map(<[u8]>::len).sum()))
+        })?;
+    }
     let Context { keyspace, database, reply, .. } = &mut *context;
     reply.array(fields.len());
     let mut write = |value: Option<&[u8]>| match value {
