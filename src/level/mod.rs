@@ -232,6 +232,8 @@ pub enum Feature {
     StandardJson,
     /// Extending a large string needs room only for what is added.
     ChunkedStrings,
+    /// A script may borrow memory that the data does not use, and collects garbage near its limit.
+    CleanupScripts,
 }
 
 /// The announcement channel for the cluster level.
@@ -374,7 +376,7 @@ impl Feature {
             Self::CountedUpstreams | Self::LazyPairs | Self::ScanCharges => Level(6),
             Self::PartialReplies | Self::DrainingScripts | Self::BoundedPops => Level(6),
             Self::Redis812 | Self::ExactThrottle | Self::LargeFilters => Level(6),
-            Self::StandardJson | Self::ChunkedStrings => Level(6),
+            Self::StandardJson | Self::ChunkedStrings | Self::CleanupScripts => Level(6),
         }
     }
 }

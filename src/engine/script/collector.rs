@@ -6,6 +6,7 @@ use mlua::{Function, Lua, Table};
 
 use super::Limits;
 use super::host::Host;
+use crate::level::{Feature, Level};
 use crate::sys::lua::Meter;
 
 /// A fresh state collects garbage once it reaches both its memory limit divided by this, and twice
@@ -23,20 +24,35 @@ pub struct Collector {
     /// Bytes that a script may allocate before the first collection. A collection affects which
     /// slot a reinserted key gets, so a script that fits in the kept state must never trigger one.
     grace: Option<usize>,
+    /// The memory limit, if collections become more frequent near it.
+    limit: Option<usize>,
 }
 
 impl Collector {
-    pub fn new(prelude: &Table, limits: &Limits, meter: &Meter) -> mlua::Result<Self> {
+    pub fn new(
+        prelude: &Table,
+        limits: &Limits,
+        meter: &Meter,
+        level: Level,
+    ) -> mlua::Result<Self> {
         Ok(Self {
             strengthen: prelude.get("strengthen")?,
             weaken: prelude.get("weaken")?,
             held: AtomicUsize::new(0),
             due: AtomicUsize::new(limits.memory / GARBAGE_SHARE),
+            limit: level.has(Feature::CleanupScripts).then_some(limits.memory),
             first: limits.memory / GARBAGE_SHARE,
             grace: meter.is_metered().then(|| {
                 2 * limits.allotted_memory + limits.spare_memory.map_or(0, |_| limits.kept_memory())
             }),
         })
+    }
+
+    /// The threshold after a collection that has left `held` bytes. Near the limit, it is half of
+    /// the way there, but far enough to keep the time for collections in proportion.
+    fn due_after(&self, held: usize) -> usize {
+        let garbage = |limit: usize| (limit.saturating_sub(held) / 2).clamp(held / 8, held);
+        self.first.max(held + self.limit.map_or(held, garbage))
     }
 }
 
@@ -58,7 +74,7 @@ pub fn check_memory(lua: &Lua, host: &Host) -> mlua::Result<()> {
         lua.set_memory_limit(limit)?;
         let held = lua.used_memory();
         collector.held.store(held, Ordering::Relaxed);
-        collector.due.store(collector.first.max(2 * held), Ordering::Relaxed);
+        collector.due.store(collector.due_after(held), Ordering::Relaxed);
     }
     Ok(())
 }

@@ -91,7 +91,7 @@ use crate::engine::base::number::parse_integer;
 use crate::engine::base::pools;
 use crate::engine::base::settings::SettingId;
 use crate::engine::handlers::Context;
-use crate::engine::handlers::context::budget::request_share;
+use crate::engine::handlers::context::budget::{request_share, unused_bytes};
 use crate::engine::state::scripts::shebang;
 use crate::level::{Feature, Level};
 use crate::limits::{
@@ -173,8 +173,9 @@ impl Limits {
             return Self { memory: self.memory.min(spare.max(least)), ..self };
         };
         let spare = if spare < least { spare.max(pools.lua_min()).min(least) } else { spare };
+        let borrowed = unused_bytes(context.keyspace, context.keyspace.memory()) / 2;
         Self {
-            memory: self.memory.min(spare),
+            memory: self.memory.min(spare.max(borrowed)),
             allotted_memory: self.allotted_memory.min(spare / ALLOTMENTS_PER_LIMIT),
             spare_memory: Some(spare),
             ..self
@@ -183,7 +184,8 @@ impl Limits {
 
     /// The most that the kept state may hold between scripts.
     fn kept_memory(&self) -> usize {
-        (self.memory / 4).min(2 * SCRIPT_MEMORY_ALLOTTED)
+        let unborrowed = self.memory.min(self.spare_memory.unwrap_or(usize::MAX));
+        (unborrowed / 4).min(2 * SCRIPT_MEMORY_ALLOTTED)
     }
 
     /// The limits for loading a library.

@@ -224,7 +224,7 @@ impl Vm {
             lib::set_array_metatable(&lua, level, api.get("array_metatable")?)?;
         }
         let keys_of = prelude.get("keys_of")?;
-        lua.set_app_data(Collector::new(&prelude, &limits, &meter)?);
+        lua.set_app_data(Collector::new(&prelude, &limits, &meter, level)?);
         if !level.has(Feature::NativeBuiltins) {
             lua.load(PATTERN).set_name(PRELUDE_NAME).call::<()>((&api, &prelude))?;
         }

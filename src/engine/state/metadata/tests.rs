@@ -145,7 +145,7 @@ fn lua_memory_follows_the_headroom_whatever_a_node_has_cached() {
     for script in scripts {
         let mut engine = engine();
         assert!(!eval(&mut engine, &script).starts_with('-'));
-        succeeds(&mut engine, "RAFT.SETTING MEMORY 50000000 0");
+        succeeds(&mut engine, "RAFT.SETTING MEMORY 30000000 0");
         let reply = eval(&mut engine, &script);
         assert!(reply.contains("too much memory") || reply.contains("too long"), "{reply}");
         engine.shed_scratch();

@@ -82,13 +82,19 @@ pub(in crate::engine) struct Budget {
     held_bytes_max: usize,
     /// How much more data is allowed if the first write is one that can only remove some.
     drain_bytes: usize,
+    /// The size of the data at the start.
+    start_bytes: usize,
 }
 
 impl Budget {
     #[inline]
     pub fn new(keyspace: &Keyspace, level: Level) -> Self {
         if !level.has(Feature::Budgets) {
-            return Self { data_bytes_max: usize::MAX, held_bytes_max: usize::MAX, drain_bytes: 0 };
+            return Self {
+                data_bytes_max: usize::MAX,
+                held_bytes_max: usize::MAX,
+                ..Self::default()
+            };
         }
         let (ceiling, start) = (keyspace.ceiling(), keyspace.memory());
         let held_bytes_max = start.saturating_add(request_share(keyspace));
@@ -98,6 +104,7 @@ impl Budget {
                 data_bytes_max: start.saturating_add(growth),
                 held_bytes_max,
                 drain_bytes: 0,
+                start_bytes: start,
             };
         }
         let by_maxmemory = keyspace.maxmemory().map_or(usize::MAX, |maxmemory| {
@@ -115,7 +122,12 @@ impl Budget {
         };
         let draining = by_ceiling.max(start + drain_allowance(keyspace, level));
         let [data_bytes_max, draining] = [by_ceiling, draining].map(|it| it.min(by_maxmemory));
-        Self { data_bytes_max, held_bytes_max, drain_bytes: draining - data_bytes_max }
+        Self {
+            data_bytes_max,
+            held_bytes_max,
+            drain_bytes: draining - data_bytes_max,
+            start_bytes: start,
+        }
     }
 
     /// As in Redis, the first write decides whether a request may go on in a full store.
@@ -129,12 +141,24 @@ impl Budget {
     #[inline]
     pub fn allows(self, keyspace: &Keyspace, bytes: usize) -> bool {
         let data_bytes = keyspace.memory().saturating_add(bytes);
+        let held_bytes = data_bytes.saturating_add(keyspace.undo_bytes());
         data_bytes <= self.data_bytes_max
-            && data_bytes.saturating_add(keyspace.undo_bytes()) <= self.held_bytes_max
+            && (held_bytes <= self.held_bytes_max
+                || held_bytes <= self.cleanup_bytes(keyspace, data_bytes))
+    }
+
+    /// The limit on the data plus the undo log while the data is smaller than at the start. The undo
+    /// step of a removed key takes about twice its charge, so this is half of the unused memory.
+    fn cleanup_bytes(self, keyspace: &Keyspace, data_bytes: usize) -> usize {
+        match data_bytes < self.start_bytes {
+            true => self.start_bytes + unused_bytes(keyspace, self.start_bytes) / 4,
+            false => 0,
+        }
     }
 
     fn room(self, keyspace: &Keyspace) -> Room {
-        Room(self.held_bytes_max.saturating_sub(keyspace.memory() + keyspace.undo_bytes()))
+        let bytes_max = self.held_bytes_max.max(self.cleanup_bytes(keyspace, keyspace.memory()));
+        Room(bytes_max.saturating_sub(keyspace.memory() + keyspace.undo_bytes()))
     }
 }
 
@@ -148,6 +172,17 @@ fn drain_allowance(keyspace: &Keyspace, level: Level) -> usize {
         bytes + it.margin() as usize * 3 / 4 >= full && bytes <= full.saturating_add(it.grace())
     });
     if is_about_full { COMMAND_GROWTH_BYTES } else { 0 }
+}
+
+/// The memory that the data could still grow into. A script may borrow half of it for Lua, and the
+/// rest for undoing its deletions.
+#[inline]
+pub(in crate::engine) fn unused_bytes(keyspace: &Keyspace, data_bytes: usize) -> usize {
+    let ceiling = keyspace.ceiling();
+    match keyspace.level().has(Feature::CleanupScripts) && !ceiling.is_any_voter_short() {
+        true => ceiling.store_bytes().saturating_sub(data_bytes + data_bytes / 16),
+        false => 0,
+    }
 }
 
 /// The share of the headroom that a script or transaction may use for its changes. A script gets

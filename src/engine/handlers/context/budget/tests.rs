@@ -457,3 +457,19 @@ fn extending_a_large_string_needs_room_only_for_the_addition() {
     report(&mut engine, 1, 64, false);
     check(&mut engine, "APPEND k x", ":20000002\r\n");
 }
+
+#[test]
+fn a_script_borrows_unused_memory_unless_a_voter_is_short_of_it() {
+    let mut engine = engine();
+    let fill = "for i = 1, 9000 do redis.call('SET', i, 1) end";
+    // This keeps 12 MB alive, and makes as much garbage.
+    let trim = "local kept = {} for i = 1, 9000 do
+        kept[i % 4000] = i .. ('x'):rep(3000) redis.call('DEL', i)
+    end return redis.call('DBSIZE')";
+    assert_eq!(eval(&mut engine, fill), "$-1\r\n");
+    check(&mut engine, "SETRANGE other 35000000 x", ":35000001\r\n");
+    report(&mut engine, 1, 128, true);
+    assert!(eval(&mut engine, trim).contains("too much memory"));
+    report(&mut engine, 1, 128, false);
+    assert_eq!(eval(&mut engine, trim), ":1\r\n");
+}
