@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::engine::base::pools::{Pool, Pools};
-use crate::node::memory::gauge;
+use crate::node::memory::{Stage, gauge};
 use crate::node::runtime::shared::Shared;
 use crate::numbers::Millis;
 use crate::raft::Committed;
@@ -29,7 +29,7 @@ impl MemoryGate {
     /// The next entry, if there is one and the node can afford it.
     #[inline]
     pub fn pop(&mut self, shared: &Shared) -> Option<Committed> {
-        let is_exhausted = gauge::in_use() > shared.ledger.pools().shed_above();
+        let is_exhausted = shared.ledger.stage_with(0) >= Stage::Exhausted;
         if (is_exhausted || self.baseline.is_some()) && !self.check(shared) {
             return None;
         }
@@ -75,12 +75,13 @@ impl MemoryGate {
 
     /// `lasting` is the live bytes that the node cannot shed.
     fn allows(&mut self, pools: Pools, in_use: u64, lasting: u64) -> bool {
-        if in_use <= pools.shed_above() {
+        let stage = Stage::of(pools, in_use, 0);
+        if stage < Stage::Exhausted {
             self.baseline = None;
             return true;
         }
         let baseline = *self.baseline.get_or_insert(lasting);
-        in_use <= pools.wait_above() || lasting <= baseline + pools.step()
+        stage < Stage::Critical || lasting <= baseline + pools.step()
     }
 }
 

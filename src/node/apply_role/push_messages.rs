@@ -12,7 +12,7 @@ use crate::engine::Engine;
 use crate::engine::base::pools::{Pool, Pools};
 use crate::engine::state::pubsub::Published;
 use crate::limits::PUBLISHED_SEND_BYTES;
-use crate::node::memory::{Charge, Ledger, gauge};
+use crate::node::memory::{Charge, Ledger, Stage};
 use crate::node::runtime::mailbox::{Invalidations, Queued, ToNet};
 use crate::numbers::Stream;
 
@@ -39,8 +39,8 @@ impl PushMessages {
         let mut bytes = outbox.shared.observed.monitoring.queued_bytes();
         bytes += self.backlog.iter().map(|it| it.load(Ordering::Relaxed)).sum::<usize>();
         if engine.tracking.is_active() {
-            let is_exhausted = gauge::in_use() > self.pools.shed_above();
-            engine.tracking.set_bytes_max(self.pools.tracked_keys(is_exhausted));
+            let is_exhausted = outbox.shared.ledger.stage_with(0) >= Stage::Exhausted;
+            engine.tracking.set_bytes_max(outbox.shared.ledger.pools().tracked_keys(is_exhausted));
             bytes += engine.tracking.bytes();
         }
         self.charge.set(bytes);

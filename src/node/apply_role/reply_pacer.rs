@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use crate::engine::base::pools::Pool;
 use crate::engine::base::reply::ReplyBound;
-use crate::node::memory::gauge;
+use crate::node::memory::{Stage, gauge};
 use crate::node::runtime::client_pressure::STALL_MS;
 use crate::node::runtime::long_script::{Overseer, with_overseer};
 use crate::node::runtime::mailbox::Queued;
@@ -57,7 +57,7 @@ impl ReplyPacer {
     pub fn wait(&mut self, shared: &Shared) {
         if self.reply_bytes >= SMALL_BYTES {
             let Self { reply_bytes, freed_bytes } = std::mem::take(self);
-            if gauge::in_use() > shared.ledger.pools().lend_below() {
+            if shared.ledger.stage_with(0) > Stage::Ample {
                 with_overseer(|core| wait_for_pool(core, freed_bytes >= reply_bytes / 2));
             }
         }
@@ -68,11 +68,10 @@ impl ReplyPacer {
 #[cold]
 fn wait_for_pool(core: &mut Overseer, replaces_data: bool) {
     let has_room = |Shared { net, ledger, .. }: &Shared| {
-        let pools = ledger.pools();
         net.pressure.undelivered_bytes.load(Relaxed) == 0
             && (net.pressure.output_bytes() < SMALL_BYTES
                 || ledger.excess(Pool::Clients) == 0
-                || replaces_data && gauge::in_use() <= pools.shed_above() - pools.step())
+                || replaces_data && ledger.stage_with(ledger.pools().step()) < Stage::Exhausted)
     };
     if !wait_until(core, DRAIN_TIMEOUT, has_room) {
         core.shared.net.pressure.is_urgent.store(true, Relaxed);

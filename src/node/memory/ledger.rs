@@ -9,7 +9,7 @@ use std::fmt;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use super::{Limits, MemoryLimit, Source, gauge};
+use super::{Limits, MemoryLimit, Source, Stage, gauge};
 use crate::engine::base::pools::{Pool, Pools};
 use crate::sys::allocator::live_bytes;
 
@@ -49,6 +49,12 @@ impl Ledger {
     #[inline]
     pub fn pools(&self) -> Pools {
         Pools::of(self.usable.load(Relaxed))
+    }
+
+    /// The stage that the process would be in with `bytes` more.
+    #[inline]
+    pub fn stage_with(&self, bytes: u64) -> Stage {
+        Stage::of(self.pools(), (self.in_use)() + bytes, 0)
     }
 
     /// An empty charge to `pool`.

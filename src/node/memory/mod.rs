@@ -23,6 +23,7 @@ mod pressure;
 mod process;
 mod resident;
 pub(crate) mod share;
+mod stage;
 mod trimmer;
 
 use std::path::Path;
@@ -36,6 +37,7 @@ pub(super) use process::unchecked_reply_bytes;
 pub use process::{ALLOCATOR, Allocator};
 pub(super) use process::{REPLY_BOUND, set_process_limit, with_bounded_reply};
 pub(super) use resident::ResidentMemory;
+pub(crate) use stage::Stage;
 pub(super) use trimmer::{Sizes, Trimmer};
 
 use crate::config::{Settings, Tunables};

@@ -1,7 +1,7 @@
 //! Detects that the node is about to run out of memory, early enough to evict keys or to refuse
 //! commands that need more. Otherwise the OOM killer would end the process and lose its data.
 
-use super::gauge;
+use super::{Stage, gauge};
 use crate::engine::base::pools::Pools;
 use crate::limits::MEMORY_CHECK_MS;
 use crate::numbers::Millis;
@@ -13,8 +13,7 @@ pub struct Pressure {
     /// Bytes in use at the last measurement.
     pub(super) last_taken: u64,
     next_look_ms: Millis,
-    is_short: bool,
-    is_exhausted: bool,
+    stage: Stage,
 }
 
 impl Pressure {
@@ -26,18 +25,18 @@ impl Pressure {
             pools: Pools::of(limit),
             last_taken: 0,
             next_look_ms: 0,
-            is_short: false,
-            is_exhausted: false,
+            stage: Stage::Ample,
         }
     }
 
-    fn short_above(&self) -> u64 {
-        self.pools.short_above(self.outstanding)
+    #[inline]
+    fn stage_at(&self, in_use: u64) -> Stage {
+        Stage::of(self.pools, in_use, self.outstanding)
     }
 
     /// Memory that is short stays so until it falls below this.
     pub(super) fn enough_below(&self) -> u64 {
-        self.short_above().saturating_sub(2 * self.pools.step())
+        self.pools.short_above(self.outstanding).saturating_sub(2 * self.pools.step())
     }
 
     /// Measures if that is due; returns whether memory is short, but only when that changes.
@@ -56,21 +55,21 @@ impl Pressure {
     /// Whether the process has passed its next threshold since the last measurement.
     #[inline]
     pub(crate) fn has_risen(&self) -> bool {
-        let next = if self.is_short { self.pools.shed_above() } else { self.short_above() };
-        !self.is_exhausted && gauge::in_use() > next
+        self.stage_at(gauge::in_use()) > self.stage.max(Stage::Tight) && !self.is_exhausted()
     }
 
     pub(crate) fn is_exhausted(&self) -> bool {
-        self.is_exhausted
+        self.stage >= Stage::Exhausted
     }
 
     pub(super) fn judge(&mut self, taken: u64) -> Option<bool> {
         self.last_taken = taken;
-        let hysteresis = if self.is_exhausted { self.pools.step() } else { 0 };
-        self.is_exhausted = taken + hysteresis > self.pools.shed_above();
-        let bound = if self.is_short { self.enough_below() } else { self.short_above() };
-        let is_short = taken > bound;
-        (std::mem::replace(&mut self.is_short, is_short) != is_short).then_some(is_short)
+        let was_short = self.is_short();
+        // A stage ends only well below where it began.
+        let lasting = self.stage_at(taken + self.pools.step());
+        let lasting = if taken > self.enough_below() { lasting.max(Stage::Short) } else { lasting };
+        self.stage = self.stage_at(taken).max(self.stage.min(lasting));
+        (self.is_short() != was_short).then_some(self.is_short())
     }
 
     /// Bytes that were left below the limit at the last measurement.
@@ -79,7 +78,7 @@ impl Pressure {
     }
 
     pub fn is_short(&self) -> bool {
-        self.is_short
+        self.stage >= Stage::Short
     }
 
     /// Resident bytes, excluding file-backed pages, which the kernel can reclaim by itself.
@@ -102,6 +101,9 @@ mod tests {
         assert_eq!(seen, [None, None, short, None, None, enough, None, short]);
         assert_eq!(pressure.headroom() as u64, 55 * MB);
         let large = Pressure::new(1 << 40, 64 * MB);
-        assert!(large.short_above() > (1 << 40) - 1200 * MB, "a large machine gives up little");
+        assert!(
+            large.stage_at((1 << 40) - 1200 * MB) < Stage::Short,
+            "a large machine gives up little"
+        );
     }
 }

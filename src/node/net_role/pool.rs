@@ -21,7 +21,7 @@ use crate::engine::base::reply::Reply;
 use crate::limits::BATCH_BYTES_MAX;
 use crate::net::resp::Arguments;
 use crate::net::ring::{Connection, Ring};
-use crate::node::memory::{Charge, gauge};
+use crate::node::memory::{Charge, Stage, gauge};
 use crate::node::runtime::client_pressure::STALL_MS;
 use crate::numbers::Millis;
 
@@ -276,7 +276,7 @@ impl ClientMemory<'_> {
             let may_shrink = has_large || env.shared.net.pressure.output_bytes() > STEP_BYTES;
             self.pool.is_full = allowance.is_some() && !may_shrink && !has_larger;
             let Some(Candidate { bytes, connection, is_stalled, .. }) = largest else { return };
-            let can_wait = gauge::in_use() + added as u64 <= pools.shed_above();
+            let can_wait = ledger.stage_with(added as u64) < Stage::Exhausted;
             if has_larger && can_wait || allowance.is_none() && !exceeds_setting(0, env) {
                 return;
             }

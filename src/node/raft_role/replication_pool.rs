@@ -20,7 +20,7 @@ use super::member::MemberState;
 use crate::engine::base::pools::Pool::Replication;
 use crate::limits::{SNAPSHOT_WINDOW_BYTES, TICK_MS};
 use crate::net::ring::Ring;
-use crate::node::memory::{Charge, Ledger, gauge};
+use crate::node::memory::{Charge, Ledger, Stage, gauge};
 use crate::node::runtime::mailbox::{Mailbox, ToApply};
 use crate::node::runtime::shared::Shared;
 use crate::numbers::Millis;
@@ -123,7 +123,7 @@ pub(super) fn make_room_for_snapshot(
     // Loaded data is larger than its chunks, so only the start can be compared with the old size.
     let window = SNAPSHOT_WINDOW_BYTES as u64;
     let expected = if arrived < window { old + window } else { window };
-    let fits = || gauge::in_use() + expected <= shared.ledger.pools().lend_below();
+    let fits = || shared.ledger.stage_with(expected) == Stage::Ample;
     if !(fits() || gauge::purge() && fits()) && member.raft.discard_state(state) {
         log::warn!(
             "discarding {} MB of outdated data to make room for the snapshot at index {}; this \
