@@ -54,8 +54,10 @@ pub fn check_all_there(count: usize, left: &[usize], received: &[usize]) {
 fn clients_that_hang_up_before_a_push_take_nothing_along(layout: Layout) {
     let cluster = Cluster::start(layout);
     for (waits, pushes) in [(0, 0), (1, 1), (2, 1), (0, 2)] {
-        let clients = waiting_clients(&cluster, waits);
+        let mut clients = waiting_clients(&cluster, waits);
         let mut pushing = cluster.client(pushes);
+        // A process that another test is spawning keeps copies of closed sockets until its exec.
+        clients.iter_mut().for_each(Client::finish_sending);
         drop(clients);
         (0..CLIENTS).for_each(|number| push(&mut pushing, number));
         let expected: Vec<usize> = (0..CLIENTS).collect();
