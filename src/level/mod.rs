@@ -234,6 +234,8 @@ pub enum Feature {
     ChunkedStrings,
     /// A script may borrow memory that the data does not use, and collects garbage near its limit.
     CleanupScripts,
+    /// An import stops at a lexicographic range whose result is undefined.
+    CheckedLexRanges,
 }
 
 /// The announcement channel for the cluster level.
@@ -376,6 +378,7 @@ impl Feature {
             Self::CountedUpstreams | Self::LazyPairs | Self::ScanCharges => Level(6),
             Self::PartialReplies | Self::DrainingScripts | Self::BoundedPops => Level(6),
             Self::Redis812 | Self::ExactThrottle | Self::LargeFilters => Level(6),
+            Self::CheckedLexRanges => Level(6),
             Self::StandardJson | Self::ChunkedStrings | Self::CleanupScripts => Level(6),
         }
     }

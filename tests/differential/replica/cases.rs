@@ -84,9 +84,14 @@ fn an_import_stops_if_the_sources_result_is_unknown() {
     let (node, source) = (upgraded_node(), Server::start(Kind::Redis));
     let mut client = Client::connect(source.port);
     run(&mut client, &["SADD set a b c", PLACES, "GEOADD places 13.4 52.5 twin"]);
+    assert_eq!(source.feed(&node), None);
+    run(&mut client, &["ZADD mixed 1 a 2 c 3 b 4 z", "ZREMRANGEBYLEX mixed [x +"]);
+    assert_eq!(source.await_import(&node), None);
     for line in [
         "SORT set BY none:* ALPHA LIMIT 1 1 STORE result",
         "GEOSEARCHSTORE result places FROMMEMBER a BYRADIUS 1 km COUNT 1",
+        "ZRANGESTORE result mixed [a [b BYLEX",
+        "ZREMRANGEBYLEX mixed [a [b",
     ] {
         assert_eq!(source.feed(&node), None);
         run(&mut client, &[line]);

@@ -67,6 +67,26 @@ pub enum MemberBound<'a> {
     Greatest,
 }
 
+impl MemberBound<'_> {
+    /// Whether a member is below a range with this minimum.
+    fn starts_after(self, member: &[u8]) -> bool {
+        match self {
+            Self::Included(min) => member < min,
+            Self::Excluded(min) => member <= min,
+            Self::Least | Self::Greatest => self == Self::Greatest,
+        }
+    }
+
+    /// Whether a member is not above a range with this maximum.
+    fn reaches(self, member: &[u8]) -> bool {
+        match self {
+            Self::Included(max) => member <= max,
+            Self::Excluded(max) => member < max,
+            Self::Least | Self::Greatest => self == Self::Greatest,
+        }
+    }
+}
+
 /// Whether one item comes before another.
 fn precedes(score: f64, member: &[u8], other_score: f64, other: &[u8]) -> bool {
     score < other_score || (score == other_score && member < other)
@@ -237,17 +257,22 @@ impl SortedSet {
     pub fn ranks_by_member(&self, min: MemberBound<'_>, max: MemberBound<'_>) -> Range<usize> {
         let start = match min {
             MemberBound::Least => 0,
-            MemberBound::Included(min) => self.bisect_members(|member| member < min),
-            MemberBound::Excluded(min) => self.bisect_members(|member| member <= min),
-            MemberBound::Greatest => self.len(),
+            _ => self.bisect_members(|member| min.starts_after(member)),
         };
         let end = match max {
-            MemberBound::Least => 0,
-            MemberBound::Included(max) => self.bisect_members(|member| member <= max),
-            MemberBound::Excluded(max) => self.bisect_members(|member| member < max),
             MemberBound::Greatest => self.len(),
+            _ => self.bisect_members(|member| max.reaches(member)),
         };
         start..end.max(start)
+    }
+
+    /// Whether any search finds the same members between two bounds. If scores differ, this looks
+    /// at all members.
+    pub(crate) fn has_defined_range(&self, min: MemberBound<'_>, max: MemberBound<'_>) -> bool {
+        let score = |rank: usize| self.range(rank..rank + 1).next().map(|it| it.1);
+        // Members below the range, then those within it, and then those above it.
+        let side = |(member, _)| (!min.starts_after(member), !max.reaches(member));
+        score(0) == score(self.len() - 1) || self.range(0..self.len()).map(side).is_sorted()
     }
 
     /// The member at `position`, which must be below the length. A random position picks uniformly,

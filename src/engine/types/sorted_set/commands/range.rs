@@ -13,6 +13,7 @@ use crate::engine::handlers::context::budget::Room;
 use crate::engine::keyspace::Removed;
 use crate::engine::types::sorted_set::{MemberBound, SortedSet};
 use crate::engine::types::value::Value;
+use crate::level::Feature;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum By {
@@ -113,6 +114,22 @@ impl Preset {
 }
 
 impl Span<'_> {
+    /// Stops an import at a write whose result depends on how the source stores the set.
+    fn check_replay(&self, context: &Context<'_>, key: &[u8]) -> Result<(), CommandError> {
+        if let Self::Member(min, max) = *self
+            && context.request.is_imported
+            && context.level.has(Feature::CheckedLexRanges)
+            && let Some(set) = context.keyspace.read::<SortedSet>(context.database, key)?
+            && !set.has_defined_range(min, max)
+        {
+            return Err(CommandError::text(
+                "ERR the source's result is unknown, because a lexicographic range is used on \
+                 members with different scores",
+            ));
+        }
+        Ok(())
+    }
+
     /// The ranks of the range in a set. A range by rank is counted in `direction`.
     fn ranks(&self, set: &SortedSet, direction: Direction) -> Range<usize> {
         match *self {
@@ -269,6 +286,7 @@ pub(super) fn zrangestore(
     let (target, source) = (arguments[0], arguments[1]);
     let preset = Preset { by: None, direction: None, takes_with_scores: false };
     let request = preset.parse(&arguments[2..])?;
+    request.span.check_replay(context, source)?;
     let set = context.keyspace.read::<SortedSet>(context.database, source)?;
     let members = set.into_iter().flat_map(|set| set.range(request.ranks(set)));
     let stored = collect(members, context.room())?;
@@ -361,5 +379,6 @@ pub(super) fn zremrangebylex(
     arguments: &[&[u8]],
 ) -> Result<(), CommandError> {
     let span = member_span(arguments[1], arguments[2])?;
+    span.check_replay(context, arguments[0])?;
     remove(context, arguments[0], span, "zremrangebylex")
 }
