@@ -20,6 +20,7 @@ use crate::engine::state::locks::Grant;
 use crate::engine::state::pubsub::PublishedMark;
 use crate::engine::state::replicated::Swaps;
 use crate::engine::state::scripts::cache::Scripts;
+use crate::level::Feature;
 
 /// The open checkpoints of the running request. Empty between requests.
 #[derive(Default)]
@@ -139,7 +140,9 @@ impl Context<'_> {
         let data_bytes = self.keyspace.memory();
         run(self);
         // Skip the first argument: it is a key, and keys are charged when first modified.
-        let values = if spec.is_write() { arguments.get(1..).unwrap_or_default() } else { &[] };
+        let has_values = spec.is_write()
+            && !(matches!(spec.name, "del" | "unlink") && self.level.has(Feature::CleanupScripts));
+        let values = if has_values { arguments.get(1..).unwrap_or_default() } else { &[] };
         let written = values.iter().map(|value| value.len()).sum();
         // A script has already charged its own commands.
         let data_bytes = if spec.runs_script() { self.keyspace.memory() } else { data_bytes };

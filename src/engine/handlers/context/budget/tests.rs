@@ -464,7 +464,7 @@ fn a_script_borrows_unused_memory_unless_a_voter_is_short_of_it() {
     let fill = "for i = 1, 9000 do redis.call('SET', i, 1) end";
     // This keeps 12 MB alive, and makes as much garbage.
     let trim = "local kept = {} for i = 1, 9000 do
-        kept[i % 4000] = i .. ('x'):rep(3000) redis.call('DEL', i)
+        kept[i % 4000] = i .. ('x'):rep(3000) redis.call('DEL', i, kept[i % 4000])
     end return redis.call('DBSIZE')";
     assert_eq!(eval(&mut engine, fill), "$-1\r\n");
     check(&mut engine, "SETRANGE other 35000000 x", ":35000001\r\n");
