@@ -215,7 +215,7 @@ pub enum Feature {
     PartialReplies,
     /// A script or transaction that starts by removing data may add a little to a full store.
     DrainingScripts,
-    /// A pop fails before it runs if its reply might not fit into memory, and XREADGROUP stops early.
+    /// A pop fails before it runs if its reply might not fit into memory. XREADGROUP stops early.
     BoundedPops,
     /// The list, set and sorted set commands of Redis 8.10 and 8.12, and the reply caps of XREAD.
     Redis812,

@@ -2,8 +2,8 @@
 //! [`StringRef`]. A [`StringValue`] owns its string: as an integer, inline, or on the heap.
 //!
 //! Long strings are shared with the log entry that wrote them, and with replies and snapshots in
-//! flight. One that is changed in place is copied on write while shared: as a whole up to 1 MiB, and
-//! otherwise by the chunk.
+//! flight. One that is changed in place is copied on write while shared: as a whole up to 1 MiB,
+//! and otherwise by the chunk.
 //!
 //! The representation is observable only through [`StringValue::encoding`]. Two values with the
 //! same bytes are equal.

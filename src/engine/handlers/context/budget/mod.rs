@@ -147,7 +147,7 @@ impl Budget {
                 || held_bytes <= self.cleanup_bytes(keyspace, data_bytes))
     }
 
-    /// The limit on the data plus the undo log while the data is smaller than at the start. The undo
+    /// Limit on the data plus the undo log while the data is smaller than at the start. The undo
     /// step of a removed key takes about twice its charge, so this is half of the unused memory.
     fn cleanup_bytes(self, keyspace: &Keyspace, data_bytes: usize) -> usize {
         match data_bytes < self.start_bytes {

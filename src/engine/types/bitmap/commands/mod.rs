@@ -114,7 +114,7 @@ impl Unit {
     }
 }
 
-/// Calls `with` for each piece of a bit range, with the piece's bit offset in the string, its bytes,
+/// Calls `with` for each piece of a bit range, with its bit offset in the string, its bytes,
 /// and the part of the range within it.
 fn map_pieces<'a, T>(
     value: StringRef<'a>,
