@@ -42,6 +42,7 @@ fn numbered(mut history: History) -> History {
     history
 }
 
+#[expect(clippy::too_many_lines, reason = "a table of cases")]
 fn wrong() -> Vec<(&'static str, History)> {
     let cases = [
         (
@@ -182,6 +183,7 @@ fn wrong() -> Vec<(&'static str, History)> {
     cases.into_iter().map(|(name, history)| (name, numbered(history))).collect()
 }
 
+#[expect(clippy::too_many_lines, reason = "a table of cases")]
 fn right() -> Vec<(&'static str, History)> {
     let cases = [
         (
