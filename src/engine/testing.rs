@@ -96,7 +96,8 @@ pub fn transaction(commands: &[Vec<Vec<u8>>]) -> Batch {
         let arguments: Vec<&[u8]> = command[1..].iter().map(Vec::as_slice).collect();
         queued.push(lookup(&command[0]).unwrap(), 0, &arguments);
     }
-    batch.push_transaction(None, lookup(b"exec").unwrap(), &queued, commands.len() as u32);
+    let caller = Caller { session: Caller::NO_SESSION, protocol: Protocol::Resp2 };
+    batch.push_transaction(Some(caller), lookup(b"exec").unwrap(), &queued, commands.len() as u32);
     batch
 }
 

@@ -217,6 +217,12 @@ pub enum Feature {
     DrainingScripts,
     /// A pop fails before it runs if its reply might not fit into memory. XREADGROUP stops early.
     BoundedPops,
+    /// A script or transaction that writes is rolled back if its reply might not fit into memory.
+    BoundedResults,
+    /// Each change to a large value counts towards the budget of a script or transaction.
+    ChargedUndoSteps,
+    /// A cache holds up to four fifths of the ceiling.
+    DenseCaches,
     /// The list, set and sorted set commands of Redis 8.10 and 8.12, and the reply caps of XREAD.
     Redis812,
     /// CL.THROTTLE stores its exact rate, and takes tokens back.
@@ -376,6 +382,7 @@ impl Feature {
             Self::ChunkedCollections | Self::CountedState | Self::Backstop => Level(5),
             Self::Json | Self::Bloom | Self::Throttle | Self::MissingFeatures => Level(5),
             Self::CountedUpstreams | Self::LazyPairs | Self::ScanCharges => Level(6),
+            Self::BoundedResults | Self::ChargedUndoSteps | Self::DenseCaches => Level(6),
             Self::PartialReplies | Self::DrainingScripts | Self::BoundedPops => Level(6),
             Self::Redis812 | Self::ExactThrottle | Self::LargeFilters => Level(6),
             Self::CheckedLexRanges => Level(6),

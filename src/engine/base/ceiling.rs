@@ -74,9 +74,10 @@ impl Ceiling {
         self.worst.and_then(|worst| worst.data_cap).map_or(usize::MAX, |bytes| bytes as usize)
     }
 
-    /// The bound of a cache with this `maxmemory`, while no voter is under memory pressure.
+    /// The bound of a cache with this `maxmemory` at levels 4 and 5, while no voter is under memory
+    /// pressure.
     pub fn cache_bytes(&self, maxmemory: Option<usize>) -> usize {
-        self.cache_bytes_less(self.deduction, maxmemory)
+        self.cache_bytes_less(self.deduction, maxmemory, false)
     }
 
     /// Like [`Ceiling::cache_bytes`], with this deduction for metadata.
@@ -84,9 +85,10 @@ impl Ceiling {
         &self,
         deduction: usize,
         maxmemory: Option<usize>,
+        is_dense: bool,
     ) -> usize {
         let Some(limit) = self.bytes() else { return maxmemory.unwrap_or(usize::MAX) };
-        let pools = Pools::of(limit);
+        let pools = Pools::of(limit).dense(is_dense);
         let less = |bytes: u64| (bytes as usize).saturating_sub(deduction).max(bytes as usize / 8);
         maxmemory.map_or(less(pools.cache()), |bytes| bytes.min(less(pools.cache_max())))
     }
@@ -105,6 +107,18 @@ impl Ceiling {
         let short = self.worst.filter(|worst| worst.is_short);
         let left = short.map_or(usize::MAX, |worst| reserve(worst.limit_bytes) as usize / 2);
         self.headroom(data_bytes).min(left.max(HEADROOM_BYTES_MIN))
+    }
+
+    /// The headroom of a [dense](Pools::dense) cache, which keeps that of a smaller, full one.
+    pub(in crate::engine) fn dense_headroom(&self, data_bytes: usize) -> usize {
+        let Some(pools) = self.bytes().map(Pools::of) else { return usize::MAX };
+        let fits = data_bytes <= self.data_bytes_max();
+        let kept = if fits { self.headroom(pools.cache() as usize) } else { 0 };
+        let headroom = self.headroom(data_bytes).max(kept.min(pools.limit() as usize / 10));
+        match self.is_any_voter_short() {
+            true => headroom.min(pools.dense(true).margin() as usize / 2),
+            false => headroom,
+        }
     }
 
     /// Bytes that one command may allocate when the accounted data size is `data_bytes`.

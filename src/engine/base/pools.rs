@@ -13,6 +13,9 @@ use crate::limits::{
 /// The resident memory that a node may need regardless of its data, not counting the log.
 const PROCESS_BYTES: u64 = 48 << 20;
 
+/// What a dense cache leaves at least: for the process, the log and the margins of a 1 GiB node.
+const DENSE_OVERHEAD_BYTES: u64 = 232 << 20;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Pool {
     /// Keys, and everything else in a snapshot.
@@ -39,12 +42,19 @@ impl Pool {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Pools {
     limit: u64,
+    is_dense: bool,
 }
 
 /// The sizes of the pools.
 impl Pools {
     pub const fn of(limit: u64) -> Self {
-        Self { limit }
+        Self { limit, is_dense: false }
+    }
+
+    /// A *dense* division gives more to the data and keeps a narrower margin, which is safe only if
+    /// a bound stops the data well below that margin. Up to 512 MiB, there is no difference.
+    pub const fn dense(self, is_dense: bool) -> Self {
+        Self { is_dense, ..self }
     }
 
     pub fn limit(self) -> u64 {
@@ -53,8 +63,9 @@ impl Pools {
 
     /// The sizes add up to the limit.
     pub fn size(self, pool: Pool) -> u64 {
-        // Fragmentation may add a quarter to the data.
-        let state = self.cache() + self.cache() / 4;
+        // The data comes with an allowance for fragmentation.
+        let (usual, cache) = (self.dense(false).cache(), self.cache());
+        let state = (usual + usual / 4).max(cache + cache / 16);
         let eighth = (self.limit - state).saturating_sub(PROCESS_BYTES).max(self.margin()) / 8;
         match pool {
             Pool::State => state,
@@ -66,7 +77,8 @@ impl Pools {
 
     /// The free memory below which the data stops growing.
     pub fn margin(self) -> u64 {
-        (self.limit / MEMORY_RESERVE_SHARE).min(MEMORY_RESERVE_BYTES_MAX)
+        let margin = (self.limit / MEMORY_RESERVE_SHARE).min(MEMORY_RESERVE_BYTES_MAX);
+        if self.is_dense { margin.min(PROCESS_BYTES + self.limit / 32) } else { margin }
     }
 }
 
@@ -110,8 +122,12 @@ impl Pools {
 /// Bounds within the state pool.
 impl Pools {
     /// The size of a cache without `maxmemory`. It leaves two margins to the other pools. Margins
-    /// are capped but snapshots grow with the data, so it is also at most two thirds of the limit.
+    /// are capped but snapshots grow with the data, so it is also at most a share of the limit.
     pub fn cache(self) -> u64 {
+        if self.is_dense {
+            let usable = self.limit.saturating_sub(DENSE_OVERHEAD_BYTES);
+            return (usable / 16 * 15).min(self.limit / 5 * 4).max(self.dense(false).cache());
+        }
         let usable = (self.limit - 2 * self.margin()).saturating_sub(PROCESS_BYTES);
         (usable / 5 * 4).min(self.limit / 3 * 2).max(self.limit / 8)
     }
@@ -125,8 +141,8 @@ impl Pools {
 
     /// The size to which a cache's `maxmemory` is lowered: the data alone would take the margins.
     pub fn cache_max(self) -> u64 {
-        let usable = self.limit - 2 * self.margin();
-        usable.saturating_sub(EVICTION_SLACK_BYTES as u64).max(self.limit / 8)
+        let usable = self.limit - 2 * self.dense(false).margin();
+        usable.saturating_sub(EVICTION_SLACK_BYTES as u64).max(self.cache())
     }
 }
 
@@ -275,8 +291,9 @@ impl Pools {
 
 #[test]
 fn the_pools_add_up_and_the_thresholds_ascend_at_every_size() {
-    for limit in (27..=40).flat_map(|power| [1 << power, 3 << (power - 1)]) {
-        let pools = Pools::of(limit);
+    let limits = (27..=40).flat_map(|power| [1 << power, 3 << (power - 1)]);
+    for pools in limits.flat_map(|limit| [false, true].map(|it| Pools::of(limit).dense(it))) {
+        let limit = pools.limit();
         assert_eq!(Pool::ALL.map(|pool| pools.size(pool)).iter().sum::<u64>(), limit);
         assert!(pools.size(Pool::Reserve) > PROCESS_BYTES, "{limit}");
         let thresholds = [

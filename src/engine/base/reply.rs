@@ -232,8 +232,9 @@ impl Reply {
         self.protocol == Protocol::Resp3
     }
 
+    /// Appends bytes that are already encoded.
     #[inline(always)]
-    fn put(&mut self, bytes: &[u8]) {
+    pub(in crate::engine) fn put(&mut self, bytes: &[u8]) {
         if self.admits(bytes.len()) {
             self.buffer.extend_from_slice(bytes);
         }

@@ -13,6 +13,7 @@ mod rejection;
 pub(crate) mod shard_cleanup;
 mod shared_replies;
 mod transaction;
+mod transaction_reply;
 mod unblocking;
 mod unit;
 
@@ -32,6 +33,7 @@ use crate::engine::base::reply::{Reply, ReplyBound};
 use crate::engine::base::settings::Settings;
 use crate::engine::command::batch::{Command, Commands};
 use crate::engine::handlers::Context;
+use crate::engine::handlers::context::budget::AllocationHook;
 use crate::engine::handlers::context::dispatch::propagate;
 pub use crate::engine::handlers::context::panics::Panics;
 use crate::engine::handlers::context::time::ScriptClock;
@@ -91,6 +93,7 @@ struct Local {
     /// Limits the replies that the engine buffers itself.
     reply_bound: ReplyBound,
     growth: Growth,
+    allocation_hook: AllocationHook,
     changed: Changed,
 }
 
@@ -138,6 +141,7 @@ impl Engine {
                 member: MemberId::NONE,
                 reply_bound: ReplyBound::None,
                 growth: Growth::default(),
+                allocation_hook: |_| {},
                 changed: Changed::default(),
             },
         };
@@ -169,6 +173,10 @@ impl Engine {
 
     pub(crate) fn set_growth_hook(&mut self, hook: GrowthHook) {
         self.local.growth.hook = hook;
+    }
+
+    pub(crate) fn set_allocation_hook(&mut self, hook: AllocationHook) {
+        self.local.allocation_hook = hook;
     }
 
     /// The users of the cluster.
@@ -513,6 +521,7 @@ impl Engine {
                 changed: &mut self.local.changed,
                 crash: &self.crash,
                 panics: &mut self.panics,
+                allocation_hook: self.local.allocation_hook,
             },
         }
     }

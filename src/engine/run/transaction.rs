@@ -3,7 +3,7 @@
 use super::is_unit;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::work::Scope;
-use crate::engine::command::batch::Command;
+use crate::engine::command::batch::{Caller, Command};
 use crate::engine::command::{spec, traits};
 use crate::engine::handlers::Context;
 use crate::engine::handlers::context::budget::{Budget, growth_bound};
@@ -19,7 +19,7 @@ impl Context<'_> {
         &mut self,
         exec: &Command<'_>,
         count: u32,
-        ahead: impl Iterator<Item = Command<'b>>,
+        ahead: impl Iterator<Item = Command<'b>> + Clone,
         commands: impl Iterator<Item = Command<'b>>,
     ) {
         if is_unit(exec) {
@@ -27,7 +27,7 @@ impl Context<'_> {
         }
         self.count(exec, traits(exec.id));
         let began = self.local.stats.begin_group();
-        let session = self.session_of(exec);
+        let session = self.session_of(exec).filter(|it| it.number != Caller::NO_SESSION);
         let has_changed = session.is_some_and(|session| !self.keyspace.unwatch(session));
         // Checking the watched keys may have expired some of them.
         if self.keyspace.has_news() {
@@ -40,9 +40,10 @@ impl Context<'_> {
         let start = self.reply.buffer.len();
         self.reply.unbounded(|reply| reply.array(count as usize));
         self.request.work.scope = Scope::Transaction;
-        if self.certainly_fits(ahead) {
+        let measured = exec.caller.filter(|_| self.may_reply_too_much(ahead.clone()));
+        if measured.is_none() && self.certainly_fits(ahead) {
             commands.for_each(|command| self.run_queued(&command));
-        } else if let Err(error) = self.run_with_checkpoint(commands) {
+        } else if let Err(error) = self.run_with_checkpoint(commands, measured) {
             self.reply.truncate(start);
             self.fail(exec, &error.aborting_exec());
         }
@@ -68,10 +69,12 @@ impl Context<'_> {
         })
     }
 
+    /// If `measured` names the client, its reply counts towards the budget too.
     #[cold]
     fn run_with_checkpoint<'b>(
         &mut self,
         mut commands: impl Iterator<Item = Command<'b>>,
+        measured: Option<Caller>,
     ) -> Result<(), CommandError> {
         self.checkpoint();
         while self.entry.checkpoints.failure().is_none() {
@@ -80,7 +83,10 @@ impl Context<'_> {
                 return Ok(());
             };
             let parts = (spec(command.id), command.database, &command.arguments[..]);
-            self.run_undoable(parts, |context| context.run_queued(&command));
+            self.run_undoable(parts, |context| match measured {
+                Some(caller) => context.run_measured(&command, caller.protocol),
+                None => context.run_queued(&command),
+            });
         }
         commands.for_each(drop);
         let error = match self.entry.checkpoints.failure() {

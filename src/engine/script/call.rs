@@ -94,6 +94,9 @@ pub struct Caller<'a, 'b> {
     pays_for_work: bool,
     /// The work that the request had done before the script started.
     outer_work: Work,
+    /// The size of the script's result so far, as counted by [`value_bytes`].
+    pub result_bytes: usize,
+    has_written: bool,
 }
 
 impl<'a, 'b> Caller<'a, 'b> {
@@ -118,6 +121,8 @@ impl<'a, 'b> Caller<'a, 'b> {
         context.request.work.scope = Scope::Script;
         Self {
             outer_work,
+            result_bytes: 0,
+            has_written: false,
             pays_for_work: context.level.has(Feature::WorkLimits),
             has_checkpoint,
             share_bytes,
@@ -153,6 +158,13 @@ impl<'a, 'b> Caller<'a, 'b> {
     /// Why a command has aborted the script. Retrying in a fresh state would not help.
     pub fn abort(&self) -> Option<Stop> {
         self.abort
+    }
+
+    /// Whether the script may keep its writes, given that its client must get the result.
+    #[inline]
+    pub fn can_reply(&mut self) -> bool {
+        let matters = self.has_written || self.outer_work.scope == Scope::Transaction;
+        !(self.has_checkpoint && matters) || self.context.charge_result(self.result_bytes)
     }
 
     /// Makes the next script see a later TIME. A script that is rolled back leaves no trace.
@@ -193,7 +205,7 @@ impl<'a, 'b> Caller<'a, 'b> {
     pub fn restart(&mut self, start: usize) {
         self.context.reply.truncate(start);
         self.database = self.context.database;
-        self.replayed = 0;
+        (self.replayed, self.result_bytes) = (0, 0);
     }
 
     /// Stops recording replies, since the script will not be restarted again.
@@ -374,6 +386,7 @@ impl<'a, 'b> Caller<'a, 'b> {
                 args[1..].iter().for_each(|arg| command.arguments.push(arg));
                 let Self { context, reply, .. } = self;
                 if self.has_checkpoint {
+                    self.has_written |= resolved.is_write();
                     let parts = (resolved, self.database, &args[1..]);
                     context.run_undoable(parts, |context| context.call(&command, reply));
                 } else {
@@ -451,6 +464,12 @@ impl<'a, 'b> Caller<'a, 'b> {
         self.database = index.ok_or(CommandError::DatabaseOutOfRange)?;
         Ok(())
     }
+}
+
+/// About the size of a value in a reply, whatever the protocol, if it has a text of `len` bytes.
+#[inline]
+pub const fn value_bytes(len: usize) -> usize {
+    8 + len
 }
 
 /// The charge for the arguments of a command, in instructions.

@@ -3,6 +3,7 @@
 
 use mlua::{Function, Lua, Table, Value};
 
+use super::call::value_bytes;
 use super::host::Host;
 use crate::engine::base::number::{format_double, parse_integer};
 use crate::engine::base::reply::{Protocol, Reply};
@@ -129,6 +130,8 @@ pub struct Writer<'a> {
     pub host: &'a Host,
     /// Returns the keys of a table in order.
     pub keys_of: &'a Function,
+    /// The sum of [`value_bytes`] over what has been written.
+    pub bytes: usize,
 }
 
 /// The reply type that a table represents.
@@ -171,6 +174,7 @@ impl Writer<'_> {
 
     fn write_at(&mut self, value: &Value, depth: usize) -> mlua::Result<()> {
         self.host.charge(4)?;
+        self.bytes += value_bytes(value.as_string().map_or(0, |text| text.as_bytes().len()));
         match value {
             Value::String(text) => {
                 self.host.charge(text.as_bytes().len() as u64 / 16)?;
@@ -195,6 +199,7 @@ impl Writer<'_> {
     fn write_table(&mut self, table: &Table, depth: usize) -> mlua::Result<()> {
         let tagged = tag_of(table)?;
         sys::lua::spend(tagged.bytes())?;
+        self.bytes += tagged.bytes();
         match tagged {
             Tagged::Error(text) => self.reply.error_bytes(&text),
             Tagged::Status(text) => self.reply.simple_bytes(&text.as_bytes()),

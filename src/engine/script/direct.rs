@@ -4,7 +4,7 @@
 use mlua::{Function, Lua, Table};
 use smallvec::SmallVec;
 
-use super::call::Caller;
+use super::call::{Caller, value_bytes};
 use super::convert::{format_argument, truncate};
 use super::host::{Host, Stop};
 use crate::engine::base::number::parse_integer;
@@ -270,6 +270,7 @@ impl Service for Exchange<'_, '_, '_> {
         if self.owed > self.host.left() {
             return false;
         }
+        self.caller.result_bytes += value_bytes(len);
         let reply: &mut Reply = self.caller.context().reply;
         match (token, self.host.protocol()) {
             (Token::Text(text), _) => reply.bulk(text),

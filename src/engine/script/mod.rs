@@ -521,10 +521,13 @@ fn run(
         if is_whole && !matches!(job, Job::Library { .. }) {
             limits.instructions_per_step = SCRIPT_INSTRUCTIONS_PER_STEP;
         }
+        (caller.context().local.allocation_hook)(limits.memory);
         attempt = Vm::new(kind, limits, level).attempt(job, &mut caller, seed);
     }
     if let Some(stop) = caller.abort() {
         attempt = Attempt::Exceeded(stop);
+    } else if matches!(attempt, Attempt::Done(Outcome::Replied)) && !caller.can_reply() {
+        attempt = Attempt::Exceeded(Stop::Budget);
     }
     let is_stopped = matches!(attempt, Attempt::Exceeded(_));
     if matches!(job, Job::Script { .. } | Job::Function { .. }) {

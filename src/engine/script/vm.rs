@@ -655,7 +655,10 @@ impl Vm {
                 Some(text) => text,
                 None => {
                     let reply = &mut *caller.context().reply;
-                    Writer { reply, host: &self.host, keys_of: &self.keys_of }.write(result)?;
+                    let (host, keys_of) = (&self.host, &self.keys_of);
+                    let mut writer = Writer { reply, host, keys_of, bytes: 0 };
+                    writer.write(result)?;
+                    caller.result_bytes = writer.bytes;
                     return Ok(Outcome::Replied);
                 }
             },

@@ -196,6 +196,7 @@ impl Outbox {
         }
         status.can_make_room.store(keyspace.can_make_room(), Relaxed);
         status.write_room.store(keyspace.write_room().unwrap_or(usize::MAX), Relaxed);
+        self.shared.ledger.set_dense(machine.engine.keyspace.is_dense());
         status.planned_bound.store(keyspace.planned_bound().unwrap_or(0), Relaxed);
         status.is_any_voter_short.store(keyspace.ceiling().is_any_voter_short(), Relaxed);
         let member = MemberId(self.shared.raft.member.load(Relaxed));

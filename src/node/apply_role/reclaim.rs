@@ -5,7 +5,7 @@
 //! reclaimed in the background, which a pipeline that creates large values would outrun. During the
 //! pause, the other roles of the core keep running.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::sync::atomic::Ordering::Relaxed;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -13,9 +13,14 @@ use std::time::{Duration, Instant};
 use super::defragmenter::run_slice;
 use crate::engine::base::pools::Pool;
 use crate::engine::keyspace::{DefragCursor, Keyspace};
-use crate::node::memory::gauge;
+use crate::node::memory::{Stage, gauge};
 use crate::node::runtime::long_script::{Overseer, with_overseer};
 use crate::sys::allocator::SparsePages;
+
+const BORROWERS: [Pool; 2] = [Pool::Clients, Pool::Replication];
+
+/// A command may announce each element that it adds, and must not wait in vain for all of them.
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The time between two purges and measurements.
 const ROUND: Duration = Duration::from_millis(5);
@@ -42,6 +47,28 @@ pub(super) fn on_growth(keyspace: &mut Keyspace, added_bytes: usize) {
     with_overseer(|core| RECLAIMER.with_borrow_mut(|it| it.check(core, keyspace, added_bytes)));
 }
 
+/// The node's [allocation hook](crate::engine::Engine::set_allocation_hook). A command is running,
+/// so the keyspace is out of reach.
+pub(super) fn before_allocation(bytes: usize) {
+    thread_local!(static FAILED: Cell<Option<Instant>> = const { Cell::new(None) });
+    with_overseer(|core| {
+        let ledger = &core.shared.ledger;
+        let pools = ledger.pools();
+        let borrowed = |pool| ledger.used(pool).saturating_sub(pools.size(pool) as usize) as u64;
+        let lent: u64 = BORROWERS.into_iter().map(borrowed).sum();
+        if lent < pools.step()
+            || ledger.stage_with(bytes as u64) < Stage::Exhausted
+            || FAILED.get().is_some_and(|at| at.elapsed() < RETRY_INTERVAL)
+        {
+            return;
+        }
+        ledger.set_wanted(bytes as u64);
+        let target = pools.shed_above().saturating_sub(bytes as u64);
+        FAILED.set((!wait_for_pools(core, target)).then(Instant::now));
+        core.shared.ledger.set_wanted(0);
+    });
+}
+
 impl Reclaimer {
     fn check(&mut self, core: &mut Overseer, keyspace: &mut Keyspace, added_bytes: usize) {
         let (pools, in_use) = (core.shared.ledger.pools(), gauge::measure());
@@ -59,20 +86,7 @@ impl Reclaimer {
     /// Returns whether the process now uses at most `target` bytes.
     #[cold]
     fn reclaim(&mut self, core: &mut Overseer, keyspace: &mut Keyspace, target: u64) -> bool {
-        if work_until(core, target, |_| keyspace.free_some()) {
-            return true;
-        }
-        let mut rounds = 0..RETURN_ROUNDS;
-        let wait_for_pools = |core: &Overseer| {
-            core.shared.raft.memory_returns.fetch_add(1, Relaxed);
-            core.shared.net.pressure.is_urgent.store(rounds.len() < RETURN_ROUNDS / 2, Relaxed);
-            thread::sleep(ROUND);
-            let owed = [Pool::Clients, Pool::Replication].map(|it| core.shared.ledger.excess(it));
-            owed != [0, 0] && rounds.next().is_some()
-        };
-        let is_reached = work_until(core, target, wait_for_pools);
-        core.shared.net.pressure.is_urgent.store(false, Relaxed);
-        if is_reached {
+        if work_until(core, target, |_| keyspace.free_some()) || wait_for_pools(core, target) {
             return true;
         }
         core.settings.refresh();
@@ -92,6 +106,20 @@ impl Reclaimer {
                 })
         })
     }
+}
+
+/// Waits while the other pools have memory to return. Returns whether the process now uses at most
+/// `target` bytes.
+fn wait_for_pools(core: &mut Overseer, target: u64) -> bool {
+    let mut rounds = 0..RETURN_ROUNDS;
+    let is_reached = work_until(core, target, |core| {
+        core.shared.raft.memory_returns.fetch_add(1, Relaxed);
+        core.shared.net.pressure.is_urgent.store(rounds.len() < RETURN_ROUNDS / 2, Relaxed);
+        thread::sleep(ROUND);
+        BORROWERS.map(|pool| core.shared.ledger.excess(pool)) != [0, 0] && rounds.next().is_some()
+    });
+    core.shared.net.pressure.is_urgent.store(false, Relaxed);
+    is_reached
 }
 
 /// Repeats `step` until it returns false or the process uses at most `target` bytes. Returns

@@ -6,7 +6,7 @@
 //! nodes, and must never decide the result of a log entry.
 
 use std::fmt;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use super::{Limits, MemoryLimit, Source, Stage, gauge};
@@ -22,6 +22,9 @@ pub(crate) struct Ledger {
     limits: Mutex<Limits>,
     /// A copy of [`Limits::usable`] that needs no lock.
     usable: AtomicU64,
+    is_dense: AtomicBool,
+    /// What the running request is about to allocate. No pool may borrow it.
+    wanted: AtomicU64,
     used: [AtomicUsize; Pool::ALL.len()],
     in_use: fn() -> u64,
 }
@@ -34,7 +37,14 @@ impl Ledger {
     /// `in_use` returns the memory that the process uses.
     pub fn with_gauge(limit: u64, in_use: fn() -> u64) -> Arc<Self> {
         let limits = Limits::of(MemoryLimit { bytes: limit, source: Source::Machine }).into();
-        Arc::new(Self { limits, usable: limit.into(), used: Default::default(), in_use })
+        Arc::new(Self {
+            limits,
+            usable: limit.into(),
+            is_dense: false.into(),
+            wanted: 0.into(),
+            used: Default::default(),
+            in_use,
+        })
     }
 
     pub fn limits(&self) -> Limits {
@@ -46,9 +56,17 @@ impl Ledger {
         self.usable.store(limits.usable, Relaxed);
     }
 
+    pub fn set_wanted(&self, bytes: u64) {
+        self.wanted.store(bytes, Relaxed);
+    }
+
+    pub fn set_dense(&self, is_dense: bool) {
+        self.is_dense.store(is_dense, Relaxed);
+    }
+
     #[inline]
     pub fn pools(&self) -> Pools {
-        Pools::of(self.usable.load(Relaxed))
+        Pools::of(self.usable.load(Relaxed)).dense(self.is_dense.load(Relaxed))
     }
 
     /// The stage that the process would be in with `bytes` more.
@@ -99,7 +117,7 @@ impl Ledger {
         let size = self.pools().size(pool) as usize;
         left_below(self.pools().shed_above())
             .clamp(size / KEPT_SHARE, size)
-            .max(left_below(borrow_below))
+            .max(left_below(borrow_below.saturating_sub(self.wanted.load(Relaxed))))
     }
 }
 

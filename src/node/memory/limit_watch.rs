@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
-use super::{Ledger, MemoryLimit, Source, gauge, headroom, limit, set_process_limit};
+use super::{Ledger, MemoryLimit, Source, gauge, headroom, limit, process};
 use crate::sys;
 
 /// The time between two readings while the node uses up to half of what it can, and beyond that.
@@ -41,7 +41,7 @@ impl Limits {
 pub(crate) fn begin(ledger: Arc<Ledger>) -> io::Result<()> {
     let (first, root, start) = (ledger.limits(), Path::new("/"), Instant::now());
     let mut watch = Watch { limits: first, recent: VecDeque::new() };
-    set_process_limit(first.usable);
+    process::follow(&ledger);
     let run = move || {
         loop {
             let found = limit::find(root);
@@ -63,7 +63,6 @@ pub(crate) fn begin(ledger: Arc<Ledger>) -> io::Result<()> {
                 );
             }
             ledger.set_limits(new);
-            set_process_limit(new.usable);
             thread::sleep(INTERVALS[usize::from(own > new.usable / 2)]);
         }
     };

@@ -35,7 +35,7 @@ pub(crate) use limit_watch::Limits;
 pub use pressure::Pressure;
 pub(super) use process::unchecked_reply_bytes;
 pub use process::{ALLOCATOR, Allocator};
-pub(super) use process::{REPLY_BOUND, set_process_limit, with_bounded_reply};
+pub(super) use process::{REPLY_BOUND, with_bounded_reply};
 pub(super) use resident::ResidentMemory;
 pub(crate) use stage::Stage;
 pub(super) use trimmer::{Sizes, Trimmer};
@@ -148,7 +148,7 @@ impl Memory {
         if limit.bytes < needed {
             return Err(MemoryError::TooLittle { limit, needed, cores });
         }
-        let pools = Pools::of(limit.bytes);
+        let pools = Pools::of(limit.bytes).dense(true);
         // The other parts of the worst case give way when the data needs their memory.
         let advice = if reach.sum() <= limit.bytes {
             return Ok(None);
@@ -214,7 +214,7 @@ mod tests {
         let advised = text.rsplit_once("maxmemory to ").unwrap().1;
         assert_eq!(check(400, advised), Ok(None), "{advised}");
         for megabytes in [128, 256, 512, 1024, 4096, 1 << 20] {
-            let recommended = Pools::of(megabytes * MB).cache().to_string();
+            let recommended = Pools::of(megabytes * MB).dense(true).cache().to_string();
             assert_eq!(check(megabytes, &recommended), Ok(None), "{megabytes}");
         }
     }

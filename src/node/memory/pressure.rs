@@ -47,7 +47,8 @@ impl Pressure {
         self.next_look_ms = now_ms + MEMORY_CHECK_MS;
         gauge::measure();
         if self.has_risen() {
-            gauge::purge();
+            // Without a rate limit: buffers that were just freed must not cause a refusal.
+            gauge::purge_and_measure();
         }
         self.judge(gauge::in_use())
     }

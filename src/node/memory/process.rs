@@ -2,8 +2,9 @@
 //! gigabytes: bounds replies by the free memory, and purges the allocator around large blocks.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 
-use super::gauge;
+use super::{Ledger, gauge};
 use crate::engine::base::error::CommandError;
 use crate::engine::base::pools::Pools;
 use crate::engine::base::reply::{Reply, ReplyBound};
@@ -22,11 +23,16 @@ const PURGED_BLOCK_SHARE: u64 = 64;
 /// Small reads work even while memory is exhausted.
 const UNCHECKED_REPLY_BYTES_MIN: usize = 4 << 10;
 
-/// Static, because the limit is that of the process.
-static LIMIT_BYTES: AtomicU64 = AtomicU64::new(u64::MAX);
+/// Static, because the allocator's hook has no other way to the limit.
+static LEDGER: OnceLock<Arc<Ledger>> = OnceLock::new();
 
-pub fn set_process_limit(bytes: u64) {
-    LIMIT_BYTES.store(bytes, Relaxed);
+pub(super) fn follow(ledger: &Arc<Ledger>) {
+    LEDGER.get_or_init(|| Arc::clone(ledger));
+}
+
+#[inline]
+fn pools() -> Pools {
+    LEDGER.get().map_or(Pools::of(u64::MAX), |ledger| ledger.pools())
 }
 
 /// The allocator keeps freed memory for seconds and may place the next block elsewhere. Budgets
@@ -37,7 +43,7 @@ pub fn set_process_limit(bytes: u64) {
 #[cold]
 fn purge_if_tight(event: LargeBlock) {
     static UNMEASURED_BYTES: AtomicU64 = AtomicU64::new(0);
-    let limit = LIMIT_BYTES.load(Relaxed);
+    let limit = pools().limit();
     let (bytes, added) = match event {
         LargeBlock::WillAllocate(bytes) => (bytes as u64, bytes as u64),
         LargeBlock::Freed(bytes) => (bytes as u64, 0),
@@ -47,7 +53,7 @@ fn purge_if_tight(event: LargeBlock) {
         limit / 2
     } else if added > 0 && UNMEASURED_BYTES.fetch_add(added, Relaxed) + added >= block_bytes / 2 {
         UNMEASURED_BYTES.store(0, Relaxed);
-        Pools::of(limit).short_above(0)
+        pools().short_above(0)
     } else {
         return;
     };
@@ -57,7 +63,7 @@ fn purge_if_tight(event: LargeBlock) {
 }
 
 fn can_allocate(bytes: usize) -> bool {
-    let usable = Pools::of(LIMIT_BYTES.load(Relaxed)).shed_above();
+    let usable = pools().shed_above();
     let fits = || gauge::measure() + bytes as u64 <= usable;
     fits() || (gauge::purge() && fits())
 }
@@ -66,8 +72,7 @@ fn can_allocate(bytes: usize) -> bool {
 /// answered before any is sent, so each gets only a part of what is left.
 #[inline]
 pub(crate) fn unchecked_reply_bytes() -> usize {
-    let pools = Pools::of(LIMIT_BYTES.load(Relaxed));
-    let left = pools.disconnect_above().saturating_sub(gauge::in_use());
+    let left = pools().disconnect_above().saturating_sub(gauge::in_use());
     (left as usize / 16).clamp(UNCHECKED_REPLY_BYTES_MIN, REPLY_UNCHECKED_BYTES)
 }
 

@@ -20,8 +20,9 @@ use std::sync::atomic::Ordering;
 
 use crate::engine::base::error::CommandError;
 use crate::engine::base::reply::Reply;
-use crate::engine::command::batch::Called;
+use crate::engine::command::batch::{Called, Caller};
 use crate::engine::command::{CommandId, CommandSpec, NodeCommand, SessionCommand, stat_slot};
+use crate::level::Feature;
 use crate::net::ring::{Connection, Ring};
 use crate::node::commands::{self, Outcome};
 use crate::node::memory::with_bounded_reply;
@@ -199,6 +200,10 @@ impl NetRole {
             client.window.add(true, self.pass.ticket());
         }
         if writes || watches {
+            let unwatched =
+                Caller { session: Caller::NO_SESSION, protocol: client.session.protocol };
+            let is_bounded = self.env.shared.level().has(Feature::BoundedResults);
+            let caller = caller.or(is_bounded.then_some(unwatched));
             self.pass.writes.push_transaction(caller, exec, &commands, count);
             self.pass.assign(client, Source::Entry, &self.env);
         } else {

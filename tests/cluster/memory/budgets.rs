@@ -53,7 +53,7 @@ fn a_huge_reply_is_an_error_and_other_nodes_do_not_build_it() {
     client.call(&format!("SADD s {}", "x".repeat(10_000)));
     let huge = "SRANDMEMBER s -1600000";
     check_refused(&client.call(huge));
-    let replies = client.pipeline(&lines(&["WATCH s", "MULTI", huge, "INCR n", "EXEC"])).unwrap();
+    let replies = client.pipeline(&lines(&["WATCH s", "MULTI", huge, "SCARD s", "EXEC"])).unwrap();
     let Value::Array(replies) = &replies[4] else { panic!("{:?}", replies[4]) };
     check_refused(&replies[0]);
     assert_eq!(replies[1], Value::Integer(1));
@@ -70,6 +70,25 @@ fn a_huge_reply_is_an_error_and_other_nodes_do_not_build_it() {
     let large = client.call("SRANDMEMBER s -3000");
     assert!(matches!(large, Value::Array(members) if members.len() == 3000));
     check_unharmed(&mut cluster, 200);
+}
+
+#[test]
+fn a_transaction_delivers_what_it_deletes_or_keeps_it() {
+    let _permit = permit::heavy();
+    let mut cluster = start([128; 3], "");
+    let mut client = cluster.client(cluster.followers()[0]);
+    (0..400).for_each(|at| _ = client.call(&format!("ZADD jobs {at} {at}{}", "j".repeat(100_000))));
+    for hello in ["HELLO 2", "HELLO 3"] {
+        client.call(hello);
+        let all = lines(&["MULTI", "ZRANGE jobs 0 -1", "DEL jobs", "EXEC"]);
+        check_refused(client.pipeline(&all).unwrap().last().unwrap());
+        let read = "ZRANGE jobs 0 9 WITHSCORES";
+        let expected = Value::Array(vec![client.call(read), Value::Integer(10)]);
+        let some = lines(&["MULTI", read, "ZREMRANGEBYRANK jobs 0 9", "EXEC"]);
+        assert!(client.pipeline(&some).unwrap().pop() == Some(expected));
+    }
+    assert_eq!(client.call("ZCARD jobs"), Value::Integer(380));
+    check_unharmed(&mut cluster, 128);
 }
 
 #[test]

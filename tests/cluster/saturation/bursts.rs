@@ -64,7 +64,7 @@ impl Rig {
 
     fn fill_cache(&self) {
         let mut client = self.cluster.client(0);
-        for batch in 0..self.megabytes * 3 / 5 {
+        for batch in 0..self.megabytes * 4 / 5 {
             let keys = (0..250).map(|key| format!("SETRANGE {batch}:{key} 4000 x"));
             client.pipeline(&keys.collect::<Vec<_>>()).unwrap();
         }

@@ -90,6 +90,11 @@ pub struct Caller {
     pub protocol: Protocol,
 }
 
+impl Caller {
+    /// From level 6, the session of an EXEC without WATCH, which names a caller for its protocol.
+    pub(crate) const NO_SESSION: u64 = u64::MAX;
+}
+
 /// Client properties that affect how a command runs. Most clients have none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Sender<'a> {

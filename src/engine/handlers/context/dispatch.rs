@@ -135,7 +135,7 @@ impl Context<'_> {
 
     /// Replaces a reply that exceeded its size limit with an error. The command has run.
     #[cold]
-    fn replace_reply(&mut self, command: &Command<'_>, start: usize) {
+    pub(in crate::engine) fn replace_reply(&mut self, command: &Command<'_>, start: usize) {
         self.reply.truncate(start);
         self.fail(command, &CommandError::ReplyTooLarge);
         self.entry.incident = Some(Incident::ReplyTooLarge);

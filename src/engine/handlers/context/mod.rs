@@ -154,6 +154,7 @@ pub(in crate::engine) struct NodeLocal<'a> {
     pub changed: &'a mut Changed,
     pub crash: &'a fn(Crash),
     pub panics: &'a mut Panics,
+    pub allocation_hook: budget::AllocationHook,
 }
 
 /// The parts of the replicated state that have changed since the node last read them.

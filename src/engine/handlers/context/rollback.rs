@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::budget::Budget;
+use super::budget::{Budget, HOOKED_BYTES_MIN};
 use crate::engine::base::settings::Settings;
 use crate::engine::command::{CommandSpec, State};
 use crate::engine::handlers::Context;
@@ -28,6 +28,8 @@ pub(in crate::engine) struct Checkpoints {
     /// Outermost first. There are at most two: one for a transaction and one for a script.
     open: Vec<Checkpoint>,
     budget: Budget,
+    /// The part of the request's reply that counts towards its budget.
+    pub(super) result_bytes: usize,
     /// Why the whole request must be rolled back. Cleared with the outermost checkpoint.
     failure: Option<Failure>,
 }
@@ -90,7 +92,7 @@ impl Checkpoints {
     fn pop(&mut self) -> Checkpoint {
         let checkpoint = self.open.pop().expect("invariant: a checkpoint is open");
         if self.open.is_empty() {
-            self.failure = None;
+            (self.failure, self.result_bytes) = (None, 0);
         }
         checkpoint
     }
@@ -139,6 +141,9 @@ impl Context<'_> {
         }
         let data_bytes = self.keyspace.memory();
         run(self);
+        if self.keyspace.memory() / HOOKED_BYTES_MIN > data_bytes / HOOKED_BYTES_MIN {
+            (self.local.allocation_hook)(HOOKED_BYTES_MIN);
+        }
         // Skip the first argument: it is a key, and keys are charged when first modified.
         let has_values = spec.is_write()
             && !(matches!(spec.name, "del" | "unlink") && self.level.has(Feature::CleanupScripts));

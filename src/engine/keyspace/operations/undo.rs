@@ -23,6 +23,7 @@ use crate::engine::keyspace::{Change, Database, Entry, EntryRef, Keyspace, Place
 use crate::engine::types::containers::undo_log::UndoLog;
 use crate::engine::types::value::{Value, ValueRef};
 use crate::hashing::SecretState;
+use crate::level::Feature;
 use crate::numbers::Millis;
 
 /// Up to this size, copying an entry is about as fast as starting an undo log for it.
@@ -39,6 +40,12 @@ const STEPS_KEPT: usize = 256;
 const CHANGED_KEY_BYTES: usize = 128;
 const REMOVED_KEY_BYTES: usize = 32;
 
+/// Bytes charged each time that a command changes a large value.
+const LOGGED_CHANGE_BYTES: usize = 256;
+
+/// Bytes charged per section.
+const SECTION_BYTES: usize = 224;
+
 /// A sentinel in `spent`: the key is fully saved and needs no further steps.
 const SAVED: usize = usize::MAX;
 
@@ -48,6 +55,7 @@ pub(in crate::engine) struct Sealed {
     sections: Vec<Undo>,
     /// The sum of their charges.
     bytes: usize,
+    log_bytes: usize,
     /// The current section belongs to a script within a transaction.
     is_nested: bool,
 }
@@ -59,6 +67,9 @@ struct Charge {
     start_bytes: usize,
     displaced_bytes: usize,
     step_bytes: usize,
+    /// The number of changes to large values, and about the original size of those values.
+    logged_changes: usize,
+    logged_value_bytes: usize,
 }
 
 impl Charge {
@@ -66,12 +77,20 @@ impl Charge {
     fn bytes(&self) -> usize {
         self.displaced_bytes.min(self.start_bytes) + self.step_bytes
     }
+
+    /// The steps of large values, which end with a copy once they have grown to its size.
+    #[inline]
+    fn log_bytes(&self) -> usize {
+        (self.logged_changes * LOGGED_CHANGE_BYTES).min(self.logged_value_bytes)
+    }
 }
 
 /// One section of the undo log. Database numbers are as of the start of the section.
 #[derive(Default)]
 pub(in crate::engine) struct Undo {
     pub is_on: bool,
+    /// The running command has changed a large value.
+    has_logged: bool,
     charge: Charge,
     steps: Vec<Step>,
     /// The size of each key's undo steps.
@@ -148,14 +167,15 @@ impl Keyspace {
 
     #[inline]
     fn begin_section(&mut self) {
-        self.undo.is_on = true;
+        (self.undo.is_on, self.undo.has_logged) = (true, false);
         self.undo.charge = Charge { start_bytes: self.memory(), ..Charge::default() };
     }
 
     fn seal(&mut self) {
         self.end_undo_log();
         let section = mem::take(&mut self.undo);
-        self.sealed.bytes += size_of::<Undo>() + section.charge.bytes();
+        self.sealed.bytes += SECTION_BYTES + section.charge.bytes();
+        self.sealed.log_bytes += section.charge.log_bytes();
         if !section.steps.is_empty() || !section.origins.is_empty() {
             self.sealed.sections.push(Undo { spent: IndexMap::default(), ..section });
         }
@@ -164,7 +184,15 @@ impl Keyspace {
     /// The memory charged for the undo log. It is the same on all nodes.
     #[inline]
     pub(in crate::engine) fn undo_bytes(&self) -> usize {
-        if self.undo.is_on { self.sealed.bytes + self.undo.charge.bytes() } else { 0 }
+        if !self.undo.is_on {
+            return 0;
+        }
+        let bytes = self.sealed.bytes + self.undo.charge.bytes();
+        match self.sealed.log_bytes + self.undo.charge.log_bytes() {
+            0 => bytes,
+            // The margin covers the first steps, so that a full store can run ordinary scripts.
+            logs => bytes + self.pools().map_or(0, |it| logs.saturating_sub(it.grace())),
+        }
     }
 
     /// Declares that the running command only appends to its string and overwrites these ranges.
@@ -197,6 +225,7 @@ impl Keyspace {
         written_bytes: usize,
     ) {
         self.undo.patch = None;
+        self.undo.charge.logged_changes += usize::from(mem::take(&mut self.undo.has_logged));
         self.end_undo_log();
         self.settle();
         self.undo.charge.displaced_bytes +=
@@ -217,6 +246,9 @@ impl Keyspace {
     #[cold]
     pub(super) fn save(&mut self, database: u8, position: Position, change: Change) {
         self.end_undo_log();
+        if !matches!(change, Change::Made | Change::Whole) {
+            self.charge_logged_change(database, position);
+        }
         let (undo, home) = (&mut self.undo, &mut self.databases[database]);
         let entry = home.table.at(position);
         if change == Change::Made || entry.version() != self.version {
@@ -252,6 +284,21 @@ impl Keyspace {
         } else {
             undo.copy(place, home.table.at(position));
         }
+    }
+
+    fn charge_logged_change(&mut self, database: u8, position: Position) {
+        let entry = self.databases[database].table.at(position);
+        if entry.bytes() <= COPIED_BYTES_MAX || !self.level().has(Feature::ChargedUndoSteps) {
+            return;
+        }
+        let Charge { start_bytes, logged_value_bytes: sum, .. } = self.undo.charge;
+        let bytes = entry.footprint();
+        self.undo.charge.logged_value_bytes = match entry.version() == self.version {
+            // It may be counted already, or be new and need no steps.
+            true => sum.max(bytes.saturating_sub(self.memory().saturating_sub(start_bytes))),
+            false => sum + bytes,
+        };
+        self.undo.has_logged = true;
     }
 
     /// Moves the value of an entry that is about to be replaced into the undo log.
@@ -343,7 +390,7 @@ impl Keyspace {
             self.seal();
             return self.begin_section();
         }
-        if !self.sealed.sections.is_empty() || !self.undo.flushed.is_empty() {
+        if self.sealed.bytes > 0 || !self.undo.flushed.is_empty() {
             self.free_flushed_lazily();
         }
         let undo = &mut self.undo;

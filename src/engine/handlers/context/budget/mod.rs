@@ -14,10 +14,11 @@
 //! Even in a cache, a request must fit beside the present data. Evicting for it first would not
 //! help, because the memory of scattered keys does not return to the system at once.
 //!
-//! Replies are not part of the budget. They exist on one node only, which limits them according to
-//! its own free memory ([`crate::engine::base::reply::ReplyBound`]). Pops are checked beforehand,
-//! since nothing could bring back what a dropped reply contained.
+//! The reply to a read exists on one node only, which limits it according to its own free memory
+//! ([`crate::engine::base::reply::ReplyBound`]). That to a write has a budget, since nothing could
+//! bring back what it contained: pops are checked beforehand, and other requests are rolled back.
 
+use super::rollback::Failure;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::pools::Kind;
 use crate::engine::base::work::steps_of_bytes;
@@ -31,15 +32,22 @@ use crate::engine::types::value::ValueRef;
 use crate::level::{Feature, Level};
 use crate::limits::{
     COMMAND_GROWTH_BYTES, REQUEST_HEADROOM_SHARE, REQUEST_OVERSHOOT_BYTES_MIN,
-    REQUEST_OVERSHOOT_SHARE,
+    REQUEST_OVERSHOOT_SHARE, SHORT_REPLY_BYTES,
 };
 
 /// Bytes that the running command may allocate.
 #[derive(Clone, Copy, Debug)]
-pub struct Room(usize);
+pub struct Room(usize, AllocationHook);
+
+/// Called before a request allocates up to this many bytes, so that the node can take back memory
+/// that it has lent. It may take its time, but cannot change a result.
+pub(crate) type AllocationHook = fn(usize);
+
+/// Smaller allocations are not worth a call of the hook.
+pub(super) const HOOKED_BYTES_MIN: usize = 512 << 10;
 
 impl Room {
-    pub const UNLIMITED: Self = Self(usize::MAX);
+    pub const UNLIMITED: Self = Self(usize::MAX, |_| {});
 
     pub fn bytes(self) -> usize {
         self.0
@@ -47,7 +55,13 @@ impl Room {
 
     #[inline]
     pub fn check(self, bytes: usize) -> Result<(), CommandError> {
-        if bytes <= self.0 { Ok(()) } else { Err(CommandError::OverBudget) }
+        if bytes > self.0 {
+            return Err(CommandError::OverBudget);
+        }
+        if bytes >= HOOKED_BYTES_MIN {
+            (self.1)(bytes);
+        }
+        Ok(())
     }
 
     /// Checks the accounted size of a collection under construction. Its tables grow by doubling,
@@ -60,6 +74,7 @@ impl Room {
     /// Collects a data-dependent number of items, and fails if they do not fit.
     pub fn collect<T>(self, items: impl Iterator<Item = T>) -> Result<Vec<T>, CommandError> {
         let count_max = self.0 / 2 / size_of::<T>();
+        self.check_growing(items.size_hint().0.min(count_max) * size_of::<T>())?;
         let items: Vec<T> = items.take(count_max + 1).collect();
         if items.len() <= count_max { Ok(items) } else { Err(CommandError::OverBudget) }
     }
@@ -156,9 +171,9 @@ impl Budget {
         }
     }
 
-    fn room(self, keyspace: &Keyspace) -> Room {
+    fn room(self, keyspace: &Keyspace) -> usize {
         let bytes_max = self.held_bytes_max.max(self.cleanup_bytes(keyspace, keyspace.memory()));
-        Room(bytes_max.saturating_sub(keyspace.memory() + keyspace.undo_bytes()))
+        bytes_max.saturating_sub(keyspace.memory() + keyspace.undo_bytes())
     }
 }
 
@@ -194,9 +209,15 @@ pub(in crate::engine) fn request_share(keyspace: &Keyspace) -> usize {
 
 #[inline]
 pub(in crate::engine) fn headroom(keyspace: &Keyspace) -> usize {
+    headroom_at(keyspace, keyspace.memory())
+}
+
+#[inline]
+fn headroom_at(keyspace: &Keyspace, data_bytes: usize) -> usize {
     match keyspace.can_make_room() {
-        true => keyspace.ceiling().cache_headroom(keyspace.memory()),
-        false => keyspace.ceiling().headroom(keyspace.memory()),
+        true if keyspace.is_dense() => keyspace.ceiling().dense_headroom(data_bytes),
+        true => keyspace.ceiling().cache_headroom(data_bytes),
+        false => keyspace.ceiling().headroom(data_bytes),
     }
 }
 
@@ -247,22 +268,48 @@ impl Context<'_> {
     pub(in crate::engine) fn room(&self) -> Room {
         let spec = spec(self.request.command);
         debug_assert!(spec.may_amplify() || !spec.is_write(), "'{}' is not marked", spec.name);
-        match self.entry.checkpoints.budget() {
+        let bytes = match self.entry.checkpoints.budget() {
             // The import source has already accepted the command, so rejecting it would lose data.
-            _ if self.request.is_imported => Room::UNLIMITED,
-            Some(budget) => Room(budget.room(self.keyspace).0.max(COMMAND_GROWTH_BYTES)),
-            None => Room(headroom(self.keyspace)),
-        }
+            _ if self.request.is_imported => return Room::UNLIMITED,
+            Some(budget) => budget.room(self.keyspace).max(COMMAND_GROWTH_BYTES),
+            None => headroom(self.keyspace),
+        };
+        Room(bytes, self.local.allocation_hook)
     }
 
     /// The size of a reply that any node can build, for a command that hands over data only once.
     pub(in crate::engine) fn taken_bytes_max(&self) -> Option<usize> {
+        self.reply_bytes_max(self.keyspace.memory())
+    }
+
+    fn reply_bytes_max(&self, data_bytes: usize) -> Option<usize> {
         let applies = self.level.has(Feature::BoundedPops) && !self.request.is_imported;
+        let pools = self.keyspace.pools().filter(|_| applies)?;
+        let unused = unused_bytes(self.keyspace, data_bytes);
         // A reply is copied as it grows.
-        self.keyspace
-            .pools()
-            .filter(|_| applies)
-            .map(|it| it.grace().max(headroom(self.keyspace) / 2))
+        Some(pools.grace().max(headroom_at(self.keyspace, data_bytes) / 2).max(unused / 3))
+    }
+
+    /// How much the running script or transaction may still add to its reply. What it has deleted
+    /// is not free yet, so this goes by the size of the data at its start.
+    pub(in crate::engine) fn result_room(&self) -> usize {
+        let checkpoints = &self.entry.checkpoints;
+        let budget = checkpoints.budget().filter(|_| self.level.has(Feature::BoundedResults));
+        let data_bytes = budget.map(|it| it.start_bytes.max(self.keyspace.memory()));
+        let bytes_max = data_bytes.and_then(|bytes| self.reply_bytes_max(bytes));
+        bytes_max.unwrap_or(usize::MAX).saturating_sub(checkpoints.result_bytes)
+    }
+
+    /// Adds to the reply of the running script or transaction. Returns whether that fits.
+    #[inline]
+    pub(in crate::engine) fn charge_result(&mut self, bytes: usize) -> bool {
+        let total = self.entry.checkpoints.result_bytes + bytes;
+        let fits = total <= SHORT_REPLY_BYTES || bytes < self.result_room();
+        self.entry.checkpoints.result_bytes = total;
+        if !fits {
+            self.entry.checkpoints.fail(Failure::OverBudget);
+        }
+        fits
     }
 
     /// Checks that any node can build the reply to a pop of `count` elements. `size` returns their

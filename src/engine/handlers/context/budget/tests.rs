@@ -473,3 +473,75 @@ fn a_script_borrows_unused_memory_unless_a_voter_is_short_of_it() {
     report(&mut engine, 1, 128, false);
     assert_eq!(eval(&mut engine, trim), ":1\r\n");
 }
+
+#[test]
+fn a_request_whose_reply_might_not_fit_is_rolled_back_on_all_nodes() {
+    let mut engine = engine();
+    eval(&mut engine, "for i = 1, 300 do redis.call('RPUSH', 'l', i .. ('x'):rep(1e5)) end");
+    report(&mut engine, 1, 64, false);
+    let before = keys(&engine);
+    for lines in [
+        &["LRANGE l 0 -1", "DEL l"][..],
+        &["RENAME l mine", "LRANGE mine 0 -1", "DEL mine"],
+        &["LPOP l"; 100],
+        &["EVAL return(redis.call('LPOP','l')) 0"; 100],
+    ] {
+        let batch = transaction(&Vec::from_iter(lines.iter().map(|line| words(line))));
+        for bound in [ReplyBound::None, ReplyBound::Discard, ReplyBound::Bytes(200)] {
+            assert!(run_batch(&mut engine, &batch, bound) == aborted(), "{}", lines[0]);
+            assert_eq!(keys(&engine), before);
+        }
+    }
+    for element in ["job", "{ok = job}", "{big_number = job}"] {
+        let script = |call| {
+            format!(
+                "local job, all = {call}, {{}} for i = 1, 50 do all[i] = {element} end return all"
+            )
+        };
+        let reply = eval(&mut engine, &script("redis.call('LPOP', 'l')"));
+        assert!(reply.starts_with(SCRIPT_OVER_BUDGET) && keys(&engine) == before, "{element}");
+        assert!(eval(&mut engine, &script("redis.call('LINDEX', 'l', 0)")).len() > 5_000_000);
+    }
+    assert!(exec(&mut engine, &["LRANGE l 0 -1", "LLEN l"]).len() > 30_000_000);
+    assert!(exec(&mut engine, &["LRANGE l 0 9", "DEL l"]).len() > 1_000_000);
+}
+
+#[test]
+fn the_undo_steps_of_a_large_value_are_charged() {
+    let mut engine = engine();
+    eval(&mut engine, "for i = 1, 2000 do redis.call('HSET', 'h', i, ('x'):rep(1e4)) end");
+    report(&mut engine, 1, 64, false);
+    let count = |key, to| format!("for i = 1, {to} do redis.call('HINCRBY', '{key}', 'n', 1) end");
+    assert!(eval(&mut engine, &count("h", 20_000)).starts_with(SCRIPT_OVER_BUDGET));
+    assert_eq!(eval(&mut engine, &count("h", 5000)), "$-1\r\n");
+    assert_eq!(eval(&mut engine, &count("small", 20_000)), "$-1\r\n");
+}
+
+#[test]
+fn a_transaction_leaves_no_charge_to_the_next() {
+    let mut engine = small();
+    exec(&mut engine, &["EVAL return(1) 0"]);
+    engine.keyspace.begin_undo();
+    assert_eq!(engine.keyspace.undo_bytes(), 0);
+}
+
+#[test]
+fn a_large_cache_is_dense_and_keeps_its_headroom() {
+    let mut engine = engine();
+    for (settings, limit, bound, is_dense) in [
+        ("maxmemory-policy allkeys-lru", 512, 268, false),
+        ("maxmemory 0", 1024, 742, true),
+        ("maxmemory 0", 4096, 3276, true),
+        ("maxmemory 1048576000", 4096, 1000, false),
+        ("maxmemory-policy noeviction", 1400, 1000, true),
+        ("maxmemory 1048576000", 1100, 1000, false),
+    ] {
+        check(&mut engine, &format!("RAFT.SETTING SET {settings}"), OK);
+        report(&mut engine, 1, limit, false);
+        let keyspace = &engine.keyspace;
+        assert_eq!((keyspace.bound().unwrap() >> 20, keyspace.is_dense()), (bound, is_dense));
+    }
+    report(&mut engine, 1, 1024, false);
+    let ceiling = engine.keyspace.ceiling();
+    assert_eq!(ceiling.dense_headroom(742 << 20), ceiling.headroom(576 << 20));
+}

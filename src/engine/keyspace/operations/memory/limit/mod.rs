@@ -42,6 +42,9 @@ pub(super) struct Limit {
     full_bytes: usize,
     /// Below this size, growth is never rejected.
     checked_bytes: usize,
+    /// The bound of a cache while no voter is under memory pressure.
+    planned_bound: usize,
+    is_dense: bool,
 }
 
 impl Default for Limit {
@@ -56,6 +59,8 @@ impl Default for Limit {
             hard_bound: UNLIMITED,
             full_bytes: UNLIMITED,
             checked_bytes: UNLIMITED,
+            planned_bound: UNLIMITED,
+            is_dense: false,
         }
     }
 }
@@ -93,12 +98,20 @@ impl Limit {
 
     fn derive(&mut self) {
         let Self { maxmemory, ref ceiling, .. } = *self;
+        let may_be_dense = self.level.has(Feature::DenseCaches);
+        let [planned, whole] = [ceiling.deduction, 0]
+            .map(|deduction| ceiling.cache_bytes_less(deduction, self.maxmemory(), may_be_dense));
+        self.planned_bound = if self.is_cache() { planned } else { UNLIMITED };
+        let needs_room = |pools: Pools| pools.dense(true).cache().min(whole as u64) > pools.cache();
+        self.is_dense = may_be_dense
+            && (self.is_cache() || maxmemory == whole)
+            && ceiling.bytes().map(Pools::of).is_some_and(needs_room);
         (self.bound, self.low_watermark, self.hard_bound) = if self.is_cache() {
-            let bound = ceiling.cache_bytes(self.maxmemory()).min(ceiling.data_cap());
+            let bound = planned.min(ceiling.data_cap());
             let ahead = (bound / EVICT_AHEAD_SHARE).min(EVICT_AHEAD_BYTES_MAX);
             // Metadata does not lower the hard bound, because reads with a lease must be able to
             // tell whether pending entries will force evictions.
-            let whole = ceiling.cache_bytes_less(0, self.maxmemory()).min(ceiling.data_cap());
+            let whole = whole.min(ceiling.data_cap());
             (bound, bound - ahead, whole.saturating_add(ceiling.cache_slack(whole)))
         } else {
             (maxmemory, maxmemory, UNLIMITED)
@@ -106,7 +119,7 @@ impl Limit {
         self.full_bytes = match (self.level.has(Feature::CountedState), self.is_cache()) {
             (false, _) => ceiling.data_bytes_max(),
             (true, false) => ceiling.store_bytes(),
-            (true, true) => ceiling.cache_bytes(self.maxmemory()),
+            (true, true) => planned,
         };
         self.checked_bytes = match self.is_any_voter_short() {
             true => 0,
@@ -191,9 +204,13 @@ impl Keyspace {
 
     /// The bound of a cache while no voter is under memory pressure.
     pub fn planned_bound(&self) -> Option<usize> {
-        let limit = &self.account.limit;
-        let bound = limit.is_cache().then(|| limit.ceiling.cache_bytes(limit.maxmemory()));
-        bound.filter(|bound| *bound != UNLIMITED)
+        Some(self.account.limit.planned_bound).filter(|bound| *bound != UNLIMITED)
+    }
+
+    /// Whether the bound of the data needs, and allows, a [dense](Pools::dense) division of memory.
+    #[inline]
+    pub(crate) fn is_dense(&self) -> bool {
+        self.account.limit.is_dense
     }
 
     /// The size above which a log entry may not add to a cache. Unlimited for any other keyspace.
