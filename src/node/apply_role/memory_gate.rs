@@ -1,8 +1,10 @@
-//! The last stage of the memory backstop: stops applying entries before they get the process
-//! killed. A node that waits still has its data, and can be backed up.
+//! The last stage of the memory backstop, for memory that keeps growing although the node already
+//! refuses growth. The cause is then unknown, so the node takes only reads and what can delete
+//! data.
 //!
-//! Entries apply in order, so the gate holds back deletions too. It therefore closes only if memory
-//! is about to run out and has kept growing although the node was already refusing writes.
+//! Writes that it has already taken, or that come through other nodes, may still get the process
+//! killed. The gate then closes, and holds back all entries, since they apply in order. The node
+//! still has its data, and can be backed up.
 
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering::Relaxed;
@@ -13,6 +15,13 @@ use crate::node::runtime::shared::Shared;
 use crate::numbers::Millis;
 use crate::raft::Committed;
 use crate::sys::allocator::live_bytes;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum State {
+    Open,
+    Restricted,
+    Closed,
+}
 
 #[derive(Default)]
 pub(super) struct MemoryGate {
@@ -36,6 +45,14 @@ impl MemoryGate {
         self.waiting.pop_front()
     }
 
+    /// Lifts the restriction once memory is free, since no entry may come to do that.
+    #[inline]
+    pub fn refresh(&mut self, shared: &Shared) {
+        if shared.apply.only_deletes.load(Relaxed) && !self.is_closed() {
+            self.check(shared);
+        }
+    }
+
     #[inline]
     pub fn is_closed(&self) -> bool {
         self.closed_ms.is_some()
@@ -56,8 +73,12 @@ impl MemoryGate {
         let ledger = &shared.ledger;
         let transient = ledger.used(Pool::Clients) + ledger.used(Pool::Replication);
         let lasting = live_bytes().saturating_sub(transient as u64);
-        let is_open =
-            self.allows(ledger.pools(), gauge::measure(), lasting) || self.waiting.is_empty();
+        let state = self.judge(ledger.pools(), gauge::measure(), lasting);
+        let only_deletes = state != State::Open;
+        if !shared.apply.only_deletes.swap(only_deletes, Relaxed) && only_deletes {
+            log::error!("out of memory; taking only reads and deletions. In use: {ledger}");
+        }
+        let is_open = state != State::Closed || self.waiting.is_empty();
         if is_open == self.is_closed() {
             self.closed_ms = (!is_open).then_some(self.now_ms);
             shared.apply.waits_for_memory.store(!is_open, Relaxed);
@@ -74,32 +95,39 @@ impl MemoryGate {
     }
 
     /// `lasting` is the live bytes that the node cannot shed.
-    fn allows(&mut self, pools: Pools, in_use: u64, lasting: u64) -> bool {
+    fn judge(&mut self, pools: Pools, in_use: u64, lasting: u64) -> State {
         let stage = Stage::of(pools, in_use, 0);
         if stage < Stage::Exhausted {
             self.baseline = None;
-            return true;
+            return State::Open;
         }
-        let baseline = *self.baseline.get_or_insert(lasting);
-        stage < Stage::Critical || lasting <= baseline + pools.step()
+        let growth = lasting.saturating_sub(*self.baseline.get_or_insert(lasting));
+        match stage {
+            Stage::Critical if growth > pools.step() => State::Closed,
+            _ if growth > pools.step() / 2 && in_use > pools.disconnect_above() => {
+                State::Restricted
+            }
+            _ => State::Open,
+        }
     }
 }
 
 #[test]
-fn the_gate_closes_only_on_growth_at_the_limit() {
+fn only_growth_at_the_limit_restricts_the_node_and_then_closes_the_gate() {
     let mut gate = MemoryGate::default();
-    for (in_use, lasting, is_open) in [
-        (900, 800, true),
+    for (in_use, lasting, expected) in [
+        (900, 800, State::Open),
         // Fragmentation alone must not hold back the deletions that would end it.
-        (1020, 800, true),
-        (1020, 810, true),
-        (990, 830, true),
-        (1000, 830, false),
-        (990, 830, true),
-        (950, 830, true),
-        (1000, 850, true),
+        (1020, 800, State::Open),
+        (1020, 805, State::Open),
+        (970, 810, State::Open),
+        (990, 830, State::Restricted),
+        (1000, 830, State::Closed),
+        (990, 830, State::Restricted),
+        (950, 830, State::Open),
+        (1000, 850, State::Open),
     ] {
-        let allows = gate.allows(Pools::of(1 << 30), in_use << 20, lasting << 20);
-        assert_eq!(allows, is_open, "{in_use}, {lasting}");
+        let state = gate.judge(Pools::of(1 << 30), in_use << 20, lasting << 20);
+        assert_eq!(state, expected, "{in_use}, {lasting}");
     }
 }

@@ -147,6 +147,7 @@ impl ApplyRole {
         engine.crash = |crash| signals::crash(crash == Crash::Kill);
         engine.set_reply_bound(reply_pacer::REPLY_BOUND);
         engine.set_growth_hook(reclaim::on_growth);
+        engine.set_allocation_hook(reclaim::before_allocation);
         engine.shared_replies = Some(SharedReplies::default());
         engine.subscribers.bytes_max = Some(shared.ledger.pools().pushes());
         engine.tracking.set_bytes_max(shared.ledger.pools().tracked_keys(false));
@@ -199,6 +200,7 @@ impl ApplyRole {
         if std::mem::replace(&mut self.gate.now_ms, now.monotonic_ms) != now.monotonic_ms {
             self.charge_engine();
             self.free_some();
+            self.gate.refresh(&self.shared);
             let interval = self.settings.snapshot_interval.filter(|_| self.responder.has_state);
             self.background.periodic.set_now(interval, &self.shared, now.monotonic_ms);
         }

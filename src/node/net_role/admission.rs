@@ -3,7 +3,9 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::engine::base::error::CommandError;
-use crate::engine::command::{CommandSpec, Flags, Handler, NodeCommand, SessionCommand};
+use crate::engine::command::{
+    CommandSpec, Flags, Handler, KeyAccess, NodeCommand, SessionCommand, key_accesses,
+};
 use crate::level::Level;
 use crate::node::commands;
 use crate::node::runtime::long_script::Stall;
@@ -80,7 +82,23 @@ fn refusal_for_memory(
 ) -> Option<&'static str> {
     match needs_log(spec, argv, env) && env.shared.apply.waits_for_memory.load(Relaxed) {
         true => Some(WAITS_FOR_MEMORY),
-        false => spec.flags.contains(Flags::DENYOOM).then_some(OUT_OF_MEMORY),
+        false => {
+            let only_deletes = env.shared.apply.only_deletes.load(Relaxed);
+            let may_grow = spec.flags.contains(Flags::DENYOOM)
+                || only_deletes && spec.changes(argv) && !may_free_memory(spec, argv);
+            may_grow.then_some(OUT_OF_MEMORY)
+        }
+    }
+}
+
+/// Whether a write deletes, or is of a kind that clients and operators need in order to delete.
+fn may_free_memory(spec: &'static CommandSpec, argv: &[&[u8]]) -> bool {
+    let keys = key_accesses(spec, argv);
+    match spec.name {
+        "debug" => false,
+        "xack" | "unlock" => true,
+        _ if keys.is_empty() || spec.runs_script() => true,
+        _ => keys.iter().any(|(_, access)| access.contains(KeyAccess::DELETE)),
     }
 }
 

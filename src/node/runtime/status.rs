@@ -126,6 +126,8 @@ pub struct ApplyStatus {
     /// The bound of a cache while no voter is under memory pressure; 0 if there is none.
     pub planned_bound: AtomicUsize,
     pub is_any_voter_short: AtomicBool,
+    /// The node takes only reads and deletions, for lack of memory.
+    pub(crate) only_deletes: AtomicBool,
     /// The node has stopped applying entries for lack of memory.
     pub(crate) waits_for_memory: AtomicBool,
     /// The cluster-wide settings are initialised, so a leader does not propose its own.
@@ -172,6 +174,7 @@ impl Default for ApplyStatus {
             write_room: AtomicUsize::new(usize::MAX),
             planned_bound: AtomicUsize::new(0),
             is_any_voter_short: AtomicBool::new(false),
+            only_deletes: AtomicBool::new(false),
             waits_for_memory: AtomicBool::new(false),
             has_cluster_settings: AtomicBool::new(false),
             level: AtomicU32::new(Level::FIRST.to_hello()),

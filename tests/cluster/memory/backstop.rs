@@ -8,7 +8,11 @@ use crate::permit;
 use crate::process::{anonymous_memory, run_tool};
 use crate::wait::{self, LONG};
 
-on_both_layouts!(a_leak_stops_the_writes, a_leak_that_cannot_be_refused_stalls_the_node,);
+on_both_layouts!(
+    a_leak_stops_the_writes,
+    a_leak_that_goes_on_leaves_reads_and_deletions,
+    a_node_holds_back_entries_that_would_kill_it,
+);
 
 const OPTIONS: &str =
     "--memory-limit 128mb --enable-debug-command yes --raft.election-timeout 3000";
@@ -55,24 +59,42 @@ fn a_leak_stops_the_writes(layout: Layout) {
     }
 }
 
-fn a_leak_that_cannot_be_refused_stalls_the_node(layout: Layout) {
+fn a_leak_that_goes_on_leaves_reads_and_deletions(layout: Layout) {
     let _permit = permit::heavy();
-    let cluster = Cluster::start_with(layout, &format!("{OPTIONS} --no-leader-timeout 2000"));
+    let cluster = Cluster::start_many(1, layout, OPTIONS);
     let leader = &cluster.nodes[cluster.leader()];
     let mut client = leader.client();
     assert_eq!(client.call("SET key precious"), Value::ok());
-    // The gate may open for a moment just after the timeout.
-    let mut has_timed_out = false;
-    wait::until_true("a lasting stall", LONG, || {
-        let refusal = until_refused(&mut client, "DEBUG LEAK 262144 FORCE");
-        has_timed_out |= refusal.starts_with("TIMEOUT");
-        has_timed_out
-            && client.call("GET key").text().starts_with("OOM this node has stopped applying")
-    });
+    assert_eq!(client.call("RPUSH jobs 1 2 3"), Value::Integer(3));
+    let leak = "DEBUG LEAK 262144 FORCE";
+    let fill = (0..150).map(|key| format!("SETRANGE {key} 100000 x"));
+    client.pipeline(&fill.collect::<Vec<_>>()).unwrap();
+    assert!(until_refused(&mut client, leak).starts_with("OOM command not allowed"));
+    assert_eq!(client.call("GET key"), Value::bulk("precious"));
+    assert_eq!(client.call("LPOP jobs"), Value::bulk("1"));
+    assert_eq!(client.call("EVAL return(redis.call('LPOP','jobs')) 0"), Value::bulk("2"));
+    (0..150).for_each(|key| assert_eq!(client.call(&format!("DEL {key}")), Value::Integer(1)));
+    client.wait_for_reply("PERSIST key", &Value::Integer(0));
     check_within_limit(&cluster);
-    assert!(leader.log().contains("applying no more log entries"));
+}
+
+/// The writes come through a larger node, which has no reason to refuse them.
+fn a_node_holds_back_entries_that_would_kill_it(layout: Layout) {
+    let _permit = permit::heavy();
+    let cluster = Cluster::start_each(3, |position| {
+        let limit = if position == 0 { "" } else { "--memory-limit 1gb" };
+        format!("{} {OPTIONS} --no-leader-timeout 2000 {limit}", layout.option())
+    });
+    let (small, mut client, mut writer) = (&cluster[0], cluster.client(0), cluster.client(1));
+    assert_eq!(client.call("SET key precious"), Value::ok());
+    wait::until_true("a closed gate", LONG, || {
+        writer.pipeline(&vec!["DEBUG LEAK 262144 FORCE".to_owned(); 2]).unwrap();
+        client.call("GET key").text().starts_with("OOM this node has stopped applying")
+    });
+    assert!(anonymous_memory(small.pid()) < LIMIT_BYTES);
+    assert!(small.log().contains("applying no more log entries"));
     assert_eq!(client.call("CONFIG SET raft.quorum-reads no"), Value::ok());
-    check_backup(leader.port);
+    check_backup(small.port);
 }
 
 #[test]

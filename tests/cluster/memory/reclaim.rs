@@ -1,4 +1,4 @@
-//! A pipeline that fills the node within one entry gets the memory that was in other use.
+//! A request or pipeline that fills the node at once gets the memory that was in other use.
 
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout, on_both_layouts};
@@ -6,7 +6,11 @@ use crate::memory::client_memory::{queue, start};
 use crate::permit;
 use crate::process::peak_anonymous_memory;
 
-on_both_layouts!(clients_return_what_they_have_borrowed, fragmented_pages_are_emptied,);
+on_both_layouts!(
+    clients_return_what_they_have_borrowed,
+    fragmented_pages_are_emptied,
+    one_request_gets_the_memory_that_clients_have_borrowed,
+);
 
 /// Appends commands that create 300 MB, and sends all in one pipeline.
 fn overfill(cluster: &Cluster, client: &mut Client, mut commands: Vec<String>) {
@@ -23,6 +27,18 @@ fn clients_return_what_they_have_borrowed(layout: Layout) {
     let mut borrowers = [(); 12].map(|()| cluster.client(0));
     assert!(borrowers.iter_mut().all(|client| queue(client, 10)));
     overfill(&cluster, &mut cluster.client(0), Vec::new());
+}
+
+fn one_request_gets_the_memory_that_clients_have_borrowed(layout: Layout) {
+    let _permit = permit::heavy();
+    let cluster = start(layout, "");
+    let (mut client, mut borrowers) = (cluster.client(0), [(); 12].map(|()| cluster.client(0)));
+    assert!(borrowers.iter_mut().all(|client| queue(client, 10)));
+    assert_eq!(client.call("SETRANGE small 1999999 x"), Value::Integer(2_000_000));
+    assert_eq!(client.info("evicted_clients").unwrap(), "0");
+    assert_eq!(client.call("SETRANGE large 149999999 x"), Value::Integer(150_000_000));
+    let peak = peak_anonymous_memory(cluster[0].pid()) >> 20;
+    assert!(peak < 256, "{peak} MB: {}", cluster[0].log());
 }
 
 fn fragmented_pages_are_emptied(layout: Layout) {
