@@ -18,7 +18,7 @@ macro_rules! pages {
 }
 
 pages! {
-    architecture backup bloom cache commands comparison concepts configuration contributing
+    architecture backup bloom budgets cache commands comparison concepts configuration contributing
     guarantees install json kubernetes memory monitoring operations recipes security sharding
     troubleshooting tuning upgrade
 }
