@@ -511,9 +511,10 @@ pub(super) static GENERAL: &[D] = &[
         Consensus,
         "raft.read-leases",
         "no",
-        Kind::YesNo,
-        "Serve linearizable reads without a round trip. Assumes that clock rates differ by at \
-         most 10%. Writes then wait for this node, for up to one lease if it fails",
+        Kind::OneOf(&["yes", "no", "auto"]),
+        "Serve linearizable reads without a round trip: always (yes), or while this node leads or \
+         mostly reads (auto). Assumes that clock rates differ by at most 10%. Writes then wait for \
+         this node, for up to one lease if it fails",
     ),
     D::at_run_time(
         Consensus,

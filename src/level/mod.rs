@@ -223,6 +223,8 @@ pub enum Feature {
     ChargedUndoSteps,
     /// A cache holds up to four fifths of the ceiling.
     DenseCaches,
+    /// Followers commit early while only the leader holds a read lease.
+    LeaderLeases,
     /// The list, set and sorted set commands of Redis 8.10 and 8.12, and the reply caps of XREAD.
     Redis812,
     /// CL.THROTTLE stores its exact rate, and takes tokens back.
@@ -385,7 +387,7 @@ impl Feature {
             Self::BoundedResults | Self::ChargedUndoSteps | Self::DenseCaches => Level(6),
             Self::PartialReplies | Self::DrainingScripts | Self::BoundedPops => Level(6),
             Self::Redis812 | Self::ExactThrottle | Self::LargeFilters => Level(6),
-            Self::CheckedLexRanges => Level(6),
+            Self::CheckedLexRanges | Self::LeaderLeases => Level(6),
             Self::StandardJson | Self::ChunkedStrings | Self::CleanupScripts => Level(6),
         }
     }

@@ -5,6 +5,8 @@ resources:
 
 config:
   maxmemory-policy: allkeys-adaptive
+  # Saves reads a round trip. Assumes that the clock rates of the machines differ by at most 10 %.
+  raft.read-leases: auto
   # A recovery can lose the last acknowledged writes, so an invalidated value can come back. Give
   # every key a TTL, and keep locks and queues in another release.
   on-majority-loss: recover

@@ -43,6 +43,8 @@ pub(super) struct Pass {
     /// The independent reads. Their ticket is the one before `ticket`.
     independent: Pending,
     ticket: Ticket,
+    /// Read once per pass, because a client's reads in one pass must all be of one kind.
+    has_auto_lease: bool,
     /// No read is independent until this pass is answered.
     read_barrier: Option<Ticket>,
     /// Commands not yet added to `total_commands_processed`.
@@ -72,6 +74,7 @@ impl Pass {
             pending: Pending::default(),
             independent: Pending::default(),
             ticket: Ticket(2),
+            has_auto_lease: false,
             read_barrier: None,
             processed: 0,
             subscription_changes: Vec::new(),
@@ -164,7 +167,7 @@ impl Pass {
             self.push_blocking(client, (Called::by(argv[0], id), database, &argv[1..]), env);
             client.hold = Hold::Blocking;
         } else {
-            let is_independent = env.settings.read_leases
+            let is_independent = (env.settings.read_leases | self.has_auto_lease)
                 && client.window.mix.may_overtake(is_write)
                 && self.read_barrier.is_none()
                 && self.is_idle(client);
@@ -345,6 +348,7 @@ impl Pass {
     fn submit_filled(&mut self, env: &Env) -> bool {
         self.flush_subscription_changes(env);
         self.expected_bytes = 0;
+        self.has_auto_lease = env.shared.raft.has_auto_lease.load(Relaxed);
         let processed = std::mem::take(&mut self.processed);
         if processed > 0 {
             env.shared.clients.commands.fetch_add(processed, Relaxed);

@@ -1,12 +1,16 @@
 //! Routes this node's reads: to the apply role under a lease, or to consensus for a read index.
 
 use std::mem;
+use std::sync::atomic::Ordering::Relaxed;
 
+use super::lease_policy::{LeaseMode, LeasePolicy};
+use crate::level::Feature;
 use crate::limits::LEASE_PENDING_BYTES_MAX;
 use crate::node::host::clock::lease_clock_ms;
 use crate::node::runtime::mailbox::LeasedReads;
+use crate::node::runtime::shared::Shared;
 use crate::node::stats::report::LeaseState;
-use crate::numbers::{Index, Stream, Term, Ticket};
+use crate::numbers::{Index, Millis, Stream, Term, Ticket};
 use crate::raft::types::Entry;
 use crate::raft::{Lease, Raft};
 
@@ -18,10 +22,27 @@ pub(super) struct LeaseKeeper {
     lease: Option<Lease>,
     /// The last uncommitted entry that was sent to the apply role, and the term at that time.
     sent: (Term, Index),
+    policy: LeasePolicy,
 }
 
 impl LeaseKeeper {
+    pub fn tick(&mut self, raft: &mut Raft, mode: LeaseMode, shared: &Shared, now_ms: Millis) {
+        let (level, pays) = (shared.level(), self.policy.pays(raft.commit_index(), now_ms));
+        let is_free = level.has(Feature::LeaderLeases) && raft.is_leader();
+        let is_chosen = mode == LeaseMode::Auto && (is_free || pays);
+        raft.allow_leader_leases(level.has(Feature::LeaderLeases));
+        raft.want_lease(level.has(Feature::ReadLeases) && (is_chosen || mode == LeaseMode::Always));
+        shared.raft.has_auto_lease.store(is_chosen, Relaxed);
+    }
+
+    /// Takes a pass that the lease could not cover.
+    pub fn on_conflict(&mut self, raft: &mut Raft, stream: Stream, ticket: Ticket) {
+        self.policy.on_conflict();
+        raft.submit_read(stream, ticket);
+    }
+
     pub fn on_read(&mut self, raft: &mut Raft, stream: Stream, ticket: Ticket) {
+        self.policy.on_read();
         match raft.wants_lease() {
             true => self.passes.push((stream, ticket)),
             false => raft.submit_read(stream, ticket),

@@ -21,6 +21,7 @@ mod forwarding;
 mod kept_snapshot;
 mod leader_stall;
 mod leadership;
+mod lease_policy;
 mod leases;
 mod log_clock;
 pub mod member;
@@ -53,6 +54,7 @@ use self::failover::{Failover, hand_over};
 use self::forwarding::Forwarder;
 use self::leader_stall::LeaderStall;
 use self::leadership::LeaderWatch;
+use self::lease_policy::LeaseMode;
 use self::leases::LeaseKeeper;
 use self::log_clock::Timekeeper;
 use self::member::MemberState;
@@ -335,7 +337,7 @@ impl RaftRole {
                 self.leases.on_read(&mut member.raft, stream, ticket);
             }
             (ToRaft::ReadIndex { stream, ticket }, Some(member)) => {
-                member.raft.submit_read(stream, ticket);
+                self.leases.on_conflict(&mut member.raft, stream, ticket);
             }
             (ToRaft::HandOut { client, attachments }, Some(member)) => {
                 member.links.hand_out(ring, (client.stream, client.connection), &attachments);
@@ -440,8 +442,8 @@ impl RaftRole {
         member.raft.withhold_commits(shared.level().has(Feature::Returns));
         rejoin::tick(member, shared);
         member.raft.count_readers(true);
-        let may_lease = shared.level().has(Feature::ReadLeases) && !self.is_stopping;
-        member.raft.want_lease(settings.wants_lease && may_lease);
+        let mode = if self.is_stopping { LeaseMode::Never } else { settings.lease_mode };
+        self.leases.tick(&mut member.raft, mode, shared, now_ms);
         member.raft.tick();
         self.coalescer.tick(&member.raft, now_ms);
         self.slow_members.tick(ring, member, (shared, &self.live), now_ms);

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::compaction::LogBudget;
+use super::lease_policy::LeaseMode;
 use crate::config::Tunables;
 use crate::limits::{APPEND_BYTES_MAX, STOPPING_NO_LEADER_TIMEOUT};
 use crate::node::runtime::shared::Shared;
@@ -12,7 +13,7 @@ use crate::raft;
 #[derive(Clone, Debug)]
 pub(super) struct RaftSettings {
     pub raft: raft::Config,
-    pub wants_lease: bool,
+    pub lease_mode: LeaseMode,
     pub silent_voter_ms: Option<Millis>,
     pub reconnect_ms: Millis,
     /// The log is compacted when it exceeds this.
@@ -33,7 +34,11 @@ impl RaftSettings {
                 no_leader_timeout_ms: ms(tunables.no_leader_timeout.min(no_leader_max)),
                 seed: shared.boot as u64,
             },
-            wants_lease: tunables.read_leases && tunables.quorum_reads,
+            lease_mode: match tunables.quorum_reads {
+                true if tunables.read_leases => LeaseMode::Always,
+                true if tunables.auto_read_leases => LeaseMode::Auto,
+                _ => LeaseMode::Never,
+            },
             silent_voter_ms: tunables.silent_voter_timeout.map(ms),
             reconnect_ms: ms(tunables.reconnect_interval),
             log_budget: LogBudget {

@@ -55,7 +55,7 @@ impl Raft {
             && self.log.term_at(known) == Some(self.term)
             && self.configuration_index() <= known
             && are_quorum(self.configuration(), leader, follower)
-            && self.announced_lease_ms() == 0
+            && !self.may_followers_lease()
     }
 
     /// On the leader, an index that covers every committed entry, except those that only `reader`
@@ -71,7 +71,7 @@ impl Raft {
         let may_be_committed = self.commits_early()
             && ![reader, self.id].contains(origin)
             && committed.is_some_and(|configuration| are_quorum(configuration, self.id, *origin))
-            && !self.may_grant_leases();
+            && !(self.may_followers_lease() && self.may_grant_leases());
         match may_be_committed {
             true => self.end_of_batches(*origin, self.commit_index, self.log.last_index()),
             false => self.commit_index,

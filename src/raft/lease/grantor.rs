@@ -2,15 +2,17 @@
 //!
 //! Before its first grant, the leader commits an announcement of the lease duration, so that every
 //! later leader knows how long to wait. Once no lease is left, it announces a duration of 0. A
-//! leadership transfer does that first, so its target need not wait.
+//! leadership transfer does that first, so its target need not wait. The announcement also says
+//! whether followers may hold leases, since they commit nothing early in that case.
 
 use std::mem;
 
+use super::announcement::Announcement;
 use super::message::{DURATION_BITS, Response};
 use crate::raft::Raft;
 use crate::raft::progress::ProgressState;
 use crate::raft::role::{Leader, Role};
-use crate::raft::types::{EntryBody, Index, MemberId, Millis, Payload, Seq};
+use crate::raft::types::{EntryBody, Index, MemberId, Millis, Payload};
 
 /// A lease lasts this fraction of the election timeout, so that a leadership transfer can wait for
 /// a dead holder before it times out.
@@ -32,6 +34,8 @@ pub(crate) struct Grantor {
     inherited: Inherited,
     /// Some member has asked for a lease shortly before this time.
     wanted_until_ms: Millis,
+    /// Likewise for the members other than the leader.
+    shared_until_ms: Millis,
     /// The entry with which this leader announced the current duration, if it did.
     announced_index: Index,
     /// Something has happened that should not wait for the next tick.
@@ -171,24 +175,28 @@ impl Raft {
         let grantor = &mut leader.grantor;
         self.dirty |= grantor.expire(clock_ms, announced_ms);
         grantor.records.retain(|it| it.held_until_ms.is_some() || configuration.may_serve(it.id));
-        if grantor.records.iter().any(|record| record.is_unanswered) {
+        for record in grantor.records.iter().filter(|record| record.is_unanswered) {
             grantor.wanted_until_ms = clock_ms + IDLE_TIMEOUTS * self.config.election_timeout_ms;
+            if record.id != self.id {
+                grantor.shared_until_ms = grantor.wanted_until_ms;
+            }
         }
+        let is_leader_only = self.leases.has_scopes && clock_ms >= grantor.shared_until_ms;
         let will_lead = self.transfer.is_none() && configuration.voters.contains(&self.id);
-        let duration_ms = match will_lead && clock_ms < grantor.wanted_until_ms {
-            true => self.configured_lease_ms(),
-            false => 0,
+        let wanted = match will_lead && clock_ms < grantor.wanted_until_ms {
+            true => Announcement { duration_ms: self.configured_lease_ms(), is_leader_only },
+            false => Announcement::default(),
         };
-        let grants = duration_ms == announced_ms && self.may_grant_leases();
-        for (id, response) in self.decide_leases(clock_ms, grants.then_some(duration_ms)) {
+        let grants = wanted == self.announced_leases() && self.may_grant_leases();
+        for (id, response) in self.decide_leases(clock_ms, grants.then_some(wanted.duration_ms)) {
             self.dirty = true;
             match response {
                 Response::Grant { .. } => self.confirm_read(id, response.to_id()),
                 Response::Recall => self.send_read_index(id, response.to_id(), Index::ZERO),
             }
         }
-        if duration_ms != announced_ms {
-            self.announce_lease_duration(duration_ms);
+        if wanted != self.announced_leases() {
+            self.announce_leases(wanted);
         }
         if let Role::Leader(leader) = &mut self.role {
             leader.grantor.has_news = false;
@@ -240,16 +248,14 @@ impl Raft {
         responses
     }
 
-    /// Announces the duration of future leases, provided that all earlier ones have ended. The
-    /// upper bits of the number count the announcements, because it has to increase.
-    fn announce_lease_duration(&mut self, duration_ms: Millis) {
+    /// Announces future leases, provided that all earlier ones have ended.
+    fn announce_leases(&mut self, announcement: Announcement) {
         let Some(stream) = self.leases.channel else { return };
         // A leader commits only after the leases of its predecessors have expired.
         if !self.has_committed_own_term() || self.lease_holders().next().is_some() {
             return;
         }
-        let count = (self.announced(stream).0 >> DURATION_BITS) + 1;
-        let seq = Seq(count << DURATION_BITS | duration_ms);
+        let seq = announcement.seq_after(self.announced(stream));
         let (origin, payload) = (MemberId::NONE, Payload::empty());
         let index = self.append(EntryBody::Batch { origin, stream, seq, payload });
         if let Role::Leader(leader) = &mut self.role {

@@ -84,7 +84,10 @@ impl Raft {
     }
 
     pub(super) fn valid_lease(&mut self, clock_ms: Millis) -> Option<Lease> {
-        let through = self.commit_index.max(self.verified_index);
+        let through = match self.is_leader() {
+            true => self.read_index_for(self.id),
+            false => self.commit_index.max(self.verified_index),
+        };
         let is_wanted = self.wants_lease();
         let grant = self.leases.holder.grant.as_mut()?;
         let received_ms = *grant.received_ms.get_or_insert(clock_ms);

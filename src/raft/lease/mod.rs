@@ -13,6 +13,7 @@
 //! - Call [`Raft::advance_leases`] on every tick, and whenever [`Raft::awaits_lease_clock`]. Its
 //!   clock must keep counting while the process or the machine is suspended.
 
+mod announcement;
 mod grantor;
 mod holder;
 mod message;
@@ -21,8 +22,9 @@ pub(super) use self::grantor::Grantor;
 pub use self::holder::Lease;
 pub(super) use self::message::is_lease_id;
 
+use self::announcement::Announcement;
 use self::holder::Holder;
-use self::message::{DURATION_BITS, Request, Response};
+use self::message::{Request, Response};
 use super::message::Body;
 use super::role::Role;
 use super::types::{Index, MemberId, Millis, Stream};
@@ -32,6 +34,8 @@ use super::{NUMBER_MAX, Raft};
 pub(super) struct Leases {
     /// The announcement channel for the lease duration. `None` if leases are not allowed.
     channel: Option<Stream>,
+    /// Whether all members understand an announcement of leases for the leader only.
+    has_scopes: bool,
     holder: Holder,
 }
 
@@ -40,6 +44,13 @@ impl Raft {
     /// caller must use the announcement channel for nothing else.
     pub fn allow_leases(&mut self, channel: Stream) {
         self.leases.channel = Some(channel);
+    }
+
+    /// Lets followers commit early while only the leader asks for a lease. Precondition: no present
+    /// or future member is of a release without this function.
+    #[doc(hidden)]
+    pub fn allow_leader_leases(&mut self, is_allowed: bool) {
+        self.leases.has_scopes = is_allowed;
     }
 
     /// Whether this member has lease work that cannot wait for the next tick.
@@ -60,8 +71,18 @@ impl Raft {
 
     /// The duration of the leases that may exist according to the log, or 0 if none can.
     pub(super) fn announced_lease_ms(&self) -> Millis {
-        let announced = self.leases.channel.map_or(0, |channel| self.announced(channel).0);
-        announced & ((1 << DURATION_BITS) - 1)
+        self.announced_leases().duration_ms
+    }
+
+    /// Whether, according to the log, a member other than the leader may hold a lease.
+    pub(super) fn may_followers_lease(&self) -> bool {
+        let announced = self.announced_leases();
+        announced.duration_ms > 0 && !announced.is_leader_only
+    }
+
+    fn announced_leases(&self) -> Announcement {
+        let seq = self.leases.channel.map(|channel| self.announced(channel));
+        seq.map(Announcement::from_seq).unwrap_or_default()
     }
 
     /// Precondition: [`is_lease_id`].

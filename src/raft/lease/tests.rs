@@ -414,3 +414,42 @@ fn malformed_lease_messages_are_ignored() {
     }
     assert_eq!(raft.lease_holders().count(), 1);
 }
+
+/// A leader of three that has committed entry 12, and alone holds a lease.
+fn sole_holder() -> Raft {
+    let mut raft = settled_leader(configuration(&[1, 2, 3], &[], &[]), &[2, 3]);
+    raft.allow_leases(CHANNEL);
+    raft.allow_leader_leases(true);
+    raft.count_readers(true);
+    raft.set_rear_guard(true);
+    raft.commit_early(true);
+    raft.want_lease(true);
+    advance(&mut raft, 0);
+    acknowledge_all(&mut raft, &[2, 3]);
+    advance(&mut raft, D);
+    [2, 3].into_iter().for_each(|id| _ = receive(&mut raft, id, accepted(12, 1), D));
+    raft
+}
+
+#[test]
+fn a_lease_for_the_leader_only_covers_early_commits() {
+    let mut raft = sole_holder();
+    assert!(raft.may_commit_early(MemberId(1), MemberId(2), Index(12)));
+    receive(&mut raft, 2, Body::Forward { stream: 0, seq: Seq(1), payload: payload(b"x") }, D);
+    raft.tick_entry();
+    assert_eq!(raft.commit_index(), Index(12));
+    assert_eq!(raft.advance_leases(D).unwrap().through, Index(13));
+}
+
+#[test]
+fn a_follower_gets_a_lease_only_once_early_commits_have_ended() {
+    let mut raft = sole_holder();
+    assert_eq!(responses(&receive(&mut raft, 2, acquire(1), D), 2), []);
+    assert!(!raft.may_commit_early(MemberId(1), MemberId(2), Index(12)));
+    acknowledge_all(&mut raft, &[2, 3]);
+    assert_eq!(responses(&receive(&mut raft, 2, acquire(2), D), 2), [grant(2, 13)]);
+    advance(&mut raft, D + 2 * T - 1);
+    assert!(raft.may_followers_lease());
+    advance(&mut raft, D + 2 * T);
+    assert!(!raft.may_followers_lease() && raft.announced_lease_ms() == D);
+}

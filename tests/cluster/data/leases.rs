@@ -29,6 +29,7 @@ on_one_layout!(
     a_new_leader_waits_for_the_leases_of_its_predecessor,
     clean_restarts_and_transfers_leave_no_lease_to_wait_for,
     leases_can_be_turned_off_and_on_at_run_time,
+    auto_leases_follow_the_leadership_and_the_reads,
 );
 
 /// The position of the observer, in the tests that have one.
@@ -491,4 +492,25 @@ fn leases_can_be_turned_off_and_on_at_run_time(layout: Layout) {
     fleet.settle();
     enable_leases(&fleet, &[follower], ENDLESS_MS);
     assert_eq!(number(&fleet, leader, "lease_holders"), holders);
+}
+
+fn auto_leases_follow_the_leadership_and_the_reads(layout: Layout) {
+    let fleet = start_without_leases(layout, 0);
+    let [leader, follower, other] = roles(&fleet);
+    fleet.all().into_iter().for_each(|node| fleet.configure(node, "raft.read-leases", "auto"));
+    fleet.await_leases(&[leader]);
+    let [mut reader, mut writer] = [leader, follower].map(|node| fleet.nodes[node].client());
+    for count in 1..=500 {
+        assert_eq!(writer.call("INCR n"), Value::Integer(count));
+        assert_eq!(reader.call("GET n").text(), count.to_string());
+        assert_eq!(writer.call("GET n").text(), count.to_string());
+    }
+    assert_eq!((fleet.lease_reads(leader) > 0, fleet.lease_reads(follower)), (true, 0));
+    wait::until_true("a lease for the reading follower", LONG, || {
+        (0..200).for_each(|_| _ = writer.call("GET n"));
+        fleet.lease_reads(follower) > 0
+    });
+    wait::until_true("its return", LONG, || field(&fleet, follower, "read_lease") == "off");
+    fleet.configure(other, "leader-priority", 1);
+    fleet.await_leases(&[other]);
 }

@@ -53,6 +53,14 @@ fn three_nodes_and_an_observer_with_leases_are_linearizable_under_faults() {
     run_with_leases("leases-observer", 3, 1, Layout::Folded, 3);
 }
 
+#[test]
+fn automatic_leases_are_linearizable_under_faults() {
+    let options = format!("{OPTIONS} --raft.read-leases auto");
+    let fleet = Fleet::start_with_observers(3, 0, Layout::Split, &options, &this_build());
+    let lease_reads = run("leases-auto", fleet, &FAULTS, 0);
+    assert!(lease_reads.iter().any(|count| *count >= LEASE_READS_MIN), "{lease_reads:?}");
+}
+
 fn run_with_leases(name: &str, voters: u16, observers: u16, layout: Layout, quarter: usize) {
     let options = format!("{OPTIONS} --raft.read-leases yes");
     let fleet = Fleet::start_with_observers(voters, observers, layout, &options, &this_build());

@@ -351,7 +351,8 @@ impl Nemesis<'_> {
         self.lag(leader);
         for _ in 0..20 {
             let node = self.random.below(self.fleet.len());
-            self.fleet.configure(node, "raft.read-leases", self.random.pick(&["yes", "no"]));
+            let mode = self.random.pick(&["yes", "no", "auto"]);
+            self.fleet.configure(node, "raft.read-leases", mode);
             wait::rest(Duration::from_millis(self.random.below(150) as u64));
         }
         for node in self.fleet.all() {

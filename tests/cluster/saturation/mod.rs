@@ -78,7 +78,7 @@ fn split() {
 
 #[test]
 fn split_with_leases() {
-    saturate_cluster("--layout split --raft.read-leases yes");
+    saturate_cluster("--layout split --raft.read-leases auto");
 }
 
 /// With fewer than four CPUs, net roles share cores with the other two.

@@ -199,3 +199,12 @@ fn a_first_lease_sees_an_early_commit() {
     let budget = Budget { waits: 1, ..NONE };
     explore_with(both, "first lease, early commit", Extent::Shallow, budget, &before);
 }
+
+#[test]
+fn a_lease_for_the_leader_only_sees_an_early_commit() {
+    let both = Features { early_commit: true, leases: true };
+    let budget = Budget { proposals: 1, ..NONE };
+    explore_with(both, "leader's lease, early commit", Extent::All, budget, &leased_to(1));
+    let before = [&leased_to(1)[..], &[Deed::Propose(2), Deed::WantLease(3)]].concat();
+    explore_with(both, "second lease, early commit", Extent::Shallow, NONE, &before);
+}

@@ -40,7 +40,7 @@ fn roles_of_any_relative_speeds_give_no_errors() {
             apply: apply + below(apply),
             nets: (0..net_count).map(|_| 1 + below(4 * net)).collect(),
         });
-        let leases = ("raft.read-leases", ["no", "yes"][seed as usize % 2]);
+        let leases = ("raft.read-leases", ["no", "yes", "auto"][seed as usize % 3]);
         let cluster = Cluster::start(seed, &speeds, &[SHORT_TIMEOUTS[0], leases]);
         let requests = [WRITE, READ, &script(true, 3), &script(false, 3)];
         let groups: Vec<_> = (0..8)

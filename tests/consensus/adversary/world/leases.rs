@@ -36,6 +36,10 @@ impl World {
         }
         let clock_ms = self.lease_clock_ms(at);
         let raft = &mut self.processes[at].raft;
+        // In some runs, only the leader asks at first.
+        if self.style.apply % 2 == 1 && self.real_ms < T {
+            raft.want_lease(raft.is_leader());
+        }
         if let Some(lease) = raft.advance_leases(clock_ms) {
             self.laws.on_lease(raft, lease);
         }
