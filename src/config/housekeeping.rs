@@ -138,7 +138,7 @@ pub(super) static HOUSEKEEPING: &[D] = &[
         .unsupported("every acknowledged write is already on a majority of the voters"),
     // The payload of RESTORE is always checked.
     D::constant("sanitize-dump-payload", "yes").ignored(),
-    D::constant("rdb-version-check", "strict").unsupported("unknown RDB versions are refused"),
+    D::constant("rdb-version-check", "strict").unsupported("only unknown types are refused"),
     D::constant("enable-protected-configs", "no").ignored(),
     D::constant("enable-module-command", "no").unsupported("modules are not supported"),
     D::constant("pidfile", "").unsupported("no pid file is written"),

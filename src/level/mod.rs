@@ -229,8 +229,12 @@ pub enum Feature {
     Redis812,
     /// CL.THROTTLE stores its exact rate, and takes tokens back.
     ExactThrottle,
-    /// A Bloom filter can exceed 512 MiB, and is imported in parts.
+    /// A Bloom filter can exceed 512 MiB.
     LargeFilters,
+    /// Strings, streams, JSON documents and Bloom filters are imported in parts.
+    ValuesInParts,
+    /// A payload of any newer RDB version is read if its type is known. So is a zipmap.
+    AnyRdbVersion,
     /// `pairs` sorts most keys of a table only when the loop reaches them.
     LazyPairs,
     /// Scripts and transactions pay for each element that they scan, and scripts for long replies.
@@ -388,6 +392,7 @@ impl Feature {
             Self::PartialReplies | Self::DrainingScripts | Self::BoundedPops => Level(6),
             Self::Redis812 | Self::ExactThrottle | Self::LargeFilters => Level(6),
             Self::CheckedLexRanges | Self::LeaderLeases => Level(6),
+            Self::ValuesInParts | Self::AnyRdbVersion => Level(6),
             Self::StandardJson | Self::ChunkedStrings | Self::CleanupScripts => Level(6),
         }
     }

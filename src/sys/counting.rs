@@ -10,6 +10,8 @@ static ALLOCATOR: Counting = Counting;
 
 thread_local! {
     static BYTES: Cell<usize> = const { Cell::new(0) };
+    /// How far `BYTES` is below its highest value.
+    static BELOW_PEAK: Cell<usize> = const { Cell::new(0) };
     static LARGEST: Cell<usize> = const { Cell::new(0) };
 }
 
@@ -24,6 +26,11 @@ pub fn take_largest() -> usize {
     LARGEST.take()
 }
 
+/// How much more this thread has held at any time since the last call than it holds now.
+pub fn take_transient() -> usize {
+    BELOW_PEAK.take()
+}
+
 struct Counting;
 
 fn count(old_size: usize, new_size: usize) {
@@ -34,6 +41,7 @@ fn count(old_size: usize, new_size: usize) {
         _ => size.next_multiple_of(4 << 10),
     };
     LARGEST.set(LARGEST.get().max(new_size));
+    BELOW_PEAK.set((BELOW_PEAK.get() + allocated(old_size)).saturating_sub(allocated(new_size)));
     BYTES.set(BYTES.get().wrapping_add(allocated(new_size)).wrapping_sub(allocated(old_size)));
 }
 

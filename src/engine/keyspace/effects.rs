@@ -253,6 +253,12 @@ impl CommandWriter<'_> {
         !effects.is_lost
     }
 
+    /// Skips a change that a later effect will cover. That aborts a migration, which could
+    /// otherwise hand the key over first.
+    pub fn defer(&mut self) {
+        self.effects.is_lost |= self.effects.is_for_migration();
+    }
+
     /// 0 means no deadline.
     pub fn write_deadline(&mut self, at_ms: Millis) {
         match self.effects.skew.translate(at_ms) {

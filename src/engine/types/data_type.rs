@@ -129,9 +129,16 @@ pub(in crate::engine) trait DataType: Kind + Clone + Default + 'static {
         None
     }
 
-    /// Appends a part of a value that is imported in parts. Returns false if the type has none.
+    /// Appends the elements of a collection that is imported in parts. Returns false for a type
+    /// that uses [`Self::read_continuation`] instead.
     fn append_part(&mut self, _part: &Self) -> bool {
         false
+    }
+
+    /// Adds the next piece of a value that cannot be split into values of its own type. The input is
+    /// untrusted, and the value must stay valid even if this fails.
+    fn read_continuation(&mut self, _: &mut Input<'_>) -> rdb::Result<()> {
+        Err(rdb::RdbError::Format)
     }
 
     /// Writes the commands that create the value on a Redis replica.

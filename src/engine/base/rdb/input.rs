@@ -6,7 +6,7 @@ use super::packed::Visit;
 use super::{Bytes, RdbError, Result, form};
 
 /// The maximum decoded string length, which is Redis's default `proto-max-bulk-len`.
-const STRING_BYTES_MAX: usize = 512 << 20;
+pub(crate) const STRING_BYTES_MAX: usize = 512 << 20;
 
 /// The memory that a value may use beyond the size of its payload: four maximum-length strings. A
 /// few bytes can expand enormously, which would otherwise crash every node at once.

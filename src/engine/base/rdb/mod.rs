@@ -8,6 +8,7 @@ pub mod packed;
 mod writer;
 
 pub use input::Input;
+pub(crate) use input::STRING_BYTES_MAX;
 pub use writer::{FieldDeadlines, Writer};
 
 /// The RDB version that we write. This is the version of Redis 7.0, which rejects newer ones.
@@ -28,16 +29,14 @@ pub const VERSION_RELEASED_ENTRIES: u16 = 14;
 /// The version of Redis 8.10, which added hash templates.
 pub const VERSION_TEMPLATES: u16 = 15;
 
-/// The newest Redis version of which we read files.
-pub const VERSION_NEWEST: u16 = VERSION_TEMPLATES;
-
-/// The version of Redis 8.12, which added member TTLs. We read only sets that have them.
+/// The version of Redis 8.12, which added member TTLs.
 pub const VERSION_MEMBER_TTLS: u16 = 17;
 
-/// The version that Valkey 9.0 writes. It has its own encoding for hashes with field TTLs.
+/// The version that Valkey 9.0 writes. It has its own encoding for hashes with field TTLs. All
+/// higher versions are Valkey's too.
 pub const VERSION_VALKEY: u16 = 80;
 
-/// The newest Valkey version that we read. Types added after 9.0 are rejected.
+/// The newest Valkey version that a cluster below level 6 accepts in a payload.
 pub const VERSION_VALKEY_NEWEST: u16 = 82;
 
 /// The size of the version and checksum.
@@ -56,6 +55,7 @@ pub mod kind {
     pub const MODULE_PRERELEASE: u8 = 6;
     /// Starts with the id of the module type.
     pub const MODULE: u8 = 7;
+    pub const HASH_ZIPMAP: u8 = 9;
     pub const LIST_ZIPLIST: u8 = 10;
     pub const SET_INTSET: u8 = 11;
     pub const ZSET_ZIPLIST: u8 = 12;
@@ -94,6 +94,9 @@ pub mod kind {
     pub const SET_LISTPACK_EX: u8 = 34;
     /// A set with member TTLs: as [`HASH_METADATA`], without the values.
     pub const SET_METADATA: u8 = 35;
+    /// Mayfly's own, and only for RAFT.EXTEND: the code of a data type, the next piece of a value
+    /// in that type's format, and a byte that says whether it is the last.
+    pub const CONTINUATION: u8 = 99;
 }
 
 /// The number that precedes the field names of a template hash, and gives their encoding.

@@ -1,4 +1,5 @@
-//! Redis's compact collections: listpacks, ziplists (before 7.0) and intsets.
+//! Redis's compact collections: listpacks, ziplists (before 7.0), zipmaps (before 2.6) and
+//! intsets.
 
 use super::{Bytes, Input, RdbError, Result};
 
@@ -208,6 +209,25 @@ pub fn intset(bytes: &[u8], visit: &mut Visit<'_>) -> Result<()> {
             _ => return Err(RdbError::Format),
         };
         Item::Integer(member).with(&mut *visit)?;
+    }
+    if input.is_empty() { Ok(()) } else { Err(RdbError::Format) }
+}
+
+/// Layout: an unreliable count (1 byte), the pairs, and the byte 255. A pair is a length and a
+/// field, then a length, a count of unused bytes (1 byte), a value, and the unused bytes.
+pub fn zipmap(bytes: &[u8], visit: &mut VisitPair<'_>) -> Result<()> {
+    let length = |input: &mut Input<'_>| match input.byte()? {
+        END => Ok(None),
+        0xfe => input.array().map(|long| Some(u32::from_le_bytes(long) as usize)),
+        short => Ok(Some(short.into())),
+    };
+    let mut input = Input::new(bytes);
+    input.byte()?;
+    while let Some(len) = length(&mut input)? {
+        let field = input.take(len)?;
+        let (len, unused) = (length(&mut input)?.ok_or(RdbError::Format)?, input.byte()?);
+        visit(field, input.take(len)?)?;
+        input.take(unused.into())?;
     }
     if input.is_empty() { Ok(()) } else { Err(RdbError::Format) }
 }

@@ -1,6 +1,6 @@
 //! Writes RDB lengths and strings.
 
-use super::{form, length};
+use super::{form, kind, length};
 use crate::engine::base::number::parse_integer;
 
 /// Integers with more digits than an `i32` are written as text.
@@ -26,6 +26,11 @@ pub struct Writer {
 impl Writer {
     pub fn new(field_deadlines: FieldDeadlines) -> Self {
         Self { bytes: Vec::new(), field_deadlines }
+    }
+
+    /// Starts a [`kind::CONTINUATION`] for the data type with this code.
+    pub(crate) fn continuation(code: u8) -> Self {
+        Self { bytes: vec![kind::CONTINUATION, code], ..Self::default() }
     }
 
     /// Writes and counts items until the output reaches `goal` bytes. Returns whether all were

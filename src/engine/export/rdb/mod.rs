@@ -6,10 +6,10 @@
 //! ```
 //!
 //! Values are written in the plain encodings, which Redis 7.0 and later can read and then compact
-//! according to their own settings. The reader also accepts the compact encodings of any Redis
-//! since 2.6. It rejects zipmaps, unknown module types, and encodings that only release candidates
-//! wrote. [`file`] splits whole RDB files into such values. For any input, reading ends with a
-//! value or an error, and uses no more memory than the input and its decoded form need.
+//! according to their own settings. The reader also accepts the compact encodings, whatever the
+//! version. It rejects unknown types, and encodings that only release candidates wrote. [`file`]
+//! splits whole RDB files into such values. For any input, reading ends with a value or an error,
+//! and uses no more memory than the input and its decoded form need.
 
 pub(crate) mod backup;
 pub mod file;
@@ -23,11 +23,9 @@ pub use library::{dump_libraries, load_libraries, load_libraries_within};
 use std::borrow::Cow;
 
 use crate::engine::base::rdb::{
-    Bytes, Input, Result, VERSION, VERSION_EXPIRING, VERSION_MEMBER_TTLS, VERSION_NEWEST,
-    VERSION_PRODUCERS, VERSION_TEMPLATES, VERSION_VALKEY, VERSION_VALKEY_NEWEST, Writer, crc64,
-    kind, module,
+    Bytes, Input, Result, VERSION, VERSION_EXPIRING, VERSION_MEMBER_TTLS, VERSION_PRODUCERS,
+    VERSION_TEMPLATES, VERSION_VALKEY, VERSION_VALKEY_NEWEST, Writer, crc64, kind, module,
 };
-use crate::engine::types::bloom::part::FilterPart;
 use crate::engine::types::data_type::TypeInfo;
 use crate::engine::types::value::{TYPES, Value, ValueRef};
 use crate::level::{Feature, Level};
@@ -110,11 +108,20 @@ pub fn load_within(payload: &[u8], room: usize) -> Result<Loaded<'_>> {
     if input.is_empty() { Ok(value) } else { Err(RdbError::Format) }
 }
 
-/// Decodes a payload that continues a Bloom filter.
-pub(in crate::engine) fn filter_part(payload: &[u8]) -> Option<FilterPart<'_>> {
-    // Spare other types a second checksum.
-    payload.first().filter(|first| **first == kind::MODULE)?;
-    FilterPart::decode(body_of(payload).ok()?.0)
+/// A payload of the type [`kind::CONTINUATION`].
+pub(in crate::engine) struct Continuation<'a> {
+    pub code: u8,
+    pub piece: &'a [u8],
+    pub is_last: bool,
+}
+
+impl<'a> Continuation<'a> {
+    pub fn decode(payload: &'a [u8]) -> Option<Self> {
+        // Spare other types a second checksum.
+        payload.first().filter(|first| **first == kind::CONTINUATION)?;
+        let [_, code, piece @ .., is_last] = body_of(payload).ok()?.0 else { return None };
+        Some(Self { code: *code, piece, is_last: *is_last != 0 })
+    }
 }
 
 /// The data type that can read a payload.
@@ -128,14 +135,15 @@ fn type_of(payload: &[u8]) -> Option<&'static TypeInfo> {
 /// Whether this type number has the meaning that we expect in this version. From 22 on, Redis and
 /// Valkey use the same numbers for different types.
 fn has_kind(version: u16, kind: u8) -> bool {
+    let is_redis_from = |first| (first..VERSION_VALKEY).contains(&version);
     match kind {
         ..kind::HASH_DEADLINES => true,
         kind::HASH_DEADLINES => version >= VERSION_VALKEY,
-        kind::SET_LISTPACK_EX | kind::SET_METADATA => version == VERSION_MEMBER_TTLS,
+        kind::SET_LISTPACK_EX | kind::SET_METADATA => is_redis_from(VERSION_MEMBER_TTLS),
         kind::HASH_TEMPLATE_LISTPACK..=kind::HASH_TEMPLATE_ARRAY_REF => {
-            version == VERSION_TEMPLATES
+            is_redis_from(VERSION_TEMPLATES)
         }
-        kind::STREAM_LISTPACKS_4.. => (VERSION_PRODUCERS..=VERSION_NEWEST).contains(&version),
+        kind::STREAM_LISTPACKS_4.. => is_redis_from(VERSION_PRODUCERS),
         _ => version <= VERSION_VALKEY,
     }
 }
@@ -146,17 +154,25 @@ pub fn at_level(payload: &[u8], level: Level) -> Result<&[u8]> {
     let is_known = match u16::from_le_bytes([v0, v1]) {
         0..=VERSION_EXPIRING | VERSION_VALKEY => true,
         VERSION_TEMPLATES => level.has(Feature::Rdb15),
-        VERSION_MEMBER_TTLS => level.has(Feature::MemberExpiry),
-        _ => level.has(Feature::NewerSources),
+        VERSION_PRODUCERS..VERSION_TEMPLATES | VERSION_VALKEY..=VERSION_VALKEY_NEWEST => {
+            level.has(Feature::NewerSources)
+        }
+        VERSION_MEMBER_TTLS if matches!(payload[0], kind::SET_LISTPACK_EX | kind::SET_METADATA) => {
+            level.has(Feature::MemberExpiry)
+        }
+        _ => level.has(Feature::AnyRdbVersion),
     };
+    let lacks_encoding = payload[0] == kind::HASH_ZIPMAP && !level.has(Feature::AnyRdbVersion);
     match type_of(payload) {
         _ if !is_known => Err(RdbError::Footer),
-        Some(info) if !info.exists_at(level) => body_of(payload).and(Err(RdbError::Format)),
+        Some(info) if lacks_encoding || !info.exists_at(level) => {
+            body_of(payload).and(Err(RdbError::Format))
+        }
         _ => Ok(payload),
     }
 }
 
-/// Verifies a payload's version and checksum, and returns its body and version.
+/// Verifies a payload's checksum, and returns its body and version.
 fn body_of(payload: &[u8]) -> Result<(&[u8], u16)> {
     let Some((body, footer)) = payload.split_last_chunk::<FOOTER_BYTES>() else {
         return Err(RdbError::Footer);
@@ -164,13 +180,13 @@ fn body_of(payload: &[u8]) -> Result<(&[u8], u16)> {
     let [v0, v1, crc @ ..] = *footer;
     let summed = &payload[..body.len() + 2];
     let version = u16::from_le_bytes([v0, v1]);
-    let is_known = match version {
-        VERSION_MEMBER_TTLS => matches!(body, [kind::SET_LISTPACK_EX | kind::SET_METADATA, ..]),
-        _ => matches!(version, 0..=VERSION_NEWEST | VERSION_VALKEY..=VERSION_VALKEY_NEWEST),
-    };
     // Redis replicates HIMPORT as a RESTORE without a checksum.
-    let has_checksum = version != VERSION_TEMPLATES || crc != [0; 8];
-    if !is_known || (has_checksum && crc64::checksum(summed) != u64::from_le_bytes(crc)) {
+    let is_template =
+        matches!(body, [kind::HASH_TEMPLATE_LISTPACK | kind::HASH_TEMPLATE_ARRAY, ..]);
+    let may_lack_checksum =
+        version == VERSION_TEMPLATES || is_template && has_kind(version, body[0]);
+    let has_checksum = !may_lack_checksum || crc != [0; 8];
+    if has_checksum && crc64::checksum(summed) != u64::from_le_bytes(crc) {
         return Err(RdbError::Footer);
     }
     Ok((body, version))

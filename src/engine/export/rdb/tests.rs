@@ -118,10 +118,9 @@ fn footers_are_checked_before_anything_else() {
         assert_eq!(load(&good[..position]).err(), Some(RdbError::Footer));
     }
     let body = b"\x00\x01x";
-    for version in [1, 9, 11, 12, 13, 14, 80, 81, 82] {
+    for version in [1, 9, 11, 12, 13, 14, 16, 80, 81, 82, 83] {
         assert!(load(&payload(body, version)).is_ok());
     }
-    assert_eq!(load(&payload(body, 16)).err(), Some(RdbError::Footer));
     assert_eq!(load(&payload(b"", 10)).err(), Some(RdbError::Format));
 }
 

@@ -4,29 +4,34 @@
 use std::sync::Arc;
 
 use super::Context;
+use super::context::budget::headroom;
 use super::shard::keyless::SLOTS_MOVED;
 use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::unsigned;
+use crate::engine::base::rdb::Input;
 use crate::engine::command::Cost::Plain;
 use crate::engine::command::Effect::{ByHandler, Nothing};
 use crate::engine::command::{CommandSpec, Docs, Flags, Keys};
 use crate::engine::export::effects::whole;
-use crate::engine::export::rdb;
+use crate::engine::export::rdb::file::PART_BYTES;
+use crate::engine::export::rdb::{self, Continuation, RdbError};
 use crate::engine::keyspace::{Deadline, EntryRef};
 use crate::engine::state::import::{Origin, source};
-use crate::engine::types::bloom::Bloom;
-use crate::engine::types::bloom::part::FilterPart;
 use crate::engine::types::hash::rdb::check_field_deadlines;
 use crate::engine::types::json::dialect::Dialect;
 use crate::engine::types::set::Set;
-use crate::engine::types::value::Value;
+use crate::engine::types::string::Digits;
+use crate::engine::types::value::{Value, ValueRef};
 use crate::level::Feature;
 use crate::shard::{self, Shard, SlotSet};
 
 type Result = std::result::Result<(), CommandError>;
 
 const BAD_FORMAT: CommandError = CommandError::text("ERR Bad data format");
+
+/// Enough to decode an ordinary part, so that a client can restore a value that only just fits.
+const CONTINUATION_ROOM_MIN: usize = 16 * PART_BYTES;
 
 /// RAFT.IMPORT, except for units, which [`crate::engine::Engine`] runs together with their
 /// commands.
@@ -134,18 +139,18 @@ fn clear(context: &mut Context<'_>, slots: &[u8]) -> Result {
     Ok(())
 }
 
-/// RAFT.EXTEND key deadline part: appends to a collection that is too large to import in one piece.
-/// A deadline of 0 means no TTL. The key is recreated if it is missing, which happens when all
-/// fields of the earlier parts have expired.
+/// RAFT.EXTEND key deadline part: appends to a value that is too large to import in one piece.
+/// A deadline of 0 means no TTL. A collection is recreated if it is missing, which happens when
+/// all fields of the earlier parts have expired.
 fn extend(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let (key, deadline_ms) = (arguments[0], unsigned(arguments[1]).ok_or(CommandError::Syntax)?);
     context.check_growth()?;
     let (database, clock_ms) = (context.database, context.keyspace.clock_ms());
     let is_due = deadline_ms != 0 && deadline_ms <= clock_ms;
-    if context.level.has(Feature::LargeFilters)
-        && let Some(part) = rdb::filter_part(arguments[2])
+    if context.level.has(Feature::ValuesInParts)
+        && let Some(part) = Continuation::decode(arguments[2])
     {
-        return extend_filter(context, key, &part, is_due);
+        return continue_value(context, key, &part, is_due);
     }
     let part = rdb::at_level(arguments[2], context.level).and_then(rdb::load);
     let mut part = part.map_err(|_| BAD_FORMAT)?;
@@ -174,21 +179,40 @@ fn extend(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Ok(())
 }
 
-fn extend_filter(
+fn continue_value(
     context: &mut Context<'_>,
     key: &[u8],
-    part: &FilterPart<'_>,
+    part: &Continuation<'_>,
     is_due: bool,
 ) -> Result {
-    match context.keyspace.change::<Bloom>(context.database, key)? {
-        Some(filter) => part.append_to(filter).ok_or(BAD_FORMAT)?,
-        None if is_due => {}
+    let database = context.database;
+    let old_len = match context.keyspace.peek(database, key) {
+        Some(entry) if entry.value.code() == part.code => entry.value.length(),
+        Some(_) => return Err(CommandError::WrongType),
+        None if is_due => {
+            context.reply.ok();
+            return Ok(());
+        }
         None => return Err(CommandError::NoSuchKey),
-    }
-    // Redis has no command that enlarges a layer.
-    if part.is_last {
-        context.keyspace.send_change(context.database, key, |to, it| whole::write(to, it, true));
-    }
+    };
+    let room = match context.request.is_imported {
+        true => usize::MAX,
+        false => headroom(context.keyspace).max(CONTINUATION_ROOM_MIN),
+    };
+    context.keyspace.will_patch(None);
+    let value = context.keyspace.get_mut(database, key).ok_or(CommandError::NoSuchKey)?;
+    value.read_continuation(&mut Input::within(part.piece, room)).map_err(|error| match error {
+        RdbError::TooLarge => CommandError::OverBudget,
+        _ => BAD_FORMAT,
+    })?;
+    context.keyspace.send_change(database, key, |writer, entry| match entry.value {
+        ValueRef::String(string) => {
+            writer.write("APPEND", &[string.range(old_len..usize::MAX, &mut Digits::default())]);
+        }
+        // Redis has no commands for the pieces of the other types.
+        _ if part.is_last => whole::write(writer, entry, true),
+        _ => writer.defer(),
+    });
     context.reply.ok();
     Ok(())
 }

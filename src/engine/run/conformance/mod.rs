@@ -3,6 +3,7 @@
 //! Its only inputs are the samples in the rows and the fixtures of their families, so it covers a
 //! new command or type without being edited.
 
+mod backups;
 mod cases;
 mod copies;
 mod memory;

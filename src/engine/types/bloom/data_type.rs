@@ -11,6 +11,7 @@ use smallvec::SmallVec;
 
 use super::header::Header;
 use super::layer::Fields;
+use super::part::FilterPart;
 use super::{BYTES_MAX, Bits, Bloom, Filter, LAYER_BYTES, PAYLOAD_BYTES_MAX};
 use crate::engine::base::defrag::Defrag;
 use crate::engine::base::rdb::module::{double_field, unsigned_field};
@@ -139,6 +140,10 @@ impl DataType for Bloom {
         input.end_module()?;
         let layers = SmallVec::from_slice(&layers);
         Ok(Self(Box::new(Filter { layers, bits, scaling, undo_log: UndoLog::default() })))
+    }
+
+    fn read_continuation(&mut self, input: &mut Input<'_>) -> Result<(), RdbError> {
+        FilterPart::read(input)?.append_to(self).ok_or(RdbError::Format)
     }
 
     fn write_commands(bloom: &Self, out: &mut impl CommandSink) {

@@ -2,8 +2,7 @@
 //!
 //! Each part has some bytes of one layer, and describes that layer as if it ended with them. The
 //! filter is therefore valid after every part, although it finds its items only after the last.
-//! The first part is an ordinary payload. The others have their own version, and a flag in place of
-//! the filter's four numbers.
+//! The first part is an ordinary payload. The others are continuations with just the layer.
 
 use std::borrow::Cow;
 
@@ -12,17 +11,13 @@ use super::data_type::{RDB_VERSION, write_layer_head};
 pub(in crate::engine) use super::layer::Fields;
 use super::layer::Layer;
 use super::{Bloom, bytes_of};
-use crate::engine::base::rdb::{Bytes, Input, Writer, kind, module};
+use crate::engine::base::rdb::{Input, Result, Writer, module};
 use crate::engine::types::data_type::DataType;
-
-/// The highest version that an id can hold, far from those of RedisBloom.
-const LATER_PART: u64 = 1023;
 
 pub(in crate::engine) struct FilterPart<'a> {
     pub layer: Fields,
     /// The end of the layer. If they are all of it, the layer is new.
     pub bytes: Cow<'a, [u8]>,
-    pub is_last: bool,
 }
 
 impl<'a> FilterPart<'a> {
@@ -40,8 +35,7 @@ impl<'a> FilterPart<'a> {
                 out.unsigned_field(number);
             }
         } else {
-            out.begin_module(Bloom::NAME, LATER_PART);
-            out.unsigned_field(self.is_last.into());
+            out = Writer::continuation(Bloom::CODE);
         }
         write_layer_head(self.layer, self.bytes.len(), &mut out);
         out.raw(&self.bytes);
@@ -51,18 +45,14 @@ impl<'a> FilterPart<'a> {
     }
 
     /// Reads any part but the first.
-    pub fn decode(body: &'a [u8]) -> Option<Self> {
-        // Without room, nothing is decompressed.
-        let mut input = Input::within(body.strip_prefix(&[kind::MODULE])?, 0);
-        input.length().ok().filter(|id| *id == module::id(Bloom::NAME, LATER_PART))?;
-        let is_last = input.unsigned_field().ok()? != 0;
-        let (layer, bytes) = (read_layer_head(&mut input).ok()?, input.string_field().ok()?);
-        let layer = Fields { items: input.unsigned_field().ok()?, ..layer };
-        (input.end_module().is_ok() && input.is_empty()).then_some(Self { layer, bytes, is_last })
+    pub(super) fn read(input: &mut Input<'a>) -> Result<Self> {
+        let (layer, bytes) = (read_layer_head(input)?, input.string_field()?);
+        let layer = Fields { items: input.unsigned_field()?, ..layer };
+        input.end_module().map(|()| Self { layer, bytes })
     }
 
     /// Changes nothing and returns `None` unless the part continues this filter.
-    pub fn append_to(&self, Bloom(filter): &mut Bloom) -> Option<()> {
+    pub(super) fn append_to(&self, Bloom(filter): &mut Bloom) -> Option<()> {
         let (layer, len) = (Layer::new(self.layer)?, filter.bits.len());
         let mut layers = filter.layers.clone();
         if layer.bytes() != self.bytes.len() {

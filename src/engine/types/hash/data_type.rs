@@ -28,6 +28,7 @@ impl DataType for Hash {
     const FEATURE: Option<Feature> = None;
     const RDB_TYPES: &'static [u8] = &[
         kind::HASH,
+        kind::HASH_ZIPMAP,
         kind::HASH_ZIPLIST,
         kind::HASH_LISTPACK,
         kind::HASH_TEMPLATE_LISTPACK,
@@ -132,7 +133,9 @@ impl DataType for Hash {
 
     fn read_rdb(kind: u8, input: &mut Input<'_>) -> Result<Self, RdbError> {
         match kind {
-            kind::HASH | kind::HASH_ZIPLIST | kind::HASH_LISTPACK => rdb::read_plain(input, kind),
+            kind::HASH | kind::HASH_ZIPMAP | kind::HASH_ZIPLIST | kind::HASH_LISTPACK => {
+                rdb::read_plain(input, kind)
+            }
             kind::HASH_TEMPLATE_LISTPACK | kind::HASH_TEMPLATE_ARRAY => {
                 rdb::read_template(input, kind)
             }

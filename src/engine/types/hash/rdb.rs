@@ -2,7 +2,7 @@
 
 use super::{FIELD_DEADLINE_LIMIT_MS, FIELD_DEADLINE_MAX_MS, Hash};
 use crate::engine::base::error::CommandError;
-use crate::engine::base::rdb::packed::{Items, Listpack, Ziplist};
+use crate::engine::base::rdb::packed::{Items, Listpack, Ziplist, zipmap};
 use crate::engine::base::rdb::{
     Bytes, FieldDeadlines, Input, RdbError, TEMPLATE_FIELD_BYTES, Writer, kind, new_only,
     template_format,
@@ -69,6 +69,7 @@ pub(super) fn read_plain(input: &mut Input<'_>, kind: u8) -> Result<Hash, RdbErr
                 set(&input.string()?, &input.string()?)?;
             }
         }
+        kind::HASH_ZIPMAP => zipmap(&input.string()?, &mut set)?,
         kind::HASH_ZIPLIST => Ziplist::items(&input.string()?)?.each_pair(&mut set)?,
         _ => Listpack::items(&input.string()?)?.each_pair(&mut set)?,
     }

@@ -10,10 +10,9 @@ use std::ops::ControlFlow::Continue;
 
 use super::build::Decoded;
 use super::node::{Node, NodeRef};
-use super::packed::View;
 use super::parse::{ParseError, parse};
 use super::pieces::{pieces, text_bytes};
-use super::{DEPTH_MAX, DOCUMENT_BYTES_MAX, Form, Json, cbor};
+use super::{DEPTH_MAX, DOCUMENT_BYTES_MAX, Form, Json, cbor, part};
 use crate::engine::base::defrag::Defrag;
 use crate::engine::base::rdb::{Input, RdbError, Writer};
 use crate::engine::base::records::{Flow, ItemSink, Malformed, Words, require, word};
@@ -25,8 +24,8 @@ use crate::level::Feature;
 use crate::sys::prefetch_start;
 
 /// The versions of the RDB encoding. Each is one string.
-const TEXT_VERSION: u64 = 3;
-const CBOR_VERSION: u64 = 4;
+pub(super) const TEXT_VERSION: u64 = 3;
+pub(super) const CBOR_VERSION: u64 = 4;
 
 /// Work estimates count this many bytes of a document as one element.
 const BYTES_PER_ELEMENT: usize = 16;
@@ -115,6 +114,10 @@ impl DataType for Json {
         Ok(Self::new(decoded.node))
     }
 
+    fn read_continuation(&mut self, input: &mut Input<'_>) -> Result<(), RdbError> {
+        part::read(self, input)
+    }
+
     fn begin_undo_log(&mut self) -> bool {
         let Form::Tree(tree) = &mut self.0 else { return false };
         tree.undo_log = UndoLog::on();
@@ -184,7 +187,10 @@ fn digest(value: NodeRef<'_>, state: &mut impl Hasher) {
     }
 }
 
-fn decode_text(bytes: &[u8], has_room: &dyn Fn(usize) -> bool) -> Result<Decoded, RdbError> {
+pub(super) fn decode_text(
+    bytes: &[u8],
+    has_room: &dyn Fn(usize) -> bool,
+) -> Result<Decoded, RdbError> {
     let text = str::from_utf8(bytes).map_err(|_| RdbError::Format)?;
     parse(text, None, false, has_room).map_err(|error| match error {
         ParseError::Syntax(_) => RdbError::Format,
@@ -194,17 +200,13 @@ fn decode_text(bytes: &[u8], has_room: &dyn Fn(usize) -> bool) -> Result<Decoded
 
 /// Appends the items of `new` to the last array or object that is `depth` levels below `node`.
 fn append(node: &mut Node, depth: usize, new: NodeRef<'_>) -> Result<(), Malformed> {
-    let view = node.borrow().view();
-    require(matches!(view, View::Container(_)) && (depth > 0 || view == new.view()))?;
-    node.open(|container| {
-        if let Some(depth) = depth.checked_sub(1) {
-            let last = container.len().checked_sub(1).ok_or(Malformed::Value)?;
-            return container.edit(last, |last| append(last, depth, new));
-        }
+    let appended = node.open_last(depth, |container| {
+        new.is(container.kind()).then_some(())?;
         for (name, value) in new.items() {
-            let NodeRef::Packed(value) = value else { return Err(Malformed::Value) };
+            let NodeRef::Packed(value) = value else { return None };
             container.put_packed(name, value);
         }
-        Ok(())
-    })
+        Some(())
+    });
+    appended.ok_or(Malformed::Value)
 }

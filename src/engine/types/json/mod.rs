@@ -18,6 +18,7 @@ mod node;
 mod number;
 mod packed;
 mod parse;
+pub(in crate::engine) mod part;
 mod path;
 mod pieces;
 mod print;

@@ -55,6 +55,22 @@ impl Node {
         *self = container.into_node();
         result
     }
+
+    /// Changes the last item `depth` levels below this value, if that is an array or object.
+    pub fn open_last<T>(
+        &mut self,
+        depth: usize,
+        change: impl FnOnce(&mut Container) -> Option<T>,
+    ) -> Option<T> {
+        let View::Container(_) = self.borrow().view() else { return None };
+        self.open(|container| match depth.checked_sub(1) {
+            None => change(container),
+            Some(depth) => {
+                let last = container.len().checked_sub(1)?;
+                container.edit(last, |last| last.open_last(depth, change))
+            }
+        })
+    }
 }
 
 /// Not a valid value: it only fills the place of one that has been moved out.

@@ -1,7 +1,7 @@
 //! Prints values as JSON text. Floats have the fewest digits that read back exactly.
 
 use super::meter::{Limit, Meter};
-use super::node::NodeRef;
+use super::node::{Node, NodeRef};
 use super::number::Number;
 use super::packed::{Kind, View};
 
@@ -47,6 +47,18 @@ pub(super) fn printed(write: impl FnOnce(&mut Printer<'_>) -> Result<(), Full>) 
     let mut printer = Printer::new(Style::default(), usize::MAX);
     write(&mut printer).expect("invariant: there is no limit");
     printer.text
+}
+
+/// Appends a scalar to `text`.
+pub(super) fn print_scalar(text: &mut Vec<u8>, value: View<'_>) {
+    *text = printed(|out| {
+        out.text = std::mem::take(text);
+        match value {
+            View::Number(number) => out.number(number),
+            View::String(string) => out.string(string),
+            constant => out.value(Node::scalar(constant).borrow()),
+        }
+    });
 }
 
 pub(super) fn brackets(kind: Kind) -> [&'static [u8]; 2] {

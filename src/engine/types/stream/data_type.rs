@@ -2,7 +2,7 @@
 
 use std::hash::{Hash as _, Hasher};
 
-use super::{Producers, Stream, StreamId, rdb, records};
+use super::{Producers, Stream, StreamId, part, rdb, records};
 use crate::engine::base::defrag::Defrag;
 use crate::engine::base::rdb::{Input, RdbError, Writer, kind};
 use crate::engine::base::records::{Flow, ItemSink, Malformed, Words};
@@ -90,25 +90,33 @@ impl DataType for Stream {
     }
 
     fn write_rdb_items(stream: &Self, out: &mut Writer, next: &mut Position, goal: usize) -> bool {
-        // The id is the start of the last listpack written, so skip that one.
-        let listpacks = rdb::listpacks(stream, next.id).skip(usize::from(next.index > 0));
-        let is_complete = out.items(listpacks, &mut next.index, goal, |out, entries| {
-            next.id = entries[0].id;
-            rdb::write_listpack(out, &entries);
-        });
-        if is_complete {
-            rdb::write_rest(out, stream, kind::STREAM_LISTPACKS_2);
+        if next.kind == records::StreamItem::Entry {
+            // The id is the start of the last listpack written, so skip that one.
+            let listpacks = rdb::listpacks(stream, next.id).skip(usize::from(next.index > 0));
+            let has_all = out.items(listpacks, &mut next.index, goal, |out, entries| {
+                next.id = entries[0].id;
+                rdb::write_listpack(out, &entries);
+            });
+            if !has_all {
+                return false;
+            }
+            rdb::write_counters(out, stream);
+            *next = Position::at_groups();
         }
-        is_complete
+        rdb::write_groups(out, stream, kind::STREAM_LISTPACKS_2, next, goal).is_continue()
     }
 
     fn read_rdb(kind: u8, input: &mut Input<'_>) -> Result<Self, RdbError> {
         rdb::read(input, kind)
     }
 
+    fn read_continuation(&mut self, input: &mut Input<'_>) -> Result<(), RdbError> {
+        part::read(self, input)
+    }
+
     fn write_commands(stream: &Self, out: &mut impl CommandSink) {
         // The payload repeats field names that entries share in memory.
-        out.restore(stream.log.bytes());
+        out.restore(stream.log.bytes() + stream.groups.bytes());
     }
 
     fn begin_undo_log(&mut self) -> bool {

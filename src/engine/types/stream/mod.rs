@@ -9,6 +9,7 @@ mod data_type;
 mod group;
 mod groups;
 mod log;
+pub(in crate::engine) mod part;
 mod producers;
 pub(in crate::engine) mod rdb;
 pub(super) mod records;

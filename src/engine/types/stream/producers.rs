@@ -85,7 +85,7 @@ impl Limits {
     pub const SECONDS_MAX: u64 = 86_400;
     pub const NAMES_MAX: u64 = 10_000;
 
-    fn are_sound(self) -> bool {
+    pub(super) fn are_sound(self) -> bool {
         (1..=Self::SECONDS_MAX).contains(&self.seconds)
             && (1..=Self::NAMES_MAX).contains(&self.names)
     }
@@ -204,6 +204,11 @@ impl Producers {
         self.counts
     }
 
+    pub(super) fn set_counts(&mut self, counts: Counts) {
+        let previous = std::mem::replace(&mut self.counts, counts);
+        self.undo_log.note(0, move |producers| producers.counts = previous);
+    }
+
     /// The number of remembered entries, including expired ones.
     pub fn entry_count(&self) -> usize {
         self.entries.len()
@@ -256,16 +261,29 @@ impl Producers {
     /// others.
     pub fn restore(&mut self, id: StreamId, producer: &[u8], name: &[u8], at_ms: Millis) -> bool {
         let is_next = self.entries.last_key_value().is_none_or(|(last, _)| *last < id);
+        is_next && self.restore_unordered(id, producer, name, at_ms)
+    }
+
+    /// Like [`Producers::restore`], but the id need not be the highest.
+    pub(super) fn restore_unordered(
+        &mut self,
+        id: StreamId,
+        producer: &[u8],
+        name: &[u8],
+        at_ms: Millis,
+    ) -> bool {
+        let is_taken = self.entries.get(&id).is_some();
         let known = self.by_name.get_key_value(producer);
-        if !is_next || known.is_some_and(|(_, known)| known.ids.contains_key(name)) {
+        if is_taken || known.is_some_and(|(_, known)| known.ids.contains_key(name)) {
             return false;
         }
         let producer = known.map_or_else(|| Name::from(producer), |(name, _)| Arc::clone(name));
         let names_max = self.limits.names;
         let order = self.insert(id, Sent { producer, name: Name::from(name), at_ms });
-        order.push_back(id);
+        let at = order.partition_point(|other| *other < id);
+        order.insert(at, id);
         let oldest = order.front().copied().filter(|_| order.len() as u64 > names_max);
-        self.undo_log.note(0, move |producers| _ = producers.remove(id, VecDeque::pop_back));
+        self.undo_log.note(0, move |producers| _ = producers.remove(id, |order| order.remove(at)));
         oldest.into_iter().for_each(|oldest| self.forget(oldest));
         true
     }
@@ -304,7 +322,7 @@ impl Producers {
     fn remove(
         &mut self,
         id: StreamId,
-        pop: fn(&mut VecDeque<StreamId>) -> Option<StreamId>,
+        pop: impl FnOnce(&mut VecDeque<StreamId>) -> Option<StreamId>,
     ) -> Option<Sent> {
         let sent = self.entries.remove(&id)?;
         self.name_bytes -= sent.name.len();

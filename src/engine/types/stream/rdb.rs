@@ -12,8 +12,10 @@
 //! the last-seen time is used.
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
 
+use super::records::StreamItem;
 use super::{
     Counts, Delivery, ENTRY_BYTES_MAX, Entry, Group, Limits, Producers, Stream, StreamId, StreamLog,
 };
@@ -22,6 +24,8 @@ use crate::engine::base::rdb::packed::{Items, Listpack, ListpackWriter};
 use crate::engine::base::rdb::{
     Bytes, Input, RdbError, Result, VERSION_ACTIVE_TIMES, VERSION_PRODUCERS, Writer, close, kind,
 };
+use crate::engine::base::records::Flow;
+use crate::engine::types::resume::Position;
 
 /// The value of a group's entries-read counter when it is unknown.
 const UNKNOWN: u64 = u64::MAX;
@@ -76,7 +80,8 @@ pub(in crate::engine) fn dump_newer(stream: &Stream) -> Option<Vec<u8>> {
     out.raw(&[kind]);
     out.length(listpacks(stream, StreamId::MIN).count() as u64);
     listpacks(stream, StreamId::MIN).for_each(|entries| write_listpack(&mut out, &entries));
-    write_rest(&mut out, stream, kind);
+    write_counters(&mut out, stream);
+    _ = write_groups(&mut out, stream, kind, &mut Position::at_groups(), usize::MAX);
     if let Some(producers) = &stream.producers {
         write_producers(&mut out, producers);
     }
@@ -103,8 +108,8 @@ fn write_producers(out: &mut Writer, producers: &Producers) {
     out.length(producers.counts().duplicates);
 }
 
-/// Writes what follows the listpacks: counters and groups.
-pub(super) fn write_rest(out: &mut Writer, stream: &Stream, kind: u8) {
+/// Writes what follows the listpacks, up to the number of groups.
+pub(super) fn write_counters(out: &mut Writer, stream: &Stream) {
     let log = &stream.log;
     out.length(log.len() as u64);
     for id in [log.last_id(), log.first_id().unwrap_or_default(), log.max_deleted_id()] {
@@ -112,32 +117,66 @@ pub(super) fn write_rest(out: &mut Writer, stream: &Stream, kind: u8) {
     }
     out.length(log.entries_added());
     out.length(stream.groups.len() as u64);
-    for (name, group) in &stream.groups {
-        out.string(name);
-        write_group(out, group, kind);
+}
+
+impl Position {
+    pub(super) fn at_groups() -> Self {
+        Self { kind: StreamItem::Group, ..Self::default() }
     }
 }
 
-fn write_group(out: &mut Writer, group: &Group, kind: u8) {
-    let all = StreamId::MIN..=StreamId::MAX;
-    write_id(out, group.last_id());
-    out.length(group.entries_read().unwrap_or(UNKNOWN));
-    out.length(group.pending_len() as u64);
-    for (id, delivery) in group.pending(all.clone()) {
-        out.raw(&raw_id(id));
-        out.raw(&delivery.at_ms.to_le_bytes());
-        out.length(delivery.count);
-    }
-    out.length(group.all_consumers().len() as u64);
-    for (name, consumer) in group.all_consumers() {
-        out.string(name);
-        out.raw(&consumer.seen_ms.to_le_bytes());
-        if kind >= kind::STREAM_LISTPACKS_3 {
-            out.raw(&consumer.active_ms.unwrap_or(NEVER).to_le_bytes());
+/// Writes at least one item, and stops once `out` has `goal` bytes. The position's index counts the
+/// finished lists of pending entries: first the group's, and then those of its consumers.
+pub(super) fn write_groups(
+    out: &mut Writer,
+    stream: &Stream,
+    kind: u8,
+    next: &mut Position,
+    goal: usize,
+) -> Flow {
+    let goal = goal.max(out.bytes.len() + 1);
+    let check_room = |out: &Writer| if out.bytes.len() < goal { Continue(()) } else { Break(()) };
+    for (name, group) in stream.groups.iter().skip(next.group) {
+        if next.kind == StreamItem::Group {
+            check_room(out)?;
+            out.string(name);
+            write_id(out, group.last_id());
+            out.length(group.entries_read().unwrap_or(UNKNOWN));
+            out.length(group.pending_len() as u64);
+            next.move_to(StreamItem::Pending);
         }
-        out.length(consumer.pending_len() as u64);
-        consumer.pending(all.clone()).for_each(|id| out.raw(&raw_id(id)));
+        if next.index == 0 {
+            for (id, delivery) in group.pending(next.id..=StreamId::MAX) {
+                next.id = id;
+                check_room(out)?;
+                out.raw(&raw_id(id));
+                out.raw(&delivery.at_ms.to_le_bytes());
+                out.length(delivery.count);
+            }
+            out.length(group.all_consumers().len() as u64);
+            (next.kind, next.index) = (StreamItem::Consumer, 1);
+        }
+        for (name, consumer) in group.all_consumers().skip(next.index - 1) {
+            if next.kind == StreamItem::Consumer {
+                check_room(out)?;
+                out.string(name);
+                out.raw(&consumer.seen_ms.to_le_bytes());
+                if kind >= kind::STREAM_LISTPACKS_3 {
+                    out.raw(&consumer.active_ms.unwrap_or(NEVER).to_le_bytes());
+                }
+                out.length(consumer.pending_len() as u64);
+                next.move_to(StreamItem::Pending);
+            }
+            for id in consumer.pending(next.id..=StreamId::MAX) {
+                next.id = id;
+                check_room(out)?;
+                out.raw(&raw_id(id));
+            }
+            (next.kind, next.index) = (StreamItem::Consumer, next.index + 1);
+        }
+        *next = Position { group: next.group + 1, ..Position::at_groups() };
     }
+    Continue(())
 }
 
 fn write_id(out: &mut Writer, id: StreamId) {
@@ -150,7 +189,7 @@ fn raw_id(id: StreamId) -> [u8; 16] {
     (u128::from(id.ms) << 64 | u128::from(id.seq)).to_be_bytes()
 }
 
-fn id_of_raw(raw: [u8; 16]) -> StreamId {
+pub(super) fn id_of_raw(raw: [u8; 16]) -> StreamId {
     let bits = u128::from_be_bytes(raw);
     StreamId { ms: (bits >> 64) as u64, seq: bits as u64 }
 }
@@ -177,18 +216,31 @@ fn listpack_of(entries: &[Entry<'_>]) -> (StreamId, Vec<u8>) {
 
 /// Approximate memory for a group, for any other stream record, and for a field being read. Each
 /// can be created by just a few bytes of input.
-const GROUP_BYTES: usize = 512;
-const RECORD_BYTES: usize = 128;
+pub(super) const GROUP_BYTES: usize = 512;
+pub(super) const RECORD_BYTES: usize = 128;
 const FIELD_BYTES: usize = 32;
 
 pub(super) fn read(input: &mut Input<'_>, kind: u8) -> Result<Stream> {
     let mut stream = Stream::default();
     for _ in 0..input.length()? {
-        let key = input.string()?;
-        let first = id_of_raw((*key).try_into().map_err(|_| RdbError::Format)?);
-        let listpack = input.string()?;
-        read_listpack(&mut stream.log, first, &listpack, input)?;
+        read_listpack(&mut stream.log, 0, input)?;
     }
+    read_counters(&mut stream.log, input, kind)?;
+    for _ in 0..input.length()? {
+        input.allocate(GROUP_BYTES)?;
+        let name = SmallBytes::new(&input.string()?);
+        let group = read_group(&stream.log, input, kind)?;
+        if !stream.groups.insert(name, group) {
+            return Err(RdbError::Format);
+        }
+    }
+    if kind >= kind::STREAM_LISTPACKS_4 {
+        stream.producers = read_producers(input, stream.log.last_id())?.map(Box::new);
+    }
+    Ok(stream)
+}
+
+pub(super) fn read_counters(log: &mut StreamLog, input: &mut Input<'_>, kind: u8) -> Result<()> {
     let len = input.length()?;
     let last_id = read_id(input)?;
     let (entries_added, max_deleted_id) = match kind {
@@ -200,26 +252,9 @@ pub(super) fn read(input: &mut Input<'_>, kind: u8) -> Result<Stream> {
             (input.length()?, max_deleted_id)
         }
     };
-    let is_sound = len == stream.log.len() as u64
-        && stream.log.set_counters(last_id, entries_added, max_deleted_id);
-    if !is_sound {
-        return Err(RdbError::Format);
-    }
-    for _ in 0..input.length()? {
-        input.allocate(GROUP_BYTES)?;
-        let name = SmallBytes::new(&input.string()?);
-        let mut group = read_group(input, kind)?;
-        if kind == kind::STREAM_LISTPACKS {
-            group.estimate_read(&stream.log);
-        }
-        if !stream.groups.insert(name, group) {
-            return Err(RdbError::Format);
-        }
-    }
-    if kind >= kind::STREAM_LISTPACKS_4 {
-        stream.producers = read_producers(input, last_id)?.map(Box::new);
-    }
-    Ok(stream)
+    let is_sound =
+        len == log.len() as u64 && log.set_counters(last_id, entries_added, max_deleted_id);
+    if is_sound { Ok(()) } else { Err(RdbError::Format) }
 }
 
 /// Reads two limits, each producer with its entry names, and two counters. Returns `None` for a
@@ -251,13 +286,32 @@ fn read_producers(input: &mut Input<'_>, last_id: StreamId) -> Result<Option<Pro
     Ok(Some(producers))
 }
 
-fn read_group(input: &mut Input<'_>, kind: u8) -> Result<Group> {
+/// Reads a group's position, and returns it as a group without consumers.
+pub(super) fn read_position(log: &StreamLog, input: &mut Input<'_>, kind: u8) -> Result<Group> {
     let last_id = read_id(input)?;
     let entries_read = match kind {
         kind::STREAM_LISTPACKS => None,
         _ => Some(input.length()?).filter(|count| *count != UNKNOWN),
     };
     let mut group = Group::new(last_id, entries_read);
+    if kind == kind::STREAM_LISTPACKS {
+        group.estimate_read(log);
+    }
+    Ok(group)
+}
+
+/// Reads when a consumer was last seen, and when it was last active.
+pub(super) fn read_times(input: &mut Input<'_>, kind: u8) -> Result<(u64, Option<u64>)> {
+    let seen_ms = u64::from_le_bytes(input.array()?);
+    let active_ms = match kind {
+        kind::STREAM_LISTPACKS_3.. => u64::from_le_bytes(input.array()?),
+        _ => seen_ms,
+    };
+    Ok((seen_ms, Some(active_ms).filter(|at_ms| *at_ms != NEVER)))
+}
+
+fn read_group(log: &StreamLog, input: &mut Input<'_>, kind: u8) -> Result<Group> {
+    let mut group = read_position(log, input, kind)?;
     let mut deliveries = BTreeMap::new();
     for _ in 0..input.length()? {
         let id = id_of_raw(input.array()?);
@@ -269,12 +323,7 @@ fn read_group(input: &mut Input<'_>, kind: u8) -> Result<Group> {
     for _ in 0..input.length()? {
         input.allocate(RECORD_BYTES)?;
         let name = input.string()?;
-        let seen_ms = u64::from_le_bytes(input.array()?);
-        let active_ms = match kind {
-            kind::STREAM_LISTPACKS_3.. => Some(u64::from_le_bytes(input.array()?)),
-            _ => Some(seen_ms),
-        };
-        let active_ms = active_ms.filter(|at_ms| *at_ms != NEVER);
+        let (seen_ms, active_ms) = read_times(input, kind)?;
         let name = group.add_consumer(&name, seen_ms, active_ms).ok_or(RdbError::Format)?;
         for _ in 0..input.length()? {
             let id = id_of_raw(input.array()?);
@@ -293,17 +342,19 @@ fn read_group(input: &mut Input<'_>, kind: u8) -> Result<Group> {
     if deliveries.is_empty() { Ok(group) } else { Err(RdbError::Format) }
 }
 
-fn read_id(input: &mut Input<'_>) -> Result<StreamId> {
+pub(super) fn read_id(input: &mut Input<'_>) -> Result<StreamId> {
     Ok(StreamId { ms: input.length()?, seq: input.length()? })
 }
 
-fn read_listpack(
+/// Reads a listpack and its key. `old_bytes` of the log do not count towards the input's limit.
+pub(super) fn read_listpack(
     log: &mut StreamLog,
-    first: StreamId,
-    bytes: &[u8],
+    old_bytes: usize,
     input: &mut Input<'_>,
 ) -> Result<()> {
-    let mut items = Listpack::items(bytes)?;
+    let first = id_of_raw((*input.string()?).try_into().map_err(|_| RdbError::Format)?);
+    let bytes = input.string()?;
+    let mut items = Listpack::items(&bytes)?;
     // Skip the counts of live and deleted entries, which can be derived from the items.
     for _ in 0..2 {
         items.item()?;
@@ -335,7 +386,7 @@ fn read_listpack(
                 _ => items.item()?.with(|field| fields.push(field.to_vec())),
             }
             items.item()?.with(|value| fields.push(value.to_vec()));
-            check_size(log.bytes() + fields.len() * FIELD_BYTES)?;
+            check_size(log.bytes() - old_bytes + fields.len() * FIELD_BYTES)?;
         }
         items.item()?;
         if flags & DELETED != 0 {

@@ -47,7 +47,7 @@ impl StreamItem {
 const UNKNOWN: u64 = u64::MAX;
 
 impl Position {
-    fn move_to(&mut self, kind: StreamItem) {
+    pub(super) fn move_to(&mut self, kind: StreamItem) {
         (self.kind, self.id) = (kind, StreamId::MIN);
     }
 }

@@ -5,7 +5,7 @@ use std::ops::ControlFlow::Continue;
 
 use super::{Digits, Repr, StringRef, StringValue};
 use crate::engine::base::defrag::Defrag;
-use crate::engine::base::rdb::{Input, RdbError, Writer, kind};
+use crate::engine::base::rdb::{Bytes, Input, RdbError, STRING_BYTES_MAX, Writer, kind};
 use crate::engine::base::records::{CHUNK_BYTES, Flow, ItemSink, Malformed, Words};
 use crate::engine::base::settings::Settings;
 use crate::engine::types::containers::chunk::Sharing;
@@ -115,6 +115,15 @@ impl DataType for StringValue {
 
     fn read_rdb(_: u8, input: &mut Input<'_>) -> Result<Self, RdbError> {
         Ok(Self::from_bytes(&input.string()?))
+    }
+
+    /// The length so far, and then the bytes to append.
+    fn read_continuation(&mut self, input: &mut Input<'_>) -> Result<(), RdbError> {
+        if input.length()? != self.len() as u64 || self.len() + input.unread() > STRING_BYTES_MAX {
+            return Err(RdbError::Format);
+        }
+        self.append(input.take(input.unread())?);
+        Ok(())
     }
 
     fn share(&mut self, sharing: &mut Sharing<'_>) -> Option<Self> {

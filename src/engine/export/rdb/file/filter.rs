@@ -13,7 +13,6 @@ pub(super) struct OpenFilter {
     layers_left: u64,
     layer: Fields,
     bits: LongString,
-    bits_read: u64,
 }
 
 impl OpenFilter {
@@ -22,7 +21,7 @@ impl OpenFilter {
         let mut next = || unsigned_field(input);
         let (_items, layers_left, scaling) = (next()?, next()?, Some([next()?, next()?]));
         let (layer, bits) = Default::default();
-        Ok(Self { scaling, layers_left, layer, bits, bits_read: 0 })
+        Ok(Self { scaling, layers_left, layer, bits })
     }
 
     /// Returns the body of a payload, and whether it is the last.
@@ -30,11 +29,10 @@ impl OpenFilter {
         if self.bits.is_finished() {
             self.layer = read_layer_head(input)?;
             tag(input, STRING)?;
-            (self.bits, self.bits_read) = (LongString::begin(input)?, 0);
+            self.bits = LongString::begin(input)?;
         }
         let bytes = self.bits.next_piece(input)?.to_vec();
-        self.bits_read += 8 * bytes.len() as u64;
-        let mut layer = Fields { bits: self.bits_read, exponent: 0, ..self.layer };
+        let mut layer = Fields { bits: 8 * self.bits.offset(), exponent: 0, ..self.layer };
         if self.bits.is_finished() {
             layer = Fields { items: unsigned_field(input)?, ..self.layer };
             self.layers_left = self.layers_left.checked_sub(1).ok_or(FileError::Damaged)?;
@@ -43,7 +41,7 @@ impl OpenFilter {
         if is_last {
             tag(input, END)?;
         }
-        let part = FilterPart { layer, bytes: bytes.into(), is_last };
+        let part = FilterPart { layer, bytes: bytes.into() };
         Ok((part.encode(self.scaling.take()), is_last))
     }
 }

@@ -1,7 +1,9 @@
 //! Reads a string of any length in pieces, and decompresses it on the way.
 
 use super::{Feed, FileError, Input, PART_BYTES, Result};
-use crate::engine::base::rdb::{self, Bytes, form};
+use crate::engine::base::rdb::{self, Bytes, Writer, form, kind};
+use crate::engine::types::data_type::DataType;
+use crate::engine::types::string::StringValue;
 
 /// How far back LZF can refer, and the longest encoding of one run.
 const WINDOW_BYTES: usize = 8192;
@@ -12,7 +14,8 @@ const BLOCK_BYTES: usize = 4096;
 
 #[derive(Default)]
 pub(super) struct LongString {
-    /// The decoded bytes that have not been returned yet.
+    /// The decoded bytes that have been returned, and those that have not.
+    offset: u64,
     left: u64,
     /// The bytes that are still in the file.
     unread: u64,
@@ -43,6 +46,42 @@ impl LongString {
         })
     }
 
+    /// Starts a string of the value that `input` is capturing. One of up to `whole_bytes` is
+    /// captured too, and `None` is returned. A longer one ends the capture.
+    pub fn begin_above<F: Feed>(
+        input: &mut Input<F>,
+        whole_bytes: usize,
+    ) -> Result<Option<Self>, F> {
+        let string = Self::begin(input)?;
+        if string.left > whole_bytes as u64 {
+            input.end_taking();
+            return Ok(Some(string));
+        }
+        input.expansion += string.left.saturating_sub(string.unread) as usize;
+        input.take(string.unread).map(|()| None)
+    }
+
+    /// Returns the body of a payload for a string value, and whether it is the last.
+    pub fn read_part<F: Feed>(&mut self, input: &mut Input<F>) -> Result<(Vec<u8>, bool), F> {
+        let offset = self.offset;
+        if offset + self.left > rdb::STRING_BYTES_MAX as u64 {
+            return Err(FileError::TooLarge(String::new()));
+        }
+        let (piece, mut out) = (self.next_piece(input)?, Writer::default());
+        if offset == 0 {
+            out.begin(kind::STRING, piece.len());
+        } else {
+            out = Writer::continuation(StringValue::CODE);
+            out.length(offset);
+        }
+        out.raw(piece);
+        Ok((out.bytes, self.is_finished()))
+    }
+
+    pub fn offset(&self) -> u64 {
+        self.offset
+    }
+
     pub fn is_finished(&self) -> bool {
         self.left == 0
     }
@@ -66,6 +105,7 @@ impl LongString {
         let left = self.left.checked_sub((self.returned - start) as u64);
         let ends_with_input = |left: &u64| (*left == 0) == (self.unread == 0);
         self.left = left.filter(ends_with_input).ok_or(FileError::Damaged)?;
+        self.offset += (self.returned - start) as u64;
         Ok(&self.decoded[start..])
     }
 

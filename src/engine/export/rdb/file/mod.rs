@@ -8,30 +8,41 @@
 //! the EOF opcode, CRC-64 of everything before it (8 bytes)
 //! ```
 //!
-//! Only template hashes and Bloom filters are decoded here. Other values are parsed just to find
-//! their end, and copied verbatim with a footer appended. A collection larger than [`PART_BYTES`]
-//! is split into several payloads with the same key. For any input, reading ends at the end of the
-//! file or with an error, and buffers at most the hash templates and one part, string or stream.
+//! Most values are parsed just to find their end, and copied verbatim with a footer appended. A
+//! large one is split into payloads of about [`PART_BYTES`] with the same key: the first for
+//! RESTORE, and the others for RAFT.EXTEND. For any input, reading ends at the end of the file or
+//! with an error, and buffers at most the hash templates and a few parts or elements. Below level
+//! 6, only lists, sets, sorted sets and hashes are split.
+//!
+//! A new encoding always gets a new type or opcode, so a newer version alone is not an error.
 
+mod document;
 mod filter;
 mod long_string;
 mod names;
+mod stream;
 mod templates;
 mod value;
 
 use super::has_kind;
 use crate::engine::base::rdb::{
-    self, Bytes, VERSION_EXPIRING, VERSION_MEMBER_TTLS, VERSION_NEWEST, VERSION_RELEASED_ENTRIES,
-    VERSION_TEMPLATES, VERSION_VALKEY, VERSION_VALKEY_NEWEST, close, crc64, kind, module,
+    self, Bytes, VERSION_EXPIRING, VERSION_MEMBER_TTLS, VERSION_RELEASED_ENTRIES,
+    VERSION_TEMPLATES, VERSION_VALKEY, close, crc64, kind, module,
 };
 use crate::engine::types::bloom::part::FilterPart;
-use crate::engine::types::data_type::TypeInfo;
+use crate::engine::types::data_type::{DataType, TypeInfo};
+use crate::engine::types::json::part::Splitter;
+use crate::engine::types::stream::Stream;
+use crate::engine::types::string::CHUNKED_LEN_MIN;
 use crate::level::{Feature, Level};
 use crate::numbers::Millis;
+use document::OpenDocument;
 use filter::OpenFilter;
+use long_string::LongString;
+use stream::OpenStream;
 use templates::{Cursor, TEMPLATES_BYTES_MAX, Templates};
 
-/// The uncompressed size at which a collection is split. Loading a part blocks everything else.
+/// The uncompressed size at which a value is split. Loading a part blocks everything else.
 pub const PART_BYTES: usize = 256 << 10;
 
 /// The size limit for a string or other unsplittable value, including framing. By default, Redis
@@ -76,10 +87,7 @@ pub enum FileError<E> {
     Feed(E),
     #[error("this is no snapshot of Redis or Valkey")]
     Magic,
-    #[error(
-        "RDB version {0} is not supported: the newest are {VERSION_NEWEST} for Redis and \
-         {VERSION_VALKEY_NEWEST} for Valkey"
-    )]
+    #[error("RDB version {0} is not supported: neither Redis nor Valkey uses this header")]
     Version(String),
     #[error("the snapshot is damaged")]
     Damaged,
@@ -123,7 +131,7 @@ pub struct Part {
     /// The database number on the source, which may have more databases than this cluster.
     pub database: u64,
     pub key: Vec<u8>,
-    /// A RESTORE payload.
+    /// A payload for RESTORE or, if the part continues a value, for RAFT.EXTEND.
     pub payload: Vec<u8>,
     /// Whether this continues the previous part's value.
     pub goes_on: bool,
@@ -158,6 +166,11 @@ pub(super) mod opcode {
 /// A value that is being read.
 enum Open {
     Verbatim(value::Open),
+    /// All of it is in the input's buffer.
+    Captured,
+    String(LongString),
+    Stream(OpenStream),
+    Document(Box<OpenDocument>),
     Filter(OpenFilter),
     TemplateListpack,
     TemplateArray(Cursor),
@@ -179,7 +192,8 @@ pub struct FileReader<F> {
     last_set: Option<Part>,
     /// Whether the file header, which has the version, has been read.
     is_begun: bool,
-    splits_filters: bool,
+    /// Whether the cluster takes every type in parts.
+    splits_all: bool,
 }
 
 impl<F: Feed> FileReader<F> {
@@ -192,7 +206,7 @@ impl<F: Feed> FileReader<F> {
             templates: Templates::default(),
             last_set: None,
             is_begun: false,
-            splits_filters: false,
+            splits_all: false,
         }
     }
 
@@ -203,7 +217,7 @@ impl<F: Feed> FileReader<F> {
 
     /// Sets the level of the cluster that loads the following values.
     pub(crate) fn set_level(&mut self, level: Level) {
-        self.splits_filters = level.has(Feature::LargeFilters);
+        self.splits_all = level.has(Feature::ValuesInParts);
     }
 
     /// The bytes that decompression adds to the last [`Item::Part`].
@@ -236,7 +250,9 @@ impl<F: Feed> FileReader<F> {
                 opcode::RESIZE_DB => self.input.lengths(2)?,
                 opcode::SLOT_INFO => self.input.lengths(3)?,
                 opcode::RAM_LRU | opcode::SLOT_NUMBER => self.input.lengths(1)?,
-                opcode::HASH_TEMPLATE if self.version == VERSION_TEMPLATES => {
+                opcode::HASH_TEMPLATE
+                    if (VERSION_TEMPLATES..VERSION_VALKEY).contains(&self.version) =>
+                {
                     self.templates.define(&mut self.input)?;
                 }
                 opcode::EXPIRE_TIME => {
@@ -277,8 +293,8 @@ impl<F: Feed> FileReader<F> {
         let text = std::str::from_utf8(digits).map_err(|_| FileError::Magic)?;
         let version: u16 = text.parse().map_err(|_| FileError::Magic)?;
         self.version = match is_valkey {
-            true if (VERSION_VALKEY..=VERSION_VALKEY_NEWEST).contains(&version) => version,
-            false if (1..=VERSION_NEWEST).contains(&version) => version,
+            true if version >= VERSION_VALKEY => version,
+            false if (1..VERSION_VALKEY).contains(&version) => version,
             _ => return Err(FileError::Version(text.to_owned())),
         };
         Ok(())
@@ -306,19 +322,15 @@ impl<F: Feed> FileReader<F> {
         self.open = Some(match kind {
             _ if !has_kind(self.version, kind) => return Err(unsupported()),
             kind::MODULE_PRERELEASE => return Err(FileError::ModuleValue(shown())),
-            kind::MODULE => {
+            kind::MODULE => self.open_module()?,
+            kind::STRING if self.splits_all => {
                 self.input.begin_taking(kind);
-                let id = self.input.length()?;
-                let name = module::name(id);
-                if TypeInfo::named(&name).is_none() {
-                    return Err(FileError::ModuleType { key: shown(), name });
-                }
-                if self.splits_filters && FilterPart::splits(id) {
-                    self.input.end_taking();
-                    Open::Filter(OpenFilter::begin(&mut self.input)?)
-                } else {
-                    Open::Verbatim(value::Open::begin(kind, value::Form::Module))
-                }
+                // A shorter string would be copied again with each part.
+                let long = LongString::begin_above(&mut self.input, CHUNKED_LEN_MIN)?;
+                long.map_or(Open::Captured, Open::String)
+            }
+            _ if Stream::RDB_TYPES.contains(&kind) => {
+                Open::Stream(OpenStream::new(kind, self.splits_all))
             }
             kind::HASH_TEMPLATE_LISTPACK_REF => Open::TemplateListpack,
             kind::HASH_TEMPLATE_ARRAY_REF => Open::TemplateArray(Cursor::new(self.input.length()?)),
@@ -329,6 +341,28 @@ impl<F: Feed> FileReader<F> {
             }
         });
         self.part(false)
+    }
+
+    fn open_module(&mut self) -> Result<Open, F> {
+        let input = &mut self.input;
+        input.begin_taking(kind::MODULE);
+        let id = input.length()?;
+        let name = module::name(id);
+        if TypeInfo::named(&name).is_none() {
+            let key = String::from_utf8_lossy(&self.next.key).into_owned();
+            return Err(FileError::ModuleType { key, name });
+        }
+        if self.splits_all && FilterPart::splits(id) {
+            input.end_taking();
+            return OpenFilter::begin(input).map(Open::Filter);
+        }
+        if let Some(splitter) = Splitter::new(id, PART_BYTES).filter(|_| self.splits_all) {
+            module::tag(input, module::STRING)?;
+            if let Some(encoded) = LongString::begin_above(input, PART_BYTES)? {
+                return Ok(Open::Document(Box::new(OpenDocument { encoded, splitter })));
+            }
+        }
+        Ok(Open::Verbatim(value::Open::begin(kind::MODULE, value::Form::Module)))
     }
 
     /// Turns an auxiliary field with member TTLs into one more part of the last set.
@@ -345,11 +379,15 @@ impl<F: Feed> FileReader<F> {
             Open::Verbatim(value) => {
                 value.read_part(input, goes_on).map(|ended| (input.end_taking(), ended))
             }
+            Open::Captured => Ok((input.end_taking(), true)),
+            Open::String(string) => string.read_part(input),
+            Open::Stream(stream) => stream.read_part(input, goes_on),
+            Open::Document(document) => document.read_part(input),
             Open::Filter(filter) => filter.read_part(input),
             Open::TemplateListpack => templates.read_listpack(input).map(|body| (body, true)),
             Open::TemplateArray(cursor) => templates.read_part(input, cursor),
         };
-        let (body, ended) = read.map_err(|error| match error {
+        let (mut body, ended) = read.map_err(|error| match error {
             FileError::TooLarge(_) => {
                 FileError::TooLarge(String::from_utf8_lossy(&next.key).into_owned())
             }
@@ -358,9 +396,16 @@ impl<F: Feed> FileReader<F> {
         // Pick a version that level-1 clusters accept, unless the type requires a newer one.
         let version = match body[0] {
             kind::HASH_DEADLINES => VERSION_VALKEY,
-            kind::STREAM_LISTPACKS_4.. => VERSION_RELEASED_ENTRIES.min(*version),
+            kind::SET_LISTPACK_EX | kind::SET_METADATA => VERSION_MEMBER_TTLS,
+            kind::STREAM_LISTPACKS_4 | kind::STREAM_LISTPACKS_5 => {
+                VERSION_RELEASED_ENTRIES.min(*version)
+            }
             _ => VERSION_EXPIRING,
         };
+        body.reserve_exact(1 + rdb::FOOTER_BYTES);
+        if body[0] == kind::CONTINUATION {
+            body.push(ended.into());
+        }
         let is_set = body[0] == kind::SET;
         let payload = close(body, version);
         let part = Part { payload, goes_on, ..next.clone() };

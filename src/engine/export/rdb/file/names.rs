@@ -21,7 +21,6 @@ pub(super) fn describe_module(type_name: &str) -> String {
 
 pub(super) fn describe_kind(kind: u8) -> String {
     match kind {
-        9 => format!("{kind} (a zipmap hash from before Redis 2.6)"),
         28 => format!("{kind} (a Redis array)"),
         _ => kind.to_string(),
     }

@@ -440,10 +440,24 @@ impl Group {
 
     /// Makes an entry pending for [`NOBODY`], so that the next claim gets it.
     pub fn release(&mut self, id: StreamId, count: u64) {
+        self.deliver_to_nobody(id, 0, count);
+    }
+
+    pub(super) fn deliver_to_nobody(&mut self, id: StreamId, at_ms: Millis, count: u64) {
         let nobody = self.consumer(NOBODY).map(|(name, _)| Name::clone(name));
         let nobody = nobody.or_else(|| self.add_consumer(NOBODY, 0, None));
         let consumer = nobody.expect("invariant: it is there or was added");
-        self.deliver(id, Delivery { consumer, at_ms: 0, count });
+        self.deliver(id, Delivery { consumer, at_ms, count });
+    }
+
+    /// Removes [`NOBODY`] if it has neither entries nor times.
+    pub(super) fn remove_unused_nobody(&mut self) {
+        let is_unused =
+            |it: &Consumer| (it.seen_ms, it.active_ms, it.pending_len()) == (0, None, 0);
+        if self.consumers.get(NOBODY).is_some_and(is_unused) {
+            self.note_consumer(NOBODY);
+            self.drop_consumer(NOBODY);
+        }
     }
 
     /// The number of released entries, and the number of entries examined to count them.

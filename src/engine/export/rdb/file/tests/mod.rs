@@ -1,10 +1,13 @@
-mod filters;
 mod newer;
+mod parts;
 mod templates;
 
 use super::*;
+use crate::engine::Engine;
+use crate::engine::base::reply::Protocol::Resp2;
 use crate::engine::export::rdb::{dump, load};
 use crate::engine::keyspace::digest_of;
+use crate::engine::testing::{advance, engine, run_line, run_words};
 use crate::engine::types::hash::Hash;
 use crate::engine::types::list::{End, List};
 use crate::engine::types::sorted_set::{SortedSet, SortedSetEncoding};
@@ -40,6 +43,28 @@ pub fn read(bytes: &[u8]) -> Read {
             return Ok(items);
         }
     }
+}
+
+/// The parts of a valid file, for a cluster at this level.
+pub fn parts_of(bytes: &[u8], level: Level) -> impl Iterator<Item = Part> {
+    let mut reader = FileReader::new(Bytes(bytes));
+    reader.set_level(level);
+    let items = std::iter::repeat_with(move || reader.next_item().unwrap());
+    let items = items.take_while(|item| *item != Item::End);
+    items.filter_map(|item| if let Item::Part(part) = item { Some(part) } else { None })
+}
+
+/// Loads a part as an import does.
+pub fn accepts(
+    engine: &mut Engine,
+    Part { key, payload, goes_on, deadline_ms, .. }: &Part,
+) -> bool {
+    let at_ms = deadline_ms.unwrap_or(0).to_string();
+    let command: &[&[u8]] = match goes_on {
+        true => &[b"RAFT.EXTEND", key, at_ms.as_bytes(), payload],
+        false => &[b"RESTORE", key, at_ms.as_bytes(), payload, b"ABSTTL", b"REPLACE"],
+    };
+    run_words(engine, Resp2, command) == b"+OK\r\n"
 }
 
 /// A file with this body and a valid trailer.
@@ -158,12 +183,11 @@ fn unreadable_content_is_rejected_by_name() {
     let cases = [
         (read(b"REDIX0012\xff"), Err(FileError::Magic)),
         (read(b"REDIS00x2\xff"), Err(FileError::Magic)),
-        (read(b"REDIS0016\xff"), Err(FileError::Version("0016".to_owned()))),
         (read(b"REDIS0080\xff"), Err(FileError::Version("0080".to_owned()))),
-        (read(b"VALKEY083\xff"), Err(FileError::Version("083".to_owned()))),
+        (read(b"VALKEY012\xff"), Err(FileError::Version("012".to_owned()))),
         (read_body(b"\xf6\x01x"), Err(FileError::Opcode(246))),
         (read_body(b"\x1a\x01k\x01x"), key_error(|key| FileError::Kind { kind: 26, key })),
-        (read_body(b"\x09\x01k\x01x"), key_error(|key| FileError::Kind { kind: 9, key })),
+        (read_body(b"\x63\x01k\x01x"), key_error(|key| FileError::Kind { kind: 99, key })),
         (read_body(b"\x06\x01k\x01x"), key_error(FileError::ModuleValue)),
         (read_body(b"\xfe\xc0\x01"), Err(FileError::Damaged)),
         (read_body(b"\0\x01k\xc4\x01"), Err(FileError::Damaged)),
@@ -229,9 +253,7 @@ fn checksums_are_checked_unless_the_source_makes_none() {
 
 #[test]
 fn member_ttls_follow_a_plain_set_as_auxiliary_fields() {
-    use crate::engine::base::reply::Protocol::Resp2;
     use crate::engine::export::rdb::{FieldDeadlines, FileWriter};
-    use crate::engine::testing::{advance, engine, run_line, run_words};
 
     let mut source = engine();
     for number in 0..900 {
@@ -270,7 +292,7 @@ fn a_listpack_set_with_member_ttls_is_read() {
     let body = [&[kind::SET_LISTPACK_EX, 9, 0, 0, 0, 0, 0, 0, 0, 17][..], listpack].concat();
     let Ok(Value::Set(set)) = load(&close(body.clone(), VERSION_MEMBER_TTLS)) else { panic!() };
     assert_eq!((set.len(), set.deadline(b"ab"), set.deadline(b"5")), (2, None, Some(9)));
-    assert!(load(&close(body, VERSION_NEWEST)).is_err());
+    assert!(load(&close(body, VERSION_TEMPLATES)).is_err());
 }
 
 #[test]

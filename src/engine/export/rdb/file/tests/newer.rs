@@ -1,4 +1,4 @@
-//! Values and files of Redis 8.6 and 8.8, and of Valkey from 9.0 on.
+//! Values and files of Redis from 8.6 on, and of Valkey from 9.0 on.
 
 use super::*;
 use crate::engine::base::reply::Protocol;
@@ -56,7 +56,7 @@ fn streams_keep_their_producers_and_released_entries() {
         let first = group.delivery(StreamId { ms: 1, seq: 1 }).unwrap();
         assert_eq!((group.pending_len(), first.is_released()), (2, is_released));
         for cut in 0..payload.len() - FOOTER_BYTES {
-            assert!(load(&close(payload[..cut].to_vec(), VERSION_NEWEST)).is_err(), "{cut}");
+            assert!(load(&close(payload[..cut].to_vec(), VERSION_TEMPLATES)).is_err(), "{cut}");
         }
     }
 }
@@ -87,7 +87,7 @@ fn valkey_has_its_own_numbers_for_newer_types() {
     hash.set_deadline(b"f", 90_000);
     let hash = Value::Hash(hash);
     let of_redis = dump(&hash);
-    for magic in ["VALKEY080", "VALKEY081", "VALKEY082"] {
+    for magic in ["VALKEY080", "VALKEY081", "VALKEY099"] {
         let payload = through_file(magic, &for_valkey(&of_redis).unwrap());
         assert_eq!(digest_of(&load(&payload).unwrap()), digest_of(&hash));
     }
@@ -95,4 +95,36 @@ fn valkey_has_its_own_numbers_for_newer_types() {
     assert_eq!(read(&file("VALKEY082", &record(b"h", &hash))), Err(refused));
     let body = of_redis[..of_redis.len() - FOOTER_BYTES].to_vec();
     assert_eq!(load(&close(body, 82)).err(), Some(RdbError::Format));
+}
+
+#[test]
+fn a_newer_version_is_refused_only_for_unknown_content() {
+    for magic in ["REDIS0016", "REDIS0040", "VALKEY090"] {
+        let string = dump(&Value::string(b"v"));
+        assert_eq!(dump(&load(&through_file(magic, &string)).unwrap()), string);
+        let refused = FileError::Kind { kind: 50, key: "k".to_owned() };
+        assert_eq!(read(&file(magic, b"\x32\x01k")), Err(refused));
+        assert_eq!(read(&file(magic, b"\xf0")), Err(FileError::Opcode(240)));
+    }
+    assert_eq!(through_file("REDIS0018", &bytes(OF_8_8)), bytes(OF_8_8));
+    let mut source = engine();
+    check(&mut source, "SADDEX s EX 9 MEMBERS 1 m", ":1\r\n");
+    let set = dump(source.keyspace.peek(0, b"s").unwrap().value);
+    assert_eq!(dump(&load(&through_file("REDIS0018", &set)).unwrap()), set);
+}
+
+#[test]
+fn newer_versions_and_zipmaps_are_restored_from_level_6() {
+    // The first value is followed by two unused bytes, and the second has a long length.
+    let zipmap = b"\x09\x13\x02\x01f\x01\x02v..\x01g\xfe\x02\0\0\0\0ww\xff";
+    let hash = b"\x04\x02\x01f\x01v\x01g\x02ww";
+    for (body, version) in [(&zipmap[..], 6), (hash, 16), (hash, 17), (hash, 18), (hash, 83)] {
+        let (payload, mut engine) = (close(body.to_vec(), version), engine());
+        assert!(load(&through_file("REDIS0006", &payload)).is_ok());
+        let part = Part { key: b"k".to_vec(), payload, ..Part::default() };
+        assert!(accepts(&mut engine, &part));
+        check(&mut engine, "HMGET k f g", "*2\r\n$1\r\nv\r\n$2\r\nww\r\n");
+        engine.set_level(Feature::Rdb15.level());
+        assert!(!accepts(&mut engine, &part));
+    }
 }
