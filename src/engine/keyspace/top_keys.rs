@@ -98,7 +98,8 @@ impl KeySearch {
     }
 }
 
-fn shown(name: &[u8]) -> String {
+/// See [`TopKey::name`].
+pub(crate) fn shown(name: &[u8]) -> String {
     if name.len() <= NAME_BYTES_MAX {
         return name.escape_ascii().to_string();
     }

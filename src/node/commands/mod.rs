@@ -327,7 +327,13 @@ pub fn finish_report(
     };
     match purpose {
         ReportKind::Info { sections } => {
-            reply.verbatim(&info::text(sections, raft, engine, view));
+            let mut built = info::Sections::of(sections, raft, engine, view);
+            if sections.iter().any(|name| name == "activity") {
+                let mut lists = info::activity::List::ALL.to_vec();
+                lists.retain(|list| list.is_visible_to(&session.user, view));
+                built.0.push(info::activity::section(&lists, view));
+            }
+            reply.verbatim(&built.to_text());
         }
         ReportKind::LatencyHistogram { names } => latency::histogram(names, engine, view, reply),
         ReportKind::RaftInfo => reply.verbatim(&info::raft_info(raft, engine, view)),

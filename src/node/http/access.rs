@@ -5,7 +5,8 @@
 //! INFO. Cross-origin requests are always rejected.
 //!
 //! Key names are data, and `http-password` is often shared with a monitoring system. They are
-//! therefore shown only for credentials that could also list the keys on the client port.
+//! therefore shown only for credentials that could also list the keys on the client port. The same
+//! goes for clients and the slow log.
 
 use std::net::IpAddr;
 
@@ -16,7 +17,9 @@ use hyper::http::uri::Authority;
 use sha2::{Digest, Sha256};
 
 use crate::engine::command::lookup;
-use crate::engine::state::acl::{Acl, DEFAULT_USER};
+use crate::engine::state::acl::{Acl, DEFAULT_USER, User};
+use crate::node::info::NodeView;
+use crate::node::info::activity::List;
 use crate::node::runtime::settings::Live;
 use crate::tls::ClientAuth;
 
@@ -56,6 +59,8 @@ pub enum Refusal {
     KeyPermissions,
     #[error("key names are hidden: this node requires client certificates, or has renamed SCAN")]
     KeysRestricted,
+    #[error("keys, clients and the slow log are hidden: this node requires client certificates")]
+    ActivityRestricted,
 }
 
 impl AccessControl {
@@ -98,25 +103,41 @@ impl AccessControl {
 
     /// Checks whether a request may see key names. Precondition: it has passed the other checks.
     pub fn check_keys(&self, headers: &HeaderMap, users: &Acl) -> Result<(), Refusal> {
-        let (name, password) = credentials(headers).unwrap_or_default();
-        let may_browse = |name: &[u8]| {
-            users.get(name).is_some_and(|user| {
-                // With `http-password` the request may come from another machine, which protected
-                // mode or a firewall may keep from using a user without a password.
-                let is_proven = self.password.is_none() || !user.needs_no_password();
-                is_proven && user.admits(&password) && user.may_browse_keys()
-            })
-        };
-        (may_browse(&name) || may_browse(DEFAULT_USER)).then_some(()).ok_or(Refusal::KeyPermissions)
+        let may_browse = self.logins(headers, users).any(User::may_browse_keys);
+        may_browse.then_some(()).ok_or(Refusal::KeyPermissions)
     }
+
+    /// The lists of `/activity` that a request may see. Precondition: as for [`Self::check_keys`].
+    pub fn visible_lists(&self, headers: &HeaderMap, view: &NodeView<'_>) -> Vec<List> {
+        let is_visible = |list: &List| {
+            self.logins(headers, view.users).any(|user| list.is_visible_to(user, view))
+        };
+        List::ALL.into_iter().filter(is_visible).collect()
+    }
+
+    /// The users as whom the request could log in on the client port.
+    fn logins<'a>(&self, headers: &HeaderMap, users: &'a Acl) -> impl Iterator<Item = &'a User> {
+        let (name, password) = credentials(headers).unwrap_or_default();
+        let candidates = [users.get(&name), users.get(DEFAULT_USER)].into_iter().flatten();
+        candidates.map(|user| &**user).filter(move |user| {
+            // With `http-password` the request may come from another machine, which protected
+            // mode or a firewall may keep from using a user without a password.
+            let is_proven = self.password.is_none() || !user.needs_no_password();
+            is_proven && user.admits(&password)
+        })
+    }
+}
+
+/// Whether the client port accepts only clients with certificates.
+pub fn needs_certificate(settings: &Live) -> bool {
+    settings.shared().get("port") == "0"
+        && settings.locks.keys().options.client_auth == ClientAuth::Yes
 }
 
 /// Refuses if the client port needs more than a password to list keys.
 pub fn check_client_port(settings: &Live) -> Result<(), Refusal> {
-    let needs_certificate = settings.shared().get("port") == "0"
-        && settings.locks.keys().options.client_auth == ClientAuth::Yes;
     let is_renamed = settings.renames.commands().any(|it| ["scan", "select"].contains(&it.name));
-    if needs_certificate || is_renamed { Err(Refusal::KeysRestricted) } else { Ok(()) }
+    if needs_certificate(settings) || is_renamed { Err(Refusal::KeysRestricted) } else { Ok(()) }
 }
 
 /// A value that is not valid text is returned as an empty string.

@@ -5,6 +5,7 @@
 //! client ports. This file owns the sockets and their limits.
 
 mod access;
+mod activity;
 mod events;
 mod json;
 mod keys;

@@ -8,7 +8,8 @@ use hyper::http::request::Parts;
 use hyper::{Method, Response, StatusCode};
 use tokio::sync::Mutex;
 
-use super::access::{AccessControl, Refusal, check_client_port};
+use super::access::{AccessControl, Refusal, check_client_port, needs_certificate};
+use super::activity::ClusterActivity;
 use super::keys::TopKeys;
 use super::source::{Reports, Source};
 use super::{json, metrics, probes};
@@ -23,6 +24,7 @@ const PAGE: &str = concat!(
     "</style>\n<script>\n",
     include_str!("page/charts.js"),
     include_str!("page/cache.js"),
+    include_str!("page/activity.js"),
     include_str!("page/shards.js"),
     include_str!("page/page.js"),
     "</script>\n",
@@ -32,11 +34,11 @@ const PAGE: &str = concat!(
 const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; connect-src 'self'; img-src data:; \
     style-src 'unsafe-inline'; script-src 'unsafe-inline'; frame-ancestors 'none'";
 
-const PATHS: &str =
-    "not found; available paths: /, /status, /keys, /info, /metrics, /livez, /readyz and /rollz";
+const PATHS: &str = "not found; available paths: /, /status, /keys, /activity, /info, /metrics, \
+    /livez, /readyz and /rollz";
 
-/// How long `/status` is cached, so that more open pages do not mean more queries to other nodes.
-const STATUS_AGE_MAX: Duration = Duration::from_millis(500);
+/// How long the answers of other nodes are cached, so that more pages do not mean more queries.
+pub(super) const CACHE_AGE_MAX: Duration = Duration::from_millis(500);
 
 /// A member that takes longer than this to reply is shown as silent.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -46,6 +48,7 @@ pub struct Routes {
     access: AccessControl,
     status: Mutex<Status>,
     keys: Arc<TopKeys>,
+    activity: Mutex<ClusterActivity>,
 }
 
 struct Status {
@@ -58,6 +61,7 @@ enum Content {
     Page,
     Status,
     Keys,
+    Activity,
     Info,
     Metrics,
 }
@@ -68,7 +72,8 @@ impl Routes {
         let survey = || NodeSurvey::new(Arc::clone(&source.settings), MEMBER_TIMEOUT);
         let status = Status { members: survey(), other_shards: survey(), last: None };
         let (status, keys) = (Mutex::new(status), TopKeys::start(source.clone()));
-        Self { source, access: AccessControl::new(password), status, keys }
+        let activity = Mutex::new(ClusterActivity::new(survey()));
+        Self { source, access: AccessControl::new(password), status, keys, activity }
     }
 
     pub async fn answer(&self, request: &Parts, peer: IpAddr) -> Response<String> {
@@ -82,12 +87,13 @@ impl Routes {
             "/" => Content::Page,
             "/status" => Content::Status,
             "/keys" => Content::Keys,
+            "/activity" => Content::Activity,
             "/info" => Content::Info,
             "/metrics" => Content::Metrics,
             _ => return line(StatusCode::NOT_FOUND, PATHS),
         };
         match self.authorize(request, peer, &content).await {
-            Ok(reports) => self.render(content, &reports).await,
+            Ok(reports) => self.render(content, request, &reports).await,
             Err(refusal @ (Refusal::Password | Refusal::UserPassword)) => {
                 line(StatusCode::UNAUTHORIZED, &refusal.to_string())
             }
@@ -104,14 +110,22 @@ impl Routes {
         self.access.check(&request.headers, peer)?;
         let reports = self.source.reports().await;
         self.access.check_user(&request.headers, &reports.users)?;
+        let settings = || Live::new(Arc::clone(&self.source.settings));
         if matches!(content, Content::Keys) {
             self.access.check_keys(&request.headers, &reports.users)?;
-            check_client_port(&Live::new(Arc::clone(&self.source.settings)))?;
+            check_client_port(&settings())?;
+        } else if matches!(content, Content::Activity) && needs_certificate(&settings()) {
+            return Err(Refusal::ActivityRestricted);
         }
         Ok(reports)
     }
 
-    async fn render(&self, content: Content, reports: &Reports<'_>) -> Response<String> {
+    async fn render(
+        &self,
+        content: Content,
+        request: &Parts,
+        reports: &Reports<'_>,
+    ) -> Response<String> {
         let (kind, body) = match content {
             Content::Page => ("text/html; charset=utf-8", PAGE.to_owned()),
             Content::Metrics => {
@@ -120,6 +134,11 @@ impl Routes {
             _ if !reports.is_fresh => return verdict(Err("the node is busy".to_owned())),
             Content::Info => ("application/json", json::sections(&reports.info(&["all"])).line()),
             Content::Keys => ("application/json", self.keys.request(&self.source).await.line()),
+            Content::Activity => {
+                let visible = self.access.visible_lists(&request.headers, &reports.view());
+                let mut activity = self.activity.lock().await;
+                ("application/json", activity.request(&visible, reports).await.line())
+            }
             Content::Status => ("application/json", self.status(reports).await),
         };
         respond(StatusCode::OK, kind, body)
@@ -127,7 +146,7 @@ impl Routes {
 
     async fn status(&self, reports: &Reports<'_>) -> String {
         let mut status = self.status.lock().await;
-        if let Some((_, text)) = status.last.as_ref().filter(|it| it.0.elapsed() < STATUS_AGE_MAX) {
+        if let Some((_, text)) = status.last.as_ref().filter(|it| it.0.elapsed() < CACHE_AGE_MAX) {
             return text.clone();
         }
         let address = self.source.shared.client_address.clone();

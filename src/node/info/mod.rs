@@ -6,6 +6,7 @@
 //! resynchronisation, and time spent over `maxmemory`. Forks and saves are reported as never having
 //! happened, because tools expect those fields.
 
+pub(crate) mod activity;
 mod health;
 mod members;
 mod memory;

@@ -200,7 +200,7 @@ impl NetRole {
             Handler::Node(command) => self.run_local(ring, client, (id, command), argv),
         }
         if self.monitor.is_active() && !is_queued {
-            self.monitor.record(&client.session, spec, argv);
+            self.monitor.record(&client.session, spec, argv, &self.env);
         }
         self.stats.log_if_large(bytes, &client.session, argv, &self.env);
         client.session.last_command = Some(id);

@@ -6,15 +6,19 @@
 //!
 //! An empty batch of lines means that lines were lost. Monitoring clients are then disconnected, so
 //! that the gap does not go unnoticed.
+//!
+//! The same hook feeds the [activity sample](crate::node::stats::activity).
 
 use std::sync::Arc;
 
 use crate::engine::command::{CommandSpec, Flags, resolve, spec};
 use crate::limits::MONITOR_LEASE_MS;
+use crate::node::info::activity;
 use crate::node::runtime::mailbox::ToNet;
 use crate::node::runtime::node_message::NodeMessage;
 use crate::node::runtime::survey::Survey;
 use crate::node::session::{LocalWork, Session, Transaction};
+use crate::node::stats::activity::Sampler;
 use crate::node::stats::monitor::write_line;
 use crate::numbers::{MemberId, Millis};
 
@@ -27,8 +31,12 @@ use super::surveys::Surveys;
 
 #[derive(Default)]
 pub(super) struct Monitor {
-    /// Whether any client of the node is monitoring.
+    /// Either of the next two, so that a command checks only one flag.
     is_active: bool,
+    /// Whether any client of the node is monitoring.
+    has_monitors: bool,
+    is_sampling: bool,
+    sampler: Sampler,
     /// Lines recorded since the last broadcast.
     lines: Vec<u8>,
     has_lost_lines: bool,
@@ -51,7 +59,9 @@ impl Monitor {
 
     #[inline]
     pub fn refresh(&mut self, env: &Env) {
-        self.is_active = env.shared.observed.monitoring.has_monitors();
+        self.has_monitors = env.shared.observed.monitoring.has_monitors();
+        self.is_sampling = env.shared.observed.activity.is_wanted(env.now.monotonic_ms);
+        self.is_active = self.has_monitors | self.is_sampling;
     }
 
     #[inline]
@@ -61,13 +71,19 @@ impl Monitor {
 
     /// Records a command, unless it is an administrative one.
     #[cold]
-    pub fn record(&mut self, session: &Session, spec: &'static CommandSpec, argv: &[&[u8]]) {
-        self.record_in(session.database, session, spec, argv);
+    pub fn record(
+        &mut self,
+        session: &Session,
+        spec: &'static CommandSpec,
+        argv: &[&[u8]],
+        env: &Env,
+    ) {
+        self.record_in(session.database, session, spec, argv, env);
     }
 
     /// Records the commands that a transaction is about to run.
     #[cold]
-    pub fn record_transaction(&mut self, session: &Session, transaction: &Transaction) {
+    pub fn record_transaction(&mut self, session: &Session, transaction: &Transaction, env: &Env) {
         let mut locals = transaction.asides.iter().peekable();
         let mut commands = transaction.commands.commands();
         for position in 0..transaction.queued_count() as u32 {
@@ -75,12 +91,12 @@ impl Monitor {
                 // Denied commands do not run.
                 let LocalWork::Run { words, .. } = &local.work else { continue };
                 let argv: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
-                self.record(session, spec(command_id(argv[0])), &argv);
+                self.record(session, spec(command_id(argv[0])), &argv, env);
             } else if let Some(command) = commands.next() {
                 let name = command.name();
                 let name = std::iter::once(&*name);
                 let argv: Vec<&[u8]> = name.chain(command.arguments.iter().copied()).collect();
-                self.record_in(command.database, session, spec(command.id), &argv);
+                self.record_in(command.database, session, spec(command.id), &argv, env);
             }
         }
     }
@@ -170,7 +186,16 @@ impl Monitor {
         session: &Session,
         spec: &'static CommandSpec,
         argv: &[&[u8]],
+        env: &Env,
     ) {
+        if self.is_sampling
+            && let Some(weight) = self.sampler.draw(env.now.monotonic_ms)
+        {
+            activity::count(&env.shared.observed.activity, session, (database, spec, argv), weight);
+        }
+        if !self.has_monitors {
+            return;
+        }
         let resolved = resolve(spec, &argv[1..]).map_or(spec, |(resolved, _)| resolved);
         let is_hidden = resolved.flags.intersects(Flags::SKIP_MONITOR.union(Flags::ADMIN));
         // Redis flags EVAL and FCALL as `skip_monitor`, but still shows them when they start.

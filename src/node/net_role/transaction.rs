@@ -170,7 +170,7 @@ impl NetRole {
         let queued = *queued.expect("invariant: the caller found an open transaction");
         let transaction = self.users.recheck(&client.session, queued, &self.env);
         if self.monitor.is_active() && !transaction.aborted {
-            self.monitor.record_transaction(&client.session, &transaction);
+            self.monitor.record_transaction(&client.session, &transaction, &self.env);
         }
         if transaction.aborted {
             let text = "EXECABORT Transaction discarded because of previous errors.";

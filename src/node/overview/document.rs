@@ -2,6 +2,7 @@
 
 use super::json::Json;
 use super::{Info, Listed, Member, Migration, Overview, Shards, Warning};
+use crate::address;
 use crate::cold_sort::ColdSort;
 use crate::engine::base::pools::Pool;
 
@@ -20,9 +21,15 @@ impl Shards {
         Json::object(self.pairs())
     }
 
-    /// Like [`Self::to_json`], plus the recent history of each member of the first shard.
+    /// Like [`Self::to_json`], plus the recent history of each member of the first shard, and the
+    /// imports and the oldest last backup of all shards.
     pub fn to_page_json(&self) -> Json {
-        Json::object(self.pairs().into_iter().chain([self.own.history()]))
+        let ages = self.overviews().map(|it| it.view.number("health_backup_age_seconds"));
+        let oldest = ages.collect::<Option<Vec<_>>>().and_then(|ages| ages.into_iter().max());
+        let imports = Json::array(self.overviews().filter_map(|it| import(&it.view)));
+        let more =
+            [("backup_age_seconds", oldest.into()), ("imports", imports), self.own.history()];
+        Json::object(self.pairs().into_iter().chain(more))
     }
 
     /// The keys of an unsharded cluster remain. Those that are not replaced here describe the shard
@@ -137,6 +144,19 @@ fn shard(shard: &Listed<'_>) -> Json {
         ("error", shard.overview.err().into()),
         ("status", shard.overview.ok().map(Overview::to_json).into()),
     ])
+}
+
+fn import(view: &Info) -> Option<Json> {
+    let source = address::join(view.text("master_host"), view.text("master_port"));
+    Some(Json::object([
+        ("state", view.get("import_state")?.into()),
+        ("shard", view.get("shard_name").into()),
+        ("source", source.as_str().into()),
+        ("read_bytes", view.number("master_sync_read_bytes").into()),
+        ("total_bytes", view.number("master_sync_total_bytes").into()),
+        ("commands", view.number("import_commands").into()),
+        ("is_read_only", (view.text("slave_read_only") == "1").into()),
+    ]))
 }
 
 fn migration(job: &Migration<'_>) -> Json {

@@ -98,7 +98,7 @@ impl Survey {
         let asked = self.threads.query(addresses, |address, queries| {
             let dial = Arc::clone(&self.dial);
             let next = async move || queries.recv_timeout(IDLE_TIMEOUT);
-            let run = move || block_on(serve(next, async || dial(&address)));
+            let run = move || block_on(serve(SECTIONS, next, async || dial(&address)));
             if let Err(error) = sys::spawn("survey", run) {
                 log::debug!("cannot start a thread to query another node for INFO: {error}");
             }
@@ -120,12 +120,18 @@ impl Ask for Survey {
 pub(crate) struct NodeSurvey {
     settings: Arc<SharedSettings>,
     timeout: Duration,
+    sections: &'static [&'static str],
     tasks: Workers,
 }
 
 impl NodeSurvey {
     pub fn new(settings: Arc<SharedSettings>, timeout: Duration) -> Self {
-        Self { settings, timeout, tasks: Workers::default() }
+        Self { settings, timeout, sections: SECTIONS, tasks: Workers::default() }
+    }
+
+    /// Precondition: `raft` is among them.
+    pub fn of_sections(self, sections: &'static [&'static str]) -> Self {
+        Self { sections, ..self }
     }
 }
 
@@ -141,7 +147,7 @@ impl Ask for NodeSurvey {
                 let credentials = Credentials::of(&Live::new(Arc::clone(&settings)));
                 contact_over::<AsyncClient>(&address, &credentials, timeout).await
             };
-            tasks::spawn(Queue::Bulk, serve(next, dial));
+            tasks::spawn(Queue::Bulk, serve(self.sections, next, dial));
         });
         let (deadline, mut answers) = (Instant::now() + self.timeout, BTreeMap::new());
         for (address, answer) in asked {
@@ -157,17 +163,18 @@ fn silence() -> Answer {
 }
 
 async fn serve<T: Transport>(
+    sections: &[&str],
     next: impl AsyncFn() -> Result<Query, RecvTimeoutError>,
     dial: impl AsyncFn() -> Result<T, Unreachable>,
 ) {
     // The node may have restarted since the connection was opened, so reconnect on failure.
     let fetch = async |connection: Option<T>| {
         if let Some(client) = connection
-            && let Ok(outcome) = call(client).await
+            && let Ok(outcome) = call(client, sections).await
         {
             return Ok(outcome);
         }
-        call(dial().await.map_err(|it| it.to_string())?).await
+        call(dial().await.map_err(|it| it.to_string())?, sections).await
     };
     let mut connection = None;
     loop {
@@ -186,8 +193,8 @@ async fn serve<T: Transport>(
     }
 }
 
-async fn call<T: Transport>(mut client: T) -> Result<(Info, T), String> {
-    let info = match client.request(&[&["INFO"], SECTIONS].concat()).await {
+async fn call<T: Transport>(mut client: T, sections: &[&str]) -> Result<(Info, T), String> {
+    let info = match client.request(&[&["INFO"], sections].concat()).await {
         Ok(Reply::Bulk(text)) => Info::parse(&String::from_utf8_lossy(&text)),
         Ok(Reply::Error(text)) if NO_LOGIN.iter().any(|start| text.starts_with(start)) => {
             return Err("the password is missing or wrong".to_owned());

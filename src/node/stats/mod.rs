@@ -1,6 +1,7 @@
 //! A node's statistics: command counts, slow and large commands, latency, rates, MONITOR, and the
 //! reports that INFO is built from. None of it is replicated.
 
+pub(crate) mod activity;
 pub mod commandlog;
 pub mod counts;
 pub mod durations;
@@ -20,6 +21,7 @@ use crate::engine::command::{lookup, stat_slot};
 use crate::engine::state::timing::Thresholds;
 use crate::node::host::clock::nanoseconds;
 
+use activity::Activity;
 use commandlog::{CommandLog, LogKind};
 use counts::NetCounts;
 use latency::Latency;
@@ -37,6 +39,7 @@ pub struct Observed {
     recording: Recording,
     pub monitoring: Monitoring,
     pub sampling: Sampling,
+    pub(crate) activity: Activity,
 }
 
 /// A copy of the settings that control what is recorded, for roles without access to the settings.

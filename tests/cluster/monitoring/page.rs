@@ -1,6 +1,10 @@
-//! Watches the live page in a browser during a failover, and under a cache workload.
+//! Watches the live page in a browser during a failover, a cache workload and an incident.
+
+use std::process::Command;
 
 use serde_json::json;
+use support::process::{binary, free_ports};
+use support::scratch::Scratch;
 
 use crate::browser::Browser;
 use crate::fixtures::start;
@@ -94,5 +98,48 @@ fn the_page_shows_the_cache_and_hides_key_names_from_other_users() {
         browser,
         "parseInt(document.querySelector('#cache :nth-child(4) dd').innerText) > 0",
     );
+    assert!(browser.exceptions.is_empty(), "{:?}", browser.exceptions);
+}
+
+#[test]
+fn the_page_explains_an_incident_on_other_nodes() {
+    let (mut cluster, ports) = start(3, "--http-password word");
+    let [mut shop, mut admin] = [1, 2].map(|at| cluster.client(at));
+    let browser = &mut Browser::start();
+    let phone = json!({"width": 360, "height": 740, "deviceScaleFactor": 1, "mobile": false});
+    browser.call("Emulation.setDeviceMetricsOverride", phone);
+    let url = format!("http://ann:word@127.0.0.1:{}/", ports[0]);
+    browser.call("Page.navigate", json!({"url": url}));
+    await_text(browser, "#totals", "None");
+    await_text(browser, "#clients", "Hidden");
+    await_text(browser, "#slow", "Hidden");
+
+    admin.call("ACL SETUSER ann on >word +scan +select %R~* +client|list +slowlog|get");
+    admin.call("CONFIG SET slowlog-log-slower-than 0");
+    shop.call("CLIENT SETNAME <b>shop</b>");
+    for (selector, phrase) in [
+        ("#hottest tr:nth-child(2)", "<i>hot</i>"),
+        ("#clients tr:nth-child(2)", "<b>shop</b>"),
+        ("#slow", "SET report"),
+    ] {
+        poll_until(phrase, || {
+            shop.pipeline(&vec!["GET <i>hot</i>".to_owned(); 50]).unwrap();
+            admin.call("SET report v");
+            let text = browser.evaluate(&format!("document.querySelector({selector:?}).innerText"));
+            text.as_str()?.contains(phrase).then_some(())
+        });
+    }
+    await_true(browser, "!document.querySelector('#missing *, #imports *, #tools *')");
+    await_true(browser, "document.documentElement.scrollWidth <= 360");
+
+    let (folder, port) = (Scratch::folder("backups"), cluster.nodes[0].port.to_string());
+    let backup = Command::new(binary()).args(["backup", &folder.0, "-p", &port]).output();
+    assert!(backup.unwrap().status.success());
+    await_text(browser, "#totals", "ago");
+    let source = free_ports(1);
+    admin.call(&format!("REPLICAOF 127.0.0.1 {source}"));
+    cluster.nodes[1].kill();
+    await_text(browser, "#imports", &format!("Importing from 127.0.0.1:{source}"));
+    await_text(browser, "#missing", &cluster.nodes[1].port.to_string());
     assert!(browser.exceptions.is_empty(), "{:?}", browser.exceptions);
 }

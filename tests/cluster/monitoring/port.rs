@@ -13,7 +13,7 @@ use support::wait::{self, LONG};
 use crate::fixtures::start;
 use crate::http::{await_status, get, poll_until, send};
 
-const GUARDED: [&str; 4] = ["/", "/metrics", "/info", "/status"];
+const GUARDED: [&str; 5] = ["/", "/metrics", "/info", "/status", "/activity"];
 
 fn await_line(port: u16, path: &str, line: &str) {
     poll_until(line, || (await_status(port, path, 503) == format!("{line}\n")).then_some(()));
@@ -185,5 +185,31 @@ fn a_local_cluster_prints_its_page_urls_even_if_a_port_is_taken() {
     assert!(taken.is_err() || pages[1] != port + 20_000);
     for page in pages {
         assert!(await_status(page, "/", 200).contains("<title>Mayfly</title>"));
+    }
+}
+
+#[test]
+fn each_activity_list_needs_its_permissions_on_both_ports_and_has_no_values() {
+    let (cluster, ports) = start(1, "--slowlog-log-slower-than 0");
+    let mut client = cluster.client(0);
+    client.call("CLIENT SETNAME shop");
+    for (rules, expected) in [
+        ("+@all", [true, true, true]),
+        ("-slowlog", [true, true, false]),
+        ("+@all -client|list", [true, false, true]),
+        ("+@all resetkeys ~cart", [false, true, false]),
+        ("-client", [false, false, false]),
+    ] {
+        assert_eq!(client.call(&format!("ACL SETUSER default {rules}")), Value::ok());
+        poll_until(rules, || {
+            client.call("SET cart precious");
+            let info = client.call("INFO activity").text();
+            let body = await_status(ports[0], "/activity", 200);
+            assert!(!info.contains("precious") && !body.contains("precious"));
+            let in_info = [" 0 cart", " default shop", " set cart"].map(|it| info.contains(it));
+            let rows = [r#""name":"cart""#, r#""name":"shop""#, r#""key":"cart""#];
+            (in_info == expected && rows.map(|it| body.contains(it)) == expected).then_some(())
+        });
+        assert!(!client.call("INFO everything").text().contains("activity_"));
     }
 }

@@ -13,7 +13,7 @@ mod report;
 mod session;
 #[cfg(test)]
 mod tests;
-mod top;
+pub(crate) mod top;
 
 use std::collections::BTreeMap;
 

@@ -19,35 +19,37 @@ function showCache({ cache, history }) {
   show("policy", [html("span", {}, `${cache.policy ?? ""}${limit}`)]);
 }
 
-function keyTable(keys, heading, valueOf) {
-  const line = (tag, ...cells) => html("tr", {}, ...cells.map((cell) => html(tag, {}, cell)));
-  return html("table", {}, line("th", "Key", "DB", "Type", heading),
-    ...keys.map((it) => line("td", html("code", {}, it.name), it.database, it.type, valueOf(it))));
+function table(headings, rows) {
+  const line = (tag, cells) => html("tr", {}, ...cells.map((cell) => html(tag, {}, cell)));
+  return html("table", {}, line("th", headings), ...rows.map((cells) => line("td", cells)));
+}
+
+const code = (text) => html("code", {}, text);
+const remark = (text) => html("p", {}, small(text));
+const keyTable = (keys, heading, valueOf) => table(["Key", "DB", "Type", heading],
+  keys.map((it) => [code(it.name), it.database, it.type, valueOf(it)]));
+
+// Current requests come first. Without any, the counters of an LFU policy still show past ones.
+const heat = { sampled: [], counted: [], refusal: null };
+
+function showHottest(news) {
+  const { sampled, counted, refusal } = Object.assign(heat, news);
+  const rates = sampled.map((it) => [code(it.name), it.database, count(it.requests_per_second)]);
+  if (refusal) show("hottest", [remark(refusal)]);
+  else if (rates.length) show("hottest", [table(["Key", "DB", "Requests/s"], rates)]);
+  else if (counted.length) show("hottest", [keyTable(counted, "Counter", (it) => it.counter)]);
+  else show("hottest", [remark("No key was requested in the last few seconds.")]);
 }
 
 function showKeys({ age_ms, hottest, biggest }) {
-  const note = small(age_ms === null ? "Searching…" : `Found ${age(age_ms / 1000)} ago`);
-  const none = (text) => html("p", {}, age_ms === null ? "" : text);
-  const noHeat = "Accesses are counted only with an LFU or adaptive maxmemory-policy.";
-  const empty = none("There are no keys.");
+  const empty = remark(age_ms === null ? "" : "There are no keys.");
   show("biggest", [biggest.length ? keyTable(biggest, "Size", (it) => bytes(it.bytes)) : empty]);
-  show("hottest", [hottest.length
-    ? keyTable(hottest, "Counter", (it) => it.counter)
-    : none(biggest.length ? noHeat : "There are no keys.")]);
-  show("searched", [note]);
+  show("searched", [small(age_ms === null ? "Searching…" : `Found ${age(age_ms / 1000)} ago`)]);
+  showHottest({ counted: hottest, refusal: null });
 }
 
-async function pollKeys() {
-  try {
-    const response = document.hidden ? null : await get("keys");
-    if (response?.ok) showKeys(await response.json());
-    else if (response && response.status < 500) {
-      const refusal = await response.text();
-      for (const id of ["hottest", "biggest"]) show(id, [html("p", {}, small(refusal))]);
-      show("searched", []);
-    }
-  } catch {
-    // The status poll reports that the node is not responding.
-  }
-  setTimeout(pollKeys, 1000);
+function hideKeys(refusal) {
+  show("biggest", [remark(refusal)]);
+  show("searched", []);
+  showHottest({ refusal });
 }

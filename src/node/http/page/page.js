@@ -63,11 +63,13 @@ function showSummary(state) {
     sign(state.health),
     html("div", {}, html("h1", {}, VERDICTS[state.health]), html("p", {}, lead)),
   ]);
+  const backupAge = state.backup_age_seconds;
   show("totals", [
     fact("Members up", `${up} of ${members.length}`),
     fact("Requests/s", count(sumOf(members, "requests_per_second"))),
     fact("Keys", count(state.keys)),
     fact("Data", bytes(state.data_bytes)),
+    fact("Last backup", backupAge === null ? "None" : `${age(backupAge)} ago`),
   ]);
   show("warnings", state.warnings.map((it) =>
     notice(it.severity, it.text, it.advice, ...(it.command ? [command(it.command)] : []))));
@@ -110,6 +112,7 @@ function showAnswers(state) {
     fact("Are any voters unreachable?",
       gone.map((it) => `Member ${it.id} (${it.address})`).join(", ") || "No"),
     fact("How much memory does a node need?", `${bytes(needed.total)}: ${parts.join(", ")}`),
+    ...(state.cold_start ? [fact("What would a cold start load?", state.cold_start)] : []),
     fact("How do I take a backup?", state.backup ? command(state.backup) : "–"),
   ]);
 }
@@ -159,6 +162,7 @@ function showState(state) {
   remember(state, last.at);
   show("offline", []);
   showSummary(state);
+  showImports(state);
   showShards(state);
   show("members", state.members.map(memberCard));
   showCharts();
@@ -193,9 +197,22 @@ async function poll() {
   if (state) showState(state);
 }
 
+// Polls a path that needs more permissions than the status.
+async function pollGuarded(path, showContent, showRefusal) {
+  try {
+    const response = document.hidden ? null : await get(path);
+    if (response?.ok) showContent(await response.json());
+    else if (response && response.status < 500) showRefusal(await response.text());
+  } catch {
+    // The status poll reports that the node is not responding.
+  }
+  setTimeout(pollGuarded, 1000, path, showContent, showRefusal);
+}
+
 show("charts", CHARTS.map(({ column, title, note }) =>
   html("figure", { class: "card" }, html("figcaption", {}, `${title} `, small(note)),
     html("div", { id: column }))));
 addEventListener("resize", showCharts);
 poll();
-pollKeys();
+pollGuarded("keys", showKeys, hideKeys);
+pollGuarded("activity", showActivity, hideActivity);
