@@ -135,8 +135,8 @@ pub(in crate::engine) trait DataType: Kind + Clone + Default + 'static {
         false
     }
 
-    /// Adds the next piece of a value that cannot be split into values of its own type. The input is
-    /// untrusted, and the value must stay valid even if this fails.
+    /// Adds the next piece of a value that cannot be split into values of its own type. The input
+    /// is untrusted, and the value must stay valid even if this fails.
     fn read_continuation(&mut self, _: &mut Input<'_>) -> rdb::Result<()> {
         Err(rdb::RdbError::Format)
     }

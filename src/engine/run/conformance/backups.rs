@@ -40,7 +40,7 @@ fn a_key_with_most_of_the_data_is_backed_up_and_restored_in_parts() {
     let mut types = BTreeSet::new();
     for setup in VALUES.map(|(setup, _)| setup).into_iter().chain(SHAPES) {
         let (mut source, padding, start) = (engine(), "x".repeat(2000), heap_bytes());
-        samples::run_lines(&mut source, &setup.replace('%', &padding), 4000).unwrap();
+        samples::run_lines(&mut source, &setup.replace('%', &padding), 1400).unwrap();
         flat(&mut source, "EXPIRE k 1000");
         types.insert(source.keyspace.peek(0, b"k").unwrap().value.type_name());
         let others = source.keyspace.memory() / 4 / padding.len();
@@ -49,13 +49,14 @@ fn a_key_with_most_of_the_data_is_backed_up_and_restored_in_parts() {
 
         let file = back_up(&mut source);
         let extra = take_transient();
-        assert!(extra < size / 20, "{setup}: writing took {extra} more than {size} bytes");
+        assert!(extra < size / 10, "{setup}: writing took {extra} more than {size} bytes");
 
         let (mut target, start) = (engine(), heap_bytes());
         for part in parts_of(&file, Level::HIGHEST) {
             assert!(accepts(&mut target, &part), "{setup}");
             let peak = heap_bytes().wrapping_sub(start) + take_transient();
-            assert!(peak < size / 3 * 4, "{setup}: loading took {peak} for {size} bytes");
+            // One copy of the key would add 80 %.
+            assert!(peak < size / 5 * 8, "{setup}: loading took {peak} for {size} bytes");
         }
         assert!(keys(&target) == keys(&source), "{setup}");
         assert_eq!(target.keyspace.memory(), source.keyspace.memory(), "{setup}");

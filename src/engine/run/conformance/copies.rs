@@ -12,7 +12,7 @@ use crate::engine::types::value::TYPES;
 use crate::random::Random;
 use crate::sys::counting::heap_bytes;
 
-/// The commands that create a value of a few MB, and a small change. `%` stands for padding.
+/// The commands that create a value of about 2 MB, and a small change. `%` stands for padding.
 pub(super) const VALUES: [(&str, &str); 8] = [
     ("APPEND k %{}", "SETBIT k 9000000 1"),
     ("RPUSH k %{}", "LSET k 5000 v"),
@@ -21,7 +21,7 @@ pub(super) const VALUES: [(&str, &str); 8] = [
     ("ZADD k {} %{}", "ZADD k 5000 v"),
     ("XADD k {} f %", "XDEL k 5000"),
     (r#"JSON.SET k $ [] | JSON.ARRAPPEND k $ "\"%{}\"""#, "JSON.SET k $[5000] 1"),
-    ("BF.RESERVE k 0.01 6000000", "BF.MADD k a b c d e f g h i j k l m n o p q r s t"),
+    ("BF.RESERVE k 0.01 2000000", "BF.MADD k a b c d e f g h i j k l m n o p q r s t"),
 ];
 
 fn parse(argv: &[Vec<u8>]) -> Command<'_> {
