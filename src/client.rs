@@ -13,6 +13,12 @@ const REPLY_BYTES_MAX: usize = 16 << 20;
 /// The longest array that is accepted.
 const ARRAY_LEN_MAX: usize = 4096;
 
+/// The longest string and the longest array in a reply that holds a key's value.
+const DATA_LEN_MAX: usize = u32::MAX as usize;
+
+/// The least timeout for such a reply, and for the writes that store it.
+pub(crate) const DATA_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// Bounds the recursion into nested arrays.
 const DEPTH_MAX: usize = 32;
 
@@ -35,6 +41,8 @@ pub struct Client {
     stream: BufReader<Stream>,
     /// [`RESERVE_REQUEST`] is to precede the next request.
     asks_for_reserve: bool,
+    /// The database that [`Client::pipeline`] has selected.
+    database: u64,
 }
 
 /// The kinds of replies that this client understands.
@@ -75,12 +83,12 @@ impl Client {
         stream.set_write_timeout(Some(timeout))?;
         stream.set_nodelay(true)?;
         let stream = BufReader::new(Stream::open(stream, dialler, host)?);
-        Ok(Self { stream, asks_for_reserve: false })
+        Ok(Self { stream, asks_for_reserve: false, database: 0 })
     }
 
     /// Uses a socket that is already connected, without TLS.
     pub(crate) fn over(socket: TcpStream) -> Self {
-        Self { stream: BufReader::new(Stream::Plain(socket)), asks_for_reserve: false }
+        Self { stream: BufReader::new(Stream::Plain(socket)), asks_for_reserve: false, database: 0 }
     }
 
     /// The rest of the input, for a reply that is not RESP.
@@ -131,7 +139,27 @@ impl Client {
 
     /// Returns the reply to the oldest unanswered request.
     pub fn receive(&mut self) -> Result<Reply, ClientError> {
-        Reply::read(&mut self.stream, 0)
+        Reply::read(&mut self.stream)
+    }
+
+    /// Runs encoded requests whose replies may be large or slow. If the database cannot be
+    /// selected, each gets that error.
+    pub(crate) fn pipeline(
+        &mut self,
+        database: u64,
+        requests: &[Vec<u8>],
+    ) -> Result<Vec<Reply>, ClientError> {
+        if database != self.database {
+            if let error @ Reply::Error(_) = self.call(&["SELECT", &database.to_string()])? {
+                return Ok(vec![error; requests.len()]);
+            }
+            self.database = database;
+        }
+        let timeout = self.socket().read_timeout()?.unwrap_or(DATA_TIMEOUT);
+        self.set_timeout(timeout.max(DATA_TIMEOUT))?;
+        self.send_encoded(&requests.concat())?;
+        let replies = requests.iter().map(|_| Reply::read_data(&mut self.stream)).collect();
+        self.set_timeout(timeout).and(replies)
     }
 }
 
@@ -144,10 +172,23 @@ impl Reply {
             return Ok(None);
         }
         let mut rest = input;
-        Ok(Some((Self::read(&mut rest, 0)?, input.len() - rest.len())))
+        Ok(Some((Self::read(&mut rest)?, input.len() - rest.len())))
     }
 
-    fn read(input: &mut impl BufRead, depth: usize) -> Result<Self, ClientError> {
+    fn read(input: &mut impl BufRead) -> Result<Self, ClientError> {
+        Self::read_within(input, 0, (REPLY_BYTES_MAX, ARRAY_LEN_MAX))
+    }
+
+    /// Reads a reply that can be as large as a key's value.
+    pub(crate) fn read_data(input: &mut impl BufRead) -> Result<Self, ClientError> {
+        Self::read_within(input, 0, (DATA_LEN_MAX, DATA_LEN_MAX))
+    }
+
+    fn read_within(
+        input: &mut impl BufRead,
+        depth: usize,
+        limits @ (bytes_max, len_max): (usize, usize),
+    ) -> Result<Self, ClientError> {
         let mut line = Vec::new();
         input.by_ref().take(REPLY_BYTES_MAX as u64).read_until(b'\n', &mut line)?;
         let invalid = || match line.strip_suffix(b"\r\n") {
@@ -159,14 +200,18 @@ impl Reply {
             Header::Error(text) => Self::Error(printable(text)),
             Header::Integer(text) => Self::Integer(printable(text).parse().map_err(|_| invalid())?),
             Header::Nil if line[0] == b'$' => Self::Nil,
-            Header::Bulk(len @ ..=REPLY_BYTES_MAX) => {
-                let mut bytes = vec![0; len + 2];
-                input.read_exact(&mut bytes)?;
+            Header::Bulk(len) if len <= bytes_max => {
+                let mut bytes = Vec::with_capacity(len.min(REPLY_BYTES_MAX) + 2);
+                if input.by_ref().take(len as u64 + 2).read_to_end(&mut bytes)? < len + 2 {
+                    return Err(truncated(&[]));
+                }
                 bytes.truncate(len);
                 Self::Bulk(bytes)
             }
-            Header::Array(count @ ..=ARRAY_LEN_MAX) if depth < DEPTH_MAX => Self::Array(
-                (0..count).map(|_| Self::read(input, depth + 1)).collect::<Result<_, _>>()?,
+            Header::Array(count) if count <= len_max && depth < DEPTH_MAX => Self::Array(
+                (0..count)
+                    .map(|_| Self::read_within(input, depth + 1, limits))
+                    .collect::<Result<_, _>>()?,
             ),
             _ => return Err(invalid()),
         })
@@ -240,7 +285,7 @@ mod tests {
         {
             assert!(call(&["PING"], bytes).1.is_err(), "{bytes:?}");
         }
-        assert!(Reply::read(&mut &b"*1\r\n".repeat(1 << 20)[..], 0).is_err());
+        assert!(Reply::read(&mut &b"*1\r\n".repeat(1 << 20)[..]).is_err());
         let (_, reply) = call(&["PING"], b"$5\r\nab");
         assert!(matches!(reply, Err(ClientError::Io(_))));
     }

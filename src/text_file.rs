@@ -18,9 +18,14 @@ const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 ///
 /// Fails with [`ErrorKind::FileTooLarge`] if the file exceeds `bytes_max`.
 pub(crate) fn read(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
+    read_from(File::open(path)?, bytes_max)
+}
+
+/// Like [`read`], for a file that is already open, such as stdin.
+pub(crate) fn read_from(file: impl Read, bytes_max: u64) -> io::Result<Vec<u8>> {
     // A device or pipe may report no length, or never end.
     let mut bytes = Vec::new();
-    File::open(path)?.take(bytes_max + 1).read_to_end(&mut bytes)?;
+    file.take(bytes_max + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > bytes_max {
         let message = format!("the file is longer than {bytes_max} bytes");
         return Err(io::Error::new(ErrorKind::FileTooLarge, message));

@@ -7,7 +7,7 @@
 //! Shards are saved one after the other. A slot that moves meanwhile can be in neither file, so
 //! its new owner is saved again until every slot is in some file.
 
-mod snapshot;
+pub(crate) mod snapshot;
 mod source;
 mod store;
 
@@ -33,7 +33,7 @@ const SHARD_RETRY: Duration = Duration::from_secs(5);
 const SHARD_PAUSE: Duration = Duration::from_millis(250);
 
 #[derive(Debug, thiserror::Error)]
-enum Error {
+pub(crate) enum Error {
     /// Another node may succeed.
     #[error("{0}")]
     Node(String),

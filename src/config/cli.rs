@@ -11,8 +11,8 @@ use clap::{Arg, ArgMatches, value_parser};
 
 use super::{
     BackupCommand, BindAddress, ConfigError, DIRECTIVES, Directive, HttpPort, Kind, NodeConfig,
-    Section, ShardCommand, ShardJob, StatusConfig, backup, certificates, directives, http,
-    shard_command, short_help, status,
+    Section, ShardCommand, ShardJob, StatusConfig, backup, certificates, directives, http, import,
+    restore, shard_command, short_help, status,
 };
 use crate::tls::authority::Request;
 
@@ -118,6 +118,8 @@ pub fn parse_invocation(arguments: impl Iterator<Item = OsString>) -> Result<Inv
         Some("local") => "mayfly local --help",
         Some("certificates") => "mayfly certificates --help",
         Some("backup") => "mayfly backup --help",
+        Some("import") => "mayfly import --help",
+        Some("restore") => "mayfly restore --help",
         Some("status") => "mayfly status --help",
         Some("shard") => shard_command::help(arguments.get(2).and_then(|word| word.to_str())),
         _ => "mayfly --help",
@@ -140,6 +142,9 @@ pub fn parse_invocation(arguments: impl Iterator<Item = OsString>) -> Result<Inv
         Some(("shard", matches)) => {
             return Ok(Invocation::Shard(Box::new(shard_command::config(matches)?)));
         }
+        Some(("import" | "restore", _)) => {
+            return Ok(Invocation::Shard(Box::new(shard_command::data_job(&matches)?)));
+        }
         Some(("certificates", matches)) => {
             Ok(Command::Certificates(certificates::request(matches)))
         }
@@ -158,6 +163,8 @@ pub fn command() -> clap::Command {
         .subcommand(local_command())
         .subcommand(status::command())
         .subcommand(backup::command())
+        .subcommand(restore::command())
+        .subcommand(shard_command::with_common_options(import::command()))
         .subcommand(shard_command::command())
         .subcommand(certificates::command())
 }

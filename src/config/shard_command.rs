@@ -1,14 +1,17 @@
-//! The command line of `mayfly shard`.
+//! The command line of `mayfly shard`, and what `mayfly import` and `mayfly restore` share with it.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::builder::ArgAction;
+use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, value_parser};
 
-use super::shard_import::{self, ImportTask};
+use super::cli::CliError;
+use super::import::{self, ImportTask};
+use super::restore::{self, RestoreTask};
 use super::status::{self, flag, option};
-use super::{ConfigError, Settings, StatusConfig, Tunables, file};
+use super::{ConfigError, NodeConfig, Settings, StatusConfig, Tunables, file};
 use crate::limits::SHARD_NAME_BYTES_MAX;
 use crate::shard::{ID_RECORD, is_valid_name};
 
@@ -21,7 +24,7 @@ pub struct ShardJob {
     pub is_dry_run: bool,
     /// `--yes`.
     pub is_confirmed: bool,
-    /// How long to wait for a shard to join, or to answer again.
+    /// How long to wait for a shard to join, or for a node to answer.
     pub wait: Duration,
 }
 
@@ -36,6 +39,7 @@ pub(crate) enum Task {
         reads_stdin: bool,
     },
     Import(Box<ImportTask>),
+    Restore(RestoreTask),
 }
 
 /// What a plan evens out.
@@ -106,13 +110,11 @@ pub(super) fn command() -> clap::Command {
     let by_memory =
         flag("by-memory").help("Even out how full the shards are, instead of their slot counts");
     let [add, remove, rebalance] = [add, remove, rebalance].map(|it| it.arg(by_memory.clone()));
+    let import = import::command().about("The same as 'mayfly import'");
     clap::Command::new("shard")
         .about("Enable sharding; add, remove, rebalance or configure shards; or import into them")
         .subcommand_required(true)
-        .subcommands(
-            [enable, add, remove, rebalance, apply(), shard_import::command()]
-                .map(with_common_options),
-        )
+        .subcommands([enable, add, remove, rebalance, apply(), import].map(with_common_options))
 }
 
 fn apply() -> clap::Command {
@@ -136,12 +138,7 @@ fn apply() -> clap::Command {
     )
 }
 
-pub(super) fn subcommand(
-    name: &'static str,
-    about: &str,
-    more: &str,
-    examples: &[&str],
-) -> clap::Command {
+fn subcommand(name: &'static str, about: &str, more: &str, examples: &[&str]) -> clap::Command {
     let examples = examples.iter().map(|example| format!("  mayfly shard {name} {example}\n"));
     clap::Command::new(name)
         .about(about.to_owned())
@@ -149,7 +146,7 @@ pub(super) fn subcommand(
         .after_help(format!("Examples:\n{}\n{EXIT_STATUS}", examples.collect::<String>()))
 }
 
-fn with_common_options(command: clap::Command) -> clap::Command {
+pub(super) fn with_common_options(command: clap::Command) -> clap::Command {
     let addresses = status::addresses().long("address").action(ArgAction::Append);
     command
         .arg(addresses.help("Reach the cluster through any of these nodes (client addresses)"))
@@ -159,7 +156,7 @@ fn with_common_options(command: clap::Command) -> clap::Command {
             option("wait", "seconds")
                 .value_parser(status::seconds)
                 .default_value("60")
-                .help("Wait at most this long for a shard to join, or to answer again"),
+                .help("Wait at most this long for a shard to join, or for a node to answer"),
         )
         .disable_help_flag(true)
         .args(status::connection_options("admin commands"))
@@ -212,7 +209,7 @@ fn new_shard(text: &str) -> Result<NewShard, String> {
     }
 }
 
-pub(super) fn config(matches: &ArgMatches) -> Result<ShardJob, ConfigError> {
+pub(super) fn config(matches: &ArgMatches) -> Result<ShardJob, CliError> {
     let (subcommand, matches) = matches.subcommand().expect("invariant: it is required");
     let reach = |goal| match matches.get_flag("by-memory") {
         true => Task::Reach(goal, Measure::Memory),
@@ -225,7 +222,8 @@ pub(super) fn config(matches: &ArgMatches) -> Result<ShardJob, ConfigError> {
         "remove" if matches.get_flag("all-except") => reach(Goal::RemoveAllExcept(names(matches))),
         "remove" => reach(Goal::Remove(names(matches))),
         "apply" => Task::Apply { command: names(matches), reads_stdin: matches.get_flag("stdin") },
-        "import" => Task::Import(Box::new(shard_import::config(matches)?)),
+        "import" => Task::Import(Box::new(import::config(matches)?)),
+        "restore" => Task::Restore(restore::config(matches)),
         _ => reach(Goal::Rebalance),
     };
     Ok(ShardJob {
@@ -248,4 +246,18 @@ pub(super) fn read(path: &Path) -> Result<Tunables, ConfigError> {
 
 fn names<T: Clone + Send + Sync + 'static>(matches: &ArgMatches) -> Vec<T> {
     matches.get_many("name").into_iter().flatten().cloned().collect()
+}
+
+/// `mayfly import` and `mayfly restore`. As in `mayfly backup`, `--config` also gives the address.
+pub(super) fn data_job(root: &ArgMatches) -> Result<ShardJob, CliError> {
+    let (mut job, (_, matches)) =
+        (config(root)?, root.subcommand().expect("invariant: it has one"));
+    let is_given = |name| matches.value_source(name) == Some(ValueSource::CommandLine);
+    if let Some(path) = matches.get_one::<PathBuf>("config")
+        && !["address", "host", "port"].into_iter().any(is_given)
+    {
+        job.connection.addresses =
+            vec![NodeConfig::load(Some(path), &[])?.client_address.to_string()];
+    }
+    Ok(job)
 }

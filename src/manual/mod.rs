@@ -19,6 +19,6 @@ macro_rules! pages {
 
 pages! {
     architecture backup bloom budgets cache commands comparison concepts configuration contributing
-    guarantees install json kubernetes memory monitoring operations recipes security sharding
-    troubleshooting tuning upgrade
+    guarantees import install json kubernetes memory monitoring operations recipes restore security
+    sharding troubleshooting tuning upgrade
 }

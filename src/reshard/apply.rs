@@ -3,7 +3,7 @@
 //! Shards share no log, so the change is not atomic. It continues after an error, as a shard may
 //! refuse it only for having it already. What counts is that all end up with the same state.
 
-use std::io::{self, Read};
+use std::io;
 
 use super::console::Console;
 use super::links::{Links, Node};
@@ -13,6 +13,7 @@ use crate::client::Reply;
 use crate::config::is_of_cluster;
 use crate::limits::SHARD_MESSAGE_BYTES_MAX;
 use crate::node::overview::Info;
+use crate::text_file;
 
 /// A supported command.
 struct Change<'a> {
@@ -68,12 +69,10 @@ fn is_replicated(setting: &str) -> bool {
 }
 
 pub fn read_stdin() -> Result<String> {
-    let limit = SHARD_MESSAGE_BYTES_MAX;
-    match io::read_to_string(io::stdin().take(limit as u64 + 1)) {
-        Ok(text) if text.len() <= limit => Ok(text.strip_suffix('\n').unwrap_or(&text).to_owned()),
-        Ok(_) => Err(Error::Failed(format!("stdin has more than {} MiB", limit >> 20))),
-        Err(error) => Err(Error::Failed(format!("cannot read stdin: {error}"))),
-    }
+    let text = text_file::read_from(io::stdin(), SHARD_MESSAGE_BYTES_MAX as u64)
+        .and_then(|bytes| String::from_utf8(bytes).map_err(io::Error::other))
+        .map_err(|error| Error::Failed(format!("cannot read stdin: {error}")))?;
+    Ok(text.strip_suffix('\n').unwrap_or(&text).to_owned())
 }
 
 pub fn run(console: &Console<'_>, links: &mut Links<'_>, command: &[String]) -> Result {

@@ -67,6 +67,10 @@ impl<'a> Console<'a> {
         }
     }
 
+    pub fn signals(&self) -> &Signals {
+        &self.signals
+    }
+
     pub fn is_dry_run(&self) -> bool {
         self.command.is_dry_run
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::{Error, Result};
 use crate::client::{Client, Reply};
 use crate::cold_sort::ColdSort;
-use crate::config::ShardJob;
+use crate::config::{ShardJob, Task};
 use crate::node::overview::{Info, redis_cli};
 use crate::node::runtime::contact::{Credentials, Unreachable, contact};
 use crate::shard::{Record, Request, Shard, View, decode, encode, is_valid_name};
@@ -36,6 +36,25 @@ impl Node {
             code if TEMPORARY.contains(&code) => Error::Pending(format!("{address}: {text}")),
             _ => Error::Failed(format!("{address}: {}", text.trim_start_matches("ERR "))),
         })
+    }
+
+    /// Error replies are returned as replies, unless they are temporary or redirects.
+    pub fn pipeline(&mut self, database: u64, requests: &[Vec<u8>]) -> Result<Vec<Reply>> {
+        let replies = self.client.pipeline(database, requests);
+        let replies = replies.map_err(|error| unreachable(&self.address, &error.into()))?;
+        for reply in &replies {
+            if let Reply::Error(text) = reply
+                && let Some((code, _)) = text.split_once(' ')
+                && (TEMPORARY.contains(&code) || ["MOVED", "ASK"].contains(&code))
+            {
+                return Err(Error::Pending(format!("{}: {text}", self.address)));
+            }
+        }
+        Ok(replies)
+    }
+
+    pub fn into_client(self) -> Client {
+        self.client
     }
 
     pub fn bulk(&mut self, arguments: &[&[u8]]) -> Result<Vec<u8>> {
@@ -141,7 +160,17 @@ impl<'a> Links<'a> {
             Some(settings) => contact(address, &Credentials::of(settings), connection.timeout),
             None => dial(address, connection),
         };
-        let client = client.map_err(|why| unreachable(address, &why))?;
+        let mut client = client.map_err(|why| unreachable(address, &why))?;
+        // The live page shows these names as a running import.
+        let name = match self.command.task {
+            Task::Import(_) => Some("mayfly-import"),
+            Task::Restore(_) => Some("mayfly-restore"),
+            _ => None,
+        };
+        if let Some(name) = name.filter(|_| !self.command.is_dry_run) {
+            let reply = client.call(&["CLIENT", "SETNAME", name]);
+            reply.map_err(|error| unreachable(address, &error.into()))?;
+        }
         Ok(Node { address: address.to_owned(), client })
     }
 

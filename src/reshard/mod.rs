@@ -1,5 +1,5 @@
-//! `mayfly shard`: enables sharding, adds, removes, rebalances and configures shards, and imports
-//! into them.
+//! `mayfly shard`: enables sharding, adds, removes, rebalances and configures shards. `mayfly
+//! import` and `mayfly restore` use the same connections and console.
 //!
 //! The tool keeps no state. It reads the state of every shard, plans the difference from its goal,
 //! and sends requests to the shards, which run each migration on their own. It can therefore be
@@ -9,7 +9,7 @@
 //! |---|---|
 //! | `plan` (pure) | Whether the shards' states are consistent, and which slots to move |
 //! | `enable`, `add`, `remove`, `apply` | The subcommands of those names |
-//! | `import` | Following a Redis Cluster, and cutting over |
+//! | `import` | Imports and restores, also without shards |
 //! | `abandon` | Removing shards that are lost |
 //! | `sizes` | Reading how much data the slots hold |
 //! | `rebalance` | Reading all states, and showing a plan |
@@ -42,7 +42,7 @@ use crate::{logging, sys};
 const INTERRUPTED: u8 = 130;
 
 #[derive(Debug, thiserror::Error)]
-enum Error {
+pub(crate) enum Error {
     /// A failure that may be temporary; see [`Console::persist`].
     #[error("{0}")]
     Pending(String),
@@ -88,6 +88,7 @@ fn run_task(job: &ShardJob) -> Result {
         },
         Task::GiveUp(names) => abandon::run(console, links, names),
         Task::Import(task) => import::run(console, links, task),
+        Task::Restore(task) => import::backups::run(console, links, task),
         Task::Apply { command, .. } => {
             apply::run(console, links, &Vec::from_iter(command.iter().cloned().chain(input)))
         }

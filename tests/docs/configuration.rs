@@ -95,7 +95,8 @@ fn subcommands() -> String {
             [code(&syntax), about(action)]
         };
         let mut rows: Vec<_> = command.get_subcommands().map(action).collect();
-        let nested = command.get_subcommands().flat_map(options);
+        let is_own = |it: &&clap::Command| root.find_subcommand(it.get_name()).is_none();
+        let nested = command.get_subcommands().filter(is_own).flat_map(options);
         for row in options(command).into_iter().chain(nested.filter(|it| it[0].contains("--"))) {
             if !shared.contains(&row) && !rows.contains(&row) {
                 rows.push(row);
@@ -106,7 +107,7 @@ fn subcommands() -> String {
     let all: String =
         root.get_subcommands().filter(|it| it.get_name() != "node").map(section).collect();
     format!(
-        "{all}\n## Connection options\n\nFor `status`, `shard` and `backup`:\n\n{}",
+        "{all}\n## Connection options\n\nFor the commands that connect to a cluster:\n\n{}",
         table(shared)
     )
 }

@@ -22,6 +22,11 @@ use crate::numbers::Millis;
 
 const _: () = assert!(size_of::<Value>() == 24);
 
+/// Whether TYPE can reply with this name for a key that exists.
+pub(crate) fn is_type_name(name: &str) -> bool {
+    TypeInfo::named(name).is_some()
+}
+
 /// A type that a [`Value`] can hold. The accessors return WRONGTYPE for any other type.
 pub trait Kind: Readable + Sized {
     fn of(value: &Value) -> Result<&Self, CommandError>;

@@ -188,7 +188,8 @@ impl Outbox {
         self.shared.bus.functions.store(machine.engine.scripts.libraries.digest(), Relaxed);
         status.footprint.store(keyspace.footprint(), Relaxed);
         status.overcount.store(keyspace.overcount(), Relaxed);
-        if !machine.engine.level().has(Feature::CountedState) {
+        if !machine.engine.level().has(Feature::CountedState) || machine.engine.import().is_active()
+        {
             let limit = keyspace.ceiling().bytes().unwrap_or(self.shared.ledger.limits().planned);
             status.ceiling_bytes.store(limit, Relaxed);
             status.metadata_bytes.store(machine.engine.metadata_bytes(), Relaxed);

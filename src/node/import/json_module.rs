@@ -18,19 +18,13 @@ impl JsonModule {
         Dialect::of_module(name, version).map(|_| Self { name: name.to_vec(), version })
     }
 
+    /// A user for replication may lack INFO, but no ACL rule can forbid HELLO.
     pub fn ask(proposer: &Proposer, link: &mut Link) -> Result<Option<Self>, SessionError> {
-        let mut call = |arguments: &[&[u8]]| {
-            link.send(arguments)?;
-            link.reply(&mut || proposer.check().map(drop))
-        };
-        Ok(match call(&[b"INFO"])? {
-            Reply::Bulk(info) => Self::in_info(&String::from_utf8_lossy(&info)),
-            // A user for replication may lack INFO, but no ACL rule can forbid HELLO.
-            _ => Self::in_hello(&call(&[b"HELLO", b"2"])?),
-        })
+        link.send(&[b"HELLO", b"2"])?;
+        Ok(Self::in_hello(&link.reply(&mut || proposer.check().map(drop))?))
     }
 
-    fn in_info(info: &str) -> Option<Self> {
+    pub fn in_info(info: &str) -> Option<Self> {
         if info.lines().any(|line| line == "server_name:mayfly") {
             return Self::new(b"mayfly", 0);
         }

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 
 use super::session::SessionError;
 use super::{POLL_INTERVAL, Shared};
+use crate::engine::base::pools::Pools;
 use crate::engine::command::batch::Batch;
 use crate::engine::command::{CommandId, lookup};
 use crate::engine::export::rdb::file::PART_BYTES;
@@ -19,6 +20,9 @@ use crate::node::memory::gauge;
 use crate::node::runtime::mailbox::{Mailbox, ToNet};
 use crate::node::runtime::payloads::transfer::Units;
 use crate::node::runtime::shared::random_id;
+
+pub const TOO_LARGE: &str =
+    "the data does not fit into memory; raise the memory limit or add shards";
 
 /// The commands of the next unit.
 #[derive(Default)]
@@ -65,6 +69,7 @@ pub struct Proposer {
     session: u64,
     /// The number of the next unit.
     number: u64,
+    has_proposed: bool,
     /// The count of aborted units when the session started. Any increase ends the session.
     aborted: u64,
     /// How many sessions share the window and the free memory.
@@ -90,7 +95,7 @@ pub trait Periodic {
 
     /// The error for a unit that would take the process to `bytes`, which it cannot afford.
     fn out_of_memory(&self, _bytes: u64) -> SessionError {
-        SessionError::Failed("the data does not fit into memory".to_owned())
+        SessionError::Failed(TOO_LARGE.to_owned())
     }
 }
 
@@ -133,6 +138,7 @@ impl Proposer {
             // The number is read back as a signed integer, so it must be positive.
             session: (random_id() as u64 >> 1).max(1),
             number: 0,
+            has_proposed: false,
             aborted: shared.importing.lock().aborted,
             sessions: 1,
             in_flight: VecDeque::new(),
@@ -224,9 +230,9 @@ impl Proposer {
         commands: &Commands,
         periodic: &mut impl Periodic,
     ) -> Result<(), SessionError> {
-        let (growth, count, commands) = (commands.growth(), commands.count, &commands.batch);
-        if commands.bytes() > TRANSACTION_BYTES_MAX {
-            let (bytes, max) = (commands.bytes(), TRANSACTION_BYTES_MAX);
+        let growth = commands.growth();
+        if commands.batch.bytes() > TRANSACTION_BYTES_MAX {
+            let (bytes, max) = (commands.batch.bytes(), TRANSACTION_BYTES_MAX);
             let why = format!("a transaction of {bytes} bytes exceeds the limit of {max}");
             return Err(SessionError::Failed(why));
         }
@@ -234,13 +240,40 @@ impl Proposer {
         let in_use_max = self.shared.ledger.pools().load_below().saturating_sub(growth);
         self.wait_until(periodic, |it| {
             it.in_flight.is_empty()
-                || it.bytes * sessions < IMPORT_WINDOW_BYTES
+                || !it.exceeds_ceiling(it.growth * sessions as u64)
+                    && it.bytes * sessions < IMPORT_WINDOW_BYTES
                     && it.commands * sessions < IMPORT_WINDOW_COMMANDS
                     && gauge::in_use() + it.growth * sessions as u64 <= in_use_max
         })?;
         if gauge::exceeds(in_use_max) {
             return Err(periodic.out_of_memory(gauge::in_use() + growth));
         }
+        // The first unit of a snapshot deletes the old data.
+        if self.has_proposed && self.exceeds_ceiling(0) {
+            // The apply role may not have published the size after the last unit yet.
+            std::thread::sleep(POLL_INTERVAL);
+            if self.exceeds_ceiling(0) {
+                return Err(SessionError::Failed(TOO_LARGE.to_owned()));
+            }
+        }
+        self.send(reached, commands);
+        Ok(())
+    }
+
+    /// Whether this much more data is too much for the smallest voter. Otherwise that node could
+    /// be killed, and so could each leader that starts the import again. `--load` is exempt, since
+    /// it has one node, which must take even the backup of an overfull cluster.
+    fn exceeds_ceiling(&self, growth: u64) -> bool {
+        let apply = &self.shared.apply;
+        let pools = Pools::of(apply.ceiling_bytes.load(Ordering::Relaxed));
+        apply.footprint.load(Ordering::Relaxed) as u64 + growth > pools.data_max() + pools.step()
+            && !self.shared.importing.is_loading()
+    }
+
+    /// Proposes a unit at once.
+    pub fn send(&mut self, reached: Reached, commands: &Commands) {
+        let (growth, count, commands) = (commands.growth(), commands.count, &commands.batch);
+        self.has_proposed = true;
         let unit = Unit { session: self.session, number: self.number, reached };
         let arguments = unit.words();
         let arguments: Vec<&[u8]> = arguments.iter().map(Vec::as_slice).collect();
@@ -254,7 +287,6 @@ impl Proposer {
         self.in_flight.push_back(InFlight { number, bytes, commands, growth });
         self.number += 1;
         self.net.send(ToNet::Import(Box::new(Units { batch, count: 1 })));
-        Ok(())
     }
 
     /// Waits until all units are applied.

@@ -7,13 +7,15 @@ use std::time::Duration;
 use super::json_module::JsonModule;
 use super::link::Link;
 use super::load::Scope;
-use super::propose::{Commands, Idle, Proposer};
+use super::propose::{Commands, Idle, Proposer, TOO_LARGE};
 use super::{load, stream, supervisor};
+use crate::client::Reply;
 use crate::config::HostPort;
-use crate::engine::state::import::{Phase, Source};
+use crate::engine::state::import::{Phase, Reached, Source};
 use crate::node::runtime::payloads::transfer::MEMBER_TTL_CAPABILITY;
 use crate::node::runtime::settings::SharedSettings;
 use crate::node::runtime::shared::Shared;
+use crate::shard::SlotSet;
 
 /// Why a session has ended.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -107,7 +109,15 @@ fn follow(
         Duration::from_secs(seconds),
     )?;
     handshake(proposer, &mut link, source)?;
-    let json = JsonModule::ask(proposer, &mut link)?;
+    link.send(&[b"INFO"])?;
+    let json = match link.reply(&mut || proposer.check().map(drop))? {
+        Reply::Bulk(info) => {
+            let info = String::from_utf8_lossy(&info);
+            warn_if_partial(&info, address, scope);
+            JsonModule::in_info(&info)
+        }
+        _ => JsonModule::ask(proposer, &mut link)?,
+    };
     let offset = (reached.offset + 1).to_string();
     let (replid, offset) = match reached.phase {
         Phase::Following => (reached.replid.as_slice(), offset.as_bytes()),
@@ -121,7 +131,8 @@ fn follow(
             let offset = offset.parse().map_err(|_| unexpected("PSYNC", &reply))?;
             log::info!("import: reading the snapshot of {address} ({reply})");
             let replid = replid.as_bytes().to_vec();
-            let reached = load::run(proposer, &mut link, (replid, offset), scope)?;
+            let loaded = load::run(proposer, &mut link, (replid, offset), scope);
+            let reached = loaded.inspect_err(|error| free_memory(proposer, error, scope))?;
             stream::run(proposer, &mut link, reached, scope, json)
         }
         ["+CONTINUE", ref replid @ ..] if reached.phase == Phase::Following => {
@@ -135,6 +146,32 @@ fn follow(
             stream::run(proposer, &mut link, reached, scope, json)
         }
         _ => Err(refused(&reply)),
+    }
+}
+
+/// Deletes the start of a snapshot that did not fit, so that the nodes are not left full.
+fn free_memory(proposer: &mut Proposer, error: &SessionError, scope: &Scope) {
+    let has_begun = proposer.check().is_ok_and(|it| it.reached.phase == Phase::Loading);
+    if has_begun && matches!(error, SessionError::Failed(why) if why == TOO_LARGE) {
+        let mut commands = Commands::default();
+        // The failure also ends the sessions for a shard's other slots.
+        let slots = scope.slots.as_ref().map(|_| SlotSet::all());
+        Scope { slots, has_functions: false }.flush_keys(&mut commands);
+        proposer.send(Reached::default(), &commands);
+    }
+}
+
+/// A source that lags or has only some slots may be what the operator wants, so it is not refused.
+fn warn_if_partial(info: &str, address: &HostPort, scope: &Scope) {
+    let has = |field| info.lines().any(|line| line == field);
+    if has("server_name:mayfly") {
+        return;
+    }
+    if has("role:slave") {
+        log::warn!("import: {address} is a replica; stop the writers at its primary to cut over");
+    }
+    if has("cluster_enabled:1") && scope.slots.is_none() {
+        log::warn!("import: {address} has only its own slots; 'mayfly import' copies all of them");
     }
 }
 

@@ -87,6 +87,19 @@ impl SourceNode {
         }
     }
 
+    /// Error replies are returned as replies.
+    pub fn pipeline(&mut self, database: u64, requests: &[Vec<u8>]) -> Result<Vec<Reply>, String> {
+        self.client.pipeline(database, requests).map_err(|it| format!("{}: {it}", self.address))
+    }
+
+    /// Whether a server that has refused CLUSTER NODES is standalone. A managed service may hide
+    /// that command.
+    fn is_standalone(&mut self, why: &str) -> bool {
+        why.contains("cluster support disabled")
+            || why.contains(" replied to ")
+                && self.text(&[b"INFO"]).is_ok_and(|it| !it.contains("cluster_enabled:1"))
+    }
+
     pub fn text(&mut self, arguments: &[&[u8]]) -> Result<String, String> {
         match self.call(arguments)? {
             Reply::Bulk(bytes) => Ok(String::from_utf8_lossy(&bytes).into_owned()),
@@ -96,7 +109,7 @@ impl SourceNode {
 
     pub fn topology(&mut self) -> Result<Topology, String> {
         match self.text(&[b"CLUSTER", b"NODES"]) {
-            Err(why) if why.contains("cluster support disabled") => {
+            Err(why) if self.is_standalone(&why) => {
                 let (slots, primary) = (SlotSet::all(), self.address.clone());
                 let members = vec![primary.clone()];
                 let group = Group { slots, primary, replicas: Vec::new(), is_own: true };

@@ -61,6 +61,16 @@ impl Info {
         })
     }
 
+    /// The number and the keyspace line of each database.
+    pub(crate) fn databases(&self) -> impl Iterator<Item = (u64, &str)> {
+        self.fields().filter_map(|(name, it)| Some((name.strip_prefix("db")?.parse().ok()?, &**it)))
+    }
+
+    /// The name and the statistics of each command that has been called.
+    pub(crate) fn commands(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.fields().filter_map(|(name, it)| Some((name.strip_prefix("cmdstat_")?, &**it)))
+    }
+
     /// Lower for a node that knows more about its cluster: one that serves, or a surviving voter,
     /// knows more than one that has just started.
     pub(crate) fn ignorance(&self) -> impl Ord + use<> {

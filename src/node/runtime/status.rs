@@ -107,8 +107,8 @@ pub struct ApplyStatus {
     pub footprint: AtomicUsize,
     /// How much more than that level 4 counts.
     pub(crate) overcount: AtomicUsize,
-    /// Kept only below level 5: the ceiling or else this node's limit, the footprint of the
-    /// metadata, and whether that exceeds a quota of level 5.
+    /// Kept only below level 5 and during an import: the ceiling or else this node's limit, the
+    /// footprint of the metadata, and whether that exceeds a quota of level 5.
     pub(crate) ceiling_bytes: AtomicU64,
     pub(crate) metadata_bytes: AtomicUsize,
     pub(crate) exceeds_quotas: AtomicBool,

@@ -2,6 +2,7 @@
 
 mod backup;
 mod import;
+mod importer;
 mod leases;
 mod migrate;
 mod periodic_snapshots;

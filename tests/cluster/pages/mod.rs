@@ -3,6 +3,7 @@
 //! Placeholders are filled in.
 
 mod examples;
+mod import;
 mod page;
 mod sharding;
 mod shell;
@@ -143,11 +144,6 @@ fn the_page_on_backups_can_be_typed() {
     assert!(lines.recv_timeout(LONG).unwrap().starts_with("Saved "));
     stop(schedule);
     shells.run_until(0, &node(page.command("REPLCONF backup-every")), "OK");
-    let periodic = page.command("redis-cli -p 5001 config set raft.snapshot-interval");
-    shells.run_until(0, &periodic.replace("15m", "1s"), "OK");
-    let has_snapshot = || shells.run(0, &node("INFO raft")).contains("kept_snapshot_keys:1");
-    wait::until_true("a periodic snapshot", LONG, has_snapshot);
-    assert!(shells.run(0, page.command("mayfly backup rescue")).starts_with("Saved "));
     stop(original);
     let (restored, _lines) = shells.start(0, page.command("mayfly node --init --load"));
     shells.run_until(0, &node("GET kept"), "safe");
@@ -177,7 +173,6 @@ fn the_page_on_backups_can_be_typed() {
         changes.try_iter().any(|line| line.starts_with("\"SET\",\"counter\""))
     });
     drop(watcher);
-    move_in(&shells, &page, "127.0.0.1:5001");
     stop(restored);
     restore_and_stop_three(&shells, &page);
     page.check_complete(&[("REPLCONF capa eof", "replicas send it, not readers")]);

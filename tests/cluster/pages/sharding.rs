@@ -66,7 +66,7 @@ fn import(shells: &Shells, page: &Page) {
         shells.run_until(0, &ask("10.0.0.3:6379", &format!("SET {key} safe")), "OK");
     }
     for options in ["--address", "--cut-over"] {
-        reshard(shells, page.command(&format!("mayfly shard import 10.0.0.3:6379 {options}")));
+        reshard(shells, page.command(&format!("mayfly import 10.0.0.3:6379 {options}")));
         check_keys(shells);
     }
 }

@@ -154,7 +154,7 @@ fn import(view: &Info) -> Option<Warning> {
             Condition::IMPORT_DISCONNECTED,
             "was interrupted during its cut-over",
             None,
-            "Run 'mayfly shard import' with --cut-over again.",
+            "Run 'mayfly import' with --cut-over again.",
         ),
         _ => return None,
     };

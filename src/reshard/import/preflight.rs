@@ -1,0 +1,236 @@
+//! Checks that the cluster can take the data, before anything is changed.
+//!
+//! Values are decoded in this process, which shows whether they are supported and how much memory
+//! they will take. Files are measured completely, and a server by a sample.
+
+use indicatif::HumanBytes;
+
+use super::super::{Error, Result, count};
+use super::files::split;
+use super::scan::dump;
+use super::source::{Primary, Server, Source};
+use super::store::{KeyCounts, Scratch, Store, bytes, key_counts, number, quote, total};
+use super::target::{Target, importing};
+use crate::client::Reply;
+use crate::engine::base::pools::Pools;
+use crate::engine::base::slot::key_slot;
+use crate::engine::types::value::is_type_name;
+use crate::node::overview::Info;
+use crate::shard::{SLOT_COUNT, SlotSet};
+
+/// The keys to measure in each database of each primary.
+const SAMPLE_KEYS: usize = 1000;
+
+/// A larger key counts at the source's size, because DUMP would block the source.
+const SAMPLE_VALUE_BYTES_MAX: u64 = 1 << 20;
+
+/// What is to be written.
+pub struct Inventory {
+    pub keys: KeyCounts,
+    pub bytes: SlotBytes,
+    /// The memory of the keys that it overwrites.
+    pub replaced: SlotBytes,
+    pub largest_key: u64,
+    pub is_estimate: bool,
+}
+
+pub struct SlotBytes(Vec<u64>);
+
+impl SlotBytes {
+    pub fn add(&mut self, key: &[u8], bytes: u64) {
+        self.0[usize::from(key_slot(key))] += bytes;
+    }
+
+    fn of(&self, slots: &SlotSet) -> u64 {
+        slots.iter().map(|slot| self.0[usize::from(slot)]).sum()
+    }
+}
+
+impl Default for Inventory {
+    fn default() -> Self {
+        let [bytes, replaced] = [(); 2].map(|()| SlotBytes(vec![0; SLOT_COUNT.into()]));
+        Self { keys: KeyCounts::new(), bytes, replaced, largest_key: 0, is_estimate: false }
+    }
+}
+
+/// How the data gets in.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Way {
+    /// The nodes follow the source, regardless of `maxmemory`.
+    Follow,
+    /// This process writes into an empty cluster.
+    Replace,
+    /// It adds to the cluster's keys.
+    Merge,
+}
+
+/// Returns whether there is also room for a second copy of the largest key.
+pub fn check(
+    target: &mut Target<'_>,
+    inventory: &Inventory,
+    way: Way,
+    ignores_size: bool,
+) -> Result<bool> {
+    let about = if inventory.is_estimate { "about " } else { "" };
+    target.console.say(format!(
+        "To copy: {} in {}, {about}{} in memory.",
+        count(total(&inventory.keys), "key"),
+        count(inventory.keys.len(), "database"),
+        HumanBytes(inventory.bytes.of(&SlotSet::all()))
+    ));
+    let last = inventory.keys.keys().next_back();
+    check_database(last.copied().unwrap_or(0), target.databases())?;
+    let mut has_spare_room = true;
+    for (shard, info) in target.infos()?.iter().enumerate() {
+        let (label, slots) = (target.label(shard), &target.shards()[shard].1);
+        if way != Way::Follow && info.get("import_state").is_some() {
+            return Err(importing(&label, info));
+        }
+        let used = info.number("used_memory").filter(|_| way == Way::Merge).unwrap_or(0);
+        let staying = used.saturating_sub(inventory.replaced.of(slots));
+        let (added, (capacity, bound)) = (inventory.bytes.of(slots), limits(info));
+        let is_evictable = info.text("maxmemory_policy").starts_with("allkeys");
+        let needed = if is_evictable { added } else { added + staying };
+        let room = if way == Way::Follow { capacity } else { bound };
+        let problem = |room| {
+            let [needed, room] = [added + staying, room].map(HumanBytes);
+            format!("{label} would hold {about}{needed}, but has room for {room}")
+        };
+        // A full cluster is slightly over its limit, and so is its backup.
+        let tolerance = needed / if inventory.is_estimate { 5 } else { 100 };
+        if needed - tolerance > room && !ignores_size {
+            return Err(Error::Failed(format!(
+                "the data does not fit into memory: {}; raise the memory limit or maxmemory, add \
+                 shards, or try anyway with --ignore-size",
+                problem(room)
+            )));
+        }
+        if added + staying > bound {
+            let effect = "It may evict keys or refuse writes";
+            target.console.say(format!("Warning: {}. {effect}.", problem(bound)));
+        }
+        has_spare_room &= used.max(added + staying) + inventory.largest_key <= bound;
+    }
+    if way != Way::Follow && target.limits_ttls() {
+        target.console.say("Warning: default-ttl and max-ttl also apply to the copied keys.");
+    }
+    Ok(has_spare_room)
+}
+
+/// The data that a shard's memory can hold, and the data above which it evicts or refuses writes.
+fn limits(shard: &Info) -> (u64, u64) {
+    let field = |name| shard.number(name).filter(|bytes| *bytes > 0);
+    let ceiling = field("mem_ceiling").or(field("mem_limit"));
+    let capacity = ceiling.map_or(u64::MAX, |it| Pools::of(it).data_max());
+    (capacity, field("mem_bound").or(field("maxmemory")).unwrap_or(capacity).min(capacity))
+}
+
+pub fn check_database(database: u64, databases: u64) -> Result {
+    match database < databases {
+        true => Ok(()),
+        false => Err(Error::Failed(format!(
+            "the source has keys in database {database}, but the cluster has only {}",
+            count(databases, "database")
+        ))),
+    }
+}
+
+/// Measures a sample of a running source. A dry run also checks the type of every other key.
+pub fn sample(target: &Target<'_>, source: &mut Source, all: &[Primary]) -> Result<Inventory> {
+    let console = target.console;
+    let mut scratch = Scratch::new(target.level, target.now_ms());
+    for code in console.persist(|| source.libraries(all))? {
+        scratch.load_library(&code)?;
+    }
+    let keys = key_counts(all.iter().map(|it| &it.info));
+    let mut inventory = Inventory { keys, is_estimate: true, ..Inventory::default() };
+    for primary in all {
+        let (mut server, mut sample) = (source.server(console, primary), Sample::default());
+        if server.allows_reads()? {
+            server.scan(SAMPLE_KEYS, &mut |server, database, keys| {
+                check_types(server, database, keys)?;
+                sample.add(target, server, (database, keys), &mut scratch, &mut inventory)
+            })?;
+            if console.is_dry_run() {
+                server.scan(usize::MAX, &mut check_types)?;
+            }
+        } else {
+            console.say("Warning: the source does not allow SCAN and DUMP; types are not checked.");
+        }
+        let slots = &primary.group.slots;
+        let share = sample.rest(primary).div_ceil(slots.len() as u64);
+        slots.iter().for_each(|slot| inventory.bytes.0[usize::from(slot)] += share);
+    }
+    Ok(inventory)
+}
+
+fn check_types(server: &mut Server<'_>, database: u64, keys: &[Vec<u8>]) -> Result {
+    for (key, reply) in keys.iter().zip(server.each(database, "TYPE", keys)?) {
+        if matches!(&reply, Reply::Simple(name) if name != "none" && !is_type_name(name)) {
+            return Err(Error::Failed(format!(
+                "key {} in database {database} has the unsupported type {}; delete such keys at \
+                 the source",
+                quote(key),
+                quote(bytes(&reply))
+            )));
+        }
+    }
+    Ok(())
+}
+
+#[derive(Default)]
+struct Sample {
+    keys: u64,
+    /// Their memory in the cluster.
+    bytes: u64,
+    /// Their memory at the source, or 0 if that does not allow MEMORY USAGE.
+    source_bytes: u64,
+}
+
+impl Sample {
+    fn add(
+        &mut self,
+        target: &Target<'_>,
+        server: &mut Server<'_>,
+        (database, keys): (u64, &[Vec<u8>]),
+        scratch: &mut Scratch,
+        inventory: &mut Inventory,
+    ) -> Result {
+        let mut note = |key: &[u8], bytes| {
+            inventory.bytes.add(key, bytes);
+            self.bytes += bytes;
+        };
+        let mut small = Vec::new();
+        for (key, size) in keys.iter().zip(server.each(database, "MEMORY USAGE", keys)?) {
+            let size = number(&size).unwrap_or(0);
+            self.source_bytes += size;
+            if size > SAMPLE_VALUE_BYTES_MAX { note(key, size) } else { small.push(key.clone()) }
+        }
+        self.keys += keys.len() as u64;
+        let mut rest = &small[..];
+        while !rest.is_empty() {
+            for whole in dump(server, database, &mut rest, target.now_ms())? {
+                split(&whole, target.level, &mut |part, is_last| {
+                    let bytes = scratch.load(&part)?;
+                    note(&part.key, if is_last { bytes } else { 0 });
+                    Ok(())
+                })?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Estimates the memory of the other keys. It goes by the source's memory rather than its key
+    /// count, since a sample usually misses the few largest keys.
+    fn rest(&self, primary: &Primary) -> u64 {
+        if self.keys >= primary.keys() {
+            return 0;
+        }
+        let dataset = primary.info.number("used_memory_dataset");
+        let dataset = dataset.or(primary.info.number("used_memory")).unwrap_or(0);
+        match self.source_bytes {
+            0 => dataset.saturating_sub(self.bytes),
+            seen => (dataset.saturating_sub(seen) as f64 * self.bytes as f64 / seen as f64) as u64,
+        }
+    }
+}

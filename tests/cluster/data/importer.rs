@@ -1,0 +1,296 @@
+//! `mayfly import` and `mayfly restore`.
+
+use std::fs;
+use std::io::Write;
+use std::process::{Command, Stdio};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::SeqCst;
+
+use support::client::{Client, Value};
+use support::cluster::{Cluster, Layout};
+use support::node::Node;
+use support::process::{Process, binary, free_ports, peak_anonymous_memory, run_tool};
+use support::redis_cluster::RedisCluster;
+use support::scratch::Scratch;
+use support::shards::Shards;
+use support::wait::{self, LONG};
+use support::writers::alongside;
+use support::{permit, servers};
+
+const LIBRARY: &[u8] = b"#!lua name=l\nredis.register_function('f', function() return 7 end)";
+
+/// What a managed service hides.
+const MANAGED: &str =
+    "--rename-command PSYNC a --rename-command CONFIG b --rename-command CLUSTER c";
+
+/// Runs a subcommand, and checks its outcome and a part of its output.
+#[track_caller]
+fn run(cluster: &Cluster, line: &str, succeeds: bool, part: &str) -> String {
+    let (success, text) =
+        run_tool(&binary(), &format!("{line} -t 30 -p {}", cluster.nodes[0].port));
+    assert!(success == succeeds && text.contains(part), "{line}: no '{part}' in {text}");
+    text
+}
+
+fn single(options: &str) -> Cluster {
+    let cluster = Cluster::start_many(1, Layout::Folded, options);
+    cluster.nodes[0].wait_for("raft_level", &mayfly::level::Level::HIGHEST.to_string());
+    cluster
+}
+
+/// A server, and the start of the command that imports it.
+fn redis(options: &str) -> (Node, String) {
+    let options = format!("--enable-debug-command yes {options}");
+    let server = servers::start(&servers::redis(), free_ports(1), options.trim());
+    let import = format!("import 127.0.0.1:{} -y", server.port);
+    (server, import)
+}
+
+/// Sends commands that are separated by semicolons, and returns their replies likewise.
+#[track_caller]
+fn send(client: &mut Client, commands: &str) -> String {
+    let reply = |command| match client.call(command) {
+        Value::Error(why) => panic!("{command}: {why}"),
+        Value::Integer(number) => number.to_string(),
+        Value::Null => "nil".to_owned(),
+        Value::Array(_) => "array".to_owned(),
+        reply => reply.text(),
+    };
+    commands.split(';').map(reply).collect::<Vec<_>>().join(";")
+}
+
+/// Repeats a command, with a number that is padded to `width` in place of `#`.
+fn repeat(client: &mut Client, count: usize, width: usize, command: &str) {
+    let all: Vec<_> =
+        (1..=count).map(|it| command.replace('#', &format!("{it:x>width$}"))).collect();
+    for commands in all.chunks(100) {
+        assert!(!client.pipeline(commands).unwrap().iter().any(|it| matches!(it, Value::Error(_))));
+    }
+}
+
+/// Writes 10 keys of all types, 6 of which take several parts.
+fn fill(client: &mut Client) {
+    for command in
+        ["RPUSH l #", "HSET h # #", "SADD s #", "ZADD z 0.1 #", "XADD x * f #", "APPEND {a}}b #"]
+    {
+        repeat(client, 600, 1000, command);
+    }
+    send(client, "XGROUP CREATE x g 0;XREADGROUP GROUP g c COUNT 9 STREAMS x >;EXPIRE l 9999");
+    send(client, "SET k v;SET t v EX 9999;PFADD p a b;HSET f a 1;HEXPIRE f 9999 FIELDS 1 a");
+    assert_eq!(client.call_argv(&[b"FUNCTION", b"LOAD", LIBRARY]), Value::bulk("l"));
+}
+
+#[test]
+fn a_cut_over_fails_on_a_difference_or_at_a_replica() {
+    let ((primary, import), cluster) = (redis(""), single("--replica-read-only no"));
+    let folder = Scratch::folder("replica");
+    let (replica, from_replica) =
+        redis(&format!("--dir {folder} --replicaof 127.0.0.1 {}", primary.port));
+    let (there, here) = (&mut primary.client(), &mut cluster.client(0));
+    fill(there);
+    send(there, "SELECT 3;SET k v");
+    wait::until_true("the replica", LONG, || replica.client().call("DBSIZE") == Value::from(10));
+    run(&cluster, &format!("{import} --dry-run"), true, "11 keys in 2 databases");
+    assert_eq!(there.info("sync_full").unwrap(), "1");
+    run(&cluster, &from_replica, true, "is a replica of");
+    let advice = format!("with 127.0.0.1:{} as the source", primary.port);
+    run(&cluster, &format!("{from_replica} --cut-over"), false, &advice);
+
+    let cut_over = format!("{import} --cut-over");
+    for (damage, why) in [
+        ("DEL k", "database 0 has 9 keys instead of 10"),
+        ("SET k w", "key 'k' in database 0 has another value"),
+    ] {
+        send(here, damage);
+        run(&cluster, &cut_over, false, why);
+        assert_eq!(here.info("import_state").unwrap(), "following");
+        send(there, "INCR unfenced");
+    }
+    send(here, "SET k v;SETRANGE {a}}b 599990 y");
+    run(&cluster, &format!("{cut_over} --compare all"), false, "has another value");
+    // Keys that keep expiring are no difference.
+    repeat(there, 2000, 1, "SET brief# v PX #");
+    run(&cluster, &format!("{cut_over} --compare all --flush"), true, "12 values: no difference");
+    assert!(there.call("SET k v").text().starts_with("NOREPLICAS"));
+    assert_eq!(here.info("import_state"), None);
+}
+
+#[test]
+fn a_source_without_psync_is_scanned_while_it_takes_no_writes() {
+    let ((source, import), shards) = (redis(MANAGED), Shards::start(2, 1));
+    let (there, first) = (&mut source.client(), &shards.shards[0]);
+    fill(there);
+    for (unsupported, why, undo) in [
+        ("SELECT 1;SET k v", "keys in database 1", "DEL k;SELECT 0"),
+        ("ARSET array 0 v", "'array' in database 0 has the unsupported type", "DEL array"),
+    ] {
+        send(there, unsupported);
+        run(first, &import, false, why);
+        send(there, undo);
+    }
+    run(first, &format!("{import} --cut-over"), false, "add --writers-stopped");
+    let stop = AtomicBool::new(false);
+    let write = |()| {
+        let client = &mut source.client();
+        while !stop.load(SeqCst) {
+            send(client, "SET k v");
+        }
+    };
+    alongside(&stop, [()], write, || _ = run(first, &import, false, "took writes during the copy"));
+    run(first, &import, false, "add --flush");
+    repeat(there, 2000, 1, "SET brief# v PX #");
+    let text = run(first, &format!("{import} --flush --compare all"), true, "10 values: no diff");
+    assert!(text.contains("writers must stop") && !text.contains("Warning"), "{text}");
+    assert_eq!(shards.client().call("FCALL f 1 k"), Value::from(7));
+
+    let denied = servers::start(&servers::valkey(), free_ports(1), "");
+    fill(&mut denied.client());
+    send(&mut denied.client(), "ACL SETUSER default -psync");
+    let import = format!("import 127.0.0.1:{} -y --flush", denied.port);
+    run(first, &import, true, "does not allow PSYNC");
+}
+
+#[test]
+fn a_redis_cluster_or_its_files_fit_an_unsharded_cluster() {
+    let (source, cluster) = (RedisCluster::start(&servers::redis(), 0), single(""));
+    let (mut there, folder) = (source.client(), Scratch::folder("export"));
+    (0..1500).for_each(|key| assert_eq!(there.call(&format!("SET k{key} v")), Value::ok()));
+    run(&cluster, &format!("import {} -y --cut-over", source.address(0)), true, "has 1500 keys");
+    assert!(there.call("SET k v").text().starts_with("NOREPLICAS"));
+
+    let import = format!("import {folder} -y --flush");
+    for (position, node) in source.nodes.iter().enumerate() {
+        let why = if position == 0 { "no .rdb file" } else { "seems to be missing" };
+        run(&cluster, &import, false, why);
+        source.cli(&format!("-p {} --rdb {folder}/{position}.rdb", node.port));
+    }
+    let path = format!("{folder}/2.rdb");
+    let [other, intact] = [1, 2].map(|it| fs::read(format!("{folder}/{it}.rdb")).unwrap());
+    for (content, why) in [
+        (other, "only the files of one export"),
+        (intact[..intact.len() - 9].to_vec(), "truncated"),
+        ([&intact[..], b"*1\r\n$8\r\nFLUSHALL\r\n"].concat(), "append-only file"),
+    ] {
+        fs::write(&path, content).unwrap();
+        run(&cluster, &import, false, why);
+        assert_eq!(send(&mut cluster.client(0), "DBSIZE"), "1500");
+    }
+    run(&cluster, &format!("{import} --partial"), true, "Warning");
+    fs::write(&path, intact).unwrap();
+    run(&cluster, &format!("{import} --compare all"), true, "1500 values: no difference");
+    run(&cluster, "import s3://bucket/export", false, "URLs are not supported");
+}
+
+#[test]
+fn an_import_that_does_not_fit_the_smallest_voter_fails_once() {
+    let _permit = permit::heavy();
+    let limit = |it| format!("--memory-limit {}mb", if it == 2 { 128 } else { 1024 });
+    let ((source, import), cluster) = (redis(""), Cluster::start_each(3, limit));
+    cluster.nodes[0].wait_for("mem_ceiling", &(128 << 20).to_string());
+    let (there, here) = (&mut source.client(), &mut cluster.client(0));
+    send(there, "DEBUG POPULATE 20000 key 8000");
+    run(&cluster, &import, false, "but has room for");
+    run(&cluster, &format!("{import} --ignore-size"), false, "does not fit into memory");
+    assert_eq!(there.info("sync_full").unwrap(), "1");
+    assert_eq!(send(here, "DBSIZE"), "0");
+    assert!(peak_anonymous_memory(cluster.nodes[2].pid()) < 128 << 20);
+    send(there, "FLUSHALL;DEBUG POPULATE 6000 key 8000");
+    run(&cluster, &format!("{import} --cut-over"), true, "have 6000 keys");
+}
+
+#[test]
+fn a_restore_asks_before_it_changes_a_cluster_that_has_keys() {
+    let (cluster, folder) = (single(""), Scratch::folder("backups"));
+    let (client, backup) = (&mut cluster.client(0), format!("backup {folder}"));
+    let restore = |options: &str, succeeds, part| {
+        run(&cluster, format!("restore {folder} {options}").trim(), succeeds, part)
+    };
+    fill(client);
+    send(
+        client,
+        "SELECT 5;JSON.SET j $ [1];BF.ADD b x;SADD m a b;SEXPIRE m 9999 MEMBERS 1 a;SELECT 0",
+    );
+    let read = "DBSIZE;GET k;LLEN l;PEXPIRETIME l;PEXPIRETIME t;TTL h;XLEN x;FCALL f 0";
+    let before = send(client, read);
+    run(&cluster, &backup, true, "13 keys");
+    send(client, "FLUSHALL;FUNCTION FLUSH");
+    restore("--dry-run", true, "nothing was changed");
+    restore("", true, "Restored 13 keys.");
+    assert_eq!(send(client, read), before);
+
+    send(client, "SET k new;SET l new;SET other new;DEL t h;SET mayfly-partial-key:1 abandoned");
+    assert!(restore("", false, "add --yes").contains("overwrite 11 existing keys"));
+    restore("-y --keep-existing", true, "Restored 2 keys, and kept 11");
+    restore("-y --match [lq] --match none", true, "Restored 1 key.");
+    restore("-y --match none", false, "no key matches");
+    assert_eq!(send(client, "GET k;LLEN l;HLEN h;GET other;DBSIZE"), "new;600;600;new;11");
+    send(client, "CONFIG SET maxmemory 2mb");
+    restore("-y --flush", false, "does not fit");
+    assert_eq!(send(client, "DBSIZE;CONFIG SET maxmemory 0"), "11;OK");
+    restore("-y --flush", true, "delete 14 existing keys");
+    assert_eq!(send(client, read), before);
+
+    send(client, "FLUSHALL;SET k later");
+    let saved = run(&cluster, &backup, true, "Saved ");
+    let advice = restore("-y", false, "less than half");
+    let time = advice.split("--at ").nth(1).unwrap().split(' ').next().unwrap();
+    assert!(restore("--list", true, "KEYS").lines().nth(2).unwrap().contains(time));
+    restore("--verify", true, "13 keys");
+    fs::write(saved.split(' ').nth(1).unwrap(), "REDIS0011").unwrap();
+    restore("--verify", false, "1 of 2 files failed");
+    restore("-y", false, "truncated");
+    restore(&format!("-y --at {time}"), true, "Restored 13 keys.");
+    assert_eq!(send(client, read), before);
+}
+
+#[test]
+fn shards_are_restored_from_their_snapshots_or_into_another_layout() {
+    let (shards, folder) = (Shards::start(2, 1), Scratch::folder("backups"));
+    let (first, mut client) = (&shards.shards[0], shards.client());
+    run(first, "restore --snapshot", false, "no node has a periodic snapshot");
+    ["a", "b"].iter().for_each(|key| assert_eq!(client.call(&format!("SET {key} v")), Value::ok()));
+    let saved = run(first, &format!("backup {folder}"), true, "Saved ");
+    for shard in &shards.shards {
+        send(&mut shard.client(0), "CONFIG SET raft.snapshot-interval 1s");
+        shard.nodes[0].wait_for("raft_kept_snapshot_keys", "1");
+        send(&mut shard.client(0), "CONFIG SET raft.snapshot-interval 1h;FLUSHALL");
+    }
+    run(first, "restore --snapshot", true, "Restored 2 keys.");
+    assert_eq!(["GET a", "GET b"].map(|it| client.call(it).text()), ["v", "v"]);
+
+    let (cluster, one) = (single(""), saved.split(' ').nth(1).unwrap());
+    run(&cluster, &format!("restore {one}"), false, "no file has slots 8192-16383");
+    run(&cluster, &format!("restore {folder}"), true, "Restored 2 keys.");
+    assert_eq!(send(&mut cluster.client(0), "GET a;GET b"), "v;v");
+}
+
+#[test]
+fn a_key_that_fills_the_cluster_is_restored_across_a_failover() {
+    let _permit = permit::heavy();
+    let mut cluster = Cluster::start_many(3, Layout::Folded, "--maxmemory 16mb");
+    let (client, folder) = (&mut cluster.client(1), Scratch::folder("backups"));
+    repeat(client, 12_000, 1000, "RPUSH list #");
+    run(&cluster, &format!("backup {folder}"), true, "Saved ");
+    send(client, "LPOP list");
+    let line = format!("restore {folder} -y -t 30 -p {}", cluster.nodes[0].port);
+    let mut tool = Process::start(&binary(), &line);
+    while tool.is_running() && client.call("KEYS mayfly-partial*").elements().is_empty() {}
+    cluster.nodes[0].kill();
+    assert!(tool.wait("the restore").success(), "{}", tool.complaints());
+    assert_eq!(send(client, "DBSIZE;LLEN list"), "1;12000");
+}
+
+#[test]
+fn a_password_from_stdin_is_decoded_like_a_text_file() {
+    let shards = Shards::start(1, 1);
+    let line = format!("shard apply -x -y -t 30 -p {} ACL SETUSER u reset on", shards.ports(0)[0]);
+    let utf16: Vec<u8> = "\u{feff}>pw\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for input in [&b">pw\r\n"[..], b"\xef\xbb\xbf>pw\n", &utf16] {
+        let mut command = Command::new(binary());
+        command.args(line.split(' ')).stdin(Stdio::piped()).stdout(Stdio::null());
+        let mut tool = command.spawn().unwrap();
+        tool.stdin.take().unwrap().write_all(input).unwrap();
+        assert!(tool.wait().unwrap().success());
+        assert_eq!(shards.shards[0].client(0).call("AUTH u pw"), Value::ok());
+    }
+}
