@@ -49,7 +49,7 @@ pub(crate) enum Compare {
 
 impl ImportTask {
     pub fn existing(&self) -> Existing {
-        if self.flushes { Existing::Flush } else { Existing::Keep }
+        if self.flushes { Existing::Flush } else { Existing::Replace }
     }
 }
 

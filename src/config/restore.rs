@@ -46,7 +46,8 @@ pub(super) fn command() -> clap::Command {
         .about("List or verify backups, or restore keys and functions into a running cluster")
         .after_help(
             "Examples:\n  mayfly restore backups --list\n  mayfly restore backups -p 5001\n  \
-             mayfly restore backups --match 'cart:*' --keep-existing\n  mayfly restore --snapshot\n\n\
+             mayfly restore backups --match 'cart:*' --keep-existing\n  \
+             mayfly restore --snapshot\n\n\
              It asks first, unless the cluster is empty. Users and settings are not restored.\n\
              Exit status: 0 done; 1 failed or not confirmed; 130 interrupted.",
         )

@@ -10,7 +10,7 @@ use super::files::{Metadata, RdbFile, Visit, has_expiring_elements};
 use super::preflight::{self, Inventory, Way, check_database};
 use super::store::{BATCH_KEYS, Scratch, Store, items, key_counts, number, quote, total};
 use super::target::Target;
-use super::writer::Writer;
+use super::writer::{TEMPORARY_PREFIX, Writer};
 use crate::client::Reply;
 use crate::config::{Compare, Existing, ImportTask, RestoreTask};
 use crate::engine::base::slot::key_slot;
@@ -101,6 +101,7 @@ impl<'a> Keys<'a> {
     fn read(&self, file: &RdbFile, visit: Visit<'_>) -> Result<Metadata> {
         file.read(self.level, &mut |part, is_last| {
             let is_wanted = part.deadline_ms.is_none_or(|it| it > self.now_ms)
+                && !part.key.starts_with(TEMPORARY_PREFIX.as_bytes())
                 && (self.patterns.is_empty()
                     || self.patterns.iter().any(|it| glob_match(it, &part.key)));
             if is_wanted { visit(part, is_last) } else { Ok(()) }

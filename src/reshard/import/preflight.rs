@@ -180,9 +180,8 @@ fn check_types(server: &mut Server<'_>, database: u64, keys: &[Vec<u8>]) -> Resu
 
 #[derive(Default)]
 struct Sample {
-    keys: u64,
-    /// Their memory in the cluster.
-    bytes: u64,
+    /// The memory of each key in the cluster.
+    sizes: Vec<u64>,
     /// Their memory at the source, or 0 if that does not allow MEMORY USAGE.
     source_bytes: u64,
 }
@@ -198,7 +197,7 @@ impl Sample {
     ) -> Result {
         let mut note = |key: &[u8], bytes| {
             inventory.bytes.add(key, bytes);
-            self.bytes += bytes;
+            self.sizes.push(bytes);
         };
         let mut small = Vec::new();
         for (key, size) in keys.iter().zip(server.each(database, "MEMORY USAGE", keys)?) {
@@ -206,13 +205,14 @@ impl Sample {
             self.source_bytes += size;
             if size > SAMPLE_VALUE_BYTES_MAX { note(key, size) } else { small.push(key.clone()) }
         }
-        self.keys += keys.len() as u64;
         let mut rest = &small[..];
         while !rest.is_empty() {
             for whole in dump(server, database, &mut rest, target.now_ms())? {
                 split(&whole, target.level, &mut |part, is_last| {
                     let bytes = scratch.load(&part)?;
-                    note(&part.key, if is_last { bytes } else { 0 });
+                    if is_last {
+                        note(&part.key, bytes);
+                    }
                     Ok(())
                 })?;
             }
@@ -220,17 +220,21 @@ impl Sample {
         Ok(())
     }
 
-    /// Estimates the memory of the other keys. It goes by the source's memory rather than its key
-    /// count, since a sample usually misses the few largest keys.
-    fn rest(&self, primary: &Primary) -> u64 {
-        if self.keys >= primary.keys() {
+    /// Estimates the memory of the other keys. Going by their count misses the few largest, and
+    /// the source's dataset size leaves out much of what small ones take, so the higher one counts.
+    fn rest(mut self, primary: &Primary) -> u64 {
+        let others = primary.keys().saturating_sub(self.sizes.len() as u64);
+        if others == 0 {
             return 0;
         }
+        self.sizes.sort_unstable();
+        let by_count = self.sizes.get(self.sizes.len() / 2).map_or(0, |median| median * others);
         let dataset = primary.info.number("used_memory_dataset");
         let dataset = dataset.or(primary.info.number("used_memory")).unwrap_or(0);
-        match self.source_bytes {
-            0 => dataset.saturating_sub(self.bytes),
-            seen => (dataset.saturating_sub(seen) as f64 * self.bytes as f64 / seen as f64) as u64,
-        }
+        let bytes: u64 = self.sizes.iter().sum();
+        by_count.max(match self.source_bytes {
+            0 => dataset.saturating_sub(bytes),
+            seen => (dataset.saturating_sub(seen) as f64 * bytes as f64 / seen as f64) as u64,
+        })
     }
 }

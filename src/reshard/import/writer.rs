@@ -19,7 +19,7 @@ use crate::engine::export::rdb::file::{PART_BYTES, Part};
 use crate::numbers::Millis;
 use crate::shard::SLOT_COUNT;
 
-const TEMPORARY_PREFIX: &str = "mayfly-partial-key:";
+pub const TEMPORARY_PREFIX: &str = "mayfly-partial-key:";
 
 /// How often a key in several parts is started.
 const ATTEMPTS: usize = 5;
