@@ -133,7 +133,8 @@ pub(super) fn config(matches: &ArgMatches) -> RestoreTask {
             () if is("keep-existing") => Existing::Keep,
             () => Existing::Replace,
         },
-        is_partial: is("partial"),
+        // Adding the missing keys of one shard is a common repair, and overwrites nothing.
+        is_partial: is("partial") || is("keep-existing"),
         ignores_size: is("ignore-size"),
     }
 }

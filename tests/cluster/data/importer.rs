@@ -260,7 +260,8 @@ fn shards_are_restored_from_their_snapshots_or_into_another_layout() {
 
     let (cluster, one) = (single(""), saved.split(' ').nth(1).unwrap());
     run(&cluster, &format!("restore {one}"), false, "no file has slots 8192-16383");
-    run(&cluster, &format!("restore {folder}"), true, "Restored 2 keys.");
+    run(&cluster, &format!("restore {one} --keep-existing"), true, "Warning: no file has");
+    run(&cluster, &format!("restore {folder} -y"), true, "Restored 2 keys.");
     assert_eq!(send(&mut cluster.client(0), "GET a;GET b"), "v;v");
 }
 
@@ -274,7 +275,9 @@ fn a_key_that_fills_the_cluster_is_restored_across_a_failover() {
     send(client, "LPOP list");
     let line = format!("restore {folder} -y -t 30 -p {}", cluster.nodes[0].port);
     let mut tool = Process::start(&binary(), &line);
-    while tool.is_running() && client.call("KEYS mayfly-partial*").elements().is_empty() {}
+    while tool.is_running() && client.call("KEYS mayfly-partial*").elements().is_empty() {
+        wait::rest(std::time::Duration::from_millis(2));
+    }
     cluster.nodes[0].kill();
     assert!(tool.wait("the restore").success(), "{}", tool.complaints());
     assert_eq!(send(client, "DBSIZE;LLEN list"), "1;12000");
