@@ -2,18 +2,27 @@
 
 use std::sync::atomic::Ordering;
 
+use rkyv::util::AlignedVec;
+
 use super::link::Link;
 use super::propose::{Commands, Periodic, Proposer, id_of};
 use super::session::SessionError;
+use crate::attachment::{Attachment, AttachmentId};
 use crate::engine::base::slot::key_slot;
 use crate::engine::command::CommandId;
-use crate::engine::export::rdb::file::{Feed, FileError, FileReader, Item, Part};
+use crate::engine::export::rdb::file::{Feed, FileError, FileReader, Item, PART_BYTES, Part};
 use crate::engine::keyspace::database_among;
 use crate::engine::state::import::{Phase, Reached};
+use crate::level::Feature;
+use crate::limits::FRAME_BYTES_MAX;
+use crate::node::runtime::shared::random_id;
 use crate::shard::SlotSet;
 
 /// Length of the mark that ends a snapshot whose size the source does not know in advance.
 const MARK_BYTES: usize = 40;
+
+/// Only an element that cannot be split makes a part this large.
+const OVERSIZED_BYTES: usize = 8 * PART_BYTES;
 
 /// How the end of the snapshot is recognised.
 enum End {
@@ -138,6 +147,7 @@ impl<'a> Loader<'a> {
         reader.limit_templates(self.proposer.shared.ledger.pools().templates());
         loop {
             reader.set_level(self.proposer.level());
+            reader.limit_parts(self.part_bytes_max());
             let item = reader.next_item().map_err(|error| match error {
                 FileError::Feed(error) => error,
                 // A snapshot that was corrupted in transit may arrive intact next time.
@@ -166,9 +176,32 @@ impl<'a> Loader<'a> {
         if !self.commands.is_empty() {
             let reached = Reached { phase: Phase::Loading, ..Reached::default() };
             self.proposer.propose(reached, &self.commands, periodic)?;
+            let is_oversized = !self.commands.batch.attached().is_empty();
             self.commands.clear();
+            if is_oversized {
+                // The next part may be as large, and there may be no room for both.
+                self.proposer.settle(periodic)?;
+            }
         }
         Ok(())
+    }
+
+    /// A part is in memory twice before the proposer can check whether it fits.
+    fn part_bytes_max(&self) -> usize {
+        let shared = &self.proposer.shared;
+        let data = shared.apply.footprint.load(Ordering::Relaxed);
+        let free = (shared.ledger.pools().load_below() as usize).saturating_sub(data);
+        OVERSIZED_BYTES.max(free / 2)
+    }
+
+    /// Spares an oversized payload the copies in the unit, the pass and the log entry.
+    fn attach(&self, payload: &[u8]) -> Option<Attachment> {
+        let is_oversized = (OVERSIZED_BYTES..=FRAME_BYTES_MAX).contains(&payload.len());
+        (is_oversized && self.proposer.level().has(Feature::Attachments)).then(|| {
+            let mut buffer = AlignedVec::with_capacity(payload.len());
+            buffer.extend_from_slice(payload);
+            Attachment { id: AttachmentId(random_id()), buffer: buffer.into() }
+        })
     }
 
     fn take(&mut self, item: Item) -> Result<(), SessionError> {
@@ -184,12 +217,17 @@ impl<'a> Loader<'a> {
                     database.and_then(|it: u64| database_among(it, self.databases)).unwrap_or(0);
             }
             Item::Aux { .. } | Item::End => {}
-            Item::Part(part) => self.put(&part)?,
+            Item::Part(part) => {
+                let attached = self.attach(&part.payload);
+                self.commands.batch.offer(Vec::from_iter(attached.clone()));
+                self.put(&part, attached.as_ref().map_or(&part.payload, |it| &it.buffer[..]))?;
+                self.commands.batch.offer(Vec::new());
+            }
         }
         Ok(())
     }
 
-    fn put(&mut self, part: &Part) -> Result<(), SessionError> {
+    fn put(&mut self, part: &Part, payload: &[u8]) -> Result<(), SessionError> {
         let database = database_among(part.database, self.databases);
         let database = database.ok_or_else(|| {
             let (database, count) = (part.database, self.databases);
@@ -201,14 +239,14 @@ impl<'a> Loader<'a> {
         })?;
         let at_ms = part.deadline_ms.unwrap_or(0).to_string();
         if part.goes_on {
-            let arguments: [&[u8]; 3] = [&part.key, at_ms.as_bytes(), &part.payload];
+            let arguments: [&[u8]; 3] = [&part.key, at_ms.as_bytes(), payload];
             self.commands.push(self.extend, database, &arguments);
             return Ok(());
         }
         let idle = part.idle_seconds.map(|seconds| seconds.to_string());
         let used = part.use_counter.map(|count| count.to_string());
         let mut arguments: Vec<&[u8]> =
-            vec![&part.key, at_ms.as_bytes(), &part.payload, b"REPLACE", b"ABSTTL"];
+            vec![&part.key, at_ms.as_bytes(), payload, b"REPLACE", b"ABSTTL"];
         if let Some(seconds) = &idle {
             arguments.extend([&b"IDLETIME"[..], seconds.as_bytes()]);
         } else if let Some(count) = &used {

@@ -54,10 +54,11 @@ impl Commands {
     }
 
     /// A high estimate of the memory that applying them takes. Tiny elements take several times
-    /// their encoded size, but a snapshot yields those in parts.
+    /// their encoded size, but a snapshot yields those in parts. An attached part is decoded and
+    /// then appended, which takes two copies.
     fn growth(&self) -> u64 {
         let bytes = self.batch.bytes() + self.expansion;
-        (bytes + 8 * bytes.min(PART_BYTES)) as u64
+        (bytes + self.batch.attached_bytes() + 8 * bytes.min(PART_BYTES)) as u64
     }
 }
 

@@ -236,9 +236,17 @@ fn large_values_come_in_parts(layout: Layout) {
             format!("SADD set {}", items(&|item| item)),
             format!("HSET hash {}", items(&|item| format!("{item} {item}"))),
             format!("ZADD sorted {}", items(&|item| format!("0.5 {item}"))),
+            format!("XADD stream * {}", items(&|item| item)),
+            format!("APPEND string {}", items(&|item| item.repeat(2)).replace(' ', "")),
         ];
         there.pipeline(&lines).unwrap();
     }
+    there.call("XGROUP CREATE stream group 0");
+    there.call("XREADGROUP GROUP group consumer COUNT 3 STREAMS stream >");
+    // An element that is too large for a part, and repeats too rarely to be compressed.
+    let noise = (1..4000u64).flat_map(|it| it.wrapping_mul(0x9e37_79b9_7f4a_7c15).to_le_bytes());
+    there.send(&encode(&[b"RPUSH", b"list", &Vec::from_iter(noise).repeat(80)])).unwrap();
+    there.receive().unwrap();
     there.call("PEXPIREAT list 4000000000000");
     let mut here = cluster.client(cluster.leader());
     follow(&mut here, &source);

@@ -79,7 +79,7 @@ impl Decoder<'_> {
 #[derive(Default)]
 pub(super) struct Transcoder {
     /// The end of the last piece, which may be an incomplete token.
-    unread: Vec<u8>,
+    pub unread: Vec<u8>,
     open: Vec<Open>,
     is_complete: bool,
 }

@@ -55,6 +55,11 @@ impl Splitter {
         self.scan(converted.as_deref().unwrap_or(bytes))
     }
 
+    /// The size of the unfinished part, which the caller must limit: a string is not split.
+    pub fn buffered_bytes(&self) -> usize {
+        self.text.len() + self.transcoder.as_ref().map_or(0, |it| it.unread.len())
+    }
+
     pub fn finish(&mut self) -> Result<()> {
         if let Some(transcoder) = self.transcoder.take() {
             self.scan(&transcoder.finish()?)?;
@@ -80,8 +85,7 @@ impl Splitter {
             }
             self.text.push(byte);
         }
-        // An escaped byte takes up to six.
-        if self.text.len() > 6 * DOCUMENT_BYTES_MAX { Err(RdbError::TooLarge) } else { Ok(()) }
+        Ok(())
     }
 
     fn scan_structure(&mut self, byte: u8) -> Option<()> {

@@ -22,6 +22,9 @@ impl OpenDocument {
         // Only a second part shows that the first is not the last.
         while splitter.parts.len() < 2 && !encoded.is_finished() {
             splitter.push(encoded.next_piece(input)?).map_err(convert)?;
+            if splitter.buffered_bytes() > input.taken_bytes_max {
+                return Err(convert(RdbError::TooLarge));
+            }
             if encoded.is_finished() {
                 splitter.finish().map_err(convert)?;
                 tag(input, END)?;

@@ -101,7 +101,7 @@ pub enum FileError<E> {
     ModuleValue(String),
     #[error("the snapshot has data of the unsupported module {}", names::describe_module(.0))]
     Module(String),
-    #[error("key '{0}' has a value that is too large")]
+    #[error("key '{0}' has a value that is too large for its type or for the free memory")]
     TooLarge(String),
     #[error("key '{key}' has the unsupported module type {}", names::describe_module(.name))]
     ModuleType { key: String, name: String },
@@ -199,7 +199,14 @@ pub struct FileReader<F> {
 impl<F: Feed> FileReader<F> {
     pub fn new(feed: F) -> Self {
         Self {
-            input: Input { feed, crc: 0, taken: Vec::new(), takes: false, expansion: 0 },
+            input: Input {
+                feed,
+                crc: 0,
+                taken: Vec::new(),
+                takes: false,
+                expansion: 0,
+                taken_bytes_max: WHOLE_BYTES_MAX,
+            },
             version: VERSION_EXPIRING,
             next: Part::default(),
             open: None,
@@ -213,6 +220,11 @@ impl<F: Feed> FileReader<F> {
     /// Lowers the memory limit for hash templates.
     pub(crate) fn limit_templates(&mut self, bytes: usize) {
         self.templates.bytes_max = Some(bytes);
+    }
+
+    /// Lowers the size limit for a part, which only an element that cannot be split reaches.
+    pub(crate) fn limit_parts(&mut self, bytes: usize) {
+        self.input.taken_bytes_max = bytes.min(WHOLE_BYTES_MAX);
     }
 
     /// Sets the level of the cluster that loads the following values.
@@ -434,6 +446,7 @@ struct Input<F> {
     crc: u64,
     /// The bytes of the current value.
     taken: Vec<u8>,
+    taken_bytes_max: usize,
     takes: bool,
     /// The bytes that decompression adds to the strings of the current part.
     expansion: usize,
@@ -481,7 +494,7 @@ impl<F: Feed> Input<F> {
         let mut missing = usize::try_from(len).map_err(|_| too_large())?;
         while missing > 0 {
             let (start, piece) = (self.taken.len(), missing.min(PIECE_BYTES));
-            if start + piece > WHOLE_BYTES_MAX {
+            if start + piece > self.taken_bytes_max {
                 return Err(too_large());
             }
             self.taken.resize(start + piece, 0);

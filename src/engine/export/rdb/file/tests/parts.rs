@@ -98,6 +98,23 @@ fn a_damaged_continuation_leaves_a_valid_value() {
     }
 }
 
+#[test]
+fn the_limit_on_parts_refuses_only_a_large_element() {
+    let (mut source, text) = (engine(), format!("\"{}\"", "x".repeat(3 * PART_BYTES)));
+    run_words(&mut source, Resp2, &[b"JSON.SET", b"document", b"$", text.as_bytes()]);
+    run_words(&mut source, Resp2, &[b"RPUSH", b"list", text.as_bytes()]);
+    flat(&mut source, "SETRANGE string 1200000 end");
+    for key in ["document", "list", "string"] {
+        let value = source.keyspace.peek(0, key.as_bytes()).unwrap().value.to_value();
+        let bytes = file("REDIS0012", &record(key.as_bytes(), &value));
+        let mut reader = FileReader::new(Bytes(&bytes));
+        reader.set_level(Level::HIGHEST);
+        reader.limit_parts(2 * PART_BYTES);
+        let expected = (key != "string").then(|| FileError::TooLarge(key.to_owned()));
+        assert_eq!(reader.next_item().err(), expected);
+    }
+}
+
 fn read_in_pieces(encoded: &[u8]) -> Option<Vec<u8>> {
     let (mut input, mut whole) = (FileReader::new(Bytes(encoded)).input, Vec::new());
     let mut string = long_string::LongString::begin(&mut input).ok()?;
