@@ -17,6 +17,7 @@ use crate::engine::base::slot::key_slot;
 use crate::engine::keyspace::digest_of;
 use crate::glob::glob_match;
 use crate::level::{Feature, Level};
+use crate::node::overview::Info;
 use crate::numbers::Millis;
 use crate::shard::{SLOT_COUNT, SlotSet};
 
@@ -299,11 +300,24 @@ impl Plan {
         }
         let is_recorded = self.omissions.is_empty() && keys.level.has(Feature::Backups);
         if let Some((time_ms, token)) = self.backup.filter(|_| is_recorded) {
-            let [time, token] = [time_ms, token].map(|it| it.to_string().into_bytes());
-            writer.target.call_all(&[b"RAFT.SETTING", b"BACKUP", b"RESTORED", &time, &token])?;
+            for (shard, info) in writer.target.infos()?.iter().enumerate() {
+                let time_ms = recorded_time(time_ms, info);
+                let [time, token] = [time_ms, token].map(|it| it.to_string().into_bytes());
+                writer
+                    .target
+                    .call(shard, &[b"RAFT.SETTING", b"BACKUP", b"RESTORED", &time, &token])?;
+            }
         }
         Ok((writer.written, writer.kept))
     }
+}
+
+/// A cluster that was restored from a time after its creation concludes that its clock was set
+/// back, and dates its backups later by the difference. Changing that would misorder them.
+fn recorded_time(backup_ms: u64, shard: &Info) -> u64 {
+    let [created, restored] = ["health_cluster_created_time", "health_restored_from_time"]
+        .map(|name| shard.number(name).unwrap_or(0).saturating_mul(1000));
+    if restored >= created { restored.saturating_add(999) } else { backup_ms.min(created - 1) }
 }
 
 pub const AOF: &str = "it is the start of an append-only file, whose later commands cannot be \

@@ -15,7 +15,8 @@ use crate::node::overview::{Info, part};
 use crate::numbers::Millis;
 use crate::shard::SlotSet;
 
-const INFO: &[&[u8]] = &[b"INFO", b"replication", b"keyspace", b"memory", b"stats", b"raft"];
+const INFO: &[&[u8]] =
+    &[b"INFO", b"replication", b"keyspace", b"memory", b"stats", b"raft", b"health"];
 
 pub struct Target<'a> {
     pub console: &'a Console<'a>,
