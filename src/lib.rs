@@ -46,6 +46,7 @@ pub mod backup;
 mod backup_folder;
 pub mod client;
 mod cold_sort;
+mod cold_start;
 #[doc(hidden)]
 pub mod config;
 #[doc(hidden)]

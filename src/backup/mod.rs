@@ -7,9 +7,11 @@
 //! Shards are saved one after the other. A slot that moves meanwhile can be in neither file, so
 //! its new owner is saved again until every slot is in some file.
 
+mod schedule;
 pub(crate) mod snapshot;
 mod source;
 mod store;
+mod watch;
 
 use std::io::{self, Write};
 use std::process::ExitCode;
@@ -19,13 +21,12 @@ use indicatif::HumanBytes;
 
 use self::source::{Cluster, Entry};
 use self::store::Partial;
+use crate::cold_sort::ColdSort;
 use crate::config::BackupCommand;
+use crate::engine::export::rdb::backup::Mark;
+use crate::node::runtime::bus::is_marked_as_shard;
 use crate::shard::SlotSet;
 use crate::signals::Signals;
-
-/// The initial and the maximum backoff after a scheduled backup has failed.
-const BACKOFF: Duration = Duration::from_secs(1);
-const BACKOFF_MAX: Duration = Duration::from_secs(300);
 
 /// For how long the shards are tried again while that saves no further slot, and how often. A
 /// handover, or a migration that has aborted a download, is over by then.
@@ -47,8 +48,8 @@ type Result<T = ()> = std::result::Result<T, Error>;
 
 pub fn run(command: &BackupCommand) -> ExitCode {
     let outcome = Signals::of_stop().and_then(|signals| match command.every {
-        Some(interval) => run_schedule(command, interval, &signals).map(|()| true),
-        None => Ok(attempt(command, &mut SlotSet::all(), &signals)),
+        Some(interval) => schedule::run(command, interval, &signals).map(|()| true),
+        None => Ok(report(command, run_once(command, &signals))),
     });
     match outcome.inspect_err(|error| warn(&format!("cannot wait for signals: {error}"))) {
         Ok(true) => ExitCode::SUCCESS,
@@ -56,51 +57,58 @@ pub fn run(command: &BackupCommand) -> ExitCode {
     }
 }
 
-fn run_schedule(command: &BackupCommand, interval: Duration, signals: &Signals) -> io::Result<()> {
-    let mut backoff = BACKOFF;
-    let (mut missing, mut due) = (SlotSet::all(), Instant::now());
-    while !signals.stop_requested() {
-        // Retries save only what is missing, or they would rotate the other shards' history away.
-        if Instant::now() >= due {
-            (missing, due) = (SlotSet::all(), Instant::now() + interval);
-        }
-        let mut next = due;
-        if attempt(command, &mut missing, signals) {
-            backoff = BACKOFF;
-        } else {
-            next = next.min(Instant::now() + backoff);
-            backoff = (backoff * 2).min(BACKOFF_MAX);
-        }
-        while !signals.stop_requested() && Instant::now() < next {
-            signals.wait(next.saturating_duration_since(Instant::now()))?;
-        }
+fn run_once(command: &BackupCommand, signals: &Signals) -> Result {
+    if command.last_copy {
+        let entry = Entry::find(command)?;
+        return save_node(&entry, &entry.address, Mark::LastCopy, command, signals);
     }
-    Ok(())
+    back_up(command, &|| Entry::find(command), &mut SlotSet::all(), signals)
 }
 
-/// Saves the slots that are `missing`, and returns whether it has succeeded with all.
-fn attempt(command: &BackupCommand, missing: &mut SlotSet, signals: &Signals) -> bool {
+/// Prints a failure, and returns whether the backup has succeeded.
+fn report(command: &BackupCommand, outcome: Result) -> bool {
     let folder = command.folder.display();
-    back_up(command, missing, signals)
-        .map_err(|it| warn(&format!("backup to {folder} failed: {it}")))
-        .is_ok()
+    outcome.map_err(|it| warn(&format!("backup to {folder} failed: {it}"))).is_ok()
 }
 
-fn back_up(command: &BackupCommand, missing: &mut SlotSet, signals: &Signals) -> Result {
+/// Saves one node's data as it is, which needs no quorum.
+fn save_node(
+    entry: &Entry,
+    address: &str,
+    mark: Mark,
+    command: &BackupCommand,
+    signals: &Signals,
+) -> Result {
+    store::create_folder(&command.folder)?;
+    save_from((&entry.node(address, mark)?, address), command, &SlotSet::all(), signals).map(drop)
+}
+
+/// Saves the slots that are `missing`, and takes them out of that set.
+fn back_up(
+    command: &BackupCommand,
+    find: &dyn Fn() -> Result<Entry>,
+    missing: &mut SlotSet,
+    signals: &Signals,
+) -> Result {
     // This comes first, because nodes with `--load` wait if the folder is missing.
     drop(store::create_folder(&command.folder));
-    let mut entry = Entry::find(command)?;
+    let mut entry = find()?;
     if entry.shards().is_empty() || command.is_of_one_shard() {
         return save(&entry.cluster(command)?, command, &SlotSet::all(), signals).map(drop);
     }
     let mut deadline = Instant::now() + SHARD_RETRY;
     loop {
         let (before, mut failures) = (missing.len(), Vec::new());
-        for shard in entry.shards() {
+        let shards = entry.shards().into_iter().filter(|it| it.slots.overlaps(missing));
+        let mut shards: Vec<_> = shards.map(|it| (entry.of_shard(&it), it)).collect();
+        // A shard that was once the whole cluster comes first. Its file shows that the others have
+        // not replaced that cluster.
+        shards.cold_sort_by_key(|it| it.0.as_ref().is_ok_and(|it| is_marked_as_shard(it.id())));
+        for (found, shard) in shards {
             if !shard.slots.overlaps(missing) {
                 continue;
             }
-            let cluster = entry.of_shard(&shard).and_then(|it| it.cluster(command));
+            let cluster = found.and_then(|it| it.cluster(command));
             match cluster.and_then(|it| save(&it, command, missing, signals)) {
                 Ok(saved) => *missing = missing.without(&saved),
                 Err(error @ Error::Folder(_)) => return Err(error),
@@ -121,7 +129,7 @@ fn back_up(command: &BackupCommand, missing: &mut SlotSet, signals: &Signals) ->
             signals.wait(SHARD_PAUSE)?;
         }
         source::check(signals)?;
-        entry = Entry::find(command)?;
+        entry = find()?;
     }
 }
 
@@ -167,8 +175,14 @@ fn save_from(
     }
     let backup = partial.commit(cluster.id, &manifest)?;
     let (path, keys) = (backup.path.display(), manifest.keys);
-    say(&format!("Saved {path} ({keys} keys, {}) from {address}", HumanBytes(bytes)));
+    let occasion = match manifest.mark {
+        Mark::Final => " as the final backup",
+        Mark::LastCopy => " as a last copy, which may lack the latest writes",
+        Mark::Regular | Mark::Snapshot => "",
+    };
+    say(&format!("Saved {path} ({keys} keys, {}) from {address}{occasion}", HumanBytes(bytes)));
     if let Some(keep) = command.keep
+        && manifest.mark == Mark::Regular
         && let Err(error) = store::rotate(&command.folder, &backup, keep)
     {
         warn(&format!("cannot delete old backups in {}: {error}", command.folder.display()));

@@ -10,6 +10,7 @@ use super::{Error, Result};
 use crate::client::Client;
 use crate::client::Reply::{Array, Bulk, Integer};
 use crate::engine::Engine;
+use crate::engine::export::rdb::backup::Mark;
 use crate::engine::export::rdb::{FieldDeadlines, FileWriter};
 use crate::level::Level;
 use crate::limits::SNAPSHOT_PIECE_BYTES;
@@ -22,7 +23,7 @@ pub fn download(mut client: Client, out: &mut impl Write, signals: &Signals) -> 
     let mut engine = load(&mut client, signals)?;
     let writer = FileWriter::new(&mut engine, FieldDeadlines::Redis, true);
     let mut writer = writer.with_member_deadlines(true);
-    writer.include_state(&engine);
+    writer.include_state(&engine, Mark::Snapshot);
     let mut written = 0;
     while let Some(piece) = writer.next_piece(&mut engine.keyspace, SNAPSHOT_PIECE_BYTES) {
         check(signals)?;

@@ -10,8 +10,11 @@ use super::{Error, Result, warn};
 use crate::client::{Client, ClientError, Reply};
 use crate::cold_sort::ColdSort;
 use crate::config::BackupCommand;
+use crate::engine::export::rdb::backup::Mark;
 use crate::limits::REPLICA_TIMEOUT_MS;
-use crate::node::overview::{Dial, Info, Member, Overview, Role, Survey, part};
+use crate::node::overview::{
+    Dial, Info, Member, Overview, Role, SECTIONS, Survey, member_addresses, part,
+};
 use crate::node::runtime::contact::{Credentials, Unreachable, contact};
 use crate::numbers::ClusterId;
 use crate::shard::SlotSet;
@@ -38,13 +41,14 @@ pub struct Cluster {
     pub bytes: u64,
     /// Whether it has a leader, and a level that keeps track of backups.
     can_record: bool,
+    mark: Mark,
     dial: Dial,
 }
 
 /// The best informed node among some addresses.
 pub struct Entry {
     addresses: Vec<String>,
-    address: String,
+    pub address: String,
     info: Info,
     dial: Dial,
     timeout: Duration,
@@ -59,9 +63,15 @@ pub struct ListedShard {
 
 impl Entry {
     pub fn find(command: &BackupCommand) -> Result<Self> {
+        Self::find_among(command, None)
+    }
+
+    /// `addresses` replace those of the command line.
+    pub fn find_among(command: &BackupCommand, addresses: Option<Vec<String>>) -> Result<Self> {
         let (config, settings) =
             command.connection().map_err(|it| Error::Failed(it.to_string()))?;
-        let (addresses, timeout) = (config.addresses.clone(), config.timeout);
+        let (addresses, timeout) =
+            (addresses.unwrap_or_else(|| config.addresses.clone()), config.timeout);
         let dial: Dial = match settings.as_ref().map(Credentials::of) {
             Some(credentials) => Arc::new(move |address| contact(address, &credentials, timeout)),
             None => Arc::new(move |address| dial(address, &config)),
@@ -94,6 +104,53 @@ impl Entry {
         Ok(Self { address: address.clone(), info: info.clone(), addresses, dial, timeout })
     }
 
+    pub fn id(&self) -> ClusterId {
+        id_of(&self.info).expect("invariant: an entry is in a cluster")
+    }
+
+    pub fn is_of_same_cluster(&self, other: &Self) -> bool {
+        self.includes(&other.info)
+    }
+
+    /// Whether a node is in this cluster, or in one of its shards.
+    fn includes(&self, other: &Info) -> bool {
+        let shards = self.info.get("shard_cluster_id");
+        id_of(other) == Some(self.id())
+            || shards.is_some() && shards == other.get("shard_cluster_id")
+    }
+
+    /// The addresses of all members, and optionally of the other shards' nodes.
+    pub fn nodes(&self, spans_shards: bool) -> Vec<String> {
+        let shards = self.shards().into_iter();
+        let others = shards.filter(|it| spans_shards && it.name != self.info.text("shard_name"));
+        let own = member_addresses(&self.info).chain([self.address.clone()]);
+        own.chain(others.flat_map(|it| it.nodes)).collect()
+    }
+
+    /// Connects to one of those nodes, and returns its INFO too.
+    pub fn visit(&self, address: &str) -> Result<(Client, Info)> {
+        let (client, info) = open(&self.dial, address, SECTIONS)?;
+        if self.includes(&info) { Ok((client, info)) } else { Err(has_left()) }
+    }
+
+    /// The source for a copy of one node's own data.
+    pub fn node(&self, address: &str, mark: Mark) -> Result<Cluster> {
+        let (_, info) = self.visit(address)?;
+        let has_joined =
+            ["raft_is_voting", "raft_is_observer"].iter().any(|it| info.text(it) == "yes");
+        if !has_joined || info.text("import_state") == "loading" {
+            return Err(Error::Failed(format!("{address} has not loaded all the data")));
+        }
+        Ok(Cluster {
+            id: id_of(&info).ok_or_else(has_left)?,
+            sources: vec![address.to_owned()],
+            bytes: info.number("used_memory").unwrap_or(0),
+            can_record: false,
+            mark,
+            dial: Arc::clone(&self.dial),
+        })
+    }
+
     /// Empty if the cluster is not sharded.
     pub fn shards(&self) -> Vec<ListedShard> {
         let listed = |line| ListedShard {
@@ -121,16 +178,22 @@ impl Entry {
     }
 
     pub fn cluster(self, command: &BackupCommand) -> Result<Cluster> {
+        let id = self.id();
         let Self { addresses, address, info, dial, timeout } = self;
-        let id = id_of(&info).expect("invariant: an entry is in a cluster");
         let overview =
             Overview::gather(&address, info, &mut Survey::new(Arc::clone(&dial), timeout));
         let view = &overview.view;
         if view.text("import_state") == "loading" {
             return Err(Error::Failed("the cluster is still loading its data".to_owned()));
         }
+        let needs_quorum = !command.snapshot && view.text("health_quorum_reads") == "yes";
+        if needs_quorum && view.text("raft_state") == "quorum_lost" {
+            let why = "the majority is lost; 'mayfly status' shows how to save the last copy";
+            return Err(Error::Failed(why.to_owned()));
+        }
         Ok(Cluster {
             id,
+            mark: Mark::Regular,
             // Each node's snapshot is of another time, so only the operator can choose one.
             sources: if command.snapshot { addresses } else { sources(&overview, &address) },
             bytes: view.number("used_memory").unwrap_or(0),
@@ -144,20 +207,16 @@ impl Entry {
 /// Whether both nodes may be in shards of one cluster. A shard that is starting has no id yet.
 fn is_sibling(info: &Info, other: &Info) -> bool {
     let [id, other_id] = [info, other].map(|it| it.text("shard_cluster_id"));
-    [info, other].iter().all(|it| it.get("shard_option").is_some())
+    [info, other].iter().all(|it| it.get("shard_option").or(it.get("shard_name")).is_some())
         && (id == other_id || id.is_empty() || other_id.is_empty())
 }
 
 impl Cluster {
     pub fn connect(&self, address: &str) -> Result<Client> {
-        let mut client = (self.dial)(address).map_err(|why| Error::Node(why.to_string()))?;
-        let Reply::Bulk(text) = call(&mut client, &["INFO", "raft", "health"])? else {
-            return Err(Error::Node(Unreachable::Foreign.to_string()));
-        };
-        let info = Info::parse(&String::from_utf8_lossy(&text));
+        let (client, info) = open(&self.dial, address, &["raft", "health"])?;
         // Otherwise the data of a new cluster could be filed under the id of the old one.
         if id_of(&info) != Some(self.id) {
-            return Err(Error::Node("it has left the cluster".to_owned()));
+            return Err(has_left());
         }
         if info.get("health_backups").is_none() {
             return Err(Error::Node("it is older than 0.5; use redis-cli --rdb".to_owned()));
@@ -189,7 +248,8 @@ impl Cluster {
         signals: &Signals,
     ) -> Result<u64> {
         let mut client = self.connect(address)?;
-        call(&mut client, &["REPLCONF", "capa", "eof", "rdb-only", "1", "backup", "full"])?;
+        let kind = if self.mark == Mark::Regular { "full" } else { self.mark.name() };
+        call(&mut client, &["REPLCONF", "capa", "eof", "rdb-only", "1", "backup", kind])?;
         client.send(&[b"SYNC"]).map_err(lost)?;
         let mut input = client.into_reader();
         let mark = read_mark(&mut input, signals)?;
@@ -260,7 +320,19 @@ fn read_mark(input: &mut impl BufRead, signals: &Signals) -> Result<[u8; MARK_BY
     }
 }
 
-fn id_of(info: &Info) -> Option<ClusterId> {
+fn open(dial: &Dial, address: &str, sections: &[&str]) -> Result<(Client, Info)> {
+    let mut client = dial(address).map_err(|why| Error::Node(why.to_string()))?;
+    let Reply::Bulk(text) = call(&mut client, &[&["INFO"], sections].concat())? else {
+        return Err(Error::Node(Unreachable::Foreign.to_string()));
+    };
+    Ok((client, Info::parse(&String::from_utf8_lossy(&text))))
+}
+
+fn has_left() -> Error {
+    Error::Node("it has left the cluster".to_owned())
+}
+
+pub fn id_of(info: &Info) -> Option<ClusterId> {
     ClusterId::from_str_radix(info.get("raft_dbid")?, 16).ok()
 }
 

@@ -6,11 +6,12 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use super::{Error, Result, say, warn};
-use crate::backup_folder::{Backup, list, verify};
+use crate::backup_folder::{Backup, list, scan, verified, verify};
+use crate::cold_start::rotation;
 use crate::engine::export::rdb::backup::Manifest;
 use crate::node::runtime::shared::random_id;
 use crate::numbers::ClusterId;
-use crate::shard::{SLOT_COUNT, SlotSet};
+use crate::shard::SlotSet;
 
 const PARTIAL_PREFIX: &str = ".mayfly-partial-";
 
@@ -81,14 +82,17 @@ fn remove_abandoned(folder: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Guards the first backup of a cluster that has replaced another without loading its data. From
-/// then on, `--load` prefers the new cluster.
+/// Guards the first backup of a cluster that has replaced another without loading its data.
 fn check_succession(folder: &Path, new: &Backup, manifest: &Manifest) -> Result {
     let all = list(folder)?;
     if manifest.was_restored || all.iter().any(|it| it.cluster == new.cluster) {
         return Ok(());
     }
     let readable = || all.iter().filter_map(|it| Some((it, it.manifest().ok()?)));
+    // A forced recovery changes only the id.
+    if readable().any(|(_, it)| it.created_ms > 0 && it.created_ms == manifest.created_ms) {
+        return Ok(());
+    }
     // An added shard has received its slots from shards that are still there.
     let is_added = all.iter().all(|it| it.shard != new.shard)
         && !new.shard.is_empty()
@@ -99,36 +103,27 @@ fn check_succession(folder: &Path, new: &Backup, manifest: &Manifest) -> Result 
     let earlier = format!("{} has {keys} keys of an earlier cluster", earlier.path.display());
     if manifest.keys == 0 {
         return Err(Error::Failed(format!(
-            "the cluster is empty, but {earlier}; restore it with --load, or use another folder"
+            "the cluster is empty, but {earlier}; run 'mayfly restore', or use another folder"
         )));
     }
-    warn(&format!("{earlier}; that file is kept, but --load now prefers the newer ones"));
+    warn(&format!("{earlier}; that file is kept. 'mayfly status' shows what --load would load"));
     Ok(())
 }
 
-/// Deletes the backups whose slots are all in `keep` newer ones, except the last intact one of each
-/// cluster or shard.
+/// Deletes the [expired](rotation::expired) backups, once those that must stay have proved intact.
 pub fn rotate(folder: &Path, new: &Backup, keep: u32) -> io::Result<()> {
-    let (all, mut copies) = (list(folder)?, vec![0; usize::from(SLOT_COUNT)]);
-    for (position, old) in all.iter().enumerate() {
-        let slots = old.manifest().map(|it| it.slots).ok();
-        let possible = slots.clone().unwrap_or_else(SlotSet::all);
-        // Only a newer file supersedes one, so two processes cannot delete each other's last.
-        let is_superseded = || {
-            old.cluster == new.cluster && old < new
-                || all[..position].iter().any(|it| it.cluster == old.cluster && it.verify().is_ok())
-        };
-        if old != new
-            && possible.iter().all(|it| copies[usize::from(it)] >= keep)
-            && is_superseded()
-        {
-            match fs::remove_file(&old.path) {
-                Ok(()) => say(&format!("Deleted {}", old.path.display())),
-                Err(error) if error.kind() == ErrorKind::NotFound => {}
-                Err(error) => return Err(error),
-            }
+    let inventory = scan(folder, SlotSet::all());
+    if rotation::expired(&inventory, keep).is_empty() {
+        return Ok(());
+    }
+    let inventory = verified(inventory, rotation::protected);
+    let paths = rotation::expired(&inventory, keep).into_iter().map(|it| folder.join(&it.name));
+    for path in paths.filter(|path| *path != new.path) {
+        match fs::remove_file(&path) {
+            Ok(()) => say(&format!("Deleted {}", path.display())),
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            Err(error) => return Err(error),
         }
-        slots.iter().flat_map(SlotSet::iter).for_each(|it| copies[usize::from(it)] += 1);
     }
     Ok(())
 }

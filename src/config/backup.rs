@@ -21,6 +21,7 @@ pub struct BackupCommand {
     /// `None` deletes nothing.
     pub(crate) keep: Option<u32>,
     pub(crate) snapshot: bool,
+    pub(crate) last_copy: bool,
     own_shard: bool,
     matches: ArgMatches,
 }
@@ -28,7 +29,7 @@ pub struct BackupCommand {
 impl BackupCommand {
     /// Whether the other shards of the given node are left out.
     pub(crate) fn is_of_one_shard(&self) -> bool {
-        self.own_shard || self.snapshot
+        self.own_shard || self.snapshot || self.last_copy
     }
 
     /// The connection options, and the settings of `--config`. Each call reads their files again,
@@ -65,11 +66,13 @@ pub(super) fn command() -> clap::Command {
                 .help("Add the backup to this folder, which is created if necessary"),
         )
         .arg(option("every", "duration").value_parser(interval).help(
-            "Keep running, and take a backup at this interval, such as 15m; failures are retried",
+            "Keep running, and take a backup at this interval, such as 15m, and when the cluster \
+             stops; failures are retried",
         ))
         .arg(option("keep", "number").value_parser(value_parser!(u32).range(1..)).help(format!(
-            "Keep only this many backups, plus the last one of each earlier cluster [default: \
-             {SCHEDULED_KEEP} with --every, otherwise all]"
+            "Keep only this many backups, plus the last one of each earlier cluster and the last \
+             from before most keys vanished [default: {SCHEDULED_KEEP} with --every, otherwise \
+             all]"
         )))
         .arg(
             Arg::new("snapshot")
@@ -81,6 +84,11 @@ pub(super) fn command() -> clap::Command {
                      the current data. This process then needs memory for all the data",
                 ),
         )
+        .arg(
+            status::flag("last-copy").conflicts_with_all(["every", "keep", "snapshot"]).help(
+                "Save the given node's data even if it has lost its majority, and mark the file",
+            ),
+        )
         .arg(status::flag("own-shard").help("Save only the shard of the given nodes"))
         .arg(addresses.help("Reach the cluster through any of these nodes (client addresses)"))
         .disable_help_flag(true)
@@ -91,7 +99,10 @@ pub(super) fn command() -> clap::Command {
 }
 
 fn folder(text: &str) -> Result<PathBuf, &'static str> {
-    if text.is_empty() || text.ends_with(".rdb") {
+    if text.contains("://") {
+        Err("expected a local folder, not a URL; back up to a folder, and copy that with a tool \
+             such as rclone or rsync")
+    } else if text.is_empty() || text.ends_with(".rdb") {
         Err("expected a folder; the files in it are named automatically")
     } else if !text.contains('/') && status::address(text).is_ok() {
         Err("expected a folder; give the cluster's address with --address")
@@ -113,6 +124,7 @@ pub(super) fn config(matches: &ArgMatches) -> Result<BackupCommand, ConfigError>
         every,
         keep: matches.get_one("keep").copied().or(every.map(|_| SCHEDULED_KEEP)),
         snapshot: matches.get_flag("snapshot"),
+        last_copy: matches.get_flag("last-copy"),
         own_shard: matches.get_flag("own-shard"),
         matches: matches.clone(),
     };

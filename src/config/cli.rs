@@ -12,7 +12,7 @@ use clap::{Arg, ArgMatches, value_parser};
 use super::{
     BackupCommand, BindAddress, ConfigError, DIRECTIVES, Directive, HttpPort, Kind, NodeConfig,
     Section, ShardCommand, ShardJob, StatusConfig, backup, certificates, directives, http, import,
-    restore, shard_command, short_help, status,
+    remedies, restore, shard_command, short_help, status,
 };
 use crate::tls::authority::Request;
 
@@ -116,6 +116,8 @@ pub fn parse_invocation(arguments: impl Iterator<Item = OsString>) -> Result<Inv
     let help = match arguments.get(1).and_then(|word| word.to_str()) {
         Some("node") => "mayfly node --help",
         Some("local") => "mayfly local --help",
+        Some("cold-start") => "mayfly cold-start --help",
+        Some("call") => "mayfly call --help",
         Some("certificates") => "mayfly certificates --help",
         Some("backup") => "mayfly backup --help",
         Some("import") => "mayfly import --help",
@@ -145,6 +147,9 @@ pub fn parse_invocation(arguments: impl Iterator<Item = OsString>) -> Result<Inv
         Some(("import" | "restore", _)) => {
             return Ok(Invocation::Shard(Box::new(shard_command::data_job(&matches)?)));
         }
+        Some((name @ ("cold-start" | "call"), matches)) => {
+            Ok(Command::Status(Box::new(remedies::config(name, matches)?)))
+        }
         Some(("certificates", matches)) => {
             Ok(Command::Certificates(certificates::request(matches)))
         }
@@ -166,6 +171,7 @@ pub fn command() -> clap::Command {
         .subcommand(restore::command())
         .subcommand(shard_command::with_common_options(import::command()))
         .subcommand(shard_command::command())
+        .subcommands(remedies::commands())
         .subcommand(certificates::command())
 }
 

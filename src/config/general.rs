@@ -138,6 +138,14 @@ pub(super) static GENERAL: &[D] = &[
     ),
     D::at_run_time(
         Cluster,
+        "shutdown-backup-timeout",
+        "60",
+        seconds(0),
+        "When the last nodes stop while 'mayfly backup --every' is running, refuse writes and wait \
+         up to this many seconds for a final backup; 0 disables this",
+    ),
+    D::at_run_time(
+        Cluster,
         "silent-voter-timeout",
         "60s",
         milliseconds(0),

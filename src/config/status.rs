@@ -7,7 +7,7 @@ use clap::builder::ArgAction;
 use clap::{Arg, ArgMatches, value_parser};
 
 use super::units::Unit;
-use super::{ConfigError, HostPort};
+use super::{ConfigError, HostPort, Remedy};
 use crate::tls::{ClientOptions, Dialler};
 
 #[derive(Clone, Debug)]
@@ -24,6 +24,8 @@ pub struct StatusConfig {
     pub watch: bool,
     /// The user and the TLS options, as arguments for redis-cli.
     pub(crate) cli_options: Vec<String>,
+    /// What to do instead of printing the status.
+    pub(crate) remedy: Option<Remedy>,
 }
 
 pub(super) fn flag(name: &'static str) -> Arg {
@@ -150,5 +152,6 @@ pub(super) fn connection(matches: &ArgMatches) -> Result<StatusConfig, ConfigErr
         timeout: *matches.get_one("timeout").expect("invariant: it has a default"),
         json: false,
         watch: false,
+        remedy: None,
     })
 }

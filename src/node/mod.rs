@@ -45,7 +45,7 @@ use self::host::placement::Layout;
 use self::lifecycle::peer_list::PeerListWatch;
 use self::lifecycle::preflight::{Prepared, through_epoll};
 use self::lifecycle::restart::{restart, restart_and_join};
-use self::lifecycle::{shutdown, systemd, tls_reload};
+use self::lifecycle::{load_watch, shutdown, systemd, tls_reload};
 use self::net_role::Mailboxes;
 use self::runtime::settings::Live;
 use self::runtime::shared::Ending;
@@ -80,6 +80,7 @@ pub fn run(prepared: Prepared, signals: &Signals) -> Result<(), NodeError> {
     memory::gauge::measure();
     let peer_list = PeerListWatch::new(&config, Arc::clone(&shared));
     tls_reload::begin(Arc::clone(&settings), peer_list).map_err(NodeError::Signals)?;
+    load_watch::begin(&config, &shared).map_err(NodeError::Thread)?;
     let channels = cores.run(listeners)?;
     if let Err(error) = keepalive::begin(&shared, clock) {
         log::warn!(

@@ -75,7 +75,10 @@ impl SlotSet {
     }
 
     pub fn overlaps(&self, other: &Self) -> bool {
-        !self.intersection(other).is_empty()
+        self.ranges.iter().any(|[first, last]| {
+            let next = other.ranges.partition_point(|[_, end]| end < first);
+            other.ranges.get(next).is_some_and(|[start, _]| start <= last)
+        })
     }
 
     /// Whether a set that was received from elsewhere meets the invariant of `ranges`.

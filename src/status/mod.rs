@@ -1,5 +1,6 @@
 //! `mayfly status`: queries the nodes of a cluster on their client ports and prints an overview.
 
+mod remedies;
 mod shards;
 mod table;
 
@@ -25,6 +26,9 @@ const WATCH_PAUSE: Duration = Duration::from_secs(1);
 const CLEAR_SCREEN: &str = "\x1b[H\x1b[2J";
 
 pub fn run(config: &StatusConfig) -> ExitCode {
+    if let Some(remedy) = &config.remedy {
+        return remedies::run(remedy, config);
+    }
     let mut poller = Poller::new(config);
     let (before, after) = match config.watch && !config.json {
         true if io::stdout().is_terminal() => (CLEAR_SCREEN, ""),

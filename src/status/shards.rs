@@ -1,7 +1,7 @@
 //! Formats the overviews of a sharded cluster as text.
 
 use super::table::{self, size};
-use crate::node::overview::{Listed, Migration, Shards};
+use crate::node::overview::{Listed, Migration, Overview, Shards};
 
 const SHARD_HEADINGS: [&str; 9] =
     ["SHARD", "HEALTH", "PHASE", "SLOTS", "UP", "KEYS", "DATA", "MEMORY NEEDED", "RANGES"];
@@ -88,7 +88,17 @@ fn summary(listed: &[Listed<'_>], has_password: bool) -> String {
     let (of_all, of_one): (Vec<_>, Vec<_>) = overviews.partition(|it| it.backs_up_all_shards());
     let backups = of_all.iter().take(1).chain(&of_one).filter_map(|it| it.backup_command());
     let lines = |lines: Vec<String>| Some(lines.join("\n")).filter(|text| !text.is_empty());
-    let facts =
-        [("May restart a node:", lines(restart)), ("Back up with:", lines(backups.collect()))];
+    let of_each = |fact: fn(&Overview) -> Option<String>| {
+        let line =
+            |it: &Listed<'_>| Some(format!("shard {}: {}", it.name, fact(it.overview.ok()?)?));
+        lines(listed.iter().filter_map(line).collect())
+    };
+    let facts = [
+        ("May restart a node:", lines(restart)),
+        ("Last backup:", of_each(Overview::last_backup)),
+        ("Cold start:", of_each(Overview::cold_start)),
+        ("Back up with:", lines(backups.collect())),
+        ("Send commands with:", of_each(table::call_command)),
+    ];
     table::facts(&facts, has_password)
 }

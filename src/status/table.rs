@@ -110,8 +110,10 @@ fn summary(overview: &Overview, has_password: bool) -> String {
         ("Memory needed:", memory_needed(overview)),
         ("Cache:", cache(overview)),
         ("Cluster age:", cluster_age(overview)),
-        ("Last backup:", last_backup(overview)),
+        ("Last backup:", overview.last_backup()),
+        ("Cold start:", overview.cold_start()),
         ("Back up with:", overview.backup_command()),
+        ("Send commands with:", call_command(overview)),
     ];
     facts(&lines, has_password)
 }
@@ -124,19 +126,15 @@ fn cluster_age(Overview { view, .. }: &Overview) -> Option<String> {
     Some(age(view.number("health_cluster_age_seconds")?) + &origin)
 }
 
-fn last_backup(Overview { view, .. }: &Overview) -> Option<String> {
-    view.number("health_cluster_age_seconds")?;
-    let last = view.number("health_backup_age_seconds");
-    let last = last.map_or("none".to_owned(), |seconds| format!("{} ago", age(seconds)));
-    Some(match view.number("health_backup_interval_seconds")? {
-        0 => last,
-        seconds => format!("{last}, scheduled every {}", age(seconds)),
-    })
+/// How to send the server commands that advice mentions.
+pub fn call_command(overview: &Overview) -> Option<String> {
+    (!overview.warnings().is_empty())
+        .then(|| overview.tool("call", overview.asked_at(), &["COMMAND"]))
 }
 
 /// One line for each fact that is known. Further lines of a fact are indented.
 pub fn facts(facts: &[(&str, Option<String>)], has_password: bool) -> String {
-    let password = has_password.then(|| "export it as REDISCLI_AUTH for redis-cli".to_owned());
+    let password = has_password.then(|| "export it as REDISCLI_AUTH for these commands".to_owned());
     let mut text = String::new();
     for (name, value) in facts.iter().chain([&("Password:", password)]) {
         for (position, line) in value.iter().flat_map(|it| it.lines()).enumerate() {

@@ -84,6 +84,33 @@ groups:
             Check that "mayfly backup --every" is running, and read its log; its disk may be full.
             If the schedule was ended on purpose, send REPLCONF backup-every 0 to any node.
 
+      - alert: MayflyBackupFailing
+        expr: mayfly_health_condition{condition="backup_failing"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Scheduled backups of {{ $labels.instance }} are failing"
+          description: >-
+            "mayfly status" and the log of "mayfly backup" give the reason.
+
+      - alert: MayflySnapshotSkipped
+        expr: mayfly_health_condition{condition="snapshot_skipped"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has no memory for its periodic snapshot"
+          description: >-
+            Raise its memory limit, lower maxmemory, or set raft.snapshot-interval to 0.
+
+      - alert: MayflyRestoreDoubtful
+        expr: mayfly_health_condition{condition="restore_doubtful"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} may have loaded old or incomplete data"
+          description: >-
+            "mayfly status" gives the reason, and the command that clears this alert.
+
       - alert: MayflyNoLeader
         expr: max by (namespace, job, shard) (mayfly_has_leader) == 0
         for: 30s

@@ -80,6 +80,7 @@ impl PeriodicSnapshot {
         } else if progress == WriteProgress::Complete {
             log::debug!("took a periodic snapshot at index {}", draft.index);
             store.complete = store.draft.take();
+            store.is_skipping = false;
             self.is_postponed = false;
             self.end(keyspace, store);
         } else if !fits(shared, 0) {

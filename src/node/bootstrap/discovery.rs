@@ -1,7 +1,11 @@
 //! The reply to RAFT.CLUSTER STATE, in which a node reports its identity, its cluster and the nodes
 //! that it has seen.
 
+use std::sync::Arc;
+
+use super::restore::Offer;
 use crate::client;
+use crate::cold_start::Inventory;
 use crate::engine::base::reply::Reply;
 use crate::node::runtime::mailbox::LoadFile;
 use crate::numbers::{Boot, ClusterId};
@@ -20,6 +24,18 @@ pub fn write_state(
     nodes: &[FreshNode],
     file: LoadFile,
 ) {
+    write_state_with(reply, own, cluster, nodes, file, None);
+}
+
+/// Like [`write_state`], followed by the inventory of `--load`.
+pub(crate) fn write_state_with(
+    reply: &mut Reply,
+    own: &FreshNode,
+    cluster: Option<ClusterId>,
+    nodes: &[FreshNode],
+    file: LoadFile,
+    inventory: Option<&Inventory>,
+) {
     let cluster = cluster.map_or(String::new(), |cluster| format!("{cluster:032x}"));
     // Nodes that predate folders read a time stamp as a missing file. They still agree on who
     // loads, because a file takes precedence over any folder.
@@ -29,24 +45,28 @@ pub fn write_state(
         LoadFile::Present => Some(1),
         LoadFile::Backup(stamp) => Some(stamp as i64),
     };
-    reply.array(3 + usize::from(has_file.is_some()));
+    let fields = has_file.and(inventory).map(Inventory::fields);
+    reply.array(3 + usize::from(has_file.is_some()) + fields.as_ref().map_or(0, Vec::len));
     write_nodes(reply, std::slice::from_ref(own));
     reply.bulk(cluster.as_bytes());
     write_nodes(reply, nodes);
     if let Some(has_file) = has_file {
         reply.integer(has_file);
     }
+    fields.iter().flatten().for_each(|(_, value)| reply.bulk(value.as_bytes()));
 }
 
-/// Reads from a reply whether the node has a file to load.
-pub(super) fn load_file(reply: &client::Reply) -> LoadFile {
-    let client::Reply::Array(items) = reply else { return LoadFile::NotConfigured };
-    match items.get(3) {
+/// Reads from a reply what the node can load.
+pub(super) fn offer(reply: &client::Reply) -> Offer {
+    let client::Reply::Array(items) = reply else { return Offer::default() };
+    let file = match items.get(3) {
         None => LoadFile::NotConfigured,
         Some(client::Reply::Integer(1)) => LoadFile::Present,
         Some(client::Reply::Integer(stamp @ 2..)) => LoadFile::Backup(stamp.unsigned_abs()),
         Some(_) => LoadFile::Missing,
-    }
+    };
+    let inventory = Inventory::from_values(items.iter().skip(4).filter_map(text));
+    Offer { file, inventory: inventory.map(Arc::new) }
 }
 
 fn write_nodes(reply: &mut Reply, nodes: &[FreshNode]) {

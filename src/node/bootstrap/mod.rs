@@ -36,6 +36,7 @@ pub mod inbound_peers;
 pub mod join;
 mod locate;
 mod machine;
+mod restore;
 pub mod search;
 
 pub use self::machine::{Bootstrap, Decision, Event, Startup};

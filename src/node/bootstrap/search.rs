@@ -12,11 +12,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::denial;
-use super::discovery::{load_file, understand};
+use super::discovery::{offer, understand};
 use super::inbound_peers::InboundPeer;
 use super::join::{self, JoinPlan, JoinRequest};
 use super::locate::{is_unlocated, locate};
-use crate::backup_folder;
+use super::restore::{self, Offer};
 use crate::client::Reply;
 use crate::cold_sort::ColdSort;
 use crate::limits::{INBOUND_PEERS_MAX, REDIAL_MS_MAX};
@@ -29,7 +29,6 @@ use crate::raft::{
     Alone, Answer, Decision, FreshNode, Listened, OnTotalLoss, decide, decide_alone,
     decide_restore, seen,
 };
-use crate::shard::SlotSet;
 use crate::sys;
 
 /// The pause between two rounds over all nodes.
@@ -85,6 +84,8 @@ struct Poller {
     search: Search,
     /// The value of `--load`.
     load: String,
+    /// `None` until `--load` has been read.
+    offer: Option<Offer>,
     news: flume::Receiver<News>,
     /// The inbound peers, each with the time of its latest connection.
     peers: Vec<(InboundPeer, Instant)>,
@@ -121,7 +122,7 @@ struct ListedAnswers {
     /// A node that gave no answer may be running.
     may_be_partitioned: bool,
     /// The fresh nodes that were started with `--load`, this one included.
-    files: Vec<(FreshNode, LoadFile)>,
+    files: Vec<(FreshNode, Offer)>,
     /// Why the first node that rejected this node's credentials did so.
     denial: Option<String>,
 }
@@ -137,6 +138,7 @@ impl Search {
     ) {
         let mut poller = Poller {
             search: self,
+            offer: load.is_empty().then(Offer::default),
             load,
             news,
             peers: Vec::new(),
@@ -205,16 +207,18 @@ impl Poller {
     fn round(&mut self) -> ToRaft {
         let own = self.search.shared.fresh_node();
         let mut listed = self.ask_listed(&own);
-        if self.read_folder(&listed) {
+        if self.read_offer(&listed) {
             // That may have taken long.
             listed = self.ask_listed(&own);
         }
         let (peers, listened) = self.ask_peers();
-        let (seen, file) = match self.search.goal {
+        let (seen, Offer { file, inventory }) = match (&self.search.goal, &self.offer) {
             // No node bootstraps until all report the same list.
-            Goal::Listed { file: LoadFile::Folder, .. } => (Vec::new(), LoadFile::Folder),
-            Goal::Listed { file, .. } => (seen(&own, &listed.answers), file),
-            Goal::Alone(_) => Default::default(),
+            (Goal::Listed { file, .. }, None) => {
+                (Vec::new(), Offer { file: *file, inventory: None })
+            }
+            (Goal::Listed { .. }, Some(offer)) => (seen(&own, &listed.answers), offer.clone()),
+            (Goal::Alone(_), _) => Default::default(),
         };
         let answers = [listed.answers, peers].concat();
         let is_member = |(_, it): &&(String, Answer)| matches!(it, Answer::Member { .. });
@@ -223,7 +227,10 @@ impl Poller {
         members.dedup();
         let sees_cluster = !members.is_empty() || matches!(listened, Listened::CalledInVain(_));
         let is_idle = self.search.goal == Goal::Alone(Alone::Waits) && !self.is_init_requested;
-        let waiting = match self.decide(&own, &answers, &listened, &listed.files) {
+        let mut decision = self.decide(&own, &answers, &listened, &listed.files);
+        self.check_alone(&mut decision);
+        let init_refusal = self.check_init(&mut decision, &answers);
+        let waiting = match decision {
             Decision::Found(founders) => {
                 let (id, is_shard) = (random_id(), self.search.shared.bus.options.is_some());
                 let cluster = if is_shard { mark_as_shard(id) } else { id };
@@ -239,32 +246,64 @@ impl Poller {
         let is_looking = sees_cluster || !is_idle;
         self.log_waiting(&waiting, is_looking);
         // If a cluster is seen, RAFT.CLUSTER INIT fails, and the operator has to repeat it.
-        self.is_init_requested &= !sees_cluster;
+        self.is_init_requested &= !sees_cluster && init_refusal.is_none();
         let is_quiet = !sees_cluster && listened == Listened::LongEnough;
         let is_suspected = self.suspects_partition(listed.may_be_partitioned || sees_cluster);
         // A node that denies access is running, and may belong to a cluster.
         let waits_for_others = !is_suspected && is_quiet && listed.denial.is_none();
-        ToRaft::Polled(Listed { seen, sees_cluster, is_looking, waits_for_others, waiting, file })
+        ToRaft::Polled(Listed {
+            seen,
+            sees_cluster,
+            is_looking,
+            waits_for_others,
+            waiting,
+            file,
+            inventory,
+            init_refusal,
+        })
     }
 
-    /// Reads the folder of `--load` once no listed node has data, so that an ordinary restart does
-    /// not wait for the disk. Returns whether it did.
-    fn read_folder(&mut self, listed: &ListedAnswers) -> bool {
-        let Self { search: Search { goal, shared, .. }, load, .. } = self;
-        let Goal::Listed { file: file @ LoadFile::Folder, .. } = goal else { return false };
-        if !listed.answers.iter().all(|(_, answer)| matches!(answer, Answer::Fresh { .. })) {
-            return false;
+    /// Reads `--load` once no listed node has data, so that an ordinary restart does not wait for
+    /// the disk. Returns whether it did.
+    fn read_offer(&mut self, listed: &ListedAnswers) -> bool {
+        let Goal::Listed { file, .. } = self.search.goal else { return false };
+        let is_due = self.offer.is_none()
+            && listed.answers.iter().all(|(_, answer)| matches!(answer, Answer::Fresh { .. }));
+        if is_due {
+            self.offer = Some(Offer::read(&self.load, file, &self.search.shared));
         }
-        let slots =
-            shared.bus.options.as_ref().map_or(SlotSet::all(), |it| it.initial_slots.clone());
-        *file = match backup_folder::choose(load.as_ref(), &slots) {
-            Ok(newest) => newest.map_or(LoadFile::NotConfigured, |it| LoadFile::Backup(it.stamp)),
-            Err(error) => {
-                log::error!("cannot load {load}: {error}");
-                LoadFile::Missing
-            }
-        };
-        true
+        is_due
+    }
+
+    /// Makes a node with `--init` wait for an operator if its folder leaves a choice.
+    fn check_alone(&mut self, decision: &mut Decision) {
+        if self.search.goal == Goal::Alone(Alone::Founds)
+            && !self.is_init_requested
+            && matches!(decision, Decision::Found(_))
+            && let Some(why) = restore::ambiguity(&self.load, &self.search.shared)
+        {
+            log::warn!("not bootstrapping a cluster; 'mayfly status' shows what to run");
+            (self.search.goal, *decision) = (Goal::Alone(Alone::Waits), Decision::Wait(why));
+        }
+    }
+
+    /// Holds RAFT.CLUSTER INIT back unless this node has the right data. Returns its error, if any.
+    fn check_init(
+        &self,
+        decision: &mut Decision,
+        answers: &[(String, Answer)],
+    ) -> Option<&'static str> {
+        if !self.is_init_requested || !matches!(decision, Decision::Found(_)) {
+            return None;
+        }
+        let fresh = answers.iter().filter(|it| matches!(it.1, Answer::Fresh { .. }));
+        let peers: Vec<_> = fresh.map(|it| it.0.as_str()).collect();
+        let Search { shared, credentials, .. } = &self.search;
+        let outcome = restore::accept_request(&self.load, &peers, shared, credentials);
+        if outcome != Ok(true) {
+            *decision = Decision::Wait("comparing the backups of the listed nodes".to_owned());
+        }
+        outcome.err()
     }
 
     fn decide(
@@ -272,7 +311,7 @@ impl Poller {
         own: &FreshNode,
         answers: &[(String, Answer)],
         listened: &Listened,
-        files: &[(FreshNode, LoadFile)],
+        files: &[(FreshNode, Offer)],
     ) -> Decision {
         match (&self.search.goal, listened) {
             (Goal::Alone(alone), _) if !self.is_init_requested => {
@@ -281,13 +320,16 @@ impl Poller {
             (Goal::Listed { policy, .. }, Listened::TooBriefly | Listened::LongEnough)
                 if !self.is_init_requested =>
             {
-                if files.is_empty() {
+                if files.is_empty() && self.offer.is_some() {
                     return decide(own, answers, *policy);
                 }
-                let best = files.iter().map(|it| it.1).max().filter(|it| *it > LoadFile::Folder);
-                let holders = files.iter().filter(|(_, file)| Some(*file) == best);
-                let holders: Vec<_> = holders.map(|(node, _)| node.clone()).collect();
-                decide_restore(own, answers, *policy, &holders)
+                let loader = restore::loader(files);
+                let node = loader.as_ref().map(|it| it.0).map_err(String::as_str);
+                let decision = decide_restore(own, answers, *policy, node);
+                if let (Decision::Found(_), Ok((_, warnings))) = (&decision, loader) {
+                    warnings.into_iter().for_each(|it| self.search.shared.backups.lock().warn(it));
+                }
+                decision
             }
             _ => decide_alone(own, answers, listened, Alone::Founds),
         }
@@ -326,8 +368,8 @@ impl Poller {
 
     fn ask_listed(&self, own: &FreshNode) -> ListedAnswers {
         let mut listed = ListedAnswers::default();
-        let Goal::Listed { others, file, .. } = &self.search.goal else { return listed };
-        listed.files.push((own.clone(), *file));
+        let Goal::Listed { others, .. } = &self.search.goal else { return listed };
+        listed.files.extend(self.offer.clone().map(|offer| (own.clone(), offer)));
         locate(others, &self.search.shared.seeds, &self.search.credentials);
         let mut others: Vec<_> = others.iter().collect();
         others.cold_sort_by_key(|address| learned(address).is_none());
@@ -342,14 +384,14 @@ impl Poller {
                 if let Some(why) = denial::explain(&failure.reason, &self.search.credentials) {
                     listed.denial.get_or_insert(format!("admission at {address}: {why}"));
                 }
-                (Answer::Silent, LoadFile::NotConfigured)
+                (Answer::Silent, Offer::default())
             });
             if let Answer::Fresh { node, .. } = &answer {
                 listed.files.push((node.clone(), file));
             }
             listed.answers.push((address.clone(), answer));
         }
-        listed.files.retain(|(_, file)| *file != LoadFile::NotConfigured);
+        listed.files.retain(|(_, offer)| offer.file != LoadFile::NotConfigured);
         listed
     }
 
@@ -412,13 +454,13 @@ impl Poller {
         ))
     }
 
-    fn ask(&self, address: &str) -> Result<(Answer, LoadFile), NoAnswer> {
+    fn ask(&self, address: &str) -> Result<(Answer, Offer), NoAnswer> {
         let command = ["RAFT.CLUSTER", "STATE"];
         let unclear = |reason: String| NoAnswer { reason, is_absence: false };
         match contact::ask(address, &self.search.credentials, TIMEOUT, &command) {
             Ok(Reply::Error(text)) => Err(unclear(text)),
             Ok(reply) => understand(&reply)
-                .map(|answer| (answer, load_file(&reply)))
+                .map(|answer| (answer, offer(&reply)))
                 .ok_or_else(|| unclear("unexpected reply to RAFT.CLUSTER STATE".to_owned())),
             Err(error) => {
                 Err(NoAnswer { reason: error.to_string(), is_absence: error.is_absence() })

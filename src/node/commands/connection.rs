@@ -281,6 +281,7 @@ pub fn shutdown(
         return Err(CommandError::text("ERR Errors trying to SHUTDOWN. Check logs."));
     }
     // A second SHUTDOWN may add NOW or LEAVE, but cannot take them back.
+    view.shared.backups.lock().skips_final |= has("NOSAVE");
     view.shared.exit.stop_now.fetch_or(has("NOW"), Ordering::Relaxed);
     view.shared.exit.stop_leaves.fetch_or(has("LEAVE"), Ordering::Relaxed);
     Ok(Outcome::Shutdown)

@@ -201,7 +201,9 @@ fn try_run(
         NodeCommand::Pubsub => return pubsub::run(argv, session, view, reply),
         NodeCommand::Quit => return Ok(quit(reply)),
         NodeCommand::RaftCluster if raft::answer_directly(arguments, view, reply) => {}
-        NodeCommand::RaftCluster => return peers_only(raft::cluster(arguments)?, session),
+        NodeCommand::RaftCluster => {
+            return peers_only(raft::cluster_or_load(arguments, view)?, session);
+        }
         NodeCommand::RaftConfig => raft::config(arguments, view, reply)?,
         NodeCommand::RaftDebug => return raft::debug(arguments, session, view),
         NodeCommand::RaftInfo => return Ok(report(ReportKind::RaftInfo)),

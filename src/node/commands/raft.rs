@@ -6,6 +6,7 @@ use super::{
     Arguments, NodeView, Outcome, Session, Wait, admin, debug_refusal, excerpt, failure,
     is_keyword, sentinel,
 };
+use crate::cold_start::Choice;
 use crate::config::{HostPort, SettingError, module_parameters};
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::parse_integer;
@@ -61,8 +62,35 @@ pub fn cluster(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandError> {
     }
 }
 
-/// Answers RAFT.CLUSTER SENTINEL, ADDRESSES and PROFILE, with which nodes ask each other for what
-/// needs no other role. Returns whether it was one of them.
+/// Like [`cluster`], with LOAD `[EMPTY | file...]`: an INIT that chooses what `--load` loads.
+pub(super) fn cluster_or_load(
+    arguments: Arguments<'_, '_>,
+    view: &NodeView<'_>,
+) -> Result<Outcome, CommandError> {
+    let choice = match arguments {
+        [name, files @ ..] if is_keyword(name, "LOAD") => match files {
+            [] => Choice::Newest,
+            [word] if is_keyword(word, "EMPTY") => Choice::Empty,
+            _ if files.len() > LOAD_FILES_MAX => return Err(arity("raft.cluster")),
+            _ => Choice::Files(
+                files.iter().map(|it| excerpt(it, FILE_NAME_BYTES_MAX).to_string()).collect(),
+            ),
+        },
+        [name, ..] if is_keyword(name, "INIT") => {
+            view.shared.backups.lock().requested = Choice::Newest;
+            return cluster(arguments);
+        }
+        _ => return cluster(arguments),
+    };
+    view.shared.backups.lock().requested = choice;
+    init(&[], false)
+}
+
+const LOAD_FILES_MAX: usize = 1024;
+const FILE_NAME_BYTES_MAX: usize = 255;
+
+/// Answers RAFT.CLUSTER SENTINEL, ADDRESSES, PROFILE and ACCEPT-RESTORE, which need no other role.
+/// Returns whether it was one of them.
 pub fn answer_directly(
     arguments: Arguments<'_, '_>,
     view: &NodeView<'_>,
@@ -73,6 +101,11 @@ pub fn answer_directly(
         [name] if is_keyword(name, "ADDRESSES") => addresses::write(view.shared, reply),
         [name] if is_keyword(name, "PROFILE") => {
             Profile::own(view.shared, view.settings).write(reply)
+        }
+        [name] if is_keyword(name, "ACCEPT-RESTORE") => {
+            let mut known = view.shared.backups.lock();
+            (known.warnings, known.is_accepted) = (Vec::new(), view.shared.importing.has_loaded());
+            reply.ok();
         }
         _ => return false,
     }

@@ -8,12 +8,18 @@ use crate::engine::base::number::{integer, parse_integer};
 use crate::engine::base::reply::Reply;
 use crate::engine::command::lookup;
 use crate::engine::export::rdb::FieldDeadlines;
+use crate::engine::export::rdb::backup::Mark;
 use crate::level::Feature;
 use crate::node::export::refusal;
+use crate::node::runtime::backups::phase;
 use crate::node::runtime::payloads::transfer::{MEMBER_TTL_CAPABILITY, Request};
+use crate::node::runtime::state::NodeState;
 
 /// The maximum length of a host name.
 const HOST_BYTES_MAX: usize = 255;
+
+/// The reason for a failed backup is truncated to this length.
+const FAILURE_BYTES_MAX: usize = 1024;
 
 /// The first major version of Valkey that supports hash field expiry.
 const VALKEY_WITH_FIELD_DEADLINES: i64 = 9;
@@ -30,6 +36,13 @@ pub fn replconf(
             check_backup_permission(session)?;
             return super::kept_snapshot::read(rest, session, view, reply)
                 .map(|()| Outcome::Replied);
+        }
+        [option, id, text]
+            if ["backup-watch", "backup-final"].iter().any(|it| is_keyword(option, it)) =>
+        {
+            check_backup_permission(session)?;
+            reply.simple(poll(option, integer(id)?.unsigned_abs(), text, view)?);
+            return Ok(Outcome::Replied);
         }
         [option, value] if is_keyword(option, "backup") && is_keyword(value, "saved") => {
             "SAVED".to_owned()
@@ -51,6 +64,30 @@ pub fn replconf(
     }
     let argv = ["raft.setting", "BACKUP"].into_iter().chain(event.split(' '));
     Ok(Outcome::ThroughLog(argv.map(Vec::from).collect()))
+}
+
+/// `backup-watch id failure` and `backup-final id saved|failed`. Returns this node's phase.
+fn poll(
+    option: &[u8],
+    id: u64,
+    text: &[u8],
+    view: &NodeView<'_>,
+) -> Result<&'static str, CommandError> {
+    let mut known = view.shared.backups.lock();
+    let (is_stopping, awaits_final) = (known.is_stopping, known.awaits_final);
+    let schedule = known.poll(id).ok_or(CommandError::text("ERR too many backup schedules"))?;
+    if is_keyword(option, "backup-watch") {
+        schedule.failure = excerpt(text, FAILURE_BYTES_MAX).replace(char::is_control, " ");
+    } else if awaits_final {
+        schedule.has_final = Some(is_keyword(text, "saved"));
+    }
+    Ok(match view.shared.state() {
+        _ if awaits_final && schedule.has_final.is_none() => phase::FINAL,
+        _ if is_stopping => phase::STOPPING,
+        NodeState::Up => phase::UP,
+        NodeState::QuorumLost => phase::QUORUM_LOST,
+        _ => phase::NO_DATA,
+    })
 }
 
 /// The user of a replica may read all keys, but must not get the password hashes that way.
@@ -115,7 +152,9 @@ fn set(request: &mut Request, option: &[u8], value: &[u8]) -> Result<(), Command
                 request.field_deadlines = FieldDeadlines::Valkey;
             }
         }
-        b"backup" if is_keyword(value, "full") => request.is_backup = true,
+        b"backup" if is_keyword(value, "full") => request.backup = Some(Mark::Regular),
+        b"backup" if is_keyword(value, "final") => request.backup = Some(Mark::Final),
+        b"backup" if is_keyword(value, "last-copy") => request.backup = Some(Mark::LastCopy),
         b"rdb-only" => match integer(value)? {
             flag @ 0..=1 => request.only_snapshot = flag == 1,
             _ => {
@@ -142,7 +181,7 @@ pub fn sync(
         return Ok(Outcome::Replied);
     }
     let mut request = session.replica.as_ref().map(|it| it.request.clone()).unwrap_or_default();
-    if request.is_backup {
+    if request.backup.is_some() {
         check_backup_permission(session)?;
     }
     request.position = match arguments {

@@ -192,8 +192,8 @@ impl Replica {
             link.say(&format!("$EOF:{}\r\n", self.mark));
         }
         let mut writer = FileWriter::new(engine, field_deadlines, !only_functions);
-        if self.request.is_backup {
-            writer.include_state(engine);
+        if let Some(mark) = self.request.backup {
+            writer.include_state(engine, mark);
         }
         self.writer = Some(writer.with_member_deadlines(self.request.takes_member_deadlines));
         self.phase = Phase::Writing;

@@ -6,12 +6,12 @@
 //! read completely or does not fit into memory, the process exits. A partial load is therefore
 //! never visible.
 //!
-//! With a peer list, `raft::decide_restore` chooses the node.
+//! The node and its files are chosen by [`cold_start::plan()`].
 
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::{self, BufReader, ErrorKind, Read};
-use std::path::Path;
+use std::io::{self, BufRead, BufReader, ErrorKind, Read};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread;
@@ -21,8 +21,10 @@ use super::load::{Loader, Scope};
 use super::propose::{Idle, Periodic, Proposer, tell};
 use super::session::SessionError;
 use super::state::Restorer;
-use crate::backup_folder::{self, Selection};
+use crate::backup_folder::{self, path_of, scan, verified};
+use crate::cold_start::{self, Choice, Obstacle, Source};
 use crate::engine::base::pools::Pools;
+use crate::engine::base::slot::key_slot;
 use crate::engine::export::rdb::file::{Feed, Item, PART_BYTES};
 use crate::engine::keyspace::digest_of;
 use crate::engine::state::import::{Import, Reached};
@@ -65,17 +67,29 @@ fn begin(shared: &Arc<Shared>, path: &str, local: Option<(Local, ClusterId)>) {
 /// What is to be loaded.
 #[derive(Default)]
 struct Plan {
-    selection: Selection,
-    is_folder: bool,
+    /// Each with the slots to take from it.
+    files: Vec<(PathBuf, SlotSet)>,
+    /// The number of keys in each slot, as far as the folder's other files have them.
+    other_keys: Vec<(u16, u64)>,
+    source: Source,
+    /// Nothing but their slots shows that the files belong together.
+    must_be_disjoint: bool,
     /// `None` unless the cluster is to be a shard.
     share: Option<Share>,
 }
 
 impl Plan {
-    fn make(path: &Path, local: Option<&(Local, ClusterId)>) -> Result<Self, String> {
-        let is_folder = path.is_dir();
+    fn make(
+        shared: &Shared,
+        path: &Path,
+        local: Option<&(Local, ClusterId)>,
+    ) -> Result<Self, String> {
+        let choice = shared.backups.lock().choice.clone();
+        if choice == Choice::Empty {
+            return Ok(Self::default());
+        }
         // Only the files are worth waiting for the other shards.
-        let has_files = match is_folder {
+        let has_files = match path.is_dir() {
             true => backup_folder::has_rdb_files(path),
             false => File::open(path).map(|_| true),
         };
@@ -84,11 +98,29 @@ impl Plan {
             _ => None,
         };
         let slots = share.as_ref().map_or(SlotSet::all(), |it| it.slots.clone());
-        let selection = match is_folder {
-            true => backup_folder::choose(path, &slots).map_err(|error| error.to_string())?,
-            false => Some(Selection { files: vec![(path.into(), slots)], ..Selection::default() }),
+        let inventory = verified(scan(path, slots.clone()), |it| it.decisive_files(&choice));
+        let (source, load) = match inventory.plan(&choice) {
+            cold_start::Plan::Load(load) => (inventory.source, load),
+            cold_start::Plan::Empty => {
+                log::warn!("{} has no backup to restore", path.display());
+                return Ok(Self::default());
+            }
+            cold_start::Plan::Wait(Obstacle::Nothing(_)) if inventory.files.is_empty() => {
+                return Err(inventory.error.clone());
+            }
+            cold_start::Plan::Wait(why) => {
+                return Err(format!("{why}. {}, or name a file with --load", why.remedy()));
+            }
         };
-        Ok(selection.map_or(Self::default(), |selection| Self { selection, is_folder, share }))
+        load.warnings().into_iter().for_each(|it| shared.backups.lock().warn(it));
+        let files = load.files.into_iter().map(|(file, slots)| (path_of(&inventory, file), slots));
+        Ok(Self {
+            files: files.collect(),
+            other_keys: backup_folder::keys_by_slot(path, slots.complement()),
+            source,
+            must_be_disjoint: source == Source::Export && !backup_folder::lists_its_files(path),
+            share,
+        })
     }
 }
 
@@ -97,7 +129,7 @@ fn run(
     path: &Path,
     local: Option<&(Local, ClusterId)>,
 ) -> Result<(), String> {
-    let plan = Plan::make(path, local)?;
+    let plan = Plan::make(shared, path, local)?;
     while shared.state() == NodeState::Joining {
         match attempt(shared, &plan, local.map(|(local, _)| local)) {
             Ok(()) => {
@@ -119,7 +151,7 @@ fn attempt(shared: &Arc<Shared>, plan: &Plan, local: Option<&Local>) -> Result<(
     }
     // The number of databases is set by a second settings proposal, which must precede the keys.
     shared.importing.net.get().ok_or(SessionError::Over)?.send(ToNet::OfferSettings);
-    if plan.selection.files.is_empty() {
+    if plan.files.is_empty() {
         return Ok(());
     }
     change(shared, &[b"FOLLOW", b"file", b"0", b"", b""], Import::is_active)?;
@@ -127,19 +159,24 @@ fn attempt(shared: &Arc<Shared>, plan: &Plan, local: Option<&Local>) -> Result<(
     let mut contents = read_files(&mut proposer, plan, local)?;
     proposer.settle(&mut Idle)?;
     if let (Some(local), Some(share)) = (local, &plan.share) {
-        contents.note_others(&plan.selection.other_keys);
-        contents.check(local, share, plan.is_folder).map_err(SessionError::Failed)?;
+        contents.note_others(&plan.other_keys);
+        contents.check(local, share, plan.source != Source::File).map_err(SessionError::Failed)?;
+    } else if plan.source != Source::Folder
+        && let Some(slots) = contents.partial_slots()
+    {
+        shared.backups.lock().warn(format!("--load has only {slots} of a sharded cluster"));
     }
     change(shared, &[b"STOP"], |import| !import.is_active())
 }
 
 fn read_files(
     proposer: &mut Proposer,
-    Plan { selection: Selection { files, .. }, is_folder, .. }: &Plan,
+    Plan { files, source, must_be_disjoint, .. }: &Plan,
     local: Option<&Local>,
 ) -> Result<Contents, SessionError> {
     let shared = &Arc::clone(&proposer.shared);
-    let mut restorer = local.map(|local| Restorer::new(shared, &local.settings));
+    let has_schedule = *source == Source::Folder && files.iter().any(|it| !it.1.is_empty());
+    let mut restorer = local.map(|local| Restorer::new(shared, &local.settings, has_schedule));
     let mut loader = Loader::replacing(proposer, &Scope::EVERYTHING);
     let (mut contents, mut libraries) = (Contents::default(), BTreeSet::new());
     let size = files.iter().map(|(path, _)| path.metadata().map_or(0, |it| it.len())).sum();
@@ -150,7 +187,9 @@ fn read_files(
         let (is_first, name) = (position == 0, path.file_name().unwrap_or_default().display());
         let reader = BufReader::new(File::open(path).map_err(unreadable)?);
         let mut file = OpenFile { reader, read_bytes: &mut read_bytes, size, shared };
+        let taken = if *must_be_disjoint { contents.used_slots() } else { SlotSet::default() };
         let read = loader.read(&mut file, &Scope { slots, has_functions: is_first }, |item, it| {
+            check_item(item, &taken, shared)?;
             contents.note(item);
             if matches!(item, Item::Library(code) if libraries.insert(digest_of(code)) && !is_first)
             {
@@ -158,14 +197,31 @@ fn read_files(
             }
             restorer.as_mut().map_or(Ok(()), |restorer| restorer.take(item, it))
         });
-        read.map_err(|error| match error {
-            SessionError::Lost(why) | SessionError::Failed(why) if *is_folder => {
+        read.and_then(|()| file.check_end()).map_err(|error| match error {
+            SessionError::Lost(why) | SessionError::Failed(why) if *source != Source::File => {
                 SessionError::Failed(format!("{name}: {why}"))
             }
             error => error,
         })?;
     }
     Ok(contents)
+}
+
+/// `taken` are the slots in which the file must have no keys.
+fn check_item(item: &Item, taken: &SlotSet, shared: &Shared) -> Result<(), SessionError> {
+    match item {
+        Item::Part(part) if !taken.is_empty() && taken.contains(key_slot(&part.key)) => {
+            let why = "another file has keys in the same hash slots, so the folder is not one \
+                       export of a cluster; name a file, or move the others away";
+            return Err(SessionError::Failed(why.to_owned()));
+        }
+        Item::Aux { name, value } if name == b"aof-base" && value == b"1" => {
+            let why = "--load is the base of an append-only file, and lacks the later commands";
+            shared.backups.lock().warn(why.to_owned());
+        }
+        _ => {}
+    }
+    Ok(())
 }
 
 /// Proposes a change of the import state and waits until it is applied.
@@ -200,6 +256,23 @@ struct OpenFile<'a> {
     read_bytes: &'a mut u64,
     size: u64,
     shared: &'a Shared,
+}
+
+impl OpenFile<'_> {
+    /// Fails if commands follow the snapshot. Like Redis, it ignores padding.
+    fn check_end(&mut self) -> Result<(), SessionError> {
+        // A pipe has no size, and reading on could block.
+        let rest = match self.size {
+            0 => self.reader.buffer(),
+            _ => self.reader.fill_buf().map_err(unreadable)?,
+        };
+        if !matches!(rest, [b'*' | b'#', ..]) {
+            return Ok(());
+        }
+        let why = "it is an append-only file, whose commands would be left out; start Redis with \
+                   it, and import from there or load the result of SAVE";
+        Err(SessionError::Failed(why.to_owned()))
+    }
 }
 
 impl Feed for OpenFile<'_> {

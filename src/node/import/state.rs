@@ -21,6 +21,8 @@ pub struct Restorer<'a> {
     settings: &'a SharedSettings,
     level: Level,
     configured: Seed,
+    /// The cluster expects its scheduled backups to continue, and warns if they do not.
+    has_schedule: bool,
     is_seeded: bool,
     /// The first file has ended. The others contribute only their times and tokens.
     has_first: bool,
@@ -29,7 +31,7 @@ pub struct Restorer<'a> {
 }
 
 impl<'a> Restorer<'a> {
-    pub fn new(shared: &Shared, settings: &'a SharedSettings) -> Self {
+    pub fn new(shared: &Shared, settings: &'a SharedSettings, has_schedule: bool) -> Self {
         let all_channels = settings.get(PUBSUB_DEFAULT) == "allchannels";
         let mut configured = shared.users.seed(&settings.get("requirepass"), all_channels);
         let level = shared.level();
@@ -41,6 +43,7 @@ impl<'a> Restorer<'a> {
             settings,
             level,
             configured,
+            has_schedule,
             is_seeded: false,
             has_first: false,
             manifest,
@@ -59,6 +62,14 @@ impl<'a> Restorer<'a> {
                     [self.time_ms, self.manifest.last_token].map(|it| it.to_string());
                 let arguments = ["BACKUP", "RESTORED", &time, &token];
                 loader.push("raft.setting", 0, &arguments.map(str::as_bytes));
+                if self.has_schedule && !self.has_first {
+                    let interval = self.manifest.interval_ms.to_string();
+                    loader.push(
+                        "raft.setting",
+                        0,
+                        &["BACKUP", "EVERY", &interval].map(str::as_bytes),
+                    );
+                }
             }
             Item::End if self.manifest.last_token > 0 => {
                 log::warn!("not restoring the fencing token at cluster level {}", self.level);

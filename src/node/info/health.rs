@@ -35,6 +35,7 @@ pub fn fields(&Sources { raft, engine, view, .. }: &Sources<'_>) -> Fields {
         ("health_quorum_reads", view.settings.get("raft.quorum-reads")),
     ];
     all.extend(history(engine, view));
+    all.extend(backups(view));
     if let Some(expiry) = &view.settings.locks().keys().expiry {
         let now = view.unix_ms / 1000;
         all.extend(fields![
@@ -87,6 +88,29 @@ fn history(EngineReport { history, .. }: &EngineReport, view: &NodeView<'_>) -> 
         ("health_backup_age_seconds", age(backup_ms)),
         ("health_backup_interval_seconds", history.interval_ms / 1000),
     ]
+}
+
+/// What this node alone knows about backups and cold starts.
+fn backups(view: &NodeView<'_>) -> Fields {
+    let is_skipping =
+        view.shared.kept_snapshot.lock().is_skipping && view.number("raft.snapshot-interval") > 0;
+    let mut all = fields![("health_on_total_loss", view.settings.get("on-total-loss"))];
+    let known = view.shared.backups.lock();
+    let silence = known.last_poll.unwrap_or(view.shared.started).elapsed();
+    all.extend(fields![("health_backup_silent_seconds", silence.as_secs())]);
+    all.extend(known.inventory().fields().into_iter().map(|(name, text)| (name, text.into())));
+    let occasional = [
+        ("health_peers", known.peers.join(" ")),
+        ("health_backup_error", known.failure().unwrap_or_default()),
+        ("health_revived_users", known.revived_users.join(" ")),
+        ("health_restore_warning", known.warnings.join("; ")),
+        ("health_snapshot_skipped", if is_skipping { "yes" } else { "" }.to_owned()),
+    ];
+    for (name, text) in occasional.into_iter().filter(|it| !it.1.is_empty()) {
+        // Clients take a value with `=` for a record.
+        all.push((name.to_owned(), text.replace(['=', '\r', '\n'], " ").into()));
+    }
+    all
 }
 
 /// The last fields of INFO health: what the health model makes of this node's other fields.

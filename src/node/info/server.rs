@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use super::value::fields;
 use super::{Fields, NodeView, Sources, VERSION, Value, mode, run_id};
+use crate::cold_start::forecast::overdue_ms;
 use crate::engine::command::describe;
 use crate::engine::types::modules::Module;
 use crate::limits::TICK_MS;
@@ -77,6 +78,11 @@ pub fn persistence(sources: &Sources<'_>) -> Fields {
     let last_save_ms =
         if history.saves > 0 { history.saved_ms } else { sources.view.shared.started_unix_ms };
     let is_joining = sources.view.shared.state() == NodeState::Joining;
+    let age_ms = sources.view.unix_ms.saturating_sub(history.saved_ms.max(history.created_ms));
+    let has_slots = sources.view.shared.sharding.get().is_none_or(|it| !it.served().is_empty());
+    let is_overdue =
+        history.interval_ms > 0 && has_slots && age_ms > overdue_ms(history.interval_ms);
+    let is_failing = sources.view.shared.backups.lock().failure().is_some();
     fields![
         ("loading", u8::from(is_joining)),
         ("async_loading", 0),
@@ -89,7 +95,7 @@ pub fn persistence(sources: &Sources<'_>) -> Fields {
         ("rdb_changes_since_last_save", 0),
         ("rdb_bgsave_in_progress", 0),
         ("rdb_last_save_time", last_save_ms / 1000),
-        ("rdb_last_bgsave_status", "ok"),
+        ("rdb_last_bgsave_status", if is_overdue || is_failing { "err" } else { "ok" }),
         ("rdb_last_bgsave_time_sec", -1),
         ("rdb_current_bgsave_time_sec", -1),
         ("rdb_saves", history.saves),

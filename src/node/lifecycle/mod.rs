@@ -2,6 +2,8 @@
 
 pub mod dry_run;
 pub mod error;
+mod final_backup;
+pub(super) mod load_watch;
 mod moving;
 pub mod peer_list;
 pub mod ports;

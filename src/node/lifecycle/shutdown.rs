@@ -2,7 +2,7 @@
 //!
 //! 1. keeps serving until the cluster can do without it, for at most `shutdown-timeout`,
 //! 2. announces its exit to the other voters, so that they admit a replacement immediately, and has
-//!    its permission confirmed,
+//!    its permission confirmed; without one, or as the only voter, it waits for a final backup,
 //! 3. transfers leadership,
 //! 4. stops listening, and lets clients with maintenance notifications reconnect elsewhere,
 //! 5. replies to the commands that it has accepted, and ends its clients' sessions,
@@ -19,6 +19,7 @@ use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use super::final_backup;
 use super::moving::move_clients;
 use crate::client::Reply;
 use crate::limits::{DRAIN_TIMEOUT, HANDOVER_TIMEOUT, LEAVE_TIMEOUT};
@@ -52,9 +53,19 @@ struct Shutdown {
     shared: Arc<Shared>,
 }
 
+/// How a node's wait for permission to exit has ended.
+#[derive(Default)]
+struct Turn {
+    /// It must first leave the cluster, so that the remaining voters keep a quorum.
+    must_leave: bool,
+    /// The cluster may not outlive it.
+    is_needed: bool,
+}
+
 /// Shuts the node down. Each stage has a timeout:
 ///
 /// - the permission: `shutdown-timeout`, or no wait after SIGINT, a second signal or SHUTDOWN NOW;
+/// - the final backup: `shutdown-backup-timeout`, with the same exceptions;
 /// - the transfer: [`HANDOVER_TIMEOUT`];
 /// - moving clients: `maint-notifications-timeout`, within what is left of the first timeout;
 /// - the other clients: [`DRAIN_TIMEOUT`], after which unread replies are lost with the process;
@@ -74,7 +85,13 @@ pub(in crate::node) fn stop(
     let is_urgent =
         || is_removed || signals.is_urgent() || shared.exit.stop_now.load(Ordering::Relaxed);
     let began = Instant::now();
-    let must_leave = shutdown.await_turn(began, settings.shutdown_timeout, &is_urgent);
+    shared.backups.lock().is_stopping = true;
+    let Turn { must_leave, is_needed } =
+        shutdown.await_turn(began, settings.shutdown_timeout, &is_urgent);
+    if is_needed {
+        let seconds = settings.shared().get("shutdown-backup-timeout").parse().unwrap_or(0);
+        final_backup::wait(shared, Duration::from_secs(seconds), &is_urgent);
+    }
     let time_left = settings.shutdown_timeout.saturating_sub(began.elapsed());
     // A stopping node serves its clients, so one that is busy with `--load` stays in its state.
     let has_file = shared.importing.is_loading() || shared.importing.has_loaded();
@@ -131,15 +148,14 @@ impl Shutdown {
         self.shared.exit.stop_leaves.load(Ordering::Relaxed)
     }
 
-    /// Waits until this node may exit, and announces that it will. Returns whether it must first
-    /// leave the cluster, so that the remaining voters keep a quorum.
-    fn await_turn(&self, began: Instant, timeout: Duration, is_urgent: &dyn Fn() -> bool) -> bool {
+    /// Waits until this node may exit, and announces that it will.
+    fn await_turn(&self, began: Instant, timeout: Duration, is_urgent: &dyn Fn() -> bool) -> Turn {
         let (mut is_announced, mut is_logged) = (false, false);
         loop {
             let standing = self.standing();
             // A busy core answers later. Until then, this node may hold data that others lack.
             if standing.id.is_none() && !self.shared.keepalive.is_busy.load(Ordering::Relaxed) {
-                return false;
+                return Turn::default();
             }
             let permission = self.ask(&standing).unwrap_or(Permission::Wait);
             let is_over = began.elapsed() >= timeout || is_urgent();
@@ -150,7 +166,10 @@ impl Shutdown {
             }
             if may_exit && (is_over || !must_announce) {
                 warn_of_missing(&standing.missing);
-                return permission == Permission::Leave;
+                return Turn {
+                    must_leave: permission == Permission::Leave,
+                    is_needed: standing.others.is_empty(),
+                };
             }
             if may_exit && is_announced {
                 continue;
@@ -162,7 +181,7 @@ impl Shutdown {
             };
             if is_over {
                 log::log!(log_level(is_urgent()), "shutting down although {reason}");
-                return standing.missing_link.is_none();
+                return Turn { must_leave: standing.missing_link.is_none(), is_needed: true };
             }
             if began.elapsed() >= LIVENESS_CHECK && !std::mem::replace(&mut is_logged, true) {
                 let seconds = timeout.as_secs();
@@ -273,7 +292,7 @@ fn a_busy_core_does_not_count_as_permission_to_exit() {
     // Nobody answers.
     let raft = Mailbox::new(flume::unbounded().0, None);
     let shutdown = Shutdown { raft, credentials: Credentials::default(), shared };
-    let must_leave = |timeout| shutdown.await_turn(Instant::now(), timeout, &|| false);
+    let must_leave = |timeout| shutdown.await_turn(Instant::now(), timeout, &|| false).must_leave;
     assert!(!must_leave(Duration::MAX), "a stuck node exits at once");
     shutdown.shared.keepalive.is_busy.store(true, Ordering::Relaxed);
     assert!(must_leave(Duration::ZERO), "the wait timed out");

@@ -213,7 +213,7 @@ impl NetRole {
     pub(super) fn stop(&mut self, ring: &mut Ring) {
         self.drain.begin();
         self.moving.end();
-        self.pause.lift();
+        self.pause.lift(&self.env);
         self.resume_queue(ring, Cause::Pause);
         self.sharding.stop_holding();
         self.resume_settled(ring);

@@ -257,8 +257,10 @@ impl NetRole {
         id: CommandId,
         argv: &[&[u8]],
     ) -> Option<Dispatched> {
-        if let Some(moved) = self.sharding.redirect(client, (id, argv), &self.env) {
-            self.admit_or_refuse(ring, client, (id, spec(id)), argv, Some(moved));
+        let refusal = self.pause.refusal(client, spec(id), argv, &self.env);
+        let refusal = refusal.or_else(|| self.sharding.redirect(client, (id, argv), &self.env));
+        if refusal.is_some() {
+            self.admit_or_refuse(ring, client, (id, spec(id)), argv, refusal);
             return Some(Dispatched::Done);
         }
         let Self { held, env, .. } = self;

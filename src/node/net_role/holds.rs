@@ -69,7 +69,7 @@ impl NetRole {
                 !self.throttle.is_exhausted(&self.pass)
             }
             Cause::Credit => self.credit.grant_to_first(connection, &self.clients, env),
-            Cause::Pause => !self.pause.is_active(),
+            Cause::Pause => !self.pause.is_active() || env.shared.pause.refuses_writes(),
             Cause::SlotMoving => deadline <= env.now.monotonic_ms,
             // Raft's clock stands still while the leader is busy. Resumed clients get BUSY then.
             Cause::NoLeader => !self.outage.is_leaderless() || engine.is_stalled(Stall::Leader),

@@ -124,6 +124,9 @@ impl NetRole {
             }
             Wait::Pubsub(question) => pubsub::query(client, question, pass, env),
             Wait::ClusterPubsub(arguments) => pubsub::query_cluster(client, arguments, pass),
+            Wait::Sync(request) if replicas::takes_local_state(request) => {
+                return replicas::start(client, request.clone(), env);
+            }
             Wait::Sync(request) => replicas::catch_up(client, request, pass),
             Wait::Stop => unreachable!("invariant: only SHUTDOWN waits for the node to stop"),
         }

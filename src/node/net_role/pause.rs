@@ -1,5 +1,6 @@
 //! CLIENT PAUSE: which commands have to wait.
 
+use crate::engine::base::error::CommandError;
 use crate::engine::command::{CommandSpec, Flags, Handler, SessionCommand, resolve};
 use crate::node::commands;
 use crate::node::runtime::pause::Paused;
@@ -21,14 +22,26 @@ impl ClientPause {
         self.paused = env.shared.pause.at(env.now.monotonic_ms);
     }
 
-    /// Ignores the pause until the next refresh.
-    pub fn lift(&mut self) {
-        self.paused = None;
+    /// Ignores the pause until the next refresh, unless writes are refused for good.
+    pub fn lift(&mut self, env: &Env) {
+        self.paused = env.shared.pause.refuses_writes().then_some(Paused::Writes);
     }
 
     #[inline]
     pub fn is_active(&self) -> bool {
         self.paused.is_some()
+    }
+
+    /// The error for a write that the final backup would lack.
+    pub fn refusal(
+        &self,
+        client: &Client,
+        spec: &'static CommandSpec,
+        argv: &[&[u8]],
+        env: &Env,
+    ) -> Option<CommandError> {
+        (env.shared.pause.refuses_writes() && self.applies_to(client, spec, argv))
+            .then_some(CommandError::text("CLUSTERDOWN the cluster is shutting down"))
     }
 
     #[cold]

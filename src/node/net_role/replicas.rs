@@ -1,6 +1,7 @@
 //! Clients that are [Redis replicas](crate::node::export) of this node. The apply role decides what
 //! to send them; this module writes it and reports their progress back.
 
+use crate::engine::export::rdb::backup::Mark;
 use crate::net::ring::{Connection, Ring};
 use crate::node::export::refusal;
 use crate::node::runtime::mailbox::{Source, ToApply};
@@ -38,11 +39,20 @@ pub(super) fn on_caught_up(
     if let Some(error) = reply.strip_prefix(b"-") {
         return format!("-{}", refusal(&String::from_utf8_lossy(error))).into_bytes();
     }
+    start(client, request, env);
+    Vec::new()
+}
+
+/// Whether the request is for this node's data as it is, which needs no quorum.
+pub(super) fn takes_local_state(request: &Request) -> bool {
+    request.only_snapshot && matches!(request.backup, Some(Mark::Final | Mark::LastCopy))
+}
+
+pub(super) fn start(client: &mut Client, request: Box<Request>, env: &Env) {
     // A reply would corrupt the replication stream.
     client.session.replies = ReplyMode::Off;
     client.session.replica.get_or_insert_default().is_fed = true;
     report(client, FromReplica::Asks(request), env);
-    Vec::new()
 }
 
 pub(super) fn feed(

@@ -2,6 +2,7 @@
 //! missing.
 
 use super::json::Json;
+use crate::cold_start::Inventory;
 
 /// Fields that stay strings in JSON even if they look like a number or a record.
 const TEXT_FIELDS: [&str; 3] = ["slot_name", "config_file", "raft_wrong_members"];
@@ -69,6 +70,13 @@ impl Info {
     /// The name and the statistics of each command that has been called.
     pub(crate) fn commands(&self) -> impl Iterator<Item = (&str, &str)> {
         self.fields().filter_map(|(name, it)| Some((name.strip_prefix("cmdstat_")?, &**it)))
+    }
+
+    /// What the node's `--load` offers.
+    pub(crate) fn inventory(&self) -> Option<Inventory> {
+        Inventory::from_values(
+            self.get("health_load").into_iter().chain(self.numbered("health_load_file")),
+        )
     }
 
     /// Lower for a node that knows more about its cluster: one that serves, or a surviving voter,

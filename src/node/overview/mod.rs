@@ -47,8 +47,10 @@ pub struct Overview {
     pub members: Vec<Member>,
     /// The address at which the first node was queried.
     asked_at: String,
-    /// What redis-cli needs to connect, apart from the address and the password.
+    /// What a tool needs to connect, apart from the address and the password.
     cli_options: Vec<String>,
+    /// If the first node has no cluster, the answers of the other nodes on its peer list.
+    peers: BTreeMap<String, Answer>,
 }
 
 pub struct Member {
@@ -104,6 +106,11 @@ impl Overview {
     pub(crate) async fn gather_with(address: &str, first: Info, survey: &mut impl Ask) -> Self {
         match Self::for_joining_node(address, &first, survey).await {
             Some(overview) => overview,
+            None if first.get("raft_dbid").is_none() => {
+                let peers = first.text("health_peers").split_whitespace().take(MEMBERS_MAX);
+                let peers = survey.answers(&peers.map(str::to_owned).collect::<Vec<_>>()).await;
+                Self { peers, ..Self::of_node(address, first) }
+            }
             None => Self::of_listed(address, first, survey).await,
         }
     }
@@ -120,7 +127,7 @@ impl Overview {
         Self::of(address, info, &answers)
     }
 
-    /// Sets the options of the redis-cli commands that the overview suggests.
+    /// Sets the options of the commands that the overview suggests.
     pub(crate) fn with_cli_options(self, cli_options: Vec<String>) -> Self {
         Self { cli_options, ..self }
     }
@@ -144,7 +151,23 @@ impl Overview {
         let view =
             leaders.max_by_key(|it| it.number("raft_current_term")).cloned().unwrap_or(first);
         members.iter_mut().for_each(|member| member.update_from(&view));
-        Self { view, asked, members, asked_at: address.to_owned(), cli_options: Vec::new() }
+        Self {
+            view,
+            asked,
+            members,
+            asked_at: address.to_owned(),
+            cli_options: Vec::new(),
+            peers: BTreeMap::new(),
+        }
+    }
+
+    pub(crate) fn asked_at(&self) -> &str {
+        &self.asked_at
+    }
+
+    /// The advertised address may be unreachable from here, as with a forwarded port.
+    pub(crate) fn address_of<'a>(&'a self, member: &'a Member) -> &'a str {
+        if member.id == self.asked { &self.asked_at } else { &member.address }
     }
 
     pub fn leader(&self) -> Option<&Member> {

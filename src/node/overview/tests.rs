@@ -67,6 +67,8 @@ fn each_fault_has_its_warning() {
         ("mem_is_short:yes\nmem_refuses_writes:no", Health::Warning, "writes are slowed"),
         ("mem_refuses_writes:yes", Health::Critical, "cannot be evicted"),
         ("used_memory_rss:95\nmem_limit:100", Health::Warning, "95% of its memory"),
+        ("health_snapshot_skipped:yes", Health::Warning, "periodic snapshot"),
+        ("health_backup_interval_seconds:60\nhealth_backup_age_seconds:130", Health::Warning, "2m"),
         ("mem_logical:9\nmaxmemory:10\nmaxmemory_policy:noeviction", Health::Warning, "90%"),
         ("raft_clock_offset_ms:-2500", Health::Warning, "by 2.5 s"),
         ("raft_last_applied_index:1", Health::Warning, "19999 entries behind"),
@@ -86,6 +88,8 @@ fn each_fault_has_its_warning() {
         assert_eq!(warning.severity, severity, "{changes}");
     }
     for harmless in [
+        "health_backup_interval_seconds:60\nhealth_backup_age_seconds:120",
+        "health_backup_interval_seconds:0\nhealth_backup_age_seconds:9999",
         "mem_logical:10\nmaxmemory:10\nmaxmemory_policy:allkeys-lru",
         "import_state:following\nslave_read_only:1",
         "health_cluster_auth:optional\ncluster_proof:none",
@@ -146,13 +150,14 @@ fn recovery_and_backup_use_the_survivor_with_the_most_recent_log() {
     for (last, node, expected) in [("10:3", "::1 -p 3", "10:3"), ("9:20", "localhost -p 7", "9:20")]
     {
         let overview = after_lost_majority(silent(), Ok(survivor(3, last, "")));
-        let cli = format!(r"redis-cli -h {node} 'it'\''s'");
+        let cli = format!(r"mayfly call -h {node} 'it'\''s'");
         let recover = format!("{cli} RAFT.CLUSTER FORCE-RECOVER c1 {expected} ACCEPT-DATA-LOSS");
         let warning = &overview.warnings()[0];
         assert_eq!(warning.command, Some(recover));
         assert!(warning.advice.contains("[::1]:1 is running"), "{}", warning.advice);
         let set = format!("{cli} CONFIG SET quorum-reads");
-        let backup = format!("{set} no && {cli} --rdb dump.rdb; {set} yes");
+        let old = cli.replace("mayfly call", "redis-cli");
+        let backup = format!("{set} no && {old} --rdb dump.rdb; {set} yes");
         assert_eq!(overview.backup_command(), Some(backup));
     }
     let stale_reads = Ok(survivor(3, "10:3", "health_quorum_reads:no"));

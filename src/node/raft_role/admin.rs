@@ -132,7 +132,10 @@ impl RaftRole {
             (None, None) => (None, Vec::new()),
         };
         let file = self.bootstrap.last_round().map(|round| round.file).unwrap_or_default();
-        self.answers.answer(admin, |it| discovery::write_state(it, &own, cluster, &nodes, file));
+        let inventory = self.bootstrap.last_round().and_then(|round| round.inventory.as_deref());
+        self.answers.answer(admin, |it| {
+            discovery::write_state_with(it, &own, cluster, &nodes, file, inventory)
+        });
     }
 
     fn fail_over(

@@ -23,6 +23,8 @@ pub(crate) struct Store {
     pub draft: Option<Snapshot>,
     /// How many were skipped or dropped for lack of memory.
     pub skipped: u64,
+    /// That has happened since the last complete one.
+    pub is_skipping: bool,
     pub in_use_until_ms: Millis,
 }
 
@@ -61,6 +63,7 @@ impl Store {
     /// Counts and logs a snapshot for which there is no memory.
     pub fn warn(&mut self, action: &str, index: Index) {
         self.skipped += 1;
+        self.is_skipping = true;
         log::warn!(
             "{action} the periodic snapshot at index {index}: it does not fit into the free \
              memory. Raise the memory limit, or set raft.snapshot-interval to 0"

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 pub use super::payloads::moving::Move;
 pub use super::sender::Mailbox;
 use crate::attachment::Attachment;
+use crate::cold_start::Inventory;
 use crate::engine::base::ceiling::MemoryReport;
 use crate::engine::base::reply::{Lent, Protocol, Reply};
 use crate::engine::command::batch::Batch;
@@ -130,6 +131,9 @@ pub struct Listed {
     pub waiting: String,
     /// Published together with `seen`, so that no node agrees on the list without knowing it.
     pub(crate) file: LoadFile,
+    pub(crate) inventory: Option<Arc<Inventory>>,
+    /// The error for a pending RAFT.CLUSTER INIT, if it would load the wrong data.
+    pub(crate) init_refusal: Option<&'static str>,
 }
 
 /// Whether a listed node has a file for `--load`. It is checked only once: if it could change, two

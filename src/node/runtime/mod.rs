@@ -3,6 +3,7 @@
 
 pub mod addresses;
 pub mod admin;
+pub(crate) mod backups;
 pub mod bus;
 pub mod client_ids;
 pub(crate) mod client_pressure;

@@ -1,7 +1,7 @@
 //! CLIENT PAUSE: which commands of its clients the node holds back, and until when.
 
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use rkyv::{Archive, Deserialize, Serialize};
 
@@ -22,6 +22,7 @@ pub struct Pause {
     /// once per pass.
     until_ms: AtomicU64,
     what: Mutex<Option<Paused>>,
+    refuses_writes: AtomicBool,
 }
 
 impl Pause {
@@ -29,14 +30,33 @@ impl Pause {
     /// it to writes.
     pub fn begin(&self, until_ms: Millis, paused: Paused, now_ms: Millis) {
         let mut what = lock(&self.what);
+        if self.refuses_writes() {
+            return;
+        }
         let present = what.filter(|_| self.until_ms.load(Relaxed) > now_ms);
         let stays = present.filter(|present| *present == Paused::All);
         *what = Some(stays.unwrap_or(paused));
         self.until_ms.fetch_max(until_ms, Relaxed);
     }
 
+    /// Turns into a pause of writes that never ends, so they are refused instead of held. A final
+    /// backup would lack them.
+    pub(crate) fn refuse_writes(&self) {
+        let mut what = lock(&self.what);
+        *what = Some(Paused::Writes);
+        self.refuses_writes.store(true, Relaxed);
+        self.until_ms.store(Millis::MAX, Relaxed);
+    }
+
+    pub(crate) fn refuses_writes(&self) -> bool {
+        self.refuses_writes.load(Relaxed)
+    }
+
     pub fn end(&self) {
         let mut what = lock(&self.what);
+        if self.refuses_writes() {
+            return;
+        }
         *what = None;
         self.until_ms.store(0, Relaxed);
     }

@@ -22,6 +22,7 @@ use crate::raft::FreshNode;
 use crate::signals::request_stop;
 use crate::sys;
 
+use super::backups::Backups;
 use super::bus::Bus;
 use super::kept_snapshot::KeptSnapshot;
 use super::long_script::LongScript;
@@ -89,6 +90,7 @@ pub struct Shared {
     pub keepalive: Keepalive,
     pub(crate) core_loads: CoreLoads,
     pub(crate) kept_snapshot: KeptSnapshot,
+    pub(crate) backups: Backups,
     pub long_script: LongScript,
     pub refusals: Refusals,
 }
@@ -152,6 +154,7 @@ impl Shared {
             sentinels: Sentinels::default(),
             profiles: Profiles::default(),
             kept_snapshot: KeptSnapshot::default(),
+            backups: Backups::default(),
             long_script: LongScript::default(),
             core_loads: CoreLoads::default(),
             keepalive: Keepalive::default(),
@@ -265,6 +268,11 @@ impl Shared {
         if let Err(error) = request_stop() {
             log::error!("cannot stop: {error}");
         }
+    }
+
+    /// Whether the node has stopped itself.
+    pub(crate) fn is_ending(&self) -> bool {
+        self.ending.lock().unwrap_or_else(PoisonError::into_inner).is_some()
     }
 
     /// Takes what [`Self::end`] has set. A stop request from outside cancels a restart.

@@ -75,7 +75,8 @@ impl Contents {
     pub fn note(&mut self, item: &Item) {
         match item {
             Item::Aux { name, value } if name == SHARD_SLOTS => {
-                self.recorded = str::from_utf8(value).ok().and_then(|text| text.parse().ok());
+                let slots = str::from_utf8(value).ok().and_then(|text| text.parse().ok());
+                self.recorded = slots.map(|it| self.recorded.take().unwrap_or_default().union(&it));
             }
             Item::Part(part) if !part.goes_on => self.keys[usize::from(key_slot(&part.key))] += 1,
             _ => {}
@@ -108,8 +109,9 @@ impl Contents {
             false => format!("{:032x}", digest_of(&self.keys)),
         };
         let restore = Restore { file: file.clone(), missing: BTreeMap::new() };
-        // A load that is repeated needs no second audit.
-        if local.shared.bus.set_restore(restore).is_none() {
+        // A load that is repeated needs no second audit. A shard without slots has restored no
+        // keys, and usually joins a running cluster, whose keys are newer than the backup's.
+        if local.shared.bus.set_restore(restore).is_none() && !share.slots.is_empty() {
             let (keys, loaded) = (self.keys.clone(), share.slots.clone());
             let audit = Audit { local: local.clone(), file, keys, loaded, survivors };
             local.spawn(async move |_| audit.run().await).map_err(cannot_start)?;
@@ -140,6 +142,18 @@ impl Contents {
              whole folder of a backup, or start one shard for each file, list all in \
              --initial-shards, and give each the slots of its file, {remedy}"
         ))
+    }
+
+    pub fn used_slots(&self) -> SlotSet {
+        (0..SLOT_COUNT).filter(|slot| self.keys[usize::from(*slot)] > 0).collect()
+    }
+
+    /// Describes the slots of the files, if they are only a part of a sharded cluster.
+    pub fn partial_slots(&self) -> Option<String> {
+        match &self.recorded {
+            Some(slots) => (*slots != SlotSet::all()).then(|| format!("the slots {slots}")),
+            None => self.has_gap().then(|| "some slots".to_owned()),
+        }
     }
 
     fn keys_outside(&self, slots: &SlotSet) -> u64 {
@@ -182,6 +196,9 @@ impl Audit {
                 let foreign = view.map.slots_of(&view.name).intersection(&self.loaded).complement();
                 foreign.iter().filter(|slot| self.keys[usize::from(*slot)] > 0).collect()
             });
+            if self.local.shared.backups.lock().is_accepted {
+                *dropped = SlotSet::default();
+            }
             let missing = self.follow_up(view, dropped).await;
             let keys: u64 = missing.values().sum();
             let old = bus.set_restore(Restore { file: self.file.clone(), missing });

@@ -80,24 +80,20 @@ pub fn decide(own: &FreshNode, others: &[(String, Answer)], policy: OnTotalLoss)
     })
 }
 
-/// Like [`decide`], if a new cluster must start from a backup. The first of the `holders` of the
-/// backup bootstraps the cluster alone, and the others join once it has loaded the data.
+/// Like [`decide`], if a new cluster must start from a backup. The `loader` bootstraps the cluster
+/// alone, and the others join once it has loaded the data. An error says why there is none.
 ///
-/// Precondition: whether a process is a holder never changes.
+/// Precondition: the same processes always get the same loader.
 pub(crate) fn decide_restore(
     own: &FreshNode,
     others: &[(String, Answer)],
     policy: OnTotalLoss,
-    holders: &[FreshNode],
+    loader: Result<&FreshNode, &str>,
 ) -> Decision {
-    decide_with(own, others, policy, |_| match holders.iter().min() {
-        Some(first) if first == own => Decision::Found(vec![own.clone()]),
-        Some(first) => Decision::Wait(format!("{} has yet to load its file", first.slot)),
-        None => Decision::Wait(
-            "no listed node has the file of --load; provide it and restart that node, or remove \
-             --load to start empty"
-                .to_owned(),
-        ),
+    decide_with(own, others, policy, |_| match loader {
+        Ok(node) if node == own => Decision::Found(vec![own.clone()]),
+        Ok(node) => Decision::Wait(format!("{} has yet to load its file", node.slot)),
+        Err(why) => Decision::Wait(why.to_owned()),
     })
 }
 

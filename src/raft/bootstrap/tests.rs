@@ -43,18 +43,19 @@ fn unanimous(own: usize, policy: OnTotalLoss) -> Decision {
 }
 
 #[test]
-fn only_the_first_holder_of_a_backup_bootstraps_and_only_if_all_are_fresh() {
+fn only_the_loader_of_a_backup_bootstraps_and_only_if_all_are_fresh() {
     let (all, policy) = (three(), OnTotalLoss::Unanimous);
     let founding = |holders: &[FreshNode]| -> Vec<Decision> {
         let decide = |own: &FreshNode| {
             let others = all.iter().filter(|other| *other != own).map(|it| fresh(it, &all));
-            decide_restore(own, &others.collect::<Vec<_>>(), policy, holders)
+            decide_restore(own, &others.collect::<Vec<_>>(), policy, holders.first().ok_or("none"))
         };
         all.iter().map(decide).filter(|it| !matches!(it, Decision::Wait(_))).collect()
     };
     assert_eq!(founding(&[]), []);
     assert_eq!(founding(&all[1..]), [Decision::Found(vec![all[1].clone()])]);
-    let beside = |other| decide_restore(&all[0], &[fresh(&all[1], &all), other], policy, &all);
+    let beside =
+        |other| decide_restore(&all[0], &[fresh(&all[1], &all), other], policy, Ok(&all[0]));
     assert!(matches!(beside(silent("c:5001")), Decision::Wait(_)));
     assert_eq!(beside(member("c:5001", &[])), Decision::Join);
 }

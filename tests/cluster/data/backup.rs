@@ -11,15 +11,15 @@ use crate::cluster::Cluster;
 use crate::process::{Process, binary, free_ports, run_tool};
 use crate::wait::{self, LONG};
 
-struct Folder(Scratch);
+pub struct Folder(pub Scratch);
 
 impl Folder {
-    fn new() -> Self {
+    pub fn new() -> Self {
         Self(Scratch::folder("backups"))
     }
 
     /// Oldest first.
-    fn files(&self) -> Vec<String> {
+    pub fn files(&self) -> Vec<String> {
         let entries = fs::read_dir(&self.0).unwrap();
         let mut paths: Vec<_> =
             entries.map(|it| it.unwrap().path().display().to_string()).collect();
@@ -27,7 +27,7 @@ impl Folder {
         paths
     }
 
-    fn run(&self, port: u16, options: &str, succeeds: bool) -> String {
+    pub fn run(&self, port: u16, options: &str, succeeds: bool) -> String {
         let arguments = format!("backup {} -t 30 -p {port} {options}", self.0);
         let (success, output) = run_tool(&binary(), arguments.trim());
         assert_eq!(success, succeeds, "{output}");
@@ -35,23 +35,23 @@ impl Folder {
     }
 
     /// Returns the path of the new backup.
-    fn save(&self, port: u16, options: &str) -> String {
+    pub fn save(&self, port: u16, options: &str) -> String {
         self.run(port, options, true).split(' ').nth(1).unwrap().to_owned()
     }
 }
 
-fn corrupt(path: &str) {
+pub fn corrupt(path: &str) {
     let mut bytes = fs::read(path).unwrap();
     *bytes.iter_mut().nth_back(10).unwrap() ^= 1;
     fs::write(path, bytes).unwrap();
 }
 
-fn cut_power(nodes: &mut Cluster) {
+pub fn cut_power(nodes: &mut Cluster) {
     (0..nodes.len()).for_each(|position| nodes[position].kill());
     (0..nodes.len()).for_each(|position| nodes[position].start());
 }
 
-fn send(client: &mut Client, commands: &[&str]) {
+pub fn send(client: &mut Client, commands: &[&str]) {
     commands.iter().for_each(|command| assert_eq!(client.call(command), Value::ok(), "{command}"));
 }
 
@@ -215,6 +215,7 @@ fn mistakes_in_the_options_are_explained() {
         ("node @/twice.conf --dry-run", "an earlier line loads 'a.rdb'"),
         ("backup @/dump.rdb", "expected a folder"),
         ("backup 127.0.0.1:5001", "--address"),
+        ("backup store://bucket/prod", "not a URL"),
         ("backup @ --every 0", "from 1s"),
         ("backup @ --keep 0", "--keep"),
     ] {

@@ -1,6 +1,7 @@
 //! How data gets to other nodes, to files, and to and from Redis.
 
 mod backup;
+mod cold_start;
 mod import;
 mod importer;
 mod leases;

@@ -39,6 +39,10 @@ const FAULTS: [(&str, &str, &str, &str); 21] = [
 
 /// The alert for each condition of the health model.
 const CONDITIONS: &[(&str, &str)] = &[
+    ("backup_stale", "BackupStale"),
+    ("backup_failing", "BackupFailing"),
+    ("snapshot_skipped", "SnapshotSkipped"),
+    ("restore_doubtful", "RestoreDoubtful"),
     ("no_cluster", "NodeNotServing"),
     ("quorum_lost", "QuorumLost"),
     ("no_leader", "NoLeader"),

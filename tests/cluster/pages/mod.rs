@@ -136,14 +136,13 @@ fn the_page_on_backups_can_be_typed() {
     let node = |command: &str| ask("127.0.0.1:5001", command);
     let (original, _lines) = shells.start(0, "mayfly node --init-now");
     shells.run_until(0, &node("SET kept safe"), "OK");
-    shells.run_until(0, &node(page.command("CONFIG SET quorum-reads no")), "OK");
-    let saved = shells.run(0, page.command("redis-cli -p 5001 --rdb"));
-    assert!(saved.contains("finished with success"), "{saved}");
     assert!(shells.run(0, page.command("mayfly backup backups -p")).starts_with("Saved "));
+    shells.run(0, "sh -c 'cp backups/*.rdb dump.rdb'");
+    assert!(shells.run(0, page.command("mayfly status")).contains("would start empty"));
     let (schedule, lines) = shells.start(0, page.command("mayfly backup backups --every"));
     assert!(lines.recv_timeout(LONG).unwrap().starts_with("Saved "));
     stop(schedule);
-    shells.run_until(0, &node(page.command("REPLCONF backup-every")), "OK");
+    shells.run_until(0, page.command("mayfly call REPLCONF"), "OK");
     stop(original);
     let (restored, _lines) = shells.start(0, page.command("mayfly node --init --load"));
     shells.run_until(0, &node("GET kept"), "safe");
@@ -175,7 +174,10 @@ fn the_page_on_backups_can_be_typed() {
     drop(watcher);
     stop(restored);
     restore_and_stop_three(&shells, &page);
-    page.check_complete(&[("REPLCONF capa eof", "replicas send it, not readers")]);
+    page.check_complete(&[
+        ("REPLCONF capa eof", "replicas send it, not readers"),
+        ("mayfly cold-start", "tests/cluster/data/cold_start.rs runs it"),
+    ]);
 }
 
 /// Covers "Restore from a file" with a peer list, and "Stop the whole cluster".

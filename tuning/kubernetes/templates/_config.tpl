@@ -12,6 +12,9 @@
 {{- $timeout := sub .Values.terminationGracePeriodSeconds (add .Values.preStopSeconds 12) -}}
 {{- if lt $timeout 1 }}
 {{- fail "terminationGracePeriodSeconds must be at least 13 above preStopSeconds" }}
+{{- else if (.Values.backup).volume }}
+{{- /* The final backup gets half of the time, up to the default of shutdown-backup-timeout. */ -}}
+{{- $timeout = sub $timeout (min 60 (div $timeout 2)) -}}
 {{- end -}}
 bind * -::*
 cluster-port 16379

@@ -20,6 +20,7 @@ spec:
       labels: {{- merge (dict) $labels .Values.podLabels | toYaml | nindent 8 }}
     spec:
       {{- include "mayfly.pod" . | nindent 6 }}
+      terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
       containers:
         - name: backup
           {{- include "mayfly.image" . | nindent 10 }}
@@ -31,6 +32,10 @@ spec:
             - --keep={{ .Values.backup.keep | default 7 | int }}
             - --address={{ join "," $addresses }}
             - --config=/etc/mayfly/config/mayfly.conf
+          # If all pods are deleted together, the schedule must see that the nodes are stopping.
+          lifecycle:
+            preStop:
+              sleep: {seconds: {{ add .Values.preStopSeconds 5 }}}
           resources:
             requests: {cpu: 10m, memory: 32Mi}
             limits: {{- toYaml .Values.resources.limits | nindent 14 }}

@@ -35,6 +35,42 @@ pub struct Manifest {
     pub slots: SlotSet,
     /// The number of keys in each of those. Empty if the cluster is not sharded.
     pub slot_keys: Vec<u64>,
+    /// The size of the data in memory. Files of version 0.5 lack this and the following fields.
+    pub bytes: u64,
+    /// When the cluster was created.
+    pub created_ms: Millis,
+    /// The interval of its scheduled backups, or 0.
+    pub interval_ms: Millis,
+    pub mark: Mark,
+}
+
+/// The occasion of a backup.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Mark {
+    #[default]
+    Regular,
+    /// The end of an orderly stop.
+    Final,
+    /// The data of a node that has lost its majority.
+    LastCopy,
+    /// A periodic snapshot that an operator has saved.
+    Snapshot,
+}
+
+impl Mark {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Regular => "regular",
+            Self::Final => "final",
+            Self::LastCopy => "last-copy",
+            Self::Snapshot => "snapshot",
+        }
+    }
+
+    pub fn named(name: &str) -> Self {
+        let all = [Self::Final, Self::LastCopy, Self::Snapshot];
+        all.into_iter().find(|it| it.name() == name).unwrap_or_default()
+    }
 }
 
 /// The slots that a shard's RDB file has. `None` if the cluster is not sharded.
@@ -43,7 +79,7 @@ pub(super) fn saved_slots(state: &Replicated) -> Option<SlotSet> {
 }
 
 impl Manifest {
-    pub fn of(state: &Replicated) -> Self {
+    pub fn of(state: &Replicated, mark: Mark) -> Self {
         let (keyspace, shard, slots) =
             (&state.keyspace, state.sharding.shard(), saved_slots(state));
         let slot_keys = slots.iter().flat_map(SlotSet::iter).map(|it| keyspace.slot_len(it) as u64);
@@ -56,19 +92,27 @@ impl Manifest {
             sharded_cluster: shard.and_then(|it| it.view().cluster_id()).unwrap_or(0),
             slot_keys: slot_keys.collect(),
             slots: slots.unwrap_or_else(SlotSet::all),
+            bytes: keyspace.memory() as u64,
+            created_ms: state.history.created_ms,
+            interval_ms: state.history.interval_ms,
+            mark,
         }
     }
 
     pub fn encode(&self) -> Vec<u8> {
         let numbers = [self.time_ms, self.keys, self.last_token, self.was_restored.into()];
         let slot_keys = Vec::from_iter(self.slot_keys.iter().map(u64::to_string)).join(" ");
-        let of_shard = [
+        let rest = [
             self.shard.clone(),
             self.sharded_cluster.to_string(),
             self.slots.to_string(),
             slot_keys,
+            self.bytes.to_string(),
+            self.created_ms.to_string(),
+            self.interval_ms.to_string(),
+            self.mark.name().to_owned(),
         ];
-        join(numbers.iter().map(u64::to_string).chain(of_shard))
+        join(numbers.iter().map(u64::to_string).chain(rest))
     }
 
     pub fn decode(value: &[u8]) -> Option<Self> {
@@ -87,6 +131,10 @@ impl Manifest {
                 .split_whitespace()
                 .map(|it| it.parse().ok())
                 .collect::<Option<_>>()?,
+            bytes: number(8).unwrap_or(0),
+            created_ms: number(9).unwrap_or(0),
+            interval_ms: number(10).unwrap_or(0),
+            mark: text(11).map(Mark::named).unwrap_or_default(),
         })
     }
 }

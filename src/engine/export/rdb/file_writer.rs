@@ -94,8 +94,8 @@ impl FileWriter {
 
     /// Makes the file a [`backup`]. Precondition: `state` is unchanged since [`Self::new`], and
     /// no piece has been taken.
-    pub(crate) fn include_state(&mut self, state: &Replicated) {
-        self.field(backup::MANIFEST, &Manifest::of(state).encode());
+    pub(crate) fn include_state(&mut self, state: &Replicated, mark: backup::Mark) {
+        self.field(backup::MANIFEST, &Manifest::of(state, mark).encode());
         let defaults = Settings::default();
         for value in state.settings.values().filter(|it| *it != defaults.value(it.id())) {
             let pair = [value.id().setting().name, &value.to_string()];

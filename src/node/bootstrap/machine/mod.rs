@@ -6,6 +6,7 @@ use std::path::Path;
 
 use super::inbound_peers::InboundPeer;
 use super::join::JoinPlan;
+use super::restore::FILE_MISSING;
 use super::search::{Goal, News};
 use crate::config::{HostPort, Start};
 use crate::node::runtime::admin::Admin;
@@ -20,7 +21,6 @@ use crate::raft::{Alone, FreshNode};
 const ALREADY_MEMBER: &str = "ERR Already cluster member";
 const OBSERVER: &str = "ERR An observer cannot create a cluster";
 const LISTED_NODE_IS_MEMBER: &str = "ERR a listed node is in a cluster";
-const FILE_MISSING: &str = "ERR the file of --load was missing when this node started";
 const CLAIMED: &str = "ERR a running cluster lists this node as a member; see INFO raft, or use \
                        RAFT.CLUSTER INIT NOW to create another cluster anyway";
 
@@ -249,7 +249,7 @@ impl Bootstrap {
         if last_round.sees_cluster && !at_once {
             return vec![Decision::Refuse(admin, cluster_exists(goal))];
         }
-        if matches!(goal, Goal::Listed { file: LoadFile::Missing, .. }) {
+        if at_once && matches!(goal, Goal::Listed { file: LoadFile::Missing, .. }) {
             return vec![Decision::Refuse(admin, FILE_MISSING)];
         }
         init.admins.push(admin);
@@ -266,6 +266,8 @@ impl Bootstrap {
         let mut decisions = vec![Decision::Publish { event, waits_for_others }];
         if round.sees_cluster {
             decisions.extend(mem::take(init).refuse(cluster_exists(goal)));
+        } else if let Some(error) = round.init_refusal {
+            decisions.extend(mem::take(init).refuse(error));
         }
         *last_round = round;
         decisions

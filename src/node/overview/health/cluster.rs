@@ -1,6 +1,6 @@
 //! The conditions of a cluster as a whole.
 
-use super::{Condition, Warning, percent_if_full, recovery};
+use super::{Condition, Warning, cold_start, percent_if_full, recovery};
 use crate::node::overview::{Info, Member, Overview, part};
 
 pub(super) fn warnings(overview: &Overview) -> impl Iterator<Item = Warning> {
@@ -15,6 +15,9 @@ fn leaderless(overview: &Overview) -> Option<Warning> {
     let view = &overview.view;
     if overview.leader().is_some() {
         return None;
+    }
+    if let Some(warning) = cold_start::waiting(overview) {
+        return Some(warning);
     }
     Some(match view.get("raft_dbid") {
         None => Condition::NO_CLUSTER.warning(

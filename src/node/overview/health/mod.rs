@@ -9,8 +9,10 @@
 //! roll gate, through [`restart_blocker`]. A condition that is a step of a rollout, or that a
 //! rollout fixes, must not.
 
+mod backups;
 mod capacity;
 mod cluster;
+mod cold_start;
 mod configuration;
 mod member;
 pub(super) mod recovery;
@@ -104,6 +106,10 @@ conditions! {
     MIGRATION_FAILED "migration_failed" Warning None;
     SHARDS_DIFFER "shards_differ" Warning None;
     SHARD_OPTION_WRONG "shard_option_wrong" Warning None;
+    BACKUP_STALE "backup_stale" Warning None;
+    BACKUP_FAILING "backup_failing" Warning None;
+    SNAPSHOT_SKIPPED "snapshot_skipped" Warning None;
+    RESTORE_DOUBTFUL "restore_doubtful" Warning None;
 }
 
 impl Condition {
@@ -142,6 +148,7 @@ impl Overview {
         let mut all: Vec<Warning> = cluster::warnings(self).chain(of_members).collect();
         all.extend(configuration::warnings(self));
         all.extend(sharding::warnings(self));
+        all.extend(backups::warnings(self).chain(cold_start::warnings(self)));
         all.cold_sort_by_key(|warning| Reverse(warning.severity));
         all
     }

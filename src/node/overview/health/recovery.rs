@@ -1,5 +1,5 @@
 //! The commands that take a backup and that recover from a lost majority, ready to paste into a
-//! shell. They contain no password, which redis-cli reads from `REDISCLI_AUTH`.
+//! shell. They contain no password, which the tools read from `REDISCLI_AUTH`.
 
 use std::cmp::Reverse;
 
@@ -14,21 +14,25 @@ impl Overview {
         let survivor = self.best_survivor();
         let viewer = self.view.number("raft_node_id");
         let node = survivor.or_else(|| self.members.iter().find(|it| Some(it.id) == viewer))?;
-        let cli = self.redis_cli(node);
-        let shard = self.view.get("shard_name").map_or(String::new(), |name| format!("-{name}"));
+        let (address, shard) = (self.address_of(node), self.view.get("shard_name"));
+        let backup = |subcommand| command_line(subcommand, address, &self.cli_options);
+        if survivor.is_some() && node.text("health_load").is_some() {
+            return Some(backup("mayfly backup . --last-copy"));
+        }
         let download = match self.view.get("health_backups") {
-            // It has the same connection options.
-            Some(_) if shard.is_empty() || self.backs_up_all_shards() => {
-                cli.replacen("redis-cli", "mayfly backup .", 1)
+            Some(_) if shard.is_none() || self.backs_up_all_shards() => backup("mayfly backup ."),
+            Some(_) => backup("mayfly backup . --own-shard"),
+            // Nodes before 0.5 cannot write a manifest.
+            None => {
+                let file = shard.map_or("dump.rdb".to_owned(), |name| format!("dump-{name}.rdb"));
+                format!("{} --rdb {}", backup("redis-cli"), quoted(&file))
             }
-            Some(_) => cli.replacen("redis-cli", "mayfly backup . --own-shard", 1),
-            None => format!("{cli} --rdb {}", quoted(&format!("dump{shard}.rdb"))),
         };
         if survivor.is_none() || node.text("health_quorum_reads") == Some("no") {
             return Some(download);
         }
         // The setting is restored even if the download fails.
-        let set = format!("{cli} CONFIG SET quorum-reads");
+        let set = self.tool("call", address, &["CONFIG", "SET", "quorum-reads"]);
         Some(format!("{set} no && {download}; {set} yes"))
     }
 
@@ -45,20 +49,24 @@ impl Overview {
         best.filter(|_| self.leader().is_none())
     }
 
-    fn redis_cli(&self, member: &Member) -> String {
-        // The advertised address may be unreachable from here, as with a forwarded port.
-        let address = if member.id == self.asked { &self.asked_at } else { &member.address };
-        redis_cli(address, &self.cli_options)
+    /// The shell command that runs a subcommand against the node at `address`.
+    pub(crate) fn tool(&self, name: &str, address: &str, arguments: &[impl AsRef<str>]) -> String {
+        let start = command_line(&format!("mayfly {name}"), address, &self.cli_options);
+        arguments.iter().fold(start, |line, it| line + " " + &quoted(it.as_ref()))
     }
 }
 
 /// The start of a shell command that sends a request to the node at `address`.
 pub(crate) fn redis_cli(address: &str, options: &[String]) -> String {
+    command_line("redis-cli", address, options)
+}
+
+fn command_line(program: &str, address: &str, options: &[String]) -> String {
     let (host, port) = host_and_port(address);
     let port = port.to_string();
-    let words = ["redis-cli", "-h", host, "-p", &port].into_iter();
+    let words = ["-h", host, "-p", &port].into_iter();
     let words = words.chain(options.iter().map(String::as_str));
-    words.map(quoted).collect::<Vec<_>>().join(" ")
+    words.fold(program.to_owned(), |line, word| line + " " + &quoted(word))
 }
 
 pub(super) fn quorum_lost(overview: &Overview) -> Warning {
@@ -81,8 +89,8 @@ pub(super) fn quorum_lost(overview: &Overview) -> Warning {
         format!("{} is running, and may have a higher raft_last_log_id; compare them. ", it.name())
     });
     let command = format!(
-        "{} RAFT.CLUSTER FORCE-RECOVER {} {term}:{index} ACCEPT-DATA-LOSS",
-        overview.redis_cli(survivor),
+        "{} {} {term}:{index} ACCEPT-DATA-LOSS",
+        overview.tool("call", overview.address_of(survivor), &["RAFT.CLUSTER", "FORCE-RECOVER"]),
         quoted(overview.view.text("raft_dbid")),
     );
     let advice = format!(

@@ -35,7 +35,7 @@ pub(super) fn warnings(overview: &Overview) -> Vec<Warning> {
         )),
         "member" => {
             all.extend(view.numbered("shard_dispute").map(disputed));
-            all.extend(overview.members.iter().flat_map(unrestored));
+            all.extend(overview.members.iter().flat_map(|it| unrestored(it, overview)));
             all.extend(unowned(view));
             all.extend(view.numbered("shard").filter_map(|line| unreachable(line, view)));
             all.extend(["users", "functions", "settings"].iter().filter_map(|it| differ(it, view)));
@@ -86,7 +86,7 @@ fn disputed(line: &str) -> Warning {
     )
 }
 
-fn unrestored(member: &Member) -> impl Iterator<Item = Warning> {
+fn unrestored(member: &Member, overview: &Overview) -> impl Iterator<Item = Warning> {
     member.info().into_iter().flat_map(|it| it.numbered("shard_restore_missing")).map(|line| {
         let why = match part(line, "owner") {
             "" => "no shard owns their slots".to_owned(),
@@ -95,9 +95,9 @@ fn unrestored(member: &Member) -> impl Iterator<Item = Warning> {
         Condition::RESTORE_INCOMPLETE.warning(
             format!("{} keys of the backup are missing: {why}.", part(line, "keys")),
             format!(
-                "Stop all nodes of their owner, and start them with --load and the same backup. To \
-                 accept the loss, replace or restart {}.",
-                member.name()
+                "Once their slots have an owner, add them with 'mayfly restore BACKUP \
+                 --keep-existing'. Then, or to accept the loss, run: {}",
+                overview.tool("cold-start", overview.address_of(member), &["--accept"])
             ),
         )
     })

@@ -2,6 +2,7 @@
 
 use crate::engine::command::batch::Batch;
 use crate::engine::export::rdb::FieldDeadlines;
+use crate::engine::export::rdb::backup::Mark;
 use crate::shared_bytes::SharedBytes;
 
 /// The `REPLCONF capa` value with which a Mayfly cluster asks for the TTLs of set members.
@@ -24,8 +25,8 @@ pub struct Request {
     pub takes_member_deadlines: bool,
     pub only_snapshot: bool,
     pub only_functions: bool,
-    /// The snapshot includes the users and settings.
-    pub(crate) is_backup: bool,
+    /// Set if the snapshot includes the users and settings.
+    pub(crate) backup: Option<Mark>,
     /// The arguments of PSYNC: the replication id, and the 1-based offset of the next byte.
     pub position: Option<(Vec<u8>, i64)>,
 }

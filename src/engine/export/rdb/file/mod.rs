@@ -142,7 +142,7 @@ pub struct Part {
     pub use_counter: Option<u8>,
 }
 
-pub(super) mod opcode {
+pub(crate) mod opcode {
     /// Redis Enterprise: when the next key was last used in RAM.
     pub const RAM_LRU: u8 = 107;
     /// Redis Enterprise: a hash slot number.

@@ -1,0 +1,119 @@
+//! Keeps a schedule in touch with every node. Its polls tell a node that backups are scheduled and
+//! whether they fail, and the replies say when a node needs one at once.
+//!
+//! Each node has a thread, so that neither a download nor an unreachable node delays the polls.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use super::source::{Entry, call};
+use super::{Result, warn};
+use crate::client::{Client, Reply};
+use crate::node::runtime::backups::phase;
+use crate::node::runtime::shared::random_id;
+use crate::sys;
+
+pub const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The pause after a node has rejected the poll, as those before 0.6 do.
+const REJECTED_PAUSE: Duration = Duration::from_secs(5);
+
+/// Further nodes are not watched.
+const NODES_MAX: usize = 2048;
+
+pub struct Watch {
+    pub id: String,
+    known: Arc<Mutex<Known>>,
+}
+
+#[derive(Default)]
+struct Known {
+    entry: Option<Arc<Entry>>,
+    /// The addresses that the cluster last listed.
+    listed: Vec<String>,
+    failure: String,
+    /// The last reply at each address that has a thread: `None` at first, empty after a failure.
+    phases: BTreeMap<String, Option<String>>,
+}
+
+impl Watch {
+    pub fn new() -> Self {
+        Self { id: (random_id() as u64 >> 1).to_string(), known: Arc::default() }
+    }
+
+    /// Watches the nodes that `entry` knows, and briefly waits for their first replies.
+    pub fn follow(&self, entry: Entry, spans_shards: bool) {
+        let mut known = lock(&self.known);
+        known.listed = entry.nodes(spans_shards);
+        known.entry = Some(Arc::new(entry));
+        for address in known.listed.clone() {
+            if known.phases.contains_key(&address) || known.phases.len() >= NODES_MAX {
+                continue;
+            }
+            let (shared, id, at) = (Arc::downgrade(&self.known), self.id.clone(), address.clone());
+            match sys::spawn("watch", move || run(&shared, &id, &at)) {
+                Ok(_) => drop(known.phases.insert(address, None)),
+                Err(error) => warn(&format!("cannot watch {address}: {error}")),
+            }
+        }
+        drop(known);
+        let deadline = Instant::now() + 2 * POLL_INTERVAL;
+        while lock(&self.known).phases.values().any(Option::is_none) && Instant::now() < deadline {
+            thread::sleep(POLL_INTERVAL / 50);
+        }
+    }
+
+    pub fn entry(&self) -> Option<Arc<Entry>> {
+        lock(&self.known).entry.clone()
+    }
+
+    pub fn set_failure(&self, failure: String) {
+        lock(&self.known).failure = failure;
+    }
+
+    pub fn nodes_in(&self, phases: &[&str]) -> Vec<String> {
+        let known = lock(&self.known);
+        let is_wanted = |it: &Option<String>| it.as_deref().is_some_and(|it| phases.contains(&it));
+        known.phases.iter().filter(|it| is_wanted(it.1)).map(|it| it.0.clone()).collect()
+    }
+
+    pub fn are_all_up(&self) -> bool {
+        let phases = &lock(&self.known).phases;
+        !phases.is_empty() && phases.values().all(|it| it.as_deref() == Some(phase::UP))
+    }
+}
+
+fn lock(known: &Mutex<Known>) -> MutexGuard<'_, Known> {
+    known.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Polls a node until it is neither listed nor reachable.
+fn run(known: &Weak<Mutex<Known>>, id: &str, address: &str) {
+    let mut connection = None;
+    while let Some(known) = known.upgrade() {
+        let entry = lock(&known).entry.clone().expect("invariant: it is set before threads start");
+        let failure = lock(&known).failure.clone();
+        let is_new = connection.is_none();
+        connection = connection.or_else(|| Some(entry.visit(address).ok()?.0));
+        let phase = connection.as_mut().and_then(|it| poll(it, id, &failure).ok());
+        let is_rejected = phase.is_none() && connection.take().is_some() && is_new;
+        let mut known = lock(&known);
+        if phase.is_none() && known.listed.iter().all(|it| it != address) {
+            known.phases.remove(address);
+            return;
+        }
+        known.phases.insert(address.to_owned(), Some(phase.unwrap_or_default()));
+        drop(known);
+        thread::sleep(if is_rejected { REJECTED_PAUSE } else { POLL_INTERVAL });
+    }
+}
+
+/// Returns the node's phase.
+pub fn poll(client: &mut Client, id: &str, failure: &str) -> Result<String> {
+    Ok(match call(client, &["REPLCONF", "backup-watch", id, failure])? {
+        Reply::Simple(phase) => phase,
+        _ => String::new(),
+    })
+}

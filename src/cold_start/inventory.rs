@@ -1,0 +1,191 @@
+//! What a node's `--load` offers, and the INFO fields in which nodes and tools exchange that.
+
+use crate::engine::export::rdb::backup::{Manifest, Mark};
+use crate::numbers::{ClusterId, Millis};
+use crate::shard::SlotSet;
+
+const FIELD: &str = "health_load";
+
+/// The characters that would end a value in INFO. `%` comes first.
+const ESCAPES: [(&str, &str); 5] =
+    [("%", "%25"), (",", "%2C"), ("=", "%3D"), ("\n", "%0A"), ("\r", "%0D")];
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Inventory {
+    pub source: Source,
+    pub path: String,
+    /// The slots that the node would load.
+    pub slots: SlotSet,
+    pub files: Vec<File>,
+    /// Why the source is missing or unreadable.
+    pub error: String,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Source {
+    /// The node has no `--load`.
+    #[default]
+    None,
+    /// The node has not looked yet.
+    Pending,
+    /// The path does not exist, or holds nothing that can be loaded.
+    Missing,
+    /// A folder that cannot be listed, and so may hold anything.
+    Unreadable,
+    File,
+    /// A folder of `mayfly backup`, possibly empty.
+    Folder,
+    /// A folder with a plain RDB file for each shard of a Redis Cluster.
+    Export,
+}
+
+const SOURCES: [(Source, &str); 7] = [
+    (Source::None, "none"),
+    (Source::Pending, "pending"),
+    (Source::Missing, "missing"),
+    (Source::Unreadable, "unreadable"),
+    (Source::File, "file"),
+    (Source::Folder, "folder"),
+    (Source::Export, "export"),
+];
+
+/// Numbers that are not known are 0.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct File {
+    pub name: String,
+    /// The time in its name, which orders unreadable files too.
+    pub stamp: u64,
+    pub cluster: ClusterId,
+    pub state: State,
+    /// Why it is not intact.
+    pub error: String,
+    /// All slots if they are not known.
+    pub slots: SlotSet,
+    pub time_ms: Millis,
+    pub keys: u64,
+    /// The size of its data in memory.
+    pub bytes: u64,
+    pub created_ms: Millis,
+    pub was_restored: bool,
+    pub mark: Mark,
+}
+
+/// Best first.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum State {
+    #[default]
+    Intact,
+    /// An operator may be able to fix this, so the data is not lost.
+    Unreadable,
+    Corrupt,
+}
+
+const STATES: [(State, &str); 3] =
+    [(State::Intact, "intact"), (State::Unreadable, "unreadable"), (State::Corrupt, "corrupt")];
+
+impl File {
+    pub fn named(name: String) -> Self {
+        Self { name, slots: SlotSet::all(), ..Self::default() }
+    }
+
+    pub fn with_manifest(self, manifest: Manifest) -> Self {
+        let Manifest { slots, time_ms, keys, bytes, created_ms, was_restored, mark, .. } = manifest;
+        Self { slots, time_ms, keys, bytes, created_ms, was_restored, mark, ..self }
+    }
+
+    pub fn is_intact(&self) -> bool {
+        self.state == State::Intact
+    }
+
+    /// Greater for a newer file. Within a millisecond, nothing follows a final backup.
+    pub(super) fn recency(&self) -> (u64, bool) {
+        (self.stamp, self.mark == Mark::Final)
+    }
+
+    /// A forced recovery changes a cluster's id, but not its time of creation.
+    pub(super) fn is_of_same_cluster(&self, other: &Self) -> bool {
+        self.cluster == other.cluster || self.created_ms > 0 && self.created_ms == other.created_ms
+    }
+
+    fn encode(&self) -> String {
+        record(&[
+            ("name", self.name.clone()),
+            ("state", name_in(&STATES, self.state)),
+            ("error", self.error.clone()),
+            ("stamp", self.stamp.to_string()),
+            ("cluster", format!("{:032x}", self.cluster)),
+            ("slots", self.slots.to_string().replace(',', " ")),
+            ("time_ms", self.time_ms.to_string()),
+            ("keys", self.keys.to_string()),
+            ("bytes", self.bytes.to_string()),
+            ("created_ms", self.created_ms.to_string()),
+            ("restored", u8::from(self.was_restored).to_string()),
+            ("mark", self.mark.name().to_owned()),
+        ])
+    }
+
+    fn decode(line: &str) -> Self {
+        let number = |name| part(line, name).parse().unwrap_or(0);
+        Self {
+            name: part(line, "name"),
+            state: value_in(&STATES, &part(line, "state")).unwrap_or(State::Unreadable),
+            error: part(line, "error"),
+            stamp: number("stamp"),
+            cluster: ClusterId::from_str_radix(&part(line, "cluster"), 16).unwrap_or(0),
+            slots: part(line, "slots").parse().unwrap_or_else(|_| SlotSet::all()),
+            time_ms: number("time_ms"),
+            keys: number("keys"),
+            bytes: number("bytes"),
+            created_ms: number("created_ms"),
+            was_restored: number("restored") != 0,
+            mark: Mark::named(&part(line, "mark")),
+        }
+    }
+}
+
+impl Inventory {
+    pub fn fields(&self) -> Vec<(String, String)> {
+        let head = record(&[
+            ("source", name_in(&SOURCES, self.source)),
+            ("path", self.path.clone()),
+            ("slots", self.slots.to_string().replace(',', " ")),
+            ("error", self.error.clone()),
+        ]);
+        let files = (1..)
+            .zip(&self.files)
+            .map(|(number, it)| (format!("{FIELD}_file{number}"), it.encode()));
+        [(FIELD.to_owned(), head)].into_iter().chain(files).collect()
+    }
+
+    /// Reads the values of [`Self::fields`]. `None` if there are none, as before version 0.6.
+    pub fn from_values<'a>(mut values: impl Iterator<Item = &'a str>) -> Option<Self> {
+        let head = values.next()?;
+        Some(Self {
+            source: value_in(&SOURCES, &part(head, "source"))?,
+            path: part(head, "path"),
+            slots: part(head, "slots").parse().ok()?,
+            error: part(head, "error"),
+            files: values.map(File::decode).collect(),
+        })
+    }
+}
+
+fn name_in<T: PartialEq + Copy>(table: &[(T, &str)], value: T) -> String {
+    table.iter().find(|it| it.0 == value).expect("invariant: the table is complete").1.to_owned()
+}
+
+fn value_in<T: Copy>(table: &[(T, &str)], name: &str) -> Option<T> {
+    table.iter().find(|it| it.1 == name).map(|it| it.0)
+}
+
+fn record(parts: &[(&str, String)]) -> String {
+    let parts = parts.iter().filter(|it| !it.1.is_empty()).map(|(name, value)| {
+        format!("{name}={}", ESCAPES.iter().fold(value.clone(), |all, it| all.replace(it.0, it.1)))
+    });
+    parts.collect::<Vec<_>>().join(",")
+}
+
+fn part(record: &str, name: &str) -> String {
+    let value = record.split(',').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='));
+    ESCAPES.iter().rfold(value.unwrap_or_default().to_owned(), |all, it| all.replace(it.1, it.0))
+}

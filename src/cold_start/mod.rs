@@ -1,0 +1,15 @@
+//! What a cluster loads when all of its nodes start without data.
+//!
+//! This module is PURE. Each node describes its `--load` in an [`Inventory`], and [`plan()`]
+//! decides from those of all nodes. Startup and RAFT.CLUSTER INIT carry the plan out, the
+//! [`forecast`] compares it with the running cluster, and [`rotation`] keeps the files it needs.
+
+pub mod forecast;
+mod inventory;
+mod plan;
+pub mod rotation;
+#[cfg(test)]
+mod tests;
+
+pub use self::inventory::{File, Inventory, Source, State};
+pub use self::plan::{Choice, Load, Obstacle, Plan, Site, plan};

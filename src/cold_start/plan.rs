@@ -1,0 +1,370 @@
+//! Chooses the node that loads, and its files. One node loads everything, from its own folder.
+//!
+//! Each slot comes from the newest intact file that has it. If better data may be within an
+//! operator's reach, the plan is to wait. If it is not, the plan has a warning.
+
+use std::cmp::Reverse;
+use std::fmt;
+
+use super::{File, Inventory, Source, State};
+use crate::cold_sort::ColdSort;
+use crate::engine::export::rdb::backup::Mark;
+use crate::numbers::Millis;
+use crate::shard::SlotSet;
+
+/// Schedules on several machines overtake each other from shard to shard, so that no folder has all
+/// the newest files. Up to this difference, that does not stop a cold start.
+const OVERTAKEN_MS_MAX: Millis = 60_000;
+
+/// A few keys, such as locks and queues, often halve without anything being wrong.
+const VANISHED_KEYS_MIN: u64 = 100;
+
+/// Bounds the damaged files in an inventory that a node publishes.
+const SKIPPED_MAX: usize = 16;
+
+/// A node and what it can load.
+#[derive(Clone, Copy, Debug)]
+pub struct Site<'a> {
+    pub node: &'a str,
+    pub inventory: &'a Inventory,
+}
+
+/// An operator's decision.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Choice {
+    #[default]
+    Newest,
+    /// These files, whatever else there is. Other slots come from the same folder, if it has them.
+    Files(Vec<String>),
+    Empty,
+}
+
+#[derive(Debug)]
+pub enum Plan<'a> {
+    Empty,
+    Load(Load<'a>),
+    Wait(Obstacle<'a>),
+}
+
+#[derive(Clone, Debug)]
+pub struct Load<'a> {
+    pub site: Site<'a>,
+    /// Each with the slots to take from it. The first also provides functions, users and settings.
+    pub files: Vec<(&'a File, SlotSet)>,
+    /// Newer files that are not loaded.
+    pub skipped: Vec<&'a File>,
+    /// Older files that have far more keys.
+    pub fuller: Vec<&'a File>,
+    pub missing: SlotSet,
+}
+
+#[derive(Debug)]
+pub enum Obstacle<'a> {
+    Pending(Site<'a>),
+    /// There should be data, but no node has any.
+    Nothing(Site<'a>),
+    /// No node has an intact copy of all chosen files.
+    UnknownChoice,
+    /// A folder, or a file in it, may have newer data than `fallback`.
+    Unreadable {
+        site: Site<'a>,
+        file: Option<&'a File>,
+        fallback: Option<Load<'a>>,
+    },
+    /// The best folder lacks slots, or newer files that another node has.
+    Incomplete(Load<'a>),
+    /// The newest data is far smaller than some that was rescued, or that it has displaced.
+    Emptier {
+        newest: Load<'a>,
+        fuller: Box<Load<'a>>,
+    },
+}
+
+/// Among equally good sites, the first one loads.
+pub fn plan<'a>(sites: &[Site<'a>], choice: &Choice) -> Plan<'a> {
+    let with = |source| sites.iter().copied().filter(move |it| it.inventory.source == source);
+    let slots = sites.iter().fold(SlotSet::default(), |all, it| all.union(&it.inventory.slots));
+    let known = &distinct_files(sites);
+    match choice {
+        Choice::Empty => return Plan::Empty,
+        Choice::Files(names) => {
+            let has = |it: &Site<'_>, name: &String| it.intact().any(|file| file.name == *name);
+            let site = with(Source::Folder).find(|it| names.iter().all(|name| has(it, name)));
+            let load = site.map(|it| Load::newest(it, &slots, names));
+            let load = load.filter(|it| !it.files.is_empty());
+            return load.map_or(Plan::Wait(Obstacle::UnknownChoice), Plan::Load);
+        }
+        Choice::Newest => {}
+    }
+    if let Some(site) = with(Source::Pending).next() {
+        return Plan::Wait(Obstacle::Pending(site));
+    }
+    if let Some(site) = with(Source::File).next() {
+        let mut load = Load::whole(site, &slots);
+        let newest =
+            known.iter().filter(|it| it.slots.overlaps(&slots)).max_by_key(|it| it.time_ms);
+        load.skipped.extend(newest.filter(|it| (1..it.time_ms).contains(&load.time_ms())));
+        return Plan::Load(load);
+    }
+    let loads = with(Source::Folder).map(|it| Load::newest(it, &slots, &[]).compared_with(known));
+    let loads: Vec<_> = loads.filter(|it| !it.files.is_empty()).collect();
+    let rank = |it: &&Load<'_>| (it.missing.len(), it.lag_ms(), Reverse(it.files[0].0.recency()));
+    let best = loads.iter().min_by_key(rank).cloned();
+    let skipped = best.as_ref().map_or(known, |it| &it.skipped);
+    let file = skipped.iter().copied().find(|it| it.state == State::Unreadable);
+    let holder = file.and_then(|file| with(Source::Folder).find(|it| it.has(file)));
+    if let Some(site) = holder.or_else(|| with(Source::Unreadable).next()) {
+        return Plan::Wait(Obstacle::Unreadable { site, file, fallback: best });
+    }
+    let Some(newest) = best else {
+        if let Some(site) = with(Source::Export).next() {
+            return Plan::Load(Load::whole(site, &slots));
+        }
+        let useless = with(Source::Folder).find(|it| !it.inventory.files.is_empty());
+        let site = useless.or_else(|| with(Source::Missing).next());
+        return site.map_or(Plan::Empty, |it| Plan::Wait(Obstacle::Nothing(it)));
+    };
+    if !newest.missing.is_empty() || newest.lag_ms() > OVERTAKEN_MS_MAX {
+        return Plan::Wait(Obstacle::Incomplete(newest));
+    }
+    match loads.iter().find_map(|it| it.rival_of(&newest, &slots)) {
+        Some(fuller) if !fuller.skipped.is_empty() => Plan::Wait(Obstacle::Incomplete(fuller)),
+        Some(fuller) => Plan::Wait(Obstacle::Emptier { newest, fuller: Box::new(fuller) }),
+        None => Plan::Load(newest),
+    }
+}
+
+/// The best copy of each file, newest first.
+fn distinct_files<'a>(sites: &[Site<'a>]) -> Vec<&'a File> {
+    let mut all: Vec<_> = sites.iter().flat_map(|it| &it.inventory.files).collect();
+    all.cold_sort_by_key(|&it| (Reverse(it.stamp), &it.name, it.state, Reverse(it.recency())));
+    // Files that `--load` names have no stamp, and may differ although their names are equal.
+    all.dedup_by(|a, b| a.stamp > 0 && a.name == b.name);
+    all
+}
+
+/// Key counts are comparable only for the same slots.
+fn is_far_fuller(old: &File, new: &File) -> bool {
+    old.is_intact() && old.slots == new.slots && old.keys > new.keys.saturating_mul(2)
+}
+
+impl<'a> Site<'a> {
+    fn intact(self) -> impl Iterator<Item = &'a File> {
+        self.inventory.files.iter().filter(|it| it.is_intact())
+    }
+
+    fn has(self, file: &File) -> bool {
+        self.inventory.files.contains(file)
+    }
+}
+
+impl<'a> Load<'a> {
+    /// All files are searched for all slots, since they do not say which ones they have.
+    fn whole(site: Site<'a>, slots: &SlotSet) -> Self {
+        let files = site.inventory.files.iter().map(|it| (it, slots.clone())).collect();
+        Self { site, files, skipped: Vec::new(), fuller: Vec::new(), missing: SlotSet::default() }
+    }
+
+    fn newest(site: Site<'a>, slots: &SlotSet, preferred: &[String]) -> Self {
+        let mut candidates: Vec<_> = site.intact().collect();
+        candidates.cold_sort_by_key(|it| Reverse((preferred.contains(&it.name), it.recency())));
+        let (mut files, mut missing) = (Vec::new(), slots.clone());
+        for file in candidates {
+            // A shard without slots still needs the users.
+            if file.slots.overlaps(&missing) || slots.is_empty() && files.is_empty() {
+                files.push((file, file.slots.intersection(&missing)));
+                missing = missing.without(&file.slots);
+            }
+        }
+        Self { site, files, skipped: Vec::new(), fuller: Vec::new(), missing }
+    }
+
+    fn compared_with(mut self, known: &[&'a File]) -> Self {
+        let is_skipped =
+            |it: &&File| it.slots.overlaps(&self.missing) || self.older_than(it).next().is_some();
+        self.skipped = known.iter().copied().filter(is_skipped).collect();
+        for (new, _) in self.files.iter().filter(|it| !it.1.is_empty()) {
+            self.fuller.extend(known.iter().find(|old| {
+                is_far_fuller(old, new)
+                    && old.is_of_same_cluster(new)
+                    && (new.keys == 0 || old.keys >= VANISHED_KEYS_MIN)
+            }));
+        }
+        self
+    }
+
+    /// The loaded files that `other` has newer data for.
+    fn older_than(&self, other: &File) -> impl Iterator<Item = &'a File> {
+        let older = self.files.iter().filter(|it| it.0.recency() < other.recency());
+        older.filter(|it| it.1.overlaps(&other.slots)).map(|it| it.0)
+    }
+
+    /// How far this is behind the intact files of other nodes.
+    fn lag_ms(&self) -> Millis {
+        let lags = self.skipped.iter().filter(|it| it.is_intact()).flat_map(|new| {
+            self.older_than(new).map(|old| match new.mark == Mark::Final && old.mark != new.mark {
+                true => Millis::MAX,
+                false => new.time_ms.saturating_sub(old.time_ms).max(1),
+            })
+        });
+        lags.max().unwrap_or(0)
+    }
+
+    /// The data at this load's site that an operator may want instead of `newest`: a rescued
+    /// snapshot, another folder, or the last backup of a cluster that was replaced by an empty one.
+    fn rival_of(&self, newest: &Self, slots: &SlotSet) -> Option<Self> {
+        let is_other_folder = self.site.inventory.path != newest.site.inventory.path;
+        let rival = |(new, _): &(&File, SlotSet)| {
+            let earlier = self
+                .site
+                .intact()
+                .filter(|it| it.slots == new.slots && !it.is_of_same_cluster(new));
+            let displaced = earlier.max_by_key(|it| it.recency()).filter(|_| !new.was_restored);
+            let rivals = self.site.intact().filter(|old| {
+                old.mark == Mark::Snapshot && old.is_of_same_cluster(new)
+                    || is_other_folder && self.files.iter().any(|it| it.0 == *old)
+                    || displaced.is_some_and(|it| it.name == old.name)
+            });
+            let best = rivals.filter(|old| is_far_fuller(old, new)).max_by_key(|it| it.recency());
+            best.map(|it| it.name.clone())
+        };
+        // A file replaces another as a whole, and must not cost newer data in any other slots.
+        let whole = newest.files.iter().filter(|it| it.1 == it.0.slots.intersection(slots));
+        let names: Vec<_> = whole.filter_map(rival).collect();
+        let mut load = Self::newest(self.site, slots, &names);
+        let is_lacking = |new: &&File| {
+            new.slots.overlaps(&load.missing)
+                || load.older_than(new).any(|it| !names.contains(&it.name))
+        };
+        load.skipped = newest.files.iter().map(|it| it.0).filter(is_lacking).collect();
+        (!names.is_empty() && !slots.is_empty()).then_some(load)
+    }
+
+    pub fn names(&self) -> Vec<String> {
+        self.files.iter().map(|it| it.0.name.clone()).collect()
+    }
+
+    /// That of the oldest file.
+    pub fn time_ms(&self) -> Millis {
+        self.files.iter().map(|it| it.0.time_ms).min().unwrap_or(0)
+    }
+
+    /// Adds up a figure of the files, assuming that it is spread evenly over their slots.
+    pub fn total(&self, figure: fn(&File) -> u64) -> u64 {
+        let share = |(file, slots): &(&File, SlotSet)| {
+            let taken = slots.intersection(&file.slots).len() as u64;
+            figure(file).saturating_mul(taken) / file.slots.len().max(1) as u64
+        };
+        self.files.iter().map(share).fold(0, u64::saturating_add)
+    }
+
+    /// Why this may not be the data that the operator expects.
+    pub fn warnings(&self) -> Vec<String> {
+        let skipped = self.skipped.iter().take(SKIPPED_MAX).map(|it| match it.state {
+            State::Intact => format!("another node has the newer {}", it.name),
+            _ => format!("the newer {} is skipped ({})", it.name, it.error),
+        });
+        let fuller = self.fuller.iter().map(|File { name, keys, .. }| {
+            format!("most keys have vanished since {name}, which has {keys}")
+        });
+        let last = self.files.iter().filter(|it| it.0.mark == Mark::LastCopy).map(|(it, _)| {
+            format!("{} was saved without a majority, and may lack the last writes", it.name)
+        });
+        let missing = Some(&self.missing).filter(|it| !it.is_empty());
+        let missing = missing.map(|slots| format!("there is no intact backup of slots {slots}"));
+        missing.into_iter().chain(skipped).chain(fuller).chain(last).collect()
+    }
+}
+
+impl Inventory {
+    /// The plan of a node that has no peers.
+    pub fn plan(&self, choice: &Choice) -> Plan<'_> {
+        plan(&[Site { node: "this node", inventory: self }], choice)
+    }
+
+    /// The files on which the node's plan depends.
+    pub fn decisive_files(&self, choice: &Choice) -> Vec<&File> {
+        let (loads, mut files) = match self.plan(choice) {
+            Plan::Load(load) | Plan::Wait(Obstacle::Incomplete(load)) => (vec![load], Vec::new()),
+            Plan::Wait(Obstacle::Emptier { newest, fuller }) => (vec![newest, *fuller], Vec::new()),
+            Plan::Wait(Obstacle::Unreadable { file, fallback, .. }) => {
+                (Vec::from_iter(fallback), Vec::from_iter(file))
+            }
+            Plan::Wait(Obstacle::Nothing(_)) => (Vec::new(), Vec::from_iter(self.files.first())),
+            Plan::Empty | Plan::Wait(_) => Default::default(),
+        };
+        for load in loads {
+            files.extend(load.files.iter().map(|it| it.0).chain(load.fuller));
+            files.extend(load.skipped.into_iter().take(SKIPPED_MAX));
+        }
+        files
+    }
+
+    /// What other nodes need to know. Unlike a folder, it does not grow with time.
+    pub fn summary(&self) -> Self {
+        let decisive = self.decisive_files(&Choice::Newest);
+        let files = self.files.iter().filter(|it| decisive.contains(it)).cloned().collect();
+        Self { files, ..self.clone() }
+    }
+}
+
+impl Obstacle<'_> {
+    /// How to remove the obstacle without giving up any data.
+    pub fn remedy(&self) -> String {
+        match self {
+            Self::Pending(_) => "Wait a moment".to_owned(),
+            Self::Nothing(site) => format!("Put a backup at {site}"),
+            Self::UnknownChoice => "Name backups in the node's folder".to_owned(),
+            Self::Unreadable { .. } => "Make it readable for the node's user".to_owned(),
+            Self::Incomplete(load) => format!("Copy the missing files to {}", load.site),
+            Self::Emptier { .. } => "Move the backups that you do not want away".to_owned(),
+        }
+    }
+}
+
+impl fmt::Display for Site<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} on {}", self.inventory.path, self.node)
+    }
+}
+
+impl fmt::Display for Load<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.files[..] {
+            _ if self.site.inventory.source == Source::File => write!(f, "{}", self.site),
+            [(file, _)] => write!(f, "{} in {}", file.name, self.site),
+            files => write!(f, "{} files in {}", files.len(), self.site),
+        }
+    }
+}
+
+impl fmt::Display for Obstacle<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Pending(site) => write!(f, "{site} has not been read yet"),
+            Self::Nothing(site) => {
+                let Inventory { source, error, slots, .. } = site.inventory;
+                write!(f, "no listed node has the file of --load ({site}: ")?;
+                match source {
+                    Source::Missing => write!(f, "{error})"),
+                    _ => write!(f, "no intact backup of slots {slots})"),
+                }
+            }
+            Self::UnknownChoice => write!(f, "no intact backup of that name has the node's slots"),
+            Self::Unreadable { site, file: Some(File { name, error, .. }), .. } => {
+                write!(f, "{name} in {site} cannot be read: {error}")
+            }
+            Self::Unreadable { site, .. } => {
+                write!(f, "{site} cannot be read: {}", site.inventory.error)
+            }
+            Self::Incomplete(load) => {
+                write!(f, "{} is incomplete: {}", load.site, load.warnings().join("; "))
+            }
+            Self::Emptier { newest, fuller } => {
+                let [few, many] = [newest, fuller].map(|load| load.total(|it| it.keys));
+                write!(f, "the newest backup has {few} keys ({newest}), ")?;
+                write!(f, "but an older one has {many} ({fuller})")
+            }
+        }
+    }
+}

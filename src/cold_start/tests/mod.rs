@@ -1,0 +1,151 @@
+//! The rules of the plan, the forecast and the rotation, one by one.
+
+mod histories;
+
+use super::forecast::{Cluster, Risk, risk};
+use super::{Choice, File, Inventory, Plan, Site, Source, State, plan, rotation};
+use crate::engine::export::rdb::backup::{Manifest, Mark, join};
+use crate::shard::SlotSet;
+
+/// Each file is `minute:keys`, with further properties after more colons.
+fn folder(files: &str) -> Inventory {
+    let (path, slots) = ("a,b=%2C".to_owned(), SlotSet::all());
+    let mut folder = Inventory { source: Source::Folder, path, slots, ..Inventory::default() };
+    for word in files.split_whitespace() {
+        match word {
+            "missing" => folder.source = Source::Missing,
+            "locked" => folder.source = Source::Unreadable,
+            "named" => folder.source = Source::File,
+            "rescue" => folder.path = word.to_owned(),
+            _ => folder.files.push(file(word)),
+        }
+    }
+    folder
+}
+
+fn file(text: &str) -> File {
+    let parts: Vec<_> = text.split(':').collect();
+    let [stamp, keys] = [0, 1].map(|at| parts[at].parse().unwrap());
+    let mut file = File { stamp, time_ms: stamp * 60_000, keys, ..File::named(parts[0].into()) };
+    for property in &parts[2..] {
+        match *property {
+            "corrupt" => file.state = State::Corrupt,
+            "locked" => file.state = State::Unreadable,
+            "low" => file.slots = SlotSet::share(0, 2),
+            "high" => file.slots = SlotSet::share(1, 2),
+            "new" => file.cluster = 1,
+            "restored" => (file.cluster, file.was_restored) = (1, true),
+            mark => file.mark = Mark::named(mark),
+        }
+    }
+    file
+}
+
+/// What other nodes and the status command learn of an inventory.
+fn published(inventory: &Inventory) -> Inventory {
+    let fields = inventory.summary().fields();
+    let received = Inventory::from_values(fields.iter().map(|it| it.1.as_str())).unwrap();
+    assert_eq!(received, inventory.summary());
+    received
+}
+
+fn sites(inventories: &[Inventory]) -> Vec<Site<'_>> {
+    inventories
+        .iter()
+        .zip(["0", "1", "2"])
+        .map(|(inventory, node)| Site { node, inventory })
+        .collect()
+}
+
+#[test]
+fn older_emptier_or_partial_data_is_never_loaded_silently() {
+    for (folders, expected) in [
+        (" | ", "empty"),
+        ("1:9 | 2:9 | missing", "2 on 1"),
+        ("2:9:locked | 2:9", "2 on 1"),
+        ("1:9:locked 2:9", "2 on 0"),
+        ("1:9 2:9:locked", "Unreadable"),
+        ("1:9 | 2:9:locked", "Unreadable"),
+        ("1:9 | locked", "Unreadable"),
+        ("1:9 | 2:9:corrupt", "1 on 0 with a warning"),
+        ("2:9:corrupt | ", "Nothing"),
+        ("missing | ", "Nothing"),
+        ("2:9 | named 1:9", "1 on 1 with a warning"),
+        ("1:9 | named 2:9", "2 on 1"),
+        ("1:9 2:9:last-copy", "2 on 0 with a warning"),
+        ("1:900 2:3 3:4", "3 on 0 with a warning"),
+        ("1:9 2:3", "2 on 0"),
+        ("1:900 2:3:restored", "2 on 0"),
+        ("1:900 | 2:3:new", "Emptier"),
+        ("1:900 2:800:new", "2 on 0"),
+        ("1:900:snapshot 2:0", "Emptier"),
+        ("rescue 1:900 | 2:0", "Emptier"),
+        ("1:900 2:400:low 3:0:high:new", "3 2 on 0"),
+        ("1:9:low | 2:9:high", "Incomplete"),
+        ("1:9:low 4:9:high | 2:9:low 3:9:high", "4 1 on 0 with a warning"),
+        ("1:9:low 9:9:high | 4:9:low 5:9:high", "Incomplete"),
+    ] {
+        let inventories: Vec<_> = folders.split('|').map(|it| published(&folder(it))).collect();
+        let outcome = match plan(&sites(&inventories), &Choice::Newest) {
+            Plan::Empty => "empty".to_owned(),
+            Plan::Wait(it) => format!("{it:?}").split([' ', '(']).next().unwrap().to_owned(),
+            Plan::Load(it) => {
+                let warning = if it.warnings().is_empty() { "" } else { " with a warning" };
+                format!("{} on {}{warning}", it.names().join(" "), it.site.node)
+            }
+        };
+        assert_eq!(outcome, expected, "{folders}");
+    }
+}
+
+#[test]
+fn rotation_keeps_the_last_backup_before_a_loss() {
+    for (files, expected) in [
+        ("1:900 2:800 3:900 4:700", "3 4"),
+        ("1:900 2:900 3:0 4:0 5:0", "2 4 5"),
+        ("1:900 2:0 3:900 4:900 5:900", "1 2 4 5"),
+        ("1:900 2:0 3:5 4:0 5:0 6:0", "1 3 5 6"),
+        ("1:900 2:0 3:900 4:0 5:0", "3 4 5"),
+        ("1:900 2:500 3:0 4:0", "1 2 3 4"),
+        ("1:900 2:440:low 3:460:high 4:440:low 5:460:high", "2 3 4 5"),
+        ("1:9:locked 2:9 3:9 4:9:corrupt 5:9", "1 3 4 5"),
+        ("1:9 2:9 3:9:restored 4:9:restored", "2 3 4"),
+    ] {
+        let mut inventory = folder("");
+        for new in folder(files).files {
+            inventory.files.push(new);
+            let expired: Vec<_> = rotation::expired(&inventory, 2).into_iter().cloned().collect();
+            inventory.files.retain(|it| !expired.contains(it));
+        }
+        let names: Vec<_> = inventory.files.iter().map(|it| it.name.as_str()).collect();
+        assert_eq!(names.join(" "), expected, "{files}");
+    }
+}
+
+#[test]
+fn the_data_of_a_full_node_fits_only_into_one_as_large() {
+    for limit in [64 << 20, 256 << 20, 8 << 30] {
+        let mut inventory = folder("1:9");
+        inventory.files[0].bytes = crate::engine::base::pools::Pools::of(limit).data_max();
+        let plan = inventory.plan(&Choice::Newest);
+        let cluster = |memory_limit| Cluster {
+            id: 0,
+            created_seconds: 0,
+            is_shard: false,
+            saved_ms: None,
+            interval_ms: 0,
+            memory_limit,
+        };
+        assert!(risk(&plan, &cluster(limit)).is_none(), "{limit}");
+        assert!(matches!(risk(&plan, &cluster(limit / 2)), Some(Risk::TooLarge { .. })));
+    }
+}
+
+#[test]
+fn a_manifest_of_version_0_5_is_read() {
+    let expected = Manifest { time_ms: 5, keys: 7, slots: SlotSet::all(), ..Manifest::default() };
+    assert_eq!(
+        Manifest::decode(&join(["5", "7", "0", "0", "", "0", "0-16383", ""])),
+        Some(expected)
+    );
+}

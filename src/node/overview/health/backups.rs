@@ -1,0 +1,86 @@
+//! The conditions of scheduled backups, periodic snapshots and the last restore.
+
+use super::{Condition, Warning};
+use crate::cold_start::forecast::overdue_ms;
+use crate::node::overview::{Info, Member, Overview, age};
+
+/// Long enough for a schedule to be restarted.
+const SILENCE_SECONDS_MAX: u64 = 60;
+
+pub(super) fn warnings(overview: &Overview) -> impl Iterator<Item = Warning> {
+    let restores = overview.members.iter().filter_map(|it| doubtful_restore(it, overview));
+    [failing(overview), stale(overview), no_snapshot(overview)]
+        .into_iter()
+        .flatten()
+        .chain(restores)
+}
+
+impl Overview {
+    pub(crate) fn last_backup(&self) -> Option<String> {
+        self.view.number("health_cluster_age_seconds")?;
+        let last = self.view.number("health_backup_age_seconds");
+        let last = last.map_or("none".to_owned(), |seconds| format!("{} ago", age(seconds)));
+        Some(match self.view.number("health_backup_interval_seconds")? {
+            0 => last,
+            seconds => format!("{last}, scheduled every {}", age(seconds)),
+        })
+    }
+}
+
+fn failing(overview: &Overview) -> Option<Warning> {
+    let why = overview.members.iter().find_map(|it| it.text("health_backup_error"))?;
+    Some(Condition::BACKUP_FAILING.warning(
+        format!("Scheduled backups are failing: {why}."),
+        "Remove the cause. The schedule keeps trying, and deletes nothing meanwhile.",
+    ))
+}
+
+fn stale(overview: &Overview) -> Option<Warning> {
+    let view = &overview.view;
+    let interval = view.number("health_backup_interval_seconds").filter(|it| *it > 0)?;
+    let silences = overview.members.iter().map(|it| it.number("health_backup_silent_seconds"));
+    let silence = silences.min().flatten().filter(|it| *it > SILENCE_SECONDS_MAX);
+    let fact = match overdue_seconds(view, interval) {
+        // A shard without slots is not backed up.
+        _ if view.number("shard_slots_owned") == Some(0) => return None,
+        Some(seconds) => format!("none has been saved for {}", age(seconds)),
+        None => format!("no node has heard from the schedule for {}", age(silence?)),
+    };
+    let end = overview.tool("call", &overview.asked_at, &["REPLCONF", "backup-every", "0"]);
+    Some(Condition::BACKUP_STALE.warning(
+        format!("Backups are scheduled every {}, but {fact}.", age(interval)),
+        format!(
+            "Check that 'mayfly backup --every' is running and is as new as the nodes, and read \
+             its log. If you have ended the schedule for good, run: {end}"
+        ),
+    ))
+}
+
+fn overdue_seconds(view: &Info, interval: u64) -> Option<u64> {
+    let ages = ["health_backup_age_seconds", "health_cluster_age_seconds"];
+    let seconds = ages.into_iter().filter_map(|it| view.number(it)).min()?;
+    (seconds > overdue_ms(interval.saturating_mul(1000)) / 1000).then_some(seconds)
+}
+
+fn no_snapshot(overview: &Overview) -> Option<Warning> {
+    let members = overview.members.iter().filter(|it| it.text("health_snapshot_skipped").is_some());
+    let names = members.map(Member::name).collect::<Vec<_>>().join(", ");
+    (!names.is_empty()).then(|| {
+        Condition::SNAPSHOT_SKIPPED.warning(
+            format!("The periodic snapshot does not fit into the free memory of {names}."),
+            "It cannot undo a FLUSHALL. Raise the memory limit, lower maxmemory, or set \
+             raft.snapshot-interval to 0 and schedule backups.",
+        )
+    })
+}
+
+fn doubtful_restore(member: &Member, overview: &Overview) -> Option<Warning> {
+    let why = member.text("health_restore_warning")?;
+    let warning = Condition::RESTORE_DOUBTFUL.warning(
+        format!("The data that this cluster started from may be incomplete: {why}."),
+        "Check the data. 'mayfly restore FILE --keep-existing' adds the keys of another backup. \
+         Then clear this warning:",
+    );
+    let command = overview.tool("cold-start", overview.address_of(member), &["--accept"]);
+    Some(Warning { command: Some(command), ..warning })
+}

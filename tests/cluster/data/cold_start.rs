@@ -1,0 +1,325 @@
+//! Cold starts and orderly stops, with an operator who follows the advice of `mayfly status`.
+
+use std::os::unix::fs::symlink;
+use std::{fs, thread};
+
+use mayfly::random::Random;
+use rustix::process::Signal;
+use support::process::{addresses, refusal, variable};
+use support::scratch::Scratch;
+use support::shards::Shards;
+
+use super::backup::{Folder, corrupt, cut_power, send};
+use crate::client::Value;
+use crate::cluster::Cluster;
+use crate::process::{Process, binary, free_ports, run_tool};
+use crate::wait::{self, LONG};
+
+fn mayfly(arguments: &str) -> String {
+    let (success, output) = run_tool(&binary(), arguments);
+    assert!(success, "{arguments}: {output}");
+    output
+}
+
+fn await_status(port: u16, parts: &[&str]) -> String {
+    wait::until(&format!("{parts:?} in the status"), LONG, || {
+        let text = run_tool(&binary(), &format!("status -p {port}")).1;
+        parts.iter().all(|it| text.contains(it)).then_some(text)
+    })
+}
+
+/// Runs the command of the warning that contains `text`.
+fn follow_advice(port: u16, text: &str) {
+    let status = await_status(port, &[text, "    mayfly cold-start"]);
+    mayfly(status.lines().find_map(|it| it.strip_prefix("    mayfly ")).unwrap());
+}
+
+/// Nodes with a folder each.
+fn start(count: u16, options: &str) -> (Cluster, Vec<Folder>) {
+    let folders: Vec<_> = (0..count).map(|_| Folder::new()).collect();
+    let mut nodes = Cluster::listed(count, format!("--shutdown-timeout 1 {options}").trim());
+    nodes
+        .iter_mut()
+        .zip(&folders)
+        .for_each(|(node, it)| node.options += &format!(" --load {}", it.0));
+    nodes.start_all();
+    await_status(nodes[0].port, &["OK: ", "would start empty", "Cluster age"]);
+    (nodes, folders)
+}
+
+/// Returns once the schedule has saved a backup, and is in touch with all nodes.
+fn schedule(nodes: &Cluster, folder: &Folder, every: &str) -> Process {
+    let saves = || nodes.client(0).number::<i64>("rdb_saves");
+    let (before, at) = (saves(), addresses(&nodes.ports()));
+    let line = format!("backup {} --every {every} --keep 2 --address {at}", folder.0);
+    let process = Process::start(&binary(), &line);
+    wait::until_true("a scheduled backup", LONG, || saves() > before);
+    process
+}
+
+fn stop_all(nodes: &mut Cluster) {
+    nodes.iter().for_each(|node| node.signal(Signal::TERM));
+    nodes.iter_mut().for_each(|node| assert!(node.wait("its exit").success()));
+}
+
+fn counter(nodes: &Cluster) -> i64 {
+    nodes.wait_until_ready();
+    nodes.client(0).call("INCRBY counter 0").text().parse().unwrap()
+}
+
+/// A link to itself is unreadable even for root.
+fn lock(path: &str) {
+    fs::rename(path, format!("{path}.locked")).unwrap();
+    symlink(path, path).unwrap();
+}
+
+#[test]
+fn random_histories_lose_no_recoverable_data() {
+    let first = variable("MAYFLY_COLD_START_SEED").unwrap_or(1);
+    thread::scope(|scope| {
+        (first..first + 3).for_each(|seed| _ = scope.spawn(move || history(seed)))
+    });
+}
+
+fn history(seed: u64) {
+    let ((mut nodes, folders), mut random) = (start(3, ""), Random::new(seed));
+    let (port, mut steps) =
+        (nodes[0].port, vec!["lock", "corrupt", "lose", "replace", "flush", "stop"]);
+    for _ in 0..3 {
+        let (step, machine) = (steps.swap_remove(random.below(steps.len())), random.below(3));
+        println!("seed {seed}: {step} on machine {machine}");
+        let [(older, older_file), (mut expected, file)] = [(machine + 1) % 3, machine].map(|at| {
+            nodes.client(0).call("INCR counter");
+            (counter(&nodes), folders[at].save(port, "--keep 2"))
+        });
+        await_status(port, &["OK: ", file.rsplit('/').next().unwrap(), "1 keys, fits"]);
+        match step {
+            "lock" => {
+                lock(&file);
+                await_status(port, &["A cold start would wait", "Make it readable"]);
+                cut_power(&mut nodes);
+                nodes.iter().for_each(|node| {
+                    let waits = || {
+                        node.info("raft_waiting_for")
+                            .is_some_and(|it| it.contains("cannot be read"))
+                    };
+                    wait::until_true("a waiting node", LONG, waits);
+                });
+                fs::rename(format!("{file}.locked"), &file).unwrap();
+                follow_advice(port, "waiting for a cold start");
+            }
+            "corrupt" => {
+                corrupt(&file);
+                await_status(port, &["WARNING: ", "wrong checksum"]);
+                cut_power(&mut nodes);
+                follow_advice(port, "may be incomplete");
+                expected = older;
+            }
+            "lose" => {
+                fs::remove_file(file).unwrap();
+                await_status(port, &["OK: ", older_file.rsplit('/').next().unwrap()]);
+                cut_power(&mut nodes);
+                expected = older;
+            }
+            "replace" => {
+                let [other, gone] = [1, 2].map(|it| (machine + it) % 3);
+                nodes.iter_mut().for_each(|node| node.kill());
+                [machine, other].into_iter().for_each(|at| nodes[at].start());
+                let init = nodes.client(other).call("RAFT.CLUSTER INIT").text();
+                assert!(init.contains("might not load the right backup"), "{init}");
+                follow_advice(nodes[other].port, "no answer from");
+                folders[gone].files().iter().for_each(|it| fs::remove_file(it).unwrap());
+                nodes[gone].start();
+            }
+            "flush" => {
+                send(&mut nodes.client(0), &["FLUSHALL"]);
+                (0..2).for_each(|_| _ = folders[(machine + 1) % 3].save(port, "--keep 1"));
+                assert!(fs::exists(older_file).unwrap());
+                await_status(port, &["A cold start would wait"]);
+                // Another folder with data would be a second candidate.
+                folders[(machine + 2) % 3]
+                    .files()
+                    .iter()
+                    .for_each(|it| fs::remove_file(it).unwrap());
+                cut_power(&mut nodes);
+                follow_advice(port, "but an older one has 1");
+            }
+            _ => {
+                let _schedule = schedule(&nodes, &folders[machine], "1h");
+                expected = nodes.client(0).call("INCR counter").text().parse().unwrap();
+                stop_all(&mut nodes);
+                nodes.start_all();
+                send(&mut nodes.client(0), &["REPLCONF backup-every 0"]);
+            }
+        }
+        assert_eq!(counter(&nodes), expected, "seed {seed}: {step}");
+    }
+}
+
+#[test]
+fn an_orderly_stop_under_load_keeps_every_acknowledged_write() {
+    for count in [1, 3] {
+        let (mut nodes, folders) = start(count, "");
+        let mut schedule = schedule(&nodes, &folders[0], "1h");
+        let writers = Vec::from_iter((0..nodes.len()).map(|at| {
+            let (mut client, mut last) = (nodes.client(at), 0);
+            thread::spawn(move || {
+                while let Ok(replies) = client.pipeline(&vec!["INCR counter".to_owned(); 5]) {
+                    last =
+                        replies.iter().filter_map(|it| it.text().parse().ok()).fold(last, i64::max);
+                }
+                last
+            })
+        }));
+        wait::until_true("writes", LONG, || counter(&nodes) > 50);
+        schedule.signal(Signal::TERM);
+        stop_all(&mut nodes);
+        assert!(schedule.wait("its exit").success());
+        let acknowledged = writers.into_iter().map(|it| it.join().unwrap()).max().unwrap();
+        nodes.start_all();
+        assert!(counter(&nodes) >= acknowledged, "{}", schedule.complaints());
+        await_status(nodes[0].port, &["OK: ", "scheduled every 60m"]);
+    }
+}
+
+#[test]
+fn a_lost_majority_gets_a_marked_backup_but_a_restart_gets_none() {
+    let (mut nodes, folders) = start(3, "--no-leader-timeout 1000");
+    let _schedule = schedule(&nodes, &folders[0], "1h");
+    send(&mut nodes.client(1), &["CONFIG SET shutdown-timeout 60"]);
+    nodes[1].stop();
+    assert!(!nodes[1].log().contains("final backup"));
+    nodes[1].start();
+    nodes.wait_until_ready();
+    send(&mut nodes.client(0), &["SET counter 7"]);
+    nodes[1..].iter_mut().for_each(|node| node.kill());
+    wait::until_true("a last copy", LONG, || {
+        let file = nodes[0].info("health_load_file1");
+        file.is_some_and(|it| it.contains("keys=1,") && it.contains("mark=last-copy"))
+    });
+    cut_power(&mut nodes);
+    assert_eq!(counter(&nodes), 7);
+    follow_advice(nodes[0].port, "saved without a majority");
+    await_status(nodes[0].port, &["OK: "]);
+}
+
+#[test]
+fn a_schedule_that_is_useless_failing_or_dead_is_a_warning() {
+    let ((mut nodes, _folders), other) = (start(1, ""), Folder::new());
+    let (port, mut schedule) = (nodes[0].port, schedule(&nodes, &other, "1s"));
+    await_status(port, &["A cold start would start empty, although"]);
+    wait::until_true("a file in the folder's place", LONG, || {
+        fs::remove_dir_all(&other.0).and_then(|()| fs::write(&other.0, "")).is_ok()
+    });
+    let status = await_status(port, &["backups are failing", "none has been saved for"]);
+    assert_eq!(nodes[0].info("rdb_last_bgsave_status").unwrap(), "err");
+    mayfly(status.lines().find_map(|it| it.split_once("run: mayfly ")).unwrap().1);
+    nodes[0].stop();
+    assert!(nodes[0].log().contains("exiting without a final backup"));
+    schedule.kill();
+    nodes.start_all();
+    assert_eq!(nodes[0].info("rdb_last_bgsave_status").unwrap(), "ok");
+}
+
+#[test]
+fn revoked_logins_are_reported_until_backup_and_configuration_agree() {
+    let users = Scratch::file("users.acl", "user app on >old +@all\n");
+    let (nodes, folders) = start(1, &format!("--aclfile {users}"));
+    let (port, mut client) = (nodes[0].port, nodes.client(0));
+    send(&mut client, &["ACL SETUSER former on >pw", "ACL SETUSER kept on >pw"]);
+    folders[0].save(port, "");
+    send(
+        &mut client,
+        &["ACL SETUSER app >new <old", "ACL SETUSER former off", "ACL SETUSER kept >more"],
+    );
+    await_status(port, &["these users: app former."]);
+    folders[0].save(port, "");
+    await_status(port, &["these users: app."]);
+    fs::write(&users, "user app on >new +@all\n").unwrap();
+    await_status(port, &["OK: "]);
+}
+
+#[test]
+fn an_operator_can_choose_any_backup_or_none() {
+    let (mut nodes, folders) = start(1, "");
+    let port = nodes[0].port;
+    let files = [1, 2].map(|_| {
+        mayfly(&format!("call -p {port} DECRBY counter -1"));
+        folders[0].save(port, "")
+    });
+    assert!(refusal(&format!("call -p {port} GET")).contains("wrong number"));
+    nodes[0].options += " --on-total-loss manual";
+    for (choice, expected) in [(files[0].as_str(), 1), ("--empty", 0), ("", 2)] {
+        cut_power(&mut nodes);
+        assert!(refusal(&format!("cold-start -p {port} typo.rdb")).contains("no such backup"));
+        mayfly(format!("cold-start -p {port} {choice}").trim());
+        assert_eq!(counter(&nodes), expected);
+    }
+    lock(&files[1]);
+    nodes[0].options = format!("--init --load {}", folders[0].0);
+    cut_power(&mut nodes);
+    wait::until_true("a refusal", LONG, || nodes[0].log().contains("not bootstrapping"));
+    let status = await_status(port, &["cannot be read"]);
+    let fallback = status.split("to do without, add ").nth(1).unwrap().split(')').next().unwrap();
+    mayfly(&format!("cold-start -p {port} {fallback}"));
+    assert_eq!(counter(&nodes), 1);
+    assert!(refusal(&format!("cold-start -p {port} --empty")).contains("already in a cluster"));
+}
+
+#[test]
+fn restores_into_a_running_cluster_keep_its_backups_in_order() {
+    let (mut nodes, folders) = start(1, "");
+    let port = nodes[0].port;
+    let files = [1, 3].map(|age| {
+        wait::until_true("time to pass", LONG, || {
+            nodes.client(0).number::<i64>("health_cluster_age_seconds") >= age
+        });
+        nodes.client(0).call("INCR counter");
+        folders[0].save(port, "")
+    });
+    for file in files.iter().rev() {
+        mayfly(&format!("restore {file} --yes -p {port}"));
+        folders[0].save(port, "");
+    }
+    cut_power(&mut nodes);
+    assert_eq!(counter(&nodes), 1);
+}
+
+#[test]
+fn enabling_and_adding_shards_disturbs_no_backup() {
+    let (nodes, folders) = start(1, "");
+    mayfly(&format!("shard enable a --yes -p {}", nodes[0].port));
+    assert!(folders[0].save(nodes[0].port, "").ends_with("-a.rdb"));
+
+    let folder = Folder::new();
+    let mut shards = Shards::start_with(2, 1, &format!("--load {}", folder.0));
+    let (key, port) = (shards.key_in(0), shards.ports(0)[0]);
+    assert_eq!(shards.client().call(&format!("SET {key} v")), Value::ok());
+    let file = folder.save(port, "");
+    let added = shards.add(1);
+    shards.migrate(&key, 0, added);
+    assert!(!folder.run(port, "", true).contains("earlier cluster"));
+    let status = await_status(port, &["3 of 3 shards", "-3.rdb"]);
+    assert!(!status.contains("missing") && !status.contains("A cold start"), "{status}");
+
+    let partial = Cluster::listed(1, &format!("--load {file}")).started();
+    await_status(partial[0].port, &["WARNING: ", "only the slots 0-8191"]);
+}
+
+#[test]
+fn a_folder_of_plain_files_must_be_one_export_without_commands() {
+    let folder = Scratch::folder("export");
+    let write = |number, key: &[u8], tail: &[u8]| {
+        let bytes = [b"REDIS0010\x00\x01", key, b"\x01v\xff\0\0\0\0\0\0\0\0", tail].concat();
+        fs::write(format!("{folder}/shard-{number}.rdb"), bytes).unwrap();
+    };
+    write(1, b"a", b"");
+    write(2, b"b", b"\0\0");
+    let nodes = Cluster::listed(1, &format!("--load {folder}")).started();
+    await_status(nodes[0].port, &["OK: ", "keys 2"]);
+    for (key, tail, why) in [(b"a", "", "same hash slots"), (b"c", "*1\r\n", "append-only file")] {
+        write(3, key, tail.as_bytes());
+        let line = format!("node --port {} --init-now --load {folder}", free_ports(1));
+        assert!(refusal(&line).contains(why));
+    }
+}
