@@ -99,14 +99,15 @@ pub fn read(
 
 /// Adds a cluster that is not a shard yet.
 pub fn read_newcomer(node: &mut Node, name: &str, usage: &mut Usage) -> Result {
-    let info = Info::parse(&node.text(&[b"INFO", b"memory"])?);
+    let info = Info::parse(&node.text(&[b"INFO", b"memory", b"raft"])?);
+    let level = info.number("raft_level").unwrap_or(0);
     let limit = |field| info.number(field).filter(|bytes| *bytes > 0);
     let ceiling = limit("mem_ceiling").or(limit("mem_limit")).ok_or_else(|| node.unexpected())?;
-    let pools = Pools::of(ceiling);
+    let pools = Pools::of(ceiling).dense(level >= Feature::DenseCaches.level().number().into());
     usage.add_newcomer(name, |is_cache| match (is_cache, limit("maxmemory")) {
         (true, None) => pools.cache(),
         (true, Some(maxmemory)) => maxmemory.min(pools.cache_max()),
-        (false, maxmemory) => maxmemory.unwrap_or(u64::MAX).min(pools.data_max()),
+        (false, maxmemory) => maxmemory.unwrap_or(u64::MAX).min(Pools::of(ceiling).data_max()),
     });
     Ok(())
 }

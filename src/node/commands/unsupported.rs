@@ -10,7 +10,8 @@ pub fn refusal(argv: Arguments<'_, '_>) -> CommandError {
     let name = String::from_utf8_lossy(argv[0]).to_lowercase();
     CommandError::text(match name.as_str() {
         "save" | "bgsave" => {
-            "ERR data is kept in memory only: use 'mayfly backup' to take a backup"
+            "ERR data is kept in memory only: use redis-cli --rdb to take a backup, or \
+             'mayfly backup'"
         }
         "bgrewriteaof" => "ERR there is no append-only file: data is kept in memory only",
         "pfdebug" | "pfselftest" => "ERR HyperLogLog debugging commands are not supported",

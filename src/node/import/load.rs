@@ -159,7 +159,7 @@ impl<'a> Loader<'a> {
                 Item::End => return self.flush(*reader.feed_mut()),
                 Item::Part(part) if !scope.has_key(&part.key) => continue,
                 Item::Library(_) if !scope.has_functions => continue,
-                item => self.take(item)?,
+                item => self.take(item, reader.expansion() > 0)?,
             }
             self.commands.expansion += reader.expansion();
             if self.commands.fill_a_unit() {
@@ -194,7 +194,7 @@ impl<'a> Loader<'a> {
         OVERSIZED_BYTES.max(free / 2)
     }
 
-    /// Spares an oversized payload the copies in the unit, the pass and the log entry.
+    /// Spares an oversized argument the copies in the unit, the pass and the log entry.
     fn attach(&self, payload: &[u8]) -> Option<Attachment> {
         let is_oversized = (OVERSIZED_BYTES..=FRAME_BYTES_MAX).contains(&payload.len());
         (is_oversized && self.proposer.level().has(Feature::Attachments)).then(|| {
@@ -204,7 +204,16 @@ impl<'a> Loader<'a> {
         })
     }
 
-    fn take(&mut self, item: Item) -> Result<(), SessionError> {
+    fn push_attaching(&mut self, id: CommandId, database: u8, arguments: &[&[u8]]) {
+        let attached = Vec::from_iter(arguments.iter().map(|it| self.attach(it)));
+        let arguments = arguments.iter().zip(&attached);
+        let arguments = arguments.map(|(own, it)| it.as_ref().map_or(*own, |it| &it.buffer[..]));
+        self.commands.batch.offer(attached.iter().flatten().cloned().collect());
+        self.commands.push(id, database, &Vec::from_iter(arguments));
+        self.commands.batch.offer(Vec::new());
+    }
+
+    fn take(&mut self, item: Item, is_compressed: bool) -> Result<(), SessionError> {
         match item {
             Item::Library(code) => self.push("function", 0, &[b"LOAD", &code]),
             // Redis before 7.0 sends its replicas the scripts it knows.
@@ -217,17 +226,12 @@ impl<'a> Loader<'a> {
                     database.and_then(|it: u64| database_among(it, self.databases)).unwrap_or(0);
             }
             Item::Aux { .. } | Item::End => {}
-            Item::Part(part) => {
-                let attached = self.attach(&part.payload);
-                self.commands.batch.offer(Vec::from_iter(attached.clone()));
-                self.put(&part, attached.as_ref().map_or(&part.payload, |it| &it.buffer[..]))?;
-                self.commands.batch.offer(Vec::new());
-            }
+            Item::Part(part) => self.put(&part, is_compressed)?,
         }
         Ok(())
     }
 
-    fn put(&mut self, part: &Part, payload: &[u8]) -> Result<(), SessionError> {
+    fn put(&mut self, part: &Part, is_compressed: bool) -> Result<(), SessionError> {
         let database = database_among(part.database, self.databases);
         let database = database.ok_or_else(|| {
             let (database, count) = (part.database, self.databases);
@@ -238,9 +242,26 @@ impl<'a> Loader<'a> {
             SessionError::Failed(why)
         })?;
         let at_ms = part.deadline_ms.unwrap_or(0).to_string();
+        let (payload, is_oversized) = (&part.payload[..], part.payload.len() >= OVERSIZED_BYTES);
+        if part.goes_on
+            && is_oversized
+            && !is_compressed
+            && let Some((name, elements)) = part.as_command()
+        {
+            let arguments = [&part.key[..]].into_iter().chain(elements.iter().map(|it| &it[..]));
+            self.push_attaching(id_of(name), database, &Vec::from_iter(arguments));
+            if part.deadline_ms.is_some() {
+                // If the key has expired meanwhile, the command has created it again.
+                self.push("pexpireat", database, &[&part.key, at_ms.as_bytes()]);
+            }
+            return Ok(());
+        }
         if part.goes_on {
-            let arguments: [&[u8]; 3] = [&part.key, at_ms.as_bytes(), payload];
-            self.commands.push(self.extend, database, &arguments);
+            if is_oversized && !part.continues_a_stream() {
+                // It is decoded first, and then appended.
+                self.commands.expansion += payload.len();
+            }
+            self.push_attaching(self.extend, database, &[&part.key, at_ms.as_bytes(), payload]);
             return Ok(());
         }
         let idle = part.idle_seconds.map(|seconds| seconds.to_string());
@@ -252,7 +273,7 @@ impl<'a> Loader<'a> {
         } else if let Some(count) = &used {
             arguments.extend([&b"FREQ"[..], count.as_bytes()]);
         }
-        self.commands.push(self.restore, database, &arguments);
+        self.push_attaching(self.restore, database, &arguments);
         Ok(())
     }
 }

@@ -29,7 +29,7 @@ pub const TOO_LARGE: &str =
 pub struct Commands {
     pub batch: Batch,
     pub count: u32,
-    /// The bytes that decompression adds to their payloads.
+    /// The bytes that decompression and decoding add to their payloads.
     pub expansion: usize,
 }
 
@@ -54,11 +54,10 @@ impl Commands {
     }
 
     /// A high estimate of the memory that applying them takes. Tiny elements take several times
-    /// their encoded size, but a snapshot yields those in parts. An attached part is decoded and
-    /// then appended, which takes two copies.
+    /// their encoded size, but a snapshot yields those in parts.
     fn growth(&self) -> u64 {
         let bytes = self.batch.bytes() + self.expansion;
-        (bytes + self.batch.attached_bytes() + 8 * bytes.min(PART_BYTES)) as u64
+        (bytes + 8 * bytes.min(PART_BYTES)) as u64
     }
 }
 

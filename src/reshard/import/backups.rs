@@ -162,10 +162,11 @@ fn time(stamp: u64) -> String {
 }
 
 fn list(console: &Console<'_>, all: &[Found]) -> Result {
-    let mut rows = vec![["TIME", "SHARD", "KEYS", "SIZE", "FILE"].map(str::to_owned)];
+    let mut rows = vec![["TIME", "KIND", "SHARD", "KEYS", "SIZE", "FILE"].map(str::to_owned)];
     for found in all {
         let row = [
             found.stamp.map(time),
+            found.manifest().map(|it| it.mark.name().to_owned()),
             found.manifest().map(|it| it.shard.clone()).filter(|it| !it.is_empty()),
             found.manifest().map(|it| it.keys.to_string()),
             found.path.metadata().ok().map(|it| HumanBytes(it.len()).to_string()),
@@ -176,7 +177,7 @@ fn list(console: &Console<'_>, all: &[Found]) -> Result {
         ];
         rows.push(row.map(|cell| cell.unwrap_or_else(|| "-".to_owned())));
     }
-    console.table(&rows, 2);
+    console.table(&rows, 3);
     Ok(())
 }
 

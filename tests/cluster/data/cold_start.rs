@@ -323,3 +323,26 @@ fn a_folder_of_plain_files_must_be_one_export_without_commands() {
         assert!(refusal(&line).contains(why));
     }
 }
+
+#[test]
+fn a_store_that_is_full_of_huge_elements_loads_its_backup() {
+    let _permit = crate::permit::heavy();
+    let (mut nodes, folders) = start(1, "--memory-limit 256mb");
+    for command in ["RPUSH key", "SADD key", "HSET key {}", "ZADD key -{}.5", "XADD key * field"] {
+        let mut client = nodes.client(0);
+        assert_eq!(client.call("FLUSHALL SYNC"), Value::ok());
+        for number in 0..9 {
+            let element = number.to_string().repeat(20_000_000);
+            let line = format!("{} {element}", command.replace("{}", &number.to_string()));
+            wait::until_true(command, LONG, || !matches!(client.call(&line), Value::Error(_)));
+        }
+        client.call("EXPIRE key 10000");
+        let state = ["PEXPIRETIME key", "MEMORY USAGE key"].map(str::to_owned);
+        let before = client.pipeline(&state).unwrap();
+        mayfly(&format!("backup {} --keep 1 -p {}", folders[0].0, nodes[0].port));
+        nodes[0].kill();
+        nodes.start_all();
+        nodes.wait_until_ready();
+        assert_eq!(nodes.client(0).pipeline(&state).unwrap(), before, "{command}");
+    }
+}

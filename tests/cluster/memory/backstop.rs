@@ -82,10 +82,10 @@ fn a_leak_that_goes_on_leaves_reads_and_deletions(layout: Layout) {
 fn a_node_holds_back_entries_that_would_kill_it(layout: Layout) {
     let _permit = permit::heavy();
     let cluster = Cluster::start_each(3, |position| {
-        let limit = if position == 0 { "" } else { "--memory-limit 1gb" };
+        let limit = if position == 2 { "" } else { "--memory-limit 1gb" };
         format!("{} {OPTIONS} --no-leader-timeout 2000 {limit}", layout.option())
     });
-    let (small, mut client, mut writer) = (&cluster[0], cluster.client(0), cluster.client(1));
+    let (small, mut client, mut writer) = (&cluster[2], cluster.client(2), cluster.client(0));
     assert_eq!(client.call("SET key precious"), Value::ok());
     wait::until_true("a closed gate", LONG, || {
         writer.pipeline(&vec!["DEBUG LEAK 262144 FORCE".to_owned(); 2]).unwrap();

@@ -29,7 +29,8 @@ fn the_pages_on_imports_and_restores_can_be_typed() {
     shells.run_until(0, &here("FLUSHALL"), "OK");
     check(page.command("mayfly import export"), "Imported 1 key");
     shells.run(0, "mayfly backup backups -t 30");
-    move_in(&shells, &page, "127.0.0.1:5001");
+    let replicaof = page.command("REPLICAOF host port").replace("host port", "10.0.0.3 6379");
+    move_in(&shells, &here(&replicaof), "127.0.0.1:5001");
     page.check_complete(&[]);
 
     let page = Page::read("src/manual/restore.md");

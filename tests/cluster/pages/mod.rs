@@ -38,12 +38,11 @@ fn stop(mut process: Process) {
 }
 
 /// Migrates the data of a redis-server at 10.0.0.3:6379 into the cluster at `address`.
-fn move_in(shells: &Shells, page: &Page, address: &str) {
+fn move_in(shells: &Shells, line: &str, address: &str) {
     let options = "--port 6379 --save '' --protected-mode no";
     let (redis, _lines) = shells.start(2, &format!("redis-server {options}"));
     shells.run_until(0, &ask("10.0.0.3:6379", "SET moved in"), "OK");
-    let command = page.command("REPLICAOF host port").replace("host port", "10.0.0.3 6379");
-    shells.run_until(0, &ask(address, &command), "OK");
+    shells.run(0, line);
     shells.run_until(0, &ask(address, "GET moved"), "in");
     shells.run_until(0, &ask(address, "REPLICAOF NO ONE"), "OK");
     shells.run_until(0, &ask(address, "SET moved on"), "OK");
@@ -85,7 +84,8 @@ fn the_readme_can_be_typed() {
         shells.run_until(place, &ask(&address(place), ready), "OK");
     }
     shells.run_until(2, &ask(&address(0), "GET kept"), "safe");
-    move_in(&shells, &page, &address(1));
+    let import = page.command("mayfly import").replace("host:port", "10.0.0.3:6379");
+    move_in(&shells, &format!("{import} --flush --yes -t 30 -h 10.0.0.2"), &address(1));
     let help = shells.run(0, page.command("mayfly node --help"));
     assert!(help.contains("--peers"), "{help}");
     page.check_complete(&[

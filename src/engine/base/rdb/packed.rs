@@ -1,6 +1,8 @@
 //! Redis's compact collections: listpacks, ziplists (before 7.0), zipmaps (before 2.6) and
 //! intsets.
 
+use std::borrow::Cow;
+
 use super::{Bytes, Input, RdbError, Result};
 
 /// Iterates forward over a packed sequence.
@@ -24,6 +26,13 @@ impl<'a> Item<'a> {
         match self {
             Self::Bytes(bytes) => read(bytes),
             Self::Integer(integer) => read(itoa::Buffer::new().format(integer).as_bytes()),
+        }
+    }
+
+    pub(crate) fn into_bytes(self) -> Cow<'a, [u8]> {
+        match self {
+            Self::Bytes(bytes) => bytes.into(),
+            Self::Integer(_) => self.with(<[u8]>::to_vec).into(),
         }
     }
 

@@ -31,7 +31,7 @@ type Result = std::result::Result<(), CommandError>;
 const BAD_FORMAT: CommandError = CommandError::text("ERR Bad data format");
 
 /// Enough to decode an ordinary part, so that a client can restore a value that only just fits.
-const CONTINUATION_ROOM_MIN: usize = 16 * PART_BYTES;
+const PART_ROOM_MIN: usize = 64 * PART_BYTES;
 
 /// RAFT.IMPORT, except for units, which [`crate::engine::Engine`] runs together with their
 /// commands.
@@ -152,8 +152,11 @@ fn extend(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     {
         return continue_value(context, key, &part, is_due);
     }
-    let part = rdb::at_level(arguments[2], context.level).and_then(rdb::load);
-    let mut part = part.map_err(|_| BAD_FORMAT)?;
+    let payload = rdb::at_level(arguments[2], context.level).map_err(|_| BAD_FORMAT)?;
+    let mut part = match context.level.has(Feature::ValuesInParts) {
+        true => rdb::load_within(payload, room_for_part(context)).map_err(refusal)?.into(),
+        false => rdb::load(payload).map_err(|_| BAD_FORMAT)?,
+    };
     check_field_deadlines(&part, context.level)?;
     if let Value::Hash(hash) = &mut part {
         hash.remove_due(clock_ms, usize::MAX);
@@ -179,6 +182,17 @@ fn extend(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Ok(())
 }
 
+fn room_for_part(context: &Context<'_>) -> usize {
+    match context.request.is_imported {
+        true => usize::MAX,
+        false => headroom(context.keyspace).max(PART_ROOM_MIN),
+    }
+}
+
+fn refusal(error: RdbError) -> CommandError {
+    if error == RdbError::TooLarge { CommandError::OverBudget } else { BAD_FORMAT }
+}
+
 fn continue_value(
     context: &mut Context<'_>,
     key: &[u8],
@@ -195,16 +209,10 @@ fn continue_value(
         }
         None => return Err(CommandError::NoSuchKey),
     };
-    let room = match context.request.is_imported {
-        true => usize::MAX,
-        false => headroom(context.keyspace).max(CONTINUATION_ROOM_MIN),
-    };
+    let room = room_for_part(context);
     context.keyspace.will_patch(None);
     let value = context.keyspace.get_mut(database, key).ok_or(CommandError::NoSuchKey)?;
-    value.read_continuation(&mut Input::within(part.piece, room)).map_err(|error| match error {
-        RdbError::TooLarge => CommandError::OverBudget,
-        _ => BAD_FORMAT,
-    })?;
+    value.read_continuation(&mut Input::within(part.piece, room)).map_err(refusal)?;
     context.keyspace.send_change(database, key, |writer, entry| match entry.value {
         ValueRef::String(string) => {
             writer.write("APPEND", &[string.range(old_len..usize::MAX, &mut Digits::default())]);

@@ -11,6 +11,7 @@
 //! producers appear only in newer formats, which Redis 7.0 rejects. If the active time is missing,
 //! the last-seen time is used.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
@@ -382,21 +383,21 @@ pub(super) fn read_listpack(
         let mut fields = Vec::new();
         for index in 0..count {
             match common.get(index as usize) {
-                Some(field) if has_common => fields.push(field.clone()),
-                _ => items.item()?.with(|field| fields.push(field.to_vec())),
+                Some(field) if has_common => fields.push(Cow::from(field)),
+                _ => fields.push(items.item()?.into_bytes()),
             }
-            items.item()?.with(|value| fields.push(value.to_vec()));
+            fields.push(items.item()?.into_bytes());
             check_size(log.bytes() - old_bytes + fields.len() * FIELD_BYTES)?;
         }
         items.item()?;
         if flags & DELETED != 0 {
             continue;
         }
-        let bytes: usize = fields.iter().map(Vec::len).sum();
+        let bytes: usize = fields.iter().map(|it| it.len()).sum();
         if id <= log.last_id() || fields.is_empty() || bytes > ENTRY_BYTES_MAX {
             return Err(RdbError::Format);
         }
-        log.append(id, &fields.iter().map(Vec::as_slice).collect::<Vec<_>>());
+        log.append(id, &fields.iter().map(|it| &it[..]).collect::<Vec<_>>());
     }
     Ok(())
 }

@@ -45,7 +45,8 @@ fn failover_is_run_by_the_raft_role() {
 fn unsupported_commands_name_their_replacement() {
     let slots = "-ERR hash slots cannot be assigned: every member holds all slots|";
     let epochs = "-ERR configuration epochs are not supported: the Raft term replaces them|";
-    let disk = "-ERR data is kept in memory only: use 'mayfly backup' to take a backup|";
+    let disk = "-ERR data is kept in memory only: use redis-cli --rdb to take a backup, or \
+                'mayfly backup'|";
     let modules = "-ERR modules are not supported: modules cannot be loaded or unloaded|";
     let hyperloglog = "-ERR HyperLogLog debugging commands are not supported|";
     Fixture::new().check(&[
