@@ -122,9 +122,7 @@ enum Command {
     /// Measure CPU time and sleeps per request on each core of a leader, in both layouts
     ///
     /// `bench roles` shows the CPU time per SET on each core of a leader, in µs, with a million
-    /// keys. In parentheses, it adds how often the core sleeps per 1,000 requests. More CPUs add
-    /// net roles, so the single apply role sets the limit. Nothing has been measured on more than
-    /// two cores.
+    /// keys, how often the core sleeps, and the rate at which it would be saturated.
     Roles(roles::Options),
     /// Measure the memory, CPU time, traffic and migrations of shards, and scale them under faults
     Shards(shards::Options),

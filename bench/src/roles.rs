@@ -38,7 +38,8 @@ fn spent(pid: u32, core: usize) -> Option<[u64; 2]> {
 
 pub fn run(options: &Options) -> Result<()> {
     let generator = loadgen_binary()?;
-    let mut table = Table::new(&["work", "core", "k req/s", "µs/req", "sleeps/1000 req"]);
+    let mut table =
+        Table::new(&["work", "core", "k req/s", "µs/req", "sleeps/1000 req", "ceiling*"]);
     for layout in ["folded", "split"] {
         let cluster = Cluster::local(&mayfly_binary()?, 3, &["--layout".into(), layout.into()])?;
         let (Endpoint { port, pid }, _) = cluster.roles()?;
@@ -65,10 +66,15 @@ pub fn run(options: &Options) -> Result<()> {
                     format!("{:.0}", rows[0].requests_per_second / 1e3),
                     format!("{:.2}", each(0) / 1e3),
                     format!("{:.1}", each(1) * 1e3),
+                    format!("{:.0}", 1e6 / each(0)),
                 ]);
             }
         }
     }
     print!("{}", table.to_text());
+    println!(
+        "* A projection, not a measurement: the k req/s at which this core would fill a CPU of its \
+         own.\n  More CPUs add net roles, so the lower of raft and apply limits a large machine."
+    );
     Ok(())
 }

@@ -17,8 +17,9 @@ use crate::table::Table;
 use crate::time::as_ms;
 use crate::watch::alongside;
 
-use super::servers::{node_name, version};
-use super::{Leases, Options, leases, report};
+use super::leases::Mode;
+use super::servers::version;
+use super::{Options, leases, report};
 
 const KEY: &str = "session:0123456789abcdef0123456789abcdef";
 
@@ -38,7 +39,7 @@ const REQUESTS: [Request; 3] = [Request::Set, Request::Get, Request::GetDuringWr
 struct Server {
     name: String,
     place: Place,
-    has_leases: bool,
+    mode: Mode,
     /// The rounds of each of [`REQUESTS`].
     samples: [Vec<Sample>; 3],
 }
@@ -62,34 +63,34 @@ type Rates = [f64; 2];
 
 pub fn run(options: &Options, delay: Duration) -> Result<()> {
     let mut servers = Vec::new();
-    let mut add = |name, place, has_leases| {
-        servers.push(Server { name, place, has_leases, samples: Default::default() });
+    let mut add = |name, place, mode| {
+        servers.push(Server { name, place, mode, samples: Default::default() });
     };
     let (mut lone, mut versions) = (Vec::new(), Vec::new());
     for peer in options.rivals()? {
         let server = RedisServer::start_rival(&peer.program, &[], None)?;
         versions.push(version(server.endpoint.port)?);
-        add(peer.name, Place::Lone(server.endpoint.port), false);
+        add(peer.name, Place::Lone(server.endpoint.port), Mode::No);
         lone.push(server);
     }
     let relay = Relay::start();
     let cluster = start_cluster(options, &relay)?;
     let ports = cluster.ports();
     versions.push(version(ports[0])?);
-    let with_leases = options.leases != Leases::None && leases::are_supported(ports[0])?;
-    for &has_leases in if with_leases { &[false, true][..] } else { &[false] } {
-        add(node_name("leader", has_leases), Place::Leader, has_leases);
+    let modes = leases::modes(ports[0], options.leases)?;
+    for &mode in &modes {
+        add(mode.name("leader"), Place::Leader, mode);
         if ports.len() > 1 {
-            add(node_name("follower", has_leases), Place::Follower, has_leases);
+            add(mode.name("follower"), Place::Follower, mode);
         }
     }
     let measured = relay.set_delay(delay).map_err(Error::Relay)?;
     let (rounds, length) = (options.rounds(), Duration::from_secs_f64(options.seconds()));
     for round in 1..=rounds {
         eprintln!("round {round}");
-        for group in servers.chunk_by_mut(|one, next| one.has_leases == next.has_leases) {
-            if with_leases {
-                leases::switch(&ports, group[0].has_leases)?;
+        for group in servers.chunk_by_mut(|one, next| one.mode == next.mode) {
+            if modes.len() > 1 {
+                leases::switch(&ports, group[0].mode)?;
             }
             let idle = idle_rates(&relay, length);
             for server in group {

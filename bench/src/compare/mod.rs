@@ -40,8 +40,8 @@ const DELAY_MAX: Duration = Duration::from_millis(100);
 
 #[derive(Args)]
 pub struct Options {
-    /// What to compare with, separated by commas [default: alone,replicas,floor; alone for custom
-    /// workloads]
+    /// What to compare with, separated by commas [default: alone,replicas,floor,split; alone for
+    /// custom workloads]
     #[arg(long, value_delimiter = ',')]
     against: Vec<Against>,
     #[command(flatten)]
@@ -50,7 +50,8 @@ pub struct Options {
     /// (repeatable)
     #[arg(long, value_name = "PATH", conflicts_with_all = ["redis", "valkey"])]
     server: Vec<String>,
-    /// The workloads to measure with read leases as well as without
+    /// The workloads to measure with read leases on all nodes. Except with none, every workload is
+    /// also measured with automatic leases
     #[arg(long, value_name = "WHICH", default_value = "reads")]
     leases: Leases,
     /// Delay each link between nodes by this much one way, as in 1ms, and measure one client's
@@ -120,12 +121,14 @@ pub enum Against {
     Wait,
     /// Three processes that only relay the bytes; for SET without TLS
     Floor,
+    /// A cluster with the split layout, if the machine is too small to choose it; without TLS
+    Split,
 }
 
 impl Options {
     fn against(&self) -> &[Against] {
         match (&self.against[..], self.workloads.are_standard()) {
-            ([], true) => &[Against::Alone, Against::Replicas, Against::Floor],
+            ([], true) => &[Against::Alone, Against::Replicas, Against::Floor, Against::Split],
             ([], false) => &[Against::Alone],
             (chosen, _) => chosen,
         }

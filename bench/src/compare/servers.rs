@@ -1,6 +1,7 @@
 //! Starts the servers of a comparison, and lists the targets to load.
 
 use std::cell::Cell;
+use std::thread;
 
 use crate::client::Client;
 use crate::cluster::{Cluster, await_highest_level};
@@ -12,6 +13,7 @@ use crate::server::{Endpoint, RedisServer, mayfly_binary, room_for, words};
 use crate::tls::Certificates;
 use crate::work::Work;
 
+use super::leases::Mode;
 use super::{Against, Leases, Options, leases};
 
 /// The servers of one comparison. Dropping it stops those that it started.
@@ -23,9 +25,12 @@ pub struct Servers {
     replicated: Vec<Replicated>,
     floor: Option<Floor>,
     cluster: Option<Cluster>,
-    /// The workloads that are also measured with leases; `None` if there are none.
-    leases: Option<Leases>,
-    are_leases_on: Cell<bool>,
+    /// A second cluster with the split layout, unless the first has it.
+    split: Option<Cluster>,
+    modes: Vec<Mode>,
+    /// Leases on all nodes are also measured for workloads that mostly write.
+    always_leases: bool,
+    mode: Cell<Mode>,
     pub certificates: Option<Certificates>,
 }
 
@@ -42,9 +47,7 @@ pub struct Target {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     Rival(Against),
-    Node {
-        has_leases: bool,
-    },
+    Node(Mode),
     /// A server given with `--target`.
     Running,
 }
@@ -70,8 +73,13 @@ impl Servers {
             });
             let ports = servers.node_ports();
             await_highest_level(&ports)?;
-            if options.leases != Leases::None && leases::are_supported(ports[0])? {
-                servers.leases = Some(options.leases);
+            servers.modes = leases::modes(ports[0], options.leases)?;
+            servers.always_leases = options.leases == Leases::All;
+            let is_folded = servers.layout()?.is_some_and(|cores| !cores.contains(", "));
+            if options.against().contains(&Against::Split) && is_folded && !options.tls {
+                let arguments = [arguments, words("--layout split")].concat();
+                let split = Cluster::local(&mayfly_binary()?, options.nodes, &arguments)?;
+                await_highest_level(&servers.split.insert(split).ports())?;
             }
         }
         Ok(servers)
@@ -94,6 +102,16 @@ impl Servers {
             for Peer { name, program } in rivals {
                 let server = RedisServer::start_rival(program, arguments, tls)?;
                 add(Against::Alone, name.clone(), server.endpoint, vec![server.endpoint.pid]);
+                self.alone.push(server);
+            }
+            // The load generator needs the other half of the CPUs.
+            let threads = (thread::available_parallelism().map_or(1, usize::from) / 2).min(8);
+            let valkey = rivals.iter().find(|it| it.name.starts_with("valkey") && threads >= 2);
+            if let Some(Peer { name, program }) = valkey {
+                let arguments = [arguments, &words(&format!("--io-threads {threads}"))].concat();
+                let server = RedisServer::start_rival(program, &arguments, tls)?;
+                let name = format!("{name}, {threads} I/O threads");
+                add(Against::Alone, name, server.endpoint, vec![server.endpoint.pid]);
                 self.alone.push(server);
             }
         }
@@ -130,30 +148,39 @@ impl Servers {
         if work.is_tls || work.load.test.as_deref() != Some("set") {
             targets.retain(|target| target.kind != Kind::Rival(Against::Floor));
         }
+        if let Some(split) = &self.split {
+            targets.push(Target {
+                name: Mode::No.name("leader, split"),
+                endpoint: split.roles()?.0,
+                pids: split.endpoints().iter().map(|node| node.pid).collect(),
+                kind: Kind::Rival(Against::Split),
+            });
+        }
         let Some(cluster) = &self.cluster else { return Ok(targets) };
         let leader = cluster.roles()?.0.port;
-        let with_leases = self.leases.is_some_and(|it| it == Leases::All || work.mostly_reads());
-        for &has_leases in if with_leases { &[false, true][..] } else { &[false] } {
+        let with_leases = self.always_leases || work.mostly_reads();
+        for &mode in self.modes.iter().filter(|it| with_leases || **it != Mode::Yes) {
             for (role, is_leader) in [("leader", true), ("follower", false)] {
                 let node = self.nodes().into_iter().find(|node| (node.port == leader) == is_leader);
                 targets.extend(node.map(|endpoint| Target {
-                    name: node_name(role, has_leases),
+                    name: mode.name(role),
                     endpoint,
                     pids: self.nodes().iter().map(|node| node.pid).collect(),
-                    kind: Kind::Node { has_leases },
+                    kind: Kind::Node(mode),
                 }));
             }
         }
         Ok(targets)
     }
 
-    /// Switches leases on if `target` is measured with them, and off otherwise.
+    /// Switches to the leases with which `target` is measured.
     pub fn select(&self, target: &Target) -> Result<()> {
-        let is_on = target.kind == Kind::Node { has_leases: true };
-        if self.are_leases_on.replace(is_on) != is_on {
-            leases::switch(&self.node_ports(), is_on)?;
+        match target.kind {
+            Kind::Node(mode) if self.mode.replace(mode) != mode => {
+                leases::switch(&self.node_ports(), mode)
+            }
+            _ => Ok(()),
         }
-        Ok(())
     }
 
     /// Waits for replicas and followers to catch up, so that their work is charged to this target
@@ -161,9 +188,9 @@ impl Servers {
     pub fn settle(&self, target: &Target) -> Result<()> {
         match target.kind {
             Kind::Rival(Against::Replicas | Against::Wait) => await_replicas(target.endpoint.port)?,
-            Kind::Node { .. } => {
+            Kind::Node(_) | Kind::Rival(Against::Split) => {
                 // A linearizable read waits until its node has applied all completed writes.
-                for port in self.node_ports() {
+                for port in self.cluster.iter().chain(&self.split).flat_map(Cluster::ports) {
                     Client::connect(port)?.call(&["DBSIZE"])?;
                 }
             }
@@ -191,10 +218,6 @@ impl Servers {
         }
         Ok(versions)
     }
-}
-
-pub fn node_name(role: &str, has_leases: bool) -> String {
-    format!("mayfly, {role}{}", if has_leases { ", leases" } else { "" })
 }
 
 /// The product and version of the server at `port`, such as `valkey 9.1.0`.
