@@ -384,8 +384,7 @@ pub const LOG_SHORT_BYTES: usize = 2 << 20;
 /// Such entries are looked for whenever the log has grown by this much, as well as on each tick.
 pub const LOG_CHECK_BYTES: usize = 512 << 10;
 
-/// How long a core with a dedicated CPU spins before it sleeps. This is about the cost of waking it
-/// up.
+/// The longest that a core with a dedicated CPU spins before it sleeps.
 pub const SPIN_MICROS: u64 = 50;
 
 /// The log size that an idle node may keep even if its data set is smaller.

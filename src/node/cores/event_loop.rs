@@ -10,7 +10,8 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use super::schedule::{Role, Schedule};
-use crate::limits::{IDLE_SLEEP_MS, SPIN_MICROS, TICK_MS, TURNS_PER_PASS};
+use super::spin::Spinner;
+use crate::limits::{IDLE_SLEEP_MS, TICK_MS, TURNS_PER_PASS};
 use crate::net::ring::{CloseReason, Connection, Event, Failure, Listener, OwnedRing, Ring};
 use crate::raft::Now;
 use crate::sys;
@@ -55,12 +56,12 @@ impl Core {
     /// event, a doorbell or the next tick. Parking in glommio instead would cost about a dozen
     /// system calls.
     pub fn run(self, mut apply: Option<ApplyRole>) {
+        let (may_spin, mut spinner) = (self.looks_around, Spinner::default());
         let core = self.share_with(apply.as_ref());
-        let mut worked_at = None;
         loop {
             if Self::iterate(&core, apply.as_mut()) {
-                worked_at = core.borrow().looks_around.then(Instant::now);
-            } else if worked_at.is_some_and(|at| at.elapsed().as_micros() < SPIN_MICROS.into()) {
+                spinner.on_work();
+            } else if may_spin && spinner.spins(Instant::now()) {
                 // Another process may be pinned to the same CPU.
                 std::thread::yield_now();
             } else if let Err(error) = core.borrow_mut().sleep() {

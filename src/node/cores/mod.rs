@@ -2,6 +2,7 @@
 
 pub mod event_loop;
 mod schedule;
+mod spin;
 #[cfg(test)]
 mod tests;
 mod wiring;
