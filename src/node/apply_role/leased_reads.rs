@@ -1,37 +1,66 @@
 //! Decides which reads may run under this node's read lease. The others get a read index.
 
+use std::collections::VecDeque;
+use std::ops::Range;
+
 use super::state_machine::StateMachine;
 use crate::engine::command::batch::ArchivedBatch;
 use crate::engine::run::pending_writes::PendingWrites;
 use crate::level::{LEVELS, Level};
-use crate::node::runtime::mailbox::{LeasedReads, Pending};
-use crate::numbers::Index;
+use crate::node::host::clock::lease_clock_ms;
+use crate::node::runtime::mailbox::Pending;
+use crate::numbers::Millis;
+use crate::raft::Lease;
 use crate::raft::types::{Entry, EntryBody};
 
 #[derive(Default)]
 pub(super) struct LeaseCheck {
+    /// With the span of the lease clock in which it is valid.
+    pub lease: Option<(Lease, Range<Millis>)>,
     writes: PendingWrites,
-    /// No later entry can be committed.
-    through: Index,
-    /// Some committed entries are not applied, and may be missing from `writes`.
-    pub is_behind: bool,
+    /// Uncommitted entries. They are added to `writes` only if a read comes before they commit.
+    unindexed: VecDeque<Entry>,
 }
 
 impl LeaseCheck {
     /// Learns of the entries that may be committed without this node's knowledge.
-    pub fn update(&mut self, machine: &StateMachine, leased: &LeasedReads) {
-        if leased.is_new_term {
-            self.writes = PendingWrites::default();
+    pub fn add_pending(&mut self, machine: &StateMachine, pending: Vec<Entry>, is_new_term: bool) {
+        if is_new_term {
+            (self.writes, self.unindexed) = Default::default();
         }
-        self.through = leased.through;
-        leased.pending.iter().for_each(|entry| self.add(machine, entry));
+        self.forget_applied(machine);
+        self.unindexed.extend(pending);
     }
 
-    /// Whether the reads of the pass have the same results now as after those entries.
-    pub fn allows(&mut self, machine: &StateMachine, pass: &Pending) -> bool {
-        self.through <= machine.applied_index()
-            || !(self.is_behind
-                || self.writes.conflicts_with(&machine.engine, pass.reads.commands()))
+    /// The time at which the reads of the pass may run now, if they have the same results as after
+    /// those entries. Precondition: all entries that are known to be committed are applied.
+    pub fn covers(&mut self, machine: &StateMachine, pass: &Pending) -> Option<Millis> {
+        let clock_ms = lease_clock_ms();
+        let (lease, valid_ms) = self.lease.clone().filter(|it| it.1.contains(&clock_ms))?;
+        if lease.through > machine.applied_index() {
+            self.index_entries(machine);
+            if self.writes.conflicts_with(&machine.engine, pass.reads.commands()) {
+                return None;
+            }
+        }
+        Some(lease.at_ms + (clock_ms - valid_ms.start))
+    }
+
+    /// Gives up the lease and the entries' memory. A later lease may still depend on them.
+    pub fn end(&mut self, machine: &StateMachine) {
+        self.lease = None;
+        self.index_entries(machine);
+    }
+
+    fn forget_applied(&mut self, machine: &StateMachine) {
+        while self.unindexed.pop_front_if(|it| it.index <= machine.applied_index()).is_some() {}
+    }
+
+    fn index_entries(&mut self, machine: &StateMachine) {
+        self.forget_applied(machine);
+        while let Some(entry) = self.unindexed.pop_front() {
+            self.add(machine, &entry);
+        }
     }
 
     fn add(&mut self, machine: &StateMachine, entry: &Entry) {

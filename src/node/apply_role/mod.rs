@@ -73,7 +73,9 @@ use crate::level::{CHECKS, LEASES, Level, QUARANTINED, RECEIVED, RETURNS, SILENT
 use crate::net::frame::Finding;
 use crate::node::host::clock::{nanoseconds, unix_micros, unix_seconds};
 use crate::node::memory::Charge;
-use crate::node::runtime::mailbox::{ClientHandle, DryRun, Mailbox, Run, ToApply, ToNet, ToRaft};
+use crate::node::runtime::mailbox::{
+    ClientHandle, DryRun, Mailbox, Pending, Run, ToApply, ToNet, ToRaft,
+};
 use crate::node::runtime::payloads::migration::Order;
 use crate::node::runtime::payloads::transfer::{FromReplica, ToReplica};
 use crate::node::runtime::settings::{Live, SharedSettings};
@@ -339,7 +341,12 @@ impl ApplyRole {
         let Self { machine, outbox, responder, background, loader, .. } = self;
         let engine = &mut machine.engine;
         match message {
-            ToApply::Pending(pass) => responder.enqueue(machine, outbox, *pass),
+            ToApply::Pending(pass) => self.on_pass(*pass),
+            ToApply::Lease { lease, valid_ms, pending, is_new_term } => {
+                self.lease_check.lease = Some((lease, valid_ms));
+                self.lease_check.add_pending(machine, pending, is_new_term);
+            }
+            ToApply::LeaseEnded => self.lease_check.end(machine),
             ToApply::Run(run) => self.on_run(run),
             ToApply::Report(request, raft) => self.report(request.client, raft),
             ToApply::Hotkeys(client, protocol, members) => {
@@ -400,6 +407,17 @@ impl ApplyRole {
         }
     }
 
+    #[inline]
+    fn on_pass(&mut self, pass: Pending) {
+        let Self { machine, outbox, responder, lease_check, gate, .. } = self;
+        if !pass.tries_lease {
+            return responder.enqueue(machine, outbox, pass);
+        }
+        let is_current = !gate.is_closed() && responder.has_state;
+        let at_ms = if is_current { lease_check.covers(machine, &pass) } else { None };
+        responder.enqueue_leased(machine, outbox, pass, at_ms);
+    }
+
     /// On the leader: keeps unreachable members from affecting the others.
     #[cold]
     fn on_silent(&mut self, members: Vec<(MemberId, Index)>) {
@@ -457,7 +475,7 @@ impl ApplyRole {
 
     /// Does what follows the entries of a run, or a part of them.
     fn conclude(&mut self, run: Run) {
-        let Self { machine, outbox, responder, lease_check, eviction, .. } = self;
+        let Self { machine, outbox, responder, eviction, .. } = self;
         outbox.publish_survival(machine.applied_index());
         responder.blocked.report_members(&machine.engine, outbox);
         for ReadReady { stream, ticket, index, at_ms } in run.reads {
@@ -467,11 +485,6 @@ impl ApplyRole {
         responder.blocked.settled_index = run.settled;
         responder.blocked.send_replies(outbox);
         responder.send_pushes(&mut machine.engine, outbox);
-        if let Some(leased) = run.leased {
-            lease_check.is_behind = self.gate.is_closed();
-            lease_check.update(machine, &leased);
-            responder.on_lease(machine, outbox, lease_check, &leased);
-        }
         responder.answer_ready(machine, outbox);
         responder.send_pushes(&mut machine.engine, outbox);
         if responder.take_eviction_ended() {

@@ -84,13 +84,6 @@ impl PassQueue {
         self.position(ticket).map(|position| &self.0[position].pass)
     }
 
-    /// Removes a pass wherever it is in the queue, if it [may overtake](Pending::is_independent).
-    pub fn remove_independent(&mut self, ticket: Ticket) -> Option<Pending> {
-        let position =
-            self.position_unless_aborted(ticket).filter(|at| self.0[*at].pass.is_independent)?;
-        self.0.remove(position).map(|queued| queued.pass)
-    }
-
     fn position_unless_aborted(&self, ticket: Ticket) -> Option<usize> {
         self.position(ticket).filter(|at| !matches!(self.0[*at].verdict, Verdict::Aborted(_)))
     }

@@ -5,7 +5,6 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use super::blocked_clients::LocalBlockedClients;
 use super::execution::{Execution, Remaining};
-use super::leased_reads::LeaseCheck;
 use super::outbox::Outbox;
 use super::pass_queue::{Action, PassQueue, Verdict};
 use super::push_messages::PushMessages;
@@ -19,7 +18,7 @@ use crate::engine::command::lookup;
 use crate::engine::state::script_log::ScriptCall;
 use crate::level::Feature;
 use crate::node::memory::{Ledger, REPLY_BOUND, gauge};
-use crate::node::runtime::mailbox::{ClientHandle, LeasedReads, Pending, Queued, ToNet, ToRaft};
+use crate::node::runtime::mailbox::{ClientHandle, Pending, Queued, ToNet, ToRaft};
 use crate::node::stats::monitor::{SCRIPT, write_line};
 use crate::numbers::{Millis, Stream, Ticket};
 use crate::raft::types::Entry;
@@ -85,32 +84,30 @@ impl Responder {
         (0..self.queues.len()).for_each(|net| self.answer_ready_of(machine, outbox, net));
     }
 
-    /// Decides the passes that arrived under a read lease, and answers the independent ones.
-    pub fn on_lease(
+    /// Takes a pass that has bypassed the raft role. `at_ms` is `None` unless the lease covers it.
+    pub fn enqueue_leased(
         &mut self,
         machine: &mut StateMachine,
         outbox: &mut Outbox,
-        check: &mut LeaseCheck,
-        leased: &LeasedReads,
+        pass: Pending,
+        at_ms: Option<Millis>,
     ) {
-        let (index, at_ms) = (machine.applied_index(), leased.at_ms);
-        for (stream, ticket) in leased.passes.iter().copied() {
-            let queue = &mut self.queues[usize::from(stream)];
-            let Some(is_allowed) = queue.get(ticket).map(|it| check.allows(machine, it)) else {
-                continue;
-            };
-            if !is_allowed {
-                outbox.raft.send(ToRaft::ReadIndex { stream, ticket });
-                continue;
-            }
-            outbox.shared.apply.lease_reads.fetch_add(1, Relaxed);
-            match queue.remove_independent(ticket) {
-                Some(pass) => {
-                    self.answer(&mut machine.engine, outbox, pass, Action::Read { at_ms })
-                }
-                None => queue.decide(ticket, Verdict::Readable { index, at_ms }),
-            }
+        let Pending { stream, ticket, .. } = pass;
+        let net = usize::from(stream);
+        let Some(at_ms) = at_ms else {
+            self.queues[net].push(pass);
+            return outbox.raft.send(ToRaft::ReadIndex { stream, ticket });
+        };
+        outbox.shared.apply.lease_reads.fetch_add(1, Relaxed);
+        if pass.is_independent {
+            self.answer(&mut machine.engine, outbox, pass, Action::Read { at_ms });
+        } else {
+            let index = machine.applied_index();
+            self.queues[net].push(pass);
+            self.queues[net].decide(ticket, Verdict::Readable { index, at_ms });
+            self.answer_ready_of(machine, outbox, net);
         }
+        self.send_pushes(&mut machine.engine, outbox);
     }
 
     /// Answers all passes that precede `ticket`, whose entry is about to be applied.

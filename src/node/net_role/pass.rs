@@ -44,7 +44,7 @@ pub(super) struct Pass {
     independent: Pending,
     ticket: Ticket,
     /// Read once per pass, because a client's reads in one pass must all be of one kind.
-    has_auto_lease: bool,
+    has_lease: bool,
     /// No read is independent until this pass is answered.
     read_barrier: Option<Ticket>,
     /// Commands not yet added to `total_commands_processed`.
@@ -74,7 +74,7 @@ impl Pass {
             pending: Pending::default(),
             independent: Pending::default(),
             ticket: Ticket(2),
-            has_auto_lease: false,
+            has_lease: false,
             read_barrier: None,
             processed: 0,
             subscription_changes: Vec::new(),
@@ -167,7 +167,7 @@ impl Pass {
             self.push_blocking(client, (Called::by(argv[0], id), database, &argv[1..]), env);
             client.hold = Hold::Blocking;
         } else {
-            let is_independent = (env.settings.read_leases | self.has_auto_lease)
+            let is_independent = (env.settings.read_leases | self.has_lease)
                 && client.window.mix.may_overtake(is_write)
                 && self.read_barrier.is_none()
                 && self.is_idle(client);
@@ -348,7 +348,7 @@ impl Pass {
     fn submit_filled(&mut self, env: &Env) -> bool {
         self.flush_subscription_changes(env);
         self.expected_bytes = 0;
-        self.has_auto_lease = env.shared.raft.has_auto_lease.load(Relaxed);
+        self.has_lease = env.shared.raft.has_lease.load(Relaxed);
         let processed = std::mem::take(&mut self.processed);
         if processed > 0 {
             env.shared.clients.commands.fetch_add(processed, Relaxed);
@@ -392,6 +392,7 @@ impl Pass {
         };
         self.in_flight_bytes += pending.bytes;
         let wants = pending.wants;
+        pending.tries_lease = self.has_lease && wants == Wants::ReadIndex;
         let is_timed = env.settings.latency_monitor_threshold_ms > 0 && wants == Wants::Commit
             || env.shared.observed.sampling.is_on() && wants != Wants::Turn;
         pending.submitted = if is_timed { nanoseconds() } else { 0 };
@@ -406,11 +407,11 @@ impl Pass {
                 self.writes.clear();
                 raft.send(ToRaft::Submit { stream, ticket, payload });
             }
-            Wants::ReadIndex => {
+            Wants::ReadIndex if !self.has_lease => {
                 apply.send_without_waking(pending);
                 raft.send(ToRaft::Read { stream, ticket });
             }
-            Wants::Turn => apply.send(pending),
+            Wants::ReadIndex | Wants::Turn => apply.send(pending),
         }
     }
 

@@ -28,31 +28,23 @@ pub(super) enum LeaseMode {
 
 #[derive(Default)]
 pub(super) struct LeasePolicy {
-    /// The passes of reads in this window, less those that needed a round trip despite a lease.
-    saved: u64,
+    start_reads: u64,
     start_index: Index,
     end_ms: Millis,
     pays: bool,
 }
 
 impl LeasePolicy {
-    pub fn on_read(&mut self) {
-        self.saved += 1;
-    }
-
-    pub fn on_conflict(&mut self) {
-        self.saved = self.saved.saturating_sub(1);
-    }
-
-    /// Whether a lease pays on a follower.
-    pub fn pays(&mut self, commit_index: Index, now_ms: Millis) -> bool {
+    /// Whether a lease pays on a follower. `reads` counts the passes that one has covered or
+    /// might have.
+    pub fn pays(&mut self, reads: u64, commit_index: Index, now_ms: Millis) -> bool {
         if now_ms >= self.end_ms {
             let entries = commit_index.0.saturating_sub(self.start_index.0);
             let ratio = if self.pays { KEEP_RATIO } else { TAKE_RATIO };
-            let pays = self.saved >= ratio * (entries + RENEWALS);
+            let pays = reads - self.start_reads >= ratio * (entries + RENEWALS);
             let has_cost = self.pays && !pays && entries > RENEWALS;
             let end_ms = now_ms + if has_cost { RETRY_MS } else { WINDOW_MS };
-            *self = Self { saved: 0, start_index: commit_index, end_ms, pays };
+            *self = Self { start_reads: reads, start_index: commit_index, end_ms, pays };
         }
         self.pays
     }
@@ -60,7 +52,7 @@ impl LeasePolicy {
 
 #[test]
 fn a_follower_holds_a_lease_while_it_saves_more_than_it_costs() {
-    let (mut policy, mut index) = (LeasePolicy::default(), 0);
+    let (mut policy, mut saved, mut index) = (LeasePolicy::default(), 0, 0);
     for (now_ms, reads, conflicts, entries, pays) in [
         (0, 3, 0, 0, false),
         (250, 300, 0, 100, false),
@@ -72,9 +64,8 @@ fn a_follower_holds_a_lease_while_it_saves_more_than_it_costs() {
         (3250, 0, 0, 0, false),
         (3500, 100, 0, 0, true),
     ] {
-        (0..reads).for_each(|_| policy.on_read());
-        (0..conflicts).for_each(|_| policy.on_conflict());
+        saved += reads - conflicts;
         index += entries;
-        assert_eq!(policy.pays(Index(index), now_ms), pays, "at {now_ms}");
+        assert_eq!(policy.pays(saved, Index(index), now_ms), pays, "at {now_ms}");
     }
 }

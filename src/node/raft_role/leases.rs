@@ -1,25 +1,29 @@
-//! Routes this node's reads: to the apply role under a lease, or to consensus for a read index.
+//! Asks for the read lease, and keeps the apply role informed of it.
+//!
+//! Leased reads go from a net role straight to the apply role. That is safe because its mailbox is
+//! first in, first out, and gets each change of the lease before the ring sends the messages of
+//! that turn. Whatever those let another node do therefore precedes any read that follows from it.
 
-use std::mem;
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::lease_policy::{LeaseMode, LeasePolicy};
 use crate::level::Feature;
 use crate::limits::LEASE_PENDING_BYTES_MAX;
 use crate::node::host::clock::lease_clock_ms;
-use crate::node::runtime::mailbox::LeasedReads;
+use crate::node::runtime::mailbox::{Mailbox, ToApply};
 use crate::node::runtime::shared::Shared;
 use crate::node::stats::report::LeaseState;
-use crate::numbers::{Index, Millis, Stream, Term, Ticket};
+use crate::numbers::{Index, Millis, Term};
+use crate::raft::Raft;
 use crate::raft::types::Entry;
-use crate::raft::{Lease, Raft};
 
 #[derive(Default)]
 pub(super) struct LeaseKeeper {
-    /// The read passes since the lease was last checked.
-    passes: Vec<(Stream, Ticket)>,
-    /// The result of that check.
-    lease: Option<Lease>,
+    /// The passes of reads that came while there was no lease.
+    pub unleased_reads: u64,
+    is_held: bool,
+    /// The end of the lease that the apply role has.
+    published_end_ms: Option<Millis>,
     /// The last uncommitted entry that was sent to the apply role, and the term at that time.
     sent: (Term, Index),
     policy: LeasePolicy,
@@ -27,70 +31,57 @@ pub(super) struct LeaseKeeper {
 
 impl LeaseKeeper {
     pub fn tick(&mut self, raft: &mut Raft, mode: LeaseMode, shared: &Shared, now_ms: Millis) {
-        let (level, pays) = (shared.level(), self.policy.pays(raft.commit_index(), now_ms));
+        let reads = self.unleased_reads + shared.apply.lease_reads.load(Relaxed);
+        let (level, pays) = (shared.level(), self.policy.pays(reads, raft.commit_index(), now_ms));
         let is_free = level.has(Feature::LeaderLeases) && raft.is_leader();
         let is_chosen = mode == LeaseMode::Auto && (is_free || pays);
         raft.allow_leader_leases(level.has(Feature::LeaderLeases));
         raft.want_lease(level.has(Feature::ReadLeases) && (is_chosen || mode == LeaseMode::Always));
-        shared.raft.has_auto_lease.store(is_chosen, Relaxed);
     }
 
-    /// Takes a pass that the lease could not cover.
-    pub fn on_conflict(&mut self, raft: &mut Raft, stream: Stream, ticket: Ticket) {
-        self.policy.on_conflict();
-        raft.submit_read(stream, ticket);
-    }
-
-    pub fn on_read(&mut self, raft: &mut Raft, stream: Stream, ticket: Ticket) {
-        self.policy.on_read();
-        match raft.wants_lease() {
-            true => self.passes.push((stream, ticket)),
-            false => raft.submit_read(stream, ticket),
-        }
-    }
-
-    /// Checks the lease. Call it after all input of the pass, because the process may have been
-    /// suspended since the pass read its clock.
+    /// Grants, renews and expires leases. Call it after all input of the turn, because the process
+    /// may have been suspended since the turn read its clock.
     #[inline]
     pub fn poll(&mut self, raft: &mut Raft, is_tick_due: bool) {
-        if !is_tick_due && self.passes.is_empty() && !raft.awaits_lease_clock() {
-            return;
-        }
-        self.lease = raft.advance_leases(lease_clock_ms());
-        let is_usable = |lease: Lease| is_backlog_small(raft, lease.through);
-        if !self.passes.is_empty() && !self.lease.is_some_and(is_usable) {
-            self.passes.drain(..).for_each(|(stream, ticket)| raft.submit_read(stream, ticket));
+        if is_tick_due || raft.awaits_lease_clock() {
+            self.is_held = raft.advance_leases(lease_clock_ms()).is_some();
         }
     }
 
-    pub fn has_reads(&self) -> bool {
-        !self.passes.is_empty()
+    /// Call it in every turn, after the committed entries have been sent to the apply role.
+    #[inline]
+    pub fn publish(&mut self, raft: &mut Raft, apply: &Mailbox<ToApply>, shared: &Shared) {
+        if (self.published_end_ms.is_some() || raft.wants_lease())
+            && let Some(change) = self.change(raft)
+        {
+            apply.send_without_waking(change);
+            shared.raft.has_lease.store(self.published_end_ms.is_some(), Relaxed);
+        }
     }
 
-    /// The reads that the lease covers. Precondition: all committed entries have been delivered.
-    pub fn take_reads(&mut self, raft: &Raft) -> Option<LeasedReads> {
-        let lease = self.lease.filter(|_| self.has_reads())?;
+    fn change(&mut self, raft: &mut Raft) -> Option<ToApply> {
+        let clock_ms = lease_clock_ms();
+        let usable = raft.lasting_lease(clock_ms).filter(|it| is_backlog_small(raft, it.0.through));
+        let Some((lease, end_ms)) = usable else {
+            return self.published_end_ms.take().map(|_| ToApply::LeaseEnded);
+        };
         // A leader never changes its log, but the next one may replace uncommitted entries.
         let is_new_term = self.sent.0 != raft.term();
         let sent = if is_new_term { Index::ZERO } else { self.sent.1 };
-        let pending =
+        let pending: Vec<_> =
             entries(raft, sent.max(raft.commit_index()), lease.through).cloned().collect();
         self.sent = (raft.term(), sent.max(lease.through));
-        let Lease { through, at_ms, .. } = lease;
-        Some(LeasedReads {
-            passes: mem::take(&mut self.passes),
-            pending,
-            is_new_term,
-            through,
-            at_ms,
-        })
+        let is_renewed = self.published_end_ms.replace(end_ms) != Some(end_ms);
+        let has_changed = is_renewed || is_new_term || !pending.is_empty();
+        let valid_ms = clock_ms..end_ms;
+        has_changed.then_some(ToApply::Lease { lease, valid_ms, pending, is_new_term })
     }
 
     pub fn state(&self, raft: &Raft) -> LeaseState {
-        match (raft.wants_lease(), self.lease) {
+        match (raft.wants_lease(), self.is_held) {
             (false, _) => LeaseState::Off,
-            (true, None) => LeaseState::Waiting,
-            (true, Some(_)) => LeaseState::Held,
+            (true, false) => LeaseState::Waiting,
+            (true, true) => LeaseState::Held,
         }
     }
 }

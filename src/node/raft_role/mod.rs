@@ -268,6 +268,7 @@ impl RaftRole {
         }
         worked |= self.drain_output(ring);
         if let Some(member) = &mut self.member {
+            self.leases.publish(&mut member.raft, &self.apply, &self.shared);
             self.commit_notifier.poll(&mut member.raft, now_ms);
             worked |= self.leader_watch.report_leaderless(&member.raft, &self.answers);
             self.usage.flush(ring, &mut member.links, &self.apply);
@@ -334,10 +335,11 @@ impl RaftRole {
                 member.raft.submit(stream, ticket, payload);
             }
             (ToRaft::Read { stream, ticket }, Some(member)) => {
-                self.leases.on_read(&mut member.raft, stream, ticket);
+                self.leases.unleased_reads += 1;
+                member.raft.submit_read(stream, ticket);
             }
             (ToRaft::ReadIndex { stream, ticket }, Some(member)) => {
-                self.leases.on_conflict(&mut member.raft, stream, ticket);
+                member.raft.submit_read(stream, ticket);
             }
             (ToRaft::HandOut { client, attachments }, Some(member)) => {
                 member.links.hand_out(ring, (client.stream, client.connection), &attachments);
@@ -507,8 +509,9 @@ impl RaftRole {
     /// Carries out the output of consensus. Returns whether there was any.
     fn drain_output(&mut self, ring: &mut Ring) -> bool {
         let now_ms = self.now.monotonic_ms;
-        let has_work = |it: &&mut MemberState| it.raft.has_output() || self.leases.has_reads();
-        let Some(member) = self.member.as_mut().filter(has_work) else { return false };
+        let Some(member) = self.member.as_mut().filter(|it| it.raft.has_output()) else {
+            return false;
+        };
         let mut output = mem::take(&mut self.output);
         member.raft.take_output_into(&mut output);
         self.shared.keepalive.publish(&member.raft);
@@ -519,8 +522,7 @@ impl RaftRole {
             self.coalescer.offer(message, now_ms, |it| member.links.send(ring, it));
         }
         output.snapshots_wanted.drain(..).for_each(|id| member.outgoing.want(id));
-        let (ended_transfer, leased) =
-            (output.transfer.take(), self.leases.take_reads(&member.raft));
+        let ended_transfer = output.transfer.take();
         let (settled, cluster) = (member.raft.settled_index().max(self.settled), member.cluster());
         for Committed { entry, .. } in &output.committed {
             let EntryBody::Configuration(configuration) = &entry.body else { continue };
@@ -534,7 +536,7 @@ impl RaftRole {
             committed: mem::take(&mut output.committed),
             reads: mem::take(&mut output.reads),
             given_up: mem::take(&mut output.given_up),
-            leased,
+            leased: None,
             settled,
         };
         let settles = mem::replace(&mut self.settled, settled) < settled;

@@ -5,6 +5,7 @@
 //! reach `--uncommitted-bytes-max`, and each batch causes a fixed number of messages. Sending
 //! therefore never blocks, and never fails while the node runs.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -28,6 +29,7 @@ use crate::limits::REPLIES_KEPT_BYTES;
 use crate::net::frame::{Finding, UsageBatch};
 use crate::net::ring::Connection;
 use crate::numbers::{Boot, ClusterId, Index, MemberId, Millis, Stream, Ticket};
+use crate::raft::Lease;
 use crate::raft::types::{Applicant, Entry, Payload};
 use crate::raft::{Committed, FreshNode, GiveUpReason, GivenUp, LogId, ReadReady};
 use crate::shared_bytes::SharedBytes;
@@ -274,24 +276,47 @@ pub enum ToApply {
     Pending(Box<Pending>),
     /// The decisions of consensus in one pass.
     Run(Box<Run>),
+    /// The read lease was renewed, or covers more uncommitted entries. `pending` has those that no
+    /// earlier message of this term listed. `valid_ms` is on the lease clock, and starts when the
+    /// log clock was estimated.
+    Lease {
+        lease: Lease,
+        valid_ms: Range<Millis>,
+        pending: Vec<Entry>,
+        is_new_term: bool,
+    },
+    LeaseEnded,
     /// An instruction for building a snapshot for other members.
-    MakeSnapshot { number: u64, order: MakingOrder },
+    MakeSnapshot {
+        number: u64,
+        order: MakingOrder,
+    },
     /// From the task that sends a slot migration.
     Migration(super::payloads::migration::Order),
     /// A snapshot from another member starts. It replaces any that is partly read.
-    BeginSnapshot { transfer: u64 },
+    BeginSnapshot {
+        transfer: u64,
+    },
     /// The next chunk of that snapshot.
-    ReadSnapshot { transfer: u64, payload: Payload },
+    ReadSnapshot {
+        transfer: u64,
+        payload: Payload,
+    },
     /// Consensus has accepted the snapshot, so the engine must install it too. `level` is the
     /// cluster's level at the snapshot's last entry.
-    InstallSnapshot { transfer: u64, level: Level },
+    InstallSnapshot {
+        transfer: u64,
+        level: Level,
+    },
     /// The snapshot being received is dropped.
     DropSnapshot,
     /// Free all keys, and serve no reads until a snapshot is installed.
     DiscardState,
     /// This node is the only voter after a forced recovery. The new cluster starts with the entry
     /// at `index`.
-    Recovered { index: Index },
+    Recovered {
+        index: Index,
+    },
     /// Test in a forked copy whether these entries, which follow the last run, can be applied
     /// without a crash.
     DryRun(Vec<Entry>),
@@ -301,15 +326,25 @@ pub enum ToApply {
     /// index that it can have learned.
     Silent(Vec<(MemberId, Index)>),
     /// Ignored. It remains for programs written against version 0.5.
-    LeaderStalled { since_ms: Millis },
+    LeaderStalled {
+        since_ms: Millis,
+    },
     /// Reports of another member's reads.
     Usage(Queued<UsageBatch>),
     /// Reset the statistics of commands and keys.
     ResetStats,
     /// A client wants the digest of the state.
-    Digest { client: ClientHandle, protocol: Protocol },
+    Digest {
+        client: ClientHandle,
+        protocol: Protocol,
+    },
     /// Run a read on the local state, bypassing consensus, and answer the client.
-    Execute { client: ClientHandle, protocol: Protocol, database: u8, words: Vec<Vec<u8>> },
+    Execute {
+        client: ClientHandle,
+        protocol: Protocol,
+        database: u8,
+        words: Vec<Vec<u8>>,
+    },
     /// Clients of a net role have changed their subscriptions.
     Subscriptions(Vec<Change>),
     /// An event on a Redis replica's connection.
@@ -319,7 +354,11 @@ pub enum ToApply {
     /// The maximum number of keys that are remembered for tracking clients; 0 is no limit.
     TrackedKeysMax(usize),
     /// A client asks about the subscriptions of this node (PUBSUB).
-    Pubsub { client: ClientHandle, protocol: Protocol, question: Question },
+    Pubsub {
+        client: ClientHandle,
+        protocol: Protocol,
+        question: Question,
+    },
     /// HOTKEYS GET, which waits for the counts of these members.
     Hotkeys(ClientHandle, Protocol, Vec<MemberId>),
     /// A client's request for a report on the node, with the raft role's part.
@@ -341,6 +380,8 @@ pub struct Pending {
     pub wants: Wants,
     /// Its clients have no commands in earlier passes, so it may be answered before those.
     pub is_independent: bool,
+    /// The raft role knows nothing of its reads, because a lease probably covers them.
+    pub(crate) tries_lease: bool,
     /// Runs of commands to be answered, in order.
     pub steps: Vec<Step>,
     /// The commands that only read, in the order of their steps.
@@ -533,6 +574,7 @@ pub struct Run {
     pub committed: Vec<Committed>,
     pub reads: Vec<ReadReady>,
     pub given_up: Vec<GivenUp>,
+    /// Unused; see [`ToApply::Lease`].
     pub leased: Option<LeasedReads>,
     /// Clients that were unblocked by entries up to this index may be sent their elements.
     pub settled: Index,
@@ -547,7 +589,7 @@ impl Run {
     }
 }
 
-/// Read passes that arrived while this node held a read lease.
+/// Unused, and kept for compatibility.
 pub struct LeasedReads {
     pub passes: Vec<(Stream, Ticket)>,
     /// No later entry was committed when they arrived.

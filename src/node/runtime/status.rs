@@ -21,8 +21,8 @@ pub struct RaftStatus {
     /// This node's member id; 0 until it has one.
     pub member: AtomicU64,
     pub leads: AtomicBool,
-    /// `raft.read-leases auto` has this node ask for a lease.
-    pub(crate) has_auto_lease: AtomicBool,
+    /// A hint that the apply role has a read lease.
+    pub(crate) has_lease: AtomicBool,
     /// The last term in which this node was elected; 0 if there is none.
     pub led_term: AtomicU64,
     /// This node has no cluster, and no node that it can reach has data.
@@ -61,7 +61,7 @@ impl Default for RaftStatus {
         Self {
             member: AtomicU64::new(0),
             led_term: AtomicU64::new(0),
-            has_auto_lease: AtomicBool::new(false),
+            has_lease: AtomicBool::new(false),
             leads: AtomicBool::new(false),
             waits_for_others: AtomicBool::new(false),
             is_survival_awaited: AtomicBool::new(false),

@@ -97,6 +97,13 @@ impl Raft {
         is_valid.then_some(Lease { through, at_ms })
     }
 
+    /// The lease and its end on the lease clock. Until then, it holds for later reads too, provided
+    /// that the caller asks again before it sends any message of this member.
+    pub(crate) fn lasting_lease(&mut self, clock_ms: Millis) -> Option<(Lease, Millis)> {
+        let end_ms = self.leases.holder.grant.map(|it| it.asked_ms + it.duration_ms);
+        self.valid_lease(clock_ms).zip(end_ms)
+    }
+
     /// Gives back the lease, including any grant that is still in flight.
     pub(super) fn release_lease(&mut self) {
         let holder = &mut self.leases.holder;
