@@ -13,6 +13,7 @@
 use std::sync::LazyLock;
 
 use super::clients::CLIENTS;
+use super::databases;
 use super::defrag::DEFRAG;
 use super::foreign::FOREIGN;
 use super::general::GENERAL;
@@ -22,8 +23,8 @@ use super::migration::MIGRATION;
 use super::sharding::SHARDING;
 use super::tls::TLS;
 use super::units::Unit;
-use super::value::Kind;
-use crate::engine::base::settings::{Setting, SettingId};
+use super::value::{Kind, Value, ValueError};
+use crate::engine::base::settings::{DatabaseSetting, Setting, SettingId};
 
 /// One setting of a node.
 #[derive(Clone, Copy, Debug)]
@@ -77,17 +78,21 @@ pub enum Section {
 
 /// Whether CONFIG SET of this name changes all nodes.
 pub fn is_of_cluster(name: &[u8]) -> bool {
-    std::str::from_utf8(name).is_ok_and(|name| SettingId::find(name).is_some())
+    std::str::from_utf8(name)
+        .is_ok_and(|name| SettingId::find(name).is_some() || DatabaseSetting::find(name).is_some())
 }
 
 /// The value of a CONFIG SET as it goes into the log. An invalid one is left for the engine to
 /// refuse.
 pub fn value_for_log(name: &[u8], value: &[u8]) -> Vec<u8> {
     let bare = || {
-        let id = SettingId::find(std::str::from_utf8(name).ok()?)?;
-        Kind::OfCluster(id).without_unit(std::str::from_utf8(value).ok()?).ok()
+        let (name, text) = (str::from_utf8(name).ok()?, str::from_utf8(value).ok()?);
+        match DatabaseSetting::find(name) {
+            Some(list) => databases::normalize(list, text).ok(),
+            None => Kind::OfCluster(SettingId::find(name)?).without_unit(text).ok().map(Into::into),
+        }
     };
-    bare().map_or_else(|| value.to_vec(), |bare| bare.as_bytes().to_vec())
+    bare().map_or_else(|| value.to_vec(), String::into_bytes)
 }
 
 impl Section {
@@ -116,6 +121,19 @@ pub fn find(name: &str) -> Option<usize> {
 impl Directive {
     pub fn names(&self) -> impl Iterator<Item = &'static str> + use<> {
         std::iter::once(self.name).chain(self.alias)
+    }
+
+    /// Whether a line in the file may have several arguments.
+    pub(super) fn takes_words(&self) -> bool {
+        self.kind.takes_words() || DatabaseSetting::find(self.name).is_some()
+    }
+
+    /// Parses a replacement for the value `old`.
+    pub(super) fn parse(&self, old: &Value, text: &str) -> Result<Value, ValueError> {
+        match DatabaseSetting::find(self.name) {
+            Some(list) => databases::normalize(list, text).map(Value::Text),
+            None => old.changed(self.kind, text),
+        }
     }
 
     /// The default as `--help` and the manual describe it. For some directives, being unset means
@@ -231,6 +249,7 @@ pub static DIRECTIVES: LazyLock<Vec<Directive>> = LazyLock::new(|| {
         .chain(FOREIGN)
         .copied()
         .chain(of_cluster)
+        .chain(DatabaseSetting::ALL.map(databases::directive))
         .collect()
 });
 

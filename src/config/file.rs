@@ -228,7 +228,7 @@ fn directive(name: &str, values: &[String], settings: &mut Settings) -> Result<(
     let fits = match values.len() {
         0 => false,
         1 => true,
-        _ => DIRECTIVES[index].kind.takes_words(),
+        _ => DIRECTIVES[index].takes_words(),
     };
     if !fits {
         return Err(Problem::Arity);

@@ -160,7 +160,7 @@ fn user_word(word: &[u8]) -> String {
 fn line_of(name: &str, index: usize, settings: &Settings) -> String {
     let directive = &DIRECTIVES[index];
     let value = settings.get(directive.name).unwrap_or_default();
-    match directive.kind.takes_words() && !value.is_empty() {
+    match directive.takes_words() && !value.is_empty() {
         true => format!("{name} {value}\n"),
         false => format!("{name} {}\n", quoted(&value)),
     }

@@ -10,7 +10,7 @@ use super::ignored::Explicit;
 use super::migration::replica_modules;
 use super::renames::Renames;
 use super::value::{BindAddress, Conflict, HostPort, Kind, OutputLimits, Value, ValueError};
-use crate::engine::base::settings::{self, SettingValue};
+use crate::engine::base::settings::{self, DatabaseSetting, SettingValue};
 use crate::engine::types::modules::Modules;
 use crate::glob::{glob_match_nocase, is_glob};
 use crate::level::Level as ClusterLevel;
@@ -38,6 +38,15 @@ pub struct Settings {
     pub(super) renames: Renames,
     /// The keys loaded from the TLS directives. Clones of the settings share them.
     pub locks: SharedKeys,
+}
+
+/// A cluster-wide setting that a node's command line or file has set.
+pub(crate) struct ClusterOption {
+    pub name: &'static str,
+    pub text: String,
+    /// The level that introduced the value.
+    pub level: ClusterLevel,
+    pub is_on_command_line: bool,
 }
 
 /// Why CONFIG SET failed, with Redis's messages (without the `ERR`).
@@ -212,8 +221,8 @@ impl Settings {
             if directive.change == Change::AtStart {
                 return Err(SettingError::Immutable { name });
             }
-            match changed.values[index].changed(directive.kind, text) {
-                Ok(Value::OfCluster(_)) => of_cluster.push(change),
+            match directive.parse(&changed.values[index], text) {
+                Ok(_) if directive.change == Change::ByCluster => of_cluster.push(change),
                 Ok(value) => changed.values[index] = value,
                 Err(source) => return Err(SettingError::Value { name, source }),
             }
@@ -228,12 +237,15 @@ impl Settings {
     }
 
     /// Adopts the cluster-wide settings that exist at `level`. Returns the name, old value and new
-    /// value of each one that changed.
+    /// value of each one that changed, except for the lists of databases.
     pub fn adopt(
         &mut self,
         cluster: &settings::Settings,
         level: ClusterLevel,
     ) -> Vec<(&'static str, SettingValue, SettingValue)> {
+        if level >= DatabaseSetting::LEVEL {
+            self.adopt_database_rules(&cluster.database_rules);
+        }
         let mut changes = Vec::new();
         for value in &mut self.values {
             if let Value::OfCluster(own) = value
@@ -262,17 +274,25 @@ impl Settings {
             }
             _ => None,
         });
-        values.collect()
+        let lists = self.database_lists().into_iter();
+        values
+            .chain(lists.filter(|it| !it.1.is_empty() && level >= DatabaseSetting::LEVEL))
+            .collect()
     }
 
-    /// The cluster-wide settings that were set explicitly, each with whether on the command line.
-    pub(crate) fn explicit_of_cluster(&self) -> Vec<(SettingValue, bool)> {
+    /// The current values of the cluster-wide settings that were set explicitly.
+    pub(crate) fn explicit_of_cluster(&self) -> Vec<ClusterOption> {
         let explicit = self.values.iter().enumerate().filter(|it| self.explicit.contains(it.0));
-        let values = explicit.filter_map(|(index, value)| match value {
-            Value::OfCluster(own) => Some((*own, self.overridden.contains(&index))),
-            _ => None,
+        let options = explicit.filter_map(|(index, value)| {
+            let name = DIRECTIVES[index].name;
+            let level = match value {
+                Value::OfCluster(own) => own.level(),
+                _ => DatabaseSetting::find(name).map(|_| DatabaseSetting::LEVEL)?,
+            };
+            let is_on_command_line = self.overridden.contains(&index);
+            Some(ClusterOption { name, text: value.to_string(), level, is_on_command_line })
         });
-        values.collect()
+        options.collect()
     }
 
     /// Sets a directive at startup, including one that is immutable at run time. A list of nodes is
@@ -282,7 +302,7 @@ impl Settings {
     pub fn preset(&mut self, index: usize, text: &str) -> Result<(), ValueError> {
         let directive = &DIRECTIVES[index];
         let is_known = directive.kind != Kind::Module || self.load_module(text)?;
-        let is_applied = match self.values[index].changed(directive.kind, text) {
+        let is_applied = match directive.parse(&self.values[index], text) {
             Ok(value) => {
                 match (&mut self.values[index], value) {
                     (Value::Peers(listed), Value::Peers(mut more)) if !more.is_empty() => {

@@ -76,6 +76,8 @@ fn another(directive: &Directive) -> Option<&'static str> {
         "tls-protocols" => return Some("TLSv1.3"),
         "tls-ciphersuites" => return Some("TLS_AES_128_GCM_SHA256"),
         "cluster-secret" => return Some("0123456789abcdef"),
+        "noeviction-databases" => return Some("0 2"),
+        "maxmemory-databases" => return Some("0:1000 1:2000"),
         "unixsocketperm" => return Some("770"),
         "announce-redis-version" => return Some("7.2.4"),
         "maint-notifications-endpoint" => return Some("nodes"),
@@ -514,7 +516,8 @@ fn every_option_of_the_table_can_be_given() {
                 Kind::Flag => node(&format!("node --{name}")),
                 _ => node(&format!("node --{name}={text}")),
             };
-            let given = Value::parse(directive.kind, &text).unwrap().to_string();
+            let default = Value::parse(directive.kind, directive.default).unwrap();
+            let given = directive.parse(&default, &text).unwrap().to_string();
             assert_eq!(config.settings.get(name), Some(given), "{name}");
         }
     }

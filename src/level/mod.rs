@@ -248,6 +248,8 @@ pub enum Feature {
     CleanupScripts,
     /// An import stops at a lexicographic range whose result is undefined.
     CheckedLexRanges,
+    /// A database can be protected from eviction, and can have its own memory limit.
+    DatabaseRules,
 }
 
 /// The announcement channel for the cluster level.
@@ -392,6 +394,7 @@ impl Feature {
             Self::PartialReplies | Self::DrainingScripts | Self::BoundedPops => Level(6),
             Self::Redis812 | Self::ExactThrottle | Self::LargeFilters => Level(6),
             Self::CheckedLexRanges | Self::LeaderLeases => Level(6),
+            Self::DatabaseRules => Level(6),
             Self::ValuesInParts | Self::AnyRdbVersion => Level(6),
             Self::StandardJson | Self::ChunkedStrings | Self::CleanupScripts => Level(6),
         }

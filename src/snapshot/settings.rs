@@ -17,19 +17,22 @@ pub(super) struct SettingsRecord {
 /// Writes the settings that a cluster of this level has.
 pub(super) fn write(settings: &Settings, level: Level) -> SettingsRecord {
     let values = settings.values().filter(|value| value.id().level() <= level);
-    let values = values.map(|value| (value.id().setting().name.to_owned(), value.to_string()));
+    let values = values.map(|value| (value.id().setting().name, value.to_string()));
+    let values = values.chain(settings.database_rules.texts());
+    let values = values.map(|(name, text)| (name.to_owned(), text));
     SettingsRecord { founded: settings.is_founded(), values: values.collect() }
 }
 
 /// Reads the settings. The record must contain each setting of some level exactly once, with a
 /// valid value. Any level is accepted, because the level is not known yet while loading. Settings
-/// from later levels keep their defaults.
+/// from later levels keep their defaults. A list of databases is present only if it is not empty.
 pub(super) fn read(record: &ArchivedSettingsRecord) -> Result<Settings, SnapshotError> {
     let mut settings = Settings::default();
     let values = record.values.iter().map(|value| (value.0.as_str(), value.1.as_str()));
     settings.set_all(values).map_err(|_| SnapshotError::Value)?;
     let count = |level| SettingId::ALL.iter().filter(|id| id.level() <= level).count();
-    if !Level::all().any(|level| count(level) == record.values.len()) {
+    let lists = settings.database_rules.texts().count();
+    if !Level::all().any(|level| count(level) + lists == record.values.len()) {
         return Err(SnapshotError::Value);
     }
     if record.founded {

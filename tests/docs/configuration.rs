@@ -31,7 +31,7 @@ fn of(section: Section) -> impl Iterator<Item = &'static Directive> {
 
 fn section(section: Section) -> String {
     let row = |directive: &Directive| {
-        let is_shared = matches!(directive.kind, Kind::OfCluster(_));
+        let is_shared = mayfly::config::is_of_cluster(directive.name.as_bytes());
         assert_eq!(is_shared, section == Section::Dataset, "{}: wrong section", directive.name);
         let mark = if directive.change == Change::AtStart { "†" } else { "" };
         let syntax = format!("{}{mark}: {}", names(directive), value(directive));

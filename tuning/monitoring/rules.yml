@@ -248,6 +248,25 @@ groups:
             Eviction is off, so writes will be refused at the limit. Raise maxmemory, delete keys,
             or choose another maxmemory-policy.
 
+      - alert: MayflyDatabaseLimitNear
+        expr: >-
+          (mayfly_db_used_bytes / (mayfly_db_limit_bytes > 0) > 0.9
+          and (mayfly_db_protected == 1 or mayfly_db_protected and on (job, instance)
+          redis_instance_info{maxmemory_policy="noeviction"})
+          or sum without (db) (mayfly_db_used_bytes * mayfly_db_protected)
+          / (mayfly_memory_bound_bytes > 0) > 0.9)
+          and on (job, instance) mayfly_is_leader == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $labels.job }}{{ with $labels.shard }}/{{ . }}{{ end }}:
+            {{ or $labels.db "protected data" }} is at {{ $value | humanizePercentage }} of its
+            limit
+          description: >-
+            These keys are never evicted, so writes will be refused at the limit. Delete keys, or
+            raise maxmemory-databases or maxmemory.
+
       - alert: MayflyDataDiffers
         expr: max by (namespace, job, shard) (max_over_time(mayfly_data_differs[15m])) == 1
         labels: {severity: critical}

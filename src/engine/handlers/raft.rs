@@ -11,7 +11,7 @@ use crate::engine::base::ceiling::{Ceiling, MemoryReport};
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::integer;
 use crate::engine::base::pools::Kind;
-use crate::engine::base::settings::{SettingId, Settings};
+use crate::engine::base::settings::{DatabaseSetting, SettingId, Settings};
 use crate::engine::command::Cost::Plain;
 use crate::engine::command::Effect::{Journaled, Nothing};
 use crate::engine::command::{CommandSpec, Docs, Flags, Keys, NodeCommand, State};
@@ -59,6 +59,10 @@ fn setting(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), Command
         let text = |word| std::str::from_utf8(word).map_err(|_| CommandError::Syntax);
         let changes = pairs.iter().map(|[name, value]| Ok((text(name)?, text(value)?)));
         let mut changes = changes.collect::<Result<Vec<_>, CommandError>>()?;
+        if is_late && context.level < DatabaseSetting::LEVEL {
+            // Older releases skip the names that they do not know, and apply the others.
+            changes.retain(|(name, _)| DatabaseSetting::find(name).is_none());
+        }
         if let Some(refusal) = changes.iter().find_map(|change| too_new(context.level, *change)) {
             return Err(CommandError::Text(refusal.into()));
         }
@@ -94,6 +98,9 @@ fn setting(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), Command
 
 /// The error for a setting or value that a cluster at `level` does not have.
 fn too_new(level: Level, (name, text): (&str, &str)) -> Option<String> {
+    if DatabaseSetting::find(name).is_some() {
+        return level.refuse(DatabaseSetting::LEVEL, &format!("'{name}'"));
+    }
     let id = SettingId::find(name)?;
     level.refuse(id.level(), &format!("'{name}'")).or_else(|| {
         let value = id.parse(text).ok()?;
@@ -104,6 +111,9 @@ fn too_new(level: Level, (name, text): (&str, &str)) -> Option<String> {
 /// Whether a leader could not have proposed this change at level 1, and no client has chosen
 /// another value since.
 fn was_postponed(settings: &Settings, (name, text): (&str, &str)) -> bool {
+    if let Some(list) = DatabaseSetting::find(name) {
+        return settings.database_rules.text(list).is_empty();
+    }
     SettingId::find(name).is_some_and(|id| match id.level() {
         Level::FIRST => id.parse(text).is_ok_and(|value| {
             value.level() > Level::FIRST && settings.value(id) == value.at_level(Level::FIRST)
@@ -158,7 +168,7 @@ fn evict<'a>(context: &mut Context<'_>, arguments: &[&'a [u8]]) -> Result<(), Co
     let mut count = 0;
     for pairs in pairs.chunks(WARM_RUN) {
         let places: SmallVec<[_; WARM_RUN]> = pairs.iter().map_while(|it| place(it).ok()).collect();
-        if keyspace.needs_victims() {
+        if places.first().is_some_and(|(database, _)| keyspace.needs_victims(*database)) {
             keyspace.warm(places.iter().copied());
         }
         for (database, key) in &places {

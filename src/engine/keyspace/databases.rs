@@ -91,10 +91,9 @@ impl Databases {
         self.all.resize_with(count.max(self.all.len()), Database::default);
     }
 
-    /// The number of keys in all databases, or only of those with a TTL.
-    pub fn key_count(&self, only_volatile: bool) -> usize {
-        let count = if only_volatile { Table::volatile_len } else { Table::len };
-        self.iter().map(|database| count(&database.table)).sum()
+    /// The number of keys in all databases.
+    pub fn key_count(&self) -> usize {
+        self.iter().map(|database| database.table.len()).sum()
     }
 
     pub fn relist_fields(

@@ -63,6 +63,8 @@ pub(super) struct Interest {
     /// The accounted size of the watched keys of all sessions.
     watched_bytes: usize,
     lock_count: usize,
+    /// The same for each database, up to the last that has had a lock.
+    lock_counts: Vec<usize>,
     /// Keys modified since their blocked clients were last retried, in order.
     ready: Vec<Place>,
     /// Modified keys, collected for this node's tracking clients. Not part of the replicated state.
@@ -259,6 +261,9 @@ impl Interest {
         if let Some(known) = self.find(database, hash, key) {
             let was_lock = std::mem::replace(&mut known.is_lock, is_lock);
             self.lock_count = self.lock_count + usize::from(is_lock) - usize::from(was_lock);
+            let (counts, at) = (&mut self.lock_counts, usize::from(database));
+            counts.resize(counts.len().max(at + 1), 0);
+            counts[at] = counts[at] + usize::from(is_lock) - usize::from(was_lock);
         }
     }
 
@@ -276,6 +281,10 @@ impl Interest {
     #[inline]
     pub fn lock_count(&self) -> usize {
         self.lock_count
+    }
+
+    pub fn lock_count_in(&self, database: u8) -> usize {
+        self.lock_counts.get(usize::from(database)).copied().unwrap_or(0)
     }
 
     #[inline]

@@ -55,6 +55,7 @@ use slots::Hidden;
 use snapshot_iter::{LazyFreeQueue, SnapshotIter};
 pub use snapshot_iter::{Visit, WalkProgress};
 use stats::Counters;
+pub(crate) use stats::DatabaseStats;
 pub use stats::KeyspaceStats;
 pub use table::KeyCounts;
 use table::{Hasher, Position, Table};
@@ -62,6 +63,7 @@ pub(crate) use usage::USAGE_BITS;
 use usage::Usage;
 
 pub use databases::{DATABASE_COUNT, DATABASES_DEFAULT, DATABASES_MAX, database_among};
+pub(crate) use eviction::Shortage;
 pub use eviction::{Victim, Victims};
 
 /// The default has the hash seed 0.
@@ -154,7 +156,7 @@ impl Keyspace {
 
     /// Takes over from `previous`: inherits its statistics and frees it lazily.
     pub fn succeed(&mut self, mut previous: Self) {
-        self.counters.set(previous.stats());
+        self.counters.set(std::mem::take(&mut previous.counters));
         self.usage.move_to(previous.usage.now_ms());
         self.set_event_classes(previous.event_classes());
         previous.end_walk();

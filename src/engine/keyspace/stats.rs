@@ -2,6 +2,8 @@
 
 use std::cell::Cell;
 
+use super::DATABASES_MAX;
+
 /// Counters since the node started, for INFO.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct KeyspaceStats {
@@ -12,41 +14,85 @@ pub struct KeyspaceStats {
     pub evicted: u64,
 }
 
+/// The size, rules and counters of one database.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct DatabaseStats {
+    pub bytes: usize,
+    pub limit: Option<usize>,
+    pub is_protected: bool,
+    /// It refuses growth because of its own limit.
+    pub is_full: bool,
+    pub hits: u64,
+    pub misses: u64,
+    pub evicted: u64,
+}
+
 #[derive(Default)]
-pub(super) struct Counters {
+struct DatabaseCounters {
     hits: Cell<u64>,
     misses: Cell<u64>,
+    evicted: u64,
+}
+
+pub(super) struct Counters {
+    /// These stay with the number across FLUSHDB and SWAPDB. The full size saves a bounds check.
+    databases: Box<[DatabaseCounters; DATABASES_MAX]>,
     pub expired: u64,
     pub expired_fields: u64,
-    pub evicted: u64,
     /// While either of these is set, lookups count as neither hits nor misses.
     pub is_for_other_node: bool,
     pub is_for_write: bool,
 }
 
+impl Default for Counters {
+    fn default() -> Self {
+        Self {
+            databases: Box::new(std::array::from_fn(|_| DatabaseCounters::default())),
+            expired: 0,
+            expired_fields: 0,
+            is_for_other_node: false,
+            is_for_write: false,
+        }
+    }
+}
+
 impl Counters {
     #[inline]
-    pub fn count_lookup(&self, is_hit: bool) {
-        let counter = if is_hit { &self.hits } else { &self.misses };
+    pub fn count_lookup(&self, database: u8, is_hit: bool) {
+        let counters = &self.databases[usize::from(database)];
+        let counter = if is_hit { &counters.hits } else { &counters.misses };
         counter.set(counter.get() + u64::from(!(self.is_for_other_node | self.is_for_write)));
     }
 
+    pub fn count_eviction(&mut self, database: u8) {
+        self.databases[usize::from(database)].evicted += 1;
+    }
+
     pub fn stats(&self) -> KeyspaceStats {
+        let sum = |count: fn(&DatabaseCounters) -> u64| self.databases.iter().map(count).sum();
         KeyspaceStats {
-            hits: self.hits.get(),
-            misses: self.misses.get(),
+            hits: sum(|it| it.hits.get()),
+            misses: sum(|it| it.misses.get()),
             expired: self.expired,
             expired_fields: self.expired_fields,
-            evicted: self.evicted,
+            evicted: sum(|it| it.evicted),
         }
     }
 
-    pub fn set(&mut self, stats: KeyspaceStats) {
-        let KeyspaceStats { hits, misses, expired, expired_fields, evicted } = stats;
-        let (hits, misses) = (hits.into(), misses.into());
-        *self = Self { hits, misses, expired, expired_fields, evicted, ..*self };
+    /// Fills in only the counters.
+    pub fn stats_of(&self, database: u8) -> DatabaseStats {
+        let DatabaseCounters { hits, misses, evicted } = &self.databases[usize::from(database)];
+        let (hits, misses, evicted) = (hits.get(), misses.get(), *evicted);
+        DatabaseStats { hits, misses, evicted, ..DatabaseStats::default() }
+    }
+
+    /// Takes the counts of `other`.
+    pub fn set(&mut self, other: Self) {
+        let Self { is_for_other_node, is_for_write, .. } = *self;
+        *self = Self { is_for_other_node, is_for_write, ..other };
     }
 }
+
 #[cfg(test)]
 mod tests {
     use crate::engine::Engine;

@@ -41,7 +41,6 @@ pub(super) struct Usage {
     /// The policy is LFU or adaptive.
     pub counts: bool,
     pub adaptive: Option<Box<Adaptive>>,
-    pub is_volatile: bool,
     log_factor: u64,
     decay_minutes: u64,
     /// The policy is LRM.
@@ -65,7 +64,6 @@ impl Default for Usage {
             now_bits: Cell::new(0),
             counts: false,
             adaptive: None,
-            is_volatile: false,
             log_factor: 10,
             decay_minutes: 1,
             is_lrm: false,
@@ -123,7 +121,6 @@ impl Usage {
             self.adaptive = Some(Box::new(Adaptive::succeeding(former_bits)));
         }
         self.counts = policy.is_lfu() || policy.is_adaptive();
-        self.is_volatile = policy.is_volatile();
         self.is_lrm = policy.is_lrm();
         self.hide(self.is_hidden.get());
         self.log_factor = settings.unsigned(SettingId::LfuLogFactor);

@@ -6,6 +6,7 @@ use crate::engine::base::error::CommandError;
 use crate::engine::command::batch::{Command, Commands};
 use crate::engine::command::{Flags, resolve, spec};
 use crate::engine::handlers::Context;
+use crate::engine::handlers::context::database_limit;
 use crate::engine::handlers::context::dispatch::slot_of;
 use crate::engine::state::sharding::routing::route_of_request;
 
@@ -53,13 +54,15 @@ impl Context<'_> {
         let growth_refusal = self.keyspace.growth_refusal();
         let reason_of = |command: &Command<'_>| {
             // An arity error takes precedence.
-            let (spec, _) = resolve(spec(command.id), &command.arguments).ok()?;
+            let (spec, arguments) = resolve(spec(command.id), &command.arguments).ok()?;
             let is_write = spec.flags.contains(Flags::WRITE);
             let grows = spec.flags.contains(Flags::DENYOOM);
             match () {
                 () if is_write && self.keyspace.is_read_only() => Some(CommandError::ReadOnly),
-                () if grows => growth_refusal.clone(),
-                () => None,
+                () if grows && growth_refusal.is_some() => growth_refusal.clone(),
+                () => {
+                    database_limit::check(self.keyspace, (spec, command.database, arguments)).err()
+                }
             }
         };
         let error = match command.group {

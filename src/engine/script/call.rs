@@ -18,6 +18,7 @@ use crate::engine::command::{
 use crate::engine::handlers::Context;
 use crate::engine::handlers::context::Incident;
 use crate::engine::handlers::context::budget::request_share;
+use crate::engine::handlers::context::database_limit;
 use crate::engine::handlers::context::rollback::Failure;
 use crate::engine::handlers::context::time::write_time;
 use crate::engine::keyspace::database_among;
@@ -66,9 +67,9 @@ pub struct Caller<'a, 'b> {
     /// Whether the cluster's level guarantees that a call never runs its command twice, or after a
     /// limit has stopped the run.
     runs_once: bool,
-    /// Memory is over the limit, so commands that may allocate are rejected unless the script has
-    /// already written.
-    refuses_growth: bool,
+    /// Memory is over the limit or a database may be, so commands that may allocate are checked
+    /// until the script has written.
+    checks_growth: bool,
     /// `None` if the cluster is not sharded.
     slot_rule: Option<SlotRule>,
     reply: Reply,
@@ -131,7 +132,8 @@ impl<'a, 'b> Caller<'a, 'b> {
             has_own_reply: false,
             time: None,
             database: context.database,
-            refuses_growth: !may_grow && context.keyspace.denies_growth(),
+            checks_growth: !may_grow
+                && (context.keyspace.denies_growth() || context.keyspace.has_database_limits()),
             runs_once: context.level.has(Feature::FreeScripts),
             context,
             read_only,
@@ -369,7 +371,7 @@ impl<'a, 'b> Caller<'a, 'b> {
             self.abort = Some(Stop::Budget);
             return Err(CommandError::OverBudget);
         }
-        if self.refuses_growth | self.slot_rule.is_some() {
+        if self.checks_growth | self.slot_rule.is_some() {
             self.check_restrictions((id, resolved), &args[1..])?;
         }
         Ok((id, resolved))
@@ -416,15 +418,22 @@ impl<'a, 'b> Caller<'a, 'b> {
         if let Some(rule) = &mut self.slot_rule {
             rule.check(self.context.replicated.sharding, (id, self.database), arguments)?;
         }
-        if self.refuses_growth { self.check_growth(resolved) } else { Ok(()) }
+        if self.checks_growth { self.check_growth(resolved, arguments) } else { Ok(()) }
     }
 
     /// A script that has already written may continue, since stopping it halfway would be worse.
-    fn check_growth(&mut self, spec: &CommandSpec) -> Result<(), CommandError> {
-        if spec.flags.contains(Flags::DENYOOM) {
+    fn check_growth(
+        &mut self,
+        spec: &CommandSpec,
+        arguments: &[&[u8]],
+    ) -> Result<(), CommandError> {
+        let keyspace = &*self.context.keyspace;
+        let is_over_maxmemory = || !keyspace.has_database_limits() || keyspace.denies_growth();
+        if spec.flags.contains(Flags::DENYOOM) && is_over_maxmemory() {
             return Err(CommandError::OutOfMemory);
         }
-        self.refuses_growth = !spec.flags.contains(Flags::WRITE);
+        database_limit::check(keyspace, (spec, self.database, arguments))?;
+        self.checks_growth = !spec.flags.contains(Flags::WRITE);
         Ok(())
     }
 

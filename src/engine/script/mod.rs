@@ -92,6 +92,7 @@ use crate::engine::base::pools;
 use crate::engine::base::settings::SettingId;
 use crate::engine::handlers::Context;
 use crate::engine::handlers::context::budget::{request_share, unused_bytes};
+use crate::engine::handlers::context::database_limit;
 use crate::engine::state::scripts::shebang;
 use crate::level::{Feature, Level};
 use crate::limits::{
@@ -475,6 +476,9 @@ fn permit(context: &Context<'_>, flags: ScriptFlags, is_ro: bool) -> Result<(), 
     let may_grow = ScriptFlags::ALLOW_OOM.union(ScriptFlags::NO_WRITES);
     if !flags.intersects(may_grow) && context.keyspace.denies_growth() {
         return Err(NO_GROWTH);
+    }
+    if !flags.intersects(may_grow) && context.keyspace.is_database_full(context.database) {
+        return Err(database_limit::refusal(context.database));
     }
     Ok(())
 }

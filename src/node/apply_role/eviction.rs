@@ -1,4 +1,4 @@
-//! Chooses keys to evict when the data exceeds its bound.
+//! Chooses keys to evict when the data exceeds its bound, or a database its own limit.
 //!
 //! Only the leader chooses, and one of its net roles proposes the choice as a log entry. One
 //! proposal is in flight at a time. Writes that outpace it are slowed by the net roles.
@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use super::outbox::Outbox;
 use super::state_machine::StateMachine;
 use crate::engine::base::settings::SettingId;
-use crate::engine::keyspace::Victims;
+use crate::engine::keyspace::{Shortage, Victims};
 use crate::limits::EVICT_PER_ENTRY_MAX;
 use crate::node::host::clock::{nanoseconds, unix_seconds};
 use crate::node::runtime::mailbox::ToNet;
@@ -33,23 +33,24 @@ impl Eviction {
 
     #[inline]
     pub fn propose_if_needed(&mut self, machine: &StateMachine, outbox: &Outbox) {
-        if machine.engine.keyspace.is_over_limit()
+        let keyspace = &machine.engine.keyspace;
+        if (keyspace.is_over_limit() || keyspace.has_database_limits())
             && !machine.engine.import().is_active()
             && !self.is_in_flight
             && outbox.shared.raft.leads.load(Ordering::Acquire)
-            && machine.engine.keyspace.has_evictable_key()
+            && let Some(shortage) = keyspace.largest_shortage()
         {
-            self.propose(machine, outbox);
+            self.propose(shortage, machine, outbox);
         }
     }
 
     #[cold]
-    fn propose(&mut self, machine: &StateMachine, outbox: &Outbox) {
+    fn propose(&mut self, shortage: Shortage, machine: &StateMachine, outbox: &Outbox) {
         let keyspace = &machine.engine.keyspace;
         let samples = machine.engine.settings().unsigned(SettingId::MaxmemorySamples) as usize;
-        let goal = (keyspace.eviction_goal(), EVICT_PER_ENTRY_MAX);
+        let goal = (shortage, EVICT_PER_ENTRY_MAX);
         let start = nanoseconds();
-        let victims = self.victims.choose(keyspace, samples, goal, &mut self.random);
+        let victims = self.victims.choose_for(keyspace, samples, goal, &mut self.random);
         let nanos = nanoseconds().saturating_sub(start);
         outbox.shared.observed.note_latency(EVICTION_CYCLE, nanos, unix_seconds);
         if !victims.is_empty() {

@@ -6,7 +6,7 @@
 use super::load::Loader;
 use super::session::SessionError;
 use crate::engine::base::number::parse_integer;
-use crate::engine::base::settings::SettingId;
+use crate::engine::base::settings::{DatabaseSetting, SettingId};
 use crate::engine::export::rdb::backup::{
     MANIFEST, Manifest, PUBSUB_DEFAULT, SETTING, USER, split,
 };
@@ -112,6 +112,10 @@ impl<'a> Restorer<'a> {
         } else if name == PUBSUB_DEFAULT {
             self.seed_users(loader);
             loader.push("raft.acl", 0, &["set", name, text].map(str::as_bytes));
+        } else if self.level >= DatabaseSetting::LEVEL
+            && DatabaseSetting::find(name).is_some_and(|it| it.normalize(text).is_ok())
+        {
+            loader.proposer.change_setting(&["SET", name, text].map(str::as_bytes));
         } else if let Some(value) = value {
             let (mut verb, text) = ("SET", value.at_level(self.level).to_string());
             if value.id() == SettingId::Databases {

@@ -15,7 +15,8 @@ use crate::raft::slow::Assessment;
 use crate::raft::types::Member;
 
 /// The sections that [`conclusions`] are drawn from.
-pub const EVIDENCE: [&str; 6] = ["Server", "Memory", "Replication", "Raft", "Shards", "Health"];
+pub const EVIDENCE: [&str; 7] =
+    ["Server", "Memory", "Replication", "Databases", "Raft", "Shards", "Health"];
 
 pub fn fields(&Sources { raft, engine, view, .. }: &Sources<'_>) -> Fields {
     let obstacle = restart_obstacle(raft, view.shared.state());
@@ -65,12 +66,8 @@ fn occasional(NodeView { shared, settings, .. }: &NodeView<'_>) -> Fields {
         // Its settings may be those of an earlier part of the log.
         return all;
     }
-    for (number, (own, cluster)) in (1..).zip(settings.conflicts(shared.level())) {
-        let record = fields![
-            ("name", own.id().setting().name),
-            ("configured", own.to_string()),
-            ("cluster", cluster.to_string()),
-        ];
+    for (number, (name, own, cluster)) in (1..).zip(settings.conflicts(shared.level())) {
+        let record = fields![("name", name), ("configured", own), ("cluster", cluster),];
         all.push((format!("health_setting_conflict{number}"), record.into()));
     }
     all

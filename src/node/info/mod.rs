@@ -70,6 +70,7 @@ static SECTIONS: &[(&str, Shown, Build)] = &[
     ("Latencystats", Shown::WithAll, statistics::latencies),
     ("Cluster", Shown::ByDefault, server::cluster),
     ("Keyspace", Shown::ByDefault, statistics::keyspace),
+    ("Databases", Shown::ByDefault, statistics::databases),
     ("Raft", Shown::ByDefault, raft::fields),
     ("Shards", Shown::ByDefault, shards::fields),
     ("Health", Shown::ByDefault, health::fields),
@@ -106,7 +107,8 @@ impl Sections {
             built[at].1.extend(conclusions);
         }
         built.retain(|(title, fields)| {
-            requested.contains(title) && !(*title == "Shards" && fields.is_empty())
+            requested.contains(title)
+                && !(matches!(*title, "Shards" | "Databases") && fields.is_empty())
         });
         Self(built)
     }

@@ -11,6 +11,7 @@ use crate::config::percentiles;
 use crate::engine::CommandStats;
 use crate::engine::base::histogram::Histogram;
 use crate::engine::command::stat_name;
+use crate::engine::keyspace::DatabaseStats;
 use crate::node::stats::counts::{Counted, add_histograms};
 use crate::node::stats::report::{DatabaseReport, EngineReport};
 
@@ -145,4 +146,21 @@ pub(super) fn keyspace(sources: &Sources<'_>) -> Fields {
         (format!("db{}", database.number), record.into())
     };
     sources.engine.databases.iter().map(field).collect()
+}
+
+/// A section of its own, because tools parse the lines of `Keyspace` by position.
+pub(super) fn databases(sources: &Sources<'_>) -> Fields {
+    let field = |(number, stats): &(u8, DatabaseStats)| {
+        let record = fields![
+            ("bytes", stats.bytes),
+            ("maxmemory", stats.limit.unwrap_or(0)),
+            ("protected", stats.is_protected),
+            ("full", stats.is_full),
+            ("hits", stats.hits),
+            ("misses", stats.misses),
+            ("evicted_keys", stats.evicted),
+        ];
+        (format!("database{number}"), record.into())
+    };
+    sources.engine.database_stats.iter().map(field).collect()
 }

@@ -1,10 +1,13 @@
 //! An overview as JSON: the output of `mayfly status --json`, and of `/status`.
 
+use std::collections::BTreeMap;
+
 use super::json::Json;
 use super::{Info, Listed, Member, Migration, Overview, Shards, Warning};
 use crate::address;
 use crate::cold_sort::ColdSort;
 use crate::engine::base::pools::Pool;
+use crate::engine::keyspace::DatabaseStats;
 
 /// The values that follow the timestamp in each point of INFO timeline.
 pub const COLUMNS: [&str; 4] =
@@ -80,6 +83,7 @@ impl Overview {
             ("keys", self.keys().into()),
             ("data_bytes", view.number("mem_logical").into()),
             ("cache", self.cache()),
+            ("databases", self.databases()),
             ("memory_needed_bytes", Json::object(needed)),
             ("may_restart", obstacle.is_none().into()),
             ("restart_obstacle", obstacle.as_deref().into()),
@@ -102,6 +106,30 @@ impl Overview {
             ("policy", self.view.get("maxmemory_policy").into()),
             ("maxmemory_bytes", self.view.number("maxmemory").into()),
         ])
+    }
+
+    /// Each member counts the reads of its own clients, but all of them count every eviction.
+    fn databases(&self) -> Json {
+        let uncounted = |(number, it)| (number, DatabaseStats { hits: 0, misses: 0, ..it });
+        let mut all: BTreeMap<u64, _> = self.view.database_stats().map(uncounted).collect();
+        let infos = self.members.iter().filter_map(Member::info);
+        for (number, stats) in infos.flat_map(Info::database_stats) {
+            let total = all.entry(number).or_default();
+            total.hits = total.hits.saturating_add(stats.hits);
+            total.misses = total.misses.saturating_add(stats.misses);
+            total.evicted = total.evicted.max(stats.evicted);
+        }
+        Json::array(all.into_iter().map(|(number, it)| {
+            Json::object([
+                ("database", number.into()),
+                ("bytes", (it.bytes as u64).into()),
+                ("maxmemory_bytes", (it.limit.unwrap_or(0) as u64).into()),
+                ("protected", it.is_protected.into()),
+                ("hits", it.hits.into()),
+                ("misses", it.misses.into()),
+                ("evicted_keys", it.evicted.into()),
+            ])
+        }))
     }
 
     /// Newest first. Every member records cluster-wide events, so those are taken only from the

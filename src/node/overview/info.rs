@@ -3,6 +3,7 @@
 
 use super::json::Json;
 use crate::cold_start::Inventory;
+use crate::engine::keyspace::DatabaseStats;
 
 /// Fields that stay strings in JSON even if they look like a number or a record.
 const TEXT_FIELDS: [&str; 3] = ["slot_name", "config_file", "raft_wrong_members"];
@@ -65,6 +66,24 @@ impl Info {
     /// The number and the keyspace line of each database.
     pub(crate) fn databases(&self) -> impl Iterator<Item = (u64, &str)> {
         self.fields().filter_map(|(name, it)| Some((name.strip_prefix("db")?.parse().ok()?, &**it)))
+    }
+
+    /// The section `Databases`.
+    pub(crate) fn database_stats(&self) -> impl Iterator<Item = (u64, DatabaseStats)> {
+        self.fields().filter_map(|(name, line)| {
+            let database = name.strip_prefix("database")?.parse().ok()?;
+            let number = |name| part(line, name).parse::<u64>().unwrap_or(0);
+            let stats = DatabaseStats {
+                bytes: number("bytes") as usize,
+                limit: Some(number("maxmemory") as usize).filter(|bytes| *bytes > 0),
+                is_protected: part(line, "protected") == "yes",
+                is_full: part(line, "full") == "yes",
+                hits: number("hits"),
+                misses: number("misses"),
+                evicted: number("evicted_keys"),
+            };
+            Some((database, stats))
+        })
     }
 
     /// The name and the statistics of each command that has been called.

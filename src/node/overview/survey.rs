@@ -27,6 +27,7 @@ pub const SECTIONS: &[&str] = &[
     "stats",
     "replication",
     "keyspace",
+    "databases",
     "raft",
     "shards",
     "health",

@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use super::contact::Credentials;
 use super::login::Login;
-use crate::config::{self, RewriteError, SettingError, Settings, Tunables};
-use crate::engine::base::settings::{self, SettingValue};
+use crate::config::{self, ClusterOption, RewriteError, SettingError, Settings, Tunables};
+use crate::engine::base::settings;
 use crate::engine::state::acl::{Acl, AddedPasswords};
 use crate::level::Level;
 use crate::tls::SharedKeys;
@@ -19,7 +19,7 @@ pub struct SharedSettings {
     /// before it has proposed its own values for that level.
     at_start: Settings,
     /// [`Settings::explicit_of_cluster`] as of the start or the last CONFIG REWRITE.
-    configured: Mutex<Vec<(SettingValue, bool)>>,
+    configured: Mutex<Vec<ClusterOption>>,
     /// The credentials before their latest change.
     previous_credentials: Mutex<Option<Credentials>>,
     login: Mutex<Login>,
@@ -139,7 +139,12 @@ impl SharedSettings {
             return;
         }
         self.databases.store(cluster.databases(), Ordering::Relaxed);
+        let old_lists = self.lock().database_lists();
         let changes = self.lock().adopt(cluster, level);
+        let lists = self.lock().database_lists();
+        for (name, new) in lists.iter().filter(|list| !old_lists.contains(list)) {
+            log::info!("cluster setting {name} is now '{new}'");
+        }
         let is_first = !self.adopted.swap(true, Ordering::AcqRel);
         for (name, own, new) in changes {
             if own.at_level(level) == new && is_first {
@@ -174,13 +179,14 @@ impl SharedSettings {
         self.at_start.configured(name)
     }
 
-    /// The configured value and the cluster's value of each cluster-wide setting that would change
-    /// if this node bootstrapped a new cluster.
-    pub(crate) fn conflicts(&self, level: Level) -> Vec<(SettingValue, SettingValue)> {
+    /// The name, the configured value and the cluster's value of each cluster-wide setting that
+    /// would change if this node bootstrapped a new cluster.
+    pub(crate) fn conflicts(&self, level: Level) -> Vec<(&'static str, String, String)> {
         let current = self.lock().explicit_of_cluster();
         let configured = self.configured.lock().unwrap_or_else(PoisonError::into_inner);
-        let pairs = configured.iter().zip(current).map(|(own, current)| (own.0, current.0));
-        pairs.filter(|(own, current)| own != current && own.level() <= level).collect()
+        let pairs = configured.iter().zip(current);
+        let differing = pairs.filter(|(own, now)| own.text != now.text && own.level <= level);
+        differing.map(|(own, now)| (own.name, own.text.clone(), now.text)).collect()
     }
 
     /// The path of the configuration file; empty without one.
@@ -194,12 +200,10 @@ impl SharedSettings {
         let path = self.file.as_deref().ok_or(RewriteError::NoFile)?;
         config::rewrite(path, &settings, users)?;
         let mut configured = self.configured.lock().unwrap_or_else(PoisonError::into_inner);
-        for (own, (written, is_overridden)) in
-            configured.iter_mut().zip(settings.explicit_of_cluster())
-        {
+        for (own, written) in configured.iter_mut().zip(settings.explicit_of_cluster()) {
             // The rewrite leaves immutable settings alone.
-            if !is_overridden && written.id() != settings::SettingId::Databases {
-                own.0 = written;
+            if !written.is_on_command_line && written.name != "databases" {
+                *own = written;
             }
         }
         Ok(())

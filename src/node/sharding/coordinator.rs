@@ -10,7 +10,7 @@ use super::enrollment::Enroller;
 use super::link::LinkError;
 use super::peer::Peer;
 use super::seeds::Search;
-use crate::engine::base::settings::SettingId;
+use crate::engine::base::settings::{DatabaseSetting, SettingId};
 use crate::engine::keyspace::digest_of;
 use crate::engine::state::acl::Acl;
 use crate::level::Feature;
@@ -134,7 +134,11 @@ impl<'a> Coordinator<'a> {
         let users = known.map_or_else(|| digest_of(&current.to_seed().users) as u64, |it| it.1);
         self.users = Some((current, users));
         let common = SettingId::ALL.iter().filter(|id| id.is_common_to_shards());
-        let values: Vec<_> = common.map(|id| settings.get(id.setting().name)).collect();
+        let mut values: Vec<_> = common.map(|id| settings.get(id.setting().name)).collect();
+        // Without the setting, the digest must equal that of a shard with an older release.
+        values.extend(
+            Some(settings.get(DatabaseSetting::Protected.name())).filter(|it| !it.is_empty()),
+        );
         let (nodes, functions) = (leadership.nodes.clone(), bus.functions.load(Relaxed));
         Details { nodes, users, functions, settings: digest_of(&values) as u64 }
     }

@@ -1,8 +1,7 @@
 //! The data behind INFO and similar replies. The raft and apply roles each supply a report, and the
 //! client's net role formats the reply.
 
-use crate::engine::keyspace::KeyCounts;
-use crate::engine::keyspace::KeyspaceStats;
+use crate::engine::keyspace::{DatabaseStats, KeyCounts, KeyspaceStats};
 use crate::engine::state::history::History;
 use crate::engine::state::quarantine::Quarantine;
 use crate::engine::state::timing::Histograms;
@@ -134,6 +133,8 @@ pub struct EngineReport {
     pub applied_index: Index,
     /// Only databases that hold keys.
     pub databases: Vec<DatabaseReport>,
+    /// Only databases that have been used or have a rule.
+    pub(crate) database_stats: Vec<(u8, DatabaseStats)>,
     pub keyspace: KeyspaceStats,
     /// The size of keys and values, as counted for `maxmemory`. It is the same on all nodes.
     pub memory: usize,
@@ -222,6 +223,9 @@ impl EngineReport {
         let stats = engine.stats();
         self.databases.clear();
         self.databases.extend(engine.keyspace.numbers().map(database).filter(|it| it.keys > 0));
+        let all = keyspace.numbers().map(|number| (number, keyspace.database_stats(number)));
+        self.database_stats.clear();
+        self.database_stats.extend(all.filter(|(_, it)| *it != DatabaseStats::default()));
         self.commands.clone_from(&stats.commands);
         self.histograms.clone_from(&stats.histograms);
         self.errors.resize_with(stats.errors.len(), Default::default);

@@ -241,8 +241,7 @@ impl Plan {
                 let count = inventory.keys.entry(*database).or_default();
                 count.all += 1;
                 count.persistent += u64::from(!can_expire);
-                inventory.bytes.add(key, *bytes);
-                inventory.replaced.add(key, number(&old).unwrap_or(0));
+                inventory.add(*database, key, *bytes, number(&old).unwrap_or(0));
                 inventory.largest_key = inventory.largest_key.max(*bytes);
             }
         }

@@ -3,6 +3,8 @@
 //! Values are decoded in this process, which shows whether they are supported and how much memory
 //! they will take. Files are measured completely, and a server by a sample.
 
+use std::collections::BTreeMap;
+
 use indicatif::HumanBytes;
 
 use super::super::{Error, Result, count};
@@ -30,14 +32,78 @@ pub struct Inventory {
     pub bytes: SlotBytes,
     /// The memory of the keys that it overwrites.
     pub replaced: SlotBytes,
+    databases: BTreeMap<u64, Measured>,
     pub largest_key: u64,
     pub is_estimate: bool,
+}
+
+/// The keys of one database that have been measured.
+#[derive(Clone, Copy, Default)]
+struct Measured {
+    keys: u64,
+    bytes: u64,
+    replaced: u64,
+}
+
+/// What one memory limit would have to hold.
+struct Demand {
+    /// `None` for the limit of the whole shard.
+    database: Option<u64>,
+    used: u64,
+    added: u64,
+    /// The present data that is not overwritten, and the part of it that cannot be evicted.
+    staying: u64,
+    pinned: u64,
+    bound: u64,
+}
+
+impl Inventory {
+    /// Records the size of a key, and of the one that it overwrites.
+    pub fn add(&mut self, database: u64, key: &[u8], bytes: u64, replaced: u64) {
+        self.bytes.add(key, bytes);
+        self.replaced.add(key, replaced);
+        let measured = self.databases.entry(database).or_default();
+        measured.keys += 1;
+        measured.bytes += bytes;
+        measured.replaced += replaced;
+    }
+
+    /// The demands on a shard, and on each of its limited databases that gets keys.
+    fn demands(&self, shard: &Info, slots: &SlotSet, way: Way) -> Vec<Demand> {
+        let evicts = shard.text("maxmemory_policy").starts_with("allkeys");
+        let kept = |bytes| if way == Way::Merge { bytes } else { 0 };
+        let (added, replaced) = (self.bytes.of(slots), self.replaced.of(slots));
+        let (mut all, mut protected) = (Vec::new(), 0);
+        for (database, stats) in shard.database_stats() {
+            let measured = self.databases.get(&database).copied().unwrap_or_default();
+            let keys = self.keys.get(&database).map_or(0, |it| it.all);
+            let estimate = measured.bytes as f64 * keys as f64 / measured.keys.max(1) as f64;
+            // A shard gets only its part of database 0.
+            let (added, replaced) = (added.min(estimate as u64), replaced.min(measured.replaced));
+            let used = kept(stats.bytes as u64);
+            let staying = used.saturating_sub(replaced);
+            let pinned = if evicts && !stats.is_protected { 0 } else { staying };
+            protected += pinned;
+            if let Some(limit) = stats.limit.filter(|_| added > 0) {
+                let (database, bound) = (Some(database), limit as u64);
+                all.push(Demand { database, used, added, staying, pinned, bound });
+            }
+        }
+        let used = kept(shard.number("used_memory").unwrap_or(0));
+        let staying = used.saturating_sub(replaced);
+        let pinned = if evicts { protected } else { staying };
+        all.insert(
+            0,
+            Demand { database: None, used, added, staying, pinned, bound: limits(shard).1 },
+        );
+        all
+    }
 }
 
 pub struct SlotBytes(Vec<u64>);
 
 impl SlotBytes {
-    pub fn add(&mut self, key: &[u8], bytes: u64) {
+    fn add(&mut self, key: &[u8], bytes: u64) {
         self.0[usize::from(key_slot(key))] += bytes;
     }
 
@@ -49,7 +115,14 @@ impl SlotBytes {
 impl Default for Inventory {
     fn default() -> Self {
         let [bytes, replaced] = [(); 2].map(|()| SlotBytes(vec![0; SLOT_COUNT.into()]));
-        Self { keys: KeyCounts::new(), bytes, replaced, largest_key: 0, is_estimate: false }
+        Self {
+            keys: KeyCounts::new(),
+            bytes,
+            replaced,
+            databases: BTreeMap::new(),
+            largest_key: 0,
+            is_estimate: false,
+        }
     }
 }
 
@@ -86,30 +159,33 @@ pub fn check(
         if way != Way::Follow && info.get("import_state").is_some() {
             return Err(importing(&label, info));
         }
-        let used = info.number("used_memory").filter(|_| way == Way::Merge).unwrap_or(0);
-        let staying = used.saturating_sub(inventory.replaced.of(slots));
-        let (added, (capacity, bound)) = (inventory.bytes.of(slots), limits(info));
-        let is_evictable = info.text("maxmemory_policy").starts_with("allkeys");
-        let needed = if is_evictable { added } else { added + staying };
-        let room = if way == Way::Follow { capacity } else { bound };
-        let problem = |room| {
-            let [needed, room] = [added + staying, room].map(HumanBytes);
-            format!("{label} would hold {about}{needed}, but has room for {room}")
-        };
-        // A full cluster is slightly over its limit, and so is its backup.
-        let tolerance = needed / if inventory.is_estimate { 5 } else { 100 };
-        if needed - tolerance > room && !ignores_size {
-            return Err(Error::Failed(format!(
-                "the data does not fit into memory: {}; raise the memory limit or maxmemory, add \
-                 shards, or try anyway with --ignore-size",
-                problem(room)
-            )));
+        for demand in inventory.demands(info, slots, way) {
+            let Demand { database, used, added, staying, pinned, bound } = demand;
+            let (label, setting) = match database {
+                Some(number) => (format!("database {number} of {label}"), "maxmemory-databases"),
+                None => (label.to_string(), "the memory limit or maxmemory, add shards"),
+            };
+            let needed = added + pinned;
+            let room = if way == Way::Follow { limits(info).0 } else { bound };
+            let problem = |room| {
+                let [needed, room] = [added + staying, room].map(HumanBytes);
+                format!("{label} would hold {about}{needed}, but has room for {room}")
+            };
+            // A full cluster is slightly over its limit, and so is its backup.
+            let tolerance = needed / if inventory.is_estimate { 5 } else { 100 };
+            if needed - tolerance > room && !ignores_size {
+                return Err(Error::Failed(format!(
+                    "the data does not fit into memory: {}; raise {setting}, or try anyway with \
+                     --ignore-size",
+                    problem(room)
+                )));
+            }
+            if added + staying > bound {
+                let effect = "It may evict keys or refuse writes";
+                target.console.say(format!("Warning: {}. {effect}.", problem(bound)));
+            }
+            has_spare_room &= used.max(added + staying) + inventory.largest_key <= bound;
         }
-        if added + staying > bound {
-            let effect = "It may evict keys or refuse writes";
-            target.console.say(format!("Warning: {}. {effect}.", problem(bound)));
-        }
-        has_spare_room &= used.max(added + staying) + inventory.largest_key <= bound;
     }
     if way != Way::Follow && target.limits_ttls() {
         target.console.say("Warning: default-ttl and max-ttl also apply to the copied keys.");
@@ -196,7 +272,7 @@ impl Sample {
         inventory: &mut Inventory,
     ) -> Result {
         let mut note = |key: &[u8], bytes| {
-            inventory.bytes.add(key, bytes);
+            inventory.add(database, key, bytes, 0);
             self.sizes.push(bytes);
         };
         let mut small = Vec::new();

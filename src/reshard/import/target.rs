@@ -16,7 +16,7 @@ use crate::numbers::Millis;
 use crate::shard::SlotSet;
 
 const INFO: &[&[u8]] =
-    &[b"INFO", b"replication", b"keyspace", b"memory", b"stats", b"raft", b"health"];
+    &[b"INFO", b"replication", b"keyspace", b"databases", b"memory", b"stats", b"raft", b"health"];
 
 pub struct Target<'a> {
     pub console: &'a Console<'a>,

@@ -1,6 +1,6 @@
 //! How data gets to other nodes, to files, and to and from Redis.
 
-mod backup;
+pub mod backup;
 mod cold_start;
 mod import;
 mod importer;

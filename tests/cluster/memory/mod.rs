@@ -4,6 +4,7 @@ mod backstop;
 pub mod budgets;
 pub mod cgroup;
 pub mod client_memory;
+mod databases;
 mod defrag;
 mod eviction;
 mod node_audit;

@@ -39,6 +39,7 @@ fn metrics_count_what_clients_did_and_pass_promtool() {
     let text = scrape(ports[1]);
     for (series, expected) in [
         (r#"redis_db_keys{db="db0"}"#, 2.0),
+        (r#"mayfly_db_evicted_keys_total{db="db0"}"#, 0.0),
         (r#"redis_db_keys_expiring{db="db0"}"#, 1.0),
         (r#"redis_commands_total{cmd="set"}"#, 2.0),
         (r#"redis_commands_failed_calls_total{cmd="lpush"}"#, 1.0),

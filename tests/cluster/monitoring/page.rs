@@ -81,6 +81,7 @@ fn the_page_shows_the_cache_and_hides_key_names_from_other_users() {
     let url = format!("http://ann:word@127.0.0.1:{}/", ports[0]);
     browser.call("Page.navigate", json!({"url": url}));
     await_text(browser, "#cache", "75%");
+    await_text(browser, "#databases", "75%");
     await_text(browser, "#biggest", "key names are hidden");
 
     client.call("ACL SETUSER ann on >word +scan +select %R~*");

@@ -66,7 +66,7 @@ fn the_page_on_caching_can_be_typed() {
     let Some(shells) = Shells::open() else { return };
     let page = Page::read_blocks("src/manual/cache.md");
     let local = start_local(&shells, page.command("mayfly local"));
-    let info = page.command("redis-cli -p 5001 INFO");
+    let info = page.command("redis-cli -p 5001 INFO memory");
     wait::until_true("the bound in the page's table", LONG, || {
         let info = shells.run(0, info);
         let bound = info.lines().find_map(|line| line.strip_prefix("mem_bound:"));
@@ -74,6 +74,14 @@ fn the_page_on_caching_can_be_typed() {
             && bound.is_some_and(|bytes| bytes.trim().parse::<u64>().unwrap() >> 20 == 268)
     });
     assert_eq!(shells.run(0, page.command("redis-cli -p 5001 SET")), "OK");
+    for setting in ["noeviction", "maxmemory"] {
+        assert_eq!(
+            shells.run(0, page.command(&format!("redis-cli -p 5001 CONFIG SET {setting}"))),
+            "OK"
+        );
+    }
+    let databases = shells.run(0, page.command("redis-cli -p 5001 INFO databases"));
+    assert!(databases.contains("maxmemory=52428800,protected=yes"), "{databases}");
     assert_eq!(shells.run(0, page.command("redis-cli -p 5001 SADDEX")), "1");
     let ttl = shells.run(0, page.command("redis-cli -p 5001 STTL"));
     assert!((1..=300).contains(&ttl.parse::<i64>().unwrap()), "{ttl}");

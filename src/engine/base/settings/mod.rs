@@ -1,6 +1,6 @@
 //! Cluster-wide settings. They affect the result of log entries, so they are replicated state. The
 //! table below is the single source for the command line, the configuration file, CONFIG GET,
-//! CONFIG SET, snapshots and digests.
+//! CONFIG SET, snapshots and digests. `databases` adds the two settings that are lists.
 //!
 //! To add a setting, add a row to the table. Code reads it with [`Settings::get`], or caches it in
 //! [`crate::engine::keyspace::Keyspace::follow_settings`], which is called after each change.
@@ -9,6 +9,7 @@
 //! applied. The first leader of a cluster proposes its own values once (RAFT.SETTING FOUND). A
 //! joining node adopts the cluster's values.
 
+mod databases;
 mod policy;
 mod value;
 
@@ -18,6 +19,7 @@ use std::hash::{Hash, Hasher};
 use super::event::EventClasses;
 use crate::level::Level;
 
+pub(crate) use databases::{DatabaseRules, DatabaseSetting};
 pub use policy::Policy;
 pub(crate) use value::parse_scaled;
 pub use value::{Kind, ValueError, parse_bytes};
@@ -229,6 +231,7 @@ pub enum SettingError {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
     numbers: [i64; COUNT],
+    pub(crate) database_rules: DatabaseRules,
     /// Whether the first leader has proposed its values or a client has set any.
     founded: bool,
 }
@@ -247,6 +250,7 @@ impl Hash for Settings {
                 (setting.name, number).hash(state);
             }
         }
+        self.database_rules.texts().for_each(|pair| pair.hash(state));
     }
 }
 
@@ -255,7 +259,11 @@ impl Default for Settings {
         let default = |setting: &Setting| {
             setting.kind.parse(setting.default).expect("invariant: each default is a value")
         };
-        Self { numbers: std::array::from_fn(|index| default(&SETTINGS[index])), founded: false }
+        Self {
+            numbers: std::array::from_fn(|index| default(&SETTINGS[index])),
+            database_rules: DatabaseRules::default(),
+            founded: false,
+        }
     }
 }
 
@@ -323,14 +331,16 @@ impl Settings {
         let mut changed = self.clone();
         let mut seen = Vec::new();
         for (name, text) in changes {
-            let id = SettingId::find(name).ok_or_else(|| SettingError::Unknown(name.to_owned()))?;
-            if seen.contains(&id) {
+            let (known, outcome) = match (SettingId::find(name), DatabaseSetting::find(name)) {
+                (Some(id), _) => (id.setting().name, id.parse(text).map(|it| changed.put(it))),
+                (_, Some(list)) => (list.name(), changed.database_rules.set(list, text)),
+                _ => return Err(SettingError::Unknown(name.to_owned())),
+            };
+            if seen.contains(&known) {
                 return Err(SettingError::Duplicate(name.to_owned()));
             }
-            seen.push(id);
-            let value =
-                id.parse(text).map_err(|error| SettingError::Value(name.to_owned(), error))?;
-            changed.put(value);
+            seen.push(known);
+            outcome.map_err(|error| SettingError::Value(name.to_owned(), error))?;
         }
         *self = changed;
         Ok(())

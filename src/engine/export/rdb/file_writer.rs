@@ -101,6 +101,9 @@ impl FileWriter {
             let pair = [value.id().setting().name, &value.to_string()];
             self.field(backup::SETTING, &backup::join(pair));
         }
+        for (name, text) in state.settings.database_rules.texts() {
+            self.field(backup::SETTING, &backup::join([name, &text]));
+        }
         if state.acl.all_channels() {
             self.field(backup::SETTING, &backup::join([backup::PUBSUB_DEFAULT, "allchannels"]));
         }

@@ -1,6 +1,7 @@
 //! [`Context`]: the state and services that a handler can use.
 
 pub(crate) mod budget;
+pub(crate) mod database_limit;
 pub(crate) mod dispatch;
 pub(crate) mod panics;
 pub(crate) mod rollback;

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::budget::{Budget, HOOKED_BYTES_MIN};
+use super::database_limit;
 use crate::engine::base::settings::Settings;
 use crate::engine::command::{CommandSpec, State};
 use crate::engine::handlers::Context;
@@ -152,7 +153,12 @@ impl Context<'_> {
         // A script has already charged its own commands.
         let data_bytes = if spec.runs_script() { self.keyspace.memory() } else { data_bytes };
         self.keyspace.end_undone_command(data_bytes, written);
-        if !self.request.is_imported && !self.entry.checkpoints.budget.allows(self.keyspace, 0) {
+        let (budget, keyspace) = (&self.entry.checkpoints.budget, &*self.keyspace);
+        let target = || database_limit::target_of((spec, database, arguments));
+        let overfills_database = keyspace.has_database_limits()
+            && (keyspace.memory() > data_bytes.max(budget.start_bytes) || target() != database)
+            && database_limit::is_exhausted(keyspace, target());
+        if !self.request.is_imported && (overfills_database || !budget.allows(keyspace, 0)) {
             self.entry.checkpoints.fail(Failure::OverBudget);
         }
     }

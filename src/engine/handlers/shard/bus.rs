@@ -8,7 +8,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 use super::{Context, Result};
 use crate::engine::base::error::CommandError;
 use crate::engine::base::pools::Kind;
-use crate::engine::base::settings::SettingId;
+use crate::engine::base::settings::{DatabaseSetting, SettingId};
 use crate::engine::export::rdb;
 use crate::engine::keyspace::digest_of;
 use crate::engine::script::{self, RestorePolicy};
@@ -99,7 +99,10 @@ pub(super) fn export(context: &mut Context<'_>, _: &[&[u8]]) -> Result {
             }
         });
     let values = context.settings.values().filter(|value| value.id().is_common_to_shards());
-    let settings = values.map(|it| (it.id().setting().name.to_owned(), it.to_string())).collect();
+    let lists = context.settings.database_rules.texts();
+    let protected = lists.filter(|(name, _)| *name == DatabaseSetting::Protected.name());
+    let values = values.map(|it| (it.id().setting().name, it.to_string())).chain(protected);
+    let settings = values.map(|(name, text)| (name.to_owned(), text)).collect();
     let functions = rdb::dump_libraries(codes());
     let content = shard::encode(&Content { users, functions, settings });
     if content.len() > SHARD_MESSAGE_BYTES_MAX {
@@ -113,10 +116,19 @@ pub(super) fn export(context: &mut Context<'_>, _: &[&[u8]]) -> Result {
 pub(super) fn adopt(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let Content { users, functions, settings: values } = shard::decode(arguments[0])?;
     let mut settings = context.settings.clone();
+    let mut protected = "";
     for (name, text) in &values {
+        if name == DatabaseSetting::Protected.name() && context.level >= DatabaseSetting::LEVEL {
+            protected = text;
+            continue;
+        }
         let id = SettingId::find(name).filter(|id| id.is_common_to_shards());
         settings.put(id.and_then(|id| id.parse(text).ok()).ok_or(Refusal::Malformed)?);
     }
+    settings
+        .database_rules
+        .set(DatabaseSetting::Protected, protected)
+        .or(Err(Refusal::Malformed))?;
     let mut acl = Arc::clone(context.replicated.acl);
     if let Some(Users { requirepass, all_channels, rules }) = users {
         let acl = Arc::make_mut(&mut acl);

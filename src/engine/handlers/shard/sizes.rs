@@ -59,6 +59,7 @@ pub(super) fn sizes(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     });
     let eviction = match context.settings.policy() {
         Policy::Noeviction => Eviction::None,
+        _ if context.settings.database_rules.protects(0) => Eviction::None,
         policy if policy.is_volatile() => Eviction::Volatile,
         _ => Eviction::All,
     };

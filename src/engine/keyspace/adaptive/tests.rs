@@ -70,7 +70,7 @@ impl Cache {
             for victim in self.victims.choose(leader, 5, goal, &mut self.random) {
                 for node in &mut self.nodes {
                     assert!(node.keyspace.remove(0, &victim.key));
-                    node.keyspace.count_eviction();
+                    node.keyspace.count_eviction(0);
                 }
             }
         }

@@ -39,6 +39,31 @@ pub struct Victim {
     pub key: SmallBytes,
 }
 
+/// How much to evict, and where.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Shortage {
+    /// `None` for all databases that are not protected.
+    pub database: Option<u8>,
+    pub bytes: usize,
+}
+
+impl Shortage {
+    fn candidates(self, keyspace: &Keyspace, database: u8) -> usize {
+        if self.database.is_none_or(|it| it == database) {
+            keyspace.candidates(database)
+        } else {
+            0
+        }
+    }
+
+    fn lock_count(self, keyspace: &Keyspace) -> usize {
+        match self.database {
+            Some(database) => keyspace.interest.lock_count_in(database),
+            None => keyspace.unprotected_lock_count(),
+        }
+    }
+}
+
 /// Chooses keys to evict. Its state is node-local.
 #[derive(Default)]
 pub struct Victims {
@@ -58,10 +83,22 @@ impl Victims {
         (bytes, count): (usize, usize),
         random: &mut Random,
     ) -> Vec<Victim> {
+        self.choose_for(keyspace, samples, (Shortage { database: None, bytes }, count), random)
+    }
+
+    /// Like [`Victims::choose`], in the databases that have the shortage.
+    pub(crate) fn choose_for(
+        &mut self,
+        keyspace: &Keyspace,
+        samples: usize,
+        (shortage, count): (Shortage, usize),
+        random: &mut Random,
+    ) -> Vec<Victim> {
         let Some(policy) = keyspace.eviction_policy() else { return Vec::new() };
+        let bytes = shortage.bytes;
         let mut choice = Choice { keyspace, bytes, count, victims: Vec::new(), found: 0, named: 0 };
         if policy == Policy::VolatileTtl {
-            choice.add_first_to_expire();
+            choice.add_first_to_expire(shortage);
             return choice.victims;
         }
         let per_victim = match policy {
@@ -71,7 +108,7 @@ impl Victims {
         };
         let expected = bytes.div_ceil(self.victim_bytes.max(VICTIM_BYTES_MIN)).min(count);
         let mut sample = Sample { keyspace, policy, per_victim, random, candidates: Vec::new() };
-        if !sample.draw(expected, &mut self.cursors) {
+        if !sample.draw(shortage, expected, &mut self.cursors) {
             // If the victims are smaller than expected, up to twice the usual share is taken.
             choice.count = count.min((2 * sample.candidates.len()).div_ceil(per_victim));
         }
@@ -98,16 +135,16 @@ struct Sample<'a> {
 impl Sample<'_> {
     /// Samples enough keys for this many victims, from each database in proportion to its size.
     /// Returns whether the sample has all keys that the policy covers.
-    fn draw(&mut self, victims: usize, cursors: &mut Vec<u64>) -> bool {
+    fn draw(&mut self, shortage: Shortage, victims: usize, cursors: &mut Vec<u64>) -> bool {
         let keyspace = self.keyspace;
-        let total: usize = keyspace.numbers().map(|database| keyspace.candidates(database)).sum();
-        let keys_per_evictable = total / total.saturating_sub(keyspace.lock_count()).max(1);
+        let total: usize = keyspace.numbers().map(|it| shortage.candidates(keyspace, it)).sum();
+        let keys_per_evictable = total / total.saturating_sub(shortage.lock_count(keyspace)).max(1);
         let len = victims.saturating_mul(self.per_victim).max(SAMPLE_MIN);
         let len = len.saturating_mul(keys_per_evictable).min(SAMPLE_MAX).min(total);
         self.candidates.reserve(len + keyspace.databases.len());
         cursors.resize(keyspace.databases.len(), 0);
         for (database, cursor) in keyspace.numbers().zip(cursors) {
-            let keys = keyspace.candidates(database);
+            let keys = shortage.candidates(keyspace, database);
             if keys > 0 {
                 // Rounding at random is fair to a database whose share is less than one key.
                 let share = (len * keys + self.random.below(total)) / total;
@@ -232,13 +269,16 @@ impl Choice<'_> {
         }
     }
 
-    /// Adds the keys that expire first, in all databases.
-    fn add_first_to_expire(&mut self) {
+    /// Adds the keys that expire first.
+    fn add_first_to_expire(&mut self, shortage: Shortage) {
         let databases = self.keyspace.databases.iter();
         let mut orders: Vec<_> = databases.map(|it| it.table.by_deadline()).collect();
-        let mut heads: Vec<_> = orders.iter_mut().map(Iterator::next).collect();
+        let is_covered = |database| shortage.candidates(self.keyspace, database) > 0;
+        let numbered = self.keyspace.numbers().zip(&mut orders);
+        let mut heads: Vec<_> =
+            numbered.map(|(number, order)| order.next().filter(|_| is_covered(number))).collect();
         // A backlog of expired keys must not make the search long. Removing them frees memory too.
-        for _ in 0..self.count.saturating_add(self.keyspace.lock_count()) {
+        for _ in 0..self.count.saturating_add(shortage.lock_count(self.keyspace)) {
             let present = heads.iter().enumerate().filter_map(|(at, head)| Some((at, (*head)?)));
             let first = present.min_by_key(|(_, it)| it.deadline_ms);
             let Some((number, entry)) = first.filter(|_| !self.is_complete()) else { break };

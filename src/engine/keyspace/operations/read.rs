@@ -3,7 +3,7 @@
 use crate::engine::base::bytes::are_same;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
-use crate::engine::keyspace::stats::KeyspaceStats;
+use crate::engine::keyspace::stats::{Counters, KeyspaceStats};
 use crate::engine::keyspace::{EntryRef, Keyspace};
 use crate::engine::types::hash::{Hash, View};
 use crate::engine::types::modules::{Module, Modules};
@@ -75,7 +75,7 @@ impl Keyspace {
     #[inline]
     pub fn peek_or_miss(&self, database: u8, key: &[u8]) -> Option<EntryRef<'_>> {
         let entry = self.peek(database, key);
-        self.counters.count_lookup(entry.is_some());
+        self.counters.count_lookup(database, entry.is_some());
         if entry.is_none() {
             self.notify(EventClasses::MISS, "keymiss", database, key);
         }
@@ -130,7 +130,7 @@ impl Keyspace {
     }
 
     pub fn reset_stats(&mut self) {
-        self.counters.set(KeyspaceStats::default());
+        self.counters.set(Counters::default());
     }
 
     /// The live fields of a hash; `Ok(None)` when there is no such key.

@@ -193,7 +193,8 @@ impl Keyspace {
 
     /// The most data that the shard holds without rejecting writes or evicting keys.
     pub(in crate::engine) fn capacity(&self) -> usize {
-        self.bound().unwrap_or(usize::MAX).min(self.full_bytes())
+        let limits = self.bound().into_iter().chain(self.database_rules().limit(0));
+        limits.fold(self.full_bytes(), usize::min)
     }
 
     /// How much data a migration may add. A cache evicts for it as for any other write. It does

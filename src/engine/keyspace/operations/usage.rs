@@ -21,8 +21,8 @@ impl Keyspace {
     }
 
     /// Counts the eviction of a key that has just been removed.
-    pub(in crate::engine) fn count_eviction(&mut self) {
-        self.counters.evicted += 1;
+    pub(in crate::engine) fn count_eviction(&mut self, database: u8) {
+        self.counters.count_eviction(database);
         self.tick_adaptive_if(Adaptive::count_eviction);
     }
 
@@ -37,8 +37,8 @@ impl Keyspace {
     #[inline]
     fn tick_adaptive_if(&mut self, is_due: impl FnOnce(&mut Adaptive) -> bool) {
         if self.usage.adaptive.as_deref_mut().is_some_and(is_due) {
-            let keys = self.databases.key_count(false);
-            let evictable = self.databases.key_count(self.usage.is_volatile);
+            let keys = self.databases.key_count();
+            let evictable = self.candidate_count();
             let bytes_max = self.bound().unwrap_or(usize::MAX);
             let population = Population { keys, evictable, bytes: self.memory(), bytes_max };
             self.usage.adaptive.iter_mut().for_each(|adaptive| adaptive.tick(population));
@@ -129,8 +129,8 @@ impl Keyspace {
 
     #[cold]
     fn turnover(&self) -> Turnover {
-        let keys = self.databases.key_count(self.usage.is_volatile) as u64;
-        Turnover { keys, evicted: self.counters.evicted }
+        let keys = self.candidate_count() as u64;
+        Turnover { keys, evicted: self.stats().evicted }
     }
 
     /// The reports recorded since the last [`Keyspace::clear_usage_reports`].

@@ -15,6 +15,7 @@ mod tests;
 use self::exposition::Exposition;
 use super::source::Reports;
 use crate::engine::base::pools::Pool;
+use crate::engine::keyspace::DatabaseStats;
 use crate::node::info::{Sections, Value};
 
 pub fn text(reports: &Reports<'_>) -> String {
@@ -23,6 +24,7 @@ pub fn text(reports: &Reports<'_>) -> String {
     redis::write(&mut out, reports, &info);
     fields::write(&mut out, &info, fields::FIELDS);
     write_pools(&mut out, &info);
+    write_databases(&mut out, &reports.engine.database_stats);
     consensus::write(&mut out, reports, &info);
     shards::write(&mut out, &info);
     out.text
@@ -38,6 +40,25 @@ fn write_pools(out: &mut Exposition, info: &Sections) {
             out.sample(&[("pool", pool)], field(info, &format!("mem_pool_{pool}{suffix}")));
         }
     }
+}
+
+fn write_databases(out: &mut Exposition, databases: &[(u8, DatabaseStats)]) {
+    let mut family = |name, help, value: fn(&DatabaseStats) -> u64| {
+        out.family(name, help);
+        for (number, stats) in databases {
+            out.sample(&[("db", &format!("db{number}"))], value(stats));
+        }
+    };
+    family("mayfly_db_used_bytes", "Size of the database's keys and values.", |it| it.bytes as u64);
+    family("mayfly_db_limit_bytes", "The database's own limit; 0 means none.", |it| {
+        it.limit.unwrap_or(0) as u64
+    });
+    family("mayfly_db_protected", "1 if the database is protected from eviction.", |it| {
+        it.is_protected.into()
+    });
+    family("mayfly_db_hits_total", "Lookups that found a key.", |it| it.hits);
+    family("mayfly_db_misses_total", "Lookups that found no key.", |it| it.misses);
+    family("mayfly_db_evicted_keys_total", "Keys evicted from the database.", |it| it.evicted);
 }
 
 /// Precondition: every node reports the field, in any state.

@@ -1,11 +1,11 @@
-// The cache section: hit ratio, evictions, and the hottest and biggest keys.
+// The cache section: hit ratio, evictions, databases, and the hottest and biggest keys.
 
 const RECENT_MS = 60000;
 
 const hitPercent = (hits, misses) => (hits + misses ? (100 * hits) / (hits + misses) : null);
 
 // Each member counts the reads of its own clients, but every member applies every eviction.
-function showCache({ cache, history }) {
+function showCache({ cache, databases, history }) {
   const recent = (column) => history.map((columns) => columns[column]
     .filter((_, at) => columns.age_ms[at] < RECENT_MS).reduce((sum, value) => sum + value, 0));
   const total = (column) => recent(column).reduce((sum, value) => sum + value, 0);
@@ -17,6 +17,19 @@ function showCache({ cache, history }) {
     fact("Evicted since start", count(cache.evicted_keys)),
   ]);
   show("policy", [html("span", {}, `${cache.policy ?? ""}${limit}`)]);
+  showDatabases(databases);
+}
+
+function showDatabases(databases) {
+  const rows = databases.map((it) => [
+    `${it.database}${it.protected ? " (protected)" : ""}`,
+    bytes(it.bytes),
+    it.maxmemory_bytes ? bytes(it.maxmemory_bytes) : "none",
+    percent(hitPercent(it.hits, it.misses)),
+    count(it.evicted_keys),
+  ]);
+  show("databases", [rows.length ? table(["DB", "Data", "Limit", "Hits", "Evicted"], rows)
+    : remark("No database is in use.")]);
 }
 
 function table(headings, rows) {

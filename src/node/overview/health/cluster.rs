@@ -1,12 +1,13 @@
 //! The conditions of a cluster as a whole.
 
-use super::{Condition, Warning, cold_start, percent_if_full, recovery};
+use super::{Condition, Warning, cold_start, percent_if_full, percent_if_near, recovery};
 use crate::node::overview::{Info, Member, Overview, part};
 
 pub(super) fn warnings(overview: &Overview) -> impl Iterator<Item = Warning> {
     let view = &overview.view;
     let of_all = [leaderless, diverged, too_few_voters].map(|check| check(overview));
-    let of_view = [data_limit, upgrade_unfinished, paused, import].map(|check| check(view));
+    let of_view = [data_limit, database_limit, protected_data, upgrade_unfinished, paused, import]
+        .map(|check| check(view));
     let quarantined = view.numbered("raft_quarantined").map(quarantined);
     of_all.into_iter().chain(of_view).flatten().chain(quarantined)
 }
@@ -120,6 +121,36 @@ fn data_limit(view: &Info) -> Option<Warning> {
         format!("The data uses {percent}% of maxmemory. Writes are rejected at 100%."),
         "Raise maxmemory, delete keys, or choose a maxmemory-policy that evicts.",
     ))
+}
+
+/// The fullest of the databases that do not evict at their own limit.
+fn database_limit(view: &Info) -> Option<Warning> {
+    let evicts = view.text("maxmemory_policy") != "noeviction";
+    let stores = view.database_stats().filter(|(_, it)| it.is_full || it.is_protected || !evicts);
+    let (is_full, percent, number) = stores
+        .filter_map(|(number, it)| {
+            Some((it.is_full, percent_if_near(it.bytes as u64, it.limit? as u64)?, number))
+        })
+        .max()?;
+    let condition = if is_full { Condition::OUT_OF_MEMORY } else { Condition::MAXMEMORY_NEAR };
+    Some(condition.warning(
+        format!("Database {number} uses {percent}% of its limit. Its writes are rejected at 100%."),
+        "Delete keys, or raise its limit in maxmemory-databases.",
+    ))
+}
+
+fn protected_data(view: &Info) -> Option<Warning> {
+    let protected = view.database_stats().filter(|(_, it)| it.is_protected);
+    let bytes = protected.map(|(_, it)| it.bytes as u64).fold(0, u64::saturating_add);
+    let percent = percent_if_near(bytes, view.number("mem_bound")?)?;
+    data_limit(view).is_none().then(|| {
+        Condition::MAXMEMORY_NEAR.warning(
+            format!(
+                "Protected databases fill {percent}% of the cache. Writes are rejected at 100%."
+            ),
+            "Delete keys from them, or raise maxmemory or the memory of the voters.",
+        )
+    })
 }
 
 fn upgrade_unfinished(view: &Info) -> Option<Warning> {

@@ -176,6 +176,10 @@ pub(crate) fn restart_blocker(
 
 /// The percentage of a limit that is in use, if that is enough for a warning.
 fn percent_if_full(info: &super::Info, used: &str, limit: &str) -> Option<u64> {
-    let percent = info.number(used)?.saturating_mul(100).checked_div(info.number(limit)?)?;
+    percent_if_near(info.number(used)?, info.number(limit)?)
+}
+
+fn percent_if_near(used: u64, limit: u64) -> Option<u64> {
+    let percent = used.saturating_mul(100).checked_div(limit)?;
     (percent >= 90).then_some(percent)
 }

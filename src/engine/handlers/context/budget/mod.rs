@@ -18,6 +18,7 @@
 //! ([`crate::engine::base::reply::ReplyBound`]). That to a write has a budget, since nothing could
 //! bring back what it contained: pops are checked beforehand, and other requests are rolled back.
 
+use super::database_limit;
 use super::rollback::Failure;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::pools::Kind;
@@ -98,7 +99,7 @@ pub(in crate::engine) struct Budget {
     /// How much more data is allowed if the first write is one that can only remove some.
     drain_bytes: usize,
     /// The size of the data at the start.
-    start_bytes: usize,
+    pub(super) start_bytes: usize,
 }
 
 impl Budget {
@@ -123,7 +124,7 @@ impl Budget {
             };
         }
         let by_maxmemory = keyspace.maxmemory().map_or(usize::MAX, |maxmemory| {
-            let overshoot = (maxmemory / REQUEST_OVERSHOOT_SHARE).max(REQUEST_OVERSHOOT_BYTES_MIN);
+            let overshoot = overshoot_of(maxmemory);
             match level.has(Feature::CountedState) {
                 // Scripts that may run above `maxmemory` share one overshoot.
                 true => maxmemory.saturating_add(overshoot).max(start),
@@ -177,6 +178,12 @@ impl Budget {
     }
 }
 
+/// How far scripts and transactions may take data that cannot be evicted beyond this limit.
+#[inline]
+pub(super) fn overshoot_of(limit: usize) -> usize {
+    (limit / REQUEST_OVERSHOOT_SHARE).max(REQUEST_OVERSHOOT_BYTES_MIN)
+}
+
 /// What a request may add to a full store, so that a worker can note the job that it has taken.
 /// While a voter is short of memory, all such requests together must fit into its margin.
 #[inline]
@@ -215,7 +222,10 @@ pub(in crate::engine) fn headroom(keyspace: &Keyspace) -> usize {
 #[inline]
 fn headroom_at(keyspace: &Keyspace, data_bytes: usize) -> usize {
     match keyspace.can_make_room() {
-        true if keyspace.is_dense() => keyspace.ceiling().dense_headroom(data_bytes),
+        // The extra headroom relies on evicting afterwards as much as the request has added.
+        true if keyspace.is_dense() && keyspace.protected_bytes() <= data_bytes / 2 => {
+            keyspace.ceiling().dense_headroom(data_bytes)
+        }
         true => keyspace.ceiling().cache_headroom(data_bytes),
         false => keyspace.ceiling().headroom(data_bytes),
     }
@@ -258,8 +268,11 @@ impl Context<'_> {
     /// Checks that a command without the `denyoom` flag may add data.
     #[inline]
     pub(in crate::engine) fn check_growth(&self) -> Result<(), CommandError> {
-        if !self.keyspace.rejects_growth() || self.request.is_imported {
+        if !self.keyspace.refuses_some() || self.request.is_imported {
             return Ok(());
+        }
+        if database_limit::is_exhausted(self.keyspace, self.database) {
+            return Err(database_limit::refusal(self.database));
         }
         self.keyspace.refusal_beyond_grace().map_or(Ok(()), Err)
     }

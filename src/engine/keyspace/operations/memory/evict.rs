@@ -11,17 +11,18 @@ use crate::random::Random;
 const FORCED_PER_STEP: usize = 128;
 
 impl Keyspace {
-    /// Whether the leader's victims are still needed.
+    /// Whether the leader's victims in this database are still needed and allowed.
     #[inline]
-    pub(in crate::engine) fn needs_victims(&self) -> bool {
-        self.memory() > self.account.limit.low_watermark()
+    pub(in crate::engine) fn needs_victims(&self, database: u8) -> bool {
+        (self.memory() > self.account.limit.low_watermark() || self.eviction_goal_in(database) > 0)
+            && !self.database_rules().protects(database)
     }
 
     /// Evicts a key that the leader chose as of log entry `index`, if memory is still needed, the
     /// policy still allows it, and the key has not been modified since. Returns whether it was
     /// evicted.
     pub fn evict(&mut self, database: u8, key: &[u8], index: u64) -> bool {
-        let Some(policy) = self.eviction_policy().filter(|_| self.needs_victims()) else {
+        let Some(policy) = self.eviction_policy().filter(|_| self.needs_victims(database)) else {
             return false;
         };
         let (hash, table) = (self.hash(key), &self.databases[database].table);
@@ -39,7 +40,7 @@ impl Keyspace {
     fn remove_evicted(&mut self, database: u8, (hash, key): (u64, &[u8]), at: Position) -> bool {
         let Some(position) = self.keep_live(database, hash, at, key) else { return false };
         self.remove_at(database, hash, position);
-        self.count_eviction();
+        self.count_eviction(database);
         self.notify(EventClasses::EVICTED, "evicted", database, key);
         true
     }
@@ -81,7 +82,7 @@ impl Keyspace {
 
     /// Picks a database in proportion to its candidates. Precondition: there is a candidate.
     fn random_database(&self, random: &mut Random) -> u8 {
-        let place = random.below(self.numbers().map(|it| self.candidates(it)).sum());
+        let place = random.below(self.candidate_count());
         let mut total = 0;
         let is_reached = |database: &u8| {
             total += self.candidates(*database);

@@ -15,6 +15,7 @@
 //! through a reference until its next keyspace call, so that entry is "open" and left out of the
 //! total until then ([`Account::open`]). This costs one addition and one subtraction per write.
 
+mod databases;
 mod evict;
 mod limit;
 
@@ -103,6 +104,7 @@ impl Keyspace {
         self.configure_encodings(settings);
         self.databases.grow_to(settings.databases());
         let policy = settings.policy();
+        self.account.limit.rules.clone_from(&settings.database_rules);
         self.account.limit.configure(settings.unsigned(SettingId::Maxmemory) as usize, policy);
         self.account.ttl = TtlBounds {
             default_ms: settings.unsigned(SettingId::DefaultTtl),
@@ -161,11 +163,16 @@ impl Keyspace {
         self.size().overcount
     }
 
-    /// Recomputes [`Keyspace::memory`] from scratch, to verify it.
+    /// Recomputes [`Keyspace::memory`] from scratch to verify it, and checks each database's share.
     #[cfg(test)]
     pub fn recount_memory(&self) -> usize {
-        let tables = self.databases.iter().map(|database| &database.table);
-        tables.flat_map(|table| table.iter()).map(|entry| self.memory_of(entry)).sum()
+        let recount = |database: u8| {
+            let bytes: usize =
+                self.databases[database].table.iter().map(|it| self.memory_of(it)).sum();
+            assert_eq!(self.memory_in(database), bytes, "database {database}");
+            bytes
+        };
+        self.numbers().map(recount).sum()
     }
 
     /// Sets the TTL limits and returns the previous ones.

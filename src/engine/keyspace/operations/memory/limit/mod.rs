@@ -12,13 +12,13 @@
 //!    data: every node evicts as much as the entry adds ([`Keyspace::force_evictions`]). This stops
 //!    what backpressure cannot, such as short requests that create large values.
 //!
-//! A cache rejects writes only if it has no key left that it may evict, or if eviction has
-//! failed to keep a voter within its memory limit.
+//! A cache rejects writes only if it has no key left that it may evict, if its protected databases
+//! alone exceed the bound, or if eviction has failed to keep a voter within its memory limit.
 
 use crate::engine::base::ceiling::Ceiling;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::pools::{Kind, Pools};
-use crate::engine::base::settings::Policy;
+use crate::engine::base::settings::{DatabaseRules, Policy};
 use crate::engine::keyspace::Keyspace;
 use crate::level::{Feature, Level};
 use crate::limits::{
@@ -32,6 +32,7 @@ const UNLIMITED: usize = usize::MAX;
 pub(super) struct Limit {
     maxmemory: usize,
     policy: Policy,
+    pub(super) rules: DatabaseRules,
     ceiling: Ceiling,
     pub(super) level: Level,
     /// The following fields are derived from those above. Eviction starts above this size.
@@ -52,6 +53,7 @@ impl Default for Limit {
         Self {
             maxmemory: UNLIMITED,
             policy: Policy::Noeviction,
+            rules: DatabaseRules::default(),
             ceiling: Ceiling::default(),
             level: Level::FIRST,
             bound: UNLIMITED,
@@ -108,11 +110,10 @@ impl Limit {
             && ceiling.bytes().map(Pools::of).is_some_and(needs_room);
         (self.bound, self.low_watermark, self.hard_bound) = if self.is_cache() {
             let bound = planned.min(ceiling.data_cap());
-            let ahead = (bound / EVICT_AHEAD_SHARE).min(EVICT_AHEAD_BYTES_MAX);
             // Metadata does not lower the hard bound, because reads with a lease must be able to
             // tell whether pending entries will force evictions.
             let whole = whole.min(ceiling.data_cap());
-            (bound, bound - ahead, whole.saturating_add(ceiling.cache_slack(whole)))
+            (bound, low_watermark_of(bound), whole.saturating_add(ceiling.cache_slack(whole)))
         } else {
             (maxmemory, maxmemory, UNLIMITED)
         };
@@ -121,15 +122,21 @@ impl Limit {
             (true, false) => ceiling.store_bytes(),
             (true, true) => planned,
         };
+        let limits = self.rules.limits().iter().map(|(_, bytes)| *bytes);
         self.checked_bytes = match self.is_any_voter_short() {
             true => 0,
-            false => maxmemory.min(self.full_bytes),
+            false => limits.fold(maxmemory.min(self.full_bytes), usize::min),
         };
     }
 
     fn is_any_voter_short(&self) -> bool {
         self.level.has(Feature::Backstop) && self.ceiling.is_any_voter_short()
     }
+}
+
+/// The size at which an eviction that has started above `bound` stops.
+pub(super) fn low_watermark_of(bound: usize) -> usize {
+    bound - (bound / EVICT_AHEAD_SHARE).min(EVICT_AHEAD_BYTES_MAX)
 }
 
 /// The usable part of a quota while growth is refused, as a divisor. It is not zero, because
@@ -242,16 +249,22 @@ impl Keyspace {
     /// The policy for evicting keys above the bound, or `None` if keys are not evicted.
     pub(in crate::engine::keyspace) fn eviction_policy(&self) -> Option<Policy> {
         let Limit { policy, bound, .. } = self.account.limit;
-        (policy != Policy::Noeviction && bound != UNLIMITED).then_some(policy)
+        let is_limited = bound != UNLIMITED || self.has_database_limits();
+        (policy != Policy::Noeviction && is_limited).then_some(policy)
     }
 
     /// The number of keys in a database that the policy covers, including locks.
     pub(in crate::engine::keyspace) fn candidates(&self, database: u8) -> usize {
         match self.account.limit.policy {
             Policy::Noeviction => 0,
+            _ if self.database_rules().protects(database) => 0,
             policy if policy.is_volatile() => self.volatile_len(database),
             _ => self.len(database),
         }
+    }
+
+    pub(in crate::engine::keyspace) fn candidate_count(&self) -> usize {
+        self.numbers().map(|database| self.candidates(database)).sum()
     }
 
     fn has_more_candidates_than(&self, count: usize) -> bool {
@@ -262,11 +275,24 @@ impl Keyspace {
         })
     }
 
+    /// The candidates that are being migrated here. All are in database 0.
+    pub(super) fn incoming_candidates(&self) -> usize {
+        let incoming = self.migration.incoming_counts();
+        match self.account.limit.policy {
+            _ if self.database_rules().protects(0) => 0,
+            policy if policy.is_volatile() => incoming.volatile,
+            _ => incoming.keys,
+        }
+    }
+
     /// Whether the policy covers a key that is neither a lock nor being migrated here.
     pub fn has_evictable_key(&self) -> bool {
-        let (incoming, policy) = (self.migration.incoming_counts(), self.account.limit.policy);
-        let incoming = if policy.is_volatile() { incoming.volatile } else { incoming.keys };
-        self.has_more_candidates_than(self.lock_count() + incoming)
+        self.has_more_candidates_than(self.unprotected_lock_count() + self.incoming_candidates())
+    }
+
+    /// Protected data must not grow into the slack, since no eviction would take that back.
+    fn can_evict_to_bound(&self) -> bool {
+        self.has_evictable_key() && self.protected_bytes() <= self.account.limit.bound
     }
 
     /// Whether this is a cache that has room for a write or can evict to make room.
@@ -274,14 +300,15 @@ impl Keyspace {
     pub fn can_make_room(&self) -> bool {
         self.account.limit.is_cache()
             && !self.imports
-            && (!self.is_over_limit() || self.has_evictable_key())
+            && (!self.is_over_limit() || self.can_evict_to_bound())
     }
 
     /// How many more bytes may be written before writers must wait for eviction. `None` if they
     /// never have to.
     pub fn write_room(&self) -> Option<usize> {
         let soft_bound = self.bound()?.midpoint(self.hard_bound());
-        self.can_make_room().then(|| soft_bound.saturating_sub(self.memory()))
+        let room = || soft_bound.saturating_sub(self.memory()).min(self.database_write_room());
+        self.can_make_room().then(room)
     }
 
     /// Whether commands that may allocate are rejected because `maxmemory` is exceeded.
@@ -293,7 +320,7 @@ impl Keyspace {
     fn denies_growth_now(&self) -> bool {
         let limit = &self.account.limit;
         if limit.is_cache() && !self.imports {
-            return !self.has_evictable_key();
+            return !self.can_evict_to_bound();
         }
         // Nothing but rejection stops writes that outrun eviction here.
         let slack = EVICTION_SLACK_BYTES.saturating_add(limit.maxmemory / EVICTION_SLACK_SHARE);
@@ -306,10 +333,12 @@ impl Keyspace {
         self.memory() >= self.account.limit.checked_bytes && self.growth_refusal().is_some()
     }
 
-    /// Whether any commands are currently being rejected.
+    /// Whether any commands may currently be rejected.
     #[inline]
     pub fn refuses_some(&self) -> bool {
-        self.account.read_only || self.rejects_growth()
+        self.account.read_only
+            || self.memory() >= self.account.limit.checked_bytes
+                && (self.has_database_limits() || self.growth_refusal().is_some())
     }
 
     /// The error for commands that may allocate, if they are being rejected.

@@ -1,0 +1,104 @@
+//! Databases that are protected from eviction, or have their own limit.
+//!
+//! A database above its limit loses the keys that the leader chooses, and is *full* if it has none
+//! to lose. Its limit never forces evictions, because reads with a lease predict those from the
+//! hard bound of the whole keyspace.
+
+use super::limit::low_watermark_of;
+use crate::engine::base::settings::DatabaseRules;
+use crate::engine::keyspace::{DatabaseStats, Keyspace, Shortage};
+
+impl Keyspace {
+    #[inline]
+    pub(in crate::engine) fn database_rules(&self) -> &DatabaseRules {
+        &self.account.limit.rules
+    }
+
+    #[inline]
+    pub(crate) fn has_database_limits(&self) -> bool {
+        !self.database_rules().limits().is_empty()
+    }
+
+    /// A database's share of [`Keyspace::memory`]; 0 if it does not exist.
+    pub(in crate::engine) fn memory_in(&self, database: u8) -> usize {
+        let Some(home) = self.databases.get(usize::from(database)) else { return 0 };
+        let mut size = home.size;
+        if let Some((_, position)) = self.account.open.filter(|open| open.0 == database) {
+            size += self.size_at(database, position);
+        }
+        self.account.bytes_of(size)
+    }
+
+    #[inline]
+    pub(in crate::engine) fn protected_bytes(&self) -> usize {
+        self.database_rules().protected().iter().map(|it| self.memory_in(*it)).sum()
+    }
+
+    #[inline]
+    pub(in crate::engine::keyspace) fn unprotected_lock_count(&self) -> usize {
+        let protected = self.database_rules().protected().iter();
+        self.lock_count() - protected.map(|it| self.interest.lock_count_in(*it)).sum::<usize>()
+    }
+
+    fn can_evict_in(&self, database: u8) -> bool {
+        let incoming = if database == 0 { self.incoming_candidates() } else { 0 };
+        self.has_database(database)
+            && !self.imports
+            && self.candidates(database) > self.interest.lock_count_in(database) + incoming
+    }
+
+    /// Whether a database is above its own limit, and has no key to evict.
+    #[inline]
+    pub(in crate::engine) fn is_database_full(&self, database: u8) -> bool {
+        self.database_rules().limit(database).is_some_and(|limit| self.memory_in(database) > limit)
+            && !self.can_evict_in(database)
+    }
+
+    /// The bytes by which a database exceeds the low watermark of its own limit.
+    pub(super) fn eviction_goal_in(&self, database: u8) -> usize {
+        let limit = self.database_rules().limit(database);
+        limit.map_or(0, |limit| self.memory_in(database).saturating_sub(low_watermark_of(limit)))
+    }
+
+    /// The limits that eviction can enforce.
+    #[inline]
+    fn evicting_limits(&self) -> impl Iterator<Item = (u8, usize)> {
+        self.database_rules().limits().iter().copied().filter(|it| self.can_evict_in(it.0))
+    }
+
+    /// The least [write room](Self::write_room) that a database has under its own limit.
+    #[inline]
+    pub(super) fn database_write_room(&self) -> usize {
+        let room = |(database, limit): (u8, usize)| {
+            (limit + self.ceiling().cache_slack(limit) / 2).saturating_sub(self.memory_in(database))
+        };
+        self.evicting_limits().map(room).min().unwrap_or(usize::MAX)
+    }
+
+    /// Where the leader should evict next. Other databases do not pay for one that is above its own
+    /// limit.
+    pub(crate) fn largest_shortage(&self) -> Option<Shortage> {
+        let exceeded = || {
+            let all = self.evicting_limits().filter(|(it, limit)| self.memory_in(*it) > *limit);
+            all.map(|(it, _)| Shortage { database: Some(it), bytes: self.eviction_goal_in(it) })
+        };
+        let overall = (self.is_over_limit() && self.has_evictable_key()).then(|| {
+            let bytes = self.eviction_goal().saturating_sub(exceeded().map(|it| it.bytes).sum());
+            Shortage { database: None, bytes }
+        });
+        exceeded().chain(overall).max_by_key(|it| it.bytes)
+    }
+
+    pub(crate) fn database_stats(&self, database: u8) -> DatabaseStats {
+        DatabaseStats {
+            bytes: self.memory_in(database),
+            limit: self.database_rules().limit(database),
+            is_protected: self.database_rules().protects(database),
+            is_full: self.is_database_full(database),
+            ..self.counters.stats_of(database)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;
