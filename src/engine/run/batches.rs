@@ -7,6 +7,7 @@ use crate::engine::command::CommandId;
 use crate::engine::command::batch::{Command, Commands};
 use crate::engine::command::prefetch::Prefetched;
 use crate::engine::handlers::Context;
+use crate::engine::script::{ScriptFlags, next_function};
 use crate::numbers::Millis;
 use crate::random::Random;
 
@@ -97,6 +98,20 @@ impl Engine {
         }
         self.local.growth = growth;
         Some(Progress { requests, last: waiting.map_or(Ran::Replied, Ran::Waits) })
+    }
+
+    /// Whether the next of these reads is an FCALL whose function has been replaced by one that may
+    /// write. If so, the function is no longer listed as read-only.
+    pub(crate) fn detect_replaced_function(&mut self, reads: &Prefetched<'_>) -> bool {
+        let Some(name) = next_function(&reads.commands) else { return false };
+        let Some((_, function)) = self.replicated.scripts.libraries.function(name) else {
+            return false;
+        };
+        let may_write = !function.flags.contains(ScriptFlags::NO_WRITES);
+        if may_write {
+            self.read_only_scripts.note_function(name, function.flags);
+        }
+        may_write
     }
 
     /// Runs another node's batch: its replies are discarded, and its lookups do not count as hits

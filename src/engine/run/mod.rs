@@ -50,6 +50,7 @@ use crate::engine::state::locks::Locks;
 use crate::engine::state::pubsub::{Subscriber, Subscribers};
 use crate::engine::state::replicated::Replicated;
 use crate::engine::state::script_log::ScriptLog;
+use crate::engine::state::scripts::read_only::ReadOnlyScripts;
 use crate::engine::state::stats::{CommandStats, EngineStats};
 use crate::engine::state::timing::{Notable, Thresholds};
 use crate::engine::state::tracking::{self, Tracking};
@@ -68,6 +69,7 @@ pub struct Engine {
     current: CurrentEntry,
     /// Lua states and compiled scripts.
     pub runtime: Runtime,
+    pub(crate) read_only_scripts: ReadOnlyScripts,
     pub(crate) script_clock: ScriptClock,
     /// This node's pub/sub clients.
     pub subscribers: Subscribers,
@@ -128,6 +130,7 @@ impl Engine {
             replicated: Replicated::new(hash_seed),
             current: CurrentEntry::default(),
             runtime: Runtime::default(),
+            read_only_scripts: ReadOnlyScripts::default(),
             script_clock: ScriptClock::default(),
             subscribers: Subscribers::default(),
             inbox: Inbox::default(),
@@ -517,6 +520,7 @@ impl Engine {
                 script_log: &mut self.witness,
                 stats: &mut self.local.stats,
                 runtime: &mut self.runtime,
+                read_only_scripts: &mut self.read_only_scripts,
                 script_clock: &mut self.script_clock,
                 changed: &mut self.local.changed,
                 crash: &self.crash,

@@ -3,6 +3,8 @@
 use super::{Arguments, Job, Sha, keys_and_arguments, permit, run};
 use crate::engine::base::error::CommandError;
 use crate::engine::base::pools::Kind;
+use crate::engine::command::batch::Commands;
+use crate::engine::command::spec;
 use crate::engine::export::rdb::{self, RdbError};
 use crate::engine::handlers::Context;
 use crate::engine::state::scripts::library::{Libraries, Library, is_name, libraries_max};
@@ -28,9 +30,18 @@ pub fn fcall(context: &mut Context<'_>, words: Arguments<'_, '_>, is_ro: bool) -
         }
         other => other?,
     };
+    let is_ro = is_ro || context.keyspace.are_reads_local();
+    if !is_ro {
+        context.local.read_only_scripts.note_function(words[0], flags);
+    }
     permit(context, flags, is_ro)?;
     let job = Job::Function { sha, source: &source, name: &name, keys, arguments };
     run(context, &job, flags, is_ro).map(drop)
+}
+
+/// The name of the function, if the next command is FCALL.
+pub(crate) fn next_function<'a>(commands: &Commands<'a>) -> Option<&'a [u8]> {
+    commands.previews().next().filter(|it| spec(it.id).name == "fcall")?.arguments().next()
 }
 
 type Outcome = Result<(), CommandError>;
@@ -47,6 +58,10 @@ pub fn load_library(context: &mut Context<'_>, code: &[u8], replaces: bool) -> O
         context.replicated.scripts.libraries.get(name.as_bytes()).map_or(0, Library::footprint);
     context.check_quota(Kind::Libraries, old, old - replaced + library.footprint())?;
     context.replicated.scripts.libraries.insert_at(context.level, library, replaces)?;
+    let loaded = context.replicated.scripts.libraries.get(name.as_bytes());
+    for function in loaded.iter().flat_map(|library| &library.functions) {
+        context.local.read_only_scripts.note_function(function.name.as_bytes(), function.flags);
+    }
     context.reply.bulk(name.as_bytes());
     Ok(())
 }

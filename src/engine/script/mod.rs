@@ -83,6 +83,7 @@ pub use crate::engine::state::scripts::shebang::{
     NAMES as FLAG_NAMES, ScriptFlags, says_it_only_reads,
 };
 pub(crate) use commands::NOT_BUSY;
+pub(crate) use function::next_function;
 pub use function::{RestorePolicy, fcall, load_library, payload_of, restore};
 pub use host::{Look, Running};
 
@@ -375,6 +376,7 @@ pub fn eval(
             let flags = check(context, sha, source)?;
             if !read_only && make_room(context, source) {
                 context.replicated.scripts.insert(sha, source, flags, ScriptOrigin::Eval);
+                context.local.read_only_scripts.note_evaluated(sha, flags);
             }
             flags
         }
@@ -394,8 +396,12 @@ pub fn evalsha(
     }
     let (keys, rest) = keys_and_arguments(&arguments[1..])?;
     let sha = Sha::parse(sha).ok_or(NO_SCRIPT)?;
+    let read_only = read_only || context.keyspace.are_reads_local();
     let script = context.replicated.scripts.touch(&sha, !read_only).ok_or(NO_SCRIPT)?;
     let (source, flags) = (script.source.clone(), script.flags);
+    if !read_only {
+        context.local.read_only_scripts.note_script(sha, flags, script.origin);
+    }
     run_script(context, sha, &source, flags, (keys, rest), read_only)
 }
 
@@ -410,6 +416,7 @@ pub fn load(context: &mut Context<'_>, source: &[u8]) -> Result<(), CommandError
         if !context.replicated.scripts.insert(sha, source, flags, ScriptOrigin::Load) {
             return Err(CommandError::text("ERR The script cache is full"));
         }
+        context.local.read_only_scripts.note_script(sha, flags, ScriptOrigin::Load);
     }
     context.reply.bulk(sha.to_string().as_bytes());
     Ok(())

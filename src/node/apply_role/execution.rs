@@ -2,7 +2,8 @@
 //!
 //! Output backpressure: once a client's replies exceed its soft output limit, its remaining reads
 //! are deferred if they allow it ([`Step::may_stay`]). The net role gets them back ([`Undone`]) and
-//! resubmits them when the client has caught up. The same happens when its time slice is over.
+//! resubmits them when the client has caught up. The same happens when its time slice is over,
+//! and at an FCALL that turns out to need the log.
 
 use std::collections::HashMap;
 
@@ -226,9 +227,11 @@ impl<'a> Execution<'a> {
         while requests > 0
             && let Some(part_bytes) = self.part_bytes.checked_sub(self.reply.written())
         {
-            let has_time = !is_sliced || spent(self.engine) <= CLIENT_SLICE_NANOS;
+            let may_run = !is_sliced
+                || spent(self.engine) <= CLIENT_SLICE_NANOS
+                    && !self.engine.detect_replaced_function(reads);
             let allowed = bytes_max.checked_sub(owed + self.reply.written() - start);
-            let Some(reply_bytes) = allowed.filter(|_| has_time).min(Some(part_bytes)) else {
+            let Some(reply_bytes) = allowed.filter(|_| may_run).min(Some(part_bytes)) else {
                 self.defer(step, requests, reads);
                 return 0;
             };

@@ -476,6 +476,7 @@ impl ApplyRole {
     /// Does what follows the entries of a run, or a part of them.
     fn conclude(&mut self, run: Run) {
         let Self { machine, outbox, responder, eviction, .. } = self;
+        outbox.publish_read_only_scripts(&machine.engine);
         outbox.publish_survival(machine.applied_index());
         responder.blocked.report_members(&machine.engine, outbox);
         for ReadReady { stream, ticket, index, at_ms } in run.reads {

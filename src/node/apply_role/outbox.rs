@@ -9,6 +9,7 @@ use crate::engine::base::pools::Pools;
 use crate::engine::base::reply::Reply;
 use crate::engine::state::acl::Acl;
 use crate::engine::state::pubsub::forwarding::Outgoing;
+use crate::engine::state::scripts::read_only::ReadOnlyScripts;
 use crate::level::{Feature, Level};
 use crate::node::import;
 use crate::node::runtime::mailbox::{ClientHandle, Mailbox, ToNet, ToRaft};
@@ -26,6 +27,8 @@ pub(super) struct Outbox {
     pub migrations: Option<Duties>,
     /// The user table that the net roles last received.
     users: Arc<Acl>,
+    /// As last published.
+    read_only_scripts: ReadOnlyScripts,
     /// Cleared by [`Outbox::take_import_started`].
     import_started: bool,
 }
@@ -39,7 +42,16 @@ impl Outbox {
         engine: &Engine,
     ) -> Self {
         let users = Arc::clone(engine.acl());
-        Self { nets, raft, shared, settings, migrations: None, users, import_started: false }
+        Self {
+            nets,
+            raft,
+            shared,
+            settings,
+            migrations: None,
+            users,
+            read_only_scripts: engine.read_only_scripts.clone(),
+            import_started: false,
+        }
     }
 
     pub fn net_of(&self, client: ClientHandle) -> &Mailbox<ToNet> {
@@ -68,6 +80,16 @@ impl Outbox {
             for net in &self.nets {
                 net.send(ToNet::Users(Arc::clone(&self.users)));
             }
+        }
+    }
+
+    /// Must precede the return of an FCALL that needs the log, or it would come back as a read.
+    #[inline]
+    pub fn publish_read_only_scripts(&mut self, engine: &Engine) {
+        if !self.read_only_scripts.is_same(&engine.read_only_scripts) {
+            self.read_only_scripts = engine.read_only_scripts.clone();
+            *self.shared.apply.read_only_scripts() = engine.read_only_scripts.clone();
+            self.shared.apply.read_only_scripts_version.fetch_add(1, Release);
         }
     }
 

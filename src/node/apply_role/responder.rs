@@ -282,6 +282,7 @@ impl Responder {
             self.blocked.insert(session, ClientHandle { stream, connection }, command);
         }
         outbox.publish_users(engine);
+        outbox.publish_read_only_scripts(engine);
         // A client that changes a setting or the shard must see the new state after the reply.
         if engine.has_news_for_node() {
             outbox.publish_settings(engine);

@@ -15,7 +15,7 @@ use crate::numbers::Millis;
 
 use super::clients::{Client, Closing, Hold};
 use super::hold_queues::Cause;
-use super::{NetRole, access, pipeline, pubsub, redirects, replicas, reserve, tracking};
+use super::{NetRole, access, pubsub, redirects, replicas, reserve, tracking};
 
 /// Shown for a socket whose address the kernel no longer reports.
 const UNKNOWN_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
@@ -178,7 +178,9 @@ impl NetRole {
         let Some(client) = self.clients.get_mut(connection) else { return };
         replicas::on_drained(client, &self.env);
         tracking::send_owed_flush(ring, client, &self.env);
-        pipeline::resubmit_deferred(client, &mut self.pass, &self.env);
+        if client.window.deferred_reads().is_some() {
+            self.resubmit_deferred(connection);
+        }
         self.release(ring, connection, &Hold::OutputBackpressure);
     }
 

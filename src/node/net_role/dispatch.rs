@@ -154,11 +154,15 @@ impl NetRole {
         {
             return dispatched;
         }
-        if client.window.is_full() && pipeline::try_hold(client, spec, argv, self.pass.ticket()) {
+        if client.window.is_full()
+            && !self.is_script_read(client, spec, argv)
+            && pipeline::try_hold(client, spec, argv, self.pass.ticket())
+        {
             return Dispatched::NotYet;
         }
         if (self.throttle.is_exhausted(&self.pass) || self.held.has_earlier(Cause::Eviction))
             && throttle::submits_write(client, spec, argv)
+            && !self.is_script_read(client, spec, argv)
         {
             self.held.add(client, Cause::Eviction);
             return Dispatched::NotYet;
@@ -172,7 +176,7 @@ impl NetRole {
             return dispatched;
         }
         if spec.may_be_slow()
-            && let Some(dispatched) = self.hold_or_refuse_slow(ring, client, (id, spec), argv)
+            && let Some(dispatched) = self.dispatch_slow(ring, client, (id, spec), argv, bytes)
         {
             return dispatched;
         }
@@ -199,6 +203,20 @@ impl NetRole {
             }
             Handler::Node(command) => self.run_local(ring, client, (id, command), argv),
         }
+        self.record(client, (id, spec), argv, bytes, is_queued);
+        Dispatched::Done
+    }
+
+    /// Reports a dispatched command to monitors and statistics.
+    #[inline(always)]
+    fn record(
+        &mut self,
+        client: &mut Client,
+        (id, spec): (CommandId, &'static CommandSpec),
+        argv: &[&[u8]],
+        bytes: usize,
+        is_queued: bool,
+    ) {
         if self.monitor.is_active() && !is_queued {
             self.monitor.record(&client.session, spec, argv, &self.env);
         }
@@ -206,7 +224,11 @@ impl NetRole {
         client.session.last_command = Some(id);
         client.session.commands += 1;
         self.pass.count_processed();
-        Dispatched::Done
+    }
+
+    #[cold]
+    fn is_script_read(&self, client: &Client, spec: &CommandSpec, argv: &[&[u8]]) -> bool {
+        self.script_reads.covers(client, spec, argv, &self.env)
     }
 
     /// Whether a local command must wait for the replies to the client's earlier ones.
@@ -222,14 +244,15 @@ impl NetRole {
         self.pause.is_active() | self.sharding.is_active() | self.env.shared.long_script.is_slow()
     }
 
-    /// Decides on a command that may be slow. Returns `None` if it proceeds.
+    /// Decides on a command that may be slow. Returns `None` if it proceeds like any other.
     #[inline(never)]
-    fn hold_or_refuse_slow(
+    fn dispatch_slow(
         &mut self,
         ring: &mut Ring,
         client: &mut Client,
         (id, spec): (CommandId, &'static CommandSpec),
         argv: &[&[u8]],
+        bytes: usize,
     ) -> Option<Dispatched> {
         // In a pass, a kill could end up waiting for the very script that it is meant for.
         if admission::is_kill(spec, argv) && client.session.transaction.is_none() {
@@ -244,7 +267,19 @@ impl NetRole {
             self.reply(ring, client, |reply| reply.error(&NOT_BUSY));
             return Some(Dispatched::Done);
         }
-        time_slice::try_hold(client, (id, spec), argv, &mut self.pass).then_some(Dispatched::NotYet)
+        let is_script_read = self.script_reads.covers(client, spec, argv, &self.env);
+        if time_slice::try_hold(client, (id, spec), argv, is_script_read, &mut self.pass) {
+            return Some(Dispatched::NotYet);
+        }
+        if !is_script_read {
+            return None;
+        }
+        if spec.name == "fcall" {
+            client.window.add_function_read(self.pass.ticket());
+        }
+        self.pass.add_as(client, (id, spec), argv, false, &self.env);
+        self.record(client, (id, spec), argv, bytes, false);
+        Some(Dispatched::Done)
     }
 
     /// Holds the client if its command is paused, its slot is moving or the engine is slow, and

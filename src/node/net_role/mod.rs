@@ -62,6 +62,7 @@ mod replicas;
 mod replies;
 mod reply_buffer;
 mod reserve;
+mod script_reads;
 mod sentinel;
 mod sharding;
 mod surveys;
@@ -110,6 +111,7 @@ use pause::ClientPause;
 use pool::{ADMITTED_BYTES_MIN, ClientMemory, ClientsPool, Scratch};
 use read_ahead::ReadAhead;
 use reserve::Reserve;
+use script_reads::ScriptReads;
 use sharding::Sharding;
 use surveys::Surveys;
 use throttle::Throttle;
@@ -133,6 +135,7 @@ pub struct NetRole {
     blocked: BlockedClients,
     pause: ClientPause,
     sharding: Sharding,
+    script_reads: ScriptReads,
     throttle: Throttle,
     monitor: Monitor,
     stats: CommandStats,
@@ -175,6 +178,7 @@ impl NetRole {
             blocked: BlockedClients::default(),
             pause: ClientPause::default(),
             sharding: Sharding::default(),
+            script_reads: ScriptReads::default(),
             throttle: Throttle::default(),
             monitor: Monitor::new(&env),
             stats: CommandStats::new(&env),
@@ -202,6 +206,7 @@ impl NetRole {
         }
         self.stats.sample_rates(&self.env);
         self.resume_due(ring);
+        self.resume_paused_functions();
         self.cleanup.propose(&mut self.pass, &self.env);
         self.users.propose_seed(&mut self.pass, &self.env);
         let mut worked = self.pass.submit(&self.env);
@@ -269,6 +274,7 @@ impl NetRole {
         self.env.now = now;
         self.refresh_settings();
         self.refresh_monitor_and_pause();
+        self.script_reads.refresh(&self.env);
         self.throttle.refresh(&self.pass, &self.env);
     }
 

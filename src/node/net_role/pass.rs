@@ -157,9 +157,21 @@ impl Pass {
         argv: &[&[u8]],
         env: &Env,
     ) {
+        self.add_as(client, (id, spec), argv, spec.changes(argv), env);
+    }
+
+    /// Like [`Self::add_command`], whatever the command's row says about writing.
+    #[inline(always)]
+    pub fn add_as(
+        &mut self,
+        client: &mut Client,
+        (id, spec): (CommandId, &'static CommandSpec),
+        argv: &[&[u8]],
+        is_write: bool,
+        env: &Env,
+    ) {
         let database = client.session.database;
         let may_block = spec.flags.contains(Flags::BLOCKING) && spec.may_block(argv);
-        let is_write = spec.changes(argv);
         let source = if is_write || may_block { Source::Entry } else { Source::Reads };
         if may_block {
             client.session.locks |= spec.may_lock();

@@ -10,6 +10,9 @@ use super::clients::Client;
 use super::env::Env;
 use super::proposals::RAFT_PREFIX;
 
+pub(super) const SHUTTING_DOWN: CommandError =
+    CommandError::text("CLUSTERDOWN the cluster is shutting down");
+
 #[derive(Default)]
 pub(super) struct ClientPause {
     /// This role's copy of the node-wide pause.
@@ -41,7 +44,7 @@ impl ClientPause {
         env: &Env,
     ) -> Option<CommandError> {
         (env.shared.pause.refuses_writes() && self.applies_to(client, spec, argv))
-            .then_some(CommandError::text("CLUSTERDOWN the cluster is shutting down"))
+            .then_some(SHUTTING_DOWN)
     }
 
     #[cold]

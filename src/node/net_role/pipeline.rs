@@ -13,9 +13,9 @@
 //! Regardless of reply sizes, a client has at most [`COMMANDS_UNANSWERED_MAX`] commands in flight,
 //! so that long pipelines take turns. [`TimeSlice`] lowers that for slow commands.
 
+use crate::engine::command::batch::Batch;
 use crate::engine::command::{CommandSpec, Handler, SessionCommand};
 use crate::limits::{CLIENT_OUTPUT_SOFT_BYTES, COMMANDS_AHEAD_MAX, COMMANDS_UNANSWERED_MAX};
-use crate::net::ring::Ring;
 use crate::node::runtime::mailbox::{Source, Step, Undone};
 use crate::numbers::Ticket;
 
@@ -23,6 +23,10 @@ use super::clients::{Client, Hold};
 use super::env::Env;
 use super::pass::Pass;
 use super::time_slice::TimeSlice;
+
+/// A write behind an FCALL that runs as a read waits for a round trip. After that has happened, the
+/// client's calls are logged for this many rounds.
+const LOGGED_FUNCTION_ROUNDS: u8 = 64;
 
 /// One client's window. It is reset whenever all of the client's commands are answered.
 #[derive(Default)]
@@ -39,6 +43,9 @@ pub(super) struct PipelineWindow {
     answered: u64,
     /// Reads that wait until the client has read its output.
     deferred: Option<Box<Undone>>,
+    /// An FCALL has been submitted as a read since the last reset.
+    has_function_read: bool,
+    logged_function_rounds: u8,
     pub slice: TimeSlice,
     pub mix: Mix,
 }
@@ -88,6 +95,17 @@ impl PipelineWindow {
     }
 
     #[inline]
+    pub fn allows_function_reads(&self) -> bool {
+        self.logged_function_rounds == 0
+    }
+
+    /// Call before an FCALL enters the pass `ticket` as a read.
+    pub fn add_function_read(&mut self, ticket: Ticket) {
+        self.has_function_read = true;
+        self.defer_reads(ticket);
+    }
+
+    #[inline]
     pub fn count_reply_bytes(&mut self, bytes: usize) {
         self.reply_bytes += bytes;
     }
@@ -110,6 +128,8 @@ impl PipelineWindow {
         self.mix.end_round();
         if self.slice.has_requests() {
             self.slice.end_round();
+            self.has_function_read = false;
+            self.logged_function_rounds = self.logged_function_rounds.saturating_sub(1);
         }
     }
 
@@ -144,6 +164,11 @@ impl PipelineWindow {
     /// Precondition: the connection is being closed.
     pub fn discard_deferred(&mut self) {
         self.deferred = None;
+    }
+
+    #[inline]
+    pub fn deferred_reads(&self) -> Option<&Batch> {
+        self.deferred.as_ref().map(|deferred| &deferred.reads)
     }
 
     pub fn deferred_bytes(&self) -> usize {
@@ -189,17 +214,34 @@ pub(super) fn try_hold(
         true => is_read,
         false => is_read || !is_unbounded,
     };
+    if !may_enter && client.window.has_function_read {
+        client.window.logged_function_rounds = LOGGED_FUNCTION_ROUNDS;
+    }
     !may_enter && await_replies(client)
 }
 
 /// Keeps the reads that the apply role has deferred, until the client has read its output.
-pub(super) fn defer(ring: &Ring, client: &mut Client, reads: Undone, pass: &mut Pass, env: &Env) {
+pub(super) fn defer(client: &mut Client, reads: Undone) {
     client.window.deferred = Some(Box::new(reads));
     client.recount();
-    // If CLIENT REPLY has dropped the replies, there is no output to wait for.
-    if ring.queued_bytes(client.connection) == 0 {
-        resubmit_deferred(client, pass, env);
+}
+
+/// Moves the client's first deferred read to `batch`, and returns the step that it was part of.
+pub(super) fn take_first_deferred(client: &mut Client, batch: &mut Batch) -> Step {
+    let deferred = client.window.deferred.as_mut().expect("invariant: the caller has seen a read");
+    let all = std::mem::take(&mut deferred.reads);
+    let mut reads = all.commands();
+    reads.move_next(1, batch);
+    while reads.remaining_words() > 0 {
+        reads.move_next(1, &mut deferred.reads);
     }
+    let step = deferred.steps[0];
+    deferred.steps[0].count -= 1;
+    if step.count == 1 {
+        deferred.steps.remove(0);
+        client.outstanding -= 1;
+    }
+    step
 }
 
 /// Adds the client's deferred reads to the pass.

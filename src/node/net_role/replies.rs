@@ -143,7 +143,12 @@ impl NetRole {
         }
         for reads in undone {
             if let Some(client) = self.clients.get_mut(reads.connection) {
-                pipeline::defer(ring, client, reads, &mut self.pass, &self.env);
+                let connection = client.connection;
+                pipeline::defer(client, reads);
+                // If no command has run or CLIENT REPLY is off, there is no output to wait for.
+                if ring.queued_bytes(connection) == 0 {
+                    self.resubmit_deferred(connection);
+                }
             }
         }
     }

@@ -124,6 +124,7 @@ pub(super) fn try_hold(
     client: &mut Client,
     (id, spec): (CommandId, &'static CommandSpec),
     argv: &[&[u8]],
+    is_script_read: bool,
     pass: &mut Pass,
 ) -> bool {
     let kinds = match (spec.handler, &mut client.session.transaction) {
@@ -143,7 +144,7 @@ pub(super) fn try_hold(
     };
     // A blocking command ends the round by itself.
     if !client.window.slice.has_room(kinds) && !spec.may_block(argv) {
-        if client.session.transaction.is_none() && !spec.changes(argv) {
+        if is_script_read || client.session.transaction.is_none() && !spec.changes(argv) {
             client.window.slice.round.has_excess_reads = true;
             client.window.defer_reads(pass.ticket());
         } else if pipeline::await_replies(client) {

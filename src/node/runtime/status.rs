@@ -12,6 +12,7 @@ use super::client_pressure::ClientPressure;
 use super::defrag_status::DefragStatus;
 use super::refused_clients::RefusedClients;
 use crate::engine::base::ceiling::MemoryReport;
+use crate::engine::state::scripts::read_only::ReadOnlyScripts;
 use crate::level::Level;
 use crate::numbers::Boot;
 
@@ -141,6 +142,9 @@ pub struct ApplyStatus {
     /// The data cap in that report; 0 for none.
     reported_cap: AtomicU64,
     snapshot_load: Mutex<Option<SnapshotLoad>>,
+    read_only_scripts: Mutex<ReadOnlyScripts>,
+    /// Incremented after each change to `read_only_scripts`.
+    pub(crate) read_only_scripts_version: AtomicU64,
 }
 
 /// The progress of the snapshot that is being loaded.
@@ -184,11 +188,17 @@ impl Default for ApplyStatus {
             memory_report: AtomicU64::new(0),
             reported_cap: AtomicU64::new(0),
             snapshot_load: Mutex::default(),
+            read_only_scripts: Mutex::default(),
+            read_only_scripts_version: AtomicU64::new(0),
         }
     }
 }
 
 impl ApplyStatus {
+    pub(crate) fn read_only_scripts(&self) -> MutexGuard<'_, ReadOnlyScripts> {
+        self.read_only_scripts.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     pub(crate) fn snapshot_load(&self) -> MutexGuard<'_, Option<SnapshotLoad>> {
         self.snapshot_load.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -11,6 +11,7 @@ mod hotkeys;
 mod locks;
 mod notifications;
 mod pubsub;
+mod script_reads;
 mod scripts;
 mod sentinel;
 mod settings;

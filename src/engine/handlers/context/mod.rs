@@ -33,6 +33,7 @@ use crate::engine::state::quarantine::Quarantine;
 use crate::engine::state::replicated::Swaps;
 use crate::engine::state::script_log::ScriptLog;
 use crate::engine::state::scripts::cache::Scripts;
+use crate::engine::state::scripts::read_only::ReadOnlyScripts;
 use crate::engine::state::sharding::Sharding;
 use crate::engine::state::stats::EngineStats;
 use crate::engine::state::tracking::Tracking;
@@ -150,6 +151,7 @@ pub(in crate::engine) struct NodeLocal<'a> {
     pub script_log: &'a mut ScriptLog,
     pub stats: &'a mut EngineStats,
     pub runtime: &'a mut Runtime,
+    pub read_only_scripts: &'a mut ReadOnlyScripts,
     /// Its entry timestamp is the same on all nodes.
     pub script_clock: &'a mut ScriptClock,
     pub changed: &'a mut Changed,

@@ -3,4 +3,5 @@
 pub(crate) mod cache;
 pub(crate) mod library;
 pub(crate) mod portable;
+pub(crate) mod read_only;
 pub(crate) mod shebang;
