@@ -142,9 +142,6 @@ impl Context<'_> {
         }
         let data_bytes = self.keyspace.memory();
         run(self);
-        if self.keyspace.memory() / HOOKED_BYTES_MIN > data_bytes / HOOKED_BYTES_MIN {
-            (self.local.allocation_hook)(HOOKED_BYTES_MIN);
-        }
         // Skip the first argument: it is a key, and keys are charged when first modified.
         let has_values = spec.is_write()
             && !(matches!(spec.name, "del" | "unlink") && self.level.has(Feature::CleanupScripts));
@@ -153,6 +150,9 @@ impl Context<'_> {
         // A script has already charged its own commands.
         let data_bytes = if spec.runs_script() { self.keyspace.memory() } else { data_bytes };
         self.keyspace.end_undone_command(data_bytes, written);
+        if self.keyspace.memory() / HOOKED_BYTES_MIN > data_bytes / HOOKED_BYTES_MIN {
+            (self.local.allocation_hook)(HOOKED_BYTES_MIN);
+        }
         let (budget, keyspace) = (&self.entry.checkpoints.budget, &*self.keyspace);
         let target = || database_limit::target_of((spec, database, arguments));
         let overfills_database = keyspace.has_database_limits()
