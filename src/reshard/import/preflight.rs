@@ -172,7 +172,10 @@ pub fn check(
                 format!("{label} would hold {about}{needed}, but has room for {room}")
             };
             // A full cluster is slightly over its limit, and so is its backup.
-            let tolerance = needed / if inventory.is_estimate { 5 } else { 100 };
+            let tolerance = match inventory.is_estimate {
+                true => needed / 5,
+                false => inventory.largest_key.clamp(needed / 100, needed / 17),
+            };
             if needed - tolerance > room && !ignores_size {
                 return Err(Error::Failed(format!(
                     "the data does not fit into memory: {}; raise {setting}, or try anyway with \

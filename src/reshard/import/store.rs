@@ -10,7 +10,7 @@ use crate::engine::base::slot::key_slot;
 use crate::engine::command::batch::Command;
 use crate::engine::command::lookup;
 use crate::engine::export::rdb::file::Part;
-use crate::level::Level;
+use crate::level::{Feature, Level};
 use crate::node::overview::{Info, part};
 use crate::numbers::Millis;
 use crate::random::Random;
@@ -50,6 +50,18 @@ impl Request {
         let usage = usage.or(part.use_counter.map(|it| ("FREQ", it.to_string())));
         rest.extend(usage.iter().flat_map(|(name, value)| [name.as_bytes(), value.as_bytes()]));
         Self::new("RESTORE", key, &rest)
+    }
+
+    /// Lets a RESTORE that was refused for lack of memory go slightly beyond the limit. Returns
+    /// whether that has changed it.
+    pub fn allow_overshoot(&mut self, why: &str, level: Level) -> bool {
+        let applies = self.arguments[0] == b"RESTORE"
+            && why.starts_with("OOM")
+            && level.has(Feature::ValuesInParts);
+        if applies {
+            self.arguments[0] = b"RAFT.RESTORE".to_vec();
+        }
+        applies
     }
 
     pub fn key(&self) -> &[u8] {

@@ -153,11 +153,13 @@ impl<'t, 'a> Writer<'t, 'a> {
         while !self.batch.is_empty() {
             let replies = self.target.run(self.database, &self.batch)?;
             let mut refusal = None;
-            for (request, reply) in std::mem::take(&mut self.batch).into_iter().zip(replies) {
+            for (mut request, reply) in std::mem::take(&mut self.batch).into_iter().zip(replies) {
                 match reply {
                     Reply::Error(why) if why.starts_with("BUSYKEY") => self.kept += 1,
                     Reply::Error(why) => {
-                        refusal.get_or_insert(why);
+                        if !request.allow_overshoot(&why, self.target.level) {
+                            refusal.get_or_insert(why);
+                        }
                         self.batch.push(request);
                     }
                     _ => self.written += 1,
@@ -186,10 +188,11 @@ impl<'t, 'a> Writer<'t, 'a> {
 
     /// Runs a request at most once. Errors name `key`.
     fn send(&mut self, key: &[u8], request: Request) -> Result<Reply> {
-        let (since, requests) = (Instant::now(), [request]);
+        let (since, mut requests) = (Instant::now(), [request]);
         loop {
             match self.target.run_once(self.database, &requests)?.remove(0) {
                 Reply::Error(why) if why.ends_with("no such key") => return Err(vanished(key)),
+                Reply::Error(why) if requests[0].allow_overshoot(&why, self.target.level) => {}
                 Reply::Error(why) => self.wait_for_memory(key, &why, since)?,
                 reply => return Ok(reply),
             }

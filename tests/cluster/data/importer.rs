@@ -297,3 +297,22 @@ fn a_password_from_stdin_is_decoded_like_a_text_file() {
         assert_eq!(shards.shards[0].client(0).call("AUTH u pw"), Value::ok());
     }
 }
+
+#[test]
+fn a_full_store_is_restored_but_much_more_is_not() {
+    let _permit = permit::heavy();
+    for options in ["--memory-limit 128mb", "--memory-limit 128mb --maxmemory 20mb"] {
+        let (cluster, folder) = (single(options), Scratch::new("full"));
+        let (client, mut keys) = (&mut cluster.client(0), 0);
+        let fill = |key| format!("SETRANGE {key} {} x", if key % 50 == 0 { 900_000 } else { 100 });
+        while let Value::Integer(_) = client.call(&fill(keys)) {
+            keys += 1;
+        }
+        run(&cluster, &format!("backup {folder}"), true, "Saved ");
+        let restore = format!("restore {folder} -y --flush");
+        run(&cluster, &restore, true, &format!("Restored {keys} keys"));
+        let Value::Bulk(dump) = client.call("DUMP 0") else { panic!("no value") };
+        let mut add = |key: u8| client.call_argv(&[b"RAFT.RESTORE", &[key], b"0", &dump]);
+        assert!((0..8).any(|key| add(key).text().starts_with("OOM")));
+    }
+}

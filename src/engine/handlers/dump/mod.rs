@@ -111,6 +111,14 @@ impl Options {
 }
 
 fn restore(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
+    restore_within(context, arguments, context.room().bytes())
+}
+
+pub(super) fn restore_within(
+    context: &mut Context<'_>,
+    arguments: &[&[u8]],
+    room: usize,
+) -> Result {
     let (key, payload) = (arguments[0], arguments[2]);
     let options = Options::parse(&arguments[3..])?;
     if !options.replaces && context.keyspace.peek(context.database, key).is_some() {
@@ -119,8 +127,8 @@ fn restore(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let Ok(ttl_ms) = u64::try_from(integer(arguments[1])?) else {
         return Err(CommandError::text("ERR Invalid TTL value, must be >= 0"));
     };
-    let loaded = rdb::at_level(payload, context.level)
-        .and_then(|payload| rdb::load_within(payload, context.room().bytes()));
+    let loaded =
+        rdb::at_level(payload, context.level).and_then(|payload| rdb::load_within(payload, room));
     let loaded = loaded.map_err(|error| match error {
         RdbError::Footer => CommandError::text("ERR DUMP payload version or checksum are wrong"),
         RdbError::Format => CommandError::text("ERR Bad data format"),

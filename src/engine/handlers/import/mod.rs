@@ -11,7 +11,7 @@ use crate::engine::base::error::CommandError;
 use crate::engine::base::number::unsigned;
 use crate::engine::base::rdb::Input;
 use crate::engine::command::Cost::Plain;
-use crate::engine::command::Effect::{ByHandler, Nothing};
+use crate::engine::command::Effect::{ByHandler, Nothing, Whole};
 use crate::engine::command::{CommandSpec, Docs, Flags, Keys};
 use crate::engine::export::effects::whole;
 use crate::engine::export::rdb::file::PART_BYTES;
@@ -144,7 +144,7 @@ fn clear(context: &mut Context<'_>, slots: &[u8]) -> Result {
 /// all fields of the earlier parts have expired.
 fn extend(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let (key, deadline_ms) = (arguments[0], unsigned(arguments[1]).ok_or(CommandError::Syntax)?);
-    context.check_growth()?;
+    context.check_restored_growth()?;
     let (database, clock_ms) = (context.database, context.keyspace.clock_ms());
     let is_due = deadline_ms != 0 && deadline_ms <= clock_ms;
     if context.level.has(Feature::ValuesInParts)
@@ -180,6 +180,12 @@ fn extend(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     }
     context.reply.ok();
     Ok(())
+}
+
+/// RAFT.RESTORE: a RESTORE for the last keys of a store that was full.
+fn restore(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
+    context.check_restored_growth()?;
+    super::dump::restore_within(context, arguments, room_for_part(context))
 }
 
 fn room_for_part(context: &Context<'_>) -> usize {
@@ -279,6 +285,11 @@ pub static COMMANDS: &[CommandSpec] = &[
         Docs::new("cluster", "1.0.0", "O(1)",
             "Internal: replicates the state of REPLICAOF."))
         .costs(Plain).sends(Nothing).samples(&["CREDENTIALS user password"]),
+    CommandSpec::engine("raft.restore", -4, EXTEND, Keys::FIRST, restore,
+        Docs::new("cluster", "1.0.0", "O(N) where N is the number of elements.",
+            "Internal: restores a key of a backup into a full store."))
+        .since(Feature::ValuesInParts.level()).notifies(&["restore", "del"]).amplifies()
+        .costs(Plain).sends(Whole).samples(&["new 0 <dump>"]),
 ];
 
 #[cfg(test)]

@@ -277,6 +277,22 @@ impl Context<'_> {
         self.keyspace.refusal_beyond_grace().map_or(Ok(()), Err)
     }
 
+    /// Like [`Self::check_growth`], for data from a backup. The last writes take a full store
+    /// beyond its limit, and are not the last to be restored, so this allows a sixteenth more.
+    pub(in crate::engine) fn check_restored_growth(&self) -> Result<(), CommandError> {
+        let (keyspace, Err(refusal)) = (&*self.keyspace, self.check_growth()) else {
+            return Ok(());
+        };
+        let limit = keyspace.full_bytes().min(keyspace.maxmemory().unwrap_or(usize::MAX));
+        let extra = keyspace.pools().map_or(0, |it| (limit / 16).min(it.margin() as usize / 3));
+        let fits = self.level.has(Feature::ValuesInParts)
+            && keyspace.memory().saturating_sub(limit) <= extra
+            && !database_limit::is_exhausted(keyspace, self.database)
+            && (!keyspace.ceiling().is_any_voter_short()
+                || drain_allowance(keyspace, self.level) > 0);
+        if fits { Ok(()) } else { Err(refusal) }
+    }
+
     /// The memory that the running command may allocate.
     pub(in crate::engine) fn room(&self) -> Room {
         let spec = spec(self.request.command);
