@@ -65,7 +65,7 @@ fn a_core_spins_under_load_and_hardly_at_all_otherwise() {
     for _ in 0..2 {
         let (polls, _) = run(&[10, 30, 200]);
         assert!(polls < 10_000, "{polls}");
-        let (_, sleeps) = run(&[2, 5, 20]);
+        let (_, sleeps) = run(&[2, 5, 3, 1, 20]);
         assert!(sleeps < 100, "{sleeps}");
     }
 }

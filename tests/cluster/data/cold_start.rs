@@ -67,6 +67,10 @@ fn counter(nodes: &Cluster) -> i64 {
     nodes.client(0).call("INCRBY counter 0").text().parse().unwrap()
 }
 
+fn clear(folder: &Folder) {
+    folder.files().iter().for_each(|it| fs::remove_file(it).unwrap());
+}
+
 /// A link to itself is unreadable even for root.
 fn lock(path: &str) {
     fs::rename(path, format!("{path}.locked")).unwrap();
@@ -128,7 +132,7 @@ fn history(seed: u64) {
                 let init = nodes.client(other).call("RAFT.CLUSTER INIT").text();
                 assert!(init.contains("might not load the right backup"), "{init}");
                 follow_advice(nodes[other].port, "no answer from");
-                folders[gone].files().iter().for_each(|it| fs::remove_file(it).unwrap());
+                clear(&folders[gone]);
                 nodes[gone].start();
             }
             "flush" => {
@@ -137,10 +141,7 @@ fn history(seed: u64) {
                 assert!(fs::exists(older_file).unwrap());
                 await_status(port, &["A cold start would wait"]);
                 // Another folder with data would be a second candidate.
-                folders[(machine + 2) % 3]
-                    .files()
-                    .iter()
-                    .for_each(|it| fs::remove_file(it).unwrap());
+                clear(&folders[(machine + 2) % 3]);
                 cut_power(&mut nodes);
                 follow_advice(port, "but an older one has 1");
             }
