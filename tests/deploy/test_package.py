@@ -108,9 +108,9 @@ class Package(unittest.TestCase):
             echo load /var/lib/mayfly >>/etc/mayfly/mayfly.conf
             systemctl enable --now mayfly-backup""")
         wait_until("a backup", lambda: self.guest.succeeds("ls /var/lib/mayfly/*.rdb"))
-        self.guest.run("systemctl restart mayfly")
+        self.guest.run(f"{CLIENT} -e SET late yes; systemctl restart mayfly")
         self.await_service()
-        self.assertEqual(self.guest.run(f"{CLIENT} GET saved"), "yes")
+        self.assertEqual(self.guest.run(f"{CLIENT} MGET saved late"), "yes\nyes")
 
     def stop_and_start(self):
         self.guest.run("systemctl stop mayfly")
@@ -128,6 +128,7 @@ class Package(unittest.TestCase):
         self.assertEqual(self.guest.run("ss -Hltn"), "")
         self.assertIn("timeout 77", self.guest.path("/etc/mayfly/mayfly.conf").read_text())
         self.guest.run("dpkg --purge mayfly")
-        self.assertEqual(self.guest.run("stat -c '%a %U' /var/lib/mayfly/*.rdb"), "600 mayfly")
+        owners = self.guest.run("stat -c '%a %U' /var/lib/mayfly/*.rdb")
+        self.assertEqual(set(owners.splitlines()), {"600 mayfly"})
         self.assertEqual([file for file in files if self.guest.path(file).exists()], [])
         self.assertEqual(self.guest.run("find /etc/systemd /var/lib/systemd -name 'mayfly*'"), "")
