@@ -46,7 +46,7 @@ impl LeaseCheck {
         Some(lease.at_ms + (clock_ms - valid_ms.start))
     }
 
-    /// Gives up the lease and the entries' memory. A later lease may still depend on them.
+    /// Ends the lease. The pending entries are indexed and freed, since a later lease needs them.
     pub fn end(&mut self, machine: &StateMachine) {
         self.lease = None;
         self.index_entries(machine);

@@ -279,44 +279,27 @@ pub enum ToApply {
     /// The read lease was renewed, or covers more uncommitted entries. `pending` has those that no
     /// earlier message of this term listed. `valid_ms` is on the lease clock, and starts when the
     /// log clock was estimated.
-    Lease {
-        lease: Lease,
-        valid_ms: Range<Millis>,
-        pending: Vec<Entry>,
-        is_new_term: bool,
-    },
+    Lease { lease: Lease, valid_ms: Range<Millis>, pending: Vec<Entry>, is_new_term: bool },
+    /// Reads need a read index again.
     LeaseEnded,
     /// An instruction for building a snapshot for other members.
-    MakeSnapshot {
-        number: u64,
-        order: MakingOrder,
-    },
+    MakeSnapshot { number: u64, order: MakingOrder },
     /// From the task that sends a slot migration.
     Migration(super::payloads::migration::Order),
     /// A snapshot from another member starts. It replaces any that is partly read.
-    BeginSnapshot {
-        transfer: u64,
-    },
+    BeginSnapshot { transfer: u64 },
     /// The next chunk of that snapshot.
-    ReadSnapshot {
-        transfer: u64,
-        payload: Payload,
-    },
+    ReadSnapshot { transfer: u64, payload: Payload },
     /// Consensus has accepted the snapshot, so the engine must install it too. `level` is the
     /// cluster's level at the snapshot's last entry.
-    InstallSnapshot {
-        transfer: u64,
-        level: Level,
-    },
+    InstallSnapshot { transfer: u64, level: Level },
     /// The snapshot being received is dropped.
     DropSnapshot,
     /// Free all keys, and serve no reads until a snapshot is installed.
     DiscardState,
     /// This node is the only voter after a forced recovery. The new cluster starts with the entry
     /// at `index`.
-    Recovered {
-        index: Index,
-    },
+    Recovered { index: Index },
     /// Test in a forked copy whether these entries, which follow the last run, can be applied
     /// without a crash.
     DryRun(Vec<Entry>),
@@ -326,25 +309,15 @@ pub enum ToApply {
     /// index that it can have learned.
     Silent(Vec<(MemberId, Index)>),
     /// Ignored. It remains for programs written against version 0.5.
-    LeaderStalled {
-        since_ms: Millis,
-    },
+    LeaderStalled { since_ms: Millis },
     /// Reports of another member's reads.
     Usage(Queued<UsageBatch>),
     /// Reset the statistics of commands and keys.
     ResetStats,
     /// A client wants the digest of the state.
-    Digest {
-        client: ClientHandle,
-        protocol: Protocol,
-    },
+    Digest { client: ClientHandle, protocol: Protocol },
     /// Run a read on the local state, bypassing consensus, and answer the client.
-    Execute {
-        client: ClientHandle,
-        protocol: Protocol,
-        database: u8,
-        words: Vec<Vec<u8>>,
-    },
+    Execute { client: ClientHandle, protocol: Protocol, database: u8, words: Vec<Vec<u8>> },
     /// Clients of a net role have changed their subscriptions.
     Subscriptions(Vec<Change>),
     /// An event on a Redis replica's connection.
@@ -354,11 +327,7 @@ pub enum ToApply {
     /// The maximum number of keys that are remembered for tracking clients; 0 is no limit.
     TrackedKeysMax(usize),
     /// A client asks about the subscriptions of this node (PUBSUB).
-    Pubsub {
-        client: ClientHandle,
-        protocol: Protocol,
-        question: Question,
-    },
+    Pubsub { client: ClientHandle, protocol: Protocol, question: Question },
     /// HOTKEYS GET, which waits for the counts of these members.
     Hotkeys(ClientHandle, Protocol, Vec<MemberId>),
     /// A client's request for a report on the node, with the raft role's part.

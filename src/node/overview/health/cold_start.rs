@@ -181,8 +181,8 @@ fn revived_logins(plan: &Plan<'_>, voters: &Participants<'_>) -> Option<Warning>
     ))
 }
 
-/// Replaces the general advice for a node without a cluster. The command never gives up data that
-/// is within reach; the advice says how to.
+/// Replaces the general advice for a node without a cluster. The command never discards data that
+/// can be recovered; the advice says how to.
 pub(super) fn waiting(overview: &Overview) -> Option<Warning> {
     let nodes = overview.fresh_nodes().filter(Participants::has_load)?;
     let plan = nodes.plan(&Choice::Newest);
