@@ -1,4 +1,4 @@
-//! The directives for the cluster-wide lists of databases. A node keeps them as normalized text.
+//! The directives for the cluster-wide settings for databases.
 
 use super::directives::{Change, Directive, Section, find};
 use super::settings::Settings;
@@ -7,8 +7,15 @@ use super::value::{Kind, Value, ValueError};
 use crate::engine::base::settings::{DatabaseRules, DatabaseSetting};
 
 pub(super) fn directive(list: DatabaseSetting) -> Directive {
-    let text = Directive::at_run_time(Section::Dataset, list.name(), "", Kind::Text, list.doc());
-    Directive { change: Change::ByCluster, ..text }
+    let (name, kind) = (list.name(), if list.is_switch() { Kind::YesNo } else { Kind::Text });
+    let local =
+        Directive::at_run_time(Section::Dataset, name, list.default_text(), kind, list.doc());
+    Directive { change: Change::ByCluster, ..local }
+}
+
+/// The setting with this name, if it is a list. A node keeps those as normalized text.
+pub(super) fn find_list(name: &str) -> Option<DatabaseSetting> {
+    DatabaseSetting::find(name).filter(|it| !it.is_switch())
 }
 
 /// Like [`DatabaseSetting::normalize`], with all units that other sizes may have.
@@ -27,12 +34,19 @@ impl Settings {
     pub(super) fn adopt_database_rules(&mut self, rules: &DatabaseRules) {
         for list in DatabaseSetting::ALL {
             let index = find(list.name()).expect("invariant: the table has it");
-            self.values[index] = Value::Text(rules.text(list));
+            self.values[index] = match rules.text(list) {
+                text if list.is_switch() => Value::Boolean(text == "yes"),
+                text => Value::Text(text),
+            };
         }
     }
 
-    /// The name and value of each list.
-    pub(crate) fn database_lists(&self) -> [(&'static str, String); 2] {
-        DatabaseSetting::ALL.map(|list| (list.name(), self.text(list.name()).to_owned()))
+    pub(crate) fn database_rules(&self) -> DatabaseRules {
+        let mut rules = DatabaseRules::default();
+        for setting in DatabaseSetting::ALL {
+            let text = self.get(setting.name()).expect("invariant: the table has it");
+            rules.set(setting, &text).expect("invariant: the value has been validated");
+        }
+        rules
     }
 }

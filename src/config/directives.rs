@@ -87,7 +87,7 @@ pub fn is_of_cluster(name: &[u8]) -> bool {
 pub fn value_for_log(name: &[u8], value: &[u8]) -> Vec<u8> {
     let bare = || {
         let (name, text) = (str::from_utf8(name).ok()?, str::from_utf8(value).ok()?);
-        match DatabaseSetting::find(name) {
+        match databases::find_list(name) {
             Some(list) => databases::normalize(list, text).ok(),
             None => Kind::OfCluster(SettingId::find(name)?).without_unit(text).ok().map(Into::into),
         }
@@ -125,12 +125,12 @@ impl Directive {
 
     /// Whether a line in the file may have several arguments.
     pub(super) fn takes_words(&self) -> bool {
-        self.kind.takes_words() || DatabaseSetting::find(self.name).is_some()
+        self.kind.takes_words() || databases::find_list(self.name).is_some()
     }
 
     /// Parses a replacement for the value `old`.
     pub(super) fn parse(&self, old: &Value, text: &str) -> Result<Value, ValueError> {
-        match DatabaseSetting::find(self.name) {
+        match databases::find_list(self.name) {
             Some(list) => databases::normalize(list, text).map(Value::Text),
             None => old.changed(self.kind, text),
         }

@@ -118,6 +118,7 @@ pub struct Tunables {
     pub quorum_reads: bool,
     pub read_leases: bool,
     pub(crate) auto_read_leases: bool,
+    pub(crate) split_transactions: bool,
     pub(crate) leader_priority: u64,
     pub(crate) hands_over_if_slow: bool,
     pub log_max_cache_size: usize,
@@ -237,7 +238,7 @@ impl Settings {
     }
 
     /// Adopts the cluster-wide settings that exist at `level`. Returns the name, old value and new
-    /// value of each one that changed, except for the lists of databases.
+    /// value of each one that changed, except for the settings for databases.
     pub fn adopt(
         &mut self,
         cluster: &settings::Settings,
@@ -274,10 +275,8 @@ impl Settings {
             }
             _ => None,
         });
-        let lists = self.database_lists().into_iter();
-        values
-            .chain(lists.filter(|it| !it.1.is_empty() && level >= DatabaseSetting::LEVEL))
-            .collect()
+        let rules = self.database_rules();
+        values.chain(rules.texts().filter(|_| level >= DatabaseSetting::LEVEL)).collect()
     }
 
     /// The current values of the cluster-wide settings that were set explicitly.
@@ -463,6 +462,7 @@ impl Settings {
             request_timeout: self.milliseconds("raft.request-timeout"),
             quorum_reads: self.boolean("raft.quorum-reads"),
             read_leases: self.text("raft.read-leases") == "yes",
+            split_transactions: self.boolean("split-transactions"),
             auto_read_leases: self.text("raft.read-leases") == "auto",
             leader_priority: self.size("leader-priority") as u64,
             hands_over_if_slow: self.boolean("raft.slow-leader-handover"),

@@ -13,7 +13,7 @@ use super::restore::{self, RestoreTask};
 use super::status::{self, flag, option};
 use super::{ConfigError, NodeConfig, Settings, StatusConfig, Tunables, file};
 use crate::limits::SHARD_NAME_BYTES_MAX;
-use crate::shard::{ID_RECORD, is_valid_name};
+use crate::shard::{ID_RECORD, LAYOUT_RECORD, is_valid_name};
 
 #[derive(Clone, Debug)]
 pub struct ShardJob {
@@ -186,7 +186,7 @@ pub(super) fn help(subcommand: Option<&str>) -> &'static str {
 
 fn name(text: &str) -> Result<String, String> {
     match text {
-        ID_RECORD => Err("this name is reserved".to_owned()),
+        ID_RECORD | LAYOUT_RECORD => Err("this name is reserved".to_owned()),
         _ if is_valid_name(text) => Ok(text.to_owned()),
         _ if status::address(text).is_ok() => {
             Err("expected a shard's name; give the cluster's address with --address".to_owned())

@@ -4,7 +4,7 @@ use super::directives::{Directive as D, Section::Cluster, seconds};
 use super::{HostPort, Kind, Settings};
 use crate::engine::keyspace::digest_of;
 use crate::limits::{SHARD_NAME_BYTES_MAX, SHARDS_MAX};
-use crate::shard::{ID_RECORD, InvalidSlots, SlotSet, is_valid_name};
+use crate::shard::{ID_RECORD, InvalidSlots, LAYOUT_RECORD, SlotSet, is_valid_name};
 
 pub(super) static SHARDING: &[D] = &[
     D::at_start(
@@ -99,7 +99,7 @@ pub enum ShardError {
     Unlisted(String),
     #[error("--{0}: {1}")]
     Slots(&'static str, InvalidSlots),
-    #[error("--shard: the name '{ID_RECORD}' is reserved")]
+    #[error("--shard: the names '{ID_RECORD}' and '{LAYOUT_RECORD}' are reserved")]
     Reserved,
 }
 
@@ -116,7 +116,7 @@ impl ShardOptions {
         if !name.is_empty() && !is_valid_name(name) {
             return Err(ShardError::Name("shard", name.to_owned()));
         }
-        if name == ID_RECORD {
+        if [ID_RECORD, LAYOUT_RECORD].contains(&name) {
             return Err(ShardError::Reserved);
         }
         let initial_shards = initial_shards(settings.text("initial-shards"))?;

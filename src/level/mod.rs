@@ -250,6 +250,8 @@ pub enum Feature {
     CheckedLexRanges,
     /// A database can be protected from eviction, and can have its own memory limit.
     DatabaseRules,
+    /// With `plain-clients`, shards have several databases, each whole or spread.
+    ShardDatabases,
 }
 
 /// The announcement channel for the cluster level.
@@ -394,7 +396,7 @@ impl Feature {
             Self::PartialReplies | Self::DrainingScripts | Self::BoundedPops => Level(6),
             Self::Redis812 | Self::ExactThrottle | Self::LargeFilters => Level(6),
             Self::CheckedLexRanges | Self::LeaderLeases => Level(6),
-            Self::DatabaseRules => Level(6),
+            Self::DatabaseRules | Self::ShardDatabases => Level(6),
             Self::ValuesInParts | Self::AnyRdbVersion => Level(6),
             Self::StandardJson | Self::ChunkedStrings | Self::CleanupScripts => Level(6),
         }

@@ -146,8 +146,7 @@ fn is_foreign(view: &View, picture: &Picture) -> bool {
     let is_ours = |it: &Record| {
         picture.record(&it.name).is_some_and(|ours| ours.incarnation == it.incarnation)
     };
-    let is_blank =
-        !view.has_joined && view.shards.len() == 1 && view.own().initial_slots.is_empty();
+    let is_blank = !view.has_joined && !view.knows_others() && view.own().initial_slots.is_empty();
     !is_blank && !view.others().any(is_ours)
 }
 

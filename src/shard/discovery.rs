@@ -31,7 +31,8 @@ impl Shard {
     /// Whether the shard has seeds but has met none, so nothing shows yet where it belongs.
     pub(crate) fn is_unattached(&self) -> bool {
         matches!(&self.phase, Phase::Joining(joining) if joining.has_seeds)
-            && self.view.shards.len() == 1
+            && !self.view.knows_others()
+            && self.view.cluster_id().is_none()
     }
 }
 
@@ -42,8 +43,7 @@ impl View {
 
     /// The records of the names that both views have.
     fn namesakes<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = [&'a Record; 2]> {
-        let shards = self.shards.iter().filter(|it| !it.is_id());
-        shards.filter_map(|ours| Some([ours, other.shard(&ours.name)?]))
+        self.real_shards().filter_map(|ours| Some([ours, other.shard(&ours.name)?]))
     }
 
     /// Whether both views list the same Raft cluster. Those ids are random, so the views then

@@ -94,7 +94,7 @@ impl Shard {
     }
 
     /// Forgets what the last round brought: it may come from an incarnation that is now fenced.
-    fn begin_round(&mut self) {
+    pub(super) fn begin_round(&mut self) {
         let Phase::Joining(joining) = &mut self.phase else { return };
         joining.confirmed.clear();
         self.view.map = joining.inherited.clone();

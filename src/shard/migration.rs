@@ -267,12 +267,16 @@ impl Shard {
         for job in std::mem::take(&mut self.outgoing) {
             self.record_outgoing(&job, Outcome::failed(REASON));
         }
+        self.discard_unsealed(REASON);
+    }
+
+    pub(super) fn discard_unsealed(&mut self, reason: &str) {
         if self.view.sealed.is_none() {
-            self.end_incoming(&SlotSet::default(), Outcome::failed(REASON));
+            self.end_incoming(&SlotSet::default(), Outcome::failed(reason));
         }
     }
 
-    fn check_member(&self) -> Result<(), Refusal> {
+    pub(super) fn check_member(&self) -> Result<(), Refusal> {
         let is_member = self.view.has_joined && !self.view.own().is_removed;
         if is_member { Ok(()) } else { Err(Refusal::NotMember) }
     }

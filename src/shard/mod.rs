@@ -15,11 +15,13 @@
 //!
 //! PURE.
 
+mod agreement;
 mod codec;
 mod discovery;
 mod dispute;
 mod hosts;
 mod identity;
+mod layout;
 mod map;
 mod membership;
 mod migration;
@@ -36,9 +38,11 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::limits::SHARD_EPOCH_MAX;
 
+pub(crate) use agreement::{LAYOUT_RECORD, LayoutError, apply_with_keys};
 pub use codec::{decode, encode};
 pub use dispute::Dispute;
 pub(crate) use identity::ID_RECORD;
+pub(crate) use layout::{ByteSet, Layout};
 pub use map::{Claim, Epoch, SlotMap};
 pub use membership::Joining;
 pub use migration::{Finished, Incoming, Outcome, Outgoing, Stage};
@@ -76,6 +80,17 @@ pub struct Shard {
 /// Applies a request to a cluster's sharding state, which is `None` while it is not sharded. A
 /// refused request may still have changed the state, for example by merging its view.
 pub fn apply(state: &mut Option<Shard>, request: &Request) -> Result<(), Refusal> {
+    apply_with_keys(state, request, ByteSet::default()).map_err(|error| match error {
+        LayoutError::Refused(refusal) => refusal,
+        other => unreachable!("a shard without keys accepts any layout: {other}"),
+    })
+}
+
+/// Like [`apply`], but without regard to the layout of the databases.
+pub(crate) fn apply_at_level_5(
+    state: &mut Option<Shard>,
+    request: &Request,
+) -> Result<(), Refusal> {
     match (&state, request) {
         (Some(shard), Request::Learn { view, to }) => shard.check_id(view, *to)?,
         (Some(shard), Request::Accept { view, to, .. }) => shard.check_id(view, Some(*to))?,
@@ -84,7 +99,7 @@ pub fn apply(state: &mut Option<Shard>, request: &Request) -> Result<(), Refusal
     apply_unchecked(state, request)
 }
 
-/// Like [`apply`], but without cluster ids and disputes.
+/// Like [`apply_at_level_5`], but without cluster ids and disputes.
 pub(crate) fn apply_at_level_4(
     state: &mut Option<Shard>,
     request: &Request,
@@ -183,6 +198,7 @@ impl Shard {
         let is_waiting = |job: &Outgoing| matches!(job.stage, Stage::Frozen | Stage::HandedOver);
         self.outgoing.iter().any(|job| job.target == name && is_waiting(job))
             || self.awaited().contains(&name)
+            || self.awaits_layout_of(name)
     }
 
     pub fn outgoing(&self) -> &[Outgoing] {

@@ -142,7 +142,12 @@ impl View {
 
     /// Whether there is another shard, even a removed one.
     pub(crate) fn knows_others(&self) -> bool {
-        self.shards.len() > 2 || self.shards.len() == 2 && !self.shards.iter().any(Record::is_id)
+        self.real_shards().nth(1).is_some()
+    }
+
+    /// All records except those that hold the cluster id and the layout.
+    pub(crate) fn real_shards(&self) -> impl Iterator<Item = &Record> {
+        self.shards.iter().filter(|it| !it.is_id() && !it.is_layout())
     }
 
     /// Whether a view that was received from elsewhere can be merged.
@@ -189,7 +194,7 @@ impl View {
         }
     }
 
-    fn position(&self, name: &str) -> Result<usize, usize> {
+    pub(super) fn position(&self, name: &str) -> Result<usize, usize> {
         self.shards.binary_search_by(|record| record.name.as_str().cmp(name))
     }
 }

@@ -25,7 +25,7 @@ pub(super) fn write(settings: &Settings, level: Level) -> SettingsRecord {
 
 /// Reads the settings. The record must contain each setting of some level exactly once, with a
 /// valid value. Any level is accepted, because the level is not known yet while loading. Settings
-/// from later levels keep their defaults. A list of databases is present only if it is not empty.
+/// from later levels keep their defaults. Those for databases are present only if they are set.
 pub(super) fn read(record: &ArchivedSettingsRecord) -> Result<Settings, SnapshotError> {
     let mut settings = Settings::default();
     let values = record.values.iter().map(|value| (value.0.as_str(), value.1.as_str()));

@@ -1,5 +1,6 @@
 //! The hash slot of a key, as in Redis Cluster.
 
+pub(crate) use crate::shard::Layout;
 pub use crate::shard::SLOT_COUNT;
 use crate::shard::SlotSet;
 
@@ -22,6 +23,13 @@ impl SlotBits {
     #[inline]
     pub fn contains(&self, slot: u16) -> bool {
         self.0[usize::from(slot % SLOT_COUNT / 64)] >> (slot % 64) & 1 != 0
+    }
+}
+
+impl Layout {
+    #[inline]
+    pub(crate) fn slot(self, database: u8, key: &[u8]) -> u16 {
+        self.whole_slot(database).unwrap_or_else(|| key_slot(key))
     }
 }
 

@@ -112,7 +112,7 @@ fn too_new(level: Level, (name, text): (&str, &str)) -> Option<String> {
 /// another value since.
 fn was_postponed(settings: &Settings, (name, text): (&str, &str)) -> bool {
     if let Some(list) = DatabaseSetting::find(name) {
-        return settings.database_rules.text(list).is_empty();
+        return settings.database_rules.text(list) == list.default_text();
     }
     SettingId::find(name).is_some_and(|id| match id.level() {
         Level::FIRST => id.parse(text).is_ok_and(|value| {

@@ -30,7 +30,7 @@ pub fn run(
                 match name.to_ascii_lowercase().as_str() {
                     "replicaof" | "slaveof" => *value = replicaof::source_address(view),
                     "cluster-enabled" if mode::is_shard(view) => *value = "yes".to_owned(),
-                    "databases" if mode::is_shard(view) => *value = "1".to_owned(),
+                    "databases" if mode::has_one_database(view) => *value = "1".to_owned(),
                     "dir" => *value = absolute_path(value),
                     _ => {}
                 }

@@ -188,7 +188,7 @@ pub fn select(
             "ERR value is out of range, value must between -2147483648 and 2147483647",
         ));
     }
-    if number != 0 && mode::is_shard(view) {
+    if number != 0 && mode::has_one_database(view) {
         return Err(CommandError::text("ERR SELECT is not allowed in cluster mode"));
     }
     let database = database_among(number, view.settings.databases());

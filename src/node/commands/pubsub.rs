@@ -107,7 +107,8 @@ fn check_memory(
 
 /// Refuses the shard channels that this node's shard does not serve.
 fn check_slot(channels: Arguments<'_, '_>, view: &NodeView<'_>) -> Result<(), CommandError> {
-    let Some(shard) = view.shared.sharding.get() else { return Ok(()) };
+    let shard = view.shared.sharding.get().filter(|it| !it.layout().is_plain());
+    let Some(shard) = shard else { return Ok(()) };
     match Route::of_keys(channels.iter().copied()) {
         Route::Slot(slot) if !shard.served().contains(slot) => Err(redirection(&shard, slot)),
         Route::CrossSlot => Err(CROSS_SLOT),

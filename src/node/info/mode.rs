@@ -35,6 +35,11 @@ pub fn is_shard(&NodeView { shared, .. }: &NodeView<'_>) -> bool {
     shared.sharding.get().is_some() || is_new && shared.bus.options.is_some()
 }
 
+/// Whether only database 0 exists, as in Redis Cluster.
+pub(crate) fn has_one_database(view: &NodeView<'_>) -> bool {
+    is_shard(view) && view.settings.get("plain-clients") == "no"
+}
+
 /// The value of `cluster-enabled` that is in effect; `None` if the mode depends on the client. A
 /// shard overrides the setting, which cannot be changed while the node runs.
 pub fn cluster_enabled(view: &NodeView<'_>) -> Option<bool> {

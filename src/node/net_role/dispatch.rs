@@ -23,8 +23,8 @@ use super::hold_queues::Cause;
 use super::outage::Verdict;
 use super::pool::ADMITTED_BYTES_MIN;
 use super::{
-    NetRole, access, admission, attachments, pipeline, proposals, pubsub, redirects, sharding,
-    throttle, time_slice,
+    NetRole, access, admission, attachments, pipeline, proposals, pubsub, redirects, throttle,
+    time_slice,
 };
 
 /// The outcome of [`NetRole::dispatch`].
@@ -324,7 +324,9 @@ impl NetRole {
         id: CommandId,
         argv: &[&[u8]],
     ) -> Option<CommandError> {
-        let route = error.starts_with("LOADING ").then(|| sharding::route_of(id, argv));
+        let database = client.session.next_database();
+        let route =
+            error.starts_with("LOADING ").then(|| self.sharding.route_of(database, id, argv));
         redirects::to_leader(route?, &client.session, &self.env)
     }
 

@@ -12,9 +12,9 @@ use std::sync::Arc;
 use super::pass::Pass;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::reply::Reply;
-use crate::engine::base::slot::key_slot;
+use crate::engine::base::slot::{Layout, key_slot};
 use crate::engine::command::{CommandId, Handler, SessionCommand, resolve, spec};
-use crate::engine::state::sharding::{CROSS_SLOT, Route, redirection, route};
+use crate::engine::state::sharding::routing::{Route, cross_slot, redirection, route_in};
 use crate::level::Feature;
 use crate::net::ring::Ring;
 use crate::node::session::{Transaction, is_never_queued};
@@ -27,6 +27,7 @@ use super::{proposals, pubsub, redirects};
 #[derive(Default)]
 pub(super) struct Sharding {
     shard: Option<Arc<Shard>>,
+    layout: Layout,
     held: SlotSet,
     /// The slots that are served or held.
     present: SlotSet,
@@ -66,7 +67,7 @@ impl Sharding {
         {
             return None;
         }
-        let route = route_of(id, argv);
+        let route = self.route_of(session.next_database(), id, argv);
         let Route::Slot(slot) = route else { return None };
         let moved =
             redirects::to_leader(route, session, env).filter(|_| self.present.contains(slot));
@@ -77,9 +78,23 @@ impl Sharding {
         error
     }
 
+    /// A malformed command has no keys, and gets its usual error. As in Redis, SUNSUBSCRIBE works
+    /// on any node.
+    pub fn route_of(&self, database: u8, id: CommandId, argv: &[&[u8]]) -> Route {
+        let spec = spec(id);
+        match spec.name != "sunsubscribe" && resolve(spec, &argv[1..]).is_ok() {
+            true => route_in(self.layout, database, id, &argv[1..]),
+            false => Route::NoKeys,
+        }
+    }
+
     /// How many databases clients can select.
     pub fn databases(&self, env: &Env) -> usize {
-        if self.shard.is_some() { 1 } else { env.settings.shared().databases() }
+        if self.shard.is_some() && !self.layout.is_plain() {
+            1
+        } else {
+            env.settings.shared().databases()
+        }
     }
 
     /// Whether this command would run on a held slot, which is then noted in the client.
@@ -96,7 +111,7 @@ impl Sharding {
             (Some(queued), Handler::Session(SessionCommand::Exec)) if !queued.aborted => {
                 queued.route
             }
-            (None, _) => route_of(id, argv),
+            (None, _) => self.route_of(client.session.database, id, argv),
             (Some(_), _) => return false,
         };
         client.awaited_slot = match route {
@@ -119,7 +134,7 @@ impl Sharding {
         let Some(shard) = self.shard.as_ref().filter(|_| !is_never_queued(spec(id))) else {
             return Ok(());
         };
-        let route = route_of(id, argv);
+        let route = self.route_of(transaction.database, id, argv);
         transaction.route = transaction.route.and(route);
         // The slot may have arrived by the time of EXEC.
         let is_incoming = |slot| shard.incoming().is_some_and(|job| job.slots.contains(slot));
@@ -127,7 +142,7 @@ impl Sharding {
             Route::NoKeys => Ok(()),
             Route::Slot(slot) if self.present.contains(slot) || is_incoming(slot) => Ok(()),
             Route::Slot(slot) => Err(redirection(shard, slot)),
-            Route::CrossSlot => Err(CROSS_SLOT),
+            Route::CrossSlot => Err(cross_slot(self.layout)),
         }
     }
 
@@ -142,8 +157,9 @@ impl Sharding {
                 pass.add_internal(proposals::command_id(b"raft.shard"), &arguments, env);
             }
         }
-        let present = shard.served().union(&held);
-        let has_moved = self.shard.is_none() || present != self.present;
+        let (present, layout) = (shard.served().union(&held), shard.layout());
+        let has_moved = self.shard.is_none() || present != self.present || layout != self.layout;
+        self.layout = layout;
         self.is_active = self.is_leaving || !held.is_empty();
         (self.shard, self.held, self.present) = (Some(shard), held, present);
         has_moved
@@ -168,6 +184,9 @@ impl Sharding {
         pass: &mut Pass,
         env: &Env,
     ) {
+        if self.layout.is_plain() {
+            return;
+        }
         let is_gone = |channel: &[u8]| !self.present.contains(key_slot(channel));
         for client in clients.iter_mut() {
             let mut reply = Reply::new(client.session.protocol);
@@ -178,15 +197,5 @@ impl Sharding {
                 pubsub::collect_changes(client, pass, env);
             }
         }
-    }
-}
-
-/// A malformed command has no keys, and gets its usual error. As in Redis, SUNSUBSCRIBE works on
-/// any node.
-pub(super) fn route_of(id: CommandId, argv: &[&[u8]]) -> Route {
-    let spec = spec(id);
-    match spec.name != "sunsubscribe" && resolve(spec, &argv[1..]).is_ok() {
-        true => route(id, &argv[1..]),
-        false => Route::NoKeys,
     }
 }

@@ -139,11 +139,13 @@ impl SharedSettings {
             return;
         }
         self.databases.store(cluster.databases(), Ordering::Relaxed);
-        let old_lists = self.lock().database_lists();
+        let old_rules = self.lock().database_rules();
         let changes = self.lock().adopt(cluster, level);
-        let lists = self.lock().database_lists();
-        for (name, new) in lists.iter().filter(|list| !old_lists.contains(list)) {
-            log::info!("cluster setting {name} is now '{new}'");
+        let rules = self.lock().database_rules();
+        for setting in settings::DatabaseSetting::ALL {
+            if rules.text(setting) != old_rules.text(setting) {
+                log::info!("cluster setting {} is now '{}'", setting.name(), rules.text(setting));
+            }
         }
         let is_first = !self.adopted.swap(true, Ordering::AcqRel);
         for (name, own, new) in changes {

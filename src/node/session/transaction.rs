@@ -64,7 +64,7 @@ pub struct Transaction {
     /// The database that was selected at MULTI.
     first_database: u8,
     /// The database that is selected at this point of the queue.
-    database: u8,
+    pub(crate) database: u8,
     /// How many databases can be selected.
     pub databases: usize,
     /// A queued command changes ACL users.
@@ -73,6 +73,13 @@ pub struct Transaction {
     pub user: Arc<User>,
     /// The same as [`super::Session::script_user`].
     pub script_user: Option<Arc<[u8]>>,
+}
+
+impl super::Session {
+    /// The database of the next command, which follows any SELECT that has been queued.
+    pub(crate) fn next_database(&self) -> u8 {
+        self.transaction.as_ref().map_or(self.database, |it| it.database)
+    }
 }
 
 /// Whether a command runs at once even after MULTI.

@@ -1,28 +1,45 @@
-//! The cluster-wide settings whose values are lists of databases.
+//! The cluster-wide settings for databases: their eviction rules, and their layout on shards.
 //!
-//! They are not rows of the main table, whose released types hold one number per setting. An empty
-//! list appears in no snapshot, backup or digest, so those stay the same for older releases.
+//! They are not rows of the main table, whose released types hold one number per setting. A default
+//! value appears in no snapshot, backup or digest, so those stay the same for older releases.
 
 use std::collections::BTreeMap;
 
 use super::{DATABASES_MAX, Kind, ValueError};
 use crate::level::{Feature, Level};
+use crate::shard::{ByteSet, Layout};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DatabaseSetting {
     Protected,
     Limits,
+    PlainClients,
+    Spread,
+    SplitTransactions,
 }
 
 impl DatabaseSetting {
-    pub const ALL: [Self; 2] = [Self::Protected, Self::Limits];
+    pub const ALL: [Self; 5] =
+        [Self::Protected, Self::Limits, Self::PlainClients, Self::Spread, Self::SplitTransactions];
     pub const LEVEL: Level = Feature::DatabaseRules.level();
 
     pub fn name(self) -> &'static str {
         match self {
             Self::Protected => "noeviction-databases",
             Self::Limits => "maxmemory-databases",
+            Self::PlainClients => "plain-clients",
+            Self::Spread => "spread-databases",
+            Self::SplitTransactions => "split-transactions",
         }
+    }
+
+    /// Whether its value is `yes` or `no`, rather than a list.
+    pub fn is_switch(self) -> bool {
+        matches!(self, Self::PlainClients | Self::SplitTransactions)
+    }
+
+    pub fn default_text(self) -> &'static str {
+        if self.is_switch() { "no" } else { "" }
     }
 
     pub fn doc(self) -> &'static str {
@@ -31,6 +48,18 @@ impl DatabaseSetting {
             Self::Limits => {
                 "Limit the size of single databases, such as 0:100mb,1:2gb. At its limit, a \
                  database evicts its own keys by maxmemory-policy, or refuses writes if it cannot"
+            }
+            Self::PlainClients => {
+                "Let every node of a sharded cluster serve clients without cluster support, with \
+                 all databases. Each database lives on one shard, unless spread-databases names it"
+            }
+            Self::Spread => {
+                "With plain-clients, divide these databases among all shards by hash slot, such as \
+                 0,1. With several shards, only empty databases can be added or removed"
+            }
+            Self::SplitTransactions => {
+                "With plain-clients, let a MULTI without WATCH use several hash slots. It is then \
+                 atomic only within each slot"
             }
         }
     }
@@ -53,14 +82,27 @@ impl DatabaseSetting {
     }
 }
 
-/// The values of both settings. Each list is sorted, and may name databases that do not exist.
+/// The values of these settings. Each list is sorted, and may name databases that do not exist.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct DatabaseRules {
     protected: Vec<u8>,
     limits: Vec<(u8, usize)>,
+    is_plain: bool,
+    spread: ByteSet,
+    splits_transactions: bool,
 }
 
 impl DatabaseRules {
+    /// The layout that the cluster has, or will have, as a shard.
+    pub fn layout(&self) -> Layout {
+        if self.is_plain { Layout::plain(self.spread) } else { Layout::default() }
+    }
+
+    pub fn set_layout(&mut self, layout: Layout) {
+        self.is_plain = layout.is_plain();
+        self.spread = if self.is_plain { layout.spread() } else { ByteSet::default() };
+    }
+
     #[inline]
     pub fn protected(&self) -> &[u8] {
         &self.protected
@@ -81,23 +123,26 @@ impl DatabaseRules {
         self.limits.binary_search_by_key(&database, |it| it.0).ok().map(|at| self.limits[at].1)
     }
 
-    /// Replaces a list. The last limit for a database counts, and 0 means none.
+    /// Replaces a value. The last limit for a database counts, and 0 means none.
     pub fn set(&mut self, setting: DatabaseSetting, text: &str) -> Result<(), ValueError> {
         const NUMBER: Kind = Kind::Number { min: 0, max: DATABASES_MAX as i64 - 1 };
         const BYTES: Kind = Kind::Bytes { min: 0, max: i64::MAX };
         const NOT_A_PAIR: ValueError = ValueError::NotOneOf(&["<database>:<bytes>"]);
-        let mut all = BTreeMap::new();
-        for item in DatabaseSetting::items(text) {
-            let (number, bytes) = match setting {
-                DatabaseSetting::Protected => (item, "0"),
-                DatabaseSetting::Limits => item.split_once(':').ok_or(NOT_A_PAIR)?,
-            };
-            all.insert(NUMBER.parse(number)? as u8, BYTES.parse(bytes)? as usize);
-        }
+        let number = |item| NUMBER.parse(item).map(|it| it as u8);
+        let numbers = || DatabaseSetting::items(text).map(number).collect::<Result<ByteSet, _>>();
+        let is_on = || Kind::YesNo.parse(text).map(|it| it != 0);
         match setting {
-            DatabaseSetting::Protected => self.protected = all.into_keys().collect(),
+            DatabaseSetting::Protected => self.protected = numbers()?.iter().collect(),
+            DatabaseSetting::Spread => self.spread = numbers()?,
+            DatabaseSetting::PlainClients => self.is_plain = is_on()?,
+            DatabaseSetting::SplitTransactions => self.splits_transactions = is_on()?,
             DatabaseSetting::Limits => {
-                self.limits = all.into_iter().filter(|it| it.1 > 0).collect()
+                let mut all = BTreeMap::new();
+                for item in DatabaseSetting::items(text) {
+                    let (database, bytes) = item.split_once(':').ok_or(NOT_A_PAIR)?;
+                    all.insert(number(database)?, BYTES.parse(bytes)? as usize);
+                }
+                self.limits = all.into_iter().filter(|it| it.1 > 0).collect();
             }
         }
         Ok(())
@@ -106,17 +151,21 @@ impl DatabaseRules {
     /// Separates the items with spaces, because commas separate the parts of an INFO field.
     pub fn text(&self, setting: DatabaseSetting) -> String {
         let pair = |(database, bytes): &(u8, usize)| format!("{database}:{bytes}");
+        let switch = |is_on| if is_on { "yes" } else { "no" }.to_owned();
         let items: Vec<String> = match setting {
             DatabaseSetting::Protected => self.protected.iter().map(u8::to_string).collect(),
             DatabaseSetting::Limits => self.limits.iter().map(pair).collect(),
+            DatabaseSetting::Spread => return self.spread.to_string(),
+            DatabaseSetting::PlainClients => return switch(self.is_plain),
+            DatabaseSetting::SplitTransactions => return switch(self.splits_transactions),
         };
         items.join(" ")
     }
 
-    /// The name and value of each setting that is not empty.
+    /// The name and value of each setting that differs from its default.
     pub fn texts(&self) -> impl Iterator<Item = (&'static str, String)> {
-        let all = DatabaseSetting::ALL.into_iter().map(|it| (it.name(), self.text(it)));
-        all.filter(|(_, text)| !text.is_empty())
+        let all = DatabaseSetting::ALL.into_iter().map(|it| (it, self.text(it)));
+        all.filter(|(it, text)| text != it.default_text()).map(|(it, text)| (it.name(), text))
     }
 }
 

@@ -1,6 +1,6 @@
 //! Cluster-wide settings. They affect the result of log entries, so they are replicated state. The
 //! table below is the single source for the command line, the configuration file, CONFIG GET,
-//! CONFIG SET, snapshots and digests. `databases` adds the two settings that are lists.
+//! CONFIG SET, snapshots and digests. `databases` adds the settings for single databases.
 //!
 //! To add a setting, add a row to the table. Code reads it with [`Settings::get`], or caches it in
 //! [`crate::engine::keyspace::Keyspace::follow_settings`], which is called after each change.

@@ -110,7 +110,7 @@ impl Context<'_> {
 
     /// Precondition: the request's job is at a stage at which it can be ended.
     fn end_migration(&mut self, request: &Request) {
-        let result = self.change_shard(|state| shard::apply(state, request));
+        let result = self.change_shard(|state| shard::apply_at_level_5(state, request));
         debug_assert_eq!(result, Ok(()));
     }
 }

@@ -52,7 +52,10 @@ pub(in crate::engine) fn migrate_slots(
     }
     context.change_shard(|state| {
         let mut new = state.clone();
-        requests.iter().try_for_each(|it| shard::apply(&mut new, it)).map(|()| *state = new)
+        requests
+            .iter()
+            .try_for_each(|it| shard::apply_at_level_5(&mut new, it))
+            .map(|()| *state = new)
     })?;
     context.reply.ok();
     Ok(())
@@ -131,7 +134,7 @@ fn parse_target(shard: &Shard, arguments: &mut &[&[u8]]) -> Result<String> {
 }
 
 pub(in crate::engine) fn cancel_migrations(context: &mut Context<'_>, _: &[&[u8]]) -> Result {
-    let cancelled = context.change_shard(|state| shard::apply(state, &Request::Cancel));
+    let cancelled = context.change_shard(|state| shard::apply_at_level_5(state, &Request::Cancel));
     cancelled.map_err(|_| CommandError::text("ERR No migrations ongoing"))?;
     context.reply.ok();
     Ok(())

@@ -42,7 +42,7 @@ fn apply(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         context.replicated.sharding.note_call(view, *to);
     }
     let has_ids = context.level.has(Feature::ShardIdentity);
-    let apply = if has_ids { shard::apply } else { shard::apply_at_level_4 };
+    let apply = if has_ids { shard::apply_at_level_5 } else { shard::apply_at_level_4 };
     context.change_shard(|state| apply(state, &request))?;
     let shard = context.replicated.sharding.shard().ok_or(Refusal::NotSharded)?;
     if !context.reply.is_discarded() {
@@ -73,7 +73,7 @@ fn recover(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let cluster = cluster.ok_or(CommandError::Syntax)?;
     let shard = context.replicated.sharding.shard().ok_or(Refusal::NotSharded)?;
     let how = shard.recovery(cluster, context.level.has(Feature::RecoveryAsksSeeds));
-    context.change_shard(|state| shard::apply(state, &Request::Enroll(how)))?;
+    context.change_shard(|state| shard::apply_at_level_5(state, &Request::Enroll(how)))?;
     context.reply.ok();
     Ok(())
 }

@@ -99,7 +99,8 @@ impl Context<'_> {
     }
 
     fn discard(&mut self, id: JobId, reason: String) {
-        let discarded = self.change_shard(|it| shard::apply(it, &Request::Discard { id, reason }));
+        let discarded =
+            self.change_shard(|it| shard::apply_at_level_5(it, &Request::Discard { id, reason }));
         debug_assert!(discarded.is_ok(), "the unit was admitted");
     }
 

@@ -4,13 +4,22 @@ use std::iter::Take;
 
 use super::Sharding;
 use crate::engine::base::error::CommandError;
-use crate::engine::base::slot::key_slot;
+use crate::engine::base::slot::{Layout, key_slot};
 use crate::engine::command::batch::{Arguments, Command, Commands};
 use crate::engine::command::{Begin, CommandId, CommandSpec, KeyLayout, keys_of, traits};
 use crate::shard::{Health, JobId, Shard, Stage};
 
 pub const CROSS_SLOT: CommandError =
     CommandError::text("CROSSSLOT Keys in request don't hash to the same slot");
+const PLAIN_CROSS_SLOT: CommandError = CommandError::text(
+    "CROSSSLOT Keys in request don't hash to the same slot. Give them one hash tag, as in \
+     {user1}:cart, keep them in one whole database (see spread-databases), or for a MULTI without \
+     WATCH, set split-transactions yes",
+);
+/// The command has not run. Its slot may be another when it is repeated.
+pub(crate) const LAYOUT_CHANGING: CommandError = CommandError::text(
+    "TRYAGAIN the layout of this database is changing, and not all shards have confirmed that yet",
+);
 const DOWN: CommandError = CommandError::text("CLUSTERDOWN The cluster is down");
 const NOT_SERVED: CommandError = CommandError::text("CLUSTERDOWN Hash slot not served");
 
@@ -47,6 +56,34 @@ pub fn route(id: CommandId, arguments: &[&[u8]]) -> Route {
         (KeyLayout::Other, _) => route_by_specs(traits.spec, arguments),
         _ => Route::NoKeys,
     }
+}
+
+/// The route of a command that runs in `database`.
+#[inline]
+pub(crate) fn route_in(layout: Layout, database: u8, id: CommandId, arguments: &[&[u8]]) -> Route {
+    if !layout.is_plain() {
+        return route(id, arguments);
+    }
+    let (traits, whole) = (traits(id), layout.whole_slot(database));
+    if matches!(traits.spec.name, "spublish" | "ssubscribe" | "sunsubscribe") {
+        return Route::NoKeys;
+    }
+    let Some(slot) = whole else { return route(id, arguments) };
+    let uses_database = traits.key_layout == KeyLayout::First
+        || traits.spec.runs_script()
+        || covers_database(traits.spec)
+        || route(id, arguments) != Route::NoKeys;
+    if uses_database { Route::Slot(slot) } else { Route::NoKeys }
+}
+
+/// Whether a command acts on all keys of its database.
+pub(crate) fn covers_database(spec: &CommandSpec) -> bool {
+    matches!(spec.name, "keys" | "scan" | "dbsize" | "randomkey" | "flushdb")
+}
+
+/// The error for [`Route::CrossSlot`].
+pub(crate) fn cross_slot(layout: Layout) -> CommandError {
+    if layout.is_plain() { PLAIN_CROSS_SLOT } else { CROSS_SLOT }
 }
 
 fn route_by_specs(outer: &CommandSpec, arguments: &[&[u8]]) -> Route {
