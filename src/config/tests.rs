@@ -76,7 +76,7 @@ fn another(directive: &Directive) -> Option<&'static str> {
         "tls-protocols" => return Some("TLSv1.3"),
         "tls-ciphersuites" => return Some("TLS_AES_128_GCM_SHA256"),
         "cluster-secret" => return Some("0123456789abcdef"),
-        "noeviction-databases" => return Some("0 2"),
+        "noeviction-databases" | "spread-databases" => return Some("0 2"),
         "maxmemory-databases" => return Some("0:1000 1:2000"),
         "unixsocketperm" => return Some("770"),
         "announce-redis-version" => return Some("7.2.4"),

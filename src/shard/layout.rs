@@ -3,7 +3,7 @@
 use std::fmt;
 use std::ops::{BitAnd, BitOr, Not};
 
-use super::SLOT_COUNT;
+use super::{SLOT_COUNT, SlotSet};
 
 /// A set of numbers below 256, such as databases.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -103,6 +103,10 @@ impl Layout {
         self.is_plain || database == 0
     }
 
+    pub fn databases(self) -> ByteSet {
+        self.spread() | self.whole
+    }
+
     pub fn spread(self) -> ByteSet {
         if self.is_plain { !self.whole } else { ByteSet::from_iter([0]) }
     }
@@ -111,6 +115,11 @@ impl Layout {
     #[inline]
     pub fn whole_slot(self, database: u8) -> Option<u16> {
         (self.is_plain && self.whole.contains(database)).then(|| Self::home_slot(database))
+    }
+
+    /// Whether a database can have keys in these slots.
+    pub fn overlaps(self, database: u8, slots: &SlotSet) -> bool {
+        self.whole_slot(database).map_or(!slots.is_empty(), |slot| slots.contains(slot))
     }
 
     /// The slot that a database has if it is whole. A reversed Gray code puts each into one of the
@@ -130,13 +139,13 @@ impl Layout {
 
 #[test]
 fn the_first_databases_are_on_different_shards() {
-    let slots = super::SlotSet::from_iter((0..=u8::MAX).map(Layout::home_slot));
+    let slots = SlotSet::from_iter((0..=u8::MAX).map(Layout::home_slot));
     assert_eq!(slots.len(), 256);
     // Backups and other shards depend on these.
     assert_eq!([0, 1, 2, 3].map(Layout::home_slot), [32, 8224, 12320, 4128]);
     for shards in [2, 3, 4, 8, 16] {
         for position in 0..shards {
-            let share = super::SlotSet::share(position.into(), shards.into());
+            let share = SlotSet::share(position.into(), shards.into());
             assert_eq!((0..shards).filter(|it| share.contains(Layout::home_slot(*it))).count(), 1);
         }
     }

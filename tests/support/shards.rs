@@ -102,7 +102,7 @@ impl Shards {
     pub fn wait_until_ready(&self) {
         let ports: Vec<_> = (0..self.shards.len()).flat_map(|shard| self.ports(shard)).collect();
         let ready = |port: &u16| {
-            let mut client = self.connect(*port);
+            let mut client = self.direct(*port);
             assert_eq!(client.call("RAFT.WAIT_READY 25000"), Value::ok(), "node at {port}");
             (client.info("run_id").unwrap(), client)
         };
@@ -119,7 +119,7 @@ impl Shards {
 
     /// Moves the slot of `key` to another shard.
     pub fn migrate(&self, key: &str, source: usize, target: usize) {
-        let [mut from, mut to] = [source, target].map(|shard| self.shards[shard].client(0));
+        let [mut from, mut to] = [source, target].map(|shard| self.direct(self.ports(shard)[0]));
         let (id, slot) = (to.call("CLUSTER MYID").text(), slot_of(key));
         wait::until_true("the migration", LONG, || {
             // It is refused while it is running, and must be repeated if it fails.
@@ -131,6 +131,13 @@ impl Shards {
     /// Waits for a node's port, and logs in.
     pub fn connect(&self, port: u16) -> Client {
         wait::until("a node", LONG, || connect(port, self.password()).ok())
+    }
+
+    /// Like [`Shards::connect`], but the node does not forward to other shards.
+    pub fn direct(&self, port: u16) -> Client {
+        let mut client = self.connect(port);
+        client.call("CLIENT CAPA shard");
+        client
     }
 
     pub fn client(&self) -> Router {

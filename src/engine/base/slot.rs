@@ -26,6 +26,28 @@ impl SlotBits {
     }
 }
 
+/// Selects the keys of some hash slots, in all databases.
+pub(in crate::engine) struct SlotFilter {
+    bits: SlotBits,
+    layout: Layout,
+}
+
+impl SlotFilter {
+    pub fn new(slots: &SlotSet, layout: Layout) -> Box<Self> {
+        Box::new(Self { bits: SlotBits::of(slots), layout })
+    }
+
+    #[inline]
+    pub fn covers(&self, database: u8, key: &[u8]) -> bool {
+        self.bits.contains(self.layout.slot(database, key))
+    }
+
+    /// Whether no key of this database can be selected.
+    pub fn excludes(&self, database: u8) -> bool {
+        self.layout.whole_slot(database).is_some_and(|slot| !self.bits.contains(slot))
+    }
+}
+
 impl Layout {
     #[inline]
     pub(crate) fn slot(self, database: u8, key: &[u8]) -> u16 {

@@ -89,6 +89,11 @@ fn setting(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), Command
         {
             settings.put(context.settings.value(SettingId::Databases));
         }
+        match context.change_layout(settings.database_rules.layout()) {
+            // A leader's options must not keep its other settings from taking effect.
+            Err(_) if bootstraps => settings.database_rules.set_layout(context.keyspace.layout()),
+            result => result?,
+        }
         settings.found();
         context.put_settings(settings);
     }

@@ -23,10 +23,7 @@ fn dbsize(context: &mut Context<'_>, _: &[&[u8]]) -> Result {
 
 fn flushdb(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     check_flush_option(arguments)?;
-    match context.replicated.sharding.shard() {
-        Some(_) if context.database == 0 => context.flush_shard()?,
-        _ => context.keyspace.flush(context.database),
-    }
+    context.flush(context.database)?;
     context.replicated.waiting.handovers.forget_database(context.database);
     context.reply.ok();
     Ok(())
@@ -34,10 +31,7 @@ fn flushdb(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 
 fn flushall(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     check_flush_option(arguments)?;
-    match context.replicated.sharding.shard() {
-        Some(_) => context.flush_shard()?,
-        None => context.keyspace.flush_all(),
-    }
+    context.keyspace.numbers().try_for_each(|database| context.flush(database))?;
     context.replicated.waiting.handovers.forget_all();
     context.reply.ok();
     Ok(())
@@ -48,7 +42,7 @@ fn swapdb(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         CommandError::text("ERR invalid first DB index"),
         CommandError::text("ERR invalid second DB index"),
     ];
-    context.refuse_in_shard("SWAPDB")?;
+    context.refuse_in_cluster_mode("SWAPDB")?;
     let mut indices = [0; 2];
     for ((index, argument), bad) in indices.iter_mut().zip(arguments).zip(BAD) {
         let number = parse_integer(argument).and_then(|number| i32::try_from(number).ok());
@@ -56,6 +50,7 @@ fn swapdb(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     }
     let ([first, second], count) = (indices, context.settings.databases());
     let (first, second) = (check_database(first, count)?, check_database(second, count)?);
+    context.check_swap(first, second)?;
     context.keyspace.swap(first, second);
     context.replicated.waiting.handovers.swap_databases(first, second);
     if first != second && context.level.has(Feature::PatternDeletes) {

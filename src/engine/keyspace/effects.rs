@@ -5,11 +5,10 @@ use std::ops::Range;
 
 use crate::engine::base::reply::Reply;
 use crate::engine::base::skew::Skew;
-use crate::engine::base::slot::{SlotBits, key_slot};
+use crate::engine::base::slot::SlotFilter;
 use crate::engine::types::hash::FIELD_DEADLINE_MAX_MS;
 use crate::engine::types::modules::Modules;
 use crate::numbers::Millis;
-use crate::shard::SlotSet;
 
 const MULTI: &[u8] = b"*1\r\n$5\r\nMULTI\r\n";
 const EXEC: &[u8] = b"*1\r\n$4\r\nEXEC\r\n";
@@ -37,7 +36,7 @@ pub struct Effects {
     bytes_max: usize,
     is_lost: bool,
     /// For a migration: its slots.
-    slots: Option<Box<SlotBits>>,
+    slots: Option<Box<SlotFilter>>,
     skew: Skew,
 }
 
@@ -69,8 +68,15 @@ pub(in crate::engine) enum Ttl {
 
 /// For the target of a slot migration, which needs neither SELECT nor transactions.
 impl Effects {
-    pub(in crate::engine) fn for_migration(slots: &SlotSet, skew: Skew, bytes_max: usize) -> Self {
-        Self { slots: Some(Box::new(SlotBits::of(slots))), skew, bytes_max, ..Self::default() }
+    /// Precedes the number of any database but 0. A SELECT would not reach into the next unit.
+    pub(in crate::engine) const IN: &[u8] = b"IN";
+
+    pub(in crate::engine) fn for_migration(
+        slots: Box<SlotFilter>,
+        skew: Skew,
+        bytes_max: usize,
+    ) -> Self {
+        Self { slots: Some(slots), skew, bytes_max, ..Self::default() }
     }
 
     pub(in crate::engine) fn skew(&self) -> Skew {
@@ -82,8 +88,12 @@ impl Effects {
     }
 
     /// Whether the changes to this key are wanted.
-    pub(in crate::engine) fn covers(&self, key: &[u8]) -> bool {
-        self.slots.as_ref().is_none_or(|slots| slots.contains(key_slot(key)))
+    pub(in crate::engine) fn covers(&self, database: u8, key: &[u8]) -> bool {
+        self.slots.as_ref().is_none_or(|slots| slots.covers(database, key))
+    }
+
+    pub(in crate::engine) fn excludes(&self, database: u8) -> bool {
+        self.slots.as_ref().is_some_and(|slots| slots.excludes(database))
     }
 
     /// Lets `write` append about `bytes` of encoded operations. It gets the buffer and its limit,
@@ -179,11 +189,16 @@ impl Effects {
     /// Writes the command made of `head` followed by `tail`.
     pub(in crate::engine) fn write(&mut self, head: &[&[u8]], tail: &[&[u8]]) {
         self.group.get_or_insert((self.out.buffer.len(), 0)).1 += 1;
-        self.encode(head, tail);
+        match self.database {
+            Some(database @ 1..) if self.is_for_migration() => {
+                self.encode(&[&[Self::IN, database.to_string().as_bytes()], head].concat(), tail);
+            }
+            _ => self.encode(head, tail),
+        }
     }
 
-    fn select(&mut self, database: u8) {
-        if !self.is_for_migration() && self.database.replace(database) != Some(database) {
+    pub(in crate::engine) fn select(&mut self, database: u8) {
+        if self.database.replace(database) != Some(database) && !self.is_for_migration() {
             self.encode(&[b"SELECT"], &[database.to_string().as_bytes()]);
         }
     }

@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use hashbrown::HashTable;
 
 use super::events::Changed;
+use super::slots::Hidden;
 use crate::engine::base::bytes::SmallBytes;
 use crate::limits::{WATCHED_BYTES_MAX, WATCHED_KEYS_MAX};
 use crate::numbers::MemberId;
@@ -169,8 +170,15 @@ impl Interest {
     }
 
     /// Signals a change to a key to all interested clients.
-    pub fn touch(&mut self, database: u8, hash: u64, key: &[u8], hash_of: impl Fn(&[u8]) -> u64) {
-        if self.gathers {
+    pub(super) fn touch(
+        &mut self,
+        database: u8,
+        hash: u64,
+        key: &[u8],
+        hidden: &Hidden,
+        hash_of: impl Fn(&[u8]) -> u64,
+    ) {
+        if self.gathers && !hidden.covers(database, key) {
             self.gather_change(key);
         }
         self.touch_waiters(database, hash, key);

@@ -1,10 +1,9 @@
 //! What a slot migration ([`crate::engine::export::transfer`]) protects from expiry and eviction.
 
 use super::KeyCounts;
-use super::databases::NEVER;
-use super::table::Table;
+use super::databases::{Databases, NEVER};
 use crate::engine::base::event::{Event, Subkeys};
-use crate::engine::base::slot::{SlotBits, key_slot};
+use crate::engine::base::slot::{Layout, SlotFilter};
 use crate::numbers::Millis;
 use crate::shard::{Shard, SlotSet, Stage};
 
@@ -14,9 +13,9 @@ const SEALED_PAUSE_MS: Millis = 2000;
 /// A copy of another shard's slots, which is not this shard's data yet.
 struct Incoming {
     slots: SlotSet,
-    bits: SlotBits,
-    /// The keys that a cache cannot evict, as of the start of the entry or the last unit.
-    counts: KeyCounts,
+    filter: Box<SlotFilter>,
+    /// Its keys in each database of a cache, as of the start of the entry or the last unit.
+    counts: Vec<KeyCounts>,
     /// No key or field with a later deadline is removed. The source may have extended it.
     expires_until_ms: Millis,
 }
@@ -46,8 +45,8 @@ impl Migration {
             let job = shard.incoming()?;
             let status = shard.status(job.id).filter(|_| shard.view().sealed.is_none());
             let expires_until_ms = status.map_or(NEVER, |status| status.expires_until_ms);
-            let (slots, bits) = (job.slots.clone(), SlotBits::of(&job.slots));
-            Some(Box::new(Incoming { slots, bits, counts: KeyCounts::default(), expires_until_ms }))
+            let (slots, filter) = (job.slots.clone(), SlotFilter::new(&job.slots, shard.layout()));
+            Some(Box::new(Incoming { slots, filter, counts: Vec::new(), expires_until_ms }))
         });
     }
 
@@ -60,7 +59,7 @@ impl Migration {
             Subkeys::None | Subkeys::TooMany => 0,
         };
         let total = self.withheld.1 + size_of::<Event>() + event.key.heap_bytes() + fields;
-        if self.is_sealed && self.covers(&event.key) && total <= bytes_max {
+        if self.is_sealed && self.covers(event.database, &event.key) && total <= bytes_max {
             self.withheld.0.push(event);
             self.withheld.1 = total;
         }
@@ -77,23 +76,21 @@ impl Migration {
     }
 
     #[inline]
-    pub fn covers(&self, key: &[u8]) -> bool {
-        self.incoming.as_ref().is_some_and(|incoming| incoming.bits.contains(key_slot(key)))
+    pub fn covers(&self, database: u8, key: &[u8]) -> bool {
+        self.incoming.as_ref().is_some_and(|incoming| incoming.filter.covers(database, key))
     }
 
-    pub fn count(&mut self, table: &Table, evicts: bool) {
-        if let Some(incoming) = &mut self.incoming {
-            incoming.counts = KeyCounts::default();
-            for slot in evicts.then(|| incoming.slots.iter()).into_iter().flatten() {
-                let counts = table.slot_counts(slot);
-                incoming.counts.keys += counts.keys;
-                incoming.counts.volatile += counts.volatile;
-            }
+    pub fn count(&mut self, databases: &Databases, layout: Layout, evicts: bool) {
+        if let Some(Incoming { slots, counts, .. }) = self.incoming.as_deref_mut() {
+            let count = |it: u8| databases[it].table.counts_in(slots, layout.whole_slot(it));
+            counts.clear();
+            counts.extend(databases.numbers().filter(|_| evicts).map(count));
         }
     }
 
-    pub fn incoming_counts(&self) -> KeyCounts {
-        self.incoming.as_ref().map(|incoming| incoming.counts).unwrap_or_default()
+    /// By database. Empty unless a cache is receiving slots.
+    pub fn incoming_counts(&self) -> &[KeyCounts] {
+        self.incoming.as_ref().map_or(&[], |incoming| &incoming.counts)
     }
 
     #[inline]

@@ -32,6 +32,7 @@ use std::cell::Cell;
 
 use crate::engine::types::encoding_limits::EncodingLimits;
 use crate::numbers::Millis;
+use crate::shard::Layout;
 use crate::shared_bytes::SharedBytes;
 use databases::{Database, Databases};
 pub use entry::{Entry, EntryRef};
@@ -84,6 +85,8 @@ pub struct Keyspace {
     /// removed.
     interest: Interest,
     events: Events,
+    /// `None` unless this is the keyspace of a shard.
+    layout: Option<Layout>,
     hidden: Hidden,
     journal: Option<Box<Journal>>,
     undo: Undo,

@@ -3,15 +3,14 @@
 //! A hidden key can be accessed by name, but is not listed or counted, and its changes cause no
 //! events, invalidations or effects.
 
-use super::table::Table;
-use crate::engine::base::slot::{SlotBits, key_slot};
+use crate::engine::base::slot::{Layout, SlotFilter};
 use crate::shard::SlotSet;
 
 #[derive(Default)]
 pub(super) struct Hidden {
     slots: SlotSet,
     /// `None` if `slots` is empty.
-    bits: Option<Box<SlotBits>>,
+    filter: Option<Box<SlotFilter>>,
     /// See [`super::Keyspace::visibility_changes`].
     pub changes: u64,
 }
@@ -19,22 +18,22 @@ pub(super) struct Hidden {
 impl Hidden {
     #[inline]
     pub fn is_any(&self) -> bool {
-        self.bits.is_some()
+        self.filter.is_some()
     }
 
     #[inline]
-    pub fn covers(&self, key: &[u8]) -> bool {
-        self.bits.as_ref().is_some_and(|bits| bits.contains(key_slot(key)))
+    pub fn covers(&self, database: u8, key: &[u8]) -> bool {
+        self.filter.as_ref().is_some_and(|filter| filter.covers(database, key))
     }
 
     pub fn slots(&self) -> &SlotSet {
         &self.slots
     }
 
-    pub fn set(&mut self, slots: &SlotSet, table: &Table) {
+    /// Returns the slots that have become hidden or visible.
+    pub fn set(&mut self, slots: &SlotSet, layout: Layout) -> SlotSet {
         let old = std::mem::replace(&mut self.slots, slots.clone());
-        let toggled = old.without(slots).union(&slots.without(&old));
-        self.changes += u64::from(toggled.iter().any(|slot| table.slot_counts(slot).keys > 0));
-        self.bits = (!slots.is_empty()).then(|| Box::new(SlotBits::of(slots)));
+        self.filter = (!slots.is_empty()).then(|| SlotFilter::new(slots, layout));
+        old.without(slots).union(&slots.without(&old))
     }
 }

@@ -30,7 +30,7 @@ use super::table::{Detached, Position};
 use super::{Databases, Entry, EntryRef, Hasher, Stamp, Table};
 use crate::engine::base::defrag::Defrag;
 use crate::engine::base::settings::DATABASES_MAX;
-use crate::engine::base::slot::{SlotBits, key_slot};
+use crate::engine::base::slot::{Layout, SlotFilter};
 use crate::engine::types::containers::chunk::{Retained, Sharing};
 use crate::engine::types::resume;
 use crate::engine::types::value::Value;
@@ -107,7 +107,7 @@ pub(super) struct SnapshotIter {
     /// latter.
     numbers: [u8; DATABASES_MAX],
     /// If set, the keys of other hash slots are neither visited nor preserved.
-    slots: Option<Box<SlotBits>>,
+    slots: Option<Box<SlotFilter>>,
 }
 
 /// A removed or modified entry, as it was at the mark.
@@ -166,8 +166,8 @@ impl SnapshotIter {
         }
     }
 
-    fn covers(&self, key: &[u8]) -> bool {
-        self.slots.as_ref().is_none_or(|slots| slots.contains(key_slot(key)))
+    fn covers(&self, database: u8, key: &[u8]) -> bool {
+        self.slots.as_ref().is_none_or(|slots| slots.covers(database, key))
     }
 
     /// Whether the iterator still needs to visit an entry in its current state.
@@ -191,7 +191,7 @@ impl SnapshotIter {
 
     /// Preserves an entry that has been removed from its table.
     pub fn keep(&mut self, database: u8, entry: Entry) {
-        if self.covers(&entry.key) {
+        if self.covers(database, &entry.key) {
             let bytes = entry.view().footprint();
             self.moved_bytes += bytes;
             self.preserve(database, entry, bytes, Method::Moved);
@@ -207,7 +207,7 @@ impl SnapshotIter {
     /// Preserves an entry that is about to be modified.
     #[cold]
     pub fn keep_copy(&mut self, database: u8, hash: u64, table: &mut Table, position: Position) {
-        if !self.covers(table.key(position)) || self.retained.is_aborted() {
+        if !self.covers(database, table.key(position)) || self.retained.is_aborted() {
             return;
         }
         let (bytes, mut sharing) = (table.at(position).footprint(), Sharing::new(&self.retained));
@@ -251,7 +251,7 @@ impl SnapshotIter {
     fn take_flushed(&mut self, hash_of: impl Fn(&[u8]) -> u64) -> bool {
         let Some(Flushed { database, from, table }) = self.flushed.last_mut() else { return false };
         let is_due = |hash| hash >= *from && !self.skipped.contains(&(*database, hash));
-        let covers = |key: &[u8]| self.slots.as_ref().is_none_or(|it| it.contains(key_slot(key)));
+        let covers = |key: &[u8]| self.slots.as_ref().is_none_or(|it| it.covers(*database, key));
         let needed = |entry: &Entry| {
             entry.version() <= self.mark && covers(&entry.key) && is_due(hash_of(&entry.key))
         };
@@ -315,13 +315,17 @@ impl SnapshotIter {
         visit: &mut impl FnMut(u8, EntryRef<'_>) -> Visit,
     ) -> ControlFlow<()> {
         let (database, from) = self.next;
+        if self.slots.as_ref().is_some_and(|slots| slots.excludes(database as u8)) {
+            self.next = (database + 1, 0);
+            return ControlFlow::Continue(());
+        }
         let (entries, end) = table.range_of(from);
         let old = || entries.positions().filter(|at| table.stamp(*at).version() <= self.mark);
         // Prefetch all records together, so that their cache misses overlap.
         old().for_each(|position| table.prefetch_record(position));
         let mut hashed_bytes = 0;
         let keys = old().map(|at| (table.key(at), at)).inspect(|it| hashed_bytes += it.0.len());
-        let keys = keys.filter(|(key, _)| self.covers(key));
+        let keys = keys.filter(|(key, _)| self.covers(database as u8, key));
         let mut found: Vec<_> = keys.map(|(key, at)| (hash_of(key), at)).collect();
         self.hashed_bytes = hashed_bytes;
         found.retain(|(hash, _)| *hash >= from && !self.skipped.contains(&(database as u8, *hash)));
@@ -355,8 +359,8 @@ impl SnapshotIter {
         if wanted == Visit::Next { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     }
 
-    pub fn restrict(&mut self, slots: &SlotSet) {
-        self.slots = Some(Box::new(SlotBits::of(slots)));
+    pub fn restrict(&mut self, slots: &SlotSet, layout: Layout) {
+        self.slots = Some(SlotFilter::new(slots, layout));
     }
 
     /// Preserves the entries with this hash, and skips them from now on.

@@ -8,7 +8,6 @@ use crate::engine::command::{Flags, resolve, spec};
 use crate::engine::handlers::Context;
 use crate::engine::handlers::context::database_limit;
 use crate::engine::handlers::context::dispatch::slot_of;
-use crate::engine::state::sharding::routing::route_of_request;
 
 impl Context<'_> {
     /// Replies with an error and returns true if the command, or any command of its transaction,
@@ -31,11 +30,13 @@ impl Context<'_> {
         if is_unit(command) && self.replicated.import.is_active() {
             return false;
         }
-        let (route, database) = route_of_request(command, rest);
+        let (route, database) = self.replicated.sharding.route_of_request(command, rest);
         let Some(error) = self.replicated.sharding.refusal(route, database) else { return false };
         let only_reads = self.keyspace.are_reads_local()
             || command.group.is_none() && spec(command.id).only_reads(command.arguments.first());
-        if database == 0 && self.admit_late_request(route, only_reads) {
+        if self.replicated.sharding.open.contains(database)
+            && self.admit_late_request(route, only_reads)
+        {
             return false;
         }
         self.reject(command, rest, &error);

@@ -21,17 +21,20 @@ impl Engine {
     #[cold]
     fn delete_some(&mut self, is_step: bool) {
         let (garbage, now_ms) = (self.sharding.slots.garbage.clone(), self.keyspace.clock_ms());
-        let has_keys = |engine: &Self| garbage.iter().any(|it| engine.keyspace.slot_len(it) > 0);
-        if is_step && has_keys(self) {
+        let next_database = |engine: &Self| {
+            engine.keyspace.numbers().find(|it| engine.keyspace.counts_in(*it, &garbage).keys > 0)
+        };
+        if is_step && let Some(database) = next_database(self) {
             let (len, Deletion { cursor, deleted_keys }) =
-                (self.keyspace.len(0), self.sharding.deletion);
-            let cursor = self.keyspace.delete_slots(&garbage, cursor, SLOT_DELETION_WORK);
-            let deleted_keys = deleted_keys.saturating_add((len - self.keyspace.len(0)) as u64);
+                (self.keyspace.len(database), self.sharding.deletion);
+            let cursor = self.keyspace.delete_slots(database, &garbage, cursor, SLOT_DELETION_WORK);
+            let deleted_keys =
+                deleted_keys.saturating_add((len - self.keyspace.len(database)) as u64);
             self.sharding.deletion = Deletion { cursor, deleted_keys };
             // This drops the records of deleted locks.
             self.follow_own_changes();
         }
-        if has_keys(self) {
+        if next_database(self).is_some() {
             return;
         }
         let keys = std::mem::take(&mut self.sharding.deletion).deleted_keys;

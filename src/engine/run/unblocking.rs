@@ -175,8 +175,9 @@ impl Engine {
     /// Unblocks a client with an error and returns true if its slot stays frozen. A lock can still
     /// be released there, for example.
     fn redirects_retry(&mut self, number: u64, waiter: &Waiter) -> bool {
-        let route = || Route::of_keys(waiter.keys.first().map(|key| &**key));
-        let sharding = &self.replicated.sharding;
+        let (sharding, layout) = (&self.replicated.sharding, self.replicated.sharding.layout);
+        let slot = || waiter.keys.first().map(|key| layout.slot(waiter.database, key));
+        let route = || slot().map_or(Route::NoKeys, Route::Slot);
         let error = sharding.shard().and_then(|_| sharding.refusal(route(), waiter.database));
         let Some(error) = error else { return false };
         let (mut reply, mut random) = (Reply::default(), Random::new(0));

@@ -467,7 +467,7 @@ impl<'a, 'b> Caller<'a, 'b> {
     fn select(&mut self, args: &[&[u8]]) -> Result<(), CommandError> {
         let index = integer(args.get(1).ok_or(ARITY)?)?;
         if index != 0 {
-            self.context.refuse_in_shard("SELECT")?;
+            self.context.refuse_in_cluster_mode("SELECT")?;
         }
         let index = database_among(index, self.context.settings.databases());
         self.database = index.ok_or(CommandError::DatabaseOutOfRange)?;

@@ -471,7 +471,9 @@ fn permit(context: &Context<'_>, flags: ScriptFlags, is_ro: bool) -> Result<(), 
     if flags.contains(ScriptFlags::NO_SHEBANG) {
         return Ok(());
     }
-    if flags.contains(ScriptFlags::NO_CLUSTER) && context.replicated.sharding.shard().is_some() {
+    if flags.contains(ScriptFlags::NO_CLUSTER)
+        && context.replicated.sharding.spreads(context.database)
+    {
         return Err(NO_CLUSTER);
     }
     if is_ro && !flags.contains(ScriptFlags::NO_WRITES) {
@@ -515,7 +517,8 @@ fn run(
     let outer_random = is_whole.then(|| std::mem::replace(context.random, Random::new(seed)));
     let mut caller = Caller::new(context, read_only, may_grow, (buffers, recorded_max));
     if caller.context().replicated.sharding.shard().is_some() {
-        caller.limit_slots(SlotRule::new(flags, job.keys()));
+        let (layout, database) = (caller.context().keyspace.layout(), caller.context().database);
+        caller.limit_slots(SlotRule::new(flags, layout, database, job.keys()));
     }
     let mut attempt = runtime.warm(level, limits).attempt(job, &mut caller, seed);
     runtime.warm.take_if(|vm| !vm.adapt_to(&limits));

@@ -91,7 +91,7 @@ pub fn answer(
 
 /// The commands of Redis Cluster. Those that describe nodes are not available.
 fn cluster(context: &Context<'_>, name: &str, args: &[&[u8]], reply: &mut Reply) -> Result {
-    if context.replicated.sharding.shard().is_none() {
+    if !context.replicated.sharding.is_cluster_mode() {
         return Err(CommandError::text("ERR This instance has cluster support disabled"));
     }
     match (name, args) {
@@ -171,7 +171,7 @@ const SECTIONS: [(&str, Section); 5] = [
     ("Server", |context, text| {
         let (seconds, version) = (context.now_ms / 1000, context.level.redis_version());
         let mode =
-            if context.replicated.sharding.shard().is_some() { "cluster" } else { "standalone" };
+            if context.replicated.sharding.is_cluster_mode() { "cluster" } else { "standalone" };
         let _ = write!(
             text,
             "redis_version:{version}\r\nserver_name:mayfly\r\nredis_mode:{mode}\r\n\
@@ -193,7 +193,7 @@ const SECTIONS: [(&str, Section); 5] = [
         let _ = write!(
             text,
             "cluster_enabled:{}\r\n",
-            u8::from(context.replicated.sharding.shard().is_some())
+            u8::from(context.replicated.sharding.is_cluster_mode())
         );
     }),
     ("Keyspace", |context, text| {

@@ -2,14 +2,19 @@
 
 use super::ScriptFlags;
 use crate::engine::base::error::CommandError;
-use crate::engine::base::slot::key_slot;
+use crate::engine::base::slot::{Layout, key_slot};
 use crate::engine::command::{CommandId, spec};
-use crate::engine::state::sharding::{Route, Sharding, route};
+use crate::engine::state::sharding::routing::{covers_database, route_in};
+use crate::engine::state::sharding::{Route, Sharding};
 
 const NOT_LOCAL: CommandError =
     CommandError::text("ERR Script attempted to access a non local key in a cluster node");
 const OTHER_SLOT: CommandError =
     CommandError::text("ERR Script attempted to access keys that do not hash to the same slot");
+const ALL_SHARDS: CommandError = CommandError::text(
+    "ERR Script attempted to access the keys of all shards; send the command outside a script, or \
+     use one whole database (see spread-databases)",
+);
 
 #[derive(Clone, Copy)]
 pub enum SlotRule {
@@ -20,11 +25,17 @@ pub enum SlotRule {
 }
 
 impl SlotRule {
-    pub fn new(flags: ScriptFlags, declared_keys: &[&[u8]]) -> Self {
-        match flags.intersects(ScriptFlags::NO_SHEBANG.union(ScriptFlags::ALLOW_CROSS_SLOT_KEYS)) {
-            true => Self::Served,
-            false => Self::Single(declared_keys.first().map(|key| key_slot(key))),
+    /// With `plain-clients`, a script must ask for the keys that merely happen to share its shard,
+    /// since it would break at the next rebalancing.
+    pub fn new(flags: ScriptFlags, layout: Layout, database: u8, declared_keys: &[&[u8]]) -> Self {
+        if flags.contains(ScriptFlags::ALLOW_CROSS_SLOT_KEYS)
+            || flags.contains(ScriptFlags::NO_SHEBANG) && !layout.is_plain()
+        {
+            return Self::Served;
         }
+        Self::Single(
+            layout.whole_slot(database).or_else(|| declared_keys.first().map(|key| key_slot(key))),
+        )
     }
 
     /// Checks a command of the script. `arguments` excludes its name.
@@ -38,9 +49,16 @@ impl SlotRule {
             spec(id).only_reads(arguments.first())
                 && sharding.drained_job(Route::Slot(slot)).is_some()
         };
-        match (route(id, arguments), self) {
+        let layout = sharding.layout;
+        let needs_all_shards = || covers_database(spec(id)) || spec(id).name == "flushall";
+        match (route_in(layout, database, id, arguments), self) {
+            (Route::NoKeys, _) if layout.is_plain() && needs_all_shards() => Err(ALL_SHARDS),
             (Route::NoKeys, _) => Ok(()),
-            _ if database != 0 => Err(CommandError::DatabaseOutOfRange),
+            _ if !layout.has(database) => Err(CommandError::DatabaseOutOfRange),
+            _ if !sharding.open.contains(database) => Err(NOT_LOCAL),
+            (Route::Slot(slot), Self::Single(Some(own))) if layout.is_plain() && *own != slot => {
+                Err(OTHER_SLOT)
+            }
             (Route::CrossSlot, _) => {
                 let name = spec(id).name;
                 let text = format!(

@@ -143,7 +143,9 @@ impl Locks {
     fn note_unsent(&mut self, keyspace: &mut Keyspace, place: &Place) {
         let Some(unsent) = &mut self.unsent else { return };
         match keyspace.migration_effects() {
-            Some(effects) => unsent.extend(effects.covers(&place.1).then(|| place.clone())),
+            Some(effects) => {
+                unsent.extend(effects.covers(place.0, &place.1).then(|| place.clone()))
+            }
             None => self.unsent = None,
         }
     }

@@ -89,8 +89,8 @@ impl Replicated {
     pub(crate) fn restore_shard(&mut self, shard: Shard, deletion: Deletion) {
         self.sharding.replace(shard);
         self.sharding.deletion = deletion;
+        self.keyspace.hide_slots(&self.sharding.slots.hidden, self.sharding.layout);
         self.keyspace.protect_incoming(self.sharding.shard.as_deref());
-        self.keyspace.hide_slots(&self.sharding.slots.hidden);
     }
 
     /// The digest of everything except keys and values. State that an older release lacks adds 0

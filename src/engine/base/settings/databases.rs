@@ -100,7 +100,9 @@ impl DatabaseRules {
 
     pub fn set_layout(&mut self, layout: Layout) {
         self.is_plain = layout.is_plain();
-        self.spread = if self.is_plain { layout.spread() } else { ByteSet::default() };
+        if self.is_plain {
+            self.spread = layout.spread();
+        }
     }
 
     #[inline]

@@ -11,11 +11,11 @@ use crate::engine::export::transfer::payload::{REPLAY, RecordSink};
 use crate::engine::keyspace::{Change, EntryRef, Note};
 use crate::engine::state::blocked::UNTIL;
 
-pub(super) fn write_whole(effects: &mut Effects, entry: EntryRef<'_>) {
+pub(super) fn write_whole(effects: &mut Effects, database: u8, entry: EntryRef<'_>) {
     let skew = effects.skew();
     effects.write_encoded(entry.bytes(), |out, bytes_max| {
         let mut sink = RecordSink { records: &mut Records::default(), out, skew };
-        let rest = records::write(&mut sink, 0, entry, None, bytes_max);
+        let rest = records::write(&mut sink, database, entry, None, bytes_max);
         sink.cut();
         rest.is_none()
     });
@@ -24,7 +24,8 @@ pub(super) fn write_whole(effects: &mut Effects, entry: EntryRef<'_>) {
 /// Writes a replayed command that has changed existing keys. Returns false for any other.
 pub(super) fn replay(effects: &mut Effects, notes: &[Note], cause: Cause<'_>) -> bool {
     let Some(spec) = cause.spec.filter(|spec| spec.is_replayed) else { return false };
-    let is_in_place = |note: &Note| note.change == Change::InPlace && effects.covers(&note.key);
+    let is_in_place =
+        |note: &Note| note.change == Change::InPlace && effects.covers(note.database, &note.key);
     if notes.is_empty() || !notes.iter().all(is_in_place) {
         return false;
     }
@@ -35,6 +36,7 @@ pub(super) fn replay(effects: &mut Effects, notes: &[Note], cause: Cause<'_>) ->
     };
     let (time, has_failed) =
         (cause.now_ms.to_string(), if cause.has_failed() { b"1" } else { b"0" });
+    effects.select(notes[0].database);
     effects.write(&[REPLAY, time.as_bytes(), has_failed, spec.name.as_bytes()], arguments);
     true
 }

@@ -56,7 +56,7 @@ pub(in crate::engine) fn record(keyspace: &mut Keyspace, cause: Cause<'_>) {
             for_migration.and_then(|it| (!migration::replay(it, &notes, cause)).then_some(it));
         for effects in for_replicas.iter_mut().chain(for_migration) {
             for of_key in notes.chunk_by(|a, b| (a.database, &a.key) == (b.database, &b.key)) {
-                if effects.covers(&of_key[0].key) {
+                if effects.covers(of_key[0].database, &of_key[0].key) {
                     record_key(effects, keyspace, of_key, cause, &removed);
                 }
             }
@@ -100,7 +100,7 @@ fn record_key(
         _ => false,
     };
     if !is_written && is_exact {
-        migration::write_whole(effects, entry);
+        migration::write_whole(effects, before.database, entry);
     } else if !is_written {
         whole::write(&mut writer, entry, before.change != Change::Made);
     } else if entry.deadline_ms != before.deadline_ms {

@@ -7,6 +7,7 @@
 //! TOKEN token                            the highest fencing token
 //! MARK expires-until keys keys-total     ends each piece: the limit on expiry, and the progress
 //! command ...                            an effect, as for a Redis replica
+//! IN database operation ...              a REPLAY, GRANT or effect outside database 0
 //! ```
 
 use crate::engine::base::number::unsigned;

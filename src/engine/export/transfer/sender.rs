@@ -9,7 +9,7 @@ use crate::engine::base::bytes::SmallBytes;
 use crate::engine::base::records::CHUNK_BYTES;
 use crate::engine::base::reply::{Reply, first_reply_len};
 use crate::engine::base::skew::Skew;
-use crate::engine::base::slot::key_slot;
+use crate::engine::export::effects::Effects;
 use crate::engine::export::records::{self, Bookmark, Records, Sink};
 use crate::engine::keyspace::{EntryRef, Keyspace, Place, Visit, WalkProgress};
 use crate::engine::state::locks::{Grant, is_owned};
@@ -140,7 +140,9 @@ impl Sender {
             }
             Phase::Copying => {
                 let goal = keyspace.walk_piece_bytes(CHUNK_BYTES);
-                if keyspace.walk_in_parts(|_, it| self.visit(it, goal)) == WalkProgress::Complete {
+                if keyspace.walk_in_parts(|database, it| self.visit(database, it, goal))
+                    == WalkProgress::Complete
+                {
                     self.phase = Phase::Following;
                 }
                 keyspace.release_consumed(self.unfinished.as_ref().map(Bookmark::consumed));
@@ -158,8 +160,8 @@ impl Sender {
         mut bytes: usize,
         room: usize,
     ) -> Result<(), Failure> {
-        let cursor = keyspace.scan(0, cursor, MEASURED_PER_CALL, |entry| {
-            if self.slots.contains(key_slot(entry.key)) {
+        let cursor = keyspace.scan_all(cursor, MEASURED_PER_CALL, |database, entry| {
+            if self.slots.contains(keyspace.layout().slot(database, entry.key)) {
                 bytes += keyspace.memory_of(entry);
             }
         });
@@ -171,10 +173,10 @@ impl Sender {
         Ok(())
     }
 
-    fn visit(&mut self, entry: EntryRef<'_>, goal: usize) -> Visit {
+    fn visit(&mut self, database: u8, entry: EntryRef<'_>, goal: usize) -> Visit {
         let mut sink =
             RecordSink { records: &mut self.records, out: &mut self.out, skew: self.skew };
-        self.unfinished = records::write(&mut sink, 0, entry, self.unfinished.take(), goal);
+        self.unfinished = records::write(&mut sink, database, entry, self.unfinished.take(), goal);
         self.progress.keys += u64::from(self.unfinished.is_none());
         match self.unfinished {
             Some(_) => Visit::Again,
@@ -198,7 +200,9 @@ impl Sender {
         self.check(keyspace)?;
         if self.is_copying() {
             for _ in 0..bytes.div_ceil(CHUNK_BYTES) {
-                if !keyspace.visit_preserved_entries(|_, entry| self.visit(entry, CHUNK_BYTES)) {
+                if !keyspace
+                    .visit_preserved_entries(|database, it| self.visit(database, it, CHUNK_BYTES))
+                {
                     break;
                 }
                 self.end_piece(self.caught_up_ms);
@@ -266,15 +270,17 @@ impl Sender {
     }
 
     fn write_grant(&mut self, keyspace: &Keyspace, place: &Place, grant: &Grant) {
-        if self.slots.contains(key_slot(&place.1))
+        if self.slots.contains(keyspace.layout().slot(place.0, &place.1))
             && is_owned(keyspace, place, &grant.owner)
-            && let Some(entry) = keyspace.peek(0, &place.1)
+            && let Some(entry) = keyspace.peek(place.0, &place.1)
         {
             if self.out.buffer.len() >= CHUNK_BYTES {
                 self.mark(self.caught_up_ms);
             }
             let numbers = [grant.token, entry.deadline_ms.saturating_sub(keyspace.clock_ms())];
-            payload::write(&mut self.out, &[GRANT, &place.1, &grant.owner], &numbers);
+            let database = place.0.to_string();
+            let words = [Effects::IN, database.as_bytes(), GRANT, &place.1, &grant.owner];
+            payload::write(&mut self.out, &words[if place.0 == 0 { 2 } else { 0 }..], &numbers);
         }
     }
 

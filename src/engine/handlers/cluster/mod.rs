@@ -33,7 +33,7 @@ fn known_count(context: &Context<'_>, slot: u16) -> Option<usize> {
         .replicated
         .sharding
         .shard()
-        .map(|_| if is_hidden { 0 } else { context.keyspace.slot_len(slot) })
+        .map(|_| if is_hidden { 0 } else { context.keyspace.slot_len_in(context.database, slot) })
 }
 
 fn count_keys_in_slot(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
@@ -57,7 +57,7 @@ fn get_keys_in_slot(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let mut cursor = 0;
     while found.len() < wanted {
         cursor = context.keyspace.scan(context.database, cursor, KEYS_PER_STEP, |entry| {
-            if key_slot(entry.key) == slot {
+            if context.keyspace.layout().slot(context.database, entry.key) == slot {
                 found.push(entry);
             }
         });

@@ -126,14 +126,15 @@ fn set_dialect(context: &mut Context<'_>, module: &[u8], version: &[u8]) -> Resu
     Ok(())
 }
 
-/// RAFT.IMPORT CLEAR slots: what FLUSHALL at one primary of the source means for a shard.
+/// RAFT.IMPORT CLEAR slots: what FLUSHDB at one primary of the source means for a shard.
 fn clear(context: &mut Context<'_>, slots: &[u8]) -> Result {
     let slots = str::from_utf8(slots).ok().and_then(|text| text.parse::<SlotSet>().ok());
     let slots = slots.ok_or(CommandError::Syntax)?;
-    match context.keyspace.slots_len(&slots) {
+    let (keyspace, database) = (&mut *context.keyspace, context.database);
+    match keyspace.counts_in(database, &slots).keys {
         0 => {}
-        keys if keys == context.keyspace.len(0) => context.keyspace.flush(0),
-        _ => context.keyspace.flush_except(&slots.complement()),
+        keys if keys == keyspace.len(database) => keyspace.flush(database),
+        _ => keyspace.flush_except(database, &slots.complement()),
     }
     context.reply.ok();
     Ok(())

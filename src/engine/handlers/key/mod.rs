@@ -255,8 +255,8 @@ fn copy(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         } else if is_word(option, "DB")
             && let [argument, rest @ ..] = options
         {
-            let is_sharded = context.replicated.sharding.shard().is_some();
-            target = database(argument, if is_sharded { 1 } else { context.settings.databases() })?;
+            let has_one = context.replicated.sharding.is_cluster_mode();
+            target = database(argument, if has_one { 1 } else { context.settings.databases() })?;
             options = rest;
         } else {
             return Err(CommandError::Syntax);
@@ -265,6 +265,7 @@ fn copy(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     if target == context.database && from == to {
         return Err(SAME_OBJECT);
     }
+    context.check_transfer(target)?;
     let is_free = replaces || context.keyspace.peek(target, to).is_none();
     let source = context.keyspace.entry(context.database, from).filter(|_| is_free);
     let Some(entry) = source else {
@@ -289,11 +290,12 @@ fn copy(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 }
 
 fn move_key(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    context.refuse_in_shard("MOVE")?;
+    context.refuse_in_cluster_mode("MOVE")?;
     let (key, target) = (arguments[0], database(arguments[1], context.settings.databases())?);
     if target == context.database {
         return Err(SAME_OBJECT);
     }
+    context.check_transfer(target)?;
     let is_free = context.keyspace.peek(target, key).is_none();
     let moves = is_free && context.keyspace.relocate(context.database, key, target, key);
     if moves {

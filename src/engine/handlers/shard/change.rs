@@ -1,16 +1,15 @@
 //! Changes the state of a shard, and brings the rest of the engine in line with it.
 
 use crate::engine::base::error::CommandError;
-use crate::engine::base::slot::key_slot;
 use crate::engine::command::batch::Arguments;
 use crate::engine::command::stat_slot;
 use crate::engine::handlers::Context;
 use crate::engine::keyspace::{SessionId, Watching};
 use crate::engine::state::blocked::Waiter;
 use crate::engine::state::sharding::Slots;
-use crate::engine::state::sharding::routing::{Route, route};
+use crate::engine::state::sharding::routing::{Route, route_in};
 use crate::level::Feature;
-use crate::shard::{Shard, SlotSet};
+use crate::shard::{ByteSet, Shard, SlotSet};
 
 impl Context<'_> {
     /// Runs `change` on a copy of the state, so that a panic leaves the original intact.
@@ -31,43 +30,59 @@ impl Context<'_> {
 
     /// Runs after every change of the state. The new one is in `self.replicated.sharding`.
     fn follow_shard(&mut self, old: Option<&Shard>, old_slots: &Slots) {
-        if old.is_none() || *old_slots != self.replicated.sharding.slots {
-            self.follow_slots(old_slots, old.is_none());
+        let layout = self.replicated.sharding.layout;
+        let old_layout = old.map(Shard::layout).filter(|old| *old != layout);
+        if old.is_none() || old_layout.is_some() || *old_slots != self.replicated.sharding.slots {
+            let changed = old_layout.map(|old| old.differences(layout)).unwrap_or_default();
+            self.follow_slots(old_slots, changed, old.is_none());
+        }
+        if self.settings.database_rules.layout() != layout {
+            let mut settings = self.settings.clone();
+            settings.database_rules.set_layout(layout);
+            self.put_settings(settings);
         }
         self.keyspace.protect_incoming(self.replicated.sharding.shard.as_deref());
         self.local.changed.shard = true;
     }
 
     /// Clients of a frozen slot are left alone until the handover, since the job may be aborted.
-    fn follow_slots(&mut self, old_slots: &Slots, is_enrollment: bool) {
-        self.keyspace.hide_slots(&self.replicated.sharding.slots.hidden);
-        let (old, new) = (old_slots.owned(), self.replicated.sharding.slots.owned());
-        let has_sealed =
-            !self.replicated.sharding.slots.held.without(&old_slots.held).without(&new).is_empty();
-        if old != new || has_sealed && self.level.has(Feature::MovingDeletes) {
-            // A running DELMATCH may miss the keys that have moved.
-            self.replicated.swaps.insert(0, self.keyspace.entry_index());
-        }
+    /// The `changed` databases have a new kind, which moves their keys to other slots.
+    fn follow_slots(&mut self, old_slots: &Slots, changed: ByteSet, is_enrollment: bool) {
+        let (slots, layout) = (&self.replicated.sharding.slots, self.replicated.sharding.layout);
+        self.keyspace.hide_slots(&slots.hidden, layout);
+        let (old, new) = (old_slots.owned(), slots.owned());
         let lost = old.without(&new);
-        if !lost.is_empty() {
-            self.fail_watches(&lost);
+        let mut moved = lost.union(&new.without(&old));
+        if self.level.has(Feature::MovingDeletes) {
+            moved = moved.union(&slots.held.without(&old_slots.held).without(&new));
+        }
+        for database in self.keyspace.numbers() {
+            if !layout.has(database) {
+                if is_enrollment || changed.contains(database) {
+                    self.replicated.waiting.handovers.forget_database(database);
+                }
+            } else if layout.overlaps(database, &moved) {
+                // A running DELMATCH may miss the keys that have moved.
+                self.replicated.swaps.insert(database, self.keyspace.entry_index());
+            }
+        }
+        let has_lost_keys = !lost.is_empty() || !changed.is_empty();
+        if has_lost_keys {
+            self.fail_watches(&lost, changed);
             // Nobody will report the changes to these keys to this node's clients.
             self.local.tracking.drop_all();
         }
-        if is_enrollment {
-            self.keyspace
-                .numbers()
-                .skip(1)
-                .for_each(|it| self.replicated.waiting.handovers.forget_database(it));
-        }
-        if is_enrollment || !lost.is_empty() {
+        if is_enrollment || has_lost_keys {
             self.redirect_blocked_clients(&new);
         }
     }
 
-    fn fail_watches(&mut self, lost: &SlotSet) {
+    fn fail_watches(&mut self, lost: &SlotSet, changed: ByteSet) {
+        let layout = self.replicated.sharding.layout;
         let is_affected = |(_, watching): &(&SessionId, &Watching)| {
-            watching.keys.iter().any(|(_, key)| lost.contains(key_slot(key)))
+            watching.keys.iter().any(|(database, key)| {
+                changed.contains(*database) || lost.contains(layout.slot(*database, key))
+            })
         };
         let affected = self.keyspace.watching().iter().filter(is_affected);
         let sessions: Vec<SessionId> = affected.map(|(session, _)| *session).collect();
@@ -76,12 +91,17 @@ impl Context<'_> {
 
     /// Clients that blocked before the enrollment may also use several slots or another database.
     fn redirect_blocked_clients(&mut self, owned: &SlotSet) {
+        let sharding = &*self.replicated.sharding;
         let refusal = |(number, waiter): (&u64, &Waiter)| {
             let arguments: Arguments<'_> =
                 waiter.end_and_arguments().1.iter().map(|it| &**it).collect();
-            match route(waiter.command, &arguments) {
-                Route::Slot(slot) if owned.contains(slot) && waiter.database == 0 => None,
-                route => Some((*number, self.replicated.sharding.refusal(route, waiter.database)?)),
+            match route_in(sharding.layout, waiter.database, waiter.command, &arguments) {
+                Route::Slot(slot)
+                    if owned.contains(slot) && sharding.open.contains(waiter.database) =>
+                {
+                    None
+                }
+                route => Some((*number, sharding.refusal(route, waiter.database)?)),
             }
         };
         let refused: Vec<_> =

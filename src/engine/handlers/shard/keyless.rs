@@ -1,7 +1,6 @@
 //! The rules for commands that change keys without naming them, which routing does not cover.
 
 use crate::engine::base::error::CommandError;
-use crate::engine::base::slot::key_slot;
 use crate::engine::base::work::Scope;
 use crate::engine::handlers::Context;
 use crate::engine::state::handover::{Elements, Taken};
@@ -38,26 +37,26 @@ impl Context<'_> {
     /// Whether DELMATCH must skip this key. A sealed copy counts as this shard's: its source has
     /// either handed it over, or will abort and keep its own keys.
     pub(in crate::engine) fn is_foreign_key(&self, key: &[u8]) -> bool {
-        self.keyspace.is_hidden(key)
+        self.keyspace.is_hidden(self.database, key)
             && !(self.level.has(Feature::MovingDeletes)
-                && self.keyspace.is_incoming(key)
-                && self.replicated.sharding.slots.held.contains(key_slot(key)))
+                && self.keyspace.is_incoming(self.database, key)
+                && self
+                    .replicated
+                    .sharding
+                    .slots
+                    .held
+                    .contains(self.keyspace.layout().slot(self.database, key)))
     }
 
-    /// Refuses a command that needs a second database.
-    pub(in crate::engine) fn refuse_in_shard(&self, name: &str) -> Result<(), CommandError> {
-        match self.replicated.sharding.shard() {
-            None => Ok(()),
-            Some(_) => {
-                Err(CommandError::Text(format!("ERR {name} is not allowed in cluster mode").into()))
-            }
-        }
-    }
-
-    /// Flushes database 0 of a shard, and aborts the migrations that can be aborted. A sealed copy
+    /// Flushes a database, and aborts those of its migrations that can be aborted. A sealed copy
     /// cannot, since its source may have handed the slots over. Below level 5 it keeps its keys.
-    pub(in crate::engine) fn flush_shard(&mut self) -> Result<(), CommandError> {
-        let Some(shard) = self.replicated.sharding.shard().cloned() else { return Ok(()) };
+    pub(in crate::engine) fn flush(&mut self, database: u8) -> Result<(), CommandError> {
+        let layout = self.replicated.sharding.layout;
+        let shard = self.replicated.sharding.shard().filter(|_| layout.has(database));
+        let Some(shard) = shard.cloned() else {
+            self.keyspace.flush(database);
+            return Ok(());
+        };
         let sealed = shard.incoming().filter(|_| shard.view().sealed.is_some());
         let kept = sealed.filter(|_| !self.level.has(Feature::MovingDeletes));
         // That flush visits every key, and is too large for an undo log.
@@ -66,13 +65,16 @@ impl Context<'_> {
         }
         let reason = || "the shard was flushed".to_owned();
         let outgoing = shard.outgoing().iter().filter(|job| job.stage != Stage::HandedOver);
+        let outgoing = outgoing.filter(|job| layout.overlaps(database, &job.slots));
         let aborts = outgoing.map(|job| Request::Abort { id: job.id, reason: reason() });
-        let incoming = shard.incoming().filter(|_| sealed.is_none());
+        let incoming = shard
+            .incoming()
+            .filter(|job| sealed.is_none() && layout.overlaps(database, &job.slots));
         let discard = incoming.map(|job| Request::Discard { id: job.id, reason: reason() });
         aborts.chain(discard).for_each(|request| self.end_migration(&request));
         match kept {
-            Some(job) => self.keyspace.flush_except(&job.slots),
-            None => self.keyspace.flush(0),
+            Some(job) => self.keyspace.flush_except(database, &job.slots),
+            None => self.keyspace.flush(database),
         }
         Ok(())
     }
@@ -82,9 +84,13 @@ impl Context<'_> {
     /// lease instead.
     pub(in crate::engine) fn prepare_to_put_back(&mut self, taken: &Taken) -> bool {
         let Some(shard) = self.replicated.sharding.shard().cloned() else { return true };
-        let (slot, is_lock) = (key_slot(&taken.place.1), taken.elements == Elements::Lock);
+        let (slot, is_lock) = (
+            self.keyspace.layout().slot(taken.place.0, &taken.place.1),
+            taken.elements == Elements::Lock,
+        );
         let is_ours = shard.view().map.claim_on(slot).is_some_and(|it| it.owner == shard.name());
-        if !is_ours || self.replicated.sharding.slots.hidden.contains(slot) {
+        let is_open = self.replicated.sharding.open.contains(taken.place.0);
+        if !is_ours || !is_open || self.replicated.sharding.slots.hidden.contains(slot) {
             self.replicated.sharding.news.strays.extend((!is_lock).then(|| taken.clone()));
             return false;
         }

@@ -3,6 +3,7 @@
 
 mod bus;
 pub(crate) mod change;
+mod databases;
 pub(crate) mod keyless;
 pub(super) mod migration;
 pub(crate) mod receiver;
@@ -41,14 +42,28 @@ fn apply(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     if let Request::Learn { view, to: Some(to) } = &request {
         context.replicated.sharding.note_call(view, *to);
     }
-    let has_ids = context.level.has(Feature::ShardIdentity);
-    let apply = if has_ids { shard::apply_at_level_5 } else { shard::apply_at_level_4 };
-    context.change_shard(|state| apply(state, &request))?;
+    apply_request(context, &request)?;
     let shard = context.replicated.sharding.shard().ok_or(Refusal::NotSharded)?;
     if !context.reply.is_discarded() {
         context.reply.bulk(&shard::encode(shard.view()));
     }
     Ok(())
+}
+
+fn apply_request(context: &mut Context<'_>, request: &Request) -> Result {
+    if !context.level.has(Feature::ShardDatabases) {
+        let has_ids = context.level.has(Feature::ShardIdentity);
+        let apply = if has_ids { shard::apply_at_level_5 } else { shard::apply_at_level_4 };
+        return Ok(context.change_shard(|state| apply(state, request))?);
+    }
+    let (occupied, layout) =
+        (context.occupied_databases(), context.settings.database_rules.layout());
+    context.change_shard(|state| {
+        let is_new = state.is_none();
+        shard::apply_with_keys(state, request, occupied)?;
+        state.iter_mut().filter(|_| is_new).for_each(|shard| shard.set_initial_layout(layout));
+        Ok(())
+    })
 }
 
 fn check_first_enrollment(context: &Context<'_>) -> Result {
@@ -57,7 +72,8 @@ fn check_first_enrollment(context: &Context<'_>) -> Result {
             "ERR a cluster cannot become a shard while it imports data; run REPLICAOF NO ONE first",
         ));
     }
-    match context.keyspace.numbers().skip(1).find(|it| !context.keyspace.is_empty(*it)) {
+    let layout = context.settings.database_rules.layout();
+    match context.occupied_databases().iter().find(|it| !layout.has(*it)) {
         None => Ok(()),
         Some(database) => Err(CommandError::Text(
             format!("ERR a shard has only database 0, but database {database} has keys").into(),

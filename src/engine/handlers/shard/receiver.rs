@@ -12,11 +12,12 @@ use crate::engine::base::reply::{Reply, ReplyBound};
 use crate::engine::base::work::Work;
 use crate::engine::command::batch::Command;
 use crate::engine::command::{keys_of, lookup, spec};
+use crate::engine::export::effects::Effects;
 use crate::engine::export::records::{CONTINUES, FIRST, Head, Kind, Partial};
 use crate::engine::export::transfer::LACKS_MEMORY;
 use crate::engine::export::transfer::payload::{self, GRANT, MARK, RECORDS, REPLAY, TOKEN};
 use crate::engine::handlers::Context;
-use crate::engine::keyspace::{Deadline, Keyspace};
+use crate::engine::keyspace::{Deadline, Keyspace, Place};
 use crate::engine::state::locks::is_owned;
 use crate::engine::types::json::dialect::Dialect;
 use crate::engine::types::value::Value;
@@ -43,6 +44,8 @@ enum Failure {
     Memory,
     #[error("a change has another result at the target shard: {0}")]
     Diverged(String),
+    #[error("the target shard has no database {0}; all shards need the same 'databases'")]
+    NoDatabase(u8),
 }
 
 impl From<Malformed> for Failure {
@@ -143,6 +146,13 @@ impl Context<'_> {
     }
 
     fn run_operation(&mut self, unit: &mut Unit, argv: &[&[u8]]) -> Result {
+        let (database, argv) = match *argv {
+            [Effects::IN, database, ref argv @ ..] if self.keyspace.layout().is_plain() => {
+                (u8::try_from(number(database)?).or(Err(Failure::Malformed))?, argv)
+            }
+            _ => (0, argv),
+        };
+        check_database(self.keyspace, database)?;
         match *argv {
             [RECORDS, shape, blob] => {
                 let stored = store_records(self.keyspace, shape, blob);
@@ -161,13 +171,13 @@ impl Context<'_> {
             [GRANT, key, owner, token, lease] => {
                 let lease_ms = unsigned(lease).ok_or(Failure::Malformed)?;
                 let end_ms = unit.now_ms.saturating_add(lease_ms).min(i64::MAX as u64);
-                self.adopt_lock(key, owner, number(token)?, end_ms)?;
+                self.adopt_lock((database, SmallBytes::new(key)), owner, number(token)?, end_ms)?;
             }
             [REPLAY, time, has_failed, ref argv @ ..] => {
-                self.run_effect(argv, number(time)?, number(has_failed)? != 0)?;
+                self.run_effect(database, argv, number(time)?, number(has_failed)? != 0)?;
             }
             // Effects do not depend on the time, except that a past deadline would delete a key.
-            _ => self.run_effect(argv, 0, false)?,
+            _ => self.run_effect(database, argv, 0, false)?,
         }
         Ok(())
     }
@@ -179,7 +189,7 @@ impl Context<'_> {
             return;
         }
         for place in self.keyspace.take_ready() {
-            match self.keyspace.is_incoming(&place.1) {
+            match self.keyspace.is_incoming(place.0, &place.1) {
                 true => self.replicated.locks.review(self.keyspace, &place),
                 false => self.keyspace.tell_waiters(place.0, &place.1),
             }
@@ -187,13 +197,14 @@ impl Context<'_> {
     }
 
     /// The session that held the lock stays behind, so the lock lasts until its lease ends.
-    fn adopt_lock(&mut self, key: &[u8], owner: &[u8], token: u64, end_ms: Millis) -> Result {
-        let place = (0, SmallBytes::new(key));
-        if !self.keyspace.is_incoming(key) || !is_owned(self.keyspace, &place, owner) {
+    fn adopt_lock(&mut self, place: Place, owner: &[u8], token: u64, end_ms: Millis) -> Result {
+        let (database, key) = (place.0, &*place.1);
+        if !self.keyspace.is_incoming(database, key) || !is_owned(self.keyspace, &place, owner) {
             return Err(Failure::Malformed);
         }
-        if self.keyspace.peek(0, key).is_some_and(|it| (1..end_ms).contains(&it.deadline_ms)) {
-            self.keyspace.set_deadline(0, key, Deadline::At(end_ms));
+        if self.keyspace.peek(database, key).is_some_and(|it| (1..end_ms).contains(&it.deadline_ms))
+        {
+            self.keyspace.set_deadline(database, key, Deadline::At(end_ms));
             self.keyspace.settle();
         }
         self.admit_lock(&place, owner).map_err(|error| Failure::Diverged(error.to_string()))?;
@@ -201,10 +212,18 @@ impl Context<'_> {
         adopted.map_err(|error| Failure::Diverged(error.to_string()))
     }
 
-    fn run_effect(&mut self, argv: &[&[u8]], now_ms: Millis, must_fail: bool) -> Result {
+    fn run_effect(
+        &mut self,
+        database: u8,
+        argv: &[&[u8]],
+        now_ms: Millis,
+        must_fail: bool,
+    ) -> Result {
         let id = argv.first().and_then(|name| lookup(name)).ok_or(Failure::Malformed)?;
-        let keys = spec(id).is_allowed_in_migration().then(|| keys_of(spec(id), argv));
-        let is_incoming = |at: &usize| self.keyspace.is_incoming(argv[*at]);
+        // MOVE itself checks that the key stays in its slot.
+        let is_move = spec(id).name == "move" && self.keyspace.layout().is_plain();
+        let keys = (is_move || spec(id).is_allowed_in_migration()).then(|| keys_of(spec(id), argv));
+        let is_incoming = |at: &usize| self.keyspace.is_incoming(database, argv[*at]);
         if !keys.is_some_and(|keys| !keys.is_empty() && keys.iter().all(is_incoming)) {
             return Err(Failure::Malformed);
         }
@@ -213,7 +232,7 @@ impl Context<'_> {
         reply.set_bound(ReplyBound::Discard);
         (self.now_ms, self.request.work) = (now_ms, Work::default());
         self.request.json_dialect = Some(Dialect::Mayfly);
-        self.call(&Command::new(id, 0, argv[1..].iter().copied().collect()), &mut reply);
+        self.call(&Command::new(id, database, argv[1..].iter().copied().collect()), &mut reply);
         self.request.json_dialect = None;
         let error = reply.buffer.strip_prefix(b"-").map(String::from_utf8_lossy);
         match error {
@@ -224,6 +243,14 @@ impl Context<'_> {
                 Err(Failure::Diverged(format!("{}: {result}", spec(id).name)))
             }
         }
+    }
+}
+
+fn check_database(keyspace: &Keyspace, database: u8) -> Result {
+    match (keyspace.layout().has(database), keyspace.has_database(database)) {
+        (false, _) => Err(Failure::Malformed),
+        (true, false) => Err(Failure::NoDatabase(database)),
+        (true, true) => Ok(()),
     }
 }
 
@@ -259,18 +286,19 @@ fn store_record(
     headroom: usize,
 ) -> Result {
     let (key, deadline_ms, _version) = (words.bytes()?, words.number()?, words.number()?);
-    if database != 0 || !keyspace.is_incoming(key) || deadline_ms > i64::MAX as u64 {
+    check_database(keyspace, database)?;
+    if !keyspace.is_incoming(database, key) || deadline_ms > i64::MAX as u64 {
         return Err(Failure::Malformed);
     }
     let deadline = if deadline_ms == 0 { Deadline::Clear } else { Deadline::At(deadline_ms) };
     let (mut partial, items) = (Partial::begin(kind, words)?, words.word()?);
     if (kind, flags, items) == (Kind::STRING, FIRST, 1) {
-        keyspace.store_string(0, key, words.bytes()?, deadline);
+        keyspace.store_string(database, key, words.bytes()?, deadline);
         return Ok(());
     }
     partial.check_level(keyspace.level())?;
     if flags & FIRST == 0 {
-        let value = keyspace.take_incomplete(key).ok_or(Failure::Malformed)?;
+        let value = keyspace.take_incomplete(database, key).ok_or(Failure::Malformed)?;
         // A string is copied when its buffer grows, and when it is complete.
         if matches!(&value, Value::String(string) if string.len() > headroom) {
             return Err(Failure::Memory);
@@ -280,6 +308,6 @@ fn store_record(
     partial.read_items(items, words)?;
     partial.check_level(keyspace.level())?;
     let value = partial.end(flags & CONTINUES == 0)?;
-    keyspace.store(0, key, value, deadline);
+    keyspace.store(database, key, value, deadline);
     Ok(())
 }

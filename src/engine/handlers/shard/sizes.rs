@@ -8,7 +8,7 @@ use super::{Context, Result};
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::unsigned;
 use crate::engine::base::settings::Policy;
-use crate::engine::base::slot::{SLOT_COUNT, key_slot};
+use crate::engine::base::slot::SLOT_COUNT;
 use crate::shard::{self, Refusal};
 
 /// Takes about a millisecond.
@@ -38,7 +38,7 @@ pub(crate) struct SlotSize {
     pub bytes: u64,
     /// The part of `bytes` in keys without a TTL.
     pub persistent: u64,
-    /// The part of `bytes` in locks.
+    /// The part of `bytes` in locks and protected databases, which are never evicted.
     pub locks: u64,
 }
 
@@ -47,11 +47,12 @@ pub(super) fn sizes(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let cursor = unsigned(arguments[0]).ok_or(CommandError::NotInteger)?;
     context.replicated.sharding.shard().ok_or(Refusal::NotSharded)?;
     let (keyspace, mut all) = (&*context.keyspace, vec![SlotSize::default(); SLOT_COUNT.into()]);
-    let cursor = keyspace.scan(0, cursor, KEYS_PER_STEP, |entry| {
-        let size = &mut all[usize::from(key_slot(entry.key))];
+    let (layout, rules) = (keyspace.layout(), &context.settings.database_rules);
+    let cursor = keyspace.scan_all(cursor, KEYS_PER_STEP, |database, entry| {
+        let size = &mut all[usize::from(layout.slot(database, entry.key))];
         let bytes = keyspace.memory_of(entry) as u64;
         size.bytes += bytes;
-        if keyspace.is_lock(0, entry.key) {
+        if rules.protects(database) || keyspace.is_lock(database, entry.key) {
             size.locks += bytes;
         } else if entry.deadline_ms == 0 {
             size.persistent += bytes;
@@ -59,7 +60,7 @@ pub(super) fn sizes(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     });
     let eviction = match context.settings.policy() {
         Policy::Noeviction => Eviction::None,
-        _ if context.settings.database_rules.protects(0) => Eviction::None,
+        _ if rules.protects(0) && !layout.is_plain() => Eviction::None,
         policy if policy.is_volatile() => Eviction::Volatile,
         _ => Eviction::All,
     };

@@ -272,7 +272,7 @@ fn limited(limit: Option<(i64, i64)>, len: usize) -> Range<usize> {
 
 /// The sorted elements or, with GET, the values that the patterns resolve to for each.
 fn sorted(context: &Context<'_>, key: &[u8], options: &Options<'_>) -> Result<Output> {
-    if context.replicated.sharding.shard().is_some() {
+    if context.replicated.sharding.spreads(context.database) {
         options.check_slots(key)?;
     }
     let (keyspace, database, room) = (&*context.keyspace, context.database, &mut context.room());

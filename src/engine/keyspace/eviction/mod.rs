@@ -239,7 +239,7 @@ impl Choice<'_> {
         let Self { keyspace, .. } = *self;
         if keyspace.is_live(entry)
             && !keyspace.is_lock(database, entry.key)
-            && !keyspace.is_incoming(entry.key)
+            && !keyspace.is_incoming(database, entry.key)
         {
             self.found += self.keyspace.memory_of(entry);
             self.named += entry.key.len();

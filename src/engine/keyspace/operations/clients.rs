@@ -267,16 +267,14 @@ impl Keyspace {
 
     /// The keys that have changed since the last call.
     pub fn take_changes(&mut self) -> Changed {
-        let mut changed = self.interest.take_changes();
-        if self.hidden.is_any() {
-            changed.keys.retain(|key| !self.is_hidden(key));
-        }
-        changed
+        self.interest.take_changes()
     }
 
     /// Records a change that matters only to client-side caching.
     pub fn tell_trackers(&mut self, key: &[u8]) {
-        if self.interest.gathers_changes() {
+        // With several databases, the name does not show whether the key is hidden.
+        if self.interest.gathers_changes() && (self.layout().is_plain() || !self.is_hidden(0, key))
+        {
             self.interest.gather_change(key);
             self.events.note();
         }
@@ -293,7 +291,7 @@ impl Keyspace {
     /// Notifies the clients that watch, track or are blocked on a key that it has changed.
     #[cold]
     pub(super) fn notify_interested(&mut self, database: u8, hash: u64, key: &[u8]) {
-        self.interest.touch(database, hash, key, |key| self.hasher.hash(key));
+        self.interest.touch(database, hash, key, &self.hidden, |key| self.hasher.hash(key));
         self.events.note();
     }
 

@@ -71,7 +71,8 @@ impl Keyspace {
         self.touch_present(database);
         if !self.is_empty(database) {
             self.effects().into_iter().for_each(|effects| effects.write_flush(database));
-            self.migration_effects().into_iter().for_each(|effects| effects.lose());
+            let affected = self.migration_effects().filter(|effects| !effects.excludes(database));
+            affected.into_iter().for_each(|effects| effects.lose());
         }
     }
 

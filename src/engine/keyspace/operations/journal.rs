@@ -6,6 +6,7 @@ use std::ops::Range;
 
 use crate::engine::base::bytes::SmallBytes;
 use crate::engine::base::skew::Skew;
+use crate::engine::base::slot::SlotFilter;
 use crate::engine::keyspace::effects::{CommandWriter, Effects, EffectsMark};
 use crate::engine::keyspace::table::Position;
 use crate::engine::keyspace::{EntryRef, Keyspace};
@@ -69,7 +70,8 @@ impl Keyspace {
     }
 
     pub(super) fn record_migration(&mut self, slots: &SlotSet, skew: Skew, bytes_max: usize) {
-        let effects = Effects::for_migration(slots, skew, bytes_max);
+        let effects =
+            Effects::for_migration(SlotFilter::new(slots, self.layout()), skew, bytes_max);
         self.journal.get_or_insert_default().for_migration = Some(effects);
         self.events.note();
     }
@@ -124,9 +126,9 @@ impl Keyspace {
         write: impl Fn(&mut CommandWriter<'_>, EntryRef<'_>),
     ) {
         self.with_journal(|journal, keyspace| {
-            let entry = keyspace.held(database, key).filter(|_| !keyspace.is_hidden(key));
+            let entry = keyspace.held(database, key).filter(|_| !keyspace.is_hidden(database, key));
             let Some(entry) = entry else { return };
-            for effects in journal.outputs().filter(|effects| effects.covers(key)) {
+            for effects in journal.outputs().filter(|effects| effects.covers(database, key)) {
                 write(&mut effects.on(database, key), entry);
             }
         });
@@ -157,7 +159,7 @@ impl Keyspace {
     pub(super) fn note(&mut self, database: u8, position: Position, change: Change) {
         if let Some(journal) = &mut self.journal {
             let entry = self.databases[database].table.at(position);
-            if !self.hidden.covers(entry.key) {
+            if !self.hidden.covers(database, entry.key) {
                 journal.note(database, entry, change);
             }
         }
@@ -167,10 +169,10 @@ impl Keyspace {
     pub(super) fn note_due_fields(&mut self, database: u8, position: Position, limit: usize) {
         let entry = self.databases[database].table.at(position);
         if let (Some(journal), Some(hash)) = (&mut self.journal, entry.value.expiring_fields())
-            && !self.hidden.covers(entry.key)
+            && !self.hidden.covers(database, entry.key)
         {
             let name = if matches!(entry.value, ValueRef::Set(_)) { "SREM" } else { "HDEL" };
-            for effects in journal.outputs().filter(|effects| effects.covers(entry.key)) {
+            for effects in journal.outputs().filter(|effects| effects.covers(database, entry.key)) {
                 let due = hash.expiring_fields().take_while(|(_, at_ms)| *at_ms <= self.clock_ms);
                 let fields = due.take(limit).map(|(field, _)| field);
                 effects.on(database, entry.key).write_many(name, fields);
@@ -186,7 +188,7 @@ impl Journal {
 
     #[cold]
     fn note(&mut self, database: u8, entry: EntryRef<'_>, change: Change) {
-        if !self.outputs().any(|effects| effects.covers(entry.key)) {
+        if !self.outputs().any(|effects| effects.covers(database, entry.key)) {
             return;
         }
         let len = entry.value.element_count();
@@ -201,7 +203,7 @@ impl Journal {
     /// Records that an entry is about to be renamed or moved to another database.
     pub(super) fn note_move(&mut self, database: u8, entry: EntryRef<'_>, target: u8, to: &[u8]) {
         // In a shard, both keys are in the same slot.
-        for effects in self.outputs().filter(|effects| effects.covers(to)) {
+        for effects in self.outputs().filter(|effects| effects.covers(target, to)) {
             if database == target {
                 effects.on(database, entry.key).write("RENAME", &[to]);
             } else {

@@ -47,7 +47,7 @@ const RANDOM_NEIGHBOURS: usize = 16;
 impl Keyspace {
     /// All live entries of a database that are not hidden, in no particular order.
     pub fn entries(&self, database: u8) -> impl Iterator<Item = EntryRef<'_>> {
-        self.databases[database].table.iter().filter(|entry| self.is_listed(*entry))
+        self.databases[database].table.iter().filter(move |entry| self.is_listed(database, *entry))
     }
 
     /// The total length of the keys of a database.
@@ -82,6 +82,22 @@ impl Keyspace {
         format
             .hash_at(cursor)
             .map_or(0, |from| self.scan_from(database, from, count, format, visit))
+    }
+
+    /// Like [`Keyspace::scan`], for one database after the other.
+    pub(in crate::engine) fn scan_all(
+        &self,
+        cursor: u64,
+        count: usize,
+        mut visit: impl FnMut(u8, EntryRef<'_>),
+    ) -> u64 {
+        const BITS: u32 = CursorFormat::LONG.bits;
+        let mut rest = self.numbers().skip((cursor >> BITS) as usize);
+        let Some(database) = rest.next() else { return 0 };
+        match self.scan(database, cursor % (1 << BITS), count, |entry| visit(database, entry)) {
+            0 => rest.find(|it| !self.is_empty(*it)).map_or(0, |next| u64::from(next) << BITS),
+            position => u64::from(database) << BITS | position,
+        }
     }
 
     /// Like [`Keyspace::scan`], with the cursors that clients get at the cluster's level.
@@ -135,7 +151,10 @@ impl Keyspace {
             }
             found.sort_unstable_by(|a, b| (a.0, a.1.key).cmp(&(b.0, b.1.key)));
             visited += found.len();
-            found.iter().filter(|(_, entry)| self.is_listed(*entry)).for_each(|(_, e)| visit(*e));
+            found
+                .iter()
+                .filter(|(_, entry)| self.is_listed(database, *entry))
+                .for_each(|(_, e)| visit(*e));
             match (last, end) {
                 (Some(last), _) if last == format.cursor_of(u64::MAX) => return 0,
                 (Some(last), _) => return last + 1,
@@ -163,7 +182,7 @@ impl Keyspace {
                 let (entries, end) = table.range_of(from);
                 let mut found: Vec<(u64, EntryRef<'_>)> = entries
                     .iter()
-                    .filter(|entry| self.is_listed(*entry))
+                    .filter(|entry| self.is_listed(database, *entry))
                     .map(|entry| (self.hash(entry.key), entry))
                     .filter(|(hash, _)| *hash >= from && beyond.is_none_or(|end| *hash < end))
                     .collect();
@@ -224,7 +243,7 @@ impl Keyspace {
         visit: impl FnMut(EntryRef<'_>),
     ) -> (usize, Option<u64>) {
         let (entries, end) = self.databases[database].table.range_of(hash);
-        entries.iter().filter(|entry| self.is_listed(*entry)).for_each(visit);
+        entries.iter().filter(|entry| self.is_listed(database, *entry)).for_each(visit);
         (entries.len(), end)
     }
 

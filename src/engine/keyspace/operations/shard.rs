@@ -1,9 +1,8 @@
-//! The keyspace of a shard: counting, deleting and migrating hash slots. A shard has keys only in
-//! database 0.
+//! The keyspace of a shard: counting, deleting and migrating hash slots.
 
 use crate::engine::base::event::Event;
 use crate::engine::base::skew::Skew;
-use crate::engine::base::slot::{SlotBits, key_slot};
+use crate::engine::base::slot::{Layout, SlotFilter};
 use crate::engine::base::work::steps_of_bytes;
 use crate::engine::keyspace::databases::NEVER;
 use crate::engine::keyspace::table::Position;
@@ -21,12 +20,30 @@ const SEALED_EVENTS_SHARE: u64 = 64;
 const DELETION_WORK: u64 = 4;
 
 impl Keyspace {
-    /// Makes this the keyspace of a shard that hides these slots. The first call reads every key.
-    pub(in crate::engine) fn hide_slots(&mut self, slots: &SlotSet) {
-        if !self.databases[0].table.counts_slots() {
-            self.databases[0].table.count_slots();
+    /// Makes this the keyspace of a shard that hides these slots.
+    pub(in crate::engine) fn hide_slots(&mut self, slots: &SlotSet, layout: Layout) {
+        self.layout = Some(layout);
+        self.count_slots();
+        let toggled = self.hidden.set(slots, layout);
+        self.hidden.changes += u64::from(self.slots_len(&toggled) > 0);
+    }
+
+    /// Reads every key of the databases that have just become spread.
+    pub(super) fn count_slots(&mut self) {
+        let Some(spread) = self.layout.map(Layout::spread) else { return };
+        for database in self.numbers() {
+            let table = &mut self.databases[database].table;
+            if !spread.contains(database) {
+                table.stop_counting_slots();
+            } else if !table.counts_slots() {
+                table.count_slots();
+            }
         }
-        self.hidden.set(slots, &self.databases[0].table);
+    }
+
+    #[inline]
+    pub(in crate::engine) fn layout(&self) -> Layout {
+        self.layout.unwrap_or_default()
     }
 
     /// How often existing keys have become hidden or visible, which no effect describes. It differs
@@ -36,33 +53,43 @@ impl Keyspace {
     }
 
     #[inline]
-    pub(in crate::engine) fn is_hidden(&self, key: &[u8]) -> bool {
-        self.hidden.covers(key)
+    pub(in crate::engine) fn is_hidden(&self, database: u8, key: &[u8]) -> bool {
+        self.hidden.covers(database, key)
     }
 
     /// Whether commands that list keys show this one.
     #[inline]
-    pub(super) fn is_listed(&self, entry: EntryRef<'_>) -> bool {
-        self.is_live(entry) && !self.is_hidden(entry.key)
+    pub(super) fn is_listed(&self, database: u8, entry: EntryRef<'_>) -> bool {
+        self.is_live(entry) && !self.is_hidden(database, entry.key)
     }
 
     /// The number of keys in a slot of a shard, including hidden and expired ones.
     pub fn slot_len(&self, slot: u16) -> usize {
-        self.databases[0].table.slot_counts(slot).keys
+        self.numbers().map(|database| self.slot_len_in(database, slot)).sum()
+    }
+
+    pub(in crate::engine) fn slot_len_in(&self, database: u8, slot: u16) -> usize {
+        let (table, whole) = (&self.databases[database].table, self.layout().whole_slot(database));
+        if whole == Some(slot) { table.len() } else { table.slot_counts(slot).keys }
     }
 
     /// The sum of [`Keyspace::slot_len`].
     pub fn slots_len(&self, slots: &SlotSet) -> usize {
-        slots.iter().map(|slot| self.slot_len(slot)).sum()
+        self.numbers().map(|database| self.counts_in(database, slots).keys).sum()
+    }
+
+    pub(in crate::engine) fn counts_in(&self, database: u8, slots: &SlotSet) -> KeyCounts {
+        self.databases[database].table.counts_in(slots, self.layout().whole_slot(database))
     }
 
     /// Like [`Keyspace::len`] and [`Keyspace::volatile_len`], but without hidden keys.
     pub fn visible(&self, database: u8) -> KeyCounts {
         let table = &self.databases[database].table;
-        let all = KeyCounts { keys: table.len(), volatile: table.volatile_len() };
-        self.hidden.slots().iter().map(|slot| table.slot_counts(slot)).fold(all, |left, hidden| {
-            KeyCounts { keys: left.keys - hidden.keys, volatile: left.volatile - hidden.volatile }
-        })
+        let hidden = self.counts_in(database, self.hidden.slots());
+        KeyCounts {
+            keys: table.len() - hidden.keys,
+            volatile: table.volatile_len() - hidden.volatile,
+        }
     }
 
     /// Limits the snapshot iteration that has just begun to the keys that are visible now.
@@ -76,16 +103,22 @@ impl Keyspace {
     /// Returns the hash at which to continue, or 0 at the end. Raises no events.
     ///
     /// Where it stops depends only on the keys, not on how the table is split into segments.
-    pub(in crate::engine) fn delete_slots(&mut self, slots: &SlotSet, from: u64, work: u64) -> u64 {
+    pub(in crate::engine) fn delete_slots(
+        &mut self,
+        database: u8,
+        slots: &SlotSet,
+        from: u64,
+        work: u64,
+    ) -> u64 {
         self.settle();
-        let (slots, mut from, mut left) = (SlotBits::of(slots), from, work);
+        let (slots, mut from, mut left) = (SlotFilter::new(slots, self.layout()), from, work);
         let mut found: Vec<Found> = Vec::new();
         loop {
-            let table = &self.databases[0].table;
+            let table = &self.databases[database].table;
             let (entries, end) = table.range_of(from);
             found.clear();
             found.extend(entries.iter().zip(entries.positions()).map(|(entry, position)| {
-                let is_deleted = slots.contains(key_slot(entry.key));
+                let is_deleted = slots.covers(database, entry.key);
                 let work = work_of(entry, is_deleted);
                 Found { hash: self.hash(entry.key), position, work, is_deleted }
             }));
@@ -94,7 +127,7 @@ impl Keyspace {
             // A removal moves the segment's last entry, so the earlier positions stay valid.
             for it in found.iter().rev() {
                 if it.is_deleted && stop.is_none_or(|stop| it.hash < stop) {
-                    self.remove_at(0, it.hash, it.position);
+                    self.remove_at(database, it.hash, it.position);
                 }
             }
             match (stop, end) {
@@ -104,12 +137,12 @@ impl Keyspace {
         }
     }
 
-    /// Like [`Keyspace::flush`] for database 0, but keeps the keys of these hidden slots. It takes
+    /// Like [`Keyspace::flush`], but keeps the keys of these hidden slots. It takes
     /// time linear in the number of keys. Precondition: there is no undo log.
-    pub(in crate::engine) fn flush_except(&mut self, kept: &SlotSet) {
-        self.announce_flush(0);
+    pub(in crate::engine) fn flush_except(&mut self, database: u8, kept: &SlotSet) {
+        self.announce_flush(database);
         let (journal, interest) = (self.journal.take(), std::mem::take(&mut self.interest));
-        self.delete_slots(&kept.complement(), 0, u64::MAX);
+        self.delete_slots(database, &kept.complement(), 0, u64::MAX);
         (self.journal, self.interest) = (journal, interest);
     }
 
@@ -128,7 +161,7 @@ impl Keyspace {
 
     /// A time up to which every key or field that expires has been removed and reported.
     pub(in crate::engine) fn expired_until_ms(&self) -> Millis {
-        let first = self.databases[0].table.first_deadline().unwrap_or(NEVER);
+        let first = self.databases.earliest().map_or(NEVER, |(at_ms, _)| at_ms);
         first.min(self.databases.fields_due_ms) - 1
     }
 
@@ -145,7 +178,7 @@ impl Keyspace {
     #[cold]
     pub(super) fn withhold_hidden(&mut self, events: &mut Vec<Event>) {
         let bytes_max = self.ceiling().bytes().unwrap_or(u32::MAX.into()) / SEALED_EVENTS_SHARE;
-        for event in events.extract_if(.., |event| self.hidden.covers(&event.key)) {
+        for event in events.extract_if(.., |event| self.hidden.covers(event.database, &event.key)) {
             self.migration.withhold(event, bytes_max as usize);
         }
     }
@@ -154,7 +187,7 @@ impl Keyspace {
     #[inline]
     pub(super) fn count_incoming(&mut self) {
         if self.migration.is_receiving() {
-            self.migration.count(&self.databases[0].table, self.eviction_policy().is_some());
+            self.migration.count(&self.databases, self.layout(), self.eviction_policy().is_some());
         }
     }
 
@@ -165,8 +198,8 @@ impl Keyspace {
 
     /// Whether the key belongs to a slot that is being received. Such a key is never evicted.
     #[inline]
-    pub(in crate::engine) fn is_incoming(&self, key: &[u8]) -> bool {
-        self.migration.covers(key)
+    pub(in crate::engine) fn is_incoming(&self, database: u8, key: &[u8]) -> bool {
+        self.migration.covers(database, key)
     }
 
     /// The latest deadline that may be acted on. Keys expire in order, so it applies to all slots.
@@ -188,13 +221,13 @@ impl Keyspace {
     #[inline]
     pub(in crate::engine) fn has_overdue_keys(&self) -> bool {
         self.expiry_limit_ms() < self.clock_ms
-            && self.databases[0].table.first_deadline().is_some_and(|it| it <= self.clock_ms)
+            && self.databases.earliest().is_some_and(|(at_ms, _)| at_ms <= self.clock_ms)
     }
 
     /// The most data that the shard holds without rejecting writes or evicting keys.
     pub(in crate::engine) fn capacity(&self) -> usize {
-        let limits = self.bound().into_iter().chain(self.database_rules().limit(0));
-        limits.fold(self.full_bytes(), usize::min)
+        let of_only_database = self.database_rules().limit(0).filter(|_| !self.layout().is_plain());
+        self.bound().into_iter().chain(of_only_database).fold(self.full_bytes(), usize::min)
     }
 
     /// How much data a migration may add. A cache evicts for it as for any other write. It does
@@ -209,11 +242,11 @@ impl Keyspace {
     }
 
     /// Removes a key and returns its value, so that its next part can be appended.
-    pub(in crate::engine) fn take_incomplete(&mut self, key: &[u8]) -> Option<Value> {
+    pub(in crate::engine) fn take_incomplete(&mut self, database: u8, key: &[u8]) -> Option<Value> {
         let hash = self.hash(key);
-        let position = self.databases[0].table.position(hash, key)?;
-        self.before_change(0, hash, position);
-        Some(self.take_at(0, hash, position).value)
+        let position = self.databases[database].table.position(hash, key)?;
+        self.before_change(database, hash, position);
+        Some(self.take_at(database, hash, position).value)
     }
 }
 

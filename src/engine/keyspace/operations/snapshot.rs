@@ -27,8 +27,9 @@ impl Keyspace {
 
     /// Limits the iteration that has just begun to the keys of these hash slots.
     pub fn restrict_walk(&mut self, slots: &SlotSet) {
+        let layout = self.layout();
         if let Some(snapshot_iter) = &mut self.snapshot_iter {
-            snapshot_iter.restrict(slots);
+            snapshot_iter.restrict(slots, layout);
         }
     }
 

@@ -157,7 +157,7 @@ impl Keyspace {
         // Replicas move the value themselves, so the steps below must not be journaled.
         let mut journal = self.journal.take();
         let entry = self.take_at(database, hash, position);
-        if let Some(journal) = journal.as_mut().filter(|_| !self.is_hidden(to)) {
+        if let Some(journal) = journal.as_mut().filter(|_| !self.is_hidden(target, to)) {
             journal.note_move(database, entry.view(), target, to);
         }
         let deadline = match entry.deadline_ms {
@@ -404,7 +404,7 @@ impl Keyspace {
     pub(super) fn touch_at(&mut self, database: u8, hash: u64, position: Position) {
         if !self.interest.is_empty() {
             let key = self.databases[database].table.key(position);
-            self.interest.touch(database, hash, key, |key| self.hasher.hash(key));
+            self.interest.touch(database, hash, key, &self.hidden, |key| self.hasher.hash(key));
             self.events.note();
         }
     }

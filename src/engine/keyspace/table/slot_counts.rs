@@ -1,7 +1,8 @@
-//! The number of keys in each hash slot. Only the table of a shard keeps them.
+//! The number of keys in each hash slot. Only the spread databases of a shard keep them.
 
 use super::Table;
 use crate::engine::base::slot::{SLOT_COUNT, key_slot};
+use crate::shard::SlotSet;
 
 /// Pages are allocated on first use, so that a flush, which makes a new table, stays cheap.
 const PAGE_SLOTS: usize = 128;
@@ -34,6 +35,24 @@ impl Table {
         let mut counts = Box::new(SlotCounts([const { None }; PAGES]));
         self.iter().for_each(|entry| counts.add(entry.key, 1, (entry.deadline_ms != 0).into()));
         self.slot_counts = Some(counts);
+    }
+
+    pub fn stop_counting_slots(&mut self) {
+        self.slot_counts = None;
+    }
+
+    /// The keys in these slots. `whole` is the slot of all keys, if the database is whole.
+    pub fn counts_in(&self, slots: &SlotSet, whole: Option<u16>) -> KeyCounts {
+        match whole {
+            Some(slot) if slots.contains(slot) => {
+                KeyCounts { keys: self.len(), volatile: self.volatile_len() }
+            }
+            None if self.len() > 0 => slots.iter().map(|slot| self.slot_counts(slot)).fold(
+                KeyCounts::default(),
+                |a, b| KeyCounts { keys: a.keys + b.keys, volatile: a.volatile + b.volatile },
+            ),
+            _ => KeyCounts::default(),
+        }
     }
 
     pub fn counts_slots(&self) -> bool {

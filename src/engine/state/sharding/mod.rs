@@ -18,7 +18,7 @@ use std::sync::Arc;
 use super::handover::Taken;
 use crate::engine::base::slot::SlotBits;
 use crate::engine::keyspace::digest_of;
-use crate::shard::{Shard, SlotSet, View};
+use crate::shard::{ByteSet, Layout, Shard, SlotSet, View};
 
 pub use routing::{CROSS_SLOT, Route, redirection, route};
 
@@ -30,6 +30,9 @@ pub struct Sharding {
     pub(in crate::engine) deletion: Deletion,
     pub(in crate::engine) slots: Slots,
     pub(in crate::engine) served: Box<SlotBits>,
+    pub(in crate::engine) layout: Layout,
+    /// The databases that exist and are not closed.
+    pub(in crate::engine) open: ByteSet,
     pub(in crate::engine) news: News,
     /// The view of a shard that is looking for the Raft cluster with this id. Not replicated.
     call: Option<(View, u128)>,
@@ -84,6 +87,16 @@ impl Sharding {
         self.shard.as_mut().map(Arc::make_mut)
     }
 
+    /// Whether this is a shard without `plain-clients`.
+    pub(in crate::engine) fn is_cluster_mode(&self) -> bool {
+        self.shard.is_some() && !self.layout.is_plain()
+    }
+
+    /// Whether the keys of a database can be on different shards.
+    pub(in crate::engine) fn spreads(&self, database: u8) -> bool {
+        self.shard.is_some() && self.layout.whole_slot(database).is_none()
+    }
+
     pub fn slots(&self) -> &Slots {
         &self.slots
     }
@@ -130,6 +143,8 @@ impl Sharding {
     pub(in crate::engine) fn replace(&mut self, shard: Shard) -> Slots {
         let old = std::mem::replace(&mut self.slots, Slots::of(&shard));
         *self.served = SlotBits::of(&self.slots.served);
+        self.layout = shard.layout();
+        self.open = self.layout.databases() & !shard.closed_databases();
         self.shard = Some(Arc::new(shard));
         old
     }

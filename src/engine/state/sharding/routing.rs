@@ -102,32 +102,41 @@ fn route_by_specs(outer: &CommandSpec, arguments: &[&[u8]]) -> Route {
     Route::of_keys(keys_of(outer, &argv).into_iter().map(|at| argv[at]))
 }
 
-/// The route and the database of a command, or of the transaction that it starts. `rest` has the
-/// commands that follow it.
-#[inline(always)]
-pub(in crate::engine) fn route_of_request(
-    command: &Command<'_>,
-    rest: &Commands<'_>,
-) -> (Route, u8) {
-    match command.group {
-        None => (route(command.id, &command.arguments), command.database),
-        Some(count) => route_of_transaction(rest.clone().take(count as usize)),
-    }
-}
-
-#[inline(never)]
-fn route_of_transaction(queued: Take<Commands<'_>>) -> (Route, u8) {
-    let (mut all, mut database) = (Route::NoKeys, 0);
-    for command in queued {
-        let route = route(command.id, &command.arguments);
-        if route != Route::NoKeys {
-            (all, database) = (all.and(route), database.max(command.database));
+impl Sharding {
+    /// The route and the database of a command, or of the transaction that it starts. `rest` has
+    /// the commands that follow it.
+    #[inline(always)]
+    pub(in crate::engine) fn route_of_request(
+        &self,
+        command: &Command<'_>,
+        rest: &Commands<'_>,
+    ) -> (Route, u8) {
+        match command.group {
+            None => (self.route_of(command), command.database),
+            Some(count) => self.route_of_transaction(rest.clone().take(count as usize)),
         }
     }
-    (all, database)
-}
 
-impl Sharding {
+    #[inline(always)]
+    fn route_of(&self, command: &Command<'_>) -> Route {
+        route_in(self.layout, command.database, command.id, &command.arguments)
+    }
+
+    /// Of several databases, it returns one that is not open, if there is any.
+    #[inline(never)]
+    fn route_of_transaction(&self, queued: Take<Commands<'_>>) -> (Route, u8) {
+        let (mut all, mut database) = (Route::NoKeys, None);
+        for command in queued {
+            let route = self.route_of(&command);
+            if route != Route::NoKeys {
+                all = all.and(route);
+                database =
+                    database.filter(|it| !self.open.contains(*it)).or(Some(command.database));
+            }
+        }
+        (all, database.unwrap_or(0))
+    }
+
     /// Whether this is a shard that runs commands for this slot.
     #[inline]
     pub(in crate::engine) fn serves(&self, slot: u16) -> bool {
@@ -135,18 +144,22 @@ impl Sharding {
     }
 
     /// Whether the command has one key, which this shard serves. It is the usual case, and cheaper
-    /// to check than [`route_of_request`].
+    /// to check than [`Self::route_of_request`].
     #[inline(always)]
     pub(in crate::engine) fn serves_single_key(&self, command: &Command<'_>) -> bool {
-        let is_simple = command.group.is_none() && command.database == 0;
+        let is_simple = command.group.is_none() && self.open.contains(command.database);
         is_simple
             && traits(command.id).key_layout == KeyLayout::First
-            && command.arguments.first().is_some_and(|key| self.serves(key_slot(key)))
+            && command
+                .arguments
+                .first()
+                .is_some_and(|key| self.serves(self.layout.slot(command.database, key)))
     }
 
     /// Whether commands run for this key.
     pub(in crate::engine) fn serves_key(&self, database: u8, key: &[u8]) -> bool {
-        self.shard.is_none() || database == 0 && self.serves(key_slot(key))
+        self.shard.is_none()
+            || self.open.contains(database) && self.serves(self.layout.slot(database, key))
     }
 
     /// The job that has drained and frozen the slot of a request. The shard still has the only
@@ -164,10 +177,11 @@ impl Sharding {
         let shard = self.shard.as_ref()?;
         match route {
             Route::NoKeys => None,
-            _ if database != 0 => Some(CommandError::DatabaseOutOfRange),
+            _ if !self.layout.has(database) => Some(CommandError::DatabaseOutOfRange),
+            _ if !self.open.contains(database) => Some(LAYOUT_CHANGING),
             Route::Slot(slot) if self.serves(slot) => None,
             Route::Slot(slot) => Some(redirection(shard, slot)),
-            Route::CrossSlot => Some(CROSS_SLOT),
+            Route::CrossSlot => Some(cross_slot(self.layout)),
         }
     }
 }

@@ -32,7 +32,7 @@ impl Keyspace {
             && entry.version() <= index
             && (!policy.is_volatile() || entry.deadline_ms != 0)
             && !(self.account.limit.protects_locks() && self.is_lock(database, key))
-            && !self.is_incoming(key)
+            && !self.is_incoming(database, key)
             && self.remove_evicted(database, (hash, key), position)
     }
 
@@ -108,7 +108,7 @@ impl Keyspace {
             .filter(|entry| !policy.is_volatile() || entry.deadline_ms != 0)
             .map(|entry| (self.hash(entry.key), entry.key))
             .filter(|(hash, key)| *hash >= from && !self.is_lock(database, key))
-            .filter(|(_, key)| !self.is_incoming(key))
+            .filter(|(_, key)| !self.is_incoming(database, key))
             .collect();
         found.sort_unstable();
         found.truncate(FORCED_PER_STEP);

@@ -103,6 +103,7 @@ impl Keyspace {
         self.set_event_classes(settings.event_classes());
         self.configure_encodings(settings);
         self.databases.grow_to(settings.databases());
+        self.count_slots();
         let policy = settings.policy();
         self.account.limit.rules.clone_from(&settings.database_rules);
         self.account.limit.configure(settings.unsigned(SettingId::Maxmemory) as usize, policy);

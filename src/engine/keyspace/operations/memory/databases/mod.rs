@@ -41,7 +41,7 @@ impl Keyspace {
     }
 
     fn can_evict_in(&self, database: u8) -> bool {
-        let incoming = if database == 0 { self.incoming_candidates() } else { 0 };
+        let incoming = self.incoming_candidates(database);
         self.has_database(database)
             && !self.imports
             && self.candidates(database) > self.interest.lock_count_in(database) + incoming

@@ -275,11 +275,13 @@ impl Keyspace {
         })
     }
 
-    /// The candidates that are being migrated here. All are in database 0.
-    pub(super) fn incoming_candidates(&self) -> usize {
-        let incoming = self.migration.incoming_counts();
+    /// The candidates that are being migrated here.
+    pub(super) fn incoming_candidates(&self, database: u8) -> usize {
+        let Some(incoming) = self.migration.incoming_counts().get(usize::from(database)) else {
+            return 0;
+        };
         match self.account.limit.policy {
-            _ if self.database_rules().protects(0) => 0,
+            _ if self.database_rules().protects(database) => 0,
             policy if policy.is_volatile() => incoming.volatile,
             _ => incoming.keys,
         }
@@ -287,7 +289,9 @@ impl Keyspace {
 
     /// Whether the policy covers a key that is neither a lock nor being migrated here.
     pub fn has_evictable_key(&self) -> bool {
-        self.has_more_candidates_than(self.unprotected_lock_count() + self.incoming_candidates())
+        let receiving = self.numbers().take(self.migration.incoming_counts().len());
+        let incoming: usize = receiving.map(|it| self.incoming_candidates(it)).sum();
+        self.has_more_candidates_than(self.unprotected_lock_count() + incoming)
     }
 
     /// Protected data must not grow into the slack, since no eviction would take that back.
