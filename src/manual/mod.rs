@@ -19,6 +19,6 @@ macro_rules! pages {
 
 pages! {
     architecture backup bloom budgets cache commands comparison concepts configuration contributing
-    guarantees import install json kubernetes memory monitoring operations recipes restore security
-    sharding troubleshooting tuning upgrade
+    forwarding guarantees import install json kubernetes memory monitoring operations recipes
+    restore security sharding troubleshooting tuning upgrade
 }

@@ -47,7 +47,7 @@ pub(super) use operations::journal::{Change, Journal, Note, Removed};
 use operations::memory::Account;
 pub(super) use operations::prefetch::Hint;
 pub use operations::prefetch::WARM_RUN;
-pub(crate) use operations::scan::digest_of;
+pub(crate) use operations::scan::{SHORT_CURSOR_BASE, digest_of};
 use operations::undo::{Sealed, Undo};
 pub use parts::Part;
 use sharing::Sharing;

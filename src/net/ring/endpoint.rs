@@ -97,8 +97,9 @@ pub(super) enum Outgoing {
 }
 
 pub(super) struct Endpoint {
-    /// `None` if the socket could not be created, in which case the connection is closing.
+    /// `None` for a channel, and for a closing connection whose socket could not be created.
     pub(super) socket: Option<Socket>,
+    pub(super) is_channel: bool,
     pub(super) stage: Stage,
     /// The peer's address, which the kernel reads while it connects.
     pub(super) address: Option<Box<SockAddr>>,
@@ -145,6 +146,10 @@ impl Endpoint {
         Self { address, ..Self::new(Some(socket), Stage::Connecting) }
     }
 
+    pub(super) fn channel() -> Self {
+        Self { is_channel: true, ..Self::new(None, Stage::Open) }
+    }
+
     /// A connection whose socket could not be created.
     pub(super) fn failed(error: io::Error) -> Self {
         Self::new(None, Stage::Closing(FinalEvent::ConnectFailed(error)))
@@ -153,6 +158,7 @@ impl Endpoint {
     fn new(socket: Option<Socket>, stage: Stage) -> Self {
         Self {
             socket,
+            is_channel: false,
             stage,
             address: None,
             flow: Flow::Open,
@@ -176,7 +182,7 @@ impl Endpoint {
         }
     }
 
-    /// Precondition: the connection has a socket. Only a closing connection can lack one.
+    /// Precondition: the connection has a socket.
     pub(super) fn fd(&self) -> RawFd {
         self.socket.as_ref().expect("invariant: an endpoint in use has a socket").as_raw_fd()
     }
@@ -337,6 +343,20 @@ impl Endpoint {
             return Some(Outgoing::Slice(first.as_ptr(), len as u32));
         }
         Some(Outgoing::Message(self.gather_message()))
+    }
+
+    /// Copies the first `bytes` of the output. [`Self::on_sent`] then removes them.
+    pub(super) fn copy_output(&mut self, mut bytes: usize, to: &mut Vec<u8>) {
+        self.queue_output();
+        let mut skip = self.front_sent;
+        for piece in &self.queue {
+            let slice = &piece.as_slice()[mem::take(&mut skip)..];
+            if slice.len() >= bytes {
+                return to.extend_from_slice(&slice[..bytes]);
+            }
+            to.extend_from_slice(slice);
+            bytes -= slice.len();
+        }
     }
 
     fn gather_message(&mut self) -> *const libc::msghdr {

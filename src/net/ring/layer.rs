@@ -207,6 +207,20 @@ impl Ring {
         connection
     }
 
+    /// Like [`Ring::adopt`], for a connection that has completed its handshake elsewhere.
+    pub(crate) fn adopt_established(
+        &mut self,
+        socket: socket2::Socket,
+        tls: Option<Session>,
+    ) -> Connection {
+        let connection = self.adopt(socket);
+        if let Some(session) = tls {
+            self.begin_tls(connection, None, session);
+            self.tls(connection).into_iter().for_each(|tls| tls.is_established = true);
+        }
+        connection
+    }
+
     /// Starts TLS as the client side.
     ///
     /// Precondition: no pass has run since [`Ring::connect`] or [`Ring::adopt`].

@@ -20,6 +20,7 @@
 //! A driver looks only at connections that the ring has marked dirty. With both drivers, all input
 //! goes through `Ring::on_received` and all output through `Endpoint::next_send`. TLS hooks in
 //! at these two points (`layer`). An owner can receive large items into its own buffers (`direct`).
+//! Many connections can share one socket (`channels`).
 //!
 //! Invariants:
 //! - A slot is reused only after the kernel has completed its last operation on it. So the kernel
@@ -32,6 +33,7 @@
 //!   else here is bounded by the number of sockets.
 
 mod bell;
+pub(crate) mod channels;
 pub(crate) mod descriptors;
 mod direct;
 mod endpoint;
@@ -197,13 +199,17 @@ struct ListeningSocket {
 /// the ring to the event handler.
 pub struct Ring<Tail: ?Sized = [()]> {
     slots: Vec<Slot>,
-    free: Vec<u32>,
+    /// The free slots of sockets, and of channels. A driver may look at a slot after its reuse, and
+    /// must not find a channel there.
+    free: [Vec<u32>; 2],
     listeners: Vec<Option<ListeningSocket>>,
     /// The driver must examine the listeners.
     listeners_changed: bool,
     /// Connections that the driver must look at, because they may have new output or a new request
     /// from their owner.
     dirty: Vec<u32>,
+    /// The same for the multiplexer.
+    dirty_channels: Vec<Connection>,
     /// Connections that may be ready to be released.
     finished: Vec<u32>,
     spares: Vec<Vec<u8>>,
@@ -218,10 +224,11 @@ impl Ring<[(); 0]> {
     fn with_bell(bell: Doorbell) -> Self {
         Self {
             slots: Vec::new(),
-            free: Vec::new(),
+            free: Default::default(),
             listeners: Vec::new(),
             listeners_changed: false,
             dirty: Vec::new(),
+            dirty_channels: Vec::new(),
             finished: Vec::new(),
             spares: Vec::new(),
             meter: Meter::default(),
@@ -300,6 +307,15 @@ impl Ring {
         }
     }
 
+    /// Appends to the output, and flushes it.
+    #[inline]
+    pub(crate) fn send_copy(&mut self, connection: Connection, bytes: &[u8]) {
+        if let Some(output) = self.output(connection) {
+            output.extend_from_slice(bytes);
+            self.flush(connection);
+        }
+    }
+
     /// Queues a header and payloads after the appended output, without copying large ones. Each
     /// payload is zero-padded to the payload alignment.
     pub fn send_frame(
@@ -327,7 +343,7 @@ impl Ring {
     /// Whether the peer has hung up, even if the corresponding event has not been delivered yet.
     pub fn has_hung_up(&mut self, connection: Connection) -> bool {
         let endpoint = self.live(connection);
-        endpoint.and_then(|it| it.socket.as_ref()).is_none_or(|it| has_hung_up(it.as_fd()))
+        endpoint.is_none_or(|it| it.socket.as_ref().is_some_and(|it| has_hung_up(it.as_fd())))
     }
 
     /// False once the connection has been closed, even before that is reported.
@@ -440,7 +456,7 @@ impl Ring {
     }
 
     fn insert(&mut self, endpoint: Endpoint) -> Connection {
-        let index = self.free.pop().unwrap_or_else(|| {
+        let index = self.free[usize::from(endpoint.is_channel)].pop().unwrap_or_else(|| {
             self.slots.push(Slot { generation: 0, endpoint: None });
             (self.slots.len() - 1) as u32
         });
@@ -455,7 +471,10 @@ impl Ring {
         let endpoint = self.endpoint(index);
         if !endpoint.dirty {
             endpoint.dirty = true;
-            self.dirty.push(index);
+            match endpoint.is_channel {
+                false => self.dirty.push(index),
+                true => self.dirty_channels.push(self.connection(index)),
+            }
         }
     }
 
@@ -555,7 +574,7 @@ impl Ring {
             slot.generation += 1;
             // A slot that has reached the last generation is never reused.
             if slot.generation < GENERATIONS {
-                self.free.push(index);
+                self.free[usize::from(endpoint.is_channel)].push(index);
             }
             endpoint.drop_unsent(|buffer| keep_spare(&mut self.spares, buffer));
             let Stage::Closing(final_event) = endpoint.stage else { continue };

@@ -75,8 +75,10 @@ pub fn run(
         ("unpause", _) => return Ok(survey(Survey::Unpause, scope.unwrap_or(Scope::Node))),
         ("reply", [mode]) => change_replies(mode, session, reply)?,
         ("capa", capabilities) => {
-            session.redirects |=
-                capabilities.iter().any(|argument| is_keyword(argument, "redirect"));
+            let has = |name| capabilities.iter().any(|argument| is_keyword(argument, name));
+            session.redirects |= has("redirect");
+            // Watches and tracked keys would stay behind in its remote sessions.
+            session.is_direct |= has("shard") && !session.watches && session.tracking.is_none();
             reply.ok();
         }
         ("help", _) => help(reply, "CLIENT", HELP),

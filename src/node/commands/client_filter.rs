@@ -27,7 +27,8 @@ pub fn parse(
     session: &Session,
     view: &NodeView<'_>,
 ) -> Result<ClientFilter, CommandError> {
-    let except = (purpose == Purpose::Kill).then_some(session.id);
+    let caller = session.forwarded_for.unwrap_or(session.id);
+    let except = (purpose == Purpose::Kill).then_some(caller);
     let mut filter = ClientFilter { conditions: Vec::new(), except };
     while let [option, value, rest @ ..] = arguments {
         let option = excerpt(option, option.len()).to_ascii_lowercase();
@@ -37,7 +38,7 @@ pub fn parse(
         let property = match name {
             "skipme" | "maxage" | "idle" if is_negated => return Err(CommandError::Syntax),
             "skipme" => {
-                filter.except = parse_yes_no(value)?.then_some(session.id);
+                filter.except = parse_yes_no(value)?.then_some(caller);
                 None
             }
             "id" => {
@@ -161,7 +162,11 @@ pub fn class_of(session: &Session) -> ClientClass {
 impl ClientFilter {
     pub fn fits(&self, session: &Session, now_ms: Millis) -> bool {
         let holds = |it: &Condition| has(session, &it.property, now_ms) != it.is_negated;
-        self.except != Some(session.id) && self.conditions.iter().all(holds)
+        let asks_for_remote =
+            |it: &Condition| !it.is_negated && matches!(it.property, Property::LibraryName(_));
+        let is_visible =
+            session.forwarded_for.is_none() || self.conditions.iter().any(asks_for_remote);
+        is_visible && self.except != Some(session.id) && self.conditions.iter().all(holds)
     }
 }
 

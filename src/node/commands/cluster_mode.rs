@@ -20,8 +20,8 @@
 //! one address. With several addresses they require a cluster.
 //!
 //! Setting `cluster-enabled` to `yes` or `no` turns this heuristic off: HELLO, INFO, ROLE and
-//! CLUSTER then report the same mode to every client. A shard ignores the setting, and is always in
-//! cluster mode.
+//! CLUSTER then report the same mode to every client. Without `plain-clients`, a shard ignores the
+//! setting, and is always in cluster mode.
 
 use super::{Arguments, NodeView, Session, is_keyword};
 use crate::engine::base::error::CommandError;
@@ -53,6 +53,7 @@ pub fn cluster_refusal(
     view: &NodeView<'_>,
 ) -> Option<CommandError> {
     let is_refused = match (mode::cluster_enabled(view), command) {
+        _ if session.is_direct && mode::is_shard(view) => false,
         (Some(is_enabled), _) => !is_enabled,
         (None, NodeCommand::Cluster) => only_probes(session),
         (None, _) => false,

@@ -29,7 +29,7 @@ pub fn run(
             for (name, value) in &mut found {
                 match name.to_ascii_lowercase().as_str() {
                     "replicaof" | "slaveof" => *value = replicaof::source_address(view),
-                    "cluster-enabled" if mode::is_shard(view) => *value = "yes".to_owned(),
+                    "cluster-enabled" if mode::has_one_database(view) => *value = "yes".to_owned(),
                     "databases" if mode::has_one_database(view) => *value = "1".to_owned(),
                     "dir" => *value = absolute_path(value),
                     _ => {}
@@ -73,14 +73,21 @@ fn absolute_path(dir: &str) -> String {
     path.map_or_else(|_| dir.to_owned(), |path: PathBuf| path.display().to_string())
 }
 
+fn is_acl_setting(name: &[u8]) -> bool {
+    is_keyword(name, "requirepass") || is_keyword(name, "acl-pubsub-default")
+}
+
+/// Whether CONFIG SET changes this setting on all members.
+pub(crate) fn is_replicated(name: &[u8]) -> bool {
+    is_of_cluster(name) || is_acl_setting(name)
+}
+
 /// The command that replicates the ACL settings among `arguments`. Empty if there are none, or if
 /// the node is not in a cluster.
 fn acl_change(arguments: Arguments<'_, '_>, view: &NodeView<'_>) -> Vec<Vec<u8>> {
     if view.shared.state().refusal().is_some() {
         return Vec::new();
     }
-    let is_acl_setting =
-        |name: &[u8]| is_keyword(name, "requirepass") || is_keyword(name, "acl-pubsub-default");
     let mut argv = vec![b"raft.acl".to_vec(), b"set".to_vec()];
     for pair in arguments.chunks_exact(2).filter(|pair| is_acl_setting(pair[0])) {
         argv.extend(pair.iter().map(|argument| argument.to_vec()));

@@ -59,6 +59,7 @@ pub use acl::{check, check_again, deny_login, deny_script};
 pub use client::{Buffers, describe, finish_survey};
 pub use client_filter::class_of;
 pub use cluster_mode::{cluster_refusal, note_config};
+pub(crate) use config::is_replicated;
 pub use connection::{end_monitor, reset};
 pub use debug::debug_refusal;
 pub use delmatch::PatternDelete;

@@ -55,6 +55,7 @@ pub fn of_listings(view: &NodeView<'_>) -> Scope {
     static HINT: Once = Once::new();
     match mode::cluster_enabled(view) {
         Some(false) => return widest(view),
+        _ if mode::forwards(view) => return widest(view),
         None if !view.shared.other_members.get().is_empty() => HINT.call_once(|| {
             log::info!(
                 "PUBSUB, PUBLISH and CLIENT LIST count only this node's clients; unless you use \

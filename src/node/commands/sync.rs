@@ -11,6 +11,7 @@ use crate::engine::export::rdb::FieldDeadlines;
 use crate::engine::export::rdb::backup::Mark;
 use crate::level::Feature;
 use crate::node::export::refusal;
+use crate::node::info::mode;
 use crate::node::runtime::backups::phase;
 use crate::node::runtime::payloads::transfer::{MEMBER_TTL_CAPABILITY, Request};
 use crate::node::runtime::state::NodeState;
@@ -193,6 +194,13 @@ pub fn sync(
     };
     if let Some(reason) = view.shared.state().refusal() {
         return Err(failure(refusal(reason)));
+    }
+    let has_others =
+        view.shared.sharding.get().is_some_and(|it| it.view().others().next().is_some());
+    if has_others && !session.is_direct && mode::forwards(view) {
+        return Err(CommandError::text(
+            "ERR this would copy only one shard; use 'mayfly backup' or 'mayfly import'",
+        ));
     }
     if request.host.is_empty() {
         request.host = session.peer.ip().to_string();

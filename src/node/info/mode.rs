@@ -40,10 +40,15 @@ pub(crate) fn has_one_database(view: &NodeView<'_>) -> bool {
     is_shard(view) && view.settings.get("plain-clients") == "no"
 }
 
+/// Whether this node belongs to a shard that serves plain clients.
+pub(crate) fn forwards(view: &NodeView<'_>) -> bool {
+    is_shard(view) && !has_one_database(view)
+}
+
 /// The value of `cluster-enabled` that is in effect; `None` if the mode depends on the client. A
-/// shard overrides the setting, which cannot be changed while the node runs.
+/// shard without `plain-clients` overrides the setting, which cannot be changed at run time.
 pub fn cluster_enabled(view: &NodeView<'_>) -> Option<bool> {
-    if is_shard(view) { Some(true) } else { view.settings.cluster_enabled() }
+    if has_one_database(view) { Some(true) } else { view.settings.cluster_enabled() }
 }
 
 /// Whether the node presents itself to all clients as a Redis Cluster node.

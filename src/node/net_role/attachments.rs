@@ -121,7 +121,7 @@ pub(super) fn offer(client: &mut Client, argv: &[&[u8]], pass: &mut Pass, env: &
         transaction.commands.offer(attachments);
         return Dispatched::Done;
     }
-    let is_huge = client.parse.long_bytes() >= PRE_REPLICATION_BYTES_MIN;
+    let is_huge = client.parse.long_bytes() >= PRE_REPLICATION_BYTES_MIN && !client.is_plain();
     let writes = || lookup(argv[0]).is_some_and(|id| spec(id).writes(argv.get(1)));
     if is_huge && !std::mem::take(&mut client.is_pre_replicated) && writes() {
         pre_replicate(client, attachments, env);
@@ -145,6 +145,7 @@ pub(super) fn pre_replicate_transaction(client: &mut Client, env: &Env) -> bool 
     let is_needed = (queued.writes || client.session.watches)
         && queued.commands.attached_bytes() >= PRE_REPLICATION_BYTES_MIN
         && !queued.aborted
+        && !client.is_plain()
         && !std::mem::take(&mut client.is_pre_replicated);
     if is_needed {
         let attached = queued.commands.attached().to_vec();

@@ -101,6 +101,7 @@ fn sweep(ring: &mut Ring, clients: &mut Clients, env: &Env) -> BufferSizes {
         let expects_output = client.outstanding > 0
             || client.hold != Hold::None
             || client.session.monitors
+            || client.remote.is_some()
             || client.session.is_replica()
             || !client.session.subscriptions.is_empty();
         if is_over && over_ms >= soft_seconds * 1000 {

@@ -15,6 +15,8 @@ use crate::shared_bytes::SharedBytes;
 use super::attachments::PartialArgument;
 use super::backlog::Backlog;
 use super::cleanup::SubmittedLock;
+use super::env::Env;
+use super::forwarding::{PlainClient, RemoteSession};
 use super::hold_queues::Cause;
 use super::pending_exec::PendingExec;
 use super::pipeline::PipelineWindow;
@@ -93,6 +95,9 @@ pub(super) struct Client {
     pub tracker: Tracker,
     pub closing: Closing,
     pub progress: Progress,
+    /// Set once its commands are forwarded.
+    pub plain: Option<Box<PlainClient>>,
+    pub remote: Option<RemoteSession>,
 }
 
 /// Push messages that must follow the client's replies in a pass: the confirmation of their
@@ -218,6 +223,8 @@ impl Client {
             tracker: Tracker::default(),
             closing: Closing::No,
             progress: Progress::default(),
+            plain: None,
+            remote: None,
         }
     }
 
@@ -231,6 +238,7 @@ impl Client {
             + self.partial_argument.as_ref().map_or(0, PartialArgument::capacity)
             + self.parse.long_bytes()
             + self.backlog.capacity()
+            + self.plain.as_ref().map_or(0, |plain| plain.bytes())
             + self.window.deferred_bytes()
             + self.exec.as_ref().map_or(0, |exec| exec.bytes())
             + self.deferred_pushes.as_ref().map_or(0, |it| it.bytes.capacity());
@@ -244,6 +252,22 @@ impl Client {
     pub fn size(&self, ring: &Ring) -> usize {
         let counted = self.counted.as_ref().map_or(0, |it| it.bytes - CONNECTION_BYTES);
         counted + ring.held_bytes(self.connection)
+    }
+
+    /// Whether its commands are forwarded.
+    #[inline]
+    pub fn is_plain(&self) -> bool {
+        self.plain.is_some() && !self.session.is_direct
+    }
+
+    /// A remote session does not count in `blocked_clients`, since its client does.
+    pub fn set_blocked(&mut self, is_blocked: bool, env: &Env) {
+        match (std::mem::replace(&mut self.session.is_blocked, is_blocked), is_blocked) {
+            _ if self.remote.is_some() => {}
+            (false, true) => drop(env.shared.clients.blocked.fetch_add(1, Relaxed)),
+            (true, false) => drop(env.shared.clients.blocked.fetch_sub(1, Relaxed)),
+            _ => {}
+        }
     }
 
     /// Whether the next command in its input may be parsed.

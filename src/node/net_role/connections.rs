@@ -5,6 +5,7 @@ use std::os::fd::AsRawFd;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use crate::client::RESERVE_REQUEST;
 use crate::engine::state::acl::User;
 use crate::net::ring::{Connection, Ring};
 use crate::net::socket;
@@ -108,26 +109,37 @@ impl NetRole {
         let (id, user) = (self.env.shared.net.client_ids.take(), Arc::new(User::default_user()));
         let address = socket::UNIX_ADDRESS;
         let mut session = Session::new(id, address, address, &user, self.env.now.monotonic_ms);
-        (session.is_node, session.no_evict) = (true, true);
+        (session.is_node, session.is_direct, session.no_evict) = (true, true, true);
         session.name = b"mayfly-sharding".to_vec();
         let client = Client::new(ring.adopt(socket), session);
         let (has_sent, is_over_limit, is_own_thread) = (true, true, true);
         self.clients.insert(Client { has_sent, is_over_limit, is_own_thread, ..client });
     }
 
-    /// Whether the connection is a client of this role.
+    /// Whether the connection is a client or a forwarding link of this role.
     pub fn owns(&self, connection: Connection) -> bool {
-        self.clients.get(connection).is_some()
+        self.clients.get(connection).is_some() || self.is_link(connection)
+    }
+
+    #[inline]
+    fn is_link(&self, connection: Connection) -> bool {
+        self.forwarding.as_ref().is_some_and(|it| it.is_link(connection))
     }
 
     pub fn on_received(&mut self, ring: &mut Ring, connection: Connection, bytes: &[u8]) {
-        let Some(mut client) = self.clients.take(connection) else { return };
+        let Some(mut client) = self.clients.take(connection) else {
+            if self.is_link(connection) {
+                self.on_link_received(ring, connection, bytes);
+            }
+            return;
+        };
         client.session.active_at_ms = self.env.now.monotonic_ms;
         self.env.shared.clients.input_bytes.fetch_add(bytes.len() as u64, Relaxed);
         client.session.totals.received_bytes += bytes.len() as u64;
         if !client.has_sent {
             client.has_sent = true;
             access::check_tls_client(ring, &mut client, &self.users, &self.env);
+            client.session.is_direct = client.session.is_node || bytes.starts_with(RESERVE_REQUEST);
             if client.is_over_limit {
                 reserve::screen(ring, &mut client, bytes, &self.env);
             }
@@ -144,7 +156,7 @@ impl NetRole {
     /// The client has closed its side. It still gets the replies to everything it has sent, up to a
     /// command that blocks or is paused.
     pub fn on_ended(&mut self, ring: &mut Ring, connection: Connection) {
-        let Some(mut client) = self.clients.take(connection) else { return };
+        let Some(mut client) = self.clients.take(connection) else { return ring.close(connection) };
         if client.is_over_limit && !client.has_sent {
             reserve::screen(ring, &mut client, &[], &self.env);
         }
@@ -178,13 +190,24 @@ impl NetRole {
         let Some(client) = self.clients.get_mut(connection) else { return };
         replicas::on_drained(client, &self.env);
         tracking::send_owed_flush(ring, client, &self.env);
+        let is_plain = client.plain.is_some();
         if client.window.deferred_reads().is_some() {
             self.resubmit_deferred(connection);
+        }
+        if is_plain {
+            self.on_plain_drained(ring, connection);
         }
         self.release(ring, connection, &Hold::OutputBackpressure);
     }
 
     pub fn on_closed(&mut self, connection: Connection) {
+        if let Some(forwarding) = &mut self.forwarding {
+            forwarding.on_link_closed(connection);
+        }
+        self.remove_client(connection);
+    }
+
+    pub(super) fn remove_client(&mut self, connection: Connection) {
         let Some(mut client) = self.clients.take(connection) else { return };
         let env = &self.env;
         client.session.subscriptions.clear();
@@ -199,7 +222,11 @@ impl NetRole {
                 self.cleanup.propose(&mut self.pass, env);
             }
         }
-        if client.session.is_blocked || client.hold == Hold::Queued(Cause::Pause) {
+        if let Some(forwarding) = &mut self.forwarding {
+            forwarding.on_client_closed(&client, env);
+        }
+        client.set_blocked(false, env);
+        if client.hold == Hold::Queued(Cause::Pause) {
             env.shared.clients.blocked.fetch_sub(1, Relaxed);
         }
         if !client.is_over_limit {
@@ -220,15 +247,18 @@ impl NetRole {
         self.sharding.stop_holding();
         self.resume_settled(ring);
         self.on_leaderless(ring, None);
-        let connections: Vec<_> = self.clients.iter().map(|client| client.connection).collect();
-        for connection in connections {
+        // The remote sessions of this node's own clients end with those.
+        let closed = self.clients.iter().filter(|it| !it.remote.is_some_and(|it| it.is_local));
+        for connection in Vec::from_iter(closed.map(|client| client.connection)) {
             let Some(mut client) = self.clients.take(connection) else { continue };
             ring.pause(connection);
             if client.hold == Hold::Suspended(Wait::Stop) {
                 client.hold = Hold::None;
                 client.closing = Closing::AfterReplies;
             }
-            if client.session.is_blocked {
+            if client.session.is_blocked && client.plain.as_ref().is_some_and(|it| it.is_busy) {
+                self.cancel_forwarded(ring, &mut client);
+            } else if client.session.is_blocked {
                 // A lock token may still reach the client, so its locks last until it is closed.
                 self.cleanup.cancel_blocking(client.session.id);
             }

@@ -51,7 +51,8 @@ impl Window {
     /// Follows the pool. Precondition: all clients are in the table.
     pub fn adjust(&mut self, ring: &mut Ring, clients: &Clients, env: &Env) {
         let (ledger, now_ms) = (&env.shared.ledger, env.now.monotonic_ms);
-        let count = env.shared.clients.connected.load(Relaxed).max(1);
+        let remote = env.shared.net.remote_sessions.load(Relaxed);
+        let count = (env.shared.clients.connected.load(Relaxed) + remote).max(1);
         let nets = env.mailboxes.nets.len();
         let of_two_passes = 2 * RING_BYTES as usize * nets;
         let size = ledger.pools().size(Pool::Clients) as usize;
@@ -68,6 +69,23 @@ impl Window {
             }
         }
     }
+}
+
+/// Remote sessions do not queue behind plain clients, which may be waiting for their replies.
+#[derive(Default)]
+pub(super) struct Credits([Credit; 2]);
+
+impl Credits {
+    #[inline]
+    pub fn of(&mut self, cause: Cause) -> &mut Credit {
+        &mut self.0[usize::from(cause == Cause::RemoteCredit)]
+    }
+}
+
+/// The queue in which a client waits for credit.
+#[inline]
+pub(super) fn cause_for(client: &Client) -> Cause {
+    if client.remote.is_some() { Cause::RemoteCredit } else { Cause::Credit }
 }
 
 #[derive(Default)]
@@ -104,13 +122,13 @@ impl Credit {
             || client.is_own_thread
             || self.grant_in_turn(client, held, env);
         if !is_admitted {
-            held.add(client, Cause::Credit);
+            held.add(client, cause_for(client));
         }
         is_admitted
     }
 
     fn grant_in_turn(&mut self, client: &Client, held: &HoldQueues, env: &Env) -> bool {
-        if held.has_earlier(Cause::Credit) {
+        if held.has_earlier(cause_for(client)) {
             return false;
         }
         self.waiting_since_ms = env.now.monotonic_ms;
@@ -125,7 +143,7 @@ impl Credit {
             let Some(holder) = holder else { return true };
             let position = ((it.request_bytes / OVERDRAFT_BYTES) as u64, holder.may_parse().into());
             it.progress.stalled_ms(position, env.now.monotonic_ms) >= OVERDRAFT_MS
-                && holder.hold != Hold::Queued(Cause::Backpressure)
+                && !matches!(holder.hold, Hold::Queued(Cause::Backpressure | Cause::Forwarding))
                 && env.shared.ledger.excess(Pool::Clients) == 0
         });
         clients.get(first).is_none_or(|client| self.grant(client, env))

@@ -23,8 +23,8 @@ use super::hold_queues::Cause;
 use super::outage::Verdict;
 use super::pool::ADMITTED_BYTES_MIN;
 use super::{
-    NetRole, access, admission, attachments, pipeline, proposals, pubsub, redirects, throttle,
-    time_slice,
+    NetRole, access, admission, attachments, forwarding, pipeline, proposals, pubsub, redirects,
+    throttle, time_slice,
 };
 
 /// The outcome of [`NetRole::dispatch`].
@@ -46,7 +46,8 @@ impl NetRole {
             {
                 break;
             }
-            if self.is_backpressured(client) {
+            // The command of a plain client may be for another shard.
+            if self.is_backpressured(client) && !client.is_plain() {
                 self.held.add(client, Cause::Backpressure);
                 break;
             }
@@ -149,6 +150,11 @@ impl NetRole {
             return self.dispatch_unknown(ring, client, argv, bytes);
         };
         let spec = spec(id);
+        if self.forwarding.is_some()
+            && let Some(dispatched) = self.try_forward(ring, client, (id, spec, argv), bytes)
+        {
+            return dispatched;
+        }
         if self.may_hold()
             && let Some(dispatched) = self.hold_or_redirect(ring, client, id, argv)
         {
@@ -217,13 +223,25 @@ impl NetRole {
         bytes: usize,
         is_queued: bool,
     ) {
-        if self.monitor.is_active() && !is_queued {
+        self.note_command(client, (id, spec), argv, is_queued);
+        self.stats.log_if_large(bytes, &client.session, argv, &self.env);
+        self.pass.count_processed();
+    }
+
+    /// The part of [`Self::record`] that the entry node does for a forwarded command.
+    #[inline(always)]
+    pub(super) fn note_command(
+        &mut self,
+        client: &mut Client,
+        (id, spec): (CommandId, &'static CommandSpec),
+        argv: &[&[u8]],
+        is_queued: bool,
+    ) {
+        if self.monitor.is_active() && !is_queued && client.remote.is_none() {
             self.monitor.record(&client.session, spec, argv, &self.env);
         }
-        self.stats.log_if_large(bytes, &client.session, argv, &self.env);
         client.session.last_command = Some(id);
         client.session.commands += 1;
-        self.pass.count_processed();
     }
 
     #[cold]
@@ -285,7 +303,7 @@ impl NetRole {
     /// Holds the client if its command is paused, its slot is moving or the engine is slow, and
     /// redirects it if the node is about to stop. Returns `None` if the command proceeds.
     #[cold]
-    fn hold_or_redirect(
+    pub(super) fn hold_or_redirect(
         &mut self,
         ring: &mut Ring,
         client: &mut Client,
@@ -347,7 +365,7 @@ impl NetRole {
 
     /// The rest of [`Self::admit`], which few commands need.
     #[inline(never)]
-    fn admit_or_refuse(
+    pub(super) fn admit_or_refuse(
         &mut self,
         ring: &mut Ring,
         client: &mut Client,
@@ -432,6 +450,7 @@ impl NetRole {
         argv: &[&[u8]],
         bytes: usize,
     ) -> Dispatched {
+        self.adopt_plain_client(client);
         let was_pre_replicated = client.is_pre_replicated;
         if attachments::offer(client, argv, &mut self.pass, &self.env) == Dispatched::NotYet {
             return Dispatched::NotYet;
@@ -452,7 +471,12 @@ impl NetRole {
         argv: &[&[u8]],
         bytes: usize,
     ) -> Dispatched {
-        let Some(spec) = self.env.settings.renames.find(argv[0]) else {
+        let found = match client.remote {
+            // The entry node has replaced the name.
+            Some(_) => lookup(argv[0]).map(spec),
+            None => self.env.settings.renames.find(argv[0]),
+        };
+        let Some(spec) = found else {
             return match lookup(argv[0]) {
                 Some(_) => self.reject_unknown(ring, client, &commands::unknown_command(argv)),
                 None => self.dispatch_unknown(ring, client, argv, bytes),
@@ -481,6 +505,9 @@ impl NetRole {
     ) -> Dispatched {
         if self.http_guard.close_if_http(ring, client, argv[0], &self.env) {
             return Dispatched::Done;
+        }
+        if argv[0] == forwarding::protocol::COMMAND {
+            return self.run_forwarding_command(ring, client, &argv[1..]);
         }
         let is_raft = |name: &[u8]| name.eq_ignore_ascii_case(b"raft");
         let text = match argv {

@@ -17,6 +17,10 @@ pub(super) enum Cause {
     Eviction,
     /// There is no memory for the rest of its request.
     Credit,
+    /// The same for a remote session.
+    RemoteCredit,
+    /// Too much memory is taken by requests that have been forwarded.
+    Forwarding,
     /// CLIENT PAUSE applies to the next command.
     Pause,
     /// The hash slot of the next command is changing owners. Monotonic milliseconds.

@@ -68,7 +68,10 @@ impl NetRole {
                 self.throttle.refresh(&self.pass, env);
                 !self.throttle.is_exhausted(&self.pass)
             }
-            Cause::Credit => self.credit.grant_to_first(connection, &self.clients, env),
+            Cause::Forwarding => !self.forwarding.as_ref().is_some_and(|it| it.is_congested(env)),
+            Cause::Credit | Cause::RemoteCredit => {
+                self.credit.of(cause).grant_to_first(connection, &self.clients, env)
+            }
             Cause::Pause => !self.pause.is_active() || env.shared.pause.refuses_writes(),
             Cause::SlotMoving => deadline <= env.now.monotonic_ms,
             // Raft's clock stands still while the leader is busy. Resumed clients get BUSY then.

@@ -16,6 +16,7 @@ use crate::net::ring::{AHEAD_BYTES_MAX, Ring};
 use super::NetRole;
 use super::attachments::{self, CRLF_BYTES};
 use super::clients::Client;
+use super::credit::cause_for;
 use super::hold_queues::Cause;
 use super::read_ahead;
 
@@ -32,7 +33,9 @@ impl NetRole {
             return self.read_ahead.add(ring, client, bytes, &self.env);
         }
         self.consume(ring, client, bytes);
-        self.pass.expect_replies(client.window.expected_bytes(), &self.env);
+        if !client.is_plain() {
+            self.pass.expect_replies(client.window.expected_bytes(), &self.env);
+        }
         if !client.input.is_empty() && client.may_parse() {
             self.receive_rest_of_argument(ring, client);
         }
@@ -41,7 +44,9 @@ impl NetRole {
     /// Runs the client's input buffer, and then one chunk of its backlog.
     pub(super) fn continue_input(&mut self, ring: &mut Ring, client: &mut Client) {
         match self.held.resuming {
-            Some(Cause::Credit) => self.reserve_for_partial_argument(ring, client),
+            Some(Cause::Credit | Cause::RemoteCredit) => {
+                self.reserve_for_partial_argument(ring, client)
+            }
             _ => self.parse_input(ring, client),
         }
         if client.may_parse()
@@ -75,7 +80,8 @@ impl NetRole {
             self.parse_input(ring, client);
         }
         let Self { credit, pool, held, env, .. } = self;
-        if client.may_parse() && credit.admit(client, &pool.window, held, env) {
+        if client.may_parse() && credit.of(cause_for(client)).admit(client, &pool.window, held, env)
+        {
             self.reserve_for_partial_argument(ring, client);
         }
         self.check_request_size(ring, client);

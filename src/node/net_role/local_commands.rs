@@ -14,7 +14,7 @@ use crate::node::runtime::survey::Survey;
 use crate::node::session::Session;
 
 use super::clients::{Client, Hold};
-use super::{NetRole, migrations, proposals, pubsub, replicas, sentinel, surveys, tracking};
+use super::{NetRole, migrations, proposals, pubsub, replicas, sentinel, surveys};
 
 impl NetRole {
     pub(super) fn run_local(
@@ -43,7 +43,7 @@ impl NetRole {
         if pubsub::collect_changes(client, &mut self.pass, &self.env) {
             pubsub::await_report(client, &mut self.pass, &self.env);
         }
-        tracking::report_change(client, &self.env);
+        self.report_tracking(ring, client);
         replicas::report_ack(client, &self.env);
         match outcome {
             // Subscription confirmations are push messages, so CLIENT REPLY does not apply.
@@ -138,6 +138,8 @@ impl NetRole {
         let Some(mut client) = self.clients.take(connection) else { return };
         let hold = std::mem::replace(&mut client.hold, Hold::None);
         debug_assert!(matches!(hold, Hold::Suspended(_)));
+        // CLIENT TRACKING with REDIRECT takes effect only now.
+        self.report_tracking(ring, &mut client);
         match &mut client.exec {
             Some(exec) => {
                 exec.append(reply);
@@ -161,8 +163,6 @@ impl NetRole {
         if let Hold::Suspended(wait) = &client.hold {
             build(wait, &mut client.session, &self.users.view(&self.env), &mut reply);
         }
-        // CLIENT TRACKING with REDIRECT takes effect only now.
-        tracking::report_change(client, &self.env);
         self.answer(ring, connection, &reply.buffer);
     }
 

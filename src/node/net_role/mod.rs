@@ -17,7 +17,8 @@
 //! `pubsub`, `tracking`, `replicas`, `sentinel`, `pipeline` and `time_slice` keep their state in
 //! each client. `proposals` adds the node's own commands to a pass. `surveys` and `node_messages`
 //! reach the clients of other net roles and nodes. `pool` bounds the memory of all clients
-//! together, and `fan_out` stores the output for many of them once.
+//! together, and `fan_out` stores the output for many of them once. On a shard that serves plain
+//! clients, `forwarding` takes their commands at stage 2.
 //!
 //! The role stops parsing a client while it waits for another role, while it has too many unread
 //! replies (output backpressure), or while it is in one of the `hold_queues`. The client is then
@@ -39,6 +40,7 @@ mod dispatch;
 mod drain;
 mod env;
 mod fan_out;
+mod forwarding;
 mod hold_queues;
 mod holds;
 mod input;
@@ -95,10 +97,11 @@ use buffers::BufferLimits;
 use cleanup::SessionCleanup;
 use clients::{Client, Clients};
 use command_stats::CommandStats;
-use credit::Credit;
+use credit::Credits;
 use drain::Drain;
 use env::Env;
 pub use env::Mailboxes;
+use forwarding::Forwarding;
 use hold_queues::{Cause, HoldQueues};
 use migrations::Migrations;
 use monitor::Monitor;
@@ -128,13 +131,14 @@ pub struct NetRole {
     http_guard: HttpGuard,
     buffers: BufferLimits,
     pool: ClientsPool,
-    credit: Credit,
+    credit: Credits,
     read_ahead: ReadAhead,
     outage: Outage,
     attachments: Attachments,
     blocked: BlockedClients,
     pause: ClientPause,
     sharding: Sharding,
+    forwarding: Option<Box<Forwarding>>,
     script_reads: ScriptReads,
     throttle: Throttle,
     monitor: Monitor,
@@ -171,13 +175,14 @@ impl NetRole {
             http_guard: HttpGuard::default(),
             buffers: BufferLimits::new(&env),
             pool: ClientsPool::new(&env),
-            credit: Credit::default(),
+            credit: Credits::default(),
             read_ahead: ReadAhead::default(),
             outage: Outage::default(),
             attachments: Attachments::default(),
             blocked: BlockedClients::default(),
             pause: ClientPause::default(),
             sharding: Sharding::default(),
+            forwarding: None,
             script_reads: ScriptReads::default(),
             throttle: Throttle::default(),
             monitor: Monitor::new(&env),
@@ -209,7 +214,8 @@ impl NetRole {
         self.resume_paused_functions();
         self.cleanup.propose(&mut self.pass, &self.env);
         self.users.propose_seed(&mut self.pass, &self.env);
-        let mut worked = self.pass.submit(&self.env);
+        let mut worked = self.forwarding.is_some() && self.forward(ring);
+        worked |= self.pass.submit(&self.env);
         // Later messages wait for the next turn, or a steady stream would keep the sockets waiting.
         for _ in 0..self.inbox.len() {
             let Ok(message) = self.inbox.try_recv() else { break };
@@ -229,13 +235,16 @@ impl NetRole {
         }
         self.resume_queue(ring, Cause::Eviction);
         self.resume_queue(ring, Cause::Credit);
+        worked |= self.forwarding.is_some() && self.forward(ring);
         self.monitor.renew_if_due(&self.clients, &mut self.surveys, &mut self.pass, &self.env);
         self.monitor.broadcast(&mut self.pass, &self.env);
         self.cleanup.propose(&mut self.pass, &self.env);
         self.blocked.return_undelivered(&mut self.pass, &self.env);
         // Clients that the messages resumed may have started a new pass.
         worked |= self.pass.submit(&self.env);
-        if self.drain.is_stopping() {
+        if self.drain.is_stopping()
+            && !self.forwarding.as_ref().is_some_and(|it| it.has_inbound_links())
+        {
             let is_committed = self.pass.in_flight_bytes() == 0
                 && self.cleanup.is_empty()
                 && self.blocked.is_empty();
@@ -260,14 +269,17 @@ impl NetRole {
             || !self.surveys.is_empty()
             || self.held.has(Cause::Eviction)
             || self.deletes.has_waiting()
+            || self.forwarding.as_ref().is_some_and(|it| it.is_due)
             || self.held.has(Cause::Pause) && !self.pause.is_active()
             || self.drain.is_stopping()
     }
 
-    /// Whether clients wait for the end of a batch or for memory, which no message announces.
+    /// Whether clients wait for the end of a batch, memory or a retry, which no message announces.
     #[inline]
     pub(crate) fn has_waiting_clients(&self) -> bool {
-        self.held.has(Cause::SlowBatch) || self.held.has(Cause::Credit)
+        use Cause::{Credit, Forwarding, RemoteCredit, SlowBatch};
+        [SlowBatch, Credit, RemoteCredit, Forwarding].into_iter().any(|it| self.held.has(it))
+            || self.forwarding.as_ref().is_some_and(|it| it.has_waiting_clients())
     }
 
     pub fn set_now(&mut self, now: Now) {
@@ -399,6 +411,7 @@ impl NetRole {
 
     #[cold]
     fn on_shard_changed(&mut self, ring: &mut Ring, shard: Arc<Shard>) {
+        Forwarding::update(&mut self.forwarding, &shard);
         let Self { sharding, clients, pass, env, .. } = self;
         if sharding.update(shard, pass, env) {
             sharding.end_moved_subscriptions(ring, clients, pass, env);

@@ -142,6 +142,15 @@ impl PipelineWindow {
         }
     }
 
+    /// The likely size of the next reply, or 0 if it is small.
+    #[inline]
+    pub fn mean_reply_bytes(&self) -> usize {
+        match self.commands_max {
+            COMMANDS_AHEAD_MAX.. => 0,
+            max => CLIENT_OUTPUT_SOFT_BYTES / max.max(1) as usize,
+        }
+    }
+
     #[inline]
     pub fn is_full(&self) -> bool {
         self.commands >= self.commands_max && self.commands > 0

@@ -75,7 +75,8 @@ pub(super) fn leader_for(session: &Session, env: &Env) -> Option<String> {
             })
         }
     };
-    if !has_other_shards || !session.authenticated {
+    let is_plain = || !session.is_direct && env.settings.shared().get("plain-clients") == "yes";
+    if !has_other_shards || !session.authenticated || is_plain() {
         return None;
     }
     let leader = match shared.raft.member.load(Relaxed) {

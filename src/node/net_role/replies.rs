@@ -1,7 +1,5 @@
 //! Writes each client's replies in request order, and resumes the clients that waited for them.
 
-use std::sync::atomic::Ordering::Relaxed;
-
 use crate::engine::base::pools::Pool;
 use crate::engine::base::reply::Reply;
 use crate::engine::state::blocked::{Served, WaitEnd};
@@ -18,7 +16,8 @@ use super::hold_queues::Cause;
 use super::reply_buffer::{self, ClientReplies, PassReplies};
 use super::time_slice::pause_if_overrun;
 use super::{
-    NetRole, aborted, blocked, command_stats, fan_out, pipeline, redirects, replicas, tracking,
+    NetRole, aborted, blocked, command_stats, fan_out, forwarding, pipeline, redirects, replicas,
+    tracking,
 };
 
 impl NetRole {
@@ -38,13 +37,16 @@ impl NetRole {
     }
 
     /// Writes a reply, unless CLIENT REPLY suppresses it: to the socket if no earlier reply is
-    /// outstanding, and otherwise through the pass.
+    /// outstanding, and otherwise behind those.
     pub(super) fn write(&mut self, ring: &mut Ring, client: &mut Client, reply: &[u8]) {
         if reply.is_empty() || client.session.replies.are_dropped() {
             return;
         }
         if client.outstanding > 0 {
-            self.pass.add_canned(client, reply);
+            match &mut client.plain {
+                Some(plain) if plain.is_busy => plain.add_reply(reply),
+                _ => self.pass.add_canned(client, reply),
+            }
         } else if let Some(output) = ring.output(client.connection) {
             let translate = |kind| redirects::translate(reply, kind, &self.env.shared.profiles);
             match client.session.other_port.and_then(translate) {
@@ -171,8 +173,7 @@ impl NetRole {
         client.outstanding -= steps;
         client.window.count_reply_bytes(replies.len());
         if blocks {
-            client.session.is_blocked = true;
-            env.shared.clients.blocked.fetch_add(1, Relaxed);
+            client.set_blocked(true, env);
             match client.closing {
                 Closing::No => {}
                 _ if self.drain.is_stopping() => self.cleanup.cancel_blocking(client.session.id),
@@ -204,6 +205,9 @@ impl NetRole {
             _ => {}
         }
         replies.send_to(ring, client, env);
+        if blocks {
+            forwarding::report_blocked(ring, client);
+        }
         match cut {
             true => self.buffers.close_at_hard_limit(ring, client, env),
             false => self.buffers.check_output(ring, client, env),
@@ -243,9 +247,8 @@ impl NetRole {
     pub(super) fn on_unblocked(&mut self, ring: &mut Ring, connection: Connection, served: Served) {
         let is_open = self.blocked.remove(ring, connection, &served, &self.clients);
         let Some(mut client) = self.clients.take(connection) else { return };
-        client.session.is_blocked = false;
+        client.set_blocked(false, &self.env);
         client.outstanding -= 1;
-        self.env.shared.clients.blocked.fetch_sub(1, Relaxed);
         match served.end {
             // No element was taken for this client. An error would reach the application, whereas
             // a closed connection makes the client library reconnect to another node and block
@@ -271,6 +274,9 @@ impl NetRole {
             }
             // The end of this client's session has been proposed, or soon will be.
             WaitEnd::Again(_) if !is_open => {}
+            WaitEnd::Again(batch) if self.adopt_plain_client(&mut client) => {
+                self.forward_blocked(ring, &mut client, &batch);
+            }
             WaitEnd::Again(batch) => {
                 client.lock =
                     client.lock.map(|_| SubmittedLock::new(self.pass.ticket(), &self.env));

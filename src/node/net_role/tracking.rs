@@ -31,8 +31,8 @@ type Keys<'a> = SmallVec<[&'a [u8]; 1]>;
 /// The delivery state of one client. Its tracking mode is in its [`Session`].
 #[derive(Default)]
 pub(super) struct Tracker {
-    /// Whether the apply role tracks keys for this client.
-    is_registered: bool,
+    /// Whether it counts in `tracking_clients`.
+    is_counted: bool,
     /// Invalidations were dropped, so the client must flush its whole cache.
     is_owed_flush: bool,
     /// A client has asked to redirect its invalidations to this one.
@@ -43,12 +43,14 @@ pub(super) struct Tracker {
 #[inline]
 pub(super) fn report_change(client: &mut Client, env: &Env) {
     if let Some(terms) = client.session.take_tracking_change() {
-        match (client.tracker.is_registered, terms.is_some()) {
+        let is_counted = terms.is_some() && client.remote.is_none();
+        match (std::mem::replace(&mut client.tracker.is_counted, is_counted), is_counted) {
             (false, true) => drop(env.shared.clients.tracking.fetch_add(1, Relaxed)),
             (true, false) => drop(env.shared.clients.tracking.fetch_sub(1, Relaxed)),
             _ => {}
         }
-        client.tracker.is_registered = terms.is_some();
+        // The remote sessions of a plain client track its keys.
+        let terms = terms.filter(|_| !client.is_plain());
         let client = env.subscriber(client.connection);
         env.mailboxes.apply.send(ToApply::Tracking(Change { client, terms }));
     }
@@ -162,8 +164,8 @@ pub(super) fn send_owed_flush(ring: &mut Ring, client: &mut Client, env: &Env) {
 #[cold]
 fn send_flush(ring: &mut Ring, client: &mut Client, env: &Env) {
     client.tracker.is_owed_flush = false;
-    if accepts_pushes(&client.session) {
-        let mut reply = Reply::new(client.session.protocol);
+    if let Some(protocol) = push_protocol(&client.session) {
+        let mut reply = Reply::new(protocol);
         write_flush(&mut reply);
         client.push(ring, &reply.buffer);
         env.count_output(reply.buffer.len());
@@ -172,7 +174,8 @@ fn send_flush(ring: &mut Ring, client: &mut Client, env: &Env) {
 
 /// Sends the invalidation that `write` builds to a tracking client or a redirect target.
 fn send(ring: &mut Ring, client: &mut Client, env: &Env, write: impl FnOnce(&mut Reply)) {
-    if !accepts_pushes(&client.session) || client.tracker.is_owed_flush {
+    let Some(protocol) = push_protocol(&client.session) else { return };
+    if client.tracker.is_owed_flush {
         return;
     }
     let queued = client.queued_bytes(ring);
@@ -180,7 +183,7 @@ fn send(ring: &mut Ring, client: &mut Client, env: &Env, write: impl FnOnce(&mut
         client.tracker.is_owed_flush = true;
         return;
     }
-    let mut reply = Reply::new(client.session.protocol);
+    let mut reply = Reply::new(protocol);
     write(&mut reply);
     if queued > 0 && queued + reply.buffer.len() > CLIENT_OUTPUT_SOFT_BYTES {
         reply.buffer.clear();
@@ -191,8 +194,12 @@ fn send(ring: &mut Ring, client: &mut Client, env: &Env, write: impl FnOnce(&mut
 }
 
 /// A RESP2 client can receive invalidations only as Pub/Sub messages.
-fn accepts_pushes(session: &Session) -> bool {
-    session.protocol != Protocol::Resp2 || !session.subscriptions.is_empty()
+fn push_protocol(session: &Session) -> Option<Protocol> {
+    match session.protocol {
+        _ if session.forwarded_for.is_some() => Some(Protocol::Resp3),
+        Protocol::Resp2 if session.subscriptions.is_empty() => None,
+        protocol => Some(protocol),
+    }
 }
 
 /// The keys of each push message, or `None` for a flush.

@@ -50,14 +50,14 @@ impl NetRole {
         }
         let growth = transaction.commands.growth_bytes(argv);
         self.admit_bytes(ring, client, growth);
+        // The queue uses memory, so Redis rejects any command here, even a read. For a plain client,
+        // the shard that runs the transaction decides.
+        let is_full =
+            self.env.shared.apply.denies_growth.load(Ordering::Acquire) && !client.is_plain();
         // A client that was disconnected has no transaction.
         let Some(transaction) = &mut client.session.transaction else { return true };
-        // The queue uses memory, so Redis rejects any command here, even a read.
-        let queued = if self.env.shared.apply.denies_growth.load(Ordering::Acquire) {
-            Err(CommandError::OutOfMemory)
-        } else {
-            transaction.queue(id, argv)
-        };
+        let queued =
+            if is_full { Err(CommandError::OutOfMemory) } else { transaction.queue(id, argv) };
         match queued {
             Ok(()) if transaction.bytes() > self.env.settings.client_query_buffer_limit => {
                 read_ahead::disconnect(ring, client, &self.env);
@@ -169,7 +169,7 @@ impl NetRole {
         let queued = client.session.transaction.take();
         let queued = *queued.expect("invariant: the caller found an open transaction");
         let transaction = self.users.recheck(&client.session, queued, &self.env);
-        if self.monitor.is_active() && !transaction.aborted {
+        if self.monitor.is_active() && !transaction.aborted && client.remote.is_none() {
             self.monitor.record_transaction(&client.session, &transaction, &self.env);
         }
         if transaction.aborted {
@@ -177,8 +177,21 @@ impl NetRole {
             self.stats.count_call(exec);
             self.fail(ring, client, exec, text);
             proposals::unwatch(&mut client.session, &mut self.pass, &self.env);
-            return Dispatched::Done;
+        } else if client.is_plain() && self.forward_transaction(ring, client, &transaction) {
+            client.session.watches = false;
+        } else {
+            self.submit_transaction(ring, client, exec, transaction);
         }
+        Dispatched::Done
+    }
+
+    fn submit_transaction(
+        &mut self,
+        ring: &mut Ring,
+        client: &mut Client,
+        exec: CommandId,
+        transaction: Transaction,
+    ) {
         let watches = std::mem::take(&mut client.session.watches);
         let caller = watches.then(|| client.register_caller());
         let has_local = !transaction.asides.is_empty();
@@ -193,7 +206,7 @@ impl NetRole {
                 true => self.continue_exec(ring, client),
                 false => self.reply(ring, client, |reply| reply.array(0)),
             }
-            return Dispatched::Done;
+            return;
         }
         let Transaction { commands, count, writes, changes_users, .. } = transaction;
         if pipeline::is_limited(&self.env) {
@@ -216,7 +229,6 @@ impl NetRole {
             // Later commands must be checked against the changed users.
             client.hold = Hold::Barrier;
         }
-        Dispatched::Done
     }
 
     /// Handles the engine's reply to an EXEC that also has local commands.

@@ -10,6 +10,9 @@ use crate::engine::state::acl::{Acl, AddedPasswords, CallSite, DEFAULT_USER, Use
 /// Revoked passwords are dropped first. They are kept at all because other shards may lag behind.
 const LEARNED_MAX: usize = 4;
 
+/// A user who may run this can open links between shards.
+pub(crate) const LINK_PERMISSION: [&[u8]; 3] = [b"raft.shard", b"apply", b""];
+
 #[derive(Default)]
 pub(super) struct Login {
     users: Arc<Acl>,
@@ -47,9 +50,7 @@ impl Login {
     pub fn admits_link(&self, all: &[Credentials]) -> bool {
         let anonymous = Some(self.users.default_user()).filter(|it| it.admits_anyone());
         let user = all.iter().find_map(|it| self.user_of(it)).or(anonymous);
-        let argv: [&[u8]; 3] = [b"raft.shard", b"apply", b""];
-        let call = user.zip(lookup(argv[0]));
-        call.is_some_and(|(user, id)| user.check_at(CallSite::default(), id, &argv).is_ok())
+        user.is_some_and(|user| may_link(user))
     }
 
     /// `None` if the login would fail.
@@ -57,6 +58,11 @@ impl Login {
         let user = self.users.get(&user_name(credentials));
         user.filter(|it| it.admits(&raw::bytes(&credentials.password)))
     }
+}
+
+pub(crate) fn may_link(user: &User) -> bool {
+    let id = lookup(LINK_PERMISSION[0]);
+    id.is_some_and(|id| user.check_at(CallSite::default(), id, &LINK_PERMISSION).is_ok())
 }
 
 fn user_name(credentials: &Credentials) -> Vec<u8> {

@@ -12,7 +12,7 @@ pub mod defrag_status;
 pub mod importing;
 pub mod keepalive;
 pub(crate) mod kept_snapshot;
-mod login;
+pub(crate) mod login;
 pub mod long_script;
 pub mod mailbox;
 pub mod node_message;

@@ -236,6 +236,8 @@ pub struct NetStatus {
     pub drained_nets: AtomicUsize,
     /// The memory that the subscriptions of all clients take.
     pub(crate) subscription_bytes: AtomicUsize,
+    /// The sessions that run forwarded requests.
+    pub(crate) remote_sessions: AtomicUsize,
     pub(crate) refused: RefusedClients,
     pub(crate) pressure: ClientPressure,
 }
@@ -246,6 +248,7 @@ impl NetStatus {
             client_ids: ClientIds::new(boot),
             drained_nets: AtomicUsize::new(0),
             subscription_bytes: AtomicUsize::new(0),
+            remote_sessions: AtomicUsize::new(0),
             refused: RefusedClients::default(),
             pressure: ClientPressure::default(),
         }

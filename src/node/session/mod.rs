@@ -32,6 +32,9 @@ pub use transaction::{LocalCommand, LocalWork, Transaction, is_never_queued, may
 
 const LOGGED_NAME_BYTES_MAX: usize = 256;
 
+/// The `lib-name` of remote sessions.
+pub(crate) const FORWARDED_LIBRARY: &[u8] = b"mayfly-forwarded";
+
 /// The port that a client has connected to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ListenerKind {
@@ -59,6 +62,10 @@ pub struct Session {
     pub authenticated: bool,
     /// The client has authenticated as a node of this cluster.
     pub is_node: bool,
+    /// It deals with this shard alone, even under `plain-clients`.
+    pub(crate) is_direct: bool,
+    /// For a remote session, the id of the client whose requests it runs.
+    pub(crate) forwarded_for: Option<u64>,
     /// The user of this client. It is the default user until the client has authenticated.
     pub user: Arc<User>,
     /// The user has ACL restrictions, so each command must be checked.
@@ -159,6 +166,8 @@ impl Session {
             protocol: Protocol::Resp2,
             authenticated: default_user.admits_anyone(),
             is_node: false,
+            is_direct: false,
+            forwarded_for: None,
             user: Arc::clone(default_user),
             is_restricted: !default_user.is_unrestricted(),
             name: Vec::new(),

@@ -71,6 +71,28 @@ impl Tracking {
         self.mode == Mode::OptIn
     }
 
+    pub(crate) fn broadcasts(&self) -> bool {
+        self.mode == Mode::Broadcast
+    }
+
+    /// Invalidations for a target on another node come to the tracking client's net role first.
+    pub(crate) fn local_target(&self) -> Option<Subscriber> {
+        self.redirect.filter(|it| it.member.is_none()).map(|it| it.target)
+    }
+
+    /// The arguments of a CLIENT TRACKING that sets this mode, without its redirect.
+    pub(crate) fn arguments(&self) -> impl Iterator<Item = &[u8]> {
+        let mode = match self.mode {
+            Mode::Reads => None,
+            Mode::OptIn => Some("OPTIN"),
+            Mode::OptOut => Some("OPTOUT"),
+            Mode::Broadcast => Some("BCAST"),
+        };
+        let options = [Some("ON"), mode, self.is_noloop.then_some("NOLOOP")];
+        let prefixes = self.prefixes.iter().flat_map(|prefix| [b"PREFIX", &prefix[..]]);
+        options.into_iter().flatten().map(str::as_bytes).chain(prefixes)
+    }
+
     fn take_terms(&mut self, session: u64) -> Terms {
         let added = std::mem::take(&mut self.unreported);
         Terms {
@@ -78,8 +100,7 @@ impl Tracking {
             is_noloop: self.is_noloop,
             prefixes: (self.mode == Mode::Broadcast).then_some(added),
             adds_prefixes: std::mem::replace(&mut self.is_reported, true),
-            // Invalidations for another node come to the tracking client's net role first.
-            target: self.redirect.filter(|it| it.member.is_none()).map(|it| it.target),
+            target: self.local_target(),
         }
     }
 

@@ -221,6 +221,8 @@ impl Transaction {
         user: &User,
         check: impl Fn((CommandId, u8), &[&[u8]]) -> Result<(), String>,
     ) -> Self {
+        // A forwarded transaction changes its database without a SELECT.
+        let keeps_databases = self.asides.is_empty();
         let mut asides = self.asides.into_iter().peekable();
         let mut commands = self.commands.commands();
         let (mut kept, mut kept_count, mut kept_locals) = (Batch::default(), 0, Vec::new());
@@ -246,6 +248,9 @@ impl Transaction {
                 continue;
             }
             let command = commands.next().expect("invariant: every position has a command");
+            if keeps_databases {
+                database = command.database;
+            }
             let id = match self.config_places.binary_search(&place) {
                 Ok(_) => lookup(b"config").expect("invariant: it is in the table"),
                 Err(_) => command.id,

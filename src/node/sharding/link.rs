@@ -20,7 +20,7 @@ use crate::node::runtime::contact::{Credentials, Unreachable, contact_over};
 use crate::node::runtime::mailbox::ToNet;
 use crate::node::runtime::settings::SharedSettings;
 use crate::node::runtime::shared::Shared;
-use crate::node::tasks::client::{AsyncClient, Transport};
+use crate::node::tasks::client::{AsyncClient, Detached, Transport};
 use crate::shard::{self, Health, Refusal, Request, Shard, View};
 
 /// The default timeout for each read and write.
@@ -61,7 +61,7 @@ pub enum LinkError {
 }
 
 /// Connects on first use. It never repeats a request that may have run.
-pub(super) struct ShardLink<T = AsyncClient> {
+pub(in crate::node) struct ShardLink<T = AsyncClient> {
     shared: Arc<Shared>,
     settings: Arc<SharedSettings>,
     target: Target,
@@ -320,6 +320,16 @@ impl<T: Transport> ShardLink<T> {
         net.inspect(|net| net.send(ToNet::OwnThread(OwnedFd::from(far).into())));
         // Reads, writes and timeouts work alike on both kinds of socket.
         T::over(TcpStream::from(OwnedFd::from(near)), self.timeout)
+    }
+}
+
+impl ShardLink {
+    /// Runs a command that changes the protocol. Returns the node's address and the connection.
+    pub async fn upgrade(mut self, argv: &[&[u8]]) -> Result<(String, Detached), LinkError> {
+        self.call(argv).await?;
+        let Connection { client, address, .. } =
+            self.connection.expect("invariant: it has just replied");
+        Ok((address, client.detach().map_err(|error| LinkError::Failed(error.to_string()))?))
     }
 }
 

@@ -104,6 +104,14 @@ pub struct AsyncClient {
     asks_for_reserve: bool,
 }
 
+/// The connection of an [`AsyncClient`], for a ring to take over.
+pub(crate) struct Detached {
+    pub socket: Socket,
+    pub tls: Option<Session>,
+    /// What has been received after the last reply.
+    pub input: Vec<u8>,
+}
+
 impl Transport for AsyncClient {
     async fn look_up(address: &str) -> io::Result<io::Result<Vec<SocketAddr>>> {
         if let Ok(literal) = address.parse() {
@@ -185,6 +193,11 @@ impl Transport for AsyncClient {
 }
 
 impl AsyncClient {
+    pub(crate) fn detach(self) -> io::Result<Detached> {
+        let socket = self.socket.get().try_clone()?.into();
+        Ok(Detached { socket, tls: self.tls, input: self.input })
+    }
+
     /// Like a blocking socket, fails with `WouldBlock` at the timeout.
     async fn io<R>(
         &mut self,

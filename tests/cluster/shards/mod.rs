@@ -7,6 +7,7 @@ mod failures;
 mod import;
 mod maintenance;
 mod migration;
+mod plain;
 mod protocol;
 mod publish;
 mod reshard;

@@ -9,6 +9,8 @@ use crate::engine::keyspace::{EntryRef, Keyspace};
 use crate::level::Feature;
 use crate::random::Random;
 
+pub(crate) const SHORT_CURSOR_BASE: u64 = 1 << 46;
+
 /// How a cursor encodes a position in hash order: the top `bits` of a hash, plus `base`.
 #[derive(Clone, Copy)]
 struct CursorFormat {
@@ -23,7 +25,7 @@ impl CursorFormat {
     /// Has 14 digits, the most that Lua prints without an exponent. The range is narrow and far
     /// from 0 so that a scan can continue across an upgrade: only one long cursor in 65,536 falls
     /// into it.
-    const SHORT: Self = Self { bits: 32, base: 1 << 46 };
+    const SHORT: Self = Self { bits: 32, base: SHORT_CURSOR_BASE };
 
     #[inline]
     fn cursor_of(self, hash: u64) -> u64 {

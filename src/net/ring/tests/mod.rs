@@ -2,6 +2,7 @@
 
 mod connecting;
 mod encrypting;
+mod multiplexing;
 mod receiving;
 mod sending;
 mod waking;

@@ -18,7 +18,7 @@ use super::clients::{Client, Clients, Hold};
 use super::hold_queues::{Cause, HoldQueues};
 
 /// The codes of the errors that mean: this did not run, send it again.
-const RETRY_CODES: [&str; 3] = ["CLUSTERDOWN ", "LOADING ", "NOCLUSTER "];
+pub(super) const RETRY_CODES: [&str; 3] = ["CLUSTERDOWN ", "LOADING ", "NOCLUSTER "];
 
 #[derive(Default)]
 pub(super) struct Outage {

@@ -1,0 +1,182 @@
+//! Commands about all keys of a database, which must miss none while slots move.
+//!
+//! The command runs between two [`STAMP`]s, which show the slots that the shard had throughout. It
+//! is complete once the stamps of all shards match one slot map. Until then, it is repeated on the
+//! shards whose slots have changed.
+
+use std::collections::BTreeMap;
+
+use super::protocol::{COMMAND, STAMP};
+use super::queue::{Kind, Queue, Target};
+use super::reader::{build, elements_of, integer_of, is_error, split_header, string_of, text_of};
+use super::split::{Combine, failure};
+use super::topology::{ShardId, Topology};
+use super::upstream::shard_down;
+use crate::engine::handlers::collection::parse_cursor;
+use crate::engine::keyspace::SHORT_CURSOR_BASE;
+
+/// A cursor has a shard's own position in its low 32 bits. The next 20 bits identify that shard and
+/// the slot map. This bit sets it apart from a shard's cursor, and it still fits a double.
+const CURSOR_MARK: u64 = 1 << 52;
+const CURSOR_PLACES: u64 = 1 << 20;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Operation {
+    Keys,
+    Size,
+    /// With a random number.
+    RandomKey(usize),
+    Flush,
+    /// With the slot of a whole database.
+    Delmatch(Option<u16>),
+    Scan,
+}
+
+/// A command in progress.
+struct Cover {
+    operation: Operation,
+    argv: Vec<Vec<u8>>,
+    /// The reply of each shard, and the fingerprint of the slots that it covers.
+    replies: BTreeMap<ShardId, (u64, Vec<u8>)>,
+    /// The keys that DELMATCH has deleted, also in attempts that did not count.
+    deleted: i64,
+}
+
+pub(super) fn start(operation: Operation, argv: &[&[u8]], queue: &mut Queue, topology: &Topology) {
+    let argv = argv.iter().map(|argument| argument.to_vec()).collect();
+    let reply = match operation {
+        Operation::Scan => scan(argv, queue, topology),
+        _ => Cover { operation, argv, replies: BTreeMap::new(), deleted: 0 }.step(queue, topology),
+    };
+    queue.push_reply(reply);
+}
+
+fn push_stamped(shard: ShardId, kind: Kind, argv: &[Vec<u8>], queue: &mut Queue) {
+    let target = Target::Shard(shard);
+    queue.push(target, Kind::Read, &[COMMAND, STAMP]);
+    queue.push(target, kind, &Vec::from_iter(argv.iter().map(Vec::as_slice)));
+    queue.push(target, Kind::Read, &[COMMAND, STAMP]);
+}
+
+/// The fingerprint of the slots that a shard had between two stamps, if they did not change.
+fn covered(before: &[u8], after: &[u8]) -> Option<u64> {
+    text_of(before).split(' ').next()?.parse().ok().filter(|_| before == after)
+}
+
+fn no_owner() -> Vec<u8> {
+    shard_down("no shard serves this database; see 'mayfly status'")
+}
+
+impl Cover {
+    fn is_write(&self) -> bool {
+        matches!(self.operation, Operation::Flush | Operation::Delmatch(_))
+    }
+
+    /// Returns the reply, or asks the shards that are not covered yet.
+    fn step(mut self, queue: &mut Queue, topology: &Topology) -> Vec<u8> {
+        let mut shards = match self.operation {
+            Operation::Delmatch(Some(slot)) => Vec::from_iter(topology.resolve(Target::Slot(slot))),
+            _ => topology.owners(),
+        };
+        if shards.is_empty() {
+            return no_owner();
+        }
+        self.replies.retain(|shard, (slots, _)| *slots == topology.fingerprint(*shard));
+        shards.retain(|shard| !self.replies.contains_key(shard));
+        if shards.is_empty() {
+            return self.finish();
+        }
+        let kind = if self.is_write() { Kind::Write } else { Kind::Read };
+        shards.iter().for_each(|shard| push_stamped(*shard, kind, &self.argv, queue));
+        queue.merge_last(3 * shards.len(), move |replies, queue, topology| {
+            let failed = self.add(&shards, replies, topology);
+            let reply = failed.unwrap_or_else(|| self.step(queue, topology));
+            queue.postpone();
+            reply
+        });
+        Vec::new()
+    }
+
+    /// Returns the error with which the command fails, if any.
+    fn add(
+        &mut self,
+        shards: &[ShardId],
+        mut replies: Vec<Vec<u8>>,
+        topology: &Topology,
+    ) -> Option<Vec<u8>> {
+        let mut errors = Vec::new();
+        for (shard, [before, reply, after]) in shards.iter().zip(replies.as_chunks_mut().0) {
+            let reply = std::mem::take(reply);
+            self.deleted += integer_of(&reply);
+            if reply.starts_with(b"-TRYAGAIN ") {
+                self.deleted +=
+                    text_of(&reply).split(' ').find_map(|it| it.parse().ok()).unwrap_or(0);
+            } else if is_error(&reply) {
+                errors.extend(topology.record(*shard).map(|_| reply));
+            } else if let Some(slots) = covered(before, after) {
+                self.replies.insert(*shard, (slots, reply));
+            }
+        }
+        let all = errors.iter().chain(self.replies.values().map(|(_, reply)| reply));
+        failure(&Vec::from_iter(all), self.is_write())
+    }
+
+    fn finish(self) -> Vec<u8> {
+        let mut replies = Vec::from_iter(self.replies.into_values().map(|(_, reply)| reply));
+        match self.operation {
+            Operation::Keys => {
+                let count = replies.iter().map(|keys| elements_of(keys).count()).sum();
+                let mut all = build(|reply| reply.array(count));
+                all.reserve_exact(replies.iter().map(Vec::len).sum());
+                replies.into_iter().for_each(|keys| all.extend_from_slice(split_header(&keys).1));
+                all
+            }
+            Operation::Size => Combine::Sum.apply(&replies, false),
+            Operation::RandomKey(random) => {
+                let keys = Vec::from_iter(replies.iter().filter(|it| string_of(it).is_some()));
+                random.checked_rem(keys.len()).map_or(&replies[0], |at| keys[at]).clone()
+            }
+            Operation::Delmatch(_) => build(|reply| reply.integer(self.deleted)),
+            Operation::Flush | Operation::Scan => replies.swap_remove(0),
+        }
+    }
+}
+
+/// Scans one shard after the other, and starts over if slots have moved since the last step.
+fn scan(mut argv: Vec<Vec<u8>>, queue: &mut Queue, topology: &Topology) -> Vec<u8> {
+    let cursor = match parse_cursor(&argv[1]) {
+        Ok(cursor) => cursor,
+        Err(error) => return build(|reply| reply.error(&error)),
+    };
+    let owners = topology.owners();
+    let count @ 1.. = owners.len() as u64 else { return no_owner() };
+    let map = owners.iter().fold(0u64, |hash, it| hash.rotate_left(7) ^ topology.fingerprint(*it));
+    let first = CURSOR_MARK + ((map % (CURSOR_PLACES / count) * count) << 32);
+    let offset = cursor.checked_sub(first).filter(|offset| offset >> 32 < count).unwrap_or(0);
+    let (place, position) = (offset >> 32, offset % (1 << 32));
+    let shard = owners[place as usize];
+    let own_cursor = if position == 0 { 0 } else { SHORT_CURSOR_BASE + position };
+    argv[1] = own_cursor.to_string().into_bytes();
+    push_stamped(shard, Kind::Read, &argv, queue);
+    let slots = topology.fingerprint(shard);
+    queue.merge_last(3, move |mut replies, _, topology| {
+        if is_error(&replies[1]) && topology.record(shard).is_some() {
+            return replies.swap_remove(1);
+        }
+        let is_covered = covered(&replies[0], &replies[2]) == Some(slots);
+        let mut page = elements_of(&replies[1]).filter(|_| is_covered);
+        let next = match page.next().and_then(string_of).map(parse_cursor) {
+            Some(Ok(0)) if place + 1 == count => 0,
+            Some(Ok(0)) => first + ((place + 1) << 32),
+            Some(Ok(next)) => first + (place << 32) + next % (1 << 32),
+            // The client repeats this step.
+            _ => first + offset,
+        };
+        build(|reply| {
+            reply.array(2);
+            reply.bulk(next.to_string().as_bytes());
+            reply.buffer.extend_from_slice(page.next().unwrap_or(b"*0\r\n"));
+        })
+    });
+    Vec::new()
+}

@@ -1,0 +1,371 @@
+//! The entry node's state for one client: sends its queue to its upstreams, collects the replies,
+//! and decides what to repeat.
+
+use super::Forwarding;
+use super::protocol::{FLUSH, INVALIDATE, UNWATCH};
+use super::queue::{Kind, Queue, Target};
+use super::reader::{build, elements_of, error, string_of};
+use super::topology::{ShardId, Topology};
+use super::upstream::{End, Notices, Outcome, Upstream, shard_down};
+use crate::engine::state::sharding::Route;
+use crate::engine::state::sharding::routing::LAYOUT_CHANGING;
+use crate::net::ring::channels::LOOPBACK;
+use crate::net::ring::{Connection, Ring};
+use crate::node::net_role::env::Env;
+use crate::node::session::Session;
+use crate::numbers::Millis;
+
+/// How long an [optional](Kind::Optional) request waits.
+const OPTIONAL_MS: Millis = 1000;
+
+/// The longest pause between two rounds. A new slot map or link ends it early.
+const RETRY_PAUSE_MS_MAX: Millis = 50;
+
+/// The entries of a channel in the tables of the ring and the multiplexer.
+const CHANNEL_BYTES: usize = 512;
+
+/// Everything outside a [`PlainClient`] that it works with.
+pub(super) struct Context<'a> {
+    pub ring: &'a mut Ring,
+    pub forwarding: &'a mut Forwarding,
+    pub connection: Connection,
+    pub session: &'a Session,
+    pub env: &'a Env,
+}
+
+#[derive(Default)]
+pub(in crate::node::net_role) struct PlainClient {
+    pub(super) queue: Queue,
+    pub(super) upstreams: Vec<Upstream>,
+    pub(super) notices: Notices,
+    /// Its queue counts as one of the client's outstanding steps.
+    pub is_busy: bool,
+    /// [`Forwarding::version`] when this round began.
+    version: (u64, u64),
+    /// The slot of its database when the first round began, if that was whole.
+    whole_slot: Option<u16>,
+    /// When the last round ended, if another must follow.
+    paused_at_ms: Option<Millis>,
+    /// The total of those pauses since slots last moved.
+    waited_ms: Millis,
+    optional_until_ms: Millis,
+    /// The slot of the watched keys, and whether a remote session with some of them is gone.
+    pub(super) watch: Option<Route>,
+    pub(super) is_watch_lost: bool,
+    /// It has lost a lock or part of a reply, which only closing the connection can tell it.
+    pub(super) must_close: bool,
+    /// The number of the last command whose script was looked for.
+    pub(super) checked_script: Option<u64>,
+    /// When the replies in its output must be sent, although more are to come.
+    pub(super) flush_at_ms: Option<Millis>,
+    /// It is in [`Forwarding::polled`].
+    pub(super) is_polled: bool,
+    /// Its part of [`Forwarding::queued_bytes`].
+    pub(super) counted_bytes: usize,
+    /// The reply to an EXEC that also has local commands.
+    pub(super) exec_reply: Vec<u8>,
+}
+
+impl PlainClient {
+    /// The memory that it takes.
+    pub fn bytes(&self) -> usize {
+        let readers = self.upstreams.iter().map(|it| CHANNEL_BYTES + it.reader.capacity());
+        size_of::<Self>()
+            + self.queue.used_bytes()
+            + self.queue.spare_bytes()
+            + readers.sum::<usize>()
+            + self.notices.invalidations.capacity()
+            + self.exec_reply.capacity()
+    }
+
+    /// Queues a reply of this node behind the forwarded requests.
+    pub fn add_reply(&mut self, reply: &[u8]) {
+        self.queue.push_reply(reply.to_vec());
+    }
+
+    /// Whether a new request could overtake an earlier one for the same slot.
+    #[inline]
+    pub(super) fn must_wait(&self, forwarding: &Forwarding) -> bool {
+        self.queue.is_stalled || self.version != forwarding.version()
+    }
+
+    /// Notes that the client's session changes. Precondition: no request is in flight.
+    pub(super) fn desync(&mut self) {
+        self.upstreams.iter_mut().for_each(|upstream| upstream.is_synced = false);
+    }
+
+    /// Moves off the nodes that are to be avoided. Precondition: no request is in flight.
+    #[inline]
+    pub(super) fn begin_round(&mut self, context: &mut Context<'_>) {
+        let (is_retry, version) = (self.is_busy, context.forwarding.version());
+        if !is_retry {
+            self.whole_slot = context.whole_slot();
+        }
+        if !is_retry || version.0 != self.version.0 {
+            self.waited_ms = is_retry.into();
+        }
+        if std::mem::replace(&mut self.version, version) == version && !is_retry {
+            return;
+        }
+        self.desync();
+        for upstream in self.upstreams.iter_mut().filter(|it| is_retry || !it.has_locks) {
+            if context.forwarding.links.is_retired(upstream.link) {
+                upstream.end = Some(End::Clean);
+            }
+        }
+        self.remove_ended(context);
+    }
+
+    /// Sends the new requests of this round.
+    #[inline]
+    pub(super) fn send(&mut self, context: &mut Context<'_>) {
+        let Self { queue, upstreams, waited_ms, optional_until_ms, whole_slot, .. } = self;
+        queue.send_each(|request, encoded| {
+            let shard = context.forwarding.topology.resolve(request.target);
+            if *waited_ms > 0 && *waited_ms >= context.timeout_ms(request.kind) {
+                return Some(unavailable(shard, &context.forwarding.topology));
+            }
+            if *waited_ms > 0
+                && *whole_slot != context.whole_slot()
+                && matches!(request.target, Target::Slot(_))
+            {
+                return Some(build(|reply| reply.error(&LAYOUT_CHANGING)));
+            }
+            let upstream = match context.upstream(upstreams, shard?, request.kind) {
+                Ok(upstream) if request.kind != Kind::Watched || upstream.watches => upstream,
+                Ok(_) => return Some(watch_failed(context.session)),
+                Err(reply) => return reply,
+            };
+            encoded.send(request.bytes.clone(), context.ring, upstream.channel);
+            (request.sent_to, upstream.in_flight) = (shard, upstream.in_flight + 1);
+            match request.kind {
+                Kind::Watch => upstream.watches = true,
+                Kind::Lock => upstream.has_locks = true,
+                Kind::Optional => *optional_until_ms = context.env.now.monotonic_ms + OPTIONAL_MS,
+                Kind::Read | Kind::Write | Kind::Watched => {}
+            }
+            None
+        });
+    }
+
+    /// Appends the replies whose turn has come to `output`, and sends whatever is due.
+    pub(super) fn run(
+        &mut self,
+        context: &mut Context<'_>,
+        part_bytes: usize,
+        output: &mut Vec<u8>,
+    ) {
+        loop {
+            self.send(context);
+            self.collect(context, part_bytes, output);
+            for upstream in &mut self.upstreams {
+                upstream.take_notices(&mut self.notices);
+                upstream.reader.trim();
+            }
+            self.remove_ended(context);
+            if !self.queue.has_unsent() && !self.try_next_round(context) {
+                return;
+            }
+        }
+    }
+
+    /// Updates what the role knows of it. Call this after any change.
+    #[inline]
+    pub(super) fn report(&mut self, Context { forwarding, connection, .. }: Context<'_>) {
+        let before = std::mem::replace(&mut self.counted_bytes, self.queue.used_bytes());
+        forwarding.queued_bytes = forwarding.queued_bytes + self.counted_bytes - before;
+        if !self.is_polled && self.needs_polling() {
+            self.is_polled = true;
+            forwarding.polled.push(connection);
+        }
+    }
+
+    /// Whether it waits for a time, rather than only for replies.
+    fn needs_polling(&self) -> bool {
+        let is_timed = match self.queue.current() {
+            Some((request, _)) => request.kind == Kind::Optional,
+            None => !self.queue.is_empty(),
+        };
+        is_timed || self.flush_at_ms.is_some()
+    }
+
+    fn try_next_round(&mut self, context: &mut Context<'_>) -> bool {
+        if self.queue.is_empty() || self.queue.current().is_some() {
+            return false;
+        }
+        let now_ms = context.env.now.monotonic_ms;
+        let paused_ms = now_ms - *self.paused_at_ms.get_or_insert(now_ms);
+        let is_due = paused_ms >= self.waited_ms.min(RETRY_PAUSE_MS_MAX)
+            || self.version != context.forwarding.version();
+        if is_due {
+            // A stall of this node must not use up the timeout.
+            self.waited_ms += paused_ms.clamp(1, 2 * RETRY_PAUSE_MS_MAX);
+            self.paused_at_ms = None;
+            self.queue.begin_round();
+            self.begin_round(context);
+        }
+        is_due
+    }
+
+    #[inline]
+    fn collect(&mut self, context: &mut Context<'_>, part_bytes: usize, output: &mut Vec<u8>) {
+        let Self { queue, upstreams, notices, .. } = self;
+        let session = context.session;
+        let topology = &mut context.forwarding.topology;
+        loop {
+            queue.advance(output, topology);
+            let Some((request, shard)) = queue.current() else { return };
+            let upstream = upstreams.iter_mut().find(|upstream| upstream.shard == shard);
+            let upstream = upstream.expect("invariant: an upstream outlives its requests");
+            let part_bytes = if queue.is_at_front() { part_bytes } else { usize::MAX };
+            let (kind, now_ms) = (request.kind, context.env.now.monotonic_ms);
+            match upstream.read(request, part_bytes, notices) {
+                Outcome::Reply(reply) => queue.answer(reply, output),
+                Outcome::Pending if kind == Kind::Optional && now_ms >= self.optional_until_ms => {
+                    upstream.in_flight -= 1;
+                    upstream.abandoned += request.replies;
+                    queue.answer(&unavailable(Some(shard), topology), output);
+                }
+                Outcome::Pending => return,
+                Outcome::Part(part) => return output.extend_from_slice(part),
+                Outcome::Error(reply) => {
+                    let command = &queue.encoded.bytes[request.bytes.clone()];
+                    if reply.starts_with(b"-NOSCRIPT ")
+                        && let Some(sha) = elements_of(command).nth(1).and_then(string_of)
+                    {
+                        topology.scripts.remove(sha);
+                    }
+                    queue.answer(&reply, output);
+                }
+                Outcome::NotRun if kind == Kind::Watched => {
+                    queue.answer(&watch_failed(session), output)
+                }
+                Outcome::NotRun => queue.retry(),
+                Outcome::Unknown
+                    if kind.is_repeatable() && !queue.has_later_write(request.target) =>
+                {
+                    queue.retry();
+                }
+                Outcome::Unknown => {
+                    let name = topology.name(shard);
+                    let text =
+                        format!("TIMEOUT lost a node of shard '{name}'; the outcome is unknown");
+                    queue.answer(&error(&text), output);
+                }
+                Outcome::Truncated => {
+                    (*queue, self.must_close) = (Queue::default(), true);
+                    return;
+                }
+            }
+        }
+    }
+
+    /// Forgets the remote sessions that have ended, and makes up for their state.
+    #[inline]
+    pub(super) fn remove_ended(&mut self, context: &mut Context<'_>) {
+        let is_gone = |upstream: &Upstream| upstream.end.is_some() && upstream.in_flight == 0;
+        while let Some(at) = self.upstreams.iter().position(is_gone) {
+            let upstream = self.upstreams.swap_remove(at);
+            context.forwarding.close_channel(upstream.channel);
+            self.is_watch_lost |= upstream.watches;
+            self.must_close |= upstream.has_locks;
+            if context.session.tracking.is_some() {
+                self.notices.invalidate(FLUSH);
+            }
+        }
+    }
+
+    /// Whether one remote session has all the watches, and still owns their slot.
+    pub(super) fn is_watching(&self, slot: u16, topology: &Topology) -> bool {
+        let watching = self.upstreams.iter().filter(|it| it.watches).map(|it| it.shard);
+        !self.is_watch_lost && watching.eq(topology.resolve(Target::Slot(slot)))
+    }
+
+    pub(super) fn unwatch(&mut self, ring: &mut Ring) {
+        (self.watch, self.is_watch_lost) = (None, false);
+        for upstream in &mut self.upstreams {
+            if std::mem::take(&mut upstream.watches) {
+                upstream.tell(ring, UNWATCH);
+            }
+        }
+    }
+
+    /// Opens the sessions that a client in broadcast tracking mode lacks. It has missed their
+    /// invalidations so far.
+    pub(super) fn cover_all_shards(&mut self, context: &mut Context<'_>) {
+        for shard in context.forwarding.topology.own_first() {
+            if self.upstreams.iter().all(|upstream| upstream.shard != shard)
+                && let Ok(upstream) = context.upstream(&mut self.upstreams, shard, Kind::Optional)
+            {
+                upstream.tell(context.ring, INVALIDATE);
+            }
+        }
+    }
+}
+
+impl Context<'_> {
+    #[inline]
+    fn whole_slot(&self) -> Option<u16> {
+        self.forwarding.topology.layout.whole_slot(self.session.database)
+    }
+
+    fn timeout_ms(&self, kind: Kind) -> Millis {
+        match kind {
+            Kind::Optional => OPTIONAL_MS,
+            _ => self.env.settings.no_leader_timeout.as_millis() as u64,
+        }
+    }
+
+    /// The upstream for a request. The error is its reply, unless it should wait for a link.
+    #[inline]
+    fn upstream<'a>(
+        &mut self,
+        all: &'a mut Vec<Upstream>,
+        shard: ShardId,
+        kind: Kind,
+    ) -> Result<&'a mut Upstream, Option<Vec<u8>>> {
+        let at = all.iter().position(|upstream| upstream.shard == shard).unwrap_or(all.len());
+        if at == all.len() {
+            all.push(self.open(shard, kind)?);
+        }
+        if !all[at].is_synced {
+            all[at].sync(self.ring, self.session, &self.forwarding.topology);
+        }
+        Ok(&mut all[at])
+    }
+
+    #[cold]
+    fn open(&mut self, shard: ShardId, kind: Kind) -> Result<Upstream, Option<Vec<u8>>> {
+        let timeout_ms = self.timeout_ms(kind);
+        let Forwarding { topology, links, clients, .. } = self.forwarding;
+        let link = match topology.record(shard) {
+            _ if shard == topology.own => LOOPBACK,
+            None => return Err(Some(unavailable(Some(shard), topology))),
+            Some(_) => links.to(shard, self.env).map_err(|missing| {
+                let is_overdue = self.env.now.monotonic_ms >= missing.since_ms + timeout_ms;
+                (is_overdue && missing.failure.is_some())
+                    .then(|| unavailable(Some(shard), topology))
+            })?,
+        };
+        let channel = links.multiplexer.open(self.ring, link);
+        clients.insert(channel, self.connection);
+        Ok(Upstream::new(shard, link, channel))
+    }
+}
+
+fn unavailable(shard: Option<ShardId>, topology: &Topology) -> Vec<u8> {
+    shard_down(&match shard {
+        Some(shard) => {
+            format!("shard '{}' is unavailable; see 'mayfly status'", topology.name(shard))
+        }
+        None => "no shard serves this hash slot; see 'mayfly status'".to_owned(),
+    })
+}
+
+/// The reply to an EXEC whose watched keys may have changed.
+pub(super) fn watch_failed(session: &Session) -> Vec<u8> {
+    build(|reply| {
+        reply.protocol = session.protocol;
+        reply.null_array();
+    })
+}

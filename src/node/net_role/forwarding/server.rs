@@ -1,0 +1,288 @@
+//! Commands about state that each shard has a copy or a part of: users, functions, settings,
+//! scripts, subscribers and clients.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::protocol::{COMMAND, PING};
+use super::queue::{Kind, Queue, Target};
+use super::reader::{build, elements_of, integer_of, is_error, split_header, string_of};
+use super::split::{Combine, failure};
+use super::topology::Topology;
+use crate::engine::base::reply::Protocol;
+use crate::engine::command::{CommandSpec, resolve};
+use crate::node::commands::{is_replicated, split_scope};
+use crate::node::runtime::survey::Scope;
+use crate::node::session::{FORWARDED_LIBRARY, is_keyword};
+
+/// How many scripts a net role remembers to have copied. Beyond that, it starts over.
+const KNOWN_SCRIPTS_MAX: usize = 4096;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Operation {
+    /// Starts only if all shards answer, since they would differ afterwards.
+    Change,
+    ConfigSet,
+    ScriptFlush,
+    ScriptLoad,
+    ScriptExists,
+    /// Succeeds if it does on any shard.
+    Any(Kind),
+    Sum(Kind),
+    Numsub,
+    Channels,
+    ClientList,
+    ClientUnblock,
+    Info,
+}
+
+impl Operation {
+    pub fn of(spec: &'static CommandSpec, argv: &[&[u8]]) -> Option<Self> {
+        let (argv, scope) = split_scope(argv);
+        let (subcommand, arguments) = resolve(spec, &argv[1..]).ok()?;
+        let has = |names: &[&str]| {
+            arguments.iter().any(|argument| names.iter().any(|name| is_keyword(argument, name)))
+        };
+        let is_global = scope == Some(Scope::Cluster) || scope.is_none() && has(&["ID"]);
+        Some(match (spec.name, subcommand.name) {
+            ("acl", "setuser" | "deluser" | "load")
+            | ("function", "load" | "delete" | "flush" | "restore") => Self::Change,
+            ("config", "set") if arguments.iter().step_by(2).any(|it| is_replicated(it)) => {
+                Self::ConfigSet
+            }
+            ("script", "flush") => Self::ScriptFlush,
+            ("script", "load") => Self::ScriptLoad,
+            ("script", "exists") => Self::ScriptExists,
+            ("script", "show") => Self::Any(Kind::Read),
+            ("script" | "function", "kill") => Self::Any(Kind::Write),
+            ("pubsub", "numpat") => Self::Sum(Kind::Read),
+            ("pubsub", "numsub" | "shardnumsub") => Self::Numsub,
+            ("pubsub", "channels" | "shardchannels") => Self::Channels,
+            ("client", "list") if scope != Some(Scope::Node) => Self::ClientList,
+            ("client", "kill") if is_global && arguments.len() == 1 => Self::Any(Kind::Write),
+            ("client", "kill") if is_global => Self::Sum(Kind::Write),
+            ("client", "unblock") => Self::ClientUnblock,
+            ("info", _)
+                if arguments.is_empty() || has(&["keyspace", "default", "all", "everything"]) =>
+            {
+                Self::Info
+            }
+            _ => return None,
+        })
+    }
+
+    /// Whether running it on one shard alone would make the shards differ.
+    pub fn needs_all_shards(self) -> bool {
+        matches!(self, Self::Change | Self::ConfigSet | Self::ScriptFlush)
+    }
+
+    pub fn start(self, argv: &[&[u8]], queue: &mut Queue, topology: &mut Topology) {
+        type Merge = fn(&[Vec<u8>]) -> Vec<u8>;
+        let (kind, merge): (Kind, Merge) = match self {
+            Self::Change | Self::ConfigSet => return change(self, argv, queue, topology),
+            Self::ScriptFlush => {
+                topology.scripts.clear();
+                return change(self, argv, queue, topology);
+            }
+            Self::ClientUnblock => return unblock(argv, queue, topology),
+            Self::Info => return info(argv, queue, topology),
+            // A shard that misses the script gets it before its first EVALSHA.
+            Self::ScriptLoad => (Kind::Optional, |replies| replies[0].clone()),
+            Self::ScriptExists => {
+                argv[2..].iter().for_each(|sha| _ = topology.scripts.remove(*sha));
+                (Kind::Optional, |replies| combine_numbers(replies, i64::max))
+            }
+            Self::Any(kind) => (kind, any),
+            Self::Sum(kind) => (kind, |replies| Combine::Sum.apply(replies, false)),
+            Self::Numsub => (Kind::Read, |replies| combine_numbers(replies, i64::saturating_add)),
+            Self::Channels => (Kind::Read, union),
+            Self::ClientList => (Kind::Read, |replies| {
+                let lines = replies.iter().filter_map(|it| string_of(it));
+                text_like(&replies[0], &Vec::from_iter(lines).concat())
+            }),
+        };
+        let count = push_all(kind, argv, queue, topology);
+        let needs_all = kind != Kind::Optional && !matches!(self, Self::Any(_));
+        queue.merge_last(count, move |replies, _, _| {
+            let failed = failure(&replies, kind == Kind::Write).filter(|_| needs_all);
+            failed.unwrap_or_else(|| merge(&replies))
+        });
+    }
+}
+
+/// Adds a request for each shard, and returns their number. This node's shard comes first, and is
+/// never optional.
+fn push_all(kind: Kind, argv: &[&[u8]], queue: &mut Queue, topology: &Topology) -> usize {
+    let own = if kind == Kind::Optional { Kind::Read } else { kind };
+    queue.push(Target::Shard(topology.own), own, argv);
+    1 + push_others(kind, argv, queue, topology)
+}
+
+fn push_others(kind: Kind, argv: &[&[u8]], queue: &mut Queue, topology: &Topology) -> usize {
+    let others = &topology.own_first()[1..];
+    others.iter().for_each(|shard| queue.push(Target::Shard(*shard), kind, argv));
+    others.len()
+}
+
+fn owned(argv: &[&[u8]]) -> Vec<Vec<u8>> {
+    argv.iter().map(|argument| argument.to_vec()).collect()
+}
+
+fn borrowed(argv: &[Vec<u8>]) -> Vec<&[u8]> {
+    argv.iter().map(Vec::as_slice).collect()
+}
+
+/// Has the client's next reply wait until its remote sessions on all shards have its state.
+pub(super) fn sync_all(queue: &mut Queue, topology: &Topology) {
+    let count = push_all(Kind::Optional, &[COMMAND, PING], queue, topology);
+    queue.merge_last(count, |_, _, _| Vec::new());
+}
+
+fn change(operation: Operation, argv: &[&[u8]], queue: &mut Queue, topology: &Topology) {
+    let (count, mut argv) = (push_all(Kind::Read, &[COMMAND, PING], queue, topology), owned(argv));
+    queue.merge_last(count, move |replies, queue, topology| {
+        if let Some(error) = failure(&replies, false) {
+            return error;
+        }
+        queue.push(Target::Shard(topology.own), Kind::Write, &borrowed(&argv));
+        if operation == Operation::ConfigSet {
+            let pairs = argv.split_off(2);
+            argv.extend(pairs.chunks(2).filter(|pair| is_replicated(&pair[0])).flatten().cloned());
+        }
+        // An invalid command must fail before it has reached the others.
+        queue.merge_last(1, move |mut all, queue, topology| {
+            if is_error(&all[0]) {
+                return all.swap_remove(0);
+            }
+            let count = push_others(Kind::Write, &borrowed(&argv), queue, topology);
+            queue.merge_last(count, move |others, _, _| {
+                all.extend(others);
+                Combine::First.apply(&all, true)
+            });
+            Vec::new()
+        });
+        Vec::new()
+    });
+}
+
+/// Copies a script to the shards that lack it. Clients send EVAL once, and then EVALSHA for any key.
+pub(super) fn copy_script(sha: &[u8], queue: &mut Queue, topology: &Topology) {
+    let (shards, sha) = (topology.own_first(), sha.to_vec());
+    let count = push_all(Kind::Optional, &[b"SCRIPT", b"SHOW", &sha], queue, topology);
+    queue.merge_last(count, move |replies, queue, _| {
+        let Some(source) = replies.iter().find_map(|it| string_of(it)) else { return Vec::new() };
+        let lacking = shards.iter().zip(&replies).filter(|(_, reply)| is_error(reply));
+        for (shard, _) in lacking.clone() {
+            queue.push(Target::Shard(*shard), Kind::Optional, &[b"SCRIPT", b"LOAD", source]);
+        }
+        queue.merge_last(lacking.count(), move |_, _, topology| {
+            if topology.scripts.len() >= KNOWN_SCRIPTS_MAX {
+                topology.scripts.clear();
+            }
+            if shards == topology.own_first() {
+                topology.scripts.insert(sha);
+            }
+            Vec::new()
+        });
+        Vec::new()
+    });
+}
+
+/// Unblocks the client's remote sessions, or the client itself if it is not forwarded.
+fn unblock(argv: &[&[u8]], queue: &mut Queue, topology: &Topology) {
+    let list: [&[u8]; 8] =
+        [b"CLIENT", b"LIST", b"LIB-NAME", FORWARDED_LIBRARY, b"LIB-VER", argv[2], b"FLAGS", b"b"];
+    let (shards, argv) = (topology.own_first(), owned(argv));
+    let count = push_all(Kind::Read, &list, queue, topology);
+    queue.merge_last(count, move |lists, queue, _| {
+        for (shard, list) in shards.iter().zip(&lists) {
+            let line = string_of(list).and_then(|lines| lines.strip_prefix(b"id="));
+            let mut argv = borrowed(&argv);
+            argv[2] = line.and_then(|line| line.split(|it| *it == b' ').next()).unwrap_or(argv[2]);
+            queue.push(Target::Shard(*shard), Kind::Write, &argv);
+        }
+        queue.merge_last(count, |replies, _, _| Combine::Sum.apply(&replies, false));
+        Vec::new()
+    });
+}
+
+/// This node's INFO, with the keys of all shards. Clients send INFO when they connect, so a lost
+/// shard only takes that section away, unless nothing else was asked for.
+fn info(argv: &[&[u8]], queue: &mut Queue, topology: &Topology) {
+    let is_required = matches!(argv, [_, section] if is_keyword(section, "keyspace"));
+    let kind = if is_required { Kind::Read } else { Kind::Optional };
+    queue.push(Target::Shard(topology.own), Kind::Read, argv);
+    let count = 1 + push_others(kind, &[b"INFO", b"keyspace"], queue, topology);
+    queue.merge_last(count, move |replies, _, _| {
+        const TITLE: &str = "# Keyspace\r\n";
+        let texts = replies.iter().map(|it| String::from_utf8_lossy(string_of(it).unwrap_or(&[])));
+        let texts: Vec<_> = texts.collect();
+        let Some((before, rest)) = texts[0].split_once(TITLE) else { return replies[0].clone() };
+        let lines_of =
+            |text| str::split_inclusive(text, '\n').take_while(|it| it.starts_with("db"));
+        let section = match failure(&replies, false) {
+            Some(error) if is_required => return error,
+            Some(_) => String::new(),
+            None => {
+                let sections = texts.iter().filter_map(|text| Some(text.split_once(TITLE)?.1));
+                TITLE.to_owned() + &sum_databases(sections.flat_map(lines_of))
+            }
+        };
+        let after = &rest[lines_of(rest).map(str::len).sum()..];
+        text_like(&replies[0], [before, &section, after].concat().as_bytes())
+    });
+}
+
+fn sum_databases<'a>(lines: impl Iterator<Item = &'a str>) -> String {
+    let mut sums: BTreeMap<u128, [u128; 4]> = BTreeMap::new();
+    for line in lines {
+        let numbers = line.split(|it: char| !it.is_ascii_digit()).filter_map(|it| it.parse().ok());
+        if let [database, keys, expires, mean_ttl, hashes, ..] = Vec::from_iter(numbers)[..] {
+            let sum = sums.entry(database).or_default().iter_mut();
+            sum.zip([keys, expires, mean_ttl * expires, hashes]).for_each(|(sum, it)| *sum += it);
+        }
+    }
+    let line = |(database, [keys, expires, ttl, hashes]): (u128, [u128; 4])| {
+        let mean = ttl / expires.max(1);
+        format!("db{database}:keys={keys},expires={expires},avg_ttl={mean},subexpiry={hashes}\r\n")
+    };
+    sums.into_iter().map(line).collect()
+}
+
+/// A text in the protocol of another.
+fn text_like(model: &[u8], text: &[u8]) -> Vec<u8> {
+    build(|reply| {
+        reply.protocol = if model.starts_with(b"=") { Protocol::Resp3 } else { Protocol::Resp2 };
+        reply.verbatim(&String::from_utf8_lossy(text));
+    })
+}
+
+/// A success, or else the most telling error.
+fn any(replies: &[Vec<u8>]) -> Vec<u8> {
+    let misses: [&[u8]; 3] = [b"-NOTBUSY", b"-NOSCRIPT", b"-ERR No such client"];
+    let rank = |reply: &&Vec<u8>| (is_error(reply), misses.iter().any(|it| reply.starts_with(it)));
+    replies.iter().min_by_key(rank).cloned().unwrap_or_default()
+}
+
+/// The first reply, with each of its integers combined with those at the same place in the others.
+fn combine_numbers(replies: &[Vec<u8>], combine: fn(i64, i64) -> i64) -> Vec<u8> {
+    let mut others: Vec<_> = replies[1..].iter().map(|reply| elements_of(reply)).collect();
+    build(|reply| {
+        reply.buffer.extend_from_slice(split_header(&replies[0]).0);
+        for element in elements_of(&replies[0]) {
+            let numbers = others.iter_mut().filter_map(Iterator::next).map(integer_of);
+            match numbers.fold(integer_of(element), combine) {
+                number if element.starts_with(b":") => reply.integer(number),
+                _ => reply.buffer.extend_from_slice(element),
+            }
+        }
+    })
+}
+
+fn union(replies: &[Vec<u8>]) -> Vec<u8> {
+    let mut all = BTreeSet::new();
+    all.extend(replies.iter().flat_map(|reply| elements_of(reply)));
+    build(|reply| {
+        reply.array(all.len());
+        all.iter().for_each(|element| reply.buffer.extend_from_slice(element));
+    })
+}

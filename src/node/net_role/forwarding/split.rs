@@ -1,0 +1,110 @@
+//! Splits MGET, MSET, DEL and the like into one command for each hash slot.
+//!
+//! A command for each shard would be cheaper, but could not be repeated as it is after some of its
+//! slots have moved.
+
+use indexmap::IndexMap;
+use smallvec::SmallVec;
+
+use super::reader::{build, elements_of, error, integer_of, is_error, text_of};
+use crate::engine::base::slot::key_slot;
+use crate::engine::command::{CommandSpec, keys_of};
+use crate::node::session::is_keyword;
+
+type Positions = SmallVec<[usize; 2]>;
+
+/// How the replies to the parts of a command become one.
+pub(super) enum Combine {
+    /// They are all the same.
+    First,
+    Sum,
+    /// Each is an array. This has the part of each element of the result.
+    Interleave(Vec<u16>),
+}
+
+/// The number of arguments for each key, if the command means the same when it is split.
+pub(super) fn stride(spec: &CommandSpec, argv: &[&[u8]]) -> Option<usize> {
+    match spec.name {
+        "mget" | "json.mget" | "del" | "unlink" | "exists" | "touch" => Some(1),
+        "mset" if argv.len() % 2 == 1 => Some(2),
+        "msetex" => {
+            let options = argv.get(keys_of(spec, argv).last()? + 2..)?;
+            (!options.iter().any(|it| is_keyword(it, "NX") || is_keyword(it, "XX"))).then_some(2)
+        }
+        _ => None,
+    }
+}
+
+/// Calls `add` with each part and its slot. Precondition: the command has keys and a [`stride`].
+pub(super) fn split(
+    spec: &CommandSpec,
+    argv: &[&[u8]],
+    mut add: impl FnMut(u16, &[&[u8]]),
+) -> Combine {
+    let stride = stride(spec, argv).expect("invariant: the caller has checked it");
+    let keys = keys_of(spec, argv);
+    let options = &argv[keys[keys.len() - 1] + stride..];
+    let mut slots: IndexMap<u16, Positions, ahash::RandomState> = IndexMap::default();
+    let mut part_of = |at: &usize| {
+        let entry = slots.entry(key_slot(argv[*at]));
+        let part = entry.index() as u16;
+        entry.or_default().push(*at);
+        part
+    };
+    let parts = keys.iter().map(&mut part_of).collect();
+    for (slot, keys) in slots {
+        let mut count = itoa::Buffer::new();
+        let mut part: SmallVec<[&[u8]; 8]> = SmallVec::from_slice(&argv[..1]);
+        part.extend((spec.name == "msetex").then_some(count.format(keys.len()).as_bytes()));
+        part.extend(keys.iter().flat_map(|at| &argv[*at..at + stride]).chain(options).copied());
+        add(slot, &part);
+    }
+    match spec.name {
+        "mget" | "json.mget" => Combine::Interleave(parts),
+        "mset" | "msetex" => Combine::First,
+        _ => Combine::Sum,
+    }
+}
+
+impl Combine {
+    /// Precondition: there is a reply.
+    pub fn apply(&self, replies: &[impl AsRef<[u8]>], is_write: bool) -> Vec<u8> {
+        let all = replies.iter().map(AsRef::as_ref);
+        failure(replies, is_write).unwrap_or_else(|| match self {
+            Self::First => replies[0].as_ref().to_vec(),
+            Self::Sum => build(|reply| reply.integer(all.map(integer_of).sum())),
+            Self::Interleave(parts) => {
+                let mut reply = build(|reply| reply.array(parts.len()));
+                reply.reserve_exact(all.clone().map(<[u8]>::len).sum());
+                let mut arrays: Vec<_> = all.map(elements_of).collect();
+                for part in parts {
+                    reply
+                        .extend_from_slice(arrays[usize::from(*part)].next().unwrap_or(b"$-1\r\n"));
+                }
+                reply
+            }
+        })
+    }
+}
+
+/// The error for a request of which any part has failed. Most errors imply that nothing has
+/// changed, so a write of which other parts have or may have run gets a code of its own.
+pub(super) fn failure(replies: &[impl AsRef<[u8]>], is_write: bool) -> Option<Vec<u8>> {
+    let all = || replies.iter().map(AsRef::as_ref);
+    let unknown = all().find(|reply| reply.starts_with(b"-TIMEOUT "));
+    let failed = unknown.or_else(|| all().find(|reply| is_error(reply)))?;
+    Some(match is_write && unknown.is_none() && !all().all(is_error) {
+        true => error(&format!("PARTIAL the request has run only in part: {}", text_of(failed))),
+        false => failed.to_vec(),
+    })
+}
+
+#[test]
+fn an_error_says_whether_other_parts_of_a_write_have_run() {
+    let code = |replies: &[&str], is_write| text_of(&Combine::Sum.apply(replies, is_write));
+    assert_eq!(code(&[":1\r\n", ":2\r\n"], true), "3");
+    assert_eq!(code(&[":1\r\n", "-OOM a\r\n"], false), "OOM a");
+    assert_eq!(code(&["-OOM a\r\n", "-OOM b\r\n"], true), "OOM a");
+    assert_eq!(code(&["-OOM a\r\n", "-TIMEOUT b\r\n"], true), "TIMEOUT b");
+    assert!(code(&[":1\r\n", "-OOM a\r\n"], true).starts_with("PARTIAL "));
+}

@@ -1,0 +1,114 @@
+//! A net role's copy of the slot map, indexed for routing.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::queue::Target;
+use crate::engine::base::slot::Layout;
+use crate::shard::{Record, SLOT_COUNT, Shard, SlotSet};
+
+/// An index into the names that this role has seen, which stays valid when shards come and go.
+pub(super) type ShardId = u16;
+
+pub(super) struct Topology {
+    pub shard: Arc<Shard>,
+    pub layout: Layout,
+    pub own: ShardId,
+    /// The shards that have not left, by name.
+    pub members: Vec<ShardId>,
+    /// Counts the changes of any shard's slots, and of those of this node's shard.
+    pub version: u64,
+    pub own_version: u64,
+    /// Scripts that all members are known to have cached.
+    pub scripts: BTreeSet<Vec<u8>>,
+    names: Vec<String>,
+    fingerprints: Vec<u64>,
+    owners: Vec<Option<ShardId>>,
+}
+
+impl Topology {
+    pub fn new(shard: &Arc<Shard>) -> Self {
+        Self {
+            shard: Arc::clone(shard),
+            layout: shard.layout(),
+            own: 0,
+            members: Vec::new(),
+            version: 0,
+            own_version: 0,
+            scripts: BTreeSet::new(),
+            names: Vec::new(),
+            fingerprints: Vec::new(),
+            owners: vec![None; SLOT_COUNT.into()],
+        }
+    }
+
+    pub fn update(&mut self, shard: &Arc<Shard>) {
+        let view = shard.view();
+        let life = |record: &Record| record.incarnation;
+        if view.members().map(life).ne(self.shard.view().members().map(life)) {
+            self.scripts.clear();
+        }
+        self.own = self.id_of(shard.name());
+        self.members = view.members().map(|record| self.id_of(&record.name)).collect();
+        self.owners.fill(None);
+        for claim in view.map.claims() {
+            let owner = Some(self.id_of(&claim.owner));
+            claim.slots.iter().for_each(|slot| self.owners[usize::from(slot)] = owner);
+        }
+        let layout = shard.layout();
+        let new =
+            Vec::from_iter(self.names.iter().map(|it| fingerprint(&view.map.slots_of(it), layout)));
+        let own = usize::from(self.own);
+        self.version += u64::from(new != self.fingerprints);
+        self.own_version += u64::from(new.get(own) != self.fingerprints.get(own));
+        (self.shard, self.layout, self.fingerprints) = (Arc::clone(shard), layout, new);
+    }
+
+    fn id_of(&mut self, name: &str) -> ShardId {
+        self.names.iter().position(|it| it == name).unwrap_or_else(|| {
+            self.names.push(name.to_owned());
+            self.names.len() - 1
+        }) as ShardId
+    }
+
+    #[inline]
+    pub fn resolve(&self, target: Target) -> Option<ShardId> {
+        match target {
+            Target::Slot(slot) => self.owners[usize::from(slot)],
+            Target::Shard(shard) => Some(shard),
+        }
+    }
+
+    pub fn name(&self, shard: ShardId) -> &str {
+        &self.names[usize::from(shard)]
+    }
+
+    /// `None` if the shard has left.
+    pub fn record(&self, shard: ShardId) -> Option<&Record> {
+        self.shard.view().shard(self.name(shard)).filter(|record| !record.is_removed)
+    }
+
+    /// Two nodes agree on the layout and a shard's slots if they agree on this. It is 0 for no slots.
+    pub fn fingerprint(&self, shard: ShardId) -> u64 {
+        self.fingerprints[usize::from(shard)]
+    }
+
+    /// The members that have slots.
+    pub fn owners(&self) -> Vec<ShardId> {
+        self.members.iter().copied().filter(|shard| self.fingerprint(*shard) != 0).collect()
+    }
+
+    /// All members, starting with this node's shard.
+    pub fn own_first(&self) -> Vec<ShardId> {
+        let others = self.members.iter().copied().filter(|shard| *shard != self.own);
+        std::iter::once(self.own).chain(others).collect()
+    }
+}
+
+fn fingerprint(slots: &SlotSet, layout: Layout) -> u64 {
+    let ends = slots.ranges().flat_map(|range| [*range.start(), *range.end()]);
+    let bytes: Vec<u8> = ends.flat_map(u16::to_le_bytes).chain(layout.spread().iter()).collect();
+    if slots.is_empty() { 0 } else { xxh3_64(&bytes) }
+}

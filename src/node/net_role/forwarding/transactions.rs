@@ -1,0 +1,172 @@
+//! Forwards a transaction at EXEC: as one request, or as one for each of its hash slots.
+
+use std::collections::BTreeMap;
+
+use super::entry::add_caching;
+use super::plain_client::watch_failed;
+use super::protocol::{COMMAND, DATABASE};
+use super::queue::{Kind, Queue, Target};
+use super::reader::{build, elements_of};
+use super::split::{self, Combine, failure};
+use crate::engine::base::slot::Layout;
+use crate::engine::command::batch::{Arguments, Batch, Command};
+use crate::engine::command::spec;
+use crate::engine::state::sharding::Route;
+use crate::engine::state::sharding::routing::{cross_slot, route_in};
+use crate::net::ring::Ring;
+use crate::node::net_role::NetRole;
+use crate::node::net_role::clients::{Client, Hold};
+use crate::node::net_role::pending_exec::PendingExec;
+use crate::node::session::Transaction;
+
+/// What all parts of a transaction have in common.
+#[derive(Clone, Copy)]
+struct Envelope {
+    kind: Kind,
+    database: u8,
+    caching: Option<bool>,
+}
+
+fn route_of(command: &Command<'_>, layout: Layout) -> Route {
+    route_in(layout, command.database, command.id, &command.arguments)
+}
+
+/// The slots of the queued commands. Without any, the transaction runs on the entry node.
+pub(super) fn route(transaction: &Transaction, layout: Layout) -> Route {
+    transaction.commands.commands().fold(Route::NoKeys, |all, it| all.and(route_of(&it, layout)))
+}
+
+pub(super) fn with_argv<T>(command: &Command<'_>, run: impl FnOnce(&[&[u8]]) -> T) -> T {
+    let name = command.name();
+    run(&std::iter::once(&*name)
+        .chain(command.arguments.iter().copied())
+        .collect::<Arguments<'_>>())
+}
+
+impl NetRole {
+    /// Returns false if the transaction has no keys, and is therefore not forwarded.
+    pub(in crate::node::net_role) fn forward_transaction(
+        &mut self,
+        ring: &mut Ring,
+        client: &mut Client,
+        transaction: &Transaction,
+    ) -> bool {
+        client.session.note_queued_caching(&transaction.asides);
+        let (plain, context) = self.context(ring, client);
+        let (session, topology) = (context.session, &context.forwarding.topology);
+        let kind = match plain.watch {
+            Some(_) => Kind::Watched,
+            None if transaction.writes => Kind::Write,
+            None => Kind::Read,
+        };
+        let caching = session.tracking.as_ref().and_then(|tracking| tracking.caching);
+        let envelope = Envelope { kind, database: session.database, caching };
+        let (layout, commands) = (topology.layout, &transaction.commands);
+        let route = route(transaction, layout).and(plain.watch.unwrap_or(Route::NoKeys));
+        let is_split = route == Route::CrossSlot
+            && kind != Kind::Watched
+            && context.env.settings.split_transactions
+            && commands.commands().all(|command| is_divisible(&command, layout));
+        let mut has_steps = false;
+        match route {
+            Route::NoKeys if kind != Kind::Watched => return false,
+            Route::Slot(slot) if kind != Kind::Watched || plain.is_watching(slot, topology) => {
+                envelope.push(Target::Slot(slot), commands, &mut plain.queue);
+            }
+            Route::CrossSlot if is_split => {
+                has_steps = envelope.push_split(commands, layout, &mut plain.queue);
+            }
+            Route::CrossSlot => plain.queue.push_reply(build(|it| it.error(&cross_slot(layout)))),
+            Route::NoKeys | Route::Slot(_) => plain.queue.push_reply(watch_failed(session)),
+        }
+        if !transaction.asides.is_empty() {
+            (client.exec, client.hold) =
+                (Some(Box::new(PendingExec::new(transaction))), Hold::Exec);
+        } else if has_steps {
+            client.hold = Hold::Barrier;
+        }
+        client.window.add(true, self.pass.ticket());
+        self.send_forwarded(ring, client);
+        true
+    }
+}
+
+fn is_divisible(command: &Command<'_>, layout: Layout) -> bool {
+    route_of(command, layout) != Route::CrossSlot
+        || with_argv(command, |argv| split::stride(spec(command.id), argv).is_some())
+}
+
+impl Envelope {
+    fn push(self, target: Target, commands: &Batch, queue: &mut Queue) {
+        queue.encoded.offered = commands.attached().to_vec();
+        add_caching(self.caching, queue);
+        queue.add_command(&[b"MULTI"]);
+        let mut database = self.database;
+        for command in commands.commands() {
+            if std::mem::replace(&mut database, command.database) != database {
+                queue.encoded.add(&[COMMAND, DATABASE, database.to_string().as_bytes()]);
+            }
+            with_argv(&command, |argv| queue.add_command(argv));
+        }
+        queue.push(target, self.kind, &[b"EXEC"]);
+        queue.encoded.offered.clear();
+    }
+
+    /// Commands without keys, such as PUBLISH, follow in a second step, once all others have
+    /// succeeded. Returns whether there are any.
+    fn push_split(self, commands: &Batch, layout: Layout, queue: &mut Queue) -> bool {
+        let mut parts: BTreeMap<Option<u16>, Batch> = BTreeMap::new();
+        let mut sources = Vec::new();
+        for command in commands.commands() {
+            let mut slots = Vec::new();
+            let mut add = |slot: Option<u16>, arguments: &[&[u8]]| {
+                let part = parts.entry(slot).or_default();
+                part.offer(commands.attached().to_vec());
+                part.push(command.id, command.database, arguments);
+                slots.push(slot);
+            };
+            let mut combine = Combine::First;
+            match route_of(&command, layout) {
+                Route::NoKeys => add(None, &command.arguments),
+                Route::Slot(slot) => add(Some(slot), &command.arguments),
+                Route::CrossSlot => with_argv(&command, |argv| {
+                    combine =
+                        split::split(spec(command.id), argv, |it, argv| add(Some(it), &argv[1..]));
+                }),
+            }
+            sources.push((combine, slots));
+        }
+        let keyless = parts.remove(&None);
+        let (has_steps, is_write) = (keyless.is_some(), self.kind == Kind::Write);
+        let slots = Vec::from_iter(parts.keys().copied().chain([None]));
+        let count = parts.len();
+        for (slot, part) in parts.into_iter().filter_map(|(slot, part)| Some((slot?, part))) {
+            self.push(Target::Slot(slot), &part, queue);
+        }
+        let finish = move |replies: Vec<Vec<u8>>| {
+            failure(&replies, is_write).unwrap_or_else(|| {
+                let mut arrays = BTreeMap::new();
+                arrays.extend(slots.iter().zip(replies.iter().map(|it| elements_of(it))));
+                let mut reply = build(|reply| reply.array(sources.len()));
+                for (combine, slots) in &sources {
+                    let next = |slot| arrays.get_mut(slot).and_then(Iterator::next);
+                    let parts = slots.iter().map(next).map(|it| it.unwrap_or(b"$-1\r\n"));
+                    reply.extend(combine.apply(&Vec::from_iter(parts), is_write));
+                }
+                reply
+            })
+        };
+        queue.merge_last(count, move |mut replies, queue, topology| {
+            let Some(keyless) = keyless.filter(|_| failure(&replies, is_write).is_none()) else {
+                return finish(replies);
+            };
+            self.push(Target::Shard(topology.own), &keyless, queue);
+            queue.merge_last(1, move |last, _, _| {
+                replies.extend(last);
+                finish(replies)
+            });
+            Vec::new()
+        });
+        has_steps
+    }
+}

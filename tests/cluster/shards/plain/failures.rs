@@ -1,0 +1,63 @@
+//! Lost nodes and shards.
+
+use std::time::Duration;
+
+use support::client::Value;
+use support::wait;
+
+use super::{check, client, next, start};
+
+#[test]
+fn a_lost_shard_gives_errors_and_never_a_partial_answer() {
+    let mut shards = start(3, 1, "--no-leader-timeout 1000");
+    let (it, holder) = (&mut client(&shards, 0), &mut client(&shards, 0));
+    check(it, "MSET a 1 b 2 c 3", "OK");
+    assert!(matches!(holder.call("LOCK {a}lock me 600000 ONCLOSE"), Value::Integer(_)));
+    wait::rest(Duration::from_millis(1500));
+    check(holder, "GET a", "1");
+
+    shards.shards[2][0].pause();
+    it.send_command("INCR a");
+    check(holder, "INCR c", "4");
+    assert_eq!(next(it), "-TIMEOUT");
+    assert_eq!(holder.read_to_end(), b"", "its lock has ended with its remote session");
+    shards.kill_shard(2);
+    check(it, "INCR a; INCR b; MGET b c; MSET a 0 b 0", "-SHARDDOWN 3 [3 4] -PARTIAL");
+    for command in
+        ["MGET a b", "KEYS *", "DBSIZE", "INFO keyspace", "PUBSUB NUMSUB x", "ACL SETUSER x"]
+    {
+        check(it, command, "-SHARDDOWN");
+    }
+    check(it, "ACL GETUSER x", "Null");
+    assert_eq!((it.info("loading").as_deref(), it.info("db0")), (Some("0"), None));
+    shards.restart_shard(2);
+    it.wait_for_reply("DBSIZE", &Value::Integer(2));
+}
+
+#[test]
+fn a_crash_repeats_only_reads_and_a_clean_stop_everything() {
+    let mut shards = start(2, 3, "");
+    let [mut reader, mut writer, mut watcher, mut worker] = [0; 4].map(|_| client(&shards, 0));
+    let host = |shards: &support::shards::Shards| {
+        let list = "CLIENT LIST LIB-NAME mayfly-forwarded SCOPE NODE";
+        let has_sessions = |port: &u16| !shards.connect(*port).call(list).text().is_empty();
+        shards.ports(1).iter().position(has_sessions).unwrap()
+    };
+    check(&mut watcher, "INCR a; WATCH a", "1 OK");
+    let crashed = host(&shards);
+    shards.shards[1][crashed].pause();
+    reader.send_command("GET a");
+    writer.send_command("INCR a");
+    assert_eq!([next(&mut reader), next(&mut writer)], ["1", "-TIMEOUT"]);
+    shards.restart(1, crashed);
+    check(&mut watcher, "MULTI; INCR a; EXEC; GET a", "OK Null 1");
+    shards.wait_until_ready();
+
+    worker.send_command("BLPOP {a}jobs 0");
+    shards.shards[0][0].wait_for("blocked_clients", "1");
+    let mut stopping = shards.connect(shards.ports(1)[host(&shards)]);
+    stopping.send_command("SHUTDOWN");
+    stopping.read_to_end();
+    check(&mut writer, "INCR a; RPUSH {a}jobs x", "2 1");
+    assert_eq!(next(&mut worker), "[{a}jobs x]");
+}

@@ -1,0 +1,46 @@
+//! Plain clients of a sharded cluster. Of three shards, the first has the key `b`, the second `c`,
+//! and the third `a` and the whole database 2.
+
+mod commands;
+mod failures;
+mod server;
+
+use support::client::{Client, Value};
+use support::shards::Shards;
+
+fn start(shards: usize, nodes: u16, options: &str) -> Shards {
+    Shards::start_with(
+        shards,
+        nodes,
+        &format!("--plain-clients yes --spread-databases 0,1 {options}"),
+    )
+}
+
+fn client(shards: &Shards, shard: usize) -> Client {
+    shards.shards[shard].client(0)
+}
+
+/// A reply in short. Of an error, it has only the code.
+fn show(reply: &Value) -> String {
+    match reply {
+        Value::Array(all) => format!("[{}]", Vec::from_iter(all.iter().map(show)).join(" ")),
+        Value::Map(all) => format!("{{{}}}", Vec::from_iter(all.iter().map(show)).join(" ")),
+        Value::Error(text) => format!("-{}", text.split(' ').next().unwrap()),
+        other => other.text(),
+    }
+}
+
+/// Sends a pipeline whose commands are separated by semicolons. QUEUED is left out of the result.
+fn run(client: &mut Client, commands: &str) -> String {
+    let replies = client.pipeline(&Vec::from_iter(commands.split("; ").map(String::from))).unwrap();
+    Vec::from_iter(replies.iter().map(show).filter(|it| it != "QUEUED")).join(" ")
+}
+
+#[track_caller]
+fn check(client: &mut Client, commands: &str, expected: &str) {
+    assert_eq!(run(client, commands), expected, "{commands}");
+}
+
+fn next(client: &mut Client) -> String {
+    show(&client.receive().unwrap())
+}
