@@ -22,12 +22,17 @@ struct RowRecord {
     topic: u8,
 }
 
+/// Set in the topic of a row that is copied from another shard.
+const COPIED: u8 = 0x80;
+
 /// Passes each section to `emit`.
 pub(super) fn write(directory: &Directory, mut emit: impl FnMut(SubscribersSection)) {
     let (mut records, mut bytes) = (Vec::new(), 0);
-    for Row { topic, name, owner: Owner { member, net }, count } in directory.rows() {
+    let copied = directory.copied_rows().map(|row| (row, COPIED));
+    for (row, flag) in directory.rows().map(|row| (row, 0)).chain(copied) {
+        let Row { topic, name, owner: Owner { member, net }, count } = row;
         bytes += size_of::<ArchivedRowRecord>() + name.len();
-        let (member, name, topic) = (member.0, name.to_vec(), topic as u8);
+        let (member, name, topic) = (member.0, name.to_vec(), topic as u8 | flag);
         records.push(RowRecord { member, name, count, net, topic });
         if bytes >= CHUNK_BYTES {
             bytes = 0;
@@ -45,12 +50,15 @@ pub(super) fn restore(
 ) -> Result<(), SnapshotError> {
     for record in section.0.iter() {
         let row = Row {
-            topic: *Topic::ALL.get(usize::from(record.topic)).ok_or(SnapshotError::Value)?,
+            topic: *Topic::ALL
+                .get(usize::from(record.topic & !COPIED))
+                .ok_or(SnapshotError::Value)?,
             name: &record.name,
             owner: Owner { member: MemberId(record.member.into()), net: record.net.into() },
             count: record.count.into(),
         };
-        if !directory.add(row, DIRECTORY_BYTES_MAX) {
+        let add = if record.topic & COPIED == 0 { Directory::add } else { Directory::add_copied };
+        if !add(directory, row, DIRECTORY_BYTES_MAX) {
             return Err(SnapshotError::Value);
         }
     }
@@ -71,6 +79,8 @@ mod tests {
             let (net, topic, name) = (number % 2, number % 3, "c".repeat(number % 1000 + 1));
             check(&mut engine, &format!("RAFT.SUBSCRIBERS ADD {net} {topic} {name}"), "+OK\r\n");
         }
+        let page = engine.directory.page(Default::default());
+        engine.directory.copy_page(7, &page, 8 << 20);
         let mut reader = Reader::default();
         for chunk in write(&mut engine, Index(2)) {
             reader.read(chunk.as_slice()).unwrap();

@@ -17,6 +17,9 @@ fn publish(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), Command
 }
 
 fn spublish(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandError> {
+    if context.local.subscribers.forwarding.covers_all {
+        context.local.subscribers.forwarding.push_message(true, arguments[0], arguments[1]);
+    }
     publish_to(context, Topic::Shard, arguments)
 }
 
@@ -30,16 +33,19 @@ fn publish_to(
     let (channel, message) = (arguments[0], arguments[1]);
     let local = context.local.subscribers.publish(topic == Topic::Shard, channel, message);
     let is_script = context.request.work.scope == Scope::Script;
-    let counts_cluster =
-        context.local.subscribers.counts_cluster && context.replicated.sharding.shard().is_none();
+    let shard = context.replicated.sharding.shard();
+    let counts_cluster = context.local.subscribers.counts_cluster && shard.is_none()
+        || context.settings.database_rules.layout().is_plain();
     if !is_script && (!counts_cluster || context.reply.is_discarded()) {
         context.reply.count(local);
         return Ok(());
     }
     let mut matcher = context.matcher(None);
     let all = context.replicated.directory.receivers(topic, channel, matcher.budget());
+    let copies = shard.iter().flat_map(|it| context.replicated.directory.reachable_copies(it));
+    let elsewhere: usize = copies.map(|it| it.receivers(topic, channel, matcher.budget())).sum();
     // The directory is empty below level 4, and may lack some of this node's subscribers.
-    context.reply.count(if is_script { all } else { all.max(local) });
+    context.reply.count(elsewhere + if is_script { all } else { all.max(local) });
     if is_script { matcher.finish(&context.request.work) } else { Ok(()) }
 }
 

@@ -118,6 +118,8 @@ impl Outbox {
         if engine.take_shard_change() {
             self.shared.bus.functions.store(engine.scripts.libraries.digest(), Relaxed);
             let shard = engine.sharding.shard().cloned();
+            engine.subscribers.forwarding.covers_all =
+                shard.as_ref().is_some_and(|it| it.layout().is_plain() && it.view().knows_others());
             self.shared.sharding.publish(shard.clone());
             self.migrations.iter().for_each(Duties::start_if_needed);
             if let Some(shard) = shard {

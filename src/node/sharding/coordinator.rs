@@ -135,10 +135,10 @@ impl<'a> Coordinator<'a> {
         self.users = Some((current, users));
         let common = SettingId::ALL.iter().filter(|id| id.is_common_to_shards());
         let mut values: Vec<_> = common.map(|id| settings.get(id.setting().name)).collect();
-        // Without the setting, the digest must equal that of a shard with an older release.
-        values.extend(
-            Some(settings.get(DatabaseSetting::Protected.name())).filter(|it| !it.is_empty()),
-        );
+        // Without these settings, the digest must equal that of a shard with an older release.
+        for rule in [DatabaseSetting::Protected, DatabaseSetting::SplitTransactions] {
+            values.extend(Some(settings.get(rule.name())).filter(|it| it != rule.default_text()));
+        }
         let (nodes, functions) = (leadership.nodes.clone(), bus.functions.load(Relaxed));
         Details { nodes, users, functions, settings: digest_of(&values) as u64 }
     }

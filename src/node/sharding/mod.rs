@@ -7,6 +7,7 @@
 //! - One `peer` task for each other shard gossips with it and forwards PUBLISH, so a shard that
 //!   is down delays no other. A change is pushed at once by the shard that made it. Otherwise each
 //!   pair compares a digest every second, and an idle cluster appends no entries.
+//! - `subscribers` copies the other shards' subscriber counts.
 //! - `seeds` looks for shards that are unknown or unreachable.
 //! - `rivals` confronts shards that serve slots of this one.
 //! - [`migration`] moves slots, while there are jobs.
@@ -29,6 +30,7 @@ pub(crate) mod restore;
 mod rivals;
 mod seeds;
 pub mod strays;
+mod subscribers;
 mod survey;
 
 use std::io;

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use super::link::{LinkError, ShardLink, Target};
-use super::{Local, rivals, survey};
+use super::{Local, rivals, subscribers, survey};
 use crate::client::Reply;
 use crate::engine::handlers::shard::view_digest;
 use crate::node::runtime::shard_backlog::Cursor;
@@ -67,6 +67,7 @@ impl Peer {
         let link = local.link(Target::Shard(name.clone())).with_timeout(TIMEOUT);
         let control = Rc::new(Control { name, cluster, news, is_stopped });
         let peer = Self { local: local.clone(), control: Rc::clone(&control) };
+        tasks::spawn(Queue::Control, Rc::clone(&control).count_subscribers(local.clone()));
         let local = local.clone();
         let worker = Worker { local, control, link, cursor, failures: None, compared: None };
         tasks::spawn(Queue::Control, worker.run());
@@ -88,6 +89,12 @@ impl Drop for Peer {
     fn drop(&mut self) {
         self.control.is_stopped.set(true);
         self.local.shared.bus.backlog.wake();
+    }
+}
+
+impl Control {
+    async fn count_subscribers(self: Rc<Self>, local: Local) {
+        subscribers::follow(&local, &self.name, self.cluster, || self.is_stopped.get()).await;
     }
 }
 

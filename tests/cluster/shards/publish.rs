@@ -1,4 +1,4 @@
-//! PUBLISH reaches the subscribers of all shards.
+//! PUBLISH reaches the subscribers of all shards. With `plain-clients`, so does every other message.
 
 use support::client::{Client, Value};
 use support::shards::Shards;
@@ -56,4 +56,68 @@ fn a_failover_on_either_side_neither_loses_nor_repeats_messages() {
         }
         numbers.for_each(|number| assert_eq!(next(&mut subscriber), number.to_string()));
     }
+}
+
+const PLAIN: &str = "--plain-clients yes --spread-databases 0";
+
+#[test]
+fn plain_shards_share_notifications_and_shard_channels() {
+    let shards = Shards::start_with(2, 1, &format!("{PLAIN} --notify-keyspace-events KA"));
+    let client = |shard: usize| shards.shards[shard].client(0);
+    let (key, mut subscribers) = (shards.key_in(0), [0, 1].map(|shard| subscribe(client(shard))));
+    subscribers.iter_mut().for_each(|it| _ = it.call(&format!("SSUBSCRIBE {key}")));
+    let mut expect = |payload| subscribers.iter_mut().for_each(|it| assert_eq!(next(it), payload));
+    for owner in [0, 1] {
+        client(owner).call(&format!("SET {key} v PX 50"));
+        ["set", "expire", "expired"].into_iter().for_each(&mut expect);
+        for (shard, payload) in ["first", "second"].into_iter().enumerate() {
+            client(shard).call(&format!("SPUBLISH {key} {payload}"));
+            expect(payload);
+        }
+        shards.migrate(&key, 0, 1);
+    }
+}
+
+#[test]
+fn plain_shards_count_the_subscribers_that_they_can_reach() {
+    let mut shards = Shards::start_with(3, 1, PLAIN);
+    let [mut publisher, near, far, lost] = [0, 0, 1, 2].map(|shard| shards.shards[shard].client(0));
+    let [_near, mut far, _lost] = [near, far, lost].map(subscribe);
+    // These take several pages.
+    let commands: Vec<_> = (0..600).map(|number| format!("SUBSCRIBE {number:01000}")).collect();
+    far.pipeline(&commands).unwrap();
+    far.call("SSUBSCRIBE news");
+    let mut expect =
+        |command: &str, count| publisher.wait_for_reply(command, &Value::Integer(count));
+    expect("SPUBLISH news x", 1);
+    expect(&format!("PUBLISH {:01000} x", 599), 4);
+    expect("EVAL return(redis.call('PUBLISH','news','x')) 0", 3);
+    drop(far);
+    expect("PUBLISH news x", 2);
+    shards.kill_shard(2);
+    expect("PUBLISH news x", 1);
+}
+
+#[test]
+fn a_new_plain_shard_gets_users_functions_and_settings_but_keeps_its_own_limits() {
+    let options = "--split-transactions yes --maxmemory 9000000 --maxmemory-databases 1:5000000 \
+                   --noeviction-databases 2 --databases 20 --maxmemory-policy allkeys-lru";
+    let mut shards = Shards::start_with(1, 1, &format!("{PLAIN} {options}"));
+    let mut first = shards.shards[0].client(0);
+    first.call("ACL SETUSER app on");
+    first.call_argv(&[
+        b"FUNCTION",
+        b"LOAD",
+        b"#!lua name=l\nredis.register_function('f', function() end)",
+    ]);
+    let [mut bare, mut limited] = ["", "--maxmemory 7000000"].map(|options| {
+        options.clone_into(&mut shards.options);
+        let added = shards.add(1);
+        shards.shards[added].client(0)
+    });
+    for query in ["ACL LIST", "FUNCTION LIST", "CONFIG GET *databases maxmemory* split-* plain-*"] {
+        assert_eq!(bare.call(query), first.call(query));
+    }
+    assert_eq!(bare.call("SELECT 19"), Value::ok());
+    assert_eq!(limited.call("CONFIG GET maxmemory").elements()[1].text(), "7000000");
 }

@@ -27,8 +27,7 @@ fn subscribers(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), Com
             let topic = *Topic::ALL.get(number::<usize>(topic)?).ok_or(CommandError::Syntax)?;
             let row = Row { topic, name, owner: owner(net)?, count: 1 };
             if is_word(action, "ADD") {
-                let bytes_max = directory::bytes_max(context.keyspace.ceiling().bytes())
-                    .min(context.keyspace.usable_quota(Kind::Directory));
+                let bytes_max = directory_bytes_max(context);
                 let fits = context.replicated.directory.add(row, bytes_max);
                 context.local.inbox.has_overflowed |= !fits && context.local.inbox.is_for(origin);
             } else if is_word(action, "REMOVE") {
@@ -50,6 +49,11 @@ fn subscribers(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), Com
     }
     context.reply.ok();
     Ok(())
+}
+
+pub(super) fn directory_bytes_max(context: &Context<'_>) -> usize {
+    directory::bytes_max(context.keyspace.ceiling().bytes())
+        .min(context.keyspace.usable_quota(Kind::Directory))
 }
 
 /// RAFT.PUBSUB: a subcommand of PUBSUB, answered for the whole cluster.

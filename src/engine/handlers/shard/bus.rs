@@ -1,5 +1,5 @@
 //! The subcommands of RAFT.SHARD with which shards compare their views, forward published messages,
-//! and copy users, functions and settings.
+//! and copy subscriber counts, users, functions and settings.
 
 use std::sync::Arc;
 
@@ -8,10 +8,12 @@ use rkyv::{Archive, Deserialize, Serialize};
 use super::{Context, Result};
 use crate::engine::base::error::CommandError;
 use crate::engine::base::pools::Kind;
-use crate::engine::base::settings::{DatabaseSetting, SettingId};
+use crate::engine::base::settings::{DatabaseSetting, SettingId, Settings};
 use crate::engine::export::rdb;
+use crate::engine::handlers::clients::directory_bytes_max;
 use crate::engine::keyspace::digest_of;
 use crate::engine::script::{self, RestorePolicy};
+use crate::engine::state::pubsub::directory::copies::{Page, Position};
 use crate::engine::state::pubsub::forwarding;
 use crate::limits::{SHARD_MESSAGE_BYTES_MAX, USERS_BYTES_MAX};
 use crate::shard::{self, Refusal, Shard, View};
@@ -69,13 +71,75 @@ pub(super) fn publish(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result 
         let index = std::str::from_utf8(index).ok().and_then(|index| index.parse().ok());
         let index = index.ok_or(Refusal::Malformed)?;
         if context.local.subscribers.forwarding.admit(&source.name, cluster, index) {
-            for (channel, payload) in forwarding::messages(messages) {
-                context.local.subscribers.publish(false, channel, payload);
+            for (is_sharded, channel, payload) in forwarding::marked_messages(messages) {
+                context.local.subscribers.publish(is_sharded, channel, payload);
             }
         }
     }
     context.reply.ok();
     Ok(())
+}
+
+/// RAFT.SHARD COUNTS cluster request: replies with the directory's version and a page of it, or
+/// with nil if the sender has that version.
+pub(super) fn counts(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
+    addressed(context, arguments[0])?;
+    let (known, start): (Option<i64>, Position) = shard::decode(arguments[1])?;
+    let directory = &context.replicated.directory;
+    match directory.version() {
+        version if known == Some(version) => context.reply.null(),
+        version => context.reply.bulk(&shard::encode(&(version, directory.page(start)))),
+    }
+    Ok(())
+}
+
+/// RAFT.SHARD COUNTED source-cluster page
+pub(super) fn counted(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
+    let (cluster, page): (_, Page) = (parse_cluster(arguments[0])?, shard::decode(arguments[1])?);
+    let shard = context.replicated.sharding.shard().ok_or(Refusal::NotSharded)?;
+    let is_known = shard.view().others().any(|it| it.incarnation.cluster == cluster);
+    if !is_known || !shard.layout().is_plain() {
+        return Err(CommandError::text("ERR the subscribers of that shard are not counted"));
+    }
+    let bytes_max = directory_bytes_max(context);
+    context.replicated.directory.copy_page(cluster, &page, bytes_max);
+    context.reply.ok();
+    Ok(())
+}
+
+/// The layout is left out, because it travels in the views.
+fn export_settings(settings: &Settings) -> Vec<(String, String)> {
+    let rules = &settings.database_rules;
+    let is_plain = rules.layout().is_plain();
+    let values = settings.values().filter(|value| is_plain || value.id().is_common_to_shards());
+    let protected = rules.texts().filter(|(name, _)| *name == DatabaseSetting::Protected.name());
+    let others = [DatabaseSetting::Limits, DatabaseSetting::SplitTransactions];
+    let others = others.iter().filter(|_| is_plain).map(|it| (it.name(), rules.text(*it)));
+    let all =
+        values.map(|it| (it.id().setting().name, it.to_string())).chain(protected).chain(others);
+    all.map(|(name, text)| (name.to_owned(), text)).collect()
+}
+
+/// The shard keeps memory limits of its own, since its machines may differ, and all its databases.
+fn adopt_settings(context: &Context<'_>, values: &[(String, String)]) -> Option<Settings> {
+    let (mut settings, takes_all) =
+        (context.settings.clone(), context.level >= DatabaseSetting::LEVEL);
+    settings.database_rules.set(DatabaseSetting::Protected, "").ok()?;
+    for (name, text) in values {
+        match DatabaseSetting::find(name).filter(|_| takes_all) {
+            Some(DatabaseSetting::PlainClients | DatabaseSetting::Spread) => return None,
+            Some(DatabaseSetting::Limits) if !settings.database_rules.limits().is_empty() => {}
+            Some(rule) => settings.database_rules.set(rule, text).ok()?,
+            None => {
+                match SettingId::find(name).filter(|id| takes_all || id.is_common_to_shards())? {
+                    SettingId::Maxmemory if settings.get(SettingId::Maxmemory) > 0 => {}
+                    SettingId::Databases if settings.databases() > text.parse().ok()? => {}
+                    id => settings.put(id.parse(text).ok()?),
+                }
+            }
+        }
+    }
+    Some(settings)
 }
 
 /// RAFT.SHARD EXPORT: replies with the argument for ADOPT.
@@ -98,11 +162,7 @@ pub(super) fn export(context: &mut Context<'_>, _: &[&[u8]]) -> Result {
                 rules: seed.users,
             }
         });
-    let values = context.settings.values().filter(|value| value.id().is_common_to_shards());
-    let lists = context.settings.database_rules.texts();
-    let protected = lists.filter(|(name, _)| *name == DatabaseSetting::Protected.name());
-    let values = values.map(|it| (it.id().setting().name, it.to_string())).chain(protected);
-    let settings = values.map(|(name, text)| (name.to_owned(), text)).collect();
+    let settings = export_settings(context.settings);
     let functions = rdb::dump_libraries(codes());
     let content = shard::encode(&Content { users, functions, settings });
     if content.len() > SHARD_MESSAGE_BYTES_MAX {
@@ -115,20 +175,7 @@ pub(super) fn export(context: &mut Context<'_>, _: &[&[u8]]) -> Result {
 /// RAFT.SHARD ADOPT content: replaces the users, functions and settings, or changes nothing.
 pub(super) fn adopt(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let Content { users, functions, settings: values } = shard::decode(arguments[0])?;
-    let mut settings = context.settings.clone();
-    let mut protected = "";
-    for (name, text) in &values {
-        if name == DatabaseSetting::Protected.name() && context.level >= DatabaseSetting::LEVEL {
-            protected = text;
-            continue;
-        }
-        let id = SettingId::find(name).filter(|id| id.is_common_to_shards());
-        settings.put(id.and_then(|id| id.parse(text).ok()).ok_or(Refusal::Malformed)?);
-    }
-    settings
-        .database_rules
-        .set(DatabaseSetting::Protected, protected)
-        .or(Err(Refusal::Malformed))?;
+    let settings = adopt_settings(context, &values).ok_or(Refusal::Malformed)?;
     let mut acl = Arc::clone(context.replicated.acl);
     if let Some(Users { requirepass, all_channels, rules }) = users {
         let acl = Arc::make_mut(&mut acl);

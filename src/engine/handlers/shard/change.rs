@@ -43,6 +43,7 @@ impl Context<'_> {
         }
         self.keyspace.protect_incoming(self.replicated.sharding.shard.as_deref());
         self.local.changed.shard = true;
+        self.replicated.directory.prune_copies(self.replicated.sharding.shard.as_deref());
     }
 
     /// Clients of a frozen slot are left alone until the handover, since the job may be aborted.

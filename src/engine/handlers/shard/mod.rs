@@ -165,6 +165,12 @@ static SUBCOMMANDS: &[CommandSpec] = &[
     sub("clock", 3, LOGGED, clock, "Internal: returns the log clock, and raises the fencing token.")
         .since(Feature::DrainedHandover.level())
         .takes("token:integer").sends(Nothing).samples(&["1 !"]),
+    sub("counted", 4, LOGGED, bus::counted, "Internal: stores another shard's subscriber counts.")
+        .since(Feature::ShardDatabases.level()).takes("source-id:string page:string")
+        .touches(State::Clients).sends(Nothing).samples(&["1 1 !"]),
+    sub("counts", 4, READ, bus::counts, "Internal: returns a page of the subscriber counts.")
+        .since(Feature::ShardDatabases.level()).takes("cluster-id:string request:string")
+        .touches(State::Clients).samples(&["1 1 !"]),
     sub("digest", 3, READ, bus::digest, "Internal: returns a digest of the shard's view.")
         .takes("cluster-id:string").samples(&["1 !"]),
     sub("drain", 3, LOGGED, unit::drain, "Internal: holds new commands for the migrating slots.")

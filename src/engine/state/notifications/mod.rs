@@ -28,12 +28,14 @@ pub fn publish_events(keyspace: &mut Keyspace, subscribers: &mut Subscribers) {
 }
 
 fn publish(events: Vec<Event>, classes: EventClasses, subscribers: &mut Subscribers) {
-    if subscribers.is_empty() {
+    if subscribers.is_empty() && !subscribers.forwarding.covers_all {
         return;
     }
     let mut channel = Vec::new();
     let mut is_lost = false;
-    for Event { name, database, key, subkeys, .. } in events {
+    for Event { name, database, key, subkeys, class } in events {
+        // Messages for other shards belong to a log entry, and most reads have none.
+        let is_forwarded = subscribers.forwarding.covers_all && class != EventClasses::MISS;
         let mut emit = |kind: &str, about: &[&[u8]], payload: &[u8]| {
             channel.clear();
             channel.extend_from_slice(kind.as_bytes());
@@ -41,6 +43,9 @@ fn publish(events: Vec<Event>, classes: EventClasses, subscribers: &mut Subscrib
             channel.extend_from_slice(b"__:");
             about.iter().for_each(|part| channel.extend_from_slice(part));
             subscribers.publish(false, &channel, payload);
+            if is_forwarded {
+                subscribers.forwarding.push_event(&channel, payload, subscribers.bytes_max);
+            }
         };
         let (name, key) = (name.as_bytes(), &*key);
         if classes.contains(EventClasses::KEYSPACE) {

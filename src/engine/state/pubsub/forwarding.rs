@@ -4,8 +4,13 @@ use std::collections::BTreeMap;
 
 use crate::limits::SHARD_BACKLOG_BYTES_MAX;
 
+/// Set in the length of a channel of SPUBLISH.
+const SHARDED: u32 = 1 << 31;
+
 #[derive(Debug, Default)]
 pub struct Forwarding {
+    /// Whether SPUBLISH and keyspace notifications are forwarded too, as with `plain-clients`.
+    pub(crate) covers_all: bool,
     /// The messages that the current entry has published.
     pub(super) outgoing: Outgoing,
     /// For each other shard: its cluster, and the last of its entries whose messages have arrived.
@@ -23,16 +28,38 @@ pub struct Outgoing {
 
 impl Forwarding {
     pub fn push(&mut self, channel: &[u8], payload: &[u8]) {
+        self.push_message(false, channel, payload);
+    }
+
+    pub(in crate::engine) fn push_message(
+        &mut self,
+        is_sharded: bool,
+        channel: &[u8],
+        payload: &[u8],
+    ) {
         let Outgoing { bytes, count, dropped } = &mut self.outgoing;
         if bytes.len() + channel.len() + payload.len() + 8 > SHARD_BACKLOG_BYTES_MAX {
             *dropped += 1;
             return;
         }
-        for part in [channel, payload] {
-            bytes.extend_from_slice(&(part.len() as u32).to_le_bytes());
+        for (part, flag) in [(channel, if is_sharded { SHARDED } else { 0 }), (payload, 0)] {
+            bytes.extend_from_slice(&(part.len() as u32 | flag).to_le_bytes());
             bytes.extend_from_slice(part);
         }
         *count += 1;
+    }
+
+    /// Unlike other messages, notifications can be far larger than the entry that causes them.
+    pub(in crate::engine) fn push_event(
+        &mut self,
+        channel: &[u8],
+        payload: &[u8],
+        bytes_max: Option<usize>,
+    ) {
+        match bytes_max.is_some_and(|max| self.outgoing.bytes.len() >= max) {
+            true => self.outgoing.dropped += 1,
+            false => self.push(channel, payload),
+        }
     }
 
     #[inline]
@@ -59,12 +86,23 @@ impl Forwarding {
 }
 
 /// The channels and payloads in [`Outgoing::bytes`], up to the first malformed one.
-pub fn messages(mut bytes: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
+pub fn messages(bytes: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
+    marked_messages(bytes).map(|(_, channel, payload)| (channel, payload))
+}
+
+/// Like [`messages`], each preceded by whether it is from SPUBLISH.
+pub(in crate::engine) fn marked_messages(
+    mut bytes: &[u8],
+) -> impl Iterator<Item = (bool, &[u8], &[u8])> {
     let mut part = move || {
-        let (length, rest) = bytes.split_first_chunk()?;
-        let (part, rest) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;
+        let (header, rest) = bytes.split_first_chunk()?;
+        let header = u32::from_le_bytes(*header);
+        let (part, rest) = rest.split_at_checked((header & !SHARDED) as usize)?;
         bytes = rest;
-        Some(part)
+        Some((header & SHARDED != 0, part))
     };
-    std::iter::from_fn(move || Some((part()?, part()?)))
+    std::iter::from_fn(move || {
+        let (is_sharded, channel) = part()?;
+        Some((is_sharded, channel, part()?.1))
+    })
 }

@@ -16,7 +16,8 @@
 //!    snapshot in place of entries that may have held messages, or if its node is removed.
 //!
 //! The [`directory`] counts the subscribers of all nodes. In a shard, the messages of PUBLISH are
-//! also collected for [`forwarding`] to the other shards. Keyspace notifications are not.
+//! also collected for [`forwarding`] to the other shards. With `plain-clients`, so are those of
+//! SPUBLISH and keyspace notifications.
 
 pub mod directory;
 pub mod forwarding;

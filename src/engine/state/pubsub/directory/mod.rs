@@ -7,6 +7,8 @@
 //! The directory only counts: messages are delivered without it. A subscription that does not fit
 //! therefore works, but other nodes and scripts do not see it.
 
+pub(crate) mod copies;
+
 use std::collections::BTreeMap;
 
 use smallvec::SmallVec;
@@ -45,6 +47,7 @@ pub struct Directory {
     /// Indexed by [`Topic`].
     names: [BTreeMap<Box<[u8]>, Counts>; 3],
     totals: Totals,
+    copies: copies::Copies,
 }
 
 /// Sums over all rows.
@@ -65,7 +68,7 @@ impl Directory {
     /// Adds subscribers. Returns false if they need a new row that would exceed `bytes_max`.
     pub fn add(&mut self, added: Row<'_>, bytes_max: usize) -> bool {
         let count = self.count_of(added);
-        let fits = count > 0 || self.totals.bytes + ROW_BYTES + added.name.len() <= bytes_max;
+        let fits = count > 0 || self.footprint() + ROW_BYTES + added.name.len() <= bytes_max;
         if fits {
             self.change(Row { count, ..added }, count.saturating_add(added.count));
         }
@@ -80,7 +83,7 @@ impl Directory {
 
     /// Removes the rows of all other owners.
     pub fn retain(&mut self, keeps: impl Fn(Owner) -> bool) {
-        let Self { names, totals } = self;
+        let Self { names, totals, .. } = self;
         if totals.rows.keys().all(|owner| keeps(*owner)) {
             return;
         }
@@ -100,12 +103,12 @@ impl Directory {
     }
 
     pub(crate) fn footprint(&self) -> usize {
-        self.totals.bytes
+        self.totals.bytes + self.copies.bytes
     }
 
     /// 0 while the directory is empty.
     pub fn digest(&self) -> u128 {
-        self.totals.digest
+        self.totals.digest.wrapping_add(self.copies.digest())
     }
 
     pub fn rows(&self) -> impl Iterator<Item = Row<'_>> {
