@@ -113,6 +113,7 @@ fn kind_of(spec: &CommandSpec, argv: &[&[u8]]) -> Kind {
         _ if spec.may_lock() && argv.iter().skip(4).any(|it| is_keyword(it, "ONCLOSE")) => {
             Kind::Lock
         }
+        _ if may_block(spec, argv) => Kind::Blocking,
         _ => Kind::Write,
     }
 }

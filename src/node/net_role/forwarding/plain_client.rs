@@ -46,13 +46,13 @@ pub(in crate::node::net_role) struct PlainClient {
     whole_slot: Option<u16>,
     /// When the last round ended, if another must follow.
     paused_at_ms: Option<Millis>,
-    /// The total of those pauses since slots last moved.
+    /// The total of those pauses since slots last moved, or its command last blocked.
     waited_ms: Millis,
     optional_until_ms: Millis,
     /// The slot of the watched keys, and whether a remote session with some of them is gone.
     pub(super) watch: Option<Route>,
     pub(super) is_watch_lost: bool,
-    /// It has lost a lock or part of a reply, which only closing the connection can tell it.
+    /// It has lost a lock or a reply, which only closing the connection can tell it.
     pub(super) must_close: bool,
     /// The number of the last command whose script was looked for.
     pub(super) checked_script: Option<u64>,
@@ -142,7 +142,7 @@ impl PlainClient {
                 Kind::Watch => upstream.watches = true,
                 Kind::Lock => upstream.has_locks = true,
                 Kind::Optional => *optional_until_ms = context.env.now.monotonic_ms + OPTIONAL_MS,
-                Kind::Read | Kind::Write | Kind::Watched => {}
+                Kind::Read | Kind::Write | Kind::Blocking | Kind::Watched => {}
             }
             None
         });
@@ -161,6 +161,9 @@ impl PlainClient {
             for upstream in &mut self.upstreams {
                 upstream.take_notices(&mut self.notices);
                 upstream.reader.trim();
+            }
+            if self.notices.has_blocked {
+                self.waited_ms = 0;
             }
             self.remove_ended(context);
             if !self.queue.has_unsent() && !self.try_next_round(context) {
@@ -246,13 +249,14 @@ impl PlainClient {
                 {
                     queue.retry();
                 }
-                Outcome::Unknown => {
+                // Workers reconnect after a closed connection, but some exit after an error.
+                Outcome::Unknown if kind != Kind::Blocking => {
                     let name = topology.name(shard);
                     let text =
                         format!("TIMEOUT lost a node of shard '{name}'; the outcome is unknown");
                     queue.answer(&error(&text), output);
                 }
-                Outcome::Truncated => {
+                Outcome::Unknown | Outcome::Truncated => {
                     (*queue, self.must_close) = (Queue::default(), true);
                     return;
                 }

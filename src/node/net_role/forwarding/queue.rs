@@ -30,6 +30,8 @@ pub(super) enum Kind {
     /// A read that fails rather than wait long for its shard.
     Optional,
     Write,
+    /// A write that may block. It is the only request in its queue.
+    Blocking,
     Watch,
     /// A transaction that only the session with the watches can run.
     Watched,

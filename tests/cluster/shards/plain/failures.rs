@@ -44,15 +44,19 @@ fn a_crash_repeats_only_reads_and_a_clean_stop_everything() {
         shards.ports(1).iter().position(has_sessions).unwrap()
     };
     check(&mut watcher, "INCR a; WATCH a", "1 OK");
+    worker.send_command("BLPOP {a}other 0");
+    shards.shards[0][0].wait_for("blocked_clients", "1");
     let crashed = host(&shards);
     shards.shards[1][crashed].pause();
     reader.send_command("GET a");
     writer.send_command("INCR a");
     assert_eq!([next(&mut reader), next(&mut writer)], ["1", "-TIMEOUT"]);
+    assert_eq!(worker.read_to_end(), b"");
     shards.restart(1, crashed);
     check(&mut watcher, "MULTI; INCR a; EXEC; GET a", "OK Null 1");
     shards.wait_until_ready();
 
+    let mut worker = client(&shards, 0);
     worker.send_command("BLPOP {a}jobs 0");
     shards.shards[0][0].wait_for("blocked_clients", "1");
     let mut stopping = shards.connect(shards.ports(1)[host(&shards)]);

@@ -73,6 +73,7 @@ fn listings_cover_all_shards_and_show_each_client_once() {
     assert_eq!(it.call("CLIENT LIST NAME worker").text().lines().count(), 3);
     assert_eq!(it.call("CLIENT LIST NAME worker SCOPE NODE").text().lines().count(), 1);
     assert!(it.info("db0").unwrap().starts_with("keys=3,expires=1,"));
+    check(it, "SYNC", "-ERR");
     check(it, &format!("CLIENT KILL ID {id}"), "1");
     assert_eq!(workers[2].read_to_end(), b"");
     check(it, "CLIENT SETNAME worker; CLIENT KILL NAME worker SCOPE CLUSTER", "OK 2");
@@ -94,6 +95,7 @@ fn tracking_covers_all_shards() {
     let (mut chosen, mut all) = (track("OPTIN"), track("BCAST NOLOOP"));
     check(&mut all, "MSET a 1 b 1", "OK");
     check(&mut chosen, "GET {a}2; CLIENT CACHING YES; MGET a b", "Null OK [1 1]");
+    check(&mut chosen, "CLIENT SETNAME resynced; EXISTS {a}3 {b}3", "OK 0");
     let (mut listener, mut redirected) = (client(&shards, 0), client(&shards, 0));
     let id = listener.call("CLIENT ID").text();
     listener.call("SUBSCRIBE __redis__:invalidate");
