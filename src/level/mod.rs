@@ -245,7 +245,10 @@ pub enum Feature {
     /// Extending a large string needs room only for what is added.
     ChunkedStrings,
     /// A script may borrow memory that the data does not use, and collects garbage near its limit.
+    /// One that runs out of memory may get a second run.
     CleanupScripts,
+    /// A voter reports memory that keeps growing, and all nodes then take only reads and deletions.
+    LeakReports,
     /// An import stops at a lexicographic range whose result is undefined.
     CheckedLexRanges,
     /// A database can be protected from eviction, and can have its own memory limit.
@@ -398,6 +401,7 @@ impl Feature {
             Self::CheckedLexRanges | Self::LeaderLeases => Level(6),
             Self::DatabaseRules | Self::ShardDatabases => Level(6),
             Self::ValuesInParts | Self::AnyRdbVersion => Level(6),
+            Self::LeakReports => Level(6),
             Self::StandardJson | Self::ChunkedStrings | Self::CleanupScripts => Level(6),
         }
     }

@@ -21,6 +21,16 @@ pub struct MemoryReport {
     pub data_cap: Option<u64>,
 }
 
+impl MemoryReport {
+    /// The `data_cap` of a voter whose memory keeps growing although it refuses growth. It caps
+    /// nothing, and no report below level 6 can have it.
+    pub(crate) const LEAKING: Option<u64> = Some(u64::MAX);
+
+    pub(crate) fn is_leaking(&self) -> bool {
+        self.is_short && self.data_cap == Self::LEAKING
+    }
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Ceiling {
     reports: BTreeMap<MemberId, MemoryReport>,
@@ -54,7 +64,13 @@ impl Ceiling {
 
     /// Whether a voter is short of memory, and does not expect a smaller cache to help.
     pub(crate) fn is_any_voter_full(&self) -> bool {
-        self.reports.values().any(|report| report.is_short && report.data_cap.is_none())
+        self.reports.values().any(|it| it.is_short && it.data_cap.is_none() || it.is_leaking())
+    }
+
+    /// Whether a voter is about to stop applying entries for lack of memory.
+    #[inline]
+    pub(crate) fn is_any_voter_leaking(&self) -> bool {
+        self.is_any_voter_short() && self.reports.values().any(MemoryReport::is_leaking)
     }
 
     /// The accounted data size from which budgets are derived. Level 4 rejects growth above it.

@@ -128,16 +128,18 @@ fn was_postponed(settings: &Settings, (name, text): (&str, &str)) -> bool {
 }
 
 /// RAFT.SETTING MEMORY: the memory report of the voter that proposed the entry. The arguments are
-/// its limit, whether it is short, and its data cap if it has one.
+/// its limit, 1 if it is short or 2 if it is also leaking, and its data cap if it has one.
 fn report_memory(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandError> {
     let bytes = |arg| u64::try_from(integer(arg)?).map_err(|_| CommandError::MustBePositive);
-    let (limit, is_short, data_cap) = match arguments {
-        [limit, is_short] => (limit, is_short, None),
-        [limit, is_short, cap] => (limit, is_short, Some(bytes(cap)?).filter(|cap| *cap > 0)),
+    let (limit, pressure, data_cap) = match arguments {
+        [limit, pressure] => (limit, pressure, None),
+        [limit, pressure, cap] => (limit, pressure, Some(bytes(cap)?).filter(|cap| *cap > 0)),
         _ => return Err(CommandError::Syntax),
     };
-    let (limit_bytes, is_short) = (bytes(limit)?, integer(is_short)? != 0);
-    let report = MemoryReport { limit_bytes, is_short, data_cap };
+    let (limit_bytes, pressure) = (bytes(limit)?, integer(pressure)?);
+    let is_leaking = pressure == 2 && context.level.has(Feature::LeakReports);
+    let data_cap = if is_leaking { MemoryReport::LEAKING } else { data_cap };
+    let report = MemoryReport { limit_bytes, is_short: pressure != 0, data_cap };
     let mut reports = context.keyspace.ceiling().reports().clone();
     reports.insert(context.entry.origin, report);
     context.keyspace.set_ceiling(Ceiling::from_reports(reports));

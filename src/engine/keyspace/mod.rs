@@ -17,6 +17,7 @@ mod interest;
 mod migration;
 mod operations;
 mod parts;
+mod removed_entries;
 mod removed_value;
 mod sharing;
 mod slots;

@@ -17,6 +17,7 @@ use crate::engine::command::{
 };
 use crate::engine::handlers::Context;
 use crate::engine::handlers::context::Incident;
+use crate::engine::handlers::context::budget::cleanup::CleanupBudget;
 use crate::engine::handlers::context::budget::request_share;
 use crate::engine::handlers::context::database_limit;
 use crate::engine::handlers::context::rollback::Failure;
@@ -98,6 +99,8 @@ pub struct Caller<'a, 'b> {
     /// The size of the script's result so far, as counted by [`value_bytes`].
     pub result_bytes: usize,
     has_written: bool,
+    /// Set for the second run of a script that has run out of memory.
+    pub(super) cleanup: Option<CleanupBudget>,
 }
 
 impl<'a, 'b> Caller<'a, 'b> {
@@ -124,6 +127,7 @@ impl<'a, 'b> Caller<'a, 'b> {
             outer_work,
             result_bytes: 0,
             has_written: false,
+            cleanup: None,
             pays_for_work: context.level.has(Feature::WorkLimits),
             has_checkpoint,
             share_bytes,
@@ -167,6 +171,40 @@ impl<'a, 'b> Caller<'a, 'b> {
     pub fn can_reply(&mut self) -> bool {
         let matters = self.has_written || self.outer_work.scope == Scope::Transaction;
         !(self.has_checkpoint && matters) || self.context.charge_result(self.result_bytes)
+    }
+
+    /// The budget for a second run, if the script may get one after this stop.
+    #[cold]
+    pub(super) fn cleanup_after(&self, stop: Stop) -> Option<CleanupBudget> {
+        let may_help = self.has_checkpoint && matches!(stop, Stop::Memory | Stop::Budget);
+        may_help.then(|| CleanupBudget::after_failure(self.context))?
+    }
+
+    /// In a second run: limits the next command to what Lua has left of the budget.
+    pub fn limit_command(&mut self, arguments: usize, lua_bytes: usize) {
+        let Some(budget) = &mut self.cleanup else { return };
+        self.share_bytes = budget.begin_command(self.context, arguments, lua_bytes);
+        self.reply.buffer.clear();
+        self.reply.buffer.shrink_to(BUFFER_KEPT);
+        self.reply.set_bound(ReplyBound::Bytes(self.share_bytes));
+    }
+
+    /// In a second run: the size to which Lua may grow after the last command. Aborts the script if
+    /// Lua is larger already.
+    pub fn lua_bytes_max(&mut self, lua_bytes: usize) -> usize {
+        let (keyspace, reply_bytes) = (&*self.context.keyspace, self.reply.buffer.len());
+        let bytes_max = self.cleanup.map_or(0, |it| it.lua_bytes_max(keyspace, reply_bytes));
+        if lua_bytes > bytes_max {
+            self.abort.get_or_insert(Stop::Memory);
+        }
+        bytes_max.max(lua_bytes)
+    }
+
+    /// After a second run: whether the script may keep its writes.
+    pub fn has_cleaned_up(&self, lua_bytes: usize) -> bool {
+        let may_commit =
+            |it: CleanupBudget| it.may_commit(self.context.keyspace, lua_bytes, self.result_bytes);
+        !self.has_checkpoint || self.cleanup.is_some_and(may_commit)
     }
 
     /// Makes the next script see a later TIME. A script that is rolled back leaves no trace.

@@ -25,7 +25,9 @@ pub struct Collector {
     /// slot a reinserted key gets, so a script that fits in the kept state must never trigger one.
     grace: Option<usize>,
     /// The memory limit, if collections become more frequent near it.
-    limit: Option<usize>,
+    limit: Option<AtomicUsize>,
+    /// Memory in use after the last collection.
+    live: AtomicUsize,
 }
 
 impl Collector {
@@ -40,7 +42,8 @@ impl Collector {
             weaken: prelude.get("weaken")?,
             held: AtomicUsize::new(0),
             due: AtomicUsize::new(limits.memory / GARBAGE_SHARE),
-            limit: level.has(Feature::CleanupScripts).then_some(limits.memory),
+            limit: level.has(Feature::CleanupScripts).then_some(limits.memory.into()),
+            live: AtomicUsize::new(0),
             first: limits.memory / GARBAGE_SHARE,
             grace: meter.is_metered().then(|| {
                 2 * limits.allotted_memory + limits.spare_memory.map_or(0, |_| limits.kept_memory())
@@ -52,7 +55,20 @@ impl Collector {
     /// the way there, but far enough to keep the time for collections in proportion.
     fn due_after(&self, held: usize) -> usize {
         let garbage = |limit: usize| (limit.saturating_sub(held) / 2).clamp(held / 8, held);
-        self.first.max(held + self.limit.map_or(held, garbage))
+        let limit = self.limit.as_ref().map(|it| it.load(Ordering::Relaxed));
+        self.first.max(held + limit.map_or(held, garbage))
+    }
+}
+
+/// Changes the memory limit of the running script, and reschedules the next collection.
+pub fn set_limit(lua: &Lua, bytes: usize) {
+    lua.set_memory_limit(bytes).expect("invariant: the state uses our allocator");
+    if let Some(collector) = lua.app_data_ref::<Collector>()
+        && let Some(limit) = &collector.limit
+    {
+        limit.store(bytes, Ordering::Relaxed);
+        let due = collector.due_after(collector.live.load(Ordering::Relaxed));
+        collector.due.store(due, Ordering::Relaxed);
     }
 }
 
@@ -74,6 +90,7 @@ pub fn check_memory(lua: &Lua, host: &Host) -> mlua::Result<()> {
         lua.set_memory_limit(limit)?;
         let held = lua.used_memory();
         collector.held.store(held, Ordering::Relaxed);
+        collector.live.store(held, Ordering::Relaxed);
         collector.due.store(collector.due_after(held), Ordering::Relaxed);
     }
     Ok(())

@@ -5,6 +5,7 @@ use mlua::{Function, Lua, Table};
 use smallvec::SmallVec;
 
 use super::call::{Caller, value_bytes};
+use super::collector;
 use super::convert::{format_argument, truncate};
 use super::host::{Host, Stop};
 use crate::engine::base::number::parse_integer;
@@ -89,7 +90,11 @@ impl Direct {
             _ => (frozen.unwrap_or(&self.enter_library), &[keys, arguments, name]),
         };
         let functions = (enter, chunk, &self.failure);
-        let end = self.bridge.run(lua, &mut exchange, functions, lists, allotment)?;
+        let service: &mut dyn Service = match exchange.caller.cleanup {
+            None => &mut exchange,
+            Some(_) => &mut CleanupExchange { inner: &mut exchange, lua },
+        };
+        let end = self.bridge.run(lua, service, functions, lists, allotment)?;
         match end {
             End::Taken => host.charge(exchange.owed)?,
             _ => caller.context().reply.truncate(start),
@@ -283,6 +288,34 @@ impl Service for Exchange<'_, '_, '_> {
             (Token::Pairs(_) | Token::Set(_) | Token::Other, _) => return false,
         }
         true
+    }
+}
+
+/// The exchange of a script's second run, in which Lua and the commands share one budget.
+struct CleanupExchange<'e, 'r, 'a, 'b> {
+    inner: &'e mut Exchange<'r, 'a, 'b>,
+    lua: &'e Lua,
+}
+
+impl Service for CleanupExchange<'_, '_, '_, '_> {
+    fn call(&mut self, function: u8, arguments: &[Token<'_>], is_deep: bool) -> bool {
+        let lua_bytes = self.lua.used_memory();
+        self.inner.caller.limit_command(arguments.len(), lua_bytes);
+        let raises = self.inner.call(function, arguments, is_deep);
+        collector::set_limit(self.lua, self.inner.caller.lua_bytes_max(lua_bytes));
+        raises
+    }
+
+    fn next(&mut self) -> Token<'_> {
+        self.inner.next()
+    }
+
+    fn take(&mut self, token: Token<'_>) -> bool {
+        self.inner.take(token)
+    }
+
+    fn takes_status(&self) -> bool {
+        self.inner.takes_status()
     }
 }
 

@@ -30,6 +30,9 @@
 //!   are several times the allotments, so a script that fits the allotments also fits the limits.
 //!   From level 5, both shrink with the cluster's free memory. So does the size of the kept state,
 //!   since a script does not pay there for code and strings that the state already holds.
+//! - **Cleanups.** From level 6, a script that runs out of memory without having added data is
+//!   rolled back, and runs once more in a fresh state with all of the voters' free memory.
+//!   It must then shrink the data. All nodes fail the first run alike, so all make the second.
 //! - **Two call paths.** The kept state calls commands through `crate::sys::lua::Bridge`, which is
 //!   three times as fast. In a cluster with first-release nodes, a fresh state matches their
 //!   instruction and byte counts exactly. Where a script could observe the difference (stack depth,
@@ -92,6 +95,7 @@ use crate::engine::base::number::parse_integer;
 use crate::engine::base::pools;
 use crate::engine::base::settings::SettingId;
 use crate::engine::handlers::Context;
+use crate::engine::handlers::context::budget::cleanup::CleanupBudget;
 use crate::engine::handlers::context::budget::{request_share, unused_bytes};
 use crate::engine::handlers::context::database_limit;
 use crate::engine::state::scripts::shebang;
@@ -174,7 +178,8 @@ impl Limits {
         let Some(pools) = context.keyspace.pools() else {
             return Self { memory: self.memory.min(spare.max(least)), ..self };
         };
-        let spare = if spare < least { spare.max(pools.lua_min()).min(least) } else { spare };
+        let is_raised = spare < least && !context.keyspace.ceiling().is_any_voter_leaking();
+        let spare = if is_raised { spare.max(pools.lua_min()).min(least) } else { spare };
         let borrowed = unused_bytes(context.keyspace, context.keyspace.memory()) / 2;
         Self {
             memory: self.memory.min(spare.max(borrowed)),
@@ -182,6 +187,18 @@ impl Limits {
             spare_memory: Some(spare),
             ..self
         }
+    }
+
+    /// The kind of fresh state for the cluster's level, and its limits.
+    fn of_fresh_state(mut self, context: &Context<'_>, job: &Job<'_>) -> (Kind, Self) {
+        if context.level.has(Feature::WholeScripts) && !matches!(job, Job::Library { .. }) {
+            self.instructions_per_step = SCRIPT_INSTRUCTIONS_PER_STEP;
+        }
+        if !context.level.has(Feature::FreeScripts) {
+            return (Kind::FreshAtFirst, self);
+        }
+        let max = context.settings.unsigned(SettingId::ScriptMaxInstructions);
+        (Kind::Fresh, Self { instructions: self.long_instructions.min(max), ..self })
     }
 
     /// The most that the kept state may hold between scripts.
@@ -506,41 +523,37 @@ fn run(
     let level = context.level;
     let seed = context.random.next();
     let start = context.reply.buffer.len();
-    let read_only = is_ro || flags.contains(ScriptFlags::NO_WRITES);
-    let may_grow = flags.contains(ScriptFlags::ALLOW_OOM);
     let buffers = std::mem::take(&mut runtime.buffers);
-    let mut limits = runtime.limits.of_request(context);
+    let limits = runtime.limits.of_request(context);
     let recorded_max = limits.allotted_memory;
     let is_whole = context.level.has(Feature::WholeScripts);
     // Give the script its own generator, so that later commands draw the same numbers even on a
     // node that kills it.
     let outer_random = is_whole.then(|| std::mem::replace(context.random, Random::new(seed)));
-    let mut caller = Caller::new(context, read_only, may_grow, (buffers, recorded_max));
-    if caller.context().replicated.sharding.shard().is_some() {
-        let (layout, database) = (caller.context().keyspace.layout(), caller.context().database);
-        caller.limit_slots(SlotRule::new(flags, layout, database, job.keys()));
-    }
+    let mut caller = caller_of(context, job, (flags, is_ro), (buffers, recorded_max));
     let mut attempt = runtime.warm(level, limits).attempt(job, &mut caller, seed);
     runtime.warm.take_if(|vm| !vm.adapt_to(&limits));
     let is_exceeded = matches!(attempt, Attempt::Exceeded(Stop::Instructions | Stop::Memory));
     if is_exceeded && caller.abort().is_none() {
         caller.restart(start);
         caller.stop_recording();
-        let mut kind = Kind::FreshAtFirst;
-        if caller.context().level.has(Feature::FreeScripts) {
-            let max = caller.context().settings.unsigned(SettingId::ScriptMaxInstructions);
-            limits.instructions = limits.long_instructions.min(max);
-            kind = Kind::Fresh;
-        }
-        if is_whole && !matches!(job, Job::Library { .. }) {
-            limits.instructions_per_step = SCRIPT_INSTRUCTIONS_PER_STEP;
-        }
+        let (kind, limits) = limits.of_fresh_state(caller.context(), job);
         (caller.context().local.allocation_hook)(limits.memory);
         attempt = Vm::new(kind, limits, level).attempt(job, &mut caller, seed);
     }
     if let Some(stop) = caller.abort() {
         attempt = Attempt::Exceeded(stop);
-    } else if matches!(attempt, Attempt::Done(Outcome::Replied)) && !caller.can_reply() {
+    }
+    if let Attempt::Exceeded(stop) = attempt
+        && let Some(budget) = caller.cleanup_after(stop).filter(|it| it.bytes > limits.memory)
+    {
+        runtime.clear();
+        let buffers = caller.end(true);
+        context.reply.truncate(start);
+        caller = caller_of(context, job, (flags, is_ro), (buffers, 0));
+        attempt = run_cleanup(&mut caller, job, (limits, budget), seed).unwrap_or(attempt);
+    }
+    if matches!(attempt, Attempt::Done(Outcome::Replied)) && !caller.can_reply() {
         attempt = Attempt::Exceeded(Stop::Budget);
     }
     let is_stopped = matches!(attempt, Attempt::Exceeded(_));
@@ -564,5 +577,46 @@ fn run(
             context.reply.truncate(start);
             Err(CommandError::Text(job.stopped(stop).into()))
         }
+    }
+}
+
+#[inline(always)]
+fn caller_of<'a, 'b>(
+    context: &'a mut Context<'b>,
+    job: &Job<'_>,
+    (flags, is_ro): (ScriptFlags, bool),
+    recording: (Buffers, usize),
+) -> Caller<'a, 'b> {
+    let read_only = is_ro || flags.contains(ScriptFlags::NO_WRITES);
+    let mut caller =
+        Caller::new(context, read_only, flags.contains(ScriptFlags::ALLOW_OOM), recording);
+    if caller.context().replicated.sharding.shard().is_some() {
+        let (layout, database) = (caller.context().keyspace.layout(), caller.context().database);
+        caller.limit_slots(SlotRule::new(flags, layout, database, job.keys()));
+    }
+    caller
+}
+
+/// The second run of a script. Returns `None` if it turns out not to be a cleanup.
+#[cold]
+fn run_cleanup(
+    caller: &mut Caller<'_, '_>,
+    job: &Job<'_>,
+    (limits, budget): (Limits, CleanupBudget),
+    seed: u64,
+) -> Option<Attempt> {
+    caller.cleanup = Some(budget);
+    caller.stop_recording();
+    let context = caller.context();
+    *context.random = Random::new(seed);
+    let (kind, mut limits) = limits.of_fresh_state(context, job);
+    limits.memory = budget.lua_bytes_max(context.keyspace, 0);
+    // The budget does not see what the libraries allocate outside Lua.
+    limits.spare_memory = Some(budget.bytes / 16);
+    (context.local.allocation_hook)(budget.bytes);
+    let mut vm = Vm::new(kind, limits, context.level);
+    match (vm.attempt(job, caller, seed), caller.abort()) {
+        (_, Some(stop)) | (Attempt::Exceeded(stop), _) => Some(Attempt::Exceeded(stop)),
+        (done, None) => caller.has_cleaned_up(vm.bytes()).then_some(done),
     }
 }

@@ -1,25 +1,31 @@
 //! The last stage of the memory backstop, for memory that keeps growing although the node already
 //! refuses growth. The cause is then unknown, so the node takes only reads and what can delete
-//! data.
+//! data. A voter reports this through the log, so that the other nodes do the same.
 //!
-//! Writes that it has already taken, or that come through other nodes, may still get the process
-//! killed. The gate then closes, and holds back all entries, since they apply in order. The node
-//! still has its data, and can be backed up.
+//! Writes that are already in flight may still get the process killed. The gate then closes at the
+//! first of them, and holds back all later entries, since they apply in order. The node still has
+//! its data, and can be backed up.
 
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::engine::base::pools::{Pool, Pools};
-use crate::node::memory::{Stage, gauge};
+use crate::engine::command::batch::{ArchivedBatch, Arguments};
+use crate::engine::command::spec;
+use crate::node::memory::{Stage, gauge, is_read_or_deletion};
 use crate::node::runtime::shared::Shared;
 use crate::numbers::Millis;
 use crate::raft::Committed;
+use crate::raft::types::EntryBody;
 use crate::sys::allocator::live_bytes;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     Open,
+    /// Clients may only read and delete, but all entries are applied.
     Restricted,
+    /// Only entries that read and delete are applied.
+    Selective,
     Closed,
 }
 
@@ -78,7 +84,13 @@ impl MemoryGate {
         if !shared.apply.only_deletes.swap(only_deletes, Relaxed) && only_deletes {
             log::error!("out of memory; taking only reads and deletions. In use: {ledger}");
         }
-        let is_open = state != State::Closed || self.waiting.is_empty();
+        let is_open = self.waiting.front().is_none_or(|next| match state {
+            State::Open | State::Restricted => true,
+            State::Selective => {
+                is_harmless(&next.entry.body, shared.apply.is_any_voter_leaking.load(Relaxed))
+            }
+            State::Closed => false,
+        });
         if is_open == self.is_closed() {
             self.closed_ms = (!is_open).then_some(self.now_ms);
             shared.apply.waits_for_memory.store(!is_open, Relaxed);
@@ -103,12 +115,54 @@ impl MemoryGate {
         }
         let growth = lasting.saturating_sub(*self.baseline.get_or_insert(lasting));
         match stage {
-            Stage::Critical if growth > pools.step() => State::Closed,
+            Stage::Critical if growth > pools.step() => match in_use + pools.step() > pools.limit()
+            {
+                true => State::Closed,
+                false => State::Selective,
+            },
             _ if growth > pools.step() / 2 && in_use > pools.disconnect_above() => {
                 State::Restricted
             }
             _ => State::Open,
         }
+    }
+}
+
+/// Whether an entry only reads and deletes. Scripts count once the report of a leak has cut their
+/// budgets.
+fn is_harmless(body: &EntryBody, is_reported: bool) -> bool {
+    let EntryBody::Batch { payload, .. } = body else { return true };
+    payload.is_empty()
+        || ArchivedBatch::commands_with(payload.as_slice(), payload.attached()).all(|command| {
+            let spec = spec(command.id);
+            let argv: Arguments<'_> = std::iter::once(spec.name.as_bytes())
+                .chain(command.arguments.iter().copied())
+                .collect();
+            match spec.name {
+                // This can bring keys that it does not name.
+                "raft.shard" => false,
+                _ if spec.runs_script() => is_reported,
+                _ => spec.accepts(argv.len()) && is_read_or_deletion(spec, &argv),
+            }
+        })
+}
+
+#[test]
+fn a_selective_gate_passes_deletions_and_the_report() {
+    use crate::engine::testing::{transaction, words};
+    use crate::numbers::{MemberId, Seq};
+    use crate::raft::types::Payload;
+    for (line, expected) in [
+        ("GET k", [true; 2]),
+        ("FLUSHALL", [true; 2]),
+        ("RAFT.SETTING MEMORY 1 2 0", [true; 2]),
+        ("EVAL return 0", [false, true]),
+        ("SET k v", [false; 2]),
+        ("DEBUG LEAK 1 FORCE", [false; 2]),
+    ] {
+        let payload = Payload::new(transaction(&["DEL k", line].map(words)).to_archive());
+        let body = EntryBody::Batch { origin: MemberId(1), stream: 0, seq: Seq(1), payload };
+        assert_eq!([false, true].map(|it| is_harmless(&body, it)), expected, "{line}");
     }
 }
 
@@ -122,7 +176,8 @@ fn only_growth_at_the_limit_restricts_the_node_and_then_closes_the_gate() {
         (1020, 805, State::Open),
         (970, 810, State::Open),
         (990, 830, State::Restricted),
-        (1000, 830, State::Closed),
+        (1000, 830, State::Selective),
+        (1010, 830, State::Closed),
         (990, 830, State::Restricted),
         (950, 830, State::Open),
         (1000, 850, State::Open),

@@ -224,6 +224,7 @@ impl Outbox {
         self.shared.ledger.set_dense(machine.engine.keyspace.is_dense());
         status.planned_bound.store(keyspace.planned_bound().unwrap_or(0), Relaxed);
         status.is_any_voter_short.store(keyspace.ceiling().is_any_voter_short(), Relaxed);
+        status.is_any_voter_leaking.store(keyspace.ceiling().is_any_voter_leaking(), Relaxed);
         let member = MemberId(self.shared.raft.member.load(Relaxed));
         status.set_memory_report(keyspace.ceiling().reports().get(&member).copied());
     }

@@ -37,7 +37,7 @@ pub(super) use process::unchecked_reply_bytes;
 pub use process::{ALLOCATOR, Allocator};
 pub(super) use process::{REPLY_BOUND, with_bounded_reply};
 pub(super) use resident::ResidentMemory;
-pub(crate) use stage::Stage;
+pub(crate) use stage::{Stage, is_read_or_deletion};
 pub(super) use trimmer::{Sizes, Trimmer};
 
 use crate::config::{Settings, Tunables};

@@ -1,6 +1,7 @@
 //! How close the process is to its memory limit. Each role reacts to the stage in its own way.
 
 use crate::engine::base::pools::Pools;
+use crate::engine::command::{CommandSpec, Flags, KeyAccess, key_accesses};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Stage {
@@ -12,7 +13,7 @@ pub(crate) enum Stage {
     Short,
     /// Pools shrink even within their sizes, and a cache refuses writes too.
     Exhausted,
-    /// The node stops applying entries if its memory still grows.
+    /// The node applies only deletions, and then nothing, if its memory still grows.
     Critical,
 }
 
@@ -26,6 +27,21 @@ impl Stage {
             bytes if bytes <= pools.shed_above() => Self::Short,
             bytes if bytes <= pools.wait_above() => Self::Exhausted,
             _ => Self::Critical,
+        }
+    }
+}
+
+/// Whether a command reads, deletes, or is of a kind that clients and operators need in order to
+/// delete. Only those run while memory keeps growing for an unknown reason.
+pub(crate) fn is_read_or_deletion(spec: &CommandSpec, argv: &[&[u8]]) -> bool {
+    match spec.name {
+        _ if spec.flags.contains(Flags::DENYOOM) => false,
+        _ if !spec.changes(argv) || spec.runs_script() => true,
+        "debug" => false,
+        "xack" | "unlock" => true,
+        _ => {
+            let keys = key_accesses(spec, argv);
+            keys.is_empty() || keys.iter().any(|(_, access)| access.contains(KeyAccess::DELETE))
         }
     }
 }

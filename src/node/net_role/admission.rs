@@ -3,11 +3,10 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::engine::base::error::CommandError;
-use crate::engine::command::{
-    CommandSpec, Flags, Handler, KeyAccess, NodeCommand, SessionCommand, key_accesses,
-};
+use crate::engine::command::{CommandSpec, Flags, Handler, NodeCommand, SessionCommand};
 use crate::level::Level;
 use crate::node::commands;
+use crate::node::memory::is_read_or_deletion;
 use crate::node::runtime::long_script::Stall;
 use crate::node::runtime::state::STALE;
 use crate::node::session::{Session, is_keyword};
@@ -21,6 +20,9 @@ const SHARD_COMMAND: &str = "raft.shard";
 /// Clients look for Redis's error code `OOM`.
 const OUT_OF_MEMORY: &str =
     "OOM command not allowed when this node is out of memory (see 'mem_limit' in INFO memory).";
+
+const VOTER_OUT_OF_MEMORY: &str =
+    "OOM command not allowed when a voter is out of memory (see 'mayfly status').";
 
 const WAITS_FOR_MEMORY: &str =
     "OOM this node has stopped applying writes for lack of memory (see 'mayfly status').";
@@ -63,7 +65,7 @@ pub(super) fn refusal(
     if spec.is_write() && shared.importing.refuses_writes() {
         return Some(CommandError::ReadOnly);
     }
-    if shared.is_out_of_memory()
+    if (shared.is_out_of_memory() || shared.apply.is_any_voter_leaking.load(Relaxed))
         && let Some(refusal) = refusal_for_memory(spec, argv, env)
     {
         return Some(CommandError::text(refusal));
@@ -80,26 +82,16 @@ fn refusal_for_memory(
     argv: &[&[u8]],
     env: &Env,
 ) -> Option<&'static str> {
-    match needs_log(spec, argv, env) && env.shared.apply.waits_for_memory.load(Relaxed) {
-        true => Some(WAITS_FOR_MEMORY),
-        false => {
-            let only_deletes = env.shared.apply.only_deletes.load(Relaxed);
-            let may_grow = spec.flags.contains(Flags::DENYOOM)
-                || only_deletes && spec.changes(argv) && !may_free_memory(spec, argv);
-            may_grow.then_some(OUT_OF_MEMORY)
-        }
+    let status = &env.shared.apply;
+    if needs_log(spec, argv, env) && status.waits_for_memory.load(Relaxed) {
+        return Some(WAITS_FOR_MEMORY);
     }
-}
-
-/// Whether a write deletes, or is of a kind that clients and operators need in order to delete.
-fn may_free_memory(spec: &'static CommandSpec, argv: &[&[u8]]) -> bool {
-    let keys = key_accesses(spec, argv);
-    match spec.name {
-        "debug" => false,
-        "xack" | "unlock" => true,
-        _ if keys.is_empty() || spec.runs_script() => true,
-        _ => keys.iter().any(|(_, access)| access.contains(KeyAccess::DELETE)),
-    }
+    let only_deletes =
+        status.only_deletes.load(Relaxed) || status.is_any_voter_leaking.load(Relaxed);
+    let may_grow =
+        spec.flags.contains(Flags::DENYOOM) || only_deletes && !is_read_or_deletion(spec, argv);
+    may_grow
+        .then(|| if env.shared.is_out_of_memory() { OUT_OF_MEMORY } else { VOTER_OUT_OF_MEMORY })
 }
 
 /// Whether the command cannot be answered from outdated local data.

@@ -104,9 +104,10 @@ pub(super) fn exchange_hotkeys(arguments: &[Vec<u8>], pass: &mut Pass, env: &Env
 }
 
 pub(super) fn report_memory(report: MemoryReport, pass: &mut Pass, env: &Env) {
-    let (limit, is_short) = (report.limit_bytes.to_string(), [b'0' + u8::from(report.is_short)]);
-    let cap = report.data_cap.unwrap_or(0).to_string();
-    let arguments: [&[u8]; 4] = [b"MEMORY", limit.as_bytes(), &is_short, cap.as_bytes()];
+    let pressure = [b'0' + u8::from(report.is_short) + u8::from(report.is_leaking())];
+    let cap = report.data_cap.filter(|_| !report.is_leaking()).unwrap_or(0);
+    let [limit, cap] = [report.limit_bytes, cap].map(|bytes| bytes.to_string());
+    let arguments: [&[u8]; 4] = [b"MEMORY", limit.as_bytes(), &pressure, cap.as_bytes()];
     pass.add_internal(command_id(b"raft.setting"), &arguments, env);
 }
 

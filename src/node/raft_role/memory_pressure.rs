@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 
 use super::compaction::LogBudget;
 use super::member::MemberState;
+use crate::engine::base::ceiling::MemoryReport;
 use crate::level::Feature;
 use crate::node::memory::{DataCap, Limits, Pressure};
 use crate::node::runtime::shared::Shared;
@@ -37,6 +38,11 @@ impl MemoryWatch {
     /// The size to which a cache must shrink for this node to stay within its limit. A report that
     /// is short and has no cap makes all nodes refuse growth.
     pub fn data_cap(&self, shared: &Shared) -> Option<u64> {
+        let is_leaking =
+            self.pressure.is_short() && shared.apply.only_deletes.load(Ordering::Relaxed);
+        if is_leaking && shared.level().has(Feature::LeakReports) {
+            return MemoryReport::LEAKING;
+        }
         let data = shared.apply.data_bytes.load(Ordering::Relaxed) as u64;
         let is_futile = self.data_cap.has_failed(&self.pressure, data)
             || shared.apply.waits_for_memory.load(Ordering::Relaxed);

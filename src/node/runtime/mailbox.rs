@@ -551,10 +551,7 @@ pub struct Run {
 
 impl Run {
     pub fn is_empty(&self) -> bool {
-        self.committed.is_empty()
-            && self.reads.is_empty()
-            && self.given_up.is_empty()
-            && self.leased.is_none()
+        self.committed.is_empty() && self.reads.is_empty() && self.given_up.is_empty()
     }
 }
 

@@ -130,6 +130,8 @@ pub struct ApplyStatus {
     /// The bound of a cache while no voter is under memory pressure; 0 if there is none.
     pub planned_bound: AtomicUsize,
     pub is_any_voter_short: AtomicBool,
+    /// A voter has reported `only_deletes`, which then applies to all nodes.
+    pub(crate) is_any_voter_leaking: AtomicBool,
     /// The node takes only reads and deletions, for lack of memory.
     pub(crate) only_deletes: AtomicBool,
     /// The node has stopped applying entries for lack of memory.
@@ -181,6 +183,7 @@ impl Default for ApplyStatus {
             write_room: AtomicUsize::new(usize::MAX),
             planned_bound: AtomicUsize::new(0),
             is_any_voter_short: AtomicBool::new(false),
+            is_any_voter_leaking: AtomicBool::new(false),
             only_deletes: AtomicBool::new(false),
             waits_for_memory: AtomicBool::new(false),
             has_cluster_settings: AtomicBool::new(false),

@@ -3,7 +3,7 @@
 use support::scratch::Scratch;
 
 use crate::client::{Client, Value};
-use crate::cluster::{Cluster, Layout, on_both_layouts};
+use crate::cluster::{Cluster, Layout, Node, on_both_layouts};
 use crate::permit;
 use crate::process::{anonymous_memory, run_tool};
 use crate::wait::{self, LONG};
@@ -11,6 +11,7 @@ use crate::wait::{self, LONG};
 on_both_layouts!(
     a_leak_stops_the_writes,
     a_leak_that_goes_on_leaves_reads_and_deletions,
+    a_leaking_voter_restricts_all_nodes_until_it_has_memory_again,
     a_node_holds_back_entries_that_would_kill_it,
 );
 
@@ -78,17 +79,57 @@ fn a_leak_that_goes_on_leaves_reads_and_deletions(layout: Layout) {
     check_within_limit(&cluster);
 }
 
-/// The writes come through a larger node, which has no reason to refuse them.
-fn a_node_holds_back_entries_that_would_kill_it(layout: Layout) {
-    let _permit = permit::heavy();
+/// Only the last node is small.
+fn start_unequal(layout: Layout) -> Cluster {
     let cluster = Cluster::start_each(3, |position| {
         let limit = if position == 2 { "" } else { "--memory-limit 1gb" };
         format!("{} {OPTIONS} --no-leader-timeout 2000 {limit}", layout.option())
     });
+    cluster.iter().for_each(Node::wait_for_level);
+    cluster
+}
+
+fn a_leaking_voter_restricts_all_nodes_until_it_has_memory_again(layout: Layout) {
+    let _permit = permit::heavy();
+    let cluster = start_unequal(layout);
+    let (mut small, mut large) = (cluster.client(2), cluster.client(0));
+    assert_eq!(large.call("RPUSH jobs 1 2 3"), Value::Integer(3));
+    let fill = (0..150).map(|key| format!("SETRANGE {key} 100000 x"));
+    large.pipeline(&fill.collect::<Vec<_>>()).unwrap();
+    until_refused_in_step(&mut large, &mut small, "DEBUG LEAK 262144");
+    // A voter that is merely short of memory restricts nothing else.
+    assert_eq!(large.call("PERSIST jobs"), Value::Integer(0));
+    let refusal = until_refused_in_step(&mut large, &mut small, "DEBUG LEAK 32768 FORCE");
+    assert!(refusal.contains("a voter is out of memory"), "{refusal}");
+    assert_eq!(large.call("LPOP jobs"), Value::bulk("1"));
+    assert_eq!(small.call("EVAL return(redis.call('LPOP','jobs')) 0"), Value::bulk("2"));
+    (0..150).for_each(|key| assert_eq!(small.call(&format!("DEL {key}")), Value::Integer(1)));
+    large.wait_for_reply("PERSIST jobs", &Value::Integer(0));
+    assert!(anonymous_memory(cluster[2].pid()) < LIMIT_BYTES);
+}
+
+/// Repeats a command, with a read after each that keeps another node from falling behind. Returns
+/// the first error.
+fn until_refused_in_step(writer: &mut Client, reader: &mut Client, command: &str) -> String {
+    let mut replies = (0..2000).map(|_| {
+        assert_eq!(reader.call("EXISTS none"), Value::Integer(0));
+        writer.call(command)
+    });
+    replies.find(|reply| matches!(reply, Value::Error(_))).expect("a refusal").text()
+}
+
+/// The writes are committed while the node is paused, so its report comes too late.
+fn a_node_holds_back_entries_that_would_kill_it(layout: Layout) {
+    let _permit = permit::heavy();
+    let cluster = start_unequal(layout);
+    cluster.make_leader(0);
     let (small, mut client, mut writer) = (&cluster[2], cluster.client(2), cluster.client(0));
     assert_eq!(client.call("SET key precious"), Value::ok());
+    until_refused_in_step(&mut writer, &mut client, "DEBUG LEAK 524288");
+    small.pause();
+    (0..80).for_each(|_| assert_eq!(writer.call("DEBUG LEAK 524288 FORCE"), Value::ok()));
+    small.resume();
     wait::until_true("a closed gate", LONG, || {
-        writer.pipeline(&vec!["DEBUG LEAK 262144 FORCE".to_owned(); 2]).unwrap();
         client.call("GET key").text().starts_with("OOM this node has stopped applying")
     });
     assert!(anonymous_memory(small.pid()) < LIMIT_BYTES);

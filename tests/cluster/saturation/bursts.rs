@@ -124,6 +124,29 @@ fn a_full_cache_serves_every_burst(layout: Layout) {
     });
 }
 
+#[test]
+fn a_burst_evicts_around_a_protected_database() {
+    let _permit = permit::exclusive();
+    let rig = Rig::start(Layout::Split, 3, "allkeys-lru");
+    let mut client = rig.cluster.client(0);
+    for line in ["CONFIG SET noeviction-databases 1", "SELECT 1"] {
+        assert_eq!(client.call(line), Value::ok());
+    }
+    // These become the least recently used keys.
+    (0..100).for_each(|key| _ = client.call(&format!("SET {key} 1")));
+    let cache = b"redis.call('SETRANGE', redis.call('INCR', 'n'), 2e5, 'x')";
+    let [select, pop] = ["SELECT 1", "LPOP jobs"].map(encode_line);
+    let requests =
+        [encode(&[b"EVAL", cache, b"0"]), select.clone(), write("RPUSH", "jobs", MB / 10)];
+    rig.repeat(Layout::Split, |node| {
+        rig.fill_cache();
+        burst(node, 300, &requests);
+        assert_eq!(burst(node, 300, &[select.clone(), pop.clone()]), 30 * MB);
+    });
+    assert_eq!(client.call("DBSIZE"), Value::Integer(100));
+    assert!(client.number::<u64>("evicted_keys") > 0);
+}
+
 fn a_full_store_delivers_every_job(layout: Layout) {
     const JOB_BYTES: usize = 100_000;
     const TAKE: &[u8] = b"local job = redis.call('LPOP', 'jobs') return job";

@@ -114,6 +114,7 @@ impl<'a> Load<'a> {
             }
             for &other in &self.ports {
                 scope.spawn(move || self.run_samples(other));
+                scope.spawn(move || self.read_by_script(other));
                 scope.spawn(move || self.produce(other));
                 scope.spawn(move || self.consume(other));
                 let subscribers = if matches!(phase, Phase::Net) { 30 } else { 1 };
@@ -168,6 +169,26 @@ impl<'a> Load<'a> {
                 if pipeline(client, sample).contains(&None) {
                     break;
                 }
+            }
+        });
+    }
+
+    /// A `no-writes` script bypasses the log, but must see exactly the writes before it.
+    fn read_by_script(&self, port: u16) {
+        const SCRIPT: &str = "#!lua flags=no-writes\nreturn tonumber(redis.call('GET', KEYS[1]))";
+        let (key, mut loader) = (self.key(&unique().to_string()), connect(port));
+        let load = || {
+            Some(loader.call_argv(&[b"SCRIPT", b"LOAD", SCRIPT.as_bytes()]))
+                .filter(|it| !is_busy(it))
+        };
+        let sha = wait::until("SCRIPT LOAD", 4 * LONG, load).text();
+        let (write, read) = (format!("INCR {key}"), format!("EVALSHA {sha} 1 {key}"));
+        let commands = [write.clone(), read.clone(), write, read];
+        self.repeat(port, |client| {
+            // The last read comes in a pass of its own.
+            let replies = [&commands[..3], &commands[3..]].map(|it| pipeline(client, it)).concat();
+            for pair in replies.chunks(2).filter(|pair| !pair.contains(&None)) {
+                assert_eq!(pair[0], pair[1]);
             }
         });
     }

@@ -28,7 +28,7 @@ use crate::level::Feature;
 pub(in crate::engine) struct Checkpoints {
     /// Outermost first. There are at most two: one for a transaction and one for a script.
     open: Vec<Checkpoint>,
-    budget: Budget,
+    pub(super) budget: Budget,
     /// The part of the request's reply that counts towards its budget.
     pub(super) result_bytes: usize,
     /// Why the whole request must be rolled back. Cleared with the outermost checkpoint.
@@ -143,8 +143,14 @@ impl Context<'_> {
         let data_bytes = self.keyspace.memory();
         run(self);
         // Skip the first argument: it is a key, and keys are charged when first modified.
-        let has_values = spec.is_write()
-            && !(matches!(spec.name, "del" | "unlink") && self.level.has(Feature::CleanupScripts));
+        let only_removes = || match spec.name {
+            "del" | "unlink" => true,
+            // The cleanup budget charges for each of these arguments itself.
+            "zrem" | "srem" | "hdel" => self.entry.checkpoints.budget.is_of_cleanup,
+            _ => false,
+        };
+        let has_values =
+            spec.is_write() && !(only_removes() && self.level.has(Feature::CleanupScripts));
         let values = if has_values { arguments.get(1..).unwrap_or_default() } else { &[] };
         let written = values.iter().map(|value| value.len()).sum();
         // A script has already charged its own commands.

@@ -18,6 +18,7 @@ use std::ops::Range;
 use indexmap::IndexMap;
 
 use crate::engine::base::bytes::SmallBytes;
+use crate::engine::keyspace::removed_entries::{PACKED_BYTES_MAX, RemovedEntries};
 use crate::engine::keyspace::table::Position;
 use crate::engine::keyspace::{Change, Database, Entry, EntryRef, Keyspace, Place};
 use crate::engine::types::containers::undo_log::UndoLog;
@@ -39,6 +40,10 @@ const STEPS_KEPT: usize = 256;
 /// its step.
 const CHANGED_KEY_BYTES: usize = 128;
 const REMOVED_KEY_BYTES: usize = 32;
+
+/// After this many removals, a section packs the entries instead, and charges less for each.
+const REMOVALS_UNPACKED: usize = 256;
+const PACKED_KEY_BYTES: usize = 4;
 
 /// Bytes charged each time that a command changes a large value.
 const LOGGED_CHANGE_BYTES: usize = 256;
@@ -67,6 +72,9 @@ struct Charge {
     start_bytes: usize,
     displaced_bytes: usize,
     step_bytes: usize,
+    removals: usize,
+    /// The steps of those removals, which are not part of `step_bytes`.
+    removal_bytes: usize,
     /// The number of changes to large values, and about the original size of those values.
     logged_changes: usize,
     logged_value_bytes: usize,
@@ -75,7 +83,7 @@ struct Charge {
 impl Charge {
     #[inline]
     fn bytes(&self) -> usize {
-        self.displaced_bytes.min(self.start_bytes) + self.step_bytes
+        self.displaced_bytes.min(self.start_bytes) + self.step_bytes + self.removal_bytes
     }
 
     /// The steps of large values, which end with a copy once they have grown to its size.
@@ -93,6 +101,7 @@ pub(in crate::engine) struct Undo {
     has_logged: bool,
     charge: Charge,
     steps: Vec<Step>,
+    removed: Option<Box<RemovedEntries>>,
     /// The size of each key's undo steps.
     spent: IndexMap<Place, usize, SecretState>,
     flushed: Vec<u8>,
@@ -176,7 +185,7 @@ impl Keyspace {
         let section = mem::take(&mut self.undo);
         self.sealed.bytes += SECTION_BYTES + section.charge.bytes();
         self.sealed.log_bytes += section.charge.log_bytes();
-        if !section.steps.is_empty() || !section.origins.is_empty() {
+        if !section.steps.is_empty() || section.removed.is_some() || !section.origins.is_empty() {
             self.sealed.sections.push(Undo { spent: IndexMap::default(), ..section });
         }
     }
@@ -193,6 +202,16 @@ impl Keyspace {
             // The margin covers the first steps, so that a full store can run ordinary scripts.
             logs => bytes + self.pools().map_or(0, |it| logs.saturating_sub(it.grace())),
         }
+    }
+
+    /// The current section's charge for the keys that it has created, modified or moved.
+    pub(in crate::engine) fn changed_key_bytes(&self) -> usize {
+        self.undo.charge.step_bytes
+    }
+
+    /// About the original size of the large values that the current section has modified.
+    pub(in crate::engine) fn logged_value_bytes(&self) -> usize {
+        self.undo.charge.logged_value_bytes
     }
 
     /// Declares that the running command only appends to its string and overwrites these ranges.
@@ -333,10 +352,19 @@ impl Keyspace {
         self.end_undo_log();
         self.before_change(database, hash, position);
         let entry = self.take_at(database, hash, position);
-        self.undo.charge.step_bytes += REMOVED_KEY_BYTES;
-        let place = self.undo.place(database, &entry.key);
-        if self.undo.spent(&place) != SAVED {
-            self.undo.steps.push(Step::Was(place.0, entry));
+        let packs =
+            self.undo.charge.removals >= REMOVALS_UNPACKED && entry.key.len() <= PACKED_BYTES_MAX;
+        let is_cheap = packs && self.level().has(Feature::CleanupScripts);
+        let undo = &mut self.undo;
+        undo.charge.removals += 1;
+        undo.charge.removal_bytes += if is_cheap { PACKED_KEY_BYTES } else { REMOVED_KEY_BYTES };
+        let place = undo.place(database, &entry.key);
+        match undo.spent(&place) {
+            SAVED => {}
+            _ if packs => {
+                undo.removed.get_or_insert_default().push(undo.steps.len(), place.0, entry)
+            }
+            _ => undo.steps.push(Step::Was(place.0, entry)),
         }
     }
 
@@ -395,6 +423,7 @@ impl Keyspace {
         }
         let undo = &mut self.undo;
         undo.is_on = false;
+        undo.removed = None;
         undo.steps.clear();
         undo.steps.shrink_to(STEPS_KEPT);
         undo.origins.clear();
@@ -441,7 +470,7 @@ impl Keyspace {
     }
 
     fn undo_section(&mut self) {
-        let Undo { steps, mut origins, .. } = mem::take(&mut self.undo);
+        let Undo { mut steps, mut removed, mut origins, .. } = mem::take(&mut self.undo);
         let (journal, interest) = (self.journal.take(), mem::take(&mut self.interest));
         for database in 0..origins.len() {
             while usize::from(origins[database]) != database {
@@ -450,7 +479,11 @@ impl Keyspace {
                 origins.swap(database, origin.into());
             }
         }
-        steps.into_iter().rev().for_each(|step| self.step_back(step));
+        let last_step = || match removed.as_mut().and_then(|it| it.pop(steps.len())) {
+            Some((database, entry)) => Some(Step::Was(database, entry)),
+            None => steps.pop(),
+        };
+        std::iter::from_fn(last_step).for_each(|step| self.step_back(step));
         (self.journal, self.interest) = (journal, interest);
     }
 

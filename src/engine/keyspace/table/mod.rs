@@ -32,6 +32,7 @@ pub(super) use detached::Detached;
 use index::{Home, Index};
 pub(super) use probe::Probe;
 use segment::{Segment, Slot};
+pub(super) use slabs::{OBJECTS_PER_PAGE, PAGE_BYTES, RECORD_BYTES_MAX};
 use slabs::{Shape, Slabs};
 pub use slot_counts::KeyCounts;
 use slot_counts::SlotCounts;

@@ -18,16 +18,16 @@ use crate::engine::types::string::StringRef;
 use crate::engine::types::value::{Value, ValueRef};
 use crate::sys::{copy_cold, prefetch, prefetch_start};
 
-const PAGE_BYTES: usize = 64 << 10;
+pub const PAGE_BYTES: usize = 64 << 10;
 
 /// Longer records would leave too much of a page unused.
-const RECORD_BYTES_MAX: usize = 8 << 10;
+pub const RECORD_BYTES_MAX: usize = 8 << 10;
 
 /// A record starts with the length of its key.
 const HEADER_BYTES: usize = 2;
 
 /// 48 KiB, which is one of the allocator's size classes.
-const OBJECTS_PER_PAGE: usize = 2048;
+pub const OBJECTS_PER_PAGE: usize = 2048;
 
 /// A class is compacted when its holes exceed this share of its records, or either limit. Filling
 /// the most holes takes about 300 µs.

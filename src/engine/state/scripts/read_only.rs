@@ -12,7 +12,7 @@ use std::sync::Arc;
 use super::cache::{ScriptOrigin, Sha};
 use super::shebang::ScriptFlags;
 
-/// A full set starts over.
+/// A full set starts over. All three take at most 300 KiB, so they are charged to no pool.
 const NAMES_MAX: usize = 1024;
 
 /// Calls of functions with longer names are always logged.
@@ -98,4 +98,17 @@ fn the_names_are_bounded() {
         known.note_function(name.as_bytes(), ScriptFlags::NO_WRITES);
     }
     assert!(known.0.functions.len() == 1 && known.has_function(NAMES_MAX.to_string().as_bytes()));
+}
+
+#[test]
+fn full_sets_take_little_memory() {
+    use crate::sys::counting::heap_bytes;
+    let (before, mut known) = (heap_bytes(), ReadOnlyScripts::default());
+    for name in (0..NAMES_MAX).map(|it| format!("{it:0NAME_BYTES_MAX$}").into_bytes()) {
+        known.note_function(&name, ScriptFlags::NO_WRITES);
+        known.note_script(Sha::of(&name), ScriptFlags::NO_WRITES, ScriptOrigin::Load);
+        known.note_script(Sha::of(&name[1..]), ScriptFlags::NO_WRITES, ScriptOrigin::Eval);
+    }
+    let bytes = heap_bytes().wrapping_sub(before);
+    assert!(known.0.evictable.len() == NAMES_MAX && bytes < 300 << 10, "{bytes}");
 }

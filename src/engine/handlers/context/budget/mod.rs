@@ -5,7 +5,8 @@
 //!   the command table, and checks its [`Room`] before allocating. Any other command adds at most a
 //!   small multiple of its argument size, plus [`COMMAND_GROWTH_BYTES`].
 //! - A script or transaction has one [`Budget`] for all its commands, including the undo log, and
-//!   is rolled back if it exceeds the budget (`rollback`).
+//!   is rolled back if it exceeds the budget (`rollback`). A script may get a second run
+//!   (`cleanup`).
 //! - Near the memory ceiling, commands that add data are rejected. This limits what a
 //!   pipeline can add. A cache evicts instead.
 //! - From level 5, a command without the `denyoom` flag that is about to add data calls
@@ -17,6 +18,8 @@
 //! The reply to a read exists on one node only, which limits it according to its own free memory
 //! ([`crate::engine::base::reply::ReplyBound`]). That to a write has a budget, since nothing could
 //! bring back what it contained: pops are checked beforehand, and other requests are rolled back.
+
+pub(in crate::engine) mod cleanup;
 
 use super::database_limit;
 use super::rollback::Failure;
@@ -32,7 +35,7 @@ use crate::engine::types::string::CHUNKED_LEN_MIN;
 use crate::engine::types::value::ValueRef;
 use crate::level::{Feature, Level};
 use crate::limits::{
-    COMMAND_GROWTH_BYTES, REQUEST_HEADROOM_SHARE, REQUEST_OVERSHOOT_BYTES_MIN,
+    COMMAND_GROWTH_BYTES, HEADROOM_BYTES_MIN, REQUEST_HEADROOM_SHARE, REQUEST_OVERSHOOT_BYTES_MIN,
     REQUEST_OVERSHOOT_SHARE, SHORT_REPLY_BYTES,
 };
 
@@ -100,6 +103,8 @@ pub(in crate::engine) struct Budget {
     drain_bytes: usize,
     /// The size of the data at the start.
     pub(super) start_bytes: usize,
+    /// A [`cleanup::CleanupBudget`] sets `held_bytes_max` before each command.
+    pub(super) is_of_cleanup: bool,
 }
 
 impl Budget {
@@ -119,8 +124,8 @@ impl Budget {
             return Self {
                 data_bytes_max: start.saturating_add(growth),
                 held_bytes_max,
-                drain_bytes: 0,
                 start_bytes: start,
+                ..Self::default()
             };
         }
         let by_maxmemory = keyspace.maxmemory().map_or(usize::MAX, |maxmemory| {
@@ -143,6 +148,7 @@ impl Budget {
             held_bytes_max,
             drain_bytes: draining - data_bytes_max,
             start_bytes: start,
+            is_of_cleanup: false,
         }
     }
 
@@ -166,7 +172,7 @@ impl Budget {
     /// Limit on the data plus the undo log while the data is smaller than at the start. The undo
     /// step of a removed key takes about twice its charge, so this is half of the unused memory.
     fn cleanup_bytes(self, keyspace: &Keyspace, data_bytes: usize) -> usize {
-        match data_bytes < self.start_bytes {
+        match data_bytes < self.start_bytes && !self.is_of_cleanup {
             true => self.start_bytes + unused_bytes(keyspace, self.start_bytes) / 4,
             false => 0,
         }
@@ -222,6 +228,9 @@ pub(in crate::engine) fn headroom(keyspace: &Keyspace) -> usize {
 #[inline]
 fn headroom_at(keyspace: &Keyspace, data_bytes: usize) -> usize {
     match keyspace.can_make_room() {
+        _ if keyspace.ceiling().is_any_voter_leaking() => {
+            keyspace.pools().map_or(0, |it| it.grace()).max(HEADROOM_BYTES_MIN)
+        }
         // The extra headroom relies on evicting afterwards as much as the request has added.
         true if keyspace.is_dense() && keyspace.protected_bytes() <= data_bytes / 2 => {
             keyspace.ceiling().dense_headroom(data_bytes)

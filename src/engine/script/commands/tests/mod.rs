@@ -1,4 +1,5 @@
 mod builtins;
+mod cleanup;
 mod defects;
 mod determinism;
 mod metering;
