@@ -6,6 +6,7 @@
 use super::plain_client::PlainClient;
 use super::protocol::FLUSH;
 use super::queue::{Kind, Queue, Target};
+use super::topology::Topology;
 use super::{keyspace, server, split, transactions};
 use crate::engine::base::error::CommandError;
 use crate::engine::base::slot::Layout;
@@ -153,6 +154,19 @@ impl NetRole {
             Plan::Server(it) if !it.needs_all_shards() && !self.env.is_serving() => Plan::Local,
             plan => plan,
         };
+        self.follow_plan(ring, client, (plan, is_queued), call, bytes)
+    }
+
+    #[inline]
+    fn follow_plan(
+        &mut self,
+        ring: &mut Ring,
+        client: &mut Client,
+        (plan, is_queued): (Plan, bool),
+        call @ (id, spec, argv): Call<'_>,
+        bytes: usize,
+    ) -> Option<Dispatched> {
+        let layout = self.forwarding().topology.layout;
         if self.pause.is_active()
             && self.pause.applies_to(client, spec, argv)
             && let Some(dispatched) = self.hold_or_redirect(ring, client, id, argv)
@@ -161,6 +175,13 @@ impl NetRole {
         }
         let is_local = matches!(plan, Plan::Local) && !is_queued;
         if is_local && !spec.runs_script() {
+            // The user may just have been added through another node.
+            if server::is_failed_login(spec, argv, self.users.view(&self.env).users)
+                && self.env.is_serving()
+                && self.run_first(ring, client, server::catch_up)
+            {
+                return wait_for_replies(client);
+            }
             return self.prepare_local(client, spec, argv);
         }
         let refusal = admission::refusal(&client.session, spec, argv, &self.users, &self.env);
@@ -175,7 +196,13 @@ impl NetRole {
             self.admit_or_refuse(ring, client, (id, spec), argv, refusal);
             return Some(Dispatched::Done);
         }
-        if spec.runs_script() && self.must_copy_script(ring, client, spec, argv) {
+        if spec.runs_script()
+            && spec.name.starts_with("evalsha")
+            && !self.forwarding().topology.scripts.contains(argv[1])
+            && self.run_first(ring, client, |queue, topology| {
+                server::copy_script(argv[1], queue, topology)
+            })
+        {
             return wait_for_replies(client);
         }
         match plan {
@@ -245,23 +272,19 @@ impl NetRole {
         None
     }
 
-    /// Whether an EVALSHA must wait until all shards have its script.
-    fn must_copy_script(
+    /// Sends requests ahead of the client's next command, once. Returns whether that must wait.
+    fn run_first(
         &mut self,
         ring: &mut Ring,
         client: &mut Client,
-        spec: &CommandSpec,
-        argv: &[&[u8]],
+        add: impl FnOnce(&mut Queue, &Topology),
     ) -> bool {
         let (is_idle, number) = (client.outstanding == 0, Some(client.session.commands));
         let (plain, context) = self.context(ring, client);
-        let topology = &context.forwarding.topology;
-        let is_needed = spec.name.starts_with("evalsha")
-            && !topology.scripts.contains(argv[1])
-            && plain.checked_script != number;
+        let is_needed = plain.prepared != number;
         if is_needed && is_idle {
-            plain.checked_script = number;
-            server::copy_script(argv[1], &mut plain.queue, topology);
+            plain.prepared = number;
+            add(&mut plain.queue, &context.forwarding.topology);
             self.send_forwarded(ring, client);
         }
         is_needed

@@ -54,8 +54,8 @@ pub(in crate::node::net_role) struct PlainClient {
     pub(super) is_watch_lost: bool,
     /// It has lost a lock or a reply, which only closing the connection can tell it.
     pub(super) must_close: bool,
-    /// The number of the last command whose script was looked for.
-    pub(super) checked_script: Option<u64>,
+    /// The number of the last command for which requests were sent in advance.
+    pub(super) prepared: Option<u64>,
     /// When the replies in its output must be sent, although more are to come.
     pub(super) flush_at_ms: Option<Millis>,
     /// It is in [`Forwarding::polled`].

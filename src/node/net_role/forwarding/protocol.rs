@@ -24,6 +24,9 @@ pub(super) const INVALIDATE: &[u8] = b"INVALIDATE";
 /// Replies with OK, whatever the user may do.
 pub(super) const PING: &[u8] = b"PING";
 
+/// Replies once the node has applied all acknowledged writes, whatever the user may do.
+pub(super) const CATCH_UP: &[u8] = b"CATCHUP";
+
 /// Runs only if the shard has the slots that the entry node expects. Replies with their
 /// fingerprint, followed by a text that is the same only as long as they have not changed.
 pub(super) const STAMP: &[u8] = b"STAMP";

@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use super::links::cluster_id;
 use super::protocol::{
-    BLOCKED, DATABASE, FLUSH, INVALIDATE, LINK, NOT_RUN, PING, SESSION, STAMP, UNWATCH,
+    BLOCKED, CATCH_UP, DATABASE, FLUSH, INVALIDATE, LINK, NOT_RUN, PING, SESSION, STAMP, UNWATCH,
 };
 use super::queue::Target;
 use super::topology::Topology;
@@ -25,7 +25,7 @@ use crate::node::commands;
 use crate::node::net_role::clients::{Client, Hold};
 use crate::node::net_role::dispatch::Dispatched;
 use crate::node::net_role::env::Env;
-use crate::node::net_role::{NetRole, admission, proposals, tracking};
+use crate::node::net_role::{NetRole, admission, proposals, pubsub, tracking};
 use crate::node::runtime::login::LINK_PERMISSION;
 use crate::node::runtime::state::NodeState;
 use crate::node::session::{FORWARDED_LIBRARY, ListenerKind, Session};
@@ -146,6 +146,8 @@ impl NetRole {
             [UNWATCH] => proposals::unwatch(&mut client.session, &mut self.pass, &self.env),
             [INVALIDATE] => self.write(ring, client, FLUSH),
             [PING] if may_run => self.reply(ring, client, Reply::ok),
+            // Any linearizable read will do.
+            [CATCH_UP] => pubsub::query_cluster(client, &[b"numpat".to_vec()], &mut self.pass),
             [STAMP] if may_run && remote.has_same_map && topology.shard.view().has_joined => {
                 let fingerprint = topology.fingerprint(topology.own);
                 let stamp = format!("{fingerprint} {} {}", client.session.id, topology.own_version);

@@ -114,3 +114,17 @@ fn tracking_covers_all_shards() {
     shards.kill_shard(2);
     assert_eq!(next(&mut chosen), "[invalidate Null]");
 }
+
+#[test]
+fn a_new_password_works_at_once_on_a_follower_that_is_behind() {
+    let shards = start(1, 3, "");
+    let (cluster, leader) = (&shards.shards[0], shards.shards[0].leader());
+    let follower = (leader + 1) % 3;
+    let (admin, user) = (&mut cluster.client(leader), &mut cluster.client(follower));
+    check(user, "AUTH app word; PING", "-WRONGPASS PONG");
+    cluster[follower].pause();
+    user.send_command("AUTH app word");
+    check(admin, "ACL SETUSER app on >word", "OK");
+    cluster[follower].resume();
+    assert_eq!(next(user), "OK");
+}
