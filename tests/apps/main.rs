@@ -13,6 +13,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod balancer;
+mod growing;
 mod redis_rs;
 mod redis_rs_discovery;
 mod same_port;

@@ -9,7 +9,7 @@ use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout, NODES};
 use crate::process::{Process, free_ports, run_tool};
 
-const FOLDER: &str = env!("CARGO_MANIFEST_DIR");
+pub const FOLDER: &str = env!("CARGO_MANIFEST_DIR");
 
 /// A program prints this to have the leader killed.
 const KILL: &str = "kill the leader";

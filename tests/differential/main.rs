@@ -23,6 +23,7 @@
 
 mod blocked;
 mod docs;
+mod forwarded;
 mod keyspace;
 mod pair;
 mod replica;
@@ -59,6 +60,8 @@ const KINDS_MAX: usize = 12;
 
 struct Sides {
     cluster: Cluster,
+    /// The shard that the clients connect to, if that is not `cluster`.
+    entry: Option<Cluster>,
     _redis: Node,
     ports: Ports,
 }
@@ -67,12 +70,15 @@ impl Sides {
     fn start(reference: Reference) -> Self {
         // The cluster keeps the permit.
         let _permit = support::permit::heavy();
-        let cluster = Cluster::start(Layout::Folded);
+        Self::around(Cluster::start(Layout::Folded), None, reference)
+    }
+
+    fn around(cluster: Cluster, entry: Option<Cluster>, reference: Reference) -> Self {
         let port = free_ports(1);
         let redis =
             support::servers::start(&reference.program(), port, &reference.module_options());
-        let mayfly = cluster.ports();
-        Self { cluster, _redis: redis, ports: Ports { reference, redis: port, mayfly } }
+        let mayfly = entry.as_ref().unwrap_or(&cluster).ports();
+        Self { cluster, entry, _redis: redis, ports: Ports { reference, redis: port, mayfly } }
     }
 
     /// The commands for a seed, without those that cannot be compared.
@@ -81,6 +87,9 @@ impl Sides {
         steps.retain(|step| !avoided::is_avoided(self.ports.reference, step));
         if steps.iter().any(|step| differences::is_among("hello reset", &step.words)) {
             steps.retain(|step| !avoided::needs_resp3(step));
+        }
+        if self.entry.is_some() {
+            forwarded::keep_comparable(&mut steps);
         }
         steps
     }
@@ -182,16 +191,16 @@ fn libraries(redis: u16) -> Vec<Vec<u8>> {
 
 #[test]
 fn a_cluster_answers_as_redis_does_and_its_nodes_agree() {
-    compare_with(Reference::Redis, REDIS_COMMANDS);
+    compare_with(Sides::start(Reference::Redis), REDIS_COMMANDS);
 }
 
 #[test]
 fn a_cluster_answers_as_valkey_does_and_its_nodes_agree() {
-    compare_with(Reference::Valkey, VALKEY_COMMANDS);
+    compare_with(Sides::start(Reference::Valkey), VALKEY_COMMANDS);
 }
 
-fn compare_with(reference: Reference, commands: u64) {
-    let mut sides = Sides::start(reference);
+fn compare_with(mut sides: Sides, commands: u64) {
+    let reference = sides.ports.reference;
     let family = std::env::var("MAYFLY_DIFF_FAMILY").unwrap_or_default();
     let mut families = grammar::read(grammar::TEXT).unwrap_or_else(|error| panic!("{error}"));
     let is_wanted = |name: &str| family.split(',').any(|prefix| name.starts_with(prefix));

@@ -20,15 +20,16 @@ use crate::time::parse_seconds;
 #[derive(Args)]
 pub struct Options {
     /// Parts to run
-    #[arg(long, value_delimiter = ',', default_value = "memory,cpu,topology,migration,scaling")]
+    #[arg(long, value_delimiter = ',')]
+    #[arg(default_value = "memory,cpu,forwarding,topology,migration,scaling")]
     only: Vec<Part>,
     /// Number of keys, each with a 64-byte value (memory, migration, scaling)
     #[arg(long, default_value_t = 3_000_000, value_parser = value_parser!(u32).range(1..))]
     keys: u32,
-    /// Number of rounds (cpu, migration), or of leader changes (topology)
+    /// Number of rounds (cpu, forwarding, migration), or of leader changes (topology)
     #[arg(long, default_value_t = 5, value_parser = value_parser!(u16).range(1..))]
     rounds: u16,
-    /// Requests per measurement, to be multiplied by the pipeline depth (cpu)
+    /// Requests per measurement, to be multiplied by the pipeline depth (cpu, forwarding)
     #[arg(long, default_value_t = 100_000, value_parser = value_parser!(u32).range(1..))]
     requests: u32,
     /// Numbers of shards (topology)
@@ -54,6 +55,8 @@ enum Part {
     Memory,
     /// CPU time per request, compared with an unsharded cluster
     Cpu,
+    /// CPU time per request of a plain client on three shards, compared with a cluster client
+    Forwarding,
     /// Traffic and CPU time between shards, idle and per leader change
     Topology,
     /// Time and client pause of a slot migration, compared with Valkey
@@ -67,7 +70,8 @@ pub fn run(options: &Options) -> Result<()> {
     for part in &options.only {
         let table = match part {
             Part::Memory => footprint::run(options),
-            Part::Cpu => cpu::run(options),
+            Part::Cpu => cpu::run(options, &cpu::SHARDING),
+            Part::Forwarding => cpu::run(options, &cpu::FORWARDING),
             Part::Topology => topology::run(options),
             Part::Migration => migration::run(options),
             Part::Scaling => scaling::run(options),

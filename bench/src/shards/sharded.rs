@@ -20,13 +20,19 @@ pub struct Sharded {
     pub shards: Vec<Cluster>,
     first_port: u16,
     initial: u16,
+    options: &'static str,
 }
 
 impl Sharded {
     /// Starts `count` shards that divide the slots evenly, with ports for `room` more.
     pub fn start(count: u16, room: u16) -> Result<Self> {
+        Self::start_with(count, room, "")
+    }
+
+    /// Like [`Sharded::start`], with further options for all nodes.
+    pub fn start_with(count: u16, room: u16, options: &'static str) -> Result<Self> {
         let first_port = free_ports((count + room) * NODES)?;
-        let mut sharded = Self { shards: Vec::new(), first_port, initial: count };
+        let mut sharded = Self { shards: Vec::new(), first_port, initial: count, options };
         sharded.add(count)?;
         Ok(sharded)
     }
@@ -39,8 +45,12 @@ impl Sharded {
         let (initial, seeds) = (initial.join(","), seeds.join(","));
         for _ in 0..count {
             let index = self.shards.len() as u16;
-            let options =
-                format!("--shard {} --initial-shards {initial} --shard-seeds {seeds}", index + 1);
+            let options = format!(
+                "--shard {} --initial-shards {initial} --shard-seeds {seeds} {}",
+                index + 1,
+                self.options
+            );
+            let options = options.trim_end().to_owned();
             let port = self.first_port + index * NODES;
             self.shards.push(Cluster::start_each_with(port, vec![options; NODES.into()])?);
         }

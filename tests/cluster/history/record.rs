@@ -159,7 +159,7 @@ impl Names {
 /// Classifies an error reply. `before` has the replies to the operation's earlier commands.
 pub fn outcome_of_error(text: &str, before: &[Value]) -> Result<Outcome, String> {
     match text.split(' ').next() {
-        Some("NOCLUSTER" | "LOADING" | "CLUSTERDOWN" | "EXECABORT" | "MOVED") => {
+        Some("NOCLUSTER" | "LOADING" | "CLUSTERDOWN" | "SHARDDOWN" | "EXECABORT" | "MOVED") => {
             Ok(Outcome::Fail(text.to_owned()))
         }
         // A script that declares no keys is not redirected.

@@ -53,8 +53,9 @@ fn pipeline(client: &mut Client, commands: &[String]) -> Vec<Option<Value>> {
     let first_refused = replies.iter().position(is_busy);
     for (at, (command, reply)) in commands.iter().zip(&replies).enumerate() {
         let Value::Error(text) = reply else { continue };
-        let is_of_node =
-            ["TIMEOUT", "LOADING", "CLUSTERDOWN", "OOM"].iter().any(|it| text.starts_with(it));
+        let is_of_node = ["TIMEOUT", "LOADING", "CLUSTERDOWN", "SHARDDOWN", "OOM"]
+            .iter()
+            .any(|it| text.starts_with(it));
         assert!(!is_of_node && first_refused.is_some_and(|it| it <= at), "{command:.80}: {text}");
     }
     if first_refused.is_some() {

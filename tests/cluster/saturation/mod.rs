@@ -24,14 +24,15 @@ const OPTIONS: &str = "--no-leader-timeout 1000 --busy-reply-threshold 1000 --me
 /// The log's limit, and the batches that the clients can have in flight.
 const LOG_BYTES_MAX: u64 = 64 << 20;
 
-/// Takes clusters, each with a hash tag that it owns.
-fn saturate(clusters: &[(&Cluster, String)]) {
+/// Takes clusters, each with the hash tag for its clients, and whether to load the leader in each
+/// round of a phase.
+fn saturate(clusters: &[(&Cluster, String)], rounds: &[bool]) {
     let seconds = Duration::from_secs(variable("MAYFLY_SATURATION_SECONDS").unwrap_or(3));
     let nodes = || clusters.iter().flat_map(|(cluster, _)| cluster.iter());
     nodes().for_each(Node::wait_for_level);
     let terms: Vec<_> = nodes().map(Node::term).collect();
     for phase in [Phase::Apply, Phase::Raft, Phase::Net, Phase::SlowRequests] {
-        for on_leader in [true, false] {
+        for &on_leader in rounds {
             println!("{phase:?}, on the leader: {on_leader}");
             thread::scope(|scope| {
                 for (cluster, tag) in clusters {
@@ -63,7 +64,7 @@ fn watch_log(node: &Node, time: Duration) {
 fn saturate_cluster(options: &str) {
     let _permit = permit::exclusive();
     let cluster = Cluster::listed(3, &format!("{OPTIONS} {options}")).started();
-    saturate(&[(&cluster, "tag".to_owned())]);
+    saturate(&[(&cluster, "tag".to_owned())], &[true, false]);
 }
 
 #[test]
@@ -102,5 +103,13 @@ fn two_split_shards() {
     let _permit = permit::exclusive();
     let all = Shards::start_with(2, 3, &format!("{OPTIONS} --layout split"));
     let tags = [0, 1].map(|at| (&all.shards[at], all.key_in(at).replace(['{', '}'], "")));
-    saturate(&tags);
+    saturate(&tags, &[true, false]);
+}
+
+#[test]
+fn two_shards_that_forward_to_each_other() {
+    let _permit = permit::exclusive();
+    let options = format!("{OPTIONS} --layout split --plain-clients yes --spread-databases 0");
+    let all = Shards::start_with(2, 3, &options);
+    saturate(&[0, 1].map(|at| (&all.shards[at], all.key_in(1 - at))), &[true]);
 }

@@ -7,7 +7,7 @@ use crate::history::fleet::Fleet;
 use crate::history::proxy::Passage;
 use crate::wait;
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
     KillLeader,
     PauseLeader,
@@ -22,7 +22,11 @@ pub enum Fault {
     BreakLinks,
     /// Leaders die while no shard can reach another.
     PartitionAndKillLeaders,
+    /// Every shard changes its leader, and all nodes but the first [`STEADY_NODES`] are restarted.
+    Maintenance,
 }
+
+pub const STEADY_NODES: usize = 2;
 
 pub const FAULTS: [Fault; 8] = [
     Fault::KillLeader,
@@ -38,6 +42,17 @@ pub const FAULTS: [Fault; 8] = [
 impl Fault {
     /// Causes the fault in two shards, so that it likely hits a migration, and then ends it.
     pub fn strike(self, fleets: &mut [Fleet], random: &mut Random) {
+        if self == Self::Maintenance {
+            for (name, fleet) in fleets.iter_mut().enumerate() {
+                self.begin(fleet, random);
+                for node in if name == 0 { STEADY_NODES } else { 0 }..fleet.len() {
+                    fleet.terminate(node);
+                    fleet.settle();
+                    fleet[node].wait_ready();
+                }
+            }
+            return;
+        }
         let spared = random.below(fleets.len());
         // The longest outlasts the timeout of a link between shards.
         let time = Duration::from_millis(random.pick(&[300, 1200, 3500]));
@@ -55,6 +70,7 @@ impl Fault {
         let (leader, all) = (fleet.leader(), fleet.all());
         let (followers, outside) = (fleet.others(&[leader]), [fleet.network.other_shards()]);
         match self {
+            Self::Maintenance => fleet.make_leader(random.pick(&followers)),
             Self::KillLeader => fleet.kill(leader),
             Self::PauseLeader => fleet.pause(leader),
             Self::IsolateLeader => fleet.network.set_between(&[leader], &followers, Passage::Lost),

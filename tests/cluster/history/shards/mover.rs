@@ -39,6 +39,7 @@ impl Mover {
     fn visit(&self, port: u16) -> Option<(Client, Shard)> {
         let mut client = Client::try_connect(port).ok()?;
         client.set_timeout(ANSWER_TIME).ok()?;
+        client.try_call("CLIENT CAPA shard").ok()?;
         let Value::Bulk(bytes) = client.try_call("RAFT.SHARD STATE").ok()? else { return None };
         let shard = shard::decode::<Option<Shard>>(&bytes).unwrap()?;
         let succeeded = shard.history().iter().filter(|job| job.outcome == Outcome::Succeeded);

@@ -28,6 +28,8 @@ struct Journal {
 }
 
 pub struct Queues {
+    /// Whether every request must succeed, however long it takes.
+    pub is_strict: bool,
     keys: [String; 2],
     ports: Vec<u16>,
     last: AtomicI64,
@@ -43,7 +45,13 @@ enum Answer {
 impl Queues {
     pub fn new(number: usize, ports: Vec<u16>) -> Self {
         let keys = ["popped", "moved"].map(|name| format!("{{{name}:{number}}}"));
-        Self { keys, ports, last: AtomicI64::new(0), journals: Default::default() }
+        Self {
+            is_strict: false,
+            keys,
+            ports,
+            last: AtomicI64::new(0),
+            journals: Default::default(),
+        }
     }
 
     fn call(&self, node: usize, link: &mut Option<Client>, command: &str) -> Answer {
@@ -51,7 +59,10 @@ impl Queues {
         else {
             return Answer::NotRun;
         };
-        let reply = client.set_timeout(ANSWER_TIME).and_then(|()| client.try_call(command));
+        let timeout = if self.is_strict { PATIENCE } else { ANSWER_TIME };
+        let reply = client.set_timeout(timeout).and_then(|()| client.try_call(command));
+        let has_failed = matches!(reply, Err(_) | Ok(Value::Error(_)));
+        assert!(!(self.is_strict && has_failed), "{command} at node {node}: {reply:?}");
         let Ok(reply) = reply else { return Answer::Unknown };
         *link = Some(client);
         let Value::Error(text) = &reply else { return Answer::Reply(reply) };

@@ -24,6 +24,9 @@ const PIPELINE_MAX: usize = 5;
 /// Keys that were never used before, and the history of their clients.
 pub struct Workload {
     prefix: String,
+    pub answer_time: Duration,
+    /// Whether all scripts declare their keys, so that a node can forward them.
+    pub declares_keys: bool,
     connections: AtomicU32,
     appends: AtomicUsize,
     /// The number of keys given to MSET. It overwrites, so each of them is written only once.
@@ -37,6 +40,8 @@ impl Workload {
         Self {
             // The hash tag keeps the keys in one slot.
             prefix: format!("{{text:{number}}}"),
+            answer_time: ANSWER_TIME,
+            declares_keys: false,
             connections: AtomicU32::new(0),
             appends: AtomicUsize::new(0),
             mset_keys: AtomicUsize::new(0),
@@ -100,7 +105,7 @@ impl Workload {
 
     fn connect(&self, node: usize, port: u16) -> Option<Connection> {
         let client = Client::try_connect(port).ok()?;
-        client.set_timeout(ANSWER_TIME).ok()?;
+        client.set_timeout(self.answer_time).ok()?;
         Some(Connection { client, number: self.connections.fetch_add(1, SeqCst), node })
     }
 
@@ -119,7 +124,7 @@ impl Workload {
     }
 
     fn choose_read(&self, random: &mut Random) -> Request {
-        let script = Form::Script { declares_keys: random.below(2) == 0 };
+        let script = Form::Script { declares_keys: random.below(2) == 0 || self.declares_keys };
         let form =
             random.pick(&[Form::Single, Form::Single, Form::Mget, Form::Mget, Form::Multi, script]);
         let steps = (0..step_count(form, random)).map(|_| self.random_read(random));
@@ -127,7 +132,7 @@ impl Workload {
     }
 
     fn choose_write(&self, random: &mut Random) -> Request {
-        let script = Form::Script { declares_keys: random.below(2) == 0 };
+        let script = Form::Script { declares_keys: random.below(2) == 0 || self.declares_keys };
         let form = random.pick(&[Form::Single, Form::Mset, Form::Multi, script]);
         let steps = (0..step_count(form, random)).map(|_| match form {
             Form::Mset => {
