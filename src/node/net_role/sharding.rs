@@ -82,7 +82,9 @@ impl Sharding {
     /// on any node.
     pub fn route_of(&self, database: u8, id: CommandId, argv: &[&[u8]]) -> Route {
         let spec = spec(id);
-        match spec.name != "sunsubscribe" && resolve(spec, &argv[1..]).is_ok() {
+        // The engine routes a subcommand before it checks its arity, which only the owner does.
+        let is_for_owner = || self.layout.is_plain() && !spec.subcommands.is_empty();
+        match spec.name != "sunsubscribe" && (resolve(spec, &argv[1..]).is_ok() || is_for_owner()) {
             true => route_in(self.layout, database, id, &argv[1..]),
             false => Route::NoKeys,
         }
