@@ -12,6 +12,7 @@ use super::import::{self, ImportTask};
 use super::restore::{self, RestoreTask};
 use super::status::{self, flag, option};
 use super::{ConfigError, NodeConfig, Settings, StatusConfig, Tunables, file};
+use crate::engine::base::settings::DatabaseSetting;
 use crate::limits::SHARD_NAME_BYTES_MAX;
 use crate::shard::{ID_RECORD, LAYOUT_RECORD, is_valid_name};
 
@@ -31,6 +32,12 @@ pub struct ShardJob {
 #[derive(Clone, Debug)]
 pub(crate) enum Task {
     Reach(Goal, Measure),
+    /// Like [`Goal::Enable`], but first changes these settings.
+    EnableWith(String, Vec<(DatabaseSetting, String)>),
+    Move {
+        database: u8,
+        target: String,
+    },
     /// Removes these shards, although they are down and own slots.
     GiveUp(Vec<String>),
     /// Sends a command to all shards. Its last argument may have to be read from stdin.
@@ -74,9 +81,10 @@ pub(super) fn command() -> clap::Command {
         "enable",
         "Make an unsharded cluster the first shard, with its data",
         "It first reports what would stop working. This step cannot be undone.",
-        &["1 --dry-run", "1"],
+        &["1 --dry-run", "1", "1 --plain-clients yes --spread-databases 1"],
     )
-    .arg(names().help("The name of the shard"));
+    .arg(names().help("The name of the shard"))
+    .args(DatabaseSetting::OF_SHARDS.map(setting));
     let add = subcommand(
         "add",
         "Add shards, and move a share of the slots to them",
@@ -114,7 +122,29 @@ pub(super) fn command() -> clap::Command {
     clap::Command::new("shard")
         .about("Enable sharding; add, remove, rebalance or configure shards; or import into them")
         .subcommand_required(true)
-        .subcommands([enable, add, remove, rebalance, apply(), import].map(with_common_options))
+        .subcommands(
+            [enable, add, remove, rebalance, move_database(), apply(), import]
+                .map(with_common_options),
+        )
+}
+
+fn setting(setting: DatabaseSetting) -> Arg {
+    option(setting.name(), if setting.is_switch() { "yes|no" } else { "list" })
+        .value_parser(move |text: &str| setting.normalize(text).map_err(|it| it.to_string()))
+        .help(setting.doc())
+}
+
+fn move_database() -> clap::Command {
+    let database = Arg::new("database").value_name("DATABASE").value_parser(value_parser!(u8));
+    let target = Arg::new("name").value_name("SHARD").value_parser(name);
+    subcommand(
+        "move",
+        "Move a whole database to another shard",
+        "Clients keep running. The cluster must have plain-clients yes.",
+        &["0 3"],
+    )
+    .arg(database.required(true).help("The number of the database"))
+    .arg(target.required(true).help("The name of its new shard"))
 }
 
 fn apply() -> clap::Command {
@@ -178,6 +208,7 @@ pub(super) fn help(subcommand: Option<&str>) -> &'static str {
         Some("add") => "mayfly shard add --help",
         Some("remove") => "mayfly shard remove --help",
         Some("rebalance") => "mayfly shard rebalance --help",
+        Some("move") => "mayfly shard move --help",
         Some("apply") => "mayfly shard apply --help",
         Some("import") => "mayfly shard import --help",
         _ => "mayfly shard --help",
@@ -216,7 +247,11 @@ pub(super) fn config(matches: &ArgMatches) -> Result<ShardJob, CliError> {
         false => Task::Reach(goal, Measure::Slots),
     };
     let task = match subcommand {
-        "enable" => Task::Reach(Goal::Enable(names(matches).remove(0)), Measure::Slots),
+        "enable" => enable_task(matches),
+        "move" => Task::Move {
+            database: *matches.get_one("database").expect("invariant: it is required"),
+            target: names(matches).remove(0),
+        },
         "add" => reach(Goal::Add(names(matches))),
         "remove" if matches.get_flag("accept-data-loss") => Task::GiveUp(names(matches)),
         "remove" if matches.get_flag("all-except") => reach(Goal::RemoveAllExcept(names(matches))),
@@ -234,6 +269,16 @@ pub(super) fn config(matches: &ArgMatches) -> Result<ShardJob, CliError> {
         is_confirmed: matches.get_flag("yes"),
         wait: *matches.get_one("wait").expect("invariant: it has a default"),
     })
+}
+
+fn enable_task(matches: &ArgMatches) -> Task {
+    let given = |it: DatabaseSetting| Some((it, matches.get_one::<String>(it.name())?.clone()));
+    let settings: Vec<_> = DatabaseSetting::OF_SHARDS.into_iter().filter_map(given).collect();
+    let name = names(matches).remove(0);
+    match settings.is_empty() {
+        true => Task::Reach(Goal::Enable(name), Measure::Slots),
+        false => Task::EnableWith(name, settings),
+    }
 }
 
 /// Reads a node's settings without the checks that need its command line or its machine.

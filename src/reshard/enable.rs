@@ -6,16 +6,20 @@ use super::console::Console;
 use super::links::{Links, Node};
 use super::{Error, Result, count};
 use crate::cold_sort::ColdSort;
+use crate::engine::base::settings::{DatabaseRules, DatabaseSetting};
 use crate::engine::command::{Find, table};
 use crate::level::Feature;
 use crate::node::overview::{Info, member_addresses, part};
-use crate::shard::{Enrollment, Incarnation, Request, Shard, SlotSet};
+use crate::shard::{Enrollment, Incarnation, Layout, Request, Shard, SlotSet};
 
 /// The commands that sharding affects although they do not name several keys.
 const TRANSACTIONS: &str = "exec";
 const WHOLE_KEYSPACE: [&str; 7] =
     ["dbsize", "delmatch", "flushall", "flushdb", "keys", "randomkey", "scan"];
 const OTHER_DATABASES: [&str; 3] = ["move", "select", "swapdb"];
+
+const HASH_TAGS: &str =
+    "Keys with the same hash tag, such as {user1}:cart and {user1}:name, share a slot.";
 
 /// The report names at most this many clients.
 const CLIENTS_SHOWN: usize = 10;
@@ -77,13 +81,25 @@ pub fn check_level(info: &Info, address: &str) -> Result {
     })
 }
 
-pub fn run(console: &Console<'_>, links: &mut Links<'_>, name: &str) -> Result {
+pub fn run(
+    console: &Console<'_>,
+    links: &mut Links<'_>,
+    name: &str,
+    settings: &[(DatabaseSetting, String)],
+) -> Result {
     let (node, candidate) = console.persist(|| links.first(links.seeds(), Candidate::read))?;
-    let address = node.address;
+    let (_, rules) =
+        console.persist(|| links.first(links.seeds(), |it| read_rules(it, settings)))?;
+    let (address, layout) = (node.address, rules.layout());
     if let Some(state) = &candidate.state {
         let already = format!("cluster at {address} is already the shard '{}'", state.name());
         if state.name() != name {
             return Err(Error::Failed(format!("the {already}")));
+        }
+        if !settings.is_empty() && state.layout() != layout {
+            return Err(Error::Failed(format!(
+                "the {already}; use 'mayfly shard apply CONFIG SET'"
+            )));
         }
         console.say(format!("The {already}."));
         return Ok(());
@@ -97,10 +113,15 @@ pub fn run(console: &Console<'_>, links: &mut Links<'_>, name: &str) -> Result {
         count(nodes.len(), "node"),
         count(candidate.keys(|_| true), "key"),
     ));
-    Usage::gather(console, links, &nodes).report(console);
-    check_databases(&candidate)?;
+    Usage::gather(console, links, &nodes).report(console, layout);
+    check_databases(&candidate, layout)?;
     if !console.confirm("This cannot be undone. Enable sharding?")? {
         return Ok(());
+    }
+    if !settings.is_empty() {
+        let pairs = settings.iter().flat_map(|(setting, text)| [setting.name(), text]);
+        let command = Vec::from_iter(["CONFIG", "SET"].into_iter().chain(pairs).map(str::as_bytes));
+        console.persist(|| links.first(&nodes, |node| node.call(&command)))?;
     }
     let enrollment = Enrollment {
         name: name.to_owned(),
@@ -113,10 +134,12 @@ pub fn run(console: &Console<'_>, links: &mut Links<'_>, name: &str) -> Result {
     // Other shards need the announced address, which may differ from the one that was given.
     let own = candidate.info.get("health_address").unwrap_or(&address);
     let seeds: Vec<_> = [own].into_iter().chain(nodes[1..].iter().map(String::as_str)).collect();
+    let options: String =
+        rules.texts().map(|(name, text)| format!(" --{name} {}", text.replace(' ', ","))).collect();
     console.say(format!(
         "Done. The cluster is now the shard '{name}'. Add these options to its nodes, for their \
          next start:\n  \
-         --shard {name} --initial-shards {name}\n\
+         --shard {name} --initial-shards {name}{options}\n\
          To add a shard:\n  \
          1. Start another cluster with --shard NAME --shard-seeds {}\n  \
          2. Run 'mayfly shard add NAME'.\n  \
@@ -126,15 +149,28 @@ pub fn run(console: &Console<'_>, links: &mut Links<'_>, name: &str) -> Result {
     Ok(())
 }
 
-fn check_databases(candidate: &Candidate) -> Result {
+/// The cluster's settings for shards, as they will be after these changes.
+fn read_rules(node: &mut Node, changes: &[(DatabaseSetting, String)]) -> Result<DatabaseRules> {
+    let mut rules = DatabaseRules::default();
+    for setting in DatabaseSetting::OF_SHARDS {
+        let given = changes.iter().find(|it| it.0 == setting).map(|it| it.1.clone());
+        if let Some(text) = given.or(node.setting(setting.name())?) {
+            rules.set(setting, &text).map_err(|_| node.unexpected())?;
+        }
+    }
+    Ok(rules)
+}
+
+fn check_databases(candidate: &Candidate, layout: Layout) -> Result {
     let used = (1..=u8::MAX).map(|database| (database, candidate.keys(|it| it == database)));
-    let used = used.filter(|(_, keys)| *keys > 0);
+    let used = used.filter(|(database, keys)| *keys > 0 && !layout.has(*database));
     let used: Vec<_> =
         used.map(|(it, keys)| format!("database {it} has {}", count(keys, "key"))).collect();
     match used.is_empty() {
         true => Ok(()),
         false => Err(Error::Failed(format!(
-            "a shard has only database 0, but {}; move or delete them first",
+            "a shard has only database 0, but {}; move or delete them first, or add \
+             --plain-clients yes",
             used.join(", ")
         ))),
     }
@@ -211,31 +247,16 @@ impl Usage {
         Ok(())
     }
 
-    fn report(&self, console: &Console<'_>) {
-        type Filter = fn(&str) -> bool;
-        let sections: [(&str, Filter); 3] = [
-            (
-                "These commands will fail with CROSSSLOT if their keys are in different slots.\n\
-                 Keys with the same hash tag, such as {user1}:cart and {user1}:name, share a slot.",
-                may_span_slots,
-            ),
-            ("These commands will fail for any database but 0.", |it| {
-                OTHER_DATABASES.contains(&it)
-            }),
-            ("These commands will cover only one shard at a time.", |it| {
-                WHOLE_KEYSPACE.contains(&it)
-            }),
-        ];
-        for (title, is_affected) in sections {
-            let calls = self.calls.iter().filter(|(name, _)| is_affected(name));
-            let rows: Vec<_> = calls
-                .map(|(name, calls)| [label(name), format!("at least {}", count(*calls, "call"))])
-                .collect();
-            if !rows.is_empty() {
-                console.say(format!("\n{title}"));
-                console.table(&rows, 1);
-            }
+    fn report(&self, console: &Console<'_>, layout: Layout) {
+        if layout.is_plain() {
+            return self.report_for_plain_clients(console, layout);
         }
+        let title = "These commands will fail with CROSSSLOT if their keys are in different slots.";
+        self.list(console, &format!("{title}\n{HASH_TAGS}"), may_span_slots);
+        let title = "These commands will fail for any database but 0.";
+        self.list(console, title, |it| OTHER_DATABASES.contains(&it));
+        let title = "These commands will cover only one shard at a time.";
+        self.list(console, title, |it| WHOLE_KEYSPACE.contains(&it));
         if !self.clients.is_empty() {
             console.say("\nThese clients have selected another database, and will stop working.");
             self.clients.iter().take(CLIENTS_SHOWN).for_each(|it| console.say(format!("  {it}")));
@@ -244,6 +265,30 @@ impl Usage {
             }
         }
         console.say("\nOnce there is a second shard, all clients must use Redis Cluster mode.\n");
+    }
+
+    fn report_for_plain_clients(&self, console: &Console<'_>, layout: Layout) {
+        let title = "SWAPDB will fail, and so will MOVE and COPY into or out of a whole database.";
+        self.list(console, title, |it| ["copy", "move", "swapdb"].contains(&it));
+        let spread = layout.spread();
+        if spread.is_empty() {
+            return console.say("\nEvery database will be whole, and live on one shard.\n");
+        }
+        let title = "In a spread database, these commands will be atomic only within a slot, or \
+                     fail with CROSSSLOT.";
+        self.list(console, &format!("{title}\n{HASH_TAGS}"), may_span_slots);
+        console.say(format!("\nSpread databases: {spread}. The others will be whole.\n"));
+    }
+
+    fn list(&self, console: &Console<'_>, title: &str, is_affected: fn(&str) -> bool) {
+        let calls = self.calls.iter().filter(|(name, _)| is_affected(name));
+        let rows: Vec<_> = calls
+            .map(|(name, calls)| [label(name), format!("at least {}", count(*calls, "call"))])
+            .collect();
+        if !rows.is_empty() {
+            console.say(format!("\n{title}"));
+            console.table(&rows, 1);
+        }
     }
 }
 

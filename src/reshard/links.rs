@@ -81,13 +81,18 @@ impl Node {
 
     /// The name in this node's `--shard` option. `None` also if CONFIG is not allowed.
     pub fn configured_name(&mut self) -> Result<Option<String>> {
-        let pair = match self.call(&[b"CONFIG", b"GET", b"shard"]) {
+        Ok(self.setting("shard")?.filter(|name| is_valid_name(name)))
+    }
+
+    /// `None` if the node lacks the setting, or CONFIG is not allowed.
+    pub fn setting(&mut self, name: &str) -> Result<Option<String>> {
+        let pair = match self.call(&[b"CONFIG", b"GET", name.as_bytes()]) {
             Ok(Reply::Array(pair)) => pair,
             Err(error @ Error::Pending(_)) => return Err(error),
             _ => Vec::new(),
         };
-        let [_, Reply::Bulk(name)] = &pair[..] else { return Ok(None) };
-        Ok(String::from_utf8(name.clone()).ok().filter(|name| is_valid_name(name)))
+        let [_, Reply::Bulk(value)] = &pair[..] else { return Ok(None) };
+        Ok(String::from_utf8(value.clone()).ok())
     }
 
     /// `None` if the node's cluster is not sharded. Precondition: its level supports sharding.

@@ -9,6 +9,7 @@
 //! |---|---|
 //! | `plan` (pure) | Whether the shards' states are consistent, and which slots to move |
 //! | `enable`, `add`, `remove`, `apply` | The subcommands of those names |
+//! | `databases` | The subcommand `move` |
 //! | `import` | Imports and restores, also without shards |
 //! | `abandon` | Removing shards that are lost |
 //! | `sizes` | Reading how much data the slots hold |
@@ -21,6 +22,7 @@ mod abandon;
 mod add;
 mod apply;
 mod console;
+mod databases;
 mod enable;
 mod import;
 mod links;
@@ -80,12 +82,14 @@ fn run_task(job: &ShardJob) -> Result {
     let (console, links) = (&Console::new(job)?, &mut Links::new(job));
     match &job.task {
         Task::Reach(goal, measure) => match goal {
-            Goal::Enable(name) => enable::run(console, links, name),
+            Goal::Enable(name) => enable::run(console, links, name, &[]),
             Goal::Add(shards) => add::run(console, links, shards, *measure),
             Goal::Remove(names) => remove::named(console, links, names, *measure),
             Goal::RemoveAllExcept(names) => remove::all_except(console, links, names, *measure),
             Goal::Rebalance => rebalance::run(console, links, *measure),
         },
+        Task::EnableWith(name, settings) => enable::run(console, links, name, settings),
+        Task::Move { database, target } => databases::run(console, links, *database, target),
         Task::GiveUp(names) => abandon::run(console, links, names),
         Task::Import(task) => import::run(console, links, task),
         Task::Restore(task) => import::backups::run(console, links, task),

@@ -130,7 +130,21 @@ pub fn show_plan(console: &Console<'_>, links: &mut Links<'_>, plan: &Plan) -> R
     }
     console.say(format!("Plan: move {}.", count(plan.slot_count(), "slot")));
     console.table(&rows, 2);
+    for Move { source, target, slots } in &plan.moves {
+        for database in console.persist(|| links.at(source, |node| whole_databases(node, slots)))? {
+            console.say(format!("Database {database} moves to shard '{target}' as a whole."));
+        }
+    }
     plan.check(console)
+}
+
+/// The whole databases that have keys in these slots.
+fn whole_databases(node: &mut Node, slots: &SlotSet) -> Result<Vec<u64>> {
+    let layout = node.state()?.map(|it| it.layout()).unwrap_or_default();
+    let is_moved = |it: &u64| layout.imported_whole_slot(*it).is_some_and(|it| slots.contains(it));
+    let mut all: Vec<_> = node.info()?.databases().map(|it| it.0).filter(is_moved).collect();
+    all.sort_unstable();
+    Ok(all)
 }
 
 pub fn show_layout(console: &Console<'_>, layout: &Layout) {

@@ -29,6 +29,10 @@ impl Plan {
         };
         // Evening out the remaining shards is left to `rebalance`.
         moves.retain(|it| leaving.is_empty() || leaving.contains(&it.source));
+        Self::of(layout, moves, measure, usage)
+    }
+
+    pub fn of(layout: &Layout, moves: Vec<Move>, measure: Measure, usage: Usage) -> Self {
         Self { forecasts: usage.forecasts(layout, &moves), moves, measure, usage }
     }
 

@@ -27,6 +27,11 @@ impl ByteSet {
         (0..=u8::MAX).filter(move |number| self.contains(*number))
     }
 
+    /// The inverse of `to_string`.
+    pub fn parse(text: &[u8]) -> Option<Self> {
+        str::from_utf8(text).ok()?.split_whitespace().map(|it| it.parse().ok()).collect()
+    }
+
     pub(super) fn to_hex(self) -> String {
         self.0.map(|byte| format!("{byte:02x}")).concat()
     }
@@ -88,6 +93,9 @@ pub(crate) struct Layout {
 }
 
 impl Layout {
+    /// The default, for constants.
+    pub const CLUSTER: Self = Self { is_plain: false, whole: ByteSet([0; 32]) };
+
     /// The layout of `plain-clients yes`: all databases exist, and are whole except for these.
     pub fn plain(spread: ByteSet) -> Self {
         Self { is_plain: true, whole: !spread }

@@ -93,7 +93,10 @@ fn summary(listed: &[Listed<'_>], has_password: bool) -> String {
             |it: &Listed<'_>| Some(format!("shard {}: {}", it.name, fact(it.overview.ok()?)?));
         lines(listed.iter().filter_map(line).collect())
     };
+    let spread = listed.iter().find_map(|it| it.overview.ok()?.view.get("shard_databases_spread"));
     let facts = [
+        ("Spread databases:", spread.map(str::to_owned)),
+        ("Whole databases:", of_each(|it| it.view.get("shard_databases_whole").map(str::to_owned))),
         ("May restart a node:", lines(restart)),
         ("Last backup:", of_each(Overview::last_backup)),
         ("Cold start:", of_each(Overview::cold_start)),

@@ -490,6 +490,18 @@ groups:
             Their slots belong to a shard that has not loaded the same file. Keep the backup.
             "mayfly status" names that shard.
 
+      - alert: MayflyDatabasesClosed
+        expr: >-
+          max by (namespace, job, shard)
+          (mayfly_health_condition{condition="databases_closed"}) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }}/{{ $labels.shard }} does not serve some databases"
+          description: >-
+            Another shard has not confirmed a change of plain-clients or spread-databases.
+            "mayfly status" names that shard.
+
       - alert: MayflyMigrationStuck
         expr: >-
           max by (namespace, job, shard) (mayfly_health_condition{condition="migration_stuck"}) == 1

@@ -53,6 +53,15 @@ impl Layout {
     pub(crate) fn slot(self, database: u8, key: &[u8]) -> u16 {
         self.whole_slot(database).unwrap_or_else(|| key_slot(key))
     }
+
+    /// Like [`Self::whole_slot`], for a database of a file or another server.
+    pub(crate) fn imported_whole_slot(self, database: u64) -> Option<u16> {
+        self.whole_slot(database.try_into().ok()?)
+    }
+
+    pub(crate) fn imported_slot(self, database: u64, key: &[u8]) -> u16 {
+        self.imported_whole_slot(database).unwrap_or_else(|| key_slot(key))
+    }
 }
 
 /// The hash slot of a key. If the key has a hash tag (`{...}`), only the tag is hashed.

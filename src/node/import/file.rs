@@ -18,13 +18,15 @@ use std::thread;
 
 use super::POLL_INTERVAL;
 use super::load::{Loader, Scope};
+use super::placement::{Authority, Placement};
 use super::propose::{Idle, Periodic, Proposer, tell};
 use super::session::SessionError;
 use super::state::Restorer;
 use crate::backup_folder::{self, path_of, scan, verified};
 use crate::cold_start::{self, Choice, Obstacle, Source};
 use crate::engine::base::pools::Pools;
-use crate::engine::base::slot::key_slot;
+use crate::engine::base::settings::DatabaseSetting;
+use crate::engine::base::slot::{Layout, key_slot};
 use crate::engine::export::rdb::file::{Feed, Item, PART_BYTES};
 use crate::engine::keyspace::digest_of;
 use crate::engine::state::import::{Import, Reached};
@@ -171,7 +173,7 @@ fn attempt(shared: &Arc<Shared>, plan: &Plan, local: Option<&Local>) -> Result<(
 
 fn read_files(
     proposer: &mut Proposer,
-    Plan { files, source, must_be_disjoint, .. }: &Plan,
+    Plan { files, source, must_be_disjoint, share, .. }: &Plan,
     local: Option<&Local>,
 ) -> Result<Contents, SessionError> {
     let shared = &Arc::clone(&proposer.shared);
@@ -180,6 +182,8 @@ fn read_files(
     let mut loader = Loader::replacing(proposer, &Scope::EVERYTHING);
     let (mut contents, mut libraries) = (Contents::default(), BTreeSet::new());
     let size = files.iter().map(|(path, _)| path.metadata().map_or(0, |it| it.len())).sum();
+    let are_listed = *source == Source::Export && !must_be_disjoint;
+    let mut placement = Placement::new(authority(share.as_ref().zip(local)), are_listed);
     let mut read_bytes = 0;
     for (position, (path, slots)) in files.iter().enumerate() {
         log::info!("loading {}", path.display());
@@ -188,9 +192,12 @@ fn read_files(
         let reader = BufReader::new(File::open(path).map_err(unreadable)?);
         let mut file = OpenFile { reader, read_bytes: &mut read_bytes, size, shared };
         let taken = if *must_be_disjoint { contents.used_slots() } else { SlotSet::default() };
-        let read = loader.read(&mut file, &Scope { slots, has_functions: is_first }, |item, it| {
-            check_item(item, &taken, shared)?;
-            contents.note(item);
+        let scope = Scope { slots, has_functions: is_first, ..Scope::EVERYTHING };
+        let read = loader.read(&mut file, &scope, |item, it| {
+            placement.note(item).map_err(SessionError::Failed)?;
+            it.layout = placement.layout();
+            check_item(item, it.layout, &taken, shared)?;
+            contents.note(item, it.layout);
             if matches!(item, Item::Library(code) if libraries.insert(digest_of(code)) && !is_first)
             {
                 log::warn!("not restoring a function library of {name} that the first file lacks");
@@ -207,10 +214,27 @@ fn read_files(
     Ok(contents)
 }
 
+fn authority(shard: Option<(&Share, &Local)>) -> Authority {
+    let Some((share, local)) = shard else { return Authority::FirstFile };
+    let option = |it: DatabaseSetting| Some((it, local.settings.configured(it.name())?));
+    let options =
+        [DatabaseSetting::PlainClients, DatabaseSetting::Spread].into_iter().filter_map(option);
+    share.layout.map_or(Authority::Options(options.collect()), Authority::Cluster)
+}
+
 /// `taken` are the slots in which the file must have no keys.
-fn check_item(item: &Item, taken: &SlotSet, shared: &Shared) -> Result<(), SessionError> {
+fn check_item(
+    item: &Item,
+    layout: Layout,
+    taken: &SlotSet,
+    shared: &Shared,
+) -> Result<(), SessionError> {
     match item {
-        Item::Part(part) if !taken.is_empty() && taken.contains(key_slot(&part.key)) => {
+        Item::Part(part)
+            if !taken.is_empty()
+                && layout.imported_whole_slot(part.database).is_none()
+                && taken.contains(key_slot(&part.key)) =>
+        {
             let why = "another file has keys in the same hash slots, so the folder is not one \
                        export of a cluster; name a file, or move the others away";
             return Err(SessionError::Failed(why.to_owned()));

@@ -8,9 +8,11 @@ use super::link::Link;
 use super::propose::{Commands, Periodic, Proposer, id_of};
 use super::session::SessionError;
 use crate::attachment::{Attachment, AttachmentId};
-use crate::engine::base::slot::key_slot;
+use crate::engine::base::slot::Layout;
 use crate::engine::command::CommandId;
-use crate::engine::export::rdb::file::{Feed, FileError, FileReader, Item, PART_BYTES, Part};
+use crate::engine::export::rdb::file::{
+    Feed, FileError, FileReader, Item, PART_BYTES, Part, SPREAD_DATABASES,
+};
 use crate::engine::keyspace::database_among;
 use crate::engine::state::import::{Phase, Reached};
 use crate::level::Feature;
@@ -35,13 +37,45 @@ pub struct Scope {
     /// `None` stands for all keys.
     pub slots: Option<SlotSet>,
     pub has_functions: bool,
+    /// That of this cluster.
+    pub layout: Layout,
+    /// The source has only some hash slots.
+    pub is_divided: bool,
 }
 
 impl Scope {
-    pub const EVERYTHING: Self = Self { slots: None, has_functions: true };
+    pub const EVERYTHING: Self =
+        Self { slots: None, has_functions: true, layout: Layout::CLUSTER, is_divided: false };
 
-    pub fn has_key(&self, key: &[u8]) -> bool {
-        self.slots.as_ref().is_none_or(|slots| slots.contains(key_slot(key)))
+    pub fn has_key(&self, database: u64, key: &[u8]) -> bool {
+        self.has_key_in(self.layout, database, key)
+    }
+
+    fn has_key_in(&self, layout: Layout, database: u64, key: &[u8]) -> bool {
+        self.slots.as_ref().is_none_or(|slots| slots.contains(layout.imported_slot(database, key)))
+    }
+
+    /// Fails if the shard that needs the keys of this database may not be following their primary.
+    pub fn check_database(&self, database: u64) -> Result<(), SessionError> {
+        if self.is_divided && self.layout.imported_whole_slot(database).is_some() {
+            return Err(SessionError::Failed(format!(
+                "database {database} is spread at the source, but whole here; add it to \
+                 spread-databases, or import the source's RDB files"
+            )));
+        }
+        Ok(())
+    }
+
+    fn check(&self, item: &Item) -> Result<(), SessionError> {
+        match item {
+            Item::Part(part) => self.check_database(part.database),
+            Item::Aux { name, .. } if self.is_divided && name == SPREAD_DATABASES => {
+                let why = "the source is a shard with plain-clients; use 'mayfly backup' and \
+                           'mayfly restore'";
+                Err(SessionError::Failed(why.to_owned()))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Adds the command that deletes these keys.
@@ -69,7 +103,7 @@ pub fn run(
         proposer.shared.importing.transfer.total_bytes.fetch_add(*length, Ordering::Relaxed);
     }
     let mut loader = Loader::replacing(proposer, scope);
-    loader.read(link, scope, |_, _| Ok(()))?;
+    loader.read(link, scope, |item, _| scope.check(item))?;
     let (database, read) = (loader.database, link.snapshot_bytes);
     match end {
         End::Length(length) if length != read => {
@@ -115,6 +149,8 @@ pub struct Loader<'a> {
     /// The database that is selected for the first command after the snapshot.
     database: u8,
     pub databases: usize,
+    /// That of the scope, until a file's settings replace it.
+    pub layout: Layout,
 }
 
 impl<'a> Loader<'a> {
@@ -123,6 +159,7 @@ impl<'a> Loader<'a> {
     pub fn replacing(proposer: &'a mut Proposer, scope: &Scope) -> Self {
         let mut loader = Self {
             databases: proposer.databases(),
+            layout: scope.layout,
             proposer,
             commands: Commands::default(),
             restore: id_of("restore"),
@@ -157,7 +194,9 @@ impl<'a> Loader<'a> {
             inspect(&item, self)?;
             match item {
                 Item::End => return self.flush(*reader.feed_mut()),
-                Item::Part(part) if !scope.has_key(&part.key) => continue,
+                Item::Part(part) if !scope.has_key_in(self.layout, part.database, &part.key) => {
+                    continue;
+                }
                 Item::Library(_) if !scope.has_functions => continue,
                 item => self.take(item, reader.expansion() > 0)?,
             }

@@ -33,6 +33,7 @@ mod file;
 mod json_module;
 mod link;
 mod load;
+mod placement;
 mod propose;
 mod rewrite;
 mod session;

@@ -160,8 +160,8 @@ impl Proposer {
     /// How many databases the cluster has.
     pub fn databases(&self) -> usize {
         match self.shared.sharding.get() {
-            Some(_) => 1,
-            None => self.shared.importing.lock().databases,
+            Some(shard) if !shard.layout().is_plain() => 1,
+            _ => self.shared.importing.lock().databases,
         }
     }
 

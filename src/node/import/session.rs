@@ -156,7 +156,7 @@ fn free_memory(proposer: &mut Proposer, error: &SessionError, scope: &Scope) {
         let mut commands = Commands::default();
         // The failure also ends the sessions for a shard's other slots.
         let slots = scope.slots.as_ref().map(|_| SlotSet::all());
-        Scope { slots, has_functions: false }.flush_keys(&mut commands);
+        Scope { slots, has_functions: false, ..*scope }.flush_keys(&mut commands);
         proposer.send(Reached::default(), &commands);
     }
 }

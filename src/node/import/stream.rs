@@ -3,14 +3,14 @@
 use super::json_module::JsonModule;
 use super::link::Link;
 use super::load::Scope;
-use super::propose::{Commands, Periodic, Proposer};
+use super::propose::{Commands, Periodic, Proposer, id_of};
 use super::rewrite::{is_duplicate, rewritten};
 use super::session::SessionError;
 use crate::engine::base::number::parse_integer;
 use crate::engine::command::{CommandId, Flags, Handler, lookup, resolve, spec};
 use crate::engine::keyspace::database_among;
 use crate::engine::state::import::Reached;
-use crate::engine::state::sharding::{Route, route};
+use crate::engine::state::sharding::routing::{Route, route, route_in};
 use crate::engine::types::modules::Module;
 use crate::level::{Feature, Level};
 use crate::limits::TRANSACTION_BYTES_MAX;
@@ -164,7 +164,23 @@ impl<'a> Gathered<'a> {
             return Ok(());
         };
         let name = spec(id).name;
-        let is_wanted = match (route(id, arguments), name) {
+        let route = match name {
+            // A shard channel belongs to no database, and only its primary sends its messages.
+            "spublish" => route(id, arguments),
+            _ => route_in(scope.layout, *database, id, arguments),
+        };
+        if route != Route::NoKeys {
+            scope.check_database((*database).into())?;
+        }
+        let is_wanted = match (route, name) {
+            (_, "flushdb") if scope.layout.is_plain() => {
+                commands.push(
+                    id_of("raft.import"),
+                    *database,
+                    &[b"CLEARDB", slots.to_string().as_bytes()],
+                );
+                false
+            }
             (_, "flushall" | "flushdb") => {
                 scope.flush_keys(commands);
                 false
@@ -174,7 +190,8 @@ impl<'a> Gathered<'a> {
             // Only a standalone source has such commands.
             (Route::CrossSlot, "del" | "unlink" | "mset") => {
                 let width = if name == "mset" { 2 } else { 1 };
-                let own = arguments.chunks(width).filter(|it| scope.has_key(it[0]));
+                let own =
+                    arguments.chunks(width).filter(|it| scope.has_key((*database).into(), it[0]));
                 own.for_each(|it| commands.push(id, *database, it));
                 false
             }
@@ -266,7 +283,8 @@ mod tests {
     #[test]
     fn a_shard_takes_only_what_concerns_its_slots() {
         // The keys `b` and `c` are in these slots, and `a` is not.
-        let scope = Scope { slots: "0-8191".parse().ok(), has_functions: false };
+        let scope =
+            Scope { slots: "0-8191".parse().ok(), has_functions: false, ..Scope::EVERYTHING };
         for (line, expected) in [
             ("SET b 1", "set b 1"),
             ("SET a 1", ""),

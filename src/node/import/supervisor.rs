@@ -96,6 +96,8 @@ fn divide(
 struct Follower {
     position: usize,
     slots: SlotSet,
+    /// The primary has only some of the source's slots.
+    is_divided: bool,
     /// The nodes to ask. The first has answered last.
     nodes: Vec<String>,
     connection: Option<SourceNode>,
@@ -108,7 +110,16 @@ struct Follower {
 impl Follower {
     fn new(position: usize, Origin { slots, nodes }: Origin) -> Self {
         let (backoff, due) = (Backoff::default(), Instant::now());
-        Self { position, slots, nodes, connection: None, running: None, backoff, due }
+        Self {
+            position,
+            slots,
+            is_divided: false,
+            nodes,
+            connection: None,
+            running: None,
+            backoff,
+            due,
+        }
     }
 
     fn step(
@@ -150,7 +161,14 @@ impl Follower {
             |error: &dyn std::fmt::Display| SessionError::Lost(format!("{primary}: {error}"));
         let address = HostPort::parse(&primary).map_err(|error| lost(&error))?;
         // All primaries have the same functions, and deleting one twice would fail.
-        let scope = Scope { slots: Some(self.slots.clone()), has_functions: self.position == 0 };
+        let has_functions = self.position == 0;
+        let layout = supervisor.shared.sharding.get().ok_or(SessionError::Over)?.layout();
+        let scope = Scope {
+            slots: Some(self.slots.clone()),
+            has_functions,
+            layout,
+            is_divided: self.is_divided,
+        };
         let (shared, settings) = (Arc::clone(&supervisor.shared), Arc::clone(settings));
         let upstream = (supervisor.session(), self.position);
         let follow = move || session::run_upstream(&shared, &settings, upstream, &address, &scope);
@@ -181,6 +199,7 @@ impl Follower {
                     if !moved.is_empty() {
                         return Err(SessionError::slots_moved(&format!("slots {moved}")));
                     }
+                    self.is_divided = group.slots != SlotSet::all();
                     self.nodes = topology.nodes_to_ask(group);
                     return Ok(group.primary.clone());
                 }

@@ -12,7 +12,7 @@ use crate::engine::keyspace::digest_of;
 use crate::node::runtime::bus::Restore;
 use crate::node::runtime::shared::Shared;
 use crate::numbers::Millis;
-use crate::shard::{Dispute, JobId, Outcome, Phase, Record, Shard, SlotSet, Stage};
+use crate::shard::{ByteSet, Dispute, JobId, Outcome, Phase, Record, Shard, SlotSet, Stage};
 
 /// Not a valid name of a shard.
 const NO_SHARDS: &str = "(none)";
@@ -42,6 +42,7 @@ pub fn fields(Sources { view, .. }: &Sources<'_>) -> Fields {
         ("shard_slots_unowned", map.unclaimed().len()),
         ("shard_unowned_ranges", map.unclaimed().to_string()),
     ];
+    all.extend(databases(&shard, view.settings.databases()));
     all.extend(numbered("shard", shard.view().members().map(|it| known_shard(it, &shard))));
     all.extend(numbered("shard_dispute", shard.disputes().iter().map(dispute)));
     if let Some(Restore { file, missing }) = shared.bus.restore() {
@@ -58,6 +59,27 @@ pub fn fields(Sources { view, .. }: &Sources<'_>) -> Fields {
     all.extend(numbered("shard_migration", running.into_iter()));
     all.extend(finished(&shard, shared, now_ms));
     all.extend(traffic(shared));
+    all
+}
+
+fn databases(shard: &Shard, count: usize) -> Fields {
+    let (layout, slots) = (shard.layout(), shard.view().map.slots_of(shard.name()));
+    let existing: ByteSet = layout.databases().iter().take(count).collect();
+    let list = |set: ByteSet| (set & existing).to_string().replace(' ', ",");
+    let mut all = Fields::new();
+    if layout.is_plain() {
+        let is_here = |it: &u8| layout.whole_slot(*it).is_some_and(|slot| slots.contains(slot));
+        all.extend(fields![
+            ("shard_databases_spread", list(layout.spread())),
+            ("shard_databases_whole", list(existing.iter().filter(is_here).collect())),
+        ]);
+    }
+    let closed = list(shard.closed_databases());
+    if !closed.is_empty() {
+        let others = shard.view().others().map(|it| it.name.as_str());
+        let awaited = Vec::from_iter(others.filter(|it| shard.awaits_layout_of(it))).join(",");
+        all.extend(fields![("shard_databases_closed", closed), ("shard_layout_awaited", awaited)]);
+    }
     all
 }
 

@@ -73,6 +73,7 @@ pub(in crate::node) struct ShardLink<T = AsyncClient> {
     /// The last address at which another cluster has answered.
     reused_address: Option<String>,
     is_cut_off: bool,
+    database: u8,
 }
 
 struct Connection<T> {
@@ -95,6 +96,7 @@ impl<T: Transport> ShardLink<T> {
             failed,
             reused_address: None,
             is_cut_off: false,
+            database: 0,
         }
     }
 
@@ -107,6 +109,13 @@ impl<T: Transport> ShardLink<T> {
         self.timeout = timeout;
         // If this fails, the next read or write reports a closed connection.
         self.connection.take_if(|it| it.client.set_timeout(timeout).is_err());
+    }
+
+    /// Chooses the database of the following requests. Precondition: nothing is in flight.
+    pub fn select(&mut self, database: u8) {
+        if std::mem::replace(&mut self.database, database) != database {
+            self.connection = None;
+        }
     }
 
     /// Chooses the counters for the following requests and replies.
@@ -278,11 +287,7 @@ impl<T: Transport> ShardLink<T> {
     async fn open_any(&mut self) -> Result<Connection<T>, LinkError> {
         let mut reasons = Vec::new();
         for address in self.addresses() {
-            let client = match self.target {
-                Target::Own => self.open_own().map_err(Unreachable::from),
-                _ => self.open(&address).await,
-            };
-            match client.and_then(|mut it| Ok(it.set_timeout(self.timeout).map(|()| it)?)) {
+            match self.open_and_select(&address).await {
                 Ok(client) => {
                     self.failed.retain(|it| *it != address);
                     return Ok(Connection { client, address, in_flight: 0 });
@@ -297,6 +302,21 @@ impl<T: Transport> ShardLink<T> {
             reasons.push("none of its nodes is known".to_owned());
         }
         Err(LinkError::Failed(reasons.join("; ")))
+    }
+
+    async fn open_and_select(&self, address: &str) -> Result<T, Unreachable> {
+        let mut client = match self.target {
+            Target::Own => self.open_own()?,
+            _ => self.open(address).await?,
+        };
+        client.set_timeout(self.timeout)?;
+        if self.database != 0 {
+            let select = [b"SELECT".to_vec(), self.database.to_string().into_bytes()];
+            if let Reply::Error(why) = client.request(&select).await? {
+                return Err(ClientError::from(std::io::Error::other(why)).into());
+            }
+        }
+        Ok(client)
     }
 
     /// Passwords are changed one shard at a time, so the other shard may still have an earlier one.

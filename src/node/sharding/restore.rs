@@ -11,13 +11,12 @@ use super::Local;
 use super::seeds::{self, Backoff};
 use super::survey::{Asker, Survey};
 use crate::client::Reply;
-use crate::engine::base::slot::key_slot;
 use crate::engine::export::rdb::file::{Item, SHARD_SLOTS};
 use crate::engine::keyspace::digest_of;
 use crate::node::runtime::bus::{Leadership, Restore};
 use crate::node::tasks::{sleep, timeout};
 use crate::numbers::ClusterId;
-use crate::shard::{Record, SLOT_COUNT, Shard, SlotSet, View};
+use crate::shard::{Layout, Record, SLOT_COUNT, Shard, SlotSet, View};
 
 /// The fingerprint of any folder, since a shard loads one only if it has all of the shard's slots.
 const FOLDER: &str = "folder";
@@ -28,6 +27,8 @@ const GAP_PROBABILITY_MIN: f64 = 1e-9;
 /// The slots that a new shard is going to own.
 pub(crate) struct Share {
     pub slots: SlotSet,
+    /// That of the running shards, if there are any.
+    pub layout: Option<Layout>,
     /// The view of a running shard, if this one returns to the slots that it has there.
     returns_to: Option<View>,
 }
@@ -53,7 +54,8 @@ impl Share {
         let map = member.as_ref().map(|it| it.map.clone()).unwrap_or_default();
         let previous = map.slots_of(&options.name);
         let slots = previous.union(&options.initial_slots.intersection(&map.unclaimed()));
-        Ok(Some(Self { slots, returns_to: member.filter(|_| !previous.is_empty()) }))
+        let layout = member.as_ref().map(View::layout);
+        Ok(Some(Self { slots, layout, returns_to: member.filter(|_| !previous.is_empty()) }))
     }
 }
 
@@ -61,24 +63,28 @@ impl Share {
 pub(crate) struct Contents {
     /// The slots of the shard that wrote the file, if it says so.
     recorded: Option<SlotSet>,
+    layout: Layout,
     /// The number of keys in each slot.
     keys: Vec<u64>,
 }
 
 impl Default for Contents {
     fn default() -> Self {
-        Self { recorded: None, keys: vec![0; usize::from(SLOT_COUNT)] }
+        Self { recorded: None, layout: Layout::default(), keys: vec![0; usize::from(SLOT_COUNT)] }
     }
 }
 
 impl Contents {
-    pub fn note(&mut self, item: &Item) {
+    pub fn note(&mut self, item: &Item, layout: Layout) {
+        self.layout = layout;
         match item {
             Item::Aux { name, value } if name == SHARD_SLOTS => {
                 let slots = str::from_utf8(value).ok().and_then(|text| text.parse().ok());
                 self.recorded = slots.map(|it| self.recorded.take().unwrap_or_default().union(&it));
             }
-            Item::Part(part) if !part.goes_on => self.keys[usize::from(key_slot(&part.key))] += 1,
+            Item::Part(part) if !part.goes_on => {
+                self.keys[usize::from(layout.imported_slot(part.database, &part.key))] += 1
+            }
             _ => {}
         }
     }
@@ -105,6 +111,8 @@ impl Contents {
             survivors = members_at(local, addresses.collect())?;
         }
         let file = match is_folder {
+            // A shard that has loaded with another layout has taken other keys.
+            true if self.layout.is_plain() => format!("{:032x}", digest_of(&self.layout)),
             true => FOLDER.to_owned(),
             false => format!("{:032x}", digest_of(&self.keys)),
         };
@@ -269,6 +277,7 @@ fn cannot_start(error: std::io::Error) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::engine::base::slot::key_slot;
 
     #[test]
     fn a_file_fits_unless_the_cluster_would_lack_keys() {

@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 
 use super::Local;
 use super::link::{LinkError, ShardLink, Target};
-use crate::engine::base::slot::key_slot;
 use crate::engine::state::handover::{Elements, Taken};
 use crate::limits::{HANDED_OVER_MS, STRAYS_MAX};
 use crate::node::tasks::sleep;
@@ -53,17 +52,18 @@ async fn deliver(
     taken: &Taken,
     deadline: Instant,
 ) -> Result<(), LinkError> {
-    let key = &*taken.place.1;
+    let (database, key) = (taken.place.0, &*taken.place.1);
     let command = command_for(taken);
     let argv: Vec<&[u8]> = command.iter().map(Vec::as_slice).collect();
     loop {
         let shard = local.shard()?;
-        let target = match shard.view().map.claim_on(key_slot(key)) {
+        let target = match shard.view().map.claim_on(shard.layout().slot(database, key)) {
             Some(claim) if claim.owner != shard.name() => Target::Shard(claim.owner.clone()),
             _ => Target::Own,
         };
         link.take_if(|(known, _)| *known != target);
         let (_, link) = link.get_or_insert_with(|| (target.clone(), local.link(target)));
+        link.select(database);
         // Unlike the push, this read can be repeated until the slot is served.
         let error = match link.call(&[b"EXISTS", key]).await {
             Ok(_) => match link.call(&argv).await {
@@ -102,8 +102,8 @@ fn command_for(Taken { place: (_, key), elements }: &Taken) -> Vec<Vec<u8>> {
 fn report_loss(taken: &Taken, reason: &str) {
     log::warn!(
         "elements that a disconnected client never received may be lost: cannot put them back into \
-         slot {}, which has moved to another shard: {reason}",
-        key_slot(&taken.place.1)
+         a key of database {} that has moved to another shard: {reason}",
+        taken.place.0
     );
 }
 

@@ -7,11 +7,12 @@ use std::path::PathBuf;
 use super::super::{Error, Result};
 use super::store::quote;
 use crate::engine::base::rdb::{FOOTER_BYTES, VERSION_VALKEY, Writer, kind};
-use crate::engine::base::slot::key_slot;
 use crate::engine::export::rdb::backup::{MANIFEST, Manifest};
-use crate::engine::export::rdb::file::{Feed, FileError, FileReader, Item, Part, SHARD_SLOTS};
+use crate::engine::export::rdb::file::{
+    Feed, FileError, FileReader, Item, Part, SHARD_SLOTS, SPREAD_DATABASES,
+};
 use crate::level::Level;
-use crate::shard::SlotSet;
+use crate::shard::{ByteSet, Layout, SlotSet};
 
 const READ_BYTES: usize = 256 << 10;
 
@@ -94,11 +95,7 @@ impl RdbFile {
 
     /// Reads the whole file, in the parts that a cluster at this level takes.
     pub fn read(&self, level: Level, visit: Visit<'_>) -> Result<Metadata> {
-        let visit = &mut |part: Part, is_last| match self.slots.contains(key_slot(&part.key)) {
-            true => visit(part, is_last),
-            false => Ok(()),
-        };
-        read(self.reader()?, level, visit)?.map_err(|error| self.error(&error))
+        read(self.reader()?, level, &self.slots, visit)?.map_err(|error| self.error(&error))
     }
 }
 
@@ -106,12 +103,15 @@ impl RdbFile {
 fn read(
     mut reader: FileReader<Input<'_>>,
     level: Level,
+    slots: &SlotSet,
     visit: Visit<'_>,
 ) -> Result<std::result::Result<Metadata, FileError<io::Error>>> {
     reader.set_level(level);
-    let (mut found, mut held) = (Metadata::default(), None);
+    let (mut found, mut held, mut layout) = (Metadata::default(), None, Layout::default());
     loop {
         match reader.next_item() {
+            Ok(Item::Part(part))
+                if !slots.contains(layout.imported_slot(part.database, &part.key)) => {}
             Ok(Item::Part(part)) => {
                 let starts_key = !part.goes_on;
                 held.replace(part).map_or(Ok(()), |previous| visit(previous, starts_key))?;
@@ -120,6 +120,10 @@ fn read(
             Ok(Item::Aux { name, value }) => match &name[..] {
                 MANIFEST => found.manifest = Manifest::decode(&value),
                 SHARD_SLOTS => found.slots = String::from_utf8_lossy(&value).parse().ok(),
+                SPREAD_DATABASES => match ByteSet::parse(&value) {
+                    Some(spread) => layout = Layout::plain(spread),
+                    None => return Ok(Err(FileError::Damaged)),
+                },
                 b"aof-base" => found.is_aof = value == b"1",
                 _ => {}
             },
@@ -155,7 +159,7 @@ pub fn split(whole: &Part, level: Level, visit: Visit<'_>) -> Result {
     let file = io::Cursor::new(head.into_bytes()).chain(body).chain(&b"\xff\0\0\0\0\0\0\0\0"[..]);
     let Part { database, deadline_ms, .. } = *whole;
     let relay = &mut |part, is_last| visit(Part { database, deadline_ms, ..part }, is_last);
-    match read(FileReader::new(Input(Box::new(file))), level, relay)? {
+    match read(FileReader::new(Input(Box::new(file))), level, &SlotSet::all(), relay)? {
         // Some encodings occur only in payloads.
         Err(FileError::Kind { .. }) => visit(whole.clone(), true),
         outcome => outcome.map(drop).map_err(failed),

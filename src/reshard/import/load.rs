@@ -163,6 +163,7 @@ struct Measured {
 impl Plan {
     fn make(target: &mut Target<'_>, keys: &Keys<'_>, existing: Existing) -> Result<Self> {
         let (mut plan, databases) = (Self::default(), target.databases());
+        plan.inventory.layout = target.layout;
         let mut scratch = Scratch::new(keys.level, keys.now_ms);
         let (mut seen, mut occupied) = (HashSet::new(), vec![false; SLOT_COUNT.into()]);
         let mut covered = Some(SlotSet::default());

@@ -15,10 +15,9 @@ use super::store::{KeyCounts, Scratch, Store, bytes, key_counts, number, quote, 
 use super::target::{Target, importing};
 use crate::client::Reply;
 use crate::engine::base::pools::Pools;
-use crate::engine::base::slot::key_slot;
 use crate::engine::types::value::is_type_name;
 use crate::node::overview::Info;
-use crate::shard::{SLOT_COUNT, SlotSet};
+use crate::shard::{Layout, SLOT_COUNT, SlotSet};
 
 /// The keys to measure in each database of each primary.
 const SAMPLE_KEYS: usize = 1000;
@@ -28,6 +27,8 @@ const SAMPLE_VALUE_BYTES_MAX: u64 = 1 << 20;
 
 /// What is to be written.
 pub struct Inventory {
+    /// That of the cluster.
+    pub layout: Layout,
     pub keys: KeyCounts,
     pub bytes: SlotBytes,
     /// The memory of the keys that it overwrites.
@@ -60,12 +61,28 @@ struct Demand {
 impl Inventory {
     /// Records the size of a key, and of the one that it overwrites.
     pub fn add(&mut self, database: u64, key: &[u8], bytes: u64, replaced: u64) {
-        self.bytes.add(key, bytes);
-        self.replaced.add(key, replaced);
+        let slot = self.layout.imported_slot(database, key);
+        self.bytes.add(slot, bytes);
+        self.replaced.add(slot, replaced);
         let measured = self.databases.entry(database).or_default();
         measured.keys += 1;
         measured.bytes += bytes;
         measured.replaced += replaced;
+    }
+
+    /// Divides these bytes among the databases of a primary, by their numbers of keys.
+    fn add_unmeasured(&mut self, primary: &Primary, bytes: u64) {
+        let mut spread = bytes;
+        for (database, keys) in key_counts([&primary.info]) {
+            if let Some(slot) = self.layout.imported_whole_slot(database) {
+                let share = bytes / primary.keys() * keys.all;
+                self.bytes.add(slot, share);
+                spread -= share;
+            }
+        }
+        let slots = &primary.group.slots;
+        let share = spread.div_ceil(slots.len() as u64);
+        slots.iter().for_each(|slot| self.bytes.add(slot, share));
     }
 
     /// The demands on a shard, and on each of its limited databases that gets keys.
@@ -78,7 +95,13 @@ impl Inventory {
             let measured = self.databases.get(&database).copied().unwrap_or_default();
             let keys = self.keys.get(&database).map_or(0, |it| it.all);
             let estimate = measured.bytes as f64 * keys as f64 / measured.keys.max(1) as f64;
-            // A shard gets only its part of database 0.
+            // A shard gets all of a whole database or nothing, and its part of a spread one.
+            let share = match self.layout.imported_whole_slot(database) {
+                Some(slot) => f64::from(slots.contains(slot)),
+                None if self.layout.is_plain() => slots.len() as f64 / f64::from(SLOT_COUNT),
+                None => 1.0,
+            };
+            let estimate = estimate * share;
             let (added, replaced) = (added.min(estimate as u64), replaced.min(measured.replaced));
             let used = kept(stats.bytes as u64);
             let staying = used.saturating_sub(replaced);
@@ -103,8 +126,8 @@ impl Inventory {
 pub struct SlotBytes(Vec<u64>);
 
 impl SlotBytes {
-    fn add(&mut self, key: &[u8], bytes: u64) {
-        self.0[usize::from(key_slot(key))] += bytes;
+    fn add(&mut self, slot: u16, bytes: u64) {
+        self.0[usize::from(slot)] += bytes;
     }
 
     fn of(&self, slots: &SlotSet) -> u64 {
@@ -116,6 +139,7 @@ impl Default for Inventory {
     fn default() -> Self {
         let [bytes, replaced] = [(); 2].map(|()| SlotBytes(vec![0; SLOT_COUNT.into()]));
         Self {
+            layout: Layout::default(),
             keys: KeyCounts::new(),
             bytes,
             replaced,
@@ -222,7 +246,8 @@ pub fn sample(target: &Target<'_>, source: &mut Source, all: &[Primary]) -> Resu
         scratch.load_library(&code)?;
     }
     let keys = key_counts(all.iter().map(|it| &it.info));
-    let mut inventory = Inventory { keys, is_estimate: true, ..Inventory::default() };
+    let mut inventory =
+        Inventory { layout: target.layout, keys, is_estimate: true, ..Inventory::default() };
     for primary in all {
         let (mut server, mut sample) = (source.server(console, primary), Sample::default());
         if server.allows_reads()? {
@@ -236,9 +261,7 @@ pub fn sample(target: &Target<'_>, source: &mut Source, all: &[Primary]) -> Resu
         } else {
             console.say("Warning: the source does not allow SCAN and DUMP; types are not checked.");
         }
-        let slots = &primary.group.slots;
-        let share = sample.rest(primary).div_ceil(slots.len() as u64);
-        slots.iter().for_each(|slot| inventory.bytes.0[usize::from(slot)] += share);
+        inventory.add_unmeasured(primary, sample.rest(primary));
     }
     Ok(inventory)
 }

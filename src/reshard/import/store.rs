@@ -6,7 +6,6 @@ use super::super::{Error, Result};
 use crate::client::{self, Reply};
 use crate::engine::Engine;
 use crate::engine::base::reply;
-use crate::engine::base::slot::key_slot;
 use crate::engine::command::batch::Command;
 use crate::engine::command::lookup;
 use crate::engine::export::rdb::file::Part;
@@ -23,7 +22,6 @@ const SCRATCH_BYTES: usize = 4 << 20;
 
 /// A command on one key.
 pub struct Request {
-    pub slot: u16,
     arguments: Vec<Vec<u8>>,
     key_at: usize,
 }
@@ -34,7 +32,7 @@ impl Request {
         let mut arguments: Vec<Vec<u8>> = command.split(' ').map(Vec::from).collect();
         let key_at = arguments.len();
         arguments.extend([key].iter().chain(rest).map(|it| it.to_vec()));
-        Self { slot: key_slot(key), arguments, key_at }
+        Self { arguments, key_at }
     }
 
     /// Stores a part under this key and deadline, where 0 stands for none.

@@ -13,7 +13,7 @@ use crate::engine::base::settings::DATABASES_MAX;
 use crate::level::Level;
 use crate::node::overview::{Info, part};
 use crate::numbers::Millis;
-use crate::shard::SlotSet;
+use crate::shard::{Layout, SlotSet};
 
 const INFO: &[&[u8]] =
     &[b"INFO", b"replication", b"keyspace", b"databases", b"memory", b"stats", b"raft", b"health"];
@@ -24,6 +24,7 @@ pub struct Target<'a> {
     /// The shards that have slots. Other fields and methods refer to them by position.
     shards: Vec<(String, SlotSet)>,
     unsharded: Option<Unsharded>,
+    pub layout: Layout,
     /// The lowest among the shards.
     pub level: Level,
     /// The cluster's time at some instant. This machine's clock may differ from it.
@@ -53,7 +54,15 @@ impl<'a> Target<'a> {
                 node: Some(node),
             });
         let shards = vec![(String::new(), SlotSet::all())];
-        let mut target = Self { console, links, shards, unsharded, level: Level::HIGHEST, clock };
+        let mut target = Self {
+            console,
+            links,
+            shards,
+            unsharded,
+            layout: Layout::default(),
+            level: Level::HIGHEST,
+            clock,
+        };
         target.read_slots()?;
         for info in target.infos()? {
             let level = info.text("raft_level").parse().map_or(Level::FIRST, Level::from_hello);
@@ -65,7 +74,8 @@ impl<'a> Target<'a> {
     /// Waits until no slot is moving.
     pub fn read_slots(&mut self) -> Result {
         if self.is_sharded() {
-            let (_, layout) = survey(self.console, self.links, |_| Ok(Vec::new()))?;
+            let (picture, layout) = survey(self.console, self.links, |_| Ok(Vec::new()))?;
+            self.layout = picture.databases();
             self.shards = layout.into_iter().filter(|(_, slots)| !slots.is_empty()).collect();
         }
         Ok(())
@@ -128,7 +138,10 @@ impl<'a> Target<'a> {
 
     fn info(&mut self, shard: usize) -> Result<Info> {
         // INFO is answered locally, so a read must first bring the node up to date.
-        let read = |node: &mut Node| node.call(&[b"DBSIZE"]).and_then(|_| node.text(INFO));
+        // In a whole database, DBSIZE would work on only one shard.
+        let barrier: &[&[u8]] =
+            if self.layout.is_plain() { &[b"RAFT.SHARD", b"STATE"] } else { &[b"DBSIZE"] };
+        let read = |node: &mut Node| node.call(barrier).and_then(|_| node.text(INFO));
         let info = Info::parse(&self.at(shard, read)?);
         // Only the leader knows why it is not connected.
         let leader = info.get("raft_leader_addr");
@@ -150,7 +163,7 @@ impl<'a> Target<'a> {
     }
 
     pub fn databases(&mut self) -> u64 {
-        match self.is_sharded() {
+        match self.is_sharded() && !self.layout.is_plain() {
             true => 1,
             false => self.setting("databases").unwrap_or(DATABASES_MAX as u64),
         }
@@ -170,8 +183,10 @@ impl<'a> Target<'a> {
     /// Like [`Store::run`], for requests that must not run twice.
     pub fn run_once(&mut self, database: u64, requests: &[Request]) -> Result<Vec<Reply>> {
         let mut replies = vec![Reply::Nil; requests.len()];
+        let slots =
+            Vec::from_iter(requests.iter().map(|it| self.layout.imported_slot(database, it.key())));
         for shard in 0..self.shards.len() {
-            let is_own = |at: &usize| self.shards[shard].1.contains(requests[*at].slot);
+            let is_own = |at: &usize| self.shards[shard].1.contains(slots[*at]);
             let own: Vec<_> = (0..requests.len()).filter(is_own).collect();
             if !own.is_empty() {
                 let encoded: Vec<_> = own.iter().map(|at| requests[*at].encode()).collect();

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 pub use self::memory::{Forecast, Usage};
 pub use self::picture::{Obstacle, Picture};
 use crate::cold_sort::ColdSort;
-use crate::shard::{SLOT_COUNT, SlotSet};
+use crate::shard::{self, SLOT_COUNT, SlotSet};
 
 /// The slots of each shard.
 pub type Layout = BTreeMap<String, SlotSet>;
@@ -31,12 +31,25 @@ pub struct Move {
 ///
 /// Precondition: each slot has one owner, and some shard stays.
 pub fn plan(layout: &Layout, leaving: &[String]) -> Vec<Move> {
-    let mut draft = Draft { owners: owners(layout), excess: excess(layout, leaving) };
+    let mut draft = Draft {
+        owners: owners(layout),
+        excess: excess(layout, leaving),
+        placed: placed(layout, leaving),
+    };
     draft.extend_ranges();
     while draft.start_range() {
         draft.extend_ranges();
     }
     moves_to(layout, draft.owners)
+}
+
+/// The slots of the whole databases that `mayfly shard move` has placed, which must not move back.
+/// They are recognized by having no neighbour on their shard.
+fn placed(layout: &Layout, leaving: &[String]) -> SlotSet {
+    let homes: SlotSet = (0..=u8::MAX).map(shard::Layout::home_slot).collect();
+    let staying = layout.iter().filter(|(name, _)| !leaving.contains(name));
+    let ranges = staying.flat_map(|(_, slots)| slots.ranges());
+    ranges.filter(|it| it.len() == 1 && homes.contains(*it.start())).collect()
 }
 
 /// The position of each slot's owner in the layout.
@@ -83,6 +96,7 @@ struct Draft {
     /// The position of each slot's owner in the layout.
     owners: Vec<usize>,
     excess: Vec<isize>,
+    placed: SlotSet,
 }
 
 impl Draft {
@@ -103,7 +117,7 @@ impl Draft {
             *end += range.len();
             Some(*end - range.len()..*end)
         });
-        let spare = ranges.filter(|range| self.excess[self.owners[range.start]] > 0);
+        let spare = ranges.filter(|range| self.can_spare(range.start));
         let target = self.excess.iter().rposition(|excess| *excess < 0);
         let (Some(range), Some(target)) = (spare.min_by_key(|it| it.len()), target) else {
             return false;
@@ -112,10 +126,14 @@ impl Draft {
         true
     }
 
+    fn can_spare(&self, slot: usize) -> bool {
+        self.excess[self.owners[slot]] > 0 && !self.placed.contains(slot as u16)
+    }
+
     /// Moves a slot if its owner has too many and `target` too few.
     fn offer(&mut self, slot: usize, target: usize) {
         let source = self.owners[slot];
-        if self.excess[source] > 0 && self.excess[target] < 0 {
+        if self.can_spare(slot) && self.excess[target] < 0 {
             self.excess[source] -= 1;
             self.excess[target] += 1;
             self.owners[slot] = target;

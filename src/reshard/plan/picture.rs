@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use super::Layout;
-use crate::shard::{Phase, Record, Shard, SlotSet};
+use crate::shard::{self, Phase, Record, Shard, SlotSet};
 
 #[derive(Default)]
 pub struct Picture {
@@ -70,6 +70,12 @@ impl Picture {
     /// The states of the members that have answered.
     pub fn member_states(&self) -> impl Iterator<Item = &Shard> {
         self.members().filter_map(|record| self.state(&record.name))
+    }
+
+    /// The newest layout of the databases.
+    pub fn databases(&self) -> shard::Layout {
+        let newest = self.member_states().max_by_key(|it| it.view().layout_rank());
+        newest.map(Shard::layout).unwrap_or_default()
     }
 
     /// Checks that all members have answered, except for those in `spared`.

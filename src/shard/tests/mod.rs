@@ -5,6 +5,7 @@ mod discovery;
 mod dispute;
 mod hosts;
 mod identity;
+mod layout_model;
 mod membership;
 mod migration;
 mod placeholder;

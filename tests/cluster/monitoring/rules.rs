@@ -75,6 +75,7 @@ const CONDITIONS: &[(&str, &str)] = &[
     ("shard_superseded", "ShardSuperseded"),
     ("slots_disputed", "SlotsDisputed"),
     ("restore_incomplete", "RestoreIncomplete"),
+    ("databases_closed", "DatabasesClosed"),
     ("migration_stuck", "MigrationStuck"),
     ("migration_failed", "MigrationFailed"),
     ("shards_differ", "ShardsDiffer"),

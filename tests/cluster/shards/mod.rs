@@ -2,6 +2,7 @@
 
 mod administration;
 mod backup;
+mod databases;
 mod discovery;
 mod failures;
 mod import;

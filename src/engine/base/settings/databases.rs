@@ -21,6 +21,8 @@ pub(crate) enum DatabaseSetting {
 impl DatabaseSetting {
     pub const ALL: [Self; 5] =
         [Self::Protected, Self::Limits, Self::PlainClients, Self::Spread, Self::SplitTransactions];
+    /// Those that have no effect without shards.
+    pub const OF_SHARDS: [Self; 3] = [Self::PlainClients, Self::Spread, Self::SplitTransactions];
     pub const LEVEL: Level = Feature::DatabaseRules.level();
 
     pub fn name(self) -> &'static str {

@@ -11,7 +11,9 @@ use crate::engine::base::rdb::{
 };
 use crate::engine::base::settings::Settings;
 use crate::engine::export::rdb::backup::{self, Manifest};
-use crate::engine::export::rdb::file::{MEMBER_TTLS, PART_BYTES, SHARD_SLOTS, opcode};
+use crate::engine::export::rdb::file::{
+    MEMBER_TTLS, PART_BYTES, SHARD_SLOTS, SPREAD_DATABASES, opcode,
+};
 use crate::engine::keyspace::{EntryRef, Keyspace, Visit, WalkProgress};
 use crate::engine::state::acl::Acl;
 use crate::engine::state::replicated::Replicated;
@@ -45,7 +47,7 @@ impl FileWriter {
     /// Starts a file with the function libraries and, if requested, the keys. It uses the oldest
     /// RDB version that can represent them. Precondition: `state` is between two log entries.
     pub(crate) fn new(state: &mut Replicated, form: FieldDeadlines, with_keys: bool) -> Self {
-        let slots = backup::saved_slots(state);
+        let (slots, layout) = (backup::saved_slots(state), state.settings.database_rules.layout());
         let Replicated { keyspace, scripts, .. } = state;
         let expires = with_keys && keyspace.has_field_deadlines();
         let magic = match form {
@@ -62,6 +64,11 @@ impl FileWriter {
             out.byte(opcode::AUX);
             out.string(SHARD_SLOTS);
             out.string(slots.to_string().as_bytes());
+        }
+        if layout.is_plain() {
+            out.byte(opcode::AUX);
+            out.string(SPREAD_DATABASES);
+            out.string(layout.spread().to_string().as_bytes());
         }
         for library in scripts.libraries.iter() {
             out.byte(opcode::FUNCTION);

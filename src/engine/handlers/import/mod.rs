@@ -90,7 +90,14 @@ fn import(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         }
         [slots] if is_shard_import && context.request.is_imported && is_word(arg, "CLEAR") => {
             // The rest of the unit must still be able to write.
-            return clear(context, slots);
+            return clear(context, slots, context.keyspace.numbers());
+        }
+        [slots]
+            if context.keyspace.layout().is_plain()
+                && context.request.is_imported
+                && is_word(arg, "CLEARDB") =>
+        {
+            return clear(context, slots, [context.database]);
         }
         [module, version] if is_word(arg, "JSON") => return set_dialect(context, module, version),
         _ => return Err(CommandError::Syntax),
@@ -126,15 +133,21 @@ fn set_dialect(context: &mut Context<'_>, module: &[u8], version: &[u8]) -> Resu
     Ok(())
 }
 
-/// RAFT.IMPORT CLEAR slots: what FLUSHDB at one primary of the source means for a shard.
-fn clear(context: &mut Context<'_>, slots: &[u8]) -> Result {
+/// RAFT.IMPORT CLEAR | CLEARDB slots: what FLUSHALL or FLUSHDB at one primary means for a shard.
+fn clear(
+    context: &mut Context<'_>,
+    slots: &[u8],
+    databases: impl IntoIterator<Item = u8>,
+) -> Result {
     let slots = str::from_utf8(slots).ok().and_then(|text| text.parse::<SlotSet>().ok());
     let slots = slots.ok_or(CommandError::Syntax)?;
-    let (keyspace, database) = (&mut *context.keyspace, context.database);
-    match keyspace.counts_in(database, &slots).keys {
-        0 => {}
-        keys if keys == keyspace.len(database) => keyspace.flush(database),
-        _ => keyspace.flush_except(database, &slots.complement()),
+    let keyspace = &mut *context.keyspace;
+    for database in databases {
+        match keyspace.counts_in(database, &slots).keys {
+            0 => {}
+            keys if keys == keyspace.len(database) => keyspace.flush(database),
+            _ => keyspace.flush_except(database, &slots.complement()),
+        }
     }
     context.reply.ok();
     Ok(())

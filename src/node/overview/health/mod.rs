@@ -102,6 +102,7 @@ conditions! {
     SHARD_SUPERSEDED "shard_superseded" Critical None;
     SLOTS_DISPUTED "slots_disputed" Critical None;
     RESTORE_INCOMPLETE "restore_incomplete" Critical None;
+    DATABASES_CLOSED "databases_closed" Critical None;
     MIGRATION_STUCK "migration_stuck" Critical None;
     MIGRATION_FAILED "migration_failed" Warning None;
     SHARDS_DIFFER "shards_differ" Warning None;

@@ -37,6 +37,7 @@ pub(super) fn warnings(overview: &Overview) -> Vec<Warning> {
             all.extend(view.numbered("shard_dispute").map(disputed));
             all.extend(overview.members.iter().flat_map(|it| unrestored(it, overview)));
             all.extend(unowned(view));
+            all.extend(closed(view));
             all.extend(view.numbered("shard").filter_map(|line| unreachable(line, view)));
             all.extend(["users", "functions", "settings"].iter().filter_map(|it| differ(it, view)));
             all.extend(view.numbered("shard_migration").filter_map(stuck));
@@ -108,6 +109,18 @@ fn unowned(view: &Info) -> Option<Warning> {
     Some(Condition::SLOTS_UNOWNED.warning(
         format!("No shard owns the slots {ranges}, so requests for their keys fail."),
         "Start a shard whose initial-shards or shard-slots covers them.",
+    ))
+}
+
+fn closed(view: &Info) -> Option<Warning> {
+    let (closed, awaited) =
+        (view.get("shard_databases_closed")?, view.text("shard_layout_awaited"));
+    Some(Condition::DATABASES_CLOSED.warning(
+        format!(
+            "The databases {closed} serve no keys until the shards {awaited} confirm a change of \
+             plain-clients or spread-databases."
+        ),
+        "Those shards must be reachable, and upgraded to level 6.",
     ))
 }
 

@@ -60,6 +60,9 @@ pub(super) const MEMBER_TTLS: &[u8] = b"mayfly-member-ttls";
 /// The auxiliary field in which a shard lists the slots that it owns, as in `--shard-slots`.
 pub(crate) const SHARD_SLOTS: &[u8] = b"mayfly-shard-slots";
 
+/// The auxiliary field in which a cluster with `plain-clients` lists its spread databases.
+pub(crate) const SPREAD_DATABASES: &[u8] = b"mayfly-spread-databases";
+
 /// The first version whose files end with a checksum.
 const VERSION_SUMMED: u16 = 5;
 

@@ -4,6 +4,7 @@
 //! keys `a` and `d`.
 
 mod clients;
+mod databases;
 mod hidden;
 mod import;
 mod routing;

@@ -38,7 +38,7 @@ impl Transfer {
         Self::started(shards, SLOT_OF_B)
     }
 
-    fn started(shards: Shards, slots: &str) -> Self {
+    pub(super) fn started(shards: Shards, slots: &str) -> Self {
         let room = shards.b.keyspace.room_for_incoming();
         let sender = Sender::new(&shards.a, &slots.parse().unwrap(), room);
         Self { shards, sender, pieces: VecDeque::new(), units: 0, bytes_max: usize::MAX }
@@ -114,7 +114,7 @@ impl Transfer {
 
     /// The source keeps its keys, so that they can be compared.
     #[track_caller]
-    fn seal(&mut self) {
+    pub(super) fn seal(&mut self) {
         self.copy();
         self.shards.freeze();
         self.sender.finish(&mut self.shards.a).unwrap();
