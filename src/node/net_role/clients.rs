@@ -12,6 +12,7 @@ use crate::node::session::Session;
 use crate::numbers::{Millis, Ticket};
 use crate::shared_bytes::SharedBytes;
 
+use super::arrival::Arrival;
 use super::attachments::PartialArgument;
 use super::backlog::Backlog;
 use super::cleanup::SubmittedLock;
@@ -84,6 +85,7 @@ pub(super) struct Client {
     pub hold: Hold,
     /// The slot that it waits for under [`Cause::SlotMoving`]; `None` for all held slots.
     pub awaited_slot: Option<u16>,
+    pub arrival: Option<Box<Arrival>>,
     /// Its most recent blocking command, if that was a LOCK.
     pub lock: Option<SubmittedLock>,
     /// The size of its subscriptions, as included in the node's total.
@@ -215,6 +217,7 @@ impl Client {
             window: PipelineWindow::default(),
             hold: Hold::None,
             awaited_slot: None,
+            arrival: None,
             lock: None,
             subscription_bytes: 0,
             exec: None,

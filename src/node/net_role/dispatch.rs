@@ -155,7 +155,7 @@ impl NetRole {
         {
             return dispatched;
         }
-        if self.may_hold()
+        if (self.may_hold() | client.arrival.is_some())
             && let Some(dispatched) = self.hold_or_redirect(ring, client, id, argv)
         {
             return dispatched;
@@ -312,6 +312,7 @@ impl NetRole {
     ) -> Option<Dispatched> {
         let refusal = self.pause.refusal(client, spec(id), argv, &self.env);
         let refusal = refusal.or_else(|| self.sharding.redirect(client, (id, argv), &self.env));
+        let refusal = refusal.or_else(|| self.sharding.keep_order(ring, client, (id, argv)));
         if refusal.is_some() {
             self.admit_or_refuse(ring, client, (id, spec(id)), argv, refusal);
             return Some(Dispatched::Done);

@@ -27,6 +27,7 @@
 mod aborted;
 mod access;
 mod admission;
+mod arrival;
 mod attachments;
 mod backlog;
 mod blocked;

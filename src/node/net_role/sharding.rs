@@ -20,6 +20,7 @@ use crate::net::ring::Ring;
 use crate::node::session::{Transaction, is_never_queued};
 use crate::shard::{self, JobId, Shard, SlotSet};
 
+use super::arrival::{Arrival, Traffic, is_incoming};
 use super::clients::{Client, Clients};
 use super::env::Env;
 use super::{proposals, pubsub, redirects};
@@ -35,12 +36,13 @@ pub(super) struct Sharding {
     drained: Option<JobId>,
     /// The node is about to stop.
     is_leaving: bool,
-    /// Caches whether it is, or any slot is held.
+    /// Caches whether it is, or any slot is held or incoming.
     is_active: bool,
 }
 
 impl Sharding {
-    /// Whether commands must pass [`Self::redirect`] and [`Self::must_wait`].
+    /// Whether commands must pass [`Self::redirect`], [`Self::keep_order`] and
+    /// [`Self::must_wait`].
     #[inline]
     pub fn is_active(&self) -> bool {
         self.is_active
@@ -88,6 +90,34 @@ impl Sharding {
             true => route_in(self.layout, database, id, &argv[1..]),
             false => Route::NoKeys,
         }
+    }
+
+    /// MOVED for a command that could overtake a redirected one; see [`Arrival`]. For plain
+    /// clients, the forwarding node keeps the order.
+    pub fn keep_order(
+        &self,
+        ring: &Ring,
+        client: &mut Client,
+        (id, argv): (CommandId, &[&[u8]]),
+    ) -> Option<CommandError> {
+        let ((_, sent_bytes), session) = (client.position(ring), &client.session);
+        let (commands, received_bytes) = (session.commands, session.totals.received_bytes);
+        let now = Traffic { commands, received_bytes, sent_bytes };
+        client.arrival.take_if(|it| it.has_ended(now));
+        let shard =
+            self.shard.as_ref().filter(|_| session.authenticated && !self.layout.is_plain())?;
+        let is_exec = matches!(spec(id).handler, Handler::Session(SessionCommand::Exec));
+        let route = match (&session.transaction, &client.arrival) {
+            (Some(queued), None) if is_exec => queued.route,
+            (Some(_), None) => return None,
+            _ => self.route_of(0, id, argv),
+        };
+        let Route::Slot(slot) = route else { return None };
+        if let Some(arrival) = &client.arrival {
+            return arrival.refusal(slot);
+        }
+        client.arrival = Arrival::begin(shard, slot, now);
+        None
     }
 
     /// How many databases clients can select.
@@ -139,10 +169,9 @@ impl Sharding {
         let route = self.route_of(transaction.database, id, argv);
         transaction.route = transaction.route.and(route);
         // The slot may have arrived by the time of EXEC.
-        let is_incoming = |slot| shard.incoming().is_some_and(|job| job.slots.contains(slot));
         match route {
             Route::NoKeys => Ok(()),
-            Route::Slot(slot) if self.present.contains(slot) || is_incoming(slot) => Ok(()),
+            Route::Slot(slot) if self.present.contains(slot) || is_incoming(shard, slot) => Ok(()),
             Route::Slot(slot) => Err(redirection(shard, slot)),
             Route::CrossSlot => Err(cross_slot(self.layout)),
         }
@@ -162,7 +191,7 @@ impl Sharding {
         let (present, layout) = (shard.served().union(&held), shard.layout());
         let has_moved = self.shard.is_none() || present != self.present || layout != self.layout;
         self.layout = layout;
-        self.is_active = self.is_leaving || !held.is_empty();
+        self.is_active = self.is_leaving || !held.is_empty() || shard.incoming().is_some();
         (self.shard, self.held, self.present) = (Some(shard), held, present);
         has_moved
     }

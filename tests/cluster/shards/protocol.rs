@@ -194,8 +194,8 @@ struct Source {
 impl Source {
     const JOB: u128 = 7;
 
-    /// Takes the slots above 8191, and migrates that of `key` until the target has sealed it.
-    fn until_sealed(target: Client, key: &str) -> Self {
+    /// Takes the slots above 8191, and starts to migrate that of `key`.
+    fn copying(target: Client, key: &str) -> Self {
         let mut source = Self { state: None, target };
         source.apply(Request::Enroll(Enrollment {
             name: "source".to_owned(),
@@ -212,10 +212,14 @@ impl Source {
         let (epoch, view) = (state.sending().unwrap().epoch, state.view().clone());
         let to = target.own().incarnation.cluster;
         source.send(&Request::Accept { id, slots, epoch, view, to });
-        source.apply(Request::Freeze { id });
-        let view = source.send(&Request::Seal { id, units: 0 });
-        source.apply(Request::Learn { view, to: None });
         source
+    }
+
+    /// The target has sealed its copy afterwards, and has not heard of the handover.
+    fn seal(&mut self) {
+        self.apply(Request::Freeze { id: Self::JOB });
+        let view = self.send(&Request::Seal { id: Self::JOB, units: 0 });
+        self.apply(Request::Learn { view, to: None });
     }
 
     fn apply(&mut self, request: Request) {
@@ -243,7 +247,8 @@ fn commands_for_a_moving_slot_wait_for_the_handover_but_not_forever() {
     shards.start_next();
     assert_eq!(shards.connect(shards.ports(0)[0]).call("RAFT.WAIT_READY 25000"), Value::ok());
     let connect = || shards.shards[0].client(0);
-    let mut source = Source::until_sealed(connect(), "a");
+    let mut source = Source::copying(connect(), "a");
+    source.seal();
     let limit = Duration::from_millis(SLOT_HOLD_MS_MAX);
 
     // The source has no nodes, so there is no address to redirect to.
@@ -277,4 +282,24 @@ fn commands_for_a_moving_slot_wait_for_the_handover_but_not_forever() {
         let reply = client.receive().unwrap();
         assert!(reply == expected || is_late, "{reply:?}");
     }
+}
+
+#[test]
+fn no_command_overtakes_a_redirected_one_when_its_slot_arrives() {
+    let mut shards = Shards::plan(1, 1, "--shard-slots 0-8191");
+    shards.start_next();
+    let connect = || shards.connect(shards.ports(0)[0]);
+    let mut client = connect();
+    assert_eq!(client.call("RAFT.WAIT_READY 25000"), Value::ok());
+    let mut source = Source::copying(connect(), "a");
+    assert_eq!(client.call("INCR f"), 1.into());
+    client.send(b"INCR a\r\nBLPOP b 0\r\nINCR a\r\nINCR f\r\n").unwrap();
+    let refusal = client.receive().unwrap();
+    source.seal();
+    source.gossip();
+    connect().call("RPUSH b x");
+    let [_, second, other] = [(); 3].map(|()| client.receive().unwrap());
+    assert_eq!([second, other], [refusal, 2.into()]);
+    let repeated = client.pipeline(&["INCR a", "INCR a"].map(String::from)).unwrap();
+    assert_eq!(repeated, [1.into(), 2.into()]);
 }

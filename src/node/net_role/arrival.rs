@@ -1,0 +1,51 @@
+//! Keeps a pipeline in order while its slots arrive at this shard.
+//!
+//! If one command got MOVED and a later one ran, the client would repeat the first too late. So
+//! only a pipeline's first command for incoming slots goes to the engine, which may know more than
+//! the net role. The others are redirected, even if the slots have arrived by then.
+//!
+//! The pipeline ends when input follows a reply. That input may be the repeated command, which must
+//! not be redirected forever.
+
+use std::sync::Arc;
+
+use crate::engine::base::error::CommandError;
+use crate::engine::state::sharding::redirection;
+use crate::shard::Shard;
+
+/// How far a connection has come.
+#[derive(Clone, Copy)]
+pub(super) struct Traffic {
+    pub commands: u64,
+    pub received_bytes: u64,
+    pub sent_bytes: u64,
+}
+
+/// A pipeline that has used an incoming slot, and the state of things when it first did.
+pub(super) struct Arrival {
+    shard: Arc<Shard>,
+    start: Traffic,
+}
+
+impl Arrival {
+    /// `None` unless the slot is incoming.
+    pub fn begin(shard: &Arc<Shard>, slot: u16, start: Traffic) -> Option<Box<Self>> {
+        is_incoming(shard, slot).then(|| Box::new(Self { shard: Arc::clone(shard), start }))
+    }
+
+    pub fn has_ended(&mut self, now: Traffic) -> bool {
+        if now.sent_bytes == self.start.sent_bytes {
+            self.start.received_bytes = now.received_bytes;
+        }
+        // If the first command was put on hold, it is dispatched again, and starts afresh.
+        now.received_bytes != self.start.received_bytes || now.commands == self.start.commands
+    }
+
+    pub fn refusal(&self, slot: u16) -> Option<CommandError> {
+        is_incoming(&self.shard, slot).then(|| redirection(&self.shard, slot))
+    }
+}
+
+pub(super) fn is_incoming(shard: &Shard, slot: u16) -> bool {
+    shard.incoming().is_some_and(|job| job.slots.contains(slot))
+}
