@@ -185,7 +185,7 @@ impl Engine {
         if context.admit_late_request(route(), false) {
             return false;
         }
-        context.fail_blocked_client(number, &error);
+        context.redirect_blocked_client(number, &error);
         true
     }
 

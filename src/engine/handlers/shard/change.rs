@@ -107,10 +107,19 @@ impl Context<'_> {
         };
         let refused: Vec<_> =
             self.replicated.waiting.waiters().iter().filter_map(refusal).collect();
-        refused.into_iter().for_each(|(number, error)| self.fail_blocked_client(number, &error));
+        refused
+            .into_iter()
+            .for_each(|(number, error)| self.redirect_blocked_client(number, &error));
     }
 
-    pub(in crate::engine) fn fail_blocked_client(&mut self, number: u64, error: &CommandError) {
+    pub(in crate::engine) fn redirect_blocked_client(&mut self, number: u64, error: &CommandError) {
+        if self.replicated.sharding.layout.is_plain() {
+            // It may have blocked before its node began to forward, and must not see MOVED.
+            if let Some(waiter) = self.replicated.waiting.remove(self.keyspace, number) {
+                self.replicated.waiting.let_wait_again(&waiter);
+            }
+            return;
+        }
         let text = error.to_string();
         if let Some(command) = self.replicated.waiting.fail(self.keyspace, number, &text) {
             self.local.stats.commands[usize::from(stat_slot(command, None))].rejected += 1;

@@ -81,7 +81,7 @@ fn a_migration_moves_its_slots_in_all_databases() {
     transfer.seal();
     (0..2).for_each(|_| transfer.shards.gossip());
     let Shards { a, b } = &mut transfer.shards;
-    assert_eq!(served(a), ["1=-MOVED 4128 ::1:7002|"]);
+    assert_eq!(served(a), ["1 again"]);
     check(b, 0, &["LLEN b -> :1", "GET {b}m -> $1"]);
     for database in [1, 3] {
         check(b, database, &["LLEN b -> :2", "XPENDING {b}s g -> *4|:1"]);
@@ -99,7 +99,7 @@ fn a_database_is_closed_until_all_shards_have_its_new_kind() {
     let change = format!("{SET} spread-databases 0,1,3 -> +OK");
     assert_eq!(say_in(&mut shards.a, (1, 3), "BLPOP a 0"), "blocked");
     check(&mut shards.a, 3, &[&change, &change, "SET b 1 -> -TRYAGAIN"]);
-    assert!(served(&mut shards.a)[0].starts_with("1=-TRYAGAIN"));
+    assert_eq!(served(&mut shards.a), ["1 again"]);
     check(&mut shards.a, 0, &["SET b 1 -> +OK", "MOVE b 3 -> -TRYAGAIN"]);
     shards.gossip();
     check(&mut shards.b, 3, &[&change, "SET a 1 -> +OK"]);
