@@ -1,7 +1,7 @@
 //! Plain clients of a cluster that grows to three shards, and then loses a leader.
 //!
 //! Django's cache overflows the spread database 1. Celery and BullMQ use the protected database 2,
-//! which moves to the last shard. Each program counts its rounds in `rounds:<name>`, and follows the
+//! which moves to the last shard. Each program counts its rounds in `rounds:<name>` and follows the
 //! key `phase`: it accepts errors only after `growing`, and checks all its jobs at `done`.
 
 use std::sync::mpsc::Receiver;

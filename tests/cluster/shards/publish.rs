@@ -1,4 +1,4 @@
-//! PUBLISH reaches the subscribers of all shards. With `plain-clients`, so does every other message.
+//! PUBLISH reaches the subscribers of all shards. With `plain-clients`, so do other messages.
 
 use support::client::{Client, Value};
 use support::shards::Shards;

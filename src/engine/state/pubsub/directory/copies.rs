@@ -103,7 +103,7 @@ impl Directory {
         reachable.filter_map(|it| self.copies.by_shard.get(&owner_of(it.incarnation.cluster)))
     }
 
-    /// Drops the copies of shards that have been removed or replaced, or all without a plain layout.
+    /// Drops the copies of removed or replaced shards, or all without a plain layout.
     pub(crate) fn prune_copies(&mut self, shard: Option<&Shard>) {
         let Copies { by_shard, bytes } = &mut self.copies;
         let plain = shard.filter(|it| it.layout().is_plain());
