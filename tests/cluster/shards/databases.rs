@@ -50,7 +50,7 @@ fn status(shard: &Cluster) -> String {
 
 #[test]
 fn a_cluster_grows_and_shrinks_with_all_its_databases() {
-    let all = [(); 2].map(|()| Cluster::start(1, Layout::Folded));
+    let all = [(); 2].map(|()| Cluster::start_many(1, Layout::Folded, ""));
     let [a, b] = &all;
     fill(&all[..1]);
     check(a, "enable a --yes", 1, &["or add --plain-clients yes"]);
@@ -103,7 +103,8 @@ fn a_backup_is_restored_into_any_shards_or_refused() {
 
 #[test]
 fn shards_follow_all_databases_of_a_server_but_never_part_of_one() {
-    let (source, shards) = ([Cluster::start(1, Layout::Folded)], Shards::start_with(2, 1, OPTIONS));
+    let (source, shards) =
+        ([Cluster::start_many(1, Layout::Folded, "")], Shards::start_with(2, 1, OPTIONS));
     let follow = |shard: &Cluster, source: &Cluster| {
         let command = format!("REPLICAOF 127.0.0.1 {}", source.nodes[0].port);
         assert_eq!(direct(shard, 0).call(&command), Value::ok());

@@ -31,7 +31,7 @@ impl Context<'_> {
         // The state of a shard cannot be rolled back, and an importer has chosen its keys.
         if self.request.work.scope != Scope::Command || self.replicated.import.is_active() {
             return Err(CommandError::text(
-                "ERR the layout of the databases cannot change in a transaction or during an import",
+                "ERR the layout of the databases cannot change in a transaction or an import",
             ));
         }
         let occupied = self.occupied_databases();
