@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use super::source::{Entry, call};
 use super::{Result, warn};
 use crate::client::{Client, Reply};
+use crate::net::resolve::Pinned;
 use crate::node::runtime::backups::phase;
 use crate::node::runtime::shared::random_id;
 use crate::sys;
@@ -96,8 +97,8 @@ fn run(known: &Weak<Mutex<Known>>, id: &str, address: &str) {
         let entry = lock(&known).entry.clone().expect("invariant: it is set before threads start");
         let failure = lock(&known).failure.clone();
         let is_new = connection.is_none();
-        connection = connection.or_else(|| Some(entry.visit(address).ok()?.0));
-        let phase = connection.as_mut().and_then(|it| poll(it, id, &failure).ok());
+        connection = connection.or_else(|| connect(&entry, address));
+        let phase = connection.as_mut().and_then(|(it, _)| poll(it, id, &failure).ok());
         let is_rejected = phase.is_none() && connection.take().is_some() && is_new;
         let mut known = lock(&known);
         if phase.is_none() && known.listed.iter().all(|it| it != address) {
@@ -108,6 +109,14 @@ fn run(known: &Weak<Mutex<Known>>, id: &str, address: &str) {
         drop(known);
         thread::sleep(if is_rejected { REJECTED_PAUSE } else { POLL_INTERVAL });
     }
+}
+
+/// A node's name may go before the node does, as when a Helm release is uninstalled. While it
+/// answers on this connection, its final backup therefore uses the same IP address.
+fn connect(entry: &Entry, address: &str) -> Option<(Client, Pinned)> {
+    let (client, _) = entry.visit(address).ok()?;
+    let pinned = Pinned::new(address, client.socket().peer_addr().ok()?);
+    Some((client, pinned))
 }
 
 /// Returns the node's phase.

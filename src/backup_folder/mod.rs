@@ -7,13 +7,16 @@ mod scan;
 
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Read, Seek};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 pub use self::scan::{lists_its_files, path_of, scan, verified};
 use crate::cold_sort::ColdSort;
 use crate::config::acl_file::UserLines;
 use crate::engine::base::rdb::crc64;
-use crate::engine::export::rdb::backup::{MANIFEST, Manifest, USER, split};
+use crate::engine::export::rdb::backup::{
+    MANIFEST, Manifest, TAIL_BYTES, USER, read_trailer, split,
+};
 use crate::engine::export::rdb::file::{Feed, FileError, FileReader, Item, opcode};
 use crate::logging::civil;
 use crate::numbers::ClusterId;
@@ -133,12 +136,15 @@ pub fn verify(file: &File) -> io::Result<Manifest> {
 }
 
 fn read_manifest(reader: BufReader<&File>) -> io::Result<Manifest> {
-    let mut manifest = None;
+    let (file, mut manifest, mut tail) = (*reader.get_ref(), None, [0; TAIL_BYTES]);
     read_fields(reader, |name, value| {
         manifest = (name == MANIFEST).then(|| Manifest::decode(value)).flatten();
         name != MANIFEST
     })?;
-    manifest.ok_or_else(|| io::Error::other("the file was not written by 'mayfly backup'"))
+    let manifest =
+        manifest.ok_or_else(|| io::Error::other("the file was not written by 'mayfly backup'"))?;
+    file.read_exact_at(&mut tail, file.metadata()?.len().saturating_sub(TAIL_BYTES as u64))?;
+    Ok(Manifest { largest_element: read_trailer(&tail), ..manifest })
 }
 
 /// Visits the auxiliary fields before the first key, while `visit` returns true. It reads no key,

@@ -66,12 +66,20 @@ pub fn risk<'a>(plan: &'a Plan<'a>, cluster: &Cluster) -> Option<Risk<'a>> {
     if cluster.saved_ms.is_some_and(|ms| is_behind(ms) || !files().any(is_own)) {
         return Some(Risk::Outdated(Some(load)));
     }
-    let needed = || Pools::limit_for(load.total(|it| it.bytes));
+    let needed = || Pools::limit_for(peak_bytes(load));
     (!fits(load, cluster.memory_limit)).then(|| Risk::TooLarge { needed: needed() })
 }
 
 pub fn fits(load: &Load<'_>, memory_limit: u64) -> bool {
     // The write that fills a node takes it slightly beyond its ceiling.
     let pools = Pools::of(memory_limit);
-    load.total(|it| it.bytes) <= pools.data_max().midpoint(pools.load_below())
+    let (bytes, peak) = (load.total(|it| it.bytes), peak_bytes(load));
+    bytes <= pools.data_max().midpoint(pools.load_below())
+        && (peak == bytes || peak <= pools.decode_below())
+}
+
+/// The largest element may come last, in the file or in the snapshot for another node.
+fn peak_bytes(load: &Load<'_>) -> u64 {
+    let largest = load.files.iter().map(|it| it.0.largest_element).max();
+    load.total(|it| it.bytes).saturating_add(largest.unwrap_or(0))
 }

@@ -65,6 +65,8 @@ pub struct File {
     pub keys: u64,
     /// The size of its data in memory.
     pub bytes: u64,
+    /// See [`Manifest::largest_element`].
+    pub largest_element: u64,
     pub created_ms: Millis,
     pub was_restored: bool,
     pub mark: Mark,
@@ -90,7 +92,18 @@ impl File {
 
     pub fn with_manifest(self, manifest: Manifest) -> Self {
         let Manifest { slots, time_ms, keys, bytes, created_ms, was_restored, mark, .. } = manifest;
-        Self { slots, time_ms, keys, bytes, created_ms, was_restored, mark, ..self }
+        let largest_element = manifest.largest_element;
+        Self {
+            slots,
+            time_ms,
+            keys,
+            bytes,
+            largest_element,
+            created_ms,
+            was_restored,
+            mark,
+            ..self
+        }
     }
 
     pub fn is_intact(&self) -> bool {
@@ -118,6 +131,7 @@ impl File {
             ("time_ms", self.time_ms.to_string()),
             ("keys", self.keys.to_string()),
             ("bytes", self.bytes.to_string()),
+            ("largest_element", self.largest_element.to_string()),
             ("created_ms", self.created_ms.to_string()),
             ("restored", u8::from(self.was_restored).to_string()),
             ("mark", self.mark.name().to_owned()),
@@ -136,6 +150,7 @@ impl File {
             time_ms: number("time_ms"),
             keys: number("keys"),
             bytes: number("bytes"),
+            largest_element: number("largest_element"),
             created_ms: number("created_ms"),
             was_restored: number("restored") != 0,
             mark: Mark::named(&part(line, "mark")),

@@ -6,7 +6,7 @@
 
 use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crate::address::split;
 
@@ -15,6 +15,29 @@ pub type LearnedHost = (String, IpAddr);
 
 /// At most one entry per member.
 static LEARNED: Mutex<Vec<LearnedHost>> = Mutex::new(Vec::new());
+
+/// One entry per [`Pinned`].
+static PINNED: Mutex<Vec<(String, SocketAddr)>> = Mutex::new(Vec::new());
+
+/// Makes `host:port` resolve to one socket address, until it is dropped.
+pub(crate) struct Pinned(String);
+
+impl Pinned {
+    pub fn new(address: &str, found: SocketAddr) -> Self {
+        pinned().push((address.to_owned(), found));
+        Self(address.to_owned())
+    }
+}
+
+impl Drop for Pinned {
+    fn drop(&mut self) {
+        pinned().retain(|it| it.0 != self.0);
+    }
+}
+
+fn pinned() -> MutexGuard<'static, Vec<(String, SocketAddr)>> {
+    PINNED.lock().unwrap_or_else(PoisonError::into_inner)
+}
 
 pub fn set_learned_hosts(hosts: Vec<LearnedHost>) {
     *LEARNED.lock().unwrap_or_else(PoisonError::into_inner) = hosts;
@@ -47,6 +70,9 @@ pub fn look_up(address: &str) -> io::Result<Vec<SocketAddr>> {
     if let Ok(address) = address.parse() {
         return Ok(vec![address]);
     }
+    if let Some((_, found)) = pinned().iter().find(|it| it.0 == address) {
+        return Ok(vec![*found]);
+    }
     let Some((host, port)) = split(address) else {
         return Err(io::Error::new(io::ErrorKind::InvalidInput, "not of the form host:port"));
     };
@@ -56,6 +82,15 @@ pub fn look_up(address: &str) -> io::Result<Vec<SocketAddr>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_name_needs_no_lookup_while_it_is_pinned() {
+        let found = "127.0.0.9:8".parse().unwrap();
+        let pinned = Pinned::new("localhost:8", found);
+        assert_eq!(resolve("localhost:8"), [found]);
+        drop(pinned);
+        assert!(!resolve("localhost:8").contains(&found));
+    }
 
     #[test]
     fn an_address_is_itself_and_a_name_is_looked_up() {

@@ -237,6 +237,18 @@ impl Pools {
         self.wait_above() - self.step()
     }
 
+    /// The most data that a node can load, together with the one element that it is decoding.
+    pub fn decode_below(self) -> u64 {
+        /// What a node takes without data or clients.
+        const IDLE_BYTES: u64 = 28 << 20;
+        self.load_below().saturating_sub(IDLE_BYTES)
+    }
+
+    /// What a part of a backup may decode to, however little headroom there is.
+    pub fn part_floor(self) -> usize {
+        (self.margin() as usize / 3).min(6 << 20)
+    }
+
     /// A limit under which a process that uses `bytes` still takes writes.
     pub fn limit_for(bytes: u64) -> u64 {
         let margin = Self::of(bytes).margin();

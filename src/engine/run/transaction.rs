@@ -56,8 +56,9 @@ impl Context<'_> {
         if !self.level.has(Feature::Budgets) {
             return true;
         }
+        let has_part_budgets = self.level.has(Feature::ValuesInParts);
         let growth = commands.try_fold(0, |sum, command| match spec(command.id) {
-            spec if spec.may_amplify() => None,
+            spec if spec.may_amplify() && (has_part_budgets || spec.name != "raft.extend") => None,
             // SCAN counts towards the work limit, and visits the same keys on all nodes only under
             // an undo log.
             spec if spec.name == "scan" => None,

@@ -135,6 +135,11 @@ pub(in crate::engine) trait DataType: Kind + Clone + Default + 'static {
         false
     }
 
+    /// Like [`Self::read_rdb`] followed by [`Self::append_part`], without the copy in between.
+    fn read_elements(&mut self, _kind: u8, _: &mut Input<'_>) -> rdb::Result<()> {
+        Err(rdb::RdbError::Format)
+    }
+
     /// Adds the next piece of a value that cannot be split into values of its own type. The input
     /// is untrusted, and the value must stay valid even if this fails.
     fn read_continuation(&mut self, _: &mut Input<'_>) -> rdb::Result<()> {

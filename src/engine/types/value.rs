@@ -147,6 +147,7 @@ impl Value {
         #[inline] fn member_index(&Self) -> Option<&dyn MemberIndex>;
         fn limit_encoding(&mut Self, limits: &EncodingLimits);
         fn release_before(&mut Self, next: Position);
+        fn read_elements(&mut Self, kind: u8, input: &mut rdb::Input<'_>) -> rdb::Result<()>;
         fn read_continuation(&mut Self, input: &mut rdb::Input<'_>) -> rdb::Result<()>;
         fn begin_undo_log(&mut Self) -> bool;
         fn read_records(&mut Self, encoding: u8, items: u32, words: &mut Words<'_>)

@@ -1,30 +1,35 @@
 //! Loads the source's snapshot, which replaces the cluster's data.
 
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+use std::thread;
+use std::time::{Duration, Instant};
 
 use rkyv::util::AlignedVec;
 
+use super::POLL_INTERVAL;
 use super::link::Link;
+use super::preflight::check_database;
 use super::propose::{Commands, Periodic, Proposer, id_of};
 use super::session::SessionError;
 use crate::attachment::{Attachment, AttachmentId};
+use crate::engine::base::rdb::OVERSIZED_BYTES;
 use crate::engine::base::slot::Layout;
 use crate::engine::command::CommandId;
-use crate::engine::export::rdb::file::{
-    Feed, FileError, FileReader, Item, PART_BYTES, Part, SPREAD_DATABASES,
-};
+use crate::engine::export::rdb::file::{Feed, FileError, FileReader, Item, Part, SPREAD_DATABASES};
 use crate::engine::keyspace::database_among;
 use crate::engine::state::import::{Phase, Reached};
 use crate::level::Feature;
 use crate::limits::FRAME_BYTES_MAX;
+use crate::node::memory::gauge;
 use crate::node::runtime::shared::random_id;
 use crate::shard::SlotSet;
 
 /// Length of the mark that ends a snapshot whose size the source does not know in advance.
 const MARK_BYTES: usize = 40;
 
-/// Only an element that cannot be split makes a part this large.
-const OVERSIZED_BYTES: usize = 8 * PART_BYTES;
+/// How long the log may take to release an oversized part.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How the end of the snapshot is recognised.
 enum End {
@@ -198,9 +203,11 @@ impl<'a> Loader<'a> {
                     continue;
                 }
                 Item::Library(_) if !scope.has_functions => continue,
-                item => self.take(item, reader.expansion() > 0)?,
+                item => self.take(item)?,
             }
-            self.commands.expansion += reader.expansion();
+            // A huge element is decompressed first, and then copied into the value.
+            let copies = if reader.expansion() < OVERSIZED_BYTES { 1 } else { 2 };
+            self.commands.expansion += copies * reader.expansion();
             if self.commands.fill_a_unit() {
                 self.flush(*reader.feed_mut())?;
             }
@@ -215,12 +222,31 @@ impl<'a> Loader<'a> {
         if !self.commands.is_empty() {
             let reached = Reached { phase: Phase::Loading, ..Reached::default() };
             self.proposer.propose(reached, &self.commands, periodic)?;
-            let is_oversized = !self.commands.batch.attached().is_empty();
+            let attached = self.commands.batch.attached().first();
+            let attached = attached.map(|it| Arc::downgrade(&it.buffer));
             self.commands.clear();
-            if is_oversized {
-                // The next part may be as large, and there may be no room for both.
-                self.proposer.settle(periodic)?;
+            if let Some(buffer) = attached {
+                self.await_release(&buffer, periodic)?;
             }
+        }
+        Ok(())
+    }
+
+    /// The next part may be as large as this one, and there may be no room for both.
+    fn await_release(
+        &mut self,
+        buffer: &Weak<AlignedVec>,
+        periodic: &mut impl Periodic,
+    ) -> Result<(), SessionError> {
+        self.proposer.settle(periodic)?;
+        let (began, pools) = (Instant::now(), self.proposer.shared.ledger.pools());
+        let is_in_the_way =
+            |len: u64| len > pools.log() && gauge::in_use() + 3 * len > pools.load_below();
+        while buffer.upgrade().is_some_and(|it| is_in_the_way(it.len() as u64))
+            && began.elapsed() < RELEASE_TIMEOUT
+        {
+            thread::sleep(POLL_INTERVAL);
+            self.proposer.settle(periodic)?;
         }
         Ok(())
     }
@@ -229,7 +255,7 @@ impl<'a> Loader<'a> {
     fn part_bytes_max(&self) -> usize {
         let shared = &self.proposer.shared;
         let data = shared.apply.footprint.load(Ordering::Relaxed);
-        let free = (shared.ledger.pools().load_below() as usize).saturating_sub(data);
+        let free = (shared.ledger.pools().decode_below() as usize).saturating_sub(data);
         OVERSIZED_BYTES.max(free / 2)
     }
 
@@ -243,16 +269,7 @@ impl<'a> Loader<'a> {
         })
     }
 
-    fn push_attaching(&mut self, id: CommandId, database: u8, arguments: &[&[u8]]) {
-        let attached = Vec::from_iter(arguments.iter().map(|it| self.attach(it)));
-        let arguments = arguments.iter().zip(&attached);
-        let arguments = arguments.map(|(own, it)| it.as_ref().map_or(*own, |it| &it.buffer[..]));
-        self.commands.batch.offer(attached.iter().flatten().cloned().collect());
-        self.commands.push(id, database, &Vec::from_iter(arguments));
-        self.commands.batch.offer(Vec::new());
-    }
-
-    fn take(&mut self, item: Item, is_compressed: bool) -> Result<(), SessionError> {
+    fn take(&mut self, item: Item) -> Result<(), SessionError> {
         match item {
             Item::Library(code) => self.push("function", 0, &[b"LOAD", &code]),
             // Redis before 7.0 sends its replicas the scripts it knows.
@@ -265,54 +282,31 @@ impl<'a> Loader<'a> {
                     database.and_then(|it: u64| database_among(it, self.databases)).unwrap_or(0);
             }
             Item::Aux { .. } | Item::End => {}
-            Item::Part(part) => self.put(&part, is_compressed)?,
+            Item::Part(part) => self.put(&part)?,
         }
         Ok(())
     }
 
-    fn put(&mut self, part: &Part, is_compressed: bool) -> Result<(), SessionError> {
-        let database = database_among(part.database, self.databases);
-        let database = database.ok_or_else(|| {
-            let (database, count) = (part.database, self.databases);
-            let why = format!(
-                "the source has keys in database {database}, but this cluster has only {count} \
-                 databases"
-            );
-            SessionError::Failed(why)
-        })?;
+    fn put(&mut self, part: &Part) -> Result<(), SessionError> {
+        let database = check_database(part.database, self.databases)?;
         let at_ms = part.deadline_ms.unwrap_or(0).to_string();
-        let (payload, is_oversized) = (&part.payload[..], part.payload.len() >= OVERSIZED_BYTES);
-        if part.goes_on
-            && is_oversized
-            && !is_compressed
-            && let Some((name, elements)) = part.as_command()
-        {
-            let arguments = [&part.key[..]].into_iter().chain(elements.iter().map(|it| &it[..]));
-            self.push_attaching(id_of(name), database, &Vec::from_iter(arguments));
-            if part.deadline_ms.is_some() {
-                // If the key has expired meanwhile, the command has created it again.
-                self.push("pexpireat", database, &[&part.key, at_ms.as_bytes()]);
-            }
-            return Ok(());
-        }
-        if part.goes_on {
-            if is_oversized && !part.continues_a_stream() {
-                // It is decoded first, and then appended.
-                self.commands.expansion += payload.len();
-            }
-            self.push_attaching(self.extend, database, &[&part.key, at_ms.as_bytes(), payload]);
-            return Ok(());
-        }
+        let attached = self.attach(&part.payload);
+        let payload = attached.as_ref().map_or(&part.payload[..], |it| &it.buffer[..]);
         let idle = part.idle_seconds.map(|seconds| seconds.to_string());
         let used = part.use_counter.map(|count| count.to_string());
         let mut arguments: Vec<&[u8]> =
             vec![&part.key, at_ms.as_bytes(), payload, b"REPLACE", b"ABSTTL"];
-        if let Some(seconds) = &idle {
+        if part.goes_on {
+            arguments.truncate(3);
+        } else if let Some(seconds) = &idle {
             arguments.extend([&b"IDLETIME"[..], seconds.as_bytes()]);
         } else if let Some(count) = &used {
             arguments.extend([&b"FREQ"[..], count.as_bytes()]);
         }
-        self.push_attaching(self.restore, database, &arguments);
+        let command = if part.goes_on { self.extend } else { self.restore };
+        self.commands.batch.offer(Vec::from_iter(attached.clone()));
+        self.commands.push(command, database, &arguments);
+        self.commands.batch.offer(Vec::new());
         Ok(())
     }
 }

@@ -34,6 +34,7 @@ mod json_module;
 mod link;
 mod load;
 mod placement;
+pub(crate) mod preflight;
 mod propose;
 mod rewrite;
 mod session;

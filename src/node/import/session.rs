@@ -8,10 +8,11 @@ use super::json_module::JsonModule;
 use super::link::Link;
 use super::load::Scope;
 use super::propose::{Commands, Idle, Proposer, TOO_LARGE};
-use super::{load, stream, supervisor};
+use super::{load, preflight, stream, supervisor};
 use crate::client::Reply;
 use crate::config::HostPort;
 use crate::engine::state::import::{Phase, Reached, Source};
+use crate::node::overview::Info;
 use crate::node::runtime::payloads::transfer::MEMBER_TTL_CAPABILITY;
 use crate::node::runtime::settings::SharedSettings;
 use crate::node::runtime::shared::Shared;
@@ -110,13 +111,13 @@ fn follow(
     )?;
     handshake(proposer, &mut link, source)?;
     link.send(&[b"INFO"])?;
-    let json = match link.reply(&mut || proposer.check().map(drop))? {
+    let (json, info) = match link.reply(&mut || proposer.check().map(drop))? {
         Reply::Bulk(info) => {
             let info = String::from_utf8_lossy(&info);
             warn_if_partial(&info, address, scope);
-            JsonModule::in_info(&info)
+            (JsonModule::in_info(&info), Info::parse(&info))
         }
-        _ => JsonModule::ask(proposer, &mut link)?,
+        _ => (JsonModule::ask(proposer, &mut link)?, Info::parse("")),
     };
     let offset = (reached.offset + 1).to_string();
     let (replid, offset) = match reached.phase {
@@ -129,6 +130,11 @@ fn follow(
     match parts[..] {
         ["+FULLRESYNC", replid, offset] => {
             let offset = offset.parse().map_err(|_| unexpected("PSYNC", &reply))?;
+            // A shard has checked all of its primaries together.
+            if reached.phase != Phase::Loading && proposer.shared.sharding.get().is_none() {
+                let (address, access) = supervisor::contact(&proposer.import()?, settings)?;
+                preflight::check(proposer, &access, &[(address, info)], &SlotSet::all())?;
+            }
             log::info!("import: reading the snapshot of {address} ({reply})");
             let replid = replid.as_bytes().to_vec();
             let loaded = load::run(proposer, &mut link, (replid, offset), scope);

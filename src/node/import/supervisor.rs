@@ -9,6 +9,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use super::load::Scope;
+use super::preflight;
 use super::propose::Proposer;
 use super::session::{self, SessionError};
 use super::topology::{Access, Group, SourceNode, Topology};
@@ -16,6 +17,7 @@ use super::{Backoff, POLL_INTERVAL};
 use crate::config::HostPort;
 use crate::engine::state::import::{Import, Origin, Source};
 use crate::limits::{SHARD_NODES_MAX, SHARDS_MAX};
+use crate::node::overview::Info;
 use crate::node::runtime::settings::SharedSettings;
 use crate::shard::{self, SlotSet};
 use crate::sys;
@@ -47,7 +49,10 @@ pub fn run(proposer: &Proposer, settings: &Arc<SharedSettings>) -> Result<(), Se
 }
 
 /// The address that the operator has named, and the login.
-fn contact(import: &Import, settings: &SharedSettings) -> Result<(String, Access), SessionError> {
+pub(super) fn contact(
+    import: &Import,
+    settings: &SharedSettings,
+) -> Result<(String, Access), SessionError> {
     let Source { host, port, user, password } = import.source().ok_or(SessionError::Over)?.clone();
     let seed = HostPort { host: String::from_utf8_lossy(&host).into_owned(), port };
     let tls = settings.locks().keys().for_replication().cloned();
@@ -82,6 +87,11 @@ fn divide(
         let unserved = topology.unserved().intersection(&own);
         return Err(SessionError::Lost(format!("{seed} knows no primary of slots {unserved}")));
     }
+    let primaries = topology.groups.iter().filter(|it| it.slots.overlaps(&own)).filter_map(|it| {
+        let info = access.connect(&it.primary).and_then(|mut node| node.text(&[b"INFO"])).ok()?;
+        Some((it.primary.clone(), Info::parse(&info)))
+    });
+    preflight::check(proposer, &access, &Vec::from_iter(primaries), &own)?;
     proposer.tell_own(b"DIVIDE", &[&shard::encode(&origins)]);
     loop {
         let import = proposer.import()?;

@@ -13,6 +13,9 @@ use crate::node::runtime::state::NodeState;
 
 const PAUSE: Duration = Duration::from_millis(20);
 
+/// A migration takes milliseconds to end, unless one of its shards has no leader.
+const MIGRATION_TIMEOUT: Duration = Duration::from_secs(10);
+
 pub(super) fn wait(shared: &Shared, timeout: Duration, is_urgent: &dyn Fn() -> bool) {
     let any = |outcome| shared.backups.lock().schedules().any(|it| it.has_final == outcome);
     let is_skipped = || is_urgent() || shared.backups.lock().skips_final;
@@ -33,8 +36,16 @@ pub(super) fn wait(shared: &Shared, timeout: Duration, is_urgent: &dyn Fn() -> b
     shared.pause.refuse_writes();
     // A net role notices that at the start of its next pass.
     thread::sleep(PAUSE);
-    shared.backups.lock().awaits_final = true;
     let began = Instant::now();
+    // Migrations are now aborted. One that is past its handover needs both shards to finish.
+    while are_slots_moving(shared) && !is_skipped() {
+        if began.elapsed() > MIGRATION_TIMEOUT.min(timeout / 4) {
+            log::warn!("a slot migration has not ended; the final backups may lack its slots");
+            break;
+        }
+        thread::sleep(PAUSE);
+    }
+    shared.backups.lock().awaits_final = true;
     while any(None) && began.elapsed() < timeout && !is_skipped() {
         thread::sleep(PAUSE);
     }
@@ -43,4 +54,8 @@ pub(super) fn wait(shared: &Shared, timeout: Duration, is_urgent: &dyn Fn() -> b
     } else {
         log::error!("exiting without a final backup; see the log of 'mayfly backup'");
     }
+}
+
+fn are_slots_moving(shared: &Shared) -> bool {
+    shared.sharding.get().is_some_and(|it| !it.outgoing().is_empty() || it.incoming().is_some())
 }

@@ -12,11 +12,12 @@ use super::load;
 use super::store::Scratch;
 use super::target::Target;
 use crate::cold_sort::ColdSort;
+use crate::cold_start::{Choice, File, Inventory, Load, Obstacle, Plan, Source, State};
 use crate::config::{RestoreAction, RestoreTask};
 use crate::engine::export::rdb::backup::Manifest;
 use crate::level::Level;
 use crate::logging::civil;
-use crate::numbers::Millis;
+use crate::numbers::{ClusterId, Millis};
 use crate::shard::SlotSet;
 use crate::{backup, backup_folder, client};
 
@@ -36,6 +37,8 @@ struct Found {
     path: PathBuf,
     /// The digits of its UTC time, down to the millisecond. `None` unless it is a backup.
     stamp: Option<u64>,
+    /// 0 if it is not known.
+    cluster: ClusterId,
     manifest: Result<Option<Manifest>>,
 }
 
@@ -43,21 +46,21 @@ impl Found {
     fn new(path: PathBuf, named_stamp: Option<u64>) -> Self {
         let manifest = RdbFile::open(path.clone()).and_then(|it| it.manifest());
         let own_stamp = manifest.iter().flatten().next().map(|it| stamp(it.time_ms));
-        Self { path, stamp: named_stamp.or(own_stamp), manifest }
+        Self { path, stamp: named_stamp.or(own_stamp), cluster: 0, manifest }
     }
 
     fn manifest(&self) -> Option<&Manifest> {
         self.manifest.as_ref().ok()?.as_ref()
     }
 
-    /// Exact, except for some of the slots of an unsharded cluster.
-    fn keys_in(&self, wanted: &SlotSet) -> u64 {
-        let Some(Manifest { keys, slots, slot_keys, .. }) = self.manifest() else { return 0 };
-        if slot_keys.is_empty() {
-            return keys.saturating_mul(wanted.len() as u64) / slots.len().max(1) as u64;
+    fn describe(&self) -> File {
+        let (name, stamp) = (self.path.display().to_string(), self.stamp.unwrap_or(0));
+        let file = File { stamp, cluster: self.cluster, ..File::named(name) };
+        match &self.manifest {
+            Ok(Some(manifest)) => file.with_manifest(manifest.clone()),
+            Ok(None) => file,
+            Err(error) => File { state: State::Unreadable, error: error.to_string(), ..file },
         }
-        let own = slots.iter().zip(slot_keys).filter(|(slot, _)| wanted.contains(*slot));
-        own.fold(0, |sum, (_, keys)| sum.saturating_add(*keys))
     }
 }
 
@@ -78,7 +81,9 @@ fn find(paths: &[PathBuf]) -> Result<Vec<Found>> {
 /// The folder's backups or, if it has none, its RDB files.
 fn in_folder(folder: &Path) -> std::io::Result<Vec<Found>> {
     let backups = backup_folder::list(folder)?.into_iter();
-    let mut all: Vec<_> = backups.map(|it| Found::new(it.path, Some(it.stamp))).collect();
+    let mut all: Vec<_> = backups
+        .map(|it| Found { cluster: it.cluster, ..Found::new(it.path, Some(it.stamp)) })
+        .collect();
     if all.is_empty() {
         for entry in folder.read_dir()? {
             let entry = entry?;
@@ -103,47 +108,44 @@ pub fn choose(paths: &[PathBuf], until: Option<u64>) -> Result<Vec<RdbFile>> {
         return all.into_iter().map(|it| RdbFile::open(it.path)).collect();
     }
     let all = &all[all.partition_point(|it| until.is_some() && it.stamp > until)..];
-    let time = |at: usize| time(all[at].stamp.unwrap_or(0));
-    if all.is_empty() {
-        return Err(Error::Failed("no backup is that old; see --list".to_owned()));
-    }
-    let chosen = newest(all)?;
-    if until.is_none() && has_lost_keys(all) {
-        let before = (1..all.len()).find(|at| !has_lost_keys(&all[*at..])).unwrap_or(0);
+    let backups = inventory(all);
+    let (load, has_lost_keys) = plan(&backups)?;
+    if until.is_none() && has_lost_keys {
+        let is_full = |at: &usize| plan(&inventory(&all[*at..])).is_ok_and(|it| !it.1);
+        let before = (1..all.len()).find(is_full).unwrap_or(0);
+        let [before, newest] = [before, 0].map(|at| time(backups.files[at].stamp));
         return Err(Error::Failed(format!(
             "the newest backup has less than half the keys of an earlier one; run 'mayfly restore' \
-             with --at {} for the earlier one, or with --at {} for the newest",
-            time(before),
-            time(0)
+             with --at {before} for the earlier one, or with --at {newest} for the newest"
         )));
     }
-    let open = |(at, slots): (usize, _)| Ok(RdbFile::open(all[at].path.clone())?.only(slots));
-    chosen.into_iter().map(open).collect()
+    let open = |(file, slots): (&File, _)| {
+        let at = backups.files.iter().position(|it| it == file).expect("invariant: one of them");
+        Ok(RdbFile::open(all[at].path.clone())?.only(slots))
+    };
+    load.files.into_iter().map(open).collect()
 }
 
-/// The position of the newest backup of each slot. It never falls back to older data by itself.
-fn newest(all: &[Found]) -> Result<Vec<(usize, SlotSet)>> {
-    let (mut chosen, mut missing) = (Vec::new(), SlotSet::all());
-    for (at, found) in all.iter().enumerate() {
-        let manifest = found.manifest.as_ref().map_err(|error| {
-            Error::Failed(format!("{error}; choose another backup with --list and --at"))
-        })?;
-        let slots = manifest.as_ref().map_or(missing.clone(), |it| it.slots.intersection(&missing));
-        missing = missing.without(&slots);
-        chosen.extend((!slots.is_empty()).then_some((at, slots)));
-        if missing.is_empty() {
-            break;
+fn inventory(all: &[Found]) -> Inventory {
+    let files = all.iter().map(Found::describe).collect();
+    Inventory { source: Source::Folder, slots: SlotSet::all(), files, ..Inventory::default() }
+}
+
+/// What a cold start would load, and whether an earlier backup has far more keys. Missing slots are
+/// left to the preflight, which knows whether they are wanted.
+fn plan(backups: &Inventory) -> Result<(Load<'_>, bool)> {
+    match backups.plan(&Choice::Newest) {
+        Plan::Load(load) | Plan::Wait(Obstacle::Incomplete(load)) => {
+            let has_lost_keys = !load.fuller.is_empty();
+            Ok((load, has_lost_keys))
         }
+        Plan::Wait(Obstacle::Emptier { newest, .. }) => Ok((newest, true)),
+        Plan::Wait(Obstacle::Unreadable { file: Some(File { error, .. }), .. }) => {
+            Err(Error::Failed(format!("{error}; choose another backup with --list and --at")))
+        }
+        Plan::Wait(_) => Err(Error::Failed("no backup has any slots; see --list".to_owned())),
+        Plan::Empty => Err(Error::Failed("no backup is that old; see --list".to_owned())),
     }
-    Ok(chosen)
-}
-
-/// A schedule keeps running after a mistaken FLUSHALL, so the newest backup may be the wrong one.
-fn has_lost_keys(all: &[Found]) -> bool {
-    newest(all).iter().flatten().any(|(at, slots)| {
-        let twice = all[*at].keys_in(slots).saturating_mul(2);
-        all[at + 1..].iter().any(|older| older.keys_in(slots) > twice)
-    })
 }
 
 fn stamp(ms: Millis) -> u64 {

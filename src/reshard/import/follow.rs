@@ -149,9 +149,14 @@ fn start(target: &mut Target<'_>, address: &str, task: &ImportTask, to_start: &[
         HostPort::parse(address).map_err(|it| Error::Failed(format!("{address}: {it}")))?;
     let port = source.port.to_string();
     for shard in 0..target.shards().len() {
-        if task.flushes {
+        // Nodes that have keys to lose would check the size themselves.
+        let empties = task.ignores_size && to_start.contains(&shard);
+        if task.flushes || empties {
             // A running import would resume instead of copying the data again.
             target.call(shard, &[b"RAFT.IMPORT", b"STOP"])?;
+        }
+        if empties {
+            target.call(shard, &[b"FLUSHALL"])?;
         }
         let subcommand: &[&str] = if to_start.contains(&shard) {
             &["FOLLOW", &source.host, &port]

@@ -176,6 +176,7 @@ impl Plan {
                 target.console.check_signals()?;
                 check_database(part.database, databases)?;
                 let (database, bytes) = (part.database, scratch.load(&part)?);
+                plan.inventory.parts.add(&part, bytes);
                 if !is_last {
                     return Ok(());
                 }

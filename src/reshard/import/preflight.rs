@@ -15,7 +15,10 @@ use super::store::{KeyCounts, Scratch, Store, bytes, key_counts, number, quote, 
 use super::target::{Target, importing};
 use crate::client::Reply;
 use crate::engine::base::pools::Pools;
+use crate::engine::base::rdb::OVERSIZED_BYTES;
+use crate::engine::export::rdb::file::Part;
 use crate::engine::types::value::is_type_name;
+use crate::node::import::preflight::Sample;
 use crate::node::overview::Info;
 use crate::shard::{Layout, SLOT_COUNT, SlotSet};
 
@@ -35,7 +38,27 @@ pub struct Inventory {
     pub replaced: SlotBytes,
     databases: BTreeMap<u64, Measured>,
     pub largest_key: u64,
+    pub parts: Parts,
     pub is_estimate: bool,
+}
+
+/// The memory that the huge parts take while they are decoded.
+#[derive(Default)]
+pub struct Parts {
+    largest: u64,
+    /// How far that takes one empty shard beyond its final size.
+    excess: u64,
+    key_bytes: u64,
+}
+
+impl Parts {
+    /// `key_bytes` is the size of the part's key so far.
+    pub fn add(&mut self, part: &Part, key_bytes: u64) {
+        let growth = key_bytes.saturating_sub(if part.goes_on { self.key_bytes } else { 0 });
+        let len = if part.payload.len() < OVERSIZED_BYTES { 0 } else { part.payload.len() as u64 };
+        let excess = self.excess.saturating_sub(growth).max(len);
+        *self = Self { largest: self.largest.max(len), excess, key_bytes };
+    }
 }
 
 /// The keys of one database that have been measured.
@@ -145,6 +168,7 @@ impl Default for Inventory {
             replaced,
             databases: BTreeMap::new(),
             largest_key: 0,
+            parts: Parts::default(),
             is_estimate: false,
         }
     }
@@ -207,6 +231,11 @@ pub fn check(
                     problem(room)
                 )));
             }
+            if !ignores_size {
+                let Parts { largest, excess, .. } = inventory.parts;
+                let is_exact = used == staying && target.shards().len() == 1;
+                check_element(if is_exact { excess } else { largest }, needed, info)?;
+            }
             if added + staying > bound {
                 let effect = "It may evict keys or refuse writes";
                 target.console.say(format!("Warning: {}. {effect}.", problem(bound)));
@@ -218,6 +247,19 @@ pub fn check(
         target.console.say("Warning: default-ttl and max-ttl also apply to the copied keys.");
     }
     Ok(has_spare_room)
+}
+
+/// A node holds an element twice while it decodes it.
+fn check_element(bytes: u64, data_bytes: u64, shard: &Info) -> Result {
+    let ceiling = shard.number("mem_ceiling").filter(|it| *it > 0 && bytes > 0);
+    if ceiling.is_none_or(|it| data_bytes + bytes <= Pools::of(it).decode_below()) {
+        return Ok(());
+    }
+    Err(Error::Failed(format!(
+        "the data does not fit into memory: there is no room to decode a huge element ({} more); \
+         raise the memory limit, or try anyway with --ignore-size",
+        HumanBytes(bytes)
+    )))
 }
 
 /// The data that a shard's memory can hold, and the data above which it evicts or refuses writes.
@@ -253,7 +295,7 @@ pub fn sample(target: &Target<'_>, source: &mut Source, all: &[Primary]) -> Resu
         if server.allows_reads()? {
             server.scan(SAMPLE_KEYS, &mut |server, database, keys| {
                 check_types(server, database, keys)?;
-                sample.add(target, server, (database, keys), &mut scratch, &mut inventory)
+                measure(&mut sample, target, server, (database, keys), &mut scratch, &mut inventory)
             })?;
             if console.is_dry_run() {
                 server.scan(usize::MAX, &mut check_types)?;
@@ -261,7 +303,7 @@ pub fn sample(target: &Target<'_>, source: &mut Source, all: &[Primary]) -> Resu
         } else {
             console.say("Warning: the source does not allow SCAN and DUMP; types are not checked.");
         }
-        inventory.add_unmeasured(primary, sample.rest(primary));
+        inventory.add_unmeasured(primary, sample.rest(primary.keys(), &primary.info));
     }
     Ok(inventory)
 }
@@ -280,63 +322,35 @@ fn check_types(server: &mut Server<'_>, database: u64, keys: &[Vec<u8>]) -> Resu
     Ok(())
 }
 
-#[derive(Default)]
-struct Sample {
-    /// The memory of each key in the cluster.
-    sizes: Vec<u64>,
-    /// Their memory at the source, or 0 if that does not allow MEMORY USAGE.
-    source_bytes: u64,
-}
-
-impl Sample {
-    fn add(
-        &mut self,
-        target: &Target<'_>,
-        server: &mut Server<'_>,
-        (database, keys): (u64, &[Vec<u8>]),
-        scratch: &mut Scratch,
-        inventory: &mut Inventory,
-    ) -> Result {
-        let mut note = |key: &[u8], bytes| {
-            inventory.add(database, key, bytes, 0);
-            self.sizes.push(bytes);
-        };
-        let mut small = Vec::new();
-        for (key, size) in keys.iter().zip(server.each(database, "MEMORY USAGE", keys)?) {
-            let size = number(&size).unwrap_or(0);
-            self.source_bytes += size;
-            if size > SAMPLE_VALUE_BYTES_MAX { note(key, size) } else { small.push(key.clone()) }
-        }
-        let mut rest = &small[..];
-        while !rest.is_empty() {
-            for whole in dump(server, database, &mut rest, target.now_ms())? {
-                split(&whole, target.level, &mut |part, is_last| {
-                    let bytes = scratch.load(&part)?;
-                    if is_last {
-                        note(&part.key, bytes);
-                    }
-                    Ok(())
-                })?;
-            }
-        }
-        Ok(())
+fn measure(
+    sample: &mut Sample,
+    target: &Target<'_>,
+    server: &mut Server<'_>,
+    (database, keys): (u64, &[Vec<u8>]),
+    scratch: &mut Scratch,
+    inventory: &mut Inventory,
+) -> Result {
+    let mut note = |key: &[u8], bytes| {
+        inventory.add(database, key, bytes, 0);
+        sample.sizes.push(bytes);
+    };
+    let mut small = Vec::new();
+    for (key, size) in keys.iter().zip(server.each(database, "MEMORY USAGE", keys)?) {
+        let size = number(&size).unwrap_or(0);
+        sample.source_bytes += size;
+        if size > SAMPLE_VALUE_BYTES_MAX { note(key, size) } else { small.push(key.clone()) }
     }
-
-    /// Estimates the memory of the other keys. Going by their count misses the few largest, and
-    /// the source's dataset size leaves out much of what small ones take, so the higher one counts.
-    fn rest(mut self, primary: &Primary) -> u64 {
-        let others = primary.keys().saturating_sub(self.sizes.len() as u64);
-        if others == 0 {
-            return 0;
+    let mut rest = &small[..];
+    while !rest.is_empty() {
+        for whole in dump(server, database, &mut rest, target.now_ms())? {
+            split(&whole, target.level, &mut |part, is_last| {
+                let bytes = scratch.load(&part)?;
+                if is_last {
+                    note(&part.key, bytes);
+                }
+                Ok(())
+            })?;
         }
-        self.sizes.sort_unstable();
-        let by_count = self.sizes.get(self.sizes.len() / 2).map_or(0, |median| median * others);
-        let dataset = primary.info.number("used_memory_dataset");
-        let dataset = dataset.or(primary.info.number("used_memory")).unwrap_or(0);
-        let bytes: u64 = self.sizes.iter().sum();
-        by_count.max(match self.source_bytes {
-            0 => dataset.saturating_sub(bytes),
-            seen => (dataset.saturating_sub(seen) as f64 * bytes as f64 / seen as f64) as u64,
-        })
     }
+    Ok(())
 }

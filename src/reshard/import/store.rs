@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::super::{Error, Result};
 use crate::client::{self, Reply};
 use crate::engine::Engine;
+use crate::engine::base::rdb::OVERSIZED_BYTES;
 use crate::engine::base::reply;
 use crate::engine::command::batch::Command;
 use crate::engine::command::lookup;
@@ -60,6 +61,14 @@ impl Request {
             self.arguments[0] = b"RAFT.RESTORE".to_vec();
         }
         applies
+    }
+
+    /// Spares a huge value the first refusal, after which the nodes would briefly hold it twice.
+    pub fn sized(mut self, level: Level) -> Self {
+        if self.arguments.iter().any(|it| it.len() >= OVERSIZED_BYTES) {
+            self.allow_overshoot("OOM", level);
+        }
+        self
     }
 
     pub fn key(&self) -> &[u8] {

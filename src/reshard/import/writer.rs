@@ -16,6 +16,7 @@ use crate::client::{self, Reply};
 use crate::config::Existing;
 use crate::engine::base::slot::key_slot;
 use crate::engine::export::rdb::file::{PART_BYTES, Part};
+use crate::limits::ATTACHMENT_KEPT_MS;
 use crate::numbers::Millis;
 use crate::shard::SLOT_COUNT;
 
@@ -24,8 +25,9 @@ pub const TEMPORARY_PREFIX: &str = "mayfly-partial-key:";
 /// How often a key in several parts is started.
 const ATTEMPTS: usize = 5;
 
-/// How long OOM errors are retried. Deleted keys are freed in the background.
-const OOM_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long OOM errors are retried. Deleted keys are freed in the background, and followers keep
+/// a huge part for a while.
+const OOM_TIMEOUT: Duration = Duration::from_millis(2 * ATTACHMENT_KEPT_MS);
 
 /// RAFT.EXTEND applies its deadline only to a key that it has to create. This one, in the year
 /// 3084, therefore shows that the earlier parts were evicted or flushed.
@@ -143,7 +145,9 @@ impl<'t, 'a> Writer<'t, 'a> {
             return self.prepare(&part.key).and_then(|()| self.build(part, false));
         }
         let deadline_ms = part.deadline_ms.unwrap_or(0);
-        self.batch.push(Request::store(part, &part.key, deadline_ms, self.replaces));
+        self.batch.push(
+            Request::store(part, &part.key, deadline_ms, self.replaces).sized(self.target.level),
+        );
         self.batch_bytes += part.key.len() + part.payload.len();
         Ok(())
     }
@@ -233,7 +237,7 @@ impl<'t, 'a> Writer<'t, 'a> {
         let Some(Temporary { name, deadline }) = &self.temporary else { return Ok(()) };
         let (key, name, before) = (&part.key, name.clone(), deadline.clone());
         let deadline_ms = if part.goes_on { RECREATED_MS } else { 0 };
-        self.send(key, Request::store(part, &name, deadline_ms, true))?;
+        self.send(key, Request::store(part, &name, deadline_ms, true).sized(self.target.level))?;
         let deadline = self.send(key, Request::new("PEXPIRETIME", &name, &[]))?;
         let is_intact = match deadline {
             MISSING => has_expiring_elements(part),

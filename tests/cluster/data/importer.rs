@@ -230,7 +230,7 @@ fn a_restore_asks_before_it_changes_a_cluster_that_has_keys() {
     restore("-y --flush", true, "delete 14 existing keys");
     assert_eq!(send(client, read), before);
 
-    send(client, "FLUSHALL;SET k later");
+    send(client, "FLUSHALL");
     let saved = run(&cluster, &backup, true, "Saved ");
     let advice = restore("-y", false, "less than half");
     let time = advice.split("--at ").nth(1).unwrap().split(' ').next().unwrap();
@@ -315,4 +315,74 @@ fn a_full_store_is_restored_but_much_more_is_not() {
         let mut add = |key: u8| client.call_argv(&[b"RAFT.RESTORE", &[key], b"0", &dump]);
         assert!((0..8).any(|key| add(key).text().starts_with("OOM")));
     }
+}
+
+#[test]
+fn replicaof_keeps_the_data_if_the_source_cannot_be_imported() {
+    let ((source, _), cluster) = (redis("--databases 20"), single("--memory-limit 128mb"));
+    let (there, here) = (&mut source.client(), &mut cluster.client(0));
+    let follow = format!("REPLICAOF 127.0.0.1 {}", source.port);
+    send(here, "SET old v");
+    for (fill, why) in [
+        ("DEBUG POPULATE 15000 key 8000", "does not fit"),
+        ("FLUSHALL;DEBUG POPULATE 500 key 8000;SELECT 17;SET k v", "database 17"),
+    ] {
+        send(there, fill);
+        send(here, &follow);
+        here.wait_for("import_state", "failed");
+        assert!(here.info("import_failure").unwrap().contains(why));
+        assert_eq!(send(here, "REPLICAOF NO ONE;GET old;DBSIZE"), "OK;v;1");
+    }
+    send(there, "FLUSHDB");
+    send(here, &follow);
+    here.wait_for("master_link_status", "up");
+    assert_eq!(send(here, "DBSIZE"), "500");
+}
+
+#[test]
+fn a_full_store_of_huge_elements_comes_back_and_status_knows_when_it_would_not() {
+    let _permit = permit::heavy();
+    let folder = Scratch::folder("huge");
+    let start = |megabytes| {
+        let mut nodes =
+            Cluster::listed(1, &format!("--memory-limit {megabytes}mb --load {folder}"));
+        nodes[0].start();
+        nodes.wait_until_ready();
+        nodes[0].wait_for_level();
+        nodes
+    };
+    let (small, large) = (start(128), start(1024));
+    let client = &mut small.client(0);
+    let fill = "v".repeat(14 << 20);
+    (0..5).for_each(|it| drop(send(client, &format!("HSETEX h EX 9999 FIELDS 1 {it} {fill}"))));
+    run(&small, &format!("backup {folder}"), true, "Saved ");
+    run(&small, &format!("restore {folder} -y --flush"), true, "Restored 1 key");
+    let status = format!("status 127.0.0.1:{}", small.nodes[0].port);
+    let predicts =
+        |part| wait::until_true(part, LONG, || run_tool(&binary(), &status).1.contains(part));
+    predicts(", fits");
+    for nodes in [&small, &start(128)] {
+        assert_eq!(send(&mut nodes.client(0), "HLEN h"), "5");
+        assert!(peak_anonymous_memory(nodes.nodes[0].pid()) < 128 << 20);
+    }
+
+    send(&mut large.client(0), &format!("RPUSH l {}", fill.repeat(4)));
+    run(&large, &format!("backup {folder}"), true, "Saved ");
+    predicts("does not fit");
+    run(&small, &format!("restore {folder} -y --flush"), false, "no room to decode");
+}
+
+#[test]
+fn a_part_in_a_transaction_has_only_the_budget_of_that() {
+    let cluster = single("--memory-limit 128mb");
+    let client = &mut cluster.client(0);
+    send(client, &format!("RPUSH l {}", "v".repeat(12 << 20)));
+    let Value::Bulk(dump) = client.call("DUMP l") else { panic!("no value") };
+    for [name, key] in [[&b"RAFT.EXTEND"[..], b"l"], [b"RAFT.RESTORE", b"m"]] {
+        send(client, "MULTI");
+        client.call_argv(&[name, key, b"0", &dump]);
+        assert!(client.call("EXEC").text().starts_with("EXECABORT"));
+        assert_eq!(client.call_argv(&[name, key, b"0", &dump]), Value::ok());
+    }
+    assert_eq!(send(client, "LLEN l;LLEN m"), "2;1");
 }

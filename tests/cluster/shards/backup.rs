@@ -2,7 +2,8 @@
 
 use std::fs;
 
-use support::client::Value;
+use rustix::process::Signal;
+use support::client::{Client, Value};
 use support::cluster::{Cluster, Layout};
 use support::process::{Process, binary, free_ports, run_tool};
 use support::redis_cluster::RedisCluster;
@@ -140,4 +141,32 @@ fn a_backup_of_redis_cluster_restores_into_other_shards() {
     assert!(refusal(&folder).contains("has 0 RDB files instead of one"));
     fs::write(format!("{folder}/nodes.json"), "[{").unwrap();
     assert!(refusal(&folder).contains("nodes.json: EOF"));
+}
+
+#[test]
+fn an_orderly_stop_saves_the_slots_that_are_moving() {
+    let folder = Scratch::folder("backups");
+    let mut shards = Shards::start_with(2, 1, "--shutdown-timeout 0");
+    let line = format!("backup {folder} --every 1h -t 30 -p {}", shards.ports(0)[0]);
+    let schedule = Process::start(&binary(), &line);
+    wait::until_true("the first backups", LONG, || files(&folder, "").len() == 2);
+    fill(&mut shards.client(), "v");
+    let [mut first, mut second] = [0, 1].map(|it| shards.shards[it].client(0));
+    let migrate = |from: &mut Client, to: &mut Client, range| {
+        let id = to.call("CLUSTER MYID").text();
+        let request = format!("CLUSTER MIGRATESLOTS SLOTSRANGE {range} NODE {id}");
+        assert_eq!(from.call(&request), Value::ok());
+    };
+    migrate(&mut first, &mut second, "0 2000");
+    schedule.signal(Signal::STOP);
+    shards.shards[1].nodes[0].signal(Signal::TERM);
+    shards.shards[1].nodes[0].wait_for_log("for a final backup");
+    migrate(&mut second, &mut first, "9000 12000");
+    second.wait_for("shard_migrations_running", "0");
+    assert_eq!(second.info("shard_migrations_succeeded").unwrap(), "0");
+    schedule.signal(Signal::CONT);
+    shards.shards[0].nodes[0].signal(Signal::TERM);
+    shards.shards.iter_mut().for_each(|it| assert!(it.nodes[0].wait("its exit").success()));
+    let restored = Shards::start_with(1, 1, &format!("--load {folder}"));
+    assert_eq!(count(&mut restored.client(), "v"), KEYS);
 }

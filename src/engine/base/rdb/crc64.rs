@@ -48,8 +48,15 @@ pub fn update(mut crc: u64, bytes: &[u8]) -> u64 {
     let (words, rest) = bytes.as_chunks::<STEP>();
     for word in words {
         let mixed = (crc ^ u64::from_le_bytes(*word)).to_le_bytes();
-        let parts = mixed.iter().zip(TABLES.iter().rev());
-        crc = parts.fold(0, |crc, (byte, table)| crc ^ table[usize::from(*byte)]);
+        // A loop would make unoptimised builds several times slower.
+        crc = TABLES[7][mixed[0] as usize]
+            ^ TABLES[6][mixed[1] as usize]
+            ^ TABLES[5][mixed[2] as usize]
+            ^ TABLES[4][mixed[3] as usize]
+            ^ TABLES[3][mixed[4] as usize]
+            ^ TABLES[2][mixed[5] as usize]
+            ^ TABLES[1][mixed[6] as usize]
+            ^ TABLES[0][mixed[7] as usize];
     }
     rest.iter().fold(crc, |crc, byte| crc >> 8 ^ TABLES[0][usize::from(crc as u8 ^ byte)])
 }

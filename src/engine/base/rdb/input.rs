@@ -18,6 +18,34 @@ pub struct Input<'a> {
     unpacked_left: usize,
     /// The memory that the caller has left for the value.
     room: usize,
+    verbatim: usize,
+}
+
+/// The memory for decoding one payload.
+#[derive(Clone, Copy)]
+pub(crate) struct Allowance {
+    /// For the value and the working memory.
+    pub room: usize,
+    /// The size that the value may have in any case.
+    pub floor: usize,
+    /// How much it may have on top of that, for long elements that are only copied.
+    pub verbatim: usize,
+}
+
+impl Allowance {
+    pub fn of(room: usize) -> Self {
+        Self { room, floor: 0, verbatim: 0 }
+    }
+
+    /// A growing collection needs up to twice its size, and its decompressed input needs as much
+    /// again.
+    pub fn for_collection(self) -> Self {
+        Self { room: self.room / 3, ..self }
+    }
+
+    pub fn input(self, bytes: &[u8]) -> Input<'_> {
+        Input { verbatim: self.verbatim, ..Input::within(bytes, self.room.max(self.floor)) }
+    }
 }
 
 impl Bytes for Input<'_> {
@@ -37,7 +65,7 @@ impl<'a> Input<'a> {
     }
 
     pub fn within(bytes: &'a [u8], room: usize) -> Self {
-        Self { rest: bytes, unpacked_left: UNPACKED_BYTES_MAX, room }
+        Self { rest: bytes, unpacked_left: UNPACKED_BYTES_MAX, room, verbatim: 0 }
     }
 
     /// Accounts for memory that is about to be allocated.
@@ -48,8 +76,17 @@ impl<'a> Input<'a> {
 
     /// Returns a function that checks the accounted size of a collection being read.
     pub fn size_check(&self) -> impl Fn(usize) -> Result<()> + use<> {
-        let room = self.room;
+        self.growth_check(0)
+    }
+
+    /// Like [`Self::size_check`], but the first `old_bytes` do not count.
+    pub(crate) fn growth_check(&self, old_bytes: usize) -> impl Fn(usize) -> Result<()> + use<> {
+        let room = self.room.saturating_add(self.verbatim + old_bytes);
         move |bytes| if bytes <= room { Ok(()) } else { Err(RdbError::TooLarge) }
+    }
+
+    pub(crate) fn verbatim(&self) -> usize {
+        self.verbatim
     }
 
     pub fn is_empty(&self) -> bool {

@@ -8,7 +8,8 @@ pub mod packed;
 mod writer;
 
 pub use input::Input;
-pub(crate) use input::STRING_BYTES_MAX;
+pub(crate) use input::{Allowance, STRING_BYTES_MAX};
+pub(crate) use writer::Window;
 pub use writer::{FieldDeadlines, Writer};
 
 /// The RDB version that we write. This is the version of Redis 7.0, which rejects newer ones.
@@ -38,6 +39,9 @@ pub const VERSION_VALKEY: u16 = 80;
 
 /// The newest Valkey version that a cluster below level 6 accepts in a payload.
 pub const VERSION_VALKEY_NEWEST: u16 = 82;
+
+/// From this size, an element or a payload is worth the effort of avoiding a copy.
+pub(crate) const OVERSIZED_BYTES: usize = 2 << 20;
 
 /// The size of the version and checksum.
 pub const FOOTER_BYTES: usize = 10;

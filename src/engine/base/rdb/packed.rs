@@ -242,15 +242,17 @@ pub fn zipmap(bytes: &[u8], visit: &mut VisitPair<'_>) -> Result<()> {
 }
 
 /// Writes a [`Listpack`].
-pub struct ListpackWriter {
+pub struct ListpackWriter<'a> {
+    /// Long strings, and where they belong in `bytes`.
+    borrowed: Vec<(usize, &'a [u8])>,
     bytes: Vec<u8>,
     count: usize,
 }
 
-impl ListpackWriter {
+impl<'a> ListpackWriter<'a> {
     pub fn new() -> Self {
         // Room for the header.
-        Self { bytes: vec![0; 6], count: 0 }
+        Self { borrowed: Vec::new(), bytes: vec![0; 6], count: 0 }
     }
 
     pub fn integer(&mut self, integer: i64) {
@@ -270,7 +272,7 @@ impl ListpackWriter {
                 self.bytes.extend_from_slice(&bytes[..len]);
             }
         }
-        self.end_item(start);
+        self.end_item(self.bytes.len() - start);
     }
 
     pub fn string(&mut self, string: &[u8]) {
@@ -284,12 +286,22 @@ impl ListpackWriter {
             }
         }
         self.bytes.extend_from_slice(string);
-        self.end_item(start);
+        self.end_item(self.bytes.len() - start);
+    }
+
+    /// Like [`Self::string`], but does not copy a long one.
+    pub fn borrow(&mut self, string: &'a [u8]) {
+        if string.len() < 0x1000 {
+            return self.string(string);
+        }
+        self.bytes.push(0xf0);
+        self.bytes.extend_from_slice(&(string.len() as u32).to_le_bytes());
+        self.borrowed.push((self.bytes.len(), string));
+        self.end_item(5 + string.len());
     }
 
     /// Writes the item's size with 7 bits per byte, setting the high bit in all but the first.
-    fn end_item(&mut self, start: usize) {
-        let size = self.bytes.len() - start;
+    fn end_item(&mut self, size: usize) {
         let len = back_len(size);
         for position in (0..len).rev() {
             let mark = if position + 1 == len { 0 } else { 0x80 };
@@ -298,12 +310,32 @@ impl ListpackWriter {
         self.count += 1;
     }
 
+    /// Precondition: nothing is borrowed.
+    #[cfg(test)]
     pub fn finish(mut self) -> Vec<u8> {
+        self.close();
+        self.bytes
+    }
+
+    /// Writes the listpack as an RDB string.
+    pub fn write_to(mut self, out: &mut super::Writer) {
+        out.length(self.close() as u64);
+        let mut start = 0;
+        for (end, string) in self.borrowed {
+            out.raw(&self.bytes[start..end]);
+            out.raw(string);
+            start = end;
+        }
+        out.raw(&self.bytes[start..]);
+    }
+
+    /// Returns the total size.
+    fn close(&mut self) -> usize {
         self.bytes.push(END);
-        let len = self.bytes.len() as u32;
-        self.bytes[..4].copy_from_slice(&len.to_le_bytes());
+        let len = self.bytes.len() + self.borrowed.iter().map(|it| it.1.len()).sum::<usize>();
+        self.bytes[..4].copy_from_slice(&(len as u32).to_le_bytes());
         let count = u16::try_from(self.count).unwrap_or(u16::MAX);
         self.bytes[4..6].copy_from_slice(&count.to_le_bytes());
-        self.bytes
+        len
     }
 }

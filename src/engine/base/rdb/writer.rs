@@ -1,5 +1,7 @@
 //! Writes RDB lengths and strings.
 
+use std::ops::Range;
+
 use super::{form, kind, length};
 use crate::engine::base::number::parse_integer;
 
@@ -21,11 +23,37 @@ pub enum FieldDeadlines {
 pub struct Writer {
     pub bytes: Vec<u8>,
     pub field_deadlines: FieldDeadlines,
+    pub(crate) window: Option<Window>,
+}
+
+/// Keeps only a range of the output. An item that is too large to copy is written several times,
+/// with a window that moves over it.
+#[derive(Clone, Default)]
+pub(crate) struct Window {
+    pub range: Range<usize>,
+    /// The length of the whole output so far.
+    pub offered: usize,
+}
+
+impl Window {
+    fn clip<'a>(&mut self, bytes: &'a [u8]) -> &'a [u8] {
+        let within = |at: usize| at.saturating_sub(self.offered).min(bytes.len());
+        let kept = &bytes[within(self.range.start)..within(self.range.end)];
+        self.offered += bytes.len();
+        kept
+    }
 }
 
 impl Writer {
     pub fn new(field_deadlines: FieldDeadlines) -> Self {
-        Self { bytes: Vec::new(), field_deadlines }
+        Self { bytes: Vec::new(), field_deadlines, window: None }
+    }
+
+    /// The length of what `write` writes.
+    pub(crate) fn measure(write: impl FnOnce(&mut Self)) -> usize {
+        let mut out = Self { window: Some(Window::default()), ..Self::default() };
+        write(&mut out);
+        out.window.map_or(0, |it| it.offered)
     }
 
     /// Starts a [`kind::CONTINUATION`] for the data type with this code.
@@ -58,7 +86,7 @@ impl Writer {
     }
 
     pub fn byte(&mut self, byte: u8) {
-        self.bytes.push(byte);
+        self.raw(&[byte]);
     }
 
     pub fn length(&mut self, length: u64) {
@@ -71,11 +99,11 @@ impl Writer {
             _ => match u32::try_from(length) {
                 Ok(length) => {
                     self.byte(length::BITS_32);
-                    self.bytes.extend_from_slice(&length.to_be_bytes());
+                    self.raw(&length.to_be_bytes());
                 }
                 Err(_) => {
                     self.byte(length::BITS_64);
-                    self.bytes.extend_from_slice(&length.to_be_bytes());
+                    self.raw(&length.to_be_bytes());
                 }
             },
         }
@@ -86,8 +114,9 @@ impl Writer {
     }
 
     /// Writes bytes without a length prefix.
+    #[inline]
     pub fn raw(&mut self, bytes: &[u8]) {
-        self.bytes.extend_from_slice(bytes);
+        self.bytes.extend_from_slice(self.window.as_mut().map_or(bytes, |it| it.clip(bytes)));
     }
 
     pub fn string(&mut self, bytes: &[u8]) {
@@ -97,7 +126,7 @@ impl Writer {
             return self.integer(integer);
         }
         self.length(bytes.len() as u64);
-        self.bytes.extend_from_slice(bytes);
+        self.raw(bytes);
     }
 
     fn integer(&mut self, integer: i32) {
@@ -107,6 +136,6 @@ impl Writer {
             _ => (form::INT_32, 4),
         };
         self.byte(length::STRING_FORM << 6 | form);
-        self.bytes.extend_from_slice(&integer.to_le_bytes()[..len]);
+        self.raw(&integer.to_le_bytes()[..len]);
     }
 }

@@ -42,6 +42,24 @@ pub struct Manifest {
     /// The interval of its scheduled backups, or 0.
     pub interval_ms: Millis,
     pub mark: Mark,
+    /// The memory that loading takes besides the data, or 0 if that is little. It is known only
+    /// after the last key, and is therefore stored in a [`trailer`].
+    pub largest_element: u64,
+}
+
+/// An auxiliary field, up to its value of 8 bytes.
+const TRAILER_START: &[u8] = b"\xfa\x16mayfly-largest-element\x08";
+
+/// A trailer, the EOF opcode and the checksum.
+pub const TAIL_BYTES: usize = TRAILER_START.len() + 8 + 1 + 8;
+
+pub fn trailer(largest_element: u64) -> Vec<u8> {
+    [TRAILER_START, &largest_element.to_le_bytes()].concat()
+}
+
+pub fn read_trailer(tail: &[u8; TAIL_BYTES]) -> u64 {
+    let value = tail.strip_prefix(TRAILER_START).and_then(<[u8]>::first_chunk);
+    value.map_or(0, |it| u64::from_le_bytes(*it))
 }
 
 /// The occasion of a backup.
@@ -96,6 +114,7 @@ impl Manifest {
             created_ms: state.history.created_ms,
             interval_ms: state.history.interval_ms,
             mark,
+            largest_element: 0,
         }
     }
 
@@ -135,6 +154,7 @@ impl Manifest {
             created_ms: number(9).unwrap_or(0),
             interval_ms: number(10).unwrap_or(0),
             mark: text(11).map(Mark::named).unwrap_or_default(),
+            largest_element: 0,
         })
     }
 }

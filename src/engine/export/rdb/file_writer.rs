@@ -7,7 +7,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use crate::engine::base::rdb::{
-    FieldDeadlines, VERSION, VERSION_EXPIRING, VERSION_VALKEY, Writer, crc64, kind,
+    FieldDeadlines, OVERSIZED_BYTES, VERSION, VERSION_EXPIRING, VERSION_VALKEY, Window, Writer,
+    crc64, kind,
 };
 use crate::engine::base::settings::Settings;
 use crate::engine::export::rdb::backup::{self, Manifest};
@@ -36,6 +37,10 @@ pub struct FileWriter {
     unfinished: Option<Position>,
     /// The unfinished value is a set whose members are written, and whose TTLs follow.
     is_at_ttls: bool,
+    /// If the last step has ended within an item: how much of its output is written, and its goal.
+    repeated: Option<(usize, usize)>,
+    /// For a backup, [`Manifest::largest_element`] so far.
+    largest_element: Option<usize>,
     /// The checksum of the pieces so far, or `None` once it has been written.
     crc: Option<u64>,
     progress: WalkProgress,
@@ -87,6 +92,8 @@ impl FileWriter {
             database: None,
             unfinished: None,
             is_at_ttls: false,
+            repeated: None,
+            largest_element: None,
             crc: Some(0),
             progress,
             users: None,
@@ -103,6 +110,7 @@ impl FileWriter {
     /// no piece has been taken.
     pub(crate) fn include_state(&mut self, state: &Replicated, mark: backup::Mark) {
         self.field(backup::MANIFEST, &Manifest::of(state, mark).encode());
+        self.largest_element = Some(0);
         let defaults = Settings::default();
         for value in state.settings.values().filter(|it| *it != defaults.value(it.id())) {
             let pair = [value.id().setting().name, &value.to_string()];
@@ -164,7 +172,7 @@ impl FileWriter {
         self.progress = keyspace.walk_in_parts(|database, entry| {
             let next = self.unfinished.take().or_else(|| self.begin_entry(database, entry));
             if let Some(mut next) = next
-                && !self.write_items(entry.value, &mut next, goal)
+                && !self.write_step(entry.value, &mut next, goal)
             {
                 self.unfinished = Some(next);
                 return Visit::Again;
@@ -176,9 +184,37 @@ impl FileWriter {
         });
         keyspace.release_consumed(self.unfinished);
         if self.progress == WalkProgress::Complete {
+            if let Some(bytes) = self.largest_element.filter(|it| *it >= OVERSIZED_BYTES) {
+                self.out.raw(&backup::trailer(bytes as u64));
+            }
             self.out.byte(opcode::END);
         }
         self.cut();
+    }
+
+    /// Like [`Self::write_items`], but may stop within a huge item. The next step starts at the
+    /// same position, and skips what has been written.
+    fn write_step(&mut self, value: ValueRef<'_>, next: &mut Position, goal: usize) -> bool {
+        let (start, goal) = self.repeated.take().unwrap_or((0, goal));
+        // The window grows, so that the number of repetitions is logarithmic.
+        let end = goal.saturating_add(start + (start / 8).max(OVERSIZED_BYTES / 2));
+        let before = (*next, self.is_at_ttls);
+        self.out.window = Some(Window { range: start..end, offered: 0 });
+        let is_complete = self.write_items(value, next, goal);
+        let offered = self.out.window.take().map_or(0, |it| it.offered);
+        if offered <= end {
+            return is_complete;
+        }
+        if start == 0 {
+            self.note_element(offered);
+        }
+        (*next, self.is_at_ttls) = before;
+        self.repeated = Some((end, goal));
+        false
+    }
+
+    fn note_element(&mut self, bytes: usize) {
+        self.largest_element = self.largest_element.map(|it| it.max(bytes));
     }
 
     /// Writes some of a value's items, and then any member TTLs. Returns whether all are written.
@@ -214,8 +250,14 @@ impl FileWriter {
             }
         }
         if !members.is_empty() {
-            let value = set.rdb_with_ttls(members.len(), members.into_iter());
-            self.field(MEMBER_TTLS, &value);
+            let write = |out: &mut Writer| set.write_with_ttls(out, members.len(), members.iter());
+            let len = Writer::measure(write);
+            self.out.byte(opcode::AUX);
+            self.out.string(MEMBER_TTLS);
+            self.out.length(len as u64);
+            write(&mut self.out);
+            // A loader has two copies of this, while the members are in the set already.
+            self.note_element(2 * len);
         }
     }
 
@@ -226,6 +268,8 @@ impl FileWriter {
     /// Writes everything that precedes a key's items. Returns `None` if there is nothing more to
     /// write.
     fn begin_entry(&mut self, database: u8, entry: EntryRef<'_>) -> Option<Position> {
+        // A loader copies a key several times.
+        self.note_element(3 * entry.key.len());
         let out = &mut self.out;
         if self.database.replace(database) != Some(database) {
             out.begin(opcode::SELECT_DB, database.into());

@@ -23,8 +23,9 @@ pub use library::{dump_libraries, load_libraries, load_libraries_within};
 use std::borrow::Cow;
 
 use crate::engine::base::rdb::{
-    Bytes, Input, Result, VERSION, VERSION_EXPIRING, VERSION_MEMBER_TTLS, VERSION_PRODUCERS,
-    VERSION_TEMPLATES, VERSION_VALKEY, VERSION_VALKEY_NEWEST, Writer, crc64, kind, module,
+    Allowance, Bytes, Input, Result, VERSION, VERSION_EXPIRING, VERSION_MEMBER_TTLS,
+    VERSION_PRODUCERS, VERSION_TEMPLATES, VERSION_VALKEY, VERSION_VALKEY_NEWEST, Writer, crc64,
+    kind, module,
 };
 use crate::engine::types::data_type::TypeInfo;
 use crate::engine::types::value::{TYPES, Value, ValueRef};
@@ -93,14 +94,36 @@ pub fn load_in_place(payload: &[u8]) -> Result<Loaded<'_>> {
 
 /// Like [`load_libraries`], but limited to `room` bytes of memory.
 pub fn load_within(payload: &[u8], room: usize) -> Result<Loaded<'_>> {
+    load_allowing(payload, Allowance::of(room))
+}
+
+/// About the memory of a key with this payload, unless that is large or invalid.
+pub(crate) fn footprint(key: &[u8], payload: &[u8]) -> Option<usize> {
+    const KEY_OVERHEAD_BYTES: usize = 30;
+    let bytes = match load_within(payload, 4 * file::PART_BYTES).ok()? {
+        Loaded::String(string) => string.len(),
+        Loaded::Other(value) => value.view().footprint(),
+    };
+    Some(KEY_OVERHEAD_BYTES + key.len() + bytes)
+}
+
+/// The code of a payload's data type, its RDB type, and what follows that.
+pub(in crate::engine) fn open(payload: &[u8]) -> Result<(u8, u8, &[u8])> {
+    match body_of(payload)? {
+        (body @ [kind, rest @ ..], version) if has_kind(version, *kind) => {
+            Ok((type_of(body).ok_or(RdbError::Format)?.code, *kind, rest))
+        }
+        _ => Err(RdbError::Format),
+    }
+}
+
+pub(in crate::engine) fn load_allowing(payload: &[u8], allowance: Allowance) -> Result<Loaded<'_>> {
     let (body, version) = body_of(payload)?;
     if body.first().is_some_and(|kind| !has_kind(version, *kind)) {
         return Err(RdbError::Format);
     }
-    // A growing collection needs up to twice its size, and its decompressed input needs as much
-    // again.
-    let room = if body.first() == Some(&kind::STRING) { room } else { room / 3 };
-    let mut input = Input::within(body, room);
+    let is_string = body.first() == Some(&kind::STRING);
+    let mut input = if is_string { allowance } else { allowance.for_collection() }.input(body);
     let value = match input.byte()? {
         kind::STRING => Loaded::String(input.string()?),
         kind => Loaded::Other((type_of(body).ok_or(RdbError::Format)?.read_rdb)(kind, &mut input)?),

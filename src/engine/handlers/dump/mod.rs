@@ -8,6 +8,7 @@ use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
 use crate::engine::base::number::integer;
+use crate::engine::base::rdb::Allowance;
 use crate::engine::command::Cost::Linear;
 use crate::engine::command::Effect::Whole;
 use crate::engine::command::{Categories, CommandSpec, Docs, Flags, Keys, access};
@@ -111,13 +112,13 @@ impl Options {
 }
 
 fn restore(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    restore_within(context, arguments, context.room().bytes())
+    restore_within(context, arguments, Allowance::of(context.room().bytes()))
 }
 
 pub(super) fn restore_within(
     context: &mut Context<'_>,
     arguments: &[&[u8]],
-    room: usize,
+    allowance: Allowance,
 ) -> Result {
     let (key, payload) = (arguments[0], arguments[2]);
     let options = Options::parse(&arguments[3..])?;
@@ -128,7 +129,7 @@ pub(super) fn restore_within(
         return Err(CommandError::text("ERR Invalid TTL value, must be >= 0"));
     };
     let loaded =
-        rdb::at_level(payload, context.level).and_then(|payload| rdb::load_within(payload, room));
+        rdb::at_level(payload, context.level).and_then(|it| rdb::load_allowing(it, allowance));
     let loaded = loaded.map_err(|error| match error {
         RdbError::Footer => CommandError::text("ERR DUMP payload version or checksum are wrong"),
         RdbError::Format => CommandError::text("ERR Bad data format"),

@@ -4,20 +4,20 @@
 use std::sync::Arc;
 
 use super::Context;
-use super::context::budget::headroom;
+use super::cost;
 use super::shard::keyless::SLOTS_MOVED;
 use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::unsigned;
-use crate::engine::base::rdb::Input;
-use crate::engine::command::Cost::Plain;
+use crate::engine::base::rdb::{OVERSIZED_BYTES, kind, new_only};
+use crate::engine::command::Cost::{self, Linear, Plain};
 use crate::engine::command::Effect::{ByHandler, Nothing, Whole};
 use crate::engine::command::{CommandSpec, Docs, Flags, Keys};
 use crate::engine::export::effects::whole;
-use crate::engine::export::rdb::file::PART_BYTES;
 use crate::engine::export::rdb::{self, Continuation, RdbError};
 use crate::engine::keyspace::{Deadline, EntryRef};
 use crate::engine::state::import::{Origin, source};
+use crate::engine::types::data_type::DataType;
 use crate::engine::types::hash::rdb::check_field_deadlines;
 use crate::engine::types::json::dialect::Dialect;
 use crate::engine::types::set::Set;
@@ -30,8 +30,18 @@ type Result = std::result::Result<(), CommandError>;
 
 const BAD_FORMAT: CommandError = CommandError::text("ERR Bad data format");
 
-/// Enough to decode an ordinary part, so that a client can restore a value that only just fits.
-const PART_ROOM_MIN: usize = 64 * PART_BYTES;
+const DECODING: Cost = Linear(|_, arguments| cost::restore(arguments[2]));
+
+/// The encodings that [`DataType::read_elements`] takes.
+const APPENDABLE: [u8; 7] = [
+    kind::LIST,
+    kind::LIST_QUICKLIST_2,
+    kind::SET,
+    kind::SET_METADATA,
+    kind::ZSET_2,
+    kind::HASH,
+    kind::HASH_METADATA,
+];
 
 /// RAFT.IMPORT, except for units, which [`crate::engine::Engine`] runs together with their
 /// commands.
@@ -161,14 +171,23 @@ fn extend(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     context.check_restored_growth()?;
     let (database, clock_ms) = (context.database, context.keyspace.clock_ms());
     let is_due = deadline_ms != 0 && deadline_ms <= clock_ms;
-    if context.level.has(Feature::ValuesInParts)
-        && let Some(part) = Continuation::decode(arguments[2])
-    {
-        return continue_value(context, key, &part, is_due);
+    if context.level.has(Feature::ValuesInParts) {
+        // Lower levels charge nothing, so this cannot be in the command's row.
+        context.admit_work(DECODING, arguments)?;
+        let payload = arguments[2];
+        if let Some(part) = Continuation::decode(payload) {
+            return continue_value(context, key, &part, is_due);
+        }
+        let is_direct = payload.len() >= OVERSIZED_BYTES && APPENDABLE.contains(&payload[0]);
+        if is_direct && !is_due && context.keyspace.peek(database, key).is_some() {
+            return append_in_place(context, key, payload);
+        }
     }
     let payload = rdb::at_level(arguments[2], context.level).map_err(|_| BAD_FORMAT)?;
     let mut part = match context.level.has(Feature::ValuesInParts) {
-        true => rdb::load_within(payload, room_for_part(context)).map_err(refusal)?.into(),
+        true => {
+            rdb::load_allowing(payload, context.room_for_part(payload)).map_err(refusal)?.into()
+        }
         false => rdb::load(payload).map_err(|_| BAD_FORMAT)?,
     };
     check_field_deadlines(&part, context.level)?;
@@ -184,14 +203,47 @@ fn extend(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     } else {
         let copy = context.keyspace.is_recording().then(|| part.clone());
         append(context, key, part)?;
-        if let Some(value) = copy.as_ref().map(Value::view) {
-            context.keyspace.send_change(database, key, |writer, entry| {
-                let mut part: EntryRef<'_> = entry;
-                (part.value, part.deadline_ms) = (value, 0);
-                whole::write(writer, part, false);
-            });
-        }
+        copy.iter().for_each(|part| send_part(context, key, part));
     }
+    context.reply.ok();
+    Ok(())
+}
+
+fn send_part(context: &mut Context<'_>, key: &[u8], value: &Value) {
+    context.keyspace.send_change(context.database, key, |writer, entry| {
+        let mut part: EntryRef<'_> = entry;
+        (part.value, part.deadline_ms) = (value.view(), 0);
+        whole::write(writer, part, false);
+    });
+}
+
+/// Decodes straight into the value, since there may be no room for another copy of a huge element.
+/// After an error, the elements so far remain.
+fn append_in_place(context: &mut Context<'_>, key: &[u8], payload: &[u8]) -> Result {
+    let (code, kind, elements) = rdb::open(payload).map_err(refusal)?;
+    let input = &mut context.room_for_part(payload).for_collection().input(elements);
+    let (keyspace, database) = (&mut *context.keyspace, context.database);
+    let value = keyspace.peek(database, key).map(|it| it.value).filter(|it| it.code() == code);
+    let value = value.ok_or(CommandError::WrongType)?;
+    // Member TTLs belong to members that the set has already.
+    if kind != kind::SET_METADATA {
+        input.size_check()(elements.len()).map_err(refusal)?;
+    }
+    let outcome = match value {
+        ValueRef::Hash(_) => {
+            keyspace.change_hash(database, key, |it| it.read_elements(kind, input))?
+        }
+        ValueRef::Set(_) => {
+            keyspace.change_expiring(database, key, |it: &mut Set| it.read_elements(kind, input))?
+        }
+        _ => keyspace.get_mut(database, key).map(|it| it.read_elements(kind, input)),
+    };
+    let outcome = outcome.ok_or(CommandError::NoSuchKey)?.and(new_only(input.is_empty()));
+    match (outcome.is_ok() && keyspace.is_recording()).then(|| rdb::load(payload)) {
+        Some(Ok(part)) => send_part(context, key, &part),
+        _ => keyspace.send_change(database, key, |writer, entry| whole::write(writer, entry, true)),
+    }
+    outcome.map_err(refusal)?;
     context.reply.ok();
     Ok(())
 }
@@ -199,14 +251,7 @@ fn extend(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 /// RAFT.RESTORE: a RESTORE for the last keys of a store that was full.
 fn restore(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     context.check_restored_growth()?;
-    super::dump::restore_within(context, arguments, room_for_part(context))
-}
-
-fn room_for_part(context: &Context<'_>) -> usize {
-    match context.request.is_imported {
-        true => usize::MAX,
-        false => headroom(context.keyspace).max(PART_ROOM_MIN),
-    }
+    super::dump::restore_within(context, arguments, context.room_for_part(arguments[2]))
 }
 
 fn refusal(error: RdbError) -> CommandError {
@@ -229,10 +274,10 @@ fn continue_value(
         }
         None => return Err(CommandError::NoSuchKey),
     };
-    let room = room_for_part(context);
+    let mut input = context.room_for_part(part.piece).input(part.piece);
     context.keyspace.will_patch(None);
     let value = context.keyspace.get_mut(database, key).ok_or(CommandError::NoSuchKey)?;
-    value.read_continuation(&mut Input::within(part.piece, room)).map_err(refusal)?;
+    value.read_continuation(&mut input).map_err(refusal)?;
     context.keyspace.send_change(database, key, |writer, entry| match entry.value {
         ValueRef::String(string) => {
             writer.write("APPEND", &[string.range(old_len..usize::MAX, &mut Digits::default())]);
@@ -294,7 +339,7 @@ pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("raft.extend", 4, EXTEND, Keys::FIRST, extend,
         Docs::new("cluster", "1.0.0", "O(N) where N is the number of elements.",
             "Internal: appends to a collection that is imported in parts."))
-        .costs(Plain).sends(ByHandler).samples(&["new 0 <dump>"]),
+        .amplifies().costs(Plain).sends(ByHandler).samples(&["new 0 <dump>"]),
     CommandSpec::engine("raft.import", -2, LOGGED, Keys::NONE, import,
         Docs::new("cluster", "1.0.0", "O(1)",
             "Internal: replicates the state of REPLICAOF."))
@@ -303,7 +348,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         Docs::new("cluster", "1.0.0", "O(N) where N is the number of elements.",
             "Internal: restores a key of a backup into a full store."))
         .since(Feature::ValuesInParts.level()).notifies(&["restore", "del"]).amplifies()
-        .costs(Plain).sends(Whole).samples(&["new 0 <dump>"]),
+        .costs(DECODING).sends(Whole).samples(&["new 0 <dump>"]),
 ];
 
 #[cfg(test)]

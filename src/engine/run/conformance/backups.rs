@@ -5,9 +5,11 @@ use std::collections::BTreeSet;
 use super::copies::VALUES;
 use super::{keys, samples};
 use crate::engine::Engine;
+use crate::engine::base::rdb::OVERSIZED_BYTES;
+use crate::engine::base::reply::Protocol::Resp2;
 use crate::engine::export::rdb::file::tests::{accepts, parts_of};
 use crate::engine::export::rdb::{FieldDeadlines, FileWriter};
-use crate::engine::testing::{engine, flat};
+use crate::engine::testing::{engine, flat, run_words};
 use crate::engine::types::value::TYPES;
 use crate::level::Level;
 use crate::sys::counting::{heap_bytes, take_transient};
@@ -26,8 +28,9 @@ const SHAPES: [&str; 4] = [
 ];
 
 fn back_up(source: &mut Engine) -> Vec<u8> {
-    let mut file = Vec::with_capacity(2 * source.keyspace.memory());
-    let mut writer = FileWriter::new(source, FieldDeadlines::Redis, true);
+    let mut file = Vec::with_capacity(3 * source.keyspace.memory());
+    let mut writer =
+        FileWriter::new(source, FieldDeadlines::Redis, true).with_member_deadlines(true);
     take_transient();
     while let Some(piece) = writer.next_piece(&mut source.keyspace, PIECE_BYTES) {
         file.extend_from_slice(&piece);
@@ -62,4 +65,37 @@ fn a_key_with_most_of_the_data_is_backed_up_and_restored_in_parts() {
         assert_eq!(target.keyspace.memory(), source.keyspace.memory(), "{setup}");
     }
     assert_eq!(types, TYPES.iter().map(|it| it.name).collect());
+}
+
+#[test]
+fn a_huge_element_is_written_without_a_copy_and_decoded_into_its_value() {
+    let huge = format!("{:1022}\\n", "").repeat(2 * OVERSIZED_BYTES / 1024);
+    let filler = "f".repeat(300_000);
+    for setup in [
+        "RPUSH k ~ a % b",
+        "HSETEX k EX 999 FIELDS 3 a ~ b % c d",
+        "SADD k ~ % a|SEXPIRE k 999 MEMBERS 2 % a",
+        "ZADD k 1 ~ 2 % 3 a",
+        "XADD k 1 f ~|XADD k 2 f % g h|XADD k 3 f v|XGROUP CREATE k g 0",
+        r#"JSON.SET k $ {"a":"~","b":[1,"%",2],"c":3}"#,
+        r#"JSON.SET k $ "%""#,
+    ] {
+        let (mut source, mut target) = (engine(), engine());
+        for line in setup.split('|') {
+            let fill = |it: &str| it.replace('~', &filler).replace('%', &huge).into_bytes();
+            let argv: Vec<_> = line.split(' ').map(fill).collect();
+            let argv: Vec<_> = argv.iter().map(Vec::as_slice).collect();
+            assert_ne!(run_words(&mut source, Resp2, &argv)[0], b'-', "{line}");
+        }
+        let file = back_up(&mut source);
+        let extra = take_transient();
+        assert!(extra < huge.len(), "{setup}: writing took {extra}");
+        for part in parts_of(&file, Level::HIGHEST) {
+            take_transient();
+            assert!(accepts(&mut target, &part), "{setup}");
+            let extra = take_transient();
+            assert!(extra < huge.len() / 2, "{setup}: decoding took {extra}");
+        }
+        assert!(keys(&target) == keys(&source), "{setup}");
+    }
 }

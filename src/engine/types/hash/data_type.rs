@@ -132,14 +132,19 @@ impl DataType for Hash {
     }
 
     fn read_rdb(kind: u8, input: &mut Input<'_>) -> Result<Self, RdbError> {
+        let mut hash = Self::default();
+        hash.read_elements(kind, input).map(|()| hash)
+    }
+
+    fn read_elements(&mut self, kind: u8, input: &mut Input<'_>) -> Result<(), RdbError> {
         match kind {
             kind::HASH | kind::HASH_ZIPMAP | kind::HASH_ZIPLIST | kind::HASH_LISTPACK => {
-                rdb::read_plain(input, kind)
+                rdb::read_plain(self, input, kind)
             }
             kind::HASH_TEMPLATE_LISTPACK | kind::HASH_TEMPLATE_ARRAY => {
-                rdb::read_template(input, kind)
+                rdb::read_template(self, input, kind)
             }
-            _ => rdb::read_expiring(input, kind),
+            _ => rdb::read_expiring(self, input, kind),
         }
     }
 

@@ -59,8 +59,8 @@ pub(super) fn write_field(hash: &Hash, (field, value): (&[u8], &[u8]), out: &mut
     }
 }
 
-pub(super) fn read_plain(input: &mut Input<'_>, kind: u8) -> Result<Hash, RdbError> {
-    let (mut hash, check_size) = (Hash::default(), input.size_check());
+pub(super) fn read_plain(hash: &mut Hash, input: &mut Input<'_>, kind: u8) -> Result<(), RdbError> {
+    let check_size = input.growth_check(if hash.is_empty() { 0 } else { hash.bytes() });
     let mut set =
         |field: &[u8], value: &[u8]| new_only(hash.set(field, value)).and(check_size(hash.bytes()));
     match kind {
@@ -73,12 +73,16 @@ pub(super) fn read_plain(input: &mut Input<'_>, kind: u8) -> Result<Hash, RdbErr
         kind::HASH_ZIPLIST => Ziplist::items(&input.string()?)?.each_pair(&mut set)?,
         _ => Listpack::items(&input.string()?)?.each_pair(&mut set)?,
     }
-    Ok(hash)
+    Ok(())
 }
 
-pub(super) fn read_template(input: &mut Input<'_>, kind: u8) -> Result<Hash, RdbError> {
+pub(super) fn read_template(
+    hash: &mut Hash,
+    input: &mut Input<'_>,
+    kind: u8,
+) -> Result<(), RdbError> {
     let fields = template_fields(input)?;
-    let (mut hash, check_size) = (Hash::default(), input.size_check());
+    let check_size = input.growth_check(if hash.is_empty() { 0 } else { hash.bytes() });
     let mut set =
         |field: &[u8], value: &[u8]| new_only(hash.set(field, value)).and(check_size(hash.bytes()));
     if kind == kind::HASH_TEMPLATE_ARRAY {
@@ -89,7 +93,7 @@ pub(super) fn read_template(input: &mut Input<'_>, kind: u8) -> Result<Hash, Rdb
         let _template_id = values.item()?;
         values.each_with(&fields, &mut set)?;
     }
-    Ok(hash)
+    Ok(())
 }
 
 fn template_fields(input: &mut Input<'_>) -> Result<Vec<Vec<u8>>, RdbError> {
@@ -113,12 +117,16 @@ fn template_fields(input: &mut Input<'_>) -> Result<Vec<Vec<u8>>, RdbError> {
 }
 
 /// Past deadlines are accepted, and left for the caller, which knows the time.
-pub(super) fn read_expiring(input: &mut Input<'_>, kind: u8) -> Result<Hash, RdbError> {
+pub(super) fn read_expiring(
+    hash: &mut Hash,
+    input: &mut Input<'_>,
+    kind: u8,
+) -> Result<(), RdbError> {
     let first = match kind {
         kind::HASH_DEADLINES => 0,
         _ => Millis::from_le_bytes(input.array()?),
     };
-    let (mut hash, check_size) = (Hash::default(), input.size_check());
+    let check_size = input.growth_check(if hash.is_empty() { 0 } else { hash.bytes() });
     let mut set = |field: &[u8], value: &[u8], at_ms: Option<Millis>| {
         new_only(hash.set(field, value)).and(check_size(hash.bytes()))?;
         match at_ms {
@@ -126,7 +134,7 @@ pub(super) fn read_expiring(input: &mut Input<'_>, kind: u8) -> Result<Hash, Rdb
             Some(at_ms @ 1..) if kind == kind::HASH_DEADLINES => {
                 new_only(hash.set_deadline(field, at_ms.min(FIELD_DEADLINE_LIMIT_MS)))
             }
-            _ => set_deadline(&mut hash, field, at_ms),
+            _ => set_deadline(hash, field, at_ms),
         }
     };
     if kind == kind::HASH_DEADLINES {
@@ -149,5 +157,5 @@ pub(super) fn read_expiring(input: &mut Input<'_>, kind: u8) -> Result<Hash, Rdb
             field.with(|field| value.with(|value| set(field, value, at_ms)))?;
         }
     }
-    Ok(hash)
+    Ok(())
 }

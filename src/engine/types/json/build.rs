@@ -3,10 +3,12 @@
 use smallvec::SmallVec;
 
 use super::container::Container;
+use super::long_strings::LONG_BYTES;
 use super::meter::Limit;
 use super::node::Node;
 use super::packed::{self, BODY_BYTES_MAX, HEADER_BYTES, Kind, View};
 use super::{DEPTH_MAX, DOCUMENT_BYTES_MAX};
+use crate::engine::types::containers::chunk::Chunk;
 
 /// A decoded value.
 #[derive(Clone)]
@@ -59,11 +61,24 @@ impl<'a> Builder<'a> {
         if let View::String(string) = value
             && string.len() > BODY_BYTES_MAX
         {
-            self.check(self.held_bytes + string.len())?;
-            self.buffer.reserve_exact(string.len() + 2 * BODY_BYTES_MAX);
+            self.begin_long_string(string.len())?;
+            self.continue_string(string);
+        } else {
+            packed::write(&mut self.buffer, value);
         }
-        packed::write(&mut self.buffer, value);
         Ok(None)
+    }
+
+    /// Precondition: `len` exceeds [`BODY_BYTES_MAX`].
+    pub fn begin_long_string(&mut self, len: usize) -> Result<(), Limit> {
+        self.check(self.held_bytes + len)?;
+        self.buffer.reserve_exact(len + 2 * BODY_BYTES_MAX);
+        packed::begin_long_string(&mut self.buffer, len);
+        Ok(())
+    }
+
+    pub fn continue_string(&mut self, bytes: &[u8]) {
+        self.buffer.extend_from_slice(bytes);
     }
 
     #[inline]
@@ -96,12 +111,18 @@ impl<'a> Builder<'a> {
         self.held_bytes = self.held_bytes.saturating_sub(counted.sum());
         let kind = open.kind;
         let container = open.container.get_or_insert_with(|| Box::new(Container::new(kind)));
-        let end = if last.is_some() { open.item } else { self.buffer.len() };
+        // A long item takes the buffer along, if that is cheaper than a copy.
+        let is_long =
+            self.buffer.len() - open.item >= LONG_BYTES.max(self.buffer.capacity() / 16 * 15);
+        let end = if last.is_some() || is_long { open.item } else { self.buffer.len() };
         for (name, value) in (packed::Items { kind, rest: &self.buffer[open.body..end] }) {
             container.put_packed(name, value);
         }
         if let Some(last) = last {
             container.put(packed::split_name(kind, &self.buffer[end..]).0, Node::Container(last));
+        } else if is_long {
+            let before = self.buffer.drain(..end).collect();
+            container.put_run(Chunk::new(std::mem::replace(&mut self.buffer, before).into()));
         }
         self.buffer.truncate(open.body);
         self.held_bytes += container.footprint();
@@ -131,8 +152,12 @@ impl<'a> Builder<'a> {
         })
     }
 
-    pub fn finish(self, value: Built) -> Result<Decoded, Limit> {
-        let node = value.map_or_else(|| Node::Packed(self.buffer[..].into()), Node::Container);
+    pub fn finish(mut self, value: Built) -> Result<Decoded, Limit> {
+        let node = match value {
+            Some(container) => Node::Container(container),
+            None if self.buffer.len() < LONG_BYTES => Node::Packed(self.buffer[..].into()),
+            None => Node::Packed(std::mem::take(&mut self.buffer).into()),
+        };
         self.check(node.borrow().footprint())?;
         Ok(Decoded { node, depth: self.deepest })
     }

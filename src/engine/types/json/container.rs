@@ -227,6 +227,33 @@ impl Container {
         }
     }
 
+    /// Like [`Container::put_packed`] for each item of a run. A long item keeps its allocation.
+    pub fn put_run(&mut self, run: Chunk<Box<[u8]>>) {
+        let name = packed::split_name(self.kind, &run).0;
+        if run.len() > BODY_BYTES_MAX && self.position_for(name).is_none() {
+            return self.push_part(1, Content::Run(run));
+        }
+        for (name, value) in (packed::Items { kind: self.kind, rest: &run }) {
+            self.put_packed(name, value);
+        }
+    }
+
+    /// Moves the items of an array or object of the same kind into this one.
+    pub fn put_all(&mut self, other: Node) {
+        let Node::Container(other) = other else {
+            return other.borrow().items().for_each(|(name, value)| {
+                let NodeRef::Packed(value) = value else { unreachable!("inside a packed value") };
+                self.put_packed(name, value);
+            });
+        };
+        for part in other.parts {
+            match part.content {
+                Content::Run(run) => self.put_run(run),
+                Content::Nested { name, value } => self.put(&name, value),
+            }
+        }
+    }
+
     /// The position of an existing member. Otherwise the caller must append the item.
     fn position_for(&mut self, name: &[u8]) -> Option<usize> {
         if self.kind == Kind::Array {

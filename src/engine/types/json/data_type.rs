@@ -9,9 +9,11 @@ use std::mem;
 use std::ops::ControlFlow::Continue;
 
 use super::build::Decoded;
+use super::long_strings::LONG_BYTES;
 use super::node::{Node, NodeRef};
-use super::parse::{ParseError, parse};
+use super::parse::{ParseError, parse_stored};
 use super::pieces::{pieces, text_bytes};
+use super::print::printed;
 use super::{DEPTH_MAX, DOCUMENT_BYTES_MAX, Form, Json, cbor, part};
 use crate::engine::base::defrag::Defrag;
 use crate::engine::base::rdb::{Input, RdbError, Writer};
@@ -70,7 +72,7 @@ impl DataType for Json {
             require(depth.saturating_sub(1) + new.depth <= DEPTH_MAX)?;
             match depth.checked_sub(1) {
                 None => *self = Self::new(new.node),
-                Some(depth) => self.change_root(|root| append(root, depth, new.node.borrow()))?,
+                Some(depth) => self.change_root(|root| append(root, depth, new.node))?,
             }
             require(self.root().footprint() <= DOCUMENT_BYTES_MAX)?;
         }
@@ -82,19 +84,23 @@ impl DataType for Json {
     }
 
     fn write_rdb_items(json: &Self, out: &mut Writer, next: &mut Position, goal: usize) -> bool {
-        let texts = pieces(json.root()).skip(next.index).map(|piece| piece.text());
-        let is_packed = matches!(json.root(), NodeRef::Packed(_));
-        if next.index == 0 && !is_packed {
+        if next.index == 0 {
+            // Most documents are small, and are printed only once.
+            if let NodeRef::Packed(packed) = json.root()
+                && packed.len() < LONG_BYTES
+            {
+                let text = printed(|it| it.value(json.root()));
+                out.begin_string_field(text.len());
+                out.raw(&text);
+                out.end_module();
+                return true;
+            }
             let len = Self::rdb_bytes(json);
             out.begin_string_field(len);
             out.bytes.reserve(len.min(goal));
         }
-        let is_complete = out.items(texts, &mut next.index, goal, |out, text| {
-            if is_packed {
-                out.begin_string_field(text.len());
-            }
-            out.raw(&text);
-        });
+        let rest = pieces(json.root()).skip(next.index);
+        let is_complete = out.items(rest, &mut next.index, goal, |out, piece| piece.write(out));
         if is_complete {
             out.end_module();
         }
@@ -104,7 +110,7 @@ impl DataType for Json {
     fn read_rdb(_: u8, input: &mut Input<'_>) -> Result<Self, RdbError> {
         let (version, bytes) = (input.module_version()?, input.string_field()?);
         input.end_module()?;
-        let check_size = input.size_check();
+        let check_size = size_check(input);
         let has_room = |bytes| check_size(bytes).is_ok();
         let decoded = match version {
             TEXT_VERSION => decode_text(&bytes, &has_room)?,
@@ -187,26 +193,28 @@ fn digest(value: NodeRef<'_>, state: &mut impl Hasher) {
     }
 }
 
+/// The parser asks for twice the size of the text on top, but does not need that for long strings.
+pub(super) fn size_check(input: &Input<'_>) -> impl Fn(usize) -> Result<(), RdbError> + use<> {
+    // The footprint of a document includes a share for rounding.
+    input.growth_check(2 * input.verbatim() + input.verbatim() / 4)
+}
+
 pub(super) fn decode_text(
     bytes: &[u8],
     has_room: &dyn Fn(usize) -> bool,
 ) -> Result<Decoded, RdbError> {
     let text = str::from_utf8(bytes).map_err(|_| RdbError::Format)?;
-    parse(text, None, false, has_room).map_err(|error| match error {
+    parse_stored(text, has_room).map_err(|error| match error {
         ParseError::Syntax(_) => RdbError::Format,
         ParseError::Limit(limit) => limit.into(),
     })
 }
 
 /// Appends the items of `new` to the last array or object that is `depth` levels below `node`.
-fn append(node: &mut Node, depth: usize, new: NodeRef<'_>) -> Result<(), Malformed> {
+fn append(node: &mut Node, depth: usize, new: Node) -> Result<(), Malformed> {
     let appended = node.open_last(depth, |container| {
-        new.is(container.kind()).then_some(())?;
-        for (name, value) in new.items() {
-            let NodeRef::Packed(value) = value else { return None };
-            container.put_packed(name, value);
-        }
-        Some(())
+        let is_flat = || new.borrow().items().all(|(_, it)| matches!(it, NodeRef::Packed(_)));
+        (new.borrow().is(container.kind()) && is_flat()).then(|| container.put_all(new))
     });
     appended.ok_or(Malformed::Value)
 }

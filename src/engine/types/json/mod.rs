@@ -13,6 +13,7 @@ mod container;
 mod data_type;
 pub(crate) mod dialect;
 mod edit;
+mod long_strings;
 mod meter;
 mod node;
 mod number;

@@ -79,11 +79,17 @@ pub(super) fn write(out: &mut Vec<u8>, value: View<'_>) {
         },
         View::String(string) if string.len() < ARRAY.into() => tagged(string.len() as u8, string),
         View::String(string) => {
-            tagged(LONG_STRING, &(string.len() as u32).to_le_bytes());
+            begin_long_string(out, string.len());
             out.extend_from_slice(string);
         }
         View::Container(kind) => out.extend_from_slice(&header(kind, 0)),
     }
+}
+
+/// Precondition: the length does not fit into a tag.
+pub(super) fn begin_long_string(out: &mut Vec<u8>, len: usize) {
+    out.push(LONG_STRING);
+    out.extend_from_slice(&(len as u32).to_le_bytes());
 }
 
 /// The encoded length of a string.

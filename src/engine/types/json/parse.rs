@@ -1,10 +1,12 @@
 //! Decodes JSON text with serde_json, straight into the packed form.
 
+use std::borrow::Cow;
 use std::fmt;
 
 use serde::de::{self, DeserializeSeed, MapAccess, SeqAccess, Visitor};
 
 use super::build::{Builder, Built, Decoded};
+use super::long_strings::{Literals, unescape};
 use super::meter::Limit;
 use super::number::{Number, Precision};
 use super::packed::{Kind, View};
@@ -31,14 +33,32 @@ pub(super) fn parse(
     ignores_rest: bool,
     has_room: &dyn Fn(usize) -> bool,
 ) -> Result<Decoded, ParseError> {
+    parse_around((Literals::default(), text.into()), text.len(), precision, ignores_rest, has_room)
+}
+
+/// Takes less memory than [`parse`], but the positions in its syntax errors are wrong.
+pub(super) fn parse_stored(
+    text: &str,
+    has_room: &dyn Fn(usize) -> bool,
+) -> Result<Decoded, ParseError> {
+    parse_around(Literals::extract(text), text.len(), None, false, has_room)
+}
+
+fn parse_around(
+    (literals, text): (Literals<'_>, Cow<'_, str>),
+    whole_len: usize,
+    precision: Option<Precision>,
+    ignores_rest: bool,
+    has_room: &dyn Fn(usize) -> bool,
+) -> Result<Decoded, ParseError> {
     // A string with escapes is first copied into the parser's own buffer, which grows by doubling.
-    let has_room = |bytes| has_room(bytes + 2 * text.len());
+    let has_room = |bytes| has_room(bytes + 2 * whole_len);
     if !has_room(0) {
         return Err(ParseError::Limit(Limit::Memory));
     }
     let builder = Builder::new(text.len(), &has_room);
-    let mut state = State { builder, precision, rounding: None, exceeded: None };
-    let mut parser = serde_json::Deserializer::from_str(text);
+    let mut state = State { builder, literals, precision, rounding: None, exceeded: None };
+    let mut parser = serde_json::Deserializer::from_str(&text);
     let value = (&mut state).deserialize(&mut parser);
     match value.and_then(|it| if ignores_rest { Ok(it) } else { parser.end().map(|()| it) }) {
         Ok(value) => state.builder.finish(value).map_err(ParseError::Limit),
@@ -48,6 +68,7 @@ pub(super) fn parse(
 
 struct State<'a> {
     builder: Builder<'a>,
+    literals: Literals<'a>,
     precision: Option<Precision>,
     /// The precision for the next value, if that is a number.
     rounding: Option<Precision>,
@@ -70,6 +91,15 @@ impl<'a> State<'a> {
     fn scalar<E: de::Error>(&mut self, value: View<'_>) -> Result<Built, E> {
         self.rounding = None;
         self.build(|it| it.scalar(value))
+    }
+
+    #[cold]
+    fn literal<E: de::Error>(&mut self, literal: &str) -> Result<Built, E> {
+        let mut len = 0;
+        unescape(literal, |step| len += step.len()).map_err(E::custom)?;
+        self.build(|it| it.begin_long_string(len))?;
+        unescape(literal, |step| self.builder.continue_string(step)).map_err(E::custom)?;
+        Ok(None)
     }
 
     #[inline]
@@ -120,7 +150,10 @@ impl<'de> Visitor<'de> for &mut State<'_> {
 
     #[inline]
     fn visit_str<E: de::Error>(self, value: &str) -> Result<Built, E> {
-        self.scalar(View::String(value.as_bytes()))
+        match self.literals.take() {
+            Some(literal) => self.literal(literal),
+            None => self.scalar(View::String(value.as_bytes())),
+        }
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> Result<Built, A::Error> {

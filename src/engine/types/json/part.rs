@@ -9,8 +9,8 @@ use std::mem;
 
 use super::cbor::Transcoder;
 use super::container::Container;
-use super::data_type::{CBOR_VERSION, TEXT_VERSION, decode_text};
-use super::node::NodeRef;
+use super::data_type::{CBOR_VERSION, TEXT_VERSION, decode_text, size_check};
+use super::node::Node;
 use super::packed::Kind;
 use super::print::brackets;
 use super::{DEPTH_MAX, DOCUMENT_BYTES_MAX, Form, Json};
@@ -129,6 +129,7 @@ impl Splitter {
         } else {
             out.begin_module(Json::NAME, TEXT_VERSION);
             out.begin_string_field(text.len());
+            out.bytes.reserve_exact(text.len() + 1);
             out.raw(&text);
             out.end_module();
         }
@@ -139,13 +140,12 @@ impl Splitter {
 
 /// Changes nothing unless the part continues this document.
 pub(super) fn read(json: &mut Json, input: &mut Input<'_>) -> Result<()> {
-    let (depth, check_size) = (usize::from(input.byte()?), input.size_check());
+    let (depth, check_size) = (usize::from(input.byte()?), size_check(input));
     let new = decode_text(input.take(input.unread())?, &|bytes| check_size(bytes).is_ok())?;
     if depth + new.depth > DEPTH_MAX {
         return Err(RdbError::Format);
     }
-    let old_len =
-        json.change_root(|root| root.open_last(depth, |it| append(it, new.node.borrow())));
+    let old_len = json.change_root(|root| root.open_last(depth, |it| append(it, new.node)));
     let old_len = old_len.ok_or(RdbError::Format)?;
     let undo = move |json: &mut Json| {
         json.change_root(|root| {
@@ -167,18 +167,14 @@ pub(super) fn read(json: &mut Json, input: &mut Input<'_>) -> Result<()> {
 }
 
 /// Returns the previous length.
-fn append(container: &mut Container, new: NodeRef<'_>) -> Option<usize> {
+fn append(container: &mut Container, node: Node) -> Option<usize> {
+    let new = node.borrow();
     let (kind, old_len) = (container.kind(), container.len());
     let repeats_a_name = || new.items().any(|(name, _)| container.member(name).is_some());
     if !new.is(kind) || kind == Kind::Object && repeats_a_name() {
         return None;
     }
-    for (name, value) in new.items() {
-        match value {
-            NodeRef::Packed(value) => container.put_packed(name, value),
-            nested => container.put(name, nested.to_node()),
-        }
-    }
+    container.put_all(node);
     Some(old_len)
 }
 

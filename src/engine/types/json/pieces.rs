@@ -4,9 +4,11 @@ use std::iter::Enumerate;
 use std::slice;
 
 use super::container::{Content, Part};
+use super::long_strings::{self, LONG_BYTES};
 use super::node::NodeRef;
-use super::packed::{self, Kind};
+use super::packed::{self, Kind, View};
 use super::print::{Full, Printer, brackets, printed};
+use crate::engine::base::rdb::Writer;
 
 #[derive(Clone, Copy)]
 pub(super) struct Piece<'a> {
@@ -60,13 +62,21 @@ pub(super) fn pieces(root: NodeRef<'_>) -> impl Iterator<Item = Piece<'_>> {
 
 /// The length of a value's text, which is never held in memory as a whole.
 pub(super) fn text_bytes(value: NodeRef<'_>) -> usize {
-    pieces(value).map(|piece| piece.text().len()).sum()
+    Writer::measure(|out| pieces(value).for_each(|piece| piece.write(out)))
 }
 
 impl Piece<'_> {
-    /// Its part of the document's text.
-    pub fn text(self) -> Vec<u8> {
-        printed(|out| self.print(out, self.is_first))
+    /// Writes its part of the document's text.
+    pub fn write(self, out: &mut Writer) {
+        if let Shape::Run(run) = self.shape
+            && run.len() >= LONG_BYTES
+            && let (name, value) = packed::split_name(self.parent, run)
+            && let View::String(string) = packed::view(value)
+        {
+            out.raw(&printed(|it| it.begin_item(self.parent, name, self.is_first)));
+            return long_strings::write(string, out);
+        }
+        out.raw(&printed(|it| self.print(it, self.is_first)));
     }
 
     /// A valid JSON text: the root, or else an array or object with the items to append to the

@@ -163,7 +163,7 @@ impl<'a> Printer<'a> {
         (0..count).try_for_each(|_| self.raw(self.style.indent))
     }
 
-    fn string(&mut self, mut rest: &[u8]) -> Result<(), Full> {
+    pub fn string(&mut self, mut rest: &[u8]) -> Result<(), Full> {
         self.raw(b"\"")?;
         while let Some(at) = rest.iter().position(|byte| matches!(byte, ..b' ' | b'"' | b'\\')) {
             self.raw(&rest[..at])?;

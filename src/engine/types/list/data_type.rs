@@ -67,10 +67,15 @@ impl DataType for List {
     }
 
     fn read_rdb(kind: u8, input: &mut Input<'_>) -> Result<Self, RdbError> {
-        let (mut list, check_size) = (List::default(), input.size_check());
+        let mut list = Self::default();
+        list.read_elements(kind, input).map(|()| list)
+    }
+
+    fn read_elements(&mut self, kind: u8, input: &mut Input<'_>) -> Result<(), RdbError> {
+        let check_size = input.growth_check(if self.is_empty() { 0 } else { self.bytes() });
         let mut push = |element: &[u8]| {
-            list.push(End::Right, element);
-            check_size(list.bytes())
+            self.push(End::Right, element);
+            check_size(self.bytes())
         };
         match kind {
             kind::LIST => input.strings(&mut push)?,
@@ -90,7 +95,7 @@ impl DataType for List {
                 }
             }
         }
-        Ok(list)
+        Ok(())
     }
 
     fn append_part(&mut self, part: &Self) -> bool {

@@ -3,7 +3,7 @@
 use std::hash::{Hash as _, Hasher};
 use std::mem;
 
-use super::{Form, Member, Set, SetEncoding};
+use super::{Form, Set, SetEncoding};
 use crate::engine::base::defrag::Defrag;
 use crate::engine::base::rdb::packed::{Items, Listpack, intset};
 use crate::engine::base::rdb::{
@@ -144,22 +144,30 @@ impl DataType for Set {
     }
 
     fn newer_dump(set: &Self) -> Option<Vec<u8>> {
-        (set.first_deadline() != 0)
-            .then(|| close(set.rdb_with_ttls(set.len(), set.iter()), VERSION_MEMBER_TTLS))
+        (set.first_deadline() != 0).then(|| {
+            let mut out = Writer::default();
+            set.write_with_ttls(&mut out, set.len(), set.iter());
+            close(out.bytes, VERSION_MEMBER_TTLS)
+        })
     }
 
     fn read_rdb(kind: u8, input: &mut Input<'_>) -> Result<Self, RdbError> {
+        let mut set = Self::default();
+        set.read_elements(kind, input).map(|()| set)
+    }
+
+    fn read_elements(&mut self, kind: u8, input: &mut Input<'_>) -> Result<(), RdbError> {
         if matches!(kind, kind::SET_METADATA | kind::SET_LISTPACK_EX) {
-            return read_expiring(input, kind);
+            return read_expiring(self, input, kind);
         }
-        let (mut set, check_size) = (Set::default(), input.size_check());
-        let mut add = |member: &[u8]| new_only(set.add(member)).and(check_size(set.bytes()));
+        let check_size = input.growth_check(if self.is_empty() { 0 } else { self.bytes() });
+        let mut add = |member: &[u8]| new_only(self.add(member)).and(check_size(self.bytes()));
         match kind {
             kind::SET => input.strings(&mut add)?,
             kind::SET_INTSET => intset(&input.string()?, &mut add)?,
             _ => Listpack::items(&input.string()?)?.each(&mut add)?,
         }
-        Ok(set)
+        Ok(())
     }
 
     fn append_part(&mut self, part: &Self) -> bool {
@@ -230,32 +238,33 @@ impl DataType for Set {
 
 impl Set {
     /// Encodes `count` members of the set, with their deadlines, as an RDB value.
-    pub(in crate::engine) fn rdb_with_ttls<'a>(
+    pub(in crate::engine) fn write_with_ttls(
         &self,
+        out: &mut Writer,
         count: usize,
-        members: impl Iterator<Item = Member<'a>>,
-    ) -> Vec<u8> {
-        let mut out = Writer::default();
+        members: impl Iterator<Item: AsRef<[u8]>>,
+    ) {
         let first = self.first_deadline();
         out.byte(kind::SET_METADATA);
         out.raw(&first.to_le_bytes());
         out.length(count as u64);
         for member in members {
-            out.length(self.deadline(&member).map_or(0, |at_ms| at_ms - first + 1));
-            out.string(&member);
+            out.length(self.deadline(member.as_ref()).map_or(0, |at_ms| at_ms - first + 1));
+            out.string(member.as_ref());
         }
-        out.bytes
     }
 }
 
 /// Past deadlines are accepted, and left for the caller, which knows the time.
-fn read_expiring(input: &mut Input<'_>, kind: u8) -> Result<Set, RdbError> {
+fn read_expiring(set: &mut Set, input: &mut Input<'_>, kind: u8) -> Result<(), RdbError> {
     let first = Millis::from_le_bytes(input.array()?);
-    let (mut set, check_size) = (Set::default(), input.size_check());
+    // A later part gives TTLs to the members of earlier ones.
+    let is_later = !set.is_empty();
     set.make_expiring();
+    let check_size = input.growth_check(if is_later { set.bytes() } else { 0 });
     let mut add = |member: &[u8], at_ms: Option<Millis>| {
-        new_only(set.add(member)).and(check_size(set.bytes()))?;
-        set_deadline(&mut set, member, at_ms)
+        new_only(set.add(member) || is_later).and(check_size(set.bytes()))?;
+        set_deadline(set, member, at_ms)
     };
     if kind == kind::SET_METADATA {
         for _ in 0..input.length()? {
@@ -270,5 +279,5 @@ fn read_expiring(input: &mut Input<'_>, kind: u8) -> Result<Set, RdbError> {
             member.with(|member| add(member, at_ms))?;
         }
     }
-    Ok(set)
+    Ok(())
 }

@@ -101,12 +101,16 @@ impl DataType for SortedSet {
     }
 
     fn read_rdb(kind: u8, input: &mut Input<'_>) -> Result<Self, RdbError> {
-        let mut sorted_set = SortedSet::with_encoding(SortedSetEncoding::Listpack);
-        let check_size = input.size_check();
+        let mut set = Self::with_encoding(SortedSetEncoding::Listpack);
+        set.read_elements(kind, input).map(|()| set)
+    }
+
+    fn read_elements(&mut self, kind: u8, input: &mut Input<'_>) -> Result<(), RdbError> {
+        let check_size = input.growth_check(if self.is_empty() { 0 } else { self.bytes() });
         let mut insert = |member: &[u8], score: f64| {
             let is_number = !score.is_nan();
-            new_only(is_number && sorted_set.insert(member, score).is_none())?;
-            check_size(sorted_set.bytes())
+            new_only(is_number && self.insert(member, score).is_none())?;
+            check_size(self.bytes())
         };
         let mut insert_text = |member: &[u8], score: &[u8]| insert(member, decimal(score)?);
         match kind {
@@ -125,7 +129,7 @@ impl DataType for SortedSet {
                 }
             }
         }
-        Ok(sorted_set)
+        Ok(())
     }
 
     fn append_part(&mut self, part: &Self) -> bool {

@@ -63,7 +63,7 @@ pub(super) fn listpacks(stream: &Stream, first: StreamId) -> impl Iterator<Item 
 pub(super) fn write_listpack(out: &mut Writer, entries: &[Entry<'_>]) {
     let (id, listpack) = listpack_of(entries);
     out.string(&raw_id(id));
-    out.string(&listpack);
+    listpack.write_to(out);
 }
 
 /// The payload in the oldest format that has room for the stream's active times and producers.
@@ -196,7 +196,7 @@ pub(super) fn id_of_raw(raw: [u8; 16]) -> StreamId {
 }
 
 /// Precondition: `entries` is not empty.
-fn listpack_of(entries: &[Entry<'_>]) -> (StreamId, Vec<u8>) {
+fn listpack_of<'a>(entries: &'a [Entry<'_>]) -> (StreamId, ListpackWriter<'a>) {
     let first = entries[0].id;
     let mut out = ListpackWriter::new();
     // Live entries, deleted entries, common fields, terminator.
@@ -209,10 +209,10 @@ fn listpack_of(entries: &[Entry<'_>]) -> (StreamId, Vec<u8>) {
         out.integer(entry.id.ms.wrapping_sub(first.ms) as i64);
         out.integer(entry.id.seq.wrapping_sub(first.seq) as i64);
         out.integer(items / 2);
-        entry.fields().for_each(|field| out.string(field));
+        entry.fields().for_each(|field| out.borrow(field));
         out.integer(items + OVERHEAD_ITEMS);
     }
-    (first, out.finish())
+    (first, out)
 }
 
 /// Approximate memory for a group, for any other stream record, and for a field being read. Each

@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
 use super::units::Units;
-use super::{LEADER_CHANGED, Node, POLL_INTERVAL};
+use super::{LEADER_CHANGED, Node, POLL_INTERVAL, STOPPING};
 use crate::level::Feature;
 use crate::limits::{
     MIGRATION_BUSY_MS, MIGRATION_CATCH_UP_MS, MIGRATION_FROZEN_MS, MIGRATION_SILENCE_MS,
@@ -158,6 +158,9 @@ async fn drain(node: &Node, own: &mut ShardLink, id: JobId) -> Result {
 
 /// The job, provided that this node should go on with it.
 fn started(node: &Node, id: JobId) -> Result<Outgoing> {
+    if node.is_stopping() {
+        return Err(STOPPING.to_owned());
+    }
     let shard = node.shared.sharding.get().filter(|_| node.leads()).ok_or(LEADER_CHANGED)?;
     Ok(shard.sending().filter(|job| job.id == id).ok_or(ENDED)?.clone())
 }

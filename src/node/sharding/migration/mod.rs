@@ -4,6 +4,9 @@
 //!
 //! Only the leader that started a job has its snapshot, so a new leader aborts the job. Once it is
 //! handed over, gossip finishes it.
+//!
+//! Slots that move during a final backup could end up in neither shard's file. A node that waits
+//! for one therefore ends all jobs that can still be ended, whether or not it leads.
 
 mod job;
 mod units;
@@ -28,6 +31,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const OWN_TIMEOUT: Duration = Duration::from_secs(60);
 
 const LEADER_CHANGED: &str = "the leader of the source shard changed";
+
+const STOPPING: &str = "a shard is stopping, and takes its final backup";
 
 /// Starts the tasks when there is work for them.
 pub struct Duties {
@@ -85,6 +90,10 @@ impl Node {
         self.shared.raft.leads.load(Acquire)
     }
 
+    fn is_stopping(&self) -> bool {
+        self.shared.pause.refuses_writes()
+    }
+
     fn shard_for<D: Duty>(&self) -> Option<Arc<Shard>> {
         self.shared.sharding.get().filter(|shard| D::is_needed(shard))
     }
@@ -111,7 +120,7 @@ impl Node {
         loop {
             let seen = sharding.changes();
             let Some(shard) = self.shard_for::<D>() else { return };
-            match self.leads() {
+            match self.leads() || self.is_stopping() {
                 true => duty.get_or_insert_with(|| D::new(self)).step(self, &shard).await,
                 false => duty = None,
             }
@@ -138,6 +147,13 @@ impl Duty for Source {
     }
 
     async fn step(&mut self, node: &Node, shard: &Shard) {
+        if node.is_stopping() {
+            for job in shard.outgoing().iter().filter(|job| job.stage != Stage::HandedOver) {
+                self.failure = Some((job.id, STOPPING.to_owned()));
+                self.abort(job.id).await;
+            }
+            return;
+        }
         if let Some(job) = shard.sending() {
             return self.abort(job.id).await;
         }
@@ -179,15 +195,18 @@ impl Duty for Watchdog {
         shard.incoming().is_some() && shard.view().sealed.is_none()
     }
 
-    async fn step(&mut self, _: &Node, shard: &Shard) {
+    async fn step(&mut self, node: &Node, shard: &Shard) {
         let Some(job) = shard.incoming() else { return };
         self.seen.take_if(|(position, _)| *position != (job.id, job.units));
         let (_, since) = self.seen.get_or_insert(((job.id, job.units), Instant::now()));
-        if since.elapsed() < Duration::from_millis(MIGRATION_SILENCE_MS) {
-            return;
-        }
-        let seconds = MIGRATION_SILENCE_MS / 1000;
-        let reason = format!("the source shard has sent nothing for {seconds} seconds");
+        let reason = match since.elapsed() < Duration::from_millis(MIGRATION_SILENCE_MS) {
+            _ if node.is_stopping() => STOPPING.to_owned(),
+            true => return,
+            false => {
+                let seconds = MIGRATION_SILENCE_MS / 1000;
+                format!("the source shard has sent nothing for {seconds} seconds")
+            }
+        };
         if self.own.apply(&Request::Discard { id: job.id, reason: reason.clone() }).await.is_ok() {
             log::warn!("discarded the copy of slots {} from {}: {reason}", job.slots, job.source);
         }

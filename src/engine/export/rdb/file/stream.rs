@@ -5,7 +5,7 @@ use std::mem;
 
 use self::Rule::{Item, List};
 use super::value::Atom;
-use super::{Feed, Input, PART_BYTES, Part, Result};
+use super::{Feed, Input, PART_BYTES, Result};
 use crate::engine::base::rdb::{Bytes, Writer, kind};
 use crate::engine::types::data_type::DataType;
 use crate::engine::types::resume::Position;
@@ -147,11 +147,5 @@ impl OpenStream {
             return Ok(Some((item, start)));
         }
         Ok(None)
-    }
-}
-
-impl Part {
-    pub(crate) fn continues_a_stream(&self) -> bool {
-        self.payload.starts_with(&[kind::CONTINUATION, Stream::CODE])
     }
 }

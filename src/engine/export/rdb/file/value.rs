@@ -1,9 +1,7 @@
 //! The RDB layout of the types that are copied verbatim: where they end and can be split.
 
-use std::borrow::Cow;
-
-use super::{Feed, FileError, Input, PART_BYTES, Part, Result};
-use crate::engine::base::rdb::{self, Bytes, kind, length, module};
+use super::{Feed, FileError, Input, PART_BYTES, Result};
+use crate::engine::base::rdb::{Bytes, kind, length, module};
 
 /// The primitives that elements and values are made of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -98,34 +96,6 @@ impl Open {
         }
         input.taken[count_at..count_at + 8].copy_from_slice(&count.to_be_bytes());
         Ok(self.left == 0)
-    }
-}
-
-impl Part {
-    /// The command that adds the elements of a plainly encoded part, and its arguments after the
-    /// key. Unlike RAFT.EXTEND, it copies them only once.
-    pub(crate) fn as_command(&self) -> Option<(&'static str, Vec<Cow<'_, [u8]>>)> {
-        let (mut input, mut arguments) = (rdb::Input::new(&self.payload), Vec::new());
-        let kind = input.byte().ok()?;
-        let name = match kind {
-            kind::LIST => "rpush",
-            kind::SET => "sadd",
-            kind::HASH => "hset",
-            kind::ZSET_2 => "zadd",
-            _ => return None,
-        };
-        for _ in 0..input.length().ok()? {
-            let element = input.string().ok()?;
-            match kind {
-                kind::HASH => arguments.extend([element, input.string().ok()?]),
-                kind::ZSET_2 => {
-                    let score = f64::from_le_bytes(input.array().ok()?);
-                    arguments.extend([format!("{score:e}").into_bytes().into(), element]);
-                }
-                _ => arguments.push(element),
-            }
-        }
-        Some((name, arguments))
     }
 }
 

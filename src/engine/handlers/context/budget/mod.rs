@@ -25,6 +25,7 @@ use super::database_limit;
 use super::rollback::Failure;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::pools::Kind;
+use crate::engine::base::rdb::{Allowance, OVERSIZED_BYTES};
 use crate::engine::base::work::steps_of_bytes;
 use crate::engine::command::{CommandSpec, Flags, spec};
 use crate::engine::handlers::Context;
@@ -313,6 +314,23 @@ impl Context<'_> {
             None => headroom(self.keyspace),
         };
         Room(bytes, self.local.allocation_hook)
+    }
+
+    /// The memory for decoding a part of a backup. Outside a transaction, this exceeds the headroom
+    /// of a nearly full store, which must take back all that it has held.
+    pub(in crate::engine) fn room_for_part(&self, payload: &[u8]) -> Allowance {
+        let (Room(room, hook), len) = (self.room(), payload.len());
+        let is_alone = self.entry.checkpoints.budget().is_none();
+        let Some(pools) = self.keyspace.pools().filter(|_| is_alone) else {
+            return Allowance::of(room);
+        };
+        let mut allowance = Allowance { room, floor: pools.part_floor(), verbatim: 0 };
+        let fits = self.keyspace.memory() + 2 * len <= pools.decode_below() as usize;
+        if len >= OVERSIZED_BYTES / 2 && fits {
+            hook(len);
+            allowance.verbatim = len;
+        }
+        allowance
     }
 
     /// The size of a reply that any node can build, for a command that hands over data only once.
