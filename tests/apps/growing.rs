@@ -44,6 +44,7 @@ fn a_cache_and_job_queues_keep_running_while_their_cluster_grows() {
     application.enter("killing");
     let leader = shards[2].leader();
     shards[2][leader].kill();
+    shards[2].leader();
     application.enter("killed");
     application.control.call("SET phase done");
     for (program, lines) in &application.programs[1..] {

@@ -79,8 +79,8 @@ pub fn run(options: &Options, comparison: &Comparison) -> Result<Table> {
         }
     }
     let [base, other] = comparison.names;
-    let mut table =
-        Table::new(&["CPU µs per request, all nodes", base, other, "change", "min to max", "goal"]);
+    let title = "CPU µs per request, all nodes";
+    let mut table = Table::new(&[title, base, other, "change", "min to max", "goal"]);
     for figure in figures {
         let goal = verdict(!figure.is_above(comparison.goal_percent)).to_owned();
         table.push([vec![figure.unit.clone()], figure.cells(), vec![goal]].concat());
