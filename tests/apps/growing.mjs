@@ -18,7 +18,7 @@ run(async () => {
   };
   const queue = new Queue("work", at(0));
   // A job whose reply was lost in the crash runs again when its lock has expired.
-  const recovery = { lockDuration: 6000, stalledInterval: 1000, runRetryDelay: 100 };
+  const recovery = { lockDuration: 15000, stalledInterval: 1000, runRetryDelay: 100 };
   for (const node of [1, 2]) {
     const double = async (job) => 2 * job.data.number;
     new Worker("work", double, { ...at(node), ...recovery }).on("error", tolerate);

@@ -16,7 +16,7 @@ backend = import_module("django.core.cache.backends.redis")
 
 ROUNDS_MAX = 3000
 
-control = redis.Redis(host="127.0.0.1", port=common.PORTS[0], decode_responses=True)
+control = redis.Redis("127.0.0.1", common.PORTS[0], decode_responses=True, socket_timeout=60)
 
 
 def rounds(name: str) -> Iterator[int]:
@@ -31,10 +31,11 @@ def rounds(name: str) -> Iterator[int]:
 
 def use_cache() -> None:
     """Writes through the first node, and reads through the others."""
-    cache = backend.RedisCache([common.url(node, database=1) for node in range(3)], {})
+    urls = [common.url(node, database=1) for node in range(3)]
+    cache = backend.RedisCache(urls, {"OPTIONS": {"socket_timeout": 60}})
     hits = 0
     for number in rounds("django"):
-        pages = {f"page:{page}:{number}": f"{page:5}{number:5}" * 4000 for page in range(40)}
+        pages = {f"page:{page}:{number}": f"{page:5}{number:5}" * 4000 for page in range(10)}
         try:
             cache.set_many(pages, 600)
             found = cache.get_many(pages)

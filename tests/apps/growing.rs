@@ -13,7 +13,7 @@ use crate::scenario::{FOLDER, PASSED, next_line, node_line, python_line};
 use crate::wait::{self, LONG};
 
 const SETTINGS: &str = "plain-clients yes spread-databases 1 split-transactions yes \
-                        maxmemory-policy allkeys-adaptive noeviction-databases 0,2 maxmemory 16mb";
+                        maxmemory-policy allkeys-adaptive noeviction-databases 0,2 maxmemory 4mb";
 
 struct Application {
     control: Client,
