@@ -35,7 +35,8 @@ impl Context<'_> {
         let only_reads = self.keyspace.are_reads_local()
             || command.group.is_none() && spec(command.id).only_reads(command.arguments.first());
         if self.replicated.sharding.open.contains(database)
-            && self.admit_late_request(route, only_reads)
+            && (self.replicated.sharding.tolerates(route)
+                || self.admit_late_request(route, only_reads))
         {
             return false;
         }

@@ -7,7 +7,7 @@ use crate::engine::base::error::CommandError;
 use crate::engine::base::slot::{Layout, key_slot};
 use crate::engine::command::batch::{Arguments, Command, Commands};
 use crate::engine::command::{Begin, CommandId, CommandSpec, KeyLayout, keys_of, traits};
-use crate::shard::{Health, JobId, Shard, Stage};
+use crate::shard::{Health, JobId, Shard, SlotSet, Stage};
 
 pub const CROSS_SLOT: CommandError =
     CommandError::text("CROSSSLOT Keys in request don't hash to the same slot");
@@ -160,6 +160,15 @@ impl Sharding {
     pub(in crate::engine) fn serves_key(&self, database: u8, key: &[u8]) -> bool {
         self.shard.is_none()
             || self.open.contains(database) && self.serves(self.layout.slot(database, key))
+    }
+
+    /// Whether a request may run although it spans slots. Plain clients have such requests in
+    /// flight when their cluster becomes the first shard. Their nodes split or refuse later ones.
+    pub(in crate::engine) fn tolerates(&self, route: Route) -> bool {
+        route == Route::CrossSlot
+            && self.layout.is_plain()
+            && self.slots.served == SlotSet::all()
+            && self.shard.as_ref().is_some_and(|shard| !shard.view().knows_others())
     }
 
     /// The job that has drained and frozen the slot of a request. The shard still has the only

@@ -122,3 +122,11 @@ fn a_single_shard_changes_the_kind_of_a_database_with_keys() {
     assert_eq!([3300, 4128].map(|it| a.keyspace.slot_len(it)), [1, 0]);
     check(a, 3, &[&format!("{SET} plain-clients no -> -ERR database 3 has keys")]);
 }
+
+#[test]
+fn requests_in_flight_may_span_the_slots_of_the_first_shard() {
+    let a = &mut engine();
+    expect(a, &[(&format!("{SET} plain-clients yes spread-databases 1"), "+OK")]);
+    apply(a, &enrollment("a", "0-16383", false));
+    check(a, 1, &["MSET a 1 b 2 -> +OK", "EXISTS a b -> :2"]);
+}
