@@ -312,9 +312,15 @@ impl NetRole {
     ) -> Option<Dispatched> {
         let refusal = self.pause.refusal(client, spec(id), argv, &self.env);
         let refusal = refusal.or_else(|| self.sharding.redirect(client, (id, argv), &self.env));
-        let refusal = refusal.or_else(|| self.sharding.keep_order(ring, client, (id, argv)));
         if refusal.is_some() {
             self.admit_or_refuse(ring, client, (id, spec(id)), argv, refusal);
+            return Some(Dispatched::Done);
+        }
+        if let Some(error) = self.sharding.keep_order(ring, client, (id, argv)) {
+            // Unlike other refusals, a CLUSTERDOWN from here must not extend to other slots.
+            self.stats.counts().reject(stat_slot(id, argv.get(1)), &error.to_string());
+            client.abort_transaction();
+            self.reply(ring, client, |reply| reply.error(&error));
             return Some(Dispatched::Done);
         }
         let Self { held, env, .. } = self;

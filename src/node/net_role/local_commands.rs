@@ -127,7 +127,7 @@ impl NetRole {
             Wait::Sync(request) if replicas::takes_local_state(request) => {
                 return replicas::start(client, request.clone(), env);
             }
-            Wait::Sync(request) => replicas::catch_up(client, request, pass),
+            Wait::Sync(request) => replicas::catch_up(client, request, pass, env),
             Wait::Stop => unreachable!("invariant: only SHUTDOWN waits for the node to stop"),
         }
         client.hold = Hold::Suspended(wait);

@@ -19,12 +19,16 @@ use super::proposals::command_id;
 ///
 /// An RDB download follows `quorum-reads`, so it can be taken from a node that has no quorum. A
 /// replica discards its own data to load the snapshot, so its read always goes through the log.
-pub(super) fn catch_up(client: &mut Client, request: &Request, pass: &mut Pass) {
+pub(super) fn catch_up(client: &mut Client, request: &Request, pass: &mut Pass, env: &Env) {
     let (batch, source) = match request.only_snapshot {
         true => (&mut pass.pending.reads, Source::Reads),
         false => (&mut pass.writes, Source::Entry),
     };
-    batch.push(command_id(b"dbsize"), 0, &[]);
+    // In a whole database, DBSIZE would work on only one shard.
+    match env.shared.sharding.get().is_some_and(|shard| shard.layout().is_plain()) {
+        true => batch.push(command_id(b"raft.shard"), 0, &[b"STATE"]),
+        false => batch.push(command_id(b"dbsize"), 0, &[]),
+    }
     pass.assign_untracked(client, source);
 }
 
