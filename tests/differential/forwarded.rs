@@ -3,7 +3,7 @@
 use support::shards::Shards;
 
 use super::differences::is_among;
-use super::generate::{CONNECTIONS, Step};
+use super::generate::{CONNECTIONS, SUBSCRIBERS, Step};
 use super::reference::Reference;
 use super::{Sides, compare_with};
 
@@ -23,6 +23,8 @@ fn a_whole_database_of_another_shard_answers_as_redis_does() {
 
 /// Leaves out what the manual lists as different with shards.
 pub fn keep_comparable(steps: &mut Vec<Step>) {
+    // A later subscription could still get a message that is in flight between the shards.
+    steps.sort_by_key(|step| !SUBSCRIBERS.contains(&step.connection));
     let mut in_transaction = [false; CONNECTIONS];
     steps.retain(|Step { words, connection, .. }| {
         let is = |commands| is_among(commands, words);
