@@ -211,6 +211,11 @@ fn read_files(
             error => error,
         })?;
     }
+    if let Some(spread) = placement.spread_databases() {
+        log::info!("the keys were loaded with spread-databases '{spread}'");
+        let arguments = ["SET", "plain-clients", "yes", "spread-databases", &spread];
+        loader.proposer.change_setting(&arguments.map(str::as_bytes));
+    }
     Ok(contents)
 }
 

@@ -12,7 +12,8 @@ use crate::shard::{ByteSet, Layout, SlotSet};
 pub enum Authority {
     /// The shards that are already running.
     Cluster(Layout),
-    /// The values of the node's options. The first file supplies the other settings.
+    /// The values of the node's options. The first file supplies the other settings, or all of
+    /// them if it is from a shard with `plain-clients`, since the options may predate a CONFIG SET.
     Options(Vec<(DatabaseSetting, String)>),
     /// An unsharded cluster takes all keys, and needs slots only to combine the files.
     FirstFile,
@@ -46,6 +47,12 @@ impl Placement {
     /// It is final from the first key on.
     pub fn layout(&self) -> Layout {
         self.layout.unwrap_or_default()
+    }
+
+    /// The value of `spread-databases` with which a new cluster of plain shards must start.
+    pub fn spread_databases(&self) -> Option<String> {
+        let is_new = matches!(self.authority, Authority::Options(_));
+        (is_new && self.layout().is_plain()).then(|| self.layout().spread().to_string())
     }
 
     /// Takes every item of every file, the newest file first.
@@ -90,6 +97,9 @@ impl Placement {
         let layout = *self.layout.get_or_insert_with(|| match &self.authority {
             Authority::Cluster(layout) => *layout,
             Authority::FirstFile => self.file.layout,
+            Authority::Options(_) if self.file.is_partial && self.file.layout.is_plain() => {
+                self.file.layout
+            }
             Authority::Options(options) => {
                 for (setting, text) in options {
                     self.saved.set(*setting, text).expect("invariant: options are validated");

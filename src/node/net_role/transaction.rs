@@ -50,8 +50,8 @@ impl NetRole {
         }
         let growth = transaction.commands.growth_bytes(argv);
         self.admit_bytes(ring, client, growth);
-        // The queue uses memory, so Redis rejects any command here, even a read. For a plain client,
-        // the shard that runs the transaction decides.
+        // The queue uses memory, so Redis rejects any command here, even a read. For a plain
+        // client, the shard that runs the transaction decides.
         let is_full =
             self.env.shared.apply.denies_growth.load(Ordering::Acquire) && !client.is_plain();
         // A client that was disconnected has no transaction.

@@ -183,8 +183,7 @@ impl World {
 
 #[test]
 fn a_key_has_one_owner_while_its_database_changes_kind() {
-    let seeds = std::env::var("MAYFLY_SIM_SEEDS").map_or(30, |text| text.parse().unwrap());
-    for mut world in (0..seeds).map(World::new) {
+    for mut world in (0..30).map(World::new) {
         (1..300).for_each(|time| world.step(time));
         world.settle();
     }

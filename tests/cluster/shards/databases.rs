@@ -3,7 +3,7 @@
 
 use support::client::{Client, Value};
 use support::cluster::{Cluster, Layout};
-use support::process::{Process, binary, free_ports, run_tool};
+use support::process::{binary, run_tool};
 use support::scratch::Scratch;
 use support::shards::Shards;
 use support::wait::{self, LONG};
@@ -76,7 +76,7 @@ fn a_cluster_grows_and_shrinks_with_all_its_databases() {
 }
 
 #[test]
-fn a_backup_is_restored_into_any_shards_or_refused() {
+fn a_backup_is_restored_into_any_shards() {
     let (shards, folder) = (Shards::start_with(2, 1, OPTIONS), Scratch::folder("databases"));
     fill(&shards.shards);
     run(&format!("backup {folder} -t 30 -p {}", shards.ports(0)[0]));
@@ -92,10 +92,10 @@ fn a_backup_is_restored_into_any_shards_or_refused() {
     drop(shards);
 
     let other = "--plain-clients yes --spread-databases 2";
-    let line = format!("node --port {} --init-now --shard a --initial-shards a", free_ports(1));
-    let mut node = Process::start(&binary(), &format!("{line} {other} --load {folder}"));
-    assert_eq!(node.wait("its exit").code(), Some(1));
-    assert!(node.complaints().contains("between whole and spread"), "{}", node.complaints());
+    // So does that of the backup.
+    let shards = Shards::start_with(2, 1, &format!("{other} --load {folder}"));
+    wait_for_keys(&shards.shards, [KEYS; 4]);
+    drop(shards);
     let shards = Shards::start_with(2, 1, other);
     run(&format!("restore {folder} --yes -t 30 --address {}", address(&shards.shards[0])));
     wait_for_keys(&shards.shards, [KEYS; 4]);

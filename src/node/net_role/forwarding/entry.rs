@@ -220,8 +220,8 @@ impl NetRole {
         Some(Dispatched::Done)
     }
 
-    /// Returns whether the client's commands are forwarded. Once they are, that does not change with
-    /// the setting, since the client would not follow a redirect.
+    /// Returns whether the client's commands are forwarded. Once they are, that does not change
+    /// with the setting, since the client would not follow a redirect.
     #[inline]
     pub(in crate::node::net_role) fn adopt_plain_client(&mut self, client: &mut Client) -> bool {
         let session = &mut client.session;

@@ -1,10 +1,10 @@
 //! Forwarding for plain clients, which know nothing of shards.
 //!
-//! The node that a client connects to is its *entry node*. On one node of each shard that the client
-//! uses, it has a *remote session*: an ordinary client of that node, whose connection is a
-//! [channel](crate::net::ring::channels). Transactions, blocking, locks, tracking, permissions, time
-//! slices and backpressure therefore work there as they do for any client. The entry node's own
-//! shard is reached in the same way, without a socket.
+//! The node that a client connects to is its *entry node*. On one node of each shard that the
+//! client uses, it has a *remote session*: an ordinary client of that node, whose connection is a
+//! [channel](crate::net::ring::channels). Transactions, blocking, locks, tracking, permissions,
+//! time slices and backpressure therefore work there as they do for any client. The entry node's
+//! own shard is reached in the same way, without a socket.
 //!
 //! 1. `entry` routes each command. `split`, `transactions`, `keyspace` and `server` turn those that
 //!    concern several shards into several requests, and merge the replies.
@@ -133,8 +133,8 @@ impl Forwarding {
         !self.polled.is_empty()
     }
 
-    /// Whether large requests must wait for earlier ones to be answered. One passes now and then, in
-    /// case the memory belongs to clients that do not read, whom only a full pool disconnects.
+    /// Whether large requests must wait for earlier ones to be answered. One passes now and then,
+    /// in case the memory belongs to clients that do not read, whom only a full pool disconnects.
     pub fn is_congested(&self, env: &Env) -> bool {
         let (ledger, nets) = (&env.shared.ledger, env.mailboxes.nets.len());
         4 * nets * self.queued_bytes > ledger.room(Pool::Clients)

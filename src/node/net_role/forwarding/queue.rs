@@ -51,7 +51,8 @@ pub(super) struct Request {
 
 /// Turns the replies to several requests into the client's reply. If the client is on hold, it may
 /// instead add further requests, and return no bytes.
-type Merge = Box<dyn FnOnce(Vec<Vec<u8>>, &mut Queue, &mut Topology) -> Vec<u8> + Send + Sync>;
+type Merge = Box<dyn FnOnce(Replies, &mut Queue, &mut Topology) -> Vec<u8> + Send + Sync>;
+type Replies = Vec<Vec<u8>>;
 
 enum Entry {
     Request(Request),
@@ -167,7 +168,7 @@ impl Queue {
     pub fn merge_last(
         &mut self,
         count: usize,
-        merge: impl FnOnce(Vec<Vec<u8>>, &mut Self, &mut Topology) -> Vec<u8> + Send + Sync + 'static,
+        merge: impl FnOnce(Replies, &mut Self, &mut Topology) -> Vec<u8> + Send + Sync + 'static,
     ) {
         self.entries.insert(self.entries.len() - count, Entry::Merge(count, Box::new(merge)));
     }

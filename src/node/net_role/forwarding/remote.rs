@@ -1,8 +1,8 @@
 //! The owner's side: accepts links, and decides whether a remote session's commands may run.
 //!
 //! Once a command is refused, so are all later ones, until the entry node starts a new round. The
-//! same holds after the shard's slots have changed. Otherwise a slot could arrive in the middle of a
-//! pipeline, and its rest would run before its beginning.
+//! same holds after the shard's slots have changed. Otherwise a slot could arrive in the middle of
+//! a pipeline, and its rest would run before its beginning.
 
 use std::str::FromStr;
 use std::sync::Arc;

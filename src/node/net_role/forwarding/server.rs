@@ -183,7 +183,7 @@ fn change(operation: Operation, argv: &[&[u8]], queue: &mut Queue, topology: &To
     });
 }
 
-/// Copies a script to the shards that lack it. Clients send EVAL once, and then EVALSHA for any key.
+/// Copies a script to the shards that lack it. Clients send EVAL once, then EVALSHA for any key.
 pub(super) fn copy_script(sha: &[u8], queue: &mut Queue, topology: &Topology) {
     let (shards, sha) = (topology.own_first(), sha.to_vec());
     let count = push_all(Kind::Optional, &[b"SCRIPT", b"SHOW", &sha], queue, topology);

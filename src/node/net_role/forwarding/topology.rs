@@ -90,7 +90,7 @@ impl Topology {
         self.shard.view().shard(self.name(shard)).filter(|record| !record.is_removed)
     }
 
-    /// Two nodes agree on the layout and a shard's slots if they agree on this. It is 0 for no slots.
+    /// Two nodes agree on the layout and a shard's slots if they agree on this. No slots give 0.
     pub fn fingerprint(&self, shard: ShardId) -> u64 {
         self.fingerprints[usize::from(shard)]
     }

@@ -177,7 +177,10 @@ impl Upstream {
 fn judge_error(reply: &[u8], cause: Option<String>, target: Target) -> Outcome<'_> {
     let cause = cause.filter(|_| reply.starts_with(b"-EXECABORT "));
     let text = cause.clone().unwrap_or_else(|| text_of(reply));
-    if matches!(target, Target::Slot(slot) if text.starts_with(&format!("MOVED {slot} "))) {
+    let mut words = text.split(' ');
+    if words.next() == Some("MOVED")
+        && words.next().and_then(|slot| slot.parse().ok()).map(Target::Slot) == Some(target)
+    {
         return Outcome::NotRun;
     }
     Outcome::Error(match (RETRY_CODES.iter().find_map(|code| text.strip_prefix(code)), cause) {
