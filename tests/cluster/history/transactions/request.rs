@@ -133,13 +133,17 @@ impl Connection {
     /// Reads the replies. Fails on a reply that no node may give.
     pub fn receive(&mut self, pipeline: InFlight) -> Result<Vec<Transaction>, String> {
         let InFlight { requests, invoked_ns, mut is_broken } = pipeline;
-        let (connection, node) = (self.number, self.node);
         let mut transactions = Vec::new();
         for (request, commands) in requests {
+            let (connection, node) = (self.number, self.node);
             let mut last = None;
             for _ in 0..commands {
                 last = if is_broken { None } else { self.client.receive().ok() };
                 is_broken = last.is_none();
+            }
+            // Later requests take another route and may overtake this one, as on a new connection.
+            if matches!(&last, Some(Value::Error(text)) if text.starts_with("TIMEOUT lost a")) {
+                self.number += 1 << 16;
             }
             let returned_ns = now_ns();
             let complaint = || format!("{request:?} at node {node} answered {last:?}");
