@@ -112,7 +112,7 @@ fn connecting_connection_can_be_closed(driver: Interface) {
                     Event::Closed { reason: CloseReason::Local, .. } => closed += 1,
                     event => panic!("{event:?}"),
                 },
-                |(), ring| ring.free.len() == 8,
+                |(), ring| ring.free[0].len() == 8,
             );
             assert_eq!(closed, 8);
         }

@@ -185,6 +185,8 @@ impl NetRole {
             return self.prepare_local(client, spec, argv);
         }
         let refusal = admission::refusal(&client.session, spec, argv, &self.users, &self.env);
+        // Memory is checked where the command runs, which may be a shard that has room.
+        let refusal = refusal.filter(|it| !it.to_string().starts_with("OOM "));
         let refusal = refusal.or_else(|| match plan {
             _ if is_queued => {
                 Transaction::check(spec, &argv[1..]).and(plan.check_queued(layout)).err()

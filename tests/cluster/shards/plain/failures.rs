@@ -65,3 +65,16 @@ fn a_crash_repeats_only_reads_and_a_clean_stop_everything() {
     check(&mut writer, "INCR a; RPUSH {a}jobs x", "2 1");
     assert_eq!(next(&mut worker), "[{a}jobs x]");
 }
+
+#[test]
+fn a_full_shard_refuses_only_its_own_writes() {
+    let _permit = support::permit::heavy();
+    let shards = start(2, 1, "--enable-debug-command yes --memory-limit 128mb");
+    let it = &mut client(&shards, 0);
+    check(it, "MSET a 1 b 1", "OK");
+    wait::until_true("a full node", wait::LONG, || {
+        it.call("DEBUG LEAK 262144");
+        it.call("SET b 1").text().contains("this node is out of memory")
+    });
+    check(it, "INCR a; MULTI; INCR a; EXEC; GET b", "2 OK [3] 1");
+}
