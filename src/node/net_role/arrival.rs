@@ -1,8 +1,9 @@
 //! Keeps a pipeline in order while its slots arrive at this shard.
 //!
 //! If one command got MOVED and a later one ran, the client would repeat the first too late. So
-//! only a pipeline's first command for incoming slots goes to the engine, which may know more than
-//! the net role. The others are redirected, even if the slots have arrived by then.
+//! only a pipeline's first command for the slots of other shards goes to the engine, which may be a
+//! whole migration ahead of the net role. The others are redirected, even if the slots have arrived
+//! by then.
 //!
 //! The pipeline ends when input follows a reply. That input may be the repeated command, which must
 //! not be redirected forever.
@@ -21,16 +22,16 @@ pub(super) struct Traffic {
     pub sent_bytes: u64,
 }
 
-/// A pipeline that has used an incoming slot, and the state of things when it first did.
+/// A pipeline that has used a slot of another shard, and the state of things when it first did.
 pub(super) struct Arrival {
     shard: Arc<Shard>,
     start: Traffic,
 }
 
 impl Arrival {
-    /// `None` unless the slot is incoming.
+    /// `None` unless the slot would be redirected.
     pub fn begin(shard: &Arc<Shard>, slot: u16, start: Traffic) -> Option<Box<Self>> {
-        is_incoming(shard, slot).then(|| Box::new(Self { shard: Arc::clone(shard), start }))
+        refusal(shard, slot).map(|_| Box::new(Self { shard: Arc::clone(shard), start }))
     }
 
     pub fn has_ended(&mut self, now: Traffic) -> bool {
@@ -42,8 +43,17 @@ impl Arrival {
     }
 
     pub fn refusal(&self, slot: u16) -> Option<CommandError> {
-        is_incoming(&self.shard, slot).then(|| redirection(&self.shard, slot))
+        refusal(&self.shard, slot)
     }
+}
+
+/// An outdated MOVED only costs a detour, but only the engine can tell that a shard is down.
+fn refusal(shard: &Shard, slot: u16) -> Option<CommandError> {
+    if is_incoming(shard, slot) {
+        return Some(redirection(shard, slot));
+    }
+    shard.view().map.claim_on(slot).filter(|claim| claim.owner != shard.name())?;
+    Some(redirection(shard, slot)).filter(|error| error.to_string().starts_with("MOVED "))
 }
 
 pub(super) fn is_incoming(shard: &Shard, slot: u16) -> bool {

@@ -155,7 +155,7 @@ impl NetRole {
         {
             return dispatched;
         }
-        if (self.may_hold() | client.arrival.is_some())
+        if (self.may_hold() | client.arrival.is_some() || self.sharding.is_foreign(id, argv))
             && let Some(dispatched) = self.hold_or_redirect(ring, client, id, argv)
         {
             return dispatched;
@@ -317,6 +317,9 @@ impl NetRole {
             return Some(Dispatched::Done);
         }
         if let Some(error) = self.sharding.keep_order(ring, client, (id, argv)) {
+            if !self.admit(ring, client, (id, spec(id)), argv) {
+                return Some(Dispatched::Done);
+            }
             // Unlike other refusals, a CLUSTERDOWN from here must not extend to other slots.
             self.stats.counts().reject(stat_slot(id, argv.get(1)), &error.to_string());
             client.abort_transaction();

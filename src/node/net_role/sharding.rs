@@ -14,7 +14,7 @@ use crate::engine::base::error::CommandError;
 use crate::engine::base::reply::Reply;
 use crate::engine::base::slot::{Layout, key_slot};
 use crate::engine::command::{CommandId, Handler, SessionCommand, resolve, spec};
-use crate::engine::state::sharding::routing::{Route, cross_slot, redirection, route_in};
+use crate::engine::state::sharding::routing::{Route, cross_slot, redirection, route, route_in};
 use crate::level::Feature;
 use crate::net::ring::Ring;
 use crate::node::session::{Transaction, is_never_queued};
@@ -46,6 +46,15 @@ impl Sharding {
     #[inline]
     pub fn is_active(&self) -> bool {
         self.is_active
+    }
+
+    /// Whether this command must pass [`Self::keep_order`], because another shard has its slot.
+    #[inline]
+    pub fn is_foreign(&self, id: CommandId, argv: &[&[u8]]) -> bool {
+        self.shard.is_some()
+            && !self.layout.is_plain()
+            && spec(id).accepts(argv.len())
+            && matches!(route(id, &argv[1..]), Route::Slot(slot) if !self.present.contains(slot))
     }
 
     pub fn begin_leaving(&mut self) {
@@ -104,19 +113,23 @@ impl Sharding {
         let (commands, received_bytes) = (session.commands, session.totals.received_bytes);
         let now = Traffic { commands, received_bytes, sent_bytes };
         client.arrival.take_if(|it| it.has_ended(now));
-        let shard =
-            self.shard.as_ref().filter(|_| session.authenticated && !self.layout.is_plain())?;
+        let sees_redirects = session.authenticated && !session.replies.are_dropped();
+        let shard = self.shard.as_ref().filter(|_| sees_redirects && !self.layout.is_plain())?;
         let is_exec = matches!(spec(id).handler, Handler::Session(SessionCommand::Exec));
         let route = match (&session.transaction, &client.arrival) {
             (Some(queued), None) if is_exec => queued.route,
-            (Some(_), None) => return None,
             _ => self.route_of(0, id, argv),
         };
         let Route::Slot(slot) = route else { return None };
         if let Some(arrival) = &client.arrival {
             return arrival.refusal(slot);
         }
-        client.arrival = Arrival::begin(shard, slot, now);
+        client.arrival = match session.transaction.is_some() && !is_exec {
+            false => Arrival::begin(shard, slot, now),
+            true if self.may_queue(shard, slot) => None,
+            // It is about to be refused, and will not be counted.
+            true => Arrival::begin(shard, slot, Traffic { commands: commands - 1, ..now }),
+        };
         None
     }
 
@@ -168,13 +181,17 @@ impl Sharding {
         };
         let route = self.route_of(transaction.database, id, argv);
         transaction.route = transaction.route.and(route);
-        // The slot may have arrived by the time of EXEC.
         match route {
             Route::NoKeys => Ok(()),
-            Route::Slot(slot) if self.present.contains(slot) || is_incoming(shard, slot) => Ok(()),
+            Route::Slot(slot) if self.may_queue(shard, slot) => Ok(()),
             Route::Slot(slot) => Err(redirection(shard, slot)),
             Route::CrossSlot => Err(cross_slot(self.layout)),
         }
+    }
+
+    /// The slot may have arrived by the time of EXEC.
+    fn may_queue(&self, shard: &Shard, slot: u16) -> bool {
+        self.present.contains(slot) || is_incoming(shard, slot)
     }
 
     /// Adopts a new state. Returns whether slots may have moved away.

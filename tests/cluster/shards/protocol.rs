@@ -303,3 +303,19 @@ fn no_command_overtakes_a_redirected_one_when_its_slot_arrives() {
     let repeated = client.pipeline(&["INCR a", "INCR a"].map(String::from)).unwrap();
     assert_eq!(repeated, [1.into(), 2.into()]);
 }
+
+#[test]
+fn no_command_overtakes_a_redirected_one_across_a_whole_migration() {
+    let shards = Shards::start_with(2, 1, "");
+    let [mut plain, mut queuing, mut other] = [(); 3].map(|()| shards.shards[0].client(0));
+    plain.send(b"INCR a\r\nBLPOP b 0\r\nINCR a\r\n").unwrap();
+    queuing.send(b"MULTI\r\nINCR a\r\nEXEC\r\nBLPOP b 0\r\nINCR a\r\n").unwrap();
+    shards.shards[0][0].wait_for("blocked_clients", "2");
+    shards.migrate("a", 1, 0);
+    other.call("RPUSH b x y");
+    for (client, count) in [(&mut plain, 3), (&mut queuing, 5)] {
+        let replies = Vec::from_iter((0..count).map(|_| client.receive().unwrap()));
+        assert!(replies[count - 1].text().contains("MOVED "), "{replies:?}");
+    }
+    assert_eq!([plain.call("INCR a"), queuing.call("INCR a")], [1.into(), 2.into()]);
+}
