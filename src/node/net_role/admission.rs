@@ -36,6 +36,18 @@ pub(super) fn refusal(
     users: &Users,
     env: &Env,
 ) -> Option<CommandError> {
+    check(session, (spec, argv), true, users, env)
+}
+
+/// Like [`refusal`]. This node's lack of memory counts only if the command `runs_here`.
+#[inline(always)]
+pub(super) fn check(
+    session: &Session,
+    (spec, argv): (&'static CommandSpec, &[&[u8]]),
+    runs_here: bool,
+    users: &Users,
+    env: &Env,
+) -> Option<CommandError> {
     let shared = &*env.shared;
     if !spec.accepts(argv.len()) && !spec.accepts(commands::split_scope(argv).0.len()) {
         return Some(CommandError::Arity(spec.name.into()));
@@ -65,7 +77,8 @@ pub(super) fn refusal(
     if spec.is_write() && shared.importing.refuses_writes() {
         return Some(CommandError::ReadOnly);
     }
-    if (shared.is_out_of_memory() || shared.apply.is_any_voter_leaking.load(Relaxed))
+    if runs_here
+        && (shared.is_out_of_memory() || shared.apply.is_any_voter_leaking.load(Relaxed))
         && let Some(refusal) = refusal_for_memory(spec, argv, env)
     {
         return Some(CommandError::text(refusal));

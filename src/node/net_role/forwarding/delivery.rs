@@ -3,6 +3,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use super::gathering::can_merge;
 use super::plain_client::{Context, PlainClient};
 use super::reader::{elements_of, replies_in, string_of};
 use super::upstream::End;
@@ -19,6 +20,9 @@ use crate::numbers::{Millis, Ticket};
 /// wait for each other, up to this time and size.
 const FLUSH_DELAY_MS: Millis = 5;
 const FLUSH_BYTES: usize = 16 << 10;
+
+/// How often the reply to an EXEC with local commands is copied while it is assembled.
+const EXEC_COPIES: usize = 3;
 
 /// Defers push messages until the rest of a reply has been written.
 const MID_REPLY: Ticket = Ticket(u64::MAX);
@@ -136,10 +140,23 @@ impl NetRole {
         let Some(mut client) = self.clients.take(connection) else { return };
         let (plain, mut context) = self.context(ring, &mut client);
         change(plain, &mut context);
-        match ring.is_live(connection) {
+        match ring.is_live(connection) && self.admit_merge(ring, &mut client) {
             true => self.deliver_forwarded(ring, client),
             false => self.clients.put_back(client),
         }
+    }
+
+    /// Checks that there is memory to copy the client's gathered replies. If not, a read fails. For a
+    /// write, the pool makes room. Returns false if that has disconnected the client.
+    #[inline]
+    fn admit_merge(&mut self, ring: &mut Ring, client: &mut Client) -> bool {
+        let is_exec = client.hold == Hold::Exec;
+        let Some(plain) = &mut client.plain else { return true };
+        let bytes = plain.gathered_bytes(is_exec) * if is_exec { EXEC_COPIES } else { 1 };
+        let fits = can_merge(bytes, &self.env);
+        let is_read = || plain.queue.current().is_none_or(|(it, _)| it.kind.is_repeatable());
+        plain.is_overflowing = !fits && !plain.queue.is_at_front() && is_read();
+        fits || plain.is_overflowing || self.admit_bytes(ring, client, bytes)
     }
 
     fn deliver_forwarded(&mut self, ring: &mut Ring, mut client: Box<Client>) {
@@ -203,9 +220,11 @@ impl NetRole {
         let (plain, mut context) = self.context(ring, client);
         plain.run(&mut context, if is_exec { usize::MAX } else { limit }, &mut output);
         let written = output.len();
-        let Some(plain) = &mut client.plain else { return };
-        if is_exec {
-            plain.exec_reply.extend_from_slice(&output);
+        let (Some(plain), Some(forwarding)) = (&mut client.plain, &mut self.forwarding) else {
+            return;
+        };
+        if is_exec && written > 0 {
+            plain.exec_reply.append(&mut std::mem::take(&mut output));
         } else if is_sent && written > CLIENT_OUTPUT_SOFT_BYTES {
             ring.send_shared(connection, std::mem::take(&mut output).into());
         } else if is_sent
@@ -220,10 +239,18 @@ impl NetRole {
         if plain.flush_at_ms.take_if(|due_ms| is_enough || *due_ms <= now_ms).is_some() {
             ring.flush(connection);
         }
+        let gathered = plain.gathered_bytes(is_exec);
+        if written > 0 || queued > limit {
+            forwarding.gathering.end_turn(connection, &self.env);
+        }
+        if !plain.awaits_turn && queued <= limit {
+            plain.awaits_turn = forwarding.gathering.try_hold(connection, gathered, &self.env);
+        }
+        let is_held = queued > limit || plain.awaits_turn && gathered > 0;
         let (awaited, mut is_mid_reply) = (plain.queue.current().map(|(_, shard)| shard), false);
         for upstream in &mut plain.upstreams {
             let is_ahead = upstream.in_flight > 0 && Some(upstream.shard) != awaited;
-            let is_paused = queued > limit || is_ahead && upstream.reader.unread().len() > limit;
+            let is_paused = is_held || is_ahead && upstream.reader.unread().len() > limit;
             match (std::mem::replace(&mut upstream.is_paused, is_paused), is_paused) {
                 (false, true) => ring.pause(upstream.channel),
                 (true, false) => ring.resume(upstream.channel),

@@ -39,8 +39,9 @@ enum Plan {
     CrossSlot,
     Keyspace(keyspace::Operation),
     Server(server::Operation),
-    /// MULTI, or an EXEC that is forwarded.
-    Session(SessionCommand),
+    Multi,
+    /// An EXEC that is forwarded, and the slots of its commands.
+    Exec(Route),
 }
 
 impl Plan {
@@ -63,12 +64,13 @@ impl Plan {
         layout: Layout,
     ) -> Self {
         use keyspace::Operation::{Delmatch, Flush, Keys, RandomKey, Scan, Size};
-        let has_keys =
-            |it: &Transaction| session.watches || transactions::route(it, layout) != Route::NoKeys;
         match spec.name {
-            "multi" => Self::Session(SessionCommand::Multi),
-            "exec" if session.transaction.as_deref().is_some_and(has_keys) => {
-                Self::Session(SessionCommand::Exec)
+            "multi" => Self::Multi,
+            "exec" if let Some(queued) = &session.transaction => {
+                match transactions::route(queued, layout) {
+                    Route::NoKeys if !session.watches => Self::Local,
+                    route => Self::Exec(route),
+                }
             }
             "keys" => Self::Keyspace(Keys),
             "dbsize" => Self::Keyspace(Size),
@@ -148,12 +150,18 @@ impl NetRole {
         let is_queued = session.transaction.is_some() && !is_never_queued(spec);
         let route = self.sharding.route_of(session.next_database(), id, argv);
         let plan = match Plan::of(call, route, session, layout) {
-            Plan::Session(command) => Plan::Session(command),
+            plan @ (Plan::Multi | Plan::Exec(_)) => plan,
             _ if session.transaction.is_some() && !is_queued => Plan::Local,
             // The diagnostics of a node that is cut off must not depend on other shards.
             Plan::Server(it) if !it.needs_all_shards() && !self.env.is_serving() => Plan::Local,
             plan => plan,
         };
+        if self.pause.is_active()
+            && self.pause.applies_to(client, spec, argv)
+            && let Some(dispatched) = self.hold_or_redirect(ring, client, id, argv)
+        {
+            return Some(dispatched);
+        }
         self.follow_plan(ring, client, (plan, is_queued), call, bytes)
     }
 
@@ -167,12 +175,6 @@ impl NetRole {
         bytes: usize,
     ) -> Option<Dispatched> {
         let layout = self.forwarding().topology.layout;
-        if self.pause.is_active()
-            && self.pause.applies_to(client, spec, argv)
-            && let Some(dispatched) = self.hold_or_redirect(ring, client, id, argv)
-        {
-            return Some(dispatched);
-        }
         let is_local = matches!(plan, Plan::Local) && !is_queued;
         if is_local && !spec.runs_script() {
             // The user may just have been added through another node.
@@ -184,15 +186,20 @@ impl NetRole {
             }
             return self.prepare_local(client, spec, argv);
         }
-        let refusal = admission::refusal(&client.session, spec, argv, &self.users, &self.env);
-        // Memory is checked where the command runs, which may be a shard that has room.
-        let refusal = refusal.filter(|it| !it.to_string().starts_with("OOM "));
+        let added = match (plan, &client.session.transaction) {
+            (Plan::Split, None) => split::added_bytes(spec, argv),
+            (Plan::Exec(Route::CrossSlot), Some(it)) => transactions::added_bytes(it, layout),
+            _ => 0,
+        };
+        let refusal =
+            admission::check(&client.session, (spec, argv), false, &self.users, &self.env);
         let refusal = refusal.or_else(|| match plan {
             _ if is_queued => {
                 Transaction::check(spec, &argv[1..]).and(plan.check_queued(layout)).err()
             }
             Plan::CrossSlot if spec.name != "watch" => Some(cross_slot(layout)),
-            _ => None,
+            _ => (added > 0 && added as u64 > self.env.shared.ledger.pools().client_input())
+                .then_some(CommandError::OverBudget),
         });
         if refusal.is_some() {
             self.admit_or_refuse(ring, client, (id, spec), argv, refusal);
@@ -200,18 +207,18 @@ impl NetRole {
         }
         if spec.runs_script()
             && spec.name.starts_with("evalsha")
-            && !self.forwarding().topology.scripts.contains(argv[1])
-            && self.run_first(ring, client, |queue, topology| {
-                server::copy_script(argv[1], queue, topology)
-            })
+            && self.copy_script_first(ring, client, plan, argv[1])
         {
             return wait_for_replies(client);
         }
         match plan {
             _ if is_local => return self.prepare_local(client, spec, argv),
             _ if is_queued => _ = self.try_queue(ring, client, id, spec, argv),
-            _ if !self.may_start(client, plan, call, bytes) => return Some(Dispatched::NotYet),
-            Plan::Session(command) => {
+            _ if !self.may_start(client, plan, call, bytes + added) => {
+                return Some(Dispatched::NotYet);
+            }
+            _ if !self.admit_bytes(ring, client, added) => {}
+            Plan::Multi | Plan::Exec(_) if let Handler::Session(command) = spec.handler => {
                 if self.run_session_command(ring, client, (id, command), argv) != Dispatched::Done {
                     return Some(Dispatched::NotYet);
                 }
@@ -292,6 +299,25 @@ impl NetRole {
         is_needed
     }
 
+    /// Returns whether an EVALSHA must wait for its script to be copied.
+    fn copy_script_first(
+        &mut self,
+        ring: &mut Ring,
+        client: &mut Client,
+        plan: Plan,
+        sha: &[u8],
+    ) -> bool {
+        let topology = &self.forwarding().topology;
+        let target = match plan {
+            Plan::Slot(slot) => Target::Slot(slot),
+            _ => Target::Shard(topology.own),
+        };
+        !topology.has_script(sha, target)
+            && self.run_first(ring, client, |queue, topology| {
+                server::copy_script(sha.to_vec(), target, Kind::Optional, queue, topology)
+            })
+    }
+
     /// Returns false if the client has been put on hold instead.
     #[inline]
     fn may_start(
@@ -311,8 +337,8 @@ impl NetRole {
                 (Some(Target::Slot(slot)), may_block(spec, argv), spec.gives_data())
             }
             Plan::Split => (None, false, spec.gives_data()),
-            Plan::Session(SessionCommand::Multi) => return true,
-            Plan::Session(_) => (None, session.watches, true),
+            Plan::Multi => return true,
+            Plan::Exec(_) => (None, session.watches, true),
             _ => (None, true, true),
         };
         let bytes = plain.queue.used_bytes() + bytes + session.queued_bytes();
@@ -389,7 +415,7 @@ impl NetRole {
             }
             Plan::Keyspace(operation) => keyspace::start(operation, argv, queue, topology),
             Plan::Server(operation) => operation.start(argv, queue, topology),
-            Plan::Local | Plan::CrossSlot | Plan::Session(_) => {
+            Plan::Local | Plan::CrossSlot | Plan::Multi | Plan::Exec(_) => {
                 unreachable!("invariant: the caller handles these")
             }
         }

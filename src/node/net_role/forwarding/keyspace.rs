@@ -86,6 +86,7 @@ impl Cover {
         if shards.is_empty() {
             return self.finish();
         }
+        queue.retained_bytes = self.replies.values().map(|(_, reply)| reply.len()).sum();
         let kind = if self.is_write() { Kind::Write } else { Kind::Read };
         shards.iter().for_each(|shard| push_stamped(*shard, kind, &self.argv, queue));
         queue.merge_last(3 * shards.len(), move |replies, queue, topology| {

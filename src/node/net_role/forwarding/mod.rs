@@ -7,7 +7,8 @@
 //! own shard is reached in the same way, without a socket.
 //!
 //! 1. `entry` routes each command. `split`, `transactions`, `keyspace` and `server` turn those that
-//!    concern several shards into several requests, and merge the replies.
+//!    concern several shards into several requests, and merge the replies, whose memory
+//!    `gathering` bounds.
 //! 2. `plain_client` sends the client's `queue` to an `upstream` for each shard, over the `links`.
 //! 3. `remote` runs a command, or refuses it and all that follow, so that none overtakes another.
 //! 4. `delivery` writes the replies in order. A write is sent again only if it is known not to
@@ -15,6 +16,7 @@
 
 mod delivery;
 mod entry;
+mod gathering;
 mod keyspace;
 mod links;
 mod plain_client;
@@ -34,6 +36,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use ahash::RandomState;
 
+use self::gathering::Gathering;
 use self::links::Links;
 pub(super) use self::plain_client::PlainClient;
 pub(super) use self::remote::{RemoteSession, report_blocked};
@@ -74,6 +77,7 @@ pub(super) struct Forwarding {
     /// The size of all clients' queues, and when a large request last entered one.
     queued_bytes: usize,
     admitted_ms: Millis,
+    gathering: Gathering,
     /// The size of the invalidations that other net roles have yet to deliver.
     invalidation_bytes: Arc<AtomicUsize>,
     next_poll_ms: Millis,
@@ -101,6 +105,7 @@ impl Forwarding {
                 polled: Vec::new(),
                 queued_bytes: 0,
                 admitted_ms: 0,
+                gathering: Gathering::default(),
                 invalidation_bytes: Arc::default(),
                 next_poll_ms: 0,
                 next_tick_ms: 0,
@@ -130,7 +135,7 @@ impl Forwarding {
     }
 
     pub fn has_waiting_clients(&self) -> bool {
-        !self.polled.is_empty()
+        !self.polled.is_empty() || self.gathering.has_waiting()
     }
 
     /// Whether large requests must wait for earlier ones to be answered. One passes now and then,
@@ -151,6 +156,7 @@ impl Forwarding {
         }
         if let Some(plain) = &client.plain {
             self.queued_bytes -= plain.counted_bytes;
+            self.gathering.remove(client.connection, env);
             plain.upstreams.iter().for_each(|upstream| self.close_channel(upstream.channel));
         }
     }
@@ -178,6 +184,10 @@ impl NetRole {
             for connection in std::mem::take(&mut self.forwarding().polled) {
                 self.update_plain_client(ring, connection, |plain, _| plain.is_polled = false);
             }
+        }
+        let next = self.forwarding.as_mut().and_then(|it| it.gathering.pop_next(ring, &self.env));
+        if let Some(next) = next {
+            self.update_plain_client(ring, next, |plain, _| plain.awaits_turn = false);
         }
         self.resume_queue(ring, Cause::RemoteCredit);
         self.resume_queue(ring, Cause::Forwarding);

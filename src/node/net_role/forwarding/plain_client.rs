@@ -7,6 +7,7 @@ use super::queue::{Kind, Queue, Target};
 use super::reader::{build, elements_of, error, string_of};
 use super::topology::{ShardId, Topology};
 use super::upstream::{End, Notices, Outcome, Upstream, shard_down};
+use crate::engine::base::error::CommandError;
 use crate::engine::state::sharding::Route;
 use crate::engine::state::sharding::routing::LAYOUT_CHANGING;
 use crate::net::ring::channels::LOOPBACK;
@@ -20,6 +21,9 @@ const OPTIONAL_MS: Millis = 1000;
 
 /// The longest pause between two rounds. A new slot map or link ends it early.
 const RETRY_PAUSE_MS_MAX: Millis = 50;
+
+/// Replacing a reply of up to this size with an error would save no memory.
+const SHORT_REPLY_BYTES: usize = 128;
 
 /// The entries of a channel in the tables of the ring and the multiplexer.
 const CHANNEL_BYTES: usize = 512;
@@ -60,6 +64,10 @@ pub(in crate::node::net_role) struct PlainClient {
     pub(super) flush_at_ms: Option<Millis>,
     /// It is in [`Forwarding::polled`].
     pub(super) is_polled: bool,
+    /// It waits in [`Forwarding::gathering`].
+    pub(super) awaits_turn: bool,
+    /// The current read cannot be merged for lack of memory, so its reply is dropped.
+    pub(super) is_overflowing: bool,
     /// Its part of [`Forwarding::queued_bytes`].
     pub(super) counted_bytes: usize,
     /// The reply to an EXEC that also has local commands.
@@ -76,6 +84,16 @@ impl PlainClient {
             + readers.sum::<usize>()
             + self.notices.invalidations.capacity()
             + self.exec_reply.capacity()
+    }
+
+    /// The size of the replies that wait for others, or for the rest of an EXEC.
+    #[inline]
+    pub(super) fn gathered_bytes(&self, is_exec: bool) -> usize {
+        if self.queue.is_at_front() && !is_exec {
+            return 0;
+        }
+        let unread = self.upstreams.iter().map(|it| it.reader.unread().len());
+        self.queue.reply_bytes() + unread.sum::<usize>()
     }
 
     /// Queues a reply of this node behind the forwarded requests.
@@ -193,7 +211,7 @@ impl PlainClient {
     }
 
     fn try_next_round(&mut self, context: &mut Context<'_>) -> bool {
-        if self.queue.is_empty() || self.queue.current().is_some() {
+        if self.queue.is_empty() || self.queue.current().is_some() || self.awaits_turn {
             return false;
         }
         let now_ms = context.env.now.monotonic_ms;
@@ -220,10 +238,24 @@ impl PlainClient {
             let Some((request, shard)) = queue.current() else { return };
             let upstream = upstreams.iter_mut().find(|upstream| upstream.shard == shard);
             let upstream = upstream.expect("invariant: an upstream outlives its requests");
-            let part_bytes = if queue.is_at_front() { part_bytes } else { usize::MAX };
             let (kind, now_ms) = (request.kind, context.env.now.monotonic_ms);
+            let (is_kept, is_cut) = (!queue.is_at_front(), upstream.reader.is_cut);
+            self.is_overflowing &= is_kept && kind.is_repeatable();
+            let is_dropped = self.is_overflowing || is_kept && is_cut;
+            let part_bytes = match is_kept {
+                _ if is_dropped => SHORT_REPLY_BYTES,
+                true => usize::MAX,
+                false => part_bytes,
+            };
             match upstream.read(request, part_bytes, notices) {
-                Outcome::Reply(reply) => queue.answer(reply, output),
+                Outcome::Part(_) if is_dropped => return,
+                Outcome::Reply(reply) if is_dropped && (is_cut || reply.len() > part_bytes) => {
+                    queue.answer(&build(|it| it.error(&CommandError::ReplyTooLarge)), output);
+                }
+                Outcome::Reply(reply) => {
+                    queue.answer(reply, output);
+                    upstream.reader.trim();
+                }
                 Outcome::Pending if kind == Kind::Optional && now_ms >= self.optional_until_ms => {
                     upstream.in_flight -= 1;
                     upstream.abandoned += request.replies;

@@ -72,6 +72,8 @@ pub(super) struct Queue {
     sent: usize,
     cursor: usize,
     reply_bytes: usize,
+    /// The size of the replies that a [`Merge`] has kept from its earlier steps.
+    pub retained_bytes: usize,
     /// This round may not be the last, so a new request could overtake an earlier one.
     pub is_stalled: bool,
 }
@@ -124,6 +126,9 @@ impl Encoded {
     #[cold]
     fn add_large(&mut self, argument: &[u8]) {
         let found = self.offered.iter().find_map(|it| it.bytes().find(argument));
+        // A command for all shards repeats its arguments.
+        let last = || self.shared.last().map(|(_, it)| it).filter(|it| it[..] == *argument);
+        let found = found.or_else(|| last().cloned());
         self.shared.push((self.bytes.len(), found.unwrap_or_else(|| argument.to_vec().into())));
     }
 
@@ -189,7 +194,12 @@ impl Queue {
     #[inline]
     pub fn used_bytes(&self) -> usize {
         let shared: usize = self.encoded.shared.iter().map(|(_, bytes)| bytes.len()).sum();
-        2 * self.encoded.bytes.len() + shared + self.reply_bytes
+        2 * self.encoded.bytes.len() + shared + self.reply_bytes()
+    }
+
+    #[inline]
+    pub fn reply_bytes(&self) -> usize {
+        self.reply_bytes + self.retained_bytes
     }
 
     #[inline]
@@ -317,7 +327,7 @@ impl Queue {
     pub fn reset(&mut self) {
         self.encoded.bytes.clear();
         self.encoded.shared.clear();
-        (self.start, self.is_stalled) = (0, false);
+        (self.start, self.retained_bytes, self.is_stalled) = (0, 0, false);
         if self.spare_bytes() > KEPT_BYTES_MAX {
             *self = Self::default();
         }

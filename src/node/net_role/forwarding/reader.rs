@@ -4,6 +4,7 @@ use memchr::memchr;
 
 use crate::engine::base::number::parse_integer;
 use crate::engine::base::reply::Reply;
+use crate::limits::CLIENT_OUTPUT_SOFT_BYTES;
 use crate::resp::{self, Header};
 
 /// An empty buffer of more than this is freed.
@@ -86,9 +87,14 @@ impl Reader {
         self.input.capacity()
     }
 
+    /// Frees what has been taken, if that is all of the buffer or most of a large one.
+    #[inline]
     pub fn trim(&mut self) {
-        if self.unread().is_empty() && self.capacity() > KEPT_BYTES_MAX {
-            (self.input, self.start, self.end) = (Vec::new(), 0, 0);
+        let unread = self.unread().len();
+        if unread == 0 && self.capacity() > KEPT_BYTES_MAX
+            || self.start > unread + CLIENT_OUTPUT_SOFT_BYTES
+        {
+            (self.input, self.start, self.end) = (self.unread().to_vec(), 0, self.end - self.start);
         }
     }
 }

@@ -8,6 +8,7 @@ use super::queue::{Kind, Queue, Target};
 use super::reader::{build, elements_of, integer_of, is_error, split_header, string_of};
 use super::split::{Combine, failure};
 use super::topology::Topology;
+use super::upstream::is_shard_down;
 use crate::engine::base::reply::Protocol;
 use crate::engine::command::{CommandSpec, resolve};
 use crate::engine::state::acl::{Acl, DEFAULT_USER};
@@ -152,7 +153,7 @@ pub(super) fn is_failed_login(spec: &CommandSpec, argv: &[&[u8]], users: &Acl) -
 
 /// Waits until this node has the changes that other nodes have acknowledged.
 pub(super) fn catch_up(queue: &mut Queue, topology: &Topology) {
-    queue.push(Target::Shard(topology.own), Kind::Optional, &[COMMAND, CATCH_UP]);
+    queue.push(Target::Shard(topology.own), Kind::Read, &[COMMAND, CATCH_UP]);
     queue.merge_last(1, |_, _, _| Vec::new());
 }
 
@@ -184,21 +185,37 @@ fn change(operation: Operation, argv: &[&[u8]], queue: &mut Queue, topology: &To
 }
 
 /// Copies a script to the shards that lack it. Clients send EVAL once, then EVALSHA for any key.
-pub(super) fn copy_script(sha: &[u8], queue: &mut Queue, topology: &Topology) {
-    let (shards, sha) = (topology.own_first(), sha.to_vec());
-    let count = push_all(Kind::Optional, &[b"SCRIPT", b"SHOW", &sha], queue, topology);
-    queue.merge_last(count, move |replies, queue, _| {
-        let Some(source) = replies.iter().find_map(|it| string_of(it)) else { return Vec::new() };
+/// It waits for a slow shard only if that is the `target` of the call, or may have the only copy.
+pub(super) fn copy_script(
+    sha: Vec<u8>,
+    target: Target,
+    kind: Kind,
+    queue: &mut Queue,
+    topology: &Topology,
+) {
+    let shards = topology.own_first();
+    let count = push_all(kind, &[b"SCRIPT", b"SHOW", &sha], queue, topology);
+    queue.merge_last(count, move |replies, queue, topology| {
+        let Some(source) = replies.iter().find_map(|it| string_of(it)) else {
+            if kind == Kind::Optional && replies.iter().any(|it| is_shard_down(it)) {
+                copy_script(sha, target, Kind::Read, queue, topology);
+            }
+            return Vec::new();
+        };
         let lacking = shards.iter().zip(&replies).filter(|(_, reply)| is_error(reply));
         for (shard, _) in lacking.clone() {
-            queue.push(Target::Shard(*shard), Kind::Optional, &[b"SCRIPT", b"LOAD", source]);
+            let is_target = topology.resolve(target) == Some(*shard);
+            let kind = if is_target { Kind::Read } else { Kind::Optional };
+            queue.push(Target::Shard(*shard), kind, &[b"SCRIPT", b"LOAD", source]);
         }
-        queue.merge_last(lacking.count(), move |_, _, topology| {
+        let lacking = Vec::from_iter(lacking.map(|(shard, _)| *shard));
+        queue.merge_last(lacking.len(), move |replies, _, topology| {
             if topology.scripts.len() >= KNOWN_SCRIPTS_MAX {
                 topology.scripts.clear();
             }
             if shards == topology.own_first() {
-                topology.scripts.insert(sha);
+                let missed = lacking.iter().zip(&replies).filter(|(_, it)| is_shard_down(it));
+                topology.scripts.insert(sha, missed.map(|(shard, _)| *shard).collect());
             }
             Vec::new()
         });

@@ -6,10 +6,14 @@
 use indexmap::IndexMap;
 use smallvec::SmallVec;
 
-use super::reader::{build, elements_of, error, integer_of, is_error, text_of};
+use super::reader::{build, elements_of, error, integer_of, is_error, split_header, text_of};
 use crate::engine::base::slot::key_slot;
 use crate::engine::command::{CommandSpec, keys_of};
 use crate::node::session::is_keyword;
+use crate::shard::SLOT_COUNT;
+
+/// About what a part takes besides its arguments.
+pub(super) const PART_BYTES: usize = 128;
 
 type Positions = SmallVec<[usize; 2]>;
 
@@ -33,6 +37,15 @@ pub(super) fn stride(spec: &CommandSpec, argv: &[&[u8]]) -> Option<usize> {
         }
         _ => None,
     }
+}
+
+/// At least the memory that splitting adds to a command, since each part repeats its options.
+pub(super) fn added_bytes(spec: &CommandSpec, argv: &[&[u8]]) -> usize {
+    const FRAMING_BYTES: usize = 8;
+    let keys = keys_of(spec, argv);
+    let Some((last, stride)) = keys.last().zip(stride(spec, argv)) else { return 0 };
+    let options: usize = argv[last + stride..].iter().map(|it| FRAMING_BYTES + it.len()).sum();
+    keys.len().min(SLOT_COUNT.into()) * (PART_BYTES + 2 * options)
 }
 
 /// Calls `add` with each part and its slot. Precondition: the command has keys and a [`stride`].
@@ -69,21 +82,27 @@ pub(super) fn split(
 impl Combine {
     /// Precondition: there is a reply.
     pub fn apply(&self, replies: &[impl AsRef<[u8]>], is_write: bool) -> Vec<u8> {
+        let mut output = Vec::new();
+        self.append(replies, is_write, &mut output);
+        output
+    }
+
+    pub fn append(&self, replies: &[impl AsRef<[u8]>], is_write: bool, output: &mut Vec<u8>) {
         let all = replies.iter().map(AsRef::as_ref);
-        failure(replies, is_write).unwrap_or_else(|| match self {
-            Self::First => replies[0].as_ref().to_vec(),
-            Self::Sum => build(|reply| reply.integer(all.map(integer_of).sum())),
+        match self {
+            _ if let Some(error) = failure(replies, is_write) => output.extend(error),
+            Self::First => output.extend_from_slice(replies[0].as_ref()),
+            Self::Sum => output.extend(build(|reply| reply.integer(all.map(integer_of).sum()))),
             Self::Interleave(parts) => {
-                let mut reply = build(|reply| reply.array(parts.len()));
-                reply.reserve_exact(all.clone().map(<[u8]>::len).sum());
+                output.extend(build(|reply| reply.array(parts.len())));
+                output.reserve(all.clone().map(|it| split_header(it).1.len()).sum());
                 let mut arrays: Vec<_> = all.map(elements_of).collect();
                 for part in parts {
-                    reply
-                        .extend_from_slice(arrays[usize::from(*part)].next().unwrap_or(b"$-1\r\n"));
+                    let element = arrays[usize::from(*part)].next();
+                    output.extend_from_slice(element.unwrap_or(b"$-1\r\n"));
                 }
-                reply
             }
-        })
+        }
     }
 }
 

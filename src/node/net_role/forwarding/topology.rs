@@ -1,6 +1,6 @@
 //! A net role's copy of the slot map, indexed for routing.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use xxhash_rust::xxh3::xxh3_64;
@@ -21,8 +21,8 @@ pub(super) struct Topology {
     /// Counts the changes of any shard's slots, and of those of this node's shard.
     pub version: u64,
     pub own_version: u64,
-    /// Scripts that all members are known to have cached.
-    pub scripts: BTreeSet<Vec<u8>>,
+    /// The scripts that have been copied, each with the members that did not confirm that in time.
+    pub scripts: BTreeMap<Vec<u8>, Vec<ShardId>>,
     names: Vec<String>,
     fingerprints: Vec<u64>,
     owners: Vec<Option<ShardId>>,
@@ -37,7 +37,7 @@ impl Topology {
             members: Vec::new(),
             version: 0,
             own_version: 0,
-            scripts: BTreeSet::new(),
+            scripts: BTreeMap::new(),
             names: Vec::new(),
             fingerprints: Vec::new(),
             owners: vec![None; SLOT_COUNT.into()],
@@ -79,6 +79,11 @@ impl Topology {
             Target::Slot(slot) => self.owners[usize::from(slot)],
             Target::Shard(shard) => Some(shard),
         }
+    }
+
+    pub fn has_script(&self, sha: &[u8], target: Target) -> bool {
+        let shard = self.resolve(target);
+        self.scripts.get(sha).is_some_and(|missed| missed.iter().all(|it| Some(*it) != shard))
     }
 
     pub fn name(&self, shard: ShardId) -> &str {

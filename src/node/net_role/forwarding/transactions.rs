@@ -8,6 +8,7 @@ use super::protocol::{COMMAND, DATABASE};
 use super::queue::{Kind, Queue, Target};
 use super::reader::{build, elements_of};
 use super::split::{self, Combine, failure};
+use crate::attachment::ATTACHED_LEN_MIN;
 use crate::engine::base::slot::Layout;
 use crate::engine::command::batch::{Arguments, Batch, Command};
 use crate::engine::command::spec;
@@ -18,6 +19,7 @@ use crate::node::net_role::NetRole;
 use crate::node::net_role::clients::{Client, Hold};
 use crate::node::net_role::pending_exec::PendingExec;
 use crate::node::session::Transaction;
+use crate::shard::SLOT_COUNT;
 
 /// What all parts of a transaction have in common.
 #[derive(Clone, Copy)]
@@ -34,6 +36,15 @@ fn route_of(command: &Command<'_>, layout: Layout) -> Route {
 /// The slots of the queued commands. Without any, the transaction runs on the entry node.
 pub(super) fn route(transaction: &Transaction, layout: Layout) -> Route {
     transaction.commands.commands().fold(Route::NoKeys, |all, it| all.and(route_of(&it, layout)))
+}
+
+/// At least the memory that splitting a transaction adds.
+pub(super) fn added_bytes(transaction: &Transaction, layout: Layout) -> usize {
+    let parts = transaction.queued_count().min(SLOT_COUNT.into());
+    let split =
+        transaction.commands.commands().filter(|it| route_of(it, layout) == Route::CrossSlot);
+    let added = split.map(|it| with_argv(&it, |argv| split::added_bytes(spec(it.id), argv)));
+    parts * (split::PART_BYTES + size_of::<Batch>()) + added.sum::<usize>()
 }
 
 pub(super) fn with_argv<T>(command: &Command<'_>, run: impl FnOnce(&[&[u8]]) -> T) -> T {
@@ -121,8 +132,11 @@ impl Envelope {
             let mut slots = Vec::new();
             let mut add = |slot: Option<u16>, arguments: &[&[u8]]| {
                 let part = parts.entry(slot).or_default();
-                part.offer(commands.attached().to_vec());
+                if arguments.iter().any(|it| it.len() >= ATTACHED_LEN_MIN) {
+                    part.offer(commands.attached().to_vec());
+                }
                 part.push(command.id, command.database, arguments);
+                part.offer(Vec::new());
                 slots.push(slot);
             };
             let mut combine = Combine::First;
@@ -148,10 +162,11 @@ impl Envelope {
                 let mut arrays = BTreeMap::new();
                 arrays.extend(slots.iter().zip(replies.iter().map(|it| elements_of(it))));
                 let mut reply = build(|reply| reply.array(sources.len()));
+                reply.reserve_exact(replies.iter().map(Vec::len).sum());
                 for (combine, slots) in &sources {
                     let next = |slot| arrays.get_mut(slot).and_then(Iterator::next);
                     let parts = slots.iter().map(next).map(|it| it.unwrap_or(b"$-1\r\n"));
-                    reply.extend(combine.apply(&Vec::from_iter(parts), is_write));
+                    combine.append(&Vec::from_iter(parts), is_write, &mut reply);
                 }
                 reply
             })

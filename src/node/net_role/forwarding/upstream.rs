@@ -198,3 +198,7 @@ fn judge_error(reply: &[u8], cause: Option<String>, target: Target) -> Outcome<'
 pub(super) fn shard_down(reason: &str) -> Vec<u8> {
     error(&format!("SHARDDOWN {reason}"))
 }
+
+pub(super) fn is_shard_down(reply: &[u8]) -> bool {
+    reply.starts_with(b"-SHARDDOWN ")
+}

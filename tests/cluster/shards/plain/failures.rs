@@ -78,3 +78,21 @@ fn a_full_shard_refuses_only_its_own_writes() {
     });
     check(it, "INCR a; MULTI; INCR a; EXEC; GET b", "2 OK [3] 1");
 }
+
+#[test]
+fn a_script_waits_only_for_a_slow_shard_that_it_needs() {
+    let shards = start(3, 1, "--no-leader-timeout 60000");
+    let [mut of_source, mut of_target, mut other] = [0; 3].map(|_| client(&shards, 0));
+    // Each is cached only by the shard that runs it.
+    let [remote, local] = ["a", "b"].map(|key| {
+        let script = format!("return(redis.sha1hex(ARGV[1]))--{key}");
+        client(&shards, 1).call(&format!("EVAL {script} 1 {key} {script}")).text()
+    });
+    shards.shards[2][0].pause();
+    of_source.send_command(&format!("EVALSHA {remote} 1 b x"));
+    let hash = other.call(&format!("EVALSHA {local} 1 c x"));
+    assert!(matches!(hash, Value::Bulk(_)), "{hash:?}");
+    of_target.send_command(&format!("EVALSHA {local} 1 a x"));
+    shards.shards[2][0].resume();
+    assert_eq!([next(&mut of_source), next(&mut of_target)], [hash.text(), hash.text()]);
+}

@@ -3,6 +3,7 @@
 
 mod commands;
 mod failures;
+mod memory;
 mod server;
 
 use support::client::{Client, Value};

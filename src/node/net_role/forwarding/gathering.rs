@@ -1,0 +1,99 @@
+//! Bounds the memory of replies that must be complete before any of them is sent, such as the parts
+//! of an MGET.
+//!
+//! They may take half of the clients pool. Beyond that, one client at a time receives more, and the
+//! others leave their replies with the owners.
+
+use std::collections::VecDeque;
+
+use crate::engine::base::pools::Pool;
+use crate::net::ring::{Connection, Ring};
+use crate::node::memory::gauge;
+use crate::node::net_role::env::Env;
+use crate::node::net_role::pool::ADMITTED_BYTES_MIN;
+use crate::node::runtime::client_pressure::STALL_MS;
+use crate::numbers::Millis;
+
+/// A client that has gathered no more than this never waits.
+const FREE_BYTES: usize = 16 << 10;
+
+#[derive(Default)]
+pub(super) struct Gathering {
+    waiting: VecDeque<Connection>,
+    /// The current turn, or else the last.
+    turn: Option<Turn>,
+}
+
+struct Turn {
+    client: Connection,
+    bytes: usize,
+    ended_ms: Option<Millis>,
+}
+
+impl Gathering {
+    pub fn has_waiting(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
+    /// Returns whether a client that has gathered `bytes` must now wait for [`Self::pop_next`].
+    #[inline]
+    pub fn try_hold(&mut self, client: Connection, bytes: usize, env: &Env) -> bool {
+        if bytes <= FREE_BYTES {
+            self.end_turn(client, env);
+        } else if let Some(turn) = self.turn_of(client) {
+            turn.bytes = bytes;
+        } else if is_tight(bytes, env) {
+            self.waiting.push_back(client);
+            return true;
+        }
+        false
+    }
+
+    #[inline]
+    pub fn end_turn(&mut self, client: Connection, env: &Env) {
+        if let Some(turn) = self.turn_of(client) {
+            turn.ended_ms = Some(env.now.monotonic_ms);
+        }
+    }
+
+    #[inline]
+    fn turn_of(&mut self, client: Connection) -> Option<&mut Turn> {
+        self.turn.as_mut().filter(|it| it.client == client && it.ended_ms.is_none())
+    }
+
+    pub fn remove(&mut self, client: Connection, env: &Env) {
+        self.end_turn(client, env);
+        self.waiting.retain(|it| *it != client);
+    }
+
+    /// The waiting client that may go on. It gets the memory of the last reply, once that is sent.
+    pub fn pop_next(&mut self, ring: &Ring, env: &Env) -> Option<Connection> {
+        let client = *self.waiting.front()?;
+        if let Some(last) = &self.turn {
+            let Some(ended_ms) = last.ended_ms else {
+                return self.waiting.pop_front_if(|_| !is_tight(last.bytes, env));
+            };
+            // A client that does not read is disconnected when the next reply needs its memory.
+            if ring.queued_bytes(last.client) > 0
+                && env.shared.ledger.room(Pool::Clients) < last.bytes
+                && env.now.monotonic_ms < ended_ms + STALL_MS
+            {
+                return None;
+            }
+        }
+        self.turn = Some(Turn { client, bytes: 0, ended_ms: None });
+        self.waiting.pop_front()
+    }
+}
+
+fn is_tight(bytes: usize, env: &Env) -> bool {
+    let ledger = &env.shared.ledger;
+    ledger.used(Pool::Clients) + bytes > ledger.room(Pool::Clients)
+}
+
+/// Whether the node has the memory to merge replies of this size, which copies them.
+#[inline]
+pub(super) fn can_merge(bytes: usize, env: &Env) -> bool {
+    let usable = || env.shared.ledger.pools().disconnect_above();
+    bytes < ADMITTED_BYTES_MIN || !gauge::exceeds(usable().saturating_sub(bytes as u64))
+}

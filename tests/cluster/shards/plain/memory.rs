@@ -1,0 +1,82 @@
+//! The memory that splitting and merging take on the client's node.
+
+use std::thread;
+
+use support::client::Value;
+use support::permit;
+use support::process::peak_anonymous_memory;
+use support::shards::Shards;
+
+use super::{check, client, start};
+
+const MB: usize = 1_000_000;
+
+fn start_small(count: usize, layout: &str) -> Shards {
+    start(count, 1, &format!("--memory-limit 256mb --split-transactions yes --layout {layout}"))
+}
+
+fn keys(count: usize) -> String {
+    Vec::from_iter((0..count).map(|key| key.to_string())).join(" ")
+}
+
+fn fill(shards: &Shards, count: usize, len: usize) {
+    let it = &mut client(shards, 0);
+    (0..count)
+        .for_each(|key| check(it, &format!("SETRANGE {key} {} x", len - 1), &len.to_string()));
+}
+
+fn string_bytes(reply: &Value) -> usize {
+    match reply {
+        Value::Bulk(bytes) => bytes.len(),
+        Value::Array(items) => items.iter().map(string_bytes).sum(),
+        Value::Error(text) => panic!("{text}"),
+        _ => 0,
+    }
+}
+
+fn check_peaks(shards: &Shards) {
+    for node in shards.shards.iter().map(|shard| &shard[0]) {
+        let peak = peak_anonymous_memory(node.pid()) >> 20;
+        assert!(peak < 256, "{peak} MiB: {}", node.log());
+    }
+}
+
+#[test]
+fn a_request_is_refused_only_if_its_parts_or_their_replies_cannot_fit() {
+    let _permit = permit::heavy();
+    let shards = start_small(3, "split");
+    let it = &mut client(&shards, 0);
+    let (many, long) = (keys(10_000), "p".repeat(20_000));
+    let huge = format!("JSON.MGET {many} {long}");
+    check(it, &format!("{huge}; MULTI; SET a 1; {huge}; EXEC; GET a"), "-OOM OK -EXECABORT Null");
+    check(it, &format!("JSON.MGET a b {long}; EXISTS {many}"), "[Null Null] 0");
+
+    fill(&shards, 100, 2 * MB);
+    for all in [keys(100), format!("1 {}", ["0"; 20].join(" ") + " " + &keys(90))] {
+        check(it, &format!("MGET {all}; INCR a; DEL a"), "-OOM 1 1");
+    }
+    assert_eq!(string_bytes(&it.call(&format!("MGET {}", keys(20)))), 40 * MB);
+    check_peaks(&shards);
+}
+
+#[test]
+fn a_burst_of_large_merged_replies_is_served_in_turn() {
+    let _permit = permit::exclusive();
+    for layout in ["folded", "split"] {
+        let shards = start_small(2, layout);
+        fill(&shards, 2000, MB / 10);
+        let read = format!("MGET {}", keys(40));
+        let transaction = ["MULTI", &read, "INCR n", "EXEC"].map(String::from);
+        thread::scope(|scope| {
+            for requests in [&transaction[1..2], &transaction].repeat(50) {
+                let mut it = client(&shards, 0);
+                scope.spawn(move || {
+                    let replies = Value::Array(it.pipeline(requests).unwrap());
+                    assert_eq!(string_bytes(&replies), 4 * MB);
+                });
+            }
+        });
+        check(&mut client(&shards, 1), "GET n", "50");
+        check_peaks(&shards);
+    }
+}
