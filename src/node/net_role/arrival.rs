@@ -47,7 +47,7 @@ impl Arrival {
     }
 }
 
-/// An outdated MOVED only costs a detour, but only the engine can tell that a shard is down.
+/// An outdated MOVED costs just a round trip, but only the engine can tell that a shard is down.
 fn refusal(shard: &Shard, slot: u16) -> Option<CommandError> {
     if is_incoming(shard, slot) {
         return Some(redirection(shard, slot));

@@ -143,7 +143,10 @@ impl Credit {
             let Some(holder) = holder else { return true };
             let position = ((it.request_bytes / OVERDRAFT_BYTES) as u64, holder.may_parse().into());
             it.progress.stalled_ms(position, env.now.monotonic_ms) >= OVERDRAFT_MS
-                && !matches!(holder.hold, Hold::Queued(Cause::Backpressure | Cause::Forwarding))
+                && !matches!(
+                    holder.hold,
+                    Hold::Queued(Cause::Backpressure | Cause::Forwarding | Cause::Gathering)
+                )
                 && env.shared.ledger.excess(Pool::Clients) == 0
         });
         clients.get(first).is_none_or(|client| self.grant(client, env))

@@ -21,6 +21,8 @@ pub(super) enum Cause {
     RemoteCredit,
     /// Too much memory is taken by requests that have been forwarded.
     Forwarding,
+    /// There is no memory to merge the replies to the next command.
+    Gathering,
     /// CLIENT PAUSE applies to the next command.
     Pause,
     /// The hash slot of the next command is changing owners. Monotonic milliseconds.

@@ -69,6 +69,9 @@ impl NetRole {
                 !self.throttle.is_exhausted(&self.pass)
             }
             Cause::Forwarding => !self.forwarding.as_ref().is_some_and(|it| it.is_congested(env)),
+            Cause::Gathering => {
+                self.forwarding.as_ref().is_none_or(|it| it.gathering.has_room(env))
+            }
             Cause::Credit | Cause::RemoteCredit => {
                 self.credit.of(cause).grant_to_first(connection, &self.clients, env)
             }

@@ -278,8 +278,10 @@ impl NetRole {
     /// Whether clients wait for the end of a batch, memory or a retry, which no message announces.
     #[inline]
     pub(crate) fn has_waiting_clients(&self) -> bool {
-        use Cause::{Credit, Forwarding, RemoteCredit, SlowBatch};
-        [SlowBatch, Credit, RemoteCredit, Forwarding].into_iter().any(|it| self.held.has(it))
+        use Cause::{Credit, Forwarding, Gathering, RemoteCredit, SlowBatch};
+        [SlowBatch, Credit, RemoteCredit, Forwarding, Gathering]
+            .into_iter()
+            .any(|it| self.held.has(it))
             || self.forwarding.as_ref().is_some_and(|it| it.has_waiting_clients())
     }
 

@@ -146,8 +146,8 @@ impl NetRole {
         }
     }
 
-    /// Checks that there is memory to copy the client's gathered replies. If not, a read fails. For a
-    /// write, the pool makes room. Returns false if that has disconnected the client.
+    /// Checks that there is memory to copy the client's gathered replies. If not, a read fails. For
+    /// a write, the pool makes room. Returns false if that has disconnected the client.
     #[inline]
     fn admit_merge(&mut self, ring: &mut Ring, client: &mut Client) -> bool {
         let is_exec = client.hold == Hold::Exec;
@@ -239,14 +239,19 @@ impl NetRole {
         if plain.flush_at_ms.take_if(|due_ms| is_enough || *due_ms <= now_ms).is_some() {
             ring.flush(connection);
         }
-        let gathered = plain.gathered_bytes(is_exec);
-        if written > 0 || queued > limit {
-            forwarding.gathering.end_turn(connection, &self.env);
+        let (gathering, gathered) = (&mut forwarding.gathering, plain.gathered_bytes(is_exec));
+        // A client that does not read must not hold up others.
+        let is_behind = queued > limit;
+        if is_behind && std::mem::take(&mut plain.is_gathering) {
+            gathering.release();
         }
-        if !plain.awaits_turn && queued <= limit {
-            plain.awaits_turn = forwarding.gathering.try_hold(connection, gathered, &self.env);
+        if is_behind || written > 0 {
+            gathering.end_turn(connection, &self.env);
         }
-        let is_held = queued > limit || plain.awaits_turn && gathered > 0;
+        if !is_behind && !plain.awaits_turn {
+            plain.awaits_turn = gathering.try_hold(connection, gathered, &self.env);
+        }
+        let is_held = is_behind || plain.awaits_turn && gathered > 0;
         let (awaited, mut is_mid_reply) = (plain.queue.current().map(|(_, shard)| shard), false);
         for upstream in &mut plain.upstreams {
             let is_ahead = upstream.in_flight > 0 && Some(upstream.shard) != awaited;

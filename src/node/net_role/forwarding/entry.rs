@@ -82,6 +82,15 @@ impl Plan {
         }
     }
 
+    /// Whether its reply is merged from parts that can be of any size.
+    fn may_merge_much(self, spec: &CommandSpec) -> bool {
+        use keyspace::Operation::{Keys, Scan};
+        match self {
+            Self::Split => matches!(spec.name, "mget" | "json.mget"),
+            _ => matches!(self, Self::Exec(Route::CrossSlot) | Self::Keyspace(Keys | Scan)),
+        }
+    }
+
     /// The error for a command that cannot be part of a transaction.
     fn check_queued(self, layout: Layout) -> Result<(), CommandError> {
         const ALL_SHARDS: CommandError =
@@ -219,7 +228,11 @@ impl NetRole {
             }
             _ if !self.admit_bytes(ring, client, added) => {}
             Plan::Multi | Plan::Exec(_) if let Handler::Session(command) = spec.handler => {
-                if self.run_session_command(ring, client, (id, command), argv) != Dispatched::Done {
+                let dispatched = self.run_session_command(ring, client, (id, command), argv);
+                // An EXEC can fail before it has sent anything.
+                let (plain, context) = self.context(ring, client);
+                plain.report(context);
+                if dispatched != Dispatched::Done {
                     return Some(Dispatched::NotYet);
                 }
             }
@@ -328,7 +341,7 @@ impl NetRole {
         bytes: usize,
     ) -> bool {
         let buffered_bytes_max = self.buffered_bytes_max();
-        let (Some(plain), Some(forwarding)) = (&client.plain, &mut self.forwarding) else {
+        let (Some(plain), Some(forwarding)) = (&mut client.plain, &mut self.forwarding) else {
             return true;
         };
         let (session, window) = (&client.session, &client.window);
@@ -346,6 +359,11 @@ impl NetRole {
             bytes > FREE_BYTES || target.is_none() && window.mean_reply_bytes() > FREE_BYTES;
         let is_congested = is_large
             && (self.held.has_earlier(Cause::Forwarding) || forwarding.is_congested(&self.env));
+        let must_reserve = plan.may_merge_much(spec) && !plain.is_gathering;
+        let lacks_room = must_reserve
+            && (self.held.has_earlier(Cause::Gathering)
+                && self.held.resuming != Some(Cause::Forwarding)
+                || !forwarding.gathering.has_room(&self.env));
         // Replies that wait for those of another shard must fit here. Left with their owners, they
         // could make two shards that are short of memory wait for each other.
         let may_pile_up = || {
@@ -357,15 +375,24 @@ impl NetRole {
             && (!plain.is_busy
                 || is_exclusive
                 || is_congested
+                || lacks_room
                 || bytes > BATCH_BYTES_MAX
                 || plain.must_wait(forwarding)
                 || gives_data && (window.is_full() || may_pile_up()))
         {
             client.hold = Hold::Barrier;
+        } else if lacks_room {
+            self.held.add(client, Cause::Gathering);
         } else if is_congested {
             self.held.add(client, Cause::Forwarding);
-        } else if is_large {
-            forwarding.admitted_ms = self.env.now.monotonic_ms;
+        } else {
+            if is_large {
+                forwarding.admitted_ms = self.env.now.monotonic_ms;
+            }
+            if must_reserve {
+                plain.is_gathering = true;
+                forwarding.gathering.reserve();
+            }
         }
         client.hold == Hold::None
     }

@@ -1,12 +1,15 @@
 //! Bounds the memory of replies that must be complete before any of them is sent, such as the parts
 //! of an MGET.
 //!
-//! They may take half of the clients pool. Beyond that, one client at a time receives more, and the
-//! others leave their replies with the owners.
+//! They may take half of the clients pool. A client reserves their likely size before it sends its
+//! requests. If they turn out larger, one client at a time receives more, and the others leave
+//! their replies with the owners. The reservations keep those few, since an owner that is full of
+//! them could not serve the client whose turn it is.
 
 use std::collections::VecDeque;
 
 use crate::engine::base::pools::Pool;
+use crate::limits::CLIENT_OUTPUT_SOFT_BYTES;
 use crate::net::ring::{Connection, Ring};
 use crate::node::memory::gauge;
 use crate::node::net_role::env::Env;
@@ -18,7 +21,10 @@ use crate::numbers::Millis;
 const FREE_BYTES: usize = 16 << 10;
 
 #[derive(Default)]
-pub(super) struct Gathering {
+pub(in crate::node::net_role) struct Gathering {
+    reservations: usize,
+    /// A decaying maximum of what clients have gathered.
+    recent_bytes: usize,
     waiting: VecDeque<Connection>,
     /// The current turn, or else the last.
     turn: Option<Turn>,
@@ -31,13 +37,29 @@ struct Turn {
 }
 
 impl Gathering {
-    pub fn has_waiting(&self) -> bool {
+    /// Whether another client may [reserve](Self::reserve) memory.
+    pub(in crate::node::net_role) fn has_room(&self, env: &Env) -> bool {
+        let reserved = self.reservations * self.recent_bytes.max(CLIENT_OUTPUT_SOFT_BYTES);
+        2 * env.mailboxes.nets.len() * reserved <= env.shared.ledger.room(Pool::Clients)
+    }
+
+    pub(super) fn reserve(&mut self) {
+        self.reservations += 1;
+    }
+
+    pub(super) fn release(&mut self) {
+        self.reservations -= 1;
+        self.recent_bytes -= self.recent_bytes / 16;
+    }
+
+    pub(super) fn has_waiting(&self) -> bool {
         !self.waiting.is_empty()
     }
 
     /// Returns whether a client that has gathered `bytes` must now wait for [`Self::pop_next`].
     #[inline]
-    pub fn try_hold(&mut self, client: Connection, bytes: usize, env: &Env) -> bool {
+    pub(super) fn try_hold(&mut self, client: Connection, bytes: usize, env: &Env) -> bool {
+        self.recent_bytes = self.recent_bytes.max(bytes);
         if bytes <= FREE_BYTES {
             self.end_turn(client, env);
         } else if let Some(turn) = self.turn_of(client) {
@@ -50,7 +72,7 @@ impl Gathering {
     }
 
     #[inline]
-    pub fn end_turn(&mut self, client: Connection, env: &Env) {
+    pub(super) fn end_turn(&mut self, client: Connection, env: &Env) {
         if let Some(turn) = self.turn_of(client) {
             turn.ended_ms = Some(env.now.monotonic_ms);
         }
@@ -61,13 +83,13 @@ impl Gathering {
         self.turn.as_mut().filter(|it| it.client == client && it.ended_ms.is_none())
     }
 
-    pub fn remove(&mut self, client: Connection, env: &Env) {
+    pub(super) fn remove(&mut self, client: Connection, env: &Env) {
         self.end_turn(client, env);
         self.waiting.retain(|it| *it != client);
     }
 
-    /// The waiting client that may go on. It gets the memory of the last reply, once that is sent.
-    pub fn pop_next(&mut self, ring: &Ring, env: &Env) -> Option<Connection> {
+    /// The waiting client that may resume. It gets the memory of the last reply, once that is sent.
+    pub(super) fn pop_next(&mut self, ring: &Ring, env: &Env) -> Option<Connection> {
         let client = *self.waiting.front()?;
         if let Some(last) = &self.turn {
             let Some(ended_ms) = last.ended_ms else {

@@ -77,7 +77,7 @@ pub(super) struct Forwarding {
     /// The size of all clients' queues, and when a large request last entered one.
     queued_bytes: usize,
     admitted_ms: Millis,
-    gathering: Gathering,
+    pub gathering: Gathering,
     /// The size of the invalidations that other net roles have yet to deliver.
     invalidation_bytes: Arc<AtomicUsize>,
     next_poll_ms: Millis,
@@ -157,6 +157,9 @@ impl Forwarding {
         if let Some(plain) = &client.plain {
             self.queued_bytes -= plain.counted_bytes;
             self.gathering.remove(client.connection, env);
+            if plain.is_gathering {
+                self.gathering.release();
+            }
             plain.upstreams.iter().for_each(|upstream| self.close_channel(upstream.channel));
         }
     }
@@ -191,9 +194,12 @@ impl NetRole {
         }
         self.resume_queue(ring, Cause::RemoteCredit);
         self.resume_queue(ring, Cause::Forwarding);
+        self.resume_queue(ring, Cause::Gathering);
         let rounds = (0..LOOPBACK_ROUNDS_MAX).take_while(|_| self.flush_channels(ring)).count();
+        // The replies that have just arrived may have made room.
+        let may_resume = rounds > 0 && self.held.has(Cause::Gathering);
         let this = self.forwarding();
-        this.is_due = rounds == LOOPBACK_ROUNDS_MAX || this.next_poll_ms == 0;
+        this.is_due = rounds == LOOPBACK_ROUNDS_MAX || this.next_poll_ms == 0 || may_resume;
         rounds > 0 || has_polled
     }
 

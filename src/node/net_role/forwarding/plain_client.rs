@@ -64,7 +64,8 @@ pub(in crate::node::net_role) struct PlainClient {
     pub(super) flush_at_ms: Option<Millis>,
     /// It is in [`Forwarding::polled`].
     pub(super) is_polled: bool,
-    /// It waits in [`Forwarding::gathering`].
+    /// Whether it has a reservation in [`Forwarding::gathering`], and whether it waits there.
+    pub(super) is_gathering: bool,
     pub(super) awaits_turn: bool,
     /// The current read cannot be merged for lack of memory, so its reply is dropped.
     pub(super) is_overflowing: bool,
@@ -195,6 +196,9 @@ impl PlainClient {
     pub(super) fn report(&mut self, Context { forwarding, connection, .. }: Context<'_>) {
         let before = std::mem::replace(&mut self.counted_bytes, self.queue.used_bytes());
         forwarding.queued_bytes = forwarding.queued_bytes + self.counted_bytes - before;
+        if self.queue.is_empty() && std::mem::take(&mut self.is_gathering) {
+            forwarding.gathering.release();
+        }
         if !self.is_polled && self.needs_polling() {
             self.is_polled = true;
             forwarding.polled.push(connection);

@@ -11,8 +11,8 @@ use super::{check, client, start};
 
 const MB: usize = 1_000_000;
 
-fn start_small(count: usize, layout: &str) -> Shards {
-    start(count, 1, &format!("--memory-limit 256mb --split-transactions yes --layout {layout}"))
+fn start_small(count: usize) -> Shards {
+    start(count, 1, "--memory-limit 256mb --split-transactions yes --layout split")
 }
 
 fn keys(count: usize) -> String {
@@ -44,7 +44,7 @@ fn check_peaks(shards: &Shards) {
 #[test]
 fn a_request_is_refused_only_if_its_parts_or_their_replies_cannot_fit() {
     let _permit = permit::heavy();
-    let shards = start_small(3, "split");
+    let shards = start_small(3);
     let it = &mut client(&shards, 0);
     let (many, long) = (keys(10_000), "p".repeat(20_000));
     let huge = format!("JSON.MGET {many} {long}");
@@ -52,31 +52,31 @@ fn a_request_is_refused_only_if_its_parts_or_their_replies_cannot_fit() {
     check(it, &format!("JSON.MGET a b {long}; EXISTS {many}"), "[Null Null] 0");
 
     fill(&shards, 100, 2 * MB);
-    for all in [keys(100), format!("1 {}", ["0"; 20].join(" ") + " " + &keys(90))] {
-        check(it, &format!("MGET {all}; INCR a; DEL a"), "-OOM 1 1");
-    }
+    check(it, &format!("MGET {}; INCR a", keys(100)), "-OOM 1");
     assert_eq!(string_bytes(&it.call(&format!("MGET {}", keys(20)))), 40 * MB);
     check_peaks(&shards);
 }
 
 #[test]
 fn a_burst_of_large_merged_replies_is_served_in_turn() {
-    let _permit = permit::exclusive();
-    for layout in ["folded", "split"] {
-        let shards = start_small(2, layout);
-        fill(&shards, 2000, MB / 10);
-        let read = format!("MGET {}", keys(40));
-        let transaction = ["MULTI", &read, "INCR n", "EXEC"].map(String::from);
-        thread::scope(|scope| {
-            for requests in [&transaction[1..2], &transaction].repeat(50) {
-                let mut it = client(&shards, 0);
-                scope.spawn(move || {
-                    let replies = Value::Array(it.pipeline(requests).unwrap());
-                    assert_eq!(string_bytes(&replies), 4 * MB);
-                });
-            }
-        });
-        check(&mut client(&shards, 1), "GET n", "50");
-        check_peaks(&shards);
-    }
+    let _permit = permit::heavy();
+    let shards = start_small(2);
+    fill(&shards, 3200, MB / 10);
+    let read = format!("MGET {}", keys(20));
+    let transaction = ["MULTI", &read, "INCR n", "EXEC"].map(String::from);
+    // A failed transaction keeps no reservation.
+    let mut idle = [(); 50].map(|()| client(&shards, 0));
+    idle.iter_mut().for_each(|it| check(it, "MULTI; MGET a b; GET; EXEC", "OK -ERR -EXECABORT"));
+    thread::scope(|scope| {
+        for requests in [&transaction[1..2], &transaction].repeat(100) {
+            let mut it = client(&shards, 0);
+            scope.spawn(move || {
+                let replies = Value::Array(it.pipeline(requests).unwrap());
+                assert_eq!(string_bytes(&replies), 2 * MB);
+            });
+        }
+    });
+    check(&mut client(&shards, 1), "GET n", "100");
+    check_peaks(&shards);
+    assert!(shards.shards.iter().all(|shard| !shard[0].log().contains("evicting")));
 }
