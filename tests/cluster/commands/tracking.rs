@@ -219,8 +219,8 @@ fn a_node_that_is_outrun_lets_its_clients_drop_all(layout: Layout) {
     cluster.nodes[outrun].resume();
     assert_eq!(caching.receive().unwrap(), everything());
     assert_eq!(broadcasting.receive().unwrap(), everything());
-    // Tracking continues for keys read from now on.
-    caching.call("GET k");
+    // Tracking continues for keys read from now on. The node refuses reads while it is far behind.
+    wait::until_true("it serves again", LONG, || caching.call("GET k") == Value::Null);
     client.call("SET k v");
     expect(&mut caching, &[invalidation(&["k"])]);
 }
