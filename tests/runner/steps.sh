@@ -29,6 +29,10 @@ prepare() {
 step() {
     local log=$logs/$1.log only=${failed_tests[$1]:-}
     [[ -z $chosen || " $chosen " == *" $1 "* ]] || return 0
+    if is_omitted "$1"; then
+        echo "omitted, since it has passed with these sources: $1" | tee -a $results
+        return
+    fi
     say "started: $1 (log: $log)"
     if measure "$@" >"$log" 2>&1; then
         grep -aE '^(test result: ok. [1-9]|Ran [0-9]+ test|instructions: |ok +at )' "$log" || true
@@ -90,7 +94,7 @@ with_program() {
 has_test() { [[ $("$1" --list "$2") == *': test'* ]]; }
 
 # shellcheck disable=SC2086 # one word per test
-cargo_test() { cargo test --workspace --no-fail-fast -- --show-output ${only:+--exact $only}; }
+cargo_test() { cargo test --workspace --no-fail-fast -- --show-output "$@" ${only:+--exact $only}; }
 
 # Runs the test target $1 with further arguments, of which each filter must match a test. It avoids
 # `cargo test`, which would wait for the lock of any build in the background.
@@ -137,6 +141,7 @@ finish() {
         awk '{ cost[$2] += $1 } END { for (it in cost) printf "%6.1f  %s\n", cost[it], it }' \
             $logs/costs.txt | sort -rn | sed -n 1,20p
     fi
+    record_passes
     say "steps:"
     cat $results
     for name in $chosen; do
