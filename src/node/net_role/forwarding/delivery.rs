@@ -242,8 +242,8 @@ impl NetRole {
         let (gathering, gathered) = (&mut forwarding.gathering, plain.gathered_bytes(is_exec));
         // A client that does not read must not hold up others.
         let is_behind = queued > limit;
-        if is_behind && std::mem::take(&mut plain.is_gathering) {
-            gathering.release();
+        if is_behind {
+            plain.stop_gathering(gathering);
         }
         if is_behind || written > 0 {
             gathering.end_turn(connection, &self.env);

@@ -3,6 +3,7 @@
 //! Requests for hash slots are pipelined. Nearly all other commands wait for the earlier replies,
 //! so a client's state never changes while it has requests that may have to be repeated.
 
+use super::isolation::ShardSet;
 use super::plain_client::PlainClient;
 use super::protocol::FLUSH;
 use super::queue::{Kind, Queue, Target};
@@ -89,6 +90,18 @@ impl Plan {
             Self::Split => matches!(spec.name, "mget" | "json.mget"),
             _ => matches!(self, Self::Exec(Route::CrossSlot) | Self::Keyspace(Keys | Scan)),
         }
+    }
+
+    /// The shards that it may send requests to.
+    #[cold]
+    fn shards(self, (_, spec, argv): Call<'_>, session: &Session, topology: &Topology) -> ShardSet {
+        let slots = match (self, &session.transaction) {
+            (Self::Slot(slot) | Self::Exec(Route::Slot(slot)), _) => vec![slot],
+            (Self::Split, _) => split::slots(spec, argv),
+            (Self::Exec(_), Some(it)) => transactions::slots(it, topology.layout).collect(),
+            _ => return ShardSet::ALL,
+        };
+        slots.into_iter().map(|slot| topology.resolve(Target::Slot(slot))).collect()
     }
 
     /// The error for a command that cannot be part of a transaction.
@@ -337,7 +350,7 @@ impl NetRole {
         &mut self,
         client: &mut Client,
         plan: Plan,
-        (_, spec, argv): Call<'_>,
+        call @ (_, spec, argv): Call<'_>,
         bytes: usize,
     ) -> bool {
         let buffered_bytes_max = self.buffered_bytes_max();
@@ -364,6 +377,9 @@ impl NetRole {
             && (self.held.has_earlier(Cause::Gathering)
                 && self.held.resuming != Some(Cause::Forwarding)
                 || !forwarding.gathering.has_room(&self.env));
+        if (is_congested || lacks_room) && client.outstanding == 0 {
+            plain.needed = plan.shards(call, session, &forwarding.topology);
+        }
         // Replies that wait for those of another shard must fit here. Left with their owners, they
         // could make two shards that are short of memory wait for each other.
         let may_pile_up = || {
@@ -381,16 +397,19 @@ impl NetRole {
                 || gives_data && (window.is_full() || may_pile_up()))
         {
             client.hold = Hold::Barrier;
-        } else if lacks_room {
+        } else if lacks_room && !forwarding.awaited_by_merges.lets_pass(plain.needed) {
             self.held.add(client, Cause::Gathering);
-        } else if is_congested {
+        } else if is_congested && !forwarding.awaited_by_large.lets_pass(plain.needed) {
             self.held.add(client, Cause::Forwarding);
         } else {
-            if is_large {
+            plain.is_large |= is_large;
+            plain.is_gathering |= must_reserve;
+            // A request that passes a limit must not take the place of those that it overtakes.
+            if is_large && !is_congested {
                 forwarding.admitted_ms = self.env.now.monotonic_ms;
             }
-            if must_reserve {
-                plain.is_gathering = true;
+            if must_reserve && !lacks_room {
+                plain.has_reservation = true;
                 forwarding.gathering.reserve();
             }
         }

@@ -8,7 +8,7 @@
 //!
 //! 1. `entry` routes each command. `split`, `transactions`, `keyspace` and `server` turn those that
 //!    concern several shards into several requests, and merge the replies, whose memory
-//!    `gathering` bounds.
+//!    `gathering` bounds. `isolation` keeps a slow shard from taking all of it.
 //! 2. `plain_client` sends the client's `queue` to an `upstream` for each shard, over the `links`.
 //! 3. `remote` runs a command, or refuses it and all that follow, so that none overtakes another.
 //! 4. `delivery` writes the replies in order. A write is sent again only if it is known not to
@@ -17,6 +17,7 @@
 mod delivery;
 mod entry;
 mod gathering;
+mod isolation;
 mod keyspace;
 mod links;
 mod plain_client;
@@ -37,6 +38,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use ahash::RandomState;
 
 use self::gathering::Gathering;
+use self::isolation::{Awaited, ShardSet};
 use self::links::Links;
 pub(super) use self::plain_client::PlainClient;
 pub(super) use self::remote::{RemoteSession, report_blocked};
@@ -78,6 +80,8 @@ pub(super) struct Forwarding {
     queued_bytes: usize,
     admitted_ms: Millis,
     pub gathering: Gathering,
+    awaited_by_large: Awaited,
+    awaited_by_merges: Awaited,
     /// The size of the invalidations that other net roles have yet to deliver.
     invalidation_bytes: Arc<AtomicUsize>,
     next_poll_ms: Millis,
@@ -106,6 +110,8 @@ impl Forwarding {
                 queued_bytes: 0,
                 admitted_ms: 0,
                 gathering: Gathering::default(),
+                awaited_by_large: Awaited::new(),
+                awaited_by_merges: Awaited::new(),
                 invalidation_bytes: Arc::default(),
                 next_poll_ms: 0,
                 next_tick_ms: 0,
@@ -157,9 +163,12 @@ impl Forwarding {
         if let Some(plain) = &client.plain {
             self.queued_bytes -= plain.counted_bytes;
             self.gathering.remove(client.connection, env);
-            if plain.is_gathering {
+            if plain.has_reservation {
                 self.gathering.release();
             }
+            let (mut as_large, mut as_merge) = plain.awaited;
+            self.awaited_by_large.recount(&mut as_large, ShardSet::EMPTY);
+            self.awaited_by_merges.recount(&mut as_merge, ShardSet::EMPTY);
             plain.upstreams.iter().for_each(|upstream| self.close_channel(upstream.channel));
         }
     }
@@ -193,11 +202,12 @@ impl NetRole {
             self.update_plain_client(ring, next, |plain, _| plain.awaits_turn = false);
         }
         self.resume_queue(ring, Cause::RemoteCredit);
-        self.resume_queue(ring, Cause::Forwarding);
-        self.resume_queue(ring, Cause::Gathering);
+        self.resume_limited(ring, Cause::Forwarding);
+        self.resume_limited(ring, Cause::Gathering);
         let rounds = (0..LOOPBACK_ROUNDS_MAX).take_while(|_| self.flush_channels(ring)).count();
         // The replies that have just arrived may have made room.
-        let may_resume = rounds > 0 && self.held.has(Cause::Gathering);
+        let may_resume = rounds > 0 && self.held.has(Cause::Gathering)
+            || self.forwarding().awaited_by_large.has_shrunk && self.held.has(Cause::Forwarding);
         let this = self.forwarding();
         this.is_due = rounds == LOOPBACK_ROUNDS_MAX || this.next_poll_ms == 0 || may_resume;
         rounds > 0 || has_polled

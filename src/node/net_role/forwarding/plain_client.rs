@@ -2,6 +2,8 @@
 //! and decides what to repeat.
 
 use super::Forwarding;
+use super::gathering::Gathering;
+use super::isolation::ShardSet;
 use super::protocol::{FLUSH, INVALIDATE, UNWATCH};
 use super::queue::{Kind, Queue, Target};
 use super::reader::{build, elements_of, error, string_of};
@@ -64,9 +66,17 @@ pub(in crate::node::net_role) struct PlainClient {
     pub(super) flush_at_ms: Option<Millis>,
     /// It is in [`Forwarding::polled`].
     pub(super) is_polled: bool,
-    /// Whether it has a reservation in [`Forwarding::gathering`], and whether it waits there.
+    /// It has started a request whose merged reply may be large.
     pub(super) is_gathering: bool,
+    /// Whether it has a reservation in [`Forwarding::gathering`], and whether it waits there.
+    pub(super) has_reservation: bool,
     pub(super) awaits_turn: bool,
+    /// It has started a request that counts as large.
+    pub(super) is_large: bool,
+    /// The shard that it is counted as waiting for: while it is large, and while it is gathering.
+    pub(super) awaited: (ShardSet, ShardSet),
+    /// The shards of the command for which it was last put on hold.
+    pub(super) needed: ShardSet,
     /// The current read cannot be merged for lack of memory, so its reply is dropped.
     pub(super) is_overflowing: bool,
     /// Its part of [`Forwarding::queued_bytes`].
@@ -196,13 +206,31 @@ impl PlainClient {
     pub(super) fn report(&mut self, Context { forwarding, connection, .. }: Context<'_>) {
         let before = std::mem::replace(&mut self.counted_bytes, self.queue.used_bytes());
         forwarding.queued_bytes = forwarding.queued_bytes + self.counted_bytes - before;
-        if self.queue.is_empty() && std::mem::take(&mut self.is_gathering) {
-            forwarding.gathering.release();
+        if self.is_large || self.is_gathering || self.awaited != Default::default() {
+            self.report_awaited(forwarding);
         }
         if !self.is_polled && self.needs_polling() {
             self.is_polled = true;
             forwarding.polled.push(connection);
         }
+    }
+
+    pub(super) fn stop_gathering(&mut self, gathering: &mut Gathering) {
+        self.is_gathering = false;
+        if std::mem::take(&mut self.has_reservation) {
+            gathering.release();
+        }
+    }
+
+    fn report_awaited(&mut self, forwarding: &mut Forwarding) {
+        if self.queue.is_empty() {
+            self.is_large = false;
+            self.stop_gathering(&mut forwarding.gathering);
+        }
+        let shard = self.queue.awaited().map(|it| forwarding.topology.resolve(it.target));
+        let shard_if = |is_counted: bool| ShardSet::from_iter(shard.filter(|_| is_counted));
+        forwarding.awaited_by_large.recount(&mut self.awaited.0, shard_if(self.is_large));
+        forwarding.awaited_by_merges.recount(&mut self.awaited.1, shard_if(self.is_gathering));
     }
 
     /// Whether it waits for a time, rather than only for replies.

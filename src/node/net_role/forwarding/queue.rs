@@ -285,6 +285,12 @@ impl Queue {
         }
     }
 
+    /// The request that the cursor waits for, or else the first that is unanswered.
+    pub fn awaited(&self) -> Option<&Request> {
+        let mut entries = self.entries.get(self.cursor).into_iter().chain(&self.entries);
+        entries.find_map(|entry| if let Entry::Request(it) = entry { Some(it) } else { None })
+    }
+
     /// Whether the reply to the current request is the next that the client gets.
     #[inline]
     pub fn is_at_front(&self) -> bool {

@@ -39,6 +39,11 @@ pub(super) fn stride(spec: &CommandSpec, argv: &[&[u8]]) -> Option<usize> {
     }
 }
 
+/// The slot of each key.
+pub(super) fn slots(spec: &CommandSpec, argv: &[&[u8]]) -> Vec<u16> {
+    keys_of(spec, argv).into_iter().map(|at| key_slot(argv[at])).collect()
+}
+
 /// At least the memory that splitting adds to a command, since each part repeats its options.
 pub(super) fn added_bytes(spec: &CommandSpec, argv: &[&[u8]]) -> usize {
     const FRAMING_BYTES: usize = 8;

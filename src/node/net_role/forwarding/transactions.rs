@@ -38,6 +38,15 @@ pub(super) fn route(transaction: &Transaction, layout: Layout) -> Route {
     transaction.commands.commands().fold(Route::NoKeys, |all, it| all.and(route_of(&it, layout)))
 }
 
+/// The slots of all keys of the queued commands.
+pub(super) fn slots(transaction: &Transaction, layout: Layout) -> impl Iterator<Item = u16> {
+    transaction.commands.commands().flat_map(move |it| match route_of(&it, layout) {
+        Route::NoKeys => Vec::new(),
+        Route::Slot(slot) => vec![slot],
+        Route::CrossSlot => with_argv(&it, |argv| split::slots(spec(it.id), argv)),
+    })
+}
+
 /// At least the memory that splitting a transaction adds.
 pub(super) fn added_bytes(transaction: &Transaction, layout: Layout) -> usize {
     let parts = transaction.queued_count().min(SLOT_COUNT.into());

@@ -7,7 +7,7 @@ use support::permit;
 use support::process::peak_anonymous_memory;
 use support::shards::Shards;
 
-use super::{check, client, start};
+use super::{check, client, next, start};
 
 const MB: usize = 1_000_000;
 
@@ -79,4 +79,29 @@ fn a_burst_of_large_merged_replies_is_served_in_turn() {
     check(&mut client(&shards, 1), "GET n", "100");
     check_peaks(&shards);
     assert!(shards.shards.iter().all(|shard| !shard[0].log().contains("evicting")));
+}
+
+#[test]
+fn requests_for_a_slow_shard_do_not_take_the_turns_of_other_shards() {
+    let _permit = permit::heavy();
+    let shards =
+        start(3, 1, "--memory-limit 256mb --split-transactions yes --no-leader-timeout 60000");
+    let (it, value) = (&mut client(&shards, 0), "v".repeat(MB / 2));
+    check(it, "MSET a 1 b 2 c 3", "OK");
+    shards.shards[2][0].pause();
+    // Each kind is more than its limit admits.
+    let write = format!("SET {{a}}large {value}");
+    let mut waiting = Vec::new();
+    for (request, reply) in [("MGET c a", "[3 1]"), (&write, "OK")].repeat(90) {
+        let mut it = client(&shards, 0);
+        it.send_command(request);
+        waiting.push((it, reply));
+    }
+    for _ in 0..20 {
+        check(it, "MGET b c; MULTI; GET b; GET c; EXEC", "[2 3] OK [2 3]");
+        check(it, &format!("SET {{c}}large {value}; MSET {{b}}large {value} c 3"), "OK OK");
+    }
+    shards.shards[2][0].resume();
+    waiting.iter_mut().for_each(|(it, reply)| assert_eq!(next(it), *reply));
+    check_peaks(&shards);
 }

@@ -1,0 +1,90 @@
+//! Keeps a slow shard from delaying the requests for other shards.
+//!
+//! Requests that wait for it can use up the memory for large requests, or for merging. So a request
+//! passes either limit if none of its shards is awaited by a request under that limit. This exceeds
+//! a limit by about one request for each shard, and gives no owner more replies to keep.
+
+use super::topology::ShardId;
+use crate::net::ring::Ring;
+use crate::node::net_role::NetRole;
+use crate::node::net_role::clients::Hold;
+use crate::node::net_role::hold_queues::Cause;
+
+/// Shards may share a bit, which only makes them wait for each other.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct ShardSet(u64);
+
+impl ShardSet {
+    pub const EMPTY: Self = Self(0);
+    pub const ALL: Self = Self(u64::MAX);
+}
+
+/// `None` stands for the slots without an owner.
+impl FromIterator<Option<ShardId>> for ShardSet {
+    fn from_iter<T: IntoIterator<Item = Option<ShardId>>>(shards: T) -> Self {
+        let bit = |shard: Option<ShardId>| 1u64.rotate_left(shard.unwrap_or(ShardId::MAX).into());
+        Self(shards.into_iter().fold(0, |all, shard| all | bit(shard)))
+    }
+}
+
+/// The shards that the requests under one limit are waiting for.
+pub(super) struct Awaited {
+    clients: [u32; u64::BITS as usize],
+    shards: ShardSet,
+    /// A shard has left the set, and the clients on hold have yet to get their turn at it.
+    pub has_shrunk: bool,
+}
+
+impl Awaited {
+    pub fn new() -> Self {
+        Self { clients: [0; _], shards: ShardSet::EMPTY, has_shrunk: false }
+    }
+
+    /// Changes what a client is counted for. Both sets have at most one shard.
+    pub fn recount(&mut self, counted: &mut ShardSet, new: ShardSet) {
+        let old = std::mem::replace(counted, new);
+        if let Some(clients) = self.clients.get_mut(new.0.trailing_zeros() as usize) {
+            *clients += 1;
+            self.shards.0 |= new.0;
+        }
+        if let Some(clients) = self.clients.get_mut(old.0.trailing_zeros() as usize) {
+            *clients -= 1;
+            if *clients == 0 {
+                self.shards.0 &= !old.0;
+                self.has_shrunk = true;
+            }
+        }
+    }
+
+    /// Whether a request for these shards may pass the limit.
+    pub fn lets_pass(&self, needed: ShardSet) -> bool {
+        !self.has_shrunk && self.shards.0 & needed.0 == 0
+    }
+}
+
+impl NetRole {
+    /// Resumes the clients that wait for memory: in order, and then those that may pass the limit.
+    pub(super) fn resume_limited(&mut self, ring: &mut Ring, cause: Cause) {
+        self.resume_queue(ring, cause);
+        if !std::mem::take(&mut self.awaited(cause).has_shrunk) {
+            return;
+        }
+        for (connection, _) in self.held.of(cause).clone() {
+            let plain = self.clients.get(connection).and_then(|client| client.plain.as_ref());
+            if let Some(needed) = plain.map(|plain| plain.needed)
+                && self.awaited(cause).lets_pass(needed)
+            {
+                self.held.remove(cause, connection);
+                self.release(ring, connection, &Hold::Queued(cause));
+            }
+        }
+    }
+
+    fn awaited(&mut self, cause: Cause) -> &mut Awaited {
+        let forwarding = self.forwarding();
+        match cause {
+            Cause::Gathering => &mut forwarding.awaited_by_merges,
+            _ => &mut forwarding.awaited_by_large,
+        }
+    }
+}
