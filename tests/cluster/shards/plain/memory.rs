@@ -60,10 +60,17 @@ fn a_request_is_refused_only_if_its_parts_or_their_replies_cannot_fit() {
 #[test]
 fn a_burst_of_large_merged_replies_is_served_in_turn() {
     let _permit = permit::heavy();
+    // Beyond the recommended amount of data, only writes that need no memory are sure to run.
+    check_burst(2400, "RPUSH jobs x", "200");
+    check_burst(3200, "LPOP jobs", "0");
+}
+
+fn check_burst(values: usize, write: &str, jobs_left: &str) {
     let shards = start_small(2);
-    fill(&shards, 3200, MB / 10);
+    check(&mut client(&shards, 0), &format!("RPUSH jobs {}", keys(100)), "100");
+    fill(&shards, values, MB / 10);
     let read = format!("MGET {}", keys(20));
-    let transaction = ["MULTI", &read, "INCR n", "EXEC"].map(String::from);
+    let transaction = ["MULTI", &read, write, "EXEC"].map(String::from);
     // A failed transaction keeps no reservation.
     let mut idle = [(); 50].map(|()| client(&shards, 0));
     idle.iter_mut().for_each(|it| check(it, "MULTI; MGET a b; GET; EXEC", "OK -ERR -EXECABORT"));
@@ -76,7 +83,7 @@ fn a_burst_of_large_merged_replies_is_served_in_turn() {
             });
         }
     });
-    check(&mut client(&shards, 1), "GET n", "100");
+    check(&mut client(&shards, 1), "LLEN jobs", jobs_left);
     check_peaks(&shards);
     assert!(shards.shards.iter().all(|shard| !shard[0].log().contains("evicting")));
 }
