@@ -23,6 +23,8 @@ pub(super) struct MemoryWatch {
     idleness: Idleness,
     /// While memory is short: when the cores are next asked to return freed memory.
     next_return_ms: Millis,
+    /// The node was leaking at the last tick. Other nodes take writes until they are told so.
+    has_seen_leak: bool,
 }
 
 impl MemoryWatch {
@@ -32,6 +34,7 @@ impl MemoryWatch {
             data_cap: DataCap::default(),
             idleness: Idleness::default(),
             next_return_ms: 0,
+            has_seen_leak: false,
         }
     }
 
@@ -51,8 +54,9 @@ impl MemoryWatch {
 
     /// Whether the next tick would come too late.
     #[inline]
-    pub fn is_urgent(&self) -> bool {
+    pub fn is_urgent(&self, shared: &Shared) -> bool {
         self.pressure.has_risen()
+            || !self.has_seen_leak && shared.apply.only_deletes.load(Ordering::Relaxed)
     }
 
     /// The budget of the log, which is smaller than configured while memory is short.
@@ -74,6 +78,7 @@ impl MemoryWatch {
             self.trim(member, log_budget, shared);
         }
         self.measure(shared, now_ms);
+        self.has_seen_leak = shared.apply.only_deletes.load(Ordering::Relaxed);
         // Until a snapshot is restored, the size of the data says nothing about the memory in use.
         if !member.raft.has_state() || super::applied_index(shared) < member.snapshot_end.0 {
             self.data_cap = DataCap::default();

@@ -249,7 +249,7 @@ impl RaftRole {
             raft.resume(now_ms - before.monotonic_ms);
         }
         let mut worked = self.drain_inbox(ring);
-        let is_tick_due = now_ms >= self.next_tick_ms || self.memory_watch.is_urgent();
+        let is_tick_due = now_ms >= self.next_tick_ms || self.memory_watch.is_urgent(&self.shared);
         if is_tick_due && self.readiness.is_awaited() {
             self.poll_readiness();
         }
