@@ -126,11 +126,23 @@ pub fn register_membarrier() -> io::Result<()> {
     Ok(thread::membarrier(MembarrierCommand::RegisterPrivateExpedited)?)
 }
 
+/// The monotonic clock. An `Instant` takes three times as many instructions to read as a number.
+#[inline]
+pub(crate) fn monotonic() -> Duration {
+    clock(libc::CLOCK_MONOTONIC)
+}
+
+/// The wall clock. A time before 1970 counts as the first second of 1970.
+#[inline]
+pub(crate) fn since_epoch() -> Duration {
+    clock(libc::CLOCK_REALTIME)
+}
+
 /// The time since boot. It includes the time that the machine was suspended, unless a sandbox
 /// provides only the monotonic clock.
 pub fn since_boot() -> Duration {
     match clock(libc::CLOCK_BOOTTIME) {
-        Duration::ZERO => clock(libc::CLOCK_MONOTONIC),
+        Duration::ZERO => monotonic(),
         time => time,
     }
 }
@@ -140,7 +152,7 @@ pub fn since_boot() -> Duration {
 pub fn suspended() -> Duration {
     // Read in this order, a delay between the two calls underestimates the result, and the next
     // call corrects it.
-    let (since_boot, awake) = (clock(libc::CLOCK_BOOTTIME), clock(libc::CLOCK_MONOTONIC));
+    let (since_boot, awake) = (clock(libc::CLOCK_BOOTTIME), monotonic());
     since_boot.saturating_sub(awake)
 }
 
@@ -175,6 +187,7 @@ impl CpuClock {
     }
 }
 
+#[inline]
 fn clock(id: libc::clockid_t) -> Duration {
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: the pointer is to a live timespec, which the call fills. On failure it stays zero.

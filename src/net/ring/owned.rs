@@ -2,12 +2,13 @@
 
 use std::io;
 use std::ops::{Deref, DerefMut};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::bell::Doorbell;
 use super::epoll::Epoll;
 use super::uring::Uring;
 use super::{Event, Interface, Io, Ring, RingError};
+use crate::sys;
 
 /// The number and the size of a ring's receive buffers.
 #[derive(Clone, Copy, Debug)]
@@ -59,8 +60,8 @@ impl Ring {
 pub struct OwnedRing {
     driver: Driver,
     ring: Ring<[(); 0]>,
-    /// When the doorbell's timer expires.
-    alarm: Option<Instant>,
+    /// When the doorbell's timer expires, on the monotonic clock.
+    alarm: Option<Duration>,
 }
 
 enum Driver {
@@ -110,7 +111,7 @@ impl OwnedRing {
     /// A short timeout makes the kernel reprogram the CPU's timer twice per wait, which takes
     /// several microseconds in a virtual machine. An alarm is set once for many waits.
     pub fn wake_within(&mut self, delay: Duration) -> io::Result<()> {
-        let now = Instant::now();
+        let now = sys::monotonic();
         // An alarm that is about to ring too early is cheaper to move than to wake up for.
         if self.alarm.is_some_and(|alarm| now + delay / 2 < alarm && alarm <= now + delay) {
             return Ok(());

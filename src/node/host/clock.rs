@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use crate::numbers::Millis;
 use crate::raft::Now;
@@ -16,12 +16,13 @@ const AHEAD_MICROS_MAX: u64 = 10_000;
 
 /// Nanoseconds since an arbitrary moment of this process, to measure durations.
 pub fn nanoseconds() -> u64 {
-    static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
+    static ORIGIN: LazyLock<Duration> = LazyLock::new(sys::monotonic);
     #[cfg(test)]
     if let Some(time) = super::virtual_time::step() {
         return time.as_nanos() as u64;
     }
-    ORIGIN.elapsed().as_nanos() as u64
+    let origin = *ORIGIN;
+    sys::monotonic().saturating_sub(origin).as_nanos() as u64
 }
 
 /// The clock for read leases. Unlike the monotonic clock, it keeps counting while the machine is
@@ -36,12 +37,12 @@ pub fn lease_clock_ms() -> Millis {
 
 /// Seconds since the Unix epoch.
 pub fn unix_seconds() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
+    sys::since_epoch().as_secs()
 }
 
 /// Microseconds since the Unix epoch.
 pub(crate) fn unix_micros() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_micros() as u64
+    sys::since_epoch().as_micros() as u64
 }
 
 /// Like [`unix_micros`], but calls within one microsecond get successive values.
@@ -64,12 +65,12 @@ fn micros_after(last: u64, now: u64) -> u64 {
 
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
-    origin: Instant,
+    origin: Duration,
 }
 
 impl Clock {
     pub fn start() -> Self {
-        Self { origin: Instant::now() }
+        Self { origin: sys::monotonic() }
     }
 
     pub fn now(&self) -> Now {
@@ -77,10 +78,9 @@ impl Clock {
         if let Some(ms) = super::virtual_time::now().map(|it| it.as_millis() as u64) {
             return Now { monotonic_ms: ms, unix_ms: (1 << 40) + ms };
         }
-        // A time before 1970 counts as 1970. The log clock never goes backwards anyway.
-        let unix = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let unix = sys::since_epoch();
         Now {
-            monotonic_ms: self.origin.elapsed().as_millis() as u64,
+            monotonic_ms: sys::monotonic().saturating_sub(self.origin).as_millis() as u64,
             unix_ms: unix.as_millis() as u64,
         }
     }
