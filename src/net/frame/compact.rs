@@ -13,12 +13,12 @@
 //! as in any frame. The cluster, the sender and the recipient are those of the link, so a compact
 //! frame cannot be relayed.
 
-use super::message::{WireBody, WireEntry, WireEntryBody, unwire_body, wire_body};
-use super::{Encoded, Frame, FrameError, Header, PREFIX_BYTES, Payloads, WirePayload};
-use super::{encode, padded};
+use super::{Encoded, Frame, FrameError, PREFIX_BYTES, Payloads, WirePayload};
+use super::{encode_message, padded};
 use crate::limits::{APPEND_ENTRIES_MAX, FRAME_BYTES_MAX};
-use crate::numbers::{ClusterId, Term};
-use crate::raft::message::Message;
+use crate::numbers::{ClusterId, Index, MemberId, Round, Seq, Stream, Term};
+use crate::raft::message::{Body, Message};
+use crate::raft::types::{Entry, EntryBody, Payload};
 
 const MAGIC: [u8; 2] = *b"Mc";
 
@@ -35,27 +35,42 @@ const TICK: u64 = 2;
 /// Encodes a message for the member at the other end of the link, in a compact frame if it has one.
 /// Requires [`Feature::CompactFrames`](crate::level::Feature::CompactFrames) on both sides.
 pub fn encode_direct(cluster: ClusterId, message: Message) -> Encoded {
-    let Message { from, to, term, body } = message;
-    let mut payloads = Vec::new();
-    let body = wire_body(body, &mut payloads);
-    let mut writer = Writer(Vec::with_capacity(4 * PREFIX_BYTES));
-    writer.0.resize(HEADER_AT, 0);
+    let mut head = Vec::new();
+    match write_head(&message, &mut head).map(|payloads| payloads.cloned().collect()) {
+        Some(payloads) => Encoded { head, payloads },
+        None => encode_message(cluster, message),
+    }
+}
+
+/// Replaces `head` with the start of a compact frame, and returns the payloads that follow it.
+/// `None` if the message has no compact form.
+pub(in crate::net) fn write_head<'a>(
+    Message { term, body, .. }: &'a Message,
+    head: &mut Vec<u8>,
+) -> Option<impl Iterator<Item = &'a Payload> + use<'a>> {
+    head.clear();
+    head.extend([0; HEADER_AT]);
+    let mut writer = Writer { head, payload_bytes: 0 };
     writer.number(term.0);
-    let header_len =
-        writer.body(&body).and_then(|()| u16::try_from(writer.0.len() - HEADER_AT).ok());
-    let payload_bytes: usize = payloads.iter().map(|payload| padded(payload.len())).sum();
-    let (Some(header_len), Ok(payload_bytes)) = (header_len, u32::try_from(payload_bytes)) else {
-        let header = Header::Raft { cluster, from: from.0, to: to.0, term: term.0, body };
-        return encode(&header, payloads);
-    };
-    let mut head = writer.0;
+    writer.body(body)?;
+    let payload_bytes = u32::try_from(writer.payload_bytes).ok()?;
+    let header_len = u16::try_from(head.len() - HEADER_AT).ok()?;
     let checksum = crc32fast::hash(&head[HEADER_AT..]);
     head[..2].copy_from_slice(&MAGIC);
     head[2..4].copy_from_slice(&header_len.to_le_bytes());
     head[4..8].copy_from_slice(&payload_bytes.to_le_bytes());
     head[8..HEADER_AT].copy_from_slice(&checksum.to_le_bytes());
     head.resize(head_bytes(header_len.into()), 0);
-    Encoded { head, payloads }
+    let (entries, forwarded) = match body {
+        Body::AppendRequest { entries, .. } => (&entries[..], None),
+        Body::Forward { payload, .. } => (&[][..], Some(payload)),
+        _ => (&[][..], None),
+    };
+    let batches = entries.iter().filter_map(|entry| match &entry.body {
+        EntryBody::Batch { payload, .. } => Some(payload),
+        _ => None,
+    });
+    Some(batches.chain(forwarded))
 }
 
 pub(super) fn is_compact(prefix: &[u8; PREFIX_BYTES]) -> bool {
@@ -88,51 +103,58 @@ pub(super) fn decode(payloads: &mut Payloads<'_>) -> Result<Frame, FrameError> {
     }
     payloads.next = head_bytes(header.len());
     let mut reader = Reader(header);
-    let fields = reader.number().zip(reader.body()).filter(|_| reader.0.is_empty());
-    let (term, body) = fields.ok_or(FrameError::Archive)?;
-    Ok(Frame::Compact { term: Term(term), body: unwire_body(body, payloads)? })
+    let [term] = reader.numbers()?;
+    let body = reader.body(payloads)?;
+    match reader.0.is_empty() {
+        true => Ok(Frame::Compact { term: Term(term), body }),
+        false => Err(FrameError::Archive),
+    }
 }
 
-struct Writer(Vec<u8>);
+struct Writer<'a> {
+    head: &'a mut Vec<u8>,
+    payload_bytes: usize,
+}
 
-impl Writer {
+impl Writer<'_> {
     /// `None` if the message has no compact form.
-    fn body(&mut self, body: &WireBody) -> Option<()> {
-        match *body {
-            WireBody::Append { prev_index, prev_term, commit_index, round, ref entries } => {
+    fn body(&mut self, body: &Body) -> Option<()> {
+        match body {
+            Body::AppendRequest { prev_index, prev_term, commit_index, round, entries } => {
                 let count = entries.len() as u64;
-                self.numbers([APPEND, prev_index, prev_term, commit_index, round, count]);
-                return entries.iter().try_for_each(|entry| self.entry(prev_index, entry));
+                self.numbers([APPEND, prev_index.0, prev_term.0, commit_index.0, round.0, count]);
+                return entries.iter().try_for_each(|entry| self.entry(*prev_index, entry));
             }
-            WireBody::AppendAccepted { match_index, round } => {
-                self.numbers([ACCEPTED, match_index, round]);
+            Body::AppendAccepted { match_index, round } => {
+                self.numbers([ACCEPTED, match_index.0, round.0]);
             }
-            WireBody::Forward { stream, seq, ref payload } => {
+            Body::Forward { stream, seq, payload } => {
                 self.number(FORWARD);
-                self.batch(stream, seq, payload);
+                self.batch(*stream, *seq, payload);
             }
             _ => return None,
         }
         Some(())
     }
 
-    fn entry(&mut self, prev_index: u64, entry: &WireEntry) -> Option<()> {
-        self.numbers([entry.index.wrapping_sub(prev_index), entry.term, entry.at_ms]);
-        self.0.extend_from_slice(&entry.seed.to_le_bytes());
-        match entry.body {
-            WireEntryBody::Batch { origin, stream, seq, ref payload } => {
-                self.numbers([BATCH, origin]);
-                self.batch(stream, seq, payload);
+    fn entry(&mut self, prev_index: Index, entry: &Entry) -> Option<()> {
+        self.numbers([entry.index.0.wrapping_sub(prev_index.0), entry.term.0, entry.at_ms]);
+        self.head.extend(entry.seed.to_le_bytes());
+        match &entry.body {
+            EntryBody::Batch { origin, stream, seq, payload } => {
+                self.numbers([BATCH, origin.0]);
+                self.batch(*stream, *seq, payload);
             }
-            WireEntryBody::Tick => self.number(TICK),
-            WireEntryBody::Noop | WireEntryBody::Configuration(_) => return None,
+            EntryBody::Tick => self.number(TICK),
+            EntryBody::Noop | EntryBody::Configuration(_) => return None,
         }
         Some(())
     }
 
-    fn batch(&mut self, stream: u16, seq: u64, payload: &WirePayload) {
-        self.numbers([stream.into(), seq, payload.len.into()]);
-        self.0.extend_from_slice(&payload.checksum.to_le_bytes());
+    fn batch(&mut self, stream: Stream, seq: Seq, payload: &Payload) {
+        self.numbers([stream.into(), seq.0, payload.len() as u64]);
+        self.head.extend(payload.checksum().to_le_bytes());
+        self.payload_bytes += padded(payload.len());
     }
 
     fn numbers<const N: usize>(&mut self, numbers: [u64; N]) {
@@ -141,69 +163,85 @@ impl Writer {
 
     fn number(&mut self, mut number: u64) {
         while number >= 0x80 {
-            self.0.push(number as u8 | 0x80);
+            self.head.push(number as u8 | 0x80);
             number >>= 7;
         }
-        self.0.push(number as u8);
+        self.head.push(number as u8);
     }
 }
 
-/// Each method returns `None` if the header is invalid.
+/// The unread part of a header.
 struct Reader<'a>(&'a [u8]);
 
 impl Reader<'_> {
-    fn body(&mut self) -> Option<WireBody> {
-        Some(match self.number()? {
-            APPEND => {
+    fn body(&mut self, payloads: &mut Payloads<'_>) -> Result<Body, FrameError> {
+        Ok(match self.numbers()? {
+            [APPEND] => {
                 let [prev_index, prev_term, commit_index, round, count] = self.numbers()?;
-                let count = Some(count).filter(|count| *count <= APPEND_ENTRIES_MAX as u64)?;
-                let entries = (0..count).map(|_| self.entry(prev_index)).collect::<Option<_>>()?;
-                WireBody::Append { prev_index, prev_term, commit_index, round, entries }
+                if count > APPEND_ENTRIES_MAX.min(self.0.len()) as u64 {
+                    return Err(FrameError::Archive);
+                }
+                let mut entries = Vec::with_capacity(count as usize);
+                for _ in 0..count {
+                    entries.push(self.entry(prev_index, payloads)?);
+                }
+                Body::AppendRequest {
+                    prev_index: Index(prev_index),
+                    prev_term: Term(prev_term),
+                    commit_index: Index(commit_index),
+                    round: Round(round),
+                    entries,
+                }
             }
-            ACCEPTED => {
+            [ACCEPTED] => {
                 let [match_index, round] = self.numbers()?;
-                WireBody::AppendAccepted { match_index, round }
+                Body::AppendAccepted { match_index: Index(match_index), round: Round(round) }
             }
-            FORWARD => {
-                let (stream, seq, payload) = self.batch()?;
-                WireBody::Forward { stream, seq, payload }
+            [FORWARD] => {
+                let (stream, seq, payload) = self.batch(payloads)?;
+                Body::Forward { stream, seq, payload }
             }
-            _ => return None,
+            _ => return Err(FrameError::Archive),
         })
     }
 
-    fn entry(&mut self, prev_index: u64) -> Option<WireEntry> {
+    fn entry(&mut self, prev_index: u64, payloads: &mut Payloads<'_>) -> Result<Entry, FrameError> {
         let [offset, term, at_ms] = self.numbers()?;
         let seed = u64::from_le_bytes(self.bytes()?);
-        let body = match self.number()? {
-            BATCH => {
-                let (origin, (stream, seq, payload)) = (self.number()?, self.batch()?);
-                WireEntryBody::Batch { origin, stream, seq, payload }
+        let body = match self.numbers()? {
+            [BATCH] => {
+                let ([origin], (stream, seq, payload)) = (self.numbers()?, self.batch(payloads)?);
+                EntryBody::Batch { origin: MemberId(origin), stream, seq, payload }
             }
-            TICK => WireEntryBody::Tick,
-            _ => return None,
+            [TICK] => EntryBody::Tick,
+            _ => return Err(FrameError::Archive),
         };
-        Some(WireEntry { index: prev_index.wrapping_add(offset), term, at_ms, seed, body })
+        let index = Index(prev_index.wrapping_add(offset));
+        Ok(Entry { index, term: Term(term), at_ms, seed, body })
     }
 
-    fn batch(&mut self) -> Option<(u16, u64, WirePayload)> {
+    fn batch(&mut self, payloads: &mut Payloads<'_>) -> Result<(Stream, Seq, Payload), FrameError> {
         let [stream, seq, len] = self.numbers()?;
         let checksum = u32::from_le_bytes(self.bytes()?);
-        Some((stream.try_into().ok()?, seq, WirePayload { len: len.try_into().ok()?, checksum }))
+        let (Ok(stream), Ok(len)) = (stream.try_into(), len.try_into()) else {
+            return Err(FrameError::Archive);
+        };
+        Ok((stream, Seq(seq), payloads.take(&WirePayload { len, checksum })?))
     }
 
-    fn numbers<const N: usize>(&mut self) -> Option<[u64; N]> {
+    fn numbers<const N: usize>(&mut self) -> Result<[u64; N], FrameError> {
         let mut numbers = [0; N];
         for number in &mut numbers {
-            *number = self.number()?;
+            let Some(read) = self.number() else { return Err(FrameError::Archive) };
+            *number = read;
         }
-        Some(numbers)
+        Ok(numbers)
     }
 
     fn number(&mut self) -> Option<u64> {
         let mut number = 0;
         for shift in (0..u64::BITS).step_by(7) {
-            let [byte] = self.bytes()?;
+            let byte = *self.0.split_off_first()?;
             number |= u64::from(byte & 0x7f) << shift;
             if byte < 0x80 {
                 return Some(number);
@@ -212,9 +250,9 @@ impl Reader<'_> {
         None
     }
 
-    fn bytes<const N: usize>(&mut self) -> Option<[u8; N]> {
-        let (bytes, rest) = self.0.split_first_chunk()?;
+    fn bytes<const N: usize>(&mut self) -> Result<[u8; N], FrameError> {
+        let (bytes, rest) = self.0.split_first_chunk().ok_or(FrameError::Archive)?;
         self.0 = rest;
-        Some(*bytes)
+        Ok(*bytes)
     }
 }

@@ -31,6 +31,7 @@ use crate::raft::types::{PAYLOAD_ALIGNMENT, Payload};
 use self::attached::WireAttachment;
 pub use self::attached::{AttachmentMessage, encode_attachment};
 pub use self::compact::encode_direct;
+pub(super) use self::compact::write_head;
 use self::message::{WireBody, unwire_body, wire_body};
 pub use self::usage::{UsageBatch, encode_usage};
 pub use super::compat::{ArchivedPulse, Pulse, PulseResolver, encode_pulse};
@@ -571,13 +572,17 @@ impl FrameReader {
 
     fn fill_prefix(&mut self, input: &mut &[u8]) -> Result<Option<usize>, FrameError> {
         if self.wanted.is_none() {
-            self.take(input, PREFIX_BYTES);
-            if let Some(prefix) = self.buffer.first_chunk::<PREFIX_BYTES>() {
+            // A prefix that arrives whole is read in place, so the buffer is allocated only once.
+            let whole = input.first_chunk::<PREFIX_BYTES>().filter(|_| self.buffer.is_empty());
+            if whole.is_none() {
+                self.take(input, PREFIX_BYTES);
+            }
+            if let Some(prefix) = whole.or(self.buffer.first_chunk()) {
                 let wanted = frame_bytes(prefix)?;
                 if self.expected == Expected::Hello && wanted > HELLO_BYTES_MAX {
                     return Err(FrameError::HelloTooLong(wanted));
                 }
-                self.buffer.reserve_exact(wanted.min(RESERVED_BYTES_MAX) - PREFIX_BYTES);
+                self.buffer.reserve_exact(wanted.min(RESERVED_BYTES_MAX) - self.buffer.len());
                 self.wanted = Some(wanted);
             }
         }

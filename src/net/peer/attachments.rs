@@ -293,7 +293,7 @@ impl Links {
         }
     }
 
-    /// Whether [`Self::hand_on`] or [`Self::take_events`] may have something to do.
+    /// Whether [`Self::hand_on`] or [`Self::next_event`] may have something to do.
     #[inline]
     pub(crate) fn has_work(&self) -> bool {
         !self.events.is_empty() || self.peers.iter().any(|peer| !peer.attachments.queue.is_empty())
@@ -322,7 +322,7 @@ impl Links {
             }
             self.broadcast_holders(ring, &it.ids);
             let (stream, connection) = it.client;
-            self.events.push(LinkEvent::HandedOut { stream, connection });
+            self.events.push_back(LinkEvent::HandedOut { stream, connection });
             false
         });
         handed_out.append(&mut self.store.handed_out);

@@ -132,7 +132,7 @@ impl Links {
         if peer.consensus.open().is_some() {
             peer.consensus.heard(self.awake_ms);
             peer.consensus.extend_user_timeout(ring, true);
-            self.events.push(LinkEvent::Message(message));
+            self.events.push_back(LinkEvent::Message(message));
         }
         Ok(())
     }

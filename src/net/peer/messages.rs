@@ -6,7 +6,7 @@ use super::split::split;
 use super::{LinkEvent, Links, send};
 use crate::level::Feature;
 use crate::limits::PEER_QUEUE_BYTES_MAX;
-use crate::net::frame::{encode_direct, encode_message};
+use crate::net::frame::{encode_message, write_head};
 use crate::net::ring::Ring;
 use crate::numbers::ClusterId;
 use crate::raft::message::Message;
@@ -30,8 +30,13 @@ impl Links {
                     peer.received.suppress(&mut message);
                 }
                 self.send_attached(ring, connection, &message);
-                let encode = if is_compact { encode_direct } else { encode_message };
-                split(message, |part| send(ring, connection, encode(self.identity.cluster, part)));
+                let Self { head, identity, .. } = self;
+                split(message, |part| {
+                    if is_compact && let Some(payloads) = write_head(&part, head) {
+                        return ring.send_frame_from(connection, head[..].into(), payloads);
+                    }
+                    send(ring, connection, encode_message(identity.cluster, part));
+                });
             }
             Some(_) => self.counters.dropped_messages += 1,
             None => self.send_via_relay(ring, message),
@@ -52,7 +57,7 @@ impl Links {
                 if message.from == peer.id {
                     peer.received.note(&message);
                 }
-                self.events.push(LinkEvent::Message(message));
+                self.events.push_back(LinkEvent::Message(message));
             }
             Routing::Forward => self.forward(ring, message),
             Routing::Here | Routing::Drop => self.counters.dropped_messages += 1,

@@ -60,6 +60,7 @@ mod split;
 mod vitals;
 mod warnings;
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use rkyv::util::AlignedVec;
@@ -131,7 +132,9 @@ pub struct Links {
     pending_hellos: Vec<PendingHello>,
     resolver: Resolver,
     warnings: Warnings,
-    events: Vec<LinkEvent>,
+    events: VecDeque<LinkEvent>,
+    /// Reused for the head of each compact frame.
+    head: Vec<u8>,
     /// The monotonic time most recently passed in.
     now_ms: Millis,
     /// How long this node has been running, excluding time spent suspended or stalled.
@@ -173,7 +176,8 @@ impl Links {
             pending_hellos: Vec::new(),
             resolver: Resolver::new(),
             warnings: Warnings::default(),
-            events: Vec::new(),
+            events: VecDeque::new(),
+            head: Vec::new(),
             now_ms: 0,
             awake_ms: 0,
             silence_ms_max: LINK_SILENCE_MS,
@@ -204,7 +208,13 @@ impl Links {
 
     /// Returns the events since the last call.
     pub fn take_events(&mut self) -> Vec<LinkEvent> {
-        std::mem::take(&mut self.events)
+        std::mem::take(&mut self.events).into()
+    }
+
+    /// Removes the oldest event.
+    #[inline]
+    pub(crate) fn next_event(&mut self) -> Option<LinkEvent> {
+        self.events.pop_front()
     }
 
     /// Applies the active configuration and creates links to new members. Links to removed members
@@ -359,7 +369,7 @@ impl Links {
         for peer in self.peers.extract_if(.., is_over) {
             log::info!("member {} was removed; closing its links", peer.id);
             if peer.snapshot.open().is_some() {
-                self.events.push(LinkEvent::SnapshotDown(peer.id));
+                self.events.push_back(LinkEvent::SnapshotDown(peer.id));
             }
             for connection in peer.links().into_iter().filter_map(Link::connection) {
                 ring.close_after_flush(connection);
@@ -582,7 +592,7 @@ impl Links {
                 log::info!("link to member {id} at {address} is up");
                 peer.connections += 1;
                 peer.connected_at_ms = Some(self.now_ms);
-                self.events.push(LinkEvent::Up(id));
+                self.events.push_back(LinkEvent::Up(id));
             }
             Purpose::Snapshot => log::info!("snapshot link to member {id} is up"),
             Purpose::StandIn => {}
@@ -632,10 +642,10 @@ impl Links {
                 self.on_message(ring, position, self.identity.cluster, message)?;
             }
             (Frame::Finding(finding), Purpose::Consensus) if peer.check_connection().is_some() => {
-                self.events.push(LinkEvent::Finding(peer.id, finding));
+                self.events.push_back(LinkEvent::Finding(peer.id, finding));
             }
             (Frame::Usage(batch), Purpose::Consensus) if peer.shares_usage() => {
-                self.events.push(LinkEvent::Usage(batch));
+                self.events.push_back(LinkEvent::Usage(batch));
             }
             (Frame::Addresses(list), Purpose::Consensus) if peer.address_connection().is_some() => {
                 self.peers[position].addresses.receive(&list);
@@ -650,7 +660,7 @@ impl Links {
             }
             (Frame::Snapshot { cluster, message }, Purpose::Snapshot) if link.open().is_some() => {
                 self.check_address(peer, cluster, &message)?;
-                self.events.push(LinkEvent::Snapshot(message));
+                self.events.push_back(LinkEvent::Snapshot(message));
             }
             (frame, _) => {
                 let link = if link.is_greeted() { "new" } else { purpose.name() };
@@ -673,7 +683,7 @@ impl Links {
             let (address, reason) = (link.route.address(), &refusal.reason);
             let text = format!("member {id} at {address} refused this node: {reason}");
             self.warnings.log(warnings::refusal_level(&refusal), text, self.now_ms);
-            self.events.push(LinkEvent::Refused { member: id, refusal });
+            self.events.push_back(LinkEvent::Refused { member: id, refusal });
         }
         if let Some(connection) = connection {
             ring.close(connection);

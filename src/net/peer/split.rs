@@ -11,6 +11,7 @@ use std::mem;
 
 use crate::limits::BATCH_WRITTEN_BYTES_MAX;
 use crate::raft::message::{Body, Message};
+use crate::raft::types::Entry;
 
 /// A new frame is not worth it for less than this, such as the empty entry before a large one.
 const FRAME_BYTES_MIN: usize = 1 << 10;
@@ -20,7 +21,7 @@ pub(super) fn split(mut message: Message, mut send: impl FnMut(Message)) {
     let Message { from, to, term, .. } = message;
     if let Body::AppendRequest { prev_index, prev_term, commit_index, round, entries } =
         &mut message.body
-        && entries.len() > 1
+        && entries.iter().map(Entry::bytes).sum::<usize>() > BATCH_WRITTEN_BYTES_MAX
     {
         let mut bytes = 0;
         for entry in mem::take(entries) {
@@ -48,7 +49,7 @@ pub(super) fn split(mut message: Message, mut send: impl FnMut(Message)) {
 #[test]
 fn the_parts_of_a_request_continue_each_other() {
     use crate::numbers::{Index, MemberId, Round, Seq, Term};
-    use crate::raft::types::{Entry, EntryBody, Payload};
+    use crate::raft::types::{EntryBody, Payload};
 
     // Entry 0 precedes the request.
     let kibibytes = [0, 0, 70, 30, 30, 30, 200, 0, 0];

@@ -4,6 +4,7 @@
 //! flight, those pieces are neither removed nor modified, and their bytes stay at the same address
 //! even if the [`Piece`] itself moves. The pointers passed to the kernel therefore stay valid.
 
+use std::borrow::{Borrow, Cow};
 use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
@@ -258,23 +259,24 @@ impl Endpoint {
     /// Appends a header and payloads, each zero-padded to the payload alignment.
     pub(super) fn push_frame(
         &mut self,
-        header: Vec<u8>,
-        payloads: impl IntoIterator<Item = Payload>,
+        header: Cow<'_, [u8]>,
+        payloads: impl IntoIterator<Item: Borrow<Payload>>,
     ) {
         if self.may_copy(header.len()) {
             self.output.extend_from_slice(&header);
         } else {
             self.queue_output();
-            self.push(Piece::Bytes(header));
+            self.push(Piece::Bytes(header.into_owned()));
         }
         for payload in payloads {
+            let payload = payload.borrow();
             let padding = payload.len().next_multiple_of(PAYLOAD_ALIGNMENT) - payload.len();
             if self.may_copy(payload.len() + padding) {
                 self.output.extend_from_slice(payload.as_slice());
                 self.output.resize(self.output.len() + padding, 0);
             } else {
                 self.queue_output();
-                self.push(Piece::Payload(payload));
+                self.push(Piece::Payload(payload.clone()));
                 self.push(Piece::Padding(padding));
             }
         }
@@ -484,10 +486,10 @@ mod tests {
     #[test]
     fn an_in_flight_send_survives_queue_growth() {
         let mut endpoint = Endpoint::failed(io::Error::other("unused"));
-        endpoint.push_frame(b"first".to_vec(), []);
+        endpoint.push_frame(b"first".into(), [Payload::empty()]);
         let Some(Outgoing::Slice(bytes, 5)) = endpoint.next_send() else { panic!("one piece") };
         for _ in 0..1000 {
-            endpoint.push_frame(b"later".to_vec(), []);
+            endpoint.push_frame(b"later".into(), [Payload::empty()]);
         }
         assert_eq!(endpoint.queue[0].as_slice().as_ptr(), bytes);
     }

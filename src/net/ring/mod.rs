@@ -47,6 +47,7 @@ mod owned;
 mod tests;
 mod uring;
 
+use std::borrow::{Borrow, Cow};
 use std::io;
 use std::mem;
 use std::net::SocketAddr;
@@ -323,6 +324,16 @@ impl Ring {
         connection: Connection,
         header: Vec<u8>,
         payloads: impl IntoIterator<Item = Payload>,
+    ) {
+        self.send_frame_from(connection, header.into(), payloads);
+    }
+
+    /// Like [`Ring::send_frame`], for parts that may be borrowed.
+    pub(super) fn send_frame_from(
+        &mut self,
+        connection: Connection,
+        header: Cow<'_, [u8]>,
+        payloads: impl IntoIterator<Item: Borrow<Payload>>,
     ) {
         if self.output(connection).is_some() {
             self.endpoint(connection.index).push_frame(header, payloads);

@@ -88,7 +88,7 @@ use crate::node::runtime::state::{NodeEvent, NodeState};
 use crate::numbers::{Index, Millis};
 use crate::raft::message::{Body, Message};
 use crate::raft::types::{Configuration, EntryBody};
-use crate::raft::{Committed, Now, Output};
+use crate::raft::{Now, Output};
 
 pub struct RaftRole {
     live: Live,
@@ -383,10 +383,9 @@ impl RaftRole {
         let Some(member) = &mut self.member else { return false };
         self.coalescer.release(now_ms, |message| member.links.send(ring, message));
         member.links.hand_on(ring);
-        let events = member.links.take_events();
-        let worked = !events.is_empty();
-        let mut findings = Vec::new();
-        for event in events {
+        let (mut worked, mut findings) = (false, Vec::new());
+        while let Some(event) = member.links.next_event() {
+            worked = true;
             match event {
                 // Unapplied entries cannot be compacted. The leader sends these again.
                 LinkEvent::Message(Message {
@@ -512,8 +511,8 @@ impl RaftRole {
         let Some(member) = self.member.as_mut().filter(|it| it.raft.has_output()) else {
             return false;
         };
-        let mut output = mem::take(&mut self.output);
-        member.raft.take_output_into(&mut output);
+        let output = &mut self.output;
+        member.raft.take_output_into(output);
         self.shared.keepalive.publish(&member.raft);
         if let Some(configuration) = output.configuration.take() {
             member.links.set_members(&configuration);
@@ -524,13 +523,16 @@ impl RaftRole {
         output.snapshots_wanted.drain(..).for_each(|id| member.outgoing.want(id));
         let ended_transfer = output.transfer.take();
         let (settled, cluster) = (member.raft.settled_index().max(self.settled), member.cluster());
-        for Committed { entry, .. } in &output.committed {
+        for at in 0..output.committed.len() {
+            let entry = &self.output.committed[at].entry;
             let EntryBody::Configuration(configuration) = &entry.body else { continue };
-            let (index, members) = (entry.index, membership::describe(configuration));
+            let (index, configuration) = (entry.index, Arc::clone(configuration));
+            let members = membership::describe(&configuration);
             log::info!("committed the configuration at index {index}: {members}");
-            self.answers.configuration_committed(index, configuration, cluster);
-            self.on_configuration(index, configuration);
+            self.answers.configuration_committed(index, &configuration, cluster);
+            self.on_configuration(index, &configuration);
         }
+        let output = &mut self.output;
         self.readiness.take_reads(&mut output.reads, &mut output.given_up);
         let run = Run {
             committed: mem::take(&mut output.committed),
@@ -543,7 +545,6 @@ impl RaftRole {
         if settles || !run.is_empty() {
             self.apply.send(ToApply::Run(Box::new(run)));
         }
-        self.output = output;
 
         let Some(member) = &mut self.member else { return true };
         if let Some(end) = ended_transfer

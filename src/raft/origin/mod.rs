@@ -196,6 +196,10 @@ impl Origin {
         self.streams[at].queue.push_back(item);
     }
 
+    pub(crate) fn has_unsent(&self) -> bool {
+        self.streams.iter().any(|stream| stream.sent < stream.queue.len())
+    }
+
     /// Calls `send` for each batch not yet sent to the current leader, within each queue's window.
     pub(crate) fn pump(
         &mut self,

@@ -280,6 +280,9 @@ impl Raft {
     /// Forwards this node's pending batches to the leader, or appends them if this member is the
     /// leader.
     pub(super) fn pump_origin(&mut self) {
+        if !self.origin.has_unsent() {
+            return;
+        }
         let Some(leader_id) = self.leader_id().filter(|_| !self.is_leader_stalled()) else {
             return;
         };
@@ -306,6 +309,9 @@ impl Raft {
     /// commit index advanced.
     pub(super) fn advance_commit(&mut self) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
+        if self.commit_index == self.log.last_index() {
+            return false;
+        }
         let reached = self.quorum_index(leader);
         let reached = reached.min(leader.lease_limit(self.id));
         // Raft 5.4.2: only entries of the current term commit by counting replicas. Earlier entries

@@ -114,7 +114,7 @@ fn a_member_that_changed_clusters_ignores_the_old_one() {
     let peer = pair.acceptor.peers.iter().find(|peer| peer.id == MemberId(9)).unwrap();
     let former = peer.link(Purpose::Consensus).open().unwrap();
     // One message has already been read, and another arrives after the switch.
-    pair.acceptor.events.push(LinkEvent::Message(message(9, 1)));
+    pair.acceptor.events.push_back(LinkEvent::Message(message(9, 1)));
     pair.acceptor.change_cluster(&mut pair.ring, CLUSTER + 1);
     let late = encode_message(CLUSTER, message(9, 1)).head;
     pair.acceptor.on_received(&mut pair.ring, former, &late, 0);
