@@ -21,6 +21,9 @@ use super::types::{ENTRY_HEADER_BYTES, EntryBody, Index, MemberId, Millis, Paylo
 /// long a proposal queue waits for its turn.
 const REFILLS_MAX: isize = 32;
 
+/// How many of the entries that a peer lacks are examined to tell whose they are.
+const SAMPLED_ENTRIES: u64 = 256;
+
 /// A batch that is waiting to be appended.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct HeldBatch {
@@ -110,9 +113,25 @@ impl Raft {
         self.is_beyond_lag_limit(peer) && is_awaited() && self.configuration().is_voter(peer.id)
     }
 
-    /// Whether batches have to wait for `peer`, although not for a quorum, which has `reached`.
+    /// Whether `peer` is to blame that batches have to wait: a quorum, which has `reached`, would
+    /// let them pass.
     pub(super) fn is_held_only_by(&self, peer: &Progress, reached: Index) -> bool {
-        reached >= self.flow.hold_below && self.is_held_by(peer)
+        reached >= self.flow.hold_below && self.is_held_by(peer) && !self.lags_on_own_batches(peer)
+    }
+
+    /// Whether `peer` has itself proposed most of what it lacks. A follower whose clients saturate
+    /// the cluster always lags like that, since it has the most work, and its acknowledgements
+    /// queue behind its proposals.
+    fn lags_on_own_batches(&self, peer: &Progress) -> bool {
+        let indexes = (1..=SAMPLED_ENTRIES).map(|offset| Index(peer.match_index.0 + offset));
+        let (mut own, mut others) = (0, 0);
+        for entry in indexes.map_while(|index| self.log.get(index)) {
+            match entry.body {
+                EntryBody::Batch { origin, .. } if origin == peer.id => own += entry.bytes(),
+                _ => others += entry.bytes(),
+            }
+        }
+        own > others
     }
 
     pub(super) fn is_beyond_lag_limit(&self, peer: &Progress) -> bool {

@@ -45,6 +45,20 @@ fn batches_wait_for_the_slowest_voter_and_keep_their_order() {
 }
 
 #[test]
+fn a_voter_is_not_blamed_for_waits_that_its_own_batches_cause() {
+    for (origin, is_blamed) in [(2, true), (3, false)] {
+        let mut raft = three();
+        raft.tick_entry();
+        (1..=2).for_each(|seq| _ = pass(&mut raft, message(origin, 1, 2, forward(seq))));
+        pass(&mut raft, message(2, 1, 2, accepted(14, 0)));
+        raft.hold_below(Index(14));
+        let peer = raft.peer_mut(MemberId(3)).unwrap().clone();
+        assert!(raft.is_held());
+        assert_eq!(raft.is_held_only_by(&peer, Index(14)), is_blamed);
+    }
+}
+
+#[test]
 fn a_held_batch_is_not_accepted_twice() {
     let mut raft = held();
     for seq in [2, 2, 3, 2, 3] {
