@@ -62,7 +62,7 @@ fn a_burst_of_large_merged_replies_is_served_in_turn() {
     let _permit = permit::heavy();
     // Beyond the recommended amount of data, only writes that need no memory are sure to run.
     check_burst(2400, "RPUSH jobs x", "200");
-    check_burst(3200, "LPOP jobs", "0");
+    check_burst(3200, "LTRIM jobs 1 -1", "0");
 }
 
 fn check_burst(values: usize, write: &str, jobs_left: &str) {
