@@ -5,7 +5,7 @@
 //! of the commands that the snapshot covers. So batches are queued here, in arrival order, while a
 //! responsive voter lags too far. A voter that is unresponsive, disconnected, already receiving a
 //! snapshot or much slower than the majority (`slow`) does not block anything. One that is merely
-//! busy does, even if it sends only keepalives or drops the entries that it has no room for.
+//! busy does, even if it sends only keepalives, and so does one that drops entries for lack of room.
 //!
 //! The caller can also limit the rate of batches, while it cannot compact the log, or pause them.
 
@@ -102,10 +102,18 @@ impl Raft {
     fn is_held_by(&self, peer: &Progress) -> bool {
         let timeout_ms = self.config.election_timeout_ms;
         let is_recent = |ms: Millis| ms + timeout_ms > self.now.monotonic_ms;
+        // A follower that has no room drops entries, and is probed before it is known to be busy.
+        let follows = || match peer.state {
+            ProgressState::Replicate => true,
+            ProgressState::Probe { .. } => {
+                !peer.is_cut_off && peer.match_index >= self.log.snapshot_index()
+            }
+            ProgressState::Snapshot => false,
+        };
         let is_awaited = || match peer.is_busy {
             true => peer.state != ProgressState::Snapshot && peer.alive_ms.is_some_and(is_recent),
             false => {
-                peer.state == ProgressState::Replicate
+                follows()
                     && peer.last_heard_ms.is_some_and(is_recent)
                     && self.slowness(peer.id) < Slowness::Unawaited
             }

@@ -1,9 +1,9 @@
-use crate::raft::Raft;
 use crate::raft::message::Body;
 use crate::raft::testing::{
     T, accepted, at, configuration, message, pass, payload, sent_to, settled_leader, tick_at,
 };
-use crate::raft::types::{EntryBody, Index, MemberId, Seq, Ticket};
+use crate::raft::types::{EntryBody, Index, MemberId, Round, Seq, Term, Ticket};
+use crate::raft::{ProgressState, Raft};
 
 fn three() -> Raft {
     settled_leader(configuration(&[1, 2, 3], &[], &[]), &[2, 3])
@@ -90,6 +90,22 @@ fn a_voter_whose_link_is_broken_holds_up_nobody() {
     raft.peer_unreachable(MemberId(3));
     raft.take_output();
     assert_eq!(last_index(&raft), 13);
+}
+
+#[test]
+fn a_voter_that_drops_entries_is_awaited_while_the_log_has_them() {
+    let mut raft = held();
+    pass(&mut raft, message(2, 1, 2, forward(2)));
+    let (prev_index, hint_index) = (Index(12), Index(11));
+    let rejected =
+        Body::AppendRejected { prev_index, hint_index, hint_term: Term(2), round: Round(0) };
+    pass(&mut raft, message(3, 1, 2, rejected));
+    assert!(matches!(raft.peer_mut(MemberId(3)).unwrap().state, ProgressState::Probe { .. }));
+    raft.compact(Index(11));
+    raft.take_output();
+    assert_eq!(last_index(&raft), 12);
+    raft.compact(Index(12));
+    assert!(!raft.is_held());
 }
 
 #[test]
