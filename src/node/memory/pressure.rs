@@ -10,6 +10,8 @@ use crate::numbers::Millis;
 pub struct Pressure {
     outstanding: u64,
     pub(crate) pools: Pools,
+    /// Bytes in use that do not make memory short.
+    excused: u64,
     /// Bytes in use at the last measurement.
     pub(super) last_taken: u64,
     next_look_ms: Millis,
@@ -23,20 +25,35 @@ impl Pressure {
         Self {
             outstanding,
             pools: Pools::of(limit),
+            excused: 0,
             last_taken: 0,
             next_look_ms: 0,
             stage: Stage::Ample,
         }
     }
 
+    /// Disregards the clients' buffers, so that a burst makes no write fail. Memory still becomes
+    /// short a step before it is exhausted, since those buffers may be there to stay.
+    pub(crate) fn excuse(&mut self, client_bytes: u64) {
+        let top = self.pools.shed_above().saturating_sub(self.pools.step());
+        self.excused = client_bytes.min(top.saturating_sub(self.pools.short_above(self.outstanding)));
+    }
+
     #[inline]
     fn stage_at(&self, in_use: u64) -> Stage {
-        Stage::of(self.pools, in_use, self.outstanding)
+        match Stage::of(self.pools, in_use, self.outstanding) {
+            Stage::Short if in_use <= self.short_above() => Stage::Tight,
+            stage => stage,
+        }
+    }
+
+    fn short_above(&self) -> u64 {
+        self.pools.short_above(self.outstanding) + self.excused
     }
 
     /// Memory that is short stays so until it falls below this.
     pub(super) fn enough_below(&self) -> u64 {
-        self.pools.short_above(self.outstanding).saturating_sub(2 * self.pools.step())
+        self.short_above().saturating_sub(2 * self.pools.step())
     }
 
     /// Measures if that is due; returns whether memory is short, but only when that changes.
@@ -106,5 +123,21 @@ mod tests {
             large.stage_at((1 << 40) - 1200 * MB) < Stage::Short,
             "a large machine gives up little"
         );
+    }
+
+    #[test]
+    fn client_buffers_make_memory_short_only_just_before_it_is_exhausted() {
+        for (taken, clients, stage) in [
+            (900, 0, Stage::Short),
+            (900, 10, Stage::Tight),
+            (910, 10, Stage::Short),
+            (944, 500, Stage::Tight),
+            (945, 500, Stage::Short),
+            (961, 500, Stage::Exhausted),
+        ] {
+            let mut pressure = Pressure::new(1024 * MB, 0);
+            pressure.excuse(clients * MB);
+            assert_eq!(pressure.stage_at(taken * MB), stage, "{taken}, {clients}");
+        }
     }
 }

@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use super::compaction::LogBudget;
 use super::member::MemberState;
 use crate::engine::base::ceiling::MemoryReport;
+use crate::engine::base::pools::Pool;
 use crate::level::Feature;
 use crate::node::memory::{DataCap, Limits, Pressure};
 use crate::node::runtime::shared::Shared;
@@ -102,6 +103,9 @@ impl MemoryWatch {
     /// Publishes how much memory is left, and whether it is short.
     fn measure(&mut self, shared: &Shared, now_ms: Millis) {
         self.pressure.pools = shared.ledger.pools();
+        // A cache evicts instead, and must start in time.
+        let is_cache = shared.apply.can_make_room.load(Ordering::Relaxed);
+        self.pressure.excuse(if is_cache { 0 } else { shared.ledger.used(Pool::Clients) as u64 });
         if let Some(is_short) = self.pressure.look(now_ms) {
             shared.raft.is_short_of_memory.store(is_short, Ordering::Relaxed);
             let Limits { hard, usable, .. } = shared.ledger.limits();
@@ -110,7 +114,7 @@ impl MemoryWatch {
                 source += &format!("; other processes and the kernel use {others} MB of it");
             }
             match is_short {
-                true if shared.apply.can_make_room.load(Ordering::Relaxed) => log::warn!(
+                true if is_cache => log::warn!(
                     "close to the memory limit of {megabytes} MB ({source}); evicting more keys \
                      and slowing down writes. Lower maxmemory or raise the limit"
                 ),

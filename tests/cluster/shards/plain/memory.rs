@@ -11,8 +11,8 @@ use super::{check, client, next, start};
 
 const MB: usize = 1_000_000;
 
-fn start_small(count: usize) -> Shards {
-    start(count, 1, "--memory-limit 256mb --split-transactions yes --layout split")
+fn start_small(count: usize, layout: &str) -> Shards {
+    start(count, 1, &format!("--memory-limit 256mb --split-transactions yes --layout {layout}"))
 }
 
 fn keys(count: usize) -> String {
@@ -44,7 +44,7 @@ fn check_peaks(shards: &Shards) {
 #[test]
 fn a_request_is_refused_only_if_its_parts_or_their_replies_cannot_fit() {
     let _permit = permit::heavy();
-    let shards = start_small(3);
+    let shards = start_small(3, "split");
     let it = &mut client(&shards, 0);
     let (many, long) = (keys(10_000), "p".repeat(20_000));
     let huge = format!("JSON.MGET {many} {long}");
@@ -52,7 +52,9 @@ fn a_request_is_refused_only_if_its_parts_or_their_replies_cannot_fit() {
     check(it, &format!("JSON.MGET a b {long}; EXISTS {many}"), "[Null Null] 0");
 
     fill(&shards, 100, 2 * MB);
-    check(it, &format!("MGET {}; INCR a", keys(100)), "-OOM 1");
+    for all in [keys(100), format!("1 {} {}", ["0"; 20].join(" "), keys(90))] {
+        check(it, &format!("MGET {all}; INCR a; DEL a"), "-OOM 1 1");
+    }
     assert_eq!(string_bytes(&it.call(&format!("MGET {}", keys(20)))), 40 * MB);
     check_peaks(&shards);
 }
@@ -60,30 +62,32 @@ fn a_request_is_refused_only_if_its_parts_or_their_replies_cannot_fit() {
 #[test]
 fn a_burst_of_large_merged_replies_is_served_in_turn() {
     let _permit = permit::heavy();
-    // Beyond the recommended amount of data, only writes that need no memory are sure to run.
-    check_burst(2400, "RPUSH jobs x", "200");
-    check_burst(3200, "LTRIM jobs 1 -1", "0");
+    for layout in ["folded", "split"] {
+        check_burst(layout, 2000, 100, 40);
+        // That is more than the recommended amount of data.
+        check_burst(layout, 3200, 200, 20);
+    }
 }
 
-fn check_burst(values: usize, write: &str, jobs_left: &str) {
-    let shards = start_small(2);
-    check(&mut client(&shards, 0), &format!("RPUSH jobs {}", keys(100)), "100");
+/// The values have 100 kB each.
+fn check_burst(layout: &str, values: usize, clients: usize, keys_per_read: usize) {
+    let shards = start_small(2, layout);
     fill(&shards, values, MB / 10);
-    let read = format!("MGET {}", keys(20));
-    let transaction = ["MULTI", &read, write, "EXEC"].map(String::from);
+    let read = format!("MGET {}", keys(keys_per_read));
+    let transaction = ["MULTI", &read, "INCR n", "EXEC"].map(String::from);
     // A failed transaction keeps no reservation.
     let mut idle = [(); 50].map(|()| client(&shards, 0));
     idle.iter_mut().for_each(|it| check(it, "MULTI; MGET a b; GET; EXEC", "OK -ERR -EXECABORT"));
     thread::scope(|scope| {
-        for requests in [&transaction[1..2], &transaction].repeat(100) {
+        for requests in [&transaction[1..2], &transaction].repeat(clients / 2) {
             let mut it = client(&shards, 0);
             scope.spawn(move || {
                 let replies = Value::Array(it.pipeline(requests).unwrap());
-                assert_eq!(string_bytes(&replies), 2 * MB);
+                assert_eq!(string_bytes(&replies), keys_per_read * MB / 10);
             });
         }
     });
-    check(&mut client(&shards, 1), "LLEN jobs", jobs_left);
+    check(&mut client(&shards, 1), "GET n", &(clients / 2).to_string());
     check_peaks(&shards);
     assert!(shards.shards.iter().all(|shard| !shard[0].log().contains("evicting")));
 }
