@@ -68,6 +68,7 @@ impl Callgrind {
             nodes.push(self.start(server, first, port, &mut lockstep)?);
             clients.push(connect(port, &mut lockstep)?);
         }
+        lockstep.align_timers()?;
         run(&mut clients[usize::from(workload.is_forwarded)], workload, &mut lockstep)?;
         let found: Option<Vec<_>> =
             ports.map(|it| self.take_profile(it, workload.requests)).collect();

@@ -13,6 +13,9 @@ use crate::interrupt;
 /// The simulated time from one batch to the next.
 const STEP: Duration = Duration::from_micros(100);
 
+/// Longer than a tick, but too short to count as a pause.
+const ALIGNING_STEP: Duration = Duration::from_millis(60);
+
 /// After this much real time without its replies, a batch may be waiting for a timer.
 const STALL: Duration = Duration::from_millis(500);
 
@@ -49,6 +52,13 @@ impl Lockstep {
         self.now += time;
         while self.order(self.now.as_nanos() as i64)? {}
         Ok(())
+    }
+
+    /// Makes all nodes tick together at a whole millisecond. Otherwise, the phase of their timers
+    /// would depend on how many steps the cluster took to start.
+    pub fn align_timers(&mut self) -> Result<()> {
+        self.now = Duration::from_millis(self.now.as_millis() as u64);
+        self.advance(ALIGNING_STEP)
     }
 
     /// Sends the client's `count` queued requests, and returns the last reply.

@@ -28,9 +28,8 @@ const BASELINE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/instructions.txt");
 /// rise by this share of the limit.
 const MEAN_SHARE: f64 = 0.3;
 
-/// Inlining does not affect allocations, but each tick of append coalescing moves a leader's by
-/// 1.5 %. The slack is for the many rows that are near zero.
-const ALLOCATIONS_FACTOR: f64 = 1.02;
+/// Inlining does not affect allocations. The slack is for the many rows that are near zero.
+const ALLOCATIONS_FACTOR: f64 = 1.01;
 const ALLOCATIONS_SLACK: f64 = 0.01;
 
 #[derive(Args)]
