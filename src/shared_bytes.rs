@@ -6,8 +6,8 @@
 //!
 //! | Value | Client's node | Any other node |
 //! |---|---|---|
-//! | Below 64 KiB | batch, archive, keyspace | keyspace |
-//! | 64 to 256 KiB | batch, archive | none |
+//! | Below 33 KiB | batch, archive, keyspace | keyspace |
+//! | 33 to 256 KiB | batch, archive | none |
 //! | The same, if it cannot be shared | batch, archive, keyspace | keyspace |
 //! | From 256 KiB ([attachments](crate::attachment)) | none | attachment |
 //!
@@ -31,9 +31,14 @@ use std::sync::Arc;
 
 use rkyv::util::AlignedVec;
 
-/// Strings of at least this length are shared. Copying a shorter one costs about as much as sharing
-/// it.
+/// Strings of at least this length are shared with replies. Copying a shorter one costs about as
+/// much as sharing it.
 pub const SHARED_LEN_MIN: usize = 64 << 10;
+
+/// A stored string of at least this length may keep the buffer of its log entry. That takes an
+/// entry and a frame for each value, which cost more than a copy does below about 24 KiB. A value of
+/// exactly 32 KiB fills its size class, so it would be copied all the same.
+pub(crate) const STORED_IN_PLACE_LEN_MIN: usize = 33 << 10;
 
 /// A slice of a shared buffer. Cloning only increments a reference count.
 #[derive(Clone, Debug)]

@@ -9,9 +9,12 @@
 
 use std::mem;
 
-use crate::limits::BATCH_WRITTEN_BYTES_MAX;
 use crate::raft::message::{Body, Message};
 use crate::raft::types::Entry;
+use crate::shared_bytes::STORED_IN_PLACE_LEN_MIN;
+
+/// Entries share a frame only up to this size, so that a large value has one to itself.
+const MERGED_BYTES_MAX: usize = STORED_IN_PLACE_LEN_MIN;
 
 /// A new frame is not worth it for less than this, such as the empty entry before a large one.
 const FRAME_BYTES_MIN: usize = 1 << 10;
@@ -21,12 +24,12 @@ pub(super) fn split(mut message: Message, mut send: impl FnMut(Message)) {
     let Message { from, to, term, .. } = message;
     if let Body::AppendRequest { prev_index, prev_term, commit_index, round, entries } =
         &mut message.body
-        && entries.iter().map(Entry::bytes).sum::<usize>() > BATCH_WRITTEN_BYTES_MAX
+        && entries.iter().map(Entry::bytes).sum::<usize>() > MERGED_BYTES_MAX
     {
         let mut bytes = 0;
         for entry in mem::take(entries) {
             if bytes >= FRAME_BYTES_MIN
-                && bytes + entry.bytes() > BATCH_WRITTEN_BYTES_MAX
+                && bytes + entry.bytes() > MERGED_BYTES_MAX
                 && let Some(last) = entries.last()
             {
                 let body = Body::AppendRequest {
@@ -52,7 +55,7 @@ fn the_parts_of_a_request_continue_each_other() {
     use crate::raft::types::{EntryBody, Payload};
 
     // Entry 0 precedes the request.
-    let kibibytes = [0, 0, 70, 30, 30, 30, 200, 0, 0];
+    let kibibytes = [0, 0, 40, 15, 15, 15, 200, 0, 0];
     let entry = |at: usize| {
         let mut buffer = rkyv::util::AlignedVec::new();
         buffer.resize(kibibytes[at] << 10, 0);

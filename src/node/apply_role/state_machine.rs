@@ -10,7 +10,7 @@ use crate::level::{DELETIONS, Feature, LEVELS, Level};
 use crate::limits::EXPIRE_PER_ENTRY_MAX;
 use crate::numbers::{Index, Seq, Stream};
 use crate::raft::types::{Entry, EntryBody, Payload};
-use crate::shared_bytes::SHARED_LEN_MIN;
+use crate::shared_bytes::STORED_IN_PLACE_LEN_MIN;
 use crate::snapshot::Loaded;
 
 /// An engine and its position in the log.
@@ -126,7 +126,7 @@ impl StateMachine {
     #[inline]
     fn run_batch(&mut self, payload: &Payload, run: impl FnOnce(&mut Engine, Commands<'_>)) {
         // Lets commands keep a large argument as a value without copying it.
-        let is_large = payload.weight() >= SHARED_LEN_MIN;
+        let is_large = payload.weight() >= STORED_IN_PLACE_LEN_MIN;
         if is_large {
             let attached = payload.attached().iter().map(Attachment::bytes);
             self.engine.keyspace.set_sources(attached.chain([payload.shared()]).collect());

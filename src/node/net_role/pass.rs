@@ -28,6 +28,7 @@ use crate::node::host::clock::nanoseconds;
 use crate::node::runtime::mailbox::{Pending, Source, Step, ToApply, ToRaft, Wants};
 use crate::numbers::Ticket;
 use crate::raft::types::Payload;
+use crate::shared_bytes::STORED_IN_PLACE_LEN_MIN;
 
 use super::cleanup::SubmittedLock;
 use super::clients::{Client, Hold};
@@ -246,9 +247,17 @@ impl Pass {
         } else if client.window.may_defer(self.ticket) {
             self.pending.allow_deferral();
         }
-        if self.writes.bytes() >= BATCH_WRITTEN_BYTES_MAX || self.bytes() >= BATCH_BYTES_MAX {
+        if self.is_entry_complete() || self.bytes() >= BATCH_BYTES_MAX {
             self.submit(env);
         }
+    }
+
+    /// A large value can be stored in place only if it has its entry to itself.
+    #[inline(always)]
+    fn is_entry_complete(&self) -> bool {
+        let bytes = self.writes.bytes();
+        bytes >= STORED_IN_PLACE_LEN_MIN
+            && (bytes >= BATCH_WRITTEN_BYTES_MAX || self.writes.has_one_plain_command())
     }
 
     /// Assigns the command that was just pushed to `client`, on whose behalf the node runs it.

@@ -299,6 +299,12 @@ impl Batch {
         self.shape.is_empty()
     }
 
+    /// Whether it consists of one command, without a session or a transaction.
+    #[inline]
+    pub(crate) fn has_one_plain_command(&self) -> bool {
+        self.shape.get(1).is_some_and(|argc| self.shape.len() == 2 + argc.to_native() as usize)
+    }
+
     /// Size in bytes, as counted against queue limits.
     #[inline]
     pub fn bytes(&self) -> usize {

@@ -13,7 +13,7 @@ use crate::engine::keyspace::{Change, Deadline, Entry, EntryRef, Keyspace, Notif
 use crate::engine::types::encoding_limits::EncodingLimits;
 use crate::engine::types::string::StringValue;
 use crate::engine::types::value::{Kind, Readable, Value};
-use crate::shared_bytes::{SHARED_LEN_MIN, SharedBytes};
+use crate::shared_bytes::{STORED_IN_PLACE_LEN_MIN, SharedBytes};
 
 impl Keyspace {
     /// Looks up a live value for writing, and bumps its version.
@@ -483,7 +483,7 @@ impl Keyspace {
     /// Like [`Keyspace::store`], for a string.
     #[inline]
     pub fn store_string(&mut self, database: u8, key: &[u8], bytes: &[u8], deadline: Deadline) {
-        if bytes.len() >= SHARED_LEN_MIN {
+        if bytes.len() >= STORED_IN_PLACE_LEN_MIN {
             return self.store_long(database, key, bytes, deadline);
         }
         let hash = self.hash(key);
@@ -570,7 +570,7 @@ impl Keyspace {
     /// Creates a string value, without copying if the bytes are long and inside one of the source
     /// buffers.
     pub fn string_of(&self, bytes: &[u8]) -> StringValue {
-        let is_long = bytes.len() >= SHARED_LEN_MIN;
+        let is_long = bytes.len() >= STORED_IN_PLACE_LEN_MIN;
         let sources = if is_long { &self.sources[..] } else { &[] };
         let shared = sources.iter().find_map(|source| source.find(bytes));
         shared.map_or_else(|| StringValue::from_bytes(bytes), StringValue::from_shared)

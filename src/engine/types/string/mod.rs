@@ -20,7 +20,7 @@ use crate::engine::base::heap::allocated;
 use crate::engine::base::number::parse_integer;
 use crate::engine::base::reply::Reply;
 use crate::engine::types::containers::chunked_bytes::ChunkedBytes;
-use crate::shared_bytes::{SHARED_LEN_MIN, SharedBytes};
+use crate::shared_bytes::{SHARED_LEN_MIN, STORED_IN_PLACE_LEN_MIN, SharedBytes};
 use crate::sys::{copy_cold, to_cold_vec};
 
 const _: () = assert!(size_of::<StringValue>() == 24);
@@ -51,7 +51,8 @@ enum Repr {
     /// A longer string without spare capacity, since most values are only ever replaced. Invariant:
     /// not empty.
     Heap(Box<[u8]>),
-    /// Accounted like `Heap`. Invariant: at least [`SHARED_LEN_MIN`] bytes.
+    /// Invariant: at least [`STORED_IN_PLACE_LEN_MIN`] bytes. Below [`SHARED_LEN_MIN`], other nodes
+    /// may have the same value as `Heap`, so nothing that is replicated may tell them apart.
     Shared(Box<SharedBytes>),
     /// A string that has been modified in place. It grows geometrically, so appends are amortized
     /// linear.
@@ -88,7 +89,7 @@ impl StringValue {
         // A header in the buffer can push a value of a round size into the next size class.
         let wastes =
             len <= COPIED_LEN_MAX && allocated(bytes.buffer_bytes()) > allocated(len) + len / 16;
-        match len >= SHARED_LEN_MIN && !wastes {
+        match len >= STORED_IN_PLACE_LEN_MIN && !wastes {
             true => Self(Repr::Shared(Box::new(bytes))),
             false => Self::from_bytes(&bytes),
         }
@@ -98,7 +99,7 @@ impl StringValue {
     /// to be worth it.
     pub fn shared(&self) -> Option<SharedBytes> {
         match &self.0 {
-            Repr::Shared(bytes) => Some(SharedBytes::clone(bytes)),
+            Repr::Shared(bytes) if bytes.len() >= SHARED_LEN_MIN => Some(SharedBytes::clone(bytes)),
             Repr::Growing(bytes) if bytes.len() >= SHARED_LEN_MIN => {
                 Some(SharedBytes::whole(bytes))
             }
@@ -248,6 +249,7 @@ impl StringValue {
         match &self.0 {
             Repr::Integer(_) | Repr::Inline { .. } => 0,
             Repr::Heap(bytes) => allocated(bytes.len()),
+            Repr::Shared(bytes) if bytes.len() < SHARED_LEN_MIN => allocated(bytes.len()),
             Repr::Shared(bytes) => size_of::<SharedBytes>() + ARC_BYTES + allocated(bytes.len()),
             Repr::Growing(_) | Repr::Chunked(_) => ARC_BYTES + allocated(self.len()),
         }
@@ -536,6 +538,20 @@ mod tests {
         grown.append(b"");
         assert_eq!(grown.heap_bytes(), SHARED_LEN_MIN + size_of::<Vec<u8>>());
         assert!(grown.is_growing() && !made.is_growing());
+    }
+
+    #[test]
+    fn a_string_that_is_stored_in_place_cannot_be_told_from_a_copy() {
+        for (len, is_in_place) in [(30_000, false), (40 << 10, false), (40_000, true)] {
+            let buffer = SharedBytes::from(vec![7; len + 100]);
+            let value = StringValue::from_shared(buffer.slice(0..len));
+            let start = value.as_bytes(&mut Digits::default()).as_ptr();
+            assert_eq!(start == buffer.as_ptr(), is_in_place);
+            let describe = |it: &StringValue| {
+                (it.footprint(), it.heap_bytes(), it.encoding(), it.shared().is_some(), it.to_vec())
+            };
+            assert_eq!(describe(&value), describe(&StringValue::from_bytes(&buffer[..len])));
+        }
     }
 
     #[test]
