@@ -372,7 +372,7 @@ impl NetRole {
             bytes > FREE_BYTES || target.is_none() && window.mean_reply_bytes() > FREE_BYTES;
         let is_congested = is_large
             && (self.held.has_earlier(Cause::Forwarding) || forwarding.is_congested(&self.env));
-        let must_reserve = plan.may_merge_much(spec) && !plain.is_gathering;
+        let must_reserve = plan.may_merge_much(spec) && !plain.merge.is_active;
         let lacks_room = must_reserve
             && (self.held.has_earlier(Cause::Gathering)
                 && self.held.resuming != Some(Cause::Forwarding)
@@ -402,8 +402,8 @@ impl NetRole {
         } else if is_congested && !forwarding.awaited_by_large.lets_pass(plain.needed) {
             self.held.add(client, Cause::Forwarding);
         } else {
-            plain.is_large |= is_large;
-            plain.is_gathering |= must_reserve;
+            plain.large.is_active |= is_large;
+            plain.merge.is_active |= must_reserve;
             // A request that passes a limit must not take the place of those that it overtakes.
             if is_large && !is_congested {
                 forwarding.admitted_ms = self.env.now.monotonic_ms;

@@ -27,6 +27,23 @@ impl FromIterator<Option<ShardId>> for ShardSet {
     }
 }
 
+/// A client's part in one of the two limits.
+#[derive(Default)]
+pub(super) struct Share {
+    /// It has started a request that the limit applies to.
+    pub is_active: bool,
+    /// The shard that it is counted as waiting for, if any.
+    counted: ShardSet,
+}
+
+impl Share {
+    /// Whether [`Awaited::recount`] has nothing to do.
+    #[inline]
+    pub fn is_idle(&self) -> bool {
+        !self.is_active && self.counted == ShardSet::EMPTY
+    }
+}
+
 /// The shards that the requests under one limit are waiting for.
 pub(super) struct Awaited {
     clients: [u32; u64::BITS as usize],
@@ -40,13 +57,18 @@ impl Awaited {
         Self { clients: [0; _], shards: ShardSet::EMPTY, has_shrunk: false }
     }
 
-    /// Changes what a client is counted for. Both sets have at most one shard.
-    pub fn recount(&mut self, counted: &mut ShardSet, new: ShardSet) {
-        let old = std::mem::replace(counted, new);
+    /// Updates what a client is counted for. `awaited` has at most one shard.
+    pub fn recount(&mut self, share: &mut Share, awaited: ShardSet) {
+        let new = if share.is_active { awaited } else { ShardSet::EMPTY };
         if let Some(clients) = self.clients.get_mut(new.0.trailing_zeros() as usize) {
             *clients += 1;
             self.shards.0 |= new.0;
         }
+        self.remove(share);
+        share.counted = new;
+    }
+
+    pub fn remove(&mut self, &Share { counted: old, .. }: &Share) {
         if let Some(clients) = self.clients.get_mut(old.0.trailing_zeros() as usize) {
             *clients -= 1;
             if *clients == 0 {

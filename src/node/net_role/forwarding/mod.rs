@@ -38,7 +38,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use ahash::RandomState;
 
 use self::gathering::Gathering;
-use self::isolation::{Awaited, ShardSet};
+use self::isolation::Awaited;
 use self::links::Links;
 pub(super) use self::plain_client::PlainClient;
 pub(super) use self::remote::{RemoteSession, report_blocked};
@@ -166,9 +166,8 @@ impl Forwarding {
             if plain.has_reservation {
                 self.gathering.release();
             }
-            let (mut as_large, mut as_merge) = plain.awaited;
-            self.awaited_by_large.recount(&mut as_large, ShardSet::EMPTY);
-            self.awaited_by_merges.recount(&mut as_merge, ShardSet::EMPTY);
+            self.awaited_by_large.remove(&plain.large);
+            self.awaited_by_merges.remove(&plain.merge);
             plain.upstreams.iter().for_each(|upstream| self.close_channel(upstream.channel));
         }
     }

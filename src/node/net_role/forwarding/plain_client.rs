@@ -3,7 +3,7 @@
 
 use super::Forwarding;
 use super::gathering::Gathering;
-use super::isolation::ShardSet;
+use super::isolation::{ShardSet, Share};
 use super::protocol::{FLUSH, INVALIDATE, UNWATCH};
 use super::queue::{Kind, Queue, Target};
 use super::reader::{build, elements_of, error, string_of};
@@ -66,15 +66,12 @@ pub(in crate::node::net_role) struct PlainClient {
     pub(super) flush_at_ms: Option<Millis>,
     /// It is in [`Forwarding::polled`].
     pub(super) is_polled: bool,
-    /// It has started a request whose merged reply may be large.
-    pub(super) is_gathering: bool,
+    /// Its parts in the limits for large requests, and for merged replies that may be large.
+    pub(super) large: Share,
+    pub(super) merge: Share,
     /// Whether it has a reservation in [`Forwarding::gathering`], and whether it waits there.
     pub(super) has_reservation: bool,
     pub(super) awaits_turn: bool,
-    /// It has started a request that counts as large.
-    pub(super) is_large: bool,
-    /// The shard that it is counted as waiting for: while it is large, and while it is gathering.
-    pub(super) awaited: (ShardSet, ShardSet),
     /// The shards of the command for which it was last put on hold.
     pub(super) needed: ShardSet,
     /// The current read cannot be merged for lack of memory, so its reply is dropped.
@@ -206,7 +203,7 @@ impl PlainClient {
     pub(super) fn report(&mut self, Context { forwarding, connection, .. }: Context<'_>) {
         let before = std::mem::replace(&mut self.counted_bytes, self.queue.used_bytes());
         forwarding.queued_bytes = forwarding.queued_bytes + self.counted_bytes - before;
-        if self.is_large || self.is_gathering || self.awaited != Default::default() {
+        if !(self.large.is_idle() && self.merge.is_idle()) {
             self.report_awaited(forwarding);
         }
         if !self.is_polled && self.needs_polling() {
@@ -216,7 +213,7 @@ impl PlainClient {
     }
 
     pub(super) fn stop_gathering(&mut self, gathering: &mut Gathering) {
-        self.is_gathering = false;
+        self.merge.is_active = false;
         if std::mem::take(&mut self.has_reservation) {
             gathering.release();
         }
@@ -224,13 +221,13 @@ impl PlainClient {
 
     fn report_awaited(&mut self, forwarding: &mut Forwarding) {
         if self.queue.is_empty() {
-            self.is_large = false;
+            self.large.is_active = false;
             self.stop_gathering(&mut forwarding.gathering);
         }
         let shard = self.queue.awaited().map(|it| forwarding.topology.resolve(it.target));
-        let shard_if = |is_counted: bool| ShardSet::from_iter(shard.filter(|_| is_counted));
-        forwarding.awaited_by_large.recount(&mut self.awaited.0, shard_if(self.is_large));
-        forwarding.awaited_by_merges.recount(&mut self.awaited.1, shard_if(self.is_gathering));
+        let awaited = ShardSet::from_iter(shard);
+        forwarding.awaited_by_large.recount(&mut self.large, awaited);
+        forwarding.awaited_by_merges.recount(&mut self.merge, awaited);
     }
 
     /// Whether it waits for a time, rather than only for replies.
