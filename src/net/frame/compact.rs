@@ -13,10 +13,9 @@
 //! as in any frame. The cluster, the sender and the recipient are those of the link, so a compact
 //! frame cannot be relayed.
 
-use super::{Encoded, Frame, FrameError, PREFIX_BYTES, Payloads, WirePayload};
-use super::{encode_message, padded};
+use super::{Frame, FrameError, PREFIX_BYTES, Payloads, WirePayload, padded};
 use crate::limits::{APPEND_ENTRIES_MAX, FRAME_BYTES_MAX};
-use crate::numbers::{ClusterId, Index, MemberId, Round, Seq, Stream, Term};
+use crate::numbers::{Index, MemberId, Round, Seq, Stream, Term};
 use crate::raft::message::{Body, Message};
 use crate::raft::types::{Entry, EntryBody, Payload};
 
@@ -31,16 +30,6 @@ const FORWARD: u64 = 3;
 
 const BATCH: u64 = 1;
 const TICK: u64 = 2;
-
-/// Encodes a message for the member at the other end of the link, in a compact frame if it has one.
-/// Requires [`Feature::CompactFrames`](crate::level::Feature::CompactFrames) on both sides.
-pub fn encode_direct(cluster: ClusterId, message: Message) -> Encoded {
-    let mut head = Vec::new();
-    match write_head(&message, &mut head).map(|payloads| payloads.cloned().collect()) {
-        Some(payloads) => Encoded { head, payloads },
-        None => encode_message(cluster, message),
-    }
-}
 
 /// Replaces `head` with the start of a compact frame, and returns the payloads that follow it.
 /// `None` if the message has no compact form.

@@ -30,11 +30,10 @@ use crate::raft::types::{PAYLOAD_ALIGNMENT, Payload};
 
 use self::attached::WireAttachment;
 pub use self::attached::{AttachmentMessage, encode_attachment};
-pub use self::compact::encode_direct;
 pub(super) use self::compact::write_head;
 use self::message::{WireBody, unwire_body, wire_body};
 pub use self::usage::{UsageBatch, encode_usage};
-pub use super::compat::{ArchivedPulse, Pulse, PulseResolver, encode_pulse};
+pub use super::compat::{ArchivedPulse, Pulse, PulseResolver, encode_direct, encode_pulse};
 
 /// The frame format version, sent in every prefix. Nodes reject any other version, so it cannot
 /// change while clusters of the first release exist. Protocol changes are instead gated on the

@@ -206,11 +206,6 @@ impl Links {
         self.silence_ms_max = LINK_SILENCE_MS.max(2 * timeout_ms);
     }
 
-    /// Returns the events since the last call.
-    pub fn take_events(&mut self) -> Vec<LinkEvent> {
-        std::mem::take(&mut self.events).into()
-    }
-
     /// Removes the oldest event.
     #[inline]
     pub(crate) fn next_event(&mut self) -> Option<LinkEvent> {
