@@ -143,8 +143,8 @@ fn a_joint_configuration_commits_with_both_majorities() {
 #[test]
 fn the_entries_of_a_pass_go_in_one_message_per_peer() {
     let mut raft = three();
-    for ticket in 1..=3 {
-        raft.submit(0, Ticket(ticket), payload(b"x"));
+    for (stream, ticket) in [(0, 1), (0, 2), (1, 1)] {
+        raft.submit(stream, Ticket(ticket), payload(b"x"));
     }
     let output = raft.take_output();
     for peer in [2, 3] {
