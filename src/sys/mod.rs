@@ -126,7 +126,7 @@ pub fn register_membarrier() -> io::Result<()> {
     Ok(thread::membarrier(MembarrierCommand::RegisterPrivateExpedited)?)
 }
 
-/// The monotonic clock. An `Instant` takes three times as many instructions to read as a number.
+/// The monotonic clock. This takes a third of the instructions of `Instant::elapsed`.
 #[inline]
 pub(crate) fn monotonic() -> Duration {
     clock(libc::CLOCK_MONOTONIC)

@@ -36,7 +36,8 @@ impl Pressure {
     /// short a step before it is exhausted, since those buffers may be there to stay.
     pub(crate) fn excuse(&mut self, client_bytes: u64) {
         let top = self.pools.shed_above().saturating_sub(self.pools.step());
-        self.excused = client_bytes.min(top.saturating_sub(self.pools.short_above(self.outstanding)));
+        self.excused =
+            client_bytes.min(top.saturating_sub(self.pools.short_above(self.outstanding)));
     }
 
     #[inline]

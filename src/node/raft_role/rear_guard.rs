@@ -15,10 +15,9 @@ use crate::raft::message::{Body, Message};
 
 /// Called in each pass, before the output of consensus is taken.
 pub(super) fn report_applied(raft: &mut Raft, shared: &Shared) {
-    // The level in the log counts, so that no follower turns these on before its leader.
-    let level = Level::announced(raft.announced(LEVELS));
-    raft.set_rear_guard(level.has(Feature::RearGuard));
-    raft.commit_early(level.has(Feature::EarlyCommit));
+    // The level in the log counts, so that no follower turns either on before its leader.
+    raft.set_rear_guard(has_rear_guard(raft));
+    raft.commit_early(Level::announced(raft.announced(LEVELS)).has(Feature::EarlyCommit));
     raft.set_applied(Index(shared.apply.survived_index.load(SeqCst)));
     if raft.awaits_applied() {
         shared.raft.is_survival_awaited.store(true, SeqCst);
