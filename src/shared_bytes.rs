@@ -36,8 +36,8 @@ use rkyv::util::AlignedVec;
 pub const SHARED_LEN_MIN: usize = 64 << 10;
 
 /// A stored string of at least this length may keep the buffer of its log entry. That takes an
-/// entry and a frame for each value, which cost more than a copy does below about 24 KiB. A value of
-/// exactly 32 KiB fills its size class, so it would be copied all the same.
+/// entry and a frame for each value, which cost more than a copy does below about 24 KiB. A value
+/// of exactly 32 KiB fills its size class, so it would be copied all the same.
 pub(crate) const STORED_IN_PLACE_LEN_MIN: usize = 33 << 10;
 
 /// A slice of a shared buffer. Cloning only increments a reference count.

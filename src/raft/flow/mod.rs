@@ -5,7 +5,7 @@
 //! of the commands that the snapshot covers. So batches are queued here, in arrival order, while a
 //! responsive voter lags too far. A voter that is unresponsive, disconnected, already receiving a
 //! snapshot or much slower than the majority (`slow`) does not block anything. One that is merely
-//! busy does, even if it sends only keepalives, and so does one that drops entries for lack of room.
+//! busy does, even if it sends only keepalives, and so does one that has no room for entries.
 //!
 //! The caller can also limit the rate of batches, while it cannot compact the log, or pause them.
 
