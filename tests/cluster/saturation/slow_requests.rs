@@ -19,7 +19,16 @@ on_both_layouts!(
 fn start(layout: Layout, options: &str) -> Cluster {
     let cluster = Cluster::start_with(layout, options);
     cluster.iter().for_each(Node::wait_for_level);
+    cluster.iter().for_each(wait_for_keepalive_links);
     cluster
+}
+
+/// They open a few ticks after the Raft links. Without them, a busy node counts as silent.
+fn wait_for_keepalive_links(node: &Node) {
+    wait::until_true("links that are a second old", LONG, || {
+        let info = node.client().call("INFO raft").text();
+        !info.contains("last_conn_secs=0") && !info.contains("last_conn_secs=-1")
+    });
 }
 
 fn start_endless_read(node: &Node) -> Client {
@@ -87,6 +96,8 @@ fn writers_wait_for_a_busy_follower_that_has_no_room_for_entries(layout: Layout)
     let mut subscriber = connect(follower.port);
     subscriber.call("SUBSCRIBE news");
     let (reader, mut writer) = (start_endless_read(follower), leader.client());
+    // The follower is far behind this entry by the time that it answers BUSY.
+    assert_eq!(writer.call("SET k early"), Value::ok());
     wait_for_busy(follower);
     // That is longer than the timeout of a request.
     writer.set_timeout(Duration::from_secs(3)).unwrap();
