@@ -9,6 +9,11 @@ use crate::released;
 /// Modules of `tests/cluster` that need the library, because they inspect node internals.
 const INTERNAL: [&str; 2] = ["chaos", "history"];
 
+/// One test pauses the target of a failover for this long, and expects it to ignore the late
+/// `TimeoutNow`. That takes more than two heartbeats, which is just 200 ms.
+const RACY_PAUSE: &str = "{port} TIMEOUT 200\"";
+const SAFE_PAUSE: &str = "{port} TIMEOUT 500\"";
+
 /// The outcome of each test: `None` if it has passed, else the message of its failure.
 pub type Outcomes = BTreeMap<String, Option<String>>;
 
@@ -38,6 +43,9 @@ impl Suite {
             text = text.replace(&format!("mod {module};\n"), "");
         }
         write(&main, &text);
+        let administration = source.join("tests/cluster/administration.rs");
+        let text = fs::read_to_string(&administration).unwrap();
+        write(&administration, &text.replace(RACY_PAUSE, SAFE_PAUSE));
         Self { package }
     }
 
