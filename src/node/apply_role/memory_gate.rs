@@ -9,7 +9,7 @@
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering::Relaxed;
 
-use crate::engine::base::pools::{Pool, Pools};
+use crate::engine::base::pools::Pools;
 use crate::engine::command::batch::{ArchivedBatch, Arguments};
 use crate::engine::command::spec;
 use crate::node::memory::{Stage, gauge, is_read_or_deletion};
@@ -77,8 +77,7 @@ impl MemoryGate {
     fn check(&mut self, shared: &Shared) -> bool {
         gauge::purge();
         let ledger = &shared.ledger;
-        let transient = ledger.used(Pool::Clients) + ledger.used(Pool::Replication);
-        let lasting = live_bytes().saturating_sub(transient as u64);
+        let lasting = live_bytes().saturating_sub(ledger.transient());
         let state = self.judge(ledger.pools(), gauge::measure(), lasting);
         let only_deletes = state != State::Open;
         if !shared.apply.only_deletes.swap(only_deletes, Relaxed) && only_deletes {

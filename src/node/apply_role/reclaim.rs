@@ -11,13 +11,10 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::defragmenter::run_slice;
-use crate::engine::base::pools::Pool;
 use crate::engine::keyspace::{DefragCursor, Keyspace};
-use crate::node::memory::{Stage, gauge};
+use crate::node::memory::{Stage, TRANSIENT_POOLS, gauge};
 use crate::node::runtime::long_script::{Overseer, with_overseer};
 use crate::sys::allocator::SparsePages;
-
-const BORROWERS: [Pool; 2] = [Pool::Clients, Pool::Replication];
 
 /// A command may announce each element that it adds, and must not wait in vain for all of them.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
@@ -55,7 +52,7 @@ pub(super) fn before_allocation(bytes: usize) {
         let ledger = &core.shared.ledger;
         let pools = ledger.pools();
         let borrowed = |pool| ledger.used(pool).saturating_sub(pools.size(pool) as usize) as u64;
-        let lent: u64 = BORROWERS.into_iter().map(borrowed).sum();
+        let lent: u64 = TRANSIENT_POOLS.into_iter().map(borrowed).sum();
         if lent < pools.step()
             || ledger.stage_with(bytes as u64) < Stage::Exhausted
             || FAILED.get().is_some_and(|at| at.elapsed() < RETRY_INTERVAL)
@@ -116,7 +113,8 @@ fn wait_for_pools(core: &mut Overseer, target: u64) -> bool {
         core.shared.raft.memory_returns.fetch_add(1, Relaxed);
         core.shared.net.pressure.is_urgent.store(rounds.len() < RETURN_ROUNDS / 2, Relaxed);
         thread::sleep(ROUND);
-        BORROWERS.map(|pool| core.shared.ledger.excess(pool)) != [0, 0] && rounds.next().is_some()
+        TRANSIENT_POOLS.map(|pool| core.shared.ledger.excess(pool)) != [0, 0]
+            && rounds.next().is_some()
     });
     core.shared.net.pressure.is_urgent.store(false, Relaxed);
     is_reached

@@ -17,6 +17,9 @@ use crate::sys::allocator::live_bytes;
 /// still connect and take a backup.
 const KEPT_SHARE: usize = 8;
 
+/// The pools that borrow free memory, and give it back when it is needed.
+pub(crate) const TRANSIENT_POOLS: [Pool; 2] = [Pool::Clients, Pool::Replication];
+
 #[derive(Debug)]
 pub(crate) struct Ledger {
     limits: Mutex<Limits>,
@@ -82,6 +85,11 @@ impl Ledger {
 
     pub fn used(&self, pool: Pool) -> usize {
         self.used[pool as usize].load(Relaxed)
+    }
+
+    /// The bytes that the node can get back without losing data.
+    pub fn transient(&self) -> u64 {
+        TRANSIENT_POOLS.into_iter().map(|pool| self.used(pool) as u64).sum()
     }
 
     /// The allocator's live bytes that no pool accounts for.

@@ -29,7 +29,7 @@ mod trimmer;
 use std::path::Path;
 
 pub(super) use data_cap::DataCap;
-pub(crate) use ledger::{Charge, Ledger};
+pub(crate) use ledger::{Charge, Ledger, TRANSIENT_POOLS};
 pub use limit::{MemoryLimit, Source};
 pub(crate) use limit_watch::Limits;
 pub use pressure::Pressure;

@@ -32,12 +32,12 @@ impl Pressure {
         }
     }
 
-    /// Disregards the clients' buffers, so that a burst makes no write fail. Memory still becomes
-    /// short a step before it is exhausted, since those buffers may be there to stay.
-    pub(crate) fn excuse(&mut self, client_bytes: u64) {
+    /// Disregards buffers, so that neither a burst nor a backlog makes a write fail. Memory still
+    /// becomes short a step before it is exhausted, since they may be there to stay.
+    pub(crate) fn excuse(&mut self, transient_bytes: u64) {
         let top = self.pools.shed_above().saturating_sub(self.pools.step());
         self.excused =
-            client_bytes.min(top.saturating_sub(self.pools.short_above(self.outstanding)));
+            transient_bytes.min(top.saturating_sub(self.pools.short_above(self.outstanding)));
     }
 
     #[inline]
@@ -127,8 +127,8 @@ mod tests {
     }
 
     #[test]
-    fn client_buffers_make_memory_short_only_just_before_it_is_exhausted() {
-        for (taken, clients, stage) in [
+    fn buffers_make_memory_short_only_just_before_it_is_exhausted() {
+        for (taken, buffers, stage) in [
             (900, 0, Stage::Short),
             (900, 10, Stage::Tight),
             (910, 10, Stage::Short),
@@ -137,8 +137,8 @@ mod tests {
             (961, 500, Stage::Exhausted),
         ] {
             let mut pressure = Pressure::new(1024 * MB, 0);
-            pressure.excuse(clients * MB);
-            assert_eq!(pressure.stage_at(taken * MB), stage, "{taken}, {clients}");
+            pressure.excuse(buffers * MB);
+            assert_eq!(pressure.stage_at(taken * MB), stage, "{taken}, {buffers}");
         }
     }
 }

@@ -7,7 +7,6 @@ use std::sync::atomic::Ordering;
 use super::compaction::LogBudget;
 use super::member::MemberState;
 use crate::engine::base::ceiling::MemoryReport;
-use crate::engine::base::pools::Pool;
 use crate::level::Feature;
 use crate::node::memory::{DataCap, Limits, Pressure};
 use crate::node::runtime::shared::Shared;
@@ -105,7 +104,7 @@ impl MemoryWatch {
         self.pressure.pools = shared.ledger.pools();
         // A cache evicts instead, and must start in time.
         let is_cache = shared.apply.can_make_room.load(Ordering::Relaxed);
-        self.pressure.excuse(if is_cache { 0 } else { shared.ledger.used(Pool::Clients) as u64 });
+        self.pressure.excuse(if is_cache { 0 } else { shared.ledger.transient() });
         if let Some(is_short) = self.pressure.look(now_ms) {
             shared.raft.is_short_of_memory.store(is_short, Ordering::Relaxed);
             let Limits { hard, usable, .. } = shared.ledger.limits();

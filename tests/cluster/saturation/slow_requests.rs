@@ -5,7 +5,9 @@ use std::time::Duration;
 use super::OPTIONS;
 use super::clients::{connect, insist, is_busy, spin};
 use crate::client::{Client, Value};
-use crate::cluster::{Cluster, Layout, Node, check_same_digests, on_both_layouts};
+use crate::cluster::{
+    Cluster, Layout, Node, check_same_digests, on_both_layouts, wait_until_applied,
+};
 use crate::permit;
 use crate::wait::{self, LONG};
 
@@ -14,6 +16,7 @@ on_both_layouts!(
     a_slow_read_is_not_lag,
     a_slow_command_outside_the_log_holds_nobody_afterwards,
     writers_wait_for_a_busy_follower_that_has_no_room_for_entries,
+    the_backlog_of_a_busy_follower_does_not_fill_a_store,
 );
 
 fn start(layout: Layout, options: &str) -> Cluster {
@@ -90,9 +93,24 @@ fn a_slow_read_is_not_lag(layout: Layout) {
 
 /// A snapshot would disconnect the follower's subscribers, and lose the replies to its writes.
 fn writers_wait_for_a_busy_follower_that_has_no_room_for_entries(layout: Layout) {
+    write_past_a_busy_follower(layout, 0);
+}
+
+/// With 165 MiB of data, the backlog takes the follower beyond where its data would have to stop.
+fn the_backlog_of_a_busy_follower_does_not_fill_a_store(layout: Layout) {
+    write_past_a_busy_follower(layout, 42_240);
+}
+
+fn write_past_a_busy_follower(layout: Layout, stored_keys: usize) {
     let _permit = permit::exclusive();
     let cluster = start(layout, &OPTIONS.replace("1gb", "256mb"));
     let (leader, follower) = (&cluster[cluster.leader()], &cluster[cluster.followers()[0]]);
+    let (mut filler, value) = (leader.client(), "v".repeat(4000));
+    for first in (0..stored_keys).step_by(64) {
+        let sets: Vec<_> = (first..first + 64).map(|key| format!("SET k{key} {value}")).collect();
+        filler.pipeline(&sets).unwrap().iter().for_each(|it| assert_eq!(*it, Value::ok()));
+    }
+    wait_until_applied([follower]);
     let mut subscriber = connect(follower.port);
     subscriber.call("SUBSCRIBE news");
     let (reader, mut writer) = (start_endless_read(follower), leader.client());
