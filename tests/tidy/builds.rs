@@ -12,11 +12,18 @@ fn packages(selection: &str) -> BTreeSet<String> {
     text.lines().map(|line| line.trim_end_matches("(*)").trim_end().to_owned()).collect()
 }
 
-/// Features only add up, so the smallest selection and the largest stand for all.
+/// Features only add up, so the smallest selections, without and with the unit tests, and the
+/// largest stand for all.
 #[test]
 fn the_tools_and_the_tests_add_no_feature_to_the_librarys_dependencies() {
-    let (alone, all) = (packages("--package=mayfly --edges=no-dev"), packages("--workspace"));
-    assert!(alone.len() > 100, "{alone:?}");
-    let changed = &alone - &all;
-    assert!(changed.is_empty(), "give these the workspace's features in Cargo.toml: {changed:#?}");
+    let all = packages("--workspace");
+    for selection in ["--package=mayfly --edges=no-dev", "--package=mayfly"] {
+        let alone = packages(selection);
+        assert!(alone.len() > 100, "{alone:?}");
+        let differ = &alone - &all;
+        assert!(
+            differ.is_empty(),
+            "give these the workspace's features in Cargo.toml: {differ:#?}"
+        );
+    }
 }
