@@ -7,10 +7,11 @@ use crate::permit;
 use mayfly::limits::RING_BYTES;
 
 use crate::data::snapshot::check_same_digests;
-use crate::process::free_ports;
+use crate::process::{anonymous_memory, free_ports};
 use crate::wait::{self, LONG};
 
 on_both_layouts!(
+    an_empty_node_has_not_touched_its_receive_buffers,
     a_full_node_rejects_commands_that_allocate,
     flushed_memory_is_returned_to_the_system,
 );
@@ -24,6 +25,12 @@ fn fill(client: &mut Client, prefix: &str, count: usize) -> Option<Value> {
     (0..count)
         .map(|number| client.call_argv(&[b"SET", format!("{prefix}{number}").as_bytes(), &value]))
         .find(|reply| *reply != Value::ok())
+}
+
+fn an_empty_node_has_not_touched_its_receive_buffers(layout: Layout) {
+    let cluster = Cluster::start_many(1, layout, "--memory-limit 250mb");
+    let bytes = anonymous_memory(cluster[0].pid());
+    assert!(bytes < RING_BYTES + 8 * MB, "{bytes}");
 }
 
 fn a_full_node_rejects_commands_that_allocate(layout: Layout) {

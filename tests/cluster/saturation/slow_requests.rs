@@ -96,9 +96,9 @@ fn writers_wait_for_a_busy_follower_that_has_no_room_for_entries(layout: Layout)
     write_past_a_busy_follower(layout, 0);
 }
 
-/// With 165 MiB of data, the backlog takes the follower beyond where its data would have to stop.
+/// With 181 MiB of data, the backlog takes the follower beyond where its data would have to stop.
 fn the_backlog_of_a_busy_follower_does_not_fill_a_store(layout: Layout) {
-    write_past_a_busy_follower(layout, 42_240);
+    write_past_a_busy_follower(layout, 46_336);
 }
 
 fn write_past_a_busy_follower(layout: Layout, stored_keys: usize) {

@@ -4,7 +4,7 @@
 //! memory. A buffer in use is either published to the kernel or lent to one completion. Dropping
 //! its [`Loan`] publishes it again.
 
-use std::alloc::{Layout, alloc_zeroed, dealloc, handle_alloc_error};
+use std::alloc::{Layout, alloc, alloc_zeroed, dealloc, handle_alloc_error};
 use std::cell::Cell;
 use std::io;
 use std::ptr::NonNull;
@@ -41,9 +41,13 @@ pub(super) struct Buffers {
 impl Buffers {
     pub(super) fn new(shape: BufferShape) -> Self {
         assert!(shape.count.is_power_of_two() && shape.count <= 1 << 15 && shape.bytes > 0);
+        let (entries, memory) = (Self::entries_layout(shape), Self::memory_layout(shape));
+        // Zeroing the buffers would make all of them resident, although most are never used.
+        // SAFETY: neither layout has size 0, since count and bytes are positive.
+        let blocks = unsafe { (alloc_zeroed(entries), alloc(memory)) };
         let mut buffers = Self {
-            entries: allocate(Self::entries_layout(shape)).cast(),
-            memory: allocate(Self::memory_layout(shape)),
+            entries: NonNull::new(blocks.0).unwrap_or_else(|| handle_alloc_error(entries)).cast(),
+            memory: NonNull::new(blocks.1).unwrap_or_else(|| handle_alloc_error(memory)),
             shape,
             tail: Cell::new(0),
             in_use: 0,
@@ -153,11 +157,14 @@ impl Loan<'_> {
         self.buffers.shape.bytes as usize
     }
 
-    /// The bytes of a receive that completed with `len`.
-    pub(super) fn bytes(&self, len: usize) -> &[u8] {
+    /// The bytes that were received.
+    ///
+    /// # Safety
+    /// `len` must be the result of the completion that lent this buffer.
+    pub(super) unsafe fn bytes(&self, len: usize) -> &[u8] {
         assert!(len <= self.capacity());
-        // SAFETY: the buffer has `shape.bytes` bytes, all initialised (allocated zeroed), and the
-        // kernel does not write to it while it is lent.
+        // SAFETY: the kernel has initialised `len` bytes, and does not write to the buffer while it
+        // is lent.
         unsafe { slice::from_raw_parts(self.buffers.address(self.id), len) }
     }
 }
@@ -166,12 +173,6 @@ impl Drop for Loan<'_> {
     fn drop(&mut self) {
         self.buffers.give_back(self.id);
     }
-}
-
-fn allocate(layout: Layout) -> NonNull<u8> {
-    // SAFETY: no layout here has size 0: `new` asserts that count and bytes are positive.
-    let memory = unsafe { alloc_zeroed(layout) };
-    NonNull::new(memory).unwrap_or_else(|| handle_alloc_error(layout))
 }
 
 #[test]

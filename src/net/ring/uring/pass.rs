@@ -148,7 +148,8 @@ impl Uring {
         match (result, &loan) {
             (len @ 1.., Some(loan)) if is_open => {
                 let is_full = len as usize == loan.capacity() || Some(len as usize) == limit;
-                ring.on_received(index, loan.bytes(len as usize), is_full, handle);
+                // SAFETY: `len` and the loan come from the same completion.
+                ring.on_received(index, unsafe { loan.bytes(len as usize) }, is_full, handle);
             }
             (0, _) if is_open => ring.on_ended(ring.connection(index), handle),
             (0.., _) => {}
