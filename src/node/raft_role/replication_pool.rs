@@ -86,6 +86,7 @@ impl ReplicationPool {
         let available = raft.log_bytes().saturating_add(room);
         self.log_bytes_max = (available / 3 * 2).max(pools.transfer_floor());
         links.limit_attachments(room, pools.attachments_floor());
+        outgoing.is_exhausted = shared.raft.is_memory_exhausted.load(Relaxed);
 
         if outgoing.pin(raft, raft.commit_index()).is_none() {
             if now_ms > self.last_transfer_ms + FORGET_MS {

@@ -40,6 +40,9 @@ pub use crate::node::compat::outgoing::Outgoing;
 const REFUSED_PAUSE_MS: Millis = 500;
 const REFUSED_PAUSE_MS_MAX: Millis = 120_000;
 
+/// The window while memory is exhausted. The usual one could get a stalled leader killed.
+const EXHAUSTED_WINDOW_BYTES: usize = 2 * SNAPSHOT_PIECE_BYTES;
+
 #[derive(Default)]
 pub struct OutgoingSnapshots {
     /// Members that need a snapshot and are not being sent one yet.
@@ -58,6 +61,8 @@ pub struct OutgoingSnapshots {
     refusals: Vec<Refusal>,
     /// How many transfers were recently aborted because clients wrote too fast.
     pub(crate) overruns: u32,
+    /// Memory is exhausted, so the apply role gets a smaller window.
+    pub(crate) is_exhausted: bool,
     /// The index of a periodic snapshot. Within its budget, the log keeps the entries after it.
     pub(crate) kept_index: Option<Index>,
     pub created: u64,
@@ -212,8 +217,9 @@ impl OutgoingSnapshots {
 
     /// The next instruction for the apply role, and the number of its round.
     pub fn next_order(&mut self) -> Option<(u64, MakingOrder)> {
+        let window = if self.is_exhausted { EXHAUSTED_WINDOW_BYTES } else { SNAPSHOT_WINDOW_BYTES };
         if let Some(Round::Sending(sending)) = &mut self.round
-            && let Some(bytes) = sending.grant()
+            && let Some(bytes) = sending.grant(window)
         {
             self.orders.push_back((self.number, MakingOrder::Grant { bytes }));
         }
@@ -468,9 +474,9 @@ impl OutgoingSnapshots {
 
 impl Sending {
     /// The new grant for the apply role, if it is well above the current one.
-    fn grant(&mut self) -> Option<u64> {
+    fn grant(&mut self, window: usize) -> Option<u64> {
         let read = self.receivers.iter().map(|it| it.read_bytes).min()?;
-        let bytes = (read + SNAPSHOT_WINDOW_BYTES as u64).saturating_sub(self.head_bytes);
+        let bytes = (read + window as u64).saturating_sub(self.head_bytes);
         let is_worth_it = bytes >= self.granted + SNAPSHOT_PIECE_BYTES as u64;
         (is_worth_it && !self.is_complete).then(|| {
             self.granted = bytes;

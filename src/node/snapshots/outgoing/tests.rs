@@ -162,6 +162,16 @@ fn apply_may_make_what_the_window_takes_and_more_as_it_is_read() {
 }
 
 #[test]
+fn the_window_is_small_only_while_memory_is_exhausted() {
+    let raft = leader_with_a_learner_behind();
+    let (mut outgoing, head) = sending(&raft);
+    outgoing.is_exhausted = true;
+    assert_eq!(granted(&mut outgoing), [EXHAUSTED_WINDOW_BYTES as u64 - head]);
+    outgoing.is_exhausted = false;
+    assert_eq!(granted(&mut outgoing), [WINDOW - head]);
+}
+
+#[test]
 fn no_more_is_sent_than_the_window_until_it_is_read() {
     let raft = leader_with_a_learner_behind();
     let (peer, last_index) = (learner_of(&raft), raft.commit_index());
