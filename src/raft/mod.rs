@@ -399,6 +399,7 @@ impl Raft {
             Body::AppendRequest { prev_index, prev_term, commit_index, round, entries } => {
                 if self.on_leader_contact(from) {
                     self.note_commit_notification(commit_index);
+                    self.rear_guard.note_released(commit_index);
                     let previous = (prev_index, prev_term);
                     self.on_append_request(from, previous, commit_index, round, entries);
                 }

@@ -46,6 +46,8 @@ impl SlowMembers {
         }
         let is_up = shared.state() == NodeState::Up;
         monitor.set_work_ms(shared.apply.work_nanos.load(Acquire) / 1_000_000);
+        let is_stalled = shared.apply.waits_for_memory.load(Relaxed);
+        raft.set_holding_back(is_stalled);
         let local = Local {
             unit_ms: (settings.election_timeout.as_millis() as Millis).max(2 * PING_INTERVAL_MS),
             applied: applied_index(shared),
@@ -58,7 +60,7 @@ impl SlowMembers {
             is_sending_snapshot: outgoing.readers().any(|(id, _)| !monitor.is_too_slow(id)),
         };
         if let Some(handover) = monitor.tick(raft, &local) {
-            log_handover(handover);
+            log_handover(handover, is_stalled);
         }
         if monitor.has_news() || links.is_ping_due(now_ms) {
             let room = shared.ledger.room(Pool::Replication) as u64;
@@ -87,8 +89,11 @@ impl SlowMembers {
     }
 }
 
-fn log_handover(Handover { target, reason }: Handover) {
+fn log_handover(Handover { target, reason }: Handover, is_stalled: bool) {
     match reason {
+        _ if is_stalled => {
+            log::warn!("transferring leadership to member {target}: this node is out of memory");
+        }
         Reason::Slow(resource) => log::warn!(
             "transferring leadership to member {target}: this node is slow; check its {}",
             resource.name()

@@ -19,6 +19,10 @@ pub(super) struct RearGuard {
     pub(super) applied_index: Index,
     /// The last entry that this member committed by itself, and is therefore the first to apply.
     pub(super) tried_index: Index,
+    /// Whether a leader has since applied that entry, so that it cannot be fatal.
+    is_survived: bool,
+    /// Whether the caller applies no entries for lack of memory.
+    pub(super) is_holding_back: bool,
     /// Whether the previous output deferred its append requests to the next one.
     has_deferred: bool,
 }
@@ -26,13 +30,18 @@ pub(super) struct RearGuard {
 impl RearGuard {
     pub(super) fn note_commit(&mut self, index: Index) {
         if self.is_on {
-            self.tried_index = index;
+            (self.tried_index, self.is_survived) = (index, false);
         }
+    }
+
+    /// A leader has reported `index` as committed.
+    pub(super) fn note_released(&mut self, index: Index) {
+        self.is_survived |= self.is_at_risk() && index >= self.tried_index;
     }
 
     /// Whether this member may still crash on an entry that no other member has survived.
     pub(super) fn is_at_risk(&self) -> bool {
-        self.is_on && self.applied_index < self.tried_index
+        self.is_on && self.applied_index < self.tried_index && !self.is_survived
     }
 }
 
@@ -50,6 +59,11 @@ impl Raft {
             self.dirty |= self.awaits_applied();
             self.rear_guard.applied_index = index;
         }
+    }
+
+    /// Reports whether the caller has stopped applying entries for lack of memory.
+    pub(crate) fn set_holding_back(&mut self, is_holding_back: bool) {
+        self.rear_guard.is_holding_back = is_holding_back;
     }
 
     /// Whether a message is waiting for the next [`Self::set_applied`].
@@ -81,9 +95,11 @@ impl Raft {
         }
     }
 
-    /// Whether this leader has yet to finish applying the entries from earlier terms.
+    /// Whether this leader is still applying the entries from earlier terms. One that holds them
+    /// back is not: it needs a new member to take over.
     pub(super) fn is_on_probation(&self) -> bool {
         matches!(&self.role, Role::Leader(leader) if self.released_index() < leader.noop_index)
+            && !self.rear_guard.is_holding_back
     }
 }
 

@@ -89,6 +89,13 @@ fn a_former_leader_acknowledges_nothing_until_it_has_survived_its_commits() {
 }
 
 #[test]
+fn a_former_leader_acknowledges_once_its_successor_has_survived_its_commits() {
+    let mut raft = applying_leader();
+    let output = pass(&mut raft, message(2, 1, 3, append((12, 2), 12, vec![noop(13, 3)])));
+    assert_eq!(sent_to(&output, 2), [&accepted(13, 0)]);
+}
+
+#[test]
 fn a_guarded_follower_ignores_keepalive_commits_and_pauses_timeouts() {
     let mut raft = guarded_follower();
     raft.submit(0, Ticket(1), payload(&[1]));
@@ -123,6 +130,17 @@ fn a_new_leader_changes_no_membership_until_it_has_survived_its_log() {
     pass(&mut raft, message(2, 1, 2, accepted(11, 0)));
     assert_eq!(raft.admit(applicant("new", 77)), Err(MembershipError::NoEntryOfOwnTerm));
     raft.set_applied(Index(11));
+    assert_eq!(raft.admit(applicant("new", 77)), Ok(Index(12)));
+}
+
+#[test]
+fn a_new_leader_that_holds_back_its_log_admits_members() {
+    let mut raft = leader_of(configuration(&[1, 2, 3], &[], &[]));
+    raft.set_rear_guard(true);
+    raft.set_applied(Index(10));
+    raft.set_holding_back(true);
+    assert_eq!(raft.admit(applicant("new", 77)), Err(MembershipError::NoEntryOfOwnTerm));
+    pass(&mut raft, message(2, 1, 2, accepted(11, 0)));
     assert_eq!(raft.admit(applicant("new", 77)), Ok(Index(12)));
 }
 

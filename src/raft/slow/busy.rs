@@ -63,12 +63,14 @@ pub(super) struct Workload {
     occupied_until_ms: Millis,
     leader: LeaderWork,
     rest_ms: Millis,
+    is_holding_back: bool,
 }
 
 impl Workload {
     /// Returns whether this member is occupied. That outlasts its cause, so that the next vitals
     /// report it.
     pub fn update(&mut self, raft: &Raft, local: &Local, time: Time) -> bool {
+        self.is_holding_back = raft.rear_guard.is_holding_back;
         self.committed.follow(raft.commit_index(), time);
         self.applied.follow(local.applied, time);
         if local.applied >= self.awaited.index {
@@ -81,9 +83,11 @@ impl Workload {
         time.now_ms < self.occupied_until_ms
     }
 
-    /// Whether the engine has been blocked for longer than any command should take.
+    /// Whether the engine waits for memory, or has been blocked for longer than any command should
+    /// take.
     fn is_stuck(&self, time: Time) -> bool {
-        self.awaited.age_ms(time).min(self.applied.age_ms(time)) > BUSY_MS_MAX
+        self.is_holding_back
+            || self.awaited.age_ms(time).min(self.applied.age_ms(time)) > BUSY_MS_MAX
     }
 }
 

@@ -152,7 +152,10 @@ impl Monitor {
     /// Why `member` would be a better leader than this one right now.
     fn advantage(&self, member: &Member, raft: &Raft, local: &Local) -> Option<Reason> {
         let theirs = member.fresh_vitals(self.time)?;
-        let is_fit = theirs.may_lead
+        // A member that joins a stuck leader is not told that its admission is committed, so it
+        // never comes up. Its id is the index of that entry.
+        let is_kept_down = self.is_stuck() && member.id.0 > local.applied.0;
+        let is_fit = (theirs.may_lead || is_kept_down)
             && !member.ineligible.is_waiting(self.time.now_ms)
             && raft.peer_status(member.id)?.state == ProgressState::Replicate
             && raft.configuration().voters.contains(&member.id)
@@ -200,4 +203,32 @@ fn a_leader_hands_over_if_its_engine_is_stuck_but_not_while_it_advances() {
     };
     assert!(handover_ms(Millis::MAX).is_some_and(|ms| ms.abs_diff(BUSY_MS_MAX) < 3000));
     assert_eq!(handover_ms(BUSY_MS_MAX - 1000), None);
+}
+
+#[test]
+fn a_leader_without_memory_hands_over_only_to_a_voter_that_can_apply_its_log() {
+    use crate::numbers::Index;
+    use crate::raft::testing::{at, configuration, settled_leader};
+
+    // Member 9 has joined after entry 8, and member 2 before it.
+    for (is_holding_back, id, may_lead, hands_over) in [
+        (true, 2, true, true),
+        (true, 2, false, false),
+        (true, 9, false, true),
+        (false, 2, true, false),
+        (false, 9, false, false),
+    ] {
+        let mut raft = settled_leader(configuration(&[1, 2, 9], &[], &[]), &[2, 9]);
+        raft.set_holding_back(is_holding_back);
+        let mut monitor = Monitor::default();
+        let local = Local { unit_ms: 400, applied: Index(8), ..Local::default() };
+        let vitals = super::Vitals { may_lead, applied: local.applied, ..Default::default() };
+        let handover = (0..10_000).step_by(50).find_map(|ms| {
+            raft.set_now(at(ms));
+            monitor.on_vitals(MemberId(id), vitals, 0, 0);
+            monitor.tick(&mut raft, &local)
+        });
+        let expected = hands_over.then_some(MemberId(id));
+        assert_eq!(handover.map(|it| it.target), expected, "{is_holding_back}, {id}, {may_lead}");
+    }
 }

@@ -5,7 +5,7 @@ use support::scratch::Scratch;
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout, Node, on_both_layouts};
 use crate::permit;
-use crate::process::{anonymous_memory, run_tool};
+use crate::process::{anonymous_memory, peak_anonymous_memory, run_tool};
 use crate::wait::{self, LONG};
 
 on_both_layouts!(
@@ -13,6 +13,7 @@ on_both_layouts!(
     a_leak_that_goes_on_leaves_reads_and_deletions,
     a_leaking_voter_restricts_all_nodes_until_it_has_memory_again,
     a_node_holds_back_entries_that_would_kill_it,
+    restarts_end_the_stall_of_a_whole_cluster,
 );
 
 const OPTIONS: &str =
@@ -136,6 +137,61 @@ fn a_node_holds_back_entries_that_would_kill_it(layout: Layout) {
     assert!(small.log().contains("applying no more log entries"));
     assert_eq!(client.call("CONFIG SET raft.quorum-reads no"), Value::ok());
     check_backup(small.port);
+
+    // As the leader, it would stop the other nodes too.
+    shorten_timeouts(&cluster);
+    wait::until_true("a handover", LONG, || {
+        cluster.client(cluster.leader()).call(&format!("RAFT.TRANSFER_LEADER {}", small.id()));
+        small.log().contains("this node is out of memory")
+    });
+}
+
+/// A handover takes five election timeouts.
+fn shorten_timeouts(cluster: &Cluster) {
+    for node in &cluster.nodes {
+        assert_eq!(node.client().call("CONFIG SET raft.election-timeout 500"), Value::ok());
+    }
+}
+
+/// The writes are accepted while the followers are paused, so any report comes too late.
+fn restarts_end_the_stall_of_a_whole_cluster(layout: Layout) {
+    let _permit = permit::heavy();
+    let mut cluster = Cluster::start_with(layout, OPTIONS);
+    let (first, followers) = (cluster.leader(), cluster.followers());
+    let mut client = cluster.client(first);
+    assert_eq!(client.call("DEBUG POPULATE 3000 key 10000"), Value::ok());
+    until_refused(&mut client, "DEBUG LEAK 524288");
+    // A new node would otherwise replay the leak.
+    cluster.fill(0);
+    followers.iter().for_each(|it| cluster[*it].pause());
+    let mut writers = [(); 48].map(|()| cluster.client(first));
+    for writer in &mut writers {
+        let mut last_index = || client.number::<u64>("raft_current_index");
+        let before = last_index();
+        writer.send_command("DEBUG LEAK 524288 FORCE");
+        wait::until_true("a new entry", LONG, || last_index() > before);
+    }
+    followers.iter().for_each(|it| cluster[*it].resume());
+    cluster[first].wait_for("mem_is_stalled", "yes");
+    shorten_timeouts(&cluster);
+
+    // The next leader stalls too, and must still admit the new node and send it a snapshot.
+    let replace = |cluster: &mut Cluster, position: usize| {
+        assert!(peak_anonymous_memory(cluster[position].pid()) < LIMIT_BYTES);
+        cluster[position].kill();
+        let options = format!("{} {OPTIONS} --raft.election-timeout 500", layout.option());
+        cluster.restart(position, &options);
+        cluster[position].wait_for("raft_state", "up");
+        cluster.client(position).wait_for_reply("STRLEN key:0", &Value::Integer(10_000));
+    };
+    replace(&mut cluster, first);
+    assert_eq!(cluster.client(first).call("DEL key:1"), Value::Integer(1));
+    // That former leader, which is still stalled, is needed for the next quorum.
+    let has_led = |it: &usize| cluster[*it].log().contains("elected leader");
+    let (former, others): (Vec<_>, Vec<_>) = followers.into_iter().partition(has_led);
+    others.into_iter().chain(former).for_each(|position| replace(&mut cluster, position));
+    cluster.client(first).wait_for_reply("SET key:0 again", &Value::ok());
+    assert_eq!(cluster.client(first).call("DBSIZE"), Value::Integer(2999));
 }
 
 #[test]

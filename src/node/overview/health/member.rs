@@ -86,8 +86,8 @@ fn low_memory(member: &Member) -> Option<Warning> {
     if member.text("mem_is_stalled") == Some("yes") {
         return Some(Condition::OUT_OF_MEMORY.warning(
             format!("{} is out of memory and has stopped applying writes.", member.name()),
-            "If the other nodes serve reads, restart it. Otherwise set raft.quorum-reads to no on \
-             it, take a backup, and restore that on nodes with more memory.",
+            "If no node serves reads, set raft.quorum-reads to no on it and take a backup. Then \
+             restart the stalled nodes one at a time, followers first.",
         ));
     }
     // Older releases lack the second field, and always reject writes.
