@@ -157,11 +157,11 @@ fn shorten_timeouts(cluster: &Cluster) {
 fn restarts_end_the_stall_of_a_whole_cluster(layout: Layout) {
     let _permit = permit::heavy();
     let mut cluster = Cluster::start_with(layout, OPTIONS);
-    let (first, followers) = (cluster.leader(), cluster.followers());
+    let (first, mut followers) = (cluster.leader(), cluster.followers());
     let mut client = cluster.client(first);
     assert_eq!(client.call("DEBUG POPULATE 3000 key 10000"), Value::ok());
     until_refused(&mut client, "DEBUG LEAK 524288");
-    // A new node would otherwise replay the leak.
+    // This compacts the log, from which a new node would replay the leak.
     cluster.fill(0);
     followers.iter().for_each(|it| cluster[*it].pause());
     let mut writers = [(); 48].map(|()| cluster.client(first));
@@ -186,10 +186,9 @@ fn restarts_end_the_stall_of_a_whole_cluster(layout: Layout) {
     };
     replace(&mut cluster, first);
     assert_eq!(cluster.client(first).call("DEL key:1"), Value::Integer(1));
-    // That former leader, which is still stalled, is needed for the next quorum.
-    let has_led = |it: &usize| cluster[*it].log().contains("elected leader");
-    let (former, others): (Vec<_>, Vec<_>) = followers.into_iter().partition(has_led);
-    others.into_iter().chain(former).for_each(|position| replace(&mut cluster, position));
+    // The second leader goes last, so that a quorum depends on it while it is stalled.
+    followers.sort_by_key(|it| cluster[*it].log().contains("elected leader"));
+    followers.into_iter().for_each(|position| replace(&mut cluster, position));
     cluster.client(first).wait_for_reply("SET key:0 again", &Value::ok());
     assert_eq!(cluster.client(first).call("DBSIZE"), Value::Integer(2999));
 }
