@@ -70,7 +70,7 @@ use self::slow_members::SlowMembers;
 use self::upgrade::Upgrade;
 use self::usage::UsageExchange;
 use crate::level::Feature;
-use crate::limits::{APPLY_LAG_MAX, IDLE_SLEEP_MS, TICK_MS};
+use crate::limits::{IDLE_SLEEP_MS, TICK_MS};
 use crate::logging;
 use crate::net::peer::{LinkEvent, Links};
 use crate::net::ring::Ring;
@@ -295,18 +295,6 @@ impl RaftRole {
         queued > 0
     }
 
-    /// Whether the apply role is so far behind that clients should wait.
-    fn apply_lags(&self) -> bool {
-        let Some(member) = &self.member else { return false };
-        let lag = member.raft.commit_index().0.saturating_sub(applied_index(&self.shared).0);
-        if lag == 0 {
-            return false;
-        }
-        // Unapplied entries stay in the log, whatever its budget.
-        let lag_bytes = member.raft.log_bytes() as u64 / member.raft.log_entries().max(1) * lag;
-        lag > APPLY_LAG_MAX || lag_bytes > self.pool.fit(self.settings.log_budget).bytes as u64
-    }
-
     #[inline]
     fn on_message(&mut self, ring: &mut Ring, message: ToRaft) {
         let now_ms = self.now.monotonic_ms;
@@ -378,8 +366,7 @@ impl RaftRole {
     }
 
     fn drain_links(&mut self, ring: &mut Ring) -> bool {
-        let refuses_entries = self.pool.is_full() && self.apply_lags();
-        let now_ms = self.now.monotonic_ms;
+        let (log_budget, now_ms) = (self.settings.log_budget, self.now.monotonic_ms);
         let Some(member) = &mut self.member else { return false };
         self.coalescer.release(now_ms, |message| member.links.send(ring, message));
         member.links.hand_on(ring);
@@ -390,7 +377,9 @@ impl RaftRole {
                 // Unapplied entries cannot be compacted. The leader sends these again.
                 LinkEvent::Message(Message {
                     body: Body::AppendRequest { entries, .. }, ..
-                }) if refuses_entries && !entries.is_empty() => {}
+                }) if !entries.is_empty()
+                    && self.pool.apply_lags(&member.raft, log_budget, &self.shared)
+                    && !self.pool.has_room(&member.raft, &self.shared.ledger) => {}
                 LinkEvent::Message(message) => {
                     self.coalescer.on_message(&message, now_ms);
                     member.hear(message);
@@ -433,10 +422,11 @@ impl RaftRole {
     fn tick(&mut self, ring: &mut Ring) {
         self.timekeeper.tick(&self.shared.raft, self.now);
         self.refresh_settings();
-        // A node that waits for memory refuses writes instead.
-        let lags = self.apply_lags() && !self.shared.apply.waits_for_memory.load(Ordering::Relaxed);
         let Some(member) = &mut self.member else { return };
         let (shared, settings, now_ms) = (&*self.shared, &self.settings, self.now.monotonic_ms);
+        // A node that waits for memory refuses writes instead.
+        let lags = self.pool.apply_lags(&member.raft, settings.log_budget, shared)
+            && !shared.apply.waits_for_memory.load(Ordering::Relaxed);
         let (election_ms, heartbeat_ms) =
             (settings.raft.election_timeout_ms, settings.raft.heartbeat_interval_ms);
         self.next_tick_ms = now_ms + TICK_MS;

@@ -18,7 +18,7 @@ use super::applied_index;
 use super::compaction::{self, LogBudget};
 use super::member::MemberState;
 use crate::engine::base::pools::Pool::Replication;
-use crate::limits::{SNAPSHOT_WINDOW_BYTES, TICK_MS};
+use crate::limits::{APPLY_LAG_MAX, SNAPSHOT_WINDOW_BYTES, TICK_MS};
 use crate::net::ring::Ring;
 use crate::node::memory::{Charge, Ledger, Stage, gauge};
 use crate::node::runtime::mailbox::{Mailbox, ToApply};
@@ -37,10 +37,9 @@ const FORGET_MS: Millis = 30_000;
 
 pub(super) struct ReplicationPool {
     charge: Charge,
-    /// The following three are as of the last tick.
+    /// The following two are as of the last tick.
     other_bytes: usize,
     log_bytes_max: usize,
-    is_full: bool,
     last_transfer_ms: Millis,
 }
 
@@ -50,7 +49,6 @@ impl ReplicationPool {
             charge: ledger.charge(Replication),
             other_bytes: 0,
             log_bytes_max: usize::MAX,
-            is_full: false,
             last_transfer_ms: 0,
         }
     }
@@ -60,8 +58,25 @@ impl ReplicationPool {
         self.charge.set(raft.log_bytes() + self.other_bytes);
     }
 
-    pub fn is_full(&self) -> bool {
-        self.is_full
+    /// Whether a follower may add to its unapplied entries. It must ask for each message, because a
+    /// tick's worth can be tens of megabytes.
+    pub fn has_room(&mut self, raft: &Raft, ledger: &Ledger) -> bool {
+        self.charge(raft);
+        // A backlog makes a store short one step before its memory is exhausted. The other step is
+        // for the messages that have already arrived.
+        ledger.room(Replication) > 0
+            && ledger.stage_with(2 * ledger.pools().step()) < Stage::Exhausted
+    }
+
+    /// Whether the apply role is so far behind that clients should wait.
+    pub fn apply_lags(&self, raft: &Raft, budget: LogBudget, shared: &Shared) -> bool {
+        let lag = raft.commit_index().0.saturating_sub(applied_index(shared).0);
+        if lag == 0 {
+            return false;
+        }
+        // Unapplied entries stay in the log, whatever its budget.
+        let lag_bytes = raft.log_bytes() as u64 / raft.log_entries().max(1) * lag;
+        lag > APPLY_LAG_MAX || lag_bytes > self.fit(budget).bytes as u64
     }
 
     /// Lowers the log's budget to what the pool can hold.
@@ -81,7 +96,6 @@ impl ReplicationPool {
             + shared.bus.backlog.bytes();
         self.charge(raft);
         let room = ledger.room(Replication);
-        self.is_full = room == 0;
         // The last third lets the rest of the pool grow until the log has made way.
         let available = raft.log_bytes().saturating_add(room);
         self.log_bytes_max = (available / 3 * 2).max(pools.transfer_floor());
@@ -99,7 +113,7 @@ impl ReplicationPool {
         let is_recent = |ms| now_ms < ms + STALLED_MS * effort as Millis;
         let refill = room.max(pools.transfer_floor()) / (FILL_MS / TICK_MS) as usize / effort;
         raft.limit_rate(progress_ms.is_some_and(is_recent).then_some(refill));
-        if self.is_full && !outgoing.is_beginning() {
+        if room == 0 && !outgoing.is_beginning() {
             compaction::drop_through(raft, outgoing, applied_index(shared));
             self.charge(raft);
             if raft.log_bytes() > pools.transfer_floor() && ledger.excess(Replication) > 0 {

@@ -1,7 +1,14 @@
+use std::sync::atomic::AtomicU64;
+
+use rkyv::util::AlignedVec;
+
 use super::*;
 use crate::config::Settings;
 use crate::node::bootstrap::Startup;
+use crate::node::memory::Ledger;
 use crate::node::runtime::settings::SharedSettings;
+use crate::numbers::Ticket;
+use crate::raft::types::Payload;
 
 /// The raft role of a node that has just created a cluster.
 fn role() -> RaftRole {
@@ -51,5 +58,26 @@ fn expired_keys_get_entries_of_their_own_while_the_apply_role_is_behind() {
         role.turn(&mut ring, Now { monotonic_ms: ms, unix_ms: ms });
         let after = role.member.as_ref().unwrap().raft.commit_index();
         assert_eq!(after.0 - before.0, appended, "at {ms} ms");
+    }
+}
+
+#[test]
+fn a_backlog_stops_between_ticks_and_before_it_makes_a_store_short() {
+    const MB: u64 = 1 << 20;
+    static IN_USE: AtomicU64 = AtomicU64::new(0);
+    for (others_mb, backlog_mb) in [(100, 108), (200, 24), (214, 18)] {
+        let ledger = Ledger::with_gauge(256 * MB, || IN_USE.load(Ordering::Relaxed));
+        let (mut pool, mut raft) = (ReplicationPool::new(&ledger), role().member.unwrap().raft);
+        let mut value = AlignedVec::new();
+        value.resize(MB as usize, 0);
+        let payload = Payload::new(value);
+        let taken = (1..=256).take_while(|&ticket| {
+            IN_USE.store(others_mb * MB + raft.log_bytes() as u64, Ordering::Relaxed);
+            let has_room = pool.has_room(&raft, &ledger);
+            raft.submit(0, Ticket(ticket), payload.clone());
+            raft.take_output();
+            has_room
+        });
+        assert_eq!(taken.count(), backlog_mb, "with {others_mb} MB");
     }
 }
