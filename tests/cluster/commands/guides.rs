@@ -232,8 +232,11 @@ fn a_port_that_is_taken_for_a_moment_is_waited_for() {
         let tells = || node.complaints().contains(&format!("port {taken} is in use; trying again"));
         wait::until_true("the node tells that it waits", LONG, tells);
         drop(listener);
-        let mut client = Client::wait_for_port(port);
-        client.wait_for_reply("SET k v", &Value::ok());
+        // Until then, a connection may reach a listener that is about to close: that of a failed
+        // attempt, or a copy of ours in a process that another test is spawning.
+        let has_ports = || node.complaints().contains("state is now joining");
+        wait::until_true("the node has its ports", LONG, has_ports);
+        Client::connect(port).wait_for_reply("SET k v", &Value::ok());
     }
 }
 
