@@ -8,7 +8,7 @@ use rustix::process::Signal;
 use support::scratch::Scratch;
 
 use crate::client::{Client, Value};
-use crate::cluster::start_node;
+use crate::cluster::{Node, start_node};
 use crate::permit;
 use crate::process::{PEER_PORT_OFFSET, Process, binary, free_ports};
 use crate::wait::{self, LONG};
@@ -228,15 +228,13 @@ fn a_port_that_is_taken_for_a_moment_is_waited_for() {
         // The kernel frees the previous node's ports shortly after it exits.
         let bind = || TcpListener::bind((Ipv4Addr::LOCALHOST, taken)).ok();
         let listener = wait::until("a free port", LONG, bind);
-        let node = start_node(port, "--init");
-        let tells = || node.complaints().contains(&format!("port {taken} is in use; trying again"));
-        wait::until_true("the node tells that it waits", LONG, tells);
+        let node = Node::new(port, start_node(port, "--init"));
+        node.wait_for_log(&format!("port {taken} is in use; trying again"));
         drop(listener);
         // Until then, a connection may reach a listener that is about to close: that of a failed
         // attempt, or a copy of ours in a process that another test is spawning.
-        let has_ports = || node.complaints().contains("state is now joining");
-        wait::until_true("the node has its ports", LONG, has_ports);
-        Client::connect(port).wait_for_reply("SET k v", &Value::ok());
+        node.wait_for_log("state is now joining");
+        node.client().wait_for_reply("SET k v", &Value::ok());
     }
 }
 
