@@ -58,42 +58,37 @@ fn start_local(shells: &Shells, line: &str) -> Process {
 
 #[test]
 fn the_readme_can_be_typed() {
+    let _permit = crate::permit::heavy();
     let Some(shells) = Shells::open() else { return };
     let page = Page::read("README.md");
-    stop(start_local(&shells, page.command("cargo run --release -- local")));
     let local = start_local(&shells, page.command("mayfly local"));
     shells.run_until(0, page.command("redis-cli -p 5002 set"), "OK");
     shells.run_until(0, page.command("redis-cli -p 5003 get"), "hello");
     let status = page.command("mayfly status");
     wait::until_true("the state of all nodes", LONG, || shells.run(0, status).contains(":5003"));
+    let rates = shells.run(0, page.command("redis-benchmark"));
+    assert_eq!(rates.matches("requests per second").count(), 2, "{rates}");
+    println!("{}", shells.run(0, page.command("cargo run")));
+    assert!(shells.read("latency.hgrm").contains("Percentile"));
     stop(local);
-    stop(start_local(&shells, page.command("mayfly local --shards")));
+    stop(start_local(&shells, page.command("mayfly local --memory-limit")));
 
     let line = page.command("mayfly node --bind");
     let mut nodes = start_three(&shells, line);
-    let ready = page.command("RAFT.WAIT_READY");
-    let address = |place| format!("{}:5001", shells.places.address(place));
-    for place in 0..3 {
-        shells.run_until(place, &ask(&address(place), ready), "OK");
-    }
-    shells.run_until(0, &ask(&address(1), "SET kept safe"), "OK");
+    let ready = page.command("redis-cli -h 10.0.0.1");
+    let ready = |place| ready.replace("10.0.0.1", &shells.places.address(place).to_string());
+    (0..3).for_each(|place| shells.run_until(place, &ready(place), "OK"));
+    shells.run_until(0, &ask("10.0.0.2:5001", "SET kept safe"), "OK");
     // Two rolling restarts, so that no process that saw the write is left.
     for place in [0, 1, 2, 0, 1, 2] {
         stop(nodes.remove(0));
         nodes.push(shells.start(place, &on_machine(&shells, line, place)).0);
-        shells.run_until(place, &ask(&address(place), ready), "OK");
+        shells.run_until(place, &ready(place), "OK");
     }
-    shells.run_until(2, &ask(&address(0), "GET kept"), "safe");
-    let import = page.command("mayfly import").replace("host:port", "10.0.0.3:6379");
-    move_in(&shells, &format!("{import} --flush --yes -t 30 -h 10.0.0.2"), &address(1));
-    let help = shells.run(0, page.command("mayfly node --help"));
-    assert!(help.contains("--peers"), "{help}");
+    shells.run_until(2, &ask("10.0.0.1:5001", "GET kept"), "safe");
     page.check_complete(&[
         ("cargo install", "it builds for minutes"),
-        ("cargo run --release -p mayfly-loadgen -- failover", "loadgen/tests does the same"),
-        ("docker", "it needs Docker; tests/deploy runs the image without it"),
         ("tests/run", "it runs this test"),
-        ("cargo doc --open", "it opens a browser"),
     ]);
 }
 

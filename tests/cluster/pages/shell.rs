@@ -18,8 +18,8 @@ use crate::wait::{self, LONG};
 /// A fake cargo that runs the existing binary instead of building for minutes.
 const CARGO: &str = r#"#!/bin/sh
 case "$*" in
-"run --release -- "*) shift 3; exec mayfly "$@" ;;
-*) echo "this cargo runs mayfly and builds nothing: $*" >&2; exit 64 ;;
+"run --release -p mayfly-loadgen -- "*) shift 5; exec mayfly-loadgen "$@" ;;
+*) echo "this cargo runs the load generator and builds nothing: $*" >&2; exit 64 ;;
 esac
 "#;
 
@@ -42,6 +42,7 @@ impl Shells {
         let programs = folder.join("bin");
         fs::create_dir_all(&programs).unwrap();
         let program = fs::canonicalize(binary()).unwrap();
+        symlink(program.with_file_name("mayfly-loadgen"), programs.join("mayfly-loadgen")).unwrap();
         symlink(program, programs.join("mayfly")).unwrap();
         let cargo = programs.join("cargo");
         fs::write(&cargo, CARGO).unwrap();
