@@ -39,6 +39,7 @@ mod silent_members;
 mod slow_members;
 mod slow_receivers;
 mod snapshot_transfer;
+mod takeover;
 mod upgrade;
 mod usage;
 
@@ -67,6 +68,7 @@ use self::settings::RaftSettings;
 use self::sharding::ShardWatch;
 use self::silent_members::{SilentMembers, skip_blocked_clients};
 use self::slow_members::SlowMembers;
+use self::takeover::Takeover;
 use self::upgrade::Upgrade;
 use self::usage::UsageExchange;
 use crate::level::Feature;
@@ -136,6 +138,7 @@ pub struct RaftRole {
     memory_watch: MemoryWatch,
     memory_reporter: MemoryReporter,
     replica_waits: ReplicaWaits,
+    takeover: Takeover,
     failover: Failover,
     forwarder: Forwarder,
     departures: Departures,
@@ -192,6 +195,7 @@ impl RaftRole {
             memory_watch: MemoryWatch::new(pressure),
             memory_reporter: MemoryReporter::default(),
             replica_waits: ReplicaWaits::default(),
+            takeover: Takeover::default(),
             failover: Failover::default(),
             forwarder: Forwarder::default(),
             departures: Departures::default(),
@@ -214,7 +218,11 @@ impl RaftRole {
     /// The longest that the core may sleep.
     pub fn sleep_ms_max(&self) -> Millis {
         let now_ms = self.now.monotonic_ms;
-        let due = [self.coalescer.left_ms(now_ms), self.commit_notifier.left_ms(now_ms)];
+        let due = [
+            self.coalescer.left_ms(now_ms),
+            self.commit_notifier.left_ms(now_ms),
+            self.takeover.left_ms(),
+        ];
         due.into_iter().flatten().min().unwrap_or(TICK_MS)
     }
 
@@ -380,6 +388,9 @@ impl RaftRole {
                 }) if !entries.is_empty()
                     && self.pool.apply_lags(&member.raft, log_budget, &self.shared)
                     && !self.pool.has_room(&member.raft, &self.shared.ledger) => {}
+                LinkEvent::Message(message @ Message { body: Body::TimeoutNow, .. }) => {
+                    self.takeover.on_timeout_now(&mut member.raft, message, now_ms);
+                }
                 LinkEvent::Message(message) => {
                     self.coalescer.on_message(&message, now_ms);
                     member.hear(message);
@@ -412,6 +423,7 @@ impl RaftRole {
                 }
             }
         }
+        self.takeover.poll(&mut member.raft, now_ms);
         for (id, finding) in findings {
             self.consistency.on_digest(&member.raft, &self.shared, id, finding);
         }

@@ -182,6 +182,16 @@ impl Raft {
             // partitioned or removed member cannot depose it. Leadership transfers (3.10) are
             // exempt.
             Body::VoteRequest { transfer: false, .. } if self.is_leader_live() => false,
+            // The target of an aborted transfer probably loses, and nobody else would campaign for
+            // a whole election timeout.
+            Body::VoteRequest { last_index, last_term, .. }
+                if self.is_leader() && !self.is_up_to_date(*last_index, *last_term) =>
+            {
+                self.become_follower(term, None);
+                let retry_ms = self.now.monotonic_ms + self.config.heartbeat_interval_ms;
+                self.election_deadline_ms = retry_ms;
+                true
+            }
             Body::AppendRequest { .. }
             | Body::SnapshotOffer { .. }
             | Body::Busy { leads: true, .. } => {

@@ -97,3 +97,20 @@ fn an_aborted_transfer_keeps_the_leader() {
     let mut follower = voter(2, &[1, 2, 3]);
     assert!(!follower.abort_transfer());
 }
+
+#[test]
+fn a_leader_that_an_outdated_target_deposes_campaigns_again_soon() {
+    for is_outdated in [true, false] {
+        let mut raft = three();
+        raft.transfer_leadership(Some(MemberId(3))).unwrap();
+        raft.abort_transfer();
+        if is_outdated {
+            raft.tick_entry();
+        }
+        pass(&mut raft, message(3, 1, 3, ask_votes(3)));
+        assert!(!raft.is_leader());
+        let output = tick_at(&mut raft, T / 2);
+        let campaigns = matches!(sent_to(&output, 2)[..], [Body::PreVoteRequest { .. }]);
+        assert_eq!(campaigns, is_outdated);
+    }
+}
