@@ -40,7 +40,7 @@ const GROWS: &str = "a string takes all that is written";
 /// The crate's test binaries.
 pub struct Programs {
     pub unit: PathBuf,
-    /// The suites' binaries, by name.
+    /// The suites' binaries, by name. `mayfly` has the simulations among the unit tests.
     pub suites: BTreeMap<&'static str, PathBuf>,
 }
 
@@ -161,6 +161,6 @@ fn compile(folder: &Path) -> Programs {
         let path = lines.find_map(|line| line.split("\"executable\":\"").nth(1)?.split('"').next());
         PathBuf::from(path.unwrap_or_else(|| panic!("no test program of {target}")))
     };
-    let suites = SUITES.map(|(name, _)| (name, program(name)));
-    Programs { unit: program("mayfly"), suites: suites.into() }
+    let names = SUITES.iter().map(|(name, _)| *name).chain(["mayfly"]);
+    Programs { unit: program("mayfly"), suites: names.map(|it| (it, program(it))).collect() }
 }

@@ -49,9 +49,6 @@ pub enum Invariant {
     LeaseCoversCommits,
     /// Every command gets a reply or is aborted. Without faults, it gets a reply.
     EveryCommandEnds,
-    /// After an entry that crashes every node that applies it, some voter survives with all
-    /// acknowledged batches.
-    RearGuard,
 }
 
 impl fmt::Display for Invariant {

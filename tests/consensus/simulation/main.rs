@@ -24,7 +24,6 @@ mod cluster;
 mod consensus;
 mod core;
 mod costs;
-mod fatal;
 mod faults;
 mod features;
 #[path = "../fixtures.rs"]

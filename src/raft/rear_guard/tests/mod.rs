@@ -1,3 +1,7 @@
+mod fatal;
+mod stalls;
+mod world;
+
 use crate::raft::message::Body;
 use crate::raft::testing::{
     T, accepted, append, applicant, at, configuration, entry, leader_of, message, noop, pass,
