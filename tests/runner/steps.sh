@@ -29,10 +29,6 @@ prepare() {
 step() {
     local log=$logs/$1.log only=${failed_tests[$1]:-}
     [[ -z $chosen || " $chosen " == *" $1 "* ]] || return 0
-    if is_omitted "$1"; then
-        echo "omitted, since it has passed with these sources: $1" | tee -a $results
-        return
-    fi
     say "started: $1 (log: $log)"
     if measure "$@" >"$log" 2>&1; then
         grep -aE '^(test result: ok. [1-9]|Ran [0-9]+ test|instructions: |ok +at )' "$log" || true
@@ -74,13 +70,13 @@ build_tests() { { build --workspace && build --workspace "$@"; } >$logs/build.js
 # Prints the field $2 of what cargo reported about the test program of the target $1. It builds that
 # program unless the run has built all of them.
 built() {
-    local report=$logs/build.json target=(--workspace --test "$1") part=$logs/$BASHPID.json
+    local report=$logs/build.json selection=(--workspace --test "$1") part=$logs/$BASHPID.json
     case $1 in
-    mayfly*) target=(--package "${1/_/-}" --lib) ;;
-    tidy) target=(--package tidy) ;;
+    mayfly*) selection=(--package "${1/_/-}" --lib) ;;
+    tidy) selection=(--package tidy) ;;
     esac
     [ -s $report ] || report=$logs/build-$1.json
-    [ -s "$report" ] || { build "${target[@]}" >$part && mv $part "$report"; } || return
+    [ -s "$report" ] || { build "${selection[@]}" >$part && mv $part "$report"; } || return
     grep -E "\"kind\":\[\"(test|lib)\"\][^}]*\"name\":\"$1\".*\"executable\":\"" "$report" |
         tail -1 | sed -E "s/.*\"$2\":\"([^\"]*)\".*/\1/"
 }
@@ -141,7 +137,6 @@ finish() {
         awk '{ cost[$2] += $1 } END { for (it in cost) printf "%6.1f  %s\n", cost[it], it }' \
             $logs/costs.txt | sort -rn | sed -n 1,20p
     fi
-    record_passes
     say "steps:"
     cat $results
     for name in $chosen; do

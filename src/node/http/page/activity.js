@@ -1,3 +1,4 @@
+// biome-ignore-all lint/correctness/noUnusedVariables: the page's scripts share one scope.
 // What the cluster is busy with: imports, clients and slow commands.
 
 // The client names of the commands that load data through the client port.
