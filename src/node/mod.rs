@@ -7,7 +7,8 @@
 //! - [`runtime`]: mailboxes, settings and shared status.
 //! - [`lifecycle`], [`bootstrap`], [`recovery`], [`snapshots`], [`import`], [`export`],
 //!   [`sharding`], [`session`]: features, which know no role.
-//! - [`net_role`], [`raft_role`], [`apply_role`]: the roles. They talk only through mailboxes.
+//! - [`net_role`], [`raft_role`], [`apply_role`]: the roles. They send each other work through
+//!   mailboxes, and publish their status in shared atomics.
 //! - [`cores`]: the threads and event loops that run the roles.
 
 pub mod apply_role;

@@ -1,7 +1,4 @@
 //! Writes JSON.
-//!
-//! serde_json is avoided because it implements `PartialEq<Value>` for integers. That would break
-//! type inference in programs that link this library.
 
 /// One encoded value.
 pub struct Json(String);
