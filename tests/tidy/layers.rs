@@ -1,5 +1,5 @@
-//! Imports point one way: between the top-level modules, and between the folders of `engine` and
-//! of `node`.
+//! Imports point one way: between the top-level modules, and between the folders of `engine`, of
+//! `node` and of the net role.
 
 use std::collections::BTreeSet;
 
@@ -8,11 +8,25 @@ use crate::source::Source;
 use crate::{root, tracked};
 
 /// The layers within a module, lowest first. Those that share a layer may import each other.
-const LAYERS: [(&str, &[&str]); 2] = [
+const LAYERS: [(&str, &[&str]); 3] = [
     ("", &["shard", "raft engine", "wire", "snapshot", "net", "node"]),
     (
         "engine::",
         &["base", "types", "keyspace", "command", "state", "export", "handlers script", "run"],
+    ),
+    (
+        "node::net_role::",
+        &[
+            "env",
+            "upstream",
+            "client",
+            "pass",
+            "features",
+            "memory",
+            "forwarding",
+            "gate",
+            "stages NetRole",
+        ],
     ),
 ];
 
@@ -115,13 +129,23 @@ fn imports_follow_the_layers() {
 #[test]
 fn the_methods_of_large_types_stay_in_their_folder() {
     for (path, text) in sources() {
-        for (name, home) in [("Keyspace", "engine/keyspace/operations/"), ("Engine", "engine/run/")]
-        {
+        for (name, home) in [
+            ("Keyspace", "engine/keyspace/operations/"),
+            ("Engine", "engine/run/"),
+            ("NetRole", "node/net_role/stages/"),
+        ] {
             let is_home = [home, "test", "compat"].iter().any(|it| path.contains(it))
                 || text.contains(&format!("struct {name} {{"));
             assert!(is_home || !text.contains(&format!("impl {name} {{")), "{name} in {path}");
         }
     }
+}
+
+#[test]
+fn the_net_role_has_its_methods_in_few_files() {
+    let files = sources().into_iter().filter(|(_, text)| text.contains("impl NetRole {"));
+    let paths = Vec::from_iter(files.map(|(path, _)| path));
+    assert!((1..=8).contains(&paths.len()), "give new state a component of its own: {paths:?}");
 }
 
 #[test]
@@ -136,6 +160,8 @@ fn forbidden_imports_and_cycles_are_found() {
         ("engine/state/locks.rs", "use crate::engine::handlers::Context;", 1),
         ("engine/command/row.rs", "use crate::engine::handlers::Context;", 0),
         ("engine/run/mod.rs", "use crate::engine::reply::Reply;", 1),
+        ("node/net_role/client/mod.rs", "use super::{env::A, gate::B};", 1),
+        ("node/net_role/gate/mod.rs", "use super::{NetRole, client::A};", 1),
         ("node/net_role/mod.rs", "use super::raft_role::A;", 1),
         ("node/net_role/mod.rs", "#[cfg(test)]\nuse super::raft_role::A;", 0),
     ];

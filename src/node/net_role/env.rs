@@ -10,7 +10,7 @@ use crate::node::info::NodeView;
 use crate::node::runtime::mailbox::{ClientHandle, Mailbox, ToApply, ToNet, ToRaft};
 use crate::node::runtime::settings::Live;
 use crate::node::runtime::shared::Shared;
-use crate::numbers::Stream;
+use crate::numbers::{Millis, Stream};
 use crate::raft::Now;
 
 /// The mailboxes to which a net role sends.
@@ -22,13 +22,15 @@ pub struct Mailboxes {
 }
 
 /// The environment of a net role: its identity, the rest of the node, the settings and the time.
-pub(super) struct Env {
+pub(crate) struct Env {
     /// The index of this net role, which also identifies its proposal queue.
     pub stream: Stream,
     pub mailboxes: Mailboxes,
     pub shared: Arc<Shared>,
     pub settings: Live,
     pub now: Now,
+    /// While no leader takes proposals: the time on Raft's clock for request timeouts.
+    pub leaderless_ms: Option<Millis>,
 }
 
 impl Env {

@@ -1,81 +1,36 @@
 //! The net role: serves the client connections of one core.
 //!
 //! It parses requests, batches the commands of all its clients into a *pass*, submits the pass to
-//! the raft and apply roles, and sends each client its replies in request order.
+//! the raft and apply roles, and sends each client its replies in request order. Start reading at
+//! `stages::request`, which follows one request.
 //!
-//! [`NetRole`] owns the components listed in its fields. They keep their state private, and never
-//! call the role. Its own methods move requests between them, with one file for each stage:
+//! [`NetRole`] owns the components listed in its fields, which never call the role. Each folder
+//! imports only those listed before it:
 //!
-//! 1. `connections` accepts clients, `reserve` handles those beyond `maxclients`, and `input`
-//!    receives their bytes, as far as they have `credit`.
-//! 2. `dispatch` parses each command, checks it (`admission`) and routes it: to the client's open
-//!    `transaction`, to `local_commands` if the node answers it itself, or else into the `pass`.
-//! 3. [`NetRole::turn`] submits the pass and handles the messages from other roles.
-//! 4. `replies` writes the replies to a finished pass.
-//! 5. `holds` resumes the clients that have waited.
-//!
-//! `pubsub`, `tracking`, `replicas`, `sentinel`, `pipeline` and `time_slice` keep their state in
-//! each client. `proposals` adds the node's own commands to a pass. `surveys` and `node_messages`
-//! reach the clients of other net roles and nodes. `pool` bounds the memory of all clients
-//! together, and `fan_out` stores the output for many of them once. On a shard that serves plain
-//! clients, `forwarding` takes their commands at stage 2.
+//! 1. `upstream`: the requests that a plain client has on other shards.
+//! 2. `client`: the client table, each client's state, and its waits.
+//! 3. `pass`: the batch that is being filled, and its replies.
+//! 4. `features`: Pub/Sub, tracking, MONITOR, users and so on.
+//! 5. `memory`: the limits on clients' input and output.
+//! 6. `forwarding`: runs the commands of plain clients on the shards that own their keys.
+//! 7. `gate`: the checks, which decide whether a request runs, waits or is refused.
+//! 8. `stages`: the role's own methods, which act on those verdicts and on the replies.
 //!
 //! The role stops parsing a client while it waits for another role, while it has too many unread
-//! replies (output backpressure), or while it is in one of the `hold_queues`. The client is then
-//! *on hold*: its input goes to a `backlog`, and `read_ahead` decides when to stop reading.
+//! replies (output backpressure), or while a check makes it wait. The client is then *on hold*: its
+//! input goes to a `backlog`, and `read_ahead` decides when to stop reading.
 
-mod aborted;
-mod access;
-mod admission;
-mod arrival;
-mod attachments;
-mod backlog;
-mod blocked;
-mod buffers;
-mod cleanup;
-mod clients;
-mod command_stats;
-mod connections;
-mod credit;
-mod dispatch;
-mod drain;
+mod client;
 mod env;
-mod fan_out;
+mod features;
 mod forwarding;
-mod hold_queues;
-mod holds;
-mod input;
-mod local_commands;
-mod migrations;
-mod monitor;
-mod moving;
-mod node_messages;
-mod outage;
+mod gate;
+mod memory;
 mod pass;
-mod pattern_deletes;
-mod pause;
-mod pending_exec;
-mod pipeline;
-mod pool;
-mod proposals;
-mod pubsub;
-mod read_ahead;
-mod redirects;
-mod replicas;
-mod replies;
-mod reply_buffer;
-mod reserve;
-mod script_reads;
-mod sentinel;
-mod sharding;
-mod surveys;
+mod stages;
 #[cfg(test)]
 mod tests;
-mod throttle;
-mod time_slice;
-mod tracking;
-mod transaction;
-mod users;
+mod upstream;
 
 use std::sync::Arc;
 
@@ -91,40 +46,41 @@ use crate::numbers::{MemberId, Stream};
 use crate::raft::Now;
 use crate::shard::Shard;
 
-use access::HttpGuard;
-use attachments::Attachments;
-use blocked::BlockedClients;
-use buffers::BufferLimits;
-use cleanup::SessionCleanup;
-use clients::{Client, Clients};
-use command_stats::CommandStats;
-use credit::Credits;
-use drain::Drain;
-use env::Env;
-pub use env::Mailboxes;
-use forwarding::Forwarding;
-use hold_queues::{Cause, HoldQueues};
-use migrations::Migrations;
-use monitor::Monitor;
-use moving::Moving;
-use node_messages::Resender;
-use outage::Outage;
-use pass::Pass;
-use pattern_deletes::PatternDeletes;
-use pause::ClientPause;
-use pool::{ADMITTED_BYTES_MIN, ClientMemory, ClientsPool, Scratch};
-use read_ahead::ReadAhead;
-use reserve::Reserve;
-use script_reads::ScriptReads;
-use sharding::Sharding;
-use surveys::Surveys;
-use throttle::Throttle;
-use users::Users;
+use self::client::waits::{Cause, Recheck, Waits};
+use self::client::{Client, Clients};
+use self::env::Env;
+use self::features::access::HttpGuard;
+use self::features::blocked::BlockedClients;
+use self::features::cleanup::SessionCleanup;
+use self::features::command_stats::CommandStats;
+use self::features::drain::Drain;
+use self::features::maintenance::MaintenanceNotices;
+use self::features::migrate_command::MigrateCommands;
+use self::features::monitor::Monitor;
+use self::features::node_messages::{self, Resender};
+use self::features::reserve::Reserve;
+use self::features::surveys::{self, Surveys};
+use self::features::users::Users;
+use self::features::{pubsub, replicas, sentinel, tracking};
+use self::forwarding::Forwarding;
+use self::gate::Gate;
+use self::memory::attachments::Attachments;
+use self::memory::buffers::BufferLimits;
+use self::memory::credit::Credits;
+use self::memory::fan_out;
+use self::memory::pool::{ADMITTED_BYTES_MIN, ClientMemory, ClientsPool, Scratch};
+use self::memory::read_ahead::ReadAhead;
+use self::pass::{Pass, proposals};
+use self::stages::pattern_deletes::PatternDeletes;
+
+pub use self::env::Mailboxes;
 
 pub struct NetRole {
     env: Env,
     inbox: flume::Receiver<ToNet>,
     clients: Clients,
+    waits: Waits,
+    gate: Gate,
     pass: Pass,
 
     users: Users,
@@ -134,23 +90,17 @@ pub struct NetRole {
     pool: ClientsPool,
     credit: Credits,
     read_ahead: ReadAhead,
-    outage: Outage,
     attachments: Attachments,
     blocked: BlockedClients,
-    pause: ClientPause,
-    sharding: Sharding,
     forwarding: Option<Box<Forwarding>>,
-    script_reads: ScriptReads,
-    throttle: Throttle,
     monitor: Monitor,
     stats: CommandStats,
     surveys: Surveys,
-    migrations: Migrations,
+    migrate: MigrateCommands,
     deletes: PatternDeletes,
     cleanup: SessionCleanup,
     drain: Drain,
-    moving: Moving,
-    held: HoldQueues,
+    maintenance: MaintenanceNotices,
     resender: Resender,
     scratch: Scratch,
     /// The net role that gets the next accepted connection.
@@ -166,10 +116,12 @@ impl NetRole {
         settings: Live,
         now: Now,
     ) -> Self {
-        let env = Env { stream, mailboxes, shared, settings, now };
+        let env = Env { stream, mailboxes, shared, settings, now, leaderless_ms: None };
         let role = Self {
             inbox,
             clients: Clients::default(),
+            waits: Waits::default(),
+            gate: Gate::default(),
             pass: Pass::new(),
             users: Users::new(&env),
             reserve: Reserve::default(),
@@ -178,23 +130,17 @@ impl NetRole {
             pool: ClientsPool::new(&env),
             credit: Credits::default(),
             read_ahead: ReadAhead::default(),
-            outage: Outage::default(),
             attachments: Attachments::default(),
             blocked: BlockedClients::default(),
-            pause: ClientPause::default(),
-            sharding: Sharding::default(),
             forwarding: None,
-            script_reads: ScriptReads::default(),
-            throttle: Throttle::default(),
             monitor: Monitor::new(&env),
             stats: CommandStats::new(&env),
             surveys: Surveys::default(),
-            migrations: Migrations::default(),
+            migrate: MigrateCommands::default(),
             deletes: PatternDeletes::default(),
             cleanup: SessionCleanup::default(),
             drain: Drain::default(),
-            moving: Moving::default(),
-            held: HoldQueues::default(),
+            maintenance: MaintenanceNotices::default(),
             resender: Resender::default(),
             scratch: Scratch::default(),
             next_net: 0,
@@ -212,7 +158,6 @@ impl NetRole {
         }
         self.stats.sample_rates(&self.env);
         self.resume_due(ring);
-        self.resume_paused_functions();
         self.cleanup.propose(&mut self.pass, &self.env);
         self.users.propose_seed(&mut self.pass, &self.env);
         let mut worked = self.forwarding.is_some() && self.forward(ring);
@@ -234,8 +179,7 @@ impl NetRole {
             let Self { resender, clients, monitor, pass, env, .. } = self;
             resender.resend_if_due(clients, monitor, pass, env);
         }
-        self.resume_queue(ring, Cause::Eviction);
-        self.resume_queue(ring, Cause::Credit);
+        self.recheck(ring, Recheck::AfterMessages);
         worked |= self.forwarding.is_some() && self.forward(ring);
         self.monitor.renew_if_due(&self.clients, &mut self.surveys, &mut self.pass, &self.env);
         self.monitor.broadcast(&mut self.pass, &self.env);
@@ -251,37 +195,32 @@ impl NetRole {
                 && self.blocked.is_empty();
             self.drain.report_if_done(is_committed, &self.clients, &self.env);
         }
-        self.outage.end_refusals(ring, &mut self.clients);
+        self.gate.outage.end_refusals(ring, &mut self.clients);
         if self.pool.is_check_due(&self.env) {
             self.memory().check(ring);
         } else if self.pool.window.bytes().is_some() {
             // Clients or the apply role may be waiting for what has just been freed.
             self.memory().update_charge(ring);
         }
-        worked || self.held.has(Cause::Yield)
+        worked || self.waits.has(Cause::Yield)
     }
 
     /// Whether it has, or waits for, work that no message or request announces.
     #[inline]
     pub(crate) fn is_polling(&self) -> bool {
         !self.pass.is_empty()
-            || self.held.has(Cause::Yield)
+            || self.waits.needs_polling(self.gate.pause.is_active())
             || !self.cleanup.is_empty()
             || !self.surveys.is_empty()
-            || self.held.has(Cause::Eviction)
             || self.deletes.has_waiting()
             || self.forwarding.as_ref().is_some_and(|it| it.is_due)
-            || self.held.has(Cause::Pause) && !self.pause.is_active()
             || self.drain.is_stopping()
     }
 
     /// Whether clients wait for the end of a batch, memory or a retry, which no message announces.
     #[inline]
     pub(crate) fn has_waiting_clients(&self) -> bool {
-        use Cause::{Credit, Forwarding, Gathering, RemoteCredit, SlowBatch};
-        [SlowBatch, Credit, RemoteCredit, Forwarding, Gathering]
-            .into_iter()
-            .any(|it| self.held.has(it))
+        self.waits.needs_ticks()
             || self.forwarding.as_ref().is_some_and(|it| it.has_waiting_clients())
     }
 
@@ -289,8 +228,8 @@ impl NetRole {
         self.env.now = now;
         self.refresh_settings();
         self.refresh_monitor_and_pause();
-        self.script_reads.refresh(&self.env);
-        self.throttle.refresh(&self.pass, &self.env);
+        self.gate.script_reads.refresh(&self.env);
+        self.gate.throttle.refresh(&self.pass, &self.env);
     }
 
     #[inline]
@@ -340,7 +279,7 @@ impl NetRole {
             }
             ToNet::Migrated { connection, sent } => {
                 let client = clients.get_mut(connection);
-                if let Some(reply) = self.migrations.on_sent(client, sent, pass) {
+                if let Some(reply) = self.migrate.on_sent(client, sent, pass) {
                     self.answer(ring, connection, &reply);
                 }
             }
@@ -408,14 +347,14 @@ impl NetRole {
 
     #[cold]
     fn move_clients(&mut self, ring: &mut Ring, request: Box<Move>) {
-        self.sharding.begin_leaving();
-        self.moving.notify_all(ring, request, &mut self.clients, &self.env);
+        self.gate.sharding.begin_leaving();
+        self.maintenance.notify_all(ring, request, &mut self.clients, &self.env);
     }
 
     #[cold]
     fn on_shard_changed(&mut self, ring: &mut Ring, shard: Arc<Shard>) {
         Forwarding::update(&mut self.forwarding, &shard);
-        let Self { sharding, clients, pass, env, .. } = self;
+        let Self { gate: Gate { sharding, .. }, clients, pass, env, .. } = self;
         if sharding.update(shard, pass, env) {
             sharding.end_moved_subscriptions(ring, clients, pass, env);
         }
@@ -454,6 +393,6 @@ impl NetRole {
     /// Caches the node-wide MONITOR and CLIENT PAUSE state, which every command checks.
     fn refresh_monitor_and_pause(&mut self) {
         self.monitor.refresh(&self.env);
-        self.pause.refresh(&self.env);
+        self.gate.pause.refresh(&self.env);
     }
 }

@@ -3,21 +3,21 @@
 use std::net::{TcpListener, TcpStream};
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::clients::{Client, Hold};
-use super::hold_queues::Cause;
-use super::*;
 use crate::config::Settings;
 use crate::level::Level;
 use crate::limits::TICK_MS;
 use crate::net::ring::OwnedRing;
 use crate::node::memory::Ledger;
-use crate::node::runtime::long_script;
-use crate::node::runtime::long_script::Stall;
+use crate::node::runtime::long_script::{self, Stall};
 use crate::node::runtime::mailbox::{Mailbox, Pending, ToApply, ToRaft};
 use crate::node::runtime::settings::SharedSettings;
 use crate::node::runtime::state::NodeState;
 use crate::node::session::ReplyMode;
 use crate::node::stats::commandlog::LogKind;
+
+use super::client::waits::Hold;
+
+use super::*;
 
 pub(super) struct Fixture {
     pub role: NetRole,
@@ -90,7 +90,7 @@ fn a_skipped_reply_stays_skipped_while_its_command_is_held_back() {
     assert!(matches!(fixture.to_raft.try_recv(), Ok(ToRaft::HandOut { .. })));
     assert_eq!(fixture.client().session.replies, ReplyMode::SkipNext);
     fixture.role.on_pre_replicated(&mut fixture.ring, fixture.connection);
-    assert_eq!((fixture.client().outstanding, fixture.client().hold == Hold::None), (1, true));
+    assert_eq!((fixture.client().outstanding, *fixture.client().hold() == Hold::None), (1, true));
     assert_eq!(fixture.client().session.replies, ReplyMode::Skipping);
 }
 
@@ -115,13 +115,17 @@ fn a_large_argument_may_be_completed_while_its_client_is_on_hold() {
     let mut fixture = Fixture::new();
     let mut bytes = set(1 << 20);
     bytes.extend_from_slice(b"GET k\r\n");
-    fixture.client().hold = Hold::OutputBackpressure;
+    fixture.client().await_output();
     fixture.receive(&bytes[..1000]);
     fixture.role.release(&mut fixture.ring, fixture.connection, &Hold::OutputBackpressure);
-    fixture.client().hold = Hold::OutputBackpressure;
+    fixture.client().await_output();
     fixture.receive(&bytes[1000..]);
     fixture.role.release(&mut fixture.ring, fixture.connection, &Hold::OutputBackpressure);
-    assert_eq!(fixture.client().hold, Hold::Queued(Cause::Yield), "other clients get their turn");
+    assert_eq!(
+        *fixture.client().hold(),
+        Hold::Queued(Cause::Yield),
+        "other clients get their turn"
+    );
     while fixture.role.turn(&mut fixture.ring) {}
     assert_eq!((fixture.client().outstanding, fixture.client().input_bytes()), (2, 0));
 }
@@ -189,12 +193,12 @@ fn writes_wait_for_earlier_ones_while_eviction_is_behind() {
     fixture.receive(&large_writes(3));
     let passes = submitted(&mut fixture);
     assert_eq!(fixture.client().session.commands, 2);
-    assert_eq!(fixture.client().hold, Hold::Queued(Cause::Eviction));
+    assert_eq!(*fixture.client().hold(), Hold::Queued(Cause::Eviction));
     passes.iter().for_each(|pass| fixture.role.pass.on_answered(pass));
     submitted(&mut fixture);
     assert_eq!(fixture.client().session.commands, 3);
     fixture.receive(&[large_writes(1), b"GET k\r\n".to_vec()].concat());
-    assert!(fixture.role.throttle.is_exhausted(&fixture.role.pass));
+    assert!(fixture.role.gate.throttle.is_exhausted(&fixture.role.pass));
     assert_eq!(fixture.client().session.commands, 5, "a read is not held");
 }
 
@@ -226,18 +230,17 @@ fn refusals_behind_an_unanswered_command_are_bounded() {
         fixture.receive(&b"INCR n\r\n".repeat(1000));
         fixture.role.turn(&mut fixture.ring);
     }
-    assert_eq!(fixture.client().hold, Hold::Queued(Cause::Backpressure));
+    assert_eq!(*fixture.client().hold(), Hold::Queued(Cause::Backpressure));
     assert!(fixture.role.pass.in_flight_bytes() < 2 << 20);
 }
 
 #[test]
 fn a_client_does_not_overtake_those_under_proposal_backpressure() {
     let mut fixture = Fixture::new();
-    let mut other = Fixture::new();
-    other.role.clients.iter_mut().for_each(|earlier| {
-        earlier.connection = Connection::NONE;
-        fixture.role.held.add(earlier, Cause::Backpressure);
-    });
+    let (socket, _peer) = std::os::unix::net::UnixStream::pair().unwrap();
+    fixture.role.adopt(&mut fixture.ring, socket.into(), ListenerKind::Data);
+    let NetRole { clients, waits, env, .. } = &mut fixture.role;
+    waits.park(clients.iter_mut().last().unwrap(), Cause::Backpressure.into(), env);
     fixture.receive(&set(1));
     assert_eq!(fixture.client().outstanding, 0);
     fixture.role.resume_queue(&mut fixture.ring, Cause::Backpressure);

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use super::admin_proxy::Forwarded;
 use super::failover::{force_takeover, request_takeover};
-use super::forwarding::Forwarded;
 use super::membership::{self, Started, UNKNOWN_MEMBER};
 use super::replica_waits::Wait;
 use super::{RaftRole, applied_index};

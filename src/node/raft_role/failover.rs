@@ -1,7 +1,7 @@
 //! Leadership transfers: FAILOVER on any member, CLUSTER FAILOVER on the member that is to lead,
 //! and the handover of a node that can no longer lead.
 
-use super::forwarding::Forwarded;
+use super::admin_proxy::Forwarded;
 use super::membership::Refusal;
 use crate::net::peer::Links;
 use crate::node::info::host_and_port;

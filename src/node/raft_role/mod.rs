@@ -10,6 +10,7 @@
 //! the parts that it needs.
 
 mod admin;
+mod admin_proxy;
 mod bootstrap;
 mod coalescing;
 mod commit_notification;
@@ -17,7 +18,6 @@ mod compaction;
 mod consistency;
 mod departures;
 mod failover;
-mod forwarding;
 mod kept_snapshot;
 mod leader_stall;
 mod leadership;
@@ -47,12 +47,12 @@ use std::mem;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use self::admin_proxy::Forwarder;
 use self::coalescing::Coalescer;
 use self::commit_notification::CommitNotifier;
 use self::consistency::ConsistencyChecker;
 use self::departures::Departures;
 use self::failover::{Failover, hand_over};
-use self::forwarding::Forwarder;
 use self::leader_stall::LeaderStall;
 use self::leadership::LeaderWatch;
 use self::lease_policy::LeaseMode;

@@ -28,6 +28,26 @@ pub(super) const JOINING: &str = "LOADING No Raft Cluster (joining now)";
 /// The error for a command that has not run, and never will.
 pub(crate) const NO_LEADER: &str = "CLUSTERDOWN No raft leader";
 
+/// The error codes that mean: this did not run, send it again.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RetryCode {
+    ClusterDown,
+    Loading,
+    NoCluster,
+}
+
+impl RetryCode {
+    /// Splits such an error into its code and its message.
+    pub fn split(error: &str) -> Option<(Self, &str)> {
+        match error.split_once(' ')? {
+            ("CLUSTERDOWN", message) => Some((Self::ClusterDown, message)),
+            ("LOADING", message) => Some((Self::Loading, message)),
+            ("NOCLUSTER", message) => Some((Self::NoCluster, message)),
+            _ => None,
+        }
+    }
+}
+
 /// The error for a write that may or may not take effect.
 pub(crate) const OUTCOME_UNKNOWN: &str = "TIMEOUT not committed yet";
 

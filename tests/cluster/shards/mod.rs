@@ -9,6 +9,7 @@ mod import;
 mod maintenance;
 mod migration;
 mod plain;
+mod precedence;
 mod protocol;
 mod publish;
 mod reshard;

@@ -186,7 +186,7 @@ fn writers_do_not_bounce_between_source_and_target() {
 }
 
 /// The test plays the source of a migration, so that it can delay the handover.
-struct Source {
+pub(super) struct Source {
     state: Option<Shard>,
     target: Client,
 }
@@ -195,7 +195,7 @@ impl Source {
     const JOB: u128 = 7;
 
     /// Takes the slots above 8191, and starts to migrate that of `key`.
-    fn copying(target: Client, key: &str) -> Self {
+    pub fn copying(target: Client, key: &str) -> Self {
         let mut source = Self { state: None, target };
         source.apply(Request::Enroll(Enrollment {
             name: "source".to_owned(),
@@ -216,7 +216,7 @@ impl Source {
     }
 
     /// The target has sealed its copy afterwards, and has not heard of the handover.
-    fn seal(&mut self) {
+    pub fn seal(&mut self) {
         self.apply(Request::Freeze { id: Self::JOB });
         let view = self.send(&Request::Seal { id: Self::JOB, units: 0 });
         self.apply(Request::Learn { view, to: None });

@@ -13,7 +13,7 @@ use crate::limits::CLIENT_OUTPUT_SOFT_BYTES;
 use crate::net::ring::{Connection, Ring};
 use crate::node::memory::gauge;
 use crate::node::net_role::env::Env;
-use crate::node::net_role::pool::ADMITTED_BYTES_MIN;
+use crate::node::net_role::memory::pool::ADMITTED_BYTES_MIN;
 use crate::node::runtime::client_pressure::STALL_MS;
 use crate::numbers::Millis;
 
@@ -21,7 +21,7 @@ use crate::numbers::Millis;
 const FREE_BYTES: usize = 16 << 10;
 
 #[derive(Default)]
-pub(in crate::node::net_role) struct Gathering {
+pub(crate) struct Gathering {
     reservations: usize,
     /// A decaying maximum of what clients have gathered.
     recent_bytes: usize,
@@ -38,7 +38,7 @@ struct Turn {
 
 impl Gathering {
     /// Whether another client may [reserve](Self::reserve) memory.
-    pub(in crate::node::net_role) fn has_room(&self, env: &Env) -> bool {
+    pub(crate) fn has_room(&self, env: &Env) -> bool {
         let reserved = self.reservations * self.recent_bytes.max(CLIENT_OUTPUT_SOFT_BYTES);
         2 * env.mailboxes.nets.len() * reserved <= env.shared.ledger.room(Pool::Clients)
     }
@@ -89,7 +89,7 @@ impl Gathering {
     }
 
     /// The waiting client that may resume. It gets the memory of the last reply, once that is sent.
-    pub(super) fn pop_next(&mut self, ring: &Ring, env: &Env) -> Option<Connection> {
+    pub(crate) fn pop_next(&mut self, ring: &Ring, env: &Env) -> Option<Connection> {
         let client = *self.waiting.front()?;
         if let Some(last) = &self.turn {
             let Some(ended_ms) = last.ended_ms else {

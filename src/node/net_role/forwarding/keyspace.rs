@@ -6,14 +6,17 @@
 
 use std::collections::BTreeMap;
 
-use super::protocol::{COMMAND, STAMP};
-use super::queue::{Kind, Queue, Target};
-use super::reader::{build, elements_of, integer_of, is_error, split_header, string_of, text_of};
-use super::split::{Combine, failure};
-use super::topology::{ShardId, Topology};
-use super::upstream::shard_down;
 use crate::engine::handlers::collection::parse_cursor;
 use crate::engine::keyspace::SHORT_CURSOR_BASE;
+use crate::node::net_role::upstream::protocol::{COMMAND, STAMP};
+use crate::node::net_role::upstream::queue::{Kind, Queue, Target};
+use crate::node::net_role::upstream::reader::{
+    build, elements_of, integer_of, is_error, split_header, string_of, text_of,
+};
+use crate::node::net_role::upstream::shard_down;
+use crate::node::net_role::upstream::topology::{ShardId, Topology};
+
+use super::split::{Combine, failure};
 
 /// A cursor has a shard's own position in its low 32 bits. The next 20 bits identify that shard and
 /// the slot map. This bit sets it apart from a shard's cursor, and it still fits a double.
@@ -21,7 +24,7 @@ const CURSOR_MARK: u64 = 1 << 52;
 const CURSOR_PLACES: u64 = 1 << 20;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Operation {
+pub(crate) enum Operation {
     Keys,
     Size,
     /// With a random number.

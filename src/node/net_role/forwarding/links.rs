@@ -11,12 +11,12 @@ use std::time::Duration;
 
 use ahash::RandomState;
 
-use super::protocol::{COMMAND, LINK};
-use super::topology::{ShardId, Topology};
 use crate::engine::state::acl::{Acl, User};
 use crate::net::ring::channels::{LOOPBACK, Multiplexer};
 use crate::net::ring::{Connection, Ring};
 use crate::node::net_role::env::Env;
+use crate::node::net_role::upstream::protocol::{COMMAND, LINK};
+use crate::node::net_role::upstream::topology::{ShardId, Topology};
 use crate::node::runtime::login::may_link;
 use crate::node::sharding::link::{ShardLink, Target};
 use crate::node::tasks::client::Detached;
@@ -36,7 +36,7 @@ const REDIAL_MS: Millis = 50;
 /// The address of the node that has accepted, and the connection to it.
 type Dialed = (ShardId, Result<(String, Detached), String>);
 
-pub(super) struct Links {
+pub(crate) struct Links {
     pub multiplexer: Multiplexer,
     all: HashMap<Connection, Link, RandomState>,
     /// The link for new channels to each shard.
@@ -66,7 +66,7 @@ enum Peer {
 }
 
 /// A shard that is needed, but has no link.
-pub(super) struct Missing {
+pub(crate) struct Missing {
     pub since_ms: Millis,
     /// Why the last attempt has failed.
     pub failure: Option<String>,

@@ -6,57 +6,56 @@
 //! time slices and backpressure therefore work there as they do for any client. The entry node's
 //! own shard is reached in the same way, without a socket.
 //!
-//! 1. `entry` routes each command. `split`, `transactions`, `keyspace` and `server` turn those that
-//!    concern several shards into several requests, and merge the replies, whose memory
-//!    `gathering` bounds. `isolation` keeps a slow shard from taking all of it.
+//! 1. `plan` routes each command, and `entry` starts it. `split`, `transactions`, `keyspace` and
+//!    `server` turn those that concern several shards into several requests, and merge the replies,
+//!    whose memory `gathering` bounds. `upstream::isolation` keeps a slow shard from taking it all.
 //! 2. `plain_client` sends the client's `queue` to an `upstream` for each shard, over the `links`.
 //! 3. `remote` runs a command, or refuses it and all that follow, so that none overtakes another.
 //! 4. `delivery` writes the replies in order. A write is sent again only if it is known not to
 //!    have run.
 
-mod delivery;
-mod entry;
+pub(super) mod delivery;
+pub(super) mod entry;
 mod gathering;
-mod isolation;
 mod keyspace;
 mod links;
-mod plain_client;
-pub(super) mod protocol;
-mod queue;
-mod reader;
-mod remote;
+pub(super) mod plain_client;
+pub(super) mod plan;
+pub(super) mod remote;
 mod server;
 mod split;
-mod topology;
 mod transactions;
-mod upstream;
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 
 use ahash::RandomState;
 
-use self::gathering::Gathering;
-use self::isolation::Awaited;
-use self::links::Links;
-pub(super) use self::plain_client::PlainClient;
-pub(super) use self::remote::{RemoteSession, report_blocked};
-use self::topology::Topology;
-use self::upstream::End;
-use super::NetRole;
-use super::clients::Client;
-use super::env::Env;
-use super::hold_queues::Cause;
 use crate::engine::base::pools::Pool;
-use crate::net::ring::channels::{Allowance, ChannelEvent, LOOPBACK};
+use crate::engine::base::slot::Layout;
+use crate::net::ring::channels::Allowance;
 use crate::net::ring::{Connection, Ring};
 use crate::node::runtime::client_pressure::STALL_MS;
 use crate::numbers::Millis;
 use crate::shard::Shard;
 
+use self::gathering::Gathering;
+use self::links::Links;
+use self::plain_client::Context;
+use super::client::Client;
+use super::client::plain::PlainClient;
+use super::client::waits::{Cause, Waits};
+use super::env::Env;
+use super::features::drain::Drain;
+use super::features::users::Users;
+use super::memory::credit::Window;
+use super::upstream::isolation::Awaited;
+use super::upstream::topology::Topology;
+
 /// How often one call moves bytes between the two ends of local channels. Then sockets get a turn.
-const LOOPBACK_ROUNDS_MAX: usize = 4;
+pub(crate) const LOOPBACK_ROUNDS_MAX: usize = 4;
 
 /// A larger loopback buffer is not kept for reuse.
 const LOOPBACK_KEPT_BYTES_MAX: usize = 256 << 10;
@@ -65,13 +64,13 @@ const LOOPBACK_KEPT_BYTES_MAX: usize = 256 << 10;
 const POLL_MS: Millis = 2;
 
 /// A net role has this from the moment that its shard first serves plain clients.
-pub(super) struct Forwarding {
+pub(crate) struct Forwarding {
     topology: Topology,
-    links: Links,
+    pub links: Links,
     /// The client of each upstream's channel.
-    clients: HashMap<Connection, Connection, RandomState>,
+    pub clients: HashMap<Connection, Connection, RandomState>,
     /// New links that are still in the client table.
-    upgraded: Vec<Connection>,
+    pub upgraded: Vec<Connection>,
     /// Channels that have yet to be closed.
     unused: Vec<Connection>,
     /// The clients that wait for a time, a link or a new slot map.
@@ -89,8 +88,16 @@ pub(super) struct Forwarding {
     /// Channels may have work that no event announces.
     pub is_due: bool,
     /// Buffers for reuse.
-    drained: Vec<Connection>,
-    loopback: Vec<u8>,
+    flushed: Flushed,
+}
+
+/// What follows from flushing the channels.
+#[derive(Default)]
+pub(crate) struct Flushed {
+    /// The channels that have sent all their output.
+    pub drained: Vec<Connection>,
+    /// What local channels have sent to each other.
+    pub loopback: Vec<u8>,
 }
 
 impl Forwarding {
@@ -116,8 +123,7 @@ impl Forwarding {
                 next_poll_ms: 0,
                 next_tick_ms: 0,
                 is_due: false,
-                drained: Vec::new(),
-                loopback: Vec::new(),
+                flushed: Flushed::default(),
             })
         });
         this.topology.update(shard);
@@ -176,113 +182,101 @@ impl Forwarding {
         self.clients.remove(&channel);
         self.unused.push(channel);
     }
-}
 
-impl NetRole {
     #[inline]
-    fn forwarding(&mut self) -> &mut Forwarding {
-        self.forwarding.as_mut().expect("invariant: only a role that forwards gets here")
+    pub fn layout(&self) -> Layout {
+        self.topology.layout
     }
 
-    /// Runs before a pass is submitted. Returns whether there was any work.
-    pub(super) fn forward(&mut self, ring: &mut Ring) -> bool {
-        self.tend_links(ring);
-        let now_ms = self.env.now.monotonic_ms;
-        let is_poll_due = now_ms >= self.forwarding().next_poll_ms;
-        let has_polled = is_poll_due && self.forwarding().has_waiting_clients();
-        if is_poll_due {
-            self.forwarding().next_poll_ms = now_ms + POLL_MS;
-            for connection in std::mem::take(&mut self.forwarding().polled) {
-                self.update_plain_client(ring, connection, |plain, _| plain.is_polled = false);
-            }
-        }
-        let next = self.forwarding.as_mut().and_then(|it| it.gathering.pop_next(ring, &self.env));
-        if let Some(next) = next {
-            self.update_plain_client(ring, next, |plain, _| plain.awaits_turn = false);
-        }
-        self.resume_queue(ring, Cause::RemoteCredit);
-        self.resume_limited(ring, Cause::Forwarding);
-        self.resume_limited(ring, Cause::Gathering);
-        let rounds = (0..LOOPBACK_ROUNDS_MAX).take_while(|_| self.flush_channels(ring)).count();
-        // The replies that have just arrived may have made room.
-        let may_resume = rounds > 0 && self.held.has(Cause::Gathering)
-            || self.forwarding().awaited_by_large.has_shrunk && self.held.has(Cause::Forwarding);
-        let this = self.forwarding();
-        this.is_due = rounds == LOOPBACK_ROUNDS_MAX || this.next_poll_ms == 0 || may_resume;
-        rounds > 0 || has_polled
+    /// Splits a client into its forwarding state and what that works with.
+    #[inline]
+    pub fn context<'a>(
+        &'a mut self,
+        ring: &'a mut Ring,
+        client: &'a mut Client,
+        env: &'a Env,
+    ) -> (&'a mut PlainClient, Context<'a>) {
+        let Client { plain, connection, session, .. } = client;
+        let plain = plain.as_deref_mut().expect("invariant: only plain clients get here");
+        (plain, Context { ring, forwarding: self, connection: *connection, session, env })
     }
 
-    fn tend_links(&mut self, ring: &mut Ring) {
-        while let Some(link) = self.forwarding().upgraded.pop() {
-            self.remove_client(link);
-            ring.limit_receives(link, None);
-        }
-        while let Some(link) = self.forwarding().links.closed.pop() {
-            for channel in self.forwarding().links.multiplexer.remove_link(ring, link) {
-                self.on_upstream_ended(ring, channel, End::Broken);
-            }
-        }
-        while let Some(Forwarding { links, topology, next_poll_ms, .. }) =
-            self.forwarding.as_deref_mut()
-            && let Some((link, input)) = links.connect(ring, topology, &self.env)
-        {
-            *next_poll_ms = 0;
-            self.on_link_received(ring, link, &input);
-        }
-        let Self { forwarding: Some(forwarding), users, drain, env, .. } = self else { return };
+    /// The next link that has just been connected, and its first input.
+    pub fn next_connected(&mut self, ring: &mut Ring, env: &Env) -> Option<(Connection, Vec<u8>)> {
+        self.links.connect(ring, &self.topology, env).inspect(|_| self.next_poll_ms = 0)
+    }
+
+    /// Does the periodic work of the links. Returns whether it was due.
+    pub fn tick(&mut self, ring: &mut Ring, users: &Users, drain: &Drain, env: &Env) -> bool {
         if !remote::can_serve(env) || drain.is_stopping() {
-            forwarding.links.retire_inbound(ring);
+            self.links.retire_inbound(ring);
         }
-        if env.now.monotonic_ms >= forwarding.next_tick_ms {
-            forwarding.next_tick_ms = env.now.monotonic_ms + links::TICK_MS;
-            forwarding.links.tick(ring, &forwarding.topology, users.view(env).users, env);
-            if env.shared.clients.tracking.load(Relaxed) > 0 {
-                self.tend_tracking(ring);
-            }
+        let is_due = env.now.monotonic_ms >= self.next_tick_ms;
+        if is_due {
+            self.next_tick_ms = env.now.monotonic_ms + links::TICK_MS;
+            self.links.tick(ring, &self.topology, users.view(env).users, env);
         }
+        is_due
     }
 
-    /// Returns whether any channel had work.
-    fn flush_channels(&mut self, ring: &mut Ring) -> bool {
-        let Self { forwarding: Some(forwarding), pool, env, .. } = self else { return false };
-        forwarding.unused.drain(..).for_each(|channel| ring.close(channel));
-        let multiplexer = &mut forwarding.links.multiplexer;
+    /// Takes the clients to poll, if a poll is due and any client is waiting.
+    pub fn take_polled(&mut self, now_ms: Millis) -> Option<Vec<Connection>> {
+        if now_ms < self.next_poll_ms {
+            return None;
+        }
+        self.next_poll_ms = now_ms + POLL_MS;
+        self.has_waiting_clients().then(|| std::mem::take(&mut self.polled))
+    }
+
+    /// Returns `None` if no channel has work. Hand the result back to [`Self::reuse`].
+    pub fn flush(&mut self, ring: &mut Ring, window: &Window, env: &Env) -> Option<Flushed> {
+        self.unused.drain(..).for_each(|channel| ring.close(channel));
+        let multiplexer = &mut self.links.multiplexer;
         if !multiplexer.is_due(ring) {
-            return false;
+            return None;
         }
         let lendable = env.shared.ledger.room(Pool::Clients) / 4 / env.mailboxes.nets.len();
-        let mut drained = std::mem::take(&mut forwarding.drained);
-        multiplexer.flush(ring, Allowance { window: pool.window.bytes(), lendable }, &mut drained);
-        let mut input = std::mem::take(&mut forwarding.loopback);
-        std::mem::swap(&mut input, &mut multiplexer.loopback);
-        drained.drain(..).for_each(|channel| self.on_drained(ring, channel));
-        self.on_link_received(ring, LOOPBACK, &input);
-        input.clear();
-        input.shrink_to(LOOPBACK_KEPT_BYTES_MAX);
-        let forwarding = self.forwarding();
-        (forwarding.drained, forwarding.loopback) = (drained, input);
-        true
+        let mut flushed = std::mem::take(&mut self.flushed);
+        multiplexer.flush(
+            ring,
+            Allowance { window: window.bytes(), lendable },
+            &mut flushed.drained,
+        );
+        std::mem::swap(&mut flushed.loopback, &mut multiplexer.loopback);
+        Some(flushed)
     }
 
-    pub(super) fn on_link_received(&mut self, ring: &mut Ring, link: Connection, mut bytes: &[u8]) {
-        self.forwarding().links.note_input(link);
-        while let Some(event) =
-            self.forwarding().links.multiplexer.next_event(ring, link, &mut bytes)
-        {
-            let is_session = |channel| self.clients.get(channel).is_some();
-            match event {
-                ChannelEvent::Opened(channel) => self.adopt_remote_session(ring, link, channel),
-                ChannelEvent::Received(it, bytes) if is_session(it) => {
-                    self.on_received(ring, it, bytes)
-                }
-                ChannelEvent::Received(it, bytes) => self.on_upstream_received(ring, it, bytes),
-                ChannelEvent::Ended(it) if is_session(it) => self.on_ended(ring, it),
-                ChannelEvent::Ended(it) => self.on_upstream_ended(ring, it, End::Clean),
-                ChannelEvent::Closed(it) if is_session(it) => self.on_closed(it),
-                ChannelEvent::Closed(it) => self.on_upstream_ended(ring, it, End::Broken),
-                ChannelEvent::GoAway => self.forwarding().links.retire(link),
-            }
+    pub fn reuse(&mut self, mut flushed: Flushed) {
+        flushed.drained.clear();
+        flushed.loopback.clear();
+        flushed.loopback.shrink_to(LOOPBACK_KEPT_BYTES_MAX);
+        self.flushed = flushed;
+    }
+
+    /// Notes whether there is more work after this many rounds of flushing.
+    pub fn end_turn(&mut self, rounds: usize, waits: &Waits) {
+        // The replies that have just arrived may have made room.
+        let may_resume = rounds > 0 && waits.has(Cause::Gathering)
+            || self.awaited_by_large.has_shrunk && waits.has(Cause::Forwarding);
+        self.is_due = rounds == LOOPBACK_ROUNDS_MAX || self.next_poll_ms == 0 || may_resume;
+    }
+
+    /// Whether a shard has ceased to be awaited under the limit of this queue, since the last call.
+    pub fn take_freed_shards(&mut self, cause: Cause) -> bool {
+        self.awaited(cause).is_some_and(|it| std::mem::take(&mut it.has_shrunk))
+    }
+
+    /// Whether a queued client may pass the limit, because nobody awaits its shards.
+    pub fn lets_pass(&mut self, client: &Client, cause: Cause) -> bool {
+        let both = self.awaited(cause).zip(client.plain.as_ref());
+        both.is_some_and(|(awaited, plain)| awaited.lets_pass(plain.needed))
+    }
+
+    fn awaited(&mut self, cause: Cause) -> Option<&mut Awaited> {
+        match cause {
+            Cause::Forwarding => Some(&mut self.awaited_by_large),
+            Cause::Gathering => Some(&mut self.awaited_by_merges),
+            _ => None,
         }
-        self.forwarding().links.close_if_done(ring, link);
     }
 }

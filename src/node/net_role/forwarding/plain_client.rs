@@ -1,22 +1,22 @@
-//! The entry node's state for one client: sends its queue to its upstreams, collects the replies,
-//! and decides what to repeat.
+//! Sends a plain client's queue to its upstreams, collects the replies, and decides what to repeat.
 
-use super::Forwarding;
-use super::gathering::Gathering;
-use super::isolation::{ShardSet, Share};
-use super::protocol::{FLUSH, INVALIDATE, UNWATCH};
-use super::queue::{Kind, Queue, Target};
-use super::reader::{build, elements_of, error, string_of};
-use super::topology::{ShardId, Topology};
-use super::upstream::{End, Notices, Outcome, Upstream, shard_down};
 use crate::engine::base::error::CommandError;
-use crate::engine::state::sharding::Route;
 use crate::engine::state::sharding::routing::LAYOUT_CHANGING;
 use crate::net::ring::channels::LOOPBACK;
 use crate::net::ring::{Connection, Ring};
+use crate::node::net_role::client::plain::PlainClient;
 use crate::node::net_role::env::Env;
+use crate::node::net_role::upstream::isolation::ShardSet;
+use crate::node::net_role::upstream::protocol::{FLUSH, INVALIDATE, UNWATCH};
+use crate::node::net_role::upstream::queue::{Kind, Queue, Target};
+use crate::node::net_role::upstream::reader::{build, elements_of, error, string_of};
+use crate::node::net_role::upstream::topology::{ShardId, Topology};
+use crate::node::net_role::upstream::{End, Outcome, Upstream, shard_down};
 use crate::node::session::Session;
 use crate::numbers::Millis;
+
+use super::Forwarding;
+use super::gathering::Gathering;
 
 /// How long an [optional](Kind::Optional) request waits.
 const OPTIONAL_MS: Millis = 1000;
@@ -27,11 +27,8 @@ const RETRY_PAUSE_MS_MAX: Millis = 50;
 /// Replacing a reply of up to this size with an error would save no memory.
 const SHORT_REPLY_BYTES: usize = 128;
 
-/// The entries of a channel in the tables of the ring and the multiplexer.
-const CHANNEL_BYTES: usize = 512;
-
 /// Everything outside a [`PlainClient`] that it works with.
-pub(super) struct Context<'a> {
+pub(crate) struct Context<'a> {
     pub ring: &'a mut Ring,
     pub forwarding: &'a mut Forwarding,
     pub connection: Connection,
@@ -39,61 +36,7 @@ pub(super) struct Context<'a> {
     pub env: &'a Env,
 }
 
-#[derive(Default)]
-pub(in crate::node::net_role) struct PlainClient {
-    pub(super) queue: Queue,
-    pub(super) upstreams: Vec<Upstream>,
-    pub(super) notices: Notices,
-    /// Its queue counts as one of the client's outstanding steps.
-    pub is_busy: bool,
-    /// [`Forwarding::version`] when this round began.
-    version: (u64, u64),
-    /// The slot of its database when the first round began, if that was whole.
-    whole_slot: Option<u16>,
-    /// When the last round ended, if another must follow.
-    paused_at_ms: Option<Millis>,
-    /// The total of those pauses since slots last moved, or its command last blocked.
-    waited_ms: Millis,
-    optional_until_ms: Millis,
-    /// The slot of the watched keys, and whether a remote session with some of them is gone.
-    pub(super) watch: Option<Route>,
-    pub(super) is_watch_lost: bool,
-    /// It has lost a lock or a reply, which only closing the connection can tell it.
-    pub(super) must_close: bool,
-    /// The number of the last command for which requests were sent in advance.
-    pub(super) prepared: Option<u64>,
-    /// When the replies in its output must be sent, although more are to come.
-    pub(super) flush_at_ms: Option<Millis>,
-    /// It is in [`Forwarding::polled`].
-    pub(super) is_polled: bool,
-    /// Its parts in the limits for large requests, and for merged replies that may be large.
-    pub(super) large: Share,
-    pub(super) merge: Share,
-    /// Whether it has a reservation in [`Forwarding::gathering`], and whether it waits there.
-    pub(super) has_reservation: bool,
-    pub(super) awaits_turn: bool,
-    /// The shards of the command for which it was last put on hold.
-    pub(super) needed: ShardSet,
-    /// The current read cannot be merged for lack of memory, so its reply is dropped.
-    pub(super) is_overflowing: bool,
-    /// Its part of [`Forwarding::queued_bytes`].
-    pub(super) counted_bytes: usize,
-    /// The reply to an EXEC that also has local commands.
-    pub(super) exec_reply: Vec<u8>,
-}
-
 impl PlainClient {
-    /// The memory that it takes.
-    pub fn bytes(&self) -> usize {
-        let readers = self.upstreams.iter().map(|it| CHANNEL_BYTES + it.reader.capacity());
-        size_of::<Self>()
-            + self.queue.used_bytes()
-            + self.queue.spare_bytes()
-            + readers.sum::<usize>()
-            + self.notices.invalidations.capacity()
-            + self.exec_reply.capacity()
-    }
-
     /// The size of the replies that wait for others, or for the rest of an EXEC.
     #[inline]
     pub(super) fn gathered_bytes(&self, is_exec: bool) -> usize {
@@ -102,11 +45,6 @@ impl PlainClient {
         }
         let unread = self.upstreams.iter().map(|it| it.reader.unread().len());
         self.queue.reply_bytes() + unread.sum::<usize>()
-    }
-
-    /// Queues a reply of this node behind the forwarded requests.
-    pub fn add_reply(&mut self, reply: &[u8]) {
-        self.queue.push_reply(reply.to_vec());
     }
 
     /// Whether a new request could overtake an earlier one for the same slot.
@@ -325,6 +263,28 @@ impl PlainClient {
         }
     }
 
+    /// Notes the end of a channel. `is_leaving` says that the client is blocked and being closed.
+    pub fn on_channel_ended(
+        &mut self,
+        context: &mut Context<'_>,
+        channel: Connection,
+        end: End,
+        is_leaving: bool,
+    ) {
+        let upstream = self.upstreams.iter_mut().find(|it| it.channel == channel);
+        let Some(upstream) = upstream else { return };
+        // The owner disconnects a session whose client does not read, and would do so again.
+        let is_evicted = end == End::Broken
+            && upstream.is_paused
+            && context.ring.queued_bytes(context.connection) > 0
+            && !context.forwarding.links.is_retired(upstream.link);
+        if is_evicted || is_leaving && upstream.in_flight > 0 {
+            context.ring.close(context.connection);
+        }
+        upstream.end = Some(end);
+        self.queue.is_stalled |= upstream.in_flight > 0;
+    }
+
     /// Forgets the remote sessions that have ended, and makes up for their state.
     #[inline]
     pub(super) fn remove_ended(&mut self, context: &mut Context<'_>) {
@@ -355,9 +315,19 @@ impl PlainClient {
         }
     }
 
+    /// Keeps the remote sessions of a tracking client on nodes that send invalidations.
+    pub fn tend_tracking(&mut self, context: &mut Context<'_>) {
+        if !self.is_busy {
+            self.begin_round(context);
+        }
+        if context.session.tracking.as_ref().is_some_and(|it| it.broadcasts()) {
+            self.cover_all_shards(context);
+        }
+    }
+
     /// Opens the sessions that a client in broadcast tracking mode lacks. It has missed their
     /// invalidations so far.
-    pub(super) fn cover_all_shards(&mut self, context: &mut Context<'_>) {
+    fn cover_all_shards(&mut self, context: &mut Context<'_>) {
         for shard in context.forwarding.topology.own_first() {
             if self.upstreams.iter().all(|upstream| upstream.shard != shard)
                 && let Ok(upstream) = context.upstream(&mut self.upstreams, shard, Kind::Optional)

@@ -3,24 +3,27 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::protocol::{CATCH_UP, COMMAND, PING};
-use super::queue::{Kind, Queue, Target};
-use super::reader::{build, elements_of, integer_of, is_error, split_header, string_of};
-use super::split::{Combine, failure};
-use super::topology::Topology;
-use super::upstream::is_shard_down;
 use crate::engine::base::reply::Protocol;
 use crate::engine::command::{CommandSpec, resolve};
 use crate::engine::state::acl::{Acl, DEFAULT_USER};
 use crate::node::commands::{is_replicated, split_scope};
+use crate::node::net_role::upstream::is_shard_down;
+use crate::node::net_role::upstream::protocol::{CATCH_UP, COMMAND, PING};
+use crate::node::net_role::upstream::queue::{Kind, Queue, Target};
+use crate::node::net_role::upstream::reader::{
+    build, elements_of, integer_of, is_error, split_header, string_of,
+};
+use crate::node::net_role::upstream::topology::Topology;
 use crate::node::runtime::survey::Scope;
 use crate::node::session::{FORWARDED_LIBRARY, is_keyword};
+
+use super::split::{Combine, failure};
 
 /// How many scripts a net role remembers to have copied. Beyond that, it starts over.
 const KNOWN_SCRIPTS_MAX: usize = 4096;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Operation {
+pub(crate) enum Operation {
     /// Starts only if all shards answer, since they would differ afterwards.
     Change,
     ConfigSet,

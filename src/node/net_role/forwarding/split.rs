@@ -6,9 +6,11 @@
 use indexmap::IndexMap;
 use smallvec::SmallVec;
 
-use super::reader::{build, elements_of, error, integer_of, is_error, split_header, text_of};
 use crate::engine::base::slot::key_slot;
 use crate::engine::command::{CommandSpec, keys_of};
+use crate::node::net_role::upstream::reader::{
+    build, elements_of, error, integer_of, is_error, split_header, text_of,
+};
 use crate::node::session::is_keyword;
 use crate::shard::SLOT_COUNT;
 

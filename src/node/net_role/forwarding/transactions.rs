@@ -2,12 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use super::entry::add_caching;
-use super::plain_client::watch_failed;
-use super::protocol::{COMMAND, DATABASE};
-use super::queue::{Kind, Queue, Target};
-use super::reader::{build, elements_of};
-use super::split::{self, Combine, failure};
 use crate::attachment::ATTACHED_LEN_MIN;
 use crate::engine::base::slot::Layout;
 use crate::engine::command::batch::{Arguments, Batch, Command};
@@ -15,11 +9,19 @@ use crate::engine::command::spec;
 use crate::engine::state::sharding::Route;
 use crate::engine::state::sharding::routing::{cross_slot, route_in};
 use crate::net::ring::Ring;
-use crate::node::net_role::NetRole;
-use crate::node::net_role::clients::{Client, Hold};
-use crate::node::net_role::pending_exec::PendingExec;
+use crate::node::net_role::client::Client;
+use crate::node::net_role::client::pending_exec::PendingExec;
+use crate::node::net_role::env::Env;
+use crate::node::net_role::upstream::protocol::{COMMAND, DATABASE};
+use crate::node::net_role::upstream::queue::{Kind, Queue, Target};
+use crate::node::net_role::upstream::reader::{build, elements_of};
 use crate::node::session::Transaction;
+use crate::numbers::Ticket;
 use crate::shard::SLOT_COUNT;
+
+use super::Forwarding;
+use super::plain_client::watch_failed;
+use super::split::{self, Combine, failure};
 
 /// What all parts of a transaction have in common.
 #[derive(Clone, Copy)]
@@ -63,16 +65,18 @@ pub(super) fn with_argv<T>(command: &Command<'_>, run: impl FnOnce(&[&[u8]]) -> 
         .collect::<Arguments<'_>>())
 }
 
-impl NetRole {
+impl Forwarding {
     /// Returns false if the transaction has no keys, and is therefore not forwarded.
-    pub(in crate::node::net_role) fn forward_transaction(
+    pub fn start_transaction(
         &mut self,
         ring: &mut Ring,
         client: &mut Client,
         transaction: &Transaction,
+        ticket: Ticket,
+        env: &Env,
     ) -> bool {
         client.session.note_queued_caching(&transaction.asides);
-        let (plain, context) = self.context(ring, client);
+        let (plain, context) = self.context(ring, client, env);
         let (session, topology) = (context.session, &context.forwarding.topology);
         let kind = match plain.watch {
             Some(_) => Kind::Watched,
@@ -100,13 +104,13 @@ impl NetRole {
             Route::NoKeys | Route::Slot(_) => plain.queue.push_reply(watch_failed(session)),
         }
         if !transaction.asides.is_empty() {
-            (client.exec, client.hold) =
-                (Some(Box::new(PendingExec::new(transaction))), Hold::Exec);
+            client.exec = Some(Box::new(PendingExec::new(transaction)));
+            client.await_exec();
         } else if has_steps {
-            client.hold = Hold::Barrier;
+            client.await_replies();
         }
-        client.window.add(true, self.pass.ticket());
-        self.send_forwarded(ring, client);
+        client.window.add(true, ticket);
+        self.send(ring, client, env);
         true
     }
 }
@@ -119,7 +123,7 @@ fn is_divisible(command: &Command<'_>, layout: Layout) -> bool {
 impl Envelope {
     fn push(self, target: Target, commands: &Batch, queue: &mut Queue) {
         queue.encoded.offered = commands.attached().to_vec();
-        add_caching(self.caching, queue);
+        queue.add_caching(self.caching);
         queue.add_command(&[b"MULTI"]);
         let mut database = self.database;
         for command in commands.commands() {

@@ -1,0 +1,61 @@
+//! Keeps a pipeline in order while its slots arrive at this shard.
+//!
+//! If one command got MOVED and a later one ran, the client would repeat the first too late. So
+//! only a pipeline's first command for the slots of other shards goes to the engine, which may be a
+//! whole migration ahead of the net role. The others are redirected, even if the slots have arrived
+//! by then.
+//!
+//! The pipeline ends when input follows a reply. That input may be the repeated command, which must
+//! not be redirected forever.
+
+use std::sync::Arc;
+
+use crate::engine::base::error::CommandError;
+use crate::engine::state::sharding::redirection;
+use crate::shard::Shard;
+
+/// How far a connection has come.
+#[derive(Clone, Copy)]
+pub(crate) struct Traffic {
+    pub commands: u64,
+    pub received_bytes: u64,
+    pub sent_bytes: u64,
+}
+
+/// A pipeline that has used a slot of another shard, and the state of things when it first did.
+pub(crate) struct Arrival {
+    shard: Arc<Shard>,
+    start: Traffic,
+}
+
+impl Arrival {
+    /// `None` unless the slot would be redirected.
+    pub fn begin(shard: &Arc<Shard>, slot: u16, start: Traffic) -> Option<Box<Self>> {
+        refusal(shard, slot).map(|_| Box::new(Self { shard: Arc::clone(shard), start }))
+    }
+
+    pub fn has_ended(&mut self, now: Traffic) -> bool {
+        if now.sent_bytes == self.start.sent_bytes {
+            self.start.received_bytes = now.received_bytes;
+        }
+        // If the first command was put on hold, it is dispatched again, and starts afresh.
+        now.received_bytes != self.start.received_bytes || now.commands == self.start.commands
+    }
+
+    pub fn refusal(&self, slot: u16) -> Option<CommandError> {
+        refusal(&self.shard, slot)
+    }
+}
+
+/// An outdated MOVED costs just a round trip, but only the engine can tell that a shard is down.
+fn refusal(shard: &Shard, slot: u16) -> Option<CommandError> {
+    if is_incoming(shard, slot) {
+        return Some(redirection(shard, slot));
+    }
+    shard.view().map.claim_on(slot).filter(|claim| claim.owner != shard.name())?;
+    Some(redirection(shard, slot)).filter(|error| error.to_string().starts_with("MOVED "))
+}
+
+pub(crate) fn is_incoming(shard: &Shard, slot: u16) -> bool {
+    shard.incoming().is_some_and(|job| job.slots.contains(slot))
+}

@@ -1,0 +1,81 @@
+//! A plain client's state on its entry node and in its remote sessions. `forwarding` drives both.
+
+use crate::engine::state::sharding::Route;
+use crate::node::net_role::upstream::isolation::{ShardSet, Share};
+use crate::node::net_role::upstream::queue::Queue;
+use crate::node::net_role::upstream::{Notices, Upstream};
+use crate::numbers::Millis;
+
+/// The entries of a channel in the tables of the ring and the multiplexer.
+const CHANNEL_BYTES: usize = 512;
+
+#[derive(Default)]
+pub(crate) struct PlainClient {
+    pub queue: Queue,
+    pub upstreams: Vec<Upstream>,
+    pub notices: Notices,
+    /// Its queue counts as one of the client's outstanding steps.
+    pub is_busy: bool,
+    /// `Forwarding::version` when this round began.
+    pub version: (u64, u64),
+    /// The slot of its database when the first round began, if that was whole.
+    pub whole_slot: Option<u16>,
+    /// When the last round ended, if another must follow.
+    pub paused_at_ms: Option<Millis>,
+    /// The total of those pauses since slots last moved, or its command last blocked.
+    pub waited_ms: Millis,
+    pub optional_until_ms: Millis,
+    /// The slot of the watched keys, and whether a remote session with some of them is gone.
+    pub watch: Option<Route>,
+    pub is_watch_lost: bool,
+    /// It has lost a lock or a reply, which only closing the connection can tell it.
+    pub must_close: bool,
+    /// The number of the last command for which requests were sent in advance.
+    pub prepared: Option<u64>,
+    /// When the replies in its output must be sent, although more are to come.
+    pub flush_at_ms: Option<Millis>,
+    /// It is in `Forwarding::polled`.
+    pub is_polled: bool,
+    /// Its parts in the limits for large requests, and for merged replies that may be large.
+    pub large: Share,
+    pub merge: Share,
+    /// Whether it has a reservation in `Forwarding::gathering`, and whether it waits there.
+    pub has_reservation: bool,
+    pub awaits_turn: bool,
+    /// The shards of the command for which it was last put on hold.
+    pub needed: ShardSet,
+    /// The current read cannot be merged for lack of memory, so its reply is dropped.
+    pub is_overflowing: bool,
+    /// Its part of `Forwarding::queued_bytes`.
+    pub counted_bytes: usize,
+    /// The reply to an EXEC that also has local commands.
+    pub exec_reply: Vec<u8>,
+}
+
+impl PlainClient {
+    /// The memory that it takes.
+    pub fn bytes(&self) -> usize {
+        let readers = self.upstreams.iter().map(|it| CHANNEL_BYTES + it.reader.capacity());
+        size_of::<Self>()
+            + self.queue.used_bytes()
+            + self.queue.spare_bytes()
+            + readers.sum::<usize>()
+            + self.notices.invalidations.capacity()
+            + self.exec_reply.capacity()
+    }
+
+    /// Queues a reply of this node behind the forwarded requests.
+    pub fn add_reply(&mut self, reply: &[u8]) {
+        self.queue.push_reply(reply.to_vec());
+    }
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct RemoteSession {
+    /// Its client is on this node.
+    pub is_local: bool,
+    /// `Topology::own_version` at the start of this round; `None` after a refusal.
+    pub version: Option<u64>,
+    /// The entry node then knew the shard's slots, so its requests need not be routed again.
+    pub has_same_map: bool,
+}

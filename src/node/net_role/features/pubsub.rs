@@ -1,0 +1,136 @@
+//! Pub/Sub. Subscription changes go to the apply role, which matches published messages against
+//! them and sends the messages here for delivery (`fan_out`).
+//!
+//! They also go through the log, to the subscriber directory. The client gets its confirmation
+//! after that, so that a PUBLISH on any node then counts it.
+//!
+//! A subscriber that does not read is disconnected at the `pubsub` output buffer limit.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use crate::engine::command::{Handler, NodeCommand, spec};
+use crate::engine::state::pubsub::{Change, Question, Topic};
+use crate::level::Feature;
+use crate::limits::DIRECTORY_NAME_BYTES_MAX;
+use crate::net::ring::Ring;
+use crate::node::commands;
+use crate::node::net_role::client::{Client, Clients};
+use crate::node::net_role::env::Env;
+use crate::node::net_role::pass::Pass;
+use crate::node::net_role::pass::proposals::command_id;
+use crate::node::runtime::mailbox::{Source, ToApply};
+use crate::node::runtime::state::NodeState;
+use crate::node::session::subscriptions::SubscriptionChange;
+use crate::numbers::MemberId;
+
+/// Moves the subscription changes made by the client's last command into the pass. Returns whether
+/// they are reported to the cluster.
+#[inline]
+pub(crate) fn collect_changes(client: &mut Client, pass: &mut Pass, env: &Env) -> bool {
+    let changes = client.session.subscriptions.take_changes();
+    if changes.is_empty() {
+        return false;
+    }
+    let bytes = client.session.subscriptions.bytes();
+    let before = std::mem::replace(&mut client.subscription_bytes, bytes);
+    env.shared.net.subscription_bytes.fetch_add(bytes.wrapping_sub(before), Relaxed);
+    client.recount();
+    let subscribed = &env.shared.clients.subscribed;
+    match (before > 0, bytes > 0) {
+        (false, true) => subscribed.fetch_add(1, Relaxed),
+        (true, false) => subscribed.fetch_sub(1, Relaxed),
+        _ => 0,
+    };
+    let subscriber = env.subscriber(client.connection);
+    let is_reported = env.shared.level().has(Feature::ClusterClients);
+    for SubscriptionChange { topic, name, subscribes } in changes {
+        pass.add_subscription_change(Change { subscriber, topic, name: name.clone(), subscribes });
+        if is_reported {
+            report(subscribes, (topic, &name), pass, env);
+        }
+    }
+    is_reported
+}
+
+/// Makes the client's next reply, and its push messages, wait until its changes are counted.
+pub(crate) fn await_report(client: &mut Client, pass: &mut Pass, env: &Env) {
+    if env.shared.state() != NodeState::QuorumLost {
+        pass.add_canned(client, &[]);
+        pass.pending.defers_pushes = true;
+        client.defer_pushes(pass.ticket());
+    }
+}
+
+/// Whether `command` changes subscriptions, like all of the client's outstanding commands, and
+/// these are in the current pass. Such a run needs only one log entry.
+pub(crate) fn continues_run(client: &Client, command: NodeCommand, pass: &Pass) -> bool {
+    let last = client.session.last_command.map(|id| spec(id).handler);
+    let deferred = client.deferred_pushes.as_ref();
+    commands::is_subscription(command)
+        && matches!(last, Some(Handler::Node(last)) if commands::is_subscription(last))
+        && deferred.is_some_and(|it| it.ticket == pass.ticket() && it.bytes.is_empty())
+}
+
+/// Replaces this role's rows in the subscriber directory.
+pub(crate) fn report_all(clients: &Clients, pass: &mut Pass, env: &Env) {
+    change_directory(&[b"RESET", env.stream.to_string().as_bytes()], pass, env);
+    for client in clients.iter() {
+        client.session.subscriptions.iter().for_each(|it| report(true, it, pass, env));
+    }
+}
+
+/// Like [`report_all`], for a directory that has no surplus rows of this role.
+pub(crate) fn report_if_any(clients: &Clients, pass: &mut Pass, env: &Env) {
+    if clients.iter().any(|client| !client.session.subscriptions.is_empty()) {
+        report_all(clients, pass, env);
+    }
+}
+
+pub(crate) fn drop_members(members: &[MemberId], pass: &mut Pass, env: &Env) {
+    for member in members {
+        change_directory(&[b"DROP", member.to_string().as_bytes()], pass, env);
+    }
+}
+
+fn report(subscribes: bool, (topic, name): (Topic, &[u8]), pass: &mut Pass, env: &Env) {
+    if name.len() <= DIRECTORY_NAME_BYTES_MAX {
+        let action: &[u8] = if subscribes { b"ADD" } else { b"REMOVE" };
+        let mut net = itoa::Buffer::new();
+        let (net, topic) = (net.format(env.stream).as_bytes(), [b'0' + topic as u8]);
+        change_directory(&[action, net, &topic, name], pass, env);
+    }
+}
+
+fn change_directory(arguments: &[&[u8]], pass: &mut Pass, env: &Env) {
+    pass.add_client_news(command_id(b"raft.subscribers"), arguments, env);
+}
+
+/// Adds a read that answers a PUBSUB subcommand for the whole cluster.
+pub(crate) fn query_cluster(client: &mut Client, arguments: &[Vec<u8>], pass: &mut Pass) {
+    let arguments: Vec<&[u8]> = arguments.iter().map(Vec::as_slice).collect();
+    pass.pending.reads.push(command_id(b"raft.pubsub"), 0, &arguments);
+    pass.assign_untracked(client, Source::Reads);
+}
+
+/// Forwards a PUBSUB subcommand to the apply role.
+pub(crate) fn query(client: &Client, question: &Question, pass: &mut Pass, env: &Env) {
+    pass.flush_subscription_changes(env);
+    env.mailboxes.apply.send(ToApply::Pubsub {
+        client: env.handle(client.connection),
+        protocol: client.session.protocol,
+        question: question.clone(),
+    });
+}
+
+/// Disconnects all subscribers. Missed messages cannot be resent, and a disconnect is the only way
+/// to signal the gap.
+pub(crate) fn close_subscribers(ring: &mut Ring, clients: &Clients, reason: &str) {
+    let mut count = 0;
+    for client in clients.iter().filter(|client| !client.session.subscriptions.is_empty()) {
+        ring.close(client.connection);
+        count += 1;
+    }
+    if count > 0 {
+        log::warn!("closing {count} subscribers: {reason}");
+    }
+}

@@ -1,0 +1,215 @@
+//! This role's copy of the ACL users, and the effect of ACL changes on connected clients.
+//!
+//! Until the cluster has users, a node uses those from its own configuration and proposes them as
+//! the cluster's initial users ("seeding").
+
+use std::sync::Arc;
+
+use crate::config::raw;
+use crate::engine::base::error::CommandError;
+use crate::engine::state::acl::{Acl, Seed};
+use crate::engine::state::script_log::ScriptDenial;
+use crate::level::{Feature, Level};
+use crate::limits::SEED_USERS_MS;
+use crate::net::ring::{Connection, Ring};
+use crate::node::commands;
+use crate::node::info::NodeView;
+use crate::node::net_role::client::{Client, Clients};
+use crate::node::net_role::env::Env;
+use crate::node::net_role::pass::Pass;
+use crate::node::net_role::pass::proposals::command_id;
+use crate::node::session::{ListenerKind, Session, Transaction};
+use crate::numbers::Millis;
+
+pub(crate) struct Users {
+    /// The users against which commands are checked.
+    current: Arc<Acl>,
+    /// The users of the discovery port, if it has its own password.
+    discovery: Option<Acl>,
+    /// The cluster's users, as last received from the apply role.
+    replicated: Arc<Acl>,
+    /// Whether this role must propose the configured users.
+    is_seeding: bool,
+    next_seed_ms: Millis,
+    /// The cluster's level at the last proposal, which may have been too low for some rules.
+    seed_level: Level,
+}
+
+impl Users {
+    pub fn new(env: &Env) -> Self {
+        Self {
+            current: configured_users(env),
+            discovery: env.settings.sentinel_requirepass.as_deref().map(commands::sentinel_users),
+            replicated: Arc::default(),
+            is_seeding: should_seed(env),
+            next_seed_ms: 0,
+            seed_level: Level::FIRST,
+        }
+    }
+
+    pub fn for_listener(&self, kind: ListenerKind) -> &Acl {
+        self.discovery.as_ref().filter(|_| kind == ListenerKind::Discovery).unwrap_or(&self.current)
+    }
+
+    /// The view for commands on the client port.
+    #[inline]
+    pub fn view<'a>(&'a self, env: &'a Env) -> NodeView<'a> {
+        env.view(&self.current)
+    }
+
+    /// Rebuilds the configured users, as long as the cluster has none.
+    pub fn on_settings_changed(&mut self, env: &Env) {
+        if !self.replicated.is_seeded() {
+            self.current = configured_users(env);
+            self.is_seeding = should_seed(env);
+        }
+    }
+
+    /// Installs the cluster's changed users and applies them to all clients.
+    pub fn replace(&mut self, ring: &mut Ring, acl: Arc<Acl>, clients: &mut Clients, env: &Env) {
+        self.replicated = acl;
+        let is_seeded = self.replicated.is_seeded();
+        self.current = if is_seeded { Arc::clone(&self.replicated) } else { configured_users(env) };
+        if is_seeded && self.is_seeding {
+            self.check_seed(env);
+        }
+        if env.is_first() && is_seeded {
+            self.update_settings(env);
+        }
+        for client in clients.iter_mut().filter(|client| !client.is_own_thread) {
+            self.update_client(ring, client);
+        }
+    }
+
+    /// Stops seeding, unless the cluster's users still lack the configured rules of level 5.
+    fn check_seed(&mut self, env: &Env) {
+        if let Some(completed) = self.current.completed_by(&seed(env)) {
+            // A rule such as `-@json` must hold from the moment that the commands exist.
+            self.current = Arc::new(completed);
+            return;
+        }
+        self.is_seeding = false;
+        if configured_users(env).to_seed() != self.current.to_seed() {
+            log::warn!(
+                "ignoring the ACL users in this node's configuration: the cluster already has \
+                 different users; change them with ACL SETUSER"
+            );
+        }
+    }
+
+    /// Proposes the configured users, periodically until the cluster has users.
+    #[inline]
+    pub fn propose_seed(&mut self, pass: &mut Pass, env: &Env) {
+        if !self.is_seeding || !env.is_serving() {
+            return;
+        }
+        let (now_ms, level) = (env.now.monotonic_ms, env.shared.level());
+        if now_ms < self.next_seed_ms && level == self.seed_level {
+            return;
+        }
+        (self.next_seed_ms, self.seed_level) = (now_ms + SEED_USERS_MS, level);
+        let seed = match level.has(Feature::ForeignAclRules) {
+            true => seed(env),
+            false if self.replicated.is_seeded() => return,
+            false => seed(env).without_foreign_rules(),
+        };
+        let rule: &[u8] =
+            if env.settings.acl_all_channels { b"allchannels" } else { b"resetchannels" };
+        let lines = Acl::lines(&seed.users);
+        let mut arguments = vec![b"seed", seed.requirepass.as_slice(), rule];
+        arguments.extend(lines.iter().map(Vec::as_slice));
+        pass.add_internal(command_id(b"raft.acl"), &arguments, env);
+    }
+
+    /// The error for a command that the session's restricted user may not run.
+    #[cold]
+    pub fn denial(&self, session: &Session, argv: &[&[u8]], env: &Env) -> Option<CommandError> {
+        let (argv, _) = commands::split_scope(argv);
+        commands::check(command_id(argv[0]), argv, session, &self.view(env)).err()
+    }
+
+    /// Checks a transaction again at EXEC, since permissions may have changed after its commands
+    /// were queued. As in Redis, each denied command gets an error and the others run.
+    #[inline]
+    pub fn recheck(&self, session: &Session, queued: Transaction, env: &Env) -> Transaction {
+        if queued.aborted || !session.is_restricted || Arc::ptr_eq(&queued.user, &session.user) {
+            return queued;
+        }
+        let view = self.view(env);
+        queued.rechecked(&session.user, |call, argv| {
+            commands::check_again(call, argv, session, &view)
+        })
+    }
+
+    /// Adds the commands that were denied inside scripts to ACL LOG.
+    pub fn log_script_denials(
+        &self,
+        denials: Vec<(Connection, ScriptDenial)>,
+        clients: &Clients,
+        env: &Env,
+    ) {
+        let view = self.view(env);
+        for (connection, denial) in denials {
+            let session = clients.get(connection).map(|client| &client.session);
+            commands::deny_script(denial, session, &view);
+        }
+    }
+
+    /// Makes CONFIG GET and CONFIG REWRITE show the cluster's values of the ACL settings.
+    fn update_settings(&self, env: &Env) {
+        let acl = &self.replicated;
+        let password = raw::text(acl.requirepass());
+        let rule = if acl.all_channels() { "allchannels" } else { "resetchannels" };
+        let changes = [("requirepass", &*password), ("acl-pubsub-default", rule)];
+        let settings = env.settings.shared();
+        let is_current = changes.iter().all(|(name, value)| settings.get(name) == *value);
+        if !is_current && let Err(error) = settings.set_all(&changes) {
+            log::warn!(
+                "CONFIG GET will show stale values for requirepass and acl-pubsub-default: {error}"
+            );
+        }
+    }
+
+    /// Closes the client if its user was deleted or has lost access to a subscribed channel.
+    fn update_client(&self, ring: &mut Ring, client: &mut Client) {
+        let session = &mut client.session;
+        let user = self.for_listener(session.face).get(&session.user.name);
+        let Some(user) = user.filter(|user| user.number == session.user.number) else {
+            log::info!("closing client {}: its ACL user was deleted", session.id);
+            return close(ring, client);
+        };
+        if Arc::ptr_eq(user, &session.user) {
+            return;
+        }
+        session.become_user(user);
+        session.authenticated |= self.current.default_user().admits_anyone();
+        if !session.is_allowed_to_listen() {
+            let id = session.id;
+            log::info!("closing client {id}: its ACL user lost access to a subscribed channel");
+            close(ring, client);
+        }
+    }
+}
+
+fn seed(env: &Env) -> Seed {
+    env.shared.users.seed(&env.settings.requirepass, env.settings.acl_all_channels)
+}
+
+fn configured_users(env: &Env) -> Arc<Acl> {
+    Arc::new(Acl::seed(&seed(env)).expect("invariant: the configured users were validated"))
+}
+
+fn should_seed(env: &Env) -> bool {
+    env.is_first() && !seed(env).is_empty()
+}
+
+/// Closes a client after its pending replies, which may include the one to this ACL change. A
+/// blocked client, or a subscriber without any, is closed at once.
+fn close(ring: &mut Ring, client: &mut Client) {
+    let session = &mut client.session;
+    if session.is_blocked || !session.subscriptions.is_empty() && client.outstanding == 0 {
+        return ring.close(client.connection);
+    }
+    session.subscriptions.clear();
+    client.close_after_replies(ring);
+}

@@ -1,0 +1,133 @@
+//! Decides where each command of a plain client runs.
+
+use crate::engine::base::error::CommandError;
+use crate::engine::base::slot::Layout;
+use crate::engine::command::{CommandSpec, Handler, NodeCommand};
+use crate::engine::state::sharding::Route;
+use crate::engine::state::sharding::routing::cross_slot;
+use crate::node::host::clock::nanoseconds;
+use crate::node::net_role::client::verdict::Request;
+use crate::node::net_role::env::Env;
+use crate::node::net_role::upstream::isolation::ShardSet;
+use crate::node::net_role::upstream::queue::Target;
+use crate::node::net_role::upstream::topology::Topology;
+use crate::node::session::{Session, is_never_queued};
+
+use super::{keyspace, server, split, transactions};
+
+#[derive(Clone, Copy)]
+pub(crate) enum Plan {
+    /// The entry node runs it like the command of any client.
+    Local,
+    Slot(u16),
+    Split,
+    CrossSlot,
+    Keyspace(keyspace::Operation),
+    Server(server::Operation),
+    Multi,
+    /// It joins the client's transaction, which stays on the entry node until EXEC.
+    Queue,
+    /// An EXEC that is forwarded, and the slots of its commands.
+    Exec(Route),
+}
+
+impl Plan {
+    #[inline]
+    pub fn of(
+        request: Request<'_>,
+        route: Route,
+        session: &Session,
+        layout: Layout,
+        env: &Env,
+    ) -> Self {
+        let Request { spec, argv, .. } = request;
+        let plan = match route {
+            Route::Slot(slot) if !matches!(spec.handler, Handler::Node(NodeCommand::Delmatch)) => {
+                Self::Slot(slot)
+            }
+            Route::CrossSlot if split::stride(spec, argv).is_some() => Self::Split,
+            Route::CrossSlot => Self::CrossSlot,
+            _ => Self::of_keyless(spec, argv, session, layout),
+        };
+        match plan {
+            Self::Multi | Self::Exec(_) => plan,
+            _ if session.transaction.is_some() && is_never_queued(spec) => Self::Local,
+            // The diagnostics of a node that is cut off must not depend on other shards.
+            Self::Server(it) if !it.needs_all_shards() && !env.is_serving() => Self::Local,
+            _ => plan,
+        }
+    }
+
+    fn of_keyless(
+        spec: &'static CommandSpec,
+        argv: &[&[u8]],
+        session: &Session,
+        layout: Layout,
+    ) -> Self {
+        use keyspace::Operation::{Delmatch, Flush, Keys, RandomKey, Scan, Size};
+        match spec.name {
+            "multi" => Self::Multi,
+            "exec" if let Some(queued) = &session.transaction => {
+                match transactions::route(queued, layout) {
+                    Route::NoKeys if !session.watches => Self::Local,
+                    route => Self::Exec(route),
+                }
+            }
+            "keys" => Self::Keyspace(Keys),
+            "dbsize" => Self::Keyspace(Size),
+            "randomkey" => Self::Keyspace(RandomKey((nanoseconds() >> 10) as usize)),
+            "flushdb" | "flushall" => Self::Keyspace(Flush),
+            "delmatch" => Self::Keyspace(Delmatch(layout.whole_slot(session.database))),
+            "scan" => Self::Keyspace(Scan),
+            _ => server::Operation::of(spec, argv).map_or(Self::Local, Self::Server),
+        }
+    }
+
+    /// At least the memory that splitting the request adds.
+    #[inline]
+    pub fn added_bytes(self, request: Request<'_>, session: &Session, layout: Layout) -> usize {
+        match (self, &session.transaction) {
+            (Self::Split, None) => split::added_bytes(request.spec, request.argv),
+            (Self::Exec(Route::CrossSlot), Some(it)) => transactions::added_bytes(it, layout),
+            _ => 0,
+        }
+    }
+
+    /// Whether its reply is merged from parts that can be of any size.
+    pub(super) fn may_merge_much(self, spec: &CommandSpec) -> bool {
+        use keyspace::Operation::{Keys, Scan};
+        match self {
+            Self::Split => matches!(spec.name, "mget" | "json.mget"),
+            _ => matches!(self, Self::Exec(Route::CrossSlot) | Self::Keyspace(Keys | Scan)),
+        }
+    }
+
+    /// The shards that it may send requests to.
+    #[cold]
+    pub(super) fn shards(
+        self,
+        request: Request<'_>,
+        session: &Session,
+        topology: &Topology,
+    ) -> ShardSet {
+        let slots = match (self, &session.transaction) {
+            (Self::Slot(slot) | Self::Exec(Route::Slot(slot)), _) => vec![slot],
+            (Self::Split, _) => split::slots(request.spec, request.argv),
+            (Self::Exec(_), Some(it)) => transactions::slots(it, topology.layout).collect(),
+            _ => return ShardSet::ALL,
+        };
+        slots.into_iter().map(|slot| topology.resolve(Target::Slot(slot))).collect()
+    }
+
+    /// The error for a command that cannot be part of a transaction.
+    pub fn check_queued(self, layout: Layout) -> Result<(), CommandError> {
+        const ALL_SHARDS: CommandError =
+            CommandError::text("ERR this command runs on all shards; send it outside MULTI");
+        match self {
+            Self::CrossSlot => Err(cross_slot(layout)),
+            Self::Keyspace(_) => Err(ALL_SHARDS),
+            Self::Server(operation) if operation.needs_all_shards() => Err(ALL_SHARDS),
+            _ => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! Keeps the retries of client libraries from repeating writes while the node cannot serve.
+//!
+//! - **Holds.** While no leader takes proposals, a write stays in its client's input, so it is
+//!   dropped with the connection if the client times out. It is refused after `no-leader-timeout`.
+//! - **Refusals.** Libraries resend a whole pipeline after CLUSTERDOWN or LOADING. Once a command
+//!   gets such an error, so do the client's later data commands, until its input is used up.
+
+#[cfg(test)]
+mod tests;
+
+use crate::engine::base::error::CommandError;
+use crate::engine::command::{Handler, NodeCommand, SessionCommand};
+use crate::net::ring::{Connection, Ring};
+use crate::node::net_role::client::verdict::{Halt, Refusal, Request, Verdict};
+use crate::node::net_role::client::waits::{Cause, Hold, Waits};
+use crate::node::net_role::client::{Client, Clients};
+use crate::node::net_role::env::Env;
+use crate::node::runtime::state::{NO_LEADER, RetryCode};
+
+use super::admission;
+
+#[derive(Default)]
+pub(crate) struct Outage {
+    /// The clients that have a [`Client::refusal`].
+    refused: Vec<Connection>,
+}
+
+impl Outage {
+    /// Whether commands must pass [`check`].
+    #[inline]
+    pub fn is_active(&self, env: &Env) -> bool {
+        env.leaderless_ms.is_some() | !self.refused.is_empty()
+    }
+
+    /// Extends an error to the rest of the client's input, if the error invites a retry.
+    pub fn on_refused(&mut self, client: &mut Client, error: &str) {
+        if client.refusal.is_none() && RetryCode::split(error).is_some() {
+            client.refusal = Some(error.into());
+            self.refused.push(client.connection);
+        }
+    }
+
+    /// Refuses the rest of the client's input. A held write then waits only for earlier replies.
+    pub fn refuse(&mut self, client: &mut Client, waits: &mut Waits, env: &Env) {
+        self.on_refused(client, NO_LEADER);
+        if *client.hold() == Hold::Queued(Cause::NoLeader) {
+            waits.unpark(client, env);
+            client.await_replies();
+        }
+    }
+
+    /// Serves the refused clients again whose input is used up. This must run before the ring sends
+    /// their last error, or their next attempt could be taken for more of the same input.
+    #[inline]
+    pub fn end_refusals(&mut self, ring: &Ring, clients: &mut Clients) {
+        self.refused.retain(|&connection| {
+            let Some(client) = clients.get_mut(connection) else { return false };
+            let has_input = client.input_bytes() > 0 || ring.has_unread(connection);
+            client.refusal.take_if(|_| !has_input).is_none()
+        });
+    }
+}
+
+/// Decides on an admitted command.
+#[cold]
+pub(super) fn check(client: &Client, request: Request<'_>, env: &Env) -> Verdict {
+    let Request { spec, argv, .. } = request;
+    let is_exec = matches!(spec.handler, Handler::Session(SessionCommand::Exec));
+    let session = &client.session;
+    let executed = session.transaction.as_deref().filter(|it| is_exec && !it.aborted);
+    if executed.is_none() && !admission::needs_cluster(spec, argv) {
+        return Ok(());
+    }
+    if let Some(text) = &client.refusal {
+        return Err(Halt::Refuse(Refusal::Outage(CommandError::Text(text.to_string().into()))));
+    }
+    let is_logged = match (executed, spec.handler) {
+        (Some(queued), _) => queued.writes || session.watches,
+        _ if session.transaction.is_some() => false,
+        (_, Handler::Node(NodeCommand::Delmatch | NodeCommand::Migrate))
+        | (_, Handler::Session(SessionCommand::Watch)) => true,
+        _ => spec.changes(argv) || spec.may_block(argv),
+    };
+    if is_logged && env.leaderless_ms.is_some() { Err(Cause::NoLeader.into()) } else { Ok(()) }
+}

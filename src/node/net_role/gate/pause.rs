@@ -1,0 +1,79 @@
+//! CLIENT PAUSE: which commands have to wait.
+
+use crate::engine::base::error::CommandError;
+use crate::engine::command::{CommandSpec, Flags, Handler, SessionCommand, resolve};
+use crate::node::commands;
+use crate::node::net_role::client::Client;
+use crate::node::net_role::env::Env;
+use crate::node::net_role::pass::proposals::RAFT_PREFIX;
+use crate::node::runtime::pause::Paused;
+use crate::node::session::may_write;
+
+pub(crate) const SHUTTING_DOWN: CommandError =
+    CommandError::text("CLUSTERDOWN the cluster is shutting down");
+
+#[derive(Default)]
+pub(crate) struct ClientPause {
+    /// This role's copy of the node-wide pause.
+    paused: Option<Paused>,
+}
+
+impl ClientPause {
+    #[inline]
+    pub fn refresh(&mut self, env: &Env) {
+        self.paused = env.shared.pause.at(env.now.monotonic_ms);
+    }
+
+    /// Ignores the pause until the next refresh, unless writes are refused for good.
+    pub fn lift(&mut self, env: &Env) {
+        self.paused = env.shared.pause.refuses_writes().then_some(Paused::Writes);
+    }
+
+    #[inline]
+    pub fn is_active(&self) -> bool {
+        self.paused.is_some()
+    }
+
+    /// Whether paused commands resume, either to run or to be refused.
+    #[inline]
+    pub fn has_ended(&self, env: &Env) -> bool {
+        !self.is_active() || env.shared.pause.refuses_writes()
+    }
+
+    /// The error for a write that the final backup would lack.
+    pub fn refusal(
+        &self,
+        client: &Client,
+        spec: &'static CommandSpec,
+        argv: &[&[u8]],
+        env: &Env,
+    ) -> Option<CommandError> {
+        (env.shared.pause.refuses_writes() && self.applies_to(client, spec, argv))
+            .then_some(SHUTTING_DOWN)
+    }
+
+    #[cold]
+    pub fn applies_to(&self, client: &Client, spec: &'static CommandSpec, argv: &[&[u8]]) -> bool {
+        let Some(paused) = self.paused else { return false };
+        let (argv, _) = commands::split_scope(argv);
+        let resolved = resolve(spec, &argv[1..]).map_or(spec, |(resolved, _)| resolved);
+        let writes = || {
+            if resolved.runs_script() {
+                return may_write(resolved, argv);
+            }
+            let queued = client.session.transaction.as_ref();
+            let is_exec = matches!(spec.handler, Handler::Session(SessionCommand::Exec));
+            resolved.flags.intersects(Flags::WRITE.union(Flags::MAY_REPLICATE))
+                || is_exec && queued.is_some_and(|transaction| transaction.may_change)
+        };
+        let applies = match paused {
+            // Requests from other nodes must get through, except for the data of a slot migration.
+            Paused::All if spec.name.starts_with(RAFT_PREFIX) => {
+                resolved.flags.contains(Flags::MAY_REPLICATE)
+            }
+            Paused::All => resolved.name != "unpause",
+            Paused::Writes => writes(),
+        };
+        applies && !client.session.monitors
+    }
+}

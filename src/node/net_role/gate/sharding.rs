@@ -1,0 +1,262 @@
+//! What a net role does because its cluster is a shard. The engine decides whether a command runs
+//! here; this role's copy of the state may lag, and only ever delays or refuses a command.
+//!
+//! - **Holds.** While a slot changes owners, neither the source nor the target serves it, and each
+//!   would redirect to the other. So commands for it wait here until the outcome is known. At the
+//!   source, the hold begins before the freeze, which waits for the writes in flight: the *drain*.
+//! - **MULTI.** A command that cannot run here is refused when it is queued, as in Redis.
+//! - **Shard channels.** Their subscribers are unsubscribed when the slot has moved away.
+
+use std::sync::Arc;
+
+use crate::engine::base::error::CommandError;
+use crate::engine::base::reply::Reply;
+use crate::engine::base::slot::{Layout, key_slot};
+use crate::engine::command::{CommandId, Handler, SessionCommand, resolve, spec};
+use crate::engine::state::sharding::routing::{Route, cross_slot, redirection, route, route_in};
+use crate::level::Feature;
+use crate::net::ring::Ring;
+use crate::node::net_role::client::arrival::{Arrival, Traffic, is_incoming};
+use crate::node::net_role::client::verdict::Request;
+use crate::node::net_role::client::{Client, Clients, redirects};
+use crate::node::net_role::env::Env;
+use crate::node::net_role::features::pubsub;
+use crate::node::net_role::pass::{Pass, proposals};
+use crate::node::runtime::state::RetryCode;
+use crate::node::session::{Session, Transaction, is_never_queued};
+use crate::shard::{self, JobId, Shard, SlotSet};
+
+#[derive(Default)]
+pub(crate) struct Sharding {
+    shard: Option<Arc<Shard>>,
+    layout: Layout,
+    held: SlotSet,
+    /// The slots that are served or held.
+    present: SlotSet,
+    /// The last job for which this role has reported its drain.
+    drained: Option<JobId>,
+    /// The node is about to stop.
+    is_leaving: bool,
+    /// Caches whether it is, or any slot is held or incoming.
+    is_active: bool,
+}
+
+impl Sharding {
+    /// Whether commands must pass [`Self::redirect`], [`Self::keep_order`] and
+    /// [`Self::must_wait`].
+    #[inline]
+    pub fn is_active(&self) -> bool {
+        self.is_active
+    }
+
+    /// Whether this command must pass [`Self::keep_order`], because another shard has its slot.
+    #[inline]
+    pub fn is_foreign(&self, id: CommandId, argv: &[&[u8]]) -> bool {
+        self.shard.is_some()
+            && !self.layout.is_plain()
+            && spec(id).accepts(argv.len())
+            && matches!(route(id, &argv[1..]), Route::Slot(slot) if !self.present.contains(slot))
+    }
+
+    pub fn begin_leaving(&mut self) {
+        self.is_leaving = self.shard.is_some();
+        self.is_active |= self.is_leaving;
+    }
+
+    /// MOVED for a command that the leader should run, because this node is about to stop. An open
+    /// transaction ends here, and a client with a MOVING notification leaves by itself.
+    pub fn redirect(
+        &self,
+        client: &mut Client,
+        Request { id, argv, .. }: Request<'_>,
+        env: &Env,
+    ) -> Option<CommandError> {
+        let session = &client.session;
+        let is_notified = session.maintenance.as_ref().is_some_and(|it| it.is_notified);
+        let has_begun = session.transaction.as_ref().is_some_and(|it| it.route != Route::NoKeys);
+        if !self.is_leaving
+            || !client.is_redirected && (is_notified || has_begun || session.watches)
+        {
+            return None;
+        }
+        let route = self.route_of(session.next_database(), id, argv);
+        let Route::Slot(slot) = route else { return None };
+        let moved =
+            redirects::to_leader(route, session, env).filter(|_| self.present.contains(slot));
+        // A later command must not overtake a redirected one, even if the leader is lost.
+        let shard = self.shard.as_ref().filter(|_| client.is_redirected);
+        let error = moved.or_else(|| Some(redirection(shard?, slot)));
+        client.is_redirected |= error.is_some();
+        error
+    }
+
+    /// MOVED to replace a LOADING error, if the leader can run the command.
+    pub fn redirect_if_loading(
+        &self,
+        error: &str,
+        session: &Session,
+        Request { id, argv, .. }: Request<'_>,
+        env: &Env,
+    ) -> Option<CommandError> {
+        let (RetryCode::Loading, _) = RetryCode::split(error)? else { return None };
+        redirects::to_leader(self.route_of(session.next_database(), id, argv), session, env)
+    }
+
+    /// A malformed command has no keys, and gets its usual error. As in Redis, SUNSUBSCRIBE works
+    /// on any node.
+    pub fn route_of(&self, database: u8, id: CommandId, argv: &[&[u8]]) -> Route {
+        let spec = spec(id);
+        // The engine routes a subcommand before it checks its arity, which only the owner does.
+        let is_for_owner = || self.layout.is_plain() && !spec.subcommands.is_empty();
+        match spec.name != "sunsubscribe" && (resolve(spec, &argv[1..]).is_ok() || is_for_owner()) {
+            true => route_in(self.layout, database, id, &argv[1..]),
+            false => Route::NoKeys,
+        }
+    }
+
+    /// MOVED for a command that could overtake a redirected one; see [`Arrival`]. For plain
+    /// clients, the forwarding node keeps the order.
+    pub fn keep_order(
+        &self,
+        ring: &Ring,
+        client: &mut Client,
+        Request { id, argv, .. }: Request<'_>,
+    ) -> Option<CommandError> {
+        let ((_, sent_bytes), session) = (client.position(ring), &client.session);
+        let (commands, received_bytes) = (session.commands, session.totals.received_bytes);
+        let now = Traffic { commands, received_bytes, sent_bytes };
+        client.arrival.take_if(|it| it.has_ended(now));
+        let sees_redirects = session.authenticated && !session.replies.are_dropped();
+        let shard = self.shard.as_ref().filter(|_| sees_redirects && !self.layout.is_plain())?;
+        let is_exec = matches!(spec(id).handler, Handler::Session(SessionCommand::Exec));
+        let route = match (&session.transaction, &client.arrival) {
+            (Some(queued), None) if is_exec => queued.route,
+            _ => self.route_of(0, id, argv),
+        };
+        let Route::Slot(slot) = route else { return None };
+        if let Some(arrival) = &client.arrival {
+            return arrival.refusal(slot);
+        }
+        client.arrival = match session.transaction.is_some() && !is_exec {
+            false => Arrival::begin(shard, slot, now),
+            true if self.may_queue(shard, slot) => None,
+            // It is about to be refused, and will not be counted.
+            true => Arrival::begin(shard, slot, Traffic { commands: commands - 1, ..now }),
+        };
+        None
+    }
+
+    /// How many databases clients can select.
+    pub fn databases(&self, env: &Env) -> usize {
+        if self.shard.is_some() && !self.layout.is_plain() {
+            1
+        } else {
+            env.settings.shared().databases()
+        }
+    }
+
+    /// Whether this command would run on a held slot, which is then noted in the client.
+    pub fn must_wait(
+        &self,
+        client: &mut Client,
+        Request { id, argv, .. }: Request<'_>,
+        env: &Env,
+    ) -> bool {
+        if self.held.is_empty() || !client.session.authenticated {
+            return false;
+        }
+        let route = match (&client.session.transaction, spec(id).handler) {
+            (Some(queued), Handler::Session(SessionCommand::Exec)) if !queued.aborted => {
+                queued.route
+            }
+            (None, _) => self.route_of(client.session.database, id, argv),
+            (Some(_), _) => return false,
+        };
+        client.awaited_slot = match route {
+            Route::Slot(slot) if self.held.contains(slot) => Some(slot),
+            _ if env.shared.level().has(Feature::MovingDeletes) => return false,
+            // These would miss the keys that are changing owners.
+            _ if matches!(spec(id).name, "flushall" | "flushdb" | "delmatch") => None,
+            _ => return false,
+        };
+        true
+    }
+
+    /// Routes a command that is about to be queued, and adds its slot to the transaction's.
+    pub fn check_queued(
+        &self,
+        transaction: &mut Transaction,
+        id: CommandId,
+        argv: &[&[u8]],
+    ) -> Result<(), CommandError> {
+        let Some(shard) = self.shard.as_ref().filter(|_| !is_never_queued(spec(id))) else {
+            return Ok(());
+        };
+        let route = self.route_of(transaction.database, id, argv);
+        transaction.route = transaction.route.and(route);
+        match route {
+            Route::NoKeys => Ok(()),
+            Route::Slot(slot) if self.may_queue(shard, slot) => Ok(()),
+            Route::Slot(slot) => Err(redirection(shard, slot)),
+            Route::CrossSlot => Err(cross_slot(self.layout)),
+        }
+    }
+
+    /// The slot may have arrived by the time of EXEC.
+    fn may_queue(&self, shard: &Shard, slot: u16) -> bool {
+        self.present.contains(slot) || is_incoming(shard, slot)
+    }
+
+    /// Adopts a new state. Returns whether slots may have moved away.
+    pub fn update(&mut self, shard: Arc<Shard>, pass: &mut Pass, env: &Env) -> bool {
+        let mut held = shard.held();
+        if let Some((job, _)) = shard.draining() {
+            held = held.union(&job.slots);
+            if self.drained.replace(job.id) != Some(job.id) && env.is_serving() {
+                let (id, nets) = (shard::encode(&job.id), env.mailboxes.nets.len().to_string());
+                let arguments: [&[u8]; 3] = [b"DRAINED", &id, nets.as_bytes()];
+                pass.add_internal(proposals::command_id(b"raft.shard"), &arguments, env);
+            }
+        }
+        let (present, layout) = (shard.served().union(&held), shard.layout());
+        let has_moved = self.shard.is_none() || present != self.present || layout != self.layout;
+        self.layout = layout;
+        self.is_active = self.is_leaving || !held.is_empty() || shard.incoming().is_some();
+        (self.shard, self.held, self.present) = (Some(shard), held, present);
+        has_moved
+    }
+
+    /// Settles all held slots. Precondition: the node is stopping.
+    pub fn stop_holding(&mut self) {
+        self.held = SlotSet::default();
+    }
+
+    /// Whether this slot is held or, for `None`, any.
+    pub fn holds(&self, slot: Option<u16>) -> bool {
+        slot.map_or(!self.held.is_empty(), |slot| self.held.contains(slot))
+    }
+
+    /// Sends `sunsubscribe` for the shard channels of other shards, on which cluster clients
+    /// subscribe at the new owner.
+    pub fn end_moved_subscriptions(
+        &self,
+        ring: &mut Ring,
+        clients: &mut Clients,
+        pass: &mut Pass,
+        env: &Env,
+    ) {
+        if self.layout.is_plain() {
+            return;
+        }
+        let is_gone = |channel: &[u8]| !self.present.contains(key_slot(channel));
+        for client in clients.iter_mut() {
+            let mut reply = Reply::new(client.session.protocol);
+            client.session.subscriptions.end_shard_channels(is_gone, &mut reply);
+            if !reply.buffer.is_empty() {
+                client.push(ring, &reply.buffer);
+                env.count_output(reply.buffer.len());
+                pubsub::collect_changes(client, pass, env);
+            }
+        }
+    }
+}

@@ -1,0 +1,47 @@
+//! Decides when a queued client may try again. Its request then passes all checks from the start.
+
+use crate::node::net_role::client::Clients;
+use crate::node::net_role::client::waits::{Cause, Waiter};
+use crate::node::net_role::env::Env;
+use crate::node::net_role::forwarding::Forwarding;
+use crate::node::net_role::memory::credit::Credits;
+use crate::node::net_role::pass::Pass;
+use crate::node::runtime::long_script::Stall;
+
+use super::Gate;
+
+/// The parts of the role on which the end of a wait depends.
+pub(crate) struct Wake<'a> {
+    pub gate: &'a mut Gate,
+    pub credit: &'a mut Credits,
+    pub clients: &'a Clients,
+    pub pass: &'a Pass,
+    pub forwarding: Option<&'a Forwarding>,
+    pub env: &'a Env,
+}
+
+impl Wake<'_> {
+    /// Whether the first client in a queue resumes now.
+    pub fn is_due(self, cause: Cause, first: Waiter) -> bool {
+        let Self { gate, credit, clients, pass, forwarding, env } = self;
+        let engine = &env.shared.long_script;
+        match cause {
+            Cause::Yield => true,
+            Cause::Overrun | Cause::SlotMoving => first.deadline.has_passed(env),
+            Cause::Pause => gate.pause.has_ended(env),
+            Cause::SlowBatch => !engine.is_slow(),
+            Cause::Eviction => {
+                gate.throttle.refresh(pass, env);
+                !gate.throttle.is_exhausted(pass)
+            }
+            Cause::Credit | Cause::RemoteCredit => {
+                credit.of(cause).grant_to_first(first.connection, clients, env)
+            }
+            Cause::Forwarding => !forwarding.is_some_and(|it| it.is_congested(env)),
+            Cause::Gathering => forwarding.is_none_or(|it| it.gathering.has_room(env)),
+            Cause::Backpressure => !pass.is_congested(env) || engine.is_refusing(),
+            // Raft's clock stands still while the leader is busy. Resumed clients get BUSY then.
+            Cause::NoLeader => env.leaderless_ms.is_none() || engine.is_stalled(Stall::Leader),
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! Large arguments, which become [attachments](crate::attachment).
+//!
+//! A large argument is received into a buffer of its own. Before a write with megabytes of them
+//! enters a pass, the raft role pre-replicates them to the other members, so that only its own
+//! client waits for the transfer. For a transaction this happens at EXEC.
+
+use std::ops::Range;
+
+use crate::attachment::{Attachment, AttachmentId};
+use crate::engine::command::{lookup, spec};
+use crate::level::Feature;
+use crate::limits::{FRAME_BYTES_MAX, PRE_REPLICATION_BYTES_MIN};
+use crate::node::net_role::client::Client;
+use crate::node::net_role::client::partial_argument::{CRLF_BYTES, PartialArgument};
+use crate::node::net_role::client::verdict::Verdict;
+use crate::node::net_role::client::waits::Reason;
+use crate::node::net_role::env::Env;
+use crate::node::net_role::pass::Pass;
+use crate::node::runtime::mailbox::ToRaft;
+
+/// Turns large arguments into attachments with unique ids.
+#[derive(Default)]
+pub(crate) struct Attachments {
+    created: u64,
+}
+
+impl Attachments {
+    /// Adds `bytes` to the client's partial argument. Returns whether that is complete, in which
+    /// case the remaining bytes are in the client's input.
+    pub fn receive(&mut self, client: &mut Client, mut bytes: &[u8], env: &Env) -> bool {
+        let complete = client.partial_argument.take_if(|partial| partial.fill(&mut bytes));
+        let Some(PartialArgument { start, buffer, .. }) = complete else { return false };
+        self.created += 1;
+        let process = u128::from(env.shared.boot as u64) << 64;
+        let number = u64::from(env.stream) << 48 | self.created;
+        let id = AttachmentId(process | u128::from(number));
+        client.parse.put_long(start, Attachment { id, buffer: buffer.into() });
+        client.input.extend_from_slice(bytes);
+        true
+    }
+}
+
+/// The length of the large argument inside which the client's input ends, if that argument may
+/// get a buffer of its own.
+#[cold]
+pub(crate) fn separable_len(client: &Client, env: &Env) -> Option<usize> {
+    // If the argument is complete, the parser waits for later ones.
+    let len = client.parse.cut().filter(|it| client.input.len() < it.end + CRLF_BYTES)?.len();
+    let bytes = client.input.len() + client.parse.long_bytes() + len;
+    let fits = len <= FRAME_BYTES_MAX && bytes <= env.settings.client_query_buffer_limit;
+    (fits && env.shared.level().has(Feature::Attachments)).then_some(len)
+}
+
+/// Moves that argument from the input to its own buffer.
+#[cold]
+pub(crate) fn separate(client: &mut Client) {
+    let Some(&Range { start, end }) = client.parse.cut() else { return };
+    let len = end - start;
+    client.parse.take_cut();
+    let mut partial = PartialArgument::new(start, len);
+    partial.fill(&mut &client.input[start..]);
+    client.input.truncate(start);
+    client.partial_argument = Some(partial);
+}
+
+/// Offers the command's attachments to the batch that it will enter, so that the batch refers to
+/// them instead of copying them. The command waits if they must be pre-replicated first.
+pub(crate) fn offer(
+    client: &mut Client,
+    argv: &[&[u8]],
+    pass: &mut Pass,
+    env: &Env,
+) -> Result<(), Reason> {
+    let attachments = client.parse.long();
+    if let Some(transaction) = &mut client.session.transaction {
+        transaction.commands.offer(attachments);
+        return Ok(());
+    }
+    let is_huge = client.parse.long_bytes() >= PRE_REPLICATION_BYTES_MIN && !client.is_plain();
+    let writes = || lookup(argv[0]).is_some_and(|id| spec(id).writes(argv.get(1)));
+    if is_huge && !std::mem::take(&mut client.is_pre_replicated) && writes() {
+        return Err(pre_replicate(client, attachments, env));
+    }
+    pass.writes.offer(attachments);
+    Ok(())
+}
+
+/// Ends the [`offer`] after the command has been dispatched.
+pub(crate) fn withdraw(client: &mut Client, pass: &mut Pass) {
+    pass.writes.offer(Vec::new());
+    if let Some(transaction) = &mut client.session.transaction {
+        transaction.commands.offer(Vec::new());
+    }
+}
+
+/// Pre-replicates the attachments of a transaction, if EXEC needs that.
+pub(crate) fn pre_replicate_transaction(client: &mut Client, env: &Env) -> Verdict {
+    let Some(queued) = &client.session.transaction else { return Ok(()) };
+    let is_needed = (queued.writes || client.session.watches)
+        && queued.commands.attached_bytes() >= PRE_REPLICATION_BYTES_MIN
+        && !queued.aborted
+        && !client.is_plain()
+        && !std::mem::take(&mut client.is_pre_replicated);
+    if is_needed {
+        let attached = queued.commands.attached().to_vec();
+        return Err(pre_replicate(client, attached, env).into());
+    }
+    Ok(())
+}
+
+/// Has the raft role send the attachments to the other members.
+fn pre_replicate(client: &Client, attachments: Vec<Attachment>, env: &Env) -> Reason {
+    env.mailboxes.raft.send(ToRaft::HandOut { client: env.handle(client.connection), attachments });
+    Reason::PreReplication
+}

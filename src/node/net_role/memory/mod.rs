@@ -1,0 +1,8 @@
+//! Bounds the memory that clients' input and output take.
+
+pub(super) mod attachments;
+pub(super) mod buffers;
+pub(super) mod credit;
+pub(super) mod fan_out;
+pub(super) mod pool;
+pub(super) mod read_ahead;

@@ -1,0 +1,42 @@
+//! What an entry node and a remote session say to each other besides commands and replies.
+//!
+//! The subcommands of [`COMMAND`] are not in the command table, because they change the connection
+//! rather than the node or the data.
+
+pub(crate) const COMMAND: &[u8] = b"RAFT.FORWARD";
+
+/// `LINK shard cluster-id`: turns the connection into a link, after the reply.
+pub(crate) const LINK: &[u8] = b"LINK";
+
+/// `SESSION user name fingerprint id address database is-resp3 no-touch [ON tracking-option ...]`:
+/// copies the client's state, and ends a run of [`NOT_RUN`]. It has no reply.
+pub(crate) const SESSION: &[u8] = b"SESSION";
+
+/// `DATABASE number`: selects the database of the next queued commands. It has no reply.
+pub(crate) const DATABASE: &[u8] = b"DATABASE";
+
+/// Ends the session's watches. It has no reply.
+pub(crate) const UNWATCH: &[u8] = b"UNWATCH";
+
+/// Asks for [`FLUSH`] instead of a reply.
+pub(crate) const INVALIDATE: &[u8] = b"INVALIDATE";
+
+/// Replies with OK, whatever the user may do.
+pub(crate) const PING: &[u8] = b"PING";
+
+/// Replies once the node has applied all acknowledged writes, whatever the user may do.
+pub(crate) const CATCH_UP: &[u8] = b"CATCHUP";
+
+/// Runs only if the shard has the slots that the entry node expects. Replies with their
+/// fingerprint, followed by a text that is the same only as long as they have not changed.
+pub(crate) const STAMP: &[u8] = b"STAMP";
+
+/// The reply to a command that has not run, and to all later ones until the next [`SESSION`]. It is
+/// not RESP, so no script can return it.
+pub(crate) const NOT_RUN: &[u8] = b"?\r\n";
+
+/// Precedes the reply to a command that has blocked.
+pub(crate) const BLOCKED: &[u8] = b"&\r\n";
+
+/// Invalidates a client's whole cache. Invalidations are in RESP3, whatever the client's protocol.
+pub(crate) const FLUSH: &[u8] = b">2\r\n$10\r\ninvalidate\r\n_\r\n";

@@ -1,0 +1,350 @@
+//! A client's unanswered requests, in the order of their replies.
+//!
+//! Requests are sent in *rounds*. A cursor visits each in order and waits for its outcome. Usually
+//! it stays at the front, and each reply goes straight to the client. Behind a request that has not
+//! run, or a [`Merge`], replies are kept instead. Once the cursor has reached the end, the next
+//! round sends what has not run, in the same order.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+
+use crate::attachment::{ATTACHED_LEN_MIN, Attachment};
+use crate::net::ring::{Connection, Ring};
+use crate::shared_bytes::SharedBytes;
+
+use super::topology::{ShardId, Topology};
+
+/// An empty queue of more than this is freed.
+const KEPT_BYTES_MAX: usize = 8 << 10;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Target {
+    /// Whichever shard owns the slot.
+    Slot(u16),
+    Shard(ShardId),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    /// It can be repeated if its outcome is unknown.
+    Read,
+    /// A read that fails rather than wait long for its shard.
+    Optional,
+    Write,
+    /// A write that may block. It is the only request in its queue.
+    Blocking,
+    Watch,
+    /// A transaction that only the session with the watches can run.
+    Watched,
+    /// A LOCK that lasts as long as its session.
+    Lock,
+}
+
+/// One or more commands, of which the last has the reply that counts.
+pub(crate) struct Request {
+    pub target: Target,
+    pub kind: Kind,
+    pub bytes: Range<usize>,
+    pub replies: u32,
+    /// Where it is in flight.
+    pub sent_to: Option<ShardId>,
+}
+
+/// Turns the replies to several requests into the client's reply. If the client is on hold, it may
+/// instead add further requests, and return no bytes.
+type Merge = Box<dyn FnOnce(Replies, &mut Queue, &mut Topology) -> Vec<u8> + Send + Sync>;
+type Replies = Vec<Vec<u8>>;
+
+enum Entry {
+    Request(Request),
+    Reply(Vec<u8>),
+    /// It takes the replies of this many following entries.
+    Merge(usize, Merge),
+}
+
+#[derive(Default)]
+pub(crate) struct Queue {
+    entries: VecDeque<Entry>,
+    pub encoded: Encoded,
+    /// The commands that have been encoded for the next request: their start and their replies.
+    start: usize,
+    replies: u32,
+    /// The numbers of entries that this round has tried to send, and that the cursor has passed.
+    sent: usize,
+    cursor: usize,
+    reply_bytes: usize,
+    /// The size of the replies that a [`Merge`] has kept from its earlier steps.
+    pub retained_bytes: usize,
+    /// This round may not be the last, so a new request could overtake an earlier one.
+    pub is_stalled: bool,
+}
+
+/// Commands in RESP. Large arguments are not copied.
+#[derive(Default)]
+pub(crate) struct Encoded {
+    pub bytes: Vec<u8>,
+    /// Each is missing from `bytes` at this offset.
+    shared: Vec<(usize, SharedBytes)>,
+    /// The buffers of the large arguments that are about to be added.
+    pub offered: Vec<Attachment>,
+}
+
+impl Kind {
+    pub fn is_repeatable(self) -> bool {
+        matches!(self, Self::Read | Self::Optional | Self::Watch)
+    }
+}
+
+impl Encoded {
+    #[inline]
+    pub fn add(&mut self, argv: &[&[u8]]) {
+        self.add_length(b'*', argv.len());
+        for argument in argv {
+            self.add_length(b'$', argument.len());
+            if argument.len() >= ATTACHED_LEN_MIN {
+                self.add_large(argument);
+            } else {
+                self.bytes.extend_from_slice(argument);
+            }
+            self.bytes.extend_from_slice(b"\r\n");
+        }
+    }
+
+    #[inline]
+    fn add_length(&mut self, kind: u8, len: usize) {
+        let digit = |number: usize| b'0' + number as u8;
+        match len {
+            0..10 => self.bytes.extend([kind, digit(len), b'\r', b'\n']),
+            10..100 => self.bytes.extend([kind, digit(len / 10), digit(len % 10), b'\r', b'\n']),
+            _ => {
+                self.bytes.push(kind);
+                self.bytes.extend_from_slice(itoa::Buffer::new().format(len).as_bytes());
+                self.bytes.extend_from_slice(b"\r\n");
+            }
+        }
+    }
+
+    #[cold]
+    fn add_large(&mut self, argument: &[u8]) {
+        let found = self.offered.iter().find_map(|it| it.bytes().find(argument));
+        // A command for all shards repeats its arguments.
+        let last = || self.shared.last().map(|(_, it)| it).filter(|it| it[..] == *argument);
+        let found = found.or_else(|| last().cloned());
+        self.shared.push((self.bytes.len(), found.unwrap_or_else(|| argument.to_vec().into())));
+    }
+
+    #[inline]
+    pub fn send(&self, Range { mut start, end }: Range<usize>, ring: &mut Ring, to: Connection) {
+        let first = self.shared.partition_point(|(at, _)| *at < start);
+        for (at, shared) in self.shared[first..].iter().take_while(|(at, _)| *at < end) {
+            ring.send_copy(to, &self.bytes[start..*at]);
+            ring.send_shared(to, shared.clone());
+            start = *at;
+        }
+        ring.send_copy(to, &self.bytes[start..end]);
+    }
+}
+
+/// Adding entries.
+impl Queue {
+    /// Adds a command to the next request.
+    #[inline]
+    pub fn add_command(&mut self, argv: &[&[u8]]) {
+        self.encoded.add(argv);
+        self.replies += 1;
+    }
+
+    /// Adds a request that ends with this command.
+    #[inline]
+    pub fn push(&mut self, target: Target, kind: Kind, argv: &[&[u8]]) {
+        self.add_command(argv);
+        let end = self.encoded.bytes.len();
+        let bytes = std::mem::replace(&mut self.start, end)..end;
+        let replies = std::mem::take(&mut self.replies);
+        let request = Request { target, kind, bytes, replies, sent_to: None };
+        self.entries.push_back(Entry::Request(request));
+    }
+
+    pub fn push_reply(&mut self, reply: Vec<u8>) {
+        self.reply_bytes += reply.len();
+        self.entries.push_back(Entry::Reply(reply));
+    }
+
+    /// Sends the replies to the last `count` requests to `merge`.
+    pub fn merge_last(
+        &mut self,
+        count: usize,
+        merge: impl FnOnce(Replies, &mut Self, &mut Topology) -> Vec<u8> + Send + Sync + 'static,
+    ) {
+        self.entries.insert(self.entries.len() - count, Entry::Merge(count, Box::new(merge)));
+    }
+
+    /// Leaves the requests that have just been added to the next round.
+    pub fn postpone(&mut self) {
+        (self.sent, self.is_stalled) = (self.entries.len(), true);
+    }
+
+    /// Repeats the client's CLIENT CACHING ahead of the next request.
+    #[inline]
+    pub fn add_caching(&mut self, caching: Option<bool>) {
+        if let Some(is_yes) = caching {
+            self.add_command(&[b"CLIENT", b"CACHING", if is_yes { b"YES" } else { b"NO" }]);
+        }
+    }
+}
+
+/// Sending and answering them.
+impl Queue {
+    pub fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    /// The memory that its entries take, including the copies in their channels.
+    #[inline]
+    pub fn used_bytes(&self) -> usize {
+        let shared: usize = self.encoded.shared.iter().map(|(_, bytes)| bytes.len()).sum();
+        2 * self.encoded.bytes.len() + shared + self.reply_bytes()
+    }
+
+    #[inline]
+    pub fn reply_bytes(&self) -> usize {
+        self.reply_bytes + self.retained_bytes
+    }
+
+    #[inline]
+    pub fn spare_bytes(&self) -> usize {
+        let bytes = &self.encoded.bytes;
+        bytes.capacity() - bytes.len() + self.entries.capacity() * size_of::<Entry>()
+    }
+
+    /// Whether no request is in flight.
+    #[inline]
+    pub fn is_waiting_for_nothing(&self) -> bool {
+        !self.entries.iter().any(|it| matches!(it, Entry::Request(it) if it.sent_to.is_some()))
+    }
+
+    pub fn has_unsent(&self) -> bool {
+        self.sent < self.entries.len()
+    }
+
+    /// Offers each new request to `send`, which sets `sent_to`, returns a reply, or does neither.
+    #[inline]
+    pub fn send_each(&mut self, mut send: impl FnMut(&mut Request, &Encoded) -> Option<Vec<u8>>) {
+        while let Some(entry) = self.entries.get_mut(self.sent) {
+            self.sent += 1;
+            let Entry::Request(request) = entry else { continue };
+            match send(request, &self.encoded) {
+                None => self.is_stalled |= request.sent_to.is_none(),
+                Some(reply) => {
+                    self.reply_bytes += reply.len();
+                    *entry = Entry::Reply(reply);
+                }
+            }
+        }
+    }
+
+    /// Writes the replies whose turn has come, and moves the cursor to the next request in flight.
+    #[inline]
+    pub fn advance(&mut self, output: &mut Vec<u8>, topology: &mut Topology) {
+        while self.cursor < self.sent && self.current().is_none() {
+            self.cursor += 1;
+        }
+        while self.cursor > 0 {
+            let is_reply = |entry: &Entry| matches!(entry, Entry::Reply(_));
+            let is_ready = match self.entries[0] {
+                Entry::Merge(count, _) => {
+                    count < self.cursor && self.entries.range(1..count + 1).all(is_reply)
+                }
+                ref entry => is_reply(entry),
+            };
+            let reply = match is_ready.then(|| self.pop()) {
+                Some(Entry::Merge(count, merge)) => {
+                    merge((0..count).filter_map(|_| self.pop_reply()).collect(), self, topology)
+                }
+                Some(Entry::Reply(reply)) => reply,
+                _ => return,
+            };
+            match output.is_empty() && reply.len() > output.capacity() {
+                true => *output = reply,
+                false => output.extend_from_slice(&reply),
+            }
+        }
+    }
+
+    #[inline]
+    fn pop(&mut self) -> Entry {
+        (self.sent, self.cursor) = (self.sent - 1, self.cursor - 1);
+        let entry = self.entries.pop_front().expect("invariant: the cursor has passed it");
+        if let Entry::Reply(reply) = &entry {
+            self.reply_bytes -= reply.len();
+        }
+        entry
+    }
+
+    fn pop_reply(&mut self) -> Option<Vec<u8>> {
+        if let Entry::Reply(reply) = self.pop() { Some(reply) } else { None }
+    }
+
+    /// The request in flight that the cursor waits for, and its shard.
+    #[inline]
+    pub fn current(&self) -> Option<(&Request, ShardId)> {
+        match self.entries.get(self.cursor)? {
+            Entry::Request(request) => Some((request, request.sent_to?)),
+            _ => None,
+        }
+    }
+
+    /// The request that the cursor waits for, or else the first that is unanswered.
+    pub fn awaited(&self) -> Option<&Request> {
+        let mut entries = self.entries.get(self.cursor).into_iter().chain(&self.entries);
+        entries.find_map(|entry| if let Entry::Request(it) = entry { Some(it) } else { None })
+    }
+
+    /// Whether the reply to the current request is the next that the client gets.
+    #[inline]
+    pub fn is_at_front(&self) -> bool {
+        self.cursor == 0
+    }
+
+    /// Whether a later write to the target of the current request may have run.
+    pub fn has_later_write(&self, target: Target) -> bool {
+        self.entries.range(self.cursor + 1..).any(|entry| {
+            matches!(entry, Entry::Request(it) if it.target == target && !it.kind.is_repeatable())
+        })
+    }
+
+    /// Answers the current request.
+    #[inline]
+    pub fn answer(&mut self, reply: &[u8], output: &mut Vec<u8>) {
+        self.cursor += 1;
+        if self.cursor == 1 {
+            output.extend_from_slice(reply);
+            self.pop();
+        } else {
+            self.reply_bytes += reply.len();
+            self.entries[self.cursor - 1] = Entry::Reply(reply.to_vec());
+        }
+    }
+
+    /// Leaves the current request to the next round.
+    pub fn retry(&mut self) {
+        if let Entry::Request(request) = &mut self.entries[self.cursor] {
+            (request.sent_to, self.is_stalled) = (None, true);
+        }
+    }
+
+    /// Precondition: no request is in flight.
+    pub fn begin_round(&mut self) {
+        (self.sent, self.cursor, self.is_stalled) = (0, 0, false);
+    }
+
+    /// Precondition: it is empty.
+    pub fn reset(&mut self) {
+        self.encoded.bytes.clear();
+        self.encoded.shared.clear();
+        (self.start, self.retained_bytes, self.is_stalled) = (0, 0, false);
+        if self.spare_bytes() > KEPT_BYTES_MAX {
+            *self = Self::default();
+        }
+    }
+}

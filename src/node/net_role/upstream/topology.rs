@@ -1,0 +1,120 @@
+//! A net role's copy of the slot map, indexed for routing.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::engine::base::slot::Layout;
+use crate::shard::{Record, SLOT_COUNT, Shard, SlotSet};
+
+use super::queue::Target;
+
+/// An index into the names that this role has seen, which stays valid when shards come and go.
+pub(crate) type ShardId = u16;
+
+pub(crate) struct Topology {
+    pub shard: Arc<Shard>,
+    pub layout: Layout,
+    pub own: ShardId,
+    /// The shards that have not left, by name.
+    pub members: Vec<ShardId>,
+    /// Counts the changes of any shard's slots, and of those of this node's shard.
+    pub version: u64,
+    pub own_version: u64,
+    /// The scripts that have been copied, each with the members that did not confirm that in time.
+    pub scripts: BTreeMap<Vec<u8>, Vec<ShardId>>,
+    names: Vec<String>,
+    fingerprints: Vec<u64>,
+    owners: Vec<Option<ShardId>>,
+}
+
+impl Topology {
+    pub fn new(shard: &Arc<Shard>) -> Self {
+        Self {
+            shard: Arc::clone(shard),
+            layout: shard.layout(),
+            own: 0,
+            members: Vec::new(),
+            version: 0,
+            own_version: 0,
+            scripts: BTreeMap::new(),
+            names: Vec::new(),
+            fingerprints: Vec::new(),
+            owners: vec![None; SLOT_COUNT.into()],
+        }
+    }
+
+    pub fn update(&mut self, shard: &Arc<Shard>) {
+        let view = shard.view();
+        let life = |record: &Record| record.incarnation;
+        if view.members().map(life).ne(self.shard.view().members().map(life)) {
+            self.scripts.clear();
+        }
+        self.own = self.id_of(shard.name());
+        self.members = view.members().map(|record| self.id_of(&record.name)).collect();
+        self.owners.fill(None);
+        for claim in view.map.claims() {
+            let owner = Some(self.id_of(&claim.owner));
+            claim.slots.iter().for_each(|slot| self.owners[usize::from(slot)] = owner);
+        }
+        let layout = shard.layout();
+        let new =
+            Vec::from_iter(self.names.iter().map(|it| fingerprint(&view.map.slots_of(it), layout)));
+        let own = usize::from(self.own);
+        self.version += u64::from(new != self.fingerprints);
+        self.own_version += u64::from(new.get(own) != self.fingerprints.get(own));
+        (self.shard, self.layout, self.fingerprints) = (Arc::clone(shard), layout, new);
+    }
+
+    fn id_of(&mut self, name: &str) -> ShardId {
+        self.names.iter().position(|it| it == name).unwrap_or_else(|| {
+            self.names.push(name.to_owned());
+            self.names.len() - 1
+        }) as ShardId
+    }
+
+    #[inline]
+    pub fn resolve(&self, target: Target) -> Option<ShardId> {
+        match target {
+            Target::Slot(slot) => self.owners[usize::from(slot)],
+            Target::Shard(shard) => Some(shard),
+        }
+    }
+
+    pub fn has_script(&self, sha: &[u8], target: Target) -> bool {
+        let shard = self.resolve(target);
+        self.scripts.get(sha).is_some_and(|missed| missed.iter().all(|it| Some(*it) != shard))
+    }
+
+    pub fn name(&self, shard: ShardId) -> &str {
+        &self.names[usize::from(shard)]
+    }
+
+    /// `None` if the shard has left.
+    pub fn record(&self, shard: ShardId) -> Option<&Record> {
+        self.shard.view().shard(self.name(shard)).filter(|record| !record.is_removed)
+    }
+
+    /// Two nodes agree on the layout and a shard's slots if they agree on this. No slots give 0.
+    pub fn fingerprint(&self, shard: ShardId) -> u64 {
+        self.fingerprints[usize::from(shard)]
+    }
+
+    /// The members that have slots.
+    pub fn owners(&self) -> Vec<ShardId> {
+        self.members.iter().copied().filter(|shard| self.fingerprint(*shard) != 0).collect()
+    }
+
+    /// All members, starting with this node's shard.
+    pub fn own_first(&self) -> Vec<ShardId> {
+        let others = self.members.iter().copied().filter(|shard| *shard != self.own);
+        std::iter::once(self.own).chain(others).collect()
+    }
+}
+
+fn fingerprint(slots: &SlotSet, layout: Layout) -> u64 {
+    let ends = slots.ranges().flat_map(|range| [*range.start(), *range.end()]);
+    let bytes: Vec<u8> = ends.flat_map(u16::to_le_bytes).chain(layout.spread().iter()).collect();
+    if slots.is_empty() { 0 } else { xxh3_64(&bytes) }
+}
