@@ -16,7 +16,7 @@ mod threads;
 
 use std::env;
 use std::io;
-use std::os::fd::BorrowedFd;
+use std::os::fd::{AsRawFd, BorrowedFd};
 use std::path::PathBuf;
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -117,6 +117,19 @@ pub unsafe fn overwrite_command_line(before: &[u8], after: &[u8]) {
 /// Whether the peer has closed the connection, or at least its sending side.
 pub fn has_hung_up(socket: BorrowedFd<'_>) -> bool {
     poll(&mut [PollFd::new(&socket, PollFlags::RDHUP)], Some(&Timespec::default())) == Ok(1)
+}
+
+/// The time since a socket last transmitted data; `None` if the kernel does not say.
+pub(crate) fn tcp_send_idle_ms(socket: BorrowedFd<'_>) -> Option<u64> {
+    // SAFETY: a tcp_info consists of integers, for which all zeros are valid.
+    let mut info: libc::tcp_info = unsafe { std::mem::zeroed() };
+    let (fd, mut len) = (socket.as_raw_fd(), size_of_val(&info) as libc::socklen_t);
+    // SAFETY: both pointers are valid, and the kernel writes at most `len` bytes.
+    let result = unsafe {
+        libc::getsockopt(fd, libc::SOL_TCP, libc::TCP_INFO, (&raw mut info).cast(), &raw mut len)
+    };
+    // Emulated kernels leave most fields at zero.
+    (result == 0 && info.tcpi_pmtu > 0).then_some(info.tcpi_last_data_sent.into())
 }
 
 /// Registers this process for expedited membarriers. This is instant while the process is

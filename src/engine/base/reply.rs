@@ -43,6 +43,8 @@ pub struct Reply {
     limit: usize,
     has_overflowed: bool,
     is_exhausted: bool,
+    /// See [`Reply::attempt`]. Dropped writes then count in `lent_bytes`.
+    is_attempt: bool,
     /// With [`ReplyBound::FreeMemory`], the length at which the current client reaches its output
     /// limit.
     client_limit: usize,
@@ -60,6 +62,7 @@ impl Default for Reply {
             limit: usize::MAX,
             has_overflowed: false,
             is_exhausted: false,
+            is_attempt: false,
             client_limit: usize::MAX,
         }
     }
@@ -103,6 +106,40 @@ impl Reply {
         };
         (self.has_overflowed, self.is_exhausted) = (false, false);
         std::mem::replace(&mut self.bound, bound)
+    }
+
+    /// Replaces the check of free memory, without starting over as [`Reply::set_bound`] does.
+    pub(crate) fn swap_bound(&mut self, bound: ReplyBound) -> ReplyBound {
+        std::mem::replace(&mut self.bound, bound)
+    }
+
+    /// Keeps what `write` adds only if it fits into `bytes_max` and the free memory. Otherwise the
+    /// rest is only counted, no command fails, and the error is about the size that it would have.
+    ///
+    /// Precondition: the bound is [`ReplyBound::FreeMemory`].
+    pub(in crate::engine) fn attempt<T>(
+        &mut self,
+        bytes_max: usize,
+        write: impl FnOnce(&mut Self) -> T,
+    ) -> Result<T, usize> {
+        let Self { limit, client_limit, lent_bytes, .. } = *self;
+        let (len, lent) = (self.buffer.len(), self.lent.len());
+        self.client_limit = len.saturating_add(bytes_max);
+        (self.limit, self.is_attempt) = (limit.min(self.client_limit).max(1), true);
+        let result = write(self);
+        (self.limit, self.client_limit) = (self.limit.max(limit), client_limit);
+        self.is_attempt = false;
+        let bytes = self.written() - len - lent_bytes;
+        if !std::mem::take(&mut self.is_exhausted) && bytes <= bytes_max {
+            return Ok(result);
+        }
+        self.buffer.truncate(len);
+        self.lent.truncate(lent);
+        (self.limit, self.lent_bytes) = (limit, lent_bytes);
+        if bytes > REPLY_UNCHECKED_BYTES {
+            self.buffer.shrink_to_fit();
+        }
+        Err(bytes)
     }
 
     /// Whether no client receives this reply.
@@ -164,8 +201,12 @@ impl Reply {
             }
             _ => None,
         };
-        self.has_overflowed |= limit.is_none();
-        self.limit = limit.unwrap_or(self.limit);
+        match (limit, self.is_attempt) {
+            (Some(limit), false) => self.limit = limit,
+            (Some(limit), true) => self.limit = limit.min(self.client_limit).max(1),
+            (None, false) => self.has_overflowed = true,
+            (None, true) => self.lent_bytes += bytes + b"$1000\r\n\r\n".len(),
+        }
         limit.is_some()
     }
 
@@ -557,5 +598,20 @@ mod tests {
         // In RESP2, the two nulls are separate replies.
         found.retain(|end| *end != ends[4] + 5);
         assert_eq!(found, ends);
+    }
+
+    #[test]
+    fn an_attempt_that_does_not_fit_is_measured_and_leaves_nothing() {
+        let mut reply = Reply::borrowing(b"+OK\r\n".to_vec());
+        reply.set_bound(ReplyBound::FreeMemory(|_| true));
+        let write = |reply: &mut Reply| {
+            reply.bulk_around(b"", vec![0; 1000].into(), b"");
+            (0..99).for_each(|_| reply.bulk(&[0; 1000]));
+            reply.has_overflowed()
+        };
+        assert_eq!(reply.attempt(5000, write), Err(100_900));
+        assert!(reply.written() == 5 && reply.buffer.capacity() < 10_000);
+        assert_eq!(reply.attempt(100_900, write), Ok(false));
+        assert_eq!((reply.written(), reply.take_lent().len()), (100_905, 1));
     }
 }

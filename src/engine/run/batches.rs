@@ -100,6 +100,26 @@ impl Engine {
         Some(Progress { requests, last: waiting.map_or(Ran::Replied, Ran::Waits) })
     }
 
+    /// Like [`Engine::run_some`] for reads, but takes them back if their replies exceed `bytes_max`
+    /// or the free memory. The error is about the size that they need. Statistics count the attempt.
+    pub(crate) fn try_reads(
+        &mut self,
+        reads: &mut Prefetched<'_>,
+        (quota, bytes_max): (Quota, usize),
+        reply: &mut Reply,
+        now_ms: Millis,
+        random: &mut Random,
+    ) -> Result<Option<Progress>, usize> {
+        let (commands, published) = (reads.commands.clone(), self.subscribers.mark());
+        let ran = reply.attempt(bytes_max, |it| self.run_some(reads, quota, it, now_ms, random));
+        if ran.is_err() {
+            *reads = Prefetched::new(commands);
+            // A read that misses may have published a `keymiss` event.
+            self.subscribers.rewind(&published);
+        }
+        ran
+    }
+
     /// Whether the next of these reads is an FCALL whose function has been replaced by one that may
     /// write. If so, the function is no longer listed as read-only.
     pub(crate) fn detect_replaced_function(&mut self, reads: &Prefetched<'_>) -> bool {

@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 
 use crate::engine::keyspace::SessionId;
-use crate::limits::BLOCKED_REPLY_UNCHECKED_BYTES;
 use crate::shared_bytes::SharedBytes;
 
 /// How many earlier replies a new one is compared with. Readers differ in protocol and COUNT.
 const COMPARED_MAX: usize = 4;
+
+/// Sharing a shorter reply would take about as much memory as its copy.
+const SHARED_BYTES_MIN: usize = 256;
 
 #[derive(Default)]
 pub(crate) struct SharedReplies {
@@ -18,7 +20,7 @@ pub(crate) struct SharedReplies {
 impl SharedReplies {
     /// Takes the reply if it is large.
     pub(super) fn offer(&mut self, session: SessionId, reply: &mut Vec<u8>) {
-        if reply.len() < BLOCKED_REPLY_UNCHECKED_BYTES {
+        if reply.len() < SHARED_BYTES_MIN {
             return;
         }
         let reply = std::mem::take(reply);

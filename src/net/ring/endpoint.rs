@@ -32,6 +32,9 @@ const SEND_PIECES_MAX: usize = 128;
 /// Frames are copied into one piece while the output stays within this size.
 const COPIED_BYTES_MAX: usize = 4096;
 
+/// Output that arrives in small parts is queued in buffers of about this size.
+const PAGE_BYTES: usize = 4096;
+
 /// The capacity that the empty queue of a metered connection keeps.
 const KEPT_PIECES_MAX: usize = 16;
 
@@ -199,6 +202,10 @@ impl Endpoint {
         self.sending
     }
 
+    pub(super) fn is_metered(&self) -> bool {
+        self.metered.is_some()
+    }
+
     pub(super) fn is_open(&self) -> bool {
         matches!(self.stage, Stage::Open)
     }
@@ -296,6 +303,16 @@ impl Endpoint {
         self.queue_output();
         self.push(Piece::Shared(bytes));
         self.recount(meter);
+    }
+
+    /// Grows a small buffer, and otherwise starts a new one.
+    #[inline(never)]
+    pub(super) fn append_beyond_capacity(&mut self, bytes: &[u8]) {
+        if self.output.len() + bytes.len() > PAGE_BYTES {
+            self.queue_output();
+            self.output = Vec::with_capacity(bytes.len().max(PAGE_BYTES));
+        }
+        self.output.extend_from_slice(bytes);
     }
 
     /// Moves the appended output to the end of the queue, where it is immutable.
@@ -420,9 +437,13 @@ impl Endpoint {
             }
         }
         self.front_sent = sent;
-        if self.pinned_bytes > 0 && self.queue.is_empty() {
+        if self.queue.is_empty() {
             self.pinned_bytes = 0;
-            self.queue.shrink_to(KEPT_PIECES_MAX);
+            if self.queue.capacity() > KEPT_PIECES_MAX && self.is_metered() {
+                self.queue.shrink_to(KEPT_PIECES_MAX);
+                let vectors = self.gather.take().map_or(0, |it| it.vector.capacity());
+                self.owned_bytes -= vectors * size_of::<libc::iovec>();
+            }
         }
         self.recount(meter);
     }

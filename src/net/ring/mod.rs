@@ -67,7 +67,7 @@ pub use owned::{BufferShape, OwnedRing};
 use crate::net::socket;
 use crate::raft::types::Payload;
 use crate::shared_bytes::SharedBytes;
-use crate::sys::has_hung_up;
+use crate::sys::{has_hung_up, tcp_send_idle_ms};
 use crate::tls::Refusal;
 use direct::Direct;
 use endpoint::{Endpoint, FinalEvent, Flow, Stage};
@@ -317,6 +317,18 @@ impl Ring {
         }
     }
 
+    /// Like [`Ring::send_copy`], but never doubles a large buffer. Unused capacity is not resident,
+    /// so it looks like free memory, and filling it looks like no growth.
+    #[inline]
+    pub(crate) fn send_compact(&mut self, connection: Connection, bytes: &[u8]) {
+        let Some(output) = self.output(connection) else { return };
+        match bytes.len() <= output.capacity() - output.len() {
+            true => output.extend_from_slice(bytes),
+            false => self.endpoint(connection.index).append_beyond_capacity(bytes),
+        }
+        self.flush(connection);
+    }
+
     /// Queues a header and payloads after the appended output, without copying large ones. Each
     /// payload is zero-padded to the payload alignment.
     pub fn send_frame(
@@ -370,6 +382,12 @@ impl Ring {
     /// Bytes of output written to the socket so far, before encryption.
     pub(crate) fn sent_bytes(&self, connection: Connection) -> u64 {
         self.get(connection).map_or(0, |endpoint| endpoint.sent_bytes)
+    }
+
+    /// The time since TCP last transmitted any output. A large socket buffer can take seconds to
+    /// drain far enough for [`Ring::sent_bytes`] to change.
+    pub(crate) fn send_idle_ms(&self, connection: Connection) -> Option<u64> {
+        tcp_send_idle_ms(self.get(connection)?.socket.as_ref()?.as_fd())
     }
 
     /// Whether the ring has left input in the socket. Input that has arrived since the ring last

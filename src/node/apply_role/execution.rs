@@ -3,11 +3,13 @@
 //! Output backpressure: once a client's replies exceed its soft output limit, its remaining reads
 //! are deferred if they allow it ([`Step::may_stay`]). The net role gets them back ([`Undone`]) and
 //! resubmits them when the client has caught up. The same happens when its time slice is over,
-//! and at an FCALL that turns out to need the log.
+//! at an FCALL that turns out to need the log, and at a read that is
+//! [parked](crate::node::runtime::reply_room) because the node has no memory for its reply.
 
 use std::collections::HashMap;
+use std::sync::atomic::Ordering::Relaxed;
 
-use super::reply_pacer::REPLY_BOUND;
+use super::reply_pacer::{READ_BOUND, REPLY_BOUND};
 use crate::engine::base::reply::Reply;
 use crate::engine::command::batch::Commands;
 use crate::engine::command::prefetch::Prefetched;
@@ -16,12 +18,23 @@ use crate::engine::state::pubsub::Subscriber;
 use crate::engine::state::script_log::ScriptDenial;
 use crate::engine::state::timing::Notable;
 use crate::engine::{Engine, Quota, Ran};
+use crate::level::Feature;
 use crate::limits::{CLIENT_OUTPUT_SOFT_BYTES, CLIENT_SLICE_NANOS};
 use crate::net::ring::Connection;
-use crate::node::memory::unchecked_reply_bytes;
+use crate::node::memory::{gauge, unchecked_reply_bytes};
+use crate::node::runtime::client_pressure::SMALL_OUTPUT_BYTES;
 use crate::node::runtime::mailbox::{Pending, Replies, Segment, Source, Step, Undone};
+use crate::node::runtime::reply_room::{Grant, ReplyRoom};
+use crate::node::runtime::shared::Shared;
 use crate::numbers::{Millis, Stream};
 use crate::random::Random;
+
+/// No further step adds to a buffer of this size. A large reply therefore has most of its buffer to
+/// itself, and does not keep the replies to other clients alive.
+const PART_BUFFER_BYTES: usize = 512 << 10;
+
+/// A step with fewer bytes of replies never makes the apply role wait.
+const UNPACED_BYTES: usize = 4 << 10;
 
 pub(super) struct Execution<'a> {
     pub engine: &'a mut Engine,
@@ -39,6 +52,8 @@ pub(super) struct Execution<'a> {
     pub client_nanos: Vec<(Connection, u64)>,
     /// Deferred reads.
     pub undone: Vec<Undone>,
+    /// The clients whose deferred reads need this much memory.
+    pub parked: Vec<(Connection, usize)>,
     /// Per client: the reply bytes and nanoseconds so far of reads that could have been deferred.
     owed: HashMap<Connection, (usize, u64)>,
     /// The size of the replies at which the current part ends.
@@ -65,6 +80,22 @@ impl<'a> Remaining<'a> {
     pub fn is_empty(&self) -> bool {
         self.begun.is_none() && self.steps.len() == 0
     }
+
+    #[cold]
+    pub fn can_all_be_parked(&self, pass: &Pending) -> bool {
+        (0..self.steps.len() + usize::from(self.begun.is_some())).all(|later| may_park(pass, later))
+    }
+}
+
+/// Whether the step that precedes the last `later` ones can run in another pass, because its client
+/// has submitted nothing that would overtake it.
+fn may_park(pass: &Pending, later: usize) -> bool {
+    let at = pass.steps.len() - later - 1;
+    let Step { connection, may_stay, .. } = pass.steps[at];
+    let sealed = pass.parking.as_ref().map_or(&[][..], |it| &it.sealed_steps);
+    let is_read = |it: &Step| it.connection == connection && it.source != Source::Entry;
+    let last = sealed.get(sealed.partition_point(|it| *it < at));
+    may_stay || last.is_some_and(|last| pass.steps[at..=*last].iter().all(is_read))
 }
 
 impl<'a> Execution<'a> {
@@ -85,23 +116,40 @@ impl<'a> Execution<'a> {
             notable: Vec::new(),
             denials: Vec::new(),
             undone: Vec::new(),
+            parked: Vec::new(),
             owed: HashMap::new(),
             part_bytes: 0,
             client_nanos: std::mem::take(&mut pending.client_nanos),
         }
     }
 
-    /// Runs commands until none is left or their replies take about `spare_bytes`.
+    /// Sets the bounds of the next part. Returns the length of the buffer at which it ends.
+    #[inline]
+    fn begin_part(&mut self, shared: &Shared) -> usize {
+        let unchecked_bytes = unchecked_reply_bytes();
+        self.reply.set_bound_after(REPLY_BOUND, unchecked_bytes);
+        if !self.engine.level().has(Feature::PartialReplies) {
+            self.part_bytes = usize::MAX;
+            return usize::MAX;
+        }
+        // The buffer is copied as it grows, and again for the clients.
+        let spare_bytes = shared.ledger.pools().lend_below().saturating_sub(gauge::in_use()) / 4;
+        self.part_bytes = (spare_bytes as usize).max(unchecked_bytes / 2);
+        PART_BUFFER_BYTES
+    }
+
+    /// Runs commands until none is left or their replies should be sent. Returns the size of the
+    /// large replies that could not have been parked.
     pub fn run_part(
         &mut self,
         pending: &Pending,
         Remaining { begun, steps, writes, reads, canned }: &mut Remaining<'_>,
-        spare_bytes: usize,
+        shared: &Shared,
         read_random: &mut Random,
-    ) {
-        let unchecked_bytes = unchecked_reply_bytes();
-        self.reply.set_bound_after(REPLY_BOUND, unchecked_bytes);
-        self.part_bytes = spare_bytes.max(unchecked_bytes / 2);
+    ) -> usize {
+        let (buffer_bytes, pressure) = (self.begin_part(shared), &shared.net.pressure);
+        let output_bytes = pressure.output_bytes() + pressure.granted_bytes.load(Relaxed);
+        let (free_bytes, mut forced_bytes) = (SMALL_OUTPUT_BYTES.saturating_sub(output_bytes), 0);
         let bytes_max = pending.reply_bytes_max;
         let bytes_max = if bytes_max == 0 { usize::MAX } else { bytes_max };
         let mut timed = self.engine.timed_nanos();
@@ -122,7 +170,10 @@ impl<'a> Execution<'a> {
                 Source::Canned => step.take_canned(canned, &mut self.reply.buffer),
                 Source::Reads => {
                     self.engine.keyspace.set_local_reads(true);
-                    left = self.read(pending, step, reads, read_random);
+                    left = match written >= free_bytes && may_park(pending, steps.len()) {
+                        true => self.read_or_park(pending, step, reads, read_random, shared),
+                        false => self.read(pending, step, reads, read_random, None),
+                    };
                     self.engine.keyspace.set_local_reads(false);
                 }
                 Source::Entry | Source::Quiet => {
@@ -140,17 +191,7 @@ impl<'a> Execution<'a> {
                 // A coarse clock may not have advanced, and no time at all means aborted.
                 self.client_nanos.push((step.connection, timed.saturating_sub(began).max(1)));
             }
-            if self.engine.has_notable() {
-                let noted = self.engine.take_notable().into_iter();
-                // The node's own commands have no client, so they are not logged.
-                if step.source != Source::Quiet {
-                    self.notable.extend(noted.map(|notable| (step.connection, notable)));
-                }
-            }
-            if self.engine.witness.has_news() {
-                let denials = self.engine.witness.take_denials().into_iter();
-                self.denials.extend(denials.map(|denial| (step.connection, denial)));
-            }
+            self.collect_logs(step);
             let bytes = self.reply.written() - written;
             let cut =
                 bytes > bytes_max || (self.reply.is_exhausted() && pending.reply_bytes_max > 0);
@@ -160,10 +201,33 @@ impl<'a> Execution<'a> {
                 // The step has some of its replies, but must not count as answered.
                 self.segments.last_mut().expect("invariant: it was just added").steps -= 1;
             }
+            if bytes > UNPACED_BYTES {
+                forced_bytes += if may_park(pending, steps.len()) { 0 } else { bytes };
+                if self.reply.buffer.len() > buffer_bytes {
+                    break;
+                }
+            }
         }
         self.engine.end_timing();
         if self.engine.tracking.is_active() {
             self.engine.end_client();
+        }
+        forced_bytes
+    }
+
+    /// Takes what a step has left for the slow log and the ACL log.
+    #[inline(always)]
+    fn collect_logs(&mut self, step: &Step) {
+        if self.engine.has_notable() {
+            let noted = self.engine.take_notable().into_iter();
+            // The node's own commands have no client, so they are not logged.
+            if step.source != Source::Quiet {
+                self.notable.extend(noted.map(|notable| (step.connection, notable)));
+            }
+        }
+        if self.engine.witness.has_news() {
+            let denials = self.engine.witness.take_denials().into_iter();
+            self.denials.extend(denials.map(|denial| (step.connection, denial)));
         }
     }
 
@@ -205,14 +269,42 @@ impl<'a> Execution<'a> {
         (left, waits)
     }
 
-    /// Runs the reads of a step until the client exceeds its output limit or its time slice.
-    /// Returns how many are left for the next part.
+    /// Like [`Self::read`], within the memory that unread replies leave.
+    #[inline(never)]
+    fn read_or_park(
+        &mut self,
+        pending: &Pending,
+        step: &Step,
+        reads: &mut Prefetched<'_>,
+        read_random: &mut Random,
+        shared: &Shared,
+    ) -> u32 {
+        let has_turn = shared.net.pressure.parked_bytes.load(Relaxed) == 0;
+        let limit = ReplyRoom::now(shared, self.reply.written()).limit(has_turn);
+        let mut grants = pending.parking.iter().flat_map(|it| &it.grants).map(|it| it.content);
+        // A grant is for the client's first replies.
+        let is_own = |client| client == step.connection && !self.owed.contains_key(&client);
+        let room = match grants.find(|it| is_own(it.0)) {
+            Some((_, Grant::Reserved(bytes))) => Some(limit.max(2 * bytes)),
+            Some((_, Grant::Final)) => None,
+            None => Some(limit),
+        };
+        let bound = self.reply.swap_bound(READ_BOUND);
+        let left = self.read(pending, &Step { may_stay: true, ..*step }, reads, read_random, room);
+        self.reply.swap_bound(bound);
+        left
+    }
+
+    /// Runs the reads of a step until the client exceeds its output limit or its time slice, and
+    /// parks those whose replies exceed `room`. Returns how many are left for the next part.
+    #[inline(always)]
     fn read(
         &mut self,
         pending: &Pending,
         step: &Step,
         reads: &mut Prefetched<'_>,
         read_random: &mut Random,
+        room: Option<usize>,
     ) -> u32 {
         let (start, began) = (self.reply.written(), self.engine.timed_nanos());
         let ((owed, nanos), bytes_max) = match (step.may_stay, pending.reply_bytes_max) {
@@ -221,6 +313,8 @@ impl<'a> Execution<'a> {
             (false, 0) => ((0, 0), usize::MAX),
             (false, max) => ((0, 0), max),
         };
+        // The other half is for the reply that crosses this limit.
+        let bytes_max = room.map_or(bytes_max, |room| bytes_max.min(room / 2));
         let spent = |engine: &Engine| nanos + engine.timed_nanos().saturating_sub(began);
         let is_sliced = step.may_stay && pending.may_be_slow;
         let mut requests = step.count;
@@ -237,8 +331,18 @@ impl<'a> Execution<'a> {
             };
             let Self { engine, reply, now_ms, .. } = self;
             let quota = Quota { requests: if is_sliced { 1 } else { requests }, reply_bytes };
-            let ran = engine.run_some(reads, quota, reply, *now_ms, read_random);
-            requests -= ran.map_or(requests, |ran| ran.requests);
+            let ran = match room {
+                Some(room) => engine.try_reads(reads, (quota, room), reply, *now_ms, read_random),
+                None => Ok(engine.run_some(reads, quota, reply, *now_ms, read_random)),
+            };
+            match ran {
+                Ok(ran) => requests -= ran.map_or(requests, |ran| ran.requests),
+                Err(bytes) => {
+                    self.parked.push((step.connection, bytes));
+                    self.defer(step, requests, reads);
+                    return 0;
+                }
+            }
         }
         if step.may_stay {
             self.owed

@@ -16,8 +16,7 @@ use crate::engine::base::reply::{Protocol, Reply};
 use crate::engine::command::batch::{Command, Commands};
 use crate::engine::command::lookup;
 use crate::engine::state::script_log::ScriptCall;
-use crate::level::Feature;
-use crate::node::memory::{Ledger, REPLY_BOUND, gauge};
+use crate::node::memory::{Ledger, REPLY_BOUND};
 use crate::node::runtime::mailbox::{ClientHandle, Pending, Queued, ToNet, ToRaft};
 use crate::node::stats::monitor::{SCRIPT, write_line};
 use crate::numbers::{Millis, Stream, Ticket};
@@ -246,6 +245,9 @@ impl Responder {
             send_script_calls(execution.engine, outbox, net);
         }
         pass.undelivered = undelivered;
+        if !execution.parked.is_empty() {
+            pass.parking.get_or_insert_default().parked.append(&mut execution.parked);
+        }
         let mut replies = execution.take_replies(pass);
         replies.undone = execution.undone;
         replies.published = self.pushes.take_published(engine, net);
@@ -262,15 +264,12 @@ impl Responder {
         remaining: &mut Remaining<'_>,
     ) -> Option<Queued<()>> {
         let (stream, net, shared) = (pass.stream, usize::from(pass.stream), &outbox.shared);
-        self.pacer.wait(shared);
-        // The buffer is copied as it grows, and again for the clients.
-        let spare_bytes = match execution.engine.level().has(Feature::PartialReplies) {
-            true => shared.ledger.pools().lend_below().saturating_sub(gauge::in_use()) as usize / 4,
-            false => usize::MAX,
-        };
+        if self.pacer.is_due() && !remaining.can_all_be_parked(pass) {
+            self.pacer.wait(shared);
+        }
         let data_bytes = execution.engine.keyspace.memory();
         execution.engine.begin_timing(true, shared.observed.thresholds());
-        execution.run_part(pass, remaining, spare_bytes, &mut self.read_random);
+        let forced_bytes = execution.run_part(pass, remaining, shared, &mut self.read_random);
         let Execution { engine, reply, blocked, notable, denials, .. } = execution;
         if !notable.is_empty() {
             send_notable(outbox, net, std::mem::take(notable));
@@ -288,8 +287,11 @@ impl Responder {
             outbox.publish_settings(engine);
             outbox.publish_shard(engine);
         }
-        let freed_bytes = data_bytes.saturating_sub(engine.keyspace.memory());
-        self.pacer.count(reply.written(), freed_bytes, &outbox.shared)
+        if forced_bytes > 0 {
+            let freed_bytes = data_bytes.saturating_sub(engine.keyspace.memory());
+            self.pacer.count_forced(forced_bytes, freed_bytes);
+        }
+        self.pacer.count(reply.written(), &outbox.shared)
     }
 }
 

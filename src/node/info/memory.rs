@@ -94,6 +94,10 @@ pub fn fields(sources: &Sources<'_>) -> Fields {
     .into_iter()
     .chain(limits(sources))
     .chain(pools(&sources.view.shared.ledger))
+    .chain(fields![(
+        "mem_parked_replies",
+        sources.view.shared.net.pressure.parked_bytes.load(Relaxed)
+    )])
     .collect()
 }
 

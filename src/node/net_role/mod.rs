@@ -67,8 +67,10 @@ use self::gate::Gate;
 use self::memory::attachments::Attachments;
 use self::memory::buffers::BufferLimits;
 use self::memory::credit::Credits;
-use self::memory::fan_out;
+use self::memory::fan_out::{self, FanOut};
+use self::memory::parked_reads::ParkedReads;
 use self::memory::pool::{ADMITTED_BYTES_MIN, ClientMemory, ClientsPool, Scratch};
+use self::memory::push_credit;
 use self::memory::read_ahead::ReadAhead;
 use self::pass::{Pass, proposals};
 use self::stages::pattern_deletes::PatternDeletes;
@@ -78,6 +80,8 @@ pub use self::env::Mailboxes;
 pub struct NetRole {
     env: Env,
     inbox: flume::Receiver<ToNet>,
+    /// A message whose fan-out is not complete. Later messages wait for it.
+    unfinished: Option<Box<ToNet>>,
     clients: Clients,
     waits: Waits,
     gate: Gate,
@@ -90,6 +94,8 @@ pub struct NetRole {
     pool: ClientsPool,
     credit: Credits,
     read_ahead: ReadAhead,
+    parked: ParkedReads,
+    fan_out: FanOut,
     attachments: Attachments,
     blocked: BlockedClients,
     forwarding: Option<Box<Forwarding>>,
@@ -119,6 +125,7 @@ impl NetRole {
         let env = Env { stream, mailboxes, shared, settings, now, leaderless_ms: None };
         let role = Self {
             inbox,
+            unfinished: None,
             clients: Clients::default(),
             waits: Waits::default(),
             gate: Gate::default(),
@@ -130,6 +137,8 @@ impl NetRole {
             pool: ClientsPool::new(&env),
             credit: Credits::default(),
             read_ahead: ReadAhead::default(),
+            parked: ParkedReads::default(),
+            fan_out: FanOut::default(),
             attachments: Attachments::default(),
             blocked: BlockedClients::default(),
             forwarding: None,
@@ -162,12 +171,9 @@ impl NetRole {
         self.users.propose_seed(&mut self.pass, &self.env);
         let mut worked = self.forwarding.is_some() && self.forward(ring);
         worked |= self.pass.submit(&self.env);
-        // Later messages wait for the next turn, or a steady stream would keep the sockets waiting.
-        for _ in 0..self.inbox.len() {
-            let Ok(message) = self.inbox.try_recv() else { break };
-            worked = true;
-            self.on_message(ring, message);
-            self.check_growth(ring);
+        worked |= self.handle_messages(ring);
+        if self.parked.has_any() {
+            self.resume_parked(ring);
         }
         if self.deletes.has_waiting() {
             self.propose_delete_steps(ring);
@@ -198,6 +204,7 @@ impl NetRole {
         self.gate.outage.end_refusals(ring, &mut self.clients);
         if self.pool.is_check_due(&self.env) {
             self.memory().check(ring);
+            self.parked.refresh(&self.clients, &self.env);
         } else if self.pool.window.bytes().is_some() {
             // Clients or the apply role may be waiting for what has just been freed.
             self.memory().update_charge(ring);
@@ -209,6 +216,7 @@ impl NetRole {
     #[inline]
     pub(crate) fn is_polling(&self) -> bool {
         !self.pass.is_empty()
+            || self.unfinished.is_some()
             || self.waits.needs_polling(self.gate.pause.is_active())
             || !self.cleanup.is_empty()
             || !self.surveys.is_empty()
@@ -221,22 +229,73 @@ impl NetRole {
     #[inline]
     pub(crate) fn has_waiting_clients(&self) -> bool {
         self.waits.needs_ticks()
+            || self.parked.has_any()
+            || self.unfinished.is_some()
             || self.forwarding.as_ref().is_some_and(|it| it.has_waiting_clients())
     }
 
     pub fn set_now(&mut self, now: Now) {
         self.env.now = now;
+        self.fan_out.credit.begin_pass();
         self.refresh_settings();
         self.refresh_monitor_and_pause();
         self.gate.script_reads.refresh(&self.env);
         self.gate.throttle.refresh(&self.pass, &self.env);
     }
 
+    /// Returns whether there was any work.
+    #[inline]
+    fn handle_messages(&mut self, ring: &mut Ring) -> bool {
+        let mut worked = false;
+        if let Some(message) = self.unfinished.take() {
+            self.on_pushes(ring, *message);
+            worked = !self.fan_out.credit.is_waiting();
+        }
+        // Later messages wait for the next turn, or a steady stream would keep the sockets waiting.
+        for _ in 0..self.inbox.len() {
+            if self.unfinished.is_some() {
+                break;
+            }
+            let Ok(message) = self.inbox.try_recv() else { break };
+            worked = true;
+            self.on_message(ring, message);
+            self.check_growth(ring);
+        }
+        worked
+    }
+
+    /// Handles a message that may add to the output of many clients, as far as there is credit.
+    #[inline(never)]
+    fn on_pushes(&mut self, ring: &mut Ring, message: ToNet) {
+        let Self { pool, clients, pass, monitor, scratch, env, .. } = self;
+        let mut memory = ClientMemory { pool, clients, pass, monitor, scratch, env };
+        if !self.fan_out.advance(&mut memory, ring, &message) {
+            self.unfinished = Some(Box::new(message));
+            return;
+        }
+        let before = push_credit::usage(ring);
+        match message {
+            ToNet::Replies(mut replies) => {
+                (replies.published, replies.pending.defers_pushes) = (None, true);
+                self.deliver(ring, *replies);
+            }
+            ToNet::Monitored(it) => self.deliver_monitored(ring, &it.lines, |it| it.monitors),
+            ToNet::Invalidations(it) => tracking::deliver(ring, &it.content, clients, pass, env),
+            ToNet::FromNode(from, it) => self.on_node_message(ring, from, &it.content),
+            _ => {}
+        }
+        self.fan_out.credit.pay(before, ring);
+    }
+
     #[inline]
     fn on_message(&mut self, ring: &mut Ring, message: ToNet) {
         let Self { env, clients, pass, .. } = self;
         match message {
-            ToNet::Replies(replies) => self.deliver(ring, *replies),
+            ToNet::Replies(it) if it.published.is_none() => self.deliver(ring, *it),
+            ToNet::Replies(_) | ToNet::Published(_) | ToNet::Invalidations(_) => {
+                self.on_pushes(ring, message)
+            }
+            ToNet::Monitored(_) | ToNet::FromNode(..) => self.on_pushes(ring, message),
             ToNet::Aborted(pending, reason) => self.on_aborted(ring, *pending, reason),
             ToNet::Leaderless(clock_ms) => self.on_leaderless(ring, clock_ms),
             ToNet::Served(served) => {
@@ -248,14 +307,11 @@ impl NetRole {
             ToNet::Notable(notable) => self.stats.log_notable(notable, clients, env),
             ToNet::ScriptLines(lines) => self.monitor.record_script_lines(&lines),
             ToNet::ScriptDenials(denials) => self.users.log_script_denials(denials, clients, env),
-            ToNet::Monitored(it) => self.deliver_monitored(ring, &it.lines, |it| it.monitors),
             ToNet::Users(acl) => self.users.replace(ring, acl, clients, env),
             ToNet::Shard(shard) => self.on_shard_changed(ring, shard),
-            ToNet::Published(it) => fan_out::publish(&mut self.memory(), ring, &it.content, None),
             ToNet::Replica(connection, message) => {
                 replicas::feed(ring, connection, message, clients, env);
             }
-            ToNet::Invalidations(it) => tracking::deliver(ring, &it.content, clients, pass, env),
             ToNet::RedirectBroken(connection) => {
                 tracking::on_redirect_broken(ring, connection, clients, env);
             }
@@ -290,7 +346,6 @@ impl NetRole {
             ToNet::OwnThread(socket) => self.adopt_own_thread(ring, socket),
             ToNet::Survey { id, survey } => self.on_survey(ring, id, &survey),
             ToNet::Surveyed(id, response) => self.surveys.on_local_response(id, *response),
-            ToNet::FromNode(from, it) => self.on_node_message(ring, from, &it.content),
             ToNet::NodeMessagesMissed => self.on_node_messages_missed(ring),
             ToNet::ReportSubscriptions => pubsub::report_if_any(clients, pass, env),
             ToNet::DropSubscribers(members) => pubsub::drop_members(&members, pass, env),

@@ -8,12 +8,20 @@ use crate::numbers::Millis;
 /// A client that holds memory which others need may go without progress for this long.
 pub(crate) const STALL_MS: Millis = 3000;
 
+/// Less output than this is not worth a check or a wait.
+pub(crate) const SMALL_OUTPUT_BYTES: usize = 256 << 10;
+
 #[derive(Default)]
 pub(crate) struct ClientPressure {
     /// Large replies in the mailboxes of net roles.
     pub undelivered_bytes: Arc<AtomicUsize>,
-    /// The output in their rings.
+    /// The output in their rings. What several clients share counts once.
     pub unsent_bytes: AtomicUsize,
+    /// The replies that parked reads need, and those that resubmitted reads have been granted.
+    pub parked_bytes: Arc<AtomicUsize>,
+    pub granted_bytes: Arc<AtomicUsize>,
+    /// The number of roles that stand still until clients have read some output.
+    pub waiting_roles: Arc<AtomicUsize>,
     /// What the apply role needs the pool to free, even within its allowance.
     pub wanted_bytes: AtomicUsize,
     /// The apply role can wait no longer, so clients lose their connections despite their progress.

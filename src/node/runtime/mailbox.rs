@@ -42,6 +42,7 @@ use crate::node::runtime::payloads::membership::Standing;
 use crate::node::runtime::payloads::transfer::Sent;
 use crate::node::runtime::payloads::transfer::Units;
 use crate::node::runtime::payloads::transfer::{FromReplica, ToReplica};
+use crate::node::runtime::reply_room::Grant;
 use crate::node::runtime::survey::{Response, Survey};
 use crate::node::stats::monitor::Lines;
 use crate::node::stats::report::{EngineReport, RaftReport};
@@ -369,6 +370,8 @@ pub struct Pending {
     pub(crate) is_partial: bool,
     /// Counts large replies until the net role has them.
     pub(crate) undelivered: Option<Queued<()>>,
+    /// `None` until memory has been too tight to do without it.
+    pub(crate) parking: Option<Box<Parking>>,
     /// The pass proposes keys to evict.
     pub evicts: bool,
     /// The pass proposes imported commands.
@@ -456,7 +459,21 @@ impl Pending {
         self.imports = false;
         self.has_client_news = false;
         self.defers_pushes = false;
+        if let Some(parking) = &mut self.parking {
+            parking.sealed_steps.clear();
+            parking.grants.clear();
+        }
     }
+}
+
+/// What a pass needs for [parking reads](super::reply_room).
+#[derive(Default)]
+pub(crate) struct Parking {
+    /// The positions of steps whose client submits nothing more until they are answered, ascending.
+    pub sealed_steps: Vec<usize>,
+    pub grants: Vec<Queued<(Connection, Grant)>>,
+    /// From the apply role: the clients whose [`Undone`] reads need this much memory.
+    pub parked: Vec<(Connection, usize)>,
 }
 
 /// The condition under which a pass may run.
@@ -682,7 +699,7 @@ pub struct Replies {
 }
 
 /// A client's last commands in a pass, deferred because its unread replies have reached their
-/// limit or its time slice is over.
+/// limit, its time slice is over, or the next reply does not fit.
 pub struct Undone {
     pub connection: Connection,
     pub steps: Vec<Step>,

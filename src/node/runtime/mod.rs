@@ -23,6 +23,7 @@ pub(crate) mod profiles;
 pub mod refusal;
 pub(crate) mod refused_clients;
 pub mod rejection_log;
+pub(crate) mod reply_room;
 pub(crate) mod sender;
 pub mod sentinels;
 pub mod settings;

@@ -12,3 +12,4 @@ mod node_limit;
 mod reclaim;
 mod replication_pool;
 mod shared_usage;
+mod slow_output;

@@ -23,6 +23,7 @@ pub mod directory;
 pub mod forwarding;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use rkyv::{Archive, Deserialize, Serialize};
 use smallvec::SmallVec;
@@ -32,6 +33,10 @@ use crate::engine::base::reply::Reply;
 use crate::glob::glob_match;
 use crate::limits::PUBLISHED_BYTES_MAX;
 use crate::numbers::Stream;
+
+/// A list of at least this many receivers is compared with those of so many earlier deliveries, so
+/// that messages to alternating channels store it once. A shorter one is compared with the last.
+const COMPARED_DELIVERIES: usize = 64;
 
 /// The kind of a subscription. Log entries and snapshots identify it by its position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -125,16 +130,14 @@ pub struct Published {
 /// if all are 0. Then the same for the messages to other shards.
 pub struct PublishedMark(Vec<[usize; 3]>, (usize, u64, u64));
 
+/// Positions in the buffers of a [`Published`]. Deliveries may share a payload or their receivers.
 #[derive(Debug, PartialEq, Eq)]
 struct Delivery {
     topic: Topic,
-    pattern_len: usize,
-    channel_len: usize,
-    /// `None` if the payload is that of the previous delivery.
-    payload_len: Option<usize>,
-    receivers: usize,
-    /// The receivers are those of the previous delivery, and are not stored again.
-    repeats_receivers: bool,
+    pattern: Range<u32>,
+    channel: Range<u32>,
+    payload: Range<u32>,
+    receivers: Range<u32>,
 }
 
 /// A message and the clients that receive it through the same subscription.
@@ -348,48 +351,53 @@ impl Published {
         receivers: impl Iterator<Item = u64>,
         bytes_max: usize,
     ) {
+        let receivers = self.add_receivers(receivers);
         let parts = [pattern, channel, payload.unwrap_or_default()];
-        let before = self.receivers.len();
-        self.receivers.extend(receivers);
-        let [pattern_len, channel_len, payload_len] = parts.map(<[u8]>::len);
-        let receivers = self.receivers.len() - before;
-        let (earlier, new) = self.receivers.split_at(before);
-        let repeats_receivers = self.deliveries.last().is_some_and(|it| it.receivers == receivers)
-            && earlier.ends_with(new);
-        if repeats_receivers {
-            self.receivers.truncate(before);
-        }
-        let added = pattern_len + channel_len + payload_len + size_of::<Delivery>();
+        let added = parts.iter().map(|it| it.len()).sum::<usize>() + size_of::<Delivery>();
         if self.is_lost || self.bytes() + added > bytes_max {
             *self = Self::lost();
             return;
         }
-        parts.iter().for_each(|part| self.bytes.extend_from_slice(part));
-        let payload_len = payload.map(<[u8]>::len);
-        let delivery =
-            Delivery { topic, pattern_len, channel_len, payload_len, receivers, repeats_receivers };
-        self.deliveries.push(delivery);
+        let previous = self.deliveries.last().filter(|_| payload.is_none());
+        let [pattern, channel, payload] = parts.map(|part| {
+            let start = self.bytes.len() as u32;
+            self.bytes.extend_from_slice(part);
+            start..self.bytes.len() as u32
+        });
+        let payload = previous.map_or(payload, |it| it.payload.clone());
+        self.deliveries.push(Delivery { topic, pattern, channel, payload, receivers });
+    }
+
+    fn add_receivers(&mut self, receivers: impl Iterator<Item = u64>) -> Range<u32> {
+        let start = self.receivers.len();
+        self.receivers.extend(receivers);
+        let (earlier, new) = self.receivers.split_at(start);
+        let compared = if new.len() < COMPARED_DELIVERIES { 1 } else { COMPARED_DELIVERIES };
+        let mut recent = self.deliveries.iter().rev().take(compared);
+        let Some(same) = recent.find(|it| part(earlier, &it.receivers) == new) else {
+            return start as u32..self.receivers.len() as u32;
+        };
+        self.receivers.truncate(start);
+        same.receivers.clone()
     }
 
     pub fn messages(&self) -> impl Iterator<Item = Message<'_>> {
-        let (mut bytes, mut all_receivers) = (&self.bytes[..], &self.receivers[..]);
-        let (mut payload, mut receivers) = (&[][..], &[][..]);
-        self.deliveries.iter().map(move |delivery| {
-            let pattern = take(&mut bytes, delivery.pattern_len);
-            let channel = take(&mut bytes, delivery.channel_len);
-            payload = delivery.payload_len.map_or(payload, |len| take(&mut bytes, len));
-            if !delivery.repeats_receivers {
-                receivers = take(&mut all_receivers, delivery.receivers);
-            }
-            Message { topic: delivery.topic, pattern, channel, payload, receivers }
+        self.messages_from(0)
+    }
+
+    pub(crate) fn messages_from(&self, first: usize) -> impl Iterator<Item = Message<'_>> {
+        self.deliveries[first..].iter().map(|it| Message {
+            topic: it.topic,
+            pattern: part(&self.bytes, &it.pattern),
+            channel: part(&self.bytes, &it.channel),
+            payload: part(&self.bytes, &it.payload),
+            receivers: part(&self.receivers, &it.receivers),
         })
     }
 }
 
-fn take<'a, T>(rest: &mut &'a [T], len: usize) -> &'a [T] {
-    let (taken, after) = rest.split_at(len);
-    *rest = after;
-    taken
+fn part<'a, T>(all: &'a [T], range: &Range<u32>) -> &'a [T] {
+    &all[range.start as usize..range.end as usize]
 }
 
 impl Message<'_> {

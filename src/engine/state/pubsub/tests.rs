@@ -103,6 +103,19 @@ fn queued_messages_are_limited_and_their_loss_is_reported_once() {
 }
 
 #[test]
+fn messages_to_alternating_channels_store_their_receivers_once() {
+    let mut subscribers = Subscribers::default();
+    for at in 0..2000 {
+        let channel = if at < 1000 { "a" } else { "b" };
+        subscribers.apply(change(subscriber(0, at), Topic::Channel, channel, true));
+    }
+    [b"a", b"b"].repeat(100).into_iter().for_each(|it| _ = subscribers.publish(false, it, b"m"));
+    let published = subscribers.take_published(0).unwrap();
+    assert!(published.bytes() < 30_000, "{}", published.bytes());
+    assert!(published.messages().map(|it| it.receivers[0]).eq([0, 1000].repeat(100)));
+}
+
+#[test]
 fn messages_have_the_form_of_the_protocol() {
     let message =
         |topic| Message { topic, pattern: b"a*", channel: b"ab", payload: b"hi", receivers: &[] };

@@ -278,7 +278,8 @@ impl Uring {
     /// Begins a send; returns whether there was any output.
     fn start_send(&mut self, index: u32, endpoint: &mut Endpoint) -> bool {
         let fd = Fd(endpoint.fd());
-        let flags = libc::MSG_NOSIGNAL | libc::MSG_WAITALL;
+        // Only completed sends show that a client is still reading.
+        let flags = libc::MSG_NOSIGNAL | if endpoint.is_metered() { 0 } else { libc::MSG_WAITALL };
         let send = match endpoint.next_send() {
             Some(Outgoing::Slice(bytes, len)) => {
                 opcode::Send::new(fd, bytes, len).flags(flags).build()

@@ -365,8 +365,8 @@ impl Client {
             self.recount();
             return Some(self.queued_bytes(ring));
         }
-        ring.output(self.connection)?.extend_from_slice(message);
-        ring.flush(self.connection);
+        ring.output(self.connection)?;
+        ring.send_compact(self.connection, message);
         Some(ring.queued_bytes(self.connection))
     }
 
@@ -377,6 +377,12 @@ impl Client {
         }
         ring.send_shared(self.connection, message.clone());
         ring.is_live(self.connection).then(|| ring.queued_bytes(self.connection))
+    }
+
+    /// Whether the commands of other clients add to its output.
+    pub fn gets_pushes(&self) -> bool {
+        let Session { subscriptions, monitors, tracking, .. } = &self.session;
+        !subscriptions.is_empty() || *monitors || tracking.is_some() || self.tracker.may_be_target
     }
 
     /// The size of its unsent output, including deferred push messages.
@@ -428,7 +434,8 @@ impl Client {
     /// For how long the node has waited for it to read or send, as far as these calls have seen. A
     /// trickle of input is no progress.
     pub fn stalled_ms(&mut self, ring: &Ring, now_ms: Millis) -> Millis {
-        let is_awaited = ring.queued_bytes(self.connection) > 0
+        let has_output = ring.queued_bytes(self.connection) > 0;
+        let is_awaited = has_output
             || self.session.is_blocked
             || *self.hold() == Hold::None && self.outstanding == 0;
         if !is_awaited {
@@ -437,7 +444,8 @@ impl Client {
         }
         let (commands, sent_bytes) = self.position(ring);
         let input = commands + (self.session.totals.received_bytes >> 16);
-        self.progress.stalled_ms((input, sent_bytes), now_ms)
+        // The time that it was idle before the output came does not count.
+        self.progress.stalled_ms((input, 2 * sent_bytes + u64::from(has_output)), now_ms)
     }
 
     /// Closes the connection and frees its buffers. The rest goes when the ring reports the close.

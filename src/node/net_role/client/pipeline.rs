@@ -16,8 +16,10 @@
 use crate::engine::command::batch::Batch;
 use crate::engine::command::{Handler, SessionCommand};
 use crate::limits::{CLIENT_OUTPUT_SOFT_BYTES, COMMANDS_AHEAD_MAX, COMMANDS_UNANSWERED_MAX};
+use crate::net::ring::Connection;
 use crate::node::net_role::env::Env;
-use crate::node::runtime::mailbox::{Step, Undone};
+use crate::node::runtime::mailbox::{Queued, Step, Undone};
+use crate::node::runtime::reply_room::Grant;
 use crate::numbers::Ticket;
 
 use super::Client;
@@ -29,6 +31,21 @@ use super::waits::Reason;
 /// client's calls are logged for this many rounds.
 const LOGGED_FUNCTION_ROUNDS: u8 = 64;
 
+/// A client that has sent commands without waiting for its replies is expected to do so again, in
+/// this many receives.
+const STREAMING_RECEIVES: u8 = 8;
+
+/// In place of the pass with deferrable reads, this keeps a client out of all passes.
+const SEALED: Ticket = Ticket(u64::MAX);
+
+/// The memory for the replies to a client's parked reads.
+pub(crate) enum Room {
+    /// The client must read its earlier output before it may queue for this much.
+    Needed(usize),
+    Awaited,
+    Granted(Queued<(Connection, Grant)>),
+}
+
 /// One client's window. It is reset whenever all of the client's commands are answered.
 #[derive(Default)]
 pub(crate) struct PipelineWindow {
@@ -38,6 +55,11 @@ pub(crate) struct PipelineWindow {
     reply_bytes: usize,
     /// The size of the window. It is 0 for a new client, whose reply sizes are unknown.
     commands_max: u32,
+    /// Reads beyond this many commands are deferrable.
+    reads_max: u32,
+    streaming_receives: u8,
+    /// Set if the deferred reads are parked.
+    room: Option<Box<Room>>,
     /// The last pass with deferrable reads; 0 if there is none.
     deferrable_pass: Ticket,
     /// The total number of commands that the client had sent at the last reset.
@@ -84,9 +106,44 @@ impl PipelineWindow {
     #[inline]
     pub fn add(&mut self, is_write: bool, ticket: Ticket) {
         self.commands += 1;
-        if self.commands > self.commands_max && !is_write {
+        if self.commands > self.reads_max && !is_write {
+            self.commands_max = self.commands_max.min(self.commands);
             self.deferrable_pass = ticket;
         }
+    }
+
+    /// Lasts until the next reset.
+    pub fn make_reads_deferrable(&mut self) {
+        self.reads_max = 0;
+    }
+
+    /// Records that input has arrived while `outstanding` steps were unanswered. Returns whether
+    /// the client is likely to send no more before it has its replies.
+    #[inline]
+    pub fn awaits_its_replies(&mut self, outstanding: u32) -> bool {
+        self.streaming_receives = match outstanding {
+            0 => self.streaming_receives.saturating_sub(1),
+            _ => STREAMING_RECEIVES,
+        };
+        self.streaming_receives == 0
+    }
+
+    /// Closes the window until all commands are answered.
+    #[inline]
+    pub fn seal(&mut self) {
+        self.deferrable_pass = SEALED;
+    }
+
+    pub fn room(&self) -> Option<&Room> {
+        self.room.as_deref()
+    }
+
+    pub fn set_room(&mut self, room: Room) {
+        self.room = Some(Box::new(room));
+    }
+
+    pub fn take_grant(&mut self) -> Option<Queued<(Connection, Grant)>> {
+        if let Room::Granted(grant) = *self.room.take()? { Some(grant) } else { None }
     }
 
     /// Fills the window, so that only deferrable reads may still enter the pass `ticket`.
@@ -122,7 +179,7 @@ impl PipelineWindow {
                 bytes => (CLIENT_OUTPUT_SOFT_BYTES / (bytes / self.commands as usize)) as u32,
             };
         }
-        self.commands = 0;
+        (self.commands, self.reads_max) = (0, self.commands_max);
         self.reply_bytes = 0;
         self.deferrable_pass = Ticket::default();
         self.answered = sent;
@@ -257,7 +314,8 @@ pub(crate) fn take_deferred(client: &mut Client, ticket: Ticket) -> Option<Undon
     let deferred = client.window.deferred.take()?;
     client.recount();
     client.outstanding -= deferred.steps.len() as u32;
-    client.window.deferrable_pass = ticket;
+    // Sealed reads come back although the window was not full.
+    client.window.defer_reads(ticket);
     Some(*deferred)
 }
 
@@ -295,7 +353,8 @@ mod tests {
 
     #[test]
     fn reads_beyond_the_window_are_deferrable_until_all_commands_are_answered() {
-        let mut window = PipelineWindow { commands_max: 2, ..PipelineWindow::default() };
+        let mut window =
+            PipelineWindow { commands_max: 2, reads_max: 2, ..PipelineWindow::default() };
         window.add(false, Ticket(7));
         window.add(true, Ticket(7));
         assert!(

@@ -1,4 +1,5 @@
-//! Sends the same output to many clients, and stores it once.
+//! Sends the same output to many clients, and stores it once. A delivery stops wherever its
+//! [credit](super::push_credit) ends, and continues there.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -6,12 +7,12 @@ use crate::engine::base::reply::{Protocol, Reply};
 use crate::engine::state::pubsub::{Message, Published};
 use crate::net::ring::{Connection, Ring};
 use crate::node::net_role::features::pubsub;
-use crate::node::runtime::mailbox::Segment;
+use crate::node::runtime::mailbox::{Replies, ToNet};
 use crate::node::session::Session;
-use crate::numbers::Ticket;
 use crate::shared_bytes::SharedBytes;
 
 use super::pool::ClientMemory;
+use super::push_credit::{PushCredit, usage};
 
 /// Consecutive messages to the same subscribers are encoded together, up to about this size. A
 /// larger payload gets its own buffer, which all protocols and patterns share.
@@ -19,6 +20,18 @@ const RUN_BYTES: usize = 16 << 10;
 
 /// Shorter output is copied, which is faster and takes little more memory than a reference.
 const SHARED_BYTES_MIN: usize = 512;
+
+/// For at least this many receivers, even shorter output is shared.
+const CROWD: usize = 256;
+const CROWD_SHARED_BYTES_MIN: usize = 128;
+
+fn is_worth_sharing(bytes: usize, receivers: usize) -> bool {
+    match receivers {
+        ..2 => false,
+        2..CROWD => bytes >= SHARED_BYTES_MIN,
+        _ => bytes >= CROWD_SHARED_BYTES_MIN,
+    }
+}
 
 /// The encoding of a run of messages in one protocol.
 struct Encoded {
@@ -35,90 +48,150 @@ impl Encoded {
                 len => self.reply.buffer.extend_from_slice(format!("${len}\r\n").as_bytes()),
             }
         }
-        let is_shared = self.reply.buffer.len() >= SHARED_BYTES_MIN && run[0].receivers.len() > 1;
+        let is_shared = is_worth_sharing(self.reply.buffer.len(), run[0].receivers.len());
         self.shared = is_shared.then(|| self.reply.buffer.clone().into());
     }
 }
 
-/// Delivers messages. If a pass of this role has published them, `own` is its ticket and
-/// segments: as in Redis, the clients in it get their replies first.
-pub(crate) fn publish(
-    memory: &mut ClientMemory<'_>,
-    ring: &mut Ring,
-    published: &Published,
-    own: Option<(Ticket, &[Segment])>,
-) {
-    if published.is_lost {
-        return pubsub::close_subscribers(ring, memory.clients, "published messages were dropped");
-    }
-    if let Some((ticket, segments)) = own {
-        for segment in segments {
-            let client = memory.clients.get_mut(segment.connection);
-            let subscriber = client.filter(|client| !client.session.subscriptions.is_empty());
-            subscriber.into_iter().for_each(|client| client.defer_pushes(ticket));
+#[derive(Default)]
+pub(crate) struct FanOut {
+    pub credit: PushCredit,
+    /// Where an unfinished delivery continues: the first message of a run, and its next receiver.
+    message: usize,
+    receiver: usize,
+    /// The address of the current large payload, and its copy.
+    large: Option<(usize, SharedBytes)>,
+}
+
+impl FanOut {
+    /// Delivers the Pub/Sub messages in `message`, or gets credit for its other output. If this
+    /// returns false, it must be called again with the same message after the ring has sent.
+    pub fn advance(
+        &mut self,
+        memory: &mut ClientMemory<'_>,
+        ring: &mut Ring,
+        message: &ToNet,
+    ) -> bool {
+        match message {
+            _ if self.credit.is_pass_full() => false,
+            ToNet::Published(it) => self.publish(memory, ring, &it.content),
+            ToNet::Replies(replies) => {
+                defer_to_replies(memory, replies);
+                replies.published.as_ref().is_none_or(|it| self.publish(memory, ring, &it.content))
+            }
+            ToNet::Monitored(it) => self.credit.covers(it.lines.len(), memory, ring),
+            // These take less memory as output than they do in the mailbox.
+            _ => self.credit.covers(0, memory, ring),
         }
     }
-    let mut encoded = [Protocol::Resp2, Protocol::Resp3]
-        .map(|protocol| Encoded { reply: Reply::new(protocol), shared: None });
-    let (mut messages, mut run, mut bytes) = (published.messages().peekable(), Vec::new(), 0);
-    let mut large: Option<(&[u8], SharedBytes)> = None;
-    while let Some(message) = messages.next() {
-        let Message { topic, pattern, channel, payload, receivers } = message;
-        bytes += pattern.len() + channel.len() + payload.len() + size_of::<Message<'_>>();
-        let continues = messages.peek().is_some_and(|next| {
-            (next.topic, next.name(), next.receivers) == (topic, message.name(), receivers)
-        });
-        run.push(message);
-        if continues && bytes < RUN_BYTES {
-            continue;
+
+    fn publish(
+        &mut self,
+        memory: &mut ClientMemory<'_>,
+        ring: &mut Ring,
+        published: &Published,
+    ) -> bool {
+        if published.is_lost {
+            pubsub::close_subscribers(ring, memory.clients, "published messages were dropped");
         }
-        large.take_if(|(source, _)| !std::ptr::eq(*source, payload));
-        if large.is_none() && payload.len() >= RUN_BYTES {
-            large = Some((payload, [payload, b"\r\n"].concat().into()));
+        let mut encoded = [Protocol::Resp2, Protocol::Resp3]
+            .map(|protocol| Encoded { reply: Reply::new(protocol), shared: None });
+        let mut messages = published.messages_from(self.message).peekable();
+        let (mut run, mut bytes) = (Vec::new(), 0);
+        while let Some(message) = messages.next() {
+            let Message { topic, pattern, channel, payload, receivers } = message;
+            bytes += pattern.len() + channel.len() + payload.len() + size_of::<Message<'_>>();
+            let continues = messages.peek().is_some_and(|next| {
+                (next.topic, next.name(), next.receivers) == (topic, message.name(), receivers)
+            });
+            run.push(message);
+            if continues && bytes < RUN_BYTES {
+                continue;
+            }
+            if self.credit.is_pass_full() || !self.deliver_run(memory, ring, &run, &mut encoded) {
+                return false;
+            }
+            (self.message, self.receiver, bytes) = (self.message + run.len(), 0, 0);
+            run.clear();
         }
-        deliver_run(memory, ring, &run, large.as_ref().map(|it| &it.1), &mut encoded);
-        run.clear();
-        bytes = 0;
+        (self.message, self.large) = (0, None);
+        true
+    }
+
+    /// Only the last message of a run can be large.
+    fn deliver_run(
+        &mut self,
+        memory: &mut ClientMemory<'_>,
+        ring: &mut Ring,
+        run: &[Message<'_>],
+        encoded: &mut [Encoded; 2],
+    ) -> bool {
+        let payload = run[run.len() - 1].payload;
+        self.large.take_if(|(source, _)| *source != payload.as_ptr().addr());
+        if self.large.is_none() && payload.len() >= RUN_BYTES {
+            if !self.credit.covers(payload.len(), memory, ring) {
+                return false;
+            }
+            self.large = Some((payload.as_ptr().addr(), [payload, b"\r\n"].concat().into()));
+        }
+        encoded.iter_mut().for_each(|it| it.reply.buffer.clear());
+        for receiver in &run[0].receivers[self.receiver..] {
+            if !self.credit.covers(0, memory, ring) {
+                return false;
+            }
+            let (before, large) = (usage(ring), self.large.as_ref().map(|it| &it.1));
+            deliver_to(memory, ring, Connection::from_bits(*receiver), run, large, encoded);
+            self.credit.pay(before, ring);
+            self.receiver += 1;
+            memory.check_growth(ring);
+        }
+        true
+    }
+}
+
+/// As in Redis, the clients in a pass get their replies before the messages that it has published.
+fn defer_to_replies(memory: &mut ClientMemory<'_>, replies: &Replies) {
+    for segment in &replies.segments {
+        let client = memory.clients.get_mut(segment.connection);
+        let subscriber = client.filter(|client| !client.session.subscriptions.is_empty());
+        subscriber.into_iter().for_each(|client| client.defer_pushes(replies.pending.ticket));
     }
 }
 
 /// `payload` is that of the last message, if it is large.
-fn deliver_run(
+fn deliver_to(
     memory: &mut ClientMemory<'_>,
     ring: &mut Ring,
+    receiver: Connection,
     run: &[Message<'_>],
     payload: Option<&SharedBytes>,
     encoded: &mut [Encoded; 2],
 ) {
-    encoded.iter_mut().for_each(|it| it.reply.buffer.clear());
-    for receiver in run[0].receivers {
-        let ClientMemory { clients, pass, env, .. } = memory;
-        let Some(client) = clients.get_mut(Connection::from_bits(*receiver)) else { continue };
-        // The client may have unsubscribed since the apply role sent these messages.
-        if !client.session.subscriptions.has(run[0].topic, run[0].name()) {
-            continue;
-        }
-        let encoded = &mut encoded[usize::from(client.session.protocol == Protocol::Resp3)];
-        if encoded.reply.buffer.is_empty() {
-            encoded.write(run);
-        }
-        let queued = match &encoded.shared {
-            Some(shared) => client.push_shared(ring, shared),
-            None => client.push(ring, &encoded.reply.buffer),
-        };
-        let queued = payload.map_or(queued, |payload| client.push_shared(ring, payload));
-        let Some(queued) = queued else { continue };
-        env.count_output(encoded.reply.buffer.len() + payload.map_or(0, |it| it.len()));
-        let limit = env.settings.client_output_buffer_limit.pubsub;
-        if limit.hard > 0 && queued as u64 > limit.hard {
-            let id = client.session.id;
-            log::warn!("closing subscriber {id}: hard client-output-buffer-limit exceeded");
-            env.shared.clients.output_limit_closed.fetch_add(1, Relaxed);
-            client.session.subscriptions.clear();
-            client.disconnect(ring);
-            pubsub::collect_changes(client, pass, env);
-        }
-        memory.check_growth(ring);
+    let ClientMemory { clients, pass, env, .. } = memory;
+    let Some(client) = clients.get_mut(receiver) else { return };
+    // The client may have unsubscribed since the apply role sent these messages.
+    if !client.session.subscriptions.has(run[0].topic, run[0].name()) {
+        return;
+    }
+    let encoded = &mut encoded[usize::from(client.session.protocol == Protocol::Resp3)];
+    if encoded.reply.buffer.is_empty() {
+        encoded.write(run);
+    }
+    let queued = match &encoded.shared {
+        Some(shared) => client.push_shared(ring, shared),
+        None => client.push(ring, &encoded.reply.buffer),
+    };
+    let queued = payload.map_or(queued, |payload| client.push_shared(ring, payload));
+    let Some(queued) = queued else { return };
+    env.count_output(encoded.reply.buffer.len() + payload.map_or(0, |it| it.len()));
+    let limit = env.settings.client_output_buffer_limit.pubsub;
+    if limit.hard > 0 && queued as u64 > limit.hard {
+        let id = client.session.id;
+        log::warn!("closing subscriber {id}: hard client-output-buffer-limit exceeded");
+        env.shared.clients.output_limit_closed.fetch_add(1, Relaxed);
+        client.session.subscriptions.clear();
+        client.disconnect(ring);
+        pubsub::collect_changes(client, pass, env);
     }
 }
 
@@ -131,7 +204,7 @@ pub(crate) fn deliver_monitored(
 ) {
     let monitors = memory.clients.iter().filter(|client| wants(&client.session));
     let monitors: Vec<_> = monitors.map(|client| client.connection).collect();
-    let is_shared = lines.len() >= SHARED_BYTES_MIN && monitors.len() > 1;
+    let is_shared = is_worth_sharing(lines.len(), monitors.len());
     let shared = is_shared.then(|| SharedBytes::from(lines.to_vec()));
     for connection in monitors {
         let Some(client) = memory.clients.get_mut(connection) else { continue };

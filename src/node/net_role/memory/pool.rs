@@ -2,8 +2,9 @@
 //!
 //! The client table counts what each client holds, and the ring counts their output, both as it
 //! changes. The sum is charged and checked whenever it has grown by [`STEP_BYTES`], and a large
-//! allocation is [admitted](ClientMemory::admit) first. Input waits for `credit`, and the apply
-//! role waits for output to drain. If there is too much all the same:
+//! allocation is [admitted](ClientMemory::admit) first. Input waits for `credit`, fan-out for
+//! `push_credit`, and reads are parked. While output waits, clients that have stopped reading are
+//! disconnected. If there is too much all the same:
 //!
 //! 1. Buffers that are kept for reuse are freed.
 //! 2. Clients that waiting cannot cure are disconnected, largest first. If the node is about to run
@@ -50,8 +51,19 @@ const RELEASE_MS: Millis = 250;
 /// fill the pool many times over, and have everybody wait each time.
 const REPEATED_STALL_MS: Millis = 250;
 
+/// The same for output while a whole role waits. A slow reader's TCP window opens only now and then.
+const BLOCKING_STALL_MS: Millis = 1000;
+
+/// A remote session sees progress only when its client has read all that the entry node buffers.
+const REMOTE_STALL_MS: Millis = 4 * STALL_MS;
+
+/// The time between two searches for clients that have stopped reading.
+const STALL_CHECK_MS: Millis = 100;
+
 /// A larger buffer is not kept for reuse.
 const REUSED_BYTES_MAX: usize = 3 * BATCH_BYTES_MAX;
+
+const POOL_IS_FULL: &str = "no memory is left for clients (see mem_pool_clients in INFO memory)";
 
 /// One net role's part of the pool.
 pub(crate) struct ClientsPool {
@@ -66,6 +78,9 @@ pub(crate) struct ClientsPool {
     /// When a client was last disconnected for lack of progress.
     stall_seen_ms: Option<Millis>,
     next_check_ms: Millis,
+    next_stall_check_ms: Millis,
+    /// Until then, fan-out does not wait for its receivers, so they may be disconnected.
+    pub sheds_receivers_until_ms: Millis,
     /// The pool has an excess, and no client is worth disconnecting.
     is_full: bool,
 }
@@ -82,6 +97,8 @@ impl ClientsPool {
             window: Window::default(),
             stall_seen_ms: None,
             next_check_ms: 0,
+            next_stall_check_ms: 0,
+            sheds_receivers_until_ms: 0,
             is_full: false,
         }
     }
@@ -98,6 +115,27 @@ impl ClientsPool {
     #[inline]
     pub fn is_check_due(&self, env: &Env) -> bool {
         env.now.monotonic_ms >= self.next_check_ms
+    }
+
+    /// Whether a client has made no progress for too long.
+    fn is_stalled(&self, ring: &Ring, client: &mut Client, env: &Env) -> bool {
+        let now_ms = env.now.monotonic_ms;
+        let is_repeated = self.stall_seen_ms.is_some_and(|ms| now_ms < ms + STALL_MS);
+        let stalled_ms = client.stalled_ms(ring, now_ms);
+        if ring.queued_bytes(client.connection) == 0 {
+            // A subscriber is idle by nature.
+            return stalled_ms >= if is_repeated { REPEATED_STALL_MS } else { STALL_MS }
+                && (!client.gets_pushes()
+                    || client.request_bytes() > 0
+                    || client.size(ring) > SMALL_CLIENT_BYTES);
+        }
+        let timeout_ms = match env.shared.net.pressure.waiting_roles.load(Relaxed) {
+            1.. if is_repeated || client.gets_pushes() => BLOCKING_STALL_MS,
+            0 if client.remote.is_some() => REMOTE_STALL_MS,
+            _ => STALL_MS,
+        };
+        stalled_ms >= timeout_ms
+            && ring.send_idle_ms(client.connection).is_none_or(|ms| ms >= timeout_ms)
     }
 }
 
@@ -180,7 +218,28 @@ impl ClientMemory<'_> {
     pub fn check(&mut self, ring: &mut Ring) {
         self.pool.next_check_ms = self.env.now.monotonic_ms + CHECK_MS;
         self.trim_reused(ring, REUSED_BYTES_MAX);
+        let pressure = &self.env.shared.net.pressure;
+        if pressure.parked_bytes.load(Relaxed) + pressure.waiting_roles.load(Relaxed) > 0
+            && self.env.now.monotonic_ms >= self.pool.next_stall_check_ms
+        {
+            self.evict_stalled_readers(ring);
+        }
         self.make_room(ring, None, 0);
+    }
+
+    /// Output waits before the pool has an excess, so [`Self::evict_largest`] would not end that.
+    #[cold]
+    fn evict_stalled_readers(&mut self, ring: &mut Ring) {
+        let Self { pool, clients, env, .. } = self;
+        pool.next_stall_check_ms = env.now.monotonic_ms + STALL_CHECK_MS;
+        ring.drop_spares();
+        for client in clients.iter_mut().filter(|it| is_evictable(it)) {
+            if ring.queued_bytes(client.connection) > 0 && pool.is_stalled(ring, client, env) {
+                let cause = format!("{POOL_IS_FULL}, and it has stopped reading");
+                disconnect(ring, client, client.size(ring), &cause, env);
+                pool.stall_seen_ms = Some(env.now.monotonic_ms);
+            }
+        }
     }
 
     /// Makes room for `bytes` that are about to be allocated for a client that is out of the table.
@@ -217,7 +276,8 @@ impl ClientMemory<'_> {
     }
 
     pub fn update_charge(&mut self, ring: &Ring) {
-        let before = std::mem::replace(&mut self.pool.unsent_bytes, ring.unsent_bytes());
+        let unsent = ring.unsent_bytes().min(ring.metered_bytes());
+        let before = std::mem::replace(&mut self.pool.unsent_bytes, unsent);
         let change = self.pool.unsent_bytes.wrapping_sub(before);
         self.env.shared.net.pressure.unsent_bytes.fetch_add(change, Relaxed);
         let bytes = self.clients.bytes() + ring.metered_bytes();
@@ -267,6 +327,7 @@ impl ClientMemory<'_> {
             || has_large && gauge::exceeds(pools.disconnect_above().saturating_sub(added as u64));
         candidates
             .retain(|it| it.is_stalled || it.is_unbounded || is_urgent || exceeds_setting(0, env));
+        sum = candidates.iter().map(|it| it.bytes).sum();
         candidates.sort_unstable_by_key(|it| it.bytes);
         loop {
             let allowance = allowance.filter(|it| ledger.used(Pool::Clients) + added > *it);
@@ -298,24 +359,27 @@ impl ClientMemory<'_> {
         asking: Option<(&mut Client, usize)>,
         allowance: Option<usize>,
     ) -> Vec<Candidate> {
-        let now_ms = self.env.now.monotonic_ms;
-        let is_repeated = self.pool.stall_seen_ms.is_some_and(|ms| now_ms < ms + STALL_MS);
-        let stall_ms = if is_repeated { REPEATED_STALL_MS } else { STALL_MS };
+        let sheds_receivers = self.env.now.monotonic_ms < self.pool.sheds_receivers_until_ms;
         let usual_max = self.env.shared.ledger.pools().client_input() as usize;
         let input_max = allowance.unwrap_or(usize::MAX).max(usual_max);
         let judge = |(client, added): (&mut Client, usize)| Candidate {
             bytes: client.size(ring) + added,
             connection: client.connection,
-            is_stalled: client.stalled_ms(ring, now_ms) >= stall_ms,
-            is_unbounded: client.session.monitors
-                || !client.session.subscriptions.is_empty()
+            is_stalled: self.pool.is_stalled(ring, client, self.env),
+            is_unbounded: sheds_receivers && client.gets_pushes() && client.queued_bytes(ring) > 0
+                // Messages that wait for a reply cannot drain.
+                || client.queued_bytes(ring) > ring.queued_bytes(client.connection) + SMALL_CLIENT_BYTES
                 || client.reading == Reading::ToLimit
                 || client.request_bytes() + added > input_max,
         };
         let all = self.clients.iter_mut().map(|it| (it, 0)).chain(asking);
-        let others = all.filter(|(it, _)| !it.is_own_thread && !it.session.is_replica());
+        let others = all.filter(|(it, _)| is_evictable(it));
         others.map(judge).filter(|it| it.bytes > 0).collect()
     }
+}
+
+fn is_evictable(client: &Client) -> bool {
+    !client.is_own_thread && !client.session.is_replica()
 }
 
 struct Candidate {
@@ -329,16 +393,20 @@ struct Candidate {
 fn evict(ring: &mut Ring, client: &mut Client, bytes: usize, allowance: Option<usize>, env: &Env) {
     let mut cause = "maxmemory-clients is exceeded";
     if let Some(allowance) = allowance {
-        cause = "no memory is left for clients (see mem_pool_clients in INFO memory)";
+        cause = POOL_IS_FULL;
         let (mut eviction, now_ms) = (env.shared.net.pressure.eviction(), env.now.monotonic_ms);
         if now_ms >= eviction.released_at_ms {
             (eviction.allowance, eviction.released_at_ms) = (allowance, now_ms + RELEASE_MS);
         }
     }
+    disconnect(ring, client, bytes, &format!("{cause}, and it is the largest"), env);
+}
+
+fn disconnect(ring: &mut Ring, client: &mut Client, bytes: usize, cause: &str, env: &Env) {
     if ring.is_live(client.connection) {
         let session = &client.session;
         log::warn!(
-            "evicting client {} (addr={} name={}): {cause}, and it is the largest, needing {bytes} \
+            "evicting client {} (addr={} name={}): {cause}, needing {bytes} \
              bytes (input {}, MULTI {}, output {}, subscriptions {})",
             session.id,
             session.shown(session.peer),

@@ -303,6 +303,17 @@ impl Pass {
         self.read_barrier = Some(self.ticket);
     }
 
+    /// Lets the apply role park the client's last reads, if nothing has been added after them.
+    #[inline]
+    pub fn seal_reads(&mut self, client: &mut Client) {
+        let pending = if self.is_idle(client) { &mut self.independent } else { &mut self.pending };
+        let own = pending.steps.iter().rev().take_while(|it| it.connection == client.connection);
+        if own.map(|it| it.source).find(|it| *it != Source::Canned) == Some(Source::Reads) {
+            pending.parking.get_or_insert_default().sealed_steps.push(pending.steps.len() - 1);
+            client.window.seal();
+        }
+    }
+
     /// Queues a finished reply after the client's outstanding ones.
     #[inline]
     pub fn add_canned(&mut self, client: &mut Client, reply: &[u8]) {
@@ -323,6 +334,9 @@ impl Pass {
         let Some(deferred) = pipeline::take_deferred(client, self.ticket) else { return };
         let pending = &mut self.pending;
         pending.may_be_slow |= client.window.slice.has_requests();
+        if let Some(grant) = client.window.take_grant() {
+            pending.parking.get_or_insert_default().grants.push(grant);
+        }
         pending.reads.append(&deferred.reads);
         pending.canned.extend_from_slice(&deferred.canned);
         for Step { protocol, source, count, tracks, .. } in deferred.steps {

@@ -44,7 +44,7 @@ impl<'a> PassReplies<'a> {
     pub fn new(bytes: &'a [u8], shared: Option<&'a SharedBytes>, lent: &'a [Lent]) -> Self {
         let bytes = shared.map_or(bytes, |shared| shared);
         // A slice keeps the whole buffer alive, so only a client that uses most of it gets one.
-        Self { bytes, lent, shared, shared_len_min: bytes.len() / 2, at: 0 }
+        Self { bytes, lent, shared, shared_len_min: bytes.len() / 8 * 7, at: 0 }
     }
 
     /// Call this if there is no memory for copies.
@@ -105,7 +105,7 @@ impl ClientReplies<'_> {
     #[inline]
     fn send(&self, ring: &mut Ring, connection: Connection) {
         if self.lent.is_empty() && self.shared.is_none() {
-            append(ring, connection, self.bytes);
+            ring.send_compact(connection, self.bytes);
         } else {
             self.send_range(ring, connection, self.start, self.start + self.bytes.len());
         }
@@ -132,7 +132,7 @@ impl ClientReplies<'_> {
         };
         for (range, redirect) in redirects::translate_all(self.bytes, lent_len, kind, profiles) {
             self.send_range(ring, connection, from, self.start + range.start);
-            append(ring, connection, redirect.as_bytes());
+            ring.send_compact(connection, redirect.as_bytes());
             from = self.start + range.end;
         }
         self.send_range(ring, connection, from, self.start + self.bytes.len());
@@ -155,16 +155,8 @@ impl ClientReplies<'_> {
             Some(shared) if to - from >= SHARED_LEN_MIN => {
                 ring.send_shared(connection, shared.slice(from..to));
             }
-            _ => append(ring, connection, &self.bytes[from - self.start..to - self.start]),
+            _ => ring.send_compact(connection, &self.bytes[from - self.start..to - self.start]),
         }
-    }
-}
-
-#[inline]
-fn append(ring: &mut Ring, connection: Connection, bytes: &[u8]) {
-    if let Some(output) = ring.output(connection) {
-        output.extend_from_slice(bytes);
-        ring.flush(connection);
     }
 }
 
@@ -190,9 +182,9 @@ mod tests {
     fn only_a_client_with_most_of_the_replies_shares_the_buffer() {
         let mut short = vec![1; CLIENT_OUTPUT_SOFT_BYTES];
         assert!(share_if_large(&mut short).is_none() && !short.is_empty());
-        let shared = share_if_large(&mut vec![1; 4 * CLIENT_OUTPUT_SOFT_BYTES]);
+        let shared = share_if_large(&mut vec![1; 8 * CLIENT_OUTPUT_SOFT_BYTES]);
         let mut all = PassReplies::new(&[], shared.as_ref(), &[]);
         assert!(all.next(CLIENT_OUTPUT_SOFT_BYTES).shared.is_none());
-        assert!(all.next(3 * CLIENT_OUTPUT_SOFT_BYTES).shared.is_some());
+        assert!(all.next(7 * CLIENT_OUTPUT_SOFT_BYTES).shared.is_some());
     }
 }

@@ -4,9 +4,11 @@ use crate::engine::base::pools::Pool;
 use crate::engine::base::reply::Reply;
 use crate::engine::command::{Handler, NodeCommand, SessionCommand, stat_slot};
 use crate::engine::state::blocked::{Served, WaitEnd};
+use crate::limits::REPLY_UNCHECKED_BYTES;
 use crate::net::ring::{Connection, Ring};
 use crate::node::commands::{self, Wait};
 use crate::node::net_role::NetRole;
+use crate::node::net_role::client::pipeline::Room;
 use crate::node::net_role::client::verdict::{Refusal, Request};
 use crate::node::net_role::client::waits::{Cause, Hold, Recheck};
 use crate::node::net_role::client::{
@@ -14,7 +16,6 @@ use crate::node::net_role::client::{
 };
 use crate::node::net_role::features::{blocked, command_stats, replicas, tracking};
 use crate::node::net_role::forwarding::remote;
-use crate::node::net_role::memory::fan_out;
 use crate::node::net_role::pass::proposals;
 use crate::node::net_role::pass::reply_buffer::{self, ClientReplies, PassReplies};
 use crate::node::runtime::mailbox::{Pending, Replies, Segment, Source, Undone};
@@ -110,22 +111,11 @@ impl NetRole {
         }
     }
 
-    /// Handles the apply role's replies to a pass.
+    /// Handles the apply role's replies to a pass. Precondition: its messages are delivered.
     pub(crate) fn deliver(&mut self, ring: &mut Ring, replies: Replies) {
         let Replies {
-            given_up: is_aborted,
-            mut bytes,
-            lent,
-            segments,
-            undone,
-            published,
-            mut pending,
+            given_up: is_aborted, mut bytes, lent, segments, undone, mut pending, ..
         } = replies;
-        if let Some(published) = published {
-            let own = Some((pending.ticket, &segments[..]));
-            fan_out::publish(&mut self.memory(), ring, &published.content, own);
-            pending.defers_pushes = true;
-        }
         if !pending.is_partial {
             command_stats::record_pass_latency(&pending, &self.env);
             self.pass.on_answered(&pending);
@@ -139,7 +129,8 @@ impl NetRole {
         self.env.count_output(bytes.len() + lent_bytes);
         let shared = reply_buffer::share_if_large(&mut bytes);
         let mut all = PassReplies::new(&bytes, shared.as_ref(), &lent);
-        if shared.as_ref().is_some_and(|it| !self.env.shared.ledger.admits(Pool::Clients, it.len()))
+        if let Some(len @ REPLY_UNCHECKED_BYTES..) = shared.as_ref().map(|it| it.len())
+            && !self.env.shared.ledger.admits(Pool::Clients, len)
         {
             all.share_with_all();
         }
@@ -159,6 +150,12 @@ impl NetRole {
         }
         if pending.is_partial {
             return;
+        }
+        while let Some((connection, bytes)) =
+            pending.parking.as_mut().and_then(|it| it.parked.pop())
+        {
+            let client = self.clients.get_mut(connection);
+            client.into_iter().for_each(|it| it.window.set_room(Room::Needed(bytes)));
         }
         self.end_pass(ring, &pending, undone);
         if is_aborted {
@@ -204,8 +201,19 @@ impl NetRole {
     #[cold]
     pub(super) fn resubmit_deferred(&mut self, connection: Connection) {
         let Self { clients, gate, pass, env, .. } = self;
-        if let Some(client) = clients.get_mut(connection) {
+        if let Some(client) = clients.get_mut(connection)
+            && !self.parked.enqueue(client, env)
+        {
             gate.script_reads.resubmit_deferred(client, &gate.pause, pass, env);
+        }
+    }
+
+    /// Resubmits the parked reads whose replies now fit.
+    #[cold]
+    pub(crate) fn resume_parked(&mut self, ring: &Ring) {
+        self.memory().update_charge(ring);
+        while let Some(connection) = self.parked.grant_next(&mut self.clients, &self.env) {
+            self.resubmit_deferred(connection);
         }
     }
 

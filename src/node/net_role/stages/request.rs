@@ -20,6 +20,7 @@ use crate::node::net_role::client::verdict::{Halt, Request};
 use crate::node::net_role::client::waits::Reason;
 use crate::node::net_role::client::{Client, Closing};
 use crate::node::net_role::gate::{self, Action};
+use crate::node::net_role::memory::parked_reads;
 use crate::node::net_role::memory::pool::ADMITTED_BYTES_MIN;
 use crate::node::session::{ListenerKind, ReplyMode};
 
@@ -49,13 +50,16 @@ impl NetRole {
     /// Runs the commands at the start of `input`. Returns the number of bytes consumed.
     pub(super) fn parse(&mut self, ring: &mut Ring, client: &mut Client, input: &[u8]) -> usize {
         let mut found = std::mem::take(&mut self.scratch.argv);
-        let mut consumed = 0;
+        let (mut consumed, seals) = (0, self.parked.prepare(ring, client));
         while client.may_parse() && consumed < input.len() {
             match self.parse_one(ring, client, &input[consumed..], &mut found) {
                 Ok(Some(bytes)) => consumed += bytes,
                 Ok(None) => break,
                 Err(reason) => self.waits.park(client, reason, &self.env),
             }
+        }
+        if seals {
+            parked_reads::seal(client, &mut self.pass);
         }
         found.drop_long();
         self.scratch.argv = found;

@@ -1,0 +1,113 @@
+//! The net role's side of [parking](crate::node::runtime::reply_room): it keeps reads movable, and
+//! queues those that the apply role has returned.
+//!
+//! A read can run later only if nothing of its client follows it. Most clients wait for their
+//! replies anyway, so their last reads are *sealed* at no cost: any further command is held until
+//! those are answered. Clients that keep sending are sealed only while output overdraws the pool.
+
+use std::collections::VecDeque;
+use std::sync::atomic::Ordering::Relaxed;
+
+use crate::engine::base::pools::Pool;
+use crate::net::ring::{Connection, Ring};
+use crate::node::net_role::client::pipeline::Room;
+use crate::node::net_role::client::waits::Hold;
+use crate::node::net_role::client::{Client, Clients};
+use crate::node::net_role::env::Env;
+use crate::node::net_role::pass::Pass;
+use crate::node::runtime::mailbox::Queued;
+use crate::node::runtime::reply_room::{ReplyRoom, SMALL_REPLY_BYTES};
+
+/// Nothing is sealed while the pool has this much room for every client.
+const AMPLE_BYTES: usize = 16 << 20;
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Output {
+    #[default]
+    Ample,
+    Limited,
+    Overdrawn,
+}
+
+#[derive(Default)]
+pub(crate) struct ParkedReads {
+    output: Output,
+    /// One queue for each size of reply, in order of arrival. A client is in at most one, once.
+    queues: [VecDeque<Queued<(Connection, usize)>>; 3],
+    has_any: bool,
+}
+
+impl ParkedReads {
+    /// Follows the pool, and forgets closed clients.
+    pub fn refresh(&mut self, clients: &Clients, env: &Env) {
+        let (ledger, net) = (&env.shared.ledger, &env.shared.net);
+        let count = env.shared.clients.connected.load(Relaxed) + net.remote_sessions.load(Relaxed);
+        let is_large = net.pressure.output_bytes() as u64 > ledger.pools().size(Pool::Clients) / 2;
+        self.output = match ledger.room(Pool::Clients) {
+            room if room > count * AMPLE_BYTES => Output::Ample,
+            _ if is_large && ledger.excess(Pool::Clients) > 0 => Output::Overdrawn,
+            _ => Output::Limited,
+        };
+        for queue in &mut self.queues {
+            queue.retain(|it| clients.get(it.content.0).is_some());
+        }
+    }
+
+    /// Call this before parsing a client's input. Returns whether to [`seal`] it afterwards.
+    #[inline]
+    pub fn prepare(&self, ring: &Ring, client: &mut Client) -> bool {
+        match self.output {
+            Output::Ample => false,
+            Output::Limited => client.window.awaits_its_replies(client.outstanding),
+            Output::Overdrawn => {
+                client.window.make_reads_deferrable();
+                // The replies to its writes could not be parked.
+                if client.may_parse() && ring.queued_bytes(client.connection) > SMALL_REPLY_BYTES {
+                    client.await_output();
+                }
+                true
+            }
+        }
+    }
+
+    #[inline]
+    pub fn has_any(&self) -> bool {
+        self.has_any
+    }
+
+    /// Returns whether the client's deferred reads need a grant. If so, they are now queued for it.
+    /// Precondition: it has read its output, so that it will not sit on the grant.
+    pub fn enqueue(&mut self, client: &mut Client, env: &Env) -> bool {
+        if let Some(&Room::Needed(bytes)) = client.window.room() {
+            client.window.set_room(Room::Awaited);
+            let size = ReplyRoom::now(&env.shared, 0).size_of(bytes);
+            let total = &env.shared.net.pressure.parked_bytes;
+            let read = Queued::new((client.connection, bytes), bytes, total);
+            self.queues[size as usize].push_back(read);
+            self.has_any = true;
+        }
+        matches!(client.window.room(), Some(Room::Awaited))
+    }
+
+    /// Gives the next client its grant if there is room. Its reads must then be resubmitted.
+    pub fn grant_next(&mut self, clients: &mut Clients, env: &Env) -> Option<Connection> {
+        self.has_any = self.queues.iter().any(|it| !it.is_empty());
+        let room = ReplyRoom::now(&env.shared, 0);
+        let (grant, (connection, bytes)) = self.queues.iter_mut().find_map(|queue| {
+            Some((room.grant(queue.front()?.content.1)?, queue.pop_front()?.content))
+        })?;
+        if let Some(client) = clients.get_mut(connection) {
+            let total = &env.shared.net.pressure.granted_bytes;
+            client.window.set_room(Room::Granted(Queued::new((connection, grant), bytes, total)));
+        }
+        Some(connection)
+    }
+}
+
+#[inline]
+pub(crate) fn seal(client: &mut Client, pass: &mut Pass) {
+    // With any other hold, the role itself may wait for the reply.
+    if matches!(client.hold(), Hold::None | Hold::Barrier) {
+        pass.seal_reads(client);
+    }
+}

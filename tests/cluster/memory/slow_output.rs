@@ -1,0 +1,177 @@
+//! Output that does not fit makes its cause wait: the reader of a reply, or a publisher.
+
+use std::io::Read;
+use std::sync::Arc;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use socket2::SockRef;
+
+use crate::client::{Client, Value, encode, encode_line};
+use crate::cluster::{Cluster, Layout, on_both_layouts};
+use crate::memory::client_memory::{number, start};
+use crate::permit;
+use crate::process::{peak_anonymous_memory, raise_open_files};
+use crate::wait::{self, LONG};
+
+on_both_layouts!(
+    only_the_slow_readers_wait,
+    a_burst_reaches_every_subscriber,
+    a_publisher_waits_for_subscribers_that_read,
+);
+
+const MB: usize = 1_000_000;
+
+/// A node that has about 30 MB for its clients.
+fn start_full(layout: Layout) -> Cluster {
+    raise_open_files();
+    let cluster = start(layout, "");
+    cluster[0].wait_for_level();
+    let (mut client, value) = (cluster.client(0), vec![b'v'; MB]);
+    for key in (0..).take_while(|_| peak_anonymous_memory(cluster[0].pid()) < 175 << 20) {
+        assert_eq!(client.call_argv(&[b"SET", format!("{key}").as_bytes(), &value]), Value::ok());
+    }
+    cluster
+}
+
+/// A client whose socket takes little output.
+fn connect(cluster: &Cluster, command: &str) -> Client {
+    let mut client = cluster.client(0);
+    SockRef::from(client.socket()).set_recv_buffer_size(64 << 10).unwrap();
+    client.call(command);
+    client
+}
+
+/// Reads `expected`, at 160 kB/s for as long as `is_slow` says.
+fn expect(client: &Client, expected: &[u8], is_slow: impl Fn() -> bool) {
+    let mut buffer = [0; 16_000];
+    for part in expected.chunks(buffer.len()) {
+        client.socket().read_exact(&mut buffer[..part.len()]).unwrap();
+        assert!(buffer[..part.len()] == *part);
+        if is_slow() {
+            wait::rest(Duration::from_millis(100));
+        }
+    }
+}
+
+/// Checks the peak of the node's memory, and returns how many clients it has disconnected.
+fn evicted(cluster: &Cluster) -> usize {
+    let peak = peak_anonymous_memory(cluster[0].pid()) >> 20;
+    assert!(peak < 256, "{peak} MB: {}", cluster[0].log());
+    cluster[0].number("evicted_clients")
+}
+
+fn only_the_slow_readers_wait(layout: Layout) {
+    let _permit = permit::heavy();
+    let cluster = start_full(layout);
+    let (mut other, element) = (cluster.client(0), [b'e'; 1000]);
+    let list = vec![&element[..]; 2000];
+    other.call_argv(&[&[&b"RPUSH"[..], b"list"], &list[..]].concat());
+    let (read, reply) = (encode_line("LRANGE list 0 -1"), encode(&list));
+    let around =
+        |head: &str, body: &[u8], tail: &str| [head.as_bytes(), body, tail.as_bytes()].concat();
+    // New connections, those that have had only small replies, pipelines and transactions.
+    let ways = [
+        ("PING", around("", &read, "DEL none\r\n"), around("", &reply, ":0\r\n")),
+        ("GET none", read.clone(), reply.clone()),
+        (
+            "GET none",
+            around("DEL none\r\n", &read, "PING\r\n"),
+            around(":0\r\n", &reply, "+PONG\r\n"),
+        ),
+        (
+            "PING",
+            around("MULTI\r\n", &read, "EXEC\r\n"),
+            around("+OK\r\n+QUEUED\r\n*1\r\n", &reply, ""),
+        ),
+    ];
+    let readers =
+        Vec::from_iter(ways.iter().cycle().take(80).map(|it| (connect(&cluster, it.0), it)));
+    let (slow, began) = (Arc::new(()), Instant::now());
+    thread::scope(|scope| {
+        for (mut client, (_, request, reply)) in readers {
+            let slow = Arc::downgrade(&slow);
+            client.send(request).unwrap();
+            scope.spawn(move || expect(&client, reply, || slow.strong_count() > 0));
+        }
+        let is_parked = |client: &mut Client| number(client, "mem_parked_replies") > 20 * MB;
+        wait::until_true("parked reads", LONG, || is_parked(&mut other));
+        // A client that made no progress would be disconnected in this time.
+        while began.elapsed() < Duration::from_secs(4) {
+            assert_eq!(other.call("SET k v"), Value::ok());
+            assert_eq!(other.call("LRANGE list 0 99").elements().len(), 100);
+            assert!(is_parked(&mut other));
+            wait::rest(Duration::from_millis(50));
+        }
+        drop(slow);
+    });
+    assert_eq!((evicted(&cluster), number(&mut other, "mem_parked_replies")), (0, 0));
+    assert_eq!(other.number::<u64>("total_error_replies"), 0);
+}
+
+#[test]
+fn a_parked_read_is_not_overtaken_and_displaces_only_clients_that_have_stopped_reading() {
+    let _permit = permit::heavy();
+    let cluster = start_full(Layout::Split);
+    let (mut admin, mut reader) = (cluster.client(0), connect(&cluster, "GET none"));
+    let (mut idle, mut stalled) = (connect(&cluster, "SUBSCRIBE quiet"), Vec::new());
+    admin.call_argv(&[b"RPUSH", b"list", &vec![b'v'; 2 * MB]]);
+    while number(&mut admin, "mem_parked_replies") < 10 * MB {
+        let mut client = connect(&cluster, "PING");
+        client.send_command("LINDEX list 0");
+        stalled.push(client);
+    }
+    reader.send_command("LINDEX list 0");
+    admin.call("GET none");
+    reader.send_command("DEL list");
+    assert_eq!(reader.receive().unwrap().text().len(), 2 * MB);
+    assert_eq!(reader.receive().unwrap(), Value::Integer(1));
+    assert!(evicted(&cluster) > 0);
+    assert_eq!(idle.call("PING").elements()[0], Value::bulk("pong"));
+}
+
+/// A copy for each subscriber would take 130 MB.
+fn a_burst_reaches_every_subscriber(layout: Layout) {
+    let _permit = permit::heavy();
+    let cluster = start_full(layout);
+    let subscribers = [(); 500].map(|()| connect(&cluster, "SUBSCRIBE 0"));
+    let (mut publisher, mut expected) = (cluster.client(0), Vec::new());
+    for at in 0..600 {
+        let payload = format!("{at:0400}");
+        assert_eq!(publisher.call(&format!("PUBLISH 0 {payload}")), Value::Integer(500));
+        expected.extend(encode(&[b"message", b"0", payload.as_bytes()]));
+    }
+    subscribers.iter().for_each(|client| expect(client, &expected, || false));
+    assert_eq!(evicted(&cluster), 0);
+}
+
+/// Publishes 2 MB to each of 60 subscribers, which share nothing. They read slowly at first, or
+/// never. Returns how many were disconnected.
+fn publish_to_each(layout: Layout, reads: bool) -> usize {
+    let _permit = permit::heavy();
+    let cluster = start_full(layout);
+    let subscribers =
+        Vec::from_iter((0..60).map(|at| connect(&cluster, &format!("SUBSCRIBE {at}"))));
+    let (mut publisher, payload, began) = (cluster.client(0), &vec![b'p'; MB / 5], Instant::now());
+    thread::scope(|scope| {
+        for (at, client) in subscribers.iter().enumerate().filter(|_| reads) {
+            let message = encode(&[b"message", at.to_string().as_bytes(), payload]);
+            let is_slow = move || began.elapsed() < Duration::from_secs(2);
+            scope.spawn(move || (0..10).for_each(|_| expect(client, &message, is_slow)));
+        }
+        for at in (0..60).cycle().take(600) {
+            let reply = publisher.call_argv(&[b"PUBLISH", format!("{at}").as_bytes(), payload]);
+            assert!(matches!(reply, Value::Integer(_)), "{reply:?}");
+        }
+    });
+    evicted(&cluster)
+}
+
+fn a_publisher_waits_for_subscribers_that_read(layout: Layout) {
+    assert_eq!(publish_to_each(layout, true), 0);
+}
+
+#[test]
+fn subscribers_that_do_not_read_are_disconnected_before_memory_runs_out() {
+    assert!(publish_to_each(Layout::Split, false) > 0);
+}
