@@ -255,6 +255,8 @@ pub enum Feature {
     DatabaseRules,
     /// With `plain-clients`, shards have several databases, each whole or spread.
     ShardDatabases,
+    /// On a shard, a scan cursor includes the epoch of its slot, so a move restarts the scan.
+    TaggedCursors,
 }
 
 /// The announcement channel for the cluster level.
@@ -402,6 +404,7 @@ impl Feature {
             Self::DatabaseRules | Self::ShardDatabases => Level(6),
             Self::ValuesInParts | Self::AnyRdbVersion => Level(6),
             Self::LeakReports => Level(6),
+            Self::TaggedCursors => Level(7),
             Self::StandardJson | Self::ChunkedStrings | Self::CleanupScripts => Level(6),
         }
     }

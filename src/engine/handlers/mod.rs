@@ -11,6 +11,7 @@ pub(crate) mod collection;
 pub(crate) mod connection;
 pub(crate) mod context;
 pub(crate) mod cost;
+pub(in crate::engine) mod cursor;
 pub(crate) mod debug;
 pub mod delmatch;
 pub(crate) mod diagnostics;

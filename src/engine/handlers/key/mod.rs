@@ -1,8 +1,9 @@
 //! Generic key commands: existence, renaming, expiry and scanning.
 
 use super::Context;
-use super::collection::{parse_cursor, unknown_scan_option};
+use super::collection::{parse_cursor, unknown_scan_option, write_scan};
 use super::cost;
+use super::cursor::CursorTag;
 use super::options::{TimeForm, database};
 use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
@@ -344,7 +345,8 @@ fn keys(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 }
 
 fn scan(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    let cursor = parse_cursor(arguments[0])?;
+    let tag = CursorTag::of_database(context);
+    let cursor = tag.resume(parse_cursor(arguments[0])?);
     let mut count = SCAN_COUNT_DEFAULT;
     let mut pattern: Option<&[u8]> = None;
     let mut type_name: Option<&[u8]> = None;
@@ -380,10 +382,7 @@ fn scan(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     } else {
         &uncounted
     })?;
-    context.reply.array(2);
-    context.reply.bulk(next.to_string().as_bytes());
-    context.reply.array(found.len());
-    found.iter().for_each(|key| context.reply.bulk(key));
+    write_scan(context.reply, tag.attach(next), &found);
     Ok(())
 }
 

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use crate::engine::handlers::collection::parse_cursor;
-use crate::engine::keyspace::SHORT_CURSOR_BASE;
+use crate::engine::keyspace::{SHORT_CURSOR_BASE, digest_of};
 use crate::node::net_role::upstream::protocol::{COMMAND, STAMP};
 use crate::node::net_role::upstream::queue::{Kind, Queue, Target};
 use crate::node::net_role::upstream::reader::{
@@ -146,6 +146,22 @@ impl Cover {
     }
 }
 
+/// The first cursor for the current slot map, and the distance of `cursor` from it. That is 0 for a
+/// cursor of another map.
+fn locate(cursor: u64, owners: &[ShardId], topology: &Topology) -> (u64, u64) {
+    let count = owners.len() as u64;
+    let slots = owners.iter().fold(0u64, |all, it| all.rotate_left(7) ^ topology.fingerprint(*it));
+    // A shard that takes over all slots of another one orders the same keys differently.
+    let records = owners.iter().filter_map(|it| topology.record(*it));
+    let map = records.fold(slots, |all, it| digest_of(&(all, it.incarnation)) as u64);
+    // Nodes of 0.6 use the slots alone. Continuing their scans lets a client finish that alternates
+    // between releases.
+    let firsts =
+        [map, slots].map(|it| CURSOR_MARK + ((it % (CURSOR_PLACES / count) * count) << 32));
+    let first = firsts.into_iter().find(|first| cursor.wrapping_sub(*first) >> 32 < count);
+    first.map_or((firsts[0], 0), |first| (first, cursor - first))
+}
+
 /// Scans one shard after the other, and starts over if slots have moved since the last step.
 fn scan(mut argv: Vec<Vec<u8>>, queue: &mut Queue, topology: &Topology) -> Vec<u8> {
     let cursor = match parse_cursor(&argv[1]) {
@@ -154,9 +170,7 @@ fn scan(mut argv: Vec<Vec<u8>>, queue: &mut Queue, topology: &Topology) -> Vec<u
     };
     let owners = topology.owners();
     let count @ 1.. = owners.len() as u64 else { return no_owner() };
-    let map = owners.iter().fold(0u64, |hash, it| hash.rotate_left(7) ^ topology.fingerprint(*it));
-    let first = CURSOR_MARK + ((map % (CURSOR_PLACES / count) * count) << 32);
-    let offset = cursor.checked_sub(first).filter(|offset| offset >> 32 < count).unwrap_or(0);
+    let (first, offset) = locate(cursor, &owners, topology);
     let (place, position) = (offset >> 32, offset % (1 << 32));
     let shard = owners[place as usize];
     let own_cursor = if position == 0 { 0 } else { SHORT_CURSOR_BASE + position };

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread;
 
 use support::client::{Client, Value, encode_line};
+use support::wait;
 
 use super::{check, client, next, run, start};
 
@@ -177,4 +178,32 @@ fn no_key_is_missed_and_no_pipeline_reordered_while_slots_move() {
         is_done.store(true, Relaxed);
         outcome.unwrap();
     });
+}
+
+#[test]
+fn a_scan_misses_no_key_when_one_shard_takes_over_all_slots_of_another() {
+    let shards = start(2, 1, "");
+    let hand_over = |slots: &str, source: usize| {
+        let [mut from, mut to] = [source, 1 - source].map(|it| shards.direct(shards.ports(it)[0]));
+        let id = to.call("CLUSTER MYID").text();
+        wait::until_true("the migration", wait::LONG, || {
+            from.call(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE {slots} NODE {id}"));
+            matches!(to.call("EXISTS a"), Value::Integer(_))
+        });
+    };
+    hand_over("8192 16383", 1);
+    let pairs: String = (0..300).map(|it| format!(" {it} 0")).collect();
+    // Database 0 is spread, and database 2 is whole.
+    for (database, owner) in [(0, 0), (2, 1)] {
+        let it = &mut client(&shards, 0);
+        check(it, &format!("SELECT {database}; MSET{pairs}"), "OK OK");
+        let mut steps = 0;
+        let keys = scan(it, || {
+            steps += 1;
+            if steps == 7 {
+                hand_over("0 16383", owner);
+            }
+        });
+        assert_eq!(BTreeSet::from_iter(keys).len(), 300, "database {database}");
+    }
 }

@@ -130,3 +130,38 @@ fn requests_in_flight_may_span_the_slots_of_the_first_shard() {
     apply(a, &enrollment("a", "0-16383", false));
     check(a, 1, &["MSET a 1 b 2 -> +OK", "EXISTS a b -> :2"]);
 }
+
+#[test]
+fn a_scan_restarts_if_and_only_if_its_slot_has_moved() {
+    let step = |engine: &mut Engine, database, scan: &str, cursor: &str| {
+        let reply = say_in(engine, (99, database), &format!("{scan} {cursor}"));
+        reply.split('|').nth(2).unwrap().to_owned()
+    };
+    let mut shards = shards();
+    let a = &mut shards.a;
+    let numbers: String = (0..300).map(|it| format!(" {it}.5")).collect();
+    let mut scans = Vec::new();
+    for (fill, scan) in
+        [("HSET h", "HSCAN h"), ("SADD s", "SSCAN s"), ("ZADD z", "ZSCAN z"), ("MSET", "SCAN")]
+    {
+        let [moving, staying] = [3, 7].map(|database| {
+            say_in(a, (99, database), &format!("{fill}{numbers}"));
+            step(a, database, scan, "0")
+        });
+        let next = step(a, 7, scan, &staying);
+        assert!(next != staying && next.len() <= 14, "{scan}");
+        scans.push((scan, moving, staying, next));
+    }
+    shards.start(MOVING);
+    let mut transfer = Transfer::started(shards, MOVING);
+    transfer.synchronize();
+    transfer.seal();
+    (0..2).for_each(|_| transfer.shards.gossip());
+    let Shards { a, b } = &mut transfer.shards;
+    for (scan, moving, staying, next) in scans {
+        assert_eq!(step(b, 3, scan, &moving), step(b, 3, scan, "0"), "{scan}");
+        assert_eq!(step(a, 7, scan, &staying), next, "{scan}");
+    }
+    a.set_level(crate::level::Feature::ShardDatabases.level());
+    assert_eq!(step(a, 7, "HSCAN h", "0"), "140");
+}

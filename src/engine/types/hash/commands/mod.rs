@@ -18,6 +18,7 @@ use crate::engine::handlers::collection::{
     Picks, ScanOptions, notify_if_gone, parse_cursor, write_scan,
 };
 use crate::engine::handlers::cost;
+use crate::engine::handlers::cursor::CursorTag;
 use crate::engine::types::hash::View;
 use crate::engine::types::string::commands::cost::floats;
 
@@ -246,7 +247,8 @@ fn hrandfield(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 }
 
 fn hscan(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    let cursor = parse_cursor(arguments[1])?;
+    let tag = CursorTag::of_key(context, arguments[0]);
+    let cursor = tag.resume(parse_cursor(arguments[1])?);
     let Some(hash) = context.keyspace.read_hash(context.database, arguments[0])? else {
         write_scan::<&[u8]>(context.reply, 0, &[]);
         return Ok(());
@@ -260,7 +262,7 @@ fn hscan(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         .flat_map(|(field, value)| [field, value].into_iter().take(width))
         .collect();
     matcher.finish(&context.request.work)?;
-    write_scan(context.reply, next, &found);
+    write_scan(context.reply, tag.attach(next), &found);
     Ok(())
 }
 

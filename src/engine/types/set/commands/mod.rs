@@ -22,6 +22,7 @@ use crate::engine::handlers::collection::{
 use crate::engine::handlers::context::budget::Room;
 use crate::engine::handlers::cost;
 use crate::engine::handlers::cost::is_merged;
+use crate::engine::handlers::cursor::CursorTag;
 use crate::engine::keyspace::Keyspace;
 use crate::engine::types::hash::commands::field_expiry::Family as _;
 use crate::engine::types::set::{Member, Set, View};
@@ -238,7 +239,8 @@ fn srandmember(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 }
 
 fn sscan(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    let cursor = parse_cursor(arguments[1])?;
+    let tag = CursorTag::of_key(context, arguments[0]);
+    let cursor = tag.resume(parse_cursor(arguments[1])?);
     let Some(set) = context.keyspace.read_set(context.database, arguments[0])? else {
         write_scan::<&[u8]>(context.reply, 0, &[]);
         return Ok(());
@@ -248,7 +250,7 @@ fn sscan(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let mut matcher = context.matcher(options.pattern);
     let found: Vec<Member<'_>> = members.filter(|member| matcher.matches(member)).collect();
     matcher.finish(&context.request.work)?;
-    write_scan(context.reply, next, &found);
+    write_scan(context.reply, tag.attach(next), &found);
     Ok(())
 }
 

@@ -12,6 +12,7 @@ use crate::engine::base::reply::Protocol;
 use crate::engine::handlers::Context;
 use crate::engine::handlers::blocking::deadline_of_seconds;
 use crate::engine::handlers::collection::{Picks, ScanOptions, parse_cursor, write_scan};
+use crate::engine::handlers::cursor::CursorTag;
 use crate::engine::state::handover::Elements;
 use crate::engine::types::sorted_set::SortedSet;
 use crate::engine::types::value::ValueRef;
@@ -269,7 +270,8 @@ pub(super) fn zrandmember(
 }
 
 pub(super) fn zscan(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandError> {
-    let cursor = parse_cursor(arguments[1])?;
+    let tag = CursorTag::of_key(context, arguments[0]);
+    let cursor = tag.resume(parse_cursor(arguments[1])?);
     let Some(set) = context.keyspace.read::<SortedSet>(context.database, arguments[0])? else {
         write_scan::<&[u8]>(context.reply, 0, &[]);
         return Ok(());
@@ -290,6 +292,6 @@ pub(super) fn zscan(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<()
         }
     });
     matcher.finish(&context.request.work)?;
-    write_scan(context.reply, next, &found);
+    write_scan(context.reply, tag.attach(next), &found);
     Ok(())
 }
