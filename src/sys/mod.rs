@@ -13,6 +13,7 @@ pub(crate) mod page_limit;
 mod prefetch;
 mod streaming;
 mod threads;
+pub(crate) mod vector;
 
 use std::env;
 use std::io;
@@ -149,6 +150,18 @@ pub(crate) fn monotonic() -> Duration {
 #[inline]
 pub(crate) fn since_epoch() -> Duration {
     clock(libc::CLOCK_REALTIME)
+}
+
+/// The user and system CPU time of `who`, which is one of libc's `RUSAGE_` constants.
+pub(crate) fn cpu_usage(who: libc::c_int) -> [Duration; 2] {
+    // SAFETY: all zeros are a valid `rusage`, which stays if the call fails. It writes only there.
+    let usage = unsafe {
+        let mut usage: libc::rusage = std::mem::zeroed();
+        libc::getrusage(who, &raw mut usage);
+        usage
+    };
+    [usage.ru_utime, usage.ru_stime]
+        .map(|it| Duration::new(it.tv_sec as u64, it.tv_usec as u32 * 1000))
 }
 
 /// The time since boot. It includes the time that the machine was suspended, unless a sandbox

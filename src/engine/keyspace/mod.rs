@@ -32,6 +32,7 @@ mod usage;
 use std::cell::Cell;
 
 use crate::engine::types::encoding_limits::EncodingLimits;
+use crate::engine::types::hyperloglog::Estimates;
 use crate::numbers::Millis;
 use crate::shard::Layout;
 use crate::shared_bytes::SharedBytes;
@@ -60,7 +61,7 @@ use stats::Counters;
 pub(crate) use stats::DatabaseStats;
 pub use stats::KeyspaceStats;
 pub use table::KeyCounts;
-use table::{Hasher, Position, Table};
+use table::{Hasher, Orders, Position, Table};
 pub(crate) use usage::USAGE_BITS;
 use usage::Usage;
 
@@ -98,6 +99,8 @@ pub struct Keyspace {
     sharing: Sharing,
     counters: Counters,
     hint: Cell<Hint>,
+    orders: Orders,
+    pub(in crate::engine) estimates: Estimates,
     /// Expired keys are hidden from reads, but removed only when a write finds them.
     keeps_expired: bool,
     /// An import is active, and its source decides when keys expire.
@@ -156,6 +159,17 @@ impl Keyspace {
     #[inline(always)]
     pub fn hash(&self, key: &[u8]) -> u64 {
         self.hasher.hash(key)
+    }
+
+    /// The size of the node-local caches that speed up reads.
+    #[inline]
+    pub(in crate::engine) fn cached_bytes(&self) -> usize {
+        self.orders.heap_bytes() + self.estimates.heap_bytes()
+    }
+
+    pub(in crate::engine) fn clear_caches(&mut self) {
+        self.orders.clear();
+        self.estimates = Estimates::default();
     }
 
     /// Takes over from `previous`: inherits its statistics and frees it lazily.

@@ -304,3 +304,45 @@ fn hashes_do_not_depend_on_the_build() {
         [7_377_161_492_966_778_572, 8_949_265_571_350_092_864, 14_732_708_857_614_296_619]
     );
 }
+
+#[test]
+fn cached_orders_follow_every_change_and_stay_bounded() {
+    let (mut keyspace, mut random) = (keyspace(), Random::new(4));
+    for _ in 0..400 {
+        let first = random.below(3_000);
+        match random.below(40) {
+            0 => keyspace.flush(0),
+            1 => keyspace.clear_caches(),
+            2..10 => keyspace.swap(0, 1),
+            10..20 => (first..first + 50).for_each(|it| _ = keyspace.remove(0, &key(it))),
+            _ => fill(&mut keyspace, first..first + (1 << random.below(10))),
+        }
+        let from = random.next();
+        let all = keyspace.entries(0).map(|it| (keyspace.hash(it.key), it.key));
+        let mut expected = Vec::from_iter(all.filter(|it| it.0 >= from));
+        expected.sort_unstable();
+        assert!(keyspace.in_hash_order(0, from).map(|(hash, it)| (hash, it.key)).eq(expected));
+    }
+    fill(&mut keyspace, 0..30_000);
+    assert_eq!(keyspace.in_hash_order(0, 0).count(), 30_000);
+    assert!((1..120 << 10).contains(&keyspace.cached_bytes()));
+}
+
+#[test]
+fn sampling_finds_every_live_key_and_draws_as_many_numbers_as_an_exact_pick() {
+    for (live, expired) in [(0, 0), (0, 50), (3, 200), (20, 0)] {
+        let mut keyspace = keyspace();
+        fill(&mut keyspace, 0..live);
+        for number in live..live + expired {
+            keyspace.store_string(0, &key(number), b"v", Deadline::At(2_000));
+        }
+        keyspace.begin(2, 2_000);
+        let (mut one, mut other, mut picked) = (Random::new(5), Random::new(5), HashSet::new());
+        for _ in 0..300 {
+            picked.extend(keyspace.sample_key(0, &mut one).map(|it| it.key.to_vec()));
+            keyspace.random_key(0, &mut other);
+            assert_eq!(one, other);
+        }
+        assert_eq!(picked, (0..live).map(key).collect::<HashSet<_>>());
+    }
+}

@@ -288,11 +288,12 @@ impl Engine {
 
     /// The memory that node-local caches keep between requests.
     pub(crate) fn scratch_bytes(&self) -> usize {
-        self.runtime.footprint()
+        self.runtime.footprint() + self.replicated.keyspace.cached_bytes()
     }
 
     /// Frees [`Engine::scratch_bytes`]. This changes no result.
     pub(crate) fn shed_scratch(&mut self) {
+        self.replicated.keyspace.clear_caches();
         self.runtime.clear();
     }
 

@@ -152,7 +152,8 @@ fn probe(engine: &mut Engine) -> Vec<Vec<u8>> {
     for database in 0..3 {
         let mut ask = |line: String| seen.push(run_line(engine, database, &line));
         ask("SCAN 0 COUNT 5".to_owned());
-        ask("RANDOMKEY".to_owned());
+        // Only a pick that can be stored has to be the same on all nodes.
+        ask("EVAL return(redis.call('RANDOMKEY')) 0".to_owned());
         ask("DBSIZE".to_owned());
         for key in 0..3 {
             for name in ["s", "l", "m", "i", "h", "z", "x", "p"] {

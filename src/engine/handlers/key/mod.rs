@@ -308,7 +308,12 @@ fn move_key(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 }
 
 fn randomkey(context: &mut Context<'_>, _: &[&[u8]]) -> Result {
-    match context.keyspace.random_key(context.database, context.random) {
+    // A script can store the key, and a transaction's reply can count towards its budget.
+    let picked = match context.request.work.scope {
+        Scope::Command => context.keyspace.sample_key(context.database, context.random),
+        _ => context.keyspace.random_key(context.database, context.random),
+    };
+    match picked {
         Some(entry) => context.reply.bulk(entry.key),
         None => context.reply.null(),
     }
@@ -364,7 +369,7 @@ fn scan(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
             _ => return Err(unknown_scan_option(option[0], context.level)),
         }
     }
-    let mut found: Vec<&[u8]> = Vec::new();
+    let mut found: Vec<&[u8]> = Vec::with_capacity(SCAN_COUNT_DEFAULT);
     let mut matcher = context.matcher(pattern);
     let next = context.keyspace.scan_for_client(context.database, cursor, count, |entry| {
         let name = entry.value.type_name();

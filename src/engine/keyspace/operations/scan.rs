@@ -46,6 +46,9 @@ const SEGMENTS_PER_SCAN_MAX: usize = 16;
 /// wide gap would be picked too often.
 const RANDOM_NEIGHBOURS: usize = 16;
 
+/// How many slots [`Keyspace::sample_key`] tries before it searches.
+const SAMPLE_ATTEMPTS: usize = 16;
+
 impl Keyspace {
     /// All live entries of a database that are not hidden, in no particular order.
     pub fn entries(&self, database: u8) -> impl Iterator<Item = EntryRef<'_>> {
@@ -135,21 +138,18 @@ impl Keyspace {
         let is_exact = self.must_read_alike();
         for _ in 0..if is_exact { usize::MAX } else { SEGMENTS_PER_SCAN_MAX } {
             let (entries, end) = table.range_of(from);
-            let mut found: Vec<(u64, EntryRef<'_>)> = entries
-                .iter()
-                .map(|entry| (self.hash(entry.key), entry))
-                .filter(|(hash, _)| *hash >= from)
-                .map(|(hash, entry)| (format.cursor_of(hash), entry))
-                .collect();
             let wanted = count.max(1) - visited;
-            let last = if wanted < found.len() + usize::from(is_exact) {
-                Some(found.select_nth_unstable_by_key(wanted - 1, |(position, _)| *position).1.0)
-            } else {
-                None
-            };
-            if let Some(last) = last {
+            let mut found = Vec::with_capacity(wanted.min(entries.len()));
+            let (mut last, mut has_more) = (None, false);
+            for (hash, entry) in self.orders.read(entries, &self.hasher, from) {
+                let position = format.cursor_of(hash);
+                has_more = last.is_some();
                 // Return all keys at the same position together, or the next step would miss some.
-                found.retain(|(position, _)| *position <= last);
+                if last.is_some_and(|last| position > last) {
+                    break;
+                }
+                found.push((position, entry));
+                last = (found.len() >= wanted).then_some(position);
             }
             found.sort_unstable_by(|a, b| (a.0, a.1.key).cmp(&(b.0, b.1.key)));
             visited += found.len();
@@ -157,7 +157,7 @@ impl Keyspace {
                 .iter()
                 .filter(|(_, entry)| self.is_listed(database, *entry))
                 .for_each(|(_, e)| visit(*e));
-            match (last, end) {
+            match (last.filter(|_| has_more || is_exact), end) {
                 (Some(last), _) if last == format.cursor_of(u64::MAX) => return 0,
                 (Some(last), _) => return last + 1,
                 (None, None) => return 0,
@@ -200,6 +200,27 @@ impl Keyspace {
         if picks.is_empty() { None } else { Some(picks[random.below(picks.len())]) }
     }
 
+    /// Like [`Keyspace::random_key`], but hashes no key, so the pick differs between nodes. It
+    /// draws as many numbers from `random`, which later commands of the entry rely on.
+    pub(in crate::engine) fn sample_key(
+        &self,
+        database: u8,
+        random: &mut Random,
+    ) -> Option<EntryRef<'_>> {
+        let mut local = Random::new(random.clone().next());
+        let sampled = (0..SAMPLE_ATTEMPTS).find_map(|_| {
+            let (entries, _) = self.databases[database].table.range_of(local.next());
+            let entry = entries.get(local.below_u64(entries.len() as u64) as u32)?;
+            self.is_listed(database, entry).then_some(entry)
+        });
+        if sampled.is_none() {
+            return self.random_key(database, random);
+        }
+        random.next();
+        random.next();
+        sampled
+    }
+
     /// A digest of all keys, values, deadlines and versions in all databases, for comparing nodes
     /// that have applied the same entries. Takes time linear in the size of the data.
     pub fn digest(&self) -> u128 {
@@ -227,13 +248,7 @@ impl Keyspace {
     ) -> impl Iterator<Item = (u64, EntryRef<'_>)> {
         let table = &self.databases[database].table;
         let starts = std::iter::successors(Some(from), |start| table.range_of(*start).1);
-        starts.flat_map(move |start| {
-            let entries = table.range_of(start).0.iter();
-            let mut found: Vec<_> = entries.map(|entry| (self.hash(entry.key), entry)).collect();
-            found.retain(|(hash, _)| *hash >= start);
-            found.sort_unstable_by(|a, b| a.0.cmp(&b.0).then_with(|| a.1.key.cmp(b.1.key)));
-            found
-        })
+        starts.flat_map(move |start| self.orders.read(table.range_of(start).0, &self.hasher, start))
     }
 
     /// Visits the live entries of the segment that holds `hash`, without hashing their keys.

@@ -11,12 +11,15 @@
 mod deadlines;
 mod detached;
 mod index;
+mod orders;
 mod probe;
 mod segment;
 mod slabs;
 mod slot_counts;
 #[cfg(test)]
 mod tests;
+
+use std::cell::Cell;
 
 use rapidhash::v3::{RapidSecrets, rapidhash_v3_micro_inline};
 
@@ -30,6 +33,7 @@ use crate::numbers::Millis;
 use deadlines::Schedule;
 pub(super) use detached::Detached;
 use index::{Home, Index};
+pub(super) use orders::Orders;
 pub(super) use probe::Probe;
 use segment::{Segment, Slot};
 pub(super) use slabs::{OBJECTS_PER_PAGE, PAGE_BYTES, RECORD_BYTES_MAX};
@@ -156,6 +160,11 @@ impl<'a> Entries<'a> {
         (0..self.len() as u32).map(move |number| Position { segment, number })
     }
 
+    pub fn get(self, number: u32) -> Option<EntryRef<'a>> {
+        let position = Position { segment: self.segment, number };
+        self.table.has(position).then(|| self.table.at(position))
+    }
+
     /// The positions of the entries that have a deadline. Chunks without one are not read.
     pub fn volatile_positions(self) -> impl Iterator<Item = Position> {
         let (segment, deadlines) = (self.segment, self.segment().deadlines_until(Millis::MAX));
@@ -187,13 +196,15 @@ pub(super) struct Table {
     /// The total length of the keys shorter than [`LONG_KEY_BYTES`], and of the longer ones.
     key_bytes: [usize; 2],
     slot_counts: Option<Box<SlotCounts>>,
+    /// Identifies the table in [`Orders`], even if databases are swapped. 0 until it is needed.
+    id: Cell<u64>,
 }
 
 impl Default for Table {
     fn default() -> Self {
-        let (slabs, schedule, key_bytes, slot_counts) = Default::default();
+        let (slabs, schedule, key_bytes, slot_counts, id) = Default::default();
         let (directory, segments) = (vec![0], vec![Segment::default()]);
-        Self { directory, segments, slabs, schedule, depth: 0, len: 0, key_bytes, slot_counts }
+        Self { directory, segments, slabs, schedule, depth: 0, len: 0, key_bytes, slot_counts, id }
     }
 }
 
@@ -471,13 +482,14 @@ impl Table {
     fn may_split(&self, segment: u32) -> bool {
         let segment = &self.segments[segment as usize];
         let is_huge = segment.len() as u32 >= Index::MAX / 2;
-        segment.depth < self.segments.len().ilog2() + EXCESS_DEPTH_MAX
-            || is_huge && segment.depth < u64::BITS - 1
+        segment.depth() < self.segments.len().ilog2() + EXCESS_DEPTH_MAX
+            || is_huge && segment.depth() < u64::BITS - 1
     }
 
     #[cold]
     fn split(&mut self, hasher: &Hasher, low: u32) {
-        let Segment { start, depth, .. } = self.segments[low as usize];
+        let segment = &self.segments[low as usize];
+        let (start, depth) = (segment.start, segment.depth());
         if depth == self.depth {
             self.directory = self.directory.iter().flat_map(|segment| [*segment; 2]).collect();
             self.depth += 1;

@@ -5,6 +5,7 @@
 //! numbers, and the slots are stored densely in small chunks. The pointers to those are inline,
 //! which saves a lookup one cache miss.
 
+use std::cell::Cell;
 use std::{array, mem};
 
 use smallvec::SmallVec;
@@ -65,7 +66,9 @@ pub(super) struct Segment {
     /// The lowest hash of the range.
     pub start: u64,
     /// The number of top bits shared by all hashes in the range.
-    pub depth: u32,
+    depth: u8,
+    /// No key has been added since [`Orders`](super::Orders) last sorted the segment.
+    pub has_current_order: Cell<bool>,
     /// The number of slots with a deadline, and the earliest of them or 0.
     volatile: u32,
     first_deadline: Millis,
@@ -73,7 +76,11 @@ pub(super) struct Segment {
 
 impl Segment {
     pub fn new(start: u64, depth: u32, capacity: usize) -> Self {
-        Self { index: Index::with_capacity(capacity), start, depth, ..Self::default() }
+        Self { index: Index::with_capacity(capacity), start, depth: depth as u8, ..Self::default() }
+    }
+
+    pub fn depth(&self) -> u32 {
+        self.depth.into()
     }
 
     #[inline]
@@ -195,6 +202,7 @@ impl Segment {
         }
         *self.slot_mut(number) = slot;
         self.index.insert(hash, number);
+        self.has_current_order.set(false);
         number
     }
 

@@ -5,6 +5,8 @@ pub(crate) mod commands;
 
 use std::ops::Range;
 
+use crate::sys::vector::vectorized;
+
 /// Whether a bit is set.
 pub fn get(bytes: &[u8], position: u64) -> bool {
     let byte = usize::try_from(position / 8).ok().and_then(|byte| bytes.get(byte));
@@ -61,9 +63,18 @@ impl Cut {
 pub fn count(bytes: &[u8], bits: Range<u64>) -> u64 {
     let Some(cut) = Cut::new(&bits) else { return 0 };
     let edge = |(byte, mask): (usize, u8)| u64::from((bytes[byte] & mask).count_ones());
-    let words = bytes[cut.whole].chunks_exact(8);
-    let rest: u64 = words.remainder().iter().map(|byte| u64::from(byte.count_ones())).sum();
-    let whole: u64 = words.map(|word| u64::from(word_of(word).count_ones())).sum();
+    let (words, rest) = bytes[cut.whole].as_chunks();
+    let rest: u64 = rest.iter().map(|byte| u64::from(byte.count_ones())).sum();
+    let whole = vectorized(
+        #[inline(always)]
+        || {
+            let mut sum = 0;
+            for word in words {
+                sum += u64::from(u64::from_ne_bytes(*word).count_ones());
+            }
+            sum
+        },
+    );
     edge(cut.head) + whole + rest + cut.tail.map_or(0, edge)
 }
 
@@ -107,16 +118,27 @@ impl Operation {
     /// Applies the operation in place to `left`. Precondition: `right` is not longer than `left`.
     pub fn join(self, left: &mut [u8], right: &[u8]) {
         let (shared, rest) = left.split_at_mut(right.len());
-        let pairs = shared.iter_mut().zip(right);
         match self {
             Self::And => {
-                pairs.for_each(|(left, right)| *left &= right);
+                join_with(shared, right, |left, right| left & right);
                 rest.fill(0);
             }
-            Self::Or => pairs.for_each(|(left, right)| *left |= right),
-            Self::Xor => pairs.for_each(|(left, right)| *left ^= right),
+            Self::Or => join_with(shared, right, |left, right| left | right),
+            Self::Xor => join_with(shared, right, |left, right| left ^ right),
         }
     }
+}
+
+/// Combines each byte of `left` with that of `right`, as far as both reach.
+fn join_with(left: &mut [u8], right: &[u8], join: impl Fn(u8, u8) -> u8) {
+    vectorized(
+        #[inline(always)]
+        || {
+            for (left, right) in left.iter_mut().zip(right) {
+                *left = join(*left, *right);
+            }
+        },
+    );
 }
 
 /// A BITFIELD type: a big-endian integer that can start at any bit.
@@ -243,6 +265,27 @@ mod tests {
                 let found = bits.clone().find(|&bit| get(&bytes, bit) == on);
                 assert_eq!(find(&bytes, bits.clone(), on), found, "{bits:?} of {bytes:?}");
             }
+        }
+    }
+
+    #[test]
+    fn all_cpu_levels_give_the_same_bits_at_any_length_and_alignment() {
+        let mut random = Random::new(3);
+        for len in 0..600 {
+            let all = Vec::from_iter((0..2 * len + 64).map(|_| random.next() as u8));
+            let (left, right) = all[random.below(64)..][..2 * len].split_at(len);
+            let ones: u32 = left.iter().map(|byte| byte.count_ones()).sum();
+            crate::sys::vector::at_each_level(|| {
+                assert_eq!(count(left, 0..8 * len as u64), u64::from(ones));
+                let joined = [Operation::And, Operation::Or, Operation::Xor].map(|operation| {
+                    let mut bytes = left.to_vec();
+                    operation.join(&mut bytes, right);
+                    bytes
+                });
+                for (at, (a, b)) in left.iter().zip(right).enumerate() {
+                    assert_eq!(joined.each_ref().map(|it| it[at]), [a & b, a | b, a ^ b]);
+                }
+            });
         }
     }
 

@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use smallvec::SmallVec;
 
-use super::chunk::Sharing;
+use super::chunk::{Chunk, Sharing};
 use super::page::{Buffer, Page};
 use crate::engine::base::defrag::Defrag;
 use crate::engine::base::heap::allocated;
@@ -20,6 +20,13 @@ const _: () = assert!(size_of::<Page<Box<[u8]>>>() <= HANDLE_BYTES);
 pub(crate) struct ChunkedBytes<B: Buffer>(SmallVec<[Page<B>; 1]>);
 
 impl<B: Buffer> ChunkedBytes<B> {
+    pub const PAGE_BYTES: usize = B::BYTES;
+
+    /// Precondition: all pages but the last are full, and none is empty.
+    pub fn from_pages(pages: impl Iterator<Item = B>) -> Self {
+        Self(Vec::from_iter(pages.map(|page| Page::Plain(Chunk::new(page)))).into())
+    }
+
     #[inline]
     pub fn len(&self) -> usize {
         self.0.last().map_or(0, |last| (self.0.len() - 1) * B::BYTES + last.len())

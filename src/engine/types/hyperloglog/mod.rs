@@ -7,11 +7,13 @@
 
 pub(crate) mod commands;
 mod dense;
+mod estimates;
 mod sparse;
 #[cfg(test)]
 mod tests;
 
 use super::murmur::murmur;
+pub(in crate::engine) use estimates::Estimates;
 
 /// The first bits of a hash choose one of this many registers.
 const REGISTERS: usize = 1 << REGISTER_BITS;
@@ -82,42 +84,43 @@ pub fn estimate(bytes: &[u8]) -> Result<u64, Corrupted> {
         let cached = bytes[ESTIMATE_AT..HEADER_BYTES].try_into();
         return Ok(u64::from_le_bytes(cached.expect("invariant: eight bytes")));
     }
+    if bytes[ENCODING_AT] == DENSE {
+        let mut union = Union::default();
+        return union.add(bytes).map(|()| union.estimate());
+    }
     let mut histogram = [0; 64];
-    for_each_run(bytes, |_, value, len| histogram[usize::from(value)] += len as u32)?;
+    let count = |_, value: u8, len| histogram[usize::from(value)] += len as u32;
+    sparse::for_each_run(&bytes[HEADER_BYTES..], count)?;
     Ok(estimate_of(&histogram))
 }
 
 /// The register-wise maximum of several HyperLogLogs.
+#[derive(Default)]
 pub struct Union {
-    registers: Box<[u8]>,
+    registers: dense::Unpacked,
     has_dense: bool,
-}
-
-impl Default for Union {
-    fn default() -> Self {
-        Self { registers: vec![0; REGISTERS].into(), has_dense: false }
-    }
 }
 
 impl Union {
     /// Precondition: [`is_one`].
     pub fn add(&mut self, bytes: &[u8]) -> Result<(), Corrupted> {
-        self.has_dense |= bytes[ENCODING_AT] == DENSE;
-        for_each_run(bytes, |first, value, len| {
-            let covered = &mut self.registers[first..first + len];
-            covered.iter_mut().for_each(|register| *register = value.max(*register));
-        })
+        if bytes[ENCODING_AT] == SPARSE {
+            return for_each_nonzero(bytes, |register, value| {
+                self.registers.raise(register, value)
+            });
+        }
+        self.has_dense = true;
+        self.registers.merge_from(&bytes[HEADER_BYTES..]);
+        Ok(())
     }
 
     pub(crate) fn add_element(&mut self, element: &[u8]) {
         let (register, value) = observe(element);
-        self.registers[register] = value.max(self.registers[register]);
+        self.registers.raise(register, value);
     }
 
     pub fn estimate(&self) -> u64 {
-        let mut histogram = [0; 64];
-        self.registers.iter().for_each(|&value| histogram[usize::from(value)] += 1);
-        estimate_of(&histogram)
+        estimate_of(&self.registers.histogram())
     }
 
     /// Merges the union into `target`, which becomes dense if any input was dense. Precondition:
@@ -127,10 +130,13 @@ impl Union {
             make_dense(target)?;
         }
         let mut place = sparse::Place::START;
-        for (register, &value) in self.registers.iter().enumerate() {
-            if value > 0 {
-                raise(target, register, value, &mut place)?;
+        let values = (0..REGISTERS).map(|register| (register, self.registers.get(register)));
+        for (register, value) in values.filter(|(_, value)| *value > 0) {
+            if target[ENCODING_AT] == DENSE {
+                self.registers.merge_into(&mut target[HEADER_BYTES..]);
+                break;
             }
+            raise(target, register, value, &mut place)?;
         }
         invalidate(target);
         Ok(())
@@ -174,27 +180,18 @@ fn make_dense(bytes: &mut Vec<u8>) -> Result<(), Corrupted> {
     dense[ENCODING_AT] = DENSE;
     dense.resize(HEADER_BYTES + dense::BYTES, 0);
     let registers = &mut dense[HEADER_BYTES..];
-    for_each_run(bytes, |first, value, len| {
-        if value > 0 {
-            for register in first..first + len {
-                dense::raise(registers, register, value);
-            }
-        }
-    })?;
+    for_each_nonzero(bytes, |register, value| _ = dense::raise(registers, register, value))?;
     *bytes = dense;
     Ok(())
 }
 
-/// Calls `visit` with the first register, value and length of each run of equal registers, in
-/// order.
-fn for_each_run(bytes: &[u8], visit: impl FnMut(usize, u8, usize)) -> Result<(), Corrupted> {
-    let (header, registers) = bytes.split_at(HEADER_BYTES);
-    if header[ENCODING_AT] == SPARSE {
-        sparse::for_each_run(registers, visit)
-    } else {
-        dense::for_each(registers, visit);
-        Ok(())
-    }
+/// Calls `visit` with each register of a sparse HyperLogLog that is not 0, and its value.
+fn for_each_nonzero(bytes: &[u8], mut visit: impl FnMut(usize, u8)) -> Result<(), Corrupted> {
+    sparse::for_each_run(&bytes[HEADER_BYTES..], |first, value, len| {
+        if value > 0 {
+            (first..first + len).for_each(|register| visit(register, value));
+        }
+    })
 }
 
 /// The improved raw estimator from Ertl's paper. Each register value has its own weight, and the

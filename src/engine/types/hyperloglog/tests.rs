@@ -1,12 +1,16 @@
 use super::{
     Corrupted, DENSE, ENCODING_AT, HEADER_BYTES, REGISTERS, SPARSE, Union, add, empty, estimate,
-    for_each_run, is_one, murmur, observe, sparse,
+    is_one, murmur, observe, sparse,
 };
 use crate::random::Random;
 
 fn registers(bytes: &[u8]) -> Vec<u8> {
+    if bytes[ENCODING_AT] == DENSE {
+        let bit = |at: usize| bytes[HEADER_BYTES + at / 8] >> (at % 8) & 1;
+        return (0..REGISTERS).map(|it| (0..6).map(|at| bit(6 * it + at) << at).sum()).collect();
+    }
     let mut registers = Vec::new();
-    for_each_run(bytes, |first, value, len| {
+    sparse::for_each_run(&bytes[HEADER_BYTES..], |first, value, len| {
         assert_eq!(first, registers.len());
         registers.resize(first + len, value);
     })
@@ -159,5 +163,28 @@ fn where_a_search_begins_makes_no_difference() {
             assert_eq!(sparse::raise(&mut other, register, value, &mut place), raised);
             assert_eq!(other, bytes, "register {register}");
         }
+    }
+}
+
+#[test]
+fn all_cpu_levels_merge_and_count_arbitrary_registers_alike() {
+    let mut random = Random::new(9);
+    for _ in 0..5 {
+        let inputs = [(); 3].map(|()| {
+            let mut bytes = empty();
+            super::make_dense(&mut bytes).unwrap();
+            bytes[HEADER_BYTES..].fill_with(|| random.next() as u8);
+            bytes
+        });
+        let [a, b, c] = inputs.each_ref().map(|bytes| registers(bytes));
+        let mut histogram = [0; 64];
+        (0..REGISTERS).for_each(|at| histogram[usize::from(a[at].max(b[at]))] += 1);
+        let merged = Vec::from_iter((0..REGISTERS).map(|at| a[at].max(b[at]).max(c[at])));
+        crate::sys::vector::at_each_level(|| {
+            let (mut union, mut target) = (Union::default(), inputs[2].clone());
+            inputs[..2].iter().for_each(|bytes| union.add(bytes).unwrap());
+            union.store(&mut target).unwrap();
+            assert!(union.registers.histogram() == histogram && registers(&target) == merged);
+        });
     }
 }

@@ -3,6 +3,7 @@
 
 use std::borrow::Cow;
 use std::ops::Range;
+use std::sync::Arc;
 
 use super::{Borrowed, CHUNKED_LEN_MIN, Chunks, Digits, Repr, StringRef, StringValue};
 use crate::engine::base::reply::Reply;
@@ -26,11 +27,24 @@ impl<'a> StringRef<'a> {
         }
     }
 
+    /// The buffer of a string that has been changed in place, unless it is chunked. The next change
+    /// detaches all weak references from it.
+    pub(in crate::engine) fn buffer(self) -> Option<&'a Arc<Vec<u8>>> {
+        match self.0 {
+            Borrowed::Value(StringValue(Repr::Growing(bytes))) => Some(bytes),
+            _ => None,
+        }
+    }
+
     /// A short range as one slice, which may be a copy in `digits`.
     pub(in crate::engine) fn range(self, range: Range<usize>, digits: &'a mut Digits) -> &'a [u8] {
         let range = clamp(range, self.len());
         let Some(chunks) = self.chunks() else { return &self.as_bytes(digits)[range] };
-        digits.1 = chunks.copy(range);
+        digits.1 = match chunks.pieces(range.clone()).next().filter(|it| it.len() == range.len()) {
+            Some(Cow::Borrowed(piece)) => return piece,
+            Some(Cow::Owned(patched)) => patched,
+            None => chunks.copy(range),
+        };
         &digits.1
     }
 
@@ -63,6 +77,27 @@ impl<'a> StringRef<'a> {
 }
 
 impl StringValue {
+    /// Like [`StringValue::from_vec`]. `write` must append each range to the given buffer. The
+    /// ranges are those of chunks, so reading them from other strings copies nothing.
+    pub(in crate::engine) fn from_ranges(
+        len: usize,
+        mut write: impl FnMut(Range<usize>, &mut Vec<u8>),
+    ) -> Self {
+        let starts = (0..len).step_by(Chunks::PAGE_BYTES);
+        let ranges = starts.map(|start| start..len.min(start + Chunks::PAGE_BYTES));
+        if len < CHUNKED_LEN_MIN {
+            let mut bytes = Vec::with_capacity(len);
+            ranges.for_each(|range| write(range, &mut bytes));
+            return Self::from_vec(bytes);
+        }
+        let pages = ranges.map(|range| {
+            let mut page = Vec::with_capacity(Chunks::PAGE_BYTES);
+            write(range, &mut page);
+            Arc::new(page)
+        });
+        Self(Repr::Chunked(Box::new(Chunks::from_pages(pages))))
+    }
+
     pub(super) fn chunks_mut(&mut self) -> &mut Chunks {
         if self.view().chunks().is_none() {
             let mut chunks = Box::<Chunks>::default();

@@ -13,7 +13,7 @@ use crate::engine::command::Effect::{Verbatim, Whole};
 use crate::engine::command::{CommandSpec, Docs, Family, Flags, KeyAccess, KeySpec, Keys, access};
 use crate::engine::handlers::Context;
 use crate::engine::keyspace::Deadline;
-use crate::engine::types::bitmap::{self, Field, Operation, Overflow};
+use crate::engine::types::bitmap::{self, Field, Operation, Overflow, join_with};
 use crate::engine::types::string::commands::VALUE_LEN_MAX;
 use crate::engine::types::string::commands::cost;
 use crate::engine::types::string::{Digits, StringRef, StringValue};
@@ -22,9 +22,6 @@ use crate::level::{Feature, Level};
 
 /// The maximum string length in bits.
 const BITS_MAX: u64 = VALUE_LEN_MAX as u64 * 8;
-
-/// How much of its result BITOP computes at a time.
-const BLOCK_BYTES: usize = 512 << 10;
 
 const BAD_OFFSET: CommandError =
     CommandError::text("ERR bit offset is not an integer or out of range");
@@ -200,7 +197,7 @@ enum Combination {
     Joined(Operation),
     Not,
     /// Combines the first string with the OR of all the others.
-    FirstAndRest(fn(u8, u8) -> u8),
+    FirstAndRest(fn(&mut [u8], &[u8])),
     /// Keeps the bits that are set in exactly one of the strings.
     One,
 }
@@ -223,9 +220,9 @@ impl Combination {
                 return Err(CommandError::text(text));
             }
             _ if level < Level::SECOND_RELEASE => return Err(CommandError::Syntax),
-            b"DIFF" => Self::FirstAndRest(|first, rest| first & !rest),
-            b"DIFF1" => Self::FirstAndRest(|first, rest| !first & rest),
-            b"ANDOR" => Self::FirstAndRest(|first, rest| first & rest),
+            b"DIFF" => Self::FirstAndRest(|first, rest| join_with(first, rest, |a, b| a & !b)),
+            b"DIFF1" => Self::FirstAndRest(|first, rest| join_with(first, rest, |a, b| !a & b)),
+            b"ANDOR" => Self::FirstAndRest(|first, rest| Operation::And.join(first, rest)),
             b"ONE" => Self::One,
             _ => return Err(CommandError::Syntax),
         };
@@ -264,35 +261,39 @@ fn combine(
     let values = sources.iter().map(read).collect::<Result<Vec<_>>>()?;
     let len = values.iter().flatten().map(|value| value.len()).max().unwrap_or(0);
     context.room().check(len + combination.other_len(len))?;
-    let block =
-        |start: usize| combine_range(combination, &values, start..len.min(start + BLOCK_BYTES));
-    let mut result = StringValue::from_vec(block(0));
-    for start in (BLOCK_BYTES..len).step_by(BLOCK_BYTES) {
-        result.append(&block(start));
-    }
-    Ok(result)
+    let mut values = Vec::from_iter(values.into_iter().map(|it| it.unwrap_or(StringRef::EMPTY)));
+    let first = values.remove(0);
+    // The order of the others does not matter, and all that have ended count as one.
+    values.sort_unstable_by_key(|value| value.len());
+    Ok(StringValue::from_ranges(len, |range, out| {
+        let ended = values.partition_point(|value| value.len() <= range.start);
+        let start = out.len();
+        out.extend_from_slice(first.range(range.clone(), &mut Digits::default()));
+        out.resize(start + range.len(), 0);
+        combine_range(combination, &mut out[start..], &values[ended.saturating_sub(1)..], range);
+    }))
 }
 
+/// Combines a range of the first string, which is in `result`, with that of the other strings.
 fn combine_range(
     combination: Combination,
-    values: &[Option<StringRef<'_>>],
+    result: &mut [u8],
+    values: &[StringRef<'_>],
     range: Range<usize>,
-) -> Vec<u8> {
+) {
     // For `FirstAndRest`, `other` is the OR of all strings but the first. For `One`, it holds the
     // bits that are set in more than one string.
-    let (mut result, mut other) =
-        (vec![0; range.len()], vec![0; combination.other_len(range.len())]);
-    for (position, value) in values.iter().enumerate() {
+    let mut other = vec![0; combination.other_len(range.len())];
+    for value in values {
         let mut digits = Digits::default();
-        let bytes = value.unwrap_or(StringRef::EMPTY).range(range.clone(), &mut digits);
+        let bytes = value.range(range.clone(), &mut digits);
         match combination {
-            _ if position == 0 => result[..bytes.len()].copy_from_slice(bytes),
-            Combination::Joined(operation) => operation.join(&mut result, bytes),
+            Combination::Joined(operation) => operation.join(result, bytes),
             Combination::FirstAndRest(_) => Operation::Or.join(&mut other, bytes),
             Combination::One => {
                 let several = other.iter_mut().zip(result.iter().zip(bytes));
                 several.for_each(|(several, (any, byte))| *several |= any & byte);
-                Operation::Or.join(&mut result, bytes);
+                Operation::Or.join(result, bytes);
             }
             Combination::Not => {}
         }
@@ -300,14 +301,9 @@ fn combine_range(
     match combination {
         Combination::Joined(_) => {}
         Combination::Not => result.iter_mut().for_each(|byte| *byte = !*byte),
-        Combination::FirstAndRest(join) => {
-            result.iter_mut().zip(other).for_each(|(first, rest)| *first = join(*first, rest));
-        }
-        Combination::One => {
-            result.iter_mut().zip(other).for_each(|(any, several)| *any &= !several);
-        }
+        Combination::FirstAndRest(join) => join(result, &other),
+        Combination::One => join_with(result, &other, |any, several| any & !several),
     }
-    result
 }
 
 /// One BITFIELD operation.

@@ -272,3 +272,30 @@ fn the_first_string_is_combined_with_the_others() {
     ];
     check_all(&mut engine(), &cases);
 }
+
+#[test]
+fn bitop_combines_strings_that_end_in_different_pages() {
+    use crate::engine::base::reply::Protocol::Resp2;
+    use crate::engine::testing::run_words;
+    use crate::engine::types::string::StringValue;
+
+    let (mut engine, mut random) = (engine(), crate::random::Random::new(1));
+    let sources = [(b"a", 200_000), (b"b", (1 << 20) + 9), (b"c", 1 << 16)].map(|(key, len)| {
+        let mut bytes = Vec::from_iter((0..len).map(|_| random.next() as u8));
+        run_words(&mut engine, Resp2, &[b"SETRANGE", key, b"0", &bytes]);
+        bytes.resize((1 << 20) + 9, 0);
+        bytes
+    });
+    let mut compare = |name: &str, expected: fn([u8; 3]) -> u8| {
+        check(&mut engine, &format!("BITOP {name} out a b c"), ":1048585\r\n");
+        check(&mut engine, "APPEND out x", ":1048586\r\n");
+        let out = engine.keyspace.read::<StringValue>(0, b"out").unwrap().unwrap().to_vec();
+        for at in (0..out.len() - 1).rev().step_by(7) {
+            assert_eq!(out[at], expected(sources.each_ref().map(|it| it[at])), "{name} at {at}");
+        }
+    };
+    compare("AND", |[a, b, c]| a & b & c);
+    compare("XOR", |[a, b, c]| a ^ b ^ c);
+    compare("DIFF1", |[a, b, c]| !a & (b | c));
+    compare("ONE", |[a, b, c]| (a ^ b ^ c) & !(a & b & c));
+}

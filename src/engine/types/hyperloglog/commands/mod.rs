@@ -1,7 +1,7 @@
 //! PFADD, PFCOUNT and PFMERGE, on strings in Redis's HyperLogLog format.
 //!
 //! Unlike in Redis, PFCOUNT never writes, because reads are not replicated. It uses the cached
-//! estimate in the header if that is valid, but does not update it.
+//! estimate in the header if that is valid, but keeps new ones in the node's own cache.
 
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
@@ -26,16 +26,13 @@ impl From<Corrupted> for CommandError {
 
 type Result<T = ()> = std::result::Result<T, CommandError>;
 
-/// Runs `with` on the bytes of the HyperLogLog at a key; `Ok(None)` when there is no such key.
-fn read<T>(
-    keyspace: &Keyspace,
-    database: u8,
-    key: &[u8],
-    with: impl FnOnce(&[u8]) -> std::result::Result<T, Corrupted>,
-) -> Result<Option<T>> {
-    let Some(value) = keyspace.read::<StringValue>(database, key)? else { return Ok(None) };
+fn estimate(keyspace: &Keyspace, database: u8, key: &[u8]) -> Result<u64> {
+    let Some(value) = keyspace.read::<StringValue>(database, key)? else { return Ok(0) };
     let mut digits = Digits::default();
-    Ok(Some(with(checked(value.head(&mut digits))?)?))
+    let bytes = checked(value.head(&mut digits))?;
+    Ok(value
+        .buffer()
+        .map_or_else(|| hyperloglog::estimate(bytes), |it| keyspace.estimates.of(it))?)
 }
 
 fn checked(bytes: &[u8]) -> Result<&[u8]> {
@@ -81,7 +78,7 @@ fn pfadd(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 fn pfcount(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let (keyspace, database) = (&*context.keyspace, context.database);
     let estimate = match arguments {
-        [key] => read(keyspace, database, key, hyperloglog::estimate)?.unwrap_or(0),
+        [key] => estimate(keyspace, database, key)?,
         keys => union(keyspace, database, keys)?.estimate(),
     };
     context.reply.integer(estimate as i64);
@@ -102,7 +99,9 @@ fn pfmerge(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 fn union(keyspace: &Keyspace, database: u8, keys: &[&[u8]]) -> Result<Union> {
     let mut union = Union::default();
     for key in keys {
-        read(keyspace, database, key, |bytes| union.add(bytes))?;
+        if let Some(value) = keyspace.read::<StringValue>(database, key)? {
+            union.add(checked(value.head(&mut Digits::default()))?)?;
+        }
     }
     Ok(union)
 }

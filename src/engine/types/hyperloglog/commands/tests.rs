@@ -83,3 +83,24 @@ const SPARSE: &str = "$27\\r\\nHYLL\\x01\\x00\\x00\\x00\\x00\\x00\\x00\\x00\\x00
                       `\\xf3\\x80P\\xb1\\x84K\\xfb\\x80BZ\\r\\n";
 const COUNT: &str = ":3007\r\n";
 const BITS: &str = ":3337\r\n";
+
+#[test]
+fn a_cached_estimate_never_outlives_its_value() {
+    use crate::engine::testing::flat;
+
+    let (mut engine, mut random) = (engine(), crate::random::Random::new(1));
+    for step in 0..300 {
+        let add = format!("PFADD k {step}");
+        let others = ["DEL k", "COPY k j REPLACE", "RENAME j k", "PFMERGE k j", "SWAPDB 0 1"];
+        flat(&mut engine, others.get(random.below(15)).copied().unwrap_or(&add));
+        let uncached = flat(&mut engine, "PFCOUNT k k");
+        (0..2).for_each(|_| assert_eq!(flat(&mut engine, "PFCOUNT k"), uncached));
+    }
+    for line in ["PFADD k a", "PFCOUNT k", "APPEND k x"] {
+        flat(&mut engine, line);
+    }
+    assert!(flat(&mut engine, "PFCOUNT k").starts_with("-INVALIDOBJ"));
+    assert!(engine.scratch_bytes() > 0);
+    engine.shed_scratch();
+    assert_eq!(engine.scratch_bytes(), 0);
+}
