@@ -56,7 +56,8 @@ fn imports(path: &str, text: &str) -> Vec<Import> {
         (line, [&modules[..kept], &[path.trim_start_matches("super::")]].concat().join("::"))
     });
     let all = paths_of("crate", &source).into_iter().chain(relative);
-    let exempt = ["compat", "conformance", "table_tests", "testing", "tests", "main"];
+    let exempt =
+        ["builder_tests", "compat", "conformance", "table_tests", "testing", "tests", "main"];
     all.filter(|(line, _)| !source.is_test[*line])
         .map(|(_, path)| (modules.join("::"), path))
         .filter(|(from, to)| !from.split("::").chain(to.split("::")).any(|it| exempt.contains(&it)))

@@ -52,18 +52,21 @@ pub struct Words<'a> {
 }
 
 impl<'a> Words<'a> {
+    #[inline]
     pub fn word(&mut self) -> Result<u32, Malformed> {
         let (word, rest) = self.shape.split_first().ok_or(Malformed::Shape)?;
         self.shape = rest;
         Ok(word.to_native())
     }
 
+    #[inline]
     pub fn number(&mut self) -> Result<u64, Malformed> {
         let low = u64::from(self.word()?);
         Ok(low | u64::from(self.word()?) << 32)
     }
 
     /// Reads a length word and then that many bytes.
+    #[inline]
     pub fn bytes(&mut self) -> Result<&'a [u8], Malformed> {
         let len = self.word()? as usize;
         let (bytes, rest) = self.blob.split_at_checked(len).ok_or(Malformed::Shape)?;

@@ -4,6 +4,8 @@
 
 pub mod bitmap;
 pub mod bloom;
+#[cfg(test)]
+mod builder_tests;
 pub(crate) mod containers;
 pub(super) mod data_type;
 pub(super) mod encoding_limits;

@@ -113,7 +113,19 @@ impl<'a> Input<'a> {
         usize::try_from(self.length()?).map_err(|_| RdbError::Format)
     }
 
+    #[inline]
     pub fn string(&mut self) -> Result<Cow<'a, [u8]>> {
+        // Most elements have a length of six bits.
+        if let [len @ 0..0x40, rest @ ..] = self.rest
+            && let Some((string, rest)) = rest.split_at_checked(usize::from(*len))
+        {
+            self.rest = rest;
+            return Ok(Cow::Borrowed(string));
+        }
+        self.any_string()
+    }
+
+    fn any_string(&mut self) -> Result<Cow<'a, [u8]>> {
         let integer = |number: i32| Cow::Owned(number.to_string().into_bytes());
         Ok(match self.length_or_form()? {
             Ok(len) => {

@@ -22,7 +22,7 @@ use crate::engine::command::{
     Categories, CommandSpec, Docs, Flags, KeyAccess, KeySpec, Keys, access,
 };
 use crate::engine::keyspace::{Deadline, Keyspace};
-use crate::engine::types::list::{End, List};
+use crate::engine::types::list::{Builder, List};
 use crate::engine::types::value::{Value, ValueRef};
 use crate::level::Feature;
 use crate::numbers::Millis;
@@ -353,7 +353,9 @@ fn sort(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     } else {
         let mut list = List::default();
         let elements = output.iter().map(|element| element.as_deref().unwrap_or_default());
-        elements.for_each(|element| list.push(End::Right, element));
+        let mut builder = Builder::new(&mut list);
+        elements.for_each(|element| builder.push(element));
+        drop(builder);
         context.request.work.add_result(0, list.bytes());
         let value = Value::List(list);
         context.keyspace.store(context.database, target, value, Deadline::Clear);

@@ -5,6 +5,7 @@ pub(crate) mod chunk;
 pub(crate) mod chunked_bytes;
 pub(crate) mod chunked_map;
 pub(crate) mod column;
+pub(crate) mod draft;
 pub(crate) mod indexed;
 pub(crate) mod lookup;
 pub mod packed;

@@ -2,7 +2,7 @@
 
 use std::hash::{Hash as _, Hasher};
 
-use super::{Form, Hash, HashEncoding, rdb};
+use super::{Builder, Form, Hash, HashEncoding, rdb};
 use crate::engine::base::defrag::Defrag;
 use crate::engine::base::rdb::{FieldDeadlines, Input, RdbError, VERSION_EXPIRING, Writer, kind};
 use crate::engine::base::records::{Flow, ItemSink, Malformed, Words, require};
@@ -104,10 +104,11 @@ impl DataType for Hash {
         items: u32,
         words: &mut Words<'_>,
     ) -> Result<(), Malformed> {
+        let mut hash = Builder::new(self);
         (0..items).try_for_each(|_| {
             let field = words.bytes()?;
-            require(self.set(field, words.bytes()?))?;
-            require(encoding & EXPIRING == 0 || read_deadline(self, field, words)?)
+            require(hash.set(field, words.bytes()?))?;
+            require(encoding & EXPIRING == 0 || read_deadline(hash.flush(), field, words)?)
         })
     }
 

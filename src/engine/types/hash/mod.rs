@@ -10,6 +10,7 @@
 //! does not pay for a table. The form follows from the content alone, as the footprint must.
 
 mod block;
+mod builder;
 pub(crate) mod commands;
 mod data_type;
 mod deadlines;
@@ -26,6 +27,7 @@ use super::{COMPACT_LEN_MAX, COMPACT_STRING_BYTES_MAX};
 use crate::engine::base::bytes::SmallBytes;
 use crate::engine::base::heap::allocated;
 use crate::numbers::Millis;
+pub(in crate::engine) use builder::Builder;
 pub(crate) use expiry::LivePositions;
 pub use expiry::View;
 use pairs::Pairs;

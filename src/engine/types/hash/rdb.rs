@@ -1,6 +1,6 @@
 //! The RDB encodings of hashes. Redis and Valkey each have their own for field TTLs.
 
-use super::{FIELD_DEADLINE_LIMIT_MS, FIELD_DEADLINE_MAX_MS, Hash};
+use super::{Builder, FIELD_DEADLINE_LIMIT_MS, FIELD_DEADLINE_MAX_MS, Hash};
 use crate::engine::base::error::CommandError;
 use crate::engine::base::rdb::packed::{Items, Listpack, Ziplist, zipmap};
 use crate::engine::base::rdb::{
@@ -61,6 +61,7 @@ pub(super) fn write_field(hash: &Hash, (field, value): (&[u8], &[u8]), out: &mut
 
 pub(super) fn read_plain(hash: &mut Hash, input: &mut Input<'_>, kind: u8) -> Result<(), RdbError> {
     let check_size = input.growth_check(if hash.is_empty() { 0 } else { hash.bytes() });
+    let mut hash = Builder::new(hash);
     let mut set =
         |field: &[u8], value: &[u8]| new_only(hash.set(field, value)).and(check_size(hash.bytes()));
     match kind {
@@ -83,6 +84,7 @@ pub(super) fn read_template(
 ) -> Result<(), RdbError> {
     let fields = template_fields(input)?;
     let check_size = input.growth_check(if hash.is_empty() { 0 } else { hash.bytes() });
+    let mut hash = Builder::new(hash);
     let mut set =
         |field: &[u8], value: &[u8]| new_only(hash.set(field, value)).and(check_size(hash.bytes()));
     if kind == kind::HASH_TEMPLATE_ARRAY {

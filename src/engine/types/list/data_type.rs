@@ -2,7 +2,7 @@
 
 use std::hash::{Hash as _, Hasher};
 
-use super::{End, Form, List};
+use super::{Builder, End, Form, List};
 use crate::engine::base::defrag::Defrag;
 use crate::engine::base::rdb::packed::{Items, Listpack, Ziplist};
 use crate::engine::base::rdb::{Bytes, Input, RdbError, Writer, kind};
@@ -55,7 +55,8 @@ impl DataType for List {
     }
 
     fn read_records(&mut self, _: u8, items: u32, words: &mut Words<'_>) -> Result<(), Malformed> {
-        (0..items).try_for_each(|_| words.bytes().map(|element| self.push(End::Right, element)))
+        let mut list = Builder::new(self);
+        (0..items).try_for_each(|_| words.bytes().map(|element| list.push(element)))
     }
 
     fn write_rdb_head(list: &Self, out: &mut Writer) {
@@ -73,9 +74,10 @@ impl DataType for List {
 
     fn read_elements(&mut self, kind: u8, input: &mut Input<'_>) -> Result<(), RdbError> {
         let check_size = input.growth_check(if self.is_empty() { 0 } else { self.bytes() });
+        let mut list = Builder::new(self);
         let mut push = |element: &[u8]| {
-            self.push(End::Right, element);
-            check_size(self.bytes())
+            list.push(element);
+            check_size(list.bytes())
         };
         match kind {
             kind::LIST => input.strings(&mut push)?,

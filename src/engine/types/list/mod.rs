@@ -4,6 +4,7 @@
 //! ENCODING returns. A list that crosses the boundary is converted in either direction, which
 //! copies at most 255 elements.
 
+mod builder;
 mod chunks;
 pub(crate) mod commands;
 mod compact;
@@ -17,6 +18,7 @@ use smallvec::SmallVec;
 
 use super::containers::chunk::Chunk;
 use super::containers::packed::{self, Packed, entry_size};
+pub(in crate::engine) use builder::Builder;
 use chunks::Chunks;
 use compact::Compact;
 

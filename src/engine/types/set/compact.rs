@@ -10,13 +10,15 @@
 use std::ops::Range;
 use std::slice::ChunksExact;
 
-use super::Member;
+use super::{Member, Set};
 use crate::engine::base::bytes::are_same;
 use crate::engine::base::defrag::Defrag;
 use crate::engine::base::heap::allocated;
 use crate::engine::base::number::parse_integer;
 use crate::engine::types::containers::capacity::{edit, resize_gap};
+use crate::engine::types::containers::draft::Draft;
 use crate::engine::types::containers::lookup::prefetch_compact;
+use crate::engine::types::{COMPACT_LEN_MAX, COMPACT_STRING_BYTES_MAX};
 
 /// Higher than any number of strings.
 const INTEGERS: u8 = 0xf0;
@@ -142,12 +144,14 @@ impl Compact {
     }
 
     fn set_width(&mut self, old: usize, width: usize) {
-        let mut bytes = Vec::with_capacity(1 + self.len() * width);
+        *self = Self::of_integers(self.body().chunks_exact(old).map(decode), width);
+    }
+
+    fn of_integers(integers: impl ExactSizeIterator<Item = i64>, width: usize) -> Self {
+        let mut bytes = Vec::with_capacity(1 + integers.len() * width);
         bytes.push(INTEGERS + width as u8);
-        for integer in self.body().chunks_exact(old).map(decode) {
-            bytes.extend_from_slice(&integer.to_le_bytes()[..width]);
-        }
-        self.bytes = bytes.into_boxed_slice();
+        integers.for_each(|integer| bytes.extend_from_slice(&integer.to_le_bytes()[..width]));
+        Self { bytes: bytes.into_boxed_slice() }
     }
 
     /// Appends a string. Precondition: this is a set of fewer than 200 strings, and the member is
@@ -188,6 +192,72 @@ impl Compact {
         let start = gap.start;
         edit(&mut self.bytes, |bytes| _ = resize_gap(bytes, gap, size));
         &mut self.bytes[start..start + size]
+    }
+}
+
+/// A set that is being built. Invariant: it does not have both integers and strings.
+pub(super) struct CompactDraft {
+    /// In ascending order. `None` for a set of strings.
+    integers: Option<Vec<i64>>,
+    strings: Draft,
+}
+
+impl CompactDraft {
+    #[inline]
+    pub fn new(has_integers: bool) -> Self {
+        Self { integers: has_integers.then(Vec::new), strings: Draft::new(1) }
+    }
+
+    #[inline]
+    pub fn logical_bytes(&self) -> usize {
+        let of_strings = self.strings.bytes.len() - 1 + self.strings.len();
+        self.integers.as_deref().map_or(of_strings, size_of_val)
+    }
+
+    /// Returns whether the member is new, or `None` if the set might no longer be compact.
+    #[inline]
+    pub fn try_add(&mut self, member: &[u8]) -> Option<bool> {
+        if let Some(integers) = &mut self.integers
+            && let Some(integer) = parse_integer(member)
+        {
+            let place = match integers.last() < Some(&integer) {
+                true => Some(integers.len()),
+                false => integers.binary_search(&integer).err(),
+            };
+            let fits = integers.len() < Set::INTEGERS_LEN_MAX;
+            return fits.then(|| place.inspect(|at| integers.insert(*at, integer)).is_some());
+        }
+        let len = self.integers.as_ref().map_or(self.strings.len(), Vec::len);
+        if len >= COMPACT_LEN_MAX || member.len() > COMPACT_STRING_BYTES_MAX {
+            return None;
+        }
+        if let Some(integers) = self.integers.take() {
+            integers.into_iter().for_each(|it| _ = self.add_string(&Member::integer(it)));
+        }
+        Some(self.add_string(member))
+    }
+
+    #[inline]
+    fn add_string(&mut self, member: &[u8]) -> bool {
+        let is_new = self.strings.admit(member, |bytes, at| &bytes[at + 1..][..bytes[at].into()]);
+        if is_new {
+            let bytes = &mut self.strings.bytes;
+            bytes[0] += 1;
+            bytes.push(member.len() as u8);
+            bytes.extend_from_slice(member);
+        }
+        is_new
+    }
+
+    pub fn finish(&self) -> Compact {
+        match self.integers.as_deref() {
+            None => Compact { bytes: self.strings.bytes[..].into() },
+            Some([]) => Compact::default(),
+            Some(all) => {
+                let width = width_of(all[0]).max(width_of(all[all.len() - 1]));
+                Compact::of_integers(all.iter().copied(), width)
+            }
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 use std::hash::{Hash as _, Hasher};
 use std::mem;
 
-use super::{Form, Set, SetEncoding};
+use super::{Builder, Form, Set, SetEncoding};
 use crate::engine::base::defrag::Defrag;
 use crate::engine::base::rdb::packed::{Items, Listpack, intset};
 use crate::engine::base::rdb::{
@@ -123,9 +123,10 @@ impl DataType for Set {
     ) -> Result<(), Malformed> {
         let (_, is_expiring) = ENCODINGS[usize::from(encoding)];
         require(is_expiring == self.as_fields().is_some())?;
+        let mut set = Builder::new(self);
         (0..items).try_for_each(|_| {
             let member = words.bytes()?;
-            require(self.add(member) && (!is_expiring || read_deadline(self, member, words)?))
+            require(set.add(member) && (!is_expiring || read_deadline(set.flush(), member, words)?))
         })
     }
 
@@ -161,7 +162,8 @@ impl DataType for Set {
             return read_expiring(self, input, kind);
         }
         let check_size = input.growth_check(if self.is_empty() { 0 } else { self.bytes() });
-        let mut add = |member: &[u8]| new_only(self.add(member)).and(check_size(self.bytes()));
+        let mut set = Builder::new(self);
+        let mut add = |member: &[u8]| new_only(set.add(member)).and(check_size(set.bytes()));
         match kind {
             kind::SET => input.strings(&mut add)?,
             kind::SET_INTSET => intset(&input.string()?, &mut add)?,

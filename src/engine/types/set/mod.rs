@@ -7,6 +7,7 @@
 //!
 //! Members can have TTLs. A set that never had one pays nothing for this feature.
 
+mod builder;
 pub(crate) mod commands;
 mod compact;
 mod data_type;
@@ -24,6 +25,7 @@ use super::hash::{self, HashEncoding};
 use super::{COMPACT_LEN_MAX, COMPACT_STRING_BYTES_MAX};
 use crate::engine::base::defrag::Defrag;
 use crate::engine::base::number::parse_integer;
+pub(in crate::engine) use builder::Builder;
 use compact::Compact;
 pub use expiry::View;
 use large::Large;

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::hash::{Hash as _, Hasher};
 
-use super::{Form, SortedSet, SortedSetEncoding};
+use super::{Builder, Form, SortedSet, SortedSetEncoding};
 use crate::engine::base::defrag::Defrag;
 use crate::engine::base::number::format_double;
 use crate::engine::base::rdb::packed::{Items, Listpack, Ziplist};
@@ -79,9 +79,10 @@ impl DataType for SortedSet {
     }
 
     fn read_records(&mut self, _: u8, items: u32, words: &mut Words<'_>) -> Result<(), Malformed> {
+        let mut set = Builder::new(self);
         (0..items).try_for_each(|_| {
             let (member, score) = (words.bytes()?, f64::from_bits(words.number()?));
-            require(!score.is_nan() && self.insert(member, score).is_none())
+            require(!score.is_nan() && set.insert(member, score).is_none())
         })
     }
 
@@ -107,10 +108,11 @@ impl DataType for SortedSet {
 
     fn read_elements(&mut self, kind: u8, input: &mut Input<'_>) -> Result<(), RdbError> {
         let check_size = input.growth_check(if self.is_empty() { 0 } else { self.bytes() });
+        let mut set = Builder::new(self);
         let mut insert = |member: &[u8], score: f64| {
             let is_number = !score.is_nan();
-            new_only(is_number && self.insert(member, score).is_none())?;
-            check_size(self.bytes())
+            new_only(is_number && set.insert(member, score).is_none())?;
+            check_size(set.bytes())
         };
         let mut insert_text = |member: &[u8], score: &[u8]| insert(member, decimal(score)?);
         match kind {

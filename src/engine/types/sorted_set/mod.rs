@@ -6,6 +6,7 @@
 //! range removal are needed. Invariants: no score is NaN or -0, and all observable state depends
 //! only on the sequence of operations.
 
+mod builder;
 pub(crate) mod commands;
 pub(in crate::engine) mod data_type;
 mod order;
@@ -17,6 +18,7 @@ mod tests;
 use std::fmt;
 use std::ops::{Bound, Range};
 
+pub(in crate::engine) use self::builder::Builder;
 use self::ordered::{Ordered, OrderedRange};
 use self::packed::{Packed, PackedRange};
 use crate::engine::base::heap::allocated;

@@ -15,6 +15,7 @@ use super::super::{COMPACT_LEN_MAX as LEN_MAX, COMPACT_STRING_BYTES_MAX as MEMBE
 use super::precedes;
 use crate::engine::base::defrag::Defrag;
 use crate::engine::types::containers::capacity::{edit, resize_gap};
+use crate::engine::types::containers::draft::Draft;
 use crate::engine::types::containers::lookup::prefetch_compact;
 
 const HEADER_BYTES: usize = 3;
@@ -146,6 +147,64 @@ impl Packed {
     }
 }
 
+/// A set that is being built. Its items are in the order of their arrival.
+pub(super) struct PackedDraft {
+    draft: Draft,
+    member_bytes: usize,
+    /// The last item's score, and the offset of its member.
+    last: (f64, usize),
+    is_sorted: bool,
+}
+
+impl PackedDraft {
+    #[inline]
+    pub fn new() -> Self {
+        let last = (f64::NEG_INFINITY, HEADER_BYTES);
+        Self { draft: Draft::new(HEADER_BYTES), member_bytes: 0, last, is_sorted: true }
+    }
+
+    #[inline]
+    pub fn logical_bytes(&self) -> usize {
+        self.draft.len() * ITEM_OVERHEAD_BYTES + self.member_bytes
+    }
+
+    /// Returns false if the member exists or does not fit.
+    #[inline]
+    pub fn try_push(&mut self, member: &[u8], score: f64) -> bool {
+        if !Packed::fits(self.draft.len() + 1, member)
+            || !self.draft.admit(member, |bytes, offset| item(bytes, offset).0)
+        {
+            return false;
+        }
+        let (bytes, (word, width)) = (&mut self.draft.bytes, encode(score));
+        self.is_sorted &= precedes(self.last.0, &bytes[self.last.1..], score, member);
+        bytes.push(head(width, member));
+        self.last = (score, bytes.len() + width);
+        // A copy of fixed length needs no function call.
+        bytes.extend_from_slice(&word.to_le_bytes());
+        bytes.truncate(self.last.1);
+        bytes.extend_from_slice(member);
+        self.member_bytes += member.len();
+        true
+    }
+
+    pub fn finish(&self) -> Packed {
+        if self.draft.len() == 0 {
+            return Packed::default();
+        }
+        let source = &self.draft.bytes;
+        let mut bytes = source.clone();
+        if !self.is_sorted {
+            let mut items = Vec::from_iter(extents(source).map(|it| (item(source, it.start), it)));
+            items.sort_unstable_by(|(a, _), (b, _)| a.1.total_cmp(&b.1).then_with(|| a.0.cmp(b.0)));
+            bytes.truncate(HEADER_BYTES);
+            items.into_iter().for_each(|(_, extent)| bytes.extend_from_slice(&source[extent]));
+        }
+        set_counts(&mut bytes, self.draft.len(), self.member_bytes);
+        Packed { bytes: bytes.into() }
+    }
+}
+
 /// The number of items and the total length of their members.
 #[inline]
 fn counts(bytes: &[u8]) -> (usize, usize) {
@@ -200,6 +259,12 @@ fn item(bytes: &[u8], offset: usize) -> (&[u8], f64) {
     (&rest[width..usize::from(head & !FLOAT) - 1], score)
 }
 
+/// The first byte of an item whose score takes `width` bytes.
+#[inline]
+fn head(width: usize, member: &[u8]) -> u8 {
+    (1 + width + member.len()) as u8 | if width == 8 { FLOAT } else { 0 }
+}
+
 fn insert(bytes: &mut Vec<u8>, member: &[u8], score: f64) {
     let (word, width) = encode(score);
     let size = 1 + width + member.len();
@@ -213,7 +278,7 @@ fn insert(bytes: &mut Vec<u8>, member: &[u8], score: f64) {
     };
     let at = extents(bytes).map(|extent| extent.start).find(follows).unwrap_or(bytes.len());
     let target = resize_gap(bytes, at..at, size);
-    target[0] = size as u8 | if width == 8 { FLOAT } else { 0 };
+    target[0] = head(width, member);
     target[1..=width].copy_from_slice(&word.to_le_bytes()[..width]);
     target[1 + width..].copy_from_slice(member);
     let (len, member_bytes) = counts(bytes);

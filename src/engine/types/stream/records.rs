@@ -145,31 +145,36 @@ pub(super) fn read(
     let group = stream.groups.pop_last();
     let last = group.as_ref().and_then(|(_, group)| group.all_consumers().next_back());
     let consumer = last.map(|(name, _)| Name::clone(name));
-    let mut reader = Reader { stream, group, consumer };
+    let mut reader = Reader { stream, group, consumer, fields: Vec::new() };
     (0..items).try_for_each(|_| require(reader.read_item(words)?))?;
     require(reader.end_group())
 }
 
-struct Reader<'a> {
+struct Reader<'a, 'w> {
     stream: &'a mut Stream,
     /// The consumer group being read, with its name, and the current consumer in that group.
     group: Option<(SmallBytes, Group)>,
     consumer: Option<Name>,
+    /// Reused for each entry.
+    fields: Vec<&'w [u8]>,
 }
 
-impl Reader<'_> {
+impl<'w> Reader<'_, 'w> {
     /// Reads an item and returns whether it is valid at this point in the stream.
-    fn read_item(&mut self, words: &mut Words<'_>) -> Result<bool, Malformed> {
+    fn read_item(&mut self, words: &mut Words<'w>) -> Result<bool, Malformed> {
         match StreamItem::from_word(words.word()?).ok_or(Malformed::Value)? {
             StreamItem::Entry => {
                 let id = read_id(words)?;
-                let count = words.word()?;
-                let fields = (0..count).map(|_| words.bytes()).collect::<Result<Vec<_>, _>>()?;
+                let fields = &mut self.fields;
+                fields.clear();
+                for _ in 0..words.word()? {
+                    fields.push(words.bytes()?);
+                }
                 let bytes: usize = fields.iter().map(|field| field.len()).sum();
                 let log = &mut self.stream.log;
                 let fits = id > log.last_id() && bytes <= ENTRY_BYTES_MAX;
                 if fits {
-                    log.append(id, &fields);
+                    log.append(id, fields);
                 }
                 Ok(fits)
             }

@@ -16,9 +16,10 @@ use std::ops::Range;
 use super::deadlines::DEADLINE_OVERHEAD_BYTES;
 use super::table::PAIR_OVERHEAD_BYTES;
 use crate::engine::base::defrag::Defrag;
-use crate::engine::types::COMPACT_LEN_MAX;
 use crate::engine::types::containers::capacity::{edit, resize_gap};
+use crate::engine::types::containers::draft::Draft;
 use crate::engine::types::containers::lookup::prefetch_compact;
+use crate::engine::types::{COMPACT_LEN_MAX, COMPACT_STRING_BYTES_MAX};
 use crate::numbers::Millis;
 
 /// In the field-length nibble, indicates that the lengths follow in separate bytes.
@@ -126,9 +127,13 @@ fn size_of_pair(field_len: usize, value_len: usize) -> usize {
 
 /// Replaces the bytes at `gap`, which is one pair or empty, with a pair.
 fn put(bytes: &mut Vec<u8>, gap: Range<usize>, field: &[u8], value: &[u8]) {
-    let size = size_of_pair(field.len(), value.len());
-    let target = resize_gap(bytes, gap, size);
-    let (lengths, rest) = target.split_at_mut(size - field.len() - value.len());
+    write_pair(resize_gap(bytes, gap, size_of_pair(field.len(), value.len())), field, value);
+}
+
+/// Precondition: `target` has the size of the pair.
+#[inline(always)]
+fn write_pair(target: &mut [u8], field: &[u8], value: &[u8]) {
+    let (lengths, rest) = target.split_at_mut(target.len() - field.len() - value.len());
     if let [mark, field_len, value_len] = lengths {
         *mark = (WIDE << 4 | value.len() >> 8) as u8;
         *field_len = field.len() as u8;
@@ -388,6 +393,42 @@ impl Pairs {
     #[inline]
     fn index_if_expiring(&self, field: &[u8]) -> Option<usize> {
         if self.deadline_count() == 0 { None } else { Some(find(&self.bytes, field)?.index) }
+    }
+}
+
+/// A plain hash that is being built.
+pub(super) struct PairsDraft(Draft);
+
+impl PairsDraft {
+    #[inline]
+    pub fn new() -> Self {
+        Self(Draft::new(1))
+    }
+
+    #[inline]
+    pub fn logical_bytes(&self) -> usize {
+        if self.0.len() == 0 { 0 } else { self.0.bytes.len() }
+    }
+
+    /// Returns false if the field exists, or the hash would no longer be plain.
+    #[inline]
+    pub fn try_push(&mut self, field: &[u8], value: &[u8]) -> bool {
+        let is_admitted = self.0.len() < COMPACT_LEN_MAX
+            && field.len().max(value.len()) <= COMPACT_STRING_BYTES_MAX
+            && self
+                .0
+                .admit(field, |all, at| Iter { rest: &all[at..] }.next().unwrap_or_default().0);
+        if is_admitted {
+            let (start, bytes) = (self.0.bytes.len(), &mut self.0.bytes);
+            bytes.resize(start + size_of_pair(field.len(), value.len()), 0);
+            write_pair(&mut bytes[start..], field, value);
+            bytes[0] += 1;
+        }
+        is_admitted
+    }
+
+    pub fn finish(&self) -> Pairs {
+        Pairs { bytes: self.0.bytes[..self.logical_bytes()].into() }
     }
 }
 

@@ -25,7 +25,7 @@ use crate::engine::handlers::cost::is_merged;
 use crate::engine::handlers::cursor::CursorTag;
 use crate::engine::keyspace::Keyspace;
 use crate::engine::types::hash::commands::field_expiry::Family as _;
-use crate::engine::types::set::{Member, Set, View};
+use crate::engine::types::set::{Builder, Member, Set, View};
 use crate::engine::types::value::Value;
 use crate::engine::types::value::ValueRef;
 use crate::level::Feature;
@@ -309,10 +309,12 @@ fn union<'a>(sets: &[Option<View<'a>>]) -> impl Iterator<Item = Member<'a>> {
 
 fn collect<'a>(members: impl Iterator<Item = Member<'a>>, room: Room) -> Result<Set> {
     let mut set = Set::default();
+    let mut builder = Builder::new(&mut set);
     for member in members {
-        room.check_growing(set.bytes() + member.len())?;
-        set.add(&member);
+        room.check_growing(builder.bytes() + member.len())?;
+        builder.add(&member);
     }
+    drop(builder);
     Ok(set)
 }
 

@@ -11,7 +11,7 @@ use crate::engine::base::reply::{Protocol, Reply};
 use crate::engine::handlers::Context;
 use crate::engine::handlers::context::budget::Room;
 use crate::engine::keyspace::Removed;
-use crate::engine::types::sorted_set::{MemberBound, SortedSet};
+use crate::engine::types::sorted_set::{Builder, MemberBound, SortedSet};
 use crate::engine::types::value::Value;
 use crate::level::Feature;
 
@@ -300,10 +300,12 @@ pub fn collect<'a>(
     room: Room,
 ) -> Result<SortedSet, CommandError> {
     let mut set = SortedSet::default();
+    let mut builder = Builder::new(&mut set);
     for (member, score) in members {
-        room.check_growing(set.bytes() + member.len())?;
-        set.insert(member, score);
+        room.check_growing(builder.bytes() + member.len())?;
+        builder.insert(member, score);
     }
+    drop(builder);
     Ok(set)
 }
 

@@ -19,6 +19,7 @@ use std::hash::{Hash, Hasher};
 use std::ops::{AddAssign, Range, SubAssign};
 
 use super::StreamId;
+use crate::engine::base::bytes::are_same;
 use crate::engine::base::defrag::Defrag;
 use crate::engine::base::heap::allocated;
 use crate::engine::types::containers::capacity::{Lean, buffer_footprint};
@@ -488,7 +489,7 @@ impl Block {
     fn has_common(&self, fields: &[&[u8]]) -> bool {
         let mut common = &*self.common;
         take_number(&mut common) == fields.len() as u64
-            && fields.iter().step_by(2).all(|field| take_string(&mut common) == *field)
+            && fields.iter().step_by(2).all(|field| are_same(take_string(&mut common), field))
     }
 
     /// Appends an entry with these sizes. Does nothing and returns false if the block is full.
@@ -607,8 +608,11 @@ impl<'a> Entry<'a> {
 
     /// The size of the entry's field names if an entry with `fields` repeats them, otherwise 0.
     fn repeated_by(&self, fields: &[&[u8]]) -> usize {
-        let names = || fields.iter().step_by(2).copied();
-        if self.names().eq(names()) { names().map(string_size).sum() } else { 0 }
+        if self.count.div_ceil(2) != fields.len().div_ceil(2) {
+            return 0;
+        }
+        let size = |(name, pair): (_, &[&[u8]])| are_same(name, pair[0]).then(|| string_size(name));
+        self.names().zip(fields.chunks(2)).map(size).sum::<Option<usize>>().unwrap_or(0)
     }
 
     /// The size of the entry's field names if `other` has the same, otherwise 0.
@@ -661,6 +665,7 @@ fn string_size(string: &[u8]) -> usize {
     number_size(string.len() as u64) + string.len()
 }
 
+#[inline]
 fn take_string<'a>(bytes: &mut &'a [u8]) -> &'a [u8] {
     let len = take_number(bytes) as usize;
     let (string, rest) = bytes.split_at(len);
@@ -670,6 +675,7 @@ fn take_string<'a>(bytes: &mut &'a [u8]) -> &'a [u8] {
 
 /// Appends a varint: seven bits per byte, least significant first, with the high bit as
 /// continuation flag.
+#[inline]
 fn push_number(bytes: &mut Vec<u8>, mut number: u64) {
     while number >= 0x80 {
         bytes.push(number as u8 | 0x80);
@@ -678,8 +684,9 @@ fn push_number(bytes: &mut Vec<u8>, mut number: u64) {
     bytes.push(number as u8);
 }
 
+#[inline]
 fn number_size(number: u64) -> usize {
-    (u64::BITS - (number | 1).leading_zeros()).div_ceil(7) as usize
+    if number < 0x80 { 1 } else { number.ilog2() as usize / 7 + 1 }
 }
 
 #[inline]

@@ -1,0 +1,51 @@
+//! The buffer in which a type's `Builder` assembles a compact encoding.
+//!
+//! Adding one element to a compact collection searches and reallocates it, so adding all of them
+//! that way takes quadratic time. A draft has spare capacity and a temporary index instead.
+
+use super::lookup::hash_of;
+use crate::engine::base::bytes::are_same;
+use crate::engine::types::COMPACT_LEN_MAX;
+
+const SLOTS: usize = 4 * COMPACT_LEN_MAX;
+
+/// Enough for most compact collections.
+const INITIAL_BYTES: usize = 4096;
+
+pub(crate) struct Draft {
+    pub bytes: Vec<u8>,
+    len: usize,
+    /// The offsets of the elements by the hash of their names, with linear probing. 0 is empty.
+    offsets: [u16; SLOTS],
+}
+
+impl Draft {
+    /// Starts with room for a header. Precondition: it has at least one byte.
+    #[inline]
+    pub fn new(header_bytes: usize) -> Self {
+        let mut bytes = Vec::with_capacity(INITIAL_BYTES);
+        bytes.resize(header_bytes, 0);
+        Self { bytes, len: 0, offsets: [0; SLOTS] }
+    }
+
+    #[inline]
+    pub fn len(&self) -> usize {
+        self.len
+    }
+
+    /// Returns whether a name is new. If so, the caller must append its element. `name_at` reads
+    /// the name of the element at an offset. Precondition: the element fits the compact encoding.
+    #[inline]
+    pub fn admit(&mut self, name: &[u8], name_at: impl Fn(&[u8], usize) -> &[u8]) -> bool {
+        let mut slot = hash_of(name) as usize % SLOTS;
+        while self.offsets[slot] != 0 {
+            if are_same(name_at(&self.bytes, self.offsets[slot].into()), name) {
+                return false;
+            }
+            slot = (slot + 1) % SLOTS;
+        }
+        self.offsets[slot] = u16::try_from(self.bytes.len()).expect("invariant: it is compact");
+        self.len += 1;
+        true
+    }
+}
