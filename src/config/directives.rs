@@ -10,6 +10,7 @@
 //!
 //! At startup, a node logs every configured directive that has no effect ([`Effect`]).
 
+use std::collections::HashMap;
 use std::sync::LazyLock;
 
 use super::clients::CLIENTS;
@@ -25,6 +26,7 @@ use super::tls::TLS;
 use super::units::Unit;
 use super::value::{Kind, Value, ValueError};
 use crate::engine::base::settings::{DatabaseSetting, Setting, SettingId};
+use crate::hashing::SecretState;
 
 /// One setting of a node.
 #[derive(Clone, Copy, Debug)]
@@ -113,9 +115,11 @@ impl Section {
 
 /// Finds a directive by name or alias, in any case.
 pub fn find(name: &str) -> Option<usize> {
-    DIRECTIVES.iter().position(|directive| {
-        directive.names().any(|candidate| candidate.eq_ignore_ascii_case(name))
-    })
+    static INDEXES: LazyLock<HashMap<&str, usize, SecretState>> = LazyLock::new(|| {
+        let all = DIRECTIVES.iter().enumerate();
+        all.flat_map(|(index, it)| it.names().map(move |name| (name, index))).collect()
+    });
+    INDEXES.get(name).or_else(|| INDEXES.get(name.to_ascii_lowercase().as_str())).copied()
 }
 
 impl Directive {
@@ -264,5 +268,14 @@ fn of_cluster(id: &SettingId) -> Directive {
         section: Section::Dataset,
         effect: Effect::Full,
         doc,
+    }
+}
+
+#[test]
+fn each_name_finds_its_directive_in_any_case() {
+    for (index, directive) in DIRECTIVES.iter().enumerate() {
+        for name in directive.names() {
+            assert_eq!([find(name), find(&name.to_uppercase())], [Some(index); 2], "{name}");
+        }
     }
 }

@@ -1,5 +1,6 @@
 //! A node's current values for all directives, and typed views of them.
 
+use std::collections::BTreeSet;
 use std::num::NonZeroU64;
 use std::time::Duration;
 
@@ -172,15 +173,19 @@ impl Settings {
     /// pattern without special characters the name is returned as it was given, as in Redis.
     pub fn matching(&self, patterns: &[&[u8]]) -> Vec<(String, String)> {
         let mut found: Vec<(String, String)> = Vec::new();
-        for (directive, value) in DIRECTIVES.iter().zip(&self.values) {
-            for name in directive.names() {
+        let candidates: BTreeSet<usize> = match patterns.iter().any(|it| is_glob(it)) {
+            true => (0..DIRECTIVES.len()).collect(),
+            false => patterns.iter().filter_map(|it| find(str::from_utf8(it).ok()?)).collect(),
+        };
+        for index in candidates {
+            for name in DIRECTIVES[index].names() {
                 let fits = |pattern: &&&[u8]| glob_match_nocase(pattern, name.as_bytes());
                 if let Some(pattern) = patterns.iter().find(fits) {
                     let asked = match std::str::from_utf8(pattern) {
                         Ok(asked) if !is_glob(pattern) => asked,
                         _ => name,
                     };
-                    let shown = match value.to_string() {
+                    let shown = match self.values[index].to_string() {
                         // A client that knew the secret could impersonate a node.
                         secret if name == "cluster-secret" && !secret.is_empty() => {
                             "(redacted)".to_owned()

@@ -1,7 +1,11 @@
-//! The resource usage of this process, read from `/proc` on demand.
+//! The resource usage of this process.
 
 use std::fs;
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
+use std::sync::{LazyLock, OnceLock};
+
+use crate::sys::cpu_usage;
 
 /// USER_HZ, the unit of times in `/proc`. It is part of the kernel's ABI and independent of the
 /// real tick rate.
@@ -27,13 +31,25 @@ pub struct CpuSeconds {
 
 /// Reads the memory usage. An unreadable value is reported as 0, so that INFO never fails.
 pub fn memory() -> Memory {
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let meminfo = fs::read_to_string("/proc/meminfo").unwrap_or_default();
+    static SYSTEM: OnceLock<u64> = OnceLock::new();
+    let status = read("/proc/self/status").unwrap_or_default();
+    // A failure is not cached, since the process may only be out of file descriptors.
+    if SYSTEM.get().is_none()
+        && let Ok(meminfo) = read("/proc/meminfo")
+    {
+        SYSTEM.get_or_init(|| kilobytes(&meminfo, "MemTotal:"));
+    }
     Memory {
         resident: kilobytes(&status, "VmRSS:"),
         resident_peak: kilobytes(&status, "VmHWM:"),
-        system: kilobytes(&meminfo, "MemTotal:"),
+        system: SYSTEM.get().copied().unwrap_or(0),
     }
+}
+
+/// Files in `/proc` report no size, so `fs::read_to_string` would read them in many small steps.
+fn read(path: &str) -> io::Result<String> {
+    let mut text = String::with_capacity(4096);
+    fs::File::open(path)?.take(u64::MAX).read_to_string(&mut text).map(|_| text)
 }
 
 fn kilobytes(text: &str, name: &str) -> u64 {
@@ -43,12 +59,18 @@ fn kilobytes(text: &str, name: &str) -> u64 {
 }
 
 pub fn cpu_seconds() -> CpuSeconds {
-    parse_cpu_seconds(&fs::read_to_string("/proc/self/stat").unwrap_or_default())
+    cpu_seconds_of(libc::RUSAGE_SELF)
 }
 
 /// The CPU time of the calling thread alone.
 pub fn thread_cpu_seconds() -> CpuSeconds {
-    parse_cpu_seconds(&fs::read_to_string("/proc/thread-self/stat").unwrap_or_default())
+    cpu_seconds_of(libc::RUSAGE_THREAD)
+}
+
+fn cpu_seconds_of(who: libc::c_int) -> CpuSeconds {
+    let [[user, system], [children_user, children_system]] =
+        [who, libc::RUSAGE_CHILDREN].map(|who| cpu_usage(who).map(|time| time.as_secs_f64()));
+    CpuSeconds { user, system, children_user, children_system }
 }
 
 /// The file from which other threads can read the CPU time of the calling one.
@@ -79,8 +101,9 @@ fn parse_cpu_seconds(stat: &str) -> CpuSeconds {
 
 /// Name and release of the kernel, and the architecture.
 pub fn operating_system() -> String {
-    let release = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
-    format!("Linux {} {}", release.trim(), std::env::consts::ARCH)
+    static RELEASE: LazyLock<String> =
+        LazyLock::new(|| read("/proc/sys/kernel/osrelease").unwrap_or_default());
+    format!("Linux {} {}", RELEASE.trim(), std::env::consts::ARCH)
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use std::time::Instant;
 use super::value::fields;
 use super::{Fields, NodeView, Sources, Value};
 use crate::node::lifecycle::readiness;
-use crate::node::overview::{Condition, Info, ONLY_VOTER, Overview};
+use crate::node::overview::{Condition, Health, Info, ONLY_VOTER, Overview};
 use crate::node::runtime::payloads::membership::Ready;
 use crate::node::runtime::state::NodeState;
 use crate::node::stats::report::{EngineReport, RaftReport};
@@ -119,7 +119,7 @@ pub fn conclusions(sections: &[(&str, Fields)], view: &NodeView<'_>) -> Fields {
     let names: Vec<&str> = Condition::ALL.iter().filter(holds).map(|it| it.name).collect();
     fields![
         ("health_backup", overview.backup_command().unwrap_or_default()),
-        ("health_status", overview.health().name()),
+        ("health_status", warnings.first().map_or(Health::Ok, |it| it.severity).name()),
         ("health_conditions", names.join(",")),
     ]
 }

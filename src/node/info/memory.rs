@@ -54,7 +54,7 @@ pub fn fields(sources: &Sources<'_>) -> Fields {
         ("used_memory_peak", used_peak),
         ("used_memory_peak_human", human(used_peak)),
         ("used_memory_peak_perc", percent(used, used_peak)),
-        ("mem_clients_normal", sources.counted.buffers.total),
+        ("mem_clients_normal", sources.totals.buffers.total),
         ("mem_clients_slaves", 0),
         ("used_memory_overhead", memory.resident.saturating_sub(used)),
         ("used_memory_dataset", used),

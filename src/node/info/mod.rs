@@ -20,6 +20,8 @@ pub(crate) mod statistics;
 mod value;
 mod view;
 
+use std::cell::OnceCell;
+
 pub(crate) use self::members::replicas;
 pub use self::members::run_id;
 pub(crate) use self::memory::Usage;
@@ -29,6 +31,7 @@ pub use self::value::{Fields, Value};
 pub use self::view::NodeView;
 pub use crate::address::host_and_port;
 use crate::level::Level;
+use crate::node::overview::is_printable_ascii;
 use crate::node::stats::counts::Counted;
 use crate::node::stats::report::{EngineReport, RaftReport};
 
@@ -42,7 +45,14 @@ struct Sources<'a> {
     raft: &'a RaftReport,
     engine: &'a EngineReport,
     view: &'a NodeView<'a>,
-    counted: Counted,
+    totals: Counted,
+    counted: OnceCell<Counted>,
+}
+
+impl Sources<'_> {
+    fn counted(&self) -> &Counted {
+        self.counted.get_or_init(|| counted(self.engine, self.view))
+    }
 }
 
 /// When a section is shown. Asking for it by name always works.
@@ -88,19 +98,21 @@ impl Sections {
         engine: &EngineReport,
         view: &NodeView<'_>,
     ) -> Self {
-        let asks_for = |name: &str| names.iter().any(|asked| asked.as_ref() == name);
+        let asks_for =
+            |name: &str| names.iter().any(|asked| asked.as_ref().eq_ignore_ascii_case(name));
         let default = names.is_empty() || asks_for("default");
         let all = asks_for("all") || asks_for("everything");
         let requested = SECTIONS.iter().filter(|(title, shown, _)| {
             let by_default = default && *shown == Shown::ByDefault;
             let with_all = all && *shown != Shown::ByName;
-            by_default || with_all || asks_for(&title.to_ascii_lowercase())
+            by_default || with_all || asks_for(title)
         });
         let requested: Vec<&str> = requested.map(|(title, ..)| *title).collect();
         let evidence: &[&str] = if requested.contains(&"Health") { &health::EVIDENCE } else { &[] };
         let needed =
             SECTIONS.iter().filter(|it| requested.contains(&it.0) || evidence.contains(&it.0));
-        let sources = Sources { raft, engine, view, counted: counted(engine, view) };
+        let totals = statistics::totals(engine, view);
+        let sources = Sources { raft, engine, view, totals, counted: OnceCell::new() };
         let mut built: Vec<_> = needed.map(|(title, _, build)| (*title, build(&sources))).collect();
         if let Some(at) = built.iter().position(|(title, _)| *title == "Health") {
             let conclusions = health::conclusions(&built, view);
@@ -126,25 +138,37 @@ impl Sections {
     }
 
     pub fn to_text(&self) -> String {
-        let mut text = String::new();
+        let mut text = String::with_capacity(self.0.iter().map(|it| 40 * it.1.len()).sum());
         for (title, fields) in &self.0 {
             if !text.is_empty() {
                 text.push_str("\r\n");
             }
-            text.push_str(&format!("# {title}\r\n"));
+            text.extend(["# ", title, "\r\n"]);
             for (name, value) in fields {
-                // User-supplied text could otherwise forge a field, or control a terminal.
-                for c in format!("{name}:{value}").chars() {
-                    match c {
-                        '\r' | '\n' => text.push(' '),
-                        _ if c.is_control() => text.push_str(&format!("\\x{:02x}", u32::from(c))),
-                        _ => text.push(c),
-                    }
-                }
+                let start = text.len();
+                text.push_str(name);
+                text.push(':');
+                value.write(&mut text).expect("invariant: a string accepts any text");
+                escape_from(&mut text, start);
                 text.push_str("\r\n");
             }
         }
         text
+    }
+}
+
+/// Escapes the control characters from `start` on. User-supplied text could otherwise forge a
+/// field, or control a terminal.
+fn escape_from(text: &mut String, start: usize) {
+    if is_printable_ascii(&text[start..]) {
+        return;
+    }
+    for c in text.split_off(start).chars() {
+        match c {
+            '\r' | '\n' => text.push(' '),
+            _ if c.is_control() => text.push_str(&format!("\\x{:02x}", u32::from(c))),
+            _ => text.push(c),
+        }
     }
 }
 

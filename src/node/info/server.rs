@@ -1,5 +1,6 @@
 //! The INFO sections about the process: server, clients, persistence, CPU and cluster.
 
+use std::sync::LazyLock;
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::value::fields;
@@ -15,10 +16,12 @@ use crate::node::runtime::state::NodeState;
 /// The width of Redis's LRU clock, which counts seconds and wraps around.
 const LRU_CLOCK_BITS: u32 = 24;
 
+static EXECUTABLE: LazyLock<String> =
+    LazyLock::new(|| std::env::current_exe().unwrap_or_default().display().to_string());
+
 pub fn fields(sources: &Sources<'_>) -> Fields {
     let NodeView { shared, settings, unix_ms, .. } = sources.view;
     let uptime = shared.started.elapsed().as_secs();
-    let executable = std::env::current_exe().map(|path| path.display().to_string());
     fields![
         ("redis_version", mode::redis_version(sources.view)),
         // What Redis reports when it is built outside a Git repository.
@@ -42,7 +45,7 @@ pub fn fields(sources: &Sources<'_>) -> Fields {
         ("hz", 1000 / TICK_MS),
         ("configured_hz", sources.view.number("hz")),
         ("lru_clock", unix_ms / 1000 % (1 << LRU_CLOCK_BITS)),
-        ("executable", executable.unwrap_or_default()),
+        ("executable", EXECUTABLE.as_str()),
         ("config_file", settings.file()),
         ("cluster_proof", settings.locks().keys().proof_name()),
         // The net roles take the place of Redis's I/O threads.
@@ -60,8 +63,8 @@ pub fn clients(sources: &Sources<'_>) -> Fields {
     fields![
         ("connected_clients", shared.clients.connected.load(Relaxed)),
         ("maxclients", sources.view.number("maxclients")),
-        ("client_recent_max_input_buffer", sources.counted.buffers.input_max),
-        ("client_recent_max_output_buffer", sources.counted.buffers.output_max),
+        ("client_recent_max_input_buffer", sources.totals.buffers.input_max),
+        ("client_recent_max_output_buffer", sources.totals.buffers.output_max),
         ("blocked_clients", shared.clients.blocked.load(Relaxed)),
         ("tracking_clients", shared.clients.tracking.load(Relaxed)),
         ("pubsub_clients", shared.clients.subscribed.load(Relaxed)),

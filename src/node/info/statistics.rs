@@ -17,7 +17,15 @@ use crate::node::stats::report::{DatabaseReport, EngineReport};
 
 /// The combined counts of the engine and all net roles.
 pub fn counted(engine: &EngineReport, view: &NodeView<'_>) -> Counted {
-    let mut counted = view.shared.observed.counts();
+    with_engine(view.shared.observed.counts(), engine)
+}
+
+/// Like [`counted`], but without the costly statistics of each command.
+pub(super) fn totals(engine: &EngineReport, view: &NodeView<'_>) -> Counted {
+    with_engine(view.shared.observed.add_counts(Counted::without_commands()), engine)
+}
+
+fn with_engine(mut counted: Counted, engine: &EngineReport) -> Counted {
     for (sum, stats) in counted.commands.iter_mut().zip(&engine.commands) {
         sum.add(stats);
     }
@@ -90,7 +98,7 @@ pub(super) fn fields(sources: &Sources<'_>) -> Fields {
         ("tracking_total_prefixes", engine.tracked_prefixes),
         ("io_threaded_reads_processed", 0),
         ("io_threaded_writes_processed", 0),
-        ("total_error_replies", sources.counted.total_errors),
+        ("total_error_replies", sources.totals.total_errors),
         ("client_query_buffer_limit_disconnections", clients.query_limit_closed.load(Relaxed)),
         ("client_output_buffer_limit_disconnections", clients.output_limit_closed.load(Relaxed)),
         // Every node applies every entry, so this includes commands from clients of other nodes.
@@ -99,7 +107,7 @@ pub(super) fn fields(sources: &Sources<'_>) -> Fields {
 }
 
 pub(super) fn commands(sources: &Sources<'_>) -> Fields {
-    let called = sources.counted.commands.iter().enumerate();
+    let called = sources.counted().commands.iter().enumerate();
     let called = called.filter(|(_, stats)| stats.calls + stats.rejected + stats.failed > 0);
     let field = |(slot, stats): (usize, &CommandStats)| {
         let micros = stats.nanos as f64 / 1000.0;
@@ -123,7 +131,7 @@ pub(super) fn latencies(sources: &Sources<'_>) -> Fields {
         let record = wanted.iter().map(|percent| (format!("p{percent}"), micros(*percent)));
         (format!("latency_percentiles_usec_{name}"), Value::Record(record.collect()))
     };
-    sources.counted.timed().map(field).collect()
+    sources.counted().timed().map(field).collect()
 }
 
 pub(super) fn errors(sources: &Sources<'_>) -> Fields {
@@ -132,7 +140,7 @@ pub(super) fn errors(sources: &Sources<'_>) -> Fields {
         let code = code.replace(['#', ':'], "_");
         (format!("errorstat_{code}"), fields![("count", *count)].into())
     };
-    sources.counted.errors.iter().map(field).collect()
+    sources.totals.errors.iter().map(field).collect()
 }
 
 pub(super) fn keyspace(sources: &Sources<'_>) -> Fields {

@@ -54,22 +54,32 @@ impl Value {
         let Self::Record(parts) = self else { return None };
         parts.iter().find(|(part, _)| part == name).map(|(_, value)| value)
     }
-}
 
-impl fmt::Display for Value {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+    /// Avoids the formatting machinery where it can, since INFO has hundreds of values.
+    pub(super) fn write(&self, out: &mut impl fmt::Write) -> fmt::Result {
         match self {
-            Self::Integer(number) => write!(out, "{number}"),
+            Self::Integer(number) => match i64::try_from(*number) {
+                Ok(number) => out.write_str(itoa::Buffer::new().format(number)),
+                Err(_) => write!(out, "{number}"),
+            },
             Self::Float { value, decimals } => write!(out, "{value:.decimals$}"),
             Self::Flag(is_set) => out.write_str(if *is_set { "yes" } else { "no" }),
             Self::Link(is_up) => out.write_str(if *is_up { "up" } else { "down" }),
             Self::Text(text) => out.write_str(text),
             Self::Record(parts) => {
                 parts.iter().enumerate().try_for_each(|(position, (name, value))| {
-                    write!(out, "{}{name}={value}", if position == 0 { "" } else { "," })
+                    let head = [if position == 0 { "" } else { "," }, name, "="];
+                    head.into_iter().try_for_each(|text| out.write_str(text))?;
+                    value.write(out)
                 })
             }
         }
+    }
+}
+
+impl fmt::Display for Value {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.write(out)
     }
 }
 

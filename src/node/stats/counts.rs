@@ -73,6 +73,17 @@ impl Default for Counted {
         Self {
             commands: vec![CommandStats::default(); stat_count()],
             histograms: vec![None; stat_count()],
+            ..Self::without_commands()
+        }
+    }
+}
+
+impl Counted {
+    /// Sums only errors and buffers.
+    pub(crate) fn without_commands() -> Self {
+        Self {
+            commands: Vec::new(),
+            histograms: Vec::new(),
             errors: BTreeMap::new(),
             total_errors: 0,
             buffers: BufferSizes::default(),

@@ -137,7 +137,10 @@ impl Observed {
 
     /// The combined counts of all net roles.
     pub fn counts(&self) -> counts::Counted {
-        let mut counted = counts::Counted::default();
+        self.add_counts(counts::Counted::default())
+    }
+
+    pub(crate) fn add_counts(&self, mut counted: counts::Counted) -> counts::Counted {
         for net in lock(&self.nets).iter() {
             net.add_to(&mut counted);
         }
