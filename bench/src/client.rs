@@ -11,7 +11,7 @@ use mayfly_loadgen::server::info_field;
 
 use crate::error::{Error, Result};
 
-const TIMEOUT: Duration = Duration::from_secs(30);
+pub const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
@@ -65,7 +65,13 @@ impl Client {
 
     /// Like [`Client::call`], for a reply that is a binary string.
     pub fn call_for_bytes(&mut self, args: &[&str]) -> Result<Vec<u8>, ClientError> {
-        match self.connection.call(args).map_err(|error| ClientError::at(self.port, error))? {
+        self.queue(args);
+        self.send()?;
+        self.receive_bytes()
+    }
+
+    pub fn receive_bytes(&mut self) -> Result<Vec<u8>, ClientError> {
+        match self.connection.receive().map_err(|error| ClientError::at(self.port, error))? {
             Reply::Bulk(bytes) => Ok(bytes),
             other => Err(ClientError::Unexpected { port: self.port, line: format!("{other:?}") }),
         }
@@ -73,7 +79,11 @@ impl Client {
 
     /// Queues a command for [`Client::send`].
     pub fn queue(&mut self, args: &[&str]) {
-        let arguments: Vec<&[u8]> = args.iter().map(|arg| arg.as_bytes()).collect();
+        self.queue_bytes(args);
+    }
+
+    pub fn queue_bytes(&mut self, args: &[impl AsRef<[u8]>]) {
+        let arguments: Vec<&[u8]> = args.iter().map(AsRef::as_ref).collect();
         self.request.extend(client::encode(&arguments));
     }
 

@@ -100,6 +100,8 @@ pub enum Error {
     Prepare { name: &'static str, source: io::Error },
     #[error("no row has '{0}' in its name")]
     NoRow(String),
+    #[error("the cost grows faster than the size: {}", .0.join("; "))]
+    Superlinear(Vec<String>),
     #[error("no client has done any work")]
     Nothing,
 }

@@ -7,6 +7,7 @@
 mod cache;
 mod client;
 mod cluster;
+mod commands;
 mod compare;
 mod consensus;
 mod error;
@@ -25,6 +26,7 @@ mod memory;
 mod meter;
 mod micro;
 mod peers;
+mod pipeline;
 mod probe;
 mod process;
 mod redis_benchmark;
@@ -66,6 +68,12 @@ enum Command {
     /// includes handshakes in its rates and latencies; --loadgen does not. CPU time includes
     /// connecting, so use --seconds 5 with thousands of clients.
     Compare(Box<compare::Options>),
+    /// Compare the CPU time of every data command with Redis and Valkey, at several sizes
+    ///
+    /// The calls are the samples of the command table. Each is pipelined to a lone node, and runs
+    /// once on each of many copies of its keys. If neither peer accepts a call, its cost must not
+    /// grow over three times as fast as the size, or the exit status is 1.
+    Commands(commands::Options),
     /// Run one process of the relay floor, which `compare` starts
     #[command(hide = true)]
     Floor(floor::Options),
@@ -80,6 +88,8 @@ enum Command {
     /// that data, with the settings that favour redis-server, and then log compaction alone. Use
     /// `--keys` on smaller machines.
     Join(join::Options),
+    /// Compare the CPU time of a join with that of Redis's full sync, for each data type
+    Sync(join::sync::Options),
     /// Kill, stop and pause nodes, and measure the pause that clients see
     Failover(failover::Options),
     /// Run microbenchmarks of consensus, parsing and the keyspace
@@ -137,10 +147,12 @@ fn main() -> ExitCode {
     process::allow_all_files();
     let outcome = match command {
         Command::Compare(options) => compare::run(&options),
+        Command::Commands(options) => commands::run(&options),
         Command::Floor(options) => floor::run(&options).map_err(error::Error::Floor),
         Command::Guard(options) => guard::run(&options),
         Command::Instructions(options) => instructions::run(&options),
         Command::Join(options) => join::run(&options),
+        Command::Sync(options) => join::sync::run(&options),
         Command::Failover(options) => failover::run(&options),
         Command::Micro(options) => micro::run(&options),
         Command::Core(options) => consensus::run(&options),

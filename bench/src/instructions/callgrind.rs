@@ -140,17 +140,20 @@ fn connect(port: u16, lockstep: &mut Lockstep) -> Result<Client> {
 
 fn run(client: &mut Client, workload: &Workload, lockstep: &mut Lockstep) -> Result<()> {
     let Workload { setup, keyspace, requests, pipeline, .. } = *workload;
-    let setup_reply =
-        if setup.is_empty() { String::new() } else { lockstep.call(client, setup)? };
+    let mut reply =
+        if setup.is_empty() { Vec::new() } else { lockstep.call(client, setup)?.into_bytes() };
     let phases = [(0..keyspace, START_COUNT), (keyspace..keyspace + requests, WRITE_PROFILE)];
     for (Range { start, end }, order) in phases {
         for first in (start..end).step_by(pipeline) {
             let count = (end - first).min(pipeline as u64);
             for position in first..first + count {
-                let arguments = workload.arguments(position, &setup_reply);
-                client.queue(&arguments.iter().map(String::as_str).collect::<Vec<_>>());
+                client.queue_bytes(&workload.arguments(position, &reply));
             }
             lockstep.exchange(client, count)?;
+        }
+        if let Some(key) = workload.dumped.filter(|_| order == START_COUNT) {
+            client.queue(&["DUMP", key]);
+            reply = lockstep.exchange_with(client, Client::receive_bytes)?;
         }
         lockstep.order(order)?;
     }

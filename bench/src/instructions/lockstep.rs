@@ -63,12 +63,20 @@ impl Lockstep {
 
     /// Sends the client's `count` queued requests, and returns the last reply.
     pub fn exchange(&mut self, client: &mut Client, count: u64) -> Result<String> {
+        self.exchange_with(client, |it| (0..count).try_fold(String::new(), |_, _| it.receive()))
+    }
+
+    /// Sends the client's queued requests, and lets `receive` read the replies.
+    pub fn exchange_with<T: Send>(
+        &mut self,
+        client: &mut Client,
+        receive: impl FnOnce(&mut Client) -> Result<T, ClientError> + Send,
+    ) -> Result<T> {
         client.send()?;
         self.advance(STEP)?;
-        let (sender, outcome) = mpsc::channel::<Result<String, ClientError>>();
+        let (sender, outcome) = mpsc::channel();
         thread::scope(|scope| {
-            scope
-                .spawn(|| sender.send((0..count).try_fold(String::new(), |_, _| client.receive())));
+            scope.spawn(|| sender.send(receive(client)));
             loop {
                 match outcome.recv_timeout(STALL) {
                     Ok(reply) => return Ok(reply?),

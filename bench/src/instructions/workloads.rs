@@ -10,6 +10,8 @@ pub struct Workload {
     pub setup: &'static [&'static str],
     /// Sent for each number before the count starts. The default is `request`.
     pub fill: Option<&'static str>,
+    /// A key whose DUMP replaces the reply to `setup` after the fill.
+    pub dumped: Option<&'static str>,
     pub request: &'static str,
     pub keyspace: u64,
     /// The counted requests use numbers that `fill` has not used.
@@ -52,9 +54,11 @@ const LIBRARY: &str = "#!lua name=limits
 const SET: &str = "SET key:# xxx";
 const HSET: &str = "HSET myhash element:# xxx";
 const JSON_SET: &str = "JSON.SET key:# . {}";
+/// Enough elements for the dense encoding.
+const PFADD: &str = "PFADD k a# b# c# d# e# f# g# h#";
 const ZADD: &str = "ZADD myzset % element:#";
 
-pub const ALL: [Workload; 23] = [
+pub const ALL: [Workload; 34] = [
     plain("set", SET),
     Workload { grows: true, ..plain("set-new", SET) },
     replicated("set-p16", SET, 16),
@@ -84,7 +88,33 @@ pub const ALL: [Workload; 23] = [
         setup: &["FUNCTION", "LOAD", LIBRARY],
         ..small("fcall", "FCALL limit 1 key:# 60", 50)
     },
+    filled("scan", SET, "SCAN 0"),
+    filled("randomkey", SET, "RANDOMKEY"),
+    restore("restore-hash", "HSET k element:# xxx"),
+    restore("restore-set", "SADD k element:#"),
+    restore("restore-zset", "ZADD k % element:#"),
+    filled("pfcount", PFADD, "PFCOUNT k"),
+    Workload { requests: 100, ..filled("pfmerge", PFADD, "PFMERGE union k") },
+    bitmap("bitcount", "BITCOUNT k"),
+    bitmap("bitop", "BITOP AND result k k"),
+    Workload { keyspace: 2, requests: 50, ..small("info", "INFO", 1) },
+    small("config-get", "CONFIG GET maxmemory", 50),
 ];
+
+const fn filled(name: &'static str, fill: &'static str, request: &'static str) -> Workload {
+    Workload { fill: Some(fill), requests: 1000, ..small(name, request, 50) }
+}
+
+const fn restore(name: &'static str, fill: &'static str) -> Workload {
+    let base = filled(name, fill, "RESTORE copy 0 @ REPLACE");
+    Workload { dumped: Some("k"), keyspace: 100, pipeline: 10, requests: 200, ..base }
+}
+
+/// The bitmap is large enough to be kept in chunks.
+const fn bitmap(name: &'static str, request: &'static str) -> Workload {
+    let setup = &["SETBIT", "k", "9999999", "1"];
+    Workload { setup, keyspace: 5, requests: 20, ..small(name, request, 5) }
+}
 
 /// A workload that grows doubles its data, so it pays the amortized cost of resizing.
 const fn plain(name: &'static str, request: &'static str) -> Workload {
@@ -93,6 +123,7 @@ const fn plain(name: &'static str, request: &'static str) -> Workload {
         name,
         setup: &[],
         fill: None,
+        dumped: None,
         request,
         keyspace,
         grows: false,
@@ -114,19 +145,19 @@ const fn replicated(name: &'static str, request: &'static str, pipeline: usize) 
 
 impl Workload {
     /// The arguments of the request at `position`. The first `keyspace` positions are the fill.
-    pub fn arguments(&self, position: u64, setup_reply: &str) -> Vec<String> {
+    pub fn arguments(&self, position: u64, setup_reply: &[u8]) -> Vec<Vec<u8>> {
         let is_fill = position < self.keyspace;
         let first = if self.grows && !is_fill { self.keyspace } else { 0 };
         // Multiplying by a prime visits each number once, in a scattered order.
         let scattered = position * 2_654_435_761;
         let expand = |argument: &str| match (argument, argument.strip_suffix('#')) {
             ("%", _) => (scattered % 1_000_003).to_string(),
-            ("@", _) => setup_reply.to_owned(),
             ("$", _) => "x".repeat(1024),
             ("{}", _) => fill::cart(position as u32, 15),
             (_, Some(prefix)) => format!("{prefix}{:012}", first + scattered % self.keyspace),
             _ => argument.to_owned(),
         };
+        let expand = |it| if it == "@" { setup_reply.to_vec() } else { expand(it).into_bytes() };
         self.fill.filter(|_| is_fill).unwrap_or(self.request).split(' ').map(expand).collect()
     }
 }

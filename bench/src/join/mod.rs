@@ -9,6 +9,7 @@ mod compaction;
 mod contender;
 mod observe;
 mod report;
+pub mod sync;
 
 use std::time::Duration;
 

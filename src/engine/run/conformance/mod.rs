@@ -4,6 +4,7 @@
 //! new command or type without being edited.
 
 mod backups;
+mod benchmark;
 mod cases;
 mod copies;
 mod memory;

@@ -70,7 +70,7 @@ pub fn fixtures() -> impl Iterator<Item = &'static str> {
 }
 
 /// A short string, and then the last fixture of each data type that has a large form.
-fn one_of_each_type() -> Vec<&'static str> {
+pub fn one_of_each_type() -> Vec<&'static str> {
     let type_of = |it| filled(it, COMPACT).keyspace.peek(0, b"k").unwrap().value.type_name();
     let by_type: BTreeMap<_, _> =
         fixtures().filter(|it| it.contains("{}")).map(|it| (type_of(it), it)).collect();

@@ -1,0 +1,163 @@
+//! Compares the CPU time of every data command on a lone node with that of Redis and Valkey.
+
+mod rows;
+
+use std::time::Duration;
+use std::{fs, thread};
+
+use clap::{Args, value_parser};
+
+use crate::client::{Client, ClientError};
+use crate::cluster::Cluster;
+use crate::error::{Error, Result};
+use crate::interrupt;
+use crate::peers::PeerOptions;
+use crate::pipeline::Pipeline;
+use crate::server::Endpoint;
+use crate::stats::Summary;
+use crate::table::Table;
+use rows::{DUMP, Row, request};
+
+/// The ratio to the cheaper peer above which a row is listed.
+const RATIO_MAX: f64 = 1.3;
+
+/// How much faster than the size the cost may grow, to allow for noise and cache misses.
+const GROWTH_SLACK: f64 = 3.0;
+
+/// The kernel adds a thread's latest CPU time only when the thread sleeps.
+const SETTLING_TIME: Duration = Duration::from_millis(1);
+
+#[derive(Args)]
+pub struct Options {
+    /// Measure only the rows with this text in their name
+    #[arg(long, value_name = "TEXT")]
+    only: Option<String>,
+    /// Numbers of elements in each key
+    #[arg(long, value_delimiter = ',', default_value = "10,100,1000")]
+    #[arg(value_parser = value_parser!(u32).range(3..=10_000))]
+    sizes: Vec<u32>,
+    /// Calls per measurement, each on its own copy of the keys
+    #[arg(long, default_value_t = 200, value_parser = value_parser!(u32).range(1..=2000))]
+    calls: u32,
+    /// Interleaved measurements, of which the median counts
+    #[arg(long, default_value_t = 3, value_parser = value_parser!(u32).range(1..))]
+    rounds: u32,
+    /// Also list the rows that take at most 1.3 times the CPU time of the cheaper peer
+    #[arg(long)]
+    all: bool,
+    #[command(flatten)]
+    peers: PeerOptions,
+}
+
+/// Microseconds per call.
+struct Measured {
+    name: String,
+    size: u32,
+    own: f64,
+    /// `None` for a peer that refuses the call.
+    peers: [Option<f64>; 2],
+}
+
+impl Measured {
+    fn ratio(&self) -> Option<f64> {
+        self.peers.into_iter().flatten().reduce(f64::min).map(|best| self.own / best)
+    }
+
+    fn outgrows(&self, other: &Self) -> bool {
+        let growth = f64::from(self.size) / f64::from(other.size);
+        growth > 1.0 && self.own > other.own * growth * GROWTH_SLACK
+    }
+}
+
+pub fn run(options: &Options) -> Result<()> {
+    let only = options.only.clone().unwrap_or_default();
+    let rows = Vec::from_iter(rows::all().filter(|row| row.name().contains(&only)));
+    if rows.is_empty() {
+        return Err(Error::NoRow(only));
+    }
+    let [redis, valkey] = options.peers.find()?;
+    let peers = [redis.start()?, valkey.start()?];
+    let cluster = Cluster::start_with(1, "--bind 127.0.0.1 --layout folded")?;
+    let servers = [cluster.roles()?.0, peers[0].endpoint, peers[1].endpoint];
+    let (mut all, mut superlinear) = (Vec::new(), Vec::new());
+    for row in rows {
+        let sizes = if row.has_size() { &options.sizes[..] } else { &[1] };
+        let measured: Result<Vec<_>> =
+            sizes.iter().map(|size| measure(servers, &row, *size, options)).collect();
+        let measured = measured.map_err(|error| Error::Load(row.name(), error.into()))?;
+        let mut unmatched = measured.iter().filter(|it| it.ratio().is_none());
+        if unmatched.any(|it| measured.iter().any(|other| it.outgrows(other))) {
+            superlinear.push(row.name());
+        }
+        all.extend(measured);
+    }
+    report(all, [&redis.name, &valkey.name], options.all);
+    if superlinear.is_empty() { Ok(()) } else { Err(Error::Superlinear(superlinear)) }
+}
+
+fn measure(servers: [Endpoint; 3], row: &Row, size: u32, options: &Options) -> Result<Measured> {
+    let mut samples = <[Vec<f64>; 3]>::default();
+    let setup = [vec![request("FLUSHALL", 0, b"")], row.fill(size), row.copies(options.calls)];
+    for round in 0..options.rounds {
+        for (server, samples) in servers.into_iter().zip(&mut samples) {
+            interrupt::check()?;
+            if round > 0 && samples.is_empty() {
+                continue;
+            }
+            match sample(server, &setup, row.call, options.calls) {
+                Err(Error::Client(ClientError::Refused { .. })) if server != servers[0] => {}
+                micros => samples.push(micros?),
+            }
+        }
+    }
+    let [own, peers @ ..] = samples.map(|it| Some(Summary::of(it)?.median));
+    Ok(Measured { name: row.name(), size, own: own.ok_or(Error::Nothing)?, peers })
+}
+
+fn sample(server: Endpoint, setup: &[Vec<Vec<u8>>], call: &str, count: u32) -> Result<f64> {
+    let mut pipeline = Pipeline::connect(server.port)?;
+    setup.iter().try_for_each(|requests| pipeline.run(requests))?;
+    let dump = if call.contains(DUMP) {
+        Client::connect(server.port)?.call_for_bytes(&["DUMP", "0:k"])?
+    } else {
+        Vec::new()
+    };
+    let calls = Vec::from_iter((1..=count).map(|prefix| request(call, prefix, &dump)));
+    let before = cpu_nanos(server.pid)?;
+    pipeline.run(&calls)?;
+    Ok(cpu_nanos(server.pid)?.saturating_sub(before) as f64 / 1000.0 / f64::from(count))
+}
+
+/// Sums the scheduler's statistics of all threads, because clock ticks are too coarse.
+fn cpu_nanos(pid: u32) -> Result<u64> {
+    thread::sleep(SETTLING_TIME);
+    let threads = fs::read_dir(format!("/proc/{pid}/task")).map_err(|_| Error::Gone)?.flatten();
+    let stats = threads.filter_map(|it| fs::read_to_string(it.path().join("schedstat")).ok());
+    let nanos = stats.filter_map(|it| it.split(' ').next()?.parse::<u64>().ok());
+    Some(nanos.sum()).filter(|sum| *sum > 0).ok_or(Error::NoCpuTime)
+}
+
+fn report(mut all: Vec<Measured>, [redis, valkey]: [&str; 2], lists_all: bool) {
+    all.sort_by(|a, b| b.ratio().unwrap_or(0.0).total_cmp(&a.ratio().unwrap_or(0.0)));
+    let slow = all.partition_point(|it| it.ratio() > Some(RATIO_MAX));
+    let mut table = Table::new(&["CPU µs per call", "size", redis, valkey, "mayfly", "ratio"]);
+    for it in if lists_all { &all[..] } else { &all[..slow] } {
+        let numbers = [it.peers[0], it.peers[1], Some(it.own), it.ratio()];
+        let cells = numbers.map(|number| number.map_or("-".to_owned(), |it| format!("{it:.2}")));
+        table.push([it.name.clone(), it.size.to_string()].into_iter().chain(cells).collect());
+    }
+    print!("{}", table.to_text());
+    let ratios = all.iter().filter_map(Measured::ratio);
+    let count = ratios.clone().count();
+    if let Some(Summary { median, .. }) = Summary::of(ratios) {
+        println!("The median of {count} ratios is {median:.2}, and {slow} are above {RATIO_MAX}.");
+    }
+    println!("Neither peer accepts the other {} rows.", all.len() - count);
+}
+
+#[test]
+fn only_a_cost_that_grows_faster_than_the_size_is_reported() {
+    let at = |size, own| Measured { name: String::new(), size, own, peers: [None; 2] };
+    assert!(at(100, 100.0).outgrows(&at(10, 1.0)));
+    assert!(!at(100, 15.0).outgrows(&at(10, 1.0)) && !at(10, 1.0).outgrows(&at(100, 1.0)));
+}
