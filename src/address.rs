@@ -1,6 +1,7 @@
 //! Addresses of the form `host:port`, in which an IPv6 host has brackets.
 
 use std::fmt::Display;
+use std::ops::Range;
 
 pub fn split(address: &str) -> Option<(&str, u16)> {
     let (host, port) = address.rsplit_once(':')?;
@@ -27,4 +28,11 @@ pub fn join(host: &str, port: impl Display) -> String {
 pub fn unbracketed(host: &str) -> &str {
     let inner = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
     inner.filter(|inner| inner.contains(':')).unwrap_or(host)
+}
+
+/// The part of a text with URLs that may hold a password. It ends at the last `@`, so that it also
+/// covers a password whose special characters are not percent-encoded.
+pub fn userinfo(text: &[u8]) -> Option<Range<usize>> {
+    let start = text.windows(3).position(|it| it == b"://")? + 3;
+    Some(start..text.iter().rposition(|it| *it == b'@')?).filter(|it| !it.is_empty())
 }

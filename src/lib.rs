@@ -28,6 +28,8 @@
 //! - [`raft`]: Raft for nodes without a disk, as a state machine that does no I/O.
 //! - [`numbers`]: the ids, log positions and times that it uses.
 //!
+//! They also keep [`main()`], which is the whole `mayfly` program.
+//!
 //! The other modules are public only for the binaries and tests of this repository. They are hidden
 //! from the documentation and may change.
 
@@ -43,10 +45,9 @@ mod address;
 pub mod attachment;
 #[doc(hidden)]
 pub mod backup;
-mod backup_folder;
+mod cli;
 pub mod client;
 mod cold_sort;
-mod cold_start;
 #[doc(hidden)]
 pub mod config;
 #[doc(hidden)]
@@ -58,9 +59,6 @@ mod hashing;
 pub mod level;
 #[doc(hidden)]
 pub mod limits;
-#[doc(hidden)]
-#[allow(clippy::print_stderr, clippy::print_stdout)]
-pub mod local;
 #[doc(hidden)]
 pub mod logging;
 #[cfg(doc)]
@@ -74,8 +72,6 @@ pub mod raft;
 #[doc(hidden)]
 pub mod random;
 #[doc(hidden)]
-pub mod reshard;
-#[doc(hidden)]
 pub mod resp;
 #[doc(hidden)]
 pub mod shard;
@@ -85,11 +81,13 @@ pub mod shared_bytes;
 pub mod signals;
 #[doc(hidden)]
 pub mod snapshot;
-#[doc(hidden)]
-pub mod status;
 mod sys;
 #[doc(hidden)]
 pub mod text_file;
 #[doc(hidden)]
 pub mod tls;
 mod wire;
+
+#[doc(hidden)]
+pub use self::cli::compat::{local, reshard, status};
+pub use self::cli::main;

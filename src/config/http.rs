@@ -111,7 +111,7 @@ const LOCAL_OFFSET: u16 = 20_000;
 
 /// Gives each node of a local cluster a preferred HTTP port, so that a port conflict cannot prevent
 /// it from starting.
-pub(super) fn prefer_ports(nodes: &mut [NodeConfig]) {
+pub(crate) fn prefer_ports(nodes: &mut [NodeConfig]) {
     let taken: Vec<u16> = nodes
         .iter()
         .flat_map(|it| [it.plain_port, it.tls_port, it.cluster_port, it.sentinel_port])

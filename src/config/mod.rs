@@ -1,16 +1,11 @@
-//! Turns the command line and the configuration file into a validated [`NodeConfig`]. No other
-//! module uses clap.
+//! Turns a node's command line and configuration file into a validated [`NodeConfig`].
 
 pub mod acl_file;
 mod announce;
-mod backup;
-mod certificates;
-pub mod cli;
 mod clients;
-mod compat;
 mod databases;
 mod defrag;
-mod directives;
+pub(crate) mod directives;
 mod exposure;
 mod file;
 mod foreign;
@@ -18,25 +13,20 @@ mod general;
 mod housekeeping;
 mod http;
 mod ignored;
-mod import;
 mod memory;
 mod migration;
+pub(crate) mod options;
 mod peers;
 pub mod raw;
-mod remedies;
 mod renames;
-mod restore;
 mod rewrite;
 mod secrets;
 mod settings;
-mod shard_command;
 mod sharding;
-mod short_help;
-mod status;
 #[cfg(test)]
 mod stock;
 mod tls;
-mod units;
+pub(crate) mod units;
 mod value;
 
 use std::net::IpAddr;
@@ -50,32 +40,30 @@ use acl_file::UserLines;
 use announce::Advertised;
 use peers::{Own, PeerList};
 
-pub use backup::BackupCommand;
 pub use clients::MovingEndpoint;
-pub use compat::ShardCommand;
 pub use defrag::DefragSettings;
 pub use directives::{
     Change, DIRECTIVES, Directive, Effect, Section, is_of_cluster, value_for_log,
 };
 pub use file::FileError;
 pub use foreign::module_parameters;
+pub(crate) use http::prefer_ports;
 pub use http::{HttpConfig, HttpPort};
-pub(crate) use import::{Compare, ImportSource, ImportTask};
 pub use peers::{ListError, PeersError};
-pub(crate) use remedies::Remedy;
 pub use renames::{RenameError, Renames};
-pub(crate) use restore::{Existing, RestoreAction, RestoreTask};
 pub use rewrite::{RewriteError, rewrite};
+pub(crate) use secrets::given_arguments;
 pub use secrets::{command_line, is_secret};
 pub(crate) use settings::ClusterOption;
 pub use settings::{SettingError, Settings, Tunables};
-pub use shard_command::{Goal, NewShard, ShardJob};
-pub(crate) use shard_command::{Measure, Task};
 pub use sharding::ShardOptions;
-pub use status::StatusConfig;
 pub use value::{
     BindAddress, Conflict, HostPort, Kind, OutputLimit, OutputLimits, Presence, ValueError,
     percentiles,
+};
+
+pub use crate::cli::compat::{
+    BackupCommand, Goal, NewShard, ShardCommand, ShardJob, StatusConfig, cli,
 };
 
 /// Default offset of the cluster port from the client port, as in Redis Cluster.
@@ -324,6 +312,32 @@ impl NodeConfig {
     pub fn unix_socket(&self) -> Option<(&Path, u32)> {
         let path = Some(self.settings.text("unixsocket")).filter(|path| !path.is_empty())?;
         Some((Path::new(path), self.settings.unix_mode()?))
+    }
+}
+
+impl Settings {
+    /// Reads a node's file without the checks that need its command line or its machine.
+    pub(crate) fn of_file(path: &Path) -> Result<Self, ConfigError> {
+        let mut settings = Self::default();
+        file::read(path, &mut settings)?;
+        settings.load_keys()?;
+        Ok(settings)
+    }
+
+    /// Where a tool reaches the node that has these settings.
+    pub(crate) fn client_address(&self) -> Result<HostPort, ConfigError> {
+        let port = narrow(self, if self.announces_tls() { "tls-port" } else { "port" });
+        if port == 0 {
+            return Err(ConfigError::NoPort);
+        }
+        match announce::advertised(self, self.addresses("bind")[0].ip, port, 0) {
+            // The node's command line has its announced address, but it listens on loopback too.
+            Err(ConfigError::AnnounceNeeded(wildcard)) => {
+                let host = if wildcard.is_ipv4() { "127.0.0.1" } else { "::1" };
+                Ok(HostPort { host: host.to_owned(), port })
+            }
+            advertised => Ok(advertised?.client),
+        }
     }
 }
 

@@ -1,11 +1,13 @@
-//! Identifies directives that hold secrets, and hides their values from the process list.
+//! Identifies directives that hold secrets, and hides all secrets from the process list.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
-use std::sync::LazyLock;
+use std::sync::OnceLock;
 
 use super::directives::{DIRECTIVES, find};
-use crate::sys;
+use crate::{address, sys};
+
+static GIVEN: OnceLock<Vec<OsString>> = OnceLock::new();
 
 /// Whether the value of a directive is, or can contain, a password.
 pub fn is_secret(name: &[u8]) -> bool {
@@ -20,7 +22,7 @@ pub fn is_secret(name: &[u8]) -> bool {
 ///
 /// Precondition: the first call comes before there is a second thread.
 pub fn command_line() -> &'static [OsString] {
-    static GIVEN: LazyLock<Vec<OsString>> = LazyLock::new(|| {
+    GIVEN.get_or_init(|| {
         let given: Vec<OsString> = std::env::args_os().collect();
         let words: Vec<&[u8]> = given.iter().map(|word| word.as_bytes()).collect();
         let (before, after) = (words.join(&0), concealed(&words).join(&0));
@@ -29,8 +31,12 @@ pub fn command_line() -> &'static [OsString] {
             unsafe { sys::overwrite_command_line(&before, &after) };
         }
         given
-    });
-    &GIVEN
+    })
+}
+
+/// Like [`command_line`], but safe on any thread: it is empty until that has been called.
+pub(crate) fn given_arguments() -> &'static [OsString] {
+    GIVEN.get().map_or(&[], Vec::as_slice)
 }
 
 /// The arguments, with each byte of a secret replaced by `*`.
@@ -42,7 +48,7 @@ fn concealed(words: &[&[u8]]) -> Vec<Vec<u8>> {
         if let Some(option) = word.strip_prefix(b"--") {
             let name = option.split(|byte| *byte == b'=').next().unwrap_or_default();
             values = match shown.get_mut("--=".len() + name.len()..) {
-                _ if !is_secret(name) => 0,
+                _ if !is_secret(name) && name != b"pass" && name != b"source-pass" => 0,
                 Some(value) => {
                     value.fill(b'*');
                     0
@@ -53,7 +59,10 @@ fn concealed(words: &[&[u8]]) -> Vec<Vec<u8>> {
         } else if values > 0 {
             values -= 1;
             shown.fill(b'*');
+        } else if *word == b"-a" {
+            values = 1;
         }
+        shown[address::userinfo(word).unwrap_or_default()].fill(b'*');
         shown
     };
     words.iter().map(conceal).collect()
@@ -69,6 +78,8 @@ fn only_secrets_are_concealed() {
         ),
         ("--raft.cluster-password ab --init", "--raft.cluster-password ** --init"),
         ("--loadmodule a.so k v --name n", "--loadmodule **** * * --name n"),
+        ("-u redis://a:b@c --address=rediss://:@/@h", "-u redis://***@c --address=rediss://***@h"),
+        ("-a b --pass c --source-pass=d redis://e", "-a * --pass * --source-pass=* redis://e"),
         ("--cluster-secret-file path -- x", "--cluster-secret-file path -- x"),
     ] {
         let words: Vec<&[u8]> = given.split(' ').map(str::as_bytes).collect();

@@ -39,7 +39,7 @@ const BINARY_SIZES: [(&str, i64); 4] =
 impl Unit {
     /// Converts a value with a suffix to a bare number of this unit. Any other text is returned
     /// unchanged, for the parser to accept or refuse.
-    pub(super) fn convert(self, text: &str) -> Result<Cow<'_, str>, NotWhole> {
+    pub(crate) fn convert(self, text: &str) -> Result<Cow<'_, str>, NotWhole> {
         let number = match self.microseconds() {
             _ if text.ends_with(|last: char| last.is_ascii_digit()) => None,
             None => parse_scaled(text.strip_suffix(['b', 'B']).unwrap_or(text), &BINARY_SIZES)

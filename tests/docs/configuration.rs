@@ -107,8 +107,9 @@ fn subcommands() -> String {
     let all: String =
         root.get_subcommands().filter(|it| it.get_name() != "node").map(section).collect();
     format!(
-        "{all}\n## Connection options\n\nFor the commands that connect to a cluster:\n\n{}",
-        table(shared)
+        "{all}\n## Connection options\n\nFor the commands that connect to a cluster:\n\n{}\n{}",
+        table(shared),
+        include_str!("connection.in")
     )
 }
 

@@ -17,15 +17,16 @@ tests_of() {
     src/raft/slow/*) echo raft_sim=slow:: mayfly=node::cores:: cluster=slow_members:: ;;
     src/raft/* | tests/consensus/*) echo raft_scenarios raft_script raft_sim=all_scenarios ;;
     src/shard/*) echo shard_model cluster=shards::migration ;;
-    src/node/sharding/* | src/reshard/*) echo cluster=shards::{migration,reshard,start} ;;
+    src/node/sharding/* | src/cli/@(shard|job)/*) echo cluster=shards::{migration,reshard,start} ;;
     src/node/net_role/* | src/net/*) echo cluster={protocol,pipelines,replies,links}:: ;;
     src/node/@(apply_role|raft_role|cores|runtime)/*)
         echo mayfly=node::cores:: cluster={failover,blocking,slow_requests}:: ;;
     src/node/@(commands|session)/*) echo coverage cluster={clients,transactions}::folded ;;
     src/node/@(bootstrap|lifecycle|recovery)/*) echo cluster={bootstrap,stop,recovery}:: ;;
     src/node/memory/*) echo cluster={backstop,node_limit}:: ;;
-    src/node/@(import|export)/* | src/backup/*) echo cluster=data::{import,backup,restore} ;;
-    src/config/* | src/main.rs | tests/cluster/cli.rs) echo cli coverage ;;
+    src/node/@(import|export)/* | src/backup/* | src/cli/@(backup|import|restore)/*)
+        echo cluster=data::{import,backup,restore} ;;
+    src/@(cli|config)/* | src/main.rs | tests/cluster/cli.rs) echo cli coverage ;;
     src/*/*) ;;
     src/* | Cargo.*) echo mayfly ;;
     tests/cluster/@(access_control|monitoring)/*) cut -d/ -f3 <<<"$1" ;;

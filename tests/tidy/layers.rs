@@ -9,7 +9,7 @@ use crate::{root, tracked};
 
 /// The layers within a module, lowest first. Those that share a layer may import each other.
 const LAYERS: [(&str, &[&str]); 3] = [
-    ("", &["shard", "raft engine", "wire", "snapshot", "net", "node"]),
+    ("", &["shard", "raft engine", "wire", "snapshot", "net", "backup", "node", "cli"]),
     (
         "engine::",
         &["base", "types", "keyspace", "command", "state", "export", "handlers script", "run"],
@@ -31,7 +31,7 @@ const LAYERS: [(&str, &[&str]); 3] = [
 ];
 
 /// The children of these modules have no import cycles.
-const ACYCLIC: [&str; 2] = ["", "node::"];
+const ACYCLIC: [&str; 3] = ["", "cli::", "node::"];
 
 /// Within each group, no module imports another.
 const INDEPENDENT: [(&str, &[&str]); 2] =

@@ -11,9 +11,9 @@ const COLUMNS_MAX: usize = 100;
 pub const PURE: [&str; 19] = [
     "src/address.rs",
     "src/cold_sort.rs",
-    "src/cold_start/",
+    "src/backup/cold_start/",
     "src/raft/",
-    "src/reshard/plan/",
+    "src/cli/shard/plan/",
     "src/shard/",
     "src/engine/",
     "src/snapshot/",

@@ -168,7 +168,7 @@ fn tests_run_and_do_not_sleep() {
     let inner = "//! A.\n#[cfg(test)]\nmod tests { fn f() { thread::sleep(second); } }\n";
     assert_eq!(broken("src/a.rs", inner).len(), 1);
     keeps("tests/support/wait.rs", "thread::sleep(step);");
-    keeps("src/local/mod.rs", "thread::sleep(step);");
+    keeps("src/cli/local/mod.rs", "thread::sleep(step);");
 }
 
 #[test]

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use super::restore::Offer;
+use crate::backup::cold_start::Inventory;
 use crate::client;
-use crate::cold_start::Inventory;
 use crate::engine::base::reply::Reply;
 use crate::node::runtime::mailbox::LoadFile;
 use crate::numbers::{Boot, ClusterId};

@@ -1,13 +1,13 @@
-//! Applies the [cold start plan](crate::cold_start) to a search: which node bootstraps the cluster
+//! Applies the [cold start plan](crate::backup::cold_start) to a search: which node bootstraps the cluster
 //! from its `--load`, and whether RAFT.CLUSTER INIT may.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::backup_folder::{scan, verified};
+use crate::backup::cold_start::{Choice, Inventory, Obstacle, Plan, Site, Source, plan};
+use crate::backup::folder::{scan, verified};
 use crate::client::Reply;
 use crate::cold_sort::ColdSort;
-use crate::cold_start::{Choice, Inventory, Obstacle, Plan, Site, Source, plan};
 use crate::node::overview::Info;
 use crate::node::runtime::contact::{self, Credentials};
 use crate::node::runtime::mailbox::LoadFile;

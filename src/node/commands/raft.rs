@@ -6,7 +6,7 @@ use super::{
     Arguments, NodeView, Outcome, Session, Wait, admin, debug_refusal, excerpt, failure,
     is_keyword, sentinel,
 };
-use crate::cold_start::Choice;
+use crate::backup::cold_start::Choice;
 use crate::config::{HostPort, SettingError, module_parameters};
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::parse_integer;

@@ -22,8 +22,8 @@ use super::placement::{Authority, Placement};
 use super::propose::{Idle, Periodic, Proposer, tell};
 use super::session::SessionError;
 use super::state::Restorer;
-use crate::backup_folder::{self, path_of, scan, verified};
-use crate::cold_start::{self, Choice, Obstacle, Source};
+use crate::backup::cold_start::{self, Choice, Obstacle, Source};
+use crate::backup::folder::{self, path_of, scan, verified};
 use crate::engine::base::pools::Pools;
 use crate::engine::base::settings::DatabaseSetting;
 use crate::engine::base::slot::{Layout, key_slot};
@@ -92,7 +92,7 @@ impl Plan {
         }
         // Only the files are worth waiting for the other shards.
         let has_files = match path.is_dir() {
-            true => backup_folder::has_rdb_files(path),
+            true => folder::has_rdb_files(path),
             false => File::open(path).map(|_| true),
         };
         let share = match (has_files.map_err(|error| error.to_string())?, local) {
@@ -118,9 +118,9 @@ impl Plan {
         let files = load.files.into_iter().map(|(file, slots)| (path_of(&inventory, file), slots));
         Ok(Self {
             files: files.collect(),
-            other_keys: backup_folder::keys_by_slot(path, slots.complement()),
+            other_keys: folder::keys_by_slot(path, slots.complement()),
             source,
-            must_be_disjoint: source == Source::Export && !backup_folder::lists_its_files(path),
+            must_be_disjoint: source == Source::Export && !folder::lists_its_files(path),
             share,
         })
     }

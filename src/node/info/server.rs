@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use super::value::fields;
 use super::{Fields, NodeView, Sources, VERSION, Value, mode, run_id};
-use crate::cold_start::forecast::overdue_ms;
+use crate::backup::cold_start::forecast::overdue_ms;
 use crate::engine::command::describe;
 use crate::engine::types::modules::Module;
 use crate::limits::TICK_MS;

@@ -8,11 +8,10 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::backup_folder::{self, path_of, scan, verified};
-use crate::cold_start::{Choice, File, Inventory, Plan, Source};
+use crate::backup::cold_start::{Choice, File, Inventory, Plan, Source};
+use crate::backup::folder::{self, path_of, scan, verified};
 use crate::config::acl_file::UserLines;
-use crate::config::cli::{self, Command};
-use crate::config::{NodeConfig, Start, command_line, raw};
+use crate::config::{NodeConfig, Start, options, raw};
 use crate::engine::state::acl::{Acl, DEFAULT_USER, Seed, User};
 use crate::node::runtime::shared::Shared;
 use crate::node::runtime::state::NodeState;
@@ -103,14 +102,14 @@ impl LoadWatch {
             return None;
         }
         if self.saved.0 != *file {
-            self.saved = (file.clone(), backup_folder::logins(&path_of(inventory, file)).ok()?);
+            self.saved = (file.clone(), folder::logins(&path_of(inventory, file)).ok()?);
         }
         if revived(&self.saved.1, &self.configured, &current).is_empty() {
             return None;
         }
         if self.reread_at.is_some_and(|at| at <= Instant::now()) {
             self.reread_at = Some(Instant::now() + REREAD_INTERVAL);
-            if let Ok(Command::Node(config)) = cli::parse(command_line().iter().cloned()) {
+            if let Some(config) = options::reread() {
                 self.configured = configured_logins(&config);
             }
         }

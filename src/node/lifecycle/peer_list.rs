@@ -8,8 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::SystemTime;
 
-use crate::config::cli::{self, Command};
-use crate::config::{NodeConfig, Start, command_line};
+use crate::config::{NodeConfig, Start, options};
 use crate::node::runtime::shared::Shared;
 
 pub struct PeerListWatch {
@@ -35,13 +34,15 @@ impl PeerListWatch {
         if self.modified.replace(modified) == self.modified && !is_asked {
             return;
         }
-        match cli::parse(command_line().iter().cloned()) {
-            Ok(Command::Node(config)) => {
+        match options::reread() {
+            Some(config) => {
                 self.shared.voters_configured.store(listed(&config), Relaxed);
                 self.shared.bus.set_next_options(config.shard);
             }
             // The error is not logged, because it may quote a line with a password.
-            _ => log::debug!("the configuration is not valid now; keeping the previous peer list"),
+            None => {
+                log::debug!("the configuration is not valid now; keeping the previous peer list")
+            }
         }
     }
 

@@ -4,7 +4,7 @@
 use std::fmt::{Display, Write};
 
 use super::json::Json;
-use crate::cold_start::Inventory;
+use crate::backup::cold_start::Inventory;
 use crate::engine::base::bytes::are_same;
 use crate::engine::keyspace::DatabaseStats;
 

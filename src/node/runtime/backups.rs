@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use crate::cold_start::{Choice, Inventory, Source};
+use crate::backup::cold_start::{Choice, Inventory, Source};
 use crate::node::stats::lock;
 
 /// A schedule that has not polled for this long is taken to have ended.

@@ -1,4 +1,4 @@
-//! Requests to another node's client port, with errors that an operator can act on.
+//! Connections to the client port of another node or server, with errors that an operator can act on.
 
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
@@ -13,7 +13,7 @@ use crate::config::{Tunables, raw};
 use crate::limits::LEARNED_CONNECT_MS;
 use crate::net::resolve::learned;
 use crate::node::tasks::client::{AsyncClient, Transport};
-use crate::tls::{Keys, SharedKeys};
+use crate::tls::{Dialler, Keys, SharedKeys};
 
 /// The user, password and TLS keys with which a node connects to other nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -109,11 +109,29 @@ pub(crate) async fn contact_over<T: Transport>(
     if let Some(client) = open_learned(address, host, credentials, timeout).await {
         return Ok(client);
     }
+    open_any(address, |found| open(found, host, credentials, timeout)).await
+}
+
+/// Connects to any server as an ordinary client. The caller logs in, because it decides what a
+/// refusal means. `timeout` applies to each attempt and to each later request.
+pub(crate) fn dial(
+    address: &str,
+    tls: Option<&Dialler>,
+    timeout: Duration,
+) -> Result<Client, Unreachable> {
+    block_on(open_any(address, |found| Client::open(found, timeout, tls, host_of(address))))
+}
+
+/// Resolves `address`, and tries its IP addresses in turn.
+async fn open_any<T: Transport, F: Future<Output = Result<T, ClientError>>>(
+    address: &str,
+    open: impl Fn(SocketAddr) -> F,
+) -> Result<T, Unreachable> {
     let mut failure = Unreachable::Absent;
     for found in
         T::look_up(address).await.map_err(Unreachable::Other)?.map_err(Unreachable::Name)?
     {
-        match open(found, host, credentials, timeout).await {
+        match open(found).await {
             Ok(client) => return Ok(client),
             Err(error) => failure = error.into(),
         }

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 pub use super::payloads::moving::Move;
 pub use super::sender::Mailbox;
 use crate::attachment::Attachment;
-use crate::cold_start::Inventory;
+use crate::backup::cold_start::Inventory;
 use crate::engine::base::ceiling::MemoryReport;
 use crate::engine::base::reply::{Lent, Protocol, Reply};
 use crate::engine::command::batch::Batch;

@@ -1,7 +1,7 @@
 //! The conditions of scheduled backups, periodic snapshots and the last restore.
 
 use super::{Condition, Warning};
-use crate::cold_start::forecast::overdue_ms;
+use crate::backup::cold_start::forecast::overdue_ms;
 use crate::node::overview::{Info, Member, Overview, age};
 
 /// Long enough for a schedule to be restarted.

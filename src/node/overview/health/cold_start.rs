@@ -1,9 +1,9 @@
 //! Predicts a cold start of a running cluster, and advises on one that waits.
 
 use super::{Condition, Health, Warning};
+use crate::backup::cold_start::forecast::{Cluster, Risk, fits, risk};
+use crate::backup::cold_start::{Choice, Inventory, Load, Obstacle, Plan, Site, Source, plan};
 use crate::cold_sort::ColdSort;
-use crate::cold_start::forecast::{Cluster, Risk, fits, risk};
-use crate::cold_start::{Choice, Inventory, Load, Obstacle, Plan, Site, Source, plan};
 use crate::node::overview::{Info, Overview, age};
 use crate::numbers::ClusterId;
 

@@ -25,7 +25,7 @@ impl Overview {
             // Nodes before 0.5 cannot write a manifest.
             None => {
                 let file = shard.map_or("dump.rdb".to_owned(), |name| format!("dump-{name}.rdb"));
-                format!("{} --rdb {}", backup("redis-cli"), quoted(&file))
+                format!("{} --rdb {}", redis_cli(address, &self.cli_options), quoted(&file))
             }
         };
         if survivor.is_none() || node.text("health_quorum_reads") == Some("no") {
@@ -58,7 +58,9 @@ impl Overview {
 
 /// The start of a shell command that sends a request to the node at `address`.
 pub(crate) fn redis_cli(address: &str, options: &[String]) -> String {
-    command_line("redis-cli", address, options)
+    // redis-cli has no `--config`, which excludes all other options.
+    let has_config = options.first().is_some_and(|it| it == "--config");
+    command_line("redis-cli", address, if has_config { &[] } else { options })
 }
 
 fn command_line(program: &str, address: &str, options: &[String]) -> String {

@@ -1,0 +1,238 @@
+//! The cluster that receives the data. An unsharded cluster is one shard without a name.
+
+use std::time::Instant;
+
+use super::store::{Request, Store, items, key_counts, parse, total};
+use crate::address;
+use crate::cli::job::console::Console;
+use crate::cli::job::links::{Links, Node};
+use crate::cli::job::{Error, Result, count};
+use crate::cli::shard::survey;
+use crate::client::Reply;
+use crate::engine::base::settings::DATABASES_MAX;
+use crate::level::Level;
+use crate::node::overview::{Info, part};
+use crate::numbers::Millis;
+use crate::shard::{Layout, SlotSet};
+
+const INFO: &[&[u8]] =
+    &[b"INFO", b"replication", b"keyspace", b"databases", b"memory", b"stats", b"raft", b"health"];
+
+pub struct Cluster<'a> {
+    pub console: &'a Console<'a>,
+    pub links: &'a mut Links<'a>,
+    /// The shards that have slots. Other fields and methods refer to them by position.
+    shards: Vec<(String, SlotSet)>,
+    unsharded: Option<Unsharded>,
+    pub layout: Layout,
+    /// The lowest among the shards.
+    pub level: Level,
+    /// The cluster's time at some instant. This machine's clock may differ from it.
+    clock: (Millis, Instant),
+}
+
+struct Unsharded {
+    id: String,
+    addresses: Vec<String>,
+    node: Option<Node>,
+}
+
+impl<'a> Cluster<'a> {
+    pub fn find(console: &'a Console<'a>, links: &'a mut Links<'a>) -> Result<Self> {
+        let (node, (info, shards, time)) = console.persist(|| {
+            links.first(links.seeds(), |node| {
+                Ok((node.info()?, node.text(&[b"INFO", b"shards"])?, node.call(&[b"TIME"])?))
+            })
+        })?;
+        let time: Vec<u64> = items(&time).iter().filter_map(parse).collect();
+        let [seconds, micros] = time[..] else { return Err(node.unexpected()) };
+        let clock = (seconds * 1000 + micros / 1000, Instant::now());
+        let unsharded = (!shards.contains("shard_name:") && !shards.contains("shard_option:"))
+            .then(|| Unsharded {
+                id: info.text("raft_dbid").to_owned(),
+                addresses: links.seeds().iter().cloned().chain(members(&info)).collect(),
+                node: Some(node),
+            });
+        let shards = vec![(String::new(), SlotSet::all())];
+        let mut target = Self {
+            console,
+            links,
+            shards,
+            unsharded,
+            layout: Layout::default(),
+            level: Level::HIGHEST,
+            clock,
+        };
+        target.read_slots()?;
+        for info in target.infos()? {
+            let level = info.text("raft_level").parse().map_or(Level::FIRST, Level::from_hello);
+            target.level = target.level.min(level);
+        }
+        Ok(target)
+    }
+
+    /// Waits until no slot is moving.
+    pub fn read_slots(&mut self) -> Result {
+        if self.is_sharded() {
+            let (picture, layout) = survey(self.console, self.links, |_| Ok(Vec::new()))?;
+            self.layout = picture.databases();
+            self.shards = layout.into_iter().filter(|(_, slots)| !slots.is_empty()).collect();
+        }
+        Ok(())
+    }
+
+    pub fn is_sharded(&self) -> bool {
+        self.unsharded.is_none()
+    }
+
+    pub fn shards(&self) -> &[(String, SlotSet)] {
+        &self.shards
+    }
+
+    /// How messages refer to a shard.
+    pub fn label(&self, shard: usize) -> String {
+        match self.is_sharded() {
+            true => format!("shard '{}'", self.shards[shard].0),
+            false => "the cluster".to_owned(),
+        }
+    }
+
+    pub fn now_ms(&self) -> Millis {
+        self.clock.0 + self.clock.1.elapsed().as_millis() as u64
+    }
+
+    /// Runs `work` once, on a node of a shard.
+    pub fn at<T>(&mut self, shard: usize, work: impl FnOnce(&mut Node) -> Result<T>) -> Result<T> {
+        let Some(Unsharded { id, addresses, node: kept }) = &mut self.unsharded else {
+            return self.links.at(&self.shards[shard].0, work);
+        };
+        let check = |node: &mut Node| match node.info()?.text("raft_dbid") == id {
+            true => Ok(()),
+            false => Err(Error::Pending(format!("{} belongs to another cluster", node.address))),
+        };
+        let mut node = match kept.take() {
+            Some(node) => node,
+            None => self.links.first(addresses, check)?.0,
+        };
+        let outcome = work(&mut node);
+        match outcome {
+            Err(Error::Pending(_)) => addresses.rotate_left(1),
+            _ => *kept = Some(node),
+        }
+        outcome
+    }
+
+    /// Sends a command without keys, again if its outcome is unknown.
+    pub fn call(&mut self, shard: usize, arguments: &[&[u8]]) -> Result<Reply> {
+        self.console.persist(|| self.at(shard, |node| node.call(arguments)))
+    }
+
+    pub fn call_all(&mut self, arguments: &[&[u8]]) -> Result {
+        (0..self.shards.len()).try_for_each(|shard| self.call(shard, arguments).map(drop))
+    }
+
+    /// The INFO of each shard, as of all writes so far.
+    pub fn infos(&mut self) -> Result<Vec<Info>> {
+        self.console.persist(|| (0..self.shards.len()).map(|shard| self.info(shard)).collect())
+    }
+
+    fn info(&mut self, shard: usize) -> Result<Info> {
+        // INFO is answered locally, so a read must first bring the node up to date.
+        // In a whole database, DBSIZE would work on only one shard.
+        let barrier: &[&[u8]] =
+            if self.layout.is_plain() { &[b"RAFT.SHARD", b"STATE"] } else { &[b"DBSIZE"] };
+        let read = |node: &mut Node| node.call(barrier).and_then(|_| node.text(INFO));
+        let info = Info::parse(&self.at(shard, read)?);
+        // Only the leader knows why it is not connected.
+        let leader = info.get("raft_leader_addr");
+        let leader = leader.filter(|_| info.text("import_state") == "connecting");
+        let text = leader.and_then(|it| self.links.connect(it).ok()?.text(INFO).ok());
+        Ok(text.map_or(info, |text| Info::parse(&text)))
+    }
+
+    /// The addresses of a shard's nodes, starting with the one that is in use.
+    pub fn nodes(&mut self, shard: usize) -> Result<Vec<String>> {
+        let read = |node: &mut Node| Ok((node.address.clone(), node.info()?));
+        let (own, info) = self.console.persist(|| self.at(shard, read))?;
+        Ok([own].into_iter().chain(members(&info)).collect())
+    }
+
+    /// A numeric setting, or `None` if CONFIG is not allowed.
+    fn setting(&mut self, name: &str) -> Option<u64> {
+        parse(items(&self.call(0, &[b"CONFIG", b"GET", name.as_bytes()]).ok()?).get(1)?)
+    }
+
+    pub fn databases(&mut self) -> u64 {
+        match self.is_sharded() && !self.layout.is_plain() {
+            true => 1,
+            false => self.setting("databases").unwrap_or(DATABASES_MAX as u64),
+        }
+    }
+
+    /// Whether the cluster changes the TTLs of the keys that clients write.
+    pub fn limits_ttls(&mut self) -> bool {
+        ["default-ttl", "max-ttl"].iter().any(|name| self.setting(name) > Some(0))
+    }
+
+    /// Fails if a shard has keys, which an import would replace.
+    pub fn check_empty(&mut self) -> Result {
+        let infos = self.infos()?;
+        infos.iter().enumerate().try_for_each(|(shard, info)| check_empty(&self.label(shard), info))
+    }
+
+    /// Like [`Store::run`], for requests that must not run twice.
+    pub fn run_once(&mut self, database: u64, requests: &[Request]) -> Result<Vec<Reply>> {
+        let mut replies = vec![Reply::Nil; requests.len()];
+        let slots =
+            Vec::from_iter(requests.iter().map(|it| self.layout.imported_slot(database, it.key())));
+        for shard in 0..self.shards.len() {
+            let is_own = |at: &usize| self.shards[shard].1.contains(slots[*at]);
+            let own: Vec<_> = (0..requests.len()).filter(is_own).collect();
+            if !own.is_empty() {
+                let encoded: Vec<_> = own.iter().map(|at| requests[*at].encode()).collect();
+                let answered = self.at(shard, |node| node.pipeline(database, &encoded))?;
+                own.into_iter().zip(answered).for_each(|(at, reply)| replies[at] = reply);
+            }
+        }
+        Ok(replies)
+    }
+}
+
+impl Store for Cluster<'_> {
+    fn run(&mut self, database: u64, requests: &[Request]) -> Result<Vec<Reply>> {
+        self.console.persist(|| {
+            let outcome = self.run_once(database, requests);
+            if matches!(outcome, Err(Error::Pending(_))) {
+                self.read_slots()?;
+            }
+            outcome
+        })
+    }
+}
+
+/// The client addresses of the other members.
+fn members(info: &Info) -> impl Iterator<Item = String> {
+    let member = |it| address::join(part(it, "addr"), part(it, "port"));
+    info.numbered("raft_node").map(member)
+}
+
+pub fn check_empty(label: &str, shard: &Info) -> Result {
+    match total(&key_counts([shard])) {
+        0 => Ok(()),
+        keys => Err(Error::Failed(format!(
+            "{label} has {}, which an import would replace; unless your clients already use it, \
+             add --flush",
+            count(keys, "key")
+        ))),
+    }
+}
+
+/// The address that a shard imports from.
+pub fn followed(shard: &Info) -> String {
+    address::join(shard.text("master_host"), shard.text("master_port"))
+}
+
+pub fn importing(label: &str, shard: &Info) -> Error {
+    let source = followed(shard);
+    Error::Failed(format!("{label} is importing from {source}; send it REPLICAOF NO ONE first"))
+}

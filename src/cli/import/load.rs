@@ -1,0 +1,321 @@
+//! Imports or restores RDB files. They are read completely before the first write, so a file that
+//! is corrupt or too large changes nothing.
+
+use std::collections::{BTreeMap, HashSet};
+
+use super::cluster::Cluster;
+use super::compare::{Comparison, SAMPLE_KEYS};
+use super::files::{Metadata, RdbFile, Visit, has_expiring_elements};
+use super::options::{Compare, Existing, ImportTask};
+use super::preflight::{self, Inventory, Way, check_database};
+use super::store::{BATCH_KEYS, Scratch, Store, items, key_counts, number, quote, total};
+use super::writer::{TEMPORARY_PREFIX, Writer};
+use crate::cli::job::{Error, Result, count};
+use crate::cli::shard::ranges;
+use crate::client::Reply;
+use crate::engine::base::slot::key_slot;
+use crate::engine::keyspace::digest_of;
+use crate::glob::glob_match;
+use crate::level::{Feature, Level};
+use crate::node::overview::Info;
+use crate::numbers::Millis;
+use crate::shard::{SLOT_COUNT, SlotSet};
+
+/// A range of slots is not empty by chance if it should hold this many of the occupied slots.
+const GAP_SLOTS_MIN: usize = 100;
+
+pub fn import(target: &mut Cluster<'_>, files: &[RdbFile], task: &ImportTask) -> Result {
+    let (console, keys) = (target.console, Keys::new(target, files, &[]));
+    let plan = Plan::make(target, &keys, Existing::Flush)?;
+    plan.check_complete(target, task.is_partial)?;
+    preflight::check(target, &plan.inventory, Way::Replace, task.ignores_size)?;
+    match task.flushes {
+        true => console.say("Plan: delete all keys in the cluster."),
+        false => target.check_empty()?,
+    }
+    console.say(format!("Plan: import the keys and functions of {}.", count(files.len(), "file")));
+    if !console.confirm("Continue?")? {
+        return Ok(());
+    }
+    let mut comparison = Comparison::new(target, task.compare, Way::Replace)?;
+    let (written, _) = plan.run(target, &keys, task.existing(), false)?;
+    if task.compare != Compare::None {
+        let found = key_counts(&target.infos()?);
+        comparison.counts(target, &found, [&plan.inventory.keys; 2])?;
+        let step = if task.compare == Compare::All { 1 } else { written / SAMPLE_KEYS as u64 };
+        keys.compare(target, &mut comparison, step.max(1))?;
+    }
+    console.say(format!("Done. Imported {}.", count(written, "key")));
+    Ok(())
+}
+
+/// The keys to take from some files.
+pub struct Keys<'a> {
+    files: &'a [RdbFile],
+    /// Empty for all keys.
+    patterns: &'a [Vec<u8>],
+    level: Level,
+    /// Keys that have expired by then are left out.
+    now_ms: Millis,
+}
+
+impl<'a> Keys<'a> {
+    pub fn new(target: &Cluster<'_>, files: &'a [RdbFile], patterns: &'a [Vec<u8>]) -> Self {
+        Self { files, patterns, level: target.level, now_ms: target.now_ms() }
+    }
+
+    fn read(&self, file: &RdbFile, visit: Visit<'_>) -> Result<Metadata> {
+        file.read(self.level, &mut |part, is_last| {
+            let is_wanted = part.deadline_ms.is_none_or(|it| it > self.now_ms)
+                && !part.key.starts_with(TEMPORARY_PREFIX.as_bytes())
+                && (self.patterns.is_empty()
+                    || self.patterns.iter().any(|it| glob_match(it, &part.key)));
+            if is_wanted { visit(part, is_last) } else { Ok(()) }
+        })
+    }
+
+    /// Compares one in `step` keys with the cluster.
+    fn compare(&self, target: &mut Cluster<'_>, comparison: &mut Comparison, step: u64) -> Result {
+        let mut scratch = Scratch::new(self.level, self.now_ms);
+        let (mut database, mut batch, mut position) = (0, Vec::new(), 0u64);
+        let mut flush = |scratch: &mut Scratch, database, batch: Vec<Vec<u8>>| {
+            scratch.set_time(target.now_ms());
+            comparison.values(scratch, target, database, &batch)
+        };
+        for file in self.files {
+            self.read(file, &mut |part, _| {
+                position += u64::from(!part.goes_on);
+                if !position.is_multiple_of(step) {
+                    return Ok(());
+                }
+                if !part.goes_on {
+                    if part.database != database || batch.len() >= BATCH_KEYS || scratch.is_full() {
+                        flush(&mut scratch, database, std::mem::take(&mut batch))?;
+                    }
+                    database = part.database;
+                    batch.push(part.key.clone());
+                }
+                scratch.load(&part).map(drop)
+            })?;
+        }
+        flush(&mut scratch, database, batch)?;
+        comparison.report(target);
+        Ok(())
+    }
+}
+
+#[derive(Default)]
+pub struct Plan {
+    pub inventory: Inventory,
+    /// How many of the keys the cluster has.
+    pub existing: u64,
+    /// The code of each function library, by name.
+    pub libraries: BTreeMap<Vec<u8>, Vec<u8>>,
+    /// The time and the highest fencing token, if backups are restored completely.
+    backup: Option<(Millis, u64)>,
+    /// Why the files are only a part of the data.
+    omissions: Vec<String>,
+}
+
+/// A key that has been decoded.
+struct Measured {
+    database: u64,
+    key: Vec<u8>,
+    bytes: u64,
+    can_expire: bool,
+}
+
+impl Plan {
+    pub fn make(target: &mut Cluster<'_>, keys: &Keys<'_>, existing: Existing) -> Result<Self> {
+        let (mut plan, databases) = (Self::default(), target.databases());
+        plan.inventory.layout = target.layout;
+        let mut scratch = Scratch::new(keys.level, keys.now_ms);
+        let (mut seen, mut occupied) = (HashSet::new(), vec![false; SLOT_COUNT.into()]);
+        let mut covered = Some(SlotSet::default());
+        let may_overlap =
+            keys.files.iter().map(|it| it.slots.len()).sum::<usize>() > occupied.len();
+        for file in keys.files {
+            target.console.say(format!("Checking {}", file.name));
+            let mut batch: Vec<Measured> = Vec::new();
+            let metadata = keys.read(file, &mut |part, is_last| {
+                target.console.check_signals()?;
+                check_database(part.database, databases)?;
+                let (database, bytes) = (part.database, scratch.load(&part)?);
+                plan.inventory.parts.add(&part, bytes);
+                if !is_last {
+                    return Ok(());
+                }
+                if may_overlap && !seen.insert(digest_of(&(database, &part.key))) {
+                    return Err(Error::Failed(format!(
+                        "key {} is in {} and in another file; name only the files of one export",
+                        quote(&part.key),
+                        file.name
+                    )));
+                }
+                occupied[usize::from(key_slot(&part.key))] = true;
+                if batch.len() >= BATCH_KEYS
+                    || batch.last().is_some_and(|it| it.database != database)
+                {
+                    plan.add_keys(target, &std::mem::take(&mut batch), existing)?;
+                }
+                let can_expire = part.deadline_ms.is_some() || has_expiring_elements(&part);
+                batch.push(Measured { database, key: part.key, bytes, can_expire });
+                Ok(())
+            })?;
+            plan.add_keys(target, &batch, existing)?;
+            covered = covered.zip(metadata.slots.as_ref()).map(|(all, own)| all.union(own));
+            if metadata.is_aof {
+                plan.omissions.push(format!("{}: {AOF}", file.name));
+            }
+            if keys.patterns.is_empty() {
+                plan.add_metadata(metadata, &mut scratch)?;
+            }
+        }
+        match covered.map(|it| it.complement()) {
+            Some(missing) if !missing.is_empty() => {
+                plan.omissions.push(format!("no file has slots {}", ranges(&missing)));
+            }
+            None if let Some(gap) = gap(&occupied) => plan.omissions.push(format!(
+                "slots {} have no keys, so the file of a shard seems to be missing",
+                ranges(&gap)
+            )),
+            _ => {}
+        }
+        Ok(plan)
+    }
+
+    /// Precondition: the keys are in one database.
+    fn add_keys(
+        &mut self,
+        target: &mut Cluster<'_>,
+        keys: &[Measured],
+        existing: Existing,
+    ) -> Result {
+        let sizes = match keys.first().filter(|_| existing != Existing::Flush) {
+            Some(first) => {
+                let names: Vec<_> = keys.iter().map(|it| it.key.clone()).collect();
+                target.each(first.database, "MEMORY USAGE", &names)?
+            }
+            None => vec![Reply::Nil; keys.len()],
+        };
+        for (Measured { database, key, bytes, can_expire }, old) in keys.iter().zip(sizes) {
+            if let Reply::Error(why) = old {
+                return Err(Error::Failed(format!("cannot look up key {}: {why}", quote(key))));
+            }
+            self.existing += u64::from(old != Reply::Nil);
+            if old == Reply::Nil || existing != Existing::Keep {
+                let inventory = &mut self.inventory;
+                let count = inventory.keys.entry(*database).or_default();
+                count.all += 1;
+                count.persistent += u64::from(!can_expire);
+                inventory.add(*database, key, *bytes, number(&old).unwrap_or(0));
+                inventory.largest_key = inventory.largest_key.max(*bytes);
+            }
+        }
+        Ok(())
+    }
+
+    /// If two files have a library of the same name, the first one counts.
+    fn add_metadata(&mut self, metadata: Metadata, scratch: &mut Scratch) -> Result {
+        for code in metadata.libraries {
+            self.libraries.entry(scratch.load_library(&code)?).or_insert(code);
+        }
+        if let Some(manifest) = metadata.manifest {
+            let (time_ms, token) = self.backup.unwrap_or_default();
+            self.backup = Some((time_ms.max(manifest.time_ms), token.max(manifest.last_token)));
+        }
+        Ok(())
+    }
+
+    pub fn check_complete(&self, target: &Cluster<'_>, may_be_partial: bool) -> Result {
+        for why in &self.omissions {
+            if !may_be_partial {
+                let advice = "to take only this part of the data, add --partial";
+                return Err(Error::Failed(format!("{why}; {advice}")));
+            }
+            target.console.say(format!("Warning: {why}."));
+        }
+        Ok(())
+    }
+
+    pub fn changes_libraries(&self, target: &mut Cluster<'_>) -> Result<bool> {
+        for (name, code) in &self.libraries {
+            let list =
+                target.call(0, &[b"FUNCTION", b"LIST", b"WITHCODE", b"LIBRARYNAME", name])?;
+            if items(&list).iter().any(|it| items(it).last() != Some(&Reply::Bulk(code.clone()))) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Returns how many keys were written, and how many were left alone.
+    pub fn run(
+        &self,
+        target: &mut Cluster<'_>,
+        keys: &Keys<'_>,
+        existing: Existing,
+        deletes_first: bool,
+    ) -> Result<(u64, u64)> {
+        let skipped = if existing == Existing::Keep { self.existing } else { 0 };
+        let mut writer = Writer::begin(target, existing, total(&self.inventory.keys) + skipped)?;
+        writer.deletes_first = deletes_first;
+        self.libraries.values().try_for_each(|code| writer.load_library(code))?;
+        for file in keys.files {
+            writer.write(&|visit| keys.read(file, visit).map(drop))?;
+        }
+        let is_recorded = self.omissions.is_empty() && keys.level.has(Feature::Backups);
+        if let Some((time_ms, token)) = self.backup.filter(|_| is_recorded) {
+            for (shard, info) in writer.target.infos()?.iter().enumerate() {
+                let time_ms = recorded_time(time_ms, info);
+                let [time, token] = [time_ms, token].map(|it| it.to_string().into_bytes());
+                writer
+                    .target
+                    .call(shard, &[b"RAFT.SETTING", b"BACKUP", b"RESTORED", &time, &token])?;
+            }
+        }
+        Ok((writer.written, writer.kept))
+    }
+}
+
+/// A cluster that was restored from a time after its creation concludes that its clock was set
+/// back, and dates its backups later by the difference. Changing that would misorder them.
+fn recorded_time(backup_ms: u64, shard: &Info) -> u64 {
+    let [created, restored] = ["health_cluster_created_time", "health_restored_from_time"]
+        .map(|name| shard.number(name).unwrap_or(0).saturating_mul(1000));
+    if restored >= created { restored.saturating_add(999) } else { backup_ms.min(created - 1) }
+}
+
+pub const AOF: &str = "it is the start of an append-only file, whose later commands cannot be \
+     read; load that into Redis, and SAVE";
+
+/// Redis does not record a file's slots. Returns the ranges that are too long to be empty if the
+/// keys came from a whole cluster.
+fn gap(occupied: &[bool]) -> Option<SlotSet> {
+    let slots = (0..SLOT_COUNT).filter(|slot| occupied[usize::from(*slot)]);
+    let slots: SlotSet = slots.map(|slot| slot..=slot).collect();
+    let (count, empty) = (slots.len(), slots.complement());
+    let long = empty.ranges().filter(|it| it.len() * count >= GAP_SLOTS_MIN * occupied.len());
+    Some(long.collect::<SlotSet>()).filter(|it| !it.is_empty())
+}
+
+#[test]
+fn only_a_missing_shard_leaves_a_gap() {
+    let names: [fn(u32) -> Vec<u8>; 6] = [
+        |it| it.to_string().into(),
+        |it| format!("key:{it:012}").into(),
+        |it| format!("user:{it}:name").into(),
+        |it| format!("{{queue{}}}:{it}", it % 20).into(),
+        |it| it.to_be_bytes().into(),
+        |it| u64::from(it).to_le_bytes().into(),
+    ];
+    for (number, name) in names.iter().enumerate() {
+        for keys in [0, 1, 100, 256, 1000, 4096, 10_000, 50_000] {
+            let mut occupied = vec![false; SLOT_COUNT.into()];
+            (0..keys).for_each(|it| occupied[usize::from(key_slot(&name(it)))] = true);
+            assert_eq!(gap(&occupied), None, "{keys} keys of form {number}");
+            occupied[5461..10923].fill(false);
+            assert!(keys < 1000 || number == 3 || gap(&occupied).is_some(), "{keys}, {number}");
+        }
+    }
+}

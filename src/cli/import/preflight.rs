@@ -1,0 +1,356 @@
+//! Checks that the cluster can take the data, before anything is changed.
+//!
+//! Values are decoded in this process, which shows whether they are supported and how much memory
+//! they will take. Files are measured completely, and a server by a sample.
+
+use std::collections::BTreeMap;
+
+use indicatif::HumanBytes;
+
+use super::cluster::{Cluster, importing};
+use super::files::split;
+use super::scan::dump;
+use super::source::{Primary, Server, Source};
+use super::store::{KeyCounts, Scratch, Store, bytes, key_counts, number, quote, total};
+use crate::cli::job::{Error, Result, count};
+use crate::client::Reply;
+use crate::engine::base::pools::Pools;
+use crate::engine::base::rdb::OVERSIZED_BYTES;
+use crate::engine::export::rdb::file::Part;
+use crate::engine::types::value::is_type_name;
+use crate::node::import::preflight::Sample;
+use crate::node::overview::Info;
+use crate::shard::{Layout, SLOT_COUNT, SlotSet};
+
+/// The keys to measure in each database of each primary.
+const SAMPLE_KEYS: usize = 1000;
+
+/// A larger key counts at the source's size, because DUMP would block the source.
+const SAMPLE_VALUE_BYTES_MAX: u64 = 1 << 20;
+
+/// What is to be written.
+pub struct Inventory {
+    /// That of the cluster.
+    pub layout: Layout,
+    pub keys: KeyCounts,
+    pub bytes: SlotBytes,
+    /// The memory of the keys that it overwrites.
+    pub replaced: SlotBytes,
+    databases: BTreeMap<u64, Measured>,
+    pub largest_key: u64,
+    pub parts: Parts,
+    pub is_estimate: bool,
+}
+
+/// The memory that the huge parts take while they are decoded.
+#[derive(Default)]
+pub struct Parts {
+    largest: u64,
+    /// How far that takes one empty shard beyond its final size.
+    excess: u64,
+    key_bytes: u64,
+}
+
+impl Parts {
+    /// `key_bytes` is the size of the part's key so far.
+    pub fn add(&mut self, part: &Part, key_bytes: u64) {
+        let growth = key_bytes.saturating_sub(if part.goes_on { self.key_bytes } else { 0 });
+        let len = if part.payload.len() < OVERSIZED_BYTES { 0 } else { part.payload.len() as u64 };
+        let excess = self.excess.saturating_sub(growth).max(len);
+        *self = Self { largest: self.largest.max(len), excess, key_bytes };
+    }
+}
+
+/// The keys of one database that have been measured.
+#[derive(Clone, Copy, Default)]
+struct Measured {
+    keys: u64,
+    bytes: u64,
+    replaced: u64,
+}
+
+/// What one memory limit would have to hold.
+struct Demand {
+    /// `None` for the limit of the whole shard.
+    database: Option<u64>,
+    used: u64,
+    added: u64,
+    /// The present data that is not overwritten, and the part of it that cannot be evicted.
+    staying: u64,
+    pinned: u64,
+    bound: u64,
+}
+
+impl Inventory {
+    /// Records the size of a key, and of the one that it overwrites.
+    pub fn add(&mut self, database: u64, key: &[u8], bytes: u64, replaced: u64) {
+        let slot = self.layout.imported_slot(database, key);
+        self.bytes.add(slot, bytes);
+        self.replaced.add(slot, replaced);
+        let measured = self.databases.entry(database).or_default();
+        measured.keys += 1;
+        measured.bytes += bytes;
+        measured.replaced += replaced;
+    }
+
+    /// Divides these bytes among the databases of a primary, by their numbers of keys.
+    fn add_unmeasured(&mut self, primary: &Primary, bytes: u64) {
+        let mut spread = bytes;
+        for (database, keys) in key_counts([&primary.info]) {
+            if let Some(slot) = self.layout.imported_whole_slot(database) {
+                let share = bytes / primary.keys() * keys.all;
+                self.bytes.add(slot, share);
+                spread -= share;
+            }
+        }
+        let slots = &primary.group.slots;
+        let share = spread.div_ceil(slots.len() as u64);
+        slots.iter().for_each(|slot| self.bytes.add(slot, share));
+    }
+
+    /// The demands on a shard, and on each of its limited databases that gets keys.
+    fn demands(&self, shard: &Info, slots: &SlotSet, way: Way) -> Vec<Demand> {
+        let evicts = shard.text("maxmemory_policy").starts_with("allkeys");
+        let kept = |bytes| if way == Way::Merge { bytes } else { 0 };
+        let (added, replaced) = (self.bytes.of(slots), self.replaced.of(slots));
+        let (mut all, mut protected) = (Vec::new(), 0);
+        for (database, stats) in shard.database_stats() {
+            let measured = self.databases.get(&database).copied().unwrap_or_default();
+            let keys = self.keys.get(&database).map_or(0, |it| it.all);
+            let estimate = measured.bytes as f64 * keys as f64 / measured.keys.max(1) as f64;
+            // A shard gets all of a whole database or nothing, and its part of a spread one.
+            let share = match self.layout.imported_whole_slot(database) {
+                Some(slot) => f64::from(slots.contains(slot)),
+                None if self.layout.is_plain() => slots.len() as f64 / f64::from(SLOT_COUNT),
+                None => 1.0,
+            };
+            let estimate = estimate * share;
+            let (added, replaced) = (added.min(estimate as u64), replaced.min(measured.replaced));
+            let used = kept(stats.bytes as u64);
+            let staying = used.saturating_sub(replaced);
+            let pinned = if evicts && !stats.is_protected { 0 } else { staying };
+            protected += pinned;
+            if let Some(limit) = stats.limit.filter(|_| added > 0) {
+                let (database, bound) = (Some(database), limit as u64);
+                all.push(Demand { database, used, added, staying, pinned, bound });
+            }
+        }
+        let used = kept(shard.number("used_memory").unwrap_or(0));
+        let staying = used.saturating_sub(replaced);
+        let pinned = if evicts { protected } else { staying };
+        all.insert(
+            0,
+            Demand { database: None, used, added, staying, pinned, bound: limits(shard).1 },
+        );
+        all
+    }
+}
+
+pub struct SlotBytes(Vec<u64>);
+
+impl SlotBytes {
+    fn add(&mut self, slot: u16, bytes: u64) {
+        self.0[usize::from(slot)] += bytes;
+    }
+
+    fn of(&self, slots: &SlotSet) -> u64 {
+        slots.iter().map(|slot| self.0[usize::from(slot)]).sum()
+    }
+}
+
+impl Default for Inventory {
+    fn default() -> Self {
+        let [bytes, replaced] = [(); 2].map(|()| SlotBytes(vec![0; SLOT_COUNT.into()]));
+        Self {
+            layout: Layout::default(),
+            keys: KeyCounts::new(),
+            bytes,
+            replaced,
+            databases: BTreeMap::new(),
+            largest_key: 0,
+            parts: Parts::default(),
+            is_estimate: false,
+        }
+    }
+}
+
+/// How the data gets in.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Way {
+    /// The nodes follow the source, regardless of `maxmemory`.
+    Follow,
+    /// This process writes into an empty cluster.
+    Replace,
+    /// It adds to the cluster's keys.
+    Merge,
+}
+
+/// Returns whether there is also room for a second copy of the largest key.
+pub fn check(
+    target: &mut Cluster<'_>,
+    inventory: &Inventory,
+    way: Way,
+    ignores_size: bool,
+) -> Result<bool> {
+    let about = if inventory.is_estimate { "about " } else { "" };
+    target.console.say(format!(
+        "To copy: {} in {}, {about}{} in memory.",
+        count(total(&inventory.keys), "key"),
+        count(inventory.keys.len(), "database"),
+        HumanBytes(inventory.bytes.of(&SlotSet::all()))
+    ));
+    let last = inventory.keys.keys().next_back();
+    check_database(last.copied().unwrap_or(0), target.databases())?;
+    let mut has_spare_room = true;
+    for (shard, info) in target.infos()?.iter().enumerate() {
+        let (label, slots) = (target.label(shard), &target.shards()[shard].1);
+        if way != Way::Follow && info.get("import_state").is_some() {
+            return Err(importing(&label, info));
+        }
+        for demand in inventory.demands(info, slots, way) {
+            let Demand { database, used, added, staying, pinned, bound } = demand;
+            let (label, setting) = match database {
+                Some(number) => (format!("database {number} of {label}"), "maxmemory-databases"),
+                None => (label.to_string(), "the memory limit or maxmemory, add shards"),
+            };
+            let needed = added + pinned;
+            let room = if way == Way::Follow { limits(info).0 } else { bound };
+            let problem = |room| {
+                let [needed, room] = [added + staying, room].map(HumanBytes);
+                format!("{label} would hold {about}{needed}, but has room for {room}")
+            };
+            // A full cluster is slightly over its limit, and so is its backup.
+            let tolerance = match inventory.is_estimate {
+                true => needed / 5,
+                false => inventory.largest_key.clamp(needed / 100, needed / 17),
+            };
+            if needed - tolerance > room && !ignores_size {
+                return Err(Error::Failed(format!(
+                    "the data does not fit into memory: {}; raise {setting}, or try anyway with \
+                     --ignore-size",
+                    problem(room)
+                )));
+            }
+            if !ignores_size {
+                let Parts { largest, excess, .. } = inventory.parts;
+                let is_exact = used == staying && target.shards().len() == 1;
+                check_element(if is_exact { excess } else { largest }, needed, info)?;
+            }
+            if added + staying > bound {
+                let effect = "It may evict keys or refuse writes";
+                target.console.say(format!("Warning: {}. {effect}.", problem(bound)));
+            }
+            has_spare_room &= used.max(added + staying) + inventory.largest_key <= bound;
+        }
+    }
+    if way != Way::Follow && target.limits_ttls() {
+        target.console.say("Warning: default-ttl and max-ttl also apply to the copied keys.");
+    }
+    Ok(has_spare_room)
+}
+
+/// A node holds an element twice while it decodes it.
+fn check_element(bytes: u64, data_bytes: u64, shard: &Info) -> Result {
+    let ceiling = shard.number("mem_ceiling").filter(|it| *it > 0 && bytes > 0);
+    if ceiling.is_none_or(|it| data_bytes + bytes <= Pools::of(it).decode_below()) {
+        return Ok(());
+    }
+    Err(Error::Failed(format!(
+        "the data does not fit into memory: there is no room to decode a huge element ({} more); \
+         raise the memory limit, or try anyway with --ignore-size",
+        HumanBytes(bytes)
+    )))
+}
+
+/// The data that a shard's memory can hold, and the data above which it evicts or refuses writes.
+fn limits(shard: &Info) -> (u64, u64) {
+    let field = |name| shard.number(name).filter(|bytes| *bytes > 0);
+    let ceiling = field("mem_ceiling").or(field("mem_limit"));
+    let capacity = ceiling.map_or(u64::MAX, |it| Pools::of(it).data_max());
+    (capacity, field("mem_bound").or(field("maxmemory")).unwrap_or(capacity).min(capacity))
+}
+
+pub fn check_database(database: u64, databases: u64) -> Result {
+    match database < databases {
+        true => Ok(()),
+        false => Err(Error::Failed(format!(
+            "the source has keys in database {database}, but the cluster has only {}",
+            count(databases, "database")
+        ))),
+    }
+}
+
+/// Measures a sample of a running source. A dry run also checks the type of every other key.
+pub fn sample(target: &Cluster<'_>, source: &mut Source, all: &[Primary]) -> Result<Inventory> {
+    let console = target.console;
+    let mut scratch = Scratch::new(target.level, target.now_ms());
+    for code in console.persist(|| source.libraries(all))? {
+        scratch.load_library(&code)?;
+    }
+    let keys = key_counts(all.iter().map(|it| &it.info));
+    let mut inventory =
+        Inventory { layout: target.layout, keys, is_estimate: true, ..Inventory::default() };
+    for primary in all {
+        let (mut server, mut sample) = (source.server(console, primary), Sample::default());
+        if server.allows_reads()? {
+            server.scan(SAMPLE_KEYS, &mut |server, database, keys| {
+                check_types(server, database, keys)?;
+                measure(&mut sample, target, server, (database, keys), &mut scratch, &mut inventory)
+            })?;
+            if console.is_dry_run() {
+                server.scan(usize::MAX, &mut check_types)?;
+            }
+        } else {
+            console.say("Warning: the source does not allow SCAN and DUMP; types are not checked.");
+        }
+        inventory.add_unmeasured(primary, sample.rest(primary.keys(), &primary.info));
+    }
+    Ok(inventory)
+}
+
+fn check_types(server: &mut Server<'_>, database: u64, keys: &[Vec<u8>]) -> Result {
+    for (key, reply) in keys.iter().zip(server.each(database, "TYPE", keys)?) {
+        if matches!(&reply, Reply::Simple(name) if name != "none" && !is_type_name(name)) {
+            return Err(Error::Failed(format!(
+                "key {} in database {database} has the unsupported type {}; delete such keys at \
+                 the source",
+                quote(key),
+                quote(bytes(&reply))
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn measure(
+    sample: &mut Sample,
+    target: &Cluster<'_>,
+    server: &mut Server<'_>,
+    (database, keys): (u64, &[Vec<u8>]),
+    scratch: &mut Scratch,
+    inventory: &mut Inventory,
+) -> Result {
+    let mut note = |key: &[u8], bytes| {
+        inventory.add(database, key, bytes, 0);
+        sample.sizes.push(bytes);
+    };
+    let mut small = Vec::new();
+    for (key, size) in keys.iter().zip(server.each(database, "MEMORY USAGE", keys)?) {
+        let size = number(&size).unwrap_or(0);
+        sample.source_bytes += size;
+        if size > SAMPLE_VALUE_BYTES_MAX { note(key, size) } else { small.push(key.clone()) }
+    }
+    let mut rest = &small[..];
+    while !rest.is_empty() {
+        for whole in dump(server, database, &mut rest, target.now_ms())? {
+            split(&whole, target.level, &mut |part, is_last| {
+                let bytes = scratch.load(&part)?;
+                if is_last {
+                    note(&part.key, bytes);
+                }
+                Ok(())
+            })?;
+        }
+    }
+    Ok(())
+}

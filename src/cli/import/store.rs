@@ -1,0 +1,208 @@
+//! Pipelines of requests, which the source, the cluster and an engine in this process all run.
+
+use std::collections::BTreeMap;
+
+use crate::cli::job::{Error, Result};
+use crate::client::{self, Reply};
+use crate::engine::Engine;
+use crate::engine::base::rdb::OVERSIZED_BYTES;
+use crate::engine::base::reply;
+use crate::engine::command::batch::Command;
+use crate::engine::command::lookup;
+use crate::engine::export::rdb::file::Part;
+use crate::level::{Feature, Level};
+use crate::node::overview::{Info, part};
+use crate::numbers::Millis;
+use crate::random::Random;
+
+/// The most keys in one pipeline.
+pub const BATCH_KEYS: usize = 1000;
+
+/// A [`Scratch`] engine is emptied before the next key once it holds this much.
+const SCRATCH_BYTES: usize = 4 << 20;
+
+/// A command on one key.
+pub struct Request {
+    arguments: Vec<Vec<u8>>,
+    key_at: usize,
+}
+
+impl Request {
+    /// `command` may include a subcommand, after a space.
+    pub fn new(command: &str, key: &[u8], rest: &[&[u8]]) -> Self {
+        let mut arguments: Vec<Vec<u8>> = command.split(' ').map(Vec::from).collect();
+        let key_at = arguments.len();
+        arguments.extend([key].iter().chain(rest).map(|it| it.to_vec()));
+        Self { arguments, key_at }
+    }
+
+    /// Stores a part under this key and deadline, where 0 stands for none.
+    pub fn store(part: &Part, key: &[u8], deadline_ms: Millis, replaces: bool) -> Self {
+        let deadline = deadline_ms.to_string();
+        let mut rest = vec![deadline.as_bytes(), &part.payload];
+        if part.goes_on {
+            return Self::new("RAFT.EXTEND", key, &rest);
+        }
+        rest.push(b"ABSTTL");
+        rest.extend(replaces.then_some(&b"REPLACE"[..]));
+        let usage = part.idle_seconds.map(|it| ("IDLETIME", it.to_string()));
+        let usage = usage.or(part.use_counter.map(|it| ("FREQ", it.to_string())));
+        rest.extend(usage.iter().flat_map(|(name, value)| [name.as_bytes(), value.as_bytes()]));
+        Self::new("RESTORE", key, &rest)
+    }
+
+    /// Lets a RESTORE that was refused for lack of memory go slightly beyond the limit. Returns
+    /// whether that has changed it.
+    pub fn allow_overshoot(&mut self, why: &str, level: Level) -> bool {
+        let applies = self.arguments[0] == b"RESTORE"
+            && why.starts_with("OOM")
+            && level.has(Feature::ValuesInParts);
+        if applies {
+            self.arguments[0] = b"RAFT.RESTORE".to_vec();
+        }
+        applies
+    }
+
+    /// Spares a huge value the first refusal, after which the nodes would briefly hold it twice.
+    pub fn sized(mut self, level: Level) -> Self {
+        if self.arguments.iter().any(|it| it.len() >= OVERSIZED_BYTES) {
+            self.allow_overshoot("OOM", level);
+        }
+        self
+    }
+
+    pub fn key(&self) -> &[u8] {
+        &self.arguments[self.key_at]
+    }
+
+    pub fn encode(&self) -> Vec<u8> {
+        client::encode(&Vec::from_iter(self.arguments.iter().map(Vec::as_slice)))
+    }
+}
+
+pub trait Store {
+    /// Returns a reply for each request, which may be an error. A request may run more than once.
+    fn run(&mut self, database: u64, requests: &[Request]) -> Result<Vec<Reply>>;
+
+    /// Runs a command without further arguments on each key.
+    fn each(&mut self, database: u64, command: &str, keys: &[Vec<u8>]) -> Result<Vec<Reply>> {
+        self.run(database, &Vec::from_iter(keys.iter().map(|it| Request::new(command, it, &[]))))
+    }
+}
+
+/// Decodes values as the cluster would, to measure or compare them. It keeps at least the last key,
+/// and has only one database.
+pub struct Scratch {
+    engine: Engine,
+}
+
+impl Scratch {
+    pub fn new(level: Level, now_ms: Millis) -> Self {
+        let mut engine = Engine::new(0);
+        engine.set_level(level);
+        engine.begin_entry(1, now_ms);
+        Self { engine }
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.engine.keyspace.memory() > SCRATCH_BYTES
+    }
+
+    pub fn set_time(&mut self, now_ms: Millis) {
+        self.engine.begin_entry(self.engine.keyspace.entry_index() + 1, now_ms);
+    }
+
+    /// Returns the memory that the key takes so far.
+    pub fn load(&mut self, part: &Part) -> Result<u64> {
+        if !part.goes_on && self.is_full() {
+            *self = Self::new(self.engine.level(), self.engine.keyspace.clock_ms());
+        }
+        let request = Request::store(part, &part.key, part.deadline_ms.unwrap_or(0), true);
+        if let Reply::Error(why) = self.call(&request) {
+            let key = quote(&part.key);
+            return Err(Error::Failed(format!("the cluster cannot load key {key}: {why}")));
+        }
+        Ok(number(&self.call(&Request::new("MEMORY USAGE", &part.key, &[]))).unwrap_or(0))
+    }
+
+    /// Fails if the cluster would refuse a function library. Returns its name.
+    pub fn load_library(&mut self, code: &[u8]) -> Result<Vec<u8>> {
+        match self.call(&Request::new("FUNCTION LOAD", b"REPLACE", &[code])) {
+            Reply::Error(why) => {
+                Err(Error::Failed(format!("the cluster cannot load a function library: {why}")))
+            }
+            name => Ok(bytes(&name).to_vec()),
+        }
+    }
+
+    fn call(&mut self, Request { arguments, .. }: &Request) -> Reply {
+        let id = lookup(&arguments[0]).expect("invariant: it is in the table");
+        let command = Command::new(id, 0, arguments[1..].iter().map(Vec::as_slice).collect());
+        let (mut reply, now_ms) = (reply::Reply::default(), self.engine.keyspace.clock_ms());
+        self.engine.run(&command, &mut reply, now_ms, &mut Random::new(1));
+        Reply::read_data(&mut &reply.buffer[..]).unwrap_or_else(|it| Reply::Error(it.to_string()))
+    }
+}
+
+impl Store for Scratch {
+    fn run(&mut self, _: u64, requests: &[Request]) -> Result<Vec<Reply>> {
+        Ok(requests.iter().map(|it| self.call(it)).collect())
+    }
+}
+
+/// The keys of one database.
+#[derive(Clone, Copy, Default)]
+pub struct KeyCount {
+    pub all: u64,
+    /// Those that cannot expire, neither whole nor field by field.
+    pub persistent: u64,
+}
+
+/// By database.
+pub type KeyCounts = BTreeMap<u64, KeyCount>;
+
+/// Adds up the keyspace sections of some servers.
+pub fn key_counts<'a>(servers: impl IntoIterator<Item = &'a Info>) -> KeyCounts {
+    let mut counts = KeyCounts::new();
+    for (database, line) in servers.into_iter().flat_map(Info::databases) {
+        let field = |name| part(line, name).parse::<u64>().unwrap_or(0);
+        let volatile = field("expires") + field("subexpiry") + field("keys_with_volatile_items");
+        let count = counts.entry(database).or_default();
+        count.all += field("keys");
+        count.persistent += field("keys").saturating_sub(volatile);
+    }
+    counts.retain(|_, count| count.all > 0);
+    counts
+}
+
+pub fn total(counts: &KeyCounts) -> u64 {
+    counts.values().map(|it| it.all).sum()
+}
+
+/// `None` unless the reply is an integer of at least 0.
+pub fn number(reply: &Reply) -> Option<u64> {
+    if let Reply::Integer(number) = reply { u64::try_from(*number).ok() } else { None }
+}
+
+/// Empty unless the reply is a string.
+pub fn bytes(reply: &Reply) -> &[u8] {
+    match reply {
+        Reply::Bulk(bytes) => bytes,
+        Reply::Simple(text) => text.as_bytes(),
+        _ => &[],
+    }
+}
+
+/// Empty unless the reply is an array.
+pub fn items(reply: &Reply) -> &[Reply] {
+    if let Reply::Array(items) = reply { items } else { &[] }
+}
+
+pub fn parse<T: std::str::FromStr>(reply: &Reply) -> Option<T> {
+    str::from_utf8(bytes(reply)).ok()?.parse().ok()
+}
+
+/// A key, as messages show it.
+pub fn quote(key: &[u8]) -> String {
+    format!("'{}'", key[..key.len().min(128)].escape_ascii())
+}

@@ -1,0 +1,291 @@
+//! Writes keys to the cluster, each one atomically.
+//!
+//! Small keys are pipelined with RESTORE, which is safe to repeat. A key in several parts is built
+//! under a temporary name and then renamed. Appending a part is not safe to repeat, so if the
+//! outcome is unknown, that key is read and built again under a new name.
+
+use std::collections::BTreeSet;
+use std::sync::LazyLock;
+use std::time::{Duration, Instant};
+
+use super::cluster::Cluster;
+use super::files::{Visit, has_expiring_elements};
+use super::options::Existing;
+use super::store::{BATCH_KEYS, Request, Store, quote};
+use crate::cli::job::{Error, Result, count, random_id};
+use crate::client::{self, Reply};
+use crate::engine::base::slot::key_slot;
+use crate::engine::export::rdb::file::{PART_BYTES, Part};
+use crate::limits::ATTACHMENT_KEPT_MS;
+use crate::numbers::Millis;
+use crate::shard::SLOT_COUNT;
+
+pub const TEMPORARY_PREFIX: &str = "mayfly-partial-key:";
+
+/// How often a key in several parts is started.
+const ATTEMPTS: usize = 5;
+
+/// How long OOM errors are retried. Deleted keys are freed in the background, and followers keep
+/// a huge part for a while.
+const OOM_TIMEOUT: Duration = Duration::from_millis(2 * ATTACHMENT_KEPT_MS);
+
+/// RAFT.EXTEND applies its deadline only to a key that it has to create. This one, in the year
+/// 3084, therefore shows that the earlier parts were evicted or flushed.
+const RECREATED_MS: Millis = 1 << 45;
+
+/// PEXPIRETIME's reply for a key that does not exist.
+const MISSING: Reply = Reply::Integer(-2);
+
+/// A hash tag for each slot.
+static TAGS: LazyLock<Vec<u32>> = LazyLock::new(|| {
+    let mut tags = vec![0; SLOT_COUNT.into()];
+    (0..1 << 17).for_each(|tag: u32| tags[usize::from(key_slot(tag.to_string().as_bytes()))] = tag);
+    tags
+});
+
+pub struct Writer<'t, 'a> {
+    pub target: &'t mut Cluster<'a>,
+    replaces: bool,
+    /// There may be no room for two versions of a large key, so the old one is deleted first.
+    pub deletes_first: bool,
+    /// The database of `batch` and `temporary`.
+    database: u64,
+    batch: Vec<Request>,
+    batch_bytes: usize,
+    temporary: Option<Temporary>,
+    /// The databases that have no temporary keys of earlier runs.
+    swept: BTreeSet<u64>,
+    expected: u64,
+    pub written: u64,
+    /// The keys that were left alone because they exist.
+    pub kept: u64,
+}
+
+struct Temporary {
+    name: Vec<u8>,
+    /// The reply to PEXPIRETIME after the last part.
+    deadline: Reply,
+}
+
+impl<'t, 'a> Writer<'t, 'a> {
+    pub fn begin(target: &'t mut Cluster<'a>, existing: Existing, expected: u64) -> Result<Self> {
+        if existing == Existing::Flush {
+            target.call_all(&[b"FLUSHALL"])?;
+        }
+        Ok(Self {
+            target,
+            replaces: existing != Existing::Keep,
+            deletes_first: false,
+            database: 0,
+            batch: Vec::new(),
+            batch_bytes: 0,
+            temporary: None,
+            swept: BTreeSet::new(),
+            expected,
+            written: 0,
+            kept: 0,
+        })
+    }
+
+    pub fn load_library(&mut self, code: &[u8]) -> Result {
+        let options: &[&[u8]] = if self.replaces { &[b"REPLACE", code] } else { &[code] };
+        for shard in 0..self.target.shards().len() {
+            match self.target.call(shard, &[&[&b"FUNCTION"[..], b"LOAD"], options].concat()) {
+                Err(Error::Failed(why)) if !self.replaces && why.contains("already exists") => {}
+                outcome => drop(outcome?),
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes the keys that `read` yields. It must yield the same ones each time it is called.
+    pub fn write(&mut self, read: &dyn Fn(Visit<'_>) -> Result) -> Result {
+        let (mut done, mut attempts) = (0, 0);
+        loop {
+            let mut position = 0u64;
+            let outcome = read(&mut |part, is_last| {
+                if position == done {
+                    self.put(&part, is_last)?;
+                    if is_last {
+                        (done, attempts) = (done + 1, 0);
+                    }
+                }
+                position += u64::from(is_last);
+                Ok(())
+            });
+            let outcome = outcome.and_then(|()| self.flush());
+            let discarded = self.discard();
+            attempts += 1;
+            match outcome.and(discarded) {
+                Err(Error::Pending(_)) if attempts < ATTEMPTS => self.target.read_slots()?,
+                Err(Error::Pending(why) | Error::Failed(why)) => {
+                    let written = count(self.written, "key");
+                    return Err(Error::Failed(format!("stopped after writing {written}: {why}")));
+                }
+                outcome => return outcome,
+            }
+        }
+    }
+
+    fn put(&mut self, part: &Part, is_last: bool) -> Result {
+        self.target.console.check_signals()?;
+        if part.goes_on {
+            return self.build(part, is_last);
+        }
+        // RESTORE would delete a newer key of that name.
+        if part.deadline_ms.is_some_and(|it| it <= self.target.now_ms()) {
+            return Ok(());
+        }
+        let is_full = self.batch.len() >= BATCH_KEYS || self.batch_bytes >= PART_BYTES;
+        if is_full || part.database != self.database {
+            self.flush()?;
+            self.database = part.database;
+        }
+        if !is_last {
+            return self.prepare(&part.key).and_then(|()| self.build(part, false));
+        }
+        let deadline_ms = part.deadline_ms.unwrap_or(0);
+        self.batch.push(
+            Request::store(part, &part.key, deadline_ms, self.replaces).sized(self.target.level),
+        );
+        self.batch_bytes += part.key.len() + part.payload.len();
+        Ok(())
+    }
+
+    fn flush(&mut self) -> Result {
+        let since = Instant::now();
+        while !self.batch.is_empty() {
+            let replies = self.target.run(self.database, &self.batch)?;
+            let mut refusal = None;
+            for (mut request, reply) in std::mem::take(&mut self.batch).into_iter().zip(replies) {
+                match reply {
+                    Reply::Error(why) if why.starts_with("BUSYKEY") => self.kept += 1,
+                    Reply::Error(why) => {
+                        if !request.allow_overshoot(&why, self.target.level) {
+                            refusal.get_or_insert(why);
+                        }
+                        self.batch.push(request);
+                    }
+                    _ => self.written += 1,
+                }
+            }
+            refusal.map_or(Ok(()), |why| self.wait_for_memory(self.batch[0].key(), &why, since))?;
+        }
+        self.batch_bytes = 0;
+        self.show_progress();
+        Ok(())
+    }
+
+    fn show_progress(&self) {
+        let (done, all) = (self.written + self.kept, self.expected.max(1));
+        self.target.console.show_progress(done.min(all), all, &format!("{done} of {all} keys"));
+    }
+
+    /// Fails unless a refused write is worth another attempt.
+    fn wait_for_memory(&self, key: &[u8], why: &str, since: Instant) -> Result {
+        match why.starts_with("OOM") {
+            true if since.elapsed() < OOM_TIMEOUT => self.target.console.pause(),
+            true => Err(Error::Failed(format!("the data does not fit into memory: {why}"))),
+            false => Err(Error::Failed(format!("cannot write key {}: {why}", quote(key)))),
+        }
+    }
+
+    /// Runs a request at most once. Errors name `key`.
+    fn send(&mut self, key: &[u8], request: Request) -> Result<Reply> {
+        let (since, mut requests) = (Instant::now(), [request]);
+        loop {
+            match self.target.run_once(self.database, &requests)?.remove(0) {
+                Reply::Error(why) if why.ends_with("no such key") => return Err(vanished(key)),
+                Reply::Error(why) if requests[0].allow_overshoot(&why, self.target.level) => {}
+                Reply::Error(why) => self.wait_for_memory(key, &why, since)?,
+                reply => return Ok(reply),
+            }
+        }
+    }
+
+    /// Chooses a temporary name, unless the key is to be left alone.
+    fn prepare(&mut self, key: &[u8]) -> Result {
+        self.sweep()?;
+        let mut call = |command| self.target.each(self.database, command, &[key.to_vec()]);
+        if !self.replaces && call("EXISTS")? == [Reply::Integer(1)] {
+            self.kept += 1;
+            return Ok(());
+        }
+        if self.replaces && self.deletes_first {
+            call("UNLINK")?;
+        }
+        let (id, tag) = (random_id()?, TAGS[usize::from(key_slot(key))]);
+        let name = format!("{TEMPORARY_PREFIX}{id:032x}{{{tag}}}").into_bytes();
+        self.temporary = Some(Temporary { name, deadline: MISSING });
+        Ok(())
+    }
+
+    /// Deletes what a killed run has left behind, if DELMATCH is allowed.
+    fn sweep(&mut self) -> Result {
+        let (database, target) = (self.database, &mut *self.target);
+        if self.swept.insert(database) {
+            let pattern = format!("{TEMPORARY_PREFIX}*");
+            let request = [client::encode(&[b"DELMATCH", pattern.as_bytes()])];
+            for at in 0..target.shards().len() {
+                target.console.persist(|| target.at(at, |it| it.pipeline(database, &request)))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn build(&mut self, part: &Part, is_last: bool) -> Result {
+        let Some(Temporary { name, deadline }) = &self.temporary else { return Ok(()) };
+        let (key, name, before) = (&part.key, name.clone(), deadline.clone());
+        let deadline_ms = if part.goes_on { RECREATED_MS } else { 0 };
+        self.send(key, Request::store(part, &name, deadline_ms, true).sized(self.target.level))?;
+        let deadline = self.send(key, Request::new("PEXPIRETIME", &name, &[]))?;
+        let is_intact = match deadline {
+            MISSING => has_expiring_elements(part),
+            _ => before == MISSING || before == deadline,
+        };
+        if !is_intact {
+            return Err(vanished(key));
+        }
+        if is_last && deadline != MISSING {
+            self.publish(part, &name)?;
+        }
+        self.temporary = (!is_last).then_some(Temporary { name, deadline });
+        self.show_progress();
+        Ok(())
+    }
+
+    fn publish(&mut self, Part { key, deadline_ms, .. }: &Part, name: &[u8]) -> Result {
+        let expiry = match deadline_ms {
+            Some(at_ms) => Request::new("PEXPIREAT", name, &[at_ms.to_string().as_bytes()]),
+            None => Request::new("PERSIST", name, &[]),
+        };
+        self.send(key, expiry)?;
+        let rename = if self.replaces { "RENAME" } else { "RENAMENX" };
+        if self.send(key, Request::new(rename, name, &[key]))? == Reply::Integer(0) {
+            self.kept += 1;
+            return self.discard();
+        }
+        self.written += 1;
+        Ok(())
+    }
+
+    fn discard(&mut self) -> Result {
+        let Some(Temporary { name, .. }) = self.temporary.take() else { return Ok(()) };
+        self.target.each(self.database, "UNLINK", &[name]).map(drop)
+    }
+}
+
+impl Drop for Writer<'_, '_> {
+    fn drop(&mut self) {
+        self.target.console.end_progress();
+    }
+}
+
+fn vanished(key: &[u8]) -> Error {
+    Error::Pending(format!("key {} was evicted or deleted while it was being written", quote(key)))
+}
+
+#[test]
+fn every_slot_has_a_tag() {
+    assert!(TAGS.iter().map(|tag| key_slot(tag.to_string().as_bytes())).eq(0..SLOT_COUNT));
+}

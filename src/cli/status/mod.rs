@@ -1,0 +1,119 @@
+//! `mayfly status`: queries the nodes of a cluster on their client ports and prints an overview.
+
+mod shards;
+mod table;
+
+use std::io::{self, IsTerminal, Write};
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+
+use clap::ArgMatches;
+
+use super::arguments::flag;
+use super::target::{self, Target};
+use crate::node::overview::{Json, Overview, Shards, Survey};
+use crate::tls::Mismatch;
+
+/// The UNKNOWN exit code of a monitoring plugin.
+const UNKNOWN: u8 = 3;
+
+const WATCH_PAUSE: Duration = Duration::from_secs(1);
+
+const CLEAR_SCREEN: &str = "\x1b[H\x1b[2J";
+
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Output {
+    pub json: bool,
+    pub watch: bool,
+}
+
+pub fn command() -> clap::Command {
+    let command = clap::Command::new("status")
+        .about("Show a cluster's members, leader, replication lag, versions, memory and warnings")
+        .after_help(
+            "Exit status: 0 healthy, 1 serving but needs attention, 2 requests are failing or data \
+             is at risk, 3 no node could be queried.",
+        )
+        .arg(target::positional())
+        .arg(flag("json").help("Print one line of JSON"))
+        .arg(flag("watch").help("Refresh every second until interrupted"));
+    target::with_options(command, "INFO")
+}
+
+pub fn output(matches: &ArgMatches) -> Output {
+    Output { json: matches.get_flag("json"), watch: matches.get_flag("watch") }
+}
+
+pub fn run(target: &Target, Output { json, watch }: Output) -> ExitCode {
+    let mut poller = Poller::new(target);
+    let (before, after) = match watch && !json {
+        true if io::stdout().is_terminal() => (CLEAR_SCREEN, ""),
+        true => ("", "\n"),
+        false => ("", ""),
+    };
+    let has_password = !target.password.is_empty() && target.node_settings.is_none();
+    loop {
+        let overview = poller.overview();
+        let text = match (&overview, json) {
+            (Ok(all), false) if all.own_name().is_some() => shards::text(all, has_password),
+            (Ok(all), false) => table::text(&all.own, has_password),
+            (Ok(all), true) => all.to_json().line(),
+            (Err(why), false) => format!("UNKNOWN: {why}\n"),
+            (Err(why), true) => {
+                Json::object([("health", "unknown".into()), ("error", why.as_str().into())]).line()
+            }
+        };
+        let is_read = io::stdout().write_all([before, &text, after].concat().as_bytes()).is_ok();
+        if !(watch && is_read) {
+            return ExitCode::from(overview.map_or(UNKNOWN, |overview| overview.health() as u8));
+        }
+        thread::sleep(WATCH_PAUSE);
+    }
+}
+
+pub struct Poller<'a> {
+    target: &'a Target,
+    /// The members in the last overview, so that `--watch` keeps working after the initial nodes
+    /// are gone.
+    learned: Vec<String>,
+    seeds: Survey,
+    members: Survey,
+    other_shards: Survey,
+}
+
+impl<'a> Poller<'a> {
+    pub fn new(target: &'a Target) -> Self {
+        let dial = target.dial();
+        Self {
+            target,
+            learned: Vec::new(),
+            seeds: Survey::new(Arc::clone(&dial), target.timeout),
+            members: Survey::new(Arc::clone(&dial), target.timeout),
+            other_shards: Survey::new(dial, target.timeout),
+        }
+    }
+
+    pub fn overview(&mut self) -> Result<Shards, String> {
+        let addresses = [&self.target.addresses[..], &self.learned].concat();
+        let answers = self.seeds.ask(&addresses);
+        let infos = addresses.iter().filter_map(|at| Some((at, answers[at].as_ref().ok()?)));
+        let best = infos.min_by_key(|(_, info)| info.ignorance());
+        let Some((address, info)) = best else {
+            let failed = answers.into_iter().filter_map(|(at, answer)| Some((at, answer.err()?)));
+            return Err(failed
+                .map(|(at, why)| format!("{at}: {why}{}", Mismatch::advice(&why)))
+                .collect::<Vec<_>>()
+                .join("; "));
+        };
+        let overview = Overview::gather(address, info.clone(), &mut self.members);
+        let overview = overview.with_cli_options(self.target.cli_options.clone());
+        let all = futures_lite::future::block_on(Shards::gather(overview, &mut self.other_shards));
+        // One node of each other shard is enough to find the rest.
+        let of_others = all.overviews().skip(1).filter_map(Overview::leader);
+        let answering = all.own.members.iter().chain(of_others).filter(|it| it.answer.is_ok());
+        self.learned = answering.map(|member| member.address.clone()).collect();
+        Ok(all)
+    }
+}
