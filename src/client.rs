@@ -96,6 +96,11 @@ impl Client {
         self.stream
     }
 
+    /// The bare connection. Precondition: nothing has been received yet.
+    pub(crate) fn into_stream(self) -> Stream {
+        self.stream.into_inner()
+    }
+
     /// Changes the timeout of each read and write.
     pub(crate) fn with_timeout(self, timeout: Duration) -> Result<Self, ClientError> {
         self.set_timeout(timeout).map(|()| self)

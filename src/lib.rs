@@ -52,6 +52,7 @@ mod cold_sort;
 pub mod config;
 #[doc(hidden)]
 pub mod engine;
+mod error_code;
 #[doc(hidden)]
 pub mod glob;
 mod hashing;

@@ -11,22 +11,17 @@ use super::cluster::{Cluster, importing};
 use super::files::split;
 use super::scan::dump;
 use super::source::{Primary, Server, Source};
-use super::store::{KeyCounts, Scratch, Store, bytes, key_counts, number, quote, total};
+use super::store::{KeyCounts, Scratch, key_counts, total};
 use crate::cli::job::{Error, Result, count};
-use crate::client::Reply;
 use crate::engine::base::pools::Pools;
 use crate::engine::base::rdb::OVERSIZED_BYTES;
 use crate::engine::export::rdb::file::Part;
-use crate::engine::types::value::is_type_name;
-use crate::node::import::preflight::Sample;
+use crate::node::import::sample::{Sample, SampleSize, Sizes, check_types};
 use crate::node::overview::Info;
 use crate::shard::{Layout, SLOT_COUNT, SlotSet};
 
-/// The keys to measure in each database of each primary.
-const SAMPLE_KEYS: usize = 1000;
-
-/// A larger key counts at the source's size, because DUMP would block the source.
-const SAMPLE_VALUE_BYTES_MAX: u64 = 1 << 20;
+/// DUMP of a larger value would block the source.
+const SAMPLE: SampleSize = SampleSize { keys: 1000, value_bytes: 0..=1 << 20 };
 
 /// What is to be written.
 pub struct Inventory {
@@ -291,14 +286,18 @@ pub fn sample(target: &Cluster<'_>, source: &mut Source, all: &[Primary]) -> Res
     let mut inventory =
         Inventory { layout: target.layout, keys, is_estimate: true, ..Inventory::default() };
     for primary in all {
-        let (mut server, mut sample) = (source.server(console, primary), Sample::default());
+        let (mut server, mut sample) = (source.server(console, primary), Sample::new(SAMPLE));
         if server.allows_reads()? {
-            server.scan(SAMPLE_KEYS, &mut |server, database, keys| {
-                check_types(server, database, keys)?;
-                measure(&mut sample, target, server, (database, keys), &mut scratch, &mut inventory)
-            })?;
+            for database in key_counts([&primary.info]).into_keys() {
+                let sizes = sample.take(&mut server, database, &mut |server, keys| {
+                    decode(target, server, database, keys, &mut scratch)
+                })?;
+                sizes.iter().for_each(|(key, bytes)| inventory.add(database, key, *bytes, 0));
+            }
             if console.is_dry_run() {
-                server.scan(usize::MAX, &mut check_types)?;
+                server.scan(usize::MAX, &mut |server, database, keys| {
+                    check_types(server, database, keys)
+                })?;
             }
         } else {
             console.say("Warning: the source does not allow SCAN and DUMP; types are not checked.");
@@ -308,49 +307,23 @@ pub fn sample(target: &Cluster<'_>, source: &mut Source, all: &[Primary]) -> Res
     Ok(inventory)
 }
 
-fn check_types(server: &mut Server<'_>, database: u64, keys: &[Vec<u8>]) -> Result {
-    for (key, reply) in keys.iter().zip(server.each(database, "TYPE", keys)?) {
-        if matches!(&reply, Reply::Simple(name) if name != "none" && !is_type_name(name)) {
-            return Err(Error::Failed(format!(
-                "key {} in database {database} has the unsupported type {}; delete such keys at \
-                 the source",
-                quote(key),
-                quote(bytes(&reply))
-            )));
-        }
-    }
-    Ok(())
-}
-
-fn measure(
-    sample: &mut Sample,
+/// Fails if the cluster could not load one of these values.
+fn decode(
     target: &Cluster<'_>,
     server: &mut Server<'_>,
-    (database, keys): (u64, &[Vec<u8>]),
+    database: u64,
+    mut keys: &[Vec<u8>],
     scratch: &mut Scratch,
-    inventory: &mut Inventory,
-) -> Result {
-    let mut note = |key: &[u8], bytes| {
-        inventory.add(database, key, bytes, 0);
-        sample.sizes.push(bytes);
-    };
-    let mut small = Vec::new();
-    for (key, size) in keys.iter().zip(server.each(database, "MEMORY USAGE", keys)?) {
-        let size = number(&size).unwrap_or(0);
-        sample.source_bytes += size;
-        if size > SAMPLE_VALUE_BYTES_MAX { note(key, size) } else { small.push(key.clone()) }
-    }
-    let mut rest = &small[..];
-    while !rest.is_empty() {
-        for whole in dump(server, database, &mut rest, target.now_ms())? {
-            split(&whole, target.level, &mut |part, is_last| {
+) -> Result<Sizes> {
+    let mut sizes = Sizes::new();
+    while !keys.is_empty() {
+        for whole in dump(server, database, &mut keys, target.now_ms())? {
+            split(&whole, target.level, &mut |part, _| {
                 let bytes = scratch.load(&part)?;
-                if is_last {
-                    note(&part.key, bytes);
-                }
+                sizes.insert(part.key, bytes);
                 Ok(())
             })?;
         }
     }
-    Ok(())
+    Ok(sizes)
 }

@@ -5,13 +5,15 @@ use std::time::Duration;
 
 use super::cluster::followed;
 use super::options::ImportTask;
-use super::store::{BATCH_KEYS, Request, Store, bytes, items, key_counts, total};
+use super::store::{Request, Store, key_counts, total};
 use crate::cli::job::console::Console;
 use crate::cli::job::{Error, Result};
 use crate::client::{Reply, encode};
 use crate::config::HostPort;
 use crate::engine::command::{lookup, spec};
-use crate::node::import::topology::{Access, Group, SourceNode, Topology};
+use crate::error_code::ErrorCode;
+use crate::node::import::sample::{self, Problem, Sampled};
+use crate::node::import::topology::{Access, Group, SourceError, SourceNode, Topology};
 use crate::node::overview::{Info, part};
 
 /// A primary with these settings answers every write with NOREPLICAS. Unlike CLIENT PAUSE, that
@@ -21,9 +23,6 @@ const FENCE: [(&str, &str); 2] =
 
 pub const FENCED: &str =
     "The source refuses writes until it restarts, or you reset min-replicas-to-write on its nodes.";
-
-/// Error replies that waiting does not cure.
-const PERMANENT: [&str; 5] = ["NOAUTH", "WRONGPASS", "NOPERM", "to AUTH with", "unknown command"];
 
 pub struct Source {
     /// The node that the operator has named.
@@ -70,55 +69,49 @@ pub struct Server<'a> {
 type VisitKeys<'v> = &'v mut dyn FnMut(&mut Server<'_>, u64, &[Vec<u8>]) -> Result;
 
 impl Server<'_> {
-    fn pipeline(&mut self, database: u64, requests: &[Vec<u8>]) -> Result<Vec<Reply>> {
+    /// A user for replication may lack these commands.
+    pub fn allows_reads(&mut self) -> Result<bool> {
+        let requests = [encode(&[b"SCAN", b"0"]), encode(&[b"DUMP", b"mayfly-probe"])];
+        let is_refusal =
+            |it: &Reply| matches!(it, Reply::Error(why) if is_permanent(ErrorCode::of(why)));
+        Ok(!self.ask(0, &requests)?.iter().any(is_refusal))
+    }
+
+    /// Visits up to `limit` keys of each database. A key may come twice.
+    pub fn scan(&mut self, limit: usize, visit: VisitKeys<'_>) -> Result {
+        key_counts([&self.primary.info]).into_keys().try_for_each(|database| {
+            sample::scan(self, database, limit, &mut |it, keys| visit(it, database, keys))
+        })
+    }
+}
+
+impl Sampled for Server<'_> {
+    type Error = Error;
+
+    fn ask(&mut self, database: u64, requests: &[Vec<u8>]) -> Result<Vec<Reply>> {
         self.console.check_signals()?;
         let address = &self.primary.group.primary;
         self.console.persist(|| self.source.at(address, |it| it.pipeline(database, requests)))
     }
 
-    /// A user for replication may lack these commands.
-    pub fn allows_reads(&mut self) -> Result<bool> {
-        let requests = [encode(&[b"SCAN", b"0"]), encode(&[b"DUMP", b"mayfly-probe"])];
-        let is_refusal = |it: &Reply| matches!(it, Reply::Error(why) if is_permanent(why));
-        Ok(!self.pipeline(0, &requests)?.iter().any(is_refusal))
-    }
-
-    /// Visits about `limit` keys of each database. They come in hash order, so any number of them
-    /// is a fair sample. A key may come twice.
-    pub fn scan(&mut self, limit: usize, visit: VisitKeys<'_>) -> Result {
-        let count = BATCH_KEYS.to_string();
-        for database in key_counts([&self.primary.info]).into_keys() {
-            let (mut cursor, mut seen) = (b"0".to_vec(), 0);
-            loop {
-                let request = encode(&[b"SCAN", &cursor, b"COUNT", count.as_bytes()]);
-                let reply = self.pipeline(database, &[request])?.remove(0);
-                let [Reply::Bulk(next), Reply::Array(keys)] = items(&reply) else {
-                    let why = if let Reply::Error(why) = &reply { why } else { "unexpected reply" };
-                    return Err(Error::Failed(format!("cannot SCAN the source: {why}")));
-                };
-                visit(self, database, &Vec::from_iter(keys.iter().map(|it| bytes(it).to_vec())))?;
-                (cursor, seen) = (next.clone(), seen + keys.len());
-                if cursor == b"0" || seen >= limit {
-                    break;
-                }
-            }
-        }
-        Ok(())
+    fn error(problem: Problem) -> Error {
+        Error::Failed(problem.to_string())
     }
 }
 
 impl Store for Server<'_> {
     fn run(&mut self, database: u64, requests: &[Request]) -> Result<Vec<Reply>> {
-        self.pipeline(database, &Vec::from_iter(requests.iter().map(Request::encode)))
+        self.ask(database, &Vec::from_iter(requests.iter().map(Request::encode)))
     }
 }
 
-fn is_permanent(why: &str) -> bool {
-    PERMANENT.iter().any(|text| why.contains(text))
+/// Whether waiting does not cure an error reply.
+fn is_permanent(code: ErrorCode) -> bool {
+    code.is_denial() || code == ErrorCode::UnknownCommand
 }
 
-fn classify(why: String) -> Error {
-    match is_permanent(&why) {
+fn classify(SourceError { message: why, code }: SourceError) -> Error {
+    match code.is_some_and(is_permanent) {
         true => Error::Failed(format!("{why}; check --source-user and --source-pass")),
         false => Error::Pending(why),
     }
@@ -140,7 +133,7 @@ impl Source {
     fn at<T>(
         &mut self,
         address: &str,
-        work: impl FnOnce(&mut SourceNode) -> std::result::Result<T, String>,
+        work: impl FnOnce(&mut SourceNode) -> std::result::Result<T, SourceError>,
     ) -> Result<T> {
         let kept = self.connections.remove(address);
         let mut node = kept.map_or_else(|| self.access.connect(address), Ok).map_err(classify)?;
@@ -322,11 +315,11 @@ impl Source {
 }
 
 /// The code of a node's function libraries.
-fn libraries(node: &mut SourceNode) -> std::result::Result<BTreeSet<Vec<u8>>, String> {
+fn libraries(node: &mut SourceNode) -> std::result::Result<BTreeSet<Vec<u8>>, SourceError> {
     let libraries = match node.call(&[b"FUNCTION", b"LIST", b"WITHCODE"]) {
         Ok(Reply::Array(libraries)) => libraries,
         // Redis has functions since 7.0.
-        Err(why) if !why.contains("unknown command") => return Err(why),
+        Err(why) if why.code != Some(ErrorCode::UnknownCommand) => return Err(why),
         _ => Vec::new(),
     };
     let code = |library: &Reply| match library {

@@ -6,14 +6,17 @@ use std::time::Duration;
 use super::{Error, Job, Result};
 use crate::client::{Client, Reply};
 use crate::cold_sort::ColdSort;
+use crate::error_code::ErrorCode;
 use crate::node::overview::{Info, redis_cli};
 use crate::node::runtime::contact::Unreachable;
 use crate::shard::{Record, Request, Shard, View, decode, encode, is_valid_name};
 use crate::tls::Mismatch;
 
-/// The codes of errors that a later attempt, or another node, may not return.
-const TEMPORARY: [&str; 7] =
-    ["BUSY", "CLUSTERDOWN", "LOADING", "MASTERDOWN", "NOCLUSTER", "TIMEOUT", "TRYAGAIN"];
+/// Whether a later attempt, or another node, may not return this error.
+fn is_temporary(code: ErrorCode) -> bool {
+    code.is_outage()
+        || matches!(code, ErrorCode::Busy | ErrorCode::MasterDown | ErrorCode::TryAgain)
+}
 
 /// A connection to one node. After an [`Error::Pending`] it must not be used again, since a reply
 /// may still be in flight.
@@ -29,9 +32,11 @@ impl Node {
         let address = &self.address;
         let reply = reply.map_err(|error| unreachable(address, &error.into()))?;
         let Reply::Error(text) = reply else { return Ok(reply) };
-        Err(match text.split(' ').next().unwrap_or_default() {
-            "NOAUTH" => Error::Failed(format!("{address}: the password is missing or wrong")),
-            code if TEMPORARY.contains(&code) => Error::Pending(format!("{address}: {text}")),
+        Err(match ErrorCode::of(&text) {
+            ErrorCode::NoAuth => {
+                Error::Failed(format!("{address}: the password is missing or wrong"))
+            }
+            code if is_temporary(code) => Error::Pending(format!("{address}: {text}")),
             _ => Error::Failed(format!("{address}: {}", text.trim_start_matches("ERR "))),
         })
     }
@@ -42,8 +47,8 @@ impl Node {
         let replies = replies.map_err(|error| unreachable(&self.address, &error.into()))?;
         for reply in &replies {
             if let Reply::Error(text) = reply
-                && let Some((code, _)) = text.split_once(' ')
-                && (TEMPORARY.contains(&code) || ["MOVED", "ASK"].contains(&code))
+                && let code = ErrorCode::of(text)
+                && (is_temporary(code) || matches!(code, ErrorCode::Moved | ErrorCode::Ask))
             {
                 return Err(Error::Pending(format!("{}: {text}", self.address)));
             }

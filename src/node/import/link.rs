@@ -2,7 +2,6 @@
 //! expects of a replica.
 
 use std::io::{ErrorKind, Read, Write};
-use std::net::TcpStream;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -13,7 +12,7 @@ use crate::client;
 use crate::config::HostPort;
 use crate::engine::export::rdb::file::Feed;
 use crate::engine::state::import::{Phase, Reached};
-use crate::net::resolve::resolve;
+use crate::node::runtime::contact::dial;
 use crate::tls::{Dialler, Stream};
 
 /// Bytes read at once.
@@ -60,24 +59,10 @@ impl Link {
         dialler: Option<&Dialler>,
         timeout: Duration,
     ) -> Result<Self, SessionError> {
-        let (address, host) = (source.to_string(), &source.host);
-        let mut last = lost(format!("cannot resolve {address}"));
-        for resolved in resolve(&address) {
-            let limit = timeout.min(CONNECT_MAX);
-            let opened = TcpStream::connect_timeout(&resolved, limit).and_then(|socket| {
-                socket.set_read_timeout(Some(limit))?;
-                socket.set_write_timeout(Some(timeout))?;
-                socket.set_nodelay(true)?;
-                Stream::open(socket, dialler, host)
-            });
-            match opened {
-                Ok(stream) => {
-                    return Self::new(shared, session, stream, timeout).map_err(lost);
-                }
-                Err(error) => last = lost(format!("cannot connect to {resolved}: {error}")),
-            }
-        }
-        Err(last)
+        let client = dial(&source.to_string(), dialler, timeout.min(CONNECT_MAX));
+        let client = client.map_err(|why| lost(format!("cannot connect to {source}: {why}")))?;
+        let stream = client.with_timeout(timeout).map_err(lost)?.into_stream();
+        Self::new(shared, session, stream, timeout).map_err(lost)
     }
 
     fn new(

@@ -66,7 +66,8 @@ fn divide(
     import: &Import,
 ) -> Result<Import, SessionError> {
     let (seed, access) = contact(import, settings)?;
-    let topology = access.connect(&seed).and_then(|mut node| node.topology());
+    let topology =
+        access.connect(&seed).and_then(|mut node| node.topology()).map_err(|it| it.message);
     let topology = topology.map_err(SessionError::Lost)?;
     let shard = proposer.shared.sharding.get().ok_or(SessionError::Over)?;
     let own = shard.view().map.slots_of(shard.name());
@@ -223,8 +224,8 @@ impl Follower {
 
     fn ask(&mut self, address: &str, access: &Access) -> Result<Topology, String> {
         let kept = self.connection.take().filter(|it| it.address == address);
-        let mut node = kept.map_or_else(|| access.connect(address), Ok)?;
-        let topology = node.topology()?;
+        let mut node = kept.map_or_else(|| access.connect(address), Ok).map_err(|it| it.message)?;
+        let topology = node.topology().map_err(|it| it.message)?;
         self.connection = Some(node);
         Ok(topology)
     }

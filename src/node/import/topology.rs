@@ -6,9 +6,9 @@ use std::time::Duration;
 use crate::address;
 use crate::client::{Client, ClientError, Reply};
 use crate::cold_sort::ColdSort;
-use crate::config::HostPort;
+use crate::error_code::ErrorCode;
 use crate::limits::SHARD_NODES_MAX;
-use crate::net::resolve::look_up;
+use crate::node::runtime::contact::dial;
 use crate::shard::SlotSet;
 use crate::tls::Dialler;
 
@@ -28,6 +28,20 @@ pub(crate) struct SourceNode {
     pub address: String,
     client: Client,
     uses_tls: bool,
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
+pub(crate) struct SourceError {
+    pub message: String,
+    /// `None` unless the source has replied with an error.
+    pub code: Option<ErrorCode>,
+}
+
+impl From<String> for SourceError {
+    fn from(message: String) -> Self {
+        Self { message, code: None }
+    }
 }
 
 /// One node's view of its cluster. A standalone server is a primary with all slots.
@@ -52,62 +66,68 @@ pub(crate) struct Group {
 }
 
 impl Access {
-    pub fn connect(&self, address: &str) -> Result<SourceNode, String> {
-        let host = HostPort::parse(address).map_err(|error| format!("{address}: {error}"))?.host;
-        let connect = |found| Client::connect_with(found, self.timeout, self.tls.as_ref(), &host);
-        let mut outcome = Err("it has no IP address".to_owned());
-        for found in look_up(address).map_err(|error| format!("{address}: {error}"))? {
-            outcome = outcome.or_else(|_| connect(found).map_err(|error| error.to_string()));
-        }
-        let client = outcome.map_err(|why| format!("cannot connect to {address}: {why}"))?;
+    pub fn connect(&self, address: &str) -> Result<SourceNode, SourceError> {
+        let client = dial(address, self.tls.as_ref(), self.timeout);
+        let client = client.map_err(|why| format!("cannot connect to {address}: {why}"))?;
         let uses_tls = self.tls.is_some();
         let mut node = SourceNode { address: address.to_owned(), client, uses_tls };
-        match (&self.user[..], &self.password[..]) {
-            (_, []) => {}
-            ([], password) => drop(node.call(&[b"AUTH", password])?),
-            (user, password) => drop(node.call(&[b"AUTH", user, password])?),
-        }
+        let login = match (&self.user[..], &self.password[..]) {
+            (_, []) => return Ok(node),
+            ([], password) => node.call(&[b"AUTH", password]),
+            (user, password) => node.call(&[b"AUTH", user, password]),
+        };
+        // Before 6.0, Redis refuses a password with a plain ERR.
+        login.map_err(|it| SourceError { code: it.code.and(Some(ErrorCode::WrongPass)), ..it })?;
         Ok(node)
     }
 }
 
 impl SourceNode {
     /// An error reply is returned as an error. The connection must not be used after any other.
-    pub fn call(&mut self, arguments: &[&[u8]]) -> Result<Reply, String> {
+    pub fn call(&mut self, arguments: &[&[u8]]) -> Result<Reply, SourceError> {
         match self.client.send(arguments).and_then(|()| self.client.receive()) {
             Ok(Reply::Error(text)) => {
                 let name = String::from_utf8_lossy(arguments[0]);
-                Err(format!("{} replied to {name} with {text}", self.address))
+                let message = format!("{} replied to {name} with {text}", self.address);
+                Err(SourceError { message, code: Some(ErrorCode::of(&text)) })
             }
             Err(ClientError::Io(error)) if !self.uses_tls && error.kind() == ConnectionReset => {
                 let hint = "if it expects TLS, use --source-tls and tls-replication yes";
-                Err(format!("{}: {error}; {hint}", self.address))
+                Err(self.failure(format!("{error}; {hint}")))
             }
-            reply => reply.map_err(|error| format!("{}: {error}", self.address)),
+            reply => reply.map_err(|error| self.failure(error)),
         }
     }
 
     /// Error replies are returned as replies.
-    pub fn pipeline(&mut self, database: u64, requests: &[Vec<u8>]) -> Result<Vec<Reply>, String> {
-        self.client.pipeline(database, requests).map_err(|it| format!("{}: {it}", self.address))
+    pub fn pipeline(
+        &mut self,
+        database: u64,
+        requests: &[Vec<u8>],
+    ) -> Result<Vec<Reply>, SourceError> {
+        self.client.pipeline(database, requests).map_err(|error| self.failure(error))
+    }
+
+    fn failure(&self, why: impl std::fmt::Display) -> SourceError {
+        format!("{}: {why}", self.address).into()
     }
 
     /// Whether a server that has refused CLUSTER NODES is standalone. A managed service may hide
     /// that command.
-    fn is_standalone(&mut self, why: &str) -> bool {
-        why.contains("cluster support disabled")
-            || why.contains(" replied to ")
+    fn is_standalone(&mut self, why: &SourceError) -> bool {
+        why.message.contains("cluster support disabled")
+            || why.code.is_some()
                 && self.text(&[b"INFO"]).is_ok_and(|it| !it.contains("cluster_enabled:1"))
     }
 
-    pub fn text(&mut self, arguments: &[&[u8]]) -> Result<String, String> {
+    pub fn text(&mut self, arguments: &[&[u8]]) -> Result<String, SourceError> {
         match self.call(arguments)? {
             Reply::Bulk(bytes) => Ok(String::from_utf8_lossy(&bytes).into_owned()),
-            _ => Err(format!("{}: unexpected reply", self.address)),
+            _ => Err(self.failure("unexpected reply")),
         }
     }
 
-    pub fn topology(&mut self) -> Result<Topology, String> {
+    pub fn topology(&mut self) -> Result<Topology, SourceError> {
         match self.text(&[b"CLUSTER", b"NODES"]) {
             Err(why) if self.is_standalone(&why) => {
                 let (slots, primary) = (SlotSet::all(), self.address.clone());
@@ -116,7 +136,7 @@ impl SourceNode {
                 Ok(Topology { groups: vec![group], moving: SlotSet::default(), members })
             }
             text => Topology::parse(&text?, &self.address, self.uses_tls)
-                .ok_or_else(|| format!("{}: unexpected reply to CLUSTER NODES", self.address)),
+                .ok_or_else(|| self.failure("unexpected reply to CLUSTER NODES")),
         }
     }
 }

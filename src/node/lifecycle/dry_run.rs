@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::preflight::{self, PreflightError};
 use crate::client::Reply;
 use crate::config::{NodeConfig, Start};
+use crate::error_code::ErrorCode;
 use crate::node::bootstrap::discovery::identity;
 use crate::node::overview::Info;
 use crate::node::runtime::contact::{self, Credentials, Unreachable, contact};
@@ -121,7 +122,7 @@ fn check_shard(
 }
 
 fn is_login_error(reply: &str) -> bool {
-    ["NOAUTH", "WRONGPASS", "NOPERM"].iter().any(|code| reply.starts_with(code))
+    ErrorCode::of(reply).is_denial()
 }
 
 /// The size of the keys and values; 0 if this user may not run INFO.

@@ -13,6 +13,7 @@ use futures_lite::future::block_on;
 
 use super::info::Info;
 use crate::client::{Client, Reply};
+use crate::error_code::ErrorCode;
 use crate::node::runtime::contact::{Credentials, Unreachable, contact_over};
 use crate::node::runtime::settings::{Live, SharedSettings};
 use crate::node::tasks::client::{AsyncClient, Transport};
@@ -33,9 +34,6 @@ pub const SECTIONS: &[&str] = &[
     "health",
     "timeline",
 ];
-
-/// The second is for a request with more arguments than a client may send before AUTH.
-const NO_LOGIN: [&str; 2] = ["NOAUTH", "ERR Protocol error: unauthenticated"];
 
 /// A connection is closed after this long without a query.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -197,7 +195,7 @@ async fn serve<T: Transport>(
 async fn call<T: Transport>(mut client: T, sections: &[&str]) -> Result<(Info, T), String> {
     let info = match client.request(&[&["INFO"], sections].concat()).await {
         Ok(Reply::Bulk(text)) => Info::parse(&String::from_utf8_lossy(&text)),
-        Ok(Reply::Error(text)) if NO_LOGIN.iter().any(|start| text.starts_with(start)) => {
+        Ok(Reply::Error(text)) if ErrorCode::of(&text) == ErrorCode::NoAuth => {
             return Err("the password is missing or wrong".to_owned());
         }
         Ok(Reply::Error(text)) => return Err(text),

@@ -6,6 +6,7 @@
 
 use std::fmt;
 
+use crate::error_code::ErrorCode;
 use crate::numbers::{MemberId, Millis};
 
 /// The error code of [`NodeRefusal::NameInUse`].
@@ -66,11 +67,15 @@ impl NodeRefusal {
         }
         let (code, detail) = text.split_once(' ').unwrap_or((text, ""));
         let text = text.to_owned();
-        match code {
-            "MOVED" => Self::Moved(detail.rsplit(' ').next().unwrap_or_default().to_owned()),
-            "CLUSTERDOWN" | "NOCLUSTER" | "TIMEOUT" | "LOADING" => Self::Unavailable(text),
-            SLOT_ALIVE => Self::parse_name_in_use(detail).unwrap_or(Self::Unavailable(text)),
-            "ERR" if detail.starts_with("unknown command") => Self::UnknownCommand(text),
+        match ErrorCode::of(&text) {
+            ErrorCode::Moved => {
+                Self::Moved(detail.rsplit(' ').next().unwrap_or_default().to_owned())
+            }
+            known if known.is_outage() => Self::Unavailable(text),
+            _ if code == SLOT_ALIVE => {
+                Self::parse_name_in_use(detail).unwrap_or(Self::Unavailable(text))
+            }
+            ErrorCode::UnknownCommand => Self::UnknownCommand(text),
             _ => Self::Other(text),
         }
     }

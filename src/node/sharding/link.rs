@@ -14,6 +14,7 @@ pub use super::compat::Link;
 use crate::client::{self, ClientError, Reply};
 use crate::cold_sort::ColdSort;
 use crate::config::raw;
+use crate::error_code::ErrorCode;
 use crate::node::bootstrap::denial;
 use crate::node::runtime::bus::{Bus, Traffic};
 use crate::node::runtime::contact::{Credentials, Unreachable, contact_over};
@@ -28,16 +29,6 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The timeout for connecting to one node, and for each step of the handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// The errors with which a node rejects a command without running it. Another node may run it.
-const NOT_RUN: [&str; 4] =
-    ["LOADING", "NOCLUSTER", "ERR Protocol error", "ERR max number of clients"];
-
-/// The errors of a node that does not accept this node's credentials.
-const DENIED: [&str; 3] = ["NOAUTH", "NOPERM", "ERR Protocol error: unauthenticated"];
-
-/// The errors of a node that has lost contact with its leader. The command may still run.
-const UNDECIDED: [&str; 2] = ["CLUSTERDOWN", "TIMEOUT"];
 
 /// Where a link leads.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -206,10 +197,12 @@ impl<T: Transport> ShardLink<T> {
             // The shard is up, so clients can still be sent there.
             return Err(LinkError::Refused(format!("NOAUTH {}", self.fail(&text))));
         }
-        let is_undecided = UNDECIDED.iter().any(|code| text.starts_with(code));
+        let code = ErrorCode::of(&text);
+        // The node has lost contact with its leader, so the command may still run.
+        let is_undecided = matches!(code, ErrorCode::ClusterDown | ErrorCode::Timeout);
         // Another cluster may have taken over the address of one of the shard's nodes.
         let is_other_cluster = matches!(self.target, Target::Shard(_))
-            && (text == Refusal::NotSharded.to_string() || text.starts_with("ERR unknown command"));
+            && (text == Refusal::NotSharded.to_string() || code == ErrorCode::UnknownCommand);
         match is_not_run(&text) || is_undecided || is_other_cluster {
             true => Err(self.fail(&text)),
             false => Err(LinkError::Refused(text)),
@@ -359,11 +352,14 @@ fn may_hide_a_node(why: &Unreachable) -> bool {
 }
 
 fn is_denied(error: &str) -> bool {
-    DENIED.iter().any(|code| error.starts_with(code))
+    ErrorCode::of(error).is_denial()
 }
 
+/// Whether a node has rejected a command without running it, so that another node may run it.
 fn is_not_run(error: &str) -> bool {
-    NOT_RUN.iter().chain(&DENIED).any(|code| error.starts_with(code))
+    use ErrorCode::{Loading, MaxClients, NoCluster, Protocol};
+    matches!(ErrorCode::of(error), Loading | MaxClients | NoCluster | Protocol)
+        || is_denied(error)
         || error == Refusal::WrongCluster.to_string()
 }
 

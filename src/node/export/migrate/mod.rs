@@ -13,12 +13,11 @@ use crate::client::{Client, ClientError, Reply};
 use crate::engine::base::number::parse_integer;
 use crate::engine::export::rdb::for_valkey;
 use crate::engine::handlers::migrate::DUMPED_WORDS;
-use crate::net::resolve::resolve;
 use crate::net::resp::{Arguments, Authentication, Limits, ParseState, Parsed, parse};
 use crate::net::ring::Connection;
 use crate::node::runtime::payloads::transfer::{SendError, Sent};
 
-use crate::node::runtime::contact::Credentials;
+use crate::node::runtime::contact::{Credentials, Unreachable, dial};
 use crate::node::runtime::mailbox::{Mailbox, ToNet};
 use crate::sys;
 
@@ -178,14 +177,11 @@ fn try_send(
 
 fn connect(target: &Target) -> Result<Client, SendError> {
     let Target { host, port, timeout, .. } = target;
-    let resolved = resolve(&address::join(host, port));
-    if resolved.is_empty() {
-        return Err(SendError::Connect);
-    }
     let keys = target.credentials.locks.keys();
-    let connect = |address| Client::connect_with(address, *timeout, keys.for_migration(), host);
-    let mut clients = resolved.into_iter().filter_map(|address| connect(address).ok());
-    clients.next().ok_or(SendError::Write)
+    dial(&address::join(host, port), keys.for_migration(), *timeout).map_err(|why| match why {
+        Unreachable::Name(_) => SendError::Connect,
+        _ => SendError::Write,
+    })
 }
 
 fn ask(client: &mut Client, args: &[&str]) -> Result<(), SendError> {
