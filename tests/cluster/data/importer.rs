@@ -386,3 +386,31 @@ fn a_part_in_a_transaction_has_only_the_budget_of_that() {
     }
     assert_eq!(send(client, "LLEN l;LLEN m"), "2;1");
 }
+
+#[test]
+fn tools_take_urls_and_configuration_files() {
+    let source = servers::start(&servers::redis(), free_ports(1), "");
+    let cluster = single("");
+    send(&mut source.client(), "SELECT 2;SET k imported;CONFIG SET requirepass s@sesame");
+    send(&mut cluster.client(0), "CONFIG SET requirepass sesame");
+    let (port, file) = (cluster.nodes[0].port, Scratch::new("tools"));
+    fs::write(&file, format!("port {port}\nrequirepass sesame\n")).unwrap();
+    let (url, file) = (format!("redis://default:sesame@127.0.0.1:{port}"), file.display());
+    let import = |password| format!("import redis://:{password}@127.0.0.1:{} -y", source.port);
+    for (line, succeeds, part) in [
+        (format!("{} -t 30 -u {url}", import("not-sesame")), false, "WRONGPASS"),
+        (format!("{} -t 30 -u {url} --cut-over", import("s%40sesame")), true, "no difference"),
+        (format!("call -t 30 -u {url}/2 GET k"), true, "imported"),
+        (format!("call -t 30 -u {url}/99 GET k"), false, "out of range\n"),
+        (format!("call -t 30 --config {file} ECHO -p"), true, "-p"),
+        (format!("call -t 30 --address {url} GET k -p {port}"), false, "-p must come before"),
+        (format!("call -p {port} --config {url} PING"), false, "redis://***@"),
+    ] {
+        let (success, text) = run_tool(&binary(), &line);
+        assert!(success == succeeds && text.contains(part), "{line}: no '{part}' in {text}");
+        assert!(!text.contains("sesame"), "{line}: {text}");
+    }
+    let (_, status) = run_tool(&binary(), &format!("status -t 30 --config {file}"));
+    assert!(status.contains(&format!("-p {port} --config {file}")), "{status}");
+    assert!(!cluster.nodes[0].log().contains("sesame"));
+}
