@@ -25,7 +25,7 @@ use super::sharding::SHARDING;
 use super::tls::TLS;
 use super::units::Unit;
 use super::value::{Kind, Value, ValueError};
-use crate::engine::base::settings::{DatabaseSetting, Setting, SettingId};
+use crate::engine::base::settings::{DatabaseSetting, Setting, SettingKey};
 use crate::hashing::SecretState;
 
 /// One setting of a node.
@@ -81,7 +81,7 @@ pub enum Section {
 /// Whether CONFIG SET of this name changes all nodes.
 pub fn is_of_cluster(name: &[u8]) -> bool {
     std::str::from_utf8(name)
-        .is_ok_and(|name| SettingId::find(name).is_some() || DatabaseSetting::find(name).is_some())
+        .is_ok_and(|name| SettingKey::find(name).is_some() || DatabaseSetting::find(name).is_some())
 }
 
 /// The value of a CONFIG SET as it goes into the log. An invalid one is left for the engine to
@@ -91,7 +91,7 @@ pub fn value_for_log(name: &[u8], value: &[u8]) -> Vec<u8> {
         let (name, text) = (str::from_utf8(name).ok()?, str::from_utf8(value).ok()?);
         match databases::find_list(name) {
             Some(list) => databases::normalize(list, text).ok(),
-            None => Kind::OfCluster(SettingId::find(name)?).without_unit(text).ok().map(Into::into),
+            None => Kind::of(SettingKey::find(name)?).without_unit(text).ok().map(Into::into),
         }
     };
     bare().map_or_else(|| value.to_vec(), String::into_bytes)
@@ -130,6 +130,13 @@ impl Directive {
     /// Whether a line in the file may have several arguments.
     pub(super) fn takes_words(&self) -> bool {
         self.kind.takes_words() || databases::find_list(self.name).is_some()
+    }
+
+    pub(super) fn default_value(&self) -> Value {
+        match SettingKey::find(self.name) {
+            Some(key) => Value::OfCluster(key.default_value()),
+            None => Value::parse(self.kind, self.default).expect("invariant: it is a valid value"),
+        }
     }
 
     /// Parses a replacement for the value `old`.
@@ -240,7 +247,7 @@ pub(super) const fn quantity(unit: Unit, min: i64) -> Kind {
 
 /// All directives: the per-node ones first, then the cluster-wide ones.
 pub static DIRECTIVES: LazyLock<Vec<Directive>> = LazyLock::new(|| {
-    let of_cluster = SettingId::ALL.iter().map(of_cluster);
+    let of_cluster = SettingKey::ALL.iter().map(of_cluster);
     GENERAL
         .iter()
         .chain(SHARDING)
@@ -257,14 +264,14 @@ pub static DIRECTIVES: LazyLock<Vec<Directive>> = LazyLock::new(|| {
         .collect()
 });
 
-fn of_cluster(id: &SettingId) -> Directive {
+fn of_cluster(id: &SettingKey) -> Directive {
     let Setting { name, default, doc, .. } = *id.setting();
     Directive {
         name,
         alias: id.alias(),
         default,
-        kind: Kind::OfCluster(*id),
-        change: if *id == SettingId::Databases { Change::AtStart } else { Change::ByCluster },
+        kind: Kind::of(*id),
+        change: if *id == SettingKey::Databases { Change::AtStart } else { Change::ByCluster },
         section: Section::Dataset,
         effect: Effect::Full,
         doc,

@@ -3,6 +3,7 @@
 pub mod acl_file;
 mod announce;
 mod clients;
+mod compat;
 mod databases;
 mod defrag;
 pub(crate) mod directives;

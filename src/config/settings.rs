@@ -147,10 +147,7 @@ pub struct Tunables {
 
 impl Default for Settings {
     fn default() -> Self {
-        let values = DIRECTIVES.iter().map(|directive| {
-            Value::parse(directive.kind, directive.default)
-                .expect("invariant: each default is a value")
-        });
+        let values = DIRECTIVES.iter().map(|directive| directive.default_value());
         Self {
             values: values.collect(),
             memory: u64::MAX,
@@ -244,7 +241,7 @@ impl Settings {
 
     /// Adopts the cluster-wide settings that exist at `level`. Returns the name, old value and new
     /// value of each one that changed, except for the settings for databases.
-    pub fn adopt(
+    pub(crate) fn adopt_all(
         &mut self,
         cluster: &settings::Settings,
         level: ClusterLevel,
@@ -255,11 +252,11 @@ impl Settings {
         let mut changes = Vec::new();
         for value in &mut self.values {
             if let Value::OfCluster(own) = value
-                && own.id().level() <= level
+                && own.key().level() <= level
             {
-                let new = cluster.value(own.id());
+                let new = cluster.value_of(own.key());
                 if *own != new {
-                    changes.push((own.id().setting().name, *own, new));
+                    changes.push((own.key().setting().name, *own, new));
                 }
                 *own = new;
             }
@@ -274,9 +271,9 @@ impl Settings {
         let default = settings::Settings::default();
         let values = self.values.iter().filter_map(|value| match value {
             Value::OfCluster(own)
-                if *own != default.value(own.id()) && own.id().level() <= level =>
+                if *own != default.value_of(own.key()) && own.key().level() <= level =>
             {
-                Some((own.id().setting().name, own.at_level(level).to_string()))
+                Some((own.key().setting().name, own.at_level(level).to_string()))
             }
             _ => None,
         });

@@ -9,7 +9,9 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use super::units::{NotWhole, Unit};
 use crate::address::{self, unbracketed};
-use crate::engine::base::settings::{self, Kind as Scalar, SettingId, SettingValue, parse_bytes};
+use crate::engine::base::settings::{
+    self, Kind as Scalar, SettingId, SettingKey, SettingValue, parse_bytes,
+};
 
 /// What a directive accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,13 +58,26 @@ pub enum Kind {
     Percentiles,
     /// A fixed value. No other value is accepted.
     Constant(&'static str),
-    /// A cluster-wide setting.
+    /// A cluster-wide setting that has a released id.
     OfCluster(SettingId),
     /// The path of a module and its arguments.
     Module,
 }
 
 impl Kind {
+    /// The kind of a cluster-wide setting.
+    pub(super) fn of(key: SettingKey) -> Self {
+        match (SettingId::of(key), key.setting().kind) {
+            (Some(id), _) => Kind::OfCluster(id),
+            (None, Scalar::YesNo) => Kind::YesNo,
+            (None, Scalar::Number { min, max }) => Kind::Number { min, max },
+            (None, Scalar::Bytes { min, max }) => Kind::Bytes { min, max },
+            (None, Scalar::Milliseconds { min, max }) => Kind::Milliseconds { min, max },
+            (None, Scalar::OneOf(choices)) => Kind::OneOf(choices),
+            (None, Scalar::Events) => Kind::Text,
+        }
+    }
+
     /// Whether a line in the file may have several arguments, like `bind`.
     pub fn takes_words(self) -> bool {
         matches!(
@@ -298,6 +313,9 @@ impl Value {
     pub fn changed(&self, kind: Kind, text: &str) -> Result<Self, ValueError> {
         match self {
             Value::OutputLimit(limits) => output_limits(text, *limits).map(Value::OutputLimit),
+            Value::OfCluster(old) => {
+                Ok(Value::OfCluster(old.key().parse(&kind.without_unit(text)?)?))
+            }
             _ => Self::parse(kind, text),
         }
     }

@@ -2,7 +2,7 @@
 
 use rkyv::{Archive, Serialize};
 
-use crate::engine::base::settings::{SettingId, Settings};
+use crate::engine::base::settings::{SettingKey, Settings};
 use crate::level::Level;
 
 use super::format::SnapshotError;
@@ -16,8 +16,8 @@ pub(super) struct SettingsRecord {
 
 /// Writes the settings that a cluster of this level has.
 pub(super) fn write(settings: &Settings, level: Level) -> SettingsRecord {
-    let values = settings.values().filter(|value| value.id().level() <= level);
-    let values = values.map(|value| (value.id().setting().name, value.to_string()));
+    let values = settings.all_values().filter(|value| value.key().level() <= level);
+    let values = values.map(|value| (value.key().setting().name, value.to_string()));
     let values = values.chain(settings.database_rules.texts());
     let values = values.map(|(name, text)| (name.to_owned(), text));
     SettingsRecord { founded: settings.is_founded(), values: values.collect() }
@@ -30,7 +30,7 @@ pub(super) fn read(record: &ArchivedSettingsRecord) -> Result<Settings, Snapshot
     let mut settings = Settings::default();
     let values = record.values.iter().map(|value| (value.0.as_str(), value.1.as_str()));
     settings.set_all(values).map_err(|_| SnapshotError::Value)?;
-    let count = |level| SettingId::ALL.iter().filter(|id| id.level() <= level).count();
+    let count = |level| SettingKey::ALL.iter().filter(|id| id.level() <= level).count();
     let lists = settings.database_rules.texts().count();
     if !Level::all().any(|level| count(level) + lists == record.values.len()) {
         return Err(SnapshotError::Value);

@@ -135,7 +135,14 @@ pub enum SessionCommand {
     Watch,
 }
 
-/// Commands that never reach the engine.
+/// What the node does for a command that has no [`NodeCommand`] of its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum NodeAction {
+    /// Replies with this error, because the command does not apply to Mayfly.
+    Refuse(&'static str),
+}
+
+/// Commands that never reach the engine. This enum is released, so a new one gets a `NodeAction`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeCommand {
     Acl,
@@ -189,7 +196,7 @@ pub enum NodeCommand {
     Sync,
     Time,
     Unsubscribe,
-    /// Any Redis command that does not apply to Mayfly.
+    /// Any other command. Its row has a `NodeAction`.
     Unsupported,
     Wait,
     Waitaof,

@@ -13,7 +13,9 @@
 
 use super::categories::Categories;
 use super::keys::{KeyAccess, KeyFinder, KeySpec};
-use super::{Cost, Effect, EngineHandler, Flags, Handler, Keys, NodeCommand, SessionCommand};
+use super::{
+    Cost, Effect, EngineHandler, Flags, Handler, Keys, NodeAction, NodeCommand, SessionCommand,
+};
 use crate::level::{Feature, Level};
 
 /// A command's handler and metadata.
@@ -73,6 +75,7 @@ pub struct CommandSpec {
     is_in_effects: bool,
     pub(in crate::engine) touches: Option<State>,
     pub(in crate::engine) samples: &'static [&'static str],
+    pub(crate) action: Option<NodeAction>,
 }
 
 const _: () = assert!(std::mem::offset_of!(CommandSpec, docs) <= 64);
@@ -209,6 +212,7 @@ impl CommandSpec {
             is_in_effects: false,
             touches: None,
             samples: &[],
+            action: None,
         }
     }
 
@@ -233,6 +237,19 @@ impl CommandSpec {
         docs: Docs,
     ) -> Self {
         Self::new(name, arity, flags, Handler::Node(command), docs)
+    }
+
+    /// Like [`Self::node`], for a command without a [`NodeCommand`] of its own.
+    pub(in crate::engine) const fn node_action(
+        name: &'static str,
+        arity: i16,
+        flags: Flags,
+        action: NodeAction,
+        docs: Docs,
+    ) -> Self {
+        let mut spec = Self::node(name, arity, flags, NodeCommand::Unsupported, docs);
+        spec.action = Some(action);
+        spec
     }
 
     /// A command that acts on its client's session.

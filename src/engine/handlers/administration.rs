@@ -2,7 +2,7 @@
 //! them. Some are implemented with Raft, and the others do not apply to Mayfly.
 
 use crate::engine::command::{
-    Categories, CommandSpec, Docs, Flags, Handler, Keys, NodeCommand, access,
+    Categories, CommandSpec, Docs, Flags, Handler, Keys, NodeAction, NodeCommand, access,
 };
 
 const QUERY: Flags = Flags::of(&[Flags::LOADING, Flags::STALE]);
@@ -16,6 +16,10 @@ const REPLCONF: Flags = Flags::of(&[FAILOVER, Flags::LOADING, Flags::ALLOW_BUSY]
 const RESTORE: Flags = Flags::of(&[Flags::WRITE, Flags::DENYOOM]);
 const PFDEBUG: Flags = Flags::of(&[RESTORE, Flags::ADMIN]);
 const LOAD: Flags = Flags::of(&[DISK, Flags::PROTECTED]);
+
+const NO_RDB: &str =
+    "ERR data is kept in memory only: use redis-cli --rdb to take a backup, or 'mayfly backup'";
+const NO_AOF: &str = "ERR there is no append-only file: data is kept in memory only";
 
 const SECOND: Keys = Keys { first: 2, last: 2, step: 1 };
 
@@ -34,16 +38,16 @@ const fn server(
     CommandSpec::node(name, arity, flags, command, docs("server", since, summary))
 }
 
-const fn refused(
-    name: &'static str,
-    arity: i16,
-    flags: Flags,
-    group: &'static str,
-    since: &'static str,
-    summary: &'static str,
-) -> CommandSpec {
-    let docs = docs(group, since, summary);
-    CommandSpec::node(name, arity, flags, NodeCommand::Unsupported, docs)
+const fn of_disk(name: &'static str, arity: i16, flags: Flags, error: &'static str) -> CommandSpec {
+    let docs = docs("server", "1.0.0", "Not supported: there is no persistence.");
+    CommandSpec::node_action(name, arity, flags, NodeAction::Refuse(error), docs)
+}
+
+const fn of_hyperloglog(name: &'static str, arity: i16, flags: Flags) -> CommandSpec {
+    let docs =
+        docs("hyperloglog", "2.8.9", "Not supported: HyperLogLog internals are not exposed.");
+    let action = NodeAction::Refuse("ERR HyperLogLog debugging commands are not supported");
+    CommandSpec::node_action(name, arity, flags, action, docs)
 }
 
 const fn of_module(
@@ -58,8 +62,8 @@ const fn of_module(
 
 #[rustfmt::skip]
 pub static COMMANDS: &[CommandSpec] = &[
-    refused("bgrewriteaof", 1, DISK, "server", "1.0.0", "Not supported: there is no persistence."),
-    refused("bgsave", -1, DISK, "server", "1.0.0", "Not supported: there is no persistence.")
+    of_disk("bgrewriteaof", 1, DISK, NO_AOF),
+    of_disk("bgsave", -1, DISK, NO_RDB)
         .takes("schedule:token?^3.2.2='SCHEDULE'"),
     server("failover", -1, FAILOVER, NodeCommand::Failover, "6.2.0",
         "Transfers leadership to another member.")
@@ -70,13 +74,11 @@ pub static COMMANDS: &[CommandSpec] = &[
         .in_categories(Categories::ADMIN).varies(),
     CommandSpec::container("module", -2, Flags::empty(), Handler::Node(NodeCommand::Module), MODULE,
         docs("server", "4.0.0", "Lists the built-in modules.")),
-    refused("pfdebug", 3, PFDEBUG, "hyperloglog", "2.8.9",
-        "Not supported: HyperLogLog internals are not exposed.")
+    of_hyperloglog("pfdebug", 3, PFDEBUG)
         .keys(SECOND)
         .takes("subcommand:string key:key#0")
         .uses(access::READ_AND_CACHE).of_system(),
-    refused("pfselftest", 1, Flags::ADMIN, "hyperloglog", "2.8.9",
-        "Not supported: HyperLogLog internals are not exposed.")
+    of_hyperloglog("pfselftest", 1, Flags::ADMIN)
         .of_system(),
     server("psync", -3, SAVE, NodeCommand::Sync, "2.8.0",
         "Starts replication to a replica, resuming at its offset if possible.")
@@ -96,7 +98,7 @@ pub static COMMANDS: &[CommandSpec] = &[
             frequency:integer?^5.0.0='FREQ'")
         .uses(access::OVERWRITE).in_categories(Categories::KEYSPACE.union(Categories::DANGEROUS))
         .of_system(),
-    refused("save", 1, SAVE, "server", "1.0.0", "Not supported: there is no persistence."),
+    of_disk("save", 1, SAVE, NO_RDB),
     server("slaveof", 3, REPLICAOF, NodeCommand::Replicaof, "1.0.0",
         "Makes the cluster replicate from a Redis server, or stop with NO ONE.")
         .takes("args:oneof(host-port:block(host:string port:integer) no-one:block(no:token='NO' \

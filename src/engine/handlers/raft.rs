@@ -11,7 +11,7 @@ use crate::engine::base::ceiling::{Ceiling, MemoryReport};
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::integer;
 use crate::engine::base::pools::Kind;
-use crate::engine::base::settings::{DatabaseSetting, SettingId, Settings};
+use crate::engine::base::settings::{DatabaseSetting, SettingKey, Settings};
 use crate::engine::command::Cost::Plain;
 use crate::engine::command::Effect::{Journaled, Nothing};
 use crate::engine::command::{CommandSpec, Docs, Flags, Keys, NodeCommand, State};
@@ -59,9 +59,9 @@ fn setting(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), Command
         let text = |word| std::str::from_utf8(word).map_err(|_| CommandError::Syntax);
         let changes = pairs.iter().map(|[name, value]| Ok((text(name)?, text(value)?)));
         let mut changes = changes.collect::<Result<Vec<_>, CommandError>>()?;
-        if is_late && context.level < DatabaseSetting::LEVEL {
+        if is_late {
             // Older releases skip the names that they do not know, and apply the others.
-            changes.retain(|(name, _)| DatabaseSetting::find(name).is_none());
+            changes.retain(|(name, _)| !is_skipped(context.level, name));
         }
         if let Some(refusal) = changes.iter().find_map(|change| too_new(context.level, *change)) {
             return Err(CommandError::Text(refusal.into()));
@@ -87,7 +87,7 @@ fn setting(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), Command
             .skip(settings.databases())
             .any(|it| !context.keyspace.is_empty(it))
         {
-            settings.put(context.settings.value(SettingId::Databases));
+            settings.put(context.settings.value_of(SettingKey::Databases));
         }
         match context.change_layout(settings.database_rules.layout()) {
             // A leader's options must not keep its other settings from taking effect.
@@ -101,12 +101,20 @@ fn setting(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), Command
     Ok(())
 }
 
+/// Whether a late FOUND ignores a setting. It refuses those of levels 2 and 3 instead, as released.
+fn is_skipped(level: Level, name: &str) -> bool {
+    match SettingKey::find(name) {
+        Some(key) => key.level() > level.max(Level::THIRD_RELEASE),
+        None => DatabaseSetting::find(name).is_some() && level < DatabaseSetting::LEVEL,
+    }
+}
+
 /// The error for a setting or value that a cluster at `level` does not have.
 fn too_new(level: Level, (name, text): (&str, &str)) -> Option<String> {
     if DatabaseSetting::find(name).is_some() {
         return level.refuse(DatabaseSetting::LEVEL, &format!("'{name}'"));
     }
-    let id = SettingId::find(name)?;
+    let id = SettingKey::find(name)?;
     level.refuse(id.level(), &format!("'{name}'")).or_else(|| {
         let value = id.parse(text).ok()?;
         level.refuse(value.level(), &format!("'{name} {value}'"))
@@ -119,11 +127,11 @@ fn was_postponed(settings: &Settings, (name, text): (&str, &str)) -> bool {
     if let Some(list) = DatabaseSetting::find(name) {
         return settings.database_rules.text(list) == list.default_text();
     }
-    SettingId::find(name).is_some_and(|id| match id.level() {
+    SettingKey::find(name).is_some_and(|id| match id.level() {
         Level::FIRST => id.parse(text).is_ok_and(|value| {
-            value.level() > Level::FIRST && settings.value(id) == value.at_level(Level::FIRST)
+            value.level() > Level::FIRST && settings.value_of(id) == value.at_level(Level::FIRST)
         }),
-        _ => settings.get(id) == Settings::default().get(id),
+        _ => settings.number(id) == Settings::default().number(id),
     })
 }
 

@@ -16,7 +16,7 @@ use std::cell::Cell;
 
 use super::Stamp;
 use super::adaptive::Adaptive;
-use crate::engine::base::settings::{SettingId, Settings};
+use crate::engine::base::settings::{SettingKey, Settings};
 use crate::numbers::Millis;
 use crate::random::Random;
 
@@ -123,8 +123,8 @@ impl Usage {
         self.counts = policy.is_lfu() || policy.is_adaptive();
         self.is_lrm = policy.is_lrm();
         self.hide(self.is_hidden.get());
-        self.log_factor = settings.unsigned(SettingId::LfuLogFactor);
-        self.decay_minutes = settings.unsigned(SettingId::LfuDecayTime);
+        self.log_factor = settings.amount(SettingKey::LfuLogFactor);
+        self.decay_minutes = settings.amount(SettingKey::LfuDecayTime);
     }
 
     /// The usage bits for an entry without a history.

@@ -93,7 +93,7 @@ pub use host::{Look, Running};
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::parse_integer;
 use crate::engine::base::pools;
-use crate::engine::base::settings::SettingId;
+use crate::engine::base::settings::SettingKey;
 use crate::engine::handlers::Context;
 use crate::engine::handlers::context::budget::cleanup::CleanupBudget;
 use crate::engine::handlers::context::budget::{request_share, unused_bytes};
@@ -197,7 +197,7 @@ impl Limits {
         if !context.level.has(Feature::FreeScripts) {
             return (Kind::FreshAtFirst, self);
         }
-        let max = context.settings.unsigned(SettingId::ScriptMaxInstructions);
+        let max = context.settings.amount(SettingKey::ScriptMaxInstructions);
         (Kind::Fresh, Self { instructions: self.long_instructions.min(max), ..self })
     }
 

@@ -6,7 +6,7 @@ use std::fmt::Write;
 use super::call::NOT_ALLOWED;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::reply::Reply;
-use crate::engine::base::settings::SettingId;
+use crate::engine::base::settings::SettingKey;
 use crate::engine::base::slot::key_slot;
 use crate::engine::command::{Flags, NodeCommand, describe, key_accesses, resolve_at};
 use crate::engine::handlers::{Context, wait};
@@ -184,8 +184,8 @@ const SECTIONS: [(&str, Section); 5] = [
             text,
             "used_memory:{}\r\nmaxmemory:{}\r\nmaxmemory_policy:{}\r\n",
             context.keyspace.memory(),
-            settings.get(SettingId::Maxmemory),
-            settings.value(SettingId::MaxmemoryPolicy)
+            settings.number(SettingKey::Maxmemory),
+            settings.value_of(SettingKey::MaxmemoryPolicy)
         );
     }),
     ("Replication", |_, text| text.push_str("role:master\r\nconnected_slaves:0\r\n")),

@@ -19,7 +19,7 @@ use super::host::{Host, Running, Stop};
 use super::host_api::host_api;
 use super::indirect::answer;
 use super::{Job, LibraryFunction, Limits, ScriptFlags, Sha, lib};
-use crate::engine::base::settings::SettingId;
+use crate::engine::base::settings::SettingKey;
 use crate::engine::state::scripts::shebang;
 use crate::level::{Feature, Level};
 use crate::limits::{
@@ -309,7 +309,7 @@ impl Vm {
             // A script that fits the allotments must also fit the cluster's limit, which includes
             // memory: a fresh state charges for every 16 bytes.
             Kind::Kept => {
-                let max = caller.context().settings.unsigned(SettingId::ScriptMaxInstructions);
+                let max = caller.context().settings.amount(SettingKey::ScriptMaxInstructions);
                 let bytes = usize::try_from(max).unwrap_or(usize::MAX);
                 self.current.allotted_memory = self.current.allotted_memory.min(bytes);
                 self.current.allotted_instructions.min(max / 4)

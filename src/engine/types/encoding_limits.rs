@@ -2,7 +2,7 @@
 
 use super::set::Set;
 use super::{COMPACT_LEN_MAX, COMPACT_STRING_BYTES_MAX};
-use crate::engine::base::settings::{SettingId, Settings};
+use crate::engine::base::settings::{SettingKey, Settings};
 
 /// The maximum number of fields or members, and the maximum length of each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,8 +22,8 @@ pub struct EncodingLimits {
 }
 
 impl Bounds {
-    fn of(settings: &Settings, len: SettingId, bytes: SettingId) -> Self {
-        let number = |id| usize::try_from(settings.unsigned(id)).unwrap_or(usize::MAX);
+    fn of(settings: &Settings, len: SettingKey, bytes: SettingKey) -> Self {
+        let number = |id| usize::try_from(settings.amount(id)).unwrap_or(usize::MAX);
         Self { len: number(len), bytes: number(bytes) }
     }
 
@@ -46,7 +46,7 @@ impl Default for EncodingLimits {
 
 impl EncodingLimits {
     pub fn of(settings: &Settings) -> Self {
-        use SettingId::{
+        use SettingKey::{
             HashMaxListpackEntries, HashMaxListpackValue, SetMaxIntsetEntries,
             SetMaxListpackEntries, SetMaxListpackValue, ZsetMaxListpackEntries,
             ZsetMaxListpackValue,
@@ -54,7 +54,7 @@ impl EncodingLimits {
         let hash = Bounds::of(settings, HashMaxListpackEntries, HashMaxListpackValue);
         let set = Bounds::of(settings, SetMaxListpackEntries, SetMaxListpackValue);
         let sorted_set = Bounds::of(settings, ZsetMaxListpackEntries, ZsetMaxListpackValue);
-        let integers = settings.unsigned(SetMaxIntsetEntries) as usize;
+        let integers = settings.amount(SetMaxIntsetEntries) as usize;
         let is_tight = hash.is_tight()
             || set.is_tight()
             || sorted_set.is_tight()

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 
 use super::outbox::Outbox;
 use super::state_machine::StateMachine;
-use crate::engine::base::settings::SettingId;
+use crate::engine::base::settings::SettingKey;
 use crate::engine::keyspace::{Shortage, Victims};
 use crate::limits::EVICT_PER_ENTRY_MAX;
 use crate::node::host::clock::{nanoseconds, unix_seconds};
@@ -47,7 +47,7 @@ impl Eviction {
     #[cold]
     fn propose(&mut self, shortage: Shortage, machine: &StateMachine, outbox: &Outbox) {
         let keyspace = &machine.engine.keyspace;
-        let samples = machine.engine.settings().unsigned(SettingId::MaxmemorySamples) as usize;
+        let samples = machine.engine.settings().amount(SettingKey::MaxmemorySamples) as usize;
         let goal = (shortage, EVICT_PER_ENTRY_MAX);
         let start = nanoseconds();
         let victims = self.victims.choose_for(keyspace, samples, goal, &mut self.random);

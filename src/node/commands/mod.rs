@@ -38,14 +38,15 @@ mod sync;
 mod tests;
 mod topology;
 mod tracking;
-mod unsupported;
 
 use std::borrow::Cow;
 
 use crate::engine::base::error::CommandError;
 use crate::engine::base::reply::Reply;
 use crate::engine::command::unsupported::missing_feature;
-use crate::engine::command::{NodeCommand, help, lookup, resolve, spec, unknown_options};
+use crate::engine::command::{
+    NodeAction, NodeCommand, help, lookup, resolve, spec, unknown_options,
+};
 use crate::engine::state::pubsub::Question;
 use crate::node::export::migrate::Migration;
 use crate::node::info::{self, NodeView};
@@ -193,7 +194,8 @@ fn try_run(
         NodeCommand::Hotkeys => return hotkeys::run(argv, session, view, reply),
         NodeCommand::Info => return Ok(report(info_sections(arguments))),
         NodeCommand::Latency => return latency::run(argv, session, view, reply),
-        NodeCommand::Lastsave => unsupported::last_save(view, reply),
+        // Nothing is ever saved, so this is the node's start time.
+        NodeCommand::Lastsave => reply.integer((view.shared.started_unix_ms / 1000) as i64),
         NodeCommand::Memory => return memory::run(argv, session, view, reply),
         NodeCommand::Migrate => return migrate::run(argv),
         NodeCommand::Monitor => return connection::monitor(argv, session, view, reply),
@@ -228,13 +230,20 @@ fn try_run(
         | NodeCommand::Subscribe
         | NodeCommand::Sunsubscribe
         | NodeCommand::Unsubscribe => pubsub::change(command, arguments, session, view, reply)?,
-        NodeCommand::Unsupported => return Err(unsupported::refusal(argv)),
+        NodeCommand::Unsupported => match action(argv) {
+            NodeAction::Refuse(error) => return Err(CommandError::text(error)),
+        },
         NodeCommand::Sync => return sync::sync(arguments, session, view),
         NodeCommand::Time => connection::time(reply),
         NodeCommand::Wait => return cluster::wait(arguments),
         NodeCommand::Waitaof => crate::engine::handlers::wait::wait_aof(arguments, reply)?,
     }
     Ok(Outcome::Replied)
+}
+
+fn action(argv: Arguments<'_, '_>) -> NodeAction {
+    let action = lookup(argv[0]).and_then(|id| spec(id).action);
+    action.unwrap_or(NodeAction::Refuse("ERR this command is not supported"))
 }
 
 /// Whether a command must wait until all earlier commands of its client are answered. Most such
@@ -291,6 +300,9 @@ pub fn needs_order(command: NodeCommand, argv: Arguments<'_, '_>) -> bool {
         NodeCommand::Commandlog | NodeCommand::Slowlog => true,
         // MONITOR must not show earlier commands after its confirmation.
         NodeCommand::Monitor => true,
+        NodeCommand::Unsupported => match action(argv) {
+            NodeAction::Refuse(_) => false,
+        },
         _ => false,
     }
 }

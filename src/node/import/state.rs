@@ -6,7 +6,7 @@
 use super::load::Loader;
 use super::session::SessionError;
 use crate::engine::base::number::parse_integer;
-use crate::engine::base::settings::{DatabaseSetting, SettingId};
+use crate::engine::base::settings::{DatabaseSetting, SettingKey};
 use crate::engine::export::rdb::backup::{
     MANIFEST, Manifest, PUBSUB_DEFAULT, SETTING, USER, split,
 };
@@ -103,8 +103,8 @@ impl<'a> Restorer<'a> {
     }
 
     fn setting(&mut self, name: &str, text: &str, loader: &mut Loader<'_>) {
-        let value = SettingId::find(name).and_then(|id| id.parse(text).ok());
-        let value = value.filter(|it| it.id().level() <= self.level);
+        let value = SettingKey::find(name).and_then(|id| id.parse(text).ok());
+        let value = value.filter(|it| it.key().level() <= self.level);
         if let Some(own) = self.settings.configured(name) {
             if own != text {
                 log::warn!("the backup has {name} '{text}'; using the configured '{own}'");
@@ -118,7 +118,7 @@ impl<'a> Restorer<'a> {
             loader.proposer.change_setting(&["SET", name, text].map(str::as_bytes));
         } else if let Some(value) = value {
             let (mut verb, text) = ("SET", value.at_level(self.level).to_string());
-            if value.id() == SettingId::Databases {
+            if value.key() == SettingKey::Databases {
                 (verb, loader.databases) = ("FOUND", text.parse().unwrap_or(loader.databases));
             }
             loader.proposer.change_setting(&[verb, name, &text].map(str::as_bytes));

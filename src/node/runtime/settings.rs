@@ -140,7 +140,7 @@ impl SharedSettings {
         }
         self.databases.store(cluster.databases(), Ordering::Relaxed);
         let old_rules = self.lock().database_rules();
-        let changes = self.lock().adopt(cluster, level);
+        let changes = self.lock().adopt_all(cluster, level);
         let rules = self.lock().database_rules();
         for setting in settings::DatabaseSetting::ALL {
             if rules.text(setting) != old_rules.text(setting) {

@@ -10,7 +10,7 @@ use super::enrollment::Enroller;
 use super::link::LinkError;
 use super::peer::Peer;
 use super::seeds::Search;
-use crate::engine::base::settings::{DatabaseSetting, SettingId};
+use crate::engine::base::settings::{DatabaseSetting, SettingKey};
 use crate::engine::keyspace::digest_of;
 use crate::engine::state::acl::Acl;
 use crate::level::Feature;
@@ -133,8 +133,14 @@ impl<'a> Coordinator<'a> {
         let known = self.users.take().filter(|(users, _)| Arc::ptr_eq(users, &current));
         let users = known.map_or_else(|| digest_of(&current.to_seed().users) as u64, |it| it.1);
         self.users = Some((current, users));
-        let common = SettingId::ALL.iter().filter(|id| id.is_common_to_shards());
-        let mut values: Vec<_> = common.map(|id| settings.get(id.setting().name)).collect();
+        let common = SettingKey::ALL.iter().filter(|id| id.is_common_to_shards());
+        let mut values: Vec<_> = common
+            .map(|id| (id, settings.get(id.setting().name)))
+            .filter(|(id, text)| {
+                !id.is_newer_than_shards() || *text != id.default_value().to_string()
+            })
+            .map(|(_, text)| text)
+            .collect();
         // Without these settings, the digest must equal that of a shard with an older release.
         for rule in [DatabaseSetting::Protected, DatabaseSetting::SplitTransactions] {
             values.extend(Some(settings.get(rule.name())).filter(|it| it != rule.default_text()));

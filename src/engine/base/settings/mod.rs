@@ -2,13 +2,14 @@
 //! table below is the single source for the command line, the configuration file, CONFIG GET,
 //! CONFIG SET, snapshots and digests. `databases` adds the settings for single databases.
 //!
-//! To add a setting, add a row to the table. Code reads it with [`Settings::get`], or caches it in
-//! [`crate::engine::keyspace::Keyspace::follow_settings`], which is called after each change.
+//! To add a setting, add a row to the table. Code reads it with `Settings::number`, or caches it
+//! in [`crate::engine::keyspace::Keyspace::follow_settings`], which is called after each change.
 //!
 //! CONFIG SET on any node proposes RAFT.SETTING SET, and the change takes effect when that entry is
 //! applied. The first leader of a cluster proposes its own values once (RAFT.SETTING FOUND). A
 //! joining node adopts the cluster's values.
 
+mod compat;
 mod databases;
 mod policy;
 mod value;
@@ -19,6 +20,7 @@ use std::hash::{Hash, Hasher};
 use super::event::EventClasses;
 use crate::level::Level;
 
+pub use compat::SettingId;
 pub(crate) use databases::{DatabaseRules, DatabaseSetting};
 pub use policy::Policy;
 pub(crate) use value::parse_scaled;
@@ -35,16 +37,16 @@ pub struct Setting {
     pub doc: &'static str,
 }
 
-/// Generates [`SettingId`] and the settings table from one list of rows.
+/// Generates [`SettingKey`] and the settings table from one list of rows.
 macro_rules! settings {
     ($($id:ident: $name:literal, $default:literal, $kind:expr, $doc:literal;)*) => {
         /// Identifies a row of the table.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        pub enum SettingId {
+        pub(crate) enum SettingKey {
             $(#[doc = $doc] $id,)*
         }
 
-        impl SettingId {
+        impl SettingKey {
             pub const ALL: &[Self] = &[$(Self::$id),*];
         }
 
@@ -115,9 +117,9 @@ settings! {
          be changed later";
 }
 
-const COUNT: usize = SettingId::ALL.len();
+const COUNT: usize = SettingKey::ALL.len();
 
-impl SettingId {
+impl SettingKey {
     pub fn setting(self) -> &'static Setting {
         &SETTINGS[self as usize]
     }
@@ -130,6 +132,16 @@ impl SettingId {
             Self::Databases => Level::THIRD_RELEASE,
             _ => Level::FIRST,
         }
+    }
+
+    /// Whether a node that supports sharding may lack the setting. Its default is left out of what
+    /// shards exchange, since they need not run the same release.
+    pub fn is_newer_than_shards(self) -> bool {
+        self.level() > Level::FOURTH_RELEASE
+    }
+
+    pub fn default_value(self) -> SettingValue {
+        self.parse(self.setting().default).expect("invariant: each default is a value")
     }
 
     /// Whether all shards should have the same value. A new shard copies these settings.
@@ -171,7 +183,7 @@ impl SettingId {
 /// A value of one setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SettingValue {
-    id: SettingId,
+    id: SettingKey,
     number: i64,
 }
 
@@ -183,17 +195,17 @@ impl fmt::Display for SettingValue {
 }
 
 impl SettingValue {
-    pub fn id(self) -> SettingId {
+    pub(crate) fn key(self) -> SettingKey {
         self.id
     }
 
     /// This value, or its substitute if a cluster at `level` does not have it.
     pub fn at_level(self, level: Level) -> Self {
         let number = match self.id {
-            SettingId::MaxmemoryPolicy => {
+            SettingKey::MaxmemoryPolicy => {
                 Policy::from_place(self.number as usize).at_level(level) as i64
             }
-            SettingId::NotifyKeyspaceEvents => {
+            SettingKey::NotifyKeyspaceEvents => {
                 EventClasses::from_bits_truncate(self.number as u32).at_level(level).bits().into()
             }
             _ => self.number,
@@ -205,7 +217,7 @@ impl SettingValue {
     pub fn at_first_level(self) -> Self {
         match self.id.level() {
             Level::FIRST => self.at_level(Level::FIRST),
-            _ => Settings::default().value(self.id),
+            _ => self.id.default_value(),
         }
     }
 
@@ -240,8 +252,8 @@ pub struct Settings {
 /// level-1 cluster matches on nodes that do not know them.
 impl Hash for Settings {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        let is_first = |id: &&SettingId| id.level() == Level::FIRST;
-        let first_count = SettingId::ALL.iter().take_while(is_first).count();
+        let is_first = |id: &&SettingKey| id.level() == Level::FIRST;
+        let first_count = SettingKey::ALL.iter().take_while(is_first).count();
         let (first, later) = self.numbers.split_at(first_count);
         first.hash(state);
         self.founded.hash(state);
@@ -270,42 +282,42 @@ impl Default for Settings {
 impl Settings {
     /// The value as a number: the index of an enum choice, or the bits of event classes.
     #[inline]
-    pub fn get(&self, id: SettingId) -> i64 {
+    pub(crate) fn number(&self, id: SettingKey) -> i64 {
         self.numbers[id as usize]
     }
 
     /// The value of a setting that is never negative.
     #[inline]
-    pub fn unsigned(&self, id: SettingId) -> u64 {
-        self.get(id).unsigned_abs()
+    pub(crate) fn amount(&self, id: SettingKey) -> u64 {
+        self.number(id).unsigned_abs()
     }
 
-    pub fn value(&self, id: SettingId) -> SettingValue {
-        SettingValue { id, number: self.get(id) }
+    pub(crate) fn value_of(&self, id: SettingKey) -> SettingValue {
+        SettingValue { id, number: self.number(id) }
     }
 
     /// The value of each setting.
-    pub fn values(&self) -> impl Iterator<Item = SettingValue> {
-        SettingId::ALL.iter().map(|id| self.value(*id))
+    pub(crate) fn all_values(&self) -> impl Iterator<Item = SettingValue> {
+        SettingKey::ALL.iter().map(|id| self.value_of(*id))
     }
 
     /// How many databases clients can select.
     pub fn databases(&self) -> usize {
-        self.unsigned(SettingId::Databases) as usize
+        self.amount(SettingKey::Databases) as usize
     }
 
     pub fn policy(&self) -> Policy {
-        Policy::from_place(self.get(SettingId::MaxmemoryPolicy) as usize)
+        Policy::from_place(self.number(SettingKey::MaxmemoryPolicy) as usize)
     }
 
     /// Whether client writes are rejected while the cluster replicates from another server.
     pub fn replica_read_only(&self) -> bool {
-        self.get(SettingId::ReplicaReadOnly) != 0
+        self.number(SettingKey::ReplicaReadOnly) != 0
     }
 
     /// The enabled keyspace event classes.
     pub fn event_classes(&self) -> EventClasses {
-        let bits = self.get(SettingId::NotifyKeyspaceEvents);
+        let bits = self.number(SettingKey::NotifyKeyspaceEvents);
         EventClasses::from_bits_truncate(bits as u32)
     }
 
@@ -331,7 +343,7 @@ impl Settings {
         let mut changed = self.clone();
         let mut seen = Vec::new();
         for (name, text) in changes {
-            let (known, outcome) = match (SettingId::find(name), DatabaseSetting::find(name)) {
+            let (known, outcome) = match (SettingKey::find(name), DatabaseSetting::find(name)) {
                 (Some(id), _) => (id.setting().name, id.parse(text).map(|it| changed.put(it))),
                 (_, Some(list)) => (list.name(), changed.database_rules.set(list, text)),
                 _ => return Err(SettingError::Unknown(name.to_owned())),

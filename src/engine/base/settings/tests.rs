@@ -198,3 +198,11 @@ fn the_number_of_databases_is_set_once_and_hides_no_key() {
         ],
     );
 }
+
+#[test]
+fn a_new_row_comes_last_and_has_a_new_level() {
+    assert!(SettingKey::ALL.is_sorted_by_key(|key| key.level()));
+    for key in SettingKey::ALL {
+        assert_eq!(SettingId::of(*key).is_none(), key.level() > DatabaseSetting::LEVEL, "{key:?}");
+    }
+}

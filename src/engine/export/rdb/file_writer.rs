@@ -112,8 +112,8 @@ impl FileWriter {
         self.field(backup::MANIFEST, &Manifest::of(state, mark).encode());
         self.largest_element = Some(0);
         let defaults = Settings::default();
-        for value in state.settings.values().filter(|it| *it != defaults.value(it.id())) {
-            let pair = [value.id().setting().name, &value.to_string()];
+        for value in state.settings.all_values().filter(|it| *it != defaults.value_of(it.key())) {
+            let pair = [value.key().setting().name, &value.to_string()];
             self.field(backup::SETTING, &backup::join(pair));
         }
         for (name, text) in state.settings.database_rules.texts() {

@@ -8,7 +8,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 use super::{Context, Result};
 use crate::engine::base::error::CommandError;
 use crate::engine::base::pools::Kind;
-use crate::engine::base::settings::{DatabaseSetting, SettingId, Settings};
+use crate::engine::base::settings::{DatabaseSetting, SettingKey, Settings};
 use crate::engine::export::rdb;
 use crate::engine::handlers::clients::directory_bytes_max;
 use crate::engine::keyspace::digest_of;
@@ -111,12 +111,15 @@ pub(super) fn counted(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result 
 fn export_settings(settings: &Settings) -> Vec<(String, String)> {
     let rules = &settings.database_rules;
     let is_plain = rules.layout().is_plain();
-    let values = settings.values().filter(|value| is_plain || value.id().is_common_to_shards());
+    let values =
+        settings.all_values().filter(|value| is_plain || value.key().is_common_to_shards());
+    let values =
+        values.filter(|it| !it.key().is_newer_than_shards() || *it != it.key().default_value());
     let protected = rules.texts().filter(|(name, _)| *name == DatabaseSetting::Protected.name());
     let others = [DatabaseSetting::Limits, DatabaseSetting::SplitTransactions];
     let others = others.iter().filter(|_| is_plain).map(|it| (it.name(), rules.text(*it)));
     let all =
-        values.map(|it| (it.id().setting().name, it.to_string())).chain(protected).chain(others);
+        values.map(|it| (it.key().setting().name, it.to_string())).chain(protected).chain(others);
     all.map(|(name, text)| (name.to_owned(), text)).collect()
 }
 
@@ -125,15 +128,21 @@ fn adopt_settings(context: &Context<'_>, values: &[(String, String)]) -> Option<
     let (mut settings, takes_all) =
         (context.settings.clone(), context.level >= DatabaseSetting::LEVEL);
     settings.database_rules.set(DatabaseSetting::Protected, "").ok()?;
+    for key in
+        SettingKey::ALL.iter().filter(|it| it.is_newer_than_shards() && it.is_common_to_shards())
+    {
+        settings.put(key.default_value());
+    }
     for (name, text) in values {
         match DatabaseSetting::find(name).filter(|_| takes_all) {
             Some(DatabaseSetting::PlainClients | DatabaseSetting::Spread) => return None,
             Some(DatabaseSetting::Limits) if !settings.database_rules.limits().is_empty() => {}
             Some(rule) => settings.database_rules.set(rule, text).ok()?,
             None => {
-                match SettingId::find(name).filter(|id| takes_all || id.is_common_to_shards())? {
-                    SettingId::Maxmemory if settings.get(SettingId::Maxmemory) > 0 => {}
-                    SettingId::Databases if settings.databases() > text.parse().ok()? => {}
+                match SettingKey::find(name).filter(|id| takes_all || id.is_common_to_shards())? {
+                    SettingKey::Maxmemory if settings.number(SettingKey::Maxmemory) > 0 => {}
+                    SettingKey::Databases if settings.databases() > text.parse().ok()? => {}
+                    id if id.level() > context.level => return None,
                     id => settings.put(id.parse(text).ok()?),
                 }
             }

@@ -7,7 +7,7 @@ use crate::engine::base::defrag::Defrag;
 use crate::engine::base::rdb::packed::{Items, Listpack, Ziplist};
 use crate::engine::base::rdb::{Bytes, Input, RdbError, Writer, kind};
 use crate::engine::base::records::{Flow, ItemSink, Malformed, Words};
-use crate::engine::base::settings::{SettingId, Settings};
+use crate::engine::base::settings::{SettingKey, Settings};
 use crate::engine::types::containers::chunk::Sharing;
 use crate::engine::types::containers::undo_log::UndoLog;
 use crate::engine::types::data_type::{CommandSink, DataType};
@@ -46,7 +46,7 @@ impl DataType for List {
     }
 
     fn encoding_name(list: &Self, settings: &Settings) -> &'static str {
-        list.encoding(settings.get(SettingId::ListMaxListpackSize))
+        list.encoding(settings.number(SettingKey::ListMaxListpackSize))
     }
 
     fn write_records(list: &Self, out: &mut impl ItemSink, next: &mut Position) -> Flow {

@@ -10,7 +10,7 @@
 //! its commands and rejects those that would exceed the limit.
 
 use crate::engine::base::error::CommandError;
-use crate::engine::base::settings::SettingId;
+use crate::engine::base::settings::SettingKey;
 use crate::engine::base::work::{Matcher, Scope, TOO_MUCH_WORK};
 use crate::engine::command::Cost;
 use crate::engine::handlers::Context;
@@ -27,7 +27,7 @@ impl Context<'_> {
         {
             return u64::MAX;
         }
-        let of_script = self.settings.unsigned(SettingId::ScriptMaxInstructions);
+        let of_script = self.settings.amount(SettingKey::ScriptMaxInstructions);
         match self.request.work.scope {
             Scope::Script => of_script,
             _ => of_script.max(REQUEST_STEPS_MAX).saturating_sub(self.request.work.spent()),

@@ -20,7 +20,7 @@ mod evict;
 mod limit;
 
 use self::limit::Limit;
-use crate::engine::base::settings::{Policy, SettingId, Settings};
+use crate::engine::base::settings::{Policy, SettingKey, Settings};
 use crate::engine::keyspace::table::Position;
 use crate::engine::keyspace::{Change, Deadline, EntryRef, Keyspace, Size};
 use crate::engine::types::value::{Value, ValueRef};
@@ -106,10 +106,10 @@ impl Keyspace {
         self.count_slots();
         let policy = settings.policy();
         self.account.limit.rules.clone_from(&settings.database_rules);
-        self.account.limit.configure(settings.unsigned(SettingId::Maxmemory) as usize, policy);
+        self.account.limit.configure(settings.amount(SettingKey::Maxmemory) as usize, policy);
         self.account.ttl = TtlBounds {
-            default_ms: settings.unsigned(SettingId::DefaultTtl),
-            max_ms: settings.unsigned(SettingId::MaxTtl),
+            default_ms: settings.amount(SettingKey::DefaultTtl),
+            max_ms: settings.amount(SettingKey::MaxTtl),
         };
         self.sharing.is_enabled = policy != Policy::Noeviction && !policy.is_lrm();
         self.usage.follow_settings(settings, self.clock_ms);
