@@ -43,6 +43,12 @@ impl Settings {
         }
     }
 
+    /// Whether `client-query-buffer-limit` is anything but the lowered default.
+    pub(super) fn is_query_buffer_limit_set(&self) -> bool {
+        let name = "client-query-buffer-limit";
+        self.is_explicit(name) || self.number(name) as u64 != Pools::of(self.memory).client_input()
+    }
+
     /// The value of `memory-limit`; `None` if the available memory is the limit.
     pub fn memory_limit(&self) -> Option<u64> {
         Some(self.number("memory-limit") as u64).filter(|bytes| *bytes > 0)

@@ -92,6 +92,7 @@ pub struct Tunables {
     /// 0: never.
     pub busy_reply_ms: u64,
     pub client_query_buffer_limit: usize,
+    pub(crate) is_query_buffer_limit_set: bool,
     pub client_output_buffer_limit: OutputLimits,
     pub(crate) replica_modules: Modules,
     /// Bytes that the buffers of all clients may take together.
@@ -441,6 +442,7 @@ impl Settings {
             proto_max_bulk_len: self.size("proto-max-bulk-len"),
             busy_reply_ms: self.size("busy-reply-threshold") as u64,
             client_query_buffer_limit: self.size("client-query-buffer-limit"),
+            is_query_buffer_limit_set: self.is_query_buffer_limit_set(),
             client_output_buffer_limit: self.output_limit("client-output-buffer-limit"),
             replica_modules: replica_modules(self.text("replica-modules")),
             maxmemory_clients: self.maxmemory_clients(),

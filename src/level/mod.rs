@@ -257,6 +257,10 @@ pub enum Feature {
     ShardDatabases,
     /// On a shard, a scan cursor includes the epoch of its slot, so a move restarts the scan.
     TaggedCursors,
+    /// A cache evicts ahead of a large request, which may then use that memory.
+    Reservations,
+    /// The replies of writes, and ordinary blocked clients, may take more memory.
+    WiderBudgets,
 }
 
 /// The announcement channel for the cluster level.
@@ -406,6 +410,7 @@ impl Feature {
             Self::LeakReports => Level(6),
             Self::TaggedCursors => Level(7),
             Self::StandardJson | Self::ChunkedStrings | Self::CleanupScripts => Level(6),
+            Self::Reservations | Self::WiderBudgets => Level(7),
         }
     }
 }

@@ -132,6 +132,8 @@ pub(super) enum Content {
     History(Box<crate::engine::state::history::History>),
     /// Comes after the head and before any records. Since level 5.
     Upstreams(Box<UpstreamsSection>),
+    /// Comes after the head and before any records. Since level 7.
+    Reservations(crate::engine::base::reservations::Reservations),
 }
 
 #[derive(Archive, Serialize)]

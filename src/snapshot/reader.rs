@@ -100,6 +100,7 @@ fn restore_section(engine: &mut Engine, content: &ArchivedContent) -> Result<(),
             quarantine::read(section).map(|quarantine| engine.quarantine = quarantine)
         }
         ArchivedContent::Safety(section) => safety::restore(engine, section),
+        ArchivedContent::Reservations(section) => safety::restore_reservations(engine, section),
         ArchivedContent::Hotkeys(section) => {
             hotkeys::read(section).map(|session| engine.hotkeys = Some(session))
         }

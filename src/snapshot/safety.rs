@@ -1,10 +1,12 @@
-//! The snapshot section for the voters' memory reports and the count of caught panics.
+//! The snapshot sections for memory reports, reservations and the count of caught panics.
 
 use rkyv::{Archive, Serialize};
 
 use super::format::SnapshotError;
 use crate::engine::Engine;
 use crate::engine::base::ceiling::{Ceiling, MemoryReport};
+use crate::engine::base::reservations::{ArchivedReservations, Reservations};
+use crate::engine::keyspace::Keyspace;
 use crate::limits::MEMBERS_MAX;
 use crate::numbers::MemberId;
 
@@ -42,6 +44,20 @@ pub(super) fn restore(
     Ok(())
 }
 
+pub(super) fn reservations(keyspace: &Keyspace) -> Option<Reservations> {
+    Some(keyspace.reservations().clone()).filter(|all| !all.is_empty())
+}
+
+pub(super) fn restore_reservations(
+    engine: &mut Engine,
+    section: &ArchivedReservations,
+) -> Result<(), SnapshotError> {
+    let read = rkyv::deserialize::<Reservations, rkyv::rancor::Error>(section).ok();
+    let read = read.filter(Reservations::is_valid).ok_or(SnapshotError::Value)?;
+    engine.keyspace.change_reservations(|all| *all = read);
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -55,6 +71,7 @@ mod tests {
         let before = engine.digest();
         engine.begin_batch(MemberId(2));
         check(&mut engine, "RAFT.SETTING MEMORY 1000000000 1 5000", "+OK\r\n");
+        check(&mut engine, "RAFT.SETTING ROOM 1 2 3 4 5", "+OK\r\n");
         engine.write_panics = 2;
         let mut reader = Reader::default();
         for chunk in write(&mut engine, Index(1)) {
@@ -63,6 +80,7 @@ mod tests {
         let mut joined = Engine::new(0);
         joined.replace_state(reader.finish().unwrap().engine);
         assert_eq!(joined.keyspace.ceiling(), engine.keyspace.ceiling());
+        assert_eq!(joined.keyspace.reservations().bytes(), 2 + 5);
         assert!(joined.digest() == engine.digest() && joined.digest() != before);
     }
 }

@@ -127,6 +127,7 @@ impl Writer {
             keyspace.initial_hash_seed.map(Content::InitialHashSeed),
             (!history.is_empty()).then(|| Content::History(Box::new(*history))),
             import::upstreams(import).map(Content::Upstreams),
+            safety::reservations(keyspace).map(Content::Reservations),
         ];
         optional.into_iter().flatten().for_each(|section| drop(output.push(section)));
         subscribers::write(directory, |section| drop(output.push(Content::Subscribers(section))));

@@ -13,6 +13,7 @@ pub(crate) mod pools;
 pub(crate) mod rdb;
 pub(crate) mod records;
 pub mod reply;
+pub(crate) mod reservations;
 pub mod settings;
 pub(crate) mod skew;
 pub mod slot;

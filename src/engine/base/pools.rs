@@ -94,6 +94,16 @@ impl Pools {
         (self.limit / share) as usize
     }
 
+    /// From level 7, the quota for blocked clients when one with this footprint is added. Even at
+    /// 256 MiB, three nodes can block 10,000 ordinary ones each. Unlike long arguments, their
+    /// footprint is mostly indexes, which a snapshot does not copy.
+    pub fn blocked_quota(self, added: usize) -> usize {
+        const ORDINARY_BYTES_MAX: usize = 8 << 10;
+        const ENOUGH_BYTES: usize = 96 << 20;
+        let wider = if added <= ORDINARY_BYTES_MAX { self.limit as usize / 6 } else { 0 };
+        self.quota(Kind::Blocked).max(wider.min(ENOUGH_BYTES))
+    }
+
     /// How much this much metadata takes from the data. The usual amount fits into the allowance
     /// for fragmentation. The result moves in steps, so that bounds seldom need recomputing.
     pub fn deduction(self, metadata_bytes: usize) -> usize {

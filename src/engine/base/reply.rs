@@ -195,7 +195,7 @@ impl Reply {
                 // Leave a margin: growing the buffer copies it, and errors for the remaining
                 // commands may follow.
                 self.is_exhausted = needed > self.client_limit
-                    || !can_allocate(limit + limit / 4)
+                    || !can_allocate(limit + (limit / 4).min(REPLY_UNCHECKED_BYTES))
                     || self.buffer.try_reserve_exact(self.growth(needed, usize::MAX)).is_err();
                 (!self.is_exhausted).then_some(limit)
             }

@@ -22,6 +22,7 @@ mod categories;
 mod compat;
 pub(crate) mod container;
 mod cost;
+pub(crate) mod demand;
 pub mod describe;
 mod effect;
 mod family;

@@ -11,6 +11,7 @@ use crate::engine::base::ceiling::{Ceiling, MemoryReport};
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::integer;
 use crate::engine::base::pools::Kind;
+use crate::engine::base::reservations::{Holder, Reservation};
 use crate::engine::base::settings::{DatabaseSetting, SettingKey, Settings};
 use crate::engine::command::Cost::Plain;
 use crate::engine::command::Effect::{Journaled, Nothing};
@@ -47,6 +48,9 @@ fn setting(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), Command
         }
         word if is_word(word, "BACKUP") && context.level.has(Feature::Backups) => {
             return super::backup::record(context, &arguments[1..]);
+        }
+        word if is_word(word, "ROOM") && context.level.has(Feature::Reservations) => {
+            return reserve(context, &arguments[1..]);
         }
         word if is_word(word, "SILENT") && context.level.has(Feature::Backstop) => {
             return withdraw_pressure(context, &arguments[1..]);
@@ -155,8 +159,31 @@ fn report_memory(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), C
     Ok(())
 }
 
-/// RAFT.SETTING SILENT member: disregards the memory pressure of an unreachable voter, which would
-/// otherwise stop writes until it is replaced. If it comes back, it reports again.
+/// RAFT.SETTING ROOM stream input request growth working: replaces the [`Reservation`] of a net
+/// role of the proposing member. If that ends its turn, the rest of the entry may use the room.
+fn reserve(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandError> {
+    let number = |it: &&[u8]| u64::try_from(integer(it)?).map_err(|_| CommandError::MustBePositive);
+    let numbers = arguments.iter().map(number).collect::<Result<Vec<_>, _>>()?;
+    let [stream, input, request, growth, working] = numbers[..] else {
+        return Err(CommandError::Syntax);
+    };
+    let (keyspace, holder) =
+        (&mut *context.keyspace, Holder { member: context.entry.origin.0, stream });
+    let mut changed = keyspace.reservations().clone();
+    changed.set(holder, Reservation { input, request, growth, working });
+    if !changed.is_valid() {
+        return Err(CommandError::NotInteger);
+    }
+    if keyspace.reservations().first().is_some_and(|it| it.0 == holder && it.1.request != request) {
+        context.entry.reserved_end = keyspace.memory() + keyspace.reserved_room();
+    }
+    keyspace.change_reservations(|all| *all = changed);
+    context.reply.ok();
+    Ok(())
+}
+
+/// RAFT.SETTING SILENT member: disregards the memory pressure and reservations of an unreachable
+/// member, which would otherwise stop writes until it is replaced. If it returns, it repeats them.
 fn withdraw_pressure(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandError> {
     let [member] = arguments else { return Err(CommandError::Syntax) };
     let member = u64::try_from(integer(member)?).map_err(|_| CommandError::NotInteger)?;
@@ -164,6 +191,7 @@ fn withdraw_pressure(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(
     if let Some(report) = reports.get_mut(&MemberId(member)) {
         (report.is_short, report.data_cap) = (false, None);
     }
+    context.keyspace.change_reservations(|all| all.keep_members(|it| it.0 != member));
     context.keyspace.set_ceiling(Ceiling::from_reports(reports));
     context.reply.ok();
     Ok(())

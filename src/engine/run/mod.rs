@@ -388,14 +388,15 @@ impl Engine {
         self.current.start_bytes = self.replicated.keyspace.memory();
     }
 
-    /// Forgets the watches, blocked clients, subscribers, lock holders and memory reports of
-    /// members that have left the cluster.
+    /// Forgets the watches, blocked clients, subscribers, lock holders, memory reports and
+    /// reservations of members that have left the cluster.
     pub fn keep_members(&mut self, is_member: impl Fn(MemberId) -> bool) {
         self.replicated.keyspace.keep_watches_of(&is_member);
         self.replicated.waiting.keep_members(&mut self.replicated.keyspace, &is_member);
         let mut reports = self.replicated.keyspace.ceiling().reports().clone();
         reports.retain(|member, _| is_member(*member));
         self.replicated.keyspace.set_ceiling(Ceiling::from_reports(reports));
+        self.replicated.keyspace.change_reservations(|all| all.keep_members(&is_member));
         self.local.stats.timing.hotkeys.keep_members(&is_member);
         self.replicated.directory.retain(|owner| is_member(owner.member));
         self.replicated.locks.keep_members(is_member);

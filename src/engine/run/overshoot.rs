@@ -13,6 +13,7 @@ impl Engine {
     #[inline]
     pub fn end_batch(&mut self) {
         self.script_clock.entry_micros = None;
+        self.current.reserved_end = 0;
         if self.replicated.keyspace.memory() > self.allowed_bytes() {
             self.evict_overshoot();
         }

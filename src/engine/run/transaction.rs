@@ -4,6 +4,7 @@ use super::is_unit;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::work::Scope;
 use crate::engine::command::batch::{Caller, Command};
+use crate::engine::command::demand::Demand;
 use crate::engine::command::{spec, traits};
 use crate::engine::handlers::Context;
 use crate::engine::handlers::context::budget::{Budget, growth_bound};
@@ -41,9 +42,10 @@ impl Context<'_> {
         self.reply.unbounded(|reply| reply.array(count as usize));
         self.request.work.scope = Scope::Transaction;
         let measured = exec.caller.filter(|_| self.may_reply_too_much(ahead.clone()));
-        if measured.is_none() && self.certainly_fits(ahead) {
+        let budget = self.transaction_budget(ahead.clone());
+        if measured.is_none() && self.certainly_fits(ahead, budget) {
             commands.for_each(|command| self.run_queued(&command));
-        } else if let Err(error) = self.run_with_checkpoint(commands, measured) {
+        } else if let Err(error) = self.run_with_checkpoint(commands, measured, budget) {
             self.reply.truncate(start);
             self.fail(exec, &error.aborting_exec());
         }
@@ -52,7 +54,11 @@ impl Context<'_> {
 
     /// Whether the commands cannot exceed the budget, and so need no undo log. That is the usual
     /// case, and saves a copy of each key.
-    fn certainly_fits<'b>(&self, mut commands: impl Iterator<Item = Command<'b>>) -> bool {
+    fn certainly_fits<'b>(
+        &self,
+        mut commands: impl Iterator<Item = Command<'b>>,
+        budget: Budget,
+    ) -> bool {
         if !self.level.has(Feature::Budgets) {
             return true;
         }
@@ -62,12 +68,15 @@ impl Context<'_> {
             // SCAN counts towards the work limit, and visits the same keys on all nodes only under
             // an undo log.
             spec if spec.name == "scan" => None,
+            spec if budget.is_reserved
+                && let Some(demand) = Demand::of_simple(spec, &command.arguments) =>
+            {
+                Some(sum + demand.growth)
+            }
             spec if spec.is_write() => Some(sum + growth_bound(&command.arguments)),
             _ => Some(sum),
         });
-        growth.is_some_and(|bytes| {
-            Budget::new(self.keyspace, self.level).allows(self.keyspace, bytes)
-        })
+        growth.is_some_and(|bytes| budget.allows(self.keyspace, bytes))
     }
 
     /// If `measured` names the client, its reply counts towards the budget too.
@@ -76,8 +85,10 @@ impl Context<'_> {
         &mut self,
         mut commands: impl Iterator<Item = Command<'b>>,
         measured: Option<Caller>,
+        budget: Budget,
     ) -> Result<(), CommandError> {
         self.checkpoint();
+        self.entry.checkpoints.budget = budget;
         while self.entry.checkpoints.failure().is_none() {
             let Some(command) = commands.next() else {
                 self.commit();

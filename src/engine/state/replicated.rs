@@ -152,7 +152,7 @@ impl Replicated {
             .fold(base, u128::wrapping_add)
     }
 
-    /// The digest of the voters' memory reports and the panic count. It is 0 below level 4.
+    /// The digest of the memory reports, reservations and panic count. It is 0 below level 4.
     pub(in crate::engine) fn digest_of_safety(&self) -> u128 {
         digest_of_safety(&self.keyspace, self.write_panics)
     }
@@ -160,5 +160,8 @@ impl Replicated {
 
 fn digest_of_safety(keyspace: &Keyspace, write_panics: u64) -> u128 {
     let reports = keyspace.ceiling().reports();
+    if !keyspace.reservations().is_empty() {
+        return digest_of(&(reports, write_panics, keyspace.reservations()));
+    }
     if reports.is_empty() && write_panics == 0 { 0 } else { digest_of(&(reports, write_panics)) }
 }

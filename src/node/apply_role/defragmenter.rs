@@ -7,6 +7,10 @@
 //!
 //! Some blocks cannot be moved, such as those of the log and of Lua. So a sweep that gains little
 //! is repeated only after a pause, and only if the data has changed.
+//!
+//! Evicted keys leave holes that values of another size cannot use. While a cache needs that
+//! memory, a sweep is *urgent*: it overrides the configured effort, and slows down the writers
+//! rather than let the cache shrink.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
@@ -15,7 +19,7 @@ use super::state_machine::StateMachine;
 use crate::config::DefragSettings;
 use crate::engine::base::defrag::Defrag;
 use crate::engine::keyspace::{DefragCursor, Keyspace};
-use crate::node::memory::{ResidentMemory, Sizes, Trimmer};
+use crate::node::memory::{ResidentMemory, Sizes, Stage, Trimmer};
 use crate::node::runtime::defrag_status::DefragStatus;
 use crate::node::runtime::shared::Shared;
 use crate::numbers::{Index, Millis};
@@ -38,6 +42,10 @@ const CATCH_UP: Duration = Duration::from_millis(2 * crate::limits::TICK_MS);
 const PAUSE_TIME_FACTOR: u32 = 16;
 const PAUSE_MS_MIN: Millis = 2000;
 
+/// The percentage of the time that an urgent sweep takes, and its longest run of slices.
+const URGENT_EFFORT: u32 = 60;
+const URGENT_RUN: Duration = Duration::from_millis(10);
+
 pub(super) struct Defragmenter {
     resident: ResidentMemory,
     trimmer: Trimmer,
@@ -52,6 +60,8 @@ struct Sweep {
     pages: SparsePages,
     /// The percentage of the time that it may use.
     effort: u32,
+    /// While it is urgent: what it can still free.
+    urgent_bytes: Option<usize>,
     next_slice_at: Instant,
     cpu_time: Duration,
     has_moved: bool,
@@ -99,13 +109,15 @@ impl Defragmenter {
         if now_ms >= self.next_check_ms {
             let start = Instant::now();
             self.check(machine, settings, shared, now_ms);
+            let bytes = self.sweep.as_ref().and_then(|it| it.urgent_bytes).unwrap_or(0);
+            shared.apply.reclaiming_bytes.store(bytes as u64, Relaxed);
             self.next_check_ms = now_ms + CHECK_MS.max(millis(start.elapsed() * CHECK_TIME_FACTOR));
         }
         let Some(sweep) = self.sweep.as_mut().filter(|it| Instant::now() >= it.next_slice_at)
         else {
             return false;
         };
-        if sweep.run_slice(&mut machine.engine.keyspace, &shared.apply.defrag) {
+        if sweep.run(&mut machine.engine.keyspace, &shared.apply.defrag) {
             let left_bytes = SparsePages::survey().reclaimable_bytes();
             self.setback = sweep.setback(left_bytes, now_ms);
             self.end_sweep(shared, now_ms);
@@ -137,12 +149,21 @@ impl Defragmenter {
         }
         // Pages may be partly untouched, so the survey can promise more than is resident.
         let excess = resident.saturating_sub(data);
-        if self.sweep.is_none() && (data == 0 || effort(settings, excess, data).is_none()) {
+        let is_needed = keyspace.can_make_room()
+            && shared.ledger.stage_with(keyspace.reservations().bytes() as u64) >= Stage::Tight;
+        if self.sweep.is_none()
+            && !is_needed
+            && (data == 0 || effort(settings, excess, data).is_none())
+        {
             return;
         }
         let pages = SparsePages::survey();
         let (reclaimable_bytes, index) = (pages.reclaimable_bytes(), machine.applied_index());
-        let effort = effort(settings, reclaimable_bytes.min(excess), data);
+        let (gain, step) = (reclaimable_bytes.min(excess), shared.ledger.pools().step() as usize);
+        let is_urgent = is_needed && gain >= step;
+        // The last sweep may have gained little only because eviction kept making new holes.
+        self.setback.take_if(|it| is_urgent && reclaimable_bytes >= it.left_bytes + step);
+        let effort = effort(settings, gain, data).or(is_urgent.then_some(URGENT_EFFORT));
         if let Some(sweep) = &mut self.sweep {
             // The effort does not fall with progress, or the end of a sweep would take very long.
             let highest = settings.efforts[0].max(settings.efforts[1]) as u32;
@@ -153,7 +174,9 @@ impl Defragmenter {
         {
             self.sweep = Some(Sweep::begin(pages, effort, index, now_ms));
         }
-        if let Some(sweep) = &self.sweep {
+        if let Some(sweep) = &mut self.sweep {
+            sweep.urgent_bytes = is_urgent.then_some(gain);
+            sweep.effort = sweep.effort.max(if is_urgent { URGENT_EFFORT } else { 0 });
             shared.apply.defrag.effort.store(sweep.effort.into(), Relaxed);
             shared.apply.defrag.current_ms.store(now_ms - sweep.began_ms, Relaxed);
         }
@@ -178,6 +201,7 @@ impl Sweep {
             reclaimable_bytes: pages.reclaimable_bytes(),
             pages,
             effort,
+            urgent_bytes: None,
             next_slice_at: Instant::now(),
             cpu_time: Duration::ZERO,
             has_moved: false,
@@ -186,7 +210,18 @@ impl Sweep {
         }
     }
 
-    /// Returns whether the sweep has reached the end of the keyspace.
+    /// Returns whether the sweep has reached the end of the keyspace. A busy pass takes far longer
+    /// than a slice, so an urgent sweep needs several in a row to get its share of the time.
+    fn run(&mut self, keyspace: &mut Keyspace, status: &DefragStatus) -> bool {
+        let end = Instant::now() + URGENT_RUN;
+        while !self.run_slice(keyspace, status) {
+            if self.urgent_bytes.is_none() || !(self.next_slice_at..end).contains(&Instant::now()) {
+                return false;
+            }
+        }
+        true
+    }
+
     fn run_slice(&mut self, keyspace: &mut Keyspace, status: &DefragStatus) -> bool {
         let start = Instant::now();
         let (is_complete, has_moved) = run_slice(keyspace, &mut self.cursor, &self.pages, status);

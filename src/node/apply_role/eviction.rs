@@ -1,4 +1,5 @@
-//! Chooses keys to evict when the data exceeds its bound, or a database its own limit.
+//! Chooses keys to evict when the data exceeds its bound or takes reserved memory, or when a
+//! database exceeds its own limit.
 //!
 //! Only the leader chooses, and one of its net roles proposes the choice as a log entry. One
 //! proposal is in flight at a time. Writes that outpace it are slowed by the net roles.
@@ -34,7 +35,7 @@ impl Eviction {
     #[inline]
     pub fn propose_if_needed(&mut self, machine: &StateMachine, outbox: &Outbox) {
         let keyspace = &machine.engine.keyspace;
-        if (keyspace.is_over_limit() || keyspace.has_database_limits())
+        if (keyspace.is_over_target() || keyspace.has_database_limits())
             && !machine.engine.import().is_active()
             && !self.is_in_flight
             && outbox.shared.raft.leads.load(Ordering::Acquire)

@@ -513,6 +513,9 @@ impl ApplyRole {
             // The first entry replaces the keyspace.
             background.interrupt(&mut machine.engine.keyspace);
         }
+        if !machine.engine.keyspace.reservations().is_empty() {
+            reclaim::before_reserved(&mut machine.engine.keyspace, &entry.body);
+        }
         let observed = &shared.observed;
         let expiry = observed.watches_spikes().then_some(Stopwatch {
             clock: nanoseconds,

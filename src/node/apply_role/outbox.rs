@@ -177,10 +177,12 @@ impl Outbox {
         }
     }
 
-    /// On the leader: proposes to disregard the memory pressure of an unreachable member.
+    /// On the leader: proposes to disregard an unreachable member's pressure and reservations.
     pub fn withdraw_pressure(&self, engine: &Engine, member: MemberId) {
         let report = engine.keyspace.ceiling().reports().get(&member);
-        if engine.level().has(Feature::Backstop) && report.is_some_and(|it| it.is_short) {
+        if engine.level().has(Feature::Backstop) && report.is_some_and(|it| it.is_short)
+            || engine.keyspace.reservations().has_member(member)
+        {
             self.nets[0].send(ToNet::WithdrawPressure(member));
         }
     }
@@ -219,6 +221,7 @@ impl Outbox {
             status.metadata_bytes.store(machine.engine.metadata_bytes(), Relaxed);
             status.exceeds_quotas.store(machine.engine.exceeds_quotas(Pools::of(limit)), Relaxed);
         }
+        status.room.publish(keyspace);
         status.can_make_room.store(keyspace.can_make_room(), Relaxed);
         status.write_room.store(keyspace.write_room().unwrap_or(usize::MAX), Relaxed);
         self.shared.ledger.set_dense(machine.engine.keyspace.is_dense());

@@ -11,9 +11,12 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::defragmenter::run_slice;
+use crate::engine::base::reservations::Readiness;
 use crate::engine::keyspace::{DefragCursor, Keyspace};
+use crate::limits::BATCH_BYTES_MAX;
 use crate::node::memory::{Stage, TRANSIENT_POOLS, gauge};
 use crate::node::runtime::long_script::{Overseer, with_overseer};
+use crate::raft::types::EntryBody;
 use crate::sys::allocator::SparsePages;
 
 /// A command may announce each element that it adds, and must not wait in vain for all of them.
@@ -38,10 +41,31 @@ struct Reclaimer {
     retry_above: u64,
 }
 
+thread_local!(static RECLAIMER: RefCell<Reclaimer> = RefCell::default());
+
+/// Precedes each entry while there are reservations. If it may be the request whose turn it is,
+/// the memory of the keys that were evicted for it must really be free by now.
+#[cold]
+pub(super) fn before_reserved(keyspace: &mut Keyspace, body: &EntryBody) {
+    if let EntryBody::Batch { origin, stream, payload, .. } = body
+        && let Some((holder, next)) = keyspace.reservations().first()
+        && (holder.member, holder.stream) == (origin.0, u64::from(*stream))
+        && (payload.as_slice().len() > BATCH_BYTES_MAX || !payload.attached().is_empty())
+        && keyspace.readiness() == Readiness::Ready
+    {
+        with_overseer(|core| {
+            RECLAIMER.with_borrow_mut(|it| it.check(core, keyspace, next.working))
+        });
+    }
+}
+
 /// The node's [growth hook](crate::engine::Engine::set_growth_hook).
 pub(super) fn on_growth(keyspace: &mut Keyspace, added_bytes: usize) {
-    thread_local!(static RECLAIMER: RefCell<Reclaimer> = RefCell::default());
-    with_overseer(|core| RECLAIMER.with_borrow_mut(|it| it.check(core, keyspace, added_bytes)));
+    with_overseer(|core| {
+        // The next request may add as much again.
+        let expected = (added_bytes as u64).min(core.shared.ledger.pools().margin());
+        RECLAIMER.with_borrow_mut(|it| it.check(core, keyspace, expected));
+    });
 }
 
 /// The node's [allocation hook](crate::engine::Engine::set_allocation_hook). A command is running,
@@ -67,14 +91,13 @@ pub(super) fn before_allocation(bytes: usize) {
 }
 
 impl Reclaimer {
-    fn check(&mut self, core: &mut Overseer, keyspace: &mut Keyspace, added_bytes: usize) {
+    fn check(&mut self, core: &mut Overseer, keyspace: &mut Keyspace, expected_bytes: u64) {
         let (pools, in_use) = (core.shared.ledger.pools(), gauge::measure());
-        // The next request may add as much again.
-        let threshold = pools.shed_above() - (added_bytes as u64).min(pools.margin());
+        let threshold = pools.shed_above().saturating_sub(expected_bytes);
         if in_use <= threshold {
             self.retry_above = 0;
         } else if in_use > self.retry_above
-            && !self.reclaim(core, keyspace, threshold - pools.step())
+            && !self.reclaim(core, keyspace, threshold.saturating_sub(pools.step()))
         {
             self.retry_above = gauge::in_use() + pools.step();
         }

@@ -126,6 +126,7 @@ fn limits(sources: &Sources<'_>) -> Fields {
         ("mem_is_stalled", shared.apply.waits_for_memory.load(Relaxed)),
         ("mem_bound", sources.engine.memory_bound),
         ("mem_forced_evictions", sources.engine.forced_evictions),
+        ("mem_reserved", shared.apply.room.applied().0.bytes()),
         ("mem_reach", reach.sum()),
         ("mem_reach_data", reach.data),
         ("mem_reach_log", reach.log),

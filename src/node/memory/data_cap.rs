@@ -4,7 +4,8 @@
 //! Resident memory follows eviction only after defragmentation, and may be high for a reason that
 //! has nothing to do with the data. So the cap is cut once by the excess, and again only if memory
 //! keeps growing or has had time to fall. It never takes a cache below half of its planned bound. A
-//! cache that is smaller than that only stops growing.
+//! cache that is smaller than that only stops growing. Nothing is cut for holes that are being
+//! defragmented, since evicting would only make more.
 
 use super::Pressure;
 use crate::numbers::Millis;
@@ -17,6 +18,8 @@ const RAISE_MS: Millis = 1000;
 
 #[derive(Debug, Default)]
 pub struct DataCap {
+    /// The memory that defragmentation is about to free.
+    pub reclaiming_bytes: u64,
     bytes: Option<u64>,
     /// While memory is short: when the cap was last cut, and the resident memory at that time.
     last_cut: Option<(Millis, u64)>,
@@ -51,6 +54,7 @@ impl DataCap {
                 Some((_, before)) if taken > before + step => (cap, taken - before),
                 Some(_) => return,
             };
+            let excess = excess.min(taken.saturating_sub(target + self.reclaiming_bytes));
             self.bytes = Some(size.saturating_sub(excess).max(size.min(planned / 2)).max(step));
             self.last_cut = Some((now_ms, taken));
         } else if let Some(cap) = self.bytes {
@@ -93,6 +97,19 @@ mod tests {
         assert_eq!(full, [448, 300, 300, 300].map(Some));
         assert_eq!(caps([(0, 1000, 50), (10, 1000, 49), (20, 1000, 0)]), [Some(50); 3]);
         assert_eq!(caps([(0, 1000, 0)]), [Some(16)]);
+    }
+
+    #[test]
+    fn holes_cost_no_keys_unless_defragmentation_fails() {
+        let (mut pressure, mut cap) = (Pressure::new(1 << 30, 0), DataCap::default());
+        for (seconds, taken, holes, expected) in
+            [(0, 900, 60, 600), (1, 940, 100, 600), (11, 900, 0, 548)]
+        {
+            pressure.judge(taken << 20);
+            cap.reclaiming_bytes = holes << 20;
+            cap.adjust(&pressure, 600 << 20, 600 << 20, seconds * 1000);
+            assert_eq!(cap.bytes(), Some(expected << 20));
+        }
     }
 
     #[test]

@@ -5,11 +5,13 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use crate::engine::state::acl::Acl;
 use crate::engine::state::pubsub::Subscriber;
+use crate::limits::TRANSACTION_BYTES_MAX;
 use crate::net::ring::Connection;
 use crate::node::info::NodeView;
 use crate::node::runtime::mailbox::{ClientHandle, Mailbox, ToApply, ToNet, ToRaft};
 use crate::node::runtime::settings::Live;
 use crate::node::runtime::shared::Shared;
+use crate::node::runtime::state::LEADER_OUT_OF_MEMORY;
 use crate::numbers::{Millis, Stream};
 use crate::raft::Now;
 
@@ -44,6 +46,28 @@ impl Env {
     #[inline]
     pub fn is_serving(&self) -> bool {
         self.shared.state().refusal().is_none()
+    }
+
+    /// The largest request for which the data can make room: a quarter of a cache, with framing.
+    pub fn cache_request_bytes(&self) -> usize {
+        let status = &self.shared.apply;
+        status.room.large_bytes().map_or(0, |_| status.planned_bound.load(Relaxed) / 32 * 9)
+    }
+
+    /// `client-query-buffer-limit`, whose default gives way to a cache.
+    pub fn request_bytes_max(&self) -> usize {
+        let limit = self.settings.client_query_buffer_limit;
+        match self.settings.is_query_buffer_limit_set {
+            true => limit,
+            false => limit.max(self.cache_request_bytes().min(TRANSACTION_BYTES_MAX)),
+        }
+    }
+
+    /// The error for a request that has waited in vain for the leader: `usual`, unless the cause is
+    /// known.
+    pub fn leader_error(&self, usual: &'static str) -> &'static str {
+        let is_stalled = self.shared.raft.is_leader_out_of_memory.load(Relaxed);
+        if is_stalled { LEADER_OUT_OF_MEMORY } else { usual }
     }
 
     pub fn net(&self, stream: Stream) -> &Mailbox<ToNet> {

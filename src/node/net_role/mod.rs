@@ -67,6 +67,7 @@ use self::gate::Gate;
 use self::memory::attachments::Attachments;
 use self::memory::buffers::BufferLimits;
 use self::memory::credit::Credits;
+use self::memory::express::Express;
 use self::memory::fan_out::{self, FanOut};
 use self::memory::parked_reads::ParkedReads;
 use self::memory::pool::{ADMITTED_BYTES_MIN, ClientMemory, ClientsPool, Scratch};
@@ -93,6 +94,7 @@ pub struct NetRole {
     buffers: BufferLimits,
     pool: ClientsPool,
     credit: Credits,
+    express: Express,
     read_ahead: ReadAhead,
     parked: ParkedReads,
     fan_out: FanOut,
@@ -136,6 +138,7 @@ impl NetRole {
             buffers: BufferLimits::new(&env),
             pool: ClientsPool::new(&env),
             credit: Credits::default(),
+            express: Express::default(),
             read_ahead: ReadAhead::default(),
             parked: ParkedReads::default(),
             fan_out: FanOut::default(),
@@ -184,6 +187,9 @@ impl NetRole {
         if self.pass.has_lost_client_news {
             let Self { resender, clients, monitor, pass, env, .. } = self;
             resender.resend_if_due(clients, monitor, pass, env);
+        }
+        if self.gate.room.is_active(&self.env) {
+            self.gate.room.update(&self.clients, &mut self.pass, &self.env);
         }
         self.recheck(ring, Recheck::AfterMessages);
         worked |= self.forwarding.is_some() && self.forward(ring);

@@ -62,8 +62,10 @@ impl LeaderWatch {
 
     /// Tells the net roles whether to hold their clients' writes. Returns whether there was news.
     #[inline]
-    pub fn report_leaderless(&mut self, raft: &Raft, answers: &Answers) -> bool {
-        let clock_ms = raft.awaits_leader().then(|| raft.request_clock_ms());
+    pub fn report_leaderless(&mut self, raft: &Raft, answers: &Answers, shared: &Shared) -> bool {
+        // Such a leader would append writes, and leave their outcome unknown.
+        let is_stalled = shared.raft.is_leader_out_of_memory.load(Ordering::Relaxed);
+        let clock_ms = (raft.awaits_leader() || is_stalled).then(|| raft.request_clock_ms());
         let has_changed = std::mem::replace(&mut self.reported_ms, clock_ms) != clock_ms;
         if has_changed {
             answers.report_leaderless(clock_ms);

@@ -24,6 +24,7 @@ pub mod refusal;
 pub(crate) mod refused_clients;
 pub mod rejection_log;
 pub(crate) mod reply_room;
+pub(crate) mod room_status;
 pub(crate) mod sender;
 pub mod sentinels;
 pub mod settings;

@@ -28,6 +28,10 @@ pub(super) const JOINING: &str = "LOADING No Raft Cluster (joining now)";
 /// The error for a command that has not run, and never will.
 pub(crate) const NO_LEADER: &str = "CLUSTERDOWN No raft leader";
 
+/// Replaces [`NO_LEADER`] if the leader is there, but stalled.
+pub(crate) const LEADER_OUT_OF_MEMORY: &str =
+    "OOM the leader has stopped applying writes for lack of memory (see 'mayfly status').";
+
 /// The error codes that mean: this did not run, send it again.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RetryCode {

@@ -11,6 +11,7 @@ use super::client_ids::ClientIds;
 use super::client_pressure::ClientPressure;
 use super::defrag_status::DefragStatus;
 use super::refused_clients::RefusedClients;
+use super::room_status::RoomStatus;
 use crate::engine::base::ceiling::MemoryReport;
 use crate::engine::state::scripts::read_only::ReadOnlyScripts;
 use crate::level::Level;
@@ -45,6 +46,8 @@ pub struct RaftStatus {
     pub(crate) is_memory_exhausted: AtomicBool,
     /// This node is so far behind the majority that it refuses requests.
     pub(crate) is_stale: AtomicBool,
+    /// The leader applies no entries for lack of memory.
+    pub(crate) is_leader_out_of_memory: AtomicBool,
     /// Committed entries wait for its engine, but only because of load.
     pub(crate) is_busy: AtomicBool,
     /// Bytes left below the memory limit, as last measured.
@@ -72,6 +75,7 @@ impl Default for RaftStatus {
             clock_jumps: AtomicU64::new(0),
             is_short_of_memory: AtomicBool::new(false),
             is_memory_exhausted: AtomicBool::new(false),
+            is_leader_out_of_memory: AtomicBool::new(false),
             is_stale: AtomicBool::new(false),
             is_busy: AtomicBool::new(false),
             memory_headroom: AtomicUsize::new(usize::MAX),
@@ -116,6 +120,9 @@ pub struct ApplyStatus {
     /// The highest value that `data_bytes` has had.
     pub data_bytes_peak: AtomicUsize,
     pub defrag: DefragStatus,
+    /// The memory that an urgent defragmentation is about to free.
+    pub(crate) reclaiming_bytes: AtomicU64,
+    pub(crate) room: RoomStatus,
     /// Flushed keys are still being freed.
     pub is_freeing: AtomicBool,
     /// Commands that may need more memory are refused.
@@ -175,6 +182,8 @@ impl Default for ApplyStatus {
             metadata_bytes: AtomicUsize::new(0),
             exceeds_quotas: AtomicBool::new(false),
             data_bytes_peak: AtomicUsize::new(0),
+            reclaiming_bytes: AtomicU64::new(0),
+            room: RoomStatus::default(),
             defrag: DefragStatus::default(),
             is_freeing: AtomicBool::new(false),
             denies_growth: AtomicBool::new(false),

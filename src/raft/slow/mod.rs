@@ -242,6 +242,12 @@ impl Monitor {
         self.is_too_stale
     }
 
+    /// Whether the leader says that it applies no entries for lack of memory.
+    pub(crate) fn is_leader_holding_back(&self, raft: &Raft) -> bool {
+        let leader = raft.leader_id().and_then(|id| self.member(id));
+        leader.and_then(|it| it.fresh_vitals(self.time)).is_some_and(|it| it.is_holding_back)
+    }
+
     /// On the leader, whether a member fell behind while it was running and connected.
     pub fn is_too_slow(&self, id: MemberId) -> bool {
         self.member(id).is_some_and(|it| it.drag.is_too_slow())
@@ -288,6 +294,7 @@ impl Monitor {
             majority_applied: Index(reached_by_quorum(raft.configuration(), applied_by)),
             load,
             is_occupied,
+            is_holding_back: raft.rear_guard.is_holding_back,
             work_ms: self.own.work_ms,
             priority: if self.succession.trial.is_some() { 0 } else { priority },
             may_lead: local.is_up && self.could_lead(raft),

@@ -48,6 +48,8 @@ pub struct Vitals {
     pub(super) load: Load,
     /// Committed entries are waiting for its engine.
     pub(super) is_occupied: bool,
+    /// It applies no entries for lack of memory.
+    pub(super) is_holding_back: bool,
     /// The total time that it has spent on entries.
     pub(super) work_ms: Millis,
     pub(super) priority: u64,
@@ -78,7 +80,8 @@ impl Vitals {
             self.priority,
             u64::from(self.may_lead)
                 | u64::from(self.has_faster_links) << 1
-                | u64::from(self.is_occupied) << 2,
+                | u64::from(self.is_occupied) << 2
+                | u64::from(self.is_holding_back) << 3,
             self.received_per_second,
             self.probe_bytes,
             self.work_ms,
@@ -105,6 +108,7 @@ impl Vitals {
             majority_applied: Index(majority_applied),
             load: Load { running_percent, stalled_percent, pause_ms, quota_percent },
             is_occupied: flags & 4 != 0,
+            is_holding_back: flags & 8 != 0,
             work_ms,
             priority,
             may_lead: flags & 1 != 0,
@@ -131,10 +135,11 @@ fn the_encoding_is_fixed_and_validated() {
         received_per_second: 12,
         probe_bytes: 13,
         is_occupied: true,
+        is_holding_back: true,
         work_ms: 14,
         passed_probe_bytes: 15,
     };
-    let words = [1, 2, 3, (1 << 58) - 4, 5, 6, 7, 8, 9, 10, 6, 12, 13, 14, 15];
+    let words = [1, 2, 3, (1 << 58) - 4, 5, 6, 7, 8, 9, 10, 14, 12, 13, 14, 15];
     let mut bytes = words.map(u64::to_le_bytes).concat();
     assert_eq!(vitals.encode(), bytes);
     let of_level_5 = Vitals { work_ms: 0, passed_probe_bytes: 0, ..vitals };

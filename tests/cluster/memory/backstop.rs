@@ -174,6 +174,14 @@ fn restarts_end_the_stall_of_a_whole_cluster(layout: Layout) {
     followers.iter().for_each(|it| cluster[*it].resume());
     cluster[first].wait_for("mem_is_stalled", "yes");
     shorten_timeouts(&cluster);
+    let mut behind = cluster.client(followers[0]);
+    assert_eq!(behind.call("CONFIG SET no-leader-timeout 500"), Value::ok());
+    for command in ["GET key:0", "DEL none"] {
+        wait::until_true(command, LONG, || {
+            behind.call(command).text().contains("has stopped applying writes for lack of memory")
+        });
+    }
+    assert_eq!(behind.call("CONFIG SET no-leader-timeout 5000"), Value::ok());
 
     // The next leader stalls too, and must still admit the new node and send it a snapshot.
     let replace = |cluster: &mut Cluster, position: usize| {

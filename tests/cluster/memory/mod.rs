@@ -11,5 +11,6 @@ mod node_audit;
 mod node_limit;
 mod reclaim;
 mod replication_pool;
+mod room;
 mod shared_usage;
 mod slow_output;

@@ -331,10 +331,10 @@ impl Batch {
         self.blob.shrink_to_fit();
     }
 
-    /// About how much it allocates to take this command.
+    /// About how much it copies to take this command. Unused capacity is not resident.
     pub(crate) fn growth_bytes(&self, argv: &[&[u8]]) -> usize {
         let bytes: usize = argv.iter().map(|argument| argument.len()).sum();
-        let growth = |needed, capacity| if needed > capacity { 2 * capacity } else { 0 };
+        let growth = |needed, capacity| if needed > capacity { capacity } else { 0 };
         growth(self.blob.len() + bytes, self.blob.capacity())
             + 4 * growth(self.shape.len() + argv.len() + 2, self.shape.capacity())
     }

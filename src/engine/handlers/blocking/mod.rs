@@ -101,8 +101,10 @@ impl Context<'_> {
             args.iter().map(|arg| size_of::<SmallBytes>() + arg.len()).sum()
         };
         let old = self.replicated.waiting.footprint();
-        let new = old + blocked::footprint(1, keys.len(), bytes(arguments) + 2 * bytes(keys));
-        self.check_quota(Kind::Blocked, old, new)?;
+        let added = blocked::footprint(1, keys.len(), bytes(arguments) + 2 * bytes(keys));
+        if old + added > self.keyspace.usable_blocked_quota(added) && !self.request.is_imported {
+            return Err(Kind::Blocked.refusal());
+        }
         let mut known = BTreeSet::new();
         let unique = keys.iter().filter(|key| known.insert(**key));
         let waiter = Waiter {

@@ -104,6 +104,8 @@ pub(in crate::engine) struct CurrentEntry {
     pub origin: MemberId,
     /// The size of the data when the batch started.
     pub start_bytes: usize,
+    /// The size of the data at which the room that is reserved for the batch ends; 0 without any.
+    pub reserved_end: usize,
     pub checkpoints: Checkpoints,
     /// A failure that a command reports to the script that called it, if any.
     pub incident: Option<Incident>,

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use super::budget::{Budget, HOOKED_BYTES_MIN};
 use super::database_limit;
 use crate::engine::base::settings::Settings;
+use crate::engine::command::demand::Demand;
 use crate::engine::command::{CommandSpec, State};
 use crate::engine::handlers::Context;
 use crate::engine::keyspace::Place;
@@ -28,7 +29,7 @@ use crate::level::Feature;
 pub(in crate::engine) struct Checkpoints {
     /// Outermost first. There are at most two: one for a transaction and one for a script.
     open: Vec<Checkpoint>,
-    pub(super) budget: Budget,
+    pub budget: Budget,
     /// The part of the request's reply that counts towards its budget.
     pub(super) result_bytes: usize,
     /// Why the whole request must be rolled back. Cleared with the outermost checkpoint.
@@ -149,8 +150,12 @@ impl Context<'_> {
             "zrem" | "srem" | "hdel" => self.entry.checkpoints.budget.is_of_cleanup,
             _ => false,
         };
-        let has_values =
-            spec.is_write() && !(only_removes() && self.level.has(Feature::CleanupScripts));
+        // What these replace is charged with their keys, or else covered by the reserved room.
+        let is_prepaid = self.entry.checkpoints.budget.is_reserved
+            && Demand::of_simple(spec, arguments).is_some();
+        let has_values = spec.is_write()
+            && !is_prepaid
+            && !(only_removes() && self.level.has(Feature::CleanupScripts));
         let values = if has_values { arguments.get(1..).unwrap_or_default() } else { &[] };
         let written = values.iter().map(|value| value.len()).sum();
         // A script has already charged its own commands.

@@ -190,3 +190,16 @@ fn the_sources_of_an_import_count_from_level_6() {
     });
     assert!(old == 0 && new > 64 * 200, "{old}, {new}");
 }
+
+#[test]
+fn every_client_of_three_small_nodes_can_block() {
+    let blocked = |level| {
+        let mut engine = engine();
+        engine.set_level(level);
+        succeeds(&mut engine, &format!("RAFT.SETTING MEMORY {} 0", 256 << 20));
+        let block = |it| send(&mut engine, it, &words(&format!("BLPOP replies:{it:020} 0")));
+        (2..60_000).map(block).take_while(String::is_empty).count()
+    };
+    assert!(blocked(Feature::DenseCaches.level()) < 10_000);
+    assert!((30_000..50_000).contains(&blocked(Level::HIGHEST)));
+}

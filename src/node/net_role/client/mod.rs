@@ -26,7 +26,7 @@ use crate::shared_bytes::SharedBytes;
 
 use self::arrival::Arrival;
 use self::backlog::Backlog;
-use self::partial_argument::PartialArgument;
+use self::partial_argument::{CRLF_BYTES, PartialArgument};
 use self::pending_exec::PendingExec;
 use self::pipeline::PipelineWindow;
 use self::plain::{PlainClient, RemoteSession};
@@ -429,6 +429,12 @@ impl Client {
     pub fn request_bytes(&self) -> usize {
         let partial = self.partial_argument.as_ref().map_or(0, PartialArgument::bytes);
         self.input.len() + partial + self.parse.long_bytes() + self.session.queued_bytes()
+    }
+
+    /// The memory that the argument which is being received has yet to get.
+    #[inline]
+    pub fn missing_bytes(&self) -> usize {
+        self.parse.cut().map_or(0, |it| (it.end + CRLF_BYTES).saturating_sub(self.input.capacity()))
     }
 
     /// For how long the node has waited for it to read or send, as far as these calls have seen. A

@@ -9,7 +9,7 @@
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering::Relaxed;
 
-use crate::limits::SLOT_HOLD_MS_MAX;
+use crate::limits::{SLOT_HOLD_MS_MAX, TICK_MS};
 use crate::net::ring::Connection;
 use crate::node::commands::Wait;
 use crate::node::host::clock::nanoseconds;
@@ -81,6 +81,12 @@ pub(crate) enum Cause {
     SlotMoving,
     /// The next command is a write, and must wait for eviction.
     Eviction,
+    /// The cache is evicting for the rest of its request.
+    UploadRoom,
+    /// The cache is evicting so that its complete request can run.
+    Room,
+    /// It needs [`Self::Room`], which this role asks for one request at a time.
+    RoomTurn,
     /// There is no memory for the rest of its request.
     Credit,
     /// The same for a remote session.
@@ -146,6 +152,9 @@ impl Cause {
         Self::SlowBatch,
         Self::SlotMoving,
         Self::Eviction,
+        Self::UploadRoom,
+        Self::Room,
+        Self::RoomTurn,
         Self::Credit,
         Self::RemoteCredit,
         Self::Forwarding,
@@ -163,6 +172,8 @@ impl Cause {
             Self::SlowBatch => (TurnStart, Pace::EveryTick, Timeout::None),
             Self::SlotMoving => (TurnStart, Pace::Idle, Timeout::Fixed(SLOT_HOLD_MS_MAX)),
             Self::Eviction => (AfterMessages, Pace::EveryPass, Timeout::None),
+            Self::UploadRoom => (AfterMessages, Pace::EveryTick, Timeout::Fixed(TICK_MS)),
+            Self::Room | Self::RoomTurn => (AfterMessages, Pace::EveryTick, Timeout::None),
             Self::Credit => (AfterMessages, Pace::EveryTick, Timeout::None),
             Self::RemoteCredit => (BeforeFlush, Pace::EveryTick, Timeout::None),
             Self::Forwarding => (BeforeFlush, Pace::EveryTick, Timeout::None),

@@ -34,6 +34,7 @@ use super::forwarding::Forwarding;
 use super::forwarding::plan::Plan;
 use super::memory::attachments;
 use super::memory::pool::ClientsPool;
+use super::memory::room::Room;
 use super::pass::Pass;
 
 /// The state of the checks.
@@ -43,6 +44,7 @@ pub(crate) struct Gate {
     pub sharding: Sharding,
     pub throttle: Throttle,
     pub outage: Outage,
+    pub room: Room,
     pub script_reads: ScriptReads,
 }
 
@@ -127,7 +129,7 @@ impl Gate {
     /// Each rare condition costs the usual request only the test in front of its check.
     #[inline(always)]
     pub fn decide(
-        &self,
+        &mut self,
         client: &mut Client,
         request: Request<'_>,
         mut context: Context<'_>,
@@ -161,7 +163,23 @@ impl Gate {
         {
             return Ok(action);
         }
-        decide_by_handler(client, request, context.pass, env)
+        decide_by_handler(client, request, &mut self.room, &context)
+    }
+
+    /// Like [`Self::decide`], for a request that may need room or pre-replication.
+    #[cold]
+    pub fn decide_large(
+        &mut self,
+        client: &mut Client,
+        request: Request<'_>,
+        mut context: Context<'_>,
+    ) -> Verdict<Action> {
+        let action = self.decide(client, request, context.reborrow())?;
+        if !matches!(action, Action::Queue | Action::Forward { .. }) {
+            self.room.check_command(client, request, context.waits, context.env)?;
+            attachments::pre_replicate_command(client, request, context.env)?;
+        }
+        Ok(action)
     }
 
     /// Whether all requests must pass [`Self::check_disruptions`].
@@ -269,8 +287,8 @@ fn admit_while_busy(spec: &'static CommandSpec, argv: &[&[u8]], env: &Env) -> Ve
 fn decide_by_handler(
     client: &mut Client,
     request: Request<'_>,
-    pass: &Pass,
-    env: &Env,
+    room: &mut Room,
+    context: &Context<'_>,
 ) -> Verdict<Action> {
     let Request { spec, argv, .. } = request;
     match spec.handler {
@@ -280,13 +298,14 @@ fn decide_by_handler(
             let changes_users = command == NodeCommand::Acl && spec.writes(argv.get(1));
             Ok(if changes_users { Action::ChangeUsers } else { Action::Submit })
         }
-        Handler::Node(command) if needs_barrier(client, command, argv, pass) => {
+        Handler::Node(command) if needs_barrier(client, command, argv, context.pass) => {
             Err(Reason::Replies.into())
         }
         Handler::Node(command) => Ok(Action::Local(command)),
         Handler::Session(command) => {
             if matches!(command, SessionCommand::Exec) {
-                check_exec(client, env)?;
+                room.check_exec(client, context.waits, context.env)?;
+                check_exec(client, context.env)?;
             }
             Ok(Action::Session(command))
         }

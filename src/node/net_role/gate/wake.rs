@@ -27,13 +27,16 @@ impl Wake<'_> {
         let engine = &env.shared.long_script;
         match cause {
             Cause::Yield => true,
-            Cause::Overrun | Cause::SlotMoving => first.deadline.has_passed(env),
+            Cause::Overrun | Cause::SlotMoving | Cause::UploadRoom => {
+                first.deadline.has_passed(env)
+            }
             Cause::Pause => gate.pause.has_ended(env),
             Cause::SlowBatch => !engine.is_slow(),
             Cause::Eviction => {
                 gate.throttle.refresh(pass, env);
                 !gate.throttle.is_exhausted(pass)
             }
+            Cause::Room | Cause::RoomTurn => gate.room.is_due(cause, env),
             Cause::Credit | Cause::RemoteCredit => {
                 credit.of(cause).grant_to_first(first.connection, clients, env)
             }

@@ -7,12 +7,11 @@
 use std::ops::Range;
 
 use crate::attachment::{Attachment, AttachmentId};
-use crate::engine::command::{lookup, spec};
 use crate::level::Feature;
 use crate::limits::{FRAME_BYTES_MAX, PRE_REPLICATION_BYTES_MIN};
 use crate::node::net_role::client::Client;
 use crate::node::net_role::client::partial_argument::{CRLF_BYTES, PartialArgument};
-use crate::node::net_role::client::verdict::Verdict;
+use crate::node::net_role::client::verdict::{Request, Verdict};
 use crate::node::net_role::client::waits::Reason;
 use crate::node::net_role::env::Env;
 use crate::node::net_role::pass::Pass;
@@ -47,7 +46,7 @@ pub(crate) fn separable_len(client: &Client, env: &Env) -> Option<usize> {
     // If the argument is complete, the parser waits for later ones.
     let len = client.parse.cut().filter(|it| client.input.len() < it.end + CRLF_BYTES)?.len();
     let bytes = client.input.len() + client.parse.long_bytes() + len;
-    let fits = len <= FRAME_BYTES_MAX && bytes <= env.settings.client_query_buffer_limit;
+    let fits = len <= FRAME_BYTES_MAX && bytes <= env.request_bytes_max();
     (fits && env.shared.level().has(Feature::Attachments)).then_some(len)
 }
 
@@ -64,25 +63,10 @@ pub(crate) fn separate(client: &mut Client) {
 }
 
 /// Offers the command's attachments to the batch that it will enter, so that the batch refers to
-/// them instead of copying them. The command waits if they must be pre-replicated first.
-pub(crate) fn offer(
-    client: &mut Client,
-    argv: &[&[u8]],
-    pass: &mut Pass,
-    env: &Env,
-) -> Result<(), Reason> {
-    let attachments = client.parse.long();
-    if let Some(transaction) = &mut client.session.transaction {
-        transaction.commands.offer(attachments);
-        return Ok(());
-    }
-    let is_huge = client.parse.long_bytes() >= PRE_REPLICATION_BYTES_MIN && !client.is_plain();
-    let writes = || lookup(argv[0]).is_some_and(|id| spec(id).writes(argv.get(1)));
-    if is_huge && !std::mem::take(&mut client.is_pre_replicated) && writes() {
-        return Err(pre_replicate(client, attachments, env));
-    }
-    pass.writes.offer(attachments);
-    Ok(())
+/// them instead of copying them.
+pub(crate) fn offer(client: &mut Client, pass: &mut Pass) {
+    let batch = client.session.transaction.as_mut().map_or(&mut pass.writes, |it| &mut it.commands);
+    batch.offer(client.parse.long());
 }
 
 /// Ends the [`offer`] after the command has been dispatched.
@@ -91,6 +75,15 @@ pub(crate) fn withdraw(client: &mut Client, pass: &mut Pass) {
     if let Some(transaction) = &mut client.session.transaction {
         transaction.commands.offer(Vec::new());
     }
+}
+
+/// Pre-replicates the attachments of a command, if it needs that.
+pub(crate) fn pre_replicate_command(client: &Client, request: Request<'_>, env: &Env) -> Verdict {
+    let is_needed = client.parse.long_bytes() >= PRE_REPLICATION_BYTES_MIN
+        && request.spec.writes(request.argv.get(1))
+        && !client.is_plain()
+        && !client.is_pre_replicated;
+    if is_needed { Err(pre_replicate(client, client.parse.long(), env).into()) } else { Ok(()) }
 }
 
 /// Pre-replicates the attachments of a transaction, if EXEC needs that.

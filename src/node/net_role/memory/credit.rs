@@ -4,6 +4,7 @@
 //! - A larger request, or transaction, needs [`Credit`] for what it has announced, and waits for
 //!   that in order of arrival. Input may take half of the pool, which leaves the rest to replies.
 //! - One request at a time may *overdraw*, so that half-read requests cannot deadlock.
+//! - Small requests can pass the queue (`express`).
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -11,7 +12,6 @@ use crate::engine::base::pools::Pool;
 use crate::limits::RING_BYTES;
 use crate::net::ring::{Connection, Ring};
 use crate::node::memory::gauge;
-use crate::node::net_role::client::partial_argument::CRLF_BYTES;
 use crate::node::net_role::client::waits::{Cause, Hold, Reason, Waits};
 use crate::node::net_role::client::{Client, Clients, Progress};
 use crate::node::net_role::env::Env;
@@ -21,7 +21,7 @@ use crate::numbers::Millis;
 use super::pool::ADMITTED_BYTES_MIN;
 
 const WINDOW_BYTES_MIN: usize = 2 << 10;
-const WINDOW_BYTES_MAX: usize = 16 << 10;
+pub(super) const WINDOW_BYTES_MAX: usize = 16 << 10;
 
 /// About what a socket delivers after it has been paused, unless it has a window.
 const IN_TRANSIT_BYTES: usize = 256 << 10;
@@ -113,7 +113,7 @@ impl Credit {
         env: &Env,
     ) -> Result<(), Reason> {
         let overdraws = self.is_overdrawn_by(client);
-        let missing = missing_bytes(client);
+        let missing = client.missing_bytes();
         let is_reserved = client.partial_argument.is_some()
             || missing == 0 && client.parse.cut().is_some_and(|it| it.len() > WINDOW_BYTES_MAX);
         let is_admitted = overdraws
@@ -142,7 +142,14 @@ impl Credit {
             it.progress.stalled_ms(position, env.now.monotonic_ms) >= OVERDRAFT_MS
                 && !matches!(
                     holder.hold(),
-                    Hold::Queued(Cause::Backpressure | Cause::Forwarding | Cause::Gathering)
+                    Hold::Queued(
+                        Cause::Backpressure
+                            | Cause::Forwarding
+                            | Cause::Gathering
+                            | Cause::UploadRoom
+                            | Cause::Room
+                            | Cause::RoomTurn
+                    )
                 )
                 && env.shared.ledger.excess(Pool::Clients) == 0
         });
@@ -159,7 +166,7 @@ impl Credit {
 
     fn grant(&mut self, client: &Client, env: &Env) -> bool {
         let (ledger, bytes, now_ms) =
-            (&env.shared.ledger, missing_bytes(client), env.now.monotonic_ms);
+            (&env.shared.ledger, client.missing_bytes(), env.now.monotonic_ms);
         if ledger.used(Pool::Clients) + 2 * bytes > ledger.room(Pool::Clients) {
             let usable = ledger.pools().short_above(u64::MAX);
             // Waiting cannot help a request that never fits. The pool then disconnects its client.
@@ -178,10 +185,4 @@ impl Credit {
         self.waiting_since_ms = now_ms;
         true
     }
-}
-
-/// The memory that the argument which is being received has yet to get.
-#[inline]
-fn missing_bytes(client: &Client) -> usize {
-    client.parse.cut().map_or(0, |it| (it.end + CRLF_BYTES).saturating_sub(client.input.capacity()))
 }

@@ -361,6 +361,8 @@ impl ClientMemory<'_> {
     ) -> Vec<Candidate> {
         let sheds_receivers = self.env.now.monotonic_ms < self.pool.sheds_receivers_until_ms;
         let usual_max = self.env.shared.ledger.pools().client_input() as usize;
+        // A cache makes room for a request and its two copies.
+        let usual_max = usual_max.max(3 * self.env.cache_request_bytes());
         let input_max = allowance.unwrap_or(usize::MAX).max(usual_max);
         let judge = |(client, added): (&mut Client, usize)| Candidate {
             bytes: client.size(ring) + added,

@@ -133,7 +133,7 @@ fn is_window_full(ring: &Ring, client: &Client) -> bool {
 }
 
 fn is_at_limit(client: &Client, env: &Env) -> bool {
-    client.input_bytes() + client.session.queued_bytes() >= env.settings.client_query_buffer_limit
+    client.input_bytes() + client.session.queued_bytes() >= env.request_bytes_max()
         || !client.session.authenticated
 }
 

@@ -455,6 +455,10 @@ impl Pass {
                 let attached = self.writes.take_attached();
                 let payload = Payload::new(archive).with_attached(attached);
                 self.writes.clear();
+                // The apply role is about to make another copy.
+                if payload.as_slice().len() > 3 * BATCH_BYTES_MAX {
+                    self.writes.shrink_to_fit();
+                }
                 raft.send(ToRaft::Submit { stream, ticket, payload });
             }
             Wants::ReadIndex if !self.has_lease => {

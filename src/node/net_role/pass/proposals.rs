@@ -2,6 +2,7 @@
 
 use crate::engine::base::ceiling::MemoryReport;
 use crate::engine::base::reply::Protocol;
+use crate::engine::base::reservations::Reservation;
 use crate::engine::command::batch::Caller;
 use crate::engine::command::{CommandId, lookup};
 use crate::engine::keyspace::Victim;
@@ -109,6 +110,16 @@ pub(crate) fn report_memory(report: MemoryReport, pass: &mut Pass, env: &Env) {
     let [limit, cap] = [report.limit_bytes, cap].map(|bytes| bytes.to_string());
     let arguments: [&[u8]; 4] = [b"MEMORY", limit.as_bytes(), &pressure, cap.as_bytes()];
     pass.add_internal(command_id(b"raft.setting"), &arguments, env);
+}
+
+/// Never submits the pass, so that a request can follow in the same entry.
+pub(crate) fn reserve(reservation: Reservation, pass: &mut Pass, env: &Env) {
+    let Reservation { input, request, growth, working } = reservation;
+    let numbers = [env.stream.into(), input, request, growth, working].map(|it| it.to_string());
+    let numbers = numbers.iter().map(String::as_bytes);
+    let arguments: Vec<&[u8]> = std::iter::once(&b"ROOM"[..]).chain(numbers).collect();
+    pass.writes.push(command_id(b"raft.setting"), 0, &arguments);
+    pass.assign_to_node(1);
 }
 
 pub(crate) fn withdraw_pressure(member: MemberId, pass: &mut Pass, env: &Env) {

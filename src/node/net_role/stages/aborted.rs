@@ -2,6 +2,7 @@
 
 use crate::engine::base::reply::Reply;
 use crate::node::net_role::client::{Client, Clients};
+use crate::node::net_role::env::Env;
 use crate::node::net_role::features::command_stats::CommandStats;
 use crate::node::runtime::mailbox::{Pending, Replies, Segment, Source, Step};
 use crate::node::runtime::state::{NO_LEADER, OUTCOME_UNKNOWN};
@@ -14,6 +15,7 @@ pub(crate) fn replies(
     clients: &mut Clients,
     mut refuse_input: impl FnMut(&mut Client),
     stats: &mut CommandStats,
+    env: &Env,
 ) -> Replies {
     let (mut reply, mut segments) = (Reply::default(), Vec::new());
     let mut canned = &pending.canned[..];
@@ -23,7 +25,7 @@ pub(crate) fn replies(
             Source::Canned => step.take_canned(&mut canned, &mut reply.buffer),
             Source::Quiet => {}
             Source::Entry | Source::Reads => {
-                let text = abort_step(step, &pending, reason, clients, &mut refuse_input);
+                let text = abort_step(step, &pending, reason, clients, &mut refuse_input, env);
                 for _ in 0..step.count {
                     reply.error_text(text);
                     stats.counts().error(text);
@@ -44,15 +46,16 @@ fn abort_step(
     reason: GiveUpReason,
     clients: &mut Clients,
     refuse_input: impl FnMut(&mut Client),
+    env: &Env,
 ) -> &'static str {
     let client = clients.get_mut(step.connection);
     let is_followed = client.as_ref().is_some_and(|it| it.last_write > pass.ticket);
     if reason == GiveUpReason::NeverSent && !is_followed {
         client.into_iter().for_each(refuse_input);
-        NO_LEADER
+        env.leader_error(NO_LEADER)
     } else if step.source == Source::Entry {
         OUTCOME_UNKNOWN
     } else {
-        "TIMEOUT no quorum for read"
+        env.leader_error("TIMEOUT no quorum for read")
     }
 }

@@ -51,6 +51,7 @@ impl NetRole {
             Some(Cause::Credit | Cause::RemoteCredit) => {
                 self.reserve_for_partial_argument(ring, client)
             }
+            Some(Cause::UploadRoom) => self.admit_rest(ring, client),
             _ => self.parse_input(ring, client),
         }
         if client.may_parse()
@@ -84,13 +85,23 @@ impl NetRole {
             self.parse_input(ring, client);
         }
         if client.may_parse() {
-            let Self { credit, pool, waits, env, .. } = self;
-            match credit.of(cause_for(client)).admit(client, &pool.window, waits, env) {
-                Ok(()) => self.reserve_for_partial_argument(ring, client),
-                Err(reason) => waits.park(client, reason, env),
-            }
+            self.admit_rest(ring, client);
         }
         self.check_request_size(ring, client);
+    }
+
+    /// Prepares for more of the client's request, or holds it until there is memory for that.
+    #[inline]
+    fn admit_rest(&mut self, ring: &mut Ring, client: &mut Client) {
+        let Self { gate, credit, express, pool, waits, env, .. } = self;
+        let admitted = gate.room.check_upload(client, env).and_then(|()| {
+            let in_turn = credit.of(cause_for(client)).admit(client, &pool.window, waits, env);
+            in_turn.or_else(|reason| express.admit(ring, client, env).then_some(()).ok_or(reason))
+        });
+        match admitted {
+            Ok(()) => self.reserve_for_partial_argument(ring, client),
+            Err(reason) => waits.park(client, reason, env),
+        }
     }
 
     /// If the client's input ends inside an argument, reserves memory for the rest: a separate
@@ -114,7 +125,7 @@ impl NetRole {
     /// Makes room for `bytes` more input. Returns false if the client was disconnected instead.
     fn reserve_input(&mut self, ring: &mut Ring, client: &mut Client, bytes: usize) -> bool {
         let (needed, capacity) = (client.input.len() + bytes, client.input.capacity());
-        let fits = needed <= capacity || self.admit_bytes(ring, client, needed.max(2 * capacity));
+        let fits = needed <= capacity || self.admit_bytes(ring, client, needed);
         if fits {
             client.input.reserve(bytes);
         }
@@ -123,7 +134,7 @@ impl NetRole {
 
     fn check_request_size(&self, ring: &mut Ring, client: &mut Client) {
         let bytes = client.input.len() + client.parse.long_bytes() + client.session.queued_bytes();
-        if bytes > self.env.settings.client_query_buffer_limit && ring.is_live(client.connection) {
+        if bytes > self.env.request_bytes_max() && ring.is_live(client.connection) {
             read_ahead::disconnect(ring, client, &self.env);
         }
     }
@@ -185,7 +196,11 @@ impl NetRole {
             _ => false,
         });
         let indexed = argv.iter().filter(|_| is_indexed).map(|name| Subscriptions::bytes_of(name));
-        self.admit_bytes(ring, client, 2 * bytes + indexed.sum::<usize>())
+        self.admit_bytes(
+            ring,
+            client,
+            2 * (bytes - client.parse.long_bytes()) + indexed.sum::<usize>(),
+        )
     }
 
     /// Dispatches a command with large arguments, which `bytes` does not include.
@@ -198,11 +213,8 @@ impl NetRole {
         bytes: usize,
     ) -> Result<(), Reason> {
         self.adopt_plain_client(client);
-        let was_pre_replicated = client.is_pre_replicated;
-        attachments::offer(client, argv, &mut self.pass, &self.env)?;
+        attachments::offer(client, &mut self.pass);
         let dispatched = self.dispatch(ring, client, argv, bytes + client.parse.long_bytes());
-        // A command that has to wait must not be pre-replicated again, or it would lose its turn.
-        client.is_pre_replicated |= was_pre_replicated && dispatched.is_err();
         attachments::withdraw(client, &mut self.pass);
         dispatched
     }
@@ -267,6 +279,9 @@ impl NetRole {
             self.check_stalled(ring);
         }
         self.recheck(ring, Recheck::TurnStart);
+        if self.waits.has(Cause::Credit) || self.waits.has(Cause::RemoteCredit) {
+            self.resume_small_requests(ring);
+        }
         if self.env.shared.long_script.is_refusing() {
             self.recheck(ring, Recheck::OnRelief);
         }
@@ -275,6 +290,15 @@ impl NetRole {
         {
             self.resubmit_deferred(connection);
         }
+    }
+
+    #[cold]
+    fn resume_small_requests(&mut self, ring: &mut Ring) {
+        for (connection, cause) in self.express.scan(ring, &self.clients, &self.waits, &self.env) {
+            self.waits.resuming = Some(cause);
+            self.release(ring, connection, &Hold::Queued(cause));
+        }
+        self.waits.resuming = None;
     }
 
     #[cold]

@@ -291,7 +291,7 @@ impl NetRole {
     pub(crate) fn on_aborted(&mut self, ring: &mut Ring, pending: Pending, reason: GiveUpReason) {
         let Self { clients, gate, waits, stats, env, .. } = self;
         let refuse_input = |client: &mut Client| gate.outage.refuse(client, waits, env);
-        let replies = aborted::replies(pending, reason, clients, refuse_input, stats);
+        let replies = aborted::replies(pending, reason, clients, refuse_input, stats, env);
         self.deliver(ring, replies);
     }
 

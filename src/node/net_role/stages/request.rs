@@ -93,9 +93,6 @@ impl NetRole {
         }
         let mut argv = SmallVec::new();
         found.fill(input, &mut argv);
-        if bytes >= ADMITTED_BYTES_MIN && !self.admit_request(ring, client, &argv, bytes) {
-            return Ok(Some(input.len()));
-        }
         let has_attachments = client.parse.has_long();
         let dispatched = match has_attachments {
             true => self.dispatch_with_attachments(ring, client, &argv, bytes),
@@ -126,7 +123,9 @@ impl NetRole {
         bytes: usize,
     ) -> Result<(), Reason> {
         if client.session.face == ListenerKind::Discovery {
-            self.run_discovery(ring, client, argv);
+            if self.admit_request(ring, client, argv, bytes) {
+                self.run_discovery(ring, client, argv);
+            }
             return Ok(());
         }
         if !self.env.settings.renames.is_empty() {
@@ -148,6 +147,9 @@ impl NetRole {
             return self.dispatch_unknown(ring, client, argv, bytes);
         };
         let request = Request { id, spec: spec(id), argv, bytes };
+        if bytes >= ADMITTED_BYTES_MIN {
+            return self.serve_large(ring, client, request);
+        }
         let Self { gate, pass, forwarding, waits, users, pool, drain, env, .. } = self;
         let context = gate::Context { ring, pass, forwarding, waits, users, pool, drain, env };
         match gate.decide(client, request, context) {
@@ -155,6 +157,31 @@ impl NetRole {
             Err(Halt::Wait(reason)) => return Err(reason),
             Err(Halt::Refuse(refusal)) => self.refuse(ring, client, request, refusal),
         }
+        Ok(())
+    }
+
+    /// The rest of [`Self::serve`] for a request whose copies need memory first.
+    #[cold]
+    #[inline(never)]
+    fn serve_large(
+        &mut self,
+        ring: &mut Ring,
+        client: &mut Client,
+        request: Request<'_>,
+    ) -> Result<(), Reason> {
+        let Self { gate, pass, forwarding, waits, users, pool, drain, env, .. } = self;
+        let context = gate::Context { ring, pass, forwarding, waits, users, pool, drain, env };
+        match gate.decide_large(client, request, context) {
+            Ok(action) if self.admit_request(ring, client, request.argv, request.bytes) => {
+                self.gate.room.redeem(client, &mut self.pass, &self.env);
+                self.run(ring, client, request, action);
+            }
+            // The client has been disconnected.
+            Ok(_) => {}
+            Err(Halt::Wait(reason)) => return Err(reason),
+            Err(Halt::Refuse(refusal)) => self.refuse(ring, client, request, refusal),
+        }
+        client.is_pre_replicated = false;
         Ok(())
     }
 

@@ -52,7 +52,7 @@ impl NetRole {
         let queued =
             if is_full { Err(CommandError::OutOfMemory) } else { transaction.queue(id, argv) };
         match queued {
-            Ok(()) if transaction.bytes() > self.env.settings.client_query_buffer_limit => {
+            Ok(()) if transaction.bytes() > self.env.request_bytes_max() => {
                 read_ahead::disconnect(ring, client, &self.env);
             }
             Ok(()) => self.reply(ring, client, |reply| reply.simple("QUEUED")),
@@ -138,11 +138,12 @@ impl NetRole {
 
     fn exec(&mut self, ring: &mut Ring, client: &mut Client, exec: CommandId) {
         let queued = client.session.transaction.as_deref();
-        // The commands are copied into the batch, and again into its archive.
+        // The commands are copied twice. Unless they are forwarded, the queue is freed in between.
         let copied = queued
             .filter(|it| !it.aborted)
             .map_or(0, |it| it.bytes() - it.commands.attached_bytes());
-        if !self.admit_bytes(ring, client, 2 * copied) {
+        let copies = if client.is_plain() { 2 } else { 1 };
+        if !self.admit_bytes(ring, client, copies * copied) {
             return;
         }
         let queued = client.session.transaction.take();
@@ -204,7 +205,9 @@ impl NetRole {
                 Caller { session: Caller::NO_SESSION, protocol: client.session.protocol };
             let is_bounded = self.env.shared.level().has(Feature::BoundedResults);
             let caller = caller.or(is_bounded.then_some(unwatched));
+            self.gate.room.redeem(client, &mut self.pass, &self.env);
             self.pass.writes.push_transaction(caller, exec, &commands, count);
+            drop(commands);
             self.pass.assign(client, Source::Entry, &self.env);
         } else {
             self.pass.pending.reads.push_transaction(None, exec, &commands, count);

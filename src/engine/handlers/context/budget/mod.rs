@@ -12,8 +12,9 @@
 //! - From level 5, a command without the `denyoom` flag that is about to add data calls
 //!   [`Context::check_growth`]. The conformance test finds those that do not.
 //!
-//! Even in a cache, a request must fit beside the present data. Evicting for it first would not
-//! help, because the memory of scattered keys does not return to the system at once.
+//! A request must fit beside the present data, because the memory of evicted keys does not return
+//! to the system at once. A cache therefore evicts for a large one before it is submitted
+//! ([`crate::engine::base::reservations`]), and its budget is then at least the reserved room.
 //!
 //! The reply to a read exists on one node only, which limits it according to its own free memory
 //! ([`crate::engine::base::reply::ReplyBound`]). That to a write has a budget, since nothing could
@@ -27,6 +28,8 @@ use crate::engine::base::error::CommandError;
 use crate::engine::base::pools::Kind;
 use crate::engine::base::rdb::{Allowance, OVERSIZED_BYTES};
 use crate::engine::base::work::steps_of_bytes;
+use crate::engine::command::batch::Command;
+use crate::engine::command::demand::Demand;
 use crate::engine::command::{CommandSpec, Flags, spec};
 use crate::engine::handlers::Context;
 use crate::engine::keyspace::Keyspace;
@@ -36,8 +39,8 @@ use crate::engine::types::string::CHUNKED_LEN_MIN;
 use crate::engine::types::value::ValueRef;
 use crate::level::{Feature, Level};
 use crate::limits::{
-    COMMAND_GROWTH_BYTES, HEADROOM_BYTES_MIN, REQUEST_HEADROOM_SHARE, REQUEST_OVERSHOOT_BYTES_MIN,
-    REQUEST_OVERSHOOT_SHARE, SHORT_REPLY_BYTES,
+    COMMAND_GROWTH_BYTES, HEADROOM_BYTES_MIN, REPLY_UNCHECKED_BYTES, REQUEST_HEADROOM_SHARE,
+    REQUEST_OVERSHOOT_BYTES_MIN, REQUEST_OVERSHOOT_SHARE, SHORT_REPLY_BYTES,
 };
 
 /// Bytes that the running command may allocate.
@@ -106,6 +109,8 @@ pub(in crate::engine) struct Budget {
     pub(super) start_bytes: usize,
     /// A [`cleanup::CleanupBudget`] sets `held_bytes_max` before each command.
     pub(super) is_of_cleanup: bool,
+    /// The cache has made room for this transaction.
+    pub is_reserved: bool,
 }
 
 impl Budget {
@@ -149,7 +154,7 @@ impl Budget {
             held_bytes_max,
             drain_bytes: draining - data_bytes_max,
             start_bytes: start,
-            is_of_cleanup: false,
+            ..Self::default()
         }
     }
 
@@ -250,6 +255,21 @@ pub(in crate::engine) fn growth_bound(arguments: &[&[u8]]) -> usize {
 }
 
 impl Context<'_> {
+    /// Reserved room is of no use to a transaction with a script, whose undo steps have no bound.
+    #[inline]
+    pub(in crate::engine) fn transaction_budget<'b>(
+        &self,
+        commands: impl Iterator<Item = Command<'b>> + Clone,
+    ) -> Budget {
+        let (budget, end) = (Budget::new(self.keyspace, self.level), self.entry.reserved_end);
+        if end <= budget.start_bytes || commands.clone().any(|it| spec(it.id).runs_script()) {
+            return budget;
+        }
+        let Demand { in_place, undo, .. } = Demand::of_transaction(commands);
+        let held_bytes_max = budget.held_bytes_max.max((end + in_place).saturating_sub(undo));
+        Budget { held_bytes_max, is_reserved: true, ..budget }
+    }
+
     /// Checks that the quota has room for a lock. A renewal needs none.
     pub(in crate::engine) fn admit_lock(
         &self,
@@ -311,7 +331,8 @@ impl Context<'_> {
             // The import source has already accepted the command, so rejecting it would lose data.
             _ if self.request.is_imported => return Room::UNLIMITED,
             Some(budget) => budget.room(self.keyspace).max(COMMAND_GROWTH_BYTES),
-            None => headroom(self.keyspace),
+            None => headroom(self.keyspace)
+                .max(self.entry.reserved_end.saturating_sub(self.keyspace.memory())),
         };
         Room(bytes, self.local.allocation_hook)
     }
@@ -343,7 +364,11 @@ impl Context<'_> {
         let pools = self.keyspace.pools().filter(|_| applies)?;
         let unused = unused_bytes(self.keyspace, data_bytes);
         // A reply is copied as it grows.
-        Some(pools.grace().max(headroom_at(self.keyspace, data_bytes) / 2).max(unused / 3))
+        let of_unused = match self.level.has(Feature::WiderBudgets) {
+            true => (unused / 2).saturating_sub(REPLY_UNCHECKED_BYTES).max(unused / 3),
+            false => unused / 3,
+        };
+        Some(pools.grace().max(headroom_at(self.keyspace, data_bytes) / 2).max(of_unused))
     }
 
     /// How much the running script or transaction may still add to its reply. What it has deleted

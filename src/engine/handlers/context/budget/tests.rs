@@ -545,3 +545,19 @@ fn a_large_cache_is_dense_and_keeps_its_headroom() {
     let ceiling = engine.keyspace.ceiling();
     assert_eq!(ceiling.dense_headroom(742 << 20), ceiling.headroom(576 << 20));
 }
+
+#[test]
+fn a_backlog_of_a_quarter_of_the_memory_can_be_taken_at_once_from_level_7() {
+    for lines in [&["LRANGE l 0 -1", "DEL l"][..], &["LPOP l 1000"]] {
+        let mut engine = engine();
+        eval(
+            &mut engine,
+            "local v = ('x'):rep(1e6) for _ = 1, 60 do redis.call('RPUSH', 'l', v) end",
+        );
+        report(&mut engine, 1, 256, false);
+        engine.set_level(crate::level::Feature::BoundedResults.level());
+        assert!(exec(&mut engine, lines).contains("OOM"));
+        engine.set_level(Level::HIGHEST);
+        assert!(exec(&mut engine, lines).len() > 60_000_000 && engine.keyspace.is_empty(0));
+    }
+}

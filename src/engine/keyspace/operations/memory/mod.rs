@@ -18,6 +18,7 @@
 mod databases;
 mod evict;
 mod limit;
+mod room;
 
 use self::limit::Limit;
 use crate::engine::base::settings::{Policy, SettingKey, Settings};

@@ -34,7 +34,13 @@ impl Outage {
 
     /// Extends an error to the rest of the client's input, if the error invites a retry.
     pub fn on_refused(&mut self, client: &mut Client, error: &str) {
-        if client.refusal.is_none() && RetryCode::split(error).is_some() {
+        if RetryCode::split(error).is_some() {
+            self.extend(client, error);
+        }
+    }
+
+    fn extend(&mut self, client: &mut Client, error: &str) {
+        if client.refusal.is_none() {
             client.refusal = Some(error.into());
             self.refused.push(client.connection);
         }
@@ -42,7 +48,7 @@ impl Outage {
 
     /// Refuses the rest of the client's input. A held write then waits only for earlier replies.
     pub fn refuse(&mut self, client: &mut Client, waits: &mut Waits, env: &Env) {
-        self.on_refused(client, NO_LEADER);
+        self.extend(client, env.leader_error(NO_LEADER));
         if *client.hold() == Hold::Queued(Cause::NoLeader) {
             waits.unpark(client, env);
             client.await_replies();

@@ -82,7 +82,7 @@ impl Keyspace {
             let all = self.evicting_limits().filter(|(it, limit)| self.memory_in(*it) > *limit);
             all.map(|(it, _)| Shortage { database: Some(it), bytes: self.eviction_goal_in(it) })
         };
-        let overall = (self.is_over_limit() && self.has_evictable_key()).then(|| {
+        let overall = (self.is_over_target() && self.has_evictable_key()).then(|| {
             let bytes = self.eviction_goal().saturating_sub(exceeded().map(|it| it.bytes).sum());
             Shortage { database: None, bytes }
         });

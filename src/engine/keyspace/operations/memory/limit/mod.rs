@@ -18,6 +18,7 @@
 use crate::engine::base::ceiling::Ceiling;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::pools::{Kind, Pools};
+use crate::engine::base::reservations::Reservations;
 use crate::engine::base::settings::{DatabaseRules, Policy};
 use crate::engine::keyspace::Keyspace;
 use crate::level::{Feature, Level};
@@ -33,19 +34,23 @@ pub(super) struct Limit {
     maxmemory: usize,
     policy: Policy,
     pub(super) rules: DatabaseRules,
-    ceiling: Ceiling,
+    pub(super) ceiling: Ceiling,
+    pub(super) reservations: Reservations,
     pub(super) level: Level,
-    /// The following fields are derived from those above. Eviction starts above this size.
-    bound: usize,
+    /// The following fields are derived from those above.
+    pub(super) bound: usize,
+    /// Eviction starts above this size: the bound, less what is reserved.
+    pub(super) target: usize,
+    pub(super) large_request_bytes: Option<usize>,
     /// Eviction stops at this size.
     low_watermark: usize,
-    hard_bound: usize,
+    pub(super) hard_bound: usize,
     full_bytes: usize,
     /// Below this size, growth is never rejected.
     checked_bytes: usize,
     /// The bound of a cache while no voter is under memory pressure.
     planned_bound: usize,
-    is_dense: bool,
+    pub(super) is_dense: bool,
 }
 
 impl Default for Limit {
@@ -56,7 +61,10 @@ impl Default for Limit {
             rules: DatabaseRules::default(),
             ceiling: Ceiling::default(),
             level: Level::FIRST,
+            reservations: Reservations::default(),
             bound: UNLIMITED,
+            target: UNLIMITED,
+            large_request_bytes: None,
             low_watermark: UNLIMITED,
             hard_bound: UNLIMITED,
             full_bytes: UNLIMITED,
@@ -98,7 +106,7 @@ impl Limit {
         self.level.has(Feature::Caches) && self.policy != Policy::Noeviction
     }
 
-    fn derive(&mut self) {
+    pub(super) fn derive(&mut self) {
         let Self { maxmemory, ref ceiling, .. } = *self;
         let may_be_dense = self.level.has(Feature::DenseCaches);
         let [planned, whole] = [ceiling.deduction, 0]
@@ -108,15 +116,20 @@ impl Limit {
         self.is_dense = may_be_dense
             && (self.is_cache() || maxmemory == whole)
             && ceiling.bytes().map(Pools::of).is_some_and(needs_room);
-        (self.bound, self.low_watermark, self.hard_bound) = if self.is_cache() {
+        (self.bound, self.hard_bound) = if self.is_cache() {
             let bound = planned.min(ceiling.data_cap());
             // Metadata does not lower the hard bound, because reads with a lease must be able to
             // tell whether pending entries will force evictions.
             let whole = whole.min(ceiling.data_cap());
-            (bound, low_watermark_of(bound), whole.saturating_add(ceiling.cache_slack(whole)))
+            (bound, whole.saturating_add(ceiling.cache_slack(whole)))
         } else {
-            (maxmemory, maxmemory, UNLIMITED)
+            (maxmemory, UNLIMITED)
         };
+        let reserves = self.is_cache() && self.level.has(Feature::Reservations);
+        self.large_request_bytes = reserves.then(|| self.unreserved_bytes_max());
+        self.target = if reserves { self.target_with_reservations() } else { self.bound };
+        self.low_watermark =
+            if self.is_cache() { low_watermark_of(self.target) } else { maxmemory };
         self.full_bytes = match (self.level.has(Feature::CountedState), self.is_cache()) {
             (false, _) => ceiling.data_bytes_max(),
             (true, false) => ceiling.store_bytes(),
@@ -156,7 +169,17 @@ impl Keyspace {
 
     /// The footprint up to which a kind may grow now.
     pub(in crate::engine) fn usable_quota(&self, kind: Kind) -> usize {
-        self.quota(kind) / if self.rejects_growth() { FULL_SHARE } else { 1 }
+        self.usable_part(self.quota(kind))
+    }
+
+    /// The footprint up to which blocked clients may grow now by one with this footprint.
+    pub(in crate::engine) fn usable_blocked_quota(&self, added: usize) -> usize {
+        let pools = self.pools().filter(|_| self.level().has(Feature::WiderBudgets));
+        self.usable_part(pools.map_or(self.quota(Kind::Blocked), |it| it.blocked_quota(added)))
+    }
+
+    fn usable_part(&self, quota: usize) -> usize {
+        quota / if self.rejects_growth() { FULL_SHARE } else { 1 }
     }
 
     #[inline]
@@ -310,7 +333,9 @@ impl Keyspace {
     /// How many more bytes may be written before writers must wait for eviction. `None` if they
     /// never have to.
     pub fn write_room(&self) -> Option<usize> {
-        let soft_bound = self.bound()?.midpoint(self.hard_bound());
+        let (bound, target) = (self.bound()?, self.account.limit.target);
+        let reserved = if target < bound && self.has_evictable_key() { bound - target } else { 0 };
+        let soft_bound = bound.midpoint(self.hard_bound()) - reserved;
         let room = || soft_bound.saturating_sub(self.memory()).min(self.database_write_room());
         self.can_make_room().then(room)
     }

@@ -1,0 +1,144 @@
+//! A full cache evicts for large requests, and small ones do not wait for them.
+
+use std::thread;
+
+use crate::client::{Client, Value, encode, encode_line};
+use crate::cluster::{Cluster, Layout, Node, check_same_digests, on_both_layouts, on_one_layout};
+use crate::permit;
+use crate::process::peak_anonymous_memory;
+use crate::wait::{self, LONG};
+
+on_both_layouts!(a_full_cache_takes_requests_of_a_quarter_of_its_size,);
+
+on_one_layout!(
+    a_low_maxmemory_costs_only_the_keys_that_must_go,
+    the_room_of_a_dead_leader_goes_to_the_next_request,
+    a_small_request_passes_unfinished_uploads,
+    a_cache_keeps_its_size_when_its_values_get_smaller,
+);
+
+const MB: usize = 1 << 20;
+
+fn full_cache(nodes: u16, layout: Layout, options: &str, value_bytes: usize) -> (Cluster, usize) {
+    let options = format!("--memory-limit 256mb --maxmemory-policy allkeys-lrm {options}");
+    let cluster = Cluster::start_many(nodes, layout, &options);
+    cluster.iter().for_each(Node::wait_for_level);
+    let mut client = cluster.client(0);
+    client.wait_for("mem_ceiling", &(256 * MB).to_string());
+    let bound = client.number("mem_bound");
+    fill(&mut client, "old", bound, value_bytes);
+    (cluster, bound)
+}
+
+fn fill(client: &mut Client, prefix: &str, bytes: usize, len: usize) {
+    for batch in 0..bytes.div_ceil(MB) {
+        let write = |key| format!("SETRANGE {prefix}:{batch}:{key} {len} x");
+        let replies = client.pipeline(&Vec::from_iter((0..MB / len).map(write))).unwrap();
+        assert_eq!(replies.iter().find(|it| matches!(it, Value::Error(_))), None);
+    }
+}
+
+/// Writes values of 8,000 bytes in one transaction. Returns how many of them are already evicted.
+fn store(client: &mut Client, prefix: &str, bytes: usize) -> usize {
+    let keys = Vec::from_iter((0..bytes / 8000).map(|key| format!("{prefix}:{key}")));
+    client.send_command("MULTI");
+    for key in &keys {
+        client.send(&encode(&[b"SET", key.as_bytes(), &[b'v'; 8000]])).unwrap();
+    }
+    client
+        .send(&["EXEC", &format!("EXISTS {}", keys.join(" "))].map(encode_line).concat())
+        .unwrap();
+    let reply = (0..keys.len() + 2).map(|_| client.receive().unwrap()).last().unwrap();
+    assert!(matches!(reply, Value::Array(_)), "{reply:?}");
+    let Ok(Value::Integer(kept)) = client.receive() else { panic!("no count") };
+    keys.len() - kept as usize
+}
+
+fn check_peaks(cluster: &Cluster) {
+    for node in cluster.iter() {
+        assert!((peak_anonymous_memory(node.pid()) as usize) < 256 * MB, "{}", node.log());
+    }
+}
+
+fn a_full_cache_takes_requests_of_a_quarter_of_its_size(layout: Layout) {
+    let _permit = permit::exclusive();
+    let (cluster, bound) = full_cache(3, layout, "", 20_000);
+    let mut clients = [0, 1, 2].map(|position| cluster.client(position));
+    let (value, [first, second, third]) = (vec![b'v'; bound / 4], &mut clients);
+    assert_eq!(store(second, "alone", bound / 4), 0);
+    fill(first, "more", bound / 2, 20_000);
+    thread::scope(|scope| {
+        scope.spawn(|| store(first, "new", bound / 4));
+        scope.spawn(|| assert_eq!(second.call_argv(&[b"SET", b"string", &value]), Value::ok()));
+        assert_eq!(third.call_argv(&[b"RPUSH", b"list", &value]), Value::Integer(1));
+    });
+    first.wait_for("mem_reserved", "0");
+    check_peaks(&cluster);
+    check_same_digests(&cluster, &cluster.all());
+}
+
+fn a_low_maxmemory_costs_only_the_keys_that_must_go(layout: Layout) {
+    let _permit = permit::heavy();
+    let (cluster, bound) = full_cache(1, layout, "--maxmemory 60mb", 20_000);
+    let mut client = cluster.client(0);
+    assert_eq!(store(&mut client, "new", bound / 4), 0);
+    assert!(client.number::<usize>("used_memory") > bound / 10 * 9);
+    assert_eq!(client.call("FLUSHALL"), Value::ok());
+    let evicted: usize = client.number("evicted_keys");
+    assert_eq!(["a", "b", "c"].map(|prefix| store(&mut client, prefix, bound / 4)), [0; 3]);
+    assert_eq!(client.number::<usize>("evicted_keys"), evicted, "there was room");
+}
+
+fn the_room_of_a_dead_leader_goes_to_the_next_request(layout: Layout) {
+    let _permit = permit::heavy();
+    let (mut cluster, bound) = full_cache(3, layout, "", 20_000);
+    let (leader, mut client) = (cluster.leader(), cluster.client(cluster.followers()[0]));
+    // No net role has this number, so none ends the turn.
+    assert_eq!(cluster.client(leader).call("RAFT.SETTING ROOM 63 1 1 1 1"), Value::ok());
+    thread::scope(|scope| {
+        let writer = scope.spawn(|| store(&mut client, "new", bound / 8));
+        let reserved = || cluster[leader].number::<usize>("mem_reserved");
+        wait::until_true("a second reservation", LONG, || reserved() > bound / 8);
+        assert!(!writer.is_finished());
+        cluster[leader].kill();
+    });
+    client.wait_for("mem_reserved", "0");
+
+    // Neither does a client keep room that it does not fill.
+    client.send(b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$20000000\r\nv").unwrap();
+    let node = &cluster[cluster.others(&[leader])[0]];
+    wait::until_true("a reservation", LONG, || node.number::<usize>("mem_reserved") > 0);
+    node.wait_for("mem_reserved", "0");
+}
+
+fn a_small_request_passes_unfinished_uploads(layout: Layout) {
+    let _permit = permit::heavy();
+    let (cluster, _) = full_cache(1, layout, "", 20_000);
+    let announce = |len: usize| {
+        let mut client = cluster.client(0);
+        client.send(format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${len}\r\nv").as_bytes()).unwrap();
+        client
+    };
+    let _uploads =
+        Vec::from_iter([[2 * MB; 100], [30_000; 100]].concat().into_iter().map(announce));
+    let mut client = cluster.client(0);
+    for _ in 0..20 {
+        assert_eq!(client.call_argv(&[b"SET", b"page", &[b'v'; 30_000]]), Value::ok());
+    }
+    // The uploads do not all fit, so their queue moves only when most have been disconnected.
+    assert!(client.number::<usize>("evicted_clients") < 20);
+    check_peaks(&cluster);
+}
+
+fn a_cache_keeps_its_size_when_its_values_get_smaller(layout: Layout) {
+    let _permit = permit::heavy();
+    let options = "--maxmemory 160mb --maxmemory-policy allkeys-random";
+    let (cluster, bound) = full_cache(1, layout, options, 100_000);
+    let mut client = cluster.client(0);
+    for round in 0..16 {
+        fill(&mut client, &round.to_string(), 8 * MB, 2000);
+        let size: usize = client.number("used_memory");
+        assert!(size > bound / 10 * 9, "{size} in round {round}");
+    }
+    check_peaks(&cluster);
+}
