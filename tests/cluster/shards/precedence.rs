@@ -14,28 +14,28 @@ use super::protocol::Source;
 /// The conditions, and the replies to a direct and a forwarded client. `*` marks a reply that comes
 /// only after CLIENT UNPAUSE. The slot is moving here from a shard that cannot be reached.
 const TABLE: &str = "\
-none | |
-denied | |
-moving | |
-moving denied | |
+none              | OK OK OK                              | OK OK OK
+denied            | NOPERM NOPERM EXECABORT               | NOPERM NOPERM EXECABORT
+moving            | CLUSTERDOWN CLUSTERDOWN CLUSTERDOWN   | SHARDDOWN SHARDDOWN SHARDDOWN
+moving denied     | NOPERM NOPERM EXECABORT               | NOPERM NOPERM EXECABORT
 
-full | |
-full denied | |
-full moving | |
+full              | OK OOM EXECABORT                      | OK OOM EXECABORT
+full denied       | NOPERM NOPERM EXECABORT               | NOPERM NOPERM EXECABORT
+full moving       | CLUSTERDOWN CLUSTERDOWN CLUSTERDOWN   | SHARDDOWN SHARDDOWN SHARDDOWN
 
-paused | |
-paused denied | |
-paused moving | |
+paused            | OK OK* OK*                            | OK OK* OK*
+paused denied     | NOPERM NOPERM* EXECABORT*             | NOPERM NOPERM* EXECABORT*
+paused moving     | CLUSTERDOWN CLUSTERDOWN* CLUSTERDOWN* | SHARDDOWN SHARDDOWN* SHARDDOWN*
 
-paused full | |
+paused full       | OK OOM* EXECABORT*                    | OK OOM* EXECABORT*
 
-leaderless | |
-leaderless denied | |
-leaderless moving | |
+leaderless        | CLUSTERDOWN CLUSTERDOWN CLUSTERDOWN   | SHARDDOWN SHARDDOWN SHARDDOWN
+leaderless denied | NOPERM NOPERM EXECABORT               | NOPERM NOPERM EXECABORT
+leaderless moving | CLUSTERDOWN CLUSTERDOWN CLUSTERDOWN   | SHARDDOWN SHARDDOWN SHARDDOWN
 
-leaderless full | |
+leaderless full   | CLUSTERDOWN CLUSTERDOWN CLUSTERDOWN   | SHARDDOWN SHARDDOWN EXECABORT
 
-leaderless paused | |
+leaderless paused | CLUSTERDOWN CLUSTERDOWN* CLUSTERDOWN* | SHARDDOWN SHARDDOWN* SHARDDOWN*
 ";
 
 /// A client that is ready to send its command.
