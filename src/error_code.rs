@@ -52,6 +52,11 @@ impl ErrorCode {
         matches!(self, Self::NoAuth | Self::NoPerm | Self::WrongPass)
     }
 
+    /// Whether the command has not run, so that client libraries send its whole pipeline again.
+    pub fn invites_retry(self) -> bool {
+        matches!(self, Self::ClusterDown | Self::Loading | Self::NoCluster)
+    }
+
     /// Whether the node lacks its data or its leader for now.
     pub fn is_outage(self) -> bool {
         matches!(self, Self::ClusterDown | Self::Loading | Self::NoCluster | Self::Timeout)

@@ -32,26 +32,6 @@ pub(crate) const NO_LEADER: &str = "CLUSTERDOWN No raft leader";
 pub(crate) const LEADER_OUT_OF_MEMORY: &str =
     "OOM the leader has stopped applying writes for lack of memory (see 'mayfly status').";
 
-/// The error codes that mean: this did not run, send it again.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum RetryCode {
-    ClusterDown,
-    Loading,
-    NoCluster,
-}
-
-impl RetryCode {
-    /// Splits such an error into its code and its message.
-    pub fn split(error: &str) -> Option<(Self, &str)> {
-        match error.split_once(' ')? {
-            ("CLUSTERDOWN", message) => Some((Self::ClusterDown, message)),
-            ("LOADING", message) => Some((Self::Loading, message)),
-            ("NOCLUSTER", message) => Some((Self::NoCluster, message)),
-            _ => None,
-        }
-    }
-}
-
 /// The error for a write that may or may not take effect.
 pub(crate) const OUTCOME_UNKNOWN: &str = "TIMEOUT not committed yet";
 

@@ -341,7 +341,7 @@ impl Waits {
     }
 }
 
-/// The holds that follow a command. Precondition for all changes: the client is in no queue.
+/// The holds that end with an event of the client's own. None may replace a queued hold.
 impl Client {
     #[inline]
     pub fn hold(&self) -> &Hold {

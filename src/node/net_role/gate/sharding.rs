@@ -14,6 +14,7 @@ use crate::engine::base::reply::Reply;
 use crate::engine::base::slot::{Layout, key_slot};
 use crate::engine::command::{CommandId, Handler, SessionCommand, resolve, spec};
 use crate::engine::state::sharding::routing::{Route, cross_slot, redirection, route, route_in};
+use crate::error_code::ErrorCode;
 use crate::level::Feature;
 use crate::net::ring::Ring;
 use crate::node::net_role::client::arrival::{Arrival, Traffic, is_incoming};
@@ -22,7 +23,6 @@ use crate::node::net_role::client::{Client, Clients, redirects};
 use crate::node::net_role::env::Env;
 use crate::node::net_role::features::pubsub;
 use crate::node::net_role::pass::{Pass, proposals};
-use crate::node::runtime::state::RetryCode;
 use crate::node::session::{Session, Transaction, is_never_queued};
 use crate::shard::{self, JobId, Shard, SlotSet};
 
@@ -98,7 +98,9 @@ impl Sharding {
         Request { id, argv, .. }: Request<'_>,
         env: &Env,
     ) -> Option<CommandError> {
-        let (RetryCode::Loading, _) = RetryCode::split(error)? else { return None };
+        if !matches!(ErrorCode::of(error), ErrorCode::Loading) {
+            return None;
+        }
         redirects::to_leader(self.route_of(session.next_database(), id, argv), session, env)
     }
 

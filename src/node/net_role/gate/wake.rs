@@ -22,7 +22,7 @@ pub(crate) struct Wake<'a> {
 
 impl Wake<'_> {
     /// Whether the first client in a queue resumes now.
-    pub fn is_due(self, cause: Cause, first: Waiter) -> bool {
+    pub fn resumes(self, cause: Cause, first: Waiter) -> bool {
         let Self { gate, credit, clients, pass, forwarding, env } = self;
         let engine = &env.shared.long_script;
         match cause {

@@ -265,7 +265,7 @@ impl NetRole {
             let Self { gate, credit, clients, pass, forwarding, waits, env, .. } = self;
             let wake = Wake { gate, credit, clients, pass, forwarding: forwarding.as_deref(), env };
             let first = waits.of(cause).front().copied();
-            let Some(first) = first.filter(|it| wake.is_due(cause, *it)) else { return };
+            let Some(first) = first.filter(|it| wake.resumes(cause, *it)) else { return };
             waits.resuming = Some(cause);
             self.release(ring, first.connection, &Hold::Queued(cause));
             self.waits.resuming = None;

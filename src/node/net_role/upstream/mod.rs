@@ -1,4 +1,6 @@
 //! A client's channel to its remote session on one shard, and what the replies there mean.
+//!
+//! The submodules hold the other parts of forwarding that a client's state is built from.
 
 pub(super) mod isolation;
 pub(super) mod protocol;
@@ -8,8 +10,8 @@ pub(super) mod topology;
 
 use crate::client::encode;
 use crate::engine::base::reply::Protocol;
+use crate::error_code::ErrorCode;
 use crate::net::ring::{Connection, Ring};
-use crate::node::runtime::state::RetryCode;
 use crate::node::session::Session;
 
 use self::protocol::{BLOCKED, COMMAND, FLUSH, NOT_RUN, SESSION};
@@ -190,7 +192,8 @@ fn judge_error(reply: &[u8], cause: Option<String>, target: Target) -> Outcome<'
     {
         return Outcome::NotRun;
     }
-    Outcome::Error(match (RetryCode::split(&text), cause) {
+    let retry = text.split_once(' ').filter(|_| ErrorCode::of(&text).invites_retry());
+    Outcome::Error(match (retry, cause) {
         (Some((_, reason)), _) => shard_down(reason),
         // The client was told that all its commands were queued.
         (None, Some(cause)) => {

@@ -10,12 +10,13 @@ mod tests;
 
 use crate::engine::base::error::CommandError;
 use crate::engine::command::{Handler, NodeCommand, SessionCommand};
+use crate::error_code::ErrorCode;
 use crate::net::ring::{Connection, Ring};
 use crate::node::net_role::client::verdict::{Halt, Refusal, Request, Verdict};
 use crate::node::net_role::client::waits::{Cause, Hold, Waits};
 use crate::node::net_role::client::{Client, Clients};
 use crate::node::net_role::env::Env;
-use crate::node::runtime::state::{NO_LEADER, RetryCode};
+use crate::node::runtime::state::NO_LEADER;
 
 use super::admission;
 
@@ -34,7 +35,7 @@ impl Outage {
 
     /// Extends an error to the rest of the client's input, if the error invites a retry.
     pub fn on_refused(&mut self, client: &mut Client, error: &str) {
-        if RetryCode::split(error).is_some() {
+        if ErrorCode::of(error).invites_retry() {
             self.extend(client, error);
         }
     }
