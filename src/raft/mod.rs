@@ -119,6 +119,7 @@ pub use bootstrap::{
 pub use clock::LogClock;
 pub use election::CampaignError;
 pub use evidence::{Doubt, Objection, Witness};
+pub(crate) use flow::Allowance;
 pub use lease::Lease;
 pub use membership::MembershipError;
 pub use origin::{GiveUpReason, GivenUp, Watermark};

@@ -53,8 +53,12 @@ pub struct Writer {
     /// Where to resume in a partly written key.
     unfinished: Option<Bookmark>,
     keys: u64,
-    /// The number of keys to be written.
-    keys_total: u64,
+    /// The footprint of all keys, and of those that are completely written.
+    footprint: usize,
+    finished_footprint: usize,
+    /// The size of the output before the first key, and after the last complete one.
+    head_bytes: usize,
+    finished_bytes: usize,
 }
 
 fn layout_at(level: Level) -> Layout {
@@ -85,7 +89,6 @@ impl Writer {
             level,
         } = &mut **engine;
         keyspace.begin_walk();
-        let keys_total = keyspace.numbers().map(|database| keyspace.len(database) as u64).sum();
         let head = EngineHead {
             hash_seed: keyspace.hash_seed(),
             clock_ms: keyspace.clock_ms(),
@@ -131,17 +134,30 @@ impl Writer {
         ];
         optional.into_iter().flatten().for_each(|section| drop(output.push(section)));
         subscribers::write(directory, |section| drop(output.push(Content::Subscribers(section))));
-        Self { output, unfinished: None, keys: 0, keys_total }
+        let (footprint, head_bytes) = (keyspace.footprint(), output.written());
+        Self {
+            output,
+            unfinished: None,
+            keys: 0,
+            footprint,
+            finished_footprint: 0,
+            head_bytes,
+            finished_bytes: head_bytes,
+        }
     }
 
     /// Writes about `bytes` more, overshooting by at most a chunk or two. Writes less if much has
     /// changed since the snapshot started, to keep each call short.
     pub fn write_some(&mut self, engine: &mut Engine, bytes: usize) -> Progress {
         let goal = self.output.written().saturating_add(engine.keyspace.walk_piece_bytes(bytes));
-        let Self { output, unfinished, keys, .. } = self;
+        let Self { output, unfinished, keys, finished_footprint, finished_bytes, .. } = self;
         let progress = engine.keyspace.walk_in_parts(|database, entry| {
             *keys += u64::from(unfinished.is_none());
             *unfinished = records::write(output, database, entry, unfinished.take(), goal);
+            if unfinished.is_none() {
+                *finished_footprint += entry.footprint();
+                *finished_bytes = output.written();
+            }
             match unfinished {
                 Some(_) => Visit::Again,
                 None if output.written() < goal => Visit::Next,
@@ -152,6 +168,7 @@ impl Writer {
         match progress {
             WalkProgress::Walking => Progress::Writing,
             WalkProgress::Complete => {
+                self.footprint = 0;
                 self.output.cut();
                 if self.output.layout.has_usage && self.keys > 0 {
                     self.output.push(Content::Usage(usage::section(&engine.keyspace)));
@@ -168,14 +185,14 @@ impl Writer {
     }
 
     /// Estimates the size of the whole snapshot. Keys are written in hash order, so those already
-    /// written are a fair sample.
+    /// written are a fair sample. It goes by their footprint rather than their number, since one
+    /// key may hold most of the data.
     pub fn estimated_bytes(&self) -> usize {
         let written = self.output.written();
-        if self.keys == 0 {
-            return written;
-        }
-        let estimate = written as u128 * u128::from(self.keys_total) / u128::from(self.keys);
-        usize::try_from(estimate).unwrap_or(usize::MAX)
+        let visited = self.finished_footprint + written.saturating_sub(self.finished_bytes);
+        let left = self.footprint.saturating_sub(visited) as u128;
+        let scaled = (left * (written - self.head_bytes) as u128).checked_div(visited as u128);
+        written.saturating_add(usize::try_from(scaled.unwrap_or(left)).unwrap_or(usize::MAX))
     }
 }
 

@@ -4,10 +4,12 @@
 //! Each job sees the state as of its start. The keyspace has a single snapshot iterator, so one job
 //! runs at a time, and a snapshot for members preempts the others.
 //!
-//! Their copy-on-write data and backlogs are charged to the replication pool. A job is aborted if
-//! the pool must shrink and the job holds more than a small amount.
+//! Their copy-on-write data and backlogs are charged to the replication pool. The raft role paces
+//! writers for snapshots, backups and migrations, so these are aborted only if memory is about to
+//! be exhausted. Any other job is aborted if the pool must shrink and it holds more than a little.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
 use super::digests::Digests;
@@ -38,6 +40,8 @@ pub(super) struct Background {
     pub pace: Pace,
     settings: Live,
     charge: Charge,
+    /// A job may have progress to publish, or has just ended.
+    is_active: bool,
 }
 
 impl Background {
@@ -53,6 +57,7 @@ impl Background {
             migration: Migration::default(),
             replicas,
             charge: ledger.charge(Replication),
+            is_active: false,
             pace: Pace::new(),
             settings,
         }
@@ -120,16 +125,37 @@ impl Background {
     pub fn enforce_limits(&mut self, keyspace: &mut Keyspace, outbox: &Outbox) {
         let backlogs = self.migration.buffered_bytes() + self.replicas.buffered_bytes();
         self.charge.set(keyspace.displaced_bytes() + backlogs);
-        if self.charge.bytes() > 0 || keyspace.is_walk_aborted() {
+        if self.is_active || self.charge.bytes() > 0 || keyspace.is_walk_aborted() {
             self.abort_if_full(keyspace, outbox);
+            self.publish_progress(keyspace, &outbox.shared);
         }
+    }
+
+    #[cold]
+    fn publish_progress(&mut self, keyspace: &mut Keyspace, shared: &Shared) {
+        let Shared { apply, ledger, sharding, .. } = shared;
+        let backup = self.replicas.backup(keyspace);
+        if self.snapshot.is_some() || backup.is_some() {
+            keyspace.renew_walk_limit(ledger.headroom(), spare_bytes_min(ledger));
+        }
+        // A backup needs no pacing if there is ample room to copy all that it has left.
+        let backup = backup.filter(|it| 2 * it.left > ledger.room(Replication));
+        let in_flight = sharding.unconfirmed_bytes.load(Relaxed);
+        *apply.exports() = [backup, self.migration.transfer(keyspace, in_flight)];
+        apply.copied_bytes.store(keyspace.displaced_bytes_beside_largest(), Relaxed);
+        self.is_active = self.has_work() || self.migration.is_active();
     }
 
     #[cold]
     fn abort_if_full(&mut self, keyspace: &mut Keyspace, outbox: &Outbox) {
         let ledger = &outbox.shared.ledger;
-        let is_too_much =
-            |bytes| bytes > ledger.pools().transfer_floor() && ledger.excess(Replication) > 0;
+        let is_paced = self.snapshot.is_some()
+            || self.migration.is_active()
+            || self.replicas.backup(keyspace).is_some();
+        let is_full = || {
+            if is_paced { ledger.must_shed(Replication) } else { ledger.excess(Replication) > 0 }
+        };
+        let is_too_much = |bytes| bytes > ledger.pools().transfer_floor() && is_full();
         let copied = if self.migration.is_copying() { keyspace.displaced_bytes() } else { 0 };
         let behind = self.migration.buffered_bytes().saturating_sub(MIGRATION_QUEUE_BYTES);
         if is_too_much(copied + behind) {
@@ -168,6 +194,7 @@ impl Background {
 
     fn work(&mut self, machine: &mut StateMachine, outbox: &Outbox) -> bool {
         let start = Instant::now();
+        self.is_active = true;
         let is_requested = self.has_requested_work();
         if is_requested {
             self.periodic.interrupt(&mut machine.engine.keyspace);
@@ -201,5 +228,9 @@ impl Background {
 /// The memory that a job or a replica may take before the next check. The log gives way to it, so
 /// it is never less than a part of the pool.
 fn spare_bytes(shared: &Shared) -> usize {
-    shared.ledger.room(Replication).max(4 * shared.ledger.pools().transfer_floor())
+    shared.ledger.room(Replication).max(spare_bytes_min(&shared.ledger))
+}
+
+fn spare_bytes_min(ledger: &Ledger) -> usize {
+    4 * ledger.pools().transfer_floor()
 }

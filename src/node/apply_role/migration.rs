@@ -9,6 +9,7 @@ use crate::engine::export::transfer::{Failure, Sender};
 use crate::engine::keyspace::Keyspace;
 use crate::limits::{MIGRATION_BUFFER_BYTES_MAX, MIGRATION_QUEUE_BYTES};
 use crate::node::runtime::payloads::migration::{Feed, Item};
+use crate::node::runtime::transfers::Transfer;
 use crate::shard::Stage;
 
 /// The effects, the preserved keys and the queue may each hold a full buffer.
@@ -22,6 +23,10 @@ pub(super) struct Migration {
 struct Running {
     sender: Sender,
     feed: Feed,
+    /// The size of all pieces so far.
+    produced_bytes: usize,
+    /// The handover has begun. Its own entries must not wait for credit.
+    is_draining: bool,
 }
 
 impl Migration {
@@ -48,12 +53,33 @@ impl Migration {
         backlog.map_or(0, |it| it.queued.load(Relaxed) + it.recorded.load(Relaxed))
     }
 
+    /// The progress by which writers are paced, from the start of the copy until the handover.
+    pub fn transfer(&self, keyspace: &Keyspace, in_flight: usize) -> Option<Transfer> {
+        let Running { sender, feed, produced_bytes, is_draining } = self.running.as_deref()?;
+        let (queued, recorded) =
+            (feed.backlog.queued.load(Relaxed), feed.backlog.recorded.load(Relaxed));
+        let copies =
+            if sender.is_copying() { keyspace.displaced_bytes_beside_largest() } else { 0 };
+        (!is_draining && (sender.is_copying() || sender.is_following())).then(|| Transfer {
+            delivered: produced_bytes - queued,
+            left: sender.bytes_left(keyspace),
+            backlog: in_flight + queued + recorded,
+            copies,
+            changes: Some(sender.effect_bytes() + recorded),
+            // The other half is for the writes in flight.
+            room: (sender.bytes_max() / 2).saturating_sub(recorded.max(copies)),
+            next_item: in_flight,
+        })
+    }
+
     pub fn begin(&mut self, engine: &mut Engine, feed: Feed, outbox: &Outbox) {
         let skew = outbox.shared.sharding.target_skew();
         self.end(&mut engine.keyspace, None);
         let job = engine.sharding.shard().and_then(|shard| shard.sending());
         let sender = job.map(|job| Sender::new(engine, &job.slots, feed.room).with_skew(skew));
-        self.running = sender.map(|sender| Box::new(Running { sender, feed }));
+        self.running = sender.map(|sender| {
+            Box::new(Running { sender, feed, produced_bytes: 0, is_draining: false })
+        });
     }
 
     /// Queues the next keys. Returns whether it did any work. Precondition: nothing else is using
@@ -82,6 +108,7 @@ impl Migration {
     pub fn turn(&mut self, engine: &mut Engine) {
         let Some(running) = &mut self.running else { return };
         let job = engine.sharding.shard().and_then(|shard| shard.sending());
+        running.is_draining = engine.sharding.shard().is_some_and(|it| it.draining().is_some());
         let is_wanted = !running.feed.items.is_disconnected();
         let last = match job.filter(|job| job.id == running.feed.id && is_wanted).map(|it| it.stage)
         {
@@ -129,6 +156,7 @@ impl Running {
 
     fn queue_pieces(&mut self) {
         for piece in self.sender.take_pieces() {
+            self.produced_bytes += piece.len();
             self.feed.backlog.queued.fetch_add(piece.len(), AcqRel);
             self.send(Item::Piece(piece, self.sender.progress()));
         }

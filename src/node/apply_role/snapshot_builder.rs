@@ -66,8 +66,8 @@ impl SnapshotBuilder {
     pub fn abort(self, outbox: &Outbox) {
         log::warn!(
             "aborting snapshot at index {}: not enough memory to copy the values that clients are \
-             changing; it will be retried with slower writes. If this repeats, pause writes to the \
-             largest keys or raise the memory limit",
+             changing; it will be retried. If this repeats, pause writes to the largest keys or \
+             raise the memory limit",
             self.last_index
         );
         self.report(outbox, MakingNews::GivenUp);

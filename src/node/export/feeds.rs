@@ -12,6 +12,7 @@ use crate::engine::types::modules::Modules;
 use crate::limits::{REPLICA_WINDOW_BYTES, REPLICAS_MAX};
 use crate::node::runtime::mailbox::{ClientHandle, Mailbox, ToNet};
 use crate::node::runtime::payloads::transfer::{FromReplica, Request};
+use crate::node::runtime::transfers::Transfer;
 use crate::numbers::Millis;
 
 /// Every replication id starts with "mayfly" in hexadecimal.
@@ -71,6 +72,11 @@ impl Feeds {
     #[inline]
     pub fn needs_snapshot(&self) -> bool {
         self.replicas.iter().any(|replica| matches!(replica.phase, Phase::Queued | Phase::Writing))
+    }
+
+    /// The progress of the backup that is being written, if any.
+    pub(crate) fn backup(&self, keyspace: &Keyspace) -> Option<Transfer> {
+        self.replicas.iter().find_map(|replica| replica.backup(keyspace))
     }
 
     fn position(&self, phase: Phase) -> Option<usize> {

@@ -15,6 +15,7 @@ use crate::limits::{
 };
 use crate::node::runtime::mailbox::{ClientHandle, Mailbox, ToNet};
 use crate::node::runtime::payloads::transfer::{Request, ToReplica};
+use crate::node::runtime::transfers::Transfer;
 use crate::numbers::Millis;
 use crate::shared_bytes::SharedBytes;
 
@@ -97,6 +98,9 @@ pub(super) struct Replica {
     link: Option<Link>,
     pub phase: Phase,
     writer: Option<FileWriter>,
+    /// The footprint of the data when its snapshot began, and the bytes that it has read since.
+    footprint: usize,
+    drained: usize,
     framing: Framing,
     /// The latest piece of a measured snapshot. Without it, one that is too long looks incomplete.
     withheld: Option<SharedBytes>,
@@ -125,6 +129,8 @@ impl Replica {
             link: Some(link),
             phase: Phase::Queued,
             writer: None,
+            footprint: 0,
+            drained: 0,
             held: VecDeque::new(),
             held_bytes: 0,
             backlog: Backlog::default(),
@@ -196,10 +202,25 @@ impl Replica {
             writer.include_state(engine, mark);
         }
         self.writer = Some(writer.with_member_deadlines(self.request.takes_member_deadlines));
-        self.phase = Phase::Writing;
+        (self.phase, self.footprint, self.drained) =
+            (Phase::Writing, engine.keyspace.footprint(), 0);
         if engine.keyspace.has_field_deadlines() {
             self.note_field_deadlines();
         }
+    }
+
+    /// The progress of its snapshot, if that is being written and is all that it wants.
+    pub fn backup(&self, keyspace: &Keyspace) -> Option<Transfer> {
+        let link =
+            self.link.as_ref().filter(|_| !self.wants_stream() && !self.awaits_snapshot())?;
+        (self.phase == Phase::Writing).then(|| Transfer {
+            delivered: self.drained,
+            left: self.footprint.saturating_sub(self.drained).max(link.window_bytes),
+            copies: keyspace.displaced_bytes_beside_largest(),
+            room: usize::MAX,
+            next_item: link.inflight,
+            ..Transfer::default()
+        })
     }
 
     /// Writes a piece of the snapshot; returns whether there was room for one.
@@ -318,6 +339,7 @@ impl Replica {
     pub fn on_drained(&mut self, bytes: usize, now_ms: Millis) {
         if let Some(link) = &mut self.link {
             link.inflight -= bytes;
+            self.drained += bytes;
             self.moved_ms = now_ms;
         }
     }

@@ -61,6 +61,16 @@ fn occasional(NodeView { shared, settings, .. }: &NodeView<'_>) -> Fields {
             fields![("bytes", load.bytes), ("ms", load.started.elapsed().as_millis() as u64)];
         all.extend(fields![("health_snapshot_loaded", record)]);
     }
+    for (number, join) in (1..).zip(shared.raft.joins().iter()) {
+        let record = fields![
+            ("id", join.member.0),
+            ("phase", if join.has_snapshot { "log" } else { "snapshot" }),
+            ("percent", join.percent),
+            ("seconds_left", Value::optional(join.seconds_left)),
+            ("paced_ms", join.paced_ms),
+        ];
+        all.push((format!("health_transfer{number}"), record.into()));
+    }
     if shared.state() == NodeState::Joining {
         all.extend(fields![("health_joins_through", shared.join_addresses().join(" "))]);
         // Its settings may be those of an earlier part of the log.

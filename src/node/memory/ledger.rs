@@ -118,6 +118,19 @@ impl Ledger {
         }
     }
 
+    /// What the process can take for a short time, before [`Self::must_shed`] comes near.
+    pub fn headroom(&self) -> usize {
+        let pools = self.pools();
+        pools.shed_above().saturating_sub((self.in_use)() + 2 * pools.step()) as usize
+    }
+
+    /// Whether `pool` must free its excess even at the cost of work in progress, because memory is
+    /// about to be exhausted.
+    pub fn must_shed(&self, pool: Pool) -> bool {
+        let imminent = self.wanted.load(Relaxed) + self.pools().step();
+        self.excess(pool) > 0 && self.stage_with(imminent) >= Stage::Exhausted
+    }
+
     /// What `pool` may hold, if it may borrow until the process uses `borrow_below`.
     fn allowance(&self, pool: Pool, borrow_below: u64) -> usize {
         let others = (self.in_use)().saturating_sub(self.used(pool) as u64);

@@ -8,7 +8,7 @@ use super::{Ask, Info, Json, MEMBERS_MAX, Member, Overview, age, part};
 /// The nodes that a restarted node joins through may have restarted too.
 const HOPS_MAX: usize = 3;
 
-/// How much of its snapshot a member has loaded.
+/// How much of the data a member has loaded.
 pub(super) struct JoinProgress {
     percent: u64,
     /// At the average rate so far; `None` while too little has arrived to tell.
@@ -35,6 +35,20 @@ impl Overview {
     }
 
     pub(super) fn join_progress(&self, member: &Member) -> Option<JoinProgress> {
+        self.reported_progress(member).or_else(|| self.snapshot_progress(member))
+    }
+
+    /// The leader's estimate, which includes the log after the snapshot.
+    fn reported_progress(&self, member: &Member) -> Option<JoinProgress> {
+        let mut lines = self.leader()?.info()?.numbered("health_transfer");
+        let line = lines.find(|line| part(line, "id").parse() == Ok(member.id))?;
+        let [percent, seconds_left] =
+            ["percent", "seconds_left"].map(|it| part(line, it).parse().ok());
+        Some(JoinProgress { percent: percent?, seconds_left })
+    }
+
+    /// For a leader before 0.7, which reports no estimate.
+    fn snapshot_progress(&self, member: &Member) -> Option<JoinProgress> {
         let line = member.text("health_snapshot_loaded")?;
         let [loaded, ms] = ["bytes", "ms"].map(|name| part(line, name).parse::<u64>().ok());
         let (loaded, ms, total) = (loaded?, ms?, self.leader()?.number("mem_logical")?);

@@ -186,6 +186,14 @@ fn a_join_is_measured_against_the_data_of_the_leader() {
 }
 
 #[test]
+fn a_join_has_the_leaders_estimate_also_after_its_snapshot() {
+    let leader = "health_transfer1:id=9,phase=snapshot,percent=0,seconds_left=-1\n\
+                  health_transfer2:id=3,phase=log,percent=80,seconds_left=7";
+    let warning = &overview(leader, Ok(info(3, "raft_state:joining"))).warnings()[0];
+    assert!(warning.text.ends_with("80% of the data loaded, about 7s left."), "{}", warning.text);
+}
+
+#[test]
 fn hits_are_summed_and_evictions_are_counted_once() {
     let third = info(3, "keyspace_hits:5\nkeyspace_misses:2\nevicted_keys:40");
     let overview = overview("keyspace_hits:10\nkeyspace_misses:3\nevicted_keys:7", Ok(third));

@@ -13,7 +13,7 @@ use crate::level::{Feature, LEVELS, Level, RECEIVED};
 use crate::limits::{
     IDLE_LOG_BYTES, LOG_CHECK_BYTES, LOG_DROP_ENTRIES, LOG_SHORT_BYTES, LOG_TAIL_SHARE,
 };
-use crate::node::snapshots::outgoing::{OutgoingSnapshots, Pin};
+use crate::node::snapshots::outgoing::OutgoingSnapshots;
 use crate::numbers::{Index, Seq};
 use crate::raft::{ProgressState, Raft};
 
@@ -66,13 +66,11 @@ impl Compactor {
     /// so that a follower that was away briefly needs no snapshot.
     ///
     /// Entries that have not been sent to a follower are also kept, within the budget. Entries that
-    /// follow a snapshot in transfer are kept up to twice the byte budget or the size of the
-    /// snapshot, whichever is larger, and twice as much with each retry. With less, a member that
-    /// loads more slowly than clients write would never catch up.
+    /// follow a snapshot in transfer are always kept: `pacing` bounds them.
     pub fn enforce_budget(
         &mut self,
         raft: &mut Raft,
-        outgoing: &mut OutgoingSnapshots,
+        outgoing: &OutgoingSnapshots,
         budget: LogBudget,
         applied: Index,
     ) {
@@ -98,25 +96,13 @@ impl Compactor {
                 through = through.min(peer.next_index.previous().max(dispensable));
             }
         }
-        if let Some(Pin { after, snapshot_bytes }) = outgoing.pin(raft, tail) {
-            if raft.log_bytes() <= snapshot_bytes.max(2 * bytes).saturating_mul(outgoing.effort()) {
-                through = through.min(after);
-            } else {
-                abort_transfers(raft, outgoing);
-            }
-        }
-        self.dropping_through = through;
+        self.dropping_through = outgoing.retained_after().map_or(through, |it| it.min(through));
         self.drop_some(raft, budget);
     }
 
     /// Runs [`drop_replicated`] between ticks if the log grows fast. A tick's worth of large values
     /// can be tens of megabytes, and a log that swings by that much keeps taking page faults.
-    pub fn keep_short(
-        &mut self,
-        raft: &mut Raft,
-        outgoing: &mut OutgoingSnapshots,
-        applied: Index,
-    ) {
+    pub fn keep_short(&mut self, raft: &mut Raft, outgoing: &OutgoingSnapshots, applied: Index) {
         self.shortest_bytes = self.shortest_bytes.min(raft.log_bytes());
         if raft.log_bytes() >= self.shortest_bytes + LOG_CHECK_BYTES {
             drop_replicated(raft, outgoing, applied, false);
@@ -129,7 +115,7 @@ impl Compactor {
     pub fn trim_idle(
         &mut self,
         raft: &mut Raft,
-        outgoing: &mut OutgoingSnapshots,
+        outgoing: &OutgoingSnapshots,
         budget: LogBudget,
         data_bytes: usize,
         applied: Index,
@@ -177,21 +163,10 @@ impl Compactor {
     }
 }
 
-/// Stops retaining the log for the members that are receiving a snapshot or catching up after one.
-pub(super) fn abort_transfers(raft: &mut Raft, outgoing: &mut OutgoingSnapshots) {
-    for id in outgoing.take_outrun() {
-        log::warn!(
-            "aborting the snapshot for member {id}: the log outgrew its limit during the transfer; \
-             it will be retried, with slower writes if necessary"
-        );
-        raft.snapshot_failed(id);
-    }
-}
-
 /// Drops the applied entries that all members have. On the leader, announces how far that is.
 pub(super) fn drop_replicated(
     raft: &mut Raft,
-    outgoing: &mut OutgoingSnapshots,
+    outgoing: &OutgoingSnapshots,
     applied: Index,
     shares_usage: bool,
 ) {
@@ -215,16 +190,15 @@ pub(super) fn drop_replicated(
 
 /// Drops the entries up to `applied` that no follower needs, either now or after the snapshot that
 /// it is receiving.
-pub(super) fn drop_through(raft: &mut Raft, outgoing: &mut OutgoingSnapshots, applied: Index) {
+pub(super) fn drop_through(raft: &mut Raft, outgoing: &OutgoingSnapshots, applied: Index) {
     if outgoing.is_beginning() {
         return;
     }
-    let pin = outgoing.pin(raft, raft.commit_index());
     let status = raft.status();
     let following = status.peers.iter().filter(|it| it.state == ProgressState::Replicate);
     let received = following.map(|peer| peer.match_index).min();
     let applied = received.map_or(applied, |index| index.min(applied));
-    raft.compact(pin.map_or(applied, |pin| pin.after.min(applied)));
+    raft.compact(outgoing.retained_after().map_or(applied, |after| after.min(applied)));
 }
 
 /// The first index after which the rest of the log fits into `tail`.
@@ -272,13 +246,13 @@ mod tests {
     #[test]
     fn a_long_log_is_dropped_one_part_per_pass() {
         let mut raft = raft_with(3 * LOG_DROP_ENTRIES);
-        let (mut compactor, mut outgoing) = (Compactor::new(), OutgoingSnapshots::default());
+        let (mut compactor, outgoing) = (Compactor::new(), OutgoingSnapshots::default());
         let applied = raft.commit_index();
         let budget = LogBudget { bytes: usize::MAX / 4, entries: 8 };
         let mut passes = 0;
         loop {
             let before = raft.log_entries();
-            compactor.enforce_budget(&mut raft, &mut outgoing, budget, applied);
+            compactor.enforce_budget(&mut raft, &outgoing, budget, applied);
             let dropped = before - raft.log_entries();
             assert!(dropped <= LOG_DROP_ENTRIES);
             if dropped == 0 {

@@ -52,6 +52,10 @@ impl MemberState {
         }
     }
 
+    pub(super) fn is_sending_kept(&self) -> bool {
+        self.kept.round.is_some_and(|round| self.outgoing.is_current(round.number))
+    }
+
     /// Carries out an order from the kept snapshot. Returns false if it is for the apply role.
     pub(super) fn serve_from_kept(
         &mut self,

@@ -83,18 +83,18 @@ impl MemberState {
 
     /// Keeps the applied part of the log within `budget`, and short while all members keep up.
     pub fn compact(&mut self, budget: LogBudget, applied: Index) {
-        self.compactor.keep_short(&mut self.raft, &mut self.outgoing, applied);
-        self.compactor.enforce_budget(&mut self.raft, &mut self.outgoing, budget, applied);
+        self.compactor.keep_short(&mut self.raft, &self.outgoing, applied);
+        self.compactor.enforce_budget(&mut self.raft, &self.outgoing, budget, applied);
     }
 
     /// Keeps the log of an idle node no larger than the data.
     pub fn compact_at_rest(&mut self, budget: LogBudget, data_bytes: usize, applied: Index) {
-        self.compactor.trim_idle(&mut self.raft, &mut self.outgoing, budget, data_bytes, applied);
+        self.compactor.trim_idle(&mut self.raft, &self.outgoing, budget, data_bytes, applied);
     }
 
     /// Drops the entries up to `applied` that no follower needs.
     pub fn compact_through(&mut self, applied: Index) {
-        compaction::drop_through(&mut self.raft, &mut self.outgoing, applied);
+        compaction::drop_through(&mut self.raft, &self.outgoing, applied);
     }
 
     /// Makes the next [`Self::compact`] reconsider the entries that were kept for a snapshot.

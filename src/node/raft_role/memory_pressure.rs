@@ -39,8 +39,9 @@ impl MemoryWatch {
     }
 
     /// The size to which a cache must shrink for this node to stay within its limit. A report that
-    /// is short and has no cap makes all nodes refuse growth.
-    pub fn data_cap(&self, shared: &Shared) -> Option<u64> {
+    /// is short and has no cap makes all nodes refuse growth. `for_joins` is the size that would
+    /// leave enough room for the log.
+    pub fn data_cap(&self, shared: &Shared, for_joins: Option<u64>) -> Option<u64> {
         let is_leaking =
             self.pressure.is_short() && shared.apply.only_deletes.load(Ordering::Relaxed);
         if is_leaking && shared.level().has(Feature::LeakReports) {
@@ -49,7 +50,8 @@ impl MemoryWatch {
         let data = shared.apply.data_bytes.load(Ordering::Relaxed) as u64;
         let is_futile = self.data_cap.has_failed(&self.pressure, data)
             || shared.apply.waits_for_memory.load(Ordering::Relaxed);
-        self.data_cap.bytes().filter(|_| !(is_futile && shared.level().has(Feature::Backstop)))
+        let cap = self.data_cap.bytes().into_iter().chain(for_joins).min();
+        cap.filter(|_| !(is_futile && shared.level().has(Feature::Backstop)))
     }
 
     /// Whether the next tick would come too late.

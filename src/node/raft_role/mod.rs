@@ -28,6 +28,7 @@ pub mod member;
 pub mod membership;
 mod memory_pressure;
 mod memory_report;
+mod pacing;
 mod rear_guard;
 mod rejoin;
 mod replica_waits;
@@ -61,6 +62,7 @@ use self::log_clock::Timekeeper;
 use self::member::MemberState;
 use self::memory_pressure::MemoryWatch;
 use self::memory_report::MemoryReporter;
+use self::pacing::Pacing;
 use self::rear_guard::ApplyWatch;
 use self::replica_waits::ReplicaWaits;
 use self::replication_pool::ReplicationPool;
@@ -144,6 +146,7 @@ pub struct RaftRole {
     departures: Departures,
     usage: UsageExchange,
     pool: ReplicationPool,
+    pacing: Pacing,
 }
 
 impl RaftRole {
@@ -201,6 +204,7 @@ impl RaftRole {
             departures: Departures::default(),
             usage: UsageExchange::default(),
             pool: ReplicationPool::new(&shared.ledger),
+            pacing: Pacing::default(),
             shared,
         }
     }
@@ -339,7 +343,8 @@ impl RaftRole {
                 member.raft.submit_read(stream, ticket);
             }
             (ToRaft::HandOut { client, attachments }, Some(member)) => {
-                member.links.hand_out(ring, (client.stream, client.connection), &attachments);
+                self.pacing.large_writes.push(client, &attachments);
+                self.pacing.start_large_writes(ring, member);
             }
             (ToRaft::SnapshotMaking { number, news }, Some(member)) => {
                 member.on_making_news(number, news, now_ms);
@@ -399,7 +404,9 @@ impl RaftRole {
                 LinkEvent::Finding(id, finding) => findings.push((id, finding)),
                 LinkEvent::Usage(batch) => self.usage.incoming.push(batch),
                 LinkEvent::HandedOut { stream, connection } => {
-                    self.answers.handed_out(ClientHandle { stream, connection });
+                    let client = ClientHandle { stream, connection };
+                    self.pacing.large_writes.on_pre_replicated(client, now_ms);
+                    self.answers.handed_out(client);
                 }
                 LinkEvent::Snapshot(message) => {
                     member.on_snapshot_message(ring, &self.apply, message, now_ms);
@@ -455,12 +462,14 @@ impl RaftRole {
         member.tick_slow_receivers(ring, now_ms);
         member.links.tick(ring, now_ms);
         member.tick_kept_snapshot(shared, self.live.snapshot_interval.is_some());
-        self.pool.tick(ring, member, shared, now_ms);
+        self.pool.tick(ring, member, shared);
+        self.pacing.tick(member, shared, settings.log_budget.bytes, now_ms);
+        self.pacing.start_large_writes(ring, member);
         self.memory_watch.tick(member, settings.log_budget, shared, now_ms);
         self.apply_watch.tick(ring, member, &shared.apply, heartbeat_ms, now_ms);
 
         let MemberState { raft, links, outgoing, incoming, .. } = member;
-        let data_cap = self.memory_watch.data_cap(shared);
+        let data_cap = self.memory_watch.data_cap(shared, self.pacing.data_cap(shared));
         // The memory that loading takes is no reason for the other members to evict keys.
         if raft.has_state() && !incoming.is_busy() {
             self.memory_reporter.tick(raft, (shared, &self.live), &self.proposer, data_cap, now_ms);

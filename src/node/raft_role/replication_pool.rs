@@ -1,12 +1,7 @@
 //! Keeps the raft role's part of the replication pool within what the ledger allows: the log,
 //! batches in flight, attachments, snapshot chunks and the messages for other shards.
 //!
-//! As the pool fills up:
-//!
-//! 1. The log's budget shrinks.
-//! 2. A leader that retains its log for a snapshot's receiver slows down all writers of the
-//!    cluster. It does not do so for a receiver that has stalled, or is too slow to follow the log.
-//! 3. It aborts the transfer. Each abort halves the rate of writes during the next attempt.
+//! As the pool fills up, the log's budget shrinks. What a transfer retains is bounded by `pacing`.
 //!
 //! A follower drops new entries while the pool is full of unapplied ones, and discards its state
 //! if a snapshot does not fit next to it.
@@ -15,42 +10,26 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::applied_index;
-use super::compaction::{self, LogBudget};
+use super::compaction::LogBudget;
 use super::member::MemberState;
 use crate::engine::base::pools::Pool::Replication;
-use crate::limits::{APPLY_LAG_MAX, SNAPSHOT_WINDOW_BYTES, TICK_MS};
+use crate::limits::{APPLY_LAG_MAX, SNAPSHOT_WINDOW_BYTES};
 use crate::net::ring::Ring;
 use crate::node::memory::{Charge, Ledger, Stage, gauge};
 use crate::node::runtime::mailbox::{Mailbox, ToApply};
 use crate::node::runtime::shared::Shared;
-use crate::numbers::Millis;
 use crate::raft::Raft;
-
-/// During a first attempt, writers may go as fast as would fill the pool's room in this time.
-const FILL_MS: Millis = 2000;
-
-/// During a first attempt, a receiver counts as stalled after this long without progress.
-const STALLED_MS: Millis = 1000;
-
-/// Aborts are forgotten after this long without a transfer.
-const FORGET_MS: Millis = 30_000;
 
 pub(super) struct ReplicationPool {
     charge: Charge,
     /// The following two are as of the last tick.
     other_bytes: usize,
     log_bytes_max: usize,
-    last_transfer_ms: Millis,
 }
 
 impl ReplicationPool {
     pub fn new(ledger: &Arc<Ledger>) -> Self {
-        Self {
-            charge: ledger.charge(Replication),
-            other_bytes: 0,
-            log_bytes_max: usize::MAX,
-            last_transfer_ms: 0,
-        }
+        Self { charge: ledger.charge(Replication), other_bytes: 0, log_bytes_max: usize::MAX }
     }
 
     #[inline]
@@ -84,8 +63,7 @@ impl ReplicationPool {
         LogBudget { bytes: budget.bytes.min(self.log_bytes_max), ..budget }
     }
 
-    pub fn tick(&mut self, ring: &Ring, member: &mut MemberState, shared: &Shared, now_ms: Millis) {
-        let progress_ms = member.receiver_progress_ms();
+    pub fn tick(&mut self, ring: &Ring, member: &mut MemberState, shared: &Shared) {
         let MemberState { raft, links, outgoing, .. } = member;
         let (ledger, pools) = (&shared.ledger, shared.ledger.pools());
         // A link's queue shares its entries with the log until they are compacted.
@@ -101,25 +79,6 @@ impl ReplicationPool {
         self.log_bytes_max = (available / 3 * 2).max(pools.transfer_floor());
         links.limit_attachments(room, pools.attachments_floor());
         outgoing.is_exhausted = shared.raft.is_memory_exhausted.load(Relaxed);
-
-        if outgoing.pin(raft, raft.commit_index()).is_none() {
-            if now_ms > self.last_transfer_ms + FORGET_MS {
-                outgoing.overruns = 0;
-            }
-            return raft.limit_rate(None);
-        }
-        self.last_transfer_ms = now_ms;
-        let effort = outgoing.effort();
-        let is_recent = |ms| now_ms < ms + STALLED_MS * effort as Millis;
-        let refill = room.max(pools.transfer_floor()) / (FILL_MS / TICK_MS) as usize / effort;
-        raft.limit_rate(progress_ms.is_some_and(is_recent).then_some(refill));
-        if room == 0 && !outgoing.is_beginning() {
-            compaction::drop_through(raft, outgoing, applied_index(shared));
-            self.charge(raft);
-            if raft.log_bytes() > pools.transfer_floor() && ledger.excess(Replication) > 0 {
-                compaction::abort_transfers(raft, outgoing);
-            }
-        }
     }
 }
 

@@ -71,7 +71,10 @@ impl SlowMembers {
                 links.send_vitals(ring, to, &vitals);
             }
         }
-        links.set_slow(|id| raft.slowness(id) >= Slowness::Unawaited);
+        // A joining member would discard attachments before it gets their entries.
+        links.set_slow(|id| {
+            raft.slowness(id) >= Slowness::Unawaited || !raft.configuration().may_serve(id)
+        });
         set_stale(shared, is_up && monitor.is_too_stale());
         shared.raft.is_leader_out_of_memory.store(monitor.is_leader_holding_back(raft), Relaxed);
         shared.raft.is_busy.store(monitor.is_busy(raft.id()), Relaxed);

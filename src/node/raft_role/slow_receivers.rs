@@ -63,15 +63,13 @@ impl MemberState {
             state.pause.start(now_ms, PAUSE_MS.0, PAUSE_MS.1);
             state.keeps_pace =
                 read_bytes > bytes + SNAPSHOT_PIECE_BYTES as u64 && !monitor.is_starved(id);
-        } else if state.appended.take().is_some() && !state.keeps_pace {
-            // Writers were not slowed down, so this is no reason to slow them down further.
-            outgoing.overruns = 0;
+        } else {
+            state.appended = None;
         }
     }
 
-    /// When a member that is worth slowing down writers for last made progress.
-    pub(super) fn receiver_progress_ms(&self) -> Option<Millis> {
-        let counts = |id| self.slow_receivers.keeps_pace || !self.monitor.is_too_slow(id);
-        self.outgoing.progress_ms(&self.raft, counts)
+    /// Whether writers should slow down for this member's transfer.
+    pub(super) fn deserves_pacing(&self, id: MemberId) -> bool {
+        self.slow_receivers.keeps_pace || !self.monitor.is_too_slow(id)
     }
 }

@@ -34,4 +34,5 @@ pub mod shared;
 pub mod state;
 pub mod status;
 pub mod survey;
+pub(crate) mod transfers;
 pub mod users;

@@ -1,6 +1,6 @@
 //! The state of this node's shard as of the last applied entry, for all threads.
 
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
@@ -41,6 +41,8 @@ pub struct Sharding {
     changes: AtomicU64,
     changed: Notify,
     pub outcomes: Outcomes,
+    /// The bytes of a migration that are in flight to its target.
+    pub(crate) unconfirmed_bytes: AtomicUsize,
     target_skew_ms: AtomicI64,
     other_leader: Mutex<Option<String>>,
 }

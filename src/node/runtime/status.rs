@@ -12,6 +12,7 @@ use super::client_pressure::ClientPressure;
 use super::defrag_status::DefragStatus;
 use super::refused_clients::RefusedClients;
 use super::room_status::RoomStatus;
+use super::transfers::{Exports, JoinStatus};
 use crate::engine::base::ceiling::MemoryReport;
 use crate::engine::state::scripts::read_only::ReadOnlyScripts;
 use crate::level::Level;
@@ -58,6 +59,13 @@ pub struct RaftStatus {
     pub survived_losses: AtomicU64,
     /// Chunks of incoming snapshots that the apply role has loaded.
     pub snapshot_chunks_read: AtomicU64,
+    joins: Mutex<Vec<JoinStatus>>,
+}
+
+impl RaftStatus {
+    pub(crate) fn joins(&self) -> MutexGuard<'_, Vec<JoinStatus>> {
+        self.joins.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 impl Default for RaftStatus {
@@ -82,6 +90,7 @@ impl Default for RaftStatus {
             memory_returns: AtomicU64::new(0),
             survived_losses: AtomicU64::new(0),
             snapshot_chunks_read: AtomicU64::new(0),
+            joins: Mutex::default(),
         }
     }
 }
@@ -150,6 +159,9 @@ pub struct ApplyStatus {
     memory_report: AtomicU64,
     /// The data cap in that report; 0 for none.
     reported_cap: AtomicU64,
+    /// The snapshot iterator's copy-on-write data, apart from the largest value.
+    pub(crate) copied_bytes: AtomicUsize,
+    exports: Mutex<Exports>,
     snapshot_load: Mutex<Option<SnapshotLoad>>,
     read_only_scripts: Mutex<ReadOnlyScripts>,
     /// Incremented after each change to `read_only_scripts`.
@@ -199,6 +211,8 @@ impl Default for ApplyStatus {
             level: AtomicU32::new(Level::FIRST.to_hello()),
             memory_report: AtomicU64::new(0),
             reported_cap: AtomicU64::new(0),
+            copied_bytes: AtomicUsize::new(0),
+            exports: Mutex::default(),
             snapshot_load: Mutex::default(),
             read_only_scripts: Mutex::default(),
             read_only_scripts_version: AtomicU64::new(0),
@@ -209,6 +223,10 @@ impl Default for ApplyStatus {
 impl ApplyStatus {
     pub(crate) fn read_only_scripts(&self) -> MutexGuard<'_, ReadOnlyScripts> {
         self.read_only_scripts.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn exports(&self) -> MutexGuard<'_, Exports> {
+        self.exports.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn snapshot_load(&self) -> MutexGuard<'_, Option<SnapshotLoad>> {

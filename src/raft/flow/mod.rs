@@ -7,19 +7,22 @@
 //! snapshot or much slower than the majority (`slow`) does not block anything. One that is merely
 //! busy does, even if it sends only keepalives, and so does one that has no room for entries.
 //!
-//! The caller can also limit the rate of batches, while it cannot compact the log, or pause them.
+//! The caller can also give batches an allowance, while it cannot compact the log, or pause them.
+
+mod allowance;
 
 use std::collections::VecDeque;
 
+pub(crate) use self::allowance::Allowance;
+use self::allowance::Limiter;
 use super::Raft;
 use super::progress::{Progress, ProgressState};
 use super::role::Role;
 use super::slow::Slowness;
 use super::types::{ENTRY_HEADER_BYTES, EntryBody, Index, MemberId, Millis, Payload, Seq, Stream};
 
-/// Credit and debt are limited to this many refills. The first bounds a burst, and the second how
-/// long a proposal queue waits for its turn.
-const REFILLS_MAX: isize = 32;
+/// While batches wait for an allowance, the log advances this many times per election timeout.
+const ENTRIES_PER_TIMEOUT: Millis = 4;
 
 /// How many of the entries that a peer lacks are examined to tell whose they are.
 const SAMPLED_ENTRIES: u64 = 256;
@@ -40,20 +43,16 @@ pub(crate) struct Flow {
     /// Every responsive voter must have acknowledged the log up to this index.
     hold_below: Index,
     held: VecDeque<HeldBatch>,
-    /// Under a rate limit, the bytes that may still be appended.
-    credit: Option<isize>,
+    limiter: Option<Limiter>,
     is_paused: bool,
 }
 
 impl Flow {
-    fn has_credit(&self) -> bool {
-        self.credit.is_none_or(|bytes| bytes > 0)
-    }
-
-    fn spend(&mut self, payload: &Payload) {
-        if let Some(credit) = &mut self.credit {
-            *credit = credit.saturating_sub_unsigned(payload.weight() + ENTRY_HEADER_BYTES);
-        }
+    #[inline]
+    fn admit(&mut self, queue: (MemberId, Stream), payload: &Payload) -> bool {
+        self.limiter
+            .as_mut()
+            .is_none_or(|it| it.admit(queue, payload.weight() + ENTRY_HEADER_BYTES))
     }
 
     /// Drops the held batches. Their origins resend them to the next leader.
@@ -76,15 +75,22 @@ impl Raft {
         self.flow.is_paused = is_paused;
     }
 
-    /// Lets the leader append `refill` more bytes of batches, or any amount. Called at a fixed
-    /// interval, this limits their rate.
-    pub(crate) fn limit_rate(&mut self, refill: Option<usize>) {
-        self.flow.credit = refill.map(|bytes| {
-            let bytes = bytes.clamp(1, (isize::MAX / (2 * REFILLS_MAX)) as usize) as isize;
-            let most = bytes * REFILLS_MAX;
-            self.flow.credit.unwrap_or(most).clamp(-most, most) + bytes
-        });
+    /// Limits what the leader appends until the next call, or lifts the limit.
+    pub(crate) fn limit_appends(&mut self, allowance: Option<Allowance>) {
         self.dirty |= !self.flow.held.is_empty();
+        let Some(allowance) = allowance else { return self.flow.limiter = None };
+        self.flow.limiter.get_or_insert_default().renew(allowance);
+        // Requests time out only while the log stands still.
+        let due_ms = self.log.last_at_ms() + self.config.election_timeout_ms / ENTRIES_PER_TIMEOUT;
+        let is_idle = self.commit_index == self.log.last_index() && self.log_time_ms() >= due_ms;
+        if is_idle && !self.flow.held.is_empty() {
+            self.tick_entry();
+        }
+    }
+
+    /// Whether batches have used up their allowance, so that further ones have to wait.
+    pub(crate) fn is_overdrawn(&self) -> bool {
+        self.flow.limiter.as_ref().is_some_and(Limiter::is_overdrawn)
     }
 
     /// The size of this node's uncommitted batches, and of those that it holds for other members.
@@ -146,7 +152,7 @@ impl Raft {
         peer.match_index < self.flow.hold_below
     }
 
-    /// Appends a batch, or holds it until the voters have caught up and the rate limit allows it.
+    /// Appends a batch, or holds it until the voters have caught up and the allowance covers it.
     ///
     /// Precondition: `seq` follows [`Self::last_taken`].
     pub(super) fn take_batch(
@@ -156,8 +162,10 @@ impl Raft {
         seq: Seq,
         payload: Payload,
     ) {
-        if self.flow.held.is_empty() && self.flow.has_credit() && !self.is_held() {
-            self.flow.spend(&payload);
+        if self.flow.held.is_empty()
+            && !self.is_held()
+            && self.flow.admit((origin, stream), &payload)
+        {
             self.append(EntryBody::Batch { origin, stream, seq, payload });
         } else {
             self.dirty = true;
@@ -172,28 +180,22 @@ impl Raft {
         last.map_or_else(|| self.watermarks.get(origin, stream), |batch| batch.seq)
     }
 
-    /// Appends the held batches once all voters have caught up.
+    /// Appends the held batches that the allowance covers, once all voters have caught up.
     pub(super) fn release_held(&mut self) {
         if self.flow.held.is_empty() || !self.accepts_proposals() || self.is_held() {
             return;
         }
-        while !self.flow.held.is_empty() && self.flow.has_credit() {
-            self.release_round();
-        }
-    }
-
-    /// Under a rate limit, appends only one batch per proposal queue, so that no queue times out
-    /// behind another.
-    fn release_round(&mut self) {
-        let mut served = Vec::new();
+        let mut blocked = Vec::new();
         for batch in std::mem::take(&mut self.flow.held) {
-            if served.contains(&(batch.origin, batch.stream)) {
+            let queue = (batch.origin, batch.stream);
+            if !blocked.contains(&queue) && !self.flow.admit(queue, &batch.payload) {
+                blocked.push(queue);
+            }
+            if blocked.contains(&queue) {
                 self.flow.held.push_back(batch);
                 continue;
             }
             let HeldBatch { origin, stream, seq, payload } = batch;
-            served.extend(self.flow.credit.map(|_| (origin, stream)));
-            self.flow.spend(&payload);
             // A member that has since been removed has no watermarks left to deduplicate against.
             if self.configuration().member(origin).is_some() {
                 self.append(EntryBody::Batch { origin, stream, seq, payload });

@@ -3,7 +3,7 @@ use crate::raft::testing::{
     T, accepted, at, configuration, message, pass, payload, sent_to, settled_leader, tick_at,
 };
 use crate::raft::types::{EntryBody, Index, MemberId, Round, Seq, Term, Ticket};
-use crate::raft::{ProgressState, Raft};
+use crate::raft::{Allowance, ProgressState, Raft};
 
 fn three() -> Raft {
     settled_leader(configuration(&[1, 2, 3], &[], &[]), &[2, 3])
@@ -146,24 +146,53 @@ fn held_batches_of_a_removed_member_are_dropped() {
     assert_eq!(last_index(&raft), 13);
 }
 
+fn allow(raft: &mut Raft, bytes: usize, small_bytes: usize, bytes_max: usize) -> u64 {
+    raft.limit_appends(Some(Allowance { bytes, small_bytes, bytes_max }));
+    raft.take_output();
+    last_index(raft)
+}
+
 #[test]
-fn under_a_rate_limit_the_proposal_queues_take_turns() {
+fn each_proposal_queue_overdraws_an_allowance_only_once() {
     let mut raft = three();
-    raft.limit_rate(Some(1));
+    allow(&mut raft, 1, 0, 0);
     for number in 1..=3 {
         pass(&mut raft, message(2, 1, 2, forward(number)));
     }
     (1..=2).for_each(|ticket| raft.submit(0, Ticket(ticket), payload(b"own")));
     raft.take_output();
-    assert_eq!(last_index(&raft), 12);
-    (0..=super::REFILLS_MAX).for_each(|_| raft.limit_rate(Some(1)));
-    raft.take_output();
-    assert_eq!(last_index(&raft), 14);
-    raft.limit_rate(None);
+    (0..100).for_each(|_| assert_eq!(allow(&mut raft, 0, 0, 0), 13));
+    assert_eq!(allow(&mut raft, 1, 0, 0), 15);
+    raft.limit_appends(None);
     raft.take_output();
     let batch = |index| match &raft.entry(Index(index)).unwrap().body {
         EntryBody::Batch { origin, seq, .. } => (origin.0, seq.0),
         other => panic!("{other:?}"),
     };
-    assert_eq!([13, 14, 15, 16].map(batch), [(2, 2), (1, 1), (2, 3), (1, 2)]);
+    assert_eq!([12, 13, 14, 15, 16].map(batch), [(2, 1), (1, 1), (2, 2), (1, 2), (2, 3)]);
+}
+
+#[test]
+fn small_batches_of_other_queues_pass_one_that_does_not_fit() {
+    let mut raft = three();
+    allow(&mut raft, 1, 0, 500_000);
+    raft.submit(0, Ticket(1), payload(&vec![0; 600_000]));
+    raft.submit(0, Ticket(2), payload(b"behind it"));
+    (1..=4).for_each(|number| _ = pass(&mut raft, message(2, 1, 2, forward(number))));
+    assert_eq!(last_index(&raft), 12);
+    assert_eq!([1, 1, 1000].map(|small| allow(&mut raft, 0, small, 500_000)), [13, 13, 15]);
+    assert_eq!(allow(&mut raft, 0, 1000, 700_000), 17);
+}
+
+#[test]
+fn the_log_advances_while_batches_wait_for_an_allowance() {
+    let mut raft = three();
+    raft.set_now(at(T / 2));
+    assert_eq!(allow(&mut raft, 0, 0, 0), 11, "nothing waits");
+    raft.submit(0, Ticket(1), payload(&vec![0; 600_000]));
+    raft.take_output();
+    assert_eq!(allow(&mut raft, 0, 0, 0), 12);
+    assert_eq!(raft.entry(Index(12)).unwrap().body, EntryBody::Tick);
+    raft.set_now(at(T));
+    assert_eq!(allow(&mut raft, 0, 0, 0), 12, "no quorum has confirmed the last one");
 }

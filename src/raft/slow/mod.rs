@@ -27,9 +27,9 @@ use self::drag::Drag;
 use self::lag::History;
 use self::path::Path;
 use self::timers::{Debounce, Time};
-use super::Raft;
 use super::quorum::{is_quorum, reached_by_quorum};
 use super::types::{Index, MemberId, Millis};
+use super::{Allowance, Raft};
 
 /// A member is behind once it lags by this many units, and until it lags by less than one.
 const BEHIND_UNITS: Millis = 2;
@@ -99,6 +99,7 @@ pub struct Monitor {
     own: Vitals,
     /// The applied index in the last vitals that were sent, and when.
     sent: (Index, Millis),
+    sent_allowance: Option<Allowance>,
     is_too_stale: bool,
     workload: Workload,
     succession: handover::Succession,
@@ -198,11 +199,31 @@ impl Monitor {
     pub fn has_news(&self) -> bool {
         (self.own.applied != self.sent.0 || self.own.is_occupied)
             && self.time.now_ms >= self.sent.1 + self.time.unit_ms / 4
+            || self.own.allowance != self.sent_allowance
+    }
+
+    /// Publishes the limit on writes that this member needs, and returns the one that the leader
+    /// applies. That is the strictest of all members that keep up.
+    pub(crate) fn share_allowance(
+        &mut self,
+        raft: &Raft,
+        own: Option<Allowance>,
+    ) -> Option<Allowance> {
+        let time = self.time;
+        let allowance_of = |member: &Member| member.fresh_vitals(time)?.allowance;
+        if !raft.is_leader() {
+            self.own.allowance = own;
+            return allowance_of(self.member(raft.leader_id()?)?);
+        }
+        let others = self.members.iter().filter(|it| it.id != raft.id && !it.is_behind);
+        self.own.allowance = others.filter_map(allowance_of).chain(own).reduce(Allowance::min);
+        self.own.allowance
     }
 
     /// The vitals to send to each other member.
     pub fn take_vitals(&mut self, raft: &Raft) -> impl Iterator<Item = (MemberId, Vitals)> {
         self.sent = (self.own.applied, self.time.now_ms);
+        self.sent_allowance = self.own.allowance;
         let (probe_bytes, trial_bytes, own) =
             (self.take_probe(raft), self.take_trial_probe(raft), self.own);
         self.members.iter().filter(|it| it.id != raft.id).map(move |Member { id, path, .. }| {
@@ -296,6 +317,7 @@ impl Monitor {
             is_occupied,
             is_holding_back: raft.rear_guard.is_holding_back,
             work_ms: self.own.work_ms,
+            allowance: self.own.allowance,
             priority: if self.succession.trial.is_some() { 0 } else { priority },
             may_lead: local.is_up && self.could_lead(raft),
             has_faster_links: self.is_quorum_with(raft, |it| it.path.is_proven(self.time)),

@@ -1,6 +1,7 @@
 //! What a member reports to another about its speed, and how that is encoded.
 
 use crate::numbers::{Index, Millis};
+use crate::raft::Allowance;
 
 /// Larger times and sizes are invalid, so that arithmetic on them cannot overflow.
 const QUANTITY_MAX: u64 = 1 << 48;
@@ -60,12 +61,15 @@ pub struct Vitals {
     pub(super) transit_micros: Option<i64>,
     pub(super) received_per_second: u64,
     pub(super) passed_probe_bytes: u64,
+    /// The limit on writes that a leader applies, or that a follower asks for.
+    pub(super) allowance: Option<Allowance>,
     /// The caller sends this much padding ahead of these vitals, or resets it to 0.
     pub probe_bytes: u64,
 }
 
 impl Vitals {
     /// Little-endian 64-bit words. Level 5 has the first 13, and ignores other words and flags.
+    /// From level 7, an allowance may follow the first 15.
     pub fn encode(&self) -> Vec<u8> {
         let words = [
             VERSION,
@@ -81,23 +85,28 @@ impl Vitals {
             u64::from(self.may_lead)
                 | u64::from(self.has_faster_links) << 1
                 | u64::from(self.is_occupied) << 2
-                | u64::from(self.is_holding_back) << 3,
+                | u64::from(self.is_holding_back) << 3
+                | u64::from(self.allowance.is_some()) << 4,
             self.received_per_second,
             self.probe_bytes,
             self.work_ms,
             self.passed_probe_bytes,
         ];
-        words.map(u64::to_le_bytes).concat()
+        let allowance =
+            self.allowance.iter().flat_map(|it| [it.bytes, it.small_bytes, it.bytes_max]);
+        let allowance = allowance.map(|bytes| (bytes as u64).min(QUANTITY_MAX - 1));
+        words.into_iter().chain(allowance).flat_map(u64::to_le_bytes).collect()
     }
 
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let sent = bytes.as_chunks().0;
-        let words: [u64; 15] =
+        let words: [u64; 18] =
             std::array::from_fn(|at| sent.get(at).copied().map_or(0, u64::from_le_bytes));
         let [version, applied, majority_applied, transit, quantities @ ..] = words;
         let [sent_ms, running_percent, stalled_percent, pause_ms, rest @ ..] = quantities;
         let [quota_percent, priority, flags, received_per_second, probe_bytes, rest @ ..] = rest;
-        let [work_ms, passed_probe_bytes] = rest;
+        let [work_ms, passed_probe_bytes, allowance @ ..] = rest;
+        let [bytes, small_bytes, bytes_max] = allowance.map(|it| it as usize);
         let is_valid = version == VERSION
             && sent.len() >= 13
             && transit < 2 * TRANSIT_BIAS as u64
@@ -116,6 +125,7 @@ impl Vitals {
             transit_micros: (transit > 0).then(|| transit as i64 - TRANSIT_BIAS),
             received_per_second,
             passed_probe_bytes,
+            allowance: (flags & 16 != 0).then_some(Allowance { bytes, small_bytes, bytes_max }),
             probe_bytes,
         })
     }
@@ -138,7 +148,12 @@ fn the_encoding_is_fixed_and_validated() {
         is_holding_back: true,
         work_ms: 14,
         passed_probe_bytes: 15,
+        allowance: None,
     };
+    let allowance = Some(Allowance { bytes: 16, small_bytes: 17, bytes_max: 18 });
+    let paced = Vitals { allowance, ..vitals };
+    assert_eq!(paced.encode()[15 * 8..], [16, 17, 18].map(u64::to_le_bytes).concat());
+    assert_eq!(Vitals::decode(&paced.encode()), Some(paced));
     let words = [1, 2, 3, (1 << 58) - 4, 5, 6, 7, 8, 9, 10, 14, 12, 13, 14, 15];
     let mut bytes = words.map(u64::to_le_bytes).concat();
     assert_eq!(vitals.encode(), bytes);

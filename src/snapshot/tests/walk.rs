@@ -252,6 +252,21 @@ fn a_wrong_type_error_copies_nothing() {
 }
 
 #[test]
+fn the_estimate_includes_a_large_value_before_it_is_written() {
+    let mut engine = Engine::new(1);
+    engine.begin_entry(1, START_MS);
+    for number in 0..500 {
+        run_line(&mut engine, 0, &format!("SET key:{number} {}", "v".repeat(1000)));
+    }
+    run_line(&mut engine, 1, "SETRANGE large 8000000 x");
+    let mut writer = Writer::begin(&mut engine, Index(1));
+    while writer.write_some(&mut engine, CHUNK_BYTES) == WriteProgress::Writing {
+        let estimate = writer.estimated_bytes();
+        assert!((7_000_000..12_000_000).contains(&estimate), "{estimate}");
+    }
+}
+
+#[test]
 fn pieces_have_the_requested_size_and_the_total_is_estimated() {
     let mut engine = Engine::new(1);
     engine.begin_entry(1, START_MS);

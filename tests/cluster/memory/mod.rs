@@ -9,6 +9,7 @@ mod defrag;
 mod eviction;
 mod node_audit;
 mod node_limit;
+mod pacing;
 mod reclaim;
 mod replication_pool;
 mod room;

@@ -66,6 +66,8 @@ pub struct Sender {
     out: Reply,
     pieces: Vec<Vec<u8>>,
     progress: Progress,
+    /// The size of the effects that have been written.
+    effect_bytes: usize,
     /// The clock when all effects were last written.
     caught_up_ms: Millis,
     /// The last limit on expiry that was written.
@@ -90,6 +92,7 @@ impl Sender {
             out: Reply::default(),
             pieces: Vec::new(),
             progress: Progress::default(),
+            effect_bytes: 0,
             caught_up_ms: 0,
             marked_ms: 0,
             next_lock: Some((0, SmallBytes::new(b""))),
@@ -119,6 +122,21 @@ impl Sender {
     /// The size of the effects that have not been written yet.
     pub fn recorded_bytes(keyspace: &mut Keyspace) -> usize {
         keyspace.migration_effects().map_or(0, |effects| effects.len())
+    }
+
+    pub(crate) fn effect_bytes(&self) -> usize {
+        self.effect_bytes
+    }
+
+    pub(crate) fn bytes_max(&self) -> usize {
+        self.bytes_max
+    }
+
+    /// The size of the keys that have not been written yet, if they are of average size.
+    pub(crate) fn bytes_left(&self, keyspace: &Keyspace) -> usize {
+        let keys: usize = keyspace.numbers().map(|database| keyspace.len(database)).sum();
+        let left = self.progress.keys_total.saturating_sub(self.progress.keys) as usize;
+        if self.is_copying() { keyspace.footprint() / keys.max(left).max(1) * left } else { 0 }
     }
 
     pub fn take_pieces(&mut self) -> Vec<Vec<u8>> {
@@ -215,6 +233,7 @@ impl Sender {
         }
         let Some(effects) = keyspace.migration_effects() else { return Ok(()) };
         let effects = effects.take_operations();
+        self.effect_bytes += effects.len();
         self.write_effects(&effects);
         let until_ms = keyspace.expired_until_ms().min(i64::MAX as u64);
         self.caught_up_ms = keyspace.clock_ms().min(until_ms);

@@ -51,6 +51,13 @@ impl Keyspace {
         }
     }
 
+    /// Replaces the copy-on-write limit: it becomes `more` than is in use, but at least `floor`.
+    pub(crate) fn renew_walk_limit(&mut self, more: usize, floor: usize) {
+        if let Some(SnapshotIter { retained, .. }) = self.snapshot_iter.as_deref() {
+            retained.set_bytes_max(retained.bytes().saturating_add(more).max(floor));
+        }
+    }
+
     /// Whether the iteration has hit its copy-on-write limit. It then visits nothing more, and its
     /// owner must end it.
     pub fn is_walk_aborted(&self) -> bool {

@@ -1,7 +1,10 @@
 //! Takes one job through its stages.
 
+use std::cell::Cell;
 use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
+
+use futures_lite::future::zip;
 
 use super::units::Units;
 use super::{LEADER_CHANGED, Node, POLL_INTERVAL, STOPPING};
@@ -28,6 +31,9 @@ const STRICT_LAG_TIME: Duration = Duration::from_millis(500);
 
 /// How often the progress is appended to the source's log.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
+
+/// How long the copy waits for data before it checks whether that entry has been applied.
+const PROGRESS_POLL: Duration = Duration::from_millis(1);
 
 /// The job is aborted if the target's clock gains more than this during the copy.
 const DRIFT_MS_MAX: i64 = 100;
@@ -204,8 +210,7 @@ async fn copy(node: &Node, own: &mut ShardLink, units: &mut Units<'_>, id: JobId
         let is_near = following.is_some_and(|time| units.lag_bytes() <= lag_max(time));
         if is_near || reported.elapsed() >= PROGRESS_INTERVAL {
             started(node, id)?;
-            let (id, progress) = (shard::encode(&id), shard::encode(&units.progress()));
-            own.call(&[b"RAFT.SHARD", b"PROGRESS", &id, &progress]).await.map_err(at_source)?;
+            report_progress(own, units, id).await?;
             reported = Instant::now();
         }
         if is_near {
@@ -215,4 +220,24 @@ async fn copy(node: &Node, own: &mut ShardLink, units: &mut Units<'_>, id: JobId
             return Err("the target shard cannot keep up with the writes to the slots".to_owned());
         }
     }
+}
+
+/// Appends the progress to the source's log. The copy continues meanwhile, because the entry may be
+/// queued behind writes that are paced by it.
+async fn report_progress(own: &mut ShardLink, units: &mut Units<'_>, id: JobId) -> Result {
+    let (id, progress) = (shard::encode(&id), shard::encode(&units.progress()));
+    let is_answered = Cell::new(false);
+    let report = async {
+        let reply = own.call(&[b"RAFT.SHARD", b"PROGRESS", &id, &progress]).await;
+        is_answered.set(true);
+        reply.map_err(at_source)
+    };
+    let copy = async {
+        while !is_answered.get() {
+            units.step(PROGRESS_POLL).await?;
+        }
+        Ok(())
+    };
+    let (reported, copied) = zip(report, copy).await;
+    reported.and(copied)
 }

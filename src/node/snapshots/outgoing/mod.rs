@@ -14,9 +14,11 @@
 //!
 //! A receiver is dropped from the round if its link breaks or if it stalls for
 //! [`SNAPSHOT_STALL_MS`], and the round ends with its last receiver. The apply role aborts a round
-//! whose copy-on-write data does not fit into the replication pool. Each consecutive abort raises
-//! the backoff before the next round, in which writers are slowed down more, so heavy writes cannot
-//! keep members from joining. A member that keeps refusing snapshots has a backoff of its own.
+//! whose copy-on-write data does not fit into memory, which pacing prevents unless a few writes
+//! copy that much. Each consecutive abort raises the backoff before the next round. A member
+//! that keeps refusing snapshots, or gets stuck in them, has a backoff of its own.
+
+mod compat;
 
 use std::collections::VecDeque;
 
@@ -32,6 +34,8 @@ use crate::snapshot;
 
 use crate::node::runtime::mailbox::MakingOrder;
 
+#[doc(hidden)]
+pub use self::compat::Pin;
 #[doc(hidden)]
 pub use crate::node::compat::outgoing::Outgoing;
 
@@ -57,10 +61,8 @@ pub struct OutgoingSnapshots {
     /// Instructions for the apply role, each with the number of its round.
     orders: VecDeque<(u64, MakingOrder)>,
     /// Members that have read their snapshot but are still far behind the leader's log.
-    catching_up: Vec<CatchingUp>,
+    catching_up: Vec<Delivery>,
     refusals: Vec<Refusal>,
-    /// How many transfers were recently aborted because clients wrote too fast.
-    pub(crate) overruns: u32,
     /// Memory is exhausted, so the apply role gets a smaller window.
     pub(crate) is_exhausted: bool,
     /// The index of a periodic snapshot. Within its budget, the log keeps the entries after it.
@@ -118,19 +120,16 @@ struct Refusal {
     pause_ms: Millis,
 }
 
-struct CatchingUp {
-    peer: MemberId,
-    last_index: Index,
-    snapshot_bytes: usize,
-}
-
-/// The log entries to retain for members that are receiving a snapshot or catching up.
+/// A member that is receiving a snapshot, or catching up after one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Pin {
-    /// Entries after this index must be retained.
+pub(crate) struct Delivery {
+    pub peer: MemberId,
+    pub round: u64,
+    /// The log retains the entries after this index.
     pub after: Index,
-    /// The size of the largest of these members' snapshots.
-    pub snapshot_bytes: usize,
+    /// The bytes of the snapshot that it has read, and an estimate of the rest.
+    pub read: usize,
+    pub left: usize,
 }
 
 impl OutgoingSnapshots {
@@ -227,7 +226,7 @@ impl OutgoingSnapshots {
     }
 
     /// Whether a report about this round still matters.
-    fn is_current(&self, number: u64) -> bool {
+    pub(crate) fn is_current(&self, number: u64) -> bool {
         number == self.number && self.round.is_some()
     }
 
@@ -293,7 +292,6 @@ impl OutgoingSnapshots {
         let pause_ms = SNAPSHOT_PAUSE_MS << self.given_up.min(16);
         self.next_round_ms = now_ms + pause_ms.min(SNAPSHOT_PAUSE_MS_MAX);
         self.given_up += 1;
-        self.overruns += 1;
         match self.round.take() {
             Some(Round::Beginning(peers)) => peers,
             Some(Round::Sending(sending)) => sending.receivers.iter().map(|it| it.peer).collect(),
@@ -333,7 +331,7 @@ impl OutgoingSnapshots {
         receiver.read = read;
         receiver.progress_ms = now_ms;
         if sending.is_complete && place(read) == sending.chunks.len() {
-            let snapshot_bytes = sending.snapshot_bytes();
+            let (round, read) = (self.number, sending.made_bytes as usize);
             self.given_up = 0;
             self.newest = Some(Newest {
                 last_index,
@@ -342,7 +340,7 @@ impl OutgoingSnapshots {
             });
             sending.receivers.remove(at);
             self.refusals.retain(|it| it.peer != peer);
-            self.catching_up.push(CatchingUp { peer, last_index, snapshot_bytes });
+            self.catching_up.push(Delivery { peer, round, after: last_index, read, left: 0 });
         }
         sending.drop_read();
         self.end_if_without_receivers();
@@ -360,7 +358,7 @@ impl OutgoingSnapshots {
         was_receiver
     }
 
-    /// Delays the next snapshot for a member that has refused one.
+    /// Delays the next snapshot for a member that has refused one, or was stuck in it.
     pub(crate) fn back_off(&mut self, raft: &Raft, peer: MemberId, at_ms: Millis) {
         let last = self.refusals.iter().find(|it| it.peer == peer);
         let pause_ms =
@@ -369,15 +367,36 @@ impl OutgoingSnapshots {
         self.refusals.push(Refusal { peer, at_ms, pause_ms });
     }
 
-    /// When a member that `counts`, and for which the log is retained, last made progress.
-    pub(crate) fn progress_ms(
-        &self,
-        raft: &Raft,
-        counts: impl Fn(MemberId) -> bool,
-    ) -> Option<Millis> {
-        let heard = |it: &CatchingUp| raft.peer_status(it.peer)?.last_heard_ms;
-        let read = self.receivers().iter().filter(|it| counts(it.peer)).map(|it| it.progress_ms);
-        self.catching_up.iter().filter(|it| counts(it.peer)).filter_map(heard).chain(read).max()
+    /// The members for which the log is retained. `data_bytes` stands in for the size of a snapshot
+    /// until the apply role has estimated that.
+    pub(crate) fn deliveries(&self, data_bytes: usize) -> Vec<Delivery> {
+        let mut all = self.catching_up.clone();
+        if let Some(Round::Sending(sending)) = &self.round {
+            let total =
+                if sending.estimated_bytes == 0 { data_bytes } else { sending.snapshot_bytes() };
+            all.extend(sending.receivers.iter().map(|it| Delivery {
+                peer: it.peer,
+                round: self.number,
+                after: sending.last_index,
+                read: it.read_bytes as usize,
+                left: total.saturating_sub(it.read_bytes as usize).max(1),
+            }));
+        }
+        all
+    }
+
+    /// The index after which the log must be retained, if any.
+    pub(crate) fn retained_after(&self) -> Option<Index> {
+        let sending = match &self.round {
+            Some(Round::Sending(sending)) => Some(sending.last_index),
+            _ => None,
+        };
+        self.catching_up.iter().map(|it| it.after).chain(sending).min()
+    }
+
+    /// Stops retaining the entries up to `index` for a member that is catching up.
+    pub(crate) fn release_through(&mut self, peer: MemberId, index: Index) {
+        self.catching_up.iter_mut().filter(|it| it.peer == peer).for_each(|it| it.after = index);
     }
 
     /// The members that are being sent a snapshot, and how many bytes each has read.
@@ -398,11 +417,6 @@ impl OutgoingSnapshots {
         bytes_of(&sending.chunks) as usize
     }
 
-    /// Doubles with each recent overrun, up to a limit at which writers still get their turn.
-    pub(crate) fn effort(&self) -> usize {
-        1 << self.overruns.min(8)
-    }
-
     /// Removes the receivers that have read nothing for too long, and returns them.
     pub fn take_stalled(&mut self, now_ms: Millis) -> Vec<MemberId> {
         let Some(Round::Sending(sending)) = &mut self.round else { return Vec::new() };
@@ -413,42 +427,6 @@ impl OutgoingSnapshots {
         let stalled = stalled.map(|it| it.peer).collect();
         self.end_if_without_receivers();
         stalled
-    }
-
-    /// The log entries to retain. Members whose log extends past `near_end` count as caught up.
-    pub fn pin(&mut self, raft: &Raft, near_end: Index) -> Option<Pin> {
-        let after_of = |it: &CatchingUp| match raft.peer_status(it.peer) {
-            // It has read the snapshot, and has not reported yet that it is installed.
-            Some(peer) if peer.state == ProgressState::Snapshot => Some(it.last_index),
-            Some(peer) => Some(Index(peer.next_index.0.saturating_sub(1))),
-            None => None,
-        };
-        self.catching_up.retain(|it| after_of(it).is_some_and(|after| after < near_end));
-        let catching_up = self
-            .catching_up
-            .iter()
-            .filter_map(|it| Some(Pin { after: after_of(it)?, snapshot_bytes: it.snapshot_bytes }));
-        let sending = match &self.round {
-            Some(Round::Sending(it)) => {
-                Some(Pin { after: it.last_index, snapshot_bytes: it.snapshot_bytes() })
-            }
-            _ => None,
-        };
-        sending.into_iter().chain(catching_up).reduce(|a, b| Pin {
-            after: a.after.min(b.after),
-            snapshot_bytes: a.snapshot_bytes.max(b.snapshot_bytes),
-        })
-    }
-
-    /// Cancels all transfers, because the log can no longer be retained for their receivers, which
-    /// now need a newer snapshot. Returns those receivers.
-    pub fn take_outrun(&mut self) -> Vec<MemberId> {
-        self.overruns += 1;
-        self.catching_up.clear();
-        match self.end_round() {
-            Some(Round::Sending(sending)) => sending.receivers.iter().map(|it| it.peer).collect(),
-            _ => Vec::new(),
-        }
     }
 
     fn end_round(&mut self) -> Option<Round> {
