@@ -32,6 +32,7 @@ mod process;
 mod redis_benchmark;
 mod relay;
 mod repeat;
+mod replace;
 mod replicated;
 mod roles;
 mod scratch;
@@ -90,6 +91,11 @@ enum Command {
     Join(join::Options),
     /// Compare the CPU time of a join with that of Redis's full sync, for each data type
     Sync(join::sync::Options),
+    /// Replace a node of a full cache over a narrow link, and measure what that costs writers
+    ///
+    /// A relay limits all links of the new node together. One client on each other node sets new
+    /// keys at a fixed rate, and a third measures how long a small SET has to wait.
+    Replace(replace::Options),
     /// Kill, stop and pause nodes, and measure the pause that clients see
     Failover(failover::Options),
     /// Run microbenchmarks of consensus, parsing and the keyspace
@@ -153,6 +159,7 @@ fn main() -> ExitCode {
         Command::Instructions(options) => instructions::run(&options),
         Command::Join(options) => join::run(&options),
         Command::Sync(options) => join::sync::run(&options),
+        Command::Replace(options) => replace::run(&options),
         Command::Failover(options) => failover::run(&options),
         Command::Micro(options) => micro::run(&options),
         Command::Core(options) => consensus::run(&options),

@@ -1,4 +1,4 @@
-//! A TCP relay that delays the links between nodes and counts their traffic.
+//! A TCP relay that delays or narrows the links between nodes, and counts their traffic.
 //!
 //! A thread for each direction of each connection timestamps what arrives. The delay is the same
 //! for all, so one queue keeps them in order, and one thread delivers them.
@@ -6,9 +6,9 @@
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
 use std::num::NonZeroU64;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, Receiver, SyncSender};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -21,6 +21,9 @@ const MESSAGE_BYTES_MAX: usize = 64 << 10;
 
 /// A sleeping thread wakes tens of microseconds late, so the end of each delay is a busy wait.
 const SPIN: Duration = Duration::from_micros(120);
+
+/// A narrow link makes up for this much time that its threads have overslept.
+const BURST: Duration = Duration::from_millis(10);
 
 const PROBES: usize = 51;
 
@@ -35,6 +38,10 @@ pub struct Relay {
 struct Shared {
     /// How long a message is held, in nanoseconds.
     hold: AtomicU64,
+    /// The bytes per second that new connections share; 0 for no limit.
+    rate: AtomicU64,
+    /// When those connections will have transmitted all that they have read.
+    busy_until: Mutex<Option<Instant>>,
     bytes: AtomicU64,
     messages: AtomicU64,
 }
@@ -94,6 +101,19 @@ impl Relay {
         measure(delay.saturating_sub(overhead))
     }
 
+    /// Makes the connections that are opened from now on share this bandwidth.
+    pub fn limit_new_links(&self, bytes_per_second: u64) {
+        self.shared.rate.store(bytes_per_second, Ordering::Relaxed);
+    }
+
+    /// Reserves the shared bandwidth for `time`, and returns when that is over.
+    fn reserve(&self, time: Duration) -> Instant {
+        let mut until = self.shared.busy_until.lock().unwrap_or_else(PoisonError::into_inner);
+        let earliest = Instant::now() - BURST;
+        let start = until.map_or(earliest, |it| it.max(earliest));
+        *until.insert(start + time)
+    }
+
     pub fn traffic(&self) -> Traffic {
         let Shared { bytes, messages, .. } = &*self.shared;
         Traffic { bytes: bytes.load(Ordering::Relaxed), messages: messages.load(Ordering::Relaxed) }
@@ -113,11 +133,16 @@ impl Relay {
 
     fn receive(&self, mut from: &TcpStream, to: &Arc<TcpStream>) {
         let mut buffer = vec![0; MESSAGE_BYTES_MAX];
+        let rate = self.shared.rate.load(Ordering::Relaxed);
         loop {
             let count = match from.read(&mut buffer) {
                 Err(error) if error.kind() == ErrorKind::Interrupted => continue,
                 outcome => outcome.unwrap_or(0),
             };
+            if let Some(nanos) = (count as u64 * 1_000_000_000).checked_div(rate) {
+                let end = self.reserve(Duration::from_nanos(nanos));
+                thread::sleep(end.saturating_duration_since(Instant::now()));
+            }
             let hold = Duration::from_nanos(self.shared.hold.load(Ordering::Relaxed));
             let due = Instant::now() + hold;
             self.shared.bytes.fetch_add(count as u64, Ordering::Relaxed);

@@ -17,6 +17,8 @@ fn bad_arguments_are_refused_by_name() {
         ("join --window=-1", "--window"),
         ("join --window 0", "at least 0.1"),
         ("join --limit soon", "not a number of seconds"),
+        ("replace --mbit 0", "--mbit"),
+        ("replace --sizes 4000,0", "--sizes"),
         ("join --rate 0", "--rate"),
         ("join --clients 0", "--clients"),
         ("failover --kills 0", "--kills"),
