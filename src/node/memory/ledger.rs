@@ -72,6 +72,11 @@ impl Ledger {
         Pools::of(self.usable.load(Relaxed)).dense(self.is_dense.load(Relaxed))
     }
 
+    /// The memory that the process uses.
+    pub fn in_use(&self) -> u64 {
+        (self.in_use)()
+    }
+
     /// The stage that the process would be in with `bytes` more.
     #[inline]
     pub fn stage_with(&self, bytes: u64) -> Stage {

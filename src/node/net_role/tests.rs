@@ -1,7 +1,7 @@
 //! Tests of a net role, with the test standing in for the raft and apply roles.
 
 use std::net::{TcpListener, TcpStream};
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use crate::config::Settings;
 use crate::level::Level;
@@ -144,6 +144,25 @@ fn a_pool_that_is_full_of_small_clients_keeps_them_and_refuses_new_ones() {
         fixture.role.adopt(&mut fixture.ring, socket.into(), ListenerKind::Data);
         assert_eq!(fixture.role.clients.iter().last().unwrap().is_over_limit, is_refused);
         assert!(fixture.ring.is_live(fixture.connection));
+    }
+}
+
+#[test]
+fn more_clients_are_disconnected_within_a_turn_only_if_the_process_keeps_growing() {
+    static IN_USE_MB: AtomicU64 = AtomicU64::new(0);
+    let ledger = Ledger::with_gauge(256 << 20, || IN_USE_MB.load(Relaxed) << 20);
+    let Fixture { role, ring, .. } = &mut Fixture::with_ledger(Settings::default(), ledger);
+    let _peers = [(); 10].map(|()| {
+        let (socket, peer) = std::os::unix::net::UnixStream::pair().unwrap();
+        role.adopt(ring, socket.into(), ListenerKind::Data);
+        ring.send_copy(role.clients.iter().last().unwrap().connection, &vec![0; 3 << 20]);
+        peer
+    });
+    role.env.shared.net.pressure.is_urgent.store(true, Relaxed);
+    for (in_use_mb, evicted) in [(220, 3), (220, 3), (230, 5)] {
+        IN_USE_MB.store(in_use_mb, Relaxed);
+        role.memory().check(ring);
+        assert_eq!(role.env.shared.clients.evicted.load(Relaxed), evicted, "{in_use_mb}");
     }
 }
 

@@ -38,6 +38,16 @@ pub(crate) struct ClientEviction {
     /// memory is released, so that no further client is disconnected for the same shortage.
     pub allowance: usize,
     pub released_at_ms: u64,
+    /// Above this use of memory, the process cannot wait for that.
+    pub in_use_max: u64,
+}
+
+impl ClientEviction {
+    /// Whether `allowance` still holds. Time alone must not decide that: a role's clock stands
+    /// still during its turn, and the remaining clients may not be able to reuse what was freed.
+    pub fn is_releasing(&self, now_ms: Millis, in_use: u64) -> bool {
+        now_ms < self.released_at_ms && in_use <= self.in_use_max
+    }
 }
 
 impl ClientPressure {

@@ -1,6 +1,6 @@
 //! Output that does not fit makes its cause wait: the reader of a reply, or a publisher.
 
-use std::io::Read;
+use std::io::{self, Read};
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -43,15 +43,16 @@ fn connect(cluster: &Cluster, command: &str) -> Client {
 }
 
 /// Reads `expected`, at 160 kB/s for as long as `is_slow` says.
-fn expect(client: &Client, expected: &[u8], is_slow: impl Fn() -> bool) {
+fn expect(client: &Client, expected: &[u8], is_slow: impl Fn() -> bool) -> io::Result<()> {
     let mut buffer = [0; 16_000];
     for part in expected.chunks(buffer.len()) {
-        client.socket().read_exact(&mut buffer[..part.len()]).unwrap();
+        client.socket().read_exact(&mut buffer[..part.len()])?;
         assert!(buffer[..part.len()] == *part);
         if is_slow() {
             wait::rest(Duration::from_millis(100));
         }
     }
+    Ok(())
 }
 
 /// Checks the peak of the node's memory, and returns how many clients it has disconnected.
@@ -92,7 +93,7 @@ fn only_the_slow_readers_wait(layout: Layout) {
         for (mut client, (_, request, reply)) in readers {
             let slow = Arc::downgrade(&slow);
             client.send(request).unwrap();
-            scope.spawn(move || expect(&client, reply, || slow.strong_count() > 0));
+            scope.spawn(move || expect(&client, reply, || slow.strong_count() > 0).unwrap());
         }
         let is_parked = |client: &mut Client| number(client, "mem_parked_replies") > 20 * MB;
         wait::until_true("parked reads", LONG, || is_parked(&mut other));
@@ -134,44 +135,49 @@ fn a_parked_read_is_not_overtaken_and_displaces_only_clients_that_have_stopped_r
 fn a_burst_reaches_every_subscriber(layout: Layout) {
     let _permit = permit::heavy();
     let cluster = start_full(layout);
-    let subscribers = [(); 500].map(|()| connect(&cluster, "SUBSCRIBE 0"));
-    let (mut publisher, mut expected) = (cluster.client(0), Vec::new());
-    for at in 0..600 {
-        let payload = format!("{at:0400}");
-        assert_eq!(publisher.call(&format!("PUBLISH 0 {payload}")), Value::Integer(500));
-        expected.extend(encode(&[b"message", b"0", payload.as_bytes()]));
-    }
-    subscribers.iter().for_each(|client| expect(client, &expected, || false));
+    let subscribers = [(); 500].map(|()| {
+        let mut client = cluster.client(0);
+        client.pipeline(&["SUBSCRIBE 0", "SUBSCRIBE 1"].map(String::from)).unwrap();
+        client
+    });
+    let messages = || (0..600).map(|at| format!("{} {at:0400}", at % 2));
+    let requests = Vec::from_iter(messages().map(|it| format!("PUBLISH {it}")));
+    assert_eq!(cluster.client(0).pipeline(&requests).unwrap(), vec![Value::Integer(500); 600]);
+    let expected = Vec::from_iter(messages().flat_map(|it| encode_line(&format!("message {it}"))));
+    subscribers.iter().for_each(|client| expect(client, &expected, || false).unwrap());
     assert_eq!(evicted(&cluster), 0);
 }
 
-/// Publishes 2 MB to each of 60 subscribers, which share nothing. They read slowly at first, or
-/// never. Returns how many were disconnected.
-fn publish_to_each(layout: Layout, reads: bool) -> usize {
+/// Publishes 2 MB to each of 60 subscribers, which share nothing. They read slowly for this long,
+/// or until all is published. Returns how many were disconnected.
+fn publish_to_each(layout: Layout, slow_time: Duration) -> usize {
     let _permit = permit::heavy();
     let cluster = start_full(layout);
     let subscribers =
         Vec::from_iter((0..60).map(|at| connect(&cluster, &format!("SUBSCRIBE {at}"))));
-    let (mut publisher, payload, began) = (cluster.client(0), &vec![b'p'; MB / 5], Instant::now());
-    thread::scope(|scope| {
-        for (at, client) in subscribers.iter().enumerate().filter(|_| reads) {
-            let message = encode(&[b"message", at.to_string().as_bytes(), payload]);
-            let is_slow = move || began.elapsed() < Duration::from_secs(2);
-            scope.spawn(move || (0..10).for_each(|_| expect(client, &message, is_slow)));
-        }
-        for at in (0..60).cycle().take(600) {
-            let reply = publisher.call_argv(&[b"PUBLISH", format!("{at}").as_bytes(), payload]);
-            assert!(matches!(reply, Value::Integer(_)), "{reply:?}");
-        }
-    });
-    evicted(&cluster)
+    let (mut publisher, payload) = (cluster.client(0), &vec![b'p'; MB / 5]);
+    let (publishing, began) = (Arc::new(()), Instant::now());
+    let readers = Vec::from_iter(subscribers.into_iter().enumerate().map(|(at, client)| {
+        let message = encode(&[b"message", at.to_string().as_bytes(), payload]);
+        let publishing = Arc::downgrade(&publishing);
+        let is_slow = move || began.elapsed() < slow_time && publishing.strong_count() > 0;
+        thread::spawn(move || (0..10).try_for_each(|_| expect(&client, &message, &is_slow)))
+    }));
+    for at in (0..60).cycle().take(600) {
+        let reply = publisher.call_argv(&[b"PUBLISH", format!("{at}").as_bytes(), payload]);
+        assert!(matches!(reply, Value::Integer(_)), "{reply:?}");
+    }
+    drop(publishing);
+    let failed = readers.into_iter().filter_map(|it| it.join().unwrap().err()).count();
+    assert_eq!(failed, evicted(&cluster));
+    failed
 }
 
 fn a_publisher_waits_for_subscribers_that_read(layout: Layout) {
-    assert_eq!(publish_to_each(layout, true), 0);
+    assert_eq!(publish_to_each(layout, Duration::from_secs(2)), 0);
 }
 
 #[test]
-fn subscribers_that_do_not_read_are_disconnected_before_memory_runs_out() {
-    assert!(publish_to_each(Layout::Split, false) > 0);
+fn subscribers_that_stay_too_slow_are_disconnected_before_memory_runs_out() {
+    assert!((1..60).contains(&publish_to_each(Layout::Split, Duration::MAX)));
 }

@@ -164,7 +164,7 @@ fn exceeded_allowance(added: usize, env: &Env) -> Option<usize> {
     }
     let mut allowance = used.saturating_sub(excess) + ledger.room(Pool::Clients);
     let eviction = env.shared.net.pressure.eviction();
-    if env.now.monotonic_ms < eviction.released_at_ms {
+    if eviction.is_releasing(env.now.monotonic_ms, ledger.in_use()) {
         allowance = allowance.max(eviction.allowance);
     }
     (used + added > allowance).then_some(allowance)
@@ -397,7 +397,9 @@ fn evict(ring: &mut Ring, client: &mut Client, bytes: usize, allowance: Option<u
     if let Some(allowance) = allowance {
         cause = POOL_IS_FULL;
         let (mut eviction, now_ms) = (env.shared.net.pressure.eviction(), env.now.monotonic_ms);
-        if now_ms >= eviction.released_at_ms {
+        let (pools, in_use) = (env.shared.ledger.pools(), env.shared.ledger.in_use());
+        if !eviction.is_releasing(now_ms, in_use) {
+            eviction.in_use_max = (in_use + pools.step() / 2).max(pools.short_above(0));
             (eviction.allowance, eviction.released_at_ms) = (allowance, now_ms + RELEASE_MS);
         }
     }
