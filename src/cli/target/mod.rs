@@ -56,7 +56,10 @@ pub fn with_options(tool: clap::Command, commands: &str) -> clap::Command {
             .value_parser(value_parser!(PathBuf))
             .conflicts_with_all(["user", "pass", "tls", "insecure"])
             .conflicts_with_all(TLS_VALUES)
-            .help("Connect with the address, login, cluster secret and TLS of this node configuration"),
+            .help(
+                "Connect with the address, login, cluster secret and TLS of this node \
+                 configuration",
+            ),
     ];
     let general = [
         option("host", "host")

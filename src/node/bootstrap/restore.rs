@@ -1,5 +1,5 @@
-//! Applies the [cold start plan](crate::backup::cold_start) to a search: which node bootstraps the cluster
-//! from its `--load`, and whether RAFT.CLUSTER INIT may.
+//! Applies the [cold start plan](crate::backup::cold_start) to a search: which node bootstraps the
+//! cluster from its `--load`, and whether RAFT.CLUSTER INIT may.
 
 use std::sync::Arc;
 use std::time::Duration;

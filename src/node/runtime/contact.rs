@@ -1,4 +1,4 @@
-//! Connections to the client port of another node or server, with errors that an operator can act on.
+//! Connections to another server's client port, with errors that an operator can act on.
 
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
