@@ -24,6 +24,7 @@ mod namespaces;
 mod overload;
 mod pages;
 mod saturation;
+mod scenarios;
 mod shards;
 
 use support::{client, cluster, permit, process, skip, wait, writers};

@@ -80,16 +80,20 @@ impl Namespaces {
         }
     }
 
+    /// Moves the calling thread into the hub, with the threads and processes that it starts later.
+    pub fn enter_hub(&self) {
+        let hub = File::open(format!("/run/netns/{}", self.hub())).unwrap();
+        move_into_link_name_space(hub.as_fd(), Some(LinkNameSpaceType::Network)).unwrap();
+    }
+
     /// Connects from the hub.
     pub fn try_client(&self, place: usize, port: u16) -> Option<Client> {
-        let hub = File::open(format!("/run/netns/{}", self.hub())).unwrap();
-        let address = self.address(place);
-        let connect = move || {
-            move_into_link_name_space(hub.as_fd(), Some(LinkNameSpaceType::Network)).unwrap();
-            Client::try_connect_to((address.as_str(), port)).ok()
+        let connect = || {
+            self.enter_hub();
+            Client::try_connect_to((self.address(place), port)).ok()
         };
         // The namespace changes for the calling thread only, so this needs a thread of its own.
-        thread::spawn(connect).join().unwrap()
+        thread::scope(|scope| scope.spawn(connect).join().unwrap())
     }
 
     /// Limits the bandwidth to a machine, for example to `2mbit`.

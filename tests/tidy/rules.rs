@@ -93,6 +93,9 @@ const STARTS_THREADS: [&str; 2] = ["src/sys", "src/node/cores/mod.rs"];
 /// The only test file that may wait for a fixed time.
 pub const SLEEPS: [&str; 1] = ["tests/support/wait.rs"];
 
+/// The file with the one test that runs only on request, for as long as a variable says.
+const RUNS_ON_REQUEST: (&str, &str) = ("tests/cluster/scenarios/mod.rs", "#[ignore");
+
 pub struct File<'a> {
     path: &'a str,
     text: &'a str,
@@ -220,7 +223,7 @@ fn check_words(file: &File<'_>, source: &Source, add: &mut impl FnMut(usize, Str
             add(number, "a boxed error: errors are one enum per module".into());
         }
         for attribute in ["#[ignore", "#[should_panic"] {
-            if line.contains(attribute) {
+            if line.contains(attribute) && (file.path, attribute) != RUNS_ON_REQUEST {
                 add(number, format!("{attribute}]: a test runs, and fails by an assertion"));
             }
         }

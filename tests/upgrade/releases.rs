@@ -24,6 +24,13 @@ pub fn programs() -> &'static [String] {
     })
 }
 
+/// The binary of the last release. If the git history is missing, reports that and returns `None`.
+pub fn last() -> Option<String> {
+    static PROGRAM: OnceLock<Option<String>> = OnceLock::new();
+    let find = || env::var("MAYFLY_RELEASED").ok().or_else(|| program_of(commits().last()?));
+    PROGRAM.get_or_init(find).clone()
+}
+
 /// The binary of the last release below level 4, for tests of what that level changes.
 pub fn third() -> Option<&'static str> {
     let commit = commits().nth(2).expect("three releases");

@@ -1,0 +1,44 @@
+//! A bulk load as one transaction, which is what redis-py makes of a pipeline, or as one value.
+//! A full cache makes room for it.
+
+use support::resp::Value;
+
+use super::{Clients, Surge, value};
+use crate::scenarios::verdict::{Failure, LARGE_TRANSACTION, Outcome, promise};
+
+pub fn run(clients: &mut Clients, surge: &Surge<'_>) -> Outcome {
+    let (count, bytes) = if surge.number % 4 == 1 { (1, 20_000_000) } else { (10_000, 1000) };
+    let keys: Vec<_> = (0..count).map(|key| format!("bulk:{key}")).collect();
+    let content = value(surge.number, bytes);
+    let commands: Vec<_> = keys.iter().map(|key| format!("SET {key} {content} EX 3600")).collect();
+    let delete = format!("DEL {}", keys.join(" "));
+    // An interrupted load may have left its keys behind.
+    clients.home()?.call(&delete)?;
+    (surge.begin)();
+    let replies = match count {
+        1 => clients.home()?.pipeline(&commands)?,
+        _ => load(clients, &commands)?,
+    };
+    promise!(replies.iter().all(|it| it.is("OK")), "the load replies {replies:?}");
+    for key in keys.iter().step_by(1999) {
+        let end = clients.any()?.call(&format!("GETRANGE {key} {} -1", bytes - 1000))?;
+        promise!(end.is_text("") || end.is_text(&content[..1000]), "{key} ends with {end:?}");
+    }
+    clients.any()?.call(&delete).map(drop)
+}
+
+/// A server that cannot evict may ask for smaller transactions.
+fn load(clients: &mut Clients, commands: &[String]) -> Outcome<Vec<Value>> {
+    let is_store = clients.home()?.call("INFO memory")?.text().contains("policy:noeviction");
+    match clients.home()?.transaction(commands) {
+        Err(Failure::Deviation(text)) if is_store && text.contains("exceeds its memory budget") => {
+            clients
+                .endpoints
+                .verdict
+                .record("bulk", Err(Failure::Exception(LARGE_TRANSACTION, text)));
+            let parts = commands.chunks(1000).map(|part| clients.home()?.transaction(part));
+            Ok(parts.collect::<Outcome<Vec<_>>>()?.concat())
+        }
+        outcome => outcome,
+    }
+}

@@ -1,0 +1,285 @@
+//! The nodes of a scenario, each under a memory cap, as their operator handles and checks them.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use mayfly::tls::{ClientOptions, Dialler};
+use rustix::process::Signal;
+use support::resp::Value;
+use support::scratch::Scratch;
+
+use super::applications::BALLAST;
+use super::connection::Connection;
+use super::endpoints::{Endpoints, User};
+use super::setup::{Memory, Security, Setup};
+use super::verdict::{Failure, Outcome};
+use crate::memory::cgroup::Cgroup;
+use crate::process::{
+    Process, addresses, binary, is_free, peak_anonymous_memory, raise_open_files, run_tool,
+};
+use crate::wait;
+
+/// Anything that takes longer than this hangs.
+pub const TIMEOUT: Duration = Duration::from_secs(120);
+
+/// The ports are free, since each scenario has its own network namespace.
+const PORTS: Range<u16> = 5001..5004;
+
+const LIMIT_MEGABYTES: u64 = 256;
+
+/// What the manual recommends for that limit.
+const DATA_BYTES: u64 = 115 << 20;
+
+/// What an unoptimised release can copy in a moment.
+const RELEASE_DATA_BYTES: u64 = 16 << 20;
+
+/// Leaves time for an election on a busy machine.
+pub const NO_LEADER_TIMEOUT: &str = "no-leader-timeout 20s";
+
+pub struct Fleet {
+    pub setup: Setup,
+    pub endpoints: Arc<Endpoints>,
+    /// The binary for the next start of a node.
+    pub program: String,
+    /// `None` while an event has stopped the node.
+    processes: Vec<Option<Process>>,
+    /// Where the test may not create one, the check of a node's peak enforces the cap.
+    cgroups: Vec<Option<Cgroup>>,
+    folder: Scratch,
+    ballast_keys: u64,
+}
+
+impl Fleet {
+    pub fn start(setup: Setup, program: String) -> Self {
+        raise_open_files();
+        let folder = Scratch::folder("scenario");
+        let tls = (setup.security == Security::Hardened).then(|| create_secrets(&folder));
+        let mut fleet = Self {
+            setup,
+            endpoints: Endpoints::new(PORTS.collect(), tls),
+            program,
+            processes: PORTS.map(|_| None).collect(),
+            cgroups: PORTS.map(|_| Cgroup::below_own(LIMIT_MEGABYTES)).collect(),
+            folder,
+            ballast_keys: 0,
+        };
+        fleet.nodes().for_each(|node| fleet.launch(node));
+        fleet.wait_for_redundancy();
+        fleet.wait_for_level();
+        fleet
+    }
+
+    pub fn nodes(&self) -> Range<usize> {
+        0..self.processes.len()
+    }
+
+    pub fn others(&self, node: usize) -> Vec<usize> {
+        self.nodes().filter(|other| *other != node).collect()
+    }
+
+    pub fn process(&self, node: usize) -> &Process {
+        self.processes[node].as_ref().expect("the node is running")
+    }
+
+    /// Starts a node with the current passwords, without waiting for it.
+    pub fn launch(&mut self, node: usize) {
+        let (endpoints, port) = (&self.endpoints, self.endpoints.ports[node]);
+        let lines = [
+            self.setup.configuration(port, &self.folder.0),
+            format!("peers {}", addresses(&endpoints.ports)),
+            format!("memory-limit {LIMIT_MEGABYTES}mb"),
+            format!("raft.election-timeout 1000\n{NO_LEADER_TIMEOUT}\nshutdown-timeout 25"),
+            format!("user {}", endpoints.acl_rule(User::Application)),
+            format!("user {}", endpoints.acl_rule(User::Operator)),
+            format!("masteruser Operator\nmasterauth {}\n", endpoints.password(User::Operator)),
+        ];
+        let file = self.folder.write(&format!("{port}.conf"), &lines.join("\n"));
+        let enter = self.cgroups[node].as_ref().map(Cgroup::entry_command).unwrap_or_default();
+        let script = self.folder.write(&format!("{port}.sh"), &format!("{enter}\nexec \"$@\""));
+        wait::until_true("free ports", TIMEOUT, || is_free(port));
+        let arguments = format!("-e {script} {} node {file}", self.program);
+        self.processes[node] = Some(Process::start("sh", &arguments));
+    }
+
+    /// Sends SIGTERM or SIGKILL, and waits for the exit.
+    pub fn stop(&mut self, node: usize, signal: Signal) {
+        println!("scenario: sending {signal:?} to node {node}");
+        self.check_alive();
+        self.check_peak(node);
+        self.endpoints.outages[node].begin();
+        let mut process = self.processes[node].take().unwrap();
+        process.signal(signal);
+        self.wait("the node exits", |_| !process.is_running());
+        let status = process.wait("the node exits");
+        assert!(status.success() || signal == Signal::KILL, "node {node} stopped with {status}");
+    }
+
+    pub fn connect(&self, node: usize) -> Outcome<Connection> {
+        Connection::open(&self.endpoints, node, User::Operator, BALLAST)
+    }
+
+    pub fn call(&self, node: usize, command: &str) -> Outcome<Value> {
+        self.connect(node)?.call(command)
+    }
+
+    pub fn call_all(&self, command: &str) -> Vec<Value> {
+        self.nodes().map(|node| self.call(node, command).expect(command)).collect()
+    }
+
+    /// A field of INFO, or `None` if the node does not answer.
+    pub fn info(&self, node: usize, name: &str) -> Option<String> {
+        let text = self.call(node, "INFO raft memory stats").ok()?.text();
+        text.lines().find_map(|line| Some(line.strip_prefix(name)?.strip_prefix(':')?.to_owned()))
+    }
+
+    pub fn number(&self, node: usize, name: &str) -> u64 {
+        let number = self.info(node, name).and_then(|text| text.parse().ok());
+        number.unwrap_or_else(|| panic!("node {node} does not report {name}"))
+    }
+
+    pub fn term(&self) -> u64 {
+        self.number(0, "raft_current_term")
+    }
+
+    /// Waits until one of the healthy nodes leads.
+    pub fn leader(&mut self) -> usize {
+        let mut leader = None;
+        self.wait("a leader", |fleet| {
+            let leads = |node: &usize| fleet.info(*node, "raft_role").as_deref() == Some("leader");
+            leader = fleet.endpoints.healthy().into_iter().find(leads);
+            leader.is_some()
+        });
+        leader.unwrap()
+    }
+
+    /// Runs a subcommand against the cluster. Returns whether it succeeded, and its output.
+    pub fn tool(&self, command: &str) -> (bool, String) {
+        let (port, password) = (PORTS.start, self.endpoints.password(User::Operator));
+        let mut line =
+            format!("{command} -p {port} --timeout 60 --user Operator --pass {password}");
+        if self.endpoints.tls.is_some() {
+            let files = " --cacert @/ca.crt --cert @/client.crt --key @/client.key";
+            line += &files.replace('@', &self.folder.0);
+        }
+        run_tool(&binary(), &line)
+    }
+
+    pub fn deviates(&self, text: &str) {
+        self.endpoints.verdict.record("cluster", Err(Failure::Deviation(text.to_owned())));
+    }
+
+    /// Waits for a condition, and fails at once if a node dies.
+    #[track_caller]
+    pub fn wait(&mut self, what: &str, mut condition: impl FnMut(&Self) -> bool) {
+        wait::until_true(what, TIMEOUT, || {
+            self.check_alive();
+            let holds = condition(self);
+            if !holds {
+                // Most conditions cost a login.
+                wait::rest(Duration::from_millis(50));
+            }
+            holds
+        });
+    }
+
+    /// Whether all nodes are voters that have caught up, and their predecessors are gone.
+    pub fn is_redundant(&self) -> bool {
+        let count = Some(self.nodes().len().to_string());
+        self.nodes().all(|node| {
+            let sizes = ["raft_num_nodes", "raft_num_voting_nodes"];
+            ["RAFT.WAIT_READY 100", "DBSIZE"].iter().all(|it| self.call(node, it).is_ok())
+                && sizes.iter().all(|name| self.info(node, name) == count)
+        })
+    }
+
+    /// From then on, clients accept no error from any node.
+    pub fn wait_for_redundancy(&mut self) {
+        self.wait("full redundancy", Self::is_redundant);
+        self.endpoints.outages.iter().for_each(|outage| outage.end());
+    }
+
+    pub fn wait_for_level(&mut self) {
+        for node in self.nodes() {
+            let highest = self.info(node, "raft_level_max");
+            self.wait("the highest level", |fleet| fleet.info(node, "raft_level") == highest);
+        }
+    }
+
+    /// Adds ballast until a cache evicts, or a store has its recommended size.
+    pub fn fill(&mut self) {
+        let (is_release, is_cache) = (self.program != binary(), self.is_cache());
+        let size = if is_release { RELEASE_DATA_BYTES } else { DATA_BYTES };
+        let mut connection = self.connect(0).unwrap();
+        if is_cache {
+            let limit = if is_release { size } else { 0 };
+            connection.call(&format!("CONFIG SET maxmemory {limit}")).unwrap();
+        }
+        let evicted = self.number(0, "evicted_keys");
+        while match is_cache {
+            true => self.number(0, "evicted_keys") == evicted,
+            false => self.number(0, "used_memory") < size,
+        } {
+            let keys = self.ballast_keys..self.ballast_keys + 500;
+            self.ballast_keys = keys.end;
+            let commands: Vec<_> = keys.map(|key| format!("SETRANGE {key} 4000 {key}")).collect();
+            connection.pipeline(&commands).unwrap();
+        }
+    }
+
+    pub fn is_cache(&self) -> bool {
+        self.setup.memory == Memory::FullCache
+    }
+
+    /// Precondition: nobody is writing.
+    pub fn check_data(&mut self) {
+        let mut digests = Vec::new();
+        self.wait("the same index on all nodes", |fleet| {
+            // A digest is expensive, so first let the nodes catch up.
+            fleet.call_all("DBSIZE");
+            digests = fleet.call_all("RAFT.DEBUG DIGEST");
+            digests.iter().all(|it| it.elements()[0] == digests[0].elements()[0])
+        });
+        assert!(digests.iter().all(|it| *it == digests[0]), "the data differs: {digests:?}");
+        if !self.is_cache() {
+            assert_eq!(self.call(0, "DBSIZE").unwrap().text(), self.ballast_keys.to_string());
+        }
+    }
+
+    pub fn check_status(&mut self) {
+        self.nodes().for_each(|node| self.check_peak(node));
+        let mut attempts = 0;
+        self.wait("a clean status", |fleet| {
+            let (is_clean, text) = fleet.tool("status");
+            attempts += 1;
+            if attempts % 200 == 20 {
+                println!("scenario: waiting for a clean status:\n{text}");
+            }
+            is_clean
+        });
+    }
+
+    fn check_alive(&mut self) {
+        for (node, process) in self.processes.iter_mut().enumerate() {
+            if let Some(process) = process {
+                assert!(process.is_running(), "node {node} has died: {}", process.wait("its exit"));
+            }
+        }
+    }
+
+    fn check_peak(&self, node: usize) {
+        let peak = peak_anonymous_memory(self.process(node).pid()) >> 20;
+        if self.cgroups[node].is_none() && peak >= LIMIT_MEGABYTES {
+            self.deviates(&format!("node {node} has used {peak} MiB"));
+        }
+    }
+}
+
+fn create_secrets(folder: &Scratch) -> Dialler {
+    let (is_created, text) = run_tool(&binary(), &format!("certificates --out {folder}"));
+    assert!(is_created, "{text}");
+    folder.write("http-password", "the-password-of-the-live-page");
+    let [cacert, cert, key] =
+        ["ca.crt", "client.crt", "client.key"].map(|it| Some(folder.join(it)));
+    Dialler::load(&ClientOptions { cacert, cert, key, ..Default::default() }).unwrap()
+}

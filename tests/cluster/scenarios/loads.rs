@@ -1,0 +1,73 @@
+//! Clients that an event adds. They repeat one pipeline, and accept no error.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::thread;
+use std::time::Duration;
+
+use super::applications::CACHED;
+use super::connection::Connection;
+use super::endpoints::User;
+use super::fleet::Fleet;
+use super::verdict::Outcome;
+use crate::client::encode_line;
+use crate::wait;
+use crate::writers::SetOnDrop;
+
+pub struct Load {
+    clients_per_node: usize,
+    commands: Vec<String>,
+    pause: Duration,
+}
+
+fn set(bytes: usize) -> String {
+    format!("SET load {}", "v".repeat(bytes))
+}
+
+impl Load {
+    /// Up to 20 MB/s through each node.
+    pub fn large_values() -> Self {
+        Self { pause: Duration::from_millis(150), ..Self::unpaced(1, vec![set(3_000_000)]) }
+    }
+
+    /// Small requests for scripts that write a lot.
+    pub fn on_apply_role() -> Self {
+        let script = "for\ti=1,500\tdo\tredis.call('INCR',KEYS[1]..i)\tend";
+        Self::unpaced(20, vec![format!("EVAL {script} 1 load"); 2])
+    }
+
+    /// Large values, which are stored without a copy.
+    pub fn on_raft_role() -> Self {
+        Self::unpaced(4, [2_200_000, 300_000, 20_000].map(set).into())
+    }
+
+    /// A command that a net role answers itself.
+    pub fn on_net_role() -> Self {
+        Self::unpaced(4, vec!["CLIENT INFO".to_owned(); 200])
+    }
+
+    fn unpaced(clients_per_node: usize, commands: Vec<String>) -> Self {
+        Self { clients_per_node, commands, pause: Duration::ZERO }
+    }
+
+    pub fn during(&self, fleet: &mut Fleet, nodes: &[usize], action: impl FnOnce(&mut Fleet)) {
+        let (endpoints, is_over) = (Arc::clone(&fleet.endpoints), AtomicBool::new(false));
+        let requests = self.commands.iter().map(|it| encode_line(it)).collect::<Vec<_>>().concat();
+        let run = |node: usize| -> Outcome {
+            let mut connection = Connection::open(&endpoints, node, User::Application, CACHED)?;
+            while !is_over.load(SeqCst) {
+                connection.send_bytes(&requests)?;
+                self.commands.iter().try_for_each(|_| connection.receive().map(drop))?;
+                wait::rest(self.pause);
+            }
+            Ok(())
+        };
+        thread::scope(|scope| {
+            let _stop = SetOnDrop(&is_over);
+            for node in nodes.iter().cycle().take(nodes.len() * self.clients_per_node) {
+                scope.spawn(|| endpoints.verdict.record("load", run(*node)));
+            }
+            action(fleet);
+        });
+    }
+}

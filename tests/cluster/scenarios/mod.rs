@@ -1,0 +1,191 @@
+//! Features that work alone can fail where they meet, so this suite combines three short lists.
+//!
+//! In a scenario, all [`applications`] run on a cluster with one [`setup`], while it goes through a
+//! series of [`events`]. After each event, the cluster must return to full redundancy, with equal
+//! digests and a clean status. A new feature adds one application, event or setup value.
+//! tests/README.md lists the variables.
+
+mod applications;
+mod connection;
+mod endpoints;
+mod events;
+mod fleet;
+mod loads;
+#[allow(dead_code, reason = "the upgrade tests use the rest of it")]
+#[path = "../../upgrade/releases.rs"]
+mod releases;
+mod setup;
+mod verdict;
+mod workload;
+
+use std::net::Ipv4Addr;
+use std::time::{Duration, Instant};
+use std::{env, panic, thread};
+
+use support::rng::Rng;
+use support::servers;
+
+use self::endpoints::{Endpoints, User};
+use self::events::{EVENTS, Event, Start};
+use self::fleet::Fleet;
+use self::setup::{Leases, Memory, Security, Setup, Threads};
+use self::workload::Workload;
+use crate::client::Value;
+use crate::namespaces::Namespaces;
+use crate::process::{binary, free_ports, variable};
+use crate::{permit, wait};
+
+/// Defines a test for each setup, and lists them in `COVERING`.
+macro_rules! covering {
+    ($($name:ident: $threads:ident, $leases:ident, $memory:ident, $security:ident;)+) => {
+        const COVERING: &[(&str, Setup)] = &[$((stringify!($name), Setup {
+            threads: Threads::$threads,
+            leases: Leases::$leases,
+            memory: Memory::$memory,
+            security: Security::$security,
+        })),+];
+        $(#[test] fn $name() { Scenario::covering(stringify!($name)).run() })+
+    };
+}
+
+covering! {
+    split_cache: Split, No, FullCache, Open;
+    folded_store_with_leases: Folded, Yes, FullStore, Open;
+    hardened_cache_with_several_net_roles: SeveralNetRoles, Auto, FullCache, Hardened;
+}
+
+struct Scenario {
+    setup: Setup,
+    events: Vec<&'static Event>,
+    seed: u64,
+}
+
+impl Scenario {
+    fn covering(name: &str) -> Self {
+        let at = COVERING.iter().position(|it| it.0 == name).unwrap();
+        Self {
+            setup: COVERING[at].1,
+            events: EVENTS.iter().collect(),
+            seed: first_seed() + at as u64,
+        }
+    }
+
+    fn random(seed: u64) -> Self {
+        let mut rng = Rng::new(seed);
+        let setup = Setup::random(&mut rng);
+        let mut events: Vec<_> = EVENTS.iter().filter(|_| !rng.once_in(4)).collect();
+        events.sort_by_cached_key(|event| (event.start == Start::Anywhere, rng.next()));
+        Self { setup, events, seed }
+    }
+
+    fn run(mut self) {
+        let names = chosen("MAYFLY_SCENARIO_EVENTS", EVENTS.iter().map(|it| it.name));
+        self.events.retain(|event| names.contains(&event.name));
+        let program = match self.events.first().map(|event| event.start) {
+            Some(Start::FromLastRelease) => releases::last(),
+            _ => Some(binary()),
+        };
+        let (Some(program), true) = (program, self.setup.fits_this_machine()) else { return };
+        let _permit = permit::heavy();
+        let Some(network) = Namespaces::new(Ipv4Addr::new(10, 0, 0, 1), 0) else { return };
+        println!("scenario: {:?}, seed {}", self.setup, self.seed);
+        // The thread stays in the namespace, so it must not be one of the test harness.
+        let isolated = thread::spawn(move || {
+            network.enter_hub();
+            self.go_through_events(Fleet::start(self.setup, program));
+        });
+        isolated.join().unwrap_or_else(|failure| panic::resume_unwind(failure));
+    }
+
+    fn go_through_events(&self, mut fleet: Fleet) {
+        let (mut rng, workload) =
+            (Rng::new(self.seed), Workload::start(&fleet.endpoints, self.seed));
+        for event in &self.events {
+            let began = Instant::now();
+            fleet.endpoints.verdict.begin(event.name);
+            fleet.fill();
+            let term = fleet.term();
+            // The last release is built without optimisation, and has bugs of its own under load.
+            if event.start == Start::Anywhere {
+                workload.start_surges();
+                fleet.wait("the surges begin", |_| workload.have_surges_begun());
+            }
+            (event.run)(&mut fleet, &mut rng);
+            workload.end_event();
+            let took = began.elapsed();
+            fleet.wait("the surges end", |_| workload.have_surges_ended());
+            fleet.wait_for_redundancy();
+            let rounds = workload.rounds();
+            fleet.wait("all applications go on", |_| workload.has_advanced_since(&rounds));
+            if !event.may_change_leader && fleet.term() != term {
+                fleet.deviates("the leader has changed");
+            }
+            workload.while_paused(|| fleet.check_data());
+            fleet.check_status();
+            // A clean status shows that no node is still short of memory.
+            fleet.endpoints.overflow.end();
+            println!("scenario: {}: {took:.1?}, settled at {:.1?}", event.name, began.elapsed());
+        }
+        workload.finish();
+    }
+}
+
+fn first_seed() -> u64 {
+    variable("MAYFLY_SCENARIO_SEED").unwrap_or(1)
+}
+
+/// The names that a variable lists, or all of them if it is not set.
+fn chosen(variable: &str, all: impl Iterator<Item = &'static str>) -> Vec<&'static str> {
+    let all: Vec<_> = all.collect();
+    let Ok(list) = env::var(variable) else { return all };
+    let find = |name| match all.iter().find(|it| **it == name) {
+        Some(known) => *known,
+        None => panic!("{variable} names '{name}', which is not one of {all:?}"),
+    };
+    list.split(',').map(find).collect()
+}
+
+#[test]
+#[ignore = "runs for MAYFLY_SCENARIO_SECONDS"]
+fn random() {
+    let time = Duration::from_secs(variable("MAYFLY_SCENARIO_SECONDS").unwrap_or(0));
+    let began = Instant::now();
+    for seed in first_seed().. {
+        Scenario::random(seed).run();
+        if began.elapsed() >= time {
+            break;
+        }
+    }
+}
+
+#[test]
+fn every_event_meets_every_setup_value() {
+    let scenarios: Vec<_> = COVERING.iter().map(|it| Scenario::covering(it.0)).collect();
+    for value in Setup::all_values() {
+        let with_value = scenarios.iter().filter(|it| it.setup.values().contains(&value));
+        let met: Vec<_> = with_value.flat_map(|it| &it.events).map(|event| event.name).collect();
+        for event in EVENTS {
+            assert!(met.contains(&event.name), "{} never happens with {value}", event.name);
+        }
+    }
+}
+
+/// Shows that the applications expect nothing that Redis does not offer.
+#[test]
+fn the_applications_pass_on_redis() {
+    let _permit = permit::heavy();
+    let redis = servers::start(&servers::redis(), free_ports(1), "");
+    let endpoints = Endpoints::new(vec![redis.port; 3], None);
+    let create = format!("ACL SETUSER {}", endpoints.acl_rule(User::Application));
+    assert_eq!(redis.client().call(&create), Value::ok());
+    let workload = Workload::start(&endpoints, first_seed());
+    let rounds = workload.rounds();
+    for _ in 0..2 {
+        workload.start_surges();
+        workload.end_event();
+        wait::until_true("all applications go on", fleet::TIMEOUT, || {
+            workload.have_surges_ended() && workload.has_advanced_since(&rounds)
+        });
+    }
+    workload.finish();
+}
