@@ -68,9 +68,9 @@ impl Host {
 
 /// A client's pace: it sends a pipeline of `width` commands, and sleeps after the replies.
 #[derive(Clone, Copy)]
-pub struct Pace {
-    pub width: usize,
-    pub rest: Duration,
+struct Pace {
+    width: usize,
+    rest: Duration,
 }
 
 /// State that all clients of a run share.
@@ -137,27 +137,17 @@ impl Load {
         verify_shared(accounts, &get(&[&self.name])[0], port);
     }
 
-    /// Runs a client of each kind on every host while `event` happens.
+    /// Runs a client of each kind on every host while `event` happens. Fails if any has failed.
     pub fn run_all(&self, event: impl FnOnce()) -> Vec<Account> {
         let kinds = [Kind::Counter, Kind::Setter, Kind::Ballast, Kind::Reader];
-        self.run(&Vec::from_iter(0..self.hosts.len()), &kinds.map(|it| (it, it.pace())), event)
-    }
-
-    /// Runs these clients on each of `hosts` while `event` happens. Fails if a client has failed.
-    pub fn run(
-        &self,
-        hosts: &[usize],
-        kinds: &[(Kind, Pace)],
-        event: impl FnOnce(),
-    ) -> Vec<Account> {
-        let clients = hosts.iter().flat_map(|host| kinds.iter().map(|kind| (*host, *kind)));
-        let work = |(host, (kind, pace))| self.work(host, kind, pace);
+        let clients = (0..self.hosts.len()).flat_map(|host| kinds.map(|kind| (host, kind)));
+        let work = |(host, kind)| self.work(host, kind);
         let accounts = alongside(&self.stop, clients, work, event);
         self.check();
         accounts
     }
 
-    fn work(&self, host: usize, kind: Kind, pace: Pace) -> Account {
+    fn work(&self, host: usize, kind: Kind) -> Account {
         let mut worker = Worker {
             load: self,
             host,
@@ -165,7 +155,7 @@ impl Load {
             link: None,
             account: Account::default(),
         };
-        if let Err(failure) = worker.run(kind, pace) {
+        if let Err(failure) = worker.run(kind, kind.pace()) {
             self.failures.lock().unwrap().push(format!("{}: {failure}", worker.name));
         }
         worker.account
@@ -173,7 +163,7 @@ impl Load {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub enum Kind {
+enum Kind {
     /// Increments its own counter and the shared one.
     Counter,
     /// Sets keys that no other client sets, each once, and reads them again later.

@@ -18,14 +18,13 @@ use crate::cluster::{Layout, on_both_layouts};
 use crate::permit;
 use crate::process::variable;
 use crate::wait;
-use load::{Account, Kind, Load, Pace};
+use load::{Account, Load};
 use random::Random;
 use swarm::{Blow, Swarm};
 
 on_both_layouts!(
     three_nodes_lose_nothing_to_random_kills,
     five_nodes_lose_nothing_to_random_kills_two_at_once_among_them,
-    nodes_rejoin_under_full_load,
 );
 
 /// A log far smaller than the data, which is compacted every second or two, and enough time for an
@@ -238,34 +237,4 @@ impl Chaos<'_> {
             self.strike_and_restart(leader, Blow::Kill);
         }
     }
-}
-
-fn nodes_rejoin_under_full_load(layout: Layout) {
-    let _permit = permit::heavy();
-    let mut swarm = Swarm::start(3, layout, OPTIONS);
-    prefill(swarm.cluster.ports()[0]);
-    let follower = swarm.cluster.followers()[0];
-    rejoin_under_full_load(&mut swarm, follower, "follower");
-    let leader = swarm.cluster.leader();
-    rejoin_under_full_load(&mut swarm, leader, "leader");
-    swarm.stop();
-}
-
-/// Clients saturate the other two nodes while one is killed and rejoins.
-fn rejoin_under_full_load(swarm: &mut Swarm, victim: usize, name: &str) {
-    const PIPELINE: Pace = Pace { width: 64, rest: Duration::ZERO };
-    const LARGE: Pace = Pace { width: 16, rest: Duration::from_millis(5) };
-    const ROUNDS: u64 = 300;
-    let load = Load::new(name, swarm.cluster.ports());
-    let survivors: Vec<usize> = (0..3).filter(|node| *node != victim).collect();
-    let kinds = [(Kind::Counter, PIPELINE), (Kind::Ballast, LARGE)];
-    let accounts = load.run(&survivors, &kinds, || {
-        load.wait_for_answers(&survivors, ROUNDS);
-        swarm.strike(&load, victim, Blow::Kill);
-        load.wait_for_answers(&survivors, ROUNDS);
-        swarm.restart(victim);
-        swarm::settle(&load);
-        load.wait_for_answers(&survivors, ROUNDS);
-    });
-    check(&load, &accounts);
 }

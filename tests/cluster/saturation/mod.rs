@@ -1,4 +1,5 @@
-//! Load makes a healthy cluster slower, never wrong.
+//! Load makes a healthy cluster slower, never wrong. These are the cases that [`crate::scenarios`]
+//! lacks: shards, slow requests and bursts of thousands of clients.
 //!
 //! Each [`Phase`] saturates first the leader and then a follower, for longer than any timeout.
 //! Meanwhile every node serves a job queue, subscribers and the command table's samples.
@@ -24,14 +25,16 @@ const OPTIONS: &str = "--no-leader-timeout 1000 --busy-reply-threshold 1000 --me
 /// The log's limit, and the batches that the clients can have in flight.
 const LOG_BYTES_MAX: u64 = 64 << 20;
 
+const PHASES: &[Phase] = &[Phase::Apply, Phase::Raft, Phase::Net, Phase::SlowRequests];
+
 /// Takes clusters, each with the hash tag for its clients, and whether to load the leader in each
 /// round of a phase.
-fn saturate(clusters: &[(&Cluster, String)], rounds: &[bool]) {
+fn saturate(clusters: &[(&Cluster, String)], phases: &[Phase], rounds: &[bool]) {
     let seconds = Duration::from_secs(variable("MAYFLY_SATURATION_SECONDS").unwrap_or(3));
     let nodes = || clusters.iter().flat_map(|(cluster, _)| cluster.iter());
     nodes().for_each(Node::wait_for_level);
     let terms: Vec<_> = nodes().map(Node::term).collect();
-    for phase in [Phase::Apply, Phase::Raft, Phase::Net, Phase::SlowRequests] {
+    for &phase in phases {
         for &on_leader in rounds {
             println!("{phase:?}, on the leader: {on_leader}");
             thread::scope(|scope| {
@@ -61,41 +64,12 @@ fn watch_log(node: &Node, time: Duration) {
     }
 }
 
-fn saturate_cluster(options: &str) {
+#[test]
+fn slow_scripts_with_leases() {
     let _permit = permit::exclusive();
-    let cluster = Cluster::listed(3, &format!("{OPTIONS} {options}")).started();
-    saturate(&[(&cluster, "tag".to_owned())], &[true, false]);
-}
-
-#[test]
-fn folded() {
-    saturate_cluster("--layout folded");
-}
-
-#[test]
-fn split() {
-    saturate_cluster("--layout split");
-}
-
-#[test]
-fn split_with_leases() {
-    saturate_cluster("--layout split --raft.read-leases auto");
-}
-
-/// With fewer than four CPUs, net roles share cores with the other two.
-#[test]
-fn several_net_roles_with_leases() {
-    let allowed = rustix::thread::sched_getaffinity(None).unwrap();
-    let cpus: Vec<_> =
-        (0..rustix::thread::CpuSet::MAX_CPU).filter(|it| allowed.is_set(*it)).collect();
-    if cpus.len() < 2 {
-        return crate::skip::report("several net roles need two CPUs");
-    }
-    let [raft, apply, first, second] = std::array::from_fn(|at| cpus[at % cpus.len()]);
-    saturate_cluster(&format!(
-        "--raft-core {raft} --apply-core {apply} --net-cores {first},{second} \
-         --raft.read-leases yes"
-    ));
+    let options = format!("{OPTIONS} --layout split --raft.read-leases auto");
+    let cluster = Cluster::listed(3, &options).started();
+    saturate(&[(&cluster, "tag".to_owned())], &[Phase::SlowRequests], &[true, false]);
 }
 
 #[test]
@@ -103,7 +77,7 @@ fn two_split_shards() {
     let _permit = permit::exclusive();
     let all = Shards::start_with(2, 3, &format!("{OPTIONS} --layout split"));
     let tags = [0, 1].map(|at| (&all.shards[at], all.key_in(at).replace(['{', '}'], "")));
-    saturate(&tags, &[true, false]);
+    saturate(&tags, PHASES, &[true, false]);
 }
 
 #[test]
@@ -111,5 +85,5 @@ fn two_shards_that_forward_to_each_other() {
     let _permit = permit::exclusive();
     let options = format!("{OPTIONS} --layout split --plain-clients yes --spread-databases 0");
     let all = Shards::start_with(2, 3, &options);
-    saturate(&[0, 1].map(|at| (&all.shards[at], all.key_in(1 - at))), &[true]);
+    saturate(&[0, 1].map(|at| (&all.shards[at], all.key_in(1 - at))), PHASES, &[true]);
 }
