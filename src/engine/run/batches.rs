@@ -101,7 +101,7 @@ impl Engine {
     }
 
     /// Like [`Engine::run_some`] for reads, but takes them back if their replies exceed `bytes_max`
-    /// or the free memory. The error is about the size that they need. Statistics count the attempt.
+    /// or the free memory. The error is their estimated size. Statistics count the attempt.
     pub(crate) fn try_reads(
         &mut self,
         reads: &mut Prefetched<'_>,

@@ -51,7 +51,7 @@ const RELEASE_MS: Millis = 250;
 /// fill the pool many times over, and have everybody wait each time.
 const REPEATED_STALL_MS: Millis = 250;
 
-/// The same for output while a whole role waits. A slow reader's TCP window opens only now and then.
+/// The same for output while a whole role waits. A slow reader's TCP window opens in steps.
 const BLOCKING_STALL_MS: Millis = 1000;
 
 /// A remote session sees progress only when its client has read all that the entry node buffers.
@@ -364,13 +364,14 @@ impl ClientMemory<'_> {
         // A cache makes room for a request and its two copies.
         let usual_max = usual_max.max(3 * self.env.cache_request_bytes());
         let input_max = allowance.unwrap_or(usize::MAX).max(usual_max);
+        // Messages that wait for a reply cannot drain.
+        let deferred_bytes = |it: &Client| it.queued_bytes(ring) - ring.queued_bytes(it.connection);
         let judge = |(client, added): (&mut Client, usize)| Candidate {
             bytes: client.size(ring) + added,
             connection: client.connection,
             is_stalled: self.pool.is_stalled(ring, client, self.env),
             is_unbounded: sheds_receivers && client.gets_pushes() && client.queued_bytes(ring) > 0
-                // Messages that wait for a reply cannot drain.
-                || client.queued_bytes(ring) > ring.queued_bytes(client.connection) + SMALL_CLIENT_BYTES
+                || deferred_bytes(client) > SMALL_CLIENT_BYTES
                 || client.reading == Reading::ToLimit
                 || client.request_bytes() + added > input_max,
         };
