@@ -3,7 +3,7 @@
 //! The client table counts what each client holds, and the ring counts their output, both as it
 //! changes. The sum is charged and checked whenever it has grown by [`STEP_BYTES`], and a large
 //! allocation is [admitted](ClientMemory::admit) first. Input waits for `credit`, fan-out for
-//! `push_credit`, and reads are parked. While output waits, clients that have stopped reading are
+//! `push_credit`, and reads are parked. While output waits, clients that make no progress are
 //! disconnected. If there is too much all the same:
 //!
 //! 1. Buffers that are kept for reuse are freed.
@@ -57,7 +57,7 @@ const BLOCKING_STALL_MS: Millis = 1000;
 /// A remote session sees progress only when its client has read all that the entry node buffers.
 const REMOTE_STALL_MS: Millis = 4 * STALL_MS;
 
-/// The time between two searches for clients that have stopped reading.
+/// The time between two searches for stalled clients.
 const STALL_CHECK_MS: Millis = 100;
 
 /// A larger buffer is not kept for reuse.
@@ -222,20 +222,27 @@ impl ClientMemory<'_> {
         if pressure.parked_bytes.load(Relaxed) + pressure.waiting_roles.load(Relaxed) > 0
             && self.env.now.monotonic_ms >= self.pool.next_stall_check_ms
         {
-            self.evict_stalled_readers(ring);
+            self.evict_stalled(ring);
         }
         self.make_room(ring, None, 0);
     }
 
     /// Output waits before the pool has an excess, so [`Self::evict_largest`] would not end that.
     #[cold]
-    fn evict_stalled_readers(&mut self, ring: &mut Ring) {
+    fn evict_stalled(&mut self, ring: &mut Ring) {
         let Self { pool, clients, env, .. } = self;
         pool.next_stall_check_ms = env.now.monotonic_ms + STALL_CHECK_MS;
         ring.drop_spares();
         for client in clients.iter_mut().filter(|it| is_evictable(it)) {
-            if ring.queued_bytes(client.connection) > 0 && pool.is_stalled(ring, client, env) {
-                let cause = format!("{POOL_IS_FULL}, and it has stopped reading");
+            let is_stalled = match ring.queued_bytes(client.connection) {
+                0 if client.size(ring) <= SMALL_CLIENT_BYTES || client.request_bytes() == 0 => {
+                    false
+                }
+                0 => client.stalled_ms(ring, env.now.monotonic_ms) >= STALL_MS,
+                _ => pool.is_stalled(ring, client, env),
+            };
+            if is_stalled {
+                let cause = format!("{POOL_IS_FULL}, and it has stopped reading or sending");
                 disconnect(ring, client, client.size(ring), &cause, env);
                 pool.stall_seen_ms = Some(env.now.monotonic_ms);
             }
