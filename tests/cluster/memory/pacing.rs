@@ -120,10 +120,19 @@ fn a_slow_backup_of_a_follower_paces_the_clients_of_the_leader() {
     assert_eq!(client.call("DBSIZE"), Value::Integer(KEYS as i64 * 5 / 4));
     assert_eq!(client.call("REPLCONF capa eof rdb-only 1"), Value::ok());
     client.send_command("SYNC");
-    while_writing(leader, &[(KEYS * 5 / 4, VALUE_BYTES)], || {
+    client.socket().read_exact(&mut [0; 64]).unwrap();
+    // Each of these small writes makes the follower copy a value.
+    let modify = |mut writer: Client| {
+        for key in 0..KEYS * 5 / 4 {
+            let reply = writer.call(&format!("SETRANGE {{b}}{key} 0 x"));
+            assert_eq!(reply, Value::Integer(VALUE_BYTES as i64));
+        }
+    };
+    alongside(&AtomicBool::new(false), [leader.client()], modify, || {
         let (mut buffer, mut bytes) = (vec![0; 1 << 16], 0);
         while let Ok(count @ 1..) = client.socket().read(&mut buffer) {
-            transmit(&buffer[..count]);
+            let slowdown = if bytes < 8 << 20 { 8 } else { 1 };
+            (0..slowdown).for_each(|_| transmit(&buffer[..count]));
             bytes += count;
         }
         assert!(bytes > KEYS * 5 / 4 * VALUE_BYTES, "{bytes}: {}", follower.log());
