@@ -55,6 +55,8 @@ pub struct Endpoints {
     pub outages: Vec<Disturbance>,
     /// While a store has more data than it can hold, so that any server would refuse writes.
     pub overflow: Disturbance,
+    /// While a broadcast is being delivered, which other clients may have to wait for.
+    pub broadcast: Disturbance,
     pub verdict: Verdict,
 }
 
@@ -66,6 +68,7 @@ impl Endpoints {
             tls,
             password_version: RwLock::default(),
             overflow: Disturbance::default(),
+            broadcast: Disturbance::default(),
             verdict: Verdict::default(),
         })
     }

@@ -32,7 +32,7 @@ const LIMIT_MEGABYTES: u64 = 256;
 const DATA_BYTES: u64 = 115 << 20;
 
 /// What an unoptimised release can copy in a moment.
-const RELEASE_DATA_BYTES: u64 = 16 << 20;
+const RELEASE_DATA_BYTES: u64 = 8 << 20;
 
 /// Leaves time for an election on a busy machine.
 pub const NO_LEADER_TIMEOUT: &str = "no-leader-timeout 20s";

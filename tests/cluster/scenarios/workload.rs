@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, RwLock};
 use std::thread::{self, JoinHandle};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use support::rng::Rng;
 
@@ -129,7 +129,9 @@ impl Drop for Workload {
 
 impl Worker {
     fn goes_on(&self) -> bool {
-        wait::rest(PAUSE);
+        // Until the first surge, the nodes may be those of an unoptimised release.
+        let is_gentle = self.control.surges_requested.load(SeqCst) == 0;
+        wait::rest(if is_gentle { 5 * PAUSE } else { PAUSE });
         !self.control.is_over.load(SeqCst)
     }
 
@@ -160,10 +162,17 @@ impl Worker {
                 continue;
             }
             self.clients.move_home();
+            let began = Instant::now();
             let begin = || self.progress.begun.store(number + 1, SeqCst);
             let is_event_over = &|| self.control.is_event_over.load(SeqCst);
             let outcome = run(&mut self.clients, &Surge { number, begin: &begin, is_event_over });
             begin();
+            println!(
+                "scenario: {} on node {}: {:.1?}",
+                self.name,
+                self.clients.home,
+                began.elapsed()
+            );
             self.record(outcome);
             self.progress.ended.store(number + 1, SeqCst);
         }

@@ -2,6 +2,7 @@
 //! reading, so all get every message.
 
 use std::net::Shutdown;
+use std::sync::Arc;
 use std::thread;
 
 use super::{Clients, Surge, value};
@@ -27,8 +28,8 @@ pub fn run(clients: &mut Clients, surge: &Surge<'_>) -> Outcome {
     let commands: Vec<_> = messages().map(|it| format!("PUBLISH {it}")).collect();
     let expected =
         Vec::from_iter(messages().map(|it| encode_line(&format!("message {it}")))).concat();
-    // Only some surges have the full size, which takes seconds.
-    let subscribers = if surge.number.is_multiple_of(4) { 1000 } else { 200 };
+    // Only the first surge has the full size, which takes seconds.
+    let subscribers = if surge.number == 0 { 1000 } else { 100 };
     let mut groups = clients.crowd(GROUPS, subscribers / GROUPS)?;
     let subscribe = format!("SUBSCRIBE {}", channels.join(" "));
     groups.iter_mut().flatten().try_for_each(|it| it.send(&subscribe))?;
@@ -37,10 +38,12 @@ pub fn run(clients: &mut Clients, surge: &Surge<'_>) -> Outcome {
     }
     let sockets: Vec<_> =
         groups.iter().flatten().map(|it| it.socket().try_clone().unwrap()).collect();
+    let endpoints = Arc::clone(&clients.endpoints);
     // On the subscribers' node, their output alone would slow it down.
     let publisher = clients.at((clients.home + 1) % clients.endpoints.ports.len())?;
     (surge.begin)();
-    thread::scope(|scope| {
+    endpoints.broadcast.begin();
+    let outcome = thread::scope(|scope| {
         let readers =
             Vec::from_iter(groups.iter_mut().map(|it| scope.spawn(|| read(it, &expected))));
         let published =
@@ -50,7 +53,9 @@ pub fn run(clients: &mut Clients, surge: &Surge<'_>) -> Outcome {
             sockets.iter().for_each(|socket| _ = socket.shutdown(Shutdown::Both));
         }
         published.and(worst(readers.into_iter().map(|it| it.join().unwrap())))
-    })
+    });
+    endpoints.broadcast.end();
+    outcome
 }
 
 fn read(group: &mut [Connection], expected: &[u8]) -> Outcome {

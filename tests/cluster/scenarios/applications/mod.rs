@@ -87,7 +87,7 @@ pub struct Surge<'a> {
 /// The connections of one instance of an application.
 pub struct Clients {
     pub endpoints: Arc<Endpoints>,
-    home: usize,
+    pub home: usize,
     database: u8,
     rng: Rng,
     at_home: Option<Connection>,

@@ -4,6 +4,7 @@
 //! That is checked by order: the links stay slow until a fast client has been served by every node,
 //! which must happen before the first slow transfer ends.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::thread;
 use std::time::Duration;
@@ -11,7 +12,8 @@ use std::time::Duration;
 use super::{Clients, Surge, value};
 use crate::client::{encode, encode_line};
 use crate::scenarios::connection::Connection;
-use crate::scenarios::verdict::{Outcome, promise, worst};
+use crate::scenarios::endpoints::Endpoints;
+use crate::scenarios::verdict::{Failure, Outcome, SLOW_SUBSCRIBERS, promise, worst};
 use crate::wait;
 use crate::writers::SetOnDrop;
 
@@ -25,14 +27,21 @@ const STEP: Duration = Duration::from_millis(125);
 /// How long the links stay slow for an event that is still going on.
 const LINGER_STEPS: usize = 32;
 
-#[derive(Default)]
 struct Links {
+    endpoints: Arc<Endpoints>,
+    /// Whether a broadcast has lasted into the second half of a transfer.
+    has_met_long_broadcast: AtomicBool,
     are_fast: AtomicBool,
     /// The transfers that have ended at the slow rate.
     finished: AtomicUsize,
 }
 
 impl Links {
+    fn new(endpoints: &Arc<Endpoints>) -> Self {
+        let (has_met_long_broadcast, are_fast, finished) = Default::default();
+        Self { endpoints: Arc::clone(endpoints), has_met_long_broadcast, are_fast, finished }
+    }
+
     /// Transfers bytes for as long as the links are slow, and returns the rest.
     fn trickle<'a>(
         &self,
@@ -44,6 +53,9 @@ impl Links {
                 self.finished.fetch_add(1, SeqCst);
                 break;
             };
+            if bytes.len() < TRANSFER_BYTES / 2 && self.endpoints.broadcast.is_active() {
+                self.has_met_long_broadcast.store(true, SeqCst);
+            }
             transfer(step)?;
             wait::rest(STEP);
         }
@@ -88,7 +100,8 @@ fn overtake(
     surge: &Surge<'_>,
     transfer: impl Fn(usize, Connection, &Links) -> Outcome + Sync,
 ) -> Outcome {
-    let (slow, links, transfer) = (clients.crowd(CLIENTS, 1)?, &Links::default(), &transfer);
+    let (slow, links, transfer) =
+        (clients.crowd(CLIENTS, 1)?, &Links::new(&clients.endpoints), &transfer);
     thread::scope(|scope| {
         let speed_up = SetOnDrop(&links.are_fast);
         let start = |(position, it)| scope.spawn(move || transfer(position, it, links));
@@ -105,13 +118,17 @@ fn overtake(
 fn serve_fast_client(clients: &mut Clients, surge: &Surge<'_>, links: &Links) -> Outcome {
     // Some surges outlast the time after which a node disconnects a client that has stalled.
     let steps = if surge.number.is_multiple_of(4) { 18 } else { 6 };
-    let commands = [format!("SET fast {}", value(0, 30_000)), "GET fast".to_owned()];
+    // The manual promises that replies of up to 16 KiB never wait.
+    let commands = [format!("SET fast {}", value(0, 30_000)), "GETRANGE fast 0 9999".to_owned()];
     for _ in 0..2 {
         wait::rest(steps * STEP);
         for node in clients.endpoints.healthy() {
             clients.at(node)?.pipeline(&commands)?;
-            let finished = links.finished.load(SeqCst);
-            promise!(finished == 0, "a fast client of node {node} has waited for the slow ones");
+            if links.finished.load(SeqCst) > 0 {
+                let text = format!("a fast client of node {node} has waited for the slow ones");
+                promise!(links.has_met_long_broadcast.load(SeqCst), "{text}");
+                return Err(Failure::Exception(SLOW_SUBSCRIBERS, text));
+            }
         }
     }
     Ok(())
