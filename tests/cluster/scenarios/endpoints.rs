@@ -57,6 +57,8 @@ pub struct Endpoints {
     pub overflow: Disturbance,
     /// While a broadcast is being delivered, which other clients may have to wait for.
     pub broadcast: Disturbance,
+    /// While an event writes as much as the cluster takes.
+    pub flood: Disturbance,
     pub verdict: Verdict,
 }
 
@@ -69,6 +71,7 @@ impl Endpoints {
             password_version: RwLock::default(),
             overflow: Disturbance::default(),
             broadcast: Disturbance::default(),
+            flood: Disturbance::default(),
             verdict: Verdict::default(),
         })
     }

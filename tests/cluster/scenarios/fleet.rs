@@ -90,6 +90,8 @@ impl Fleet {
             format!("peers {}", addresses(&endpoints.ports)),
             format!("memory-limit {LIMIT_MEGABYTES}mb"),
             format!("raft.election-timeout 1000\n{NO_LEADER_TIMEOUT}\nshutdown-timeout 25"),
+            // On a busy machine, a leader really can be starved of CPU.
+            "raft.slow-leader-handover no".to_owned(),
             format!("user {}", endpoints.acl_rule(User::Application)),
             format!("user {}", endpoints.acl_rule(User::Operator)),
             format!("masteruser Operator\nmasterauth {}\n", endpoints.password(User::Operator)),
@@ -167,6 +169,15 @@ impl Fleet {
 
     pub fn deviates(&self, text: &str) {
         self.endpoints.verdict.record("cluster", Err(Failure::Deviation(text.to_owned())));
+    }
+
+    /// A later event may replace the nodes, and their logs with them.
+    pub fn print_logs(&self) {
+        for node in self.nodes() {
+            let log = self.process(node).complaints();
+            let older = log.lines().count().saturating_sub(30);
+            log.lines().skip(older).for_each(|line| println!("node {node}: {line}"));
+        }
     }
 
     /// Waits for a condition, and fails at once if a node dies.

@@ -103,6 +103,7 @@ impl Scenario {
         for event in &self.events {
             let began = Instant::now();
             fleet.endpoints.verdict.begin(event.name);
+            let deviations = fleet.endpoints.verdict.deviations();
             fleet.fill();
             let term = fleet.term();
             // The last release is built without optimisation, and has bugs of its own under load.
@@ -119,6 +120,9 @@ impl Scenario {
             fleet.wait("all applications go on", |_| workload.has_advanced_since(&rounds));
             if !event.may_change_leader && fleet.term() != term {
                 fleet.deviates("the leader has changed");
+            }
+            if fleet.endpoints.verdict.deviations() != deviations {
+                fleet.print_logs();
             }
             workload.while_paused(|| fleet.check_data());
             fleet.check_status();

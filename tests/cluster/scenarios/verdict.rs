@@ -11,6 +11,8 @@ const REPEATS_MAX: usize = 3;
 pub const POPPED_ELEMENT: &str = "Popped element";
 pub const SLOW_SUBSCRIBERS: &str = "Slow subscribers";
 pub const LARGE_TRANSACTION: &str = "Large transaction";
+pub const UNDER_PRESSURE: &str = "Transaction under pressure";
+pub const FLOOD: &str = "Slow clients in a flood";
 
 pub type Outcome<T = ()> = Result<T, Failure>;
 
@@ -92,6 +94,8 @@ fn a_deviation_passes_only_with_a_row_in_the_manual() {
         (Failure::Exception(POPPED_ELEMENT, String::new()), true),
         (Failure::Exception(LARGE_TRANSACTION, String::new()), true),
         (Failure::Exception(SLOW_SUBSCRIBERS, String::new()), true),
+        (Failure::Exception(UNDER_PRESSURE, String::new()), true),
+        (Failure::Exception(FLOOD, String::new()), true),
         (Failure::Exception("Popped", String::new()), false),
         (Failure::Deviation(POPPED_ELEMENT.to_owned()), false),
     ] {

@@ -30,6 +30,8 @@ pub fn run(clients: &mut Clients, surge: &Surge<'_>) -> Outcome {
         Vec::from_iter(messages().map(|it| encode_line(&format!("message {it}")))).concat();
     // Only the first surge has the full size, which takes seconds.
     let subscribers = if surge.number == 0 { 1000 } else { 100 };
+    // TLS handshakes are slow in an unoptimised test.
+    let subscribers = subscribers / if clients.endpoints.tls.is_some() { 4 } else { 1 };
     let mut groups = clients.crowd(GROUPS, subscribers / GROUPS)?;
     let subscribe = format!("SUBSCRIBE {}", channels.join(" "));
     groups.iter_mut().flatten().try_for_each(|it| it.send(&subscribe))?;

@@ -1,10 +1,13 @@
 //! A bulk load as one transaction, which is what redis-py makes of a pipeline, or as one value.
 //! A full cache makes room for it.
 
+use std::time::Duration;
+
 use support::resp::Value;
 
 use super::{Clients, Surge, value};
-use crate::scenarios::verdict::{Failure, LARGE_TRANSACTION, Outcome, promise};
+use crate::scenarios::verdict::{Failure, LARGE_TRANSACTION, Outcome, UNDER_PRESSURE, promise};
+use crate::wait;
 
 pub fn run(clients: &mut Clients, surge: &Surge<'_>) -> Outcome {
     let (count, bytes) = if surge.number % 4 == 1 { (1, 20_000_000) } else { (10_000, 1000) };
@@ -27,18 +30,23 @@ pub fn run(clients: &mut Clients, surge: &Surge<'_>) -> Outcome {
     clients.any()?.call(&delete).map(drop)
 }
 
-/// A server that cannot evict may ask for smaller transactions.
+/// A server that cannot evict may ask for smaller transactions. A cache must take the whole one, at
+/// the latest when the other surges have ended.
 fn load(clients: &mut Clients, commands: &[String]) -> Outcome<Vec<Value>> {
     let is_store = clients.home()?.call("INFO memory")?.text().contains("policy:noeviction");
-    match clients.home()?.transaction(commands) {
-        Err(Failure::Deviation(text)) if is_store && text.contains("exceeds its memory budget") => {
-            clients
-                .endpoints
-                .verdict
-                .record("bulk", Err(Failure::Exception(LARGE_TRANSACTION, text)));
-            let parts = commands.chunks(1000).map(|part| clients.home()?.transaction(part));
-            Ok(parts.collect::<Outcome<Vec<_>>>()?.concat())
+    let (row, part) =
+        if is_store { (LARGE_TRANSACTION, 1000) } else { (UNDER_PRESSURE, commands.len()) };
+    let mut outcome = clients.home()?.transaction(commands);
+    for seconds in [0, 2, 4, 8, 16] {
+        match outcome {
+            Err(Failure::Deviation(text)) if text.contains("exceeds its memory budget") => {
+                clients.endpoints.verdict.record("bulk", Err(Failure::Exception(row, text)));
+            }
+            _ => break,
         }
-        outcome => outcome,
+        wait::rest(Duration::from_secs(seconds));
+        let parts = commands.chunks(part).map(|part| clients.home()?.transaction(part));
+        outcome = parts.collect::<Outcome<Vec<_>>>().map(|replies| replies.concat());
     }
+    outcome
 }

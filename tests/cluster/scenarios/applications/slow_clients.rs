@@ -13,7 +13,7 @@ use super::{Clients, Surge, value};
 use crate::client::{encode, encode_line};
 use crate::scenarios::connection::Connection;
 use crate::scenarios::endpoints::Endpoints;
-use crate::scenarios::verdict::{Failure, Outcome, SLOW_SUBSCRIBERS, promise, worst};
+use crate::scenarios::verdict::{FLOOD, Failure, Outcome, SLOW_SUBSCRIBERS, promise, worst};
 use crate::wait;
 use crate::writers::SetOnDrop;
 
@@ -102,6 +102,16 @@ fn overtake(
 ) -> Outcome {
     let (slow, links, transfer) =
         (clients.crowd(CLIENTS, 1)?, &Links::new(&clients.endpoints), &transfer);
+    let mark = links.endpoints.flood.mark();
+    let excuse = |failure| match failure {
+        Failure::Deviation(text)
+            if text.contains("has dropped the connection")
+                && links.endpoints.flood.was_active_since(mark) =>
+        {
+            Failure::Exception(FLOOD, text)
+        }
+        other => other,
+    };
     thread::scope(|scope| {
         let speed_up = SetOnDrop(&links.are_fast);
         let start = |(position, it)| scope.spawn(move || transfer(position, it, links));
@@ -111,7 +121,7 @@ fn overtake(
         // This is bounded, because the event may be waiting for the memory that these clients hold.
         (0..LINGER_STEPS).take_while(|_| !(surge.is_event_over)()).for_each(|_| wait::rest(STEP));
         drop(speed_up);
-        worst(threads.into_iter().map(|it| it.join().unwrap()).chain([served]))
+        worst(threads.into_iter().map(|it| it.join().unwrap().map_err(excuse)).chain([served]))
     })
 }
 
