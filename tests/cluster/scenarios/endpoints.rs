@@ -49,6 +49,7 @@ impl Disturbance {
 pub struct Endpoints {
     pub ports: Vec<u16>,
     pub tls: Option<Dialler>,
+    pub is_cache: bool,
     /// Locked for reading during a login, so that its password is not revoked meanwhile.
     pub password_version: RwLock<u64>,
     /// By node: from just before it is stopped or frozen until it has caught up.
@@ -63,11 +64,12 @@ pub struct Endpoints {
 }
 
 impl Endpoints {
-    pub fn new(ports: Vec<u16>, tls: Option<Dialler>) -> Arc<Self> {
+    pub fn new(ports: Vec<u16>, tls: Option<Dialler>, is_cache: bool) -> Arc<Self> {
         Arc::new(Self {
             outages: ports.iter().map(|_| Disturbance::default()).collect(),
             ports,
             tls,
+            is_cache,
             password_version: RwLock::default(),
             overflow: Disturbance::default(),
             broadcast: Disturbance::default(),

@@ -57,7 +57,7 @@ impl Fleet {
         let tls = (setup.security == Security::Hardened).then(|| create_secrets(&folder));
         let mut fleet = Self {
             setup,
-            endpoints: Endpoints::new(PORTS.collect(), tls),
+            endpoints: Endpoints::new(PORTS.collect(), tls, setup.memory == Memory::FullCache),
             program,
             processes: PORTS.map(|_| None).collect(),
             cgroups: PORTS.map(|_| Cgroup::below_own(LIMIT_MEGABYTES)).collect(),
@@ -239,7 +239,7 @@ impl Fleet {
     }
 
     pub fn is_cache(&self) -> bool {
-        self.setup.memory == Memory::FullCache
+        self.endpoints.is_cache
     }
 
     /// Precondition: nobody is writing.

@@ -86,7 +86,8 @@ impl Scenario {
             _ => Some(binary()),
         };
         let (Some(program), true) = (program, self.setup.fits_this_machine()) else { return };
-        let _permit = permit::heavy();
+        // The applications are paced, and no check depends on speed.
+        let _permit = permit::light();
         let Some(network) = Namespaces::new(Ipv4Addr::new(10, 0, 0, 1), 0) else { return };
         println!("scenario: {:?}, seed {}", self.setup, self.seed);
         // The thread stays in the namespace, so it must not be one of the test harness.
@@ -179,7 +180,7 @@ fn every_event_meets_every_setup_value() {
 fn the_applications_pass_on_redis() {
     let _permit = permit::heavy();
     let redis = servers::start(&servers::redis(), free_ports(1), "");
-    let endpoints = Endpoints::new(vec![redis.port; 3], None);
+    let endpoints = Endpoints::new(vec![redis.port; 3], None, true);
     let create = format!("ACL SETUSER {}", endpoints.acl_rule(User::Application));
     assert_eq!(redis.client().call(&create), Value::ok());
     let workload = Workload::start(&endpoints, first_seed());

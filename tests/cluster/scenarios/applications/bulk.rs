@@ -10,7 +10,8 @@ use crate::scenarios::verdict::{Failure, LARGE_TRANSACTION, Outcome, UNDER_PRESS
 use crate::wait;
 
 pub fn run(clients: &mut Clients, surge: &Surge<'_>) -> Outcome {
-    let (count, bytes) = if surge.number % 4 == 1 { (1, 20_000_000) } else { (10_000, 1000) };
+    let is_one_value = clients.endpoints.is_cache && surge.number % 4 == 1;
+    let (count, bytes) = if is_one_value { (1, 20_000_000) } else { (10_000, 1000) };
     let keys: Vec<_> = (0..count).map(|key| format!("bulk:{key}")).collect();
     let content = value(surge.number, bytes);
     let commands: Vec<_> = keys.iter().map(|key| format!("SET {key} {content} EX 3600")).collect();
@@ -33,7 +34,7 @@ pub fn run(clients: &mut Clients, surge: &Surge<'_>) -> Outcome {
 /// A server that cannot evict may ask for smaller transactions. A cache must take the whole one, at
 /// the latest when the other surges have ended.
 fn load(clients: &mut Clients, commands: &[String]) -> Outcome<Vec<Value>> {
-    let is_store = clients.home()?.call("INFO memory")?.text().contains("policy:noeviction");
+    let is_store = !clients.endpoints.is_cache;
     let (row, part) =
         if is_store { (LARGE_TRANSACTION, 1000) } else { (UNDER_PRESSURE, commands.len()) };
     let mut outcome = clients.home()?.transaction(commands);

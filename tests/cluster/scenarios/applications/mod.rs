@@ -1,7 +1,7 @@
 //! Small applications, each of which checks its own promise.
 //!
 //! They use only what a Redis client could. They know whether an event has hit their own node, and
-//! nothing about the setup.
+//! of the setup only whether it is a cache and needs TLS.
 
 mod broadcast;
 mod bulk;
