@@ -134,7 +134,11 @@ impl Writer {
         ];
         optional.into_iter().flatten().for_each(|section| drop(output.push(section)));
         subscribers::write(directory, |section| drop(output.push(Content::Subscribers(section))));
-        let (footprint, head_bytes) = (keyspace.footprint(), output.written());
+        Self::after_head(output, keyspace.footprint())
+    }
+
+    fn after_head(output: Output, footprint: usize) -> Self {
+        let head_bytes = output.written();
         Self {
             output,
             unfinished: None,

@@ -74,7 +74,7 @@ fn estimate(
     for &(database, count) in counts {
         let keys = sample.take(node, database, &mut |node, keys| decode(node, database, keys))?;
         for (_, bytes) in
-            keys.iter().filter(|it| slots.contains(layout.imported_slot(database, &it.0)))
+            keys.iter().filter(|it| slots.contains(layout.imported_slot(database, it.0)))
         {
             (own_keys, own_bytes) = (own_keys + count / keys.len() as u64, own_bytes + bytes);
         }
