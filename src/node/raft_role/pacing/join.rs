@@ -52,6 +52,7 @@ impl Join {
         let acknowledged = bytes_between(raft, self.matched, matched);
         let backlog = (self.transfer.backlog + added).saturating_sub(acknowledged);
         (self.matched, self.counted, self.appended) = (matched, last, self.appended + added);
+        let message_bytes = peer.map_or(0, |it| it.inflight_bytes / it.inflight_messages.max(1));
         let is_loading = delivery.left > 0;
         self.transfer = Transfer {
             delivered: delivery.read + self.appended - backlog,
@@ -60,7 +61,11 @@ impl Join {
             copies: if is_loading { copies } else { 0 },
             changes: (!is_loading).then_some(self.appended),
             room: log_bytes.max(delivery.read + delivery.left).saturating_sub(backlog),
-            next_item: peer.map_or(0, |it| it.inflight_bytes),
+            next_item: if is_loading {
+                0
+            } else {
+                message_bytes.max(bytes_between(raft, matched, matched.next()))
+            },
         };
     }
 

@@ -92,7 +92,7 @@ pub(super) async fn run(node: &Node, own: &mut ShardLink, queued: &Outgoing) -> 
     let mut units = Units::begin(node, &mut target, id).await?;
     copy(node, own, &mut units, id).await?;
     if bounds.is_some() && began.elapsed() > DRIFT_TIME {
-        let bounds = compare_clocks(node, own, &mut link()).await?;
+        let bounds = while_copying(&mut units, compare_clocks(node, own, &mut link())).await?;
         if bounds.is_some_and(|it| it.start().saturating_sub(skew.0) > DRIFT_MS_MAX) {
             return Err(
                 "the shards' clocks are drifting apart, which would shorten TTLs".to_owned()
@@ -102,7 +102,7 @@ pub(super) async fn run(node: &Node, own: &mut ShardLink, queued: &Outgoing) -> 
     }
 
     let paused = Instant::now();
-    drain(node, own, id).await?;
+    while_copying(&mut units, drain(node, own, id)).await?;
     let frozen = Instant::now();
     own.apply(&Request::Freeze { id }).await.map_err(at_source)?;
     let sealed = units.seal(frozen + Duration::from_millis(MIGRATION_FROZEN_MS)).await?;
@@ -222,22 +222,29 @@ async fn copy(node: &Node, own: &mut ShardLink, units: &mut Units<'_>, id: JobId
     }
 }
 
-/// Appends the progress to the source's log. The copy continues meanwhile, because the entry may be
-/// queued behind writes that are paced by it.
 async fn report_progress(own: &mut ShardLink, units: &mut Units<'_>, id: JobId) -> Result {
     let (id, progress) = (shard::encode(&id), shard::encode(&units.progress()));
-    let is_answered = Cell::new(false);
-    let report = async {
-        let reply = own.call(&[b"RAFT.SHARD", b"PROGRESS", &id, &progress]).await;
-        is_answered.set(true);
-        reply.map_err(at_source)
+    let argv: [&[u8]; 4] = [b"RAFT.SHARD", b"PROGRESS", &id, &progress];
+    while_copying(units, async { own.call(&argv).await.map(drop).map_err(at_source) }).await
+}
+
+/// Continues the copy during `work`, whose entries may be queued behind writes that the copy paces.
+async fn while_copying<T>(
+    units: &mut Units<'_>,
+    work: impl Future<Output = Result<T>>,
+) -> Result<T> {
+    let is_done = Cell::new(false);
+    let work = async {
+        let result = work.await;
+        is_done.set(true);
+        result
     };
     let copy = async {
-        while !is_answered.get() {
+        while !is_done.get() {
             units.step(PROGRESS_POLL).await?;
         }
         Ok(())
     };
-    let (reported, copied) = zip(report, copy).await;
-    reported.and(copied)
+    let (result, copied) = zip(work, copy).await;
+    result.and_then(|value| copied.map(|()| value))
 }
