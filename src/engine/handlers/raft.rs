@@ -175,7 +175,7 @@ fn reserve(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), Command
         return Err(CommandError::NotInteger);
     }
     if keyspace.reservations().first().is_some_and(|it| it.0 == holder && it.1.request != request) {
-        context.entry.reserved_end = keyspace.memory() + keyspace.reserved_room();
+        context.entry.reserved_end = keyspace.memory() + keyspace.redeemed_room();
     }
     keyspace.change_reservations(|all| *all = changed);
     context.reply.ok();

@@ -51,7 +51,7 @@ pub(super) fn before_reserved(keyspace: &mut Keyspace, body: &EntryBody) {
         && let Some((holder, next)) = keyspace.reservations().first()
         && (holder.member, holder.stream) == (origin.0, u64::from(*stream))
         && (payload.as_slice().len() > BATCH_BYTES_MAX || !payload.attached().is_empty())
-        && keyspace.readiness() == Readiness::Ready
+        && keyspace.readiness() != Readiness::Short
     {
         with_overseer(|core| {
             RECLAIMER.with_borrow_mut(|it| it.check(core, keyspace, next.working))

@@ -260,8 +260,15 @@ impl Turn {
     /// `applied` is `None` while it is not the first in the cluster.
     fn follow(&mut self, applied: Option<Readiness>, env: &Env) {
         let now_ms = env.now.monotonic_ms;
+        let is_short = env.shared.apply.is_any_voter_short.load(Relaxed);
         self.readiness = match applied {
-            Some(_) if self.readiness == Readiness::Ready => Readiness::Ready,
+            // Other writes do not take the room back, but a voter that is short of memory does.
+            Some(applied)
+                if self.readiness == Readiness::Ready
+                    && (applied == Readiness::Ready || !is_short) =>
+            {
+                Readiness::Ready
+            }
             Some(Readiness::Ready)
                 if now_ms >= *self.evicted_ms.get_or_insert(now_ms) + RELEASE_MS
                     || is_free(self.size.copies.max(self.reservation.working as usize), env) =>

@@ -81,6 +81,19 @@ impl Keyspace {
         })
     }
 
+    /// The room of the request that is about to run. If a voter's report has overtaken it and
+    /// lowered the bound, it keeps as much as any command may take while memory is short.
+    pub(in crate::engine) fn redeemed_room(&self) -> usize {
+        let Limit { ceiling, is_dense, .. } = &self.account.limit;
+        let is_overtaken = ceiling.data_cap() != usize::MAX
+            && !ceiling.is_any_voter_full()
+            && self.readiness() == Readiness::Evicting;
+        let most = self.pools().map_or(0, |it| it.dense(*is_dense).margin() as usize / 2);
+        let first = self.reservations().first().filter(|_| is_overtaken);
+        let kept = first.map_or(0, |(_, it)| (it.working as usize + self.slack()).min(most));
+        self.reserved_room().max(kept)
+    }
+
     pub(crate) fn readiness(&self) -> Readiness {
         let working = self.reservations().first().map_or(0, |it| it.1.working as usize);
         // Under a steady load of writes, the data never gets all the way down to the target.

@@ -70,6 +70,17 @@ fn a_transaction_of_a_quarter_of_the_cache_runs_in_its_room() {
 }
 
 #[test]
+fn a_report_that_overtakes_a_request_leaves_it_its_room() {
+    let (mut engine, bytes) = (full_cache("allkeys-lru"), 7 << 20);
+    setting(&mut engine, 1, &format!("ROOM 0 {bytes} 1 {bytes} {bytes}"));
+    evict(&mut engine);
+    let cap = engine.keyspace.memory() - (4 << 20);
+    setting(&mut engine, 2, &format!("MEMORY {} 1 {cap}", 128 << 20));
+    assert!(engine.keyspace.reserved_room() < bytes);
+    assert!(engine.keyspace.redeemed_room() > bytes);
+}
+
+#[test]
 fn the_room_is_neither_for_scripts_nor_for_later_entries() {
     let mut engine = full_cache("allkeys-lru");
     let reply = run_reserved(&mut engine, &bulk("SET {}", "EVAL return 0"));
