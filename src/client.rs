@@ -204,7 +204,7 @@ impl Reply {
             Header::Simple(text) => Self::Simple(printable(text)),
             Header::Error(text) => Self::Error(printable(text)),
             Header::Integer(text) => Self::Integer(printable(text).parse().map_err(|_| invalid())?),
-            Header::Nil if line[0] == b'$' => Self::Nil,
+            Header::Nil if matches!(line[0], b'$' | b'*') => Self::Nil,
             Header::Bulk(len) if len <= bytes_max => {
                 let mut bytes = Vec::with_capacity(len.min(REPLY_BYTES_MAX) + 2);
                 if input.by_ref().take(len as u64 + 2).read_to_end(&mut bytes)? < len + 2 {
@@ -273,6 +273,7 @@ mod tests {
             (b"-ERR no\r\n", Reply::Error("ERR no".into())),
             (b"-ERR \x1b[2J\r\n", Reply::Error("ERR  [2J".into())),
             (b":-7\r\n", Reply::Integer(-7)),
+            (b"*-1\r\n", Reply::Nil),
             (b"*2\r\n:1\r\n$-1\r\n", Reply::Array(vec![Reply::Integer(1), Reply::Nil])),
             (b"$0\r\n\r\n", Reply::Bulk(Vec::new())),
             (b"$4\r\na\r\nb\r\n", Reply::Bulk(b"a\r\nb".to_vec())),

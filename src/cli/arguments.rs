@@ -69,7 +69,13 @@ pub fn redacted(mut message: String, arguments: &[OsString]) -> String {
 
 /// Reduces clap's error to one line.
 pub fn usage_error(error: &clap::Error, arguments: &[OsString], help: &'static str) -> CliError {
-    let rendered = redacted(error.render().to_string(), arguments);
+    let mut rendered = redacted(error.render().to_string(), arguments);
+    // The value may be a URL that lacks its scheme.
+    if let Some(ContextValue::String(value)) = error.get(ContextKind::InvalidValue)
+        && let Some((login, _)) = value.rsplit_once('@')
+    {
+        rendered = rendered.replace(&format!("'{login}@"), "'***@");
+    }
     if !error.use_stderr() {
         return CliError::Answer(rendered);
     }

@@ -44,7 +44,10 @@ pub fn request(matches: &ArgMatches) -> Result<Vec<Vec<u8>>, Invalid> {
 
 pub fn run(target: &Target, arguments: &[Vec<u8>]) -> Result<(), String> {
     let reply = call(target, arguments).map_err(|why| match misplaced_option(arguments) {
-        Some(option) => format!("{why}; options such as {option} must come before the command"),
+        Some(option) => {
+            let why = why.trim_end_matches('.');
+            format!("{why}; options such as {option} must come before the command")
+        }
         None => why,
     });
     reply.map(|reply| print_reply(&reply))

@@ -81,6 +81,7 @@ fn a_url_has_an_address_a_login_and_a_database() {
 #[test]
 fn a_wrong_or_misplaced_url_is_refused_without_its_password() {
     for (line, expected) in [
+        ("status -u me:secret@a:1", "expected a redis://"),
         ("status -u http://:secret@a", "expected a redis://"),
         ("status --address=redis://:secret,secret@a:0", "host or port"),
         ("status redis://:secret%@a", "%25"),
