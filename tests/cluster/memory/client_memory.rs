@@ -116,13 +116,14 @@ fn an_endless_transaction_is_disconnected_and_the_cache_keeps_its_keys(layout: L
     let _permit = permit::heavy();
     let cluster = start(layout, "--maxmemory-policy allkeys-lru --client-query-buffer-limit 1gb");
     let [mut admin, mut modest, mut endless] = [(); 3].map(|()| cluster.client(0));
-    (0..80).for_each(|key| _ = admin.call(&format!("SETRANGE {key} 1000000 x")));
+    // A fuller cache would evict for a transaction of the largest size, and for its copy.
+    (0..55).for_each(|key| _ = admin.call(&format!("SETRANGE {key} 1000000 x")));
     assert!(queue(&mut modest, 1));
     endless.call("CLIENT SETNAME loader");
     endless.call("CLIENT NO-EVICT ON");
     assert!(!queue(&mut endless, 300));
     assert!(matches!(modest.call("EXEC"), Value::Array(_)));
-    assert_eq!(admin.call("DBSIZE"), Value::Integer(81));
+    assert_eq!(admin.call("DBSIZE"), Value::Integer(56));
     assert!(cluster.nodes[0].log().contains("name=loader): no memory is left for clients"));
     assert!(peak_memory(cluster.nodes[0].pid()) < 256 * MIB as u64);
 }

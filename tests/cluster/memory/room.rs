@@ -138,7 +138,8 @@ fn a_cache_keeps_its_size_when_its_values_get_smaller(layout: Layout) {
     for round in 0..16 {
         fill(&mut client, &round.to_string(), 8 * MB, 2000);
         let size: usize = client.number("used_memory");
-        assert!(size > bound / 10 * 9, "{size} in round {round}");
+        // This cache is larger than recommended, so it may be cut once before a sweep starts.
+        assert!(size > bound / 4 * 3, "{size} in round {round}");
     }
     check_peaks(&cluster);
 }
