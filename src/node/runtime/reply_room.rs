@@ -12,10 +12,10 @@ use crate::engine::base::pools::Pool;
 use crate::limits::{REPLY_UNCHECKED_BYTES, SHORT_REPLY_BYTES};
 use crate::node::memory::{gauge, unchecked_reply_bytes};
 
-/// A socket takes this much at once, so such a reply needs memory only on its way there.
+/// A socket takes this much at once, so such a reply needs memory only until it is sent.
 pub(crate) const SMALL_REPLY_BYTES: usize = 16 << 10;
 
-/// The bound on the small replies that are on their way while the pool has no room.
+/// The bound on the small replies that are in flight while the pool has no room.
 const SMALL_IN_FLIGHT_BYTES: usize = 1 << 20;
 
 /// The largest medium reply, and the room that large ones leave, as divisors of the pool's size.

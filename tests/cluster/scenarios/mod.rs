@@ -118,7 +118,7 @@ impl Scenario {
             fleet.wait("the surges end", |_| workload.have_surges_ended());
             fleet.wait_for_redundancy();
             let rounds = workload.rounds();
-            fleet.wait("all applications go on", |_| workload.has_advanced_since(&rounds));
+            fleet.wait("all applications advance", |_| workload.has_advanced_since(&rounds));
             if !event.may_change_leader && fleet.term() != term {
                 fleet.deviates("the leader has changed");
             }
@@ -188,7 +188,7 @@ fn the_applications_pass_on_redis() {
     for _ in 0..2 {
         workload.start_surges();
         workload.end_event();
-        wait::until_true("all applications go on", fleet::TIMEOUT, || {
+        wait::until_true("all applications advance", fleet::TIMEOUT, || {
             workload.have_surges_ended() && workload.has_advanced_since(&rounds)
         });
     }

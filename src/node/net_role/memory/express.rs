@@ -64,7 +64,7 @@ impl Express {
         is_admitted
     }
 
-    /// Takes back the grants of finished requests. Returns the waiting clients that may now go on.
+    /// Takes back the grants of finished requests. Returns the waiting clients that may resume.
     #[cold]
     pub fn scan(
         &mut self,

@@ -8,7 +8,7 @@
 //!    write can take the room.
 //!
 //! The reservation is proposed again until it is applied, which covers leader changes and
-//! snapshots. If eviction cannot make room, a request goes on with its usual budget.
+//! snapshots. If eviction cannot make room, a request runs with its usual budget.
 
 use std::collections::HashMap;
 use std::sync::atomic::Ordering::Relaxed;

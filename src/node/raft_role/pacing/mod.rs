@@ -31,7 +31,7 @@ const FREE_SHARE: usize = 4;
 /// While writers wait, a full cache evicts until the log has room for this share of the snapshot.
 const LOG_SHARE: usize = 4;
 
-/// It gives up at most this share of its size, in steps of that share. Each takes a log entry.
+/// It evicts at most this share of its size, in steps of that share. Each takes a log entry.
 const EVICTED_SHARE_MAX: usize = 8;
 const EVICTION_STEP_SHARE: usize = 256;
 
