@@ -82,9 +82,16 @@ pub fn run(options: &Options) -> Result<()> {
     let (mut all, mut superlinear) = (Vec::new(), Vec::new());
     for row in rows {
         let sizes = if row.has_size() { &options.sizes[..] } else { &[1] };
-        let measured: Result<Vec<_>> =
-            sizes.iter().map(|size| measure(servers, &row, *size, options)).collect();
-        let measured = measured.map_err(|error| Error::Load(row.name(), error.into()))?;
+        let mut measured = Vec::new();
+        for &size in sizes {
+            match measure(servers, &row, size, options) {
+                // Some commands have a size limit, such as LCS.
+                Err(Error::Client(why @ ClientError::Refused { .. })) if !measured.is_empty() => {
+                    println!("Skipping {} at size {size}: {why}", row.name());
+                }
+                result => measured.push(result.map_err(|it| Error::Load(row.name(), it.into()))?),
+            }
+        }
         let mut unmatched = measured.iter().filter(|it| it.ratio().is_none());
         if unmatched.any(|it| measured.iter().any(|other| it.outgrows(other))) {
             superlinear.push(row.name());
