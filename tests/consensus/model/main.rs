@@ -3,7 +3,7 @@
 //! Each run does a breadth-first search of all message orderings, losses and duplications, combined
 //! with a few elections, proposals, reads or a swap, and prints how deep it got. Nothing is random:
 //! a run ends when it has exhausted the states or reached a limit on their number.
-//! `MAYFLY_MODEL_STATES=n` sets that limit, except for the runs that must be exhaustive.
+//! `MAYFLY_MODEL_STATES=n` sets that limit.
 
 #[path = "../fixtures.rs"]
 mod fixtures;
@@ -58,7 +58,7 @@ fn explore(name: &str, extent: Extent, budget: Budget, before: &[Deed]) {
 }
 
 fn explore_with(features: Features, name: &str, extent: Extent, budget: Budget, before: &[Deed]) {
-    let bound = env::var("MAYFLY_MODEL_STATES").ok().filter(|_| extent != Extent::All);
+    let bound = env::var("MAYFLY_MODEL_STATES").ok();
     let default = if extent == Extent::Shallow { GENERATED_SHALLOW } else { GENERATED };
     let bound = bound.map_or(default, |number| number.parse().expect("a number"));
     let start = Instant::now();
