@@ -24,6 +24,8 @@ fn run(world: &mut World, fault: impl Fn(&mut World)) {
 /// batches.
 fn recover(mut world: World) -> usize {
     world.members.retain(|it| !it.unapplied.iter().any(|it| number_of(&it.entry) == Some(FATAL)));
+    // A learner cannot be recovered from.
+    world.members.retain(|it| it.raft.may_serve());
     let survivors = world.members.into_iter().filter(|member| member.crashes_ms.is_none());
     let survivor = survivors.max_by_key(|member| member.raft.last_log_id());
     assert!(survivor.is_some(), "all voters were handed a fatal entry");
