@@ -119,11 +119,17 @@ impl<'a> Trial<'a> {
             match self.growth(FEW, sizes) {
                 [data @ (1..), _] => return Err(format!("the data grew by {data} bytes")),
                 [_, ..=0] => return Ok(()),
-                _ if self.engine.metadata_bytes() < LIMIT_BYTES / 100 => {}
+                _ if is_within_quotas(&self.engine) => {}
                 _ => return Err("the metadata keeps growing".to_owned()),
             }
         }
     }
+}
+
+/// A full store allows a quarter of each quota, and that of blocked clients is the largest.
+fn is_within_quotas(engine: &Engine) -> bool {
+    let blocked = engine.waiting.footprint();
+    blocked <= LIMIT_BYTES / 24 && engine.metadata_bytes() < blocked + LIMIT_BYTES / 100
 }
 
 fn audit(samples: &[Sample], check: fn(&mut Trial<'_>) -> Result<(), String>) {
