@@ -259,7 +259,7 @@ pub enum Feature {
     TaggedCursors,
     /// A cache evicts ahead of a large request, which may then use that memory.
     Reservations,
-    /// The replies of writes, and ordinary blocked clients, may take more memory.
+    /// The replies of writes, bulk transactions and ordinary blocked clients may take more memory.
     WiderBudgets,
 }
 

@@ -56,27 +56,42 @@ impl Context<'_> {
     /// case, and saves a copy of each key.
     fn certainly_fits<'b>(
         &self,
-        mut commands: impl Iterator<Item = Command<'b>>,
+        commands: impl Iterator<Item = Command<'b>> + Clone,
         budget: Budget,
     ) -> bool {
         if !self.level.has(Feature::Budgets) {
             return true;
         }
         let has_part_budgets = self.level.has(Feature::ValuesInParts);
-        let growth = commands.try_fold(0, |sum, command| match spec(command.id) {
+        let growth = commands.clone().try_fold(0, |sum, command| match spec(command.id) {
             spec if spec.may_amplify() && (has_part_budgets || spec.name != "raft.extend") => None,
             // SCAN counts towards the work limit, and visits the same keys on all nodes only under
             // an undo log.
             spec if spec.name == "scan" => None,
-            spec if budget.is_reserved
-                && let Some(demand) = Demand::of_simple(spec, &command.arguments) =>
-            {
-                Some(sum + demand.growth)
-            }
             spec if spec.is_write() => Some(sum + growth_bound(&command.arguments)),
             _ => Some(sum),
         });
-        growth.is_some_and(|bytes| budget.allows(self.keyspace, bytes))
+        growth.is_some_and(|bytes| {
+            budget.allows(self.keyspace, bytes) || self.fits_like_one_command(commands, budget)
+        })
+    }
+
+    /// The growth of [simple](Demand::of_simple) commands has a tighter bound. With that, a bulk
+    /// load needs no more memory than an MSET.
+    #[cold]
+    fn fits_like_one_command<'b>(
+        &self,
+        commands: impl Iterator<Item = Command<'b>>,
+        budget: Budget,
+    ) -> bool {
+        let growth = commands.filter(|it| spec(it.id).is_write()).map(|command| {
+            Demand::of_simple(spec(command.id), &command.arguments)
+                .map_or_else(|| growth_bound(&command.arguments), |it| it.growth)
+        });
+        self.level.has(Feature::WiderBudgets)
+            // Only a rollback keeps a transaction within the limit of its database.
+            && (budget.is_reserved || !self.keyspace.has_database_limits())
+            && budget.without_undo(self.keyspace).allows(self.keyspace, growth.sum())
     }
 
     /// If `measured` names the client, its reply counts towards the budget too.

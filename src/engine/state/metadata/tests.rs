@@ -193,13 +193,18 @@ fn the_sources_of_an_import_count_from_level_6() {
 
 #[test]
 fn every_client_of_three_small_nodes_can_block() {
-    let blocked = |level| {
+    let blocked = |level, maxmemory: usize, is_short: u8| {
         let mut engine = engine();
         engine.set_level(level);
-        succeeds(&mut engine, &format!("RAFT.SETTING MEMORY {} 0", 256 << 20));
+        succeeds(&mut engine, "SET k v");
+        succeeds(&mut engine, &format!("RAFT.SETTING SET maxmemory {maxmemory}"));
+        succeeds(&mut engine, &format!("RAFT.SETTING MEMORY {} {is_short}", 256 << 20));
         let block = |it| send(&mut engine, it, &words(&format!("BLPOP replies:{it:020} 0")));
         (2..60_000).map(block).take_while(String::is_empty).count()
     };
-    assert!(blocked(Feature::DenseCaches.level()) < 10_000);
-    assert!((30_000..50_000).contains(&blocked(Level::HIGHEST)));
+    assert!(blocked(Feature::DenseCaches.level(), 0, 0) < 10_000);
+    for maxmemory in [0, 1] {
+        assert!((30_000..50_000).contains(&blocked(Level::HIGHEST, maxmemory, 0)));
+    }
+    assert!((9_900..15_000).contains(&blocked(Level::HIGHEST, 0, 1)));
 }

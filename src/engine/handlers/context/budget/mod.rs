@@ -158,6 +158,12 @@ impl Budget {
         }
     }
 
+    /// The budget of a request that keeps no undo log, and so can use all of the headroom.
+    pub fn without_undo(self, keyspace: &Keyspace) -> Self {
+        let whole = self.start_bytes.saturating_add(headroom(keyspace));
+        Self { held_bytes_max: self.held_bytes_max.max(whole), ..self }
+    }
+
     /// As in Redis, the first write decides whether a request may go on in a full store.
     #[inline]
     pub fn on_write(&mut self, spec: &CommandSpec) {

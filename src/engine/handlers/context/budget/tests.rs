@@ -141,6 +141,21 @@ fn replaced_values_count_while_the_undo_log_keeps_them() {
 }
 
 #[test]
+fn a_bulk_load_has_the_budget_of_one_command_from_level_7() {
+    let sixth = crate::level::Feature::DenseCaches.level();
+    for (level, megabytes, fits) in
+        [(sixth, 8, false), (Level::HIGHEST, 8, true), (Level::HIGHEST, 16, false)]
+    {
+        let mut engine = small();
+        engine.set_level(level);
+        let set = |key| [words(&format!("SET {key}")), vec![vec![b'v'; 4000]]].concat();
+        let load = transaction(&Vec::from_iter((0..250 * megabytes).map(set)));
+        assert_eq!(run_batch(&mut engine, &load, ReplyBound::None) != aborted(), fits);
+        assert_eq!(engine.keyspace.len(0), if fits { 250 * megabytes } else { 0 });
+    }
+}
+
+#[test]
 fn maxmemory_bounds_scripts_and_transactions_from_level_4() {
     let lines = ["SET a 1", "SETBIT k1 100000000 1", "SETBIT k2 100000000 1"];
     let script = "for i = 1, 2 do redis.call('SETBIT', i, 1e8, 1) end";

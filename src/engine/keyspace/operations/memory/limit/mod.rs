@@ -175,7 +175,12 @@ impl Keyspace {
     /// The footprint up to which blocked clients may grow now by one with this footprint.
     pub(in crate::engine) fn usable_blocked_quota(&self, added: usize) -> usize {
         let pools = self.pools().filter(|_| self.level().has(Feature::WiderBudgets));
-        self.usable_part(pools.map_or(self.quota(Kind::Blocked), |it| it.blocked_quota(added)))
+        let Some(quota) = pools.map(|it| it.blocked_quota(added)) else {
+            return self.usable_quota(Kind::Blocked);
+        };
+        // `maxmemory` may stop the data long before the voters are full.
+        let has_room = self.memory() < self.full_bytes() && !self.ceiling().is_any_voter_short();
+        if has_room { quota } else { self.usable_part(quota) }
     }
 
     fn usable_part(&self, quota: usize) -> usize {

@@ -57,7 +57,7 @@ fn bulk(command: &str, last: &str) -> Batch {
 
 #[test]
 fn a_transaction_of_a_quarter_of_the_cache_runs_in_its_room() {
-    for (command, last) in [("SET {}", "DEL x"), ("SET {}", "APPEND x y"), ("HSET {} f", "DEL x")] {
+    for (command, last) in [("SET {}", "APPEND x y"), ("HSET {} f", "DEL x")] {
         let (mut engine, request) = (full_cache("allkeys-lrm"), bulk(command, last));
         assert!(apply(&mut engine, &request).starts_with("-EXECABORT"));
         // The second time, it replaces its own keys.
@@ -85,7 +85,7 @@ fn the_room_is_neither_for_scripts_nor_for_later_entries() {
     let mut engine = full_cache("allkeys-lru");
     let reply = run_reserved(&mut engine, &bulk("SET {}", "EVAL return 0"));
     assert!(reply.starts_with("-EXECABORT"));
-    let reply = run_batch(&mut engine, &bulk("SET {}", "DEL x"), ReplyBound::None);
+    let reply = run_batch(&mut engine, &bulk("HSET {} f", "DEL x"), ReplyBound::None);
     assert!(reply.starts_with("-EXECABORT"));
 }
 
