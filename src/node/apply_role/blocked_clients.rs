@@ -30,6 +30,8 @@ pub(super) struct LocalBlockedClients {
     pub settled_index: Index,
     /// The members with blocked clients, as last reported to the raft role.
     reported_members: Vec<MemberId>,
+    /// The size of the collected replies that have yet to be paced.
+    pub unpaced_bytes: usize,
 }
 
 impl LocalBlockedClients {
@@ -39,6 +41,7 @@ impl LocalBlockedClients {
             replies: (0..net_count).map(|_| Vec::new()).collect(),
             settled_index: Index::ZERO,
             reported_members: Vec::new(),
+            unpaced_bytes: 0,
         }
     }
 
@@ -65,7 +68,11 @@ impl LocalBlockedClients {
                     command.reply_bytes = shared.as_ref().map_or(0, |it| it.len());
                     report_unblocked(outbox, client, command, &served.end);
                 }
+                if let WaitEnd::Elements { reply, .. } = &served.end {
+                    self.unpaced_bytes += reply.len();
+                }
                 if let Some(reply) = shared {
+                    self.unpaced_bytes += reply.len();
                     outbox.net_of(client).send(ToNet::SharedReply(client.connection, reply));
                 }
                 self.replies[usize::from(client.stream)].push((client.connection, served));

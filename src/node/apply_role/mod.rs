@@ -488,6 +488,7 @@ impl ApplyRole {
         responder.send_pushes(&mut machine.engine, outbox);
         responder.answer_ready(machine, outbox);
         responder.send_pushes(&mut machine.engine, outbox);
+        responder.pace_unblocked(outbox);
         if responder.take_eviction_ended() {
             eviction.on_proposal_ended();
         }

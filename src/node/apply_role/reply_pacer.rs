@@ -3,8 +3,8 @@
 //! A read that does not fit is [parked](crate::node::runtime::reply_room). But a write is already
 //! in the log, so it can be neither refused nor reordered, and nor can its client's earlier reads.
 //! A pass is therefore answered in parts. If such replies are about to make memory short, the next
-//! part that has any waits. Meanwhile the other roles of the core keep running, and the net roles
-//! disconnect clients that do not read.
+//! part that has any waits. So do the entries after those that have unblocked clients. Meanwhile
+//! the other roles of the core keep running, and the net roles disconnect clients that do not read.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::thread;

@@ -17,6 +17,7 @@ use crate::engine::command::batch::{Command, Commands};
 use crate::engine::command::lookup;
 use crate::engine::state::script_log::ScriptCall;
 use crate::node::memory::{Ledger, REPLY_BOUND};
+use crate::node::runtime::client_pressure::SMALL_OUTPUT_BYTES;
 use crate::node::runtime::mailbox::{ClientHandle, Pending, Queued, ToNet, ToRaft};
 use crate::node::stats::monitor::{SCRIPT, write_line};
 use crate::numbers::{Millis, Stream, Ticket};
@@ -159,6 +160,15 @@ impl Responder {
     #[inline]
     pub fn take_eviction_ended(&mut self) -> bool {
         std::mem::take(&mut self.eviction_ended)
+    }
+
+    /// Makes the producers of all nodes wait while the replies to unblocked clients fill memory.
+    #[inline]
+    pub fn pace_unblocked(&mut self, outbox: &Outbox) {
+        if self.blocked.unpaced_bytes >= SMALL_OUTPUT_BYTES {
+            self.pacer.count_forced(std::mem::take(&mut self.blocked.unpaced_bytes), 0);
+            self.pacer.wait(&outbox.shared);
+        }
     }
 
     /// Sends all pending pub/sub messages and invalidations.
