@@ -107,6 +107,16 @@ impl Ledger {
         self.allowance(pool, self.pools().lend_below()).saturating_sub(self.used(pool))
     }
 
+    /// The part of the clients' [room](Self::room) that is for uploads and reads that could wait. A
+    /// slow client keeps what it has borrowed, so this leaves the replication pool its whole size.
+    pub fn credit(&self) -> usize {
+        let pools = self.pools();
+        let owed =
+            pools.size(Pool::Replication).saturating_sub(self.used(Pool::Replication) as u64);
+        let allowance = self.allowance(Pool::Clients, pools.lend_below().saturating_sub(owed));
+        allowance.saturating_sub(self.used(Pool::Clients))
+    }
+
     /// Whether `pool` may allocate `bytes`, if necessary after returning freed memory to the
     /// system.
     pub fn admits(&self, pool: Pool, bytes: usize) -> bool {
@@ -207,4 +217,16 @@ fn a_pool_borrows_free_memory_and_gives_it_back_under_pressure() {
     }
     drop(charge);
     assert_eq!(ledger.used(Pool::Clients), 0);
+}
+
+#[test]
+fn the_credit_of_clients_does_not_depend_on_whether_the_log_has_taken_its_pool() {
+    static IN_USE_MB: AtomicUsize = AtomicUsize::new(0);
+    let ledger = Ledger::with_gauge(1 << 30, || (IN_USE_MB.load(Relaxed) as u64) << 20);
+    let mut log = ledger.charge(Pool::Replication);
+    for (data, logged, credit) in [(600, 0, 136), (600, 96, 136), (600, 120, 112), (800, 0, 64)] {
+        IN_USE_MB.store(data + logged, Relaxed);
+        log.set(logged << 20);
+        assert_eq!(ledger.credit() >> 20, credit, "{data}, {logged}");
+    }
 }

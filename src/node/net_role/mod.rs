@@ -66,7 +66,7 @@ use self::forwarding::Forwarding;
 use self::gate::Gate;
 use self::memory::attachments::Attachments;
 use self::memory::buffers::BufferLimits;
-use self::memory::credit::Credits;
+use self::memory::credit::{self, Credits};
 use self::memory::express::Express;
 use self::memory::fan_out::{self, FanOut};
 use self::memory::parked_reads::ParkedReads;
@@ -209,8 +209,9 @@ impl NetRole {
         }
         self.gate.outage.end_refusals(ring, &mut self.clients);
         if self.pool.is_check_due(&self.env) {
-            self.memory().check(ring);
-            self.parked.refresh(&self.clients, &self.env);
+            let is_input_stuck = credit::is_stuck(&self.waits, &self.env);
+            self.memory().check(ring, is_input_stuck);
+            self.parked.refresh(ring, &self.clients, &self.env);
         } else if self.pool.window.bytes().is_some() {
             // Clients or the apply role may be waiting for what has just been freed.
             self.memory().update_charge(ring);

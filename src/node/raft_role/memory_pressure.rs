@@ -117,11 +117,13 @@ impl MemoryWatch {
             match is_short {
                 true if is_cache => log::warn!(
                     "close to the memory limit of {megabytes} MB ({source}); evicting more keys \
-                     and slowing down writes. Lower maxmemory or raise the limit"
+                     and slowing down writes. Lower maxmemory or raise the limit. In use: {}",
+                    shared.ledger
                 ),
                 true => log::warn!(
                     "close to the memory limit of {megabytes} MB ({source}); refusing commands \
-                     that may need more memory. Set maxmemory or raise the limit"
+                     that may need more memory. Set maxmemory or raise the limit. In use: {}",
+                    shared.ledger
                 ),
                 false => log::warn!(
                     "memory is available again; no longer slowing down or refusing commands"

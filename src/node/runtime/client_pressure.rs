@@ -20,6 +20,8 @@ pub(crate) struct ClientPressure {
     /// The replies that parked reads need, and those that resubmitted reads have been granted.
     pub parked_bytes: Arc<AtomicUsize>,
     pub granted_bytes: Arc<AtomicUsize>,
+    /// The number of large parked reads that smaller replies must make way for.
+    pub starving_reads: Arc<AtomicUsize>,
     /// The number of roles that stand still until clients have read some output.
     pub waiting_roles: Arc<AtomicUsize>,
     /// What the apply role needs the pool to free, even within its allowance.

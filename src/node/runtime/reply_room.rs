@@ -2,7 +2,8 @@
 //!
 //! The apply role *parks* a read whose reply is larger: it drops the reply, and returns the read to
 //! its net role, which resubmits it with a [`Grant`] when there is room. Both go by [`ReplyRoom`].
-//! Each [`Size`] leaves room for the smaller ones, so that those never queue behind it.
+//! Each [`Size`] leaves room for the smaller ones, so that those do not queue behind it. Only if
+//! medium replies exceed that room and starve a large one do they have to let it go first.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -20,7 +21,7 @@ const SMALL_IN_FLIGHT_BYTES: usize = 1 << 20;
 
 /// The largest medium reply, and the room that large ones leave, as divisors of the pool's size.
 const MEDIUM_SHARE: usize = 64;
-const SPARED_SHARE: usize = 4;
+pub(crate) const SPARED_SHARE: usize = 4;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Size {
@@ -50,6 +51,7 @@ pub(crate) struct ReplyRoom {
     in_flight: usize,
     /// Those, and all unsent output.
     output: usize,
+    is_large_starving: bool,
 }
 
 impl ReplyRoom {
@@ -59,11 +61,12 @@ impl ReplyRoom {
         let in_flight = built + granted + net.pressure.undelivered_bytes.load(Relaxed);
         Self {
             pool_bytes: pools.size(Pool::Clients) as usize,
-            room: ledger.room(Pool::Clients).saturating_sub(in_flight),
+            room: ledger.credit().saturating_sub(in_flight),
             free: pools.disconnect_above().saturating_sub(gauge::in_use()) as usize,
             granted,
             in_flight,
             output: in_flight + net.pressure.unsent_bytes.load(Relaxed),
+            is_large_starving: net.pressure.starving_reads.load(Relaxed) > 0,
         }
     }
 
@@ -75,7 +78,15 @@ impl ReplyRoom {
         }
     }
 
-    /// The largest reply that may be built. A large one needs its turn, so that none starves.
+    /// Whether the clients without a large reply hold more than large replies leave them. `held` has
+    /// the memory of each client's output in one of `nets` net roles.
+    pub fn is_crowded(self, held: impl Iterator<Item = usize>, nets: usize) -> bool {
+        // A buffer can be twice as large as its content.
+        let medium = held.filter(|bytes| self.size_of(bytes / 2) != Size::Large);
+        medium.sum::<usize>() * nets > self.pool_bytes / SPARED_SHARE
+    }
+
+    /// The largest reply that may be built. A large one needs its turn.
     pub fn limit(self, has_turn: bool) -> usize {
         let small = match self.in_flight {
             ..SMALL_IN_FLIGHT_BYTES => SMALL_REPLY_BYTES,
@@ -87,7 +98,8 @@ impl ReplyRoom {
             true => self.room.saturating_sub(self.pool_bytes / SPARED_SHARE),
             false => 0,
         };
-        small.max(self.room.min(self.pool_bytes / MEDIUM_SHARE)).max(large)
+        let medium = if self.is_large_starving { 0 } else { self.pool_bytes / MEDIUM_SHARE };
+        small.max(medium.min(self.room)).max(large)
     }
 
     /// Decides on the first parked read of its size. Returns `None` if it must keep waiting.
@@ -95,7 +107,7 @@ impl ReplyRoom {
         // A buffer is copied as it grows, and keeps a margin.
         let peak = (bytes + REPLY_UNCHECKED_BYTES) / 4 * 5 + bytes;
         let can_build = bytes < unchecked_reply_bytes() || peak + self.granted <= self.free;
-        if can_build && bytes <= self.limit(true) {
+        if can_build && bytes <= self.limit(self.size_of(bytes) == Size::Large) {
             return Some(Grant::Reserved(bytes));
         }
         let free_max = self.free.saturating_add(self.output);
@@ -116,6 +128,7 @@ fn a_read_waits_only_if_its_size_has_no_room_and_draining_would_make_some() {
         granted: 0,
         in_flight: 0,
         output: output * MB,
+        is_large_starving: false,
     };
     let served = |it: ReplyRoom| [1000, 100_000, MB, 30 * MB].map(|len| it.grant(len).is_some());
     assert_eq!(served(with(40, 4)), [true; 4]);
@@ -125,4 +138,8 @@ fn a_read_waits_only_if_its_size_has_no_room_and_draining_would_make_some() {
     assert_eq!(served(with(0, 0)), [true; 4], "the pool is full of something else");
     assert_eq!(with(4, 40).grant(500 * MB), Some(Grant::Final));
     assert_eq!(with(40, 4).limit(false), MB / 4, "another large reply is first in line");
+    let starving = ReplyRoom { is_large_starving: true, ..with(10, 34) };
+    assert_eq!(served(starving), [true, false, true, false]);
+    let is_crowded = |bytes, count| starving.is_crowded(std::iter::repeat_n(bytes, count), 1);
+    assert!(is_crowded(200_000, 100) && !is_crowded(200_000, 10) && !is_crowded(MB, 100));
 }

@@ -1,6 +1,7 @@
 //! A full cache evicts for large requests, and small ones do not wait for them.
 
 use std::thread;
+use std::time::Duration;
 
 use crate::client::{Client, Value, encode, encode_line};
 use crate::cluster::{Cluster, Layout, Node, check_same_digests, on_both_layouts, on_one_layout};
@@ -14,6 +15,7 @@ on_one_layout!(
     a_low_maxmemory_costs_only_the_keys_that_must_go,
     the_room_of_a_dead_leader_goes_to_the_next_request,
     a_small_request_passes_unfinished_uploads,
+    a_slow_upload_outlasts_the_stalled_ones,
     a_cache_keeps_its_size_when_its_values_get_smaller,
 );
 
@@ -128,6 +130,25 @@ fn a_small_request_passes_unfinished_uploads(layout: Layout) {
     // The uploads do not all fit, so their queue moves only when most have been disconnected.
     assert!(client.number::<usize>("evicted_clients") < 20);
     check_peaks(&cluster);
+}
+
+fn a_slow_upload_outlasts_the_stalled_ones(layout: Layout) {
+    let _permit = permit::heavy();
+    let (cluster, _) = full_cache(1, layout, "", 20_000);
+    let request = encode(&[b"SET", b"k", &vec![b'v'; 3 * MB]]);
+    let (start, rest) = request.split_at(100);
+    let [mut slow, _stalled @ ..] = [(); 100].map(|()| {
+        let mut client = cluster.client(0);
+        client.send(start).unwrap();
+        client
+    });
+    let (mut admin, mut pieces) = (cluster.client(0), rest.chunks(1500));
+    while admin.number::<usize>("evicted_clients") < 60 {
+        slow.send(pieces.next().expect("the stalled uploads are still connected")).unwrap();
+        wait::rest(Duration::from_millis(15));
+    }
+    pieces.for_each(|piece| slow.send(piece).unwrap());
+    assert_eq!(slow.receive().unwrap(), Value::ok());
 }
 
 fn a_cache_keeps_its_size_when_its_values_get_smaller(layout: Layout) {

@@ -18,6 +18,7 @@ on_both_layouts!(
     only_the_slow_readers_wait,
     a_burst_reaches_every_subscriber,
     a_publisher_waits_for_subscribers_that_read,
+    a_producer_waits_for_the_workers_that_it_wakes,
 );
 
 const MB: usize = 1_000_000;
@@ -129,6 +130,52 @@ fn a_parked_read_is_not_overtaken_and_displaces_only_clients_that_have_stopped_r
     assert_eq!(reader.receive().unwrap(), Value::Integer(1));
     assert!(evicted(&cluster) > 0);
     assert_eq!(idle.call("PING").elements()[0], Value::bulk("pong"));
+}
+
+#[test]
+fn a_steady_crowd_of_smaller_reads_does_not_starve_a_large_one() {
+    let _permit = permit::heavy();
+    let cluster = start_full(Layout::Split);
+    let (mut admin, element) = (cluster.client(0), [b'e'; 1000]);
+    let list = vec![&element[..]; 4000];
+    admin.call_argv(&[&[&b"RPUSH"[..], b"list"], &list[..]].concat());
+    let (reply, waiting) = (&encode(&list[..240]), Arc::new(()));
+    thread::scope(|scope| {
+        for mut client in [(); 400].map(|()| connect(&cluster, "PING")) {
+            let waiting = Arc::downgrade(&waiting);
+            scope.spawn(move || {
+                while waiting.strong_count() > 0 {
+                    client.send_command("LRANGE list 0 239");
+                    expect(&client, reply, || waiting.strong_count() > 0).unwrap();
+                }
+            });
+        }
+        wait::until_true("parked reads", LONG, || number(&mut admin, "mem_parked_replies") > MB);
+        assert_eq!(admin.call("LRANGE list 0 -1").elements().len(), list.len());
+        drop(waiting);
+    });
+    assert_eq!(evicted(&cluster), 0);
+}
+
+/// The jobs are never stored, so no limit on the data stops them.
+fn a_producer_waits_for_the_workers_that_it_wakes(layout: Layout) {
+    let _permit = permit::heavy();
+    let cluster = start_full(layout);
+    let (mut producer, job) = (cluster.client(0), vec![b'j'; MB]);
+    let mut workers = [(); 120].map(|()| connect(&cluster, "PING"));
+    workers.iter_mut().for_each(|it| it.send_command("BLPOP jobs 0"));
+    producer.wait_for("blocked_clients", "120");
+    let (reply, began) = (&encode(&[b"jobs", &job]), Instant::now());
+    let is_slow = move || began.elapsed() < Duration::from_secs(2);
+    thread::scope(|scope| {
+        for worker in workers {
+            scope.spawn(move || expect(&worker, reply, is_slow).unwrap());
+        }
+        for _ in 0..120 {
+            assert_eq!(producer.call_argv(&[b"RPUSH", b"jobs", &job]), Value::Integer(1));
+        }
+    });
+    assert_eq!(evicted(&cluster), 0);
 }
 
 /// A copy for each subscriber would take 130 MB.

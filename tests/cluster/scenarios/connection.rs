@@ -10,7 +10,7 @@ use socket2::{Domain, Socket, Type};
 use support::resp::{self, Value};
 
 use super::endpoints::{Endpoints, User};
-use super::verdict::{FLOOD, Failure, Outcome, promise};
+use super::verdict::{Failure, Outcome, promise};
 use crate::client::encode_line;
 
 /// A request that takes longer than this hangs.
@@ -33,8 +33,6 @@ struct Origin {
     node: usize,
     outage: u64,
     overflow: u64,
-    /// As of the last request.
-    flood: u64,
 }
 
 impl Origin {
@@ -58,13 +56,7 @@ impl Origin {
         {
             return Failure::Interrupted;
         }
-        let text = format!("node {} replies -{error}", self.node);
-        let is_flooded_store =
-            !self.endpoints.is_cache && self.endpoints.flood.was_active_since(self.flood);
-        match is_flooded_store && error.contains("OOM command not allowed") {
-            true => Failure::Exception(FLOOD, text),
-            false => Failure::Deviation(text),
-        }
+        Failure::Deviation(format!("node {} replies -{error}", self.node))
     }
 
     fn dial(&self) -> io::Result<Stream> {
@@ -87,7 +79,7 @@ impl Connection {
         database: u8,
     ) -> Outcome<Self> {
         let (outage, overflow) = (endpoints.outages[node].mark(), endpoints.overflow.mark());
-        let origin = Origin { endpoints: Arc::clone(endpoints), node, outage, overflow, flood: 0 };
+        let origin = Origin { endpoints: Arc::clone(endpoints), node, outage, overflow };
         let stream = origin.dial().map_err(|error| origin.broken(&error))?;
         let mut connection = Self { stream: BufReader::with_capacity(32 << 10, stream), origin };
         let version = endpoints.password_version.read().unwrap();
@@ -108,7 +100,6 @@ impl Connection {
     }
 
     pub fn send_bytes(&mut self, bytes: &[u8]) -> Outcome {
-        self.origin.flood = self.origin.endpoints.flood.mark();
         let stream = self.stream.get_mut();
         stream.write_all(bytes).and_then(|()| stream.flush()).map_err(|it| self.origin.broken(&it))
     }

@@ -58,8 +58,6 @@ pub struct Endpoints {
     pub overflow: Disturbance,
     /// While a broadcast is being delivered, which other clients may have to wait for.
     pub broadcast: Disturbance,
-    /// While an event writes as much as the cluster takes.
-    pub flood: Disturbance,
     pub verdict: Verdict,
 }
 
@@ -73,7 +71,6 @@ impl Endpoints {
             password_version: RwLock::default(),
             overflow: Disturbance::default(),
             broadcast: Disturbance::default(),
-            flood: Disturbance::default(),
             verdict: Verdict::default(),
         })
     }

@@ -62,7 +62,6 @@ impl Load {
             }
             Ok(())
         };
-        endpoints.flood.begin();
         thread::scope(|scope| {
             let _stop = SetOnDrop(&is_over);
             for node in nodes.iter().cycle().take(nodes.len() * self.clients_per_node) {
@@ -70,6 +69,5 @@ impl Load {
             }
             action(fleet);
         });
-        endpoints.flood.end();
     }
 }

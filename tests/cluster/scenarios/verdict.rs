@@ -10,9 +10,7 @@ const REPEATS_MAX: usize = 3;
 /// The rows of the manual's table of known exceptions that applications refer to.
 pub const POPPED_ELEMENT: &str = "Popped element";
 pub const SLOW_SUBSCRIBERS: &str = "Slow subscribers";
-pub const LARGE_TRANSACTION: &str = "Large transaction";
-pub const UNDER_PRESSURE: &str = "Transaction under pressure";
-pub const FLOOD: &str = "Slow clients in a flood";
+pub const OVERFLOWING_STORE: &str = "Overflowing store";
 
 pub type Outcome<T = ()> = Result<T, Failure>;
 
@@ -92,10 +90,8 @@ fn is_listed(row: &str) -> bool {
 fn a_deviation_passes_only_with_a_row_in_the_manual() {
     for (failure, passes) in [
         (Failure::Exception(POPPED_ELEMENT, String::new()), true),
-        (Failure::Exception(LARGE_TRANSACTION, String::new()), true),
         (Failure::Exception(SLOW_SUBSCRIBERS, String::new()), true),
-        (Failure::Exception(UNDER_PRESSURE, String::new()), true),
-        (Failure::Exception(FLOOD, String::new()), true),
+        (Failure::Exception(OVERFLOWING_STORE, String::new()), true),
         (Failure::Exception("Popped", String::new()), false),
         (Failure::Deviation(POPPED_ELEMENT.to_owned()), false),
     ] {

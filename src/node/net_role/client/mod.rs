@@ -291,8 +291,11 @@ impl Client {
 
     /// The memory that it holds beyond that of an idle connection.
     pub fn size(&self, ring: &Ring) -> usize {
-        let counted = self.counted.as_ref().map_or(0, |it| it.bytes - CONNECTION_BYTES);
-        counted + ring.held_bytes(self.connection)
+        self.size_without_output() + ring.held_bytes(self.connection)
+    }
+
+    pub fn size_without_output(&self) -> usize {
+        self.counted.as_ref().map_or(0, |it| it.bytes - CONNECTION_BYTES)
     }
 
     /// Whether its commands are forwarded.

@@ -16,9 +16,10 @@ use crate::node::net_role::client::waits::{Cause, Hold, Reason, Waits};
 use crate::node::net_role::client::{Client, Clients, Progress};
 use crate::node::net_role::env::Env;
 use crate::node::runtime::client_pressure::STALL_MS;
+use crate::node::runtime::reply_room::SPARED_SHARE;
 use crate::numbers::Millis;
 
-use super::pool::ADMITTED_BYTES_MIN;
+use super::pool::{ADMITTED_BYTES_MIN, SMALL_CLIENT_BYTES};
 
 const WINDOW_BYTES_MIN: usize = 2 << 10;
 pub(super) const WINDOW_BYTES_MAX: usize = 16 << 10;
@@ -29,8 +30,8 @@ const IN_TRANSIT_BYTES: usize = 256 << 10;
 /// A window widens only after this long, since each change touches every connection.
 const WINDOW_MS: Millis = 1000;
 
-/// While the pool is within its allowance, the overdraft passes on from a client that sends less
-/// than this in so long.
+/// While there is credit left, the overdraft passes on from a client that sends less than this in
+/// so long.
 const OVERDRAFT_BYTES: usize = 64 << 10;
 const OVERDRAFT_MS: Millis = 10;
 
@@ -86,6 +87,17 @@ impl Credits {
 #[inline]
 pub(crate) fn cause_for(client: &Client) -> Cause {
     if client.remote.is_some() { Cause::RemoteCredit } else { Cause::Credit }
+}
+
+/// Whether slow uploads have all that they may take. The rest is for replies of medium size.
+fn is_used_up(env: &Env) -> bool {
+    let ledger = &env.shared.ledger;
+    ledger.credit() <= ledger.pools().size(Pool::Clients) as usize / SPARED_SHARE
+}
+
+/// Whether requests wait for other clients to finish theirs.
+pub(crate) fn is_stuck(waits: &Waits, env: &Env) -> bool {
+    (waits.has(Cause::Credit) || waits.has(Cause::RemoteCredit)) && is_used_up(env)
 }
 
 #[derive(Default)]
@@ -152,6 +164,8 @@ impl Credit {
                     )
                 )
                 && env.shared.ledger.excess(Pool::Clients) == 0
+                // A small client is not disconnected if it stalls, so nobody may wait for it.
+                && (!is_used_up(env) || holder.size_without_output() <= SMALL_CLIENT_BYTES)
         });
         clients.get(first).is_none_or(|client| self.grant(client, env))
     }
@@ -167,7 +181,7 @@ impl Credit {
     fn grant(&mut self, client: &Client, env: &Env) -> bool {
         let (ledger, bytes, now_ms) =
             (&env.shared.ledger, client.missing_bytes(), env.now.monotonic_ms);
-        if ledger.used(Pool::Clients) + 2 * bytes > ledger.room(Pool::Clients) {
+        if ledger.used(Pool::Clients) + 2 * bytes > ledger.credit() {
             let usable = ledger.pools().short_above(u64::MAX);
             // Waiting cannot help a request that never fits. The pool then disconnects its client.
             let may_overdraw = bytes < ADMITTED_BYTES_MIN

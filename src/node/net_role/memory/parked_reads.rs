@@ -15,8 +15,10 @@ use crate::node::net_role::client::waits::Hold;
 use crate::node::net_role::client::{Client, Clients};
 use crate::node::net_role::env::Env;
 use crate::node::net_role::pass::Pass;
+use crate::node::runtime::client_pressure::STALL_MS;
 use crate::node::runtime::mailbox::Queued;
-use crate::node::runtime::reply_room::{ReplyRoom, SMALL_REPLY_BYTES};
+use crate::node::runtime::reply_room::{ReplyRoom, SMALL_REPLY_BYTES, Size};
+use crate::numbers::Millis;
 
 /// Nothing is sealed while the pool has this much room for every client.
 const AMPLE_BYTES: usize = 16 << 20;
@@ -35,11 +37,15 @@ pub(crate) struct ParkedReads {
     /// One queue for each size of reply, in order of arrival. A client is in at most one, once.
     queues: [VecDeque<Queued<(Connection, usize)>>; 3],
     has_any: bool,
+    /// When the queue of large reads was last empty or advanced.
+    large_moved_ms: Millis,
+    /// Counts the first large read among the starving ones.
+    starving: Option<Queued<()>>,
 }
 
 impl ParkedReads {
     /// Follows the pool, and forgets closed clients.
-    pub fn refresh(&mut self, clients: &Clients, env: &Env) {
+    pub fn refresh(&mut self, ring: &Ring, clients: &Clients, env: &Env) {
         let (ledger, net) = (&env.shared.ledger, &env.shared.net);
         let count = env.shared.clients.connected.load(Relaxed) + net.remote_sessions.load(Relaxed);
         let is_large = net.pressure.output_bytes() as u64 > ledger.pools().size(Pool::Clients) / 2;
@@ -51,6 +57,13 @@ impl ParkedReads {
         for queue in &mut self.queues {
             queue.retain(|it| clients.get(it.content.0).is_some());
         }
+        if self.queues[Size::Large as usize].is_empty() {
+            self.large_moved_ms = env.now.monotonic_ms;
+        }
+        let held = clients.iter().map(|it| ring.held_bytes(it.connection));
+        let is_starving = env.now.monotonic_ms >= self.large_moved_ms + STALL_MS
+            && ReplyRoom::now(&env.shared, 0).is_crowded(held, env.mailboxes.nets.len());
+        self.starving = is_starving.then(|| Queued::new((), 1, &net.pressure.starving_reads));
     }
 
     /// Call this before parsing a client's input. Returns whether to [`seal`] it afterwards.
@@ -96,6 +109,9 @@ impl ParkedReads {
         let (grant, (connection, bytes)) = self.queues.iter_mut().find_map(|queue| {
             Some((room.grant(queue.front()?.content.1)?, queue.pop_front()?.content))
         })?;
+        if room.size_of(bytes) == Size::Large {
+            self.large_moved_ms = env.now.monotonic_ms;
+        }
         if let Some(client) = clients.get_mut(connection) {
             let total = &env.shared.net.pressure.granted_bytes;
             client.window.set_room(Room::Granted(Queued::new((connection, grant), bytes, total)));

@@ -3,7 +3,7 @@
 //! The client table counts what each client holds, and the ring counts their output, both as it
 //! changes. The sum is charged and checked whenever it has grown by [`STEP_BYTES`], and a large
 //! allocation is [admitted](ClientMemory::admit) first. Input waits for `credit`, fan-out for
-//! `push_credit`, and reads are parked. While output waits, clients that make no progress are
+//! `push_credit`, and reads are parked. While any of them waits, clients that make no progress are
 //! disconnected. If there is too much all the same:
 //!
 //! 1. Buffers that are kept for reuse are freed.
@@ -42,13 +42,13 @@ pub(crate) const ADMITTED_BYTES_MIN: usize = 256 << 10;
 const CHECK_MS: Millis = 10;
 
 /// Clients up to this size are disconnected only if together they take half of the limit.
-const SMALL_CLIENT_BYTES: usize = 64 << 10;
+pub(super) const SMALL_CLIENT_BYTES: usize = 64 << 10;
 
 /// How long the memory of a disconnected client may take to return to the system.
 const RELEASE_MS: Millis = 250;
 
-/// Replaces [`STALL_MS`] while stalled clients keep turning up. A crowd of them would otherwise
-/// fill the pool many times over, and have everybody wait each time.
+/// Replaces [`STALL_MS`] for silent clients while stalled ones keep turning up. A crowd of them
+/// would otherwise fill the pool many times over, and have everybody wait each time.
 const REPEATED_STALL_MS: Millis = 250;
 
 /// The same for output while a whole role waits. A slow reader's TCP window opens in steps.
@@ -123,8 +123,9 @@ impl ClientsPool {
         let is_repeated = self.stall_seen_ms.is_some_and(|ms| now_ms < ms + STALL_MS);
         let stalled_ms = client.stalled_ms(ring, now_ms);
         if ring.queued_bytes(client.connection) == 0 {
+            let silent_ms = stalled_ms.min(now_ms.saturating_sub(client.session.active_at_ms));
             // A subscriber is idle by nature.
-            return stalled_ms >= if is_repeated { REPEATED_STALL_MS } else { STALL_MS }
+            return (stalled_ms >= STALL_MS || is_repeated && silent_ms >= REPEATED_STALL_MS)
                 && (!client.gets_pushes()
                     || client.request_bytes() > 0
                     || client.size(ring) > SMALL_CLIENT_BYTES);
@@ -215,11 +216,13 @@ impl ClientMemory<'_> {
     }
 
     /// The periodic check.
-    pub fn check(&mut self, ring: &mut Ring) {
+    pub fn check(&mut self, ring: &mut Ring, is_input_stuck: bool) {
         self.pool.next_check_ms = self.env.now.monotonic_ms + CHECK_MS;
         self.trim_reused(ring, REUSED_BYTES_MAX);
         let pressure = &self.env.shared.net.pressure;
-        if pressure.parked_bytes.load(Relaxed) + pressure.waiting_roles.load(Relaxed) > 0
+        let waiting_output =
+            pressure.parked_bytes.load(Relaxed) + pressure.waiting_roles.load(Relaxed);
+        if (is_input_stuck || waiting_output > 0)
             && self.env.now.monotonic_ms >= self.pool.next_stall_check_ms
         {
             self.evict_stalled(ring);
@@ -227,21 +230,16 @@ impl ClientMemory<'_> {
         self.make_room(ring, None, 0);
     }
 
-    /// Output waits before the pool has an excess, so [`Self::evict_largest`] would not end that.
+    /// Clients wait before the pool has an excess, so [`Self::evict_largest`] would not end that.
     #[cold]
     fn evict_stalled(&mut self, ring: &mut Ring) {
         let Self { pool, clients, env, .. } = self;
         pool.next_stall_check_ms = env.now.monotonic_ms + STALL_CHECK_MS;
         ring.drop_spares();
         for client in clients.iter_mut().filter(|it| is_evictable(it)) {
-            let is_stalled = match ring.queued_bytes(client.connection) {
-                0 if client.size(ring) <= SMALL_CLIENT_BYTES || client.request_bytes() == 0 => {
-                    false
-                }
-                0 => client.stalled_ms(ring, env.now.monotonic_ms) >= STALL_MS,
-                _ => pool.is_stalled(ring, client, env),
-            };
-            if is_stalled {
+            let is_in_the_way = ring.queued_bytes(client.connection) > 0
+                || client.request_bytes() > 0 && client.size(ring) > SMALL_CLIENT_BYTES;
+            if is_in_the_way && pool.is_stalled(ring, client, env) {
                 let cause = format!("{POOL_IS_FULL}, and it has stopped reading or sending");
                 disconnect(ring, client, client.size(ring), &cause, env);
                 pool.stall_seen_ms = Some(env.now.monotonic_ms);

@@ -1,13 +1,8 @@
 //! A bulk load as one transaction, which is what redis-py makes of a pipeline, or as one value.
 //! A full cache makes room for it.
 
-use std::time::Duration;
-
-use support::resp::Value;
-
 use super::{Clients, Surge, value};
-use crate::scenarios::verdict::{Failure, LARGE_TRANSACTION, Outcome, UNDER_PRESSURE, promise};
-use crate::wait;
+use crate::scenarios::verdict::{Outcome, promise};
 
 pub fn run(clients: &mut Clients, surge: &Surge<'_>) -> Outcome {
     let is_one_value = clients.endpoints.is_cache && surge.number % 4 == 1;
@@ -21,7 +16,7 @@ pub fn run(clients: &mut Clients, surge: &Surge<'_>) -> Outcome {
     (surge.begin)();
     let replies = match count {
         1 => clients.home()?.pipeline(&commands)?,
-        _ => load(clients, &commands)?,
+        _ => clients.home()?.transaction(&commands)?,
     };
     promise!(replies.iter().all(|it| it.is("OK")), "the load replies {replies:?}");
     for key in keys.iter().step_by(1999) {
@@ -29,25 +24,4 @@ pub fn run(clients: &mut Clients, surge: &Surge<'_>) -> Outcome {
         promise!(end.is_text("") || end.is_text(&content[..1000]), "{key} ends with {end:?}");
     }
     clients.any()?.call(&delete).map(drop)
-}
-
-/// A server that cannot evict may ask for smaller transactions. A cache must take the whole one, at
-/// the latest when the other surges have ended.
-fn load(clients: &mut Clients, commands: &[String]) -> Outcome<Vec<Value>> {
-    let is_store = !clients.endpoints.is_cache;
-    let (row, part) =
-        if is_store { (LARGE_TRANSACTION, 1000) } else { (UNDER_PRESSURE, commands.len()) };
-    let mut outcome = clients.home()?.transaction(commands);
-    for seconds in [0, 2, 4, 8, 16] {
-        match outcome {
-            Err(Failure::Deviation(text)) if text.contains("exceeds its memory budget") => {
-                clients.endpoints.verdict.record("bulk", Err(Failure::Exception(row, text)));
-            }
-            _ => break,
-        }
-        wait::rest(Duration::from_secs(seconds));
-        let parts = commands.chunks(part).map(|part| clients.home()?.transaction(part));
-        outcome = parts.collect::<Outcome<Vec<_>>>().map(|replies| replies.concat());
-    }
-    outcome
 }
