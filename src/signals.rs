@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use signal_hook::consts::{SIGCHLD, SIGINT, SIGKILL, SIGSEGV, SIGTERM};
+use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGKILL, SIGSEGV, SIGTERM};
 
 pub struct Signals {
     stop: Arc<AtomicBool>,
@@ -28,6 +28,16 @@ impl Signals {
     /// Handles SIGINT, SIGTERM and SIGCHLD.
     pub fn of_stop_and_children() -> io::Result<Self> {
         Self::register(&[SIGCHLD])
+    }
+
+    /// Like [`Self::of_stop`], and also takes SIGHUP as a request to stop, unless it is ignored.
+    pub(crate) fn of_stop_and_hangup() -> io::Result<Self> {
+        if crate::sys::ignores(SIGHUP) {
+            return Self::of_stop();
+        }
+        let signals = Self::register(&[SIGHUP])?;
+        signal_hook::flag::register(SIGHUP, Arc::clone(&signals.stop))?;
+        Ok(signals)
     }
 
     fn register(others: &[c_int]) -> io::Result<Self> {

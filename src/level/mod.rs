@@ -251,6 +251,9 @@ pub enum Feature {
     LeakReports,
     /// An import stops at a lexicographic range whose result is undefined.
     CheckedLexRanges,
+    /// The cluster records the fence of a cut-over, nodes test their access to a source, and an
+    /// import stops at a JSON write that it cannot repeat.
+    CheckedImports,
     /// A database can be protected from eviction, and can have its own memory limit.
     DatabaseRules,
     /// With `plain-clients`, shards have several databases, each whole or spread.
@@ -405,6 +408,7 @@ impl Feature {
             Self::PartialReplies | Self::DrainingScripts | Self::BoundedPops => Level(6),
             Self::Redis812 | Self::ExactThrottle | Self::LargeFilters => Level(6),
             Self::CheckedLexRanges | Self::LeaderLeases => Level(6),
+            Self::CheckedImports => Level(7),
             Self::DatabaseRules | Self::ShardDatabases => Level(6),
             Self::ValuesInParts | Self::AnyRdbVersion => Level(6),
             Self::LeakReports => Level(6),

@@ -134,6 +134,8 @@ pub(super) enum Content {
     Upstreams(Box<UpstreamsSection>),
     /// Comes after the head and before any records. Since level 7.
     Reservations(crate::engine::base::reservations::Reservations),
+    /// Comes after the head and before any records. Since level 7.
+    Fence(crate::engine::state::import::Fence),
 }
 
 #[derive(Archive, Serialize)]

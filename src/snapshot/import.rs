@@ -5,7 +5,9 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::engine::Engine;
 use crate::engine::keyspace::Keyspace;
-use crate::engine::state::import::{Import, Origin, Phase, Progress, Reached, Source, Upstream};
+use crate::engine::state::import::{
+    Fence, Import, Origin, Phase, Progress, Reached, Source, Upstream,
+};
 
 use super::format::SnapshotError;
 
@@ -81,6 +83,17 @@ pub(super) fn restore_upstreams(
     let upstreams = section.upstreams.into_iter().map(upstream).collect::<Option<_>>();
     let upstreams = upstreams.ok_or(SnapshotError::Value)?;
     engine.set_import(engine.import().clone().with_upstreams(upstreams, section.is_complete));
+    Ok(())
+}
+
+pub(super) fn restore_fence(
+    engine: &mut Engine,
+    section: &rkyv::Archived<Fence>,
+) -> Result<(), SnapshotError> {
+    let fence = rkyv::deserialize::<Fence, rkyv::rancor::Failure>(section).ok();
+    let mut import = engine.import().clone();
+    import.fence = fence.filter(Fence::is_valid).ok_or(SnapshotError::Value)?;
+    engine.set_import(import);
     Ok(())
 }
 

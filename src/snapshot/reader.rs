@@ -108,6 +108,7 @@ fn restore_section(engine: &mut Engine, content: &ArchivedContent) -> Result<(),
         ArchivedContent::Subscribers(it) => subscribers::restore(&mut engine.directory, it),
         ArchivedContent::Shard(section) => shard::restore(engine, section),
         ArchivedContent::Upstreams(section) => import::restore_upstreams(engine, section),
+        ArchivedContent::Fence(section) => import::restore_fence(engine, section),
         ArchivedContent::Swaps(section) => swaps::restore(engine, section),
         ArchivedContent::LastScriptTime(time) => {
             engine.last_script_time = time.to_native();

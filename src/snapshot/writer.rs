@@ -130,6 +130,7 @@ impl Writer {
             keyspace.initial_hash_seed.map(Content::InitialHashSeed),
             (!history.is_empty()).then(|| Content::History(Box::new(*history))),
             import::upstreams(import).map(Content::Upstreams),
+            (!import.fence.nodes().is_empty()).then(|| Content::Fence(import.fence.clone())),
             safety::reservations(keyspace).map(Content::Reservations),
         ];
         optional.into_iter().flatten().for_each(|section| drop(output.push(section)));

@@ -273,6 +273,16 @@ pub fn interrupt(pid: u32) -> io::Result<()> {
     Ok(process::kill_process(child_pid(pid.cast_signed()), Signal::INT)?)
 }
 
+/// Whether this process ignores a signal, as it does with SIGHUP under `nohup`.
+pub(crate) fn ignores(signal: libc::c_int) -> bool {
+    // SAFETY: all zeros are a valid `sigaction`, and without a new action the call only fills it.
+    unsafe {
+        let mut action: libc::sigaction = std::mem::zeroed();
+        libc::sigaction(signal, std::ptr::null(), &raw mut action) == 0
+            && action.sa_sigaction == libc::SIG_IGN
+    }
+}
+
 fn child_pid(pid: i32) -> Pid {
     Pid::from_raw(pid.max(0)).expect("invariant: process ids are positive")
 }

@@ -136,7 +136,9 @@ impl Stream {
         let Some(dialler) = dialler else { return Ok(Self::Plain(socket)) };
         let mut connection = dialler.connection(host);
         while connection.is_handshaking() {
-            connection.complete_io(&mut socket).map_err(|error| match error.kind() {
+            let outcome = connection.complete_io(&mut socket);
+            let outcome = outcome.map_err(|error| or_alert(error, &mut connection, &mut socket));
+            outcome.map_err(|error| match error.kind() {
                 io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => {
                     io::Error::other(Refusal::Closed)
                 }
@@ -162,6 +164,29 @@ fn is_plaintext(error: &io::Error) -> bool {
     error.get_ref().and_then(|error| error.downcast_ref()) == Some(&not_a_record)
 }
 
+/// Whether one side has rejected the other's certificate, parameters or use of TLS.
+pub(crate) fn is_rejection(error: &io::Error) -> bool {
+    Mismatch::is(error)
+        || matches!(error.get_ref().and_then(|it| it.downcast_ref()), Some(Refusal::Tls(_)))
+}
+
+/// A server that rejects a client sends an alert and closes the connection. If a write fails first,
+/// that alert is still unread.
+fn or_alert(
+    error: io::Error,
+    connection: &mut ClientConnection,
+    socket: &mut TcpStream,
+) -> io::Error {
+    if matches!(error.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset) {
+        while connection.read_tls(socket).is_ok_and(|count| count > 0) {
+            if let Err(alert) = connection.process_new_packets() {
+                return io::Error::other(alert);
+            }
+        }
+    }
+    error
+}
+
 fn explained(error: io::Error) -> io::Error {
     error.downcast().map_or_else(|other| other, |error| io::Error::other(Refusal::Tls(error)))
 }
@@ -174,7 +199,9 @@ impl Read for Stream {
                 // Redis closes without sending `close_notify`. RESP framing already reveals a
                 // truncated reply.
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(0),
-                read => read.map_err(explained),
+                read => {
+                    read.map_err(|it| explained(or_alert(it, &mut stream.conn, &mut stream.sock)))
+                }
             },
         }
     }
@@ -184,7 +211,9 @@ impl Write for Stream {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match self {
             Self::Plain(socket) => socket.write(bytes),
-            Self::Tls(stream) => stream.write(bytes).map_err(explained),
+            Self::Tls(stream) => stream
+                .write(bytes)
+                .map_err(|it| explained(or_alert(it, &mut stream.conn, &mut stream.sock))),
         }
     }
 

@@ -34,6 +34,7 @@ use std::io;
 use std::path::PathBuf;
 
 pub use compat::Locks;
+pub(crate) use dial::is_rejection;
 pub use dial::{ClientOptions, Dialler, Stream};
 pub use expiry::Expiry;
 pub use files::Identity;

@@ -385,6 +385,30 @@ groups:
             The data is falling behind and, with replica-read-only, writes are refused. "mayfly
             status" shows the cause. To end the import, send REPLICAOF NO ONE.
 
+      - alert: MayflyImportFenced
+        expr: >-
+          max by (namespace, job, shard)
+          (mayfly_health_condition{condition="import_fenced"}) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The cut-over to {{ $labels.job }} is unfinished, and its source refuses writes
+          description: >-
+            Unless it is still running, run "mayfly import" again: with --cut-over to finish it, or
+            without to lift the fence. "mayfly status" names the source.
+
+      - alert: MayflyImportPartial
+        expr: >-
+          max by (namespace, job, shard)
+          (mayfly_health_condition{condition="import_partial"}) == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: The import into {{ $labels.job }} follows only one shard of its source
+          description: >-
+            The keys of the other shards are missing. Send REPLICAOF NO ONE, and copy all of them
+            with "mayfly import".
+
       - alert: MayflyWritesPaused
         expr: >-
           max by (namespace, job, shard) (mayfly_health_condition{condition="writes_paused"}) == 1

@@ -7,11 +7,14 @@ use std::time::Instant;
 
 use serde_json::Value as Json;
 
+use super::census;
 use super::cluster::Cluster;
 use super::options::Compare;
 use super::preflight::Way;
 use super::source::{Primary, Source};
-use super::store::{KeyCounts, Request, Store, bytes, items, key_counts, number, parse, quote};
+use super::store::{
+    KeyCounts, Request, Store, bytes, items, key_counts, number, parse, quote, sum,
+};
 use crate::cli::job::{Error, Result, count};
 use crate::client::Reply;
 
@@ -33,7 +36,7 @@ const TTL_TOLERANCE_MS: u64 = 10_000;
 const ATTEMPTS: usize = 3;
 
 pub struct Comparison {
-    depth: Compare,
+    pub depth: Compare,
     way: Way,
     /// False if the cluster's settings change the TTLs.
     has_same_ttls: bool,
@@ -50,6 +53,20 @@ impl Comparison {
         Ok(Self { depth, way, has_same_ttls, evicted: evicted(target)?, compared: 0, too_large: 0 })
     }
 
+    /// Compares whole values, but no TTLs.
+    pub fn of_values() -> Self {
+        let (depth, way) = (Compare::All, Way::Merge);
+        Self { depth, way, has_same_ttls: false, evicted: 0, compared: 0, too_large: 0 }
+    }
+
+    pub fn retry_advice(&self) -> &'static str {
+        if self.way == Way::Follow {
+            "run the command again"
+        } else {
+            "run the command again with --flush"
+        }
+    }
+
     /// `before` is a state of the source after its last write, which the cluster has reached.
     pub fn with_server(
         &mut self,
@@ -57,10 +74,16 @@ impl Comparison {
         source: &mut Source,
         before: &[Primary],
     ) -> Result {
-        let (console, found) = (target.console, key_counts(&target.infos()?));
-        let after = console.persist(|| source.primaries())?;
-        let counts = [before, &after].map(|all| key_counts(all.iter().map(|it| &it.info)));
+        let (console, mut found) = (target.console, key_counts(&target.infos()?));
+        let mut after = console.persist(|| source.primaries())?;
+        census::complete(console, source, &mut after)?;
+        let mut counts = [before, &after].map(|all| sum(all.iter().flat_map(|it| &it.listed)));
+        // SCAN can repeat a key, so its count proves nothing. Each of those keys is compared.
+        for database in before.iter().chain(&after).flat_map(|it| it.unlisted.keys()) {
+            counts.iter_mut().chain([&mut found]).for_each(|it| _ = it.remove(database));
+        }
         self.counts(target, &found, counts.each_ref())?;
+        (self.compared, self.too_large) = (0, 0);
         let limit = if self.depth == Compare::All { usize::MAX } else { SAMPLE_KEYS };
         for primary in &after {
             let mut server = source.server(console, primary);
@@ -72,7 +95,6 @@ impl Comparison {
                 self.values(server, target, database, keys)
             })?;
         }
-        self.report(target);
         Ok(())
     }
 
@@ -110,19 +132,32 @@ impl Comparison {
         database: u64,
         keys: &[Vec<u8>],
     ) -> Result {
+        self.find(source, target, database, keys, &mut |key, how| {
+            Err(differs(&format!("key {} in database {database} {how}", quote(key))))
+        })
+    }
+
+    /// Visits the keys that differ, and how.
+    pub fn find(
+        &mut self,
+        source: &mut dyn Store,
+        target: &mut Cluster<'_>,
+        database: u64,
+        keys: &[Vec<u8>],
+        visit: &mut dyn FnMut(&[u8], &str) -> Result,
+    ) -> Result {
         for keys in keys.chunks(PIPELINE_KEYS) {
             target.console.check_signals()?;
             let mut different = self.differences([source, target], database, keys)?;
             for _ in 1..ATTEMPTS {
-                if !different.is_empty() {
+                // In a merge, differences are common and stop nothing.
+                if !different.is_empty() && self.way != Way::Merge {
                     target.console.pause()?;
                     let keys: Vec<_> = different.into_iter().map(|(key, _)| key).collect();
                     different = self.differences([source, target], database, &keys)?;
                 }
             }
-            if let Some((key, how)) = different.first() {
-                return Err(differs(&format!("key {} in database {database} {how}", quote(key))));
-            }
+            different.iter().try_for_each(|(key, how)| visit(key, how))?;
         }
         Ok(())
     }
@@ -130,6 +165,10 @@ impl Comparison {
     pub fn report(&self, target: &Cluster<'_>) {
         let values = count(self.compared, "value");
         target.console.say(format!("Compared the key counts and {values}: no difference."));
+        self.report_skipped(target);
+    }
+
+    pub fn report_skipped(&self, target: &Cluster<'_>) {
         if self.too_large > 0 {
             let values = count(self.too_large, "value");
             target.console.say(format!("Warning: not enough memory to compare {values}."));

@@ -2,7 +2,8 @@
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, ErrorKind, Read};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use super::store::quote;
 use crate::cli::job::{Error, Result};
@@ -29,7 +30,7 @@ pub struct RdbFile {
 
 enum Content {
     /// It stays open, because rotation may delete it between two passes.
-    File(File),
+    File(File, PathBuf),
     Memory(Vec<u8>),
 }
 
@@ -42,6 +43,8 @@ pub struct Metadata {
     pub libraries: Vec<Vec<u8>>,
     /// It is the start of an append-only file, whose later commands are not read.
     pub is_aof: bool,
+    /// When it was saved, in Unix seconds.
+    pub created: Option<u32>,
 }
 
 impl RdbFile {
@@ -52,7 +55,7 @@ impl RdbFile {
             false => Err(io::Error::other("it is not a regular file")),
         });
         let file = file.map_err(|error| Error::Failed(format!("{name}: {error}")))?;
-        Ok(Self { name, content: Content::File(file), slots: SlotSet::all() })
+        Ok(Self { name, content: Content::File(file, path), slots: SlotSet::all() })
     }
 
     pub fn in_memory(name: String, bytes: Vec<u8>) -> Self {
@@ -63,9 +66,15 @@ impl RdbFile {
         Self { slots, ..self }
     }
 
+    /// Its path, and when it was last modified.
+    pub fn on_disk(&self) -> Option<(&Path, SystemTime)> {
+        let Content::File(file, path) = &self.content else { return None };
+        Some((path, file.metadata().ok()?.modified().ok()?))
+    }
+
     fn reader(&self) -> Result<FileReader<Input<'_>>> {
         Ok(FileReader::new(Input(match &self.content {
-            Content::File(file) => {
+            Content::File(file, _) => {
                 io::Seek::rewind(&mut &*file).map_err(|error| self.error(&error))?;
                 Box::new(BufReader::with_capacity(READ_BYTES, file))
             }
@@ -124,6 +133,7 @@ fn read(
                     Some(spread) => layout = Layout::plain(spread),
                     None => return Ok(Err(FileError::Damaged)),
                 },
+                b"ctime" => found.created = String::from_utf8_lossy(&value).parse().ok(),
                 b"aof-base" => found.is_aof = value == b"1",
                 _ => {}
             },

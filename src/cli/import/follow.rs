@@ -12,13 +12,16 @@ use indicatif::HumanBytes;
 
 use super::cluster::{Cluster, check_empty, followed, importing};
 use super::compare::Comparison;
-use super::options::{Compare, ImportTask};
+use super::fence::{self, FENCED, Fence};
+use super::options::ImportTask;
 use super::preflight::{self, Way};
-use super::source::{FENCED, Primary, Source};
+use super::source::{Primary, Source};
 use super::store::{key_counts, total};
+use super::{access, verify};
 use crate::cli::job::console::Wait;
 use crate::cli::job::{Error, Result, count};
 use crate::config::HostPort;
+use crate::level::Feature;
 use crate::node::overview::{Info, part};
 use crate::shard::SlotSet;
 
@@ -37,7 +40,7 @@ pub fn finish_cut_over(target: &mut Cluster<'_>) -> Result<bool> {
         return Ok(false);
     }
     let console = target.console;
-    console.say("Plan: finish a cut-over that was interrupted. The shards have all the data.");
+    console.say("Plan: finish a cut-over that was interrupted. The cluster has all the data.");
     if console.confirm("Continue?")? {
         open(target)?;
     }
@@ -47,6 +50,7 @@ pub fn finish_cut_over(target: &mut Cluster<'_>) -> Result<bool> {
 pub fn run(
     target: &mut Cluster<'_>,
     source: &mut Source,
+    fence: &mut Fence,
     primaries: &[Primary],
     task: &ImportTask,
 ) -> Result {
@@ -59,15 +63,27 @@ pub fn run(
         let inventory = preflight::sample(target, source, primaries)?;
         preflight::check(target, &inventory, Way::Follow, task.ignores_size)?;
     }
+    // Shards find their primaries by themselves.
+    let address =
+        if target.is_sharded() { &source.given } else { &primaries[0].group.primary }.clone();
+    for &shard in &to_start {
+        let own = primaries.iter().filter(|it| it.group.slots.overlaps(&target.shards()[shard].1));
+        let addresses = BTreeSet::from_iter(own.map(|it| &*it.group.primary).chain([&*address]));
+        access::check(target, shard, &Vec::from_iter(addresses), task)?;
+    }
     show_plan(target, task, &to_start);
     let changes_something = task.cuts_over || !to_start.is_empty();
     if (changes_something || console.is_dry_run()) && !console.confirm("Continue?")? {
         return Ok(());
     }
-    // Shards find their primaries by themselves.
-    let address = if target.is_sharded() { &source.given } else { &primaries[0].group.primary };
-    start(target, address, task, &to_start)?;
-    catch_up(target, || source.primaries())?;
+    let outcome = start(target, &address, task, &to_start)
+        .and_then(|()| catch_up(target, |_| source.primaries()));
+    if let Err(Error::Failed(_)) = outcome {
+        cancel_if_unchanged(target, &shards).unwrap_or_else(|why| {
+            console.say(format!("Warning: the cluster may still refuse writes: {why}."));
+        });
+    }
+    outcome?;
     if !task.cuts_over {
         console.say(
             "The nodes have caught up, and keep following the source. Clients can read from them, \
@@ -75,11 +91,29 @@ pub fn run(
         );
         return Ok(());
     }
-    let outcome = drain(target, source, task);
-    source.unfence_if_failed(console, outcome)?;
+    drain(target, source, fence, task)?;
+    let is_fenced = fence.keep() || task.fences;
     open(target)?;
-    if task.fences {
+    if is_fenced {
         console.say(FENCED);
+    }
+    Ok(())
+}
+
+/// Ends an import that this run has started, unless it has begun to replace the data.
+fn cancel_if_unchanged(target: &mut Cluster<'_>, before: &Shards) -> Result {
+    let is_new = before.iter().all(|(_, it)| it.get("import_state").is_none());
+    if is_new
+        && target.infos()?.iter().all(|it| it.number("import_commands").is_none_or(|it| it == 0))
+    {
+        target.call_all(&[b"RAFT.IMPORT", b"STOP"])?;
+        target
+            .console
+            .say("No data has arrived. The import is cancelled, and the cluster accepts writes.");
+    } else {
+        target
+            .console
+            .say("To abandon the import and accept writes, send REPLICAOF NO ONE to each shard.");
     }
     Ok(())
 }
@@ -207,12 +241,12 @@ fn distance(shards: &Shards, primaries: &[Primary]) -> Result<Distance> {
 /// Waits until the shards have reached a sample of the primaries before the next one is due.
 fn catch_up(
     target: &mut Cluster<'_>,
-    mut sample: impl FnMut() -> Result<Vec<Primary>>,
+    mut sample: impl FnMut(&mut Cluster<'_>) -> Result<Vec<Primary>>,
 ) -> Result<Vec<Primary>> {
     let (console, mut wait, mut last) = (target.console, Wait::default(), None);
     loop {
         let recent = last.take().filter(|(_, at): &(_, Instant)| at.elapsed() < SAMPLE_INTERVAL);
-        let sampled = recent.map_or_else(|| Ok((sample()?, Instant::now())), Ok);
+        let sampled = recent.map_or_else(|| Ok((sample(target)?, Instant::now())), Ok);
         console.pause()?;
         let seen = sampled.and_then(|(primaries, at)| {
             let shards = read_shards(target)?;
@@ -238,20 +272,24 @@ fn catch_up(
 }
 
 /// Waits until the shards have the last write of the source, and compares them with it.
-fn drain(target: &mut Cluster<'_>, source: &mut Source, task: &ImportTask) -> Result {
-    let last = catch_up(target, || source.final_state(task))?;
+fn drain(
+    target: &mut Cluster<'_>,
+    source: &mut Source,
+    fence: &mut Fence,
+    task: &ImportTask,
+) -> Result {
+    let last = catch_up(target, |target| fence.final_state(target, source, task))?;
     target.console.persist(|| source.libraries(&last))?;
-    match task.compare {
-        Compare::None => Ok(()),
-        depth => Comparison::new(target, depth, Way::Follow)?.with_server(target, source, &last),
-    }
+    let comparison = Comparison::new(target, task.compare, Way::Follow)?;
+    verify::run(target, source, &last, comparison, task)
 }
 
 /// Precondition: all shards have all their data.
 fn open(target: &mut Cluster<'_>) -> Result {
-    if target.is_sharded() {
+    if target.is_sharded() || target.level.has(Feature::CheckedImports) {
         target.call_all(&[b"RAFT.IMPORT", b"COMPLETE"])?;
     }
+    fence::forget(target, None)?;
     target.call_all(&[b"RAFT.IMPORT", b"STOP"])?;
     let keys = count(total(&key_counts(&target.infos()?)), "key");
     let whom = if target.is_sharded() { "shards" } else { "nodes" };
@@ -269,7 +307,8 @@ mod tests {
     fn primary(slots: &str, replid: &str, offset: u64) -> Primary {
         let (slots, primary) = (slots.parse().unwrap(), format!("{replid}:1"));
         let group = Group { slots, primary, replicas: Vec::new(), is_own: true };
-        Primary { group, replid: replid.to_owned(), offset, info: Info::default() }
+        let (info, listed, unlisted) = Default::default();
+        Primary { group, replid: replid.to_owned(), offset, info, listed, unlisted }
     }
 
     fn shard(fields: &str) -> Shards {

@@ -1,20 +1,21 @@
 //! Imports or restores RDB files. They are read completely before the first write, so a file that
 //! is corrupt or too large changes nothing.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 
+use super::age::Age;
 use super::cluster::Cluster;
 use super::compare::{Comparison, SAMPLE_KEYS};
 use super::files::{Metadata, RdbFile, Visit, has_expiring_elements};
-use super::options::{Compare, Existing, ImportTask};
+use super::options::{Compare, Existing, ImportTask, Selection};
 use super::preflight::{self, Inventory, Way, check_database};
-use super::store::{BATCH_KEYS, Scratch, Store, items, key_counts, number, quote, total};
+use super::store::{BATCH_KEYS, KeySet, Scratch, Store, items, key_counts, number, quote, total};
 use super::writer::{TEMPORARY_PREFIX, Writer};
 use crate::cli::job::{Error, Result, count};
 use crate::cli::shard::ranges;
 use crate::client::Reply;
 use crate::engine::base::slot::key_slot;
-use crate::engine::keyspace::digest_of;
+use crate::engine::export::rdb::file::Part;
 use crate::glob::glob_match;
 use crate::level::{Feature, Level};
 use crate::node::overview::Info;
@@ -25,7 +26,7 @@ use crate::shard::{SLOT_COUNT, SlotSet};
 const GAP_SLOTS_MIN: usize = 100;
 
 pub fn import(target: &mut Cluster<'_>, files: &[RdbFile], task: &ImportTask) -> Result {
-    let (console, keys) = (target.console, Keys::new(target, files, &[]));
+    let (console, keys) = (target.console, Keys::new(target, files, Selection::default()));
     let plan = Plan::make(target, &keys, Existing::Flush)?;
     plan.check_complete(target, task.is_partial)?;
     preflight::check(target, &plan.inventory, Way::Replace, task.ignores_size)?;
@@ -43,49 +44,78 @@ pub fn import(target: &mut Cluster<'_>, files: &[RdbFile], task: &ImportTask) ->
         let found = key_counts(&target.infos()?);
         comparison.counts(target, &found, [&plan.inventory.keys; 2])?;
         let step = if task.compare == Compare::All { 1 } else { written / SAMPLE_KEYS as u64 };
-        keys.compare(target, &mut comparison, step.max(1))?;
+        let mut position = 0u64;
+        let is_sampled = &mut |_: &Part| {
+            position += 1;
+            position.is_multiple_of(step.max(1))
+        };
+        keys.decode(target, is_sampled, &mut |scratch, target, database, keys| {
+            comparison.values(scratch, target, database, keys)
+        })?;
+        if let Some(why) = plan.ages.iter().find_map(Age::why_outdated).filter(|_| !task.is_partial)
+        {
+            return Err(Error::Failed(format!("{why}; then {}", comparison.retry_advice())));
+        }
+        comparison.report(target);
     }
     console.say(format!("Done. Imported {}.", count(written, "key")));
     Ok(())
 }
 
+/// Takes some keys of one database, and an engine that has their values.
+type VisitDecoded<'v> =
+    &'v mut dyn FnMut(&mut Scratch, &mut Cluster<'_>, u64, &[Vec<u8>]) -> Result;
+
 /// The keys to take from some files.
 pub struct Keys<'a> {
     files: &'a [RdbFile],
-    /// Empty for all keys.
-    patterns: &'a [Vec<u8>],
+    selection: Selection,
     level: Level,
     /// Keys that have expired by then are left out.
     now_ms: Millis,
 }
 
 impl<'a> Keys<'a> {
-    pub fn new(target: &Cluster<'_>, files: &'a [RdbFile], patterns: &'a [Vec<u8>]) -> Self {
-        Self { files, patterns, level: target.level, now_ms: target.now_ms() }
+    pub fn new(target: &Cluster<'_>, files: &'a [RdbFile], selection: Selection) -> Self {
+        Self { files, selection, level: target.level, now_ms: target.now_ms() }
     }
 
+    /// Visits the selected keys, with the names and databases that they get in the cluster.
     fn read(&self, file: &RdbFile, visit: Visit<'_>) -> Result<Metadata> {
-        file.read(self.level, &mut |part, is_last| {
+        let Selection { patterns, from_database, to_database, prefix } = &self.selection;
+        file.read(self.level, &mut |mut part, is_last| {
             let is_wanted = part.deadline_ms.is_none_or(|it| it > self.now_ms)
                 && !part.key.starts_with(TEMPORARY_PREFIX.as_bytes())
-                && (self.patterns.is_empty()
-                    || self.patterns.iter().any(|it| glob_match(it, &part.key)));
-            if is_wanted { visit(part, is_last) } else { Ok(()) }
+                && from_database.is_none_or(|it| it == part.database)
+                && (patterns.is_empty() || patterns.iter().any(|it| glob_match(it, &part.key)));
+            if !is_wanted {
+                return Ok(());
+            }
+            part.database = to_database.unwrap_or(part.database);
+            part.key.splice(..0, prefix.iter().copied());
+            visit(part, is_last)
         })
     }
 
-    /// Compares one in `step` keys with the cluster.
-    fn compare(&self, target: &mut Cluster<'_>, comparison: &mut Comparison, step: u64) -> Result {
+    /// Decodes the keys whose first parts `wants` accepts, a few at a time.
+    pub fn decode(
+        &self,
+        target: &mut Cluster<'_>,
+        wants: &mut dyn FnMut(&Part) -> bool,
+        visit: VisitDecoded<'_>,
+    ) -> Result {
         let mut scratch = Scratch::new(self.level, self.now_ms);
-        let (mut database, mut batch, mut position) = (0, Vec::new(), 0u64);
+        let (mut database, mut batch, mut is_wanted) = (0, Vec::new(), false);
         let mut flush = |scratch: &mut Scratch, database, batch: Vec<Vec<u8>>| {
             scratch.set_time(target.now_ms());
-            comparison.values(scratch, target, database, &batch)
+            visit(scratch, target, database, &batch)
         };
         for file in self.files {
             self.read(file, &mut |part, _| {
-                position += u64::from(!part.goes_on);
-                if !position.is_multiple_of(step) {
+                if !part.goes_on {
+                    is_wanted = wants(&part);
+                }
+                if !is_wanted {
                     return Ok(());
                 }
                 if !part.goes_on {
@@ -98,9 +128,7 @@ impl<'a> Keys<'a> {
                 scratch.load(&part).map(drop)
             })?;
         }
-        flush(&mut scratch, database, batch)?;
-        comparison.report(target);
-        Ok(())
+        flush(&mut scratch, database, batch)
     }
 }
 
@@ -109,6 +137,9 @@ pub struct Plan {
     pub inventory: Inventory,
     /// How many of the keys the cluster has.
     pub existing: u64,
+    /// In a dry run, those of them that would be left alone.
+    pub kept: KeySet,
+    ages: Vec<Age>,
     /// The code of each function library, by name.
     pub libraries: BTreeMap<Vec<u8>, Vec<u8>>,
     /// The time and the highest fencing token, if backups are restored completely.
@@ -130,7 +161,7 @@ impl Plan {
         let (mut plan, databases) = (Self::default(), target.databases());
         plan.inventory.layout = target.layout;
         let mut scratch = Scratch::new(keys.level, keys.now_ms);
-        let (mut seen, mut occupied) = (HashSet::new(), vec![false; SLOT_COUNT.into()]);
+        let (mut seen, mut occupied) = (KeySet::default(), vec![false; SLOT_COUNT.into()]);
         let mut covered = Some(SlotSet::default());
         let may_overlap =
             keys.files.iter().map(|it| it.slots.len()).sum::<usize>() > occupied.len();
@@ -145,14 +176,14 @@ impl Plan {
                 if !is_last {
                     return Ok(());
                 }
-                if may_overlap && !seen.insert(digest_of(&(database, &part.key))) {
+                if may_overlap && !seen.insert(database, &part.key) {
                     return Err(Error::Failed(format!(
                         "key {} is in {} and in another file; name only the files of one export",
                         quote(&part.key),
                         file.name
                     )));
                 }
-                occupied[usize::from(key_slot(&part.key))] = true;
+                occupied[usize::from(key_slot(&part.key[keys.selection.prefix.len()..]))] = true;
                 if batch.len() >= BATCH_KEYS
                     || batch.last().is_some_and(|it| it.database != database)
                 {
@@ -167,7 +198,12 @@ impl Plan {
             if metadata.is_aof {
                 plan.omissions.push(format!("{}: {AOF}", file.name));
             }
-            if keys.patterns.is_empty() {
+            if let Some(age) = Age::of(file, &metadata) {
+                target.console.say(format!("  {}", age.describe()));
+                plan.omissions.extend(age.why_outdated());
+                plan.ages.push(age);
+            }
+            if keys.selection == Selection::default() {
                 plan.add_metadata(metadata, &mut scratch)?;
             }
         }
@@ -210,6 +246,8 @@ impl Plan {
                 count.persistent += u64::from(!can_expire);
                 inventory.add(*database, key, *bytes, number(&old).unwrap_or(0));
                 inventory.largest_key = inventory.largest_key.max(*bytes);
+            } else if target.console.is_dry_run() {
+                self.kept.insert(*database, key);
             }
         }
         Ok(())
@@ -249,14 +287,14 @@ impl Plan {
         Ok(false)
     }
 
-    /// Returns how many keys were written, and how many were left alone.
+    /// Returns how many keys were written, and those that were left alone.
     pub fn run(
         &self,
         target: &mut Cluster<'_>,
         keys: &Keys<'_>,
         existing: Existing,
         deletes_first: bool,
-    ) -> Result<(u64, u64)> {
+    ) -> Result<(u64, KeySet)> {
         let skipped = if existing == Existing::Keep { self.existing } else { 0 };
         let mut writer = Writer::begin(target, existing, total(&self.inventory.keys) + skipped)?;
         writer.deletes_first = deletes_first;
@@ -274,7 +312,7 @@ impl Plan {
                     .call(shard, &[b"RAFT.SETTING", b"BACKUP", b"RESTORED", &time, &token])?;
             }
         }
-        Ok((writer.written, writer.kept))
+        Ok((writer.written, std::mem::take(&mut writer.kept)))
     }
 }
 

@@ -9,14 +9,21 @@
 //! | `scan` | Importing by SCAN and DUMP |
 //! | `load` | Importing or restoring RDB files |
 //! | `backups` | Finding and choosing backups |
-//! | `preflight`, `compare` | The checks before and after each of those |
+//! | `preflight`, `access` | Checking the data and the nodes' connection beforehand |
+//! | `verify`, `compare` | Checking that a server has not changed, and that the copy is complete |
+//! | `census`, `age` | Which databases a server has, and whether a file is current |
+//! | `fence` | Making the source refuse writes during a cut-over |
 //! | `source`, `files` | Reading a server, and reading files |
 //! | `cluster`, `writer` | Reaching the cluster, and writing keys to it |
 //! | `store` | Pipelines of requests, and an engine in this process that runs them too |
 
+mod access;
+mod age;
 pub mod backups;
+mod census;
 pub mod cluster;
-mod compare;
+pub mod compare;
+mod fence;
 pub mod files;
 mod follow;
 pub mod load;
@@ -25,11 +32,13 @@ pub mod preflight;
 mod scan;
 mod source;
 pub mod store;
+mod verify;
 mod writer;
 
 use indicatif::HumanBytes;
 
 use self::cluster::Cluster;
+use self::fence::Fence;
 use self::options::{ImportSource, ImportTask};
 use self::source::{Primary, Source};
 use crate::cli::job::console::Console;
@@ -44,7 +53,9 @@ pub fn run(job: &Job, task: &ImportTask) -> Result {
         ImportSource::Server(address) => address,
         ImportSource::Files(paths) => {
             let files = backups::choose(paths, None)?;
-            return load::import(&mut Cluster::find(console, links)?, &files, task);
+            let target = &mut Cluster::find(console, links)?;
+            Fence::recorded(target)?.check_source(|_| false)?;
+            return load::import(target, &files, task);
         }
     };
     let source = &mut Source::new(address, task, links.timeout());
@@ -52,28 +63,64 @@ pub fn run(job: &Job, task: &ImportTask) -> Result {
     if follow::finish_cut_over(target)? {
         return Ok(());
     }
-    let primaries = console.persist(|| source.primaries())?;
+    let fence = &mut Fence::recorded(target)?;
+    fence.resume(target, source, task)?;
+    let outcome = from_server(target, source, fence, task);
+    if outcome.is_err() && !console.is_dry_run() {
+        fence.lift(target, source).unwrap_or_else(|why| console.say(format!("Warning: {why}.")));
+    }
+    outcome
+}
+
+fn from_server(
+    target: &mut Cluster<'_>,
+    source: &mut Source,
+    fence: &mut Fence,
+    task: &ImportTask,
+) -> Result {
+    let console = target.console;
+    let mut primaries = console.persist(|| source.primaries())?;
+    census::complete(console, source, &mut primaries)?;
     show_source(console, &primaries);
     check_role(&primaries, task)?;
-    console.persist(|| source.libraries(&primaries))?;
+    if task.fences {
+        console.persist(|| fence::check_access(source, &primaries))?;
+    }
+    let knows_libraries = console.persist(|| source.libraries(&primaries))?.is_some();
     let why_scan = match () {
         () if task.scans => "you have asked for it",
         () if primaries.len() > 1 && !target.is_sharded() => {
             "an unsharded cluster can follow only one primary"
         }
-        () if !console.persist(|| source.allows_psync(&primaries[0]))? => {
+        () if !console.persist(|| source.allows_psync(&primaries))? => {
             "the source does not allow PSYNC"
         }
-        () => return follow::run(target, source, &primaries, task),
+        () => {
+            if !knows_libraries {
+                console.say(
+                    "Warning: the source does not allow FUNCTION LIST; libraries are not checked.",
+                );
+            }
+            return follow::run(target, source, fence, &primaries, task);
+        }
     };
     console.say(format!("Using SCAN and DUMP, because {why_scan}."));
-    scan::run(target, source, &primaries, task)
+    if !knows_libraries {
+        let why = "cannot read the source's function libraries";
+        if !task.is_partial {
+            let advice = "give its user +function|list, or add --partial to copy only the keys";
+            return Err(Error::Failed(format!("{why}; {advice}")));
+        }
+        console.say(format!("Warning: {why}, so they are not copied."));
+    }
+    scan::run(target, source, fence, &primaries, task)
 }
 
 fn show_source(console: &Console<'_>, primaries: &[Primary]) {
     let mut rows = vec![["PRIMARY", "KEYS", "MEMORY", "SLOTS"].map(str::to_owned)];
     rows.extend(primaries.iter().map(|it| {
-        let bytes = HumanBytes(it.info.number("used_memory").unwrap_or(0)).to_string();
+        let bytes =
+            it.info.number("used_memory").map_or("-".into(), |it| HumanBytes(it).to_string());
         [it.group.primary.clone(), it.keys().to_string(), bytes, ranges(&it.group.slots)]
     }));
     console.say("The source:");
@@ -86,7 +133,7 @@ fn show_source(console: &Console<'_>, primaries: &[Primary]) {
 /// Fencing a replica would not stop the writes.
 fn check_role(primaries: &[Primary], task: &ImportTask) -> Result {
     match primaries.iter().find_map(Primary::replica_of) {
-        Some(primary) if task.cuts_over && task.fences => Err(Error::Failed(format!(
+        Some(primary) if task.fences => Err(Error::Failed(format!(
             "cannot cut over from a replica, because its primary would keep taking writes; run \
              this command with {primary} as the source"
         ))),

@@ -21,7 +21,7 @@ pub struct ImportTask {
     pub password: String,
     pub tls: Option<Dialler>,
     pub cuts_over: bool,
-    /// Whether the cut-over makes the source refuse writes.
+    /// Whether there is a cut-over that makes the source refuse writes.
     pub fences: bool,
     pub scans: bool,
     pub compare: Compare,
@@ -56,6 +56,16 @@ pub enum Existing {
     Flush,
 }
 
+/// Which keys of some files are taken, and where they go. The default is all, to where they were.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Selection {
+    /// Empty for all names.
+    pub patterns: Vec<Vec<u8>>,
+    pub from_database: Option<u64>,
+    pub to_database: Option<u64>,
+    pub prefix: Vec<u8>,
+}
+
 impl ImportTask {
     pub fn existing(&self) -> Existing {
         if self.flushes { Existing::Flush } else { Existing::Replace }
@@ -70,11 +80,15 @@ pub fn command() -> clap::Command {
         )),
         flag("source-tls").help(
             "Connect to the source with TLS; implied by each of the options below. For PSYNC, the \
-             nodes also need tls-replication yes",
+             nodes also need tls-replication yes and tls-ca-cert-file",
         ),
         option("source-cacert", "file").help("Trust this CA certificate [default: system CAs]"),
-        option("source-cert", "file").help("Present this client certificate"),
-        option("source-key", "file").help("Read the private key for --source-cert from this file"),
+        option("source-cert", "file")
+            .requires("source-key")
+            .help("Present this client certificate"),
+        option("source-key", "file")
+            .requires("source-cert")
+            .help("Read the private key for --source-cert from this file"),
     ];
     let command = clap::Command::new("import")
     .about("Copy a Redis or Valkey server, cluster or set of RDB files, and verify the copy")
@@ -112,7 +126,8 @@ pub fn command() -> clap::Command {
 pub fn data_options() -> [Arg; 3] {
     [
         flag("flush").help("Delete all keys in the cluster first"),
-        flag("partial").help("Accept files that hold only a part of a cluster's data"),
+        flag("partial")
+            .help("Accept a source that is outdated, or provides only a part of the data"),
         flag("ignore-size").help("Continue even if the data seems too large for the cluster"),
     ]
 }
@@ -134,7 +149,7 @@ pub fn task(matches: &ArgMatches) -> Result<ImportTask, Invalid> {
         password: password.unwrap_or_default(),
         tls: uses_tls.then(|| Dialler::load(&options)).transpose().map_err(ConfigError::from)?,
         cuts_over: matches.get_flag("cut-over"),
-        fences: !matches.get_flag("writers-stopped"),
+        fences: matches.get_flag("cut-over") && !matches.get_flag("writers-stopped"),
         scans: matches.get_flag("scan"),
         compare: match text("compare").as_deref() {
             Some("all") => Compare::All,

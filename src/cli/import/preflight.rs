@@ -11,7 +11,7 @@ use super::cluster::{Cluster, importing};
 use super::files::split;
 use super::scan::dump;
 use super::source::{Primary, Server, Source};
-use super::store::{KeyCounts, Scratch, key_counts, total};
+use super::store::{KeyCounts, Scratch, sum, total};
 use crate::cli::job::{Error, Result, count};
 use crate::engine::base::pools::Pools;
 use crate::engine::base::rdb::OVERSIZED_BYTES;
@@ -91,7 +91,7 @@ impl Inventory {
     /// Divides these bytes among the databases of a primary, by their numbers of keys.
     fn add_unmeasured(&mut self, primary: &Primary, bytes: u64) {
         let mut spread = bytes;
-        for (database, keys) in key_counts([&primary.info]) {
+        for (database, keys) in primary.counts() {
             if let Some(slot) = self.layout.imported_whole_slot(database) {
                 let share = bytes / primary.keys() * keys.all;
                 self.bytes.add(slot, share);
@@ -279,16 +279,16 @@ pub fn check_database(database: u64, databases: u64) -> Result {
 pub fn sample(target: &Cluster<'_>, source: &mut Source, all: &[Primary]) -> Result<Inventory> {
     let console = target.console;
     let mut scratch = Scratch::new(target.level, target.now_ms());
-    for code in console.persist(|| source.libraries(all))? {
+    for code in console.persist(|| source.libraries(all))?.unwrap_or_default() {
         scratch.load_library(&code)?;
     }
-    let keys = key_counts(all.iter().map(|it| &it.info));
+    let keys = sum(&Vec::from_iter(all.iter().map(Primary::counts)));
     let mut inventory =
         Inventory { layout: target.layout, keys, is_estimate: true, ..Inventory::default() };
     for primary in all {
         let (mut server, mut sample) = (source.server(console, primary), Sample::new(SAMPLE));
         if server.allows_reads()? {
-            for database in key_counts([&primary.info]).into_keys() {
+            for database in primary.counts().into_keys() {
                 let sizes = sample.take(&mut server, database, &mut |server, keys| {
                     decode(target, server, database, keys, &mut scratch)
                 })?;

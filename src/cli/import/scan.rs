@@ -2,12 +2,14 @@
 
 use super::cluster::Cluster;
 use super::compare::Comparison;
+use super::fence::{self, FENCED, Fence};
 use super::files::split;
-use super::options::{Compare, ImportTask};
+use super::options::ImportTask;
 use super::preflight::{self, Way};
-use super::source::{Primary, Server, Source};
+use super::source::{Primary, READER_RULES, Server, Source};
 use super::store::{BATCH_KEYS, Request, Store, key_counts, number, quote, total};
 use super::writer::Writer;
+use super::{census, verify};
 use crate::cli::job::{Error, Result, count};
 use crate::client::Reply;
 use crate::engine::export::rdb::file::Part;
@@ -19,12 +21,16 @@ const DUMP_BYTES: usize = 1 << 20;
 pub fn run(
     target: &mut Cluster<'_>,
     source: &mut Source,
+    fence: &mut Fence,
     primaries: &[Primary],
     task: &ImportTask,
 ) -> Result {
-    let (console, fences) = (target.console, task.cuts_over && task.fences);
-    if !source.server(console, &primaries[0]).allows_reads()? {
-        return Err(Error::Failed("the source does not allow SCAN and DUMP".to_owned()));
+    let (console, fences) = (target.console, task.fences);
+    for primary in primaries {
+        if !source.server(console, primary).allows_reads()? {
+            let why = "the source does not allow SCAN and DUMP";
+            return Err(Error::Failed(format!("{why}; its user needs {READER_RULES}")));
+        }
     }
     let inventory = preflight::sample(target, source, primaries)?;
     preflight::check(target, &inventory, Way::Replace, task.ignores_size)?;
@@ -42,25 +48,30 @@ pub fn run(
     if !console.confirm("Continue?")? {
         return Ok(());
     }
-    let outcome = copy(target, source, task);
-    source.unfence_if_failed(console, outcome)?;
+    copy(target, source, fence, task)?;
+    fence::forget(target, None)?;
+    let is_fenced = fence.keep() || fences;
     let keys = count(total(&key_counts(&target.infos()?)), "key");
     console.say(format!("Done. The cluster has {keys}; point your clients at it."));
-    if fences {
-        console.say(super::source::FENCED);
+    if is_fenced {
+        console.say(FENCED);
     }
     Ok(())
 }
 
-fn copy(target: &mut Cluster<'_>, source: &mut Source, task: &ImportTask) -> Result {
+fn copy(
+    target: &mut Cluster<'_>,
+    source: &mut Source,
+    fence: &mut Fence,
+    task: &ImportTask,
+) -> Result {
     let console = target.console;
-    let before = console.persist(|| source.final_state(task))?;
-    let writes = console.persist(|| source.writes(&before))?;
-    let counts = key_counts(before.iter().map(|it| &it.info));
-    let mut comparison = Comparison::new(target, task.compare, Way::Replace)?;
-    let (level, mut writer) =
-        (target.level, Writer::begin(target, task.existing(), total(&counts))?);
-    for code in console.persist(|| source.libraries(&before))? {
+    let mut before = console.persist(|| fence.final_state(target, source, task))?;
+    census::complete(console, source, &mut before)?;
+    let keys = before.iter().map(Primary::keys).sum();
+    let comparison = Comparison::new(target, task.compare, Way::Replace)?;
+    let (level, mut writer) = (target.level, Writer::begin(target, task.existing(), keys)?);
+    for code in console.persist(|| source.libraries(&before))?.unwrap_or_default() {
         writer.load_library(&code)?;
     }
     for primary in &before {
@@ -73,14 +84,7 @@ fn copy(target: &mut Cluster<'_>, source: &mut Source, task: &ImportTask) -> Res
         })?;
     }
     drop(writer);
-    if task.compare == Compare::None {
-        return Ok(());
-    }
-    if console.persist(|| source.writes(&before))? != writes {
-        let advice = "stop its writers, and run the command again with --flush";
-        return Err(Error::Failed(format!("the source took writes during the copy; {advice}")));
-    }
-    comparison.with_server(target, source, &before)
+    verify::run(target, source, &before, comparison, task)
 }
 
 /// Reads the values of the first few `keys`, and advances past them. Keys that have expired are

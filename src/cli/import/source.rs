@@ -1,28 +1,22 @@
-//! What the tool reads from the source of an import, and how it stops the writes there.
+//! What the tool reads from the source of an import.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::cluster::followed;
 use super::options::ImportTask;
-use super::store::{Request, Store, key_counts, total};
+use super::store::{KeyCounts, Request, Store, key_counts, sum, total};
 use crate::cli::job::console::Console;
 use crate::cli::job::{Error, Result};
 use crate::client::{Reply, encode};
 use crate::config::HostPort;
-use crate::engine::command::{lookup, spec};
 use crate::error_code::ErrorCode;
 use crate::node::import::sample::{self, Problem, Sampled};
 use crate::node::import::topology::{Access, Group, SourceError, SourceNode, Topology};
-use crate::node::overview::{Info, part};
+use crate::node::overview::Info;
 
-/// A primary with these settings answers every write with NOREPLICAS. Unlike CLIENT PAUSE, that
-/// does not end by itself, and so lets no write through later.
-const FENCE: [(&str, &str); 2] =
-    [("min-replicas-to-write", "1000000"), ("min-replicas-max-lag", "10")];
-
-pub const FENCED: &str =
-    "The source refuses writes until it restarts, or you reset min-replicas-to-write on its nodes.";
+/// The ACL rules for reading a source.
+pub const READER_RULES: &str = "~* +@read +@connection +info";
 
 pub struct Source {
     /// The node that the operator has named.
@@ -33,8 +27,6 @@ pub struct Source {
     /// The given node, and all that a primary has listed.
     pub members: BTreeSet<String>,
     connections: BTreeMap<String, SourceNode>,
-    /// The settings that [`FENCE`] has replaced, by address.
-    fenced: BTreeMap<String, Vec<(&'static str, Vec<u8>)>>,
 }
 
 /// A primary, by its own account.
@@ -43,11 +35,27 @@ pub struct Primary {
     pub replid: String,
     pub offset: u64,
     pub info: Info,
+    /// The key counts in its INFO, or `None` if that has no current ones.
+    pub listed: Option<KeyCounts>,
+    /// The other databases that have keys, as [`super::census`] has counted them.
+    pub unlisted: KeyCounts,
 }
 
 impl Primary {
     pub fn keys(&self) -> u64 {
-        total(&key_counts([&self.info]))
+        total(&self.counts())
+    }
+
+    pub fn counts(&self) -> KeyCounts {
+        sum(self.listed.iter().chain([&self.unlisted]))
+    }
+
+    pub fn is_kvrocks(&self) -> bool {
+        self.info.get("kvrocks_version").is_some()
+    }
+
+    fn major_version(&self) -> Option<u32> {
+        self.info.text("redis_version").split('.').next()?.parse().ok()
     }
 
     /// The address that a standalone server replicates from.
@@ -77,9 +85,12 @@ impl Server<'_> {
         Ok(!self.ask(0, &requests)?.iter().any(is_refusal))
     }
 
-    /// Visits up to `limit` keys of each database. A key may come twice.
+    /// Visits up to `limit` keys of each database, and all if there is no count to vouch for the
+    /// others. A key may come twice.
     pub fn scan(&mut self, limit: usize, visit: VisitKeys<'_>) -> Result {
-        key_counts([&self.primary.info]).into_keys().try_for_each(|database| {
+        self.primary.counts().into_keys().try_for_each(|database| {
+            let limit =
+                if self.primary.unlisted.contains_key(&database) { usize::MAX } else { limit };
             sample::scan(self, database, limit, &mut |it, keys| visit(it, database, keys))
         })
     }
@@ -110,11 +121,25 @@ fn is_permanent(code: ErrorCode) -> bool {
     code.is_denial() || code == ErrorCode::UnknownCommand
 }
 
-fn classify(SourceError { message: why, code }: SourceError) -> Error {
-    match code.is_some_and(is_permanent) {
-        true => Error::Failed(format!("{why}; check --source-user and --source-pass")),
-        false => Error::Pending(why),
-    }
+fn classify(SourceError { message: why, code, is_tls }: SourceError) -> Error {
+    Error::Failed(match code {
+        _ if is_tls => {
+            format!("{why}; check --source-tls, --source-cacert, --source-cert and --source-key")
+        }
+        Some(ErrorCode::NoPerm) => {
+            let rule = missing_rule(&why).map(|it| format!(" {it}")).unwrap_or_default();
+            format!("{why}; that user needs {READER_RULES}{rule}")
+        }
+        Some(code) if code.is_denial() => format!("{why}; check --source-user and --source-pass"),
+        Some(ErrorCode::UnknownCommand) => why,
+        _ => return Error::Pending(why),
+    })
+}
+
+/// The ACL rule that allows the command in a NOPERM error.
+pub fn missing_rule(error: &str) -> Option<String> {
+    let (name, _) = error.split_once("permissions to run the '")?.1.split_once('\'')?;
+    Some(format!("+{name}"))
 }
 
 impl Source {
@@ -126,11 +151,10 @@ impl Source {
             seeds: vec![address.to_string()],
             members: BTreeSet::from([address.to_string()]),
             connections: BTreeMap::new(),
-            fenced: BTreeMap::new(),
         }
     }
 
-    fn at<T>(
+    pub fn at<T>(
         &mut self,
         address: &str,
         work: impl FnOnce(&mut SourceNode) -> std::result::Result<T, SourceError>,
@@ -152,7 +176,7 @@ impl Source {
         topology.groups.into_iter().map(|group| self.primary(&group)).collect()
     }
 
-    fn topology(&mut self) -> Result<Topology> {
+    pub fn topology(&mut self) -> Result<Topology> {
         let mut failure = None;
         for seed in self.seeds.clone() {
             match self.at(&seed, SourceNode::topology) {
@@ -167,11 +191,20 @@ impl Source {
         Err(failure.expect("invariant: there is a seed"))
     }
 
+    /// INFO, with the command statistics if the server has any.
+    pub fn info(&mut self, address: &str) -> Result<String> {
+        self.at(address, |node| match node.text(&[b"INFO", b"all"]) {
+            Ok(text) if text.contains(':') => Ok(text),
+            Err(why) if why.code.is_none() => Err(why),
+            _ => node.text(&[b"INFO"]),
+        })
+    }
+
     fn primary(&mut self, Group { slots, primary: address, .. }: &Group) -> Result<Primary> {
         // In this order, the offset does not include a migration that the slots do not show.
-        let read = |node: &mut SourceNode| Ok((node.text(&[b"INFO"])?, node.topology()?));
-        let (info, Topology { groups, moving, members }) = self.at(address, read)?;
-        let info = Info::parse(&info);
+        let text = self.info(address)?;
+        let Topology { groups, moving, members } = self.at(address, SourceNode::topology)?;
+        let info = Info::parse(&text);
         if info.get("raft_state").is_some() {
             let advice = "use 'mayfly backup' and 'mayfly restore'";
             return Err(Error::Failed(format!("{address} is a Mayfly node; {advice}")));
@@ -188,21 +221,35 @@ impl Source {
             return Err(Error::Pending(format!("{address} is not the primary of slots {slots}")));
         };
         self.members.extend(members);
-        Ok(Primary {
+        let mut primary = Primary {
             group,
             replid: info.text("master_replid").to_owned(),
             offset: info.number("master_repl_offset").unwrap_or(0),
+            listed: Some(key_counts([&info]))
+                .filter(|it| !it.is_empty() || text.contains("# Keyspace")),
+            unlisted: KeyCounts::new(),
             info,
-        })
+        };
+        if primary.is_kvrocks() {
+            primary.listed = None;
+        }
+        Ok(primary)
     }
 
     pub fn server<'a>(&'a mut self, console: &'a Console<'a>, primary: &'a Primary) -> Server<'a> {
         Server { source: self, console, primary, dump_keys: 1 }
     }
 
+    pub fn allows_psync(&mut self, primaries: &[Primary]) -> Result<bool> {
+        // The PSYNC of Kvrocks starts another protocol.
+        primaries
+            .iter()
+            .try_fold(true, |all, it| Ok(all && !it.is_kvrocks() && self.probe_psync(it)?))
+    }
+
     /// Sends an invalid PSYNC, since a valid one would make the source fork.
-    pub fn allows_psync(&mut self, Primary { group, info, .. }: &Primary) -> Result<bool> {
-        let major = info.text("redis_version").split('.').next().and_then(|it| it.parse().ok());
+    fn probe_psync(&mut self, primary: &Primary) -> Result<bool> {
+        let (group, major) = (&primary.group, primary.major_version());
         // Only the longer form gets as far as the ACL check, but before 7.0 it starts a full sync.
         let probe: &[&[u8]] =
             if major >= Some(7) { &[b"PSYNC", b"?", b"probe"] } else { &[b"PSYNC"] };
@@ -213,46 +260,15 @@ impl Source {
         Ok(of_psync.iter().any(|text| why.contains(text)))
     }
 
-    /// The run id of each primary, and how many write commands it has run. Unlike its
-    /// replication offset, that count ignores expiry, and advances without replicas too.
-    pub fn writes(&mut self, primaries: &[Primary]) -> Result<Vec<(String, u64)>> {
-        let is_write = |name: &str| lookup(name.as_bytes()).is_some_and(|id| spec(id).is_write());
-        let read = |Primary { group, .. }: &Primary| {
-            let info = Info::parse(&self.at(&group.primary, |it| it.text(&[b"INFO", b"all"]))?);
-            // A replica receives expiry as deletions.
-            let ignored: &[&str] =
-                if info.text("role") == "slave" { &["del", "unlink", "hdel"] } else { &[] };
-            let writes =
-                info.commands().filter(|(name, _)| is_write(name) && !ignored.contains(name));
-            let calls = writes.filter_map(|(_, it)| part(it, "calls").parse::<u64>().ok());
-            Ok((info.text("run_id").to_owned(), calls.sum()))
-        };
-        primaries.iter().map(read).collect()
-    }
-
-    /// Fences the source if the task says so, and reads the primaries after that.
-    pub fn final_state(&mut self, task: &ImportTask) -> Result<Vec<Primary>> {
-        let identities = |primaries: &[Primary]| -> Vec<_> {
-            primaries.iter().map(|it| (it.replid.clone(), it.group.slots.clone())).collect()
-        };
-        let fenced = self.primaries()?;
-        if task.cuts_over && task.fences {
-            self.fence(&fenced)?;
-        }
-        let last = self.primaries()?;
-        super::check_role(&last, task)?;
-        match identities(&last) == identities(&fenced) {
-            true => Ok(last),
-            false => Err(Error::Pending("the source is failing over".to_owned())),
-        }
-    }
-
     /// The code of the function libraries. A shard takes those of only one primary, so all must
-    /// have the same.
-    pub fn libraries(&mut self, primaries: &[Primary]) -> Result<BTreeSet<Vec<u8>>> {
+    /// have the same. `None` if there may be some that cannot be read.
+    pub fn libraries(&mut self, primaries: &[Primary]) -> Result<Option<Libraries>> {
         let mut first = None;
-        for Primary { group: Group { primary: address, .. }, .. } in primaries {
-            let libraries = self.at(address, libraries)?;
+        for primary in primaries {
+            let address = &primary.group.primary;
+            let Some(libraries) = self.at(address, |it| libraries(it, primary))? else {
+                return Ok(None);
+            };
             let (other, expected) = first.get_or_insert_with(|| (address, libraries.clone()));
             if libraries != *expected {
                 return Err(Error::Failed(format!(
@@ -261,70 +277,34 @@ impl Source {
                 )));
             }
         }
-        Ok(first.map(|(_, libraries)| libraries).unwrap_or_default())
-    }
-
-    /// Makes these primaries refuse writes, and those of their replicas that answer, since they may
-    /// be promoted.
-    fn fence(&mut self, primaries: &[Primary]) -> Result {
-        for Primary { group, .. } in primaries {
-            group.replicas.iter().for_each(|address| drop(self.fence_node(address)));
-            self.fence_node(&group.primary).map_err(|error| match error {
-                Error::Failed(why) => Error::Failed(format!(
-                    "cannot make the source refuse writes ({why}); stop its writers yourself, and \
-                     add --writers-stopped"
-                )),
-                error => error,
-            })?;
-        }
-        Ok(())
-    }
-
-    fn fence_node(&mut self, address: &str) -> Result {
-        for (name, value) in FENCE {
-            let old = self.at(address, |node| node.call(&[b"CONFIG", b"GET", name.as_bytes()]))?;
-            let old = match &old {
-                Reply::Array(pair) if let [_, Reply::Bulk(old)] = &pair[..] => old.clone(),
-                _ => return Err(Error::Failed(format!("{address} does not show {name}"))),
-            };
-            if old != value.as_bytes() {
-                self.fenced.entry(address.to_owned()).or_default().push((name, old));
-                self.set(address, name, value.as_bytes())?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Undoes the fence unless the cut-over has succeeded, and returns its outcome.
-    pub fn unfence_if_failed(&mut self, console: &Console<'_>, outcome: Result) -> Result {
-        for (address, settings) in std::mem::take(&mut self.fenced) {
-            if outcome.is_err()
-                && settings.iter().any(|(name, old)| self.set(&address, name, old).is_err())
-            {
-                console.say(format!(
-                    "{address} may still refuse writes: reset min-replicas-to-write."
-                ));
-            }
-        }
-        outcome
-    }
-
-    fn set(&mut self, address: &str, name: &str, value: &[u8]) -> Result {
-        self.at(address, |node| node.call(&[b"CONFIG", b"SET", name.as_bytes(), value])).map(drop)
+        Ok(first.map(|(_, libraries)| libraries))
     }
 }
 
-/// The code of a node's function libraries.
-fn libraries(node: &mut SourceNode) -> std::result::Result<BTreeSet<Vec<u8>>, SourceError> {
+/// The code of each function library.
+type Libraries = BTreeSet<Vec<u8>>;
+
+fn libraries(
+    node: &mut SourceNode,
+    primary: &Primary,
+) -> std::result::Result<Option<Libraries>, SourceError> {
     let libraries = match node.call(&[b"FUNCTION", b"LIST", b"WITHCODE"]) {
         Ok(Reply::Array(libraries)) => libraries,
-        // Redis has functions since 7.0.
-        Err(why) if why.code != Some(ErrorCode::UnknownCommand) => return Err(why),
-        _ => Vec::new(),
+        Ok(_) => Vec::new(),
+        Err(SourceError {
+            code: Some(code @ (ErrorCode::UnknownCommand | ErrorCode::NoPerm)),
+            ..
+        }) => {
+            // Redis has functions since 7.0.
+            let count = primary.info.number("number_of_libraries");
+            let has_none = count.map_or(code == ErrorCode::UnknownCommand, |it| it == 0);
+            return Ok(has_none.then(Libraries::new));
+        }
+        Err(why) => return Err(why),
     };
     let code = |library: &Reply| match library {
         Reply::Array(fields) if let [.., Reply::Bulk(code)] = &fields[..] => Some(code.clone()),
         _ => None,
     };
-    Ok(libraries.iter().filter_map(code).collect())
+    Ok(Some(libraries.iter().filter_map(code).collect()))
 }

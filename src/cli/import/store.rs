@@ -1,6 +1,6 @@
 //! Pipelines of requests, which the source, the cluster and an engine in this process all run.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 use crate::cli::job::{Error, Result};
 use crate::client::{self, Reply};
@@ -10,6 +10,7 @@ use crate::engine::base::reply;
 use crate::engine::command::batch::Command;
 use crate::engine::command::lookup;
 use crate::engine::export::rdb::file::Part;
+use crate::engine::keyspace::digest_of;
 use crate::level::{Feature, Level};
 use crate::node::overview::{Info, part};
 use crate::numbers::Millis;
@@ -150,6 +151,25 @@ impl Store for Scratch {
     }
 }
 
+/// A set of keys whose memory does not depend on their lengths.
+#[derive(Default)]
+pub struct KeySet(HashSet<u128>);
+
+impl KeySet {
+    /// Returns whether the key is new.
+    pub fn insert(&mut self, database: u64, key: &[u8]) -> bool {
+        self.0.insert(digest_of(&(database, key)))
+    }
+
+    pub fn contains(&self, database: u64, key: &[u8]) -> bool {
+        self.0.contains(&digest_of(&(database, key)))
+    }
+
+    pub fn count(&self) -> u64 {
+        self.0.len() as u64
+    }
+}
+
 /// The keys of one database.
 #[derive(Clone, Copy, Default)]
 pub struct KeyCount {
@@ -172,6 +192,16 @@ pub fn key_counts<'a>(servers: impl IntoIterator<Item = &'a Info>) -> KeyCounts 
         count.persistent += field("keys").saturating_sub(volatile);
     }
     counts.retain(|_, count| count.all > 0);
+    counts
+}
+
+pub fn sum<'a>(all: impl IntoIterator<Item = &'a KeyCounts>) -> KeyCounts {
+    let mut counts = KeyCounts::new();
+    for (database, more) in all.into_iter().flatten() {
+        let count = counts.entry(*database).or_default();
+        count.all += more.all;
+        count.persistent += more.persistent;
+    }
     counts
 }
 

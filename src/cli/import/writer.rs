@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use super::cluster::Cluster;
 use super::files::{Visit, has_expiring_elements};
 use super::options::Existing;
-use super::store::{BATCH_KEYS, Request, Store, quote};
+use super::store::{BATCH_KEYS, KeySet, Request, Store, quote};
 use crate::cli::job::{Error, Result, count, random_id};
 use crate::client::{self, Reply};
 use crate::engine::base::slot::key_slot;
@@ -58,7 +58,7 @@ pub struct Writer<'t, 'a> {
     expected: u64,
     pub written: u64,
     /// The keys that were left alone because they exist.
-    pub kept: u64,
+    pub kept: KeySet,
 }
 
 struct Temporary {
@@ -83,7 +83,7 @@ impl<'t, 'a> Writer<'t, 'a> {
             swept: BTreeSet::new(),
             expected,
             written: 0,
-            kept: 0,
+            kept: KeySet::default(),
         })
     }
 
@@ -159,7 +159,9 @@ impl<'t, 'a> Writer<'t, 'a> {
             let mut refusal = None;
             for (mut request, reply) in std::mem::take(&mut self.batch).into_iter().zip(replies) {
                 match reply {
-                    Reply::Error(why) if why.starts_with("BUSYKEY") => self.kept += 1,
+                    Reply::Error(why) if why.starts_with("BUSYKEY") => {
+                        self.kept.insert(self.database, request.key());
+                    }
                     Reply::Error(why) => {
                         if !request.allow_overshoot(&why, self.target.level) {
                             refusal.get_or_insert(why);
@@ -177,7 +179,7 @@ impl<'t, 'a> Writer<'t, 'a> {
     }
 
     fn show_progress(&self) {
-        let (done, all) = (self.written + self.kept, self.expected.max(1));
+        let (done, all) = (self.written + self.kept.count(), self.expected.max(1));
         self.target.console.show_progress(done.min(all), all, &format!("{done} of {all} keys"));
     }
 
@@ -208,7 +210,7 @@ impl<'t, 'a> Writer<'t, 'a> {
         self.sweep()?;
         let mut call = |command| self.target.each(self.database, command, &[key.to_vec()]);
         if !self.replaces && call("EXISTS")? == [Reply::Integer(1)] {
-            self.kept += 1;
+            self.kept.insert(self.database, key);
             return Ok(());
         }
         if self.replaces && self.deletes_first {
@@ -262,7 +264,7 @@ impl<'t, 'a> Writer<'t, 'a> {
         self.send(key, expiry)?;
         let rename = if self.replaces { "RENAME" } else { "RENAMENX" };
         if self.send(key, Request::new(rename, name, &[key]))? == Reply::Integer(0) {
-            self.kept += 1;
+            self.kept.insert(self.database, key);
             return self.discard();
         }
         self.written += 1;

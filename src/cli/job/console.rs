@@ -39,7 +39,7 @@ pub struct Wait {
 
 impl<'a> Console<'a> {
     pub fn new(job: &'a Job) -> Result<Self> {
-        let signals = Signals::of_stop().map_err(system_error)?;
+        let signals = Signals::of_stop_and_hangup().map_err(system_error)?;
         Ok(Self { job, signals, last_line: Cell::new(Instant::now()), bar: RefCell::default() })
     }
 

@@ -1,6 +1,7 @@
 //! `mayfly restore`: writes the keys of a backup or a periodic snapshot into a running cluster.
 
 mod inspect;
+mod kept;
 pub mod options;
 
 use self::inspect::{list, verify};
@@ -36,12 +37,24 @@ pub fn run(job: &Job, task: &RestoreTask) -> Result {
 }
 
 fn restore(target: &mut Cluster<'_>, files: &[RdbFile], task: &RestoreTask) -> Result {
-    let (console, keys) = (target.console, Keys::new(target, files, &task.patterns));
+    let (console, selection, databases) = (target.console, &task.selection, target.databases());
+    if let Some(number) = selection.to_database.filter(|it| *it >= databases) {
+        return Err(Error::Failed(format!(
+            "cannot restore into database {number}: the cluster has only {}; choose another, or \
+             use --prefix",
+            count(databases, "database")
+        )));
+    }
+    let keys = Keys::new(target, files, selection.clone());
     let (plan, flushes) =
         (Plan::make(target, &keys, task.existing)?, task.existing == Existing::Flush);
     plan.check_complete(target, task.is_partial)?;
     if plan.inventory.keys.is_empty() && plan.existing == 0 && plan.libraries.is_empty() {
-        let why = if task.patterns.is_empty() { "there are no keys" } else { "no key matches" };
+        let why = match selection.from_database {
+            _ if !selection.patterns.is_empty() => "no key matches".to_owned(),
+            Some(number) => format!("there are no keys in database {number}; see --list and --at"),
+            None => "there are no keys".to_owned(),
+        };
         return Err(Error::Failed(format!("nothing to restore: {why}")));
     }
     let way = if flushes { Way::Replace } else { Way::Merge };
@@ -57,6 +70,7 @@ fn restore(target: &mut Cluster<'_>, files: &[RdbFile], task: &RestoreTask) -> R
     if changes_libraries {
         console.say("Plan: overwrite the function libraries that have changed since.");
     }
+    kept::report(target, &keys, selection, &plan.kept)?;
     let asks = present > 0 || changes_libraries || console.is_dry_run();
     if asks && !console.confirm("Continue?")? {
         return Ok(());
@@ -64,6 +78,8 @@ fn restore(target: &mut Cluster<'_>, files: &[RdbFile], task: &RestoreTask) -> R
     // Nobody has agreed to overwrite the keys that clients write meanwhile.
     let existing = if asks { task.existing } else { Existing::Keep };
     let (written, kept) = plan.run(target, &keys, existing, !has_spare_room)?;
+    kept::report(target, &keys, selection, &kept)?;
+    let kept = kept.count();
     let kept =
         if kept > 0 { format!(", and kept {}", count(kept, "existing key")) } else { "".into() };
     console.say(format!("Done. Restored {}{kept}.", count(written, "key")));

@@ -7,7 +7,7 @@ use clap::builder::{ArgAction, PathBufValueParser, TypedValueParser};
 use clap::{Arg, ArgMatches, value_parser};
 
 use crate::cli::arguments::{address, flag, option};
-use crate::cli::import::options::{Existing, data_options};
+use crate::cli::import::options::{Existing, Selection, data_options};
 use crate::cli::job;
 use crate::cli::target::url::{is_url, split_scheme};
 
@@ -18,8 +18,7 @@ pub struct RestoreTask {
     pub paths: Vec<PathBuf>,
     /// The latest time of a backup, as its digits down to the millisecond.
     pub until: Option<u64>,
-    /// Empty for all keys.
-    pub patterns: Vec<Vec<u8>>,
+    pub selection: Selection,
     pub existing: Existing,
     pub is_partial: bool,
     pub ignores_size: bool,
@@ -34,12 +33,22 @@ pub enum RestoreAction {
 }
 
 pub fn command() -> clap::Command {
-    let of_restoring = ["snapshot", "at", "match", "keep-existing", "flush"];
+    let of_restoring = [
+        "snapshot",
+        "at",
+        "match",
+        "from-database",
+        "to-database",
+        "prefix",
+        "keep-existing",
+        "flush",
+    ];
     let command = clap::Command::new("restore")
         .about("List or verify backups, or restore keys and functions into a running cluster")
         .after_help(
             "Examples:\n  mayfly restore backups --list\n  mayfly restore backups -p 5001\n  \
              mayfly restore backups --match 'cart:*' --keep-existing\n  \
+             mayfly restore backups --from-database 0 --to-database 9\n  \
              mayfly restore --snapshot\n\n\
              It asks first, unless the cluster is empty. Users and settings are not restored.\n\
              Exit status: 0 done; 1 failed or not confirmed; 130 interrupted.",
@@ -68,10 +77,28 @@ pub fn command() -> clap::Command {
                 .action(ArgAction::Append)
                 .value_parser(value_parser!(OsString))
                 .help("Restore only the keys that match this glob pattern; can be repeated"),
+            option("from-database", "number")
+                .value_parser(value_parser!(u64))
+                .help("Restore only the keys of this database"),
+            option("to-database", "number")
+                .value_parser(value_parser!(u64))
+                .requires("from-database")
+                .help("Write the keys of --from-database into this database"),
+            option("prefix", "text")
+                .value_parser(value_parser!(OsString))
+                .help("Put this text before the name of each restored key"),
             flag("keep-existing").help("Restore only the keys that the cluster does not have"),
         ])
         .args(data_options())
-        .mut_arg("flush", |it| it.conflicts_with_all(["match", "keep-existing"]));
+        .mut_arg("flush", |it| {
+            it.conflicts_with_all([
+                "match",
+                "from-database",
+                "to-database",
+                "prefix",
+                "keep-existing",
+            ])
+        });
     job::with_options(command)
 }
 
@@ -105,6 +132,7 @@ fn time(text: &str) -> Result<u64, &'static str> {
 pub fn task(matches: &ArgMatches) -> RestoreTask {
     let is = |name| matches.get_flag(name);
     let patterns = matches.get_many::<OsString>("match").into_iter().flatten();
+    let bytes = |text: &OsString| text.as_encoded_bytes().to_vec();
     RestoreTask {
         action: match () {
             () if is("verify") => RestoreAction::Verify,
@@ -114,7 +142,12 @@ pub fn task(matches: &ArgMatches) -> RestoreTask {
         },
         paths: matches.get_many("path").into_iter().flatten().cloned().collect(),
         until: matches.get_one("at").copied(),
-        patterns: patterns.map(|it| it.as_encoded_bytes().to_vec()).collect(),
+        selection: Selection {
+            patterns: patterns.map(bytes).collect(),
+            from_database: matches.get_one("from-database").copied(),
+            to_database: matches.get_one("to-database").copied(),
+            prefix: matches.get_one("prefix").map(bytes).unwrap_or_default(),
+        },
         existing: match () {
             () if is("flush") => Existing::Flush,
             () if is("keep-existing") => Existing::Keep,

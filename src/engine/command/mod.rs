@@ -141,6 +141,8 @@ pub enum SessionCommand {
 pub(crate) enum NodeAction {
     /// Replies with this error, because the command does not apply to Mayfly.
     Refuse(&'static str),
+    /// RAFT.PROBE.
+    ProbeSource,
 }
 
 /// Commands that never reach the engine. This enum is released, so a new one gets a `NodeAction`.

@@ -46,6 +46,7 @@ impl Context<'_> {
         }
         self.request.is_imported = false;
         self.request.json_dialect = None;
+        self.request.may_create_json_paths = false;
         self.reply.set_bound(bound);
         self.keyspace.end_unit(for_clients);
         self.replicated.import.advance(unit, count, self.now_ms);

@@ -232,6 +232,7 @@ fn try_run(
         | NodeCommand::Unsubscribe => pubsub::change(command, arguments, session, view, reply)?,
         NodeCommand::Unsupported => match action(argv) {
             NodeAction::Refuse(error) => return Err(CommandError::text(error)),
+            NodeAction::ProbeSource => replicaof::probe_source(arguments, view, reply)?,
         },
         NodeCommand::Sync => return sync::sync(arguments, session, view),
         NodeCommand::Time => connection::time(reply),
@@ -301,7 +302,7 @@ pub fn needs_order(command: NodeCommand, argv: Arguments<'_, '_>) -> bool {
         // MONITOR must not show earlier commands after its confirmation.
         NodeCommand::Monitor => true,
         NodeCommand::Unsupported => match action(argv) {
-            NodeAction::Refuse(_) => false,
+            NodeAction::Refuse(_) | NodeAction::ProbeSource => false,
         },
         _ => false,
     }

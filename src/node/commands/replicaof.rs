@@ -1,13 +1,20 @@
 //! REPLICAOF and SLAVEOF: start or stop importing into the whole cluster from a Redis server.
 
+use std::task::Poll;
+
 use super::{Arguments, NodeView, Outcome, is_keyword};
 use crate::address;
 use crate::config::raw;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::parse_integer;
+use crate::engine::base::reply::Reply;
 use crate::engine::state::import::Source;
 use crate::level::Feature;
+use crate::node::import::probe;
 use crate::node::info::mode;
+
+/// Bounds what a probe keeps in memory.
+const PROBE_BYTES_MAX: usize = 128 << 10;
 
 /// REPLICAOF. It goes through the log, so that all nodes know.
 pub fn replica_of(
@@ -40,6 +47,27 @@ pub fn replica_of(
     let [user, password] = ["masteruser", "masterauth"].map(|name| view.settings.get(name));
     let number = number.to_string();
     argv(&[b"FOLLOW", host, number.as_bytes(), user.as_bytes(), &raw::bytes(&password)])
+}
+
+/// `RAFT.PROBE id user password address...` replies with null while the probe runs, and then with
+/// OK or the reason for its failure.
+pub fn probe_source(
+    arguments: Arguments<'_, '_>,
+    view: &NodeView<'_>,
+    reply: &mut Reply,
+) -> Result<(), CommandError> {
+    let [id, user, password, addresses @ ..] = arguments else { return Err(CommandError::Syntax) };
+    let id = parse_integer(id).ok_or(CommandError::Syntax)?;
+    if arguments.iter().map(|it| size_of::<String>() + it.len()).sum::<usize>() > PROBE_BYTES_MAX {
+        return Err(CommandError::text("ERR the arguments are too long"));
+    }
+    let addresses = addresses.iter().map(|it| String::from_utf8_lossy(it).into_owned()).collect();
+    match probe::poll(&view.shared.importing, view.settings, id, [user, password], addresses) {
+        Poll::Pending => reply.null(),
+        Poll::Ready(Ok(())) => reply.ok(),
+        Poll::Ready(Err(why)) => reply.bulk(why.as_bytes()),
+    }
+    Ok(())
 }
 
 /// The value of `replicaof` in CONFIG GET.

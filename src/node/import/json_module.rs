@@ -5,23 +5,39 @@ use super::propose::{Commands, Proposer, id_of};
 use super::session::SessionError;
 use crate::client::Reply;
 use crate::engine::types::json::dialect::Dialect;
+use crate::level::{Feature, Level};
+
+/// The prereleases of RedisJSON 8.12, which has `json-auto-create-deep-paths`, start here.
+const DEEP_PATHS_VERSION: u32 = 81100;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct JsonModule {
     name: Vec<u8>,
     version: u32,
+    may_create_paths: bool,
 }
 
 impl JsonModule {
     /// `None` for any other module.
     pub fn new(name: &[u8], version: u32) -> Option<Self> {
-        Dialect::of_module(name, version).map(|_| Self { name: name.to_vec(), version })
+        let dialect = Dialect::of_module(name, version)?;
+        let may_create_paths = matches!(dialect, Dialect::RedisJson(DEEP_PATHS_VERSION..));
+        Some(Self { name: name.to_vec(), version, may_create_paths })
     }
 
-    /// A user for replication may lack INFO, but no ACL rule can forbid HELLO.
-    pub fn ask(proposer: &Proposer, link: &mut Link) -> Result<Option<Self>, SessionError> {
-        link.send(&[b"HELLO", b"2"])?;
-        Ok(Self::in_hello(&link.reply(&mut || proposer.check().map(drop))?))
+    /// The setting counts as on unless the source says otherwise. It is fixed at startup.
+    pub fn ask_setting(
+        &mut self,
+        proposer: &Proposer,
+        link: &mut Link,
+    ) -> Result<(), SessionError> {
+        if self.may_create_paths {
+            link.send(&[b"CONFIG", b"GET", b"*json-auto-create-deep-paths"])?;
+            if let Reply::Array(pair) = link.reply(&mut || proposer.check().map(drop))? {
+                self.may_create_paths = !matches!(&pair[..], [_, Reply::Bulk(it)] if it == b"no");
+            }
+        }
+        Ok(())
     }
 
     pub fn in_info(info: &str) -> Option<Self> {
@@ -34,7 +50,7 @@ impl JsonModule {
         })
     }
 
-    fn in_hello(hello: &Reply) -> Option<Self> {
+    pub fn in_hello(hello: &Reply) -> Option<Self> {
         let Reply::Array(modules) = field(hello, b"modules")? else { return None };
         modules.iter().find_map(|it| match (field(it, b"name")?, field(it, b"ver")?) {
             (Reply::Bulk(name), &Reply::Integer(ver)) => Self::new(name, ver.try_into().ok()?),
@@ -42,22 +58,26 @@ impl JsonModule {
         })
     }
 
-    /// Adds the command that applies its rules to the rest of a unit.
-    pub fn announce(&self, commands: &mut Commands) {
+    /// Adds the commands that apply its rules to the rest of a unit.
+    pub fn announce(&self, commands: &mut Commands, level: Level) {
         let version = self.version.to_string();
         commands.push(id_of("raft.import"), 0, &[b"JSON", &self.name, version.as_bytes()]);
+        if self.may_create_paths && level.has(Feature::CheckedImports) {
+            commands.push(id_of("raft.import"), 0, &[b"DEEPPATHS"]);
+        }
     }
 }
 
 /// A value of a map, as RESP2 encodes that.
-fn field<'a>(map: &'a Reply, name: &[u8]) -> Option<&'a Reply> {
+pub(super) fn field<'a>(map: &'a Reply, name: &[u8]) -> Option<&'a Reply> {
     let Reply::Array(items) = map else { return None };
     items.chunks(2).find(|pair| matches!(&pair[0], Reply::Bulk(it) if it == name))?.get(1)
 }
 
 #[test]
 fn the_module_is_found_among_others() {
-    let stack = Some(JsonModule { name: b"ReJSON".to_vec(), version: 20808 });
+    let stack =
+        Some(JsonModule { name: b"ReJSON".to_vec(), version: 20808, may_create_paths: false });
     let info = "module:name=bf,ver=20805,api=1\r\nmodule:name=ReJSON,ver=20808,api=1\r\n";
     assert_eq!(JsonModule::in_info(info), stack);
     assert_eq!(JsonModule::in_info("module:name=bf,ver=20805\r\n"), None);

@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 
 use super::propose::Periodic;
 use super::session::SessionError;
+use super::topology::dial_source;
 use super::{POLL_INTERVAL, Shared};
 use crate::client;
 use crate::config::HostPort;
 use crate::engine::export::rdb::file::Feed;
 use crate::engine::state::import::{Phase, Reached};
-use crate::node::runtime::contact::dial;
 use crate::tls::{Dialler, Stream};
 
 /// Bytes read at once.
@@ -59,8 +59,8 @@ impl Link {
         dialler: Option<&Dialler>,
         timeout: Duration,
     ) -> Result<Self, SessionError> {
-        let client = dial(&source.to_string(), dialler, timeout.min(CONNECT_MAX));
-        let client = client.map_err(|why| lost(format!("cannot connect to {source}: {why}")))?;
+        let client =
+            dial_source(&source.to_string(), dialler, timeout.min(CONNECT_MAX)).map_err(lost)?;
         let stream = client.with_timeout(timeout).map_err(lost)?.into_stream();
         Self::new(shared, session, stream, timeout).map_err(lost)
     }
@@ -86,6 +86,10 @@ impl Link {
             acknowledges: false,
             asked_at: None,
         })
+    }
+
+    pub(super) fn uses_tls(&self) -> bool {
+        matches!(self.stream, Stream::Tls(_))
     }
 
     pub fn send(&mut self, arguments: &[&[u8]]) -> Result<(), SessionError> {

@@ -35,6 +35,7 @@ mod link;
 mod load;
 mod placement;
 mod preflight;
+pub(super) mod probe;
 mod propose;
 mod rewrite;
 pub(crate) mod sample;
@@ -101,6 +102,7 @@ pub fn adopt(shared: &Arc<Shared>, settings: &Arc<SharedSettings>, import: &Impo
     if is_other || import.progress().is_linked && !known.import.progress().is_linked {
         known.link_error.clear();
     }
+    known.is_partial &= !is_other;
     known.import.clone_from(import);
     known.databases = settings.databases();
     let is_unattended =

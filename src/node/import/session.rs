@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::json_module::JsonModule;
+use super::json_module::{JsonModule, field};
 use super::link::Link;
 use super::load::Scope;
 use super::propose::{Commands, Idle, Proposer, TOO_LARGE};
+use super::topology::Topology;
 use super::{load, preflight, stream, supervisor};
 use crate::client::Reply;
 use crate::config::HostPort;
@@ -110,15 +111,7 @@ fn follow(
         Duration::from_secs(seconds),
     )?;
     handshake(proposer, &mut link, source)?;
-    link.send(&[b"INFO"])?;
-    let (json, info) = match link.reply(&mut || proposer.check().map(drop))? {
-        Reply::Bulk(info) => {
-            let info = String::from_utf8_lossy(&info);
-            warn_if_partial(&info, address, scope);
-            (JsonModule::in_info(&info), Info::parse(&info))
-        }
-        _ => (JsonModule::ask(proposer, &mut link)?, Info::parse("")),
-    };
+    let (json, info) = examine(proposer, &mut link, address, scope)?;
     let offset = (reached.offset + 1).to_string();
     let (replid, offset) = match reached.phase {
         Phase::Following => (reached.replid.as_slice(), offset.as_bytes()),
@@ -167,27 +160,62 @@ fn free_memory(proposer: &mut Proposer, error: &SessionError, scope: &Scope) {
     }
 }
 
-/// A source that lags or has only some slots may be what the operator wants, so it is not refused.
-fn warn_if_partial(info: &str, address: &HostPort, scope: &Scope) {
-    let has = |field| info.lines().any(|line| line == field);
-    if has("server_name:mayfly") {
-        return;
-    }
-    if has("role:slave") {
+/// Reads the source's JSON module and INFO. A source that lags or has only some slots may be what
+/// the operator wants, so it gets only a warning.
+fn examine(
+    proposer: &Proposer,
+    link: &mut Link,
+    address: &HostPort,
+    scope: &Scope,
+) -> Result<(Option<JsonModule>, Info), SessionError> {
+    let mut ask = |arguments: &[&[u8]]| {
+        link.send(arguments)?;
+        link.reply(&mut || proposer.check().map(drop))
+    };
+    let (mut json, is_cluster, info) = if let Reply::Bulk(text) = ask(&[b"INFO"])? {
+        let text = String::from_utf8_lossy(&text);
+        let info = Info::parse(&text);
+        (JsonModule::in_info(&text), info.text("cluster_enabled") == "1", info)
+    } else {
+        // A user for replication may lack INFO, but no ACL rule can forbid HELLO.
+        let hello = ask(&[b"HELLO", b"2"])?;
+        let is_cluster =
+            matches!(field(&hello, b"mode"), Some(Reply::Bulk(it)) if it == b"cluster");
+        (JsonModule::in_hello(&hello), is_cluster, Info::default())
+    };
+    if info.text("role") == "slave" && info.text("server_name") != "mayfly" {
         log::warn!("import: {address} is a replica; stop the writers at its primary to cut over");
     }
-    if has("cluster_enabled:1") && scope.slots.is_none() {
+    let is_partial = is_cluster
+        && scope.slots.is_none()
+        && !has_one_primary(&ask(&[b"CLUSTER", b"NODES"])?, address);
+    proposer.shared.importing.lock().is_partial = is_partial;
+    if is_partial {
         log::warn!("import: {address} has only its own slots; 'mayfly import' copies all of them");
     }
+    json.iter_mut().try_for_each(|it| it.ask_setting(proposer, link))?;
+    Ok((json, info))
+}
+
+fn has_one_primary(nodes: &Reply, address: &HostPort) -> bool {
+    let Reply::Bulk(text) = nodes else { return false };
+    let topology = Topology::parse(&String::from_utf8_lossy(text), &address.to_string(), false);
+    topology.is_some_and(|it| it.groups.len() == 1)
 }
 
 /// Performs the replication handshake, which announces the supported formats.
 fn handshake(proposer: &Proposer, link: &mut Link, source: &Source) -> Result<(), SessionError> {
+    let uses_tls = link.uses_tls();
     let mut ask = |arguments: &[&[u8]]| {
         link.send(arguments)?;
         link.line(&mut || proposer.check().map(drop))
     };
-    let reply = ask(&[b"PING"])?;
+    let reply = ask(&[b"PING"]).map_err(|error| match error {
+        SessionError::Lost(why) if !uses_tls => SessionError::Lost(format!(
+            "{why}; if the source expects TLS, set tls-ca-cert-file and tls-replication yes"
+        )),
+        error => error,
+    })?;
     let is_there = ["+", "-NOAUTH", "-NOPERM", "-ERR operation not permitted"];
     if !is_there.iter().any(|start| reply.starts_with(start)) {
         return Err(unexpected("PING", &reply));
@@ -226,4 +254,13 @@ fn refused(reply: &str) -> SessionError {
         }
         error => error,
     }
+}
+
+#[test]
+fn a_cluster_is_whole_only_if_it_shows_a_single_primary() {
+    let address = HostPort::parse("a:1").unwrap();
+    let check = |text: &str| has_one_primary(&Reply::Bulk(text.into()), &address);
+    assert!(check("a :1@2 myself,master - 0 0 1 up 0-16383\nb b:1@2 slave a 0 0 1 up"));
+    assert!(!check("a :1@2 myself,master - 0 0 1 up 0-9\nb b:1@2 master - 0 0 1 up 10-16383"));
+    assert!(!has_one_primary(&Reply::Error("NOPERM".to_owned()), &address));
 }

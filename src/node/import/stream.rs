@@ -148,7 +148,7 @@ impl<'a> Gathered<'a> {
             && Module::of_command(spec(id).name) == Some(Module::Json)
             && level.has(Feature::StandardJson)
         {
-            json.announce(&mut self.commands);
+            json.announce(&mut self.commands, level);
             self.has_announced_json = true;
         }
         let changed = rewritten(spec(id).name, &arguments[1..]);

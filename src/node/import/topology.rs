@@ -1,6 +1,5 @@
 //! Asks the source of a shard's import which of its nodes serve which slots.
 
-use std::io::ErrorKind::ConnectionReset;
 use std::time::Duration;
 
 use crate::address;
@@ -8,9 +7,9 @@ use crate::client::{Client, ClientError, Reply};
 use crate::cold_sort::ColdSort;
 use crate::error_code::ErrorCode;
 use crate::limits::SHARD_NODES_MAX;
-use crate::node::runtime::contact::dial;
+use crate::node::runtime::contact::{Unreachable, dial};
 use crate::shard::SlotSet;
-use crate::tls::Dialler;
+use crate::tls::{Dialler, Refusal, is_rejection};
 
 /// How to reach the nodes of the source.
 #[derive(Clone, Debug)]
@@ -36,11 +35,13 @@ pub(crate) struct SourceError {
     pub message: String,
     /// `None` unless the source has replied with an error.
     pub code: Option<ErrorCode>,
+    /// One side has rejected the other's TLS setup, which waiting does not cure.
+    pub is_tls: bool,
 }
 
 impl From<String> for SourceError {
     fn from(message: String) -> Self {
-        Self { message, code: None }
+        Self { message, code: None, is_tls: false }
     }
 }
 
@@ -65,10 +66,42 @@ pub(crate) struct Group {
     pub is_own: bool,
 }
 
+impl SourceError {
+    /// A server whose port has the other kind of connection just hangs up or stays silent.
+    fn of_connection(what: &str, why: &Unreachable, uses_tls: bool) -> Self {
+        let is_closed = |it: &std::io::Error| {
+            matches!(it.get_ref().and_then(|it| it.downcast_ref()), Some(Refusal::Closed))
+        };
+        let is_tls = matches!(why, Unreachable::Other(cause) if is_rejection(cause));
+        let why = match why {
+            _ if is_tls => format!("TLS failed: {why}"),
+            Unreachable::Other(cause) if is_closed(cause) => {
+                "it closed the connection during the TLS handshake; check that this is its TLS port"
+                    .to_owned()
+            }
+            Unreachable::Silent if uses_tls => format!("{why}; check that this is its TLS port"),
+            Unreachable::Closed if !uses_tls => "it closed the connection; if it expects TLS, use \
+                 --source-tls, and tls-replication yes on the nodes"
+                .to_owned(),
+            _ => why.to_string(),
+        };
+        Self { message: format!("{what}: {why}"), code: None, is_tls }
+    }
+}
+
+pub(super) fn dial_source(
+    address: &str,
+    tls: Option<&Dialler>,
+    timeout: Duration,
+) -> Result<Client, SourceError> {
+    dial(address, tls, timeout).map_err(|why| {
+        SourceError::of_connection(&format!("cannot connect to {address}"), &why, tls.is_some())
+    })
+}
+
 impl Access {
     pub fn connect(&self, address: &str) -> Result<SourceNode, SourceError> {
-        let client = dial(address, self.tls.as_ref(), self.timeout);
-        let client = client.map_err(|why| format!("cannot connect to {address}: {why}"))?;
+        let client = dial_source(address, self.tls.as_ref(), self.timeout)?;
         let uses_tls = self.tls.is_some();
         let mut node = SourceNode { address: address.to_owned(), client, uses_tls };
         let login = match (&self.user[..], &self.password[..]) {
@@ -89,13 +122,9 @@ impl SourceNode {
             Ok(Reply::Error(text)) => {
                 let name = String::from_utf8_lossy(arguments[0]);
                 let message = format!("{} replied to {name} with {text}", self.address);
-                Err(SourceError { message, code: Some(ErrorCode::of(&text)) })
+                Err(SourceError { message, code: Some(ErrorCode::of(&text)), is_tls: false })
             }
-            Err(ClientError::Io(error)) if !self.uses_tls && error.kind() == ConnectionReset => {
-                let hint = "if it expects TLS, use --source-tls and tls-replication yes";
-                Err(self.failure(format!("{error}; {hint}")))
-            }
-            reply => reply.map_err(|error| self.failure(error)),
+            reply => reply.map_err(|error| self.broken(error)),
         }
     }
 
@@ -105,7 +134,11 @@ impl SourceNode {
         database: u64,
         requests: &[Vec<u8>],
     ) -> Result<Vec<Reply>, SourceError> {
-        self.client.pipeline(database, requests).map_err(|error| self.failure(error))
+        self.client.pipeline(database, requests).map_err(|error| self.broken(error))
+    }
+
+    fn broken(&self, error: ClientError) -> SourceError {
+        SourceError::of_connection(&self.address, &error.into(), self.uses_tls)
     }
 
     fn failure(&self, why: impl std::fmt::Display) -> SourceError {
@@ -143,7 +176,7 @@ impl SourceNode {
 
 impl Topology {
     /// Certificates are usually issued for names, so with TLS an announced host name is preferred.
-    fn parse(text: &str, asked_at: &str, uses_tls: bool) -> Option<Self> {
+    pub(super) fn parse(text: &str, asked_at: &str, uses_tls: bool) -> Option<Self> {
         let rows: Vec<Vec<&str>> = text.lines().map(|line| line.split(' ').collect()).collect();
         let address_of = |row: &[&str]| {
             let (endpoint, rest) = row.get(1)?.split_once('@').unwrap_or((row[1], ""));

@@ -6,7 +6,7 @@ use super::members::peer_of;
 use super::shards::{numbered, ranges};
 use super::value::fields;
 use super::{Fields, NodeView, Sources, Value, host_and_port, mode, replicas, run_id};
-use crate::engine::state::import::{Phase, Upstream};
+use crate::engine::state::import::{FencedNode, Phase, Upstream};
 use crate::raft::types::Member;
 
 /// Tools look for a master to find a node that accepts writes, so every such node reports `master`,
@@ -44,6 +44,7 @@ pub fn fields(&Sources { raft, engine, view, .. }: &Sources<'_>) -> Fields {
         Some(master) if source.is_empty() => all.extend(leader_as_master(master, commit_index)),
         _ => all.extend(source),
     }
+    all.extend(import_fence(view));
     all.extend(fields![
         ("master_failover_state", failover),
         ("master_replid", run_id(raft.cluster)),
@@ -116,6 +117,9 @@ fn import_source(view: &NodeView<'_>) -> Fields {
         ("import_failure", text(&progress.failure)),
         ("import_link_error", view.shared.importing.link_error()),
     ]);
+    if view.shared.importing.lock().is_partial {
+        all.extend(fields![("import_partial", 1)]);
+    }
     let upstream = |it: &Upstream| {
         fields![
             ("ranges", ranges(&it.origin.slots)),
@@ -126,4 +130,15 @@ fn import_source(view: &NodeView<'_>) -> Fields {
     };
     all.extend(numbered("import_primary", import.upstreams().iter().map(upstream)));
     all
+}
+
+fn import_fence(view: &NodeView<'_>) -> Fields {
+    let record = |FencedNode { address, settings: [replicas, lag] }: &FencedNode| {
+        fields![
+            ("address", address.as_str()),
+            ("min_replicas_to_write", *replicas),
+            ("min_replicas_max_lag", *lag),
+        ]
+    };
+    numbered("import_fence", view.shared.importing.lock().import.fence.nodes().iter().map(record))
 }

@@ -13,7 +13,7 @@ use crate::config::{Tunables, raw};
 use crate::limits::LEARNED_CONNECT_MS;
 use crate::net::resolve::learned;
 use crate::node::tasks::client::{AsyncClient, Transport};
-use crate::tls::{Dialler, Keys, SharedKeys};
+use crate::tls::{Dialler, Keys, SharedKeys, is_rejection};
 
 /// The user, password and TLS keys with which a node connects to other nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -133,6 +133,8 @@ async fn open_any<T: Transport, F: Future<Output = Result<T, ClientError>>>(
     {
         match open(found).await {
             Ok(client) => return Ok(client),
+            // That nothing listens at the name's other addresses would hide the cause.
+            Err(_) if matches!(&failure, Unreachable::Other(it) if is_rejection(it)) => {}
             Err(error) => failure = error.into(),
         }
     }

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use super::mailbox::{Mailbox, ToNet};
@@ -19,7 +20,11 @@ pub struct Importing {
     /// The net role that proposes the imported units.
     pub(in crate::node) net: OnceLock<Mailbox<ToNet>>,
     pub transfer: Transfer,
+    pub(in crate::node) probes: Mutex<Vec<Probe>>,
 }
+
+/// The id and the thread of a RAFT.PROBE.
+type Probe = (i64, JoinHandle<Result<(), String>>);
 
 #[derive(Default)]
 pub(in crate::node) struct Known {
@@ -29,6 +34,8 @@ pub(in crate::node) struct Known {
     pub(in crate::node) aborted: u64,
     /// Why this node's last session lost the source. Cleared by a new source or a working link.
     pub(in crate::node) link_error: String,
+    /// This node has found that the source has only some of its cluster's slots.
+    pub(in crate::node) is_partial: bool,
     /// The import thread exists.
     pub(in crate::node) is_running: bool,
     pub(in crate::node) loading: Loading,

@@ -43,6 +43,7 @@ pub fn shown<'a>(arguments: &[&'a [u8]]) -> Vec<Cow<'a, [u8]>> {
         [name, subcommand, ..] if is(name, "raft.import") => {
             redact(if is(subcommand, "follow") { 4..6 } else { 2..arguments.len() });
         }
+        [name, ..] if is(name, "raft.probe") => redact(2..4),
         // Binary data, which may hold users and values.
         [name, ..] if is(name, "raft.shard") => redact(2..arguments.len()),
         [name, ..] if is(name, "migrate") => {
@@ -96,6 +97,7 @@ mod tests {
             ("migrate h 1 k 0 9 copy auth2 u pw keys k", "migrate h 1 k 0 9 copy auth2 # # keys k"),
             ("raft.import follow h 1 u pw", "raft.import follow h 1 # #"),
             ("raft.import credentials u pw", "raft.import credentials # #"),
+            ("raft.probe 7 u pw h:1", "raft.probe 7 # # h:1"),
             ("raft.import stop", "raft.import stop"),
             ("RAFT.SHARD APPLY request", "RAFT.SHARD APPLY #"),
             ("set auth pw", "set auth pw"),

@@ -50,3 +50,25 @@ fn a_snapshot_has_the_upstreams_of_a_shard() {
         assert_eq!(reloaded(&mut engine, 1).import(), engine.import());
     }
 }
+
+#[test]
+fn the_record_of_a_fence_outlives_its_import_and_is_in_a_snapshot() {
+    let mut engine = Engine::new(1);
+    engine.begin_entry(1, START_MS);
+    engine.set_level(crate::level::Level::HIGHEST);
+    for (line, is_valid, count) in [
+        ("FENCE a:1 0 10", true, 1),
+        ("FENCE a:1 2 10", true, 1),
+        ("FENCE b:1 0 10", true, 2),
+        ("FENCE c,d 0 10", false, 2),
+        ("FENCE c:1 x 10", false, 2),
+        ("STOP", true, 2),
+        ("FORGET a:1", true, 1),
+        ("FORGET", true, 0),
+    ] {
+        let reply = run_line(&mut engine, 0, &format!("RAFT.IMPORT {line}"));
+        assert_eq!(reply == b"+OK\r\n", is_valid, "{line}");
+        assert_eq!(engine.import().fence.nodes().len(), count, "{line}");
+        assert_eq!(reloaded(&mut engine, 1).import(), engine.import());
+    }
+}

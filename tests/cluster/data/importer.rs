@@ -17,7 +17,8 @@ use support::wait::{self, LONG};
 use support::writers::alongside;
 use support::{permit, servers};
 
-const LIBRARY: &[u8] = b"#!lua name=l\nredis.register_function('f', function() return 7 end)";
+pub(super) const LIBRARY: &[u8] =
+    b"#!lua name=l\nredis.register_function('f', function() return 7 end)";
 
 /// What a managed service hides.
 const MANAGED: &str =
@@ -25,21 +26,21 @@ const MANAGED: &str =
 
 /// Runs a subcommand, and checks its outcome and a part of its output.
 #[track_caller]
-fn run(cluster: &Cluster, line: &str, succeeds: bool, part: &str) -> String {
+pub(super) fn run(cluster: &Cluster, line: &str, succeeds: bool, part: &str) -> String {
     let (success, text) =
         run_tool(&binary(), &format!("{line} -t 30 -p {}", cluster.nodes[0].port));
     assert!(success == succeeds && text.contains(part), "{line}: no '{part}' in {text}");
     text
 }
 
-fn single(options: &str) -> Cluster {
+pub(super) fn single(options: &str) -> Cluster {
     let cluster = Cluster::start_many(1, Layout::Folded, options);
     cluster.nodes[0].wait_for("raft_level", &mayfly::level::Level::HIGHEST.to_string());
     cluster
 }
 
 /// A server, and the start of the command that imports it.
-fn redis(options: &str) -> (Node, String) {
+pub(super) fn redis(options: &str) -> (Node, String) {
     let options = format!("--enable-debug-command yes {options}");
     let server = servers::start(&servers::redis(), free_ports(1), options.trim());
     let import = format!("import 127.0.0.1:{} -y", server.port);
@@ -48,7 +49,7 @@ fn redis(options: &str) -> (Node, String) {
 
 /// Sends commands that are separated by semicolons, and returns their replies likewise.
 #[track_caller]
-fn send(client: &mut Client, commands: &str) -> String {
+pub(super) fn send(client: &mut Client, commands: &str) -> String {
     let reply = |command| match client.call(command) {
         Value::Error(why) => panic!("{command}: {why}"),
         Value::Integer(number) => number.to_string(),
@@ -155,6 +156,12 @@ fn a_redis_cluster_or_its_files_fit_an_unsharded_cluster() {
     let (source, cluster) = (RedisCluster::start(&servers::redis(), 0), single(""));
     let (mut there, folder) = (source.client(), Scratch::folder("export"));
     (0..1500).for_each(|key| assert_eq!(there.call(&format!("SET k{key} v")), Value::ok()));
+    let here = &mut cluster.client(0);
+    send(here, &format!("REPLICAOF 127.0.0.1 {}", source.nodes[0].port));
+    here.wait_for("import_state", "following");
+    run(&cluster, "status", false, "only a part of the data");
+    send(here, "REPLICAOF NO ONE;FLUSHALL");
+    assert_eq!(here.info("import_partial"), None);
     run(&cluster, &format!("import {} -y --cut-over", source.address(0)), true, "has 1500 keys");
     assert!(there.call("SET k v").text().starts_with("NOREPLICAS"));
 
@@ -244,6 +251,41 @@ fn a_restore_asks_before_it_changes_a_cluster_that_has_keys() {
 }
 
 #[test]
+fn a_restore_names_the_kept_keys_that_differ_and_can_put_them_elsewhere() {
+    let (cluster, folder) = (single(""), Scratch::folder("backups"));
+    let client = &mut cluster.client(0);
+    let restore = |options: &str, succeeds, part| {
+        run(&cluster, &format!("restore {folder} -y {options}"), succeeds, part)
+    };
+    send(client, "SET id 70;SET same v;SET gone v;SELECT 2");
+    repeat(client, 600, 1000, "RPUSH jobs[1] #");
+    run(&cluster, &format!("backup {folder}"), true, "Saved ");
+    assert!(!restore("--keep-existing", true, " ago, at 20").contains("differ"));
+    send(client, "FLUSHALL;RPUSH jobs[1] new;SELECT 0;INCR id;SET same v EX 9999");
+    for options in ["--keep-existing --dry-run", "--keep-existing"] {
+        let text = restore(options, true, "contents of 2 keys");
+        assert!(
+            text.contains("database 0: 'id'") && text.contains("database 2: 'jobs[1]'"),
+            "{text}"
+        );
+    }
+    let text = restore("--keep-existing --from-database 2", true, "contents of 1 key");
+    let advice = text.lines().find(|it| it.starts_with("  --")).unwrap();
+    restore(&advice.trim().replace('\'', ""), true, "Restored 1 key.");
+    restore("--from-database 0 --to-database 9", true, "Restored 3 keys.");
+    let read = "GET id;SELECT 9;GET id;DBSIZE;SELECT 2;LLEN jobs[1];LLEN restored:jobs[1]";
+    assert_eq!(send(client, read), "1;OK;70;3;OK;1;600");
+    for (options, why) in [
+        ("--to-database 1", "--from-database"),
+        ("--from-database 0 --flush", "cannot be used with"),
+        ("--from-database 1", "no keys in database 1"),
+        ("--from-database 0 --to-database 16", "only 16 databases"),
+    ] {
+        restore(options, false, why);
+    }
+}
+
+#[test]
 fn shards_are_restored_from_their_snapshots_or_into_another_layout() {
     let (shards, folder) = (Shards::start(2, 1), Scratch::folder("backups"));
     let (first, mut client) = (&shards.shards[0], shards.client());
@@ -257,6 +299,9 @@ fn shards_are_restored_from_their_snapshots_or_into_another_layout() {
     }
     run(first, "restore --snapshot", true, "Restored 2 keys.");
     assert_eq!(["GET a", "GET b"].map(|it| client.call(it).text()), ["v", "v"]);
+
+    run(first, &format!("restore {folder} -y --prefix old:"), true, "Restored 2 keys.");
+    assert_eq!(["GET old:a", "GET old:b"].map(|it| client.call(it).text()), ["v", "v"]);
 
     let (cluster, one) = (single(""), saved.split(' ').nth(1).unwrap());
     run(&cluster, &format!("restore {one}"), false, "no file has slots 8192-16383");

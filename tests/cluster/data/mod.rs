@@ -3,6 +3,7 @@
 pub mod backup;
 mod cold_start;
 mod import;
+mod import_checks;
 mod importer;
 mod leases;
 mod migrate;

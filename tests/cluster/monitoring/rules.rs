@@ -57,6 +57,8 @@ const CONDITIONS: &[(&str, &str)] = &[
     ("certificate_expires", "CertificateExpires"),
     ("cluster_auth_optional", "ClusterAuthOptional"),
     ("import_disconnected", "ImportDisconnected"),
+    ("import_fenced", "ImportFenced"),
+    ("import_partial", "ImportPartial"),
     ("too_few_voters", "TooFewVoters"),
     ("member_unavailable", "VoterGone"),
     ("member_behind", "MemberBehind"),

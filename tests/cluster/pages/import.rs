@@ -23,6 +23,7 @@ fn the_pages_on_imports_and_restores_can_be_typed() {
     shells.run_until(0, &here(page.command("REPLICAOF NO ONE")), "OK");
     shells.run_until(0, &here("FLUSHALL"), "OK");
     check(page.command("mayfly import 10.0.0.3:6379 --cut-over"), "no difference");
+    shells.run_until(0, &here(page.command("RAFT.IMPORT FORGET")), "OK");
     shells.run(0, "mkdir export");
     shells.run(0, &ask("10.0.0.3:6379", "--rdb export/1.rdb"));
     stop(redis);
@@ -36,6 +37,11 @@ fn the_pages_on_imports_and_restores_can_be_typed() {
     let page = Page::read("src/manual/restore.md");
     check(page.command("mayfly restore backups -p"), "Restored 1 key");
     check(page.command("mayfly restore backups --match"), "overwrite 1 existing key");
+    for start in ["mayfly restore backups --from-database", "mayfly restore backups --prefix"] {
+        check(page.command(start), "Restored 1 key");
+    }
+    shells.run_until(0, &here("DEL restored:cart:1"), "1");
+    shells.run_until(0, &here("-n 9 FLUSHDB"), "OK");
     check(page.command("mayfly restore backups --list"), "backups/mayfly-");
     check(page.command("mayfly restore backups --verify"), "OK");
     let periodic = page.command("redis-cli -p 5001 config set raft.snapshot-interval");

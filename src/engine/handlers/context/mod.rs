@@ -133,6 +133,8 @@ pub(in crate::engine) struct Request {
     pub is_imported: bool,
     /// The rules of the server that has sent the command, if it does not come from a client.
     pub json_dialect: Option<Dialect>,
+    /// That server may have `json-auto-create-deep-paths` on.
+    pub may_create_json_paths: bool,
     /// The command has blocked its client instead of replying.
     pub waits: bool,
     /// The command was blocked and is being retried. It may block again.

@@ -12,11 +12,11 @@ use crate::engine::base::number::unsigned;
 use crate::engine::base::rdb::{OVERSIZED_BYTES, kind, new_only};
 use crate::engine::command::Cost::{self, Linear, Plain};
 use crate::engine::command::Effect::{ByHandler, Nothing, Whole};
-use crate::engine::command::{CommandSpec, Docs, Flags, Keys};
+use crate::engine::command::{CommandSpec, Docs, Flags, Keys, NodeAction};
 use crate::engine::export::effects::whole;
 use crate::engine::export::rdb::{self, Continuation, RdbError};
 use crate::engine::keyspace::{Deadline, EntryRef};
-use crate::engine::state::import::{Origin, source};
+use crate::engine::state::import::{Fence, FencedNode, Origin, source};
 use crate::engine::types::data_type::DataType;
 use crate::engine::types::hash::rdb::check_field_deadlines;
 use crate::engine::types::json::dialect::Dialect;
@@ -50,6 +50,7 @@ fn import(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let now_ms = context.now_ms;
     let is_shard = context.replicated.sharding.shard().is_some();
     let is_shard_import = is_shard && context.level.has(Feature::ShardImports);
+    let is_checked = context.level.has(Feature::CheckedImports);
     match rest {
         _ if is_word(arg, "FOLLOW") => {
             if is_shard {
@@ -80,14 +81,7 @@ fn import(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
             context.replicated.import.fail(session, why, now_ms);
         }
         [session, origins] if is_shard_import && is_word(arg, "DIVIDE") => {
-            let session = unsigned(session).ok_or(CommandError::Syntax)?;
-            let origins: Vec<Origin> = shard::decode(origins)?;
-            let own =
-                context.replicated.sharding.shard().map(|it| it.view().map.slots_of(it.name()));
-            if origins.is_empty() || !Origin::partition(&origins, &own.unwrap_or_default()) {
-                return Err(CommandError::Syntax);
-            }
-            context.replicated.import.divide(session, origins, now_ms);
+            divide(context, session, origins)?;
         }
         [session, supervisor, position] if is_shard_import && is_word(arg, "ATTACH") => {
             let [session, supervisor, position] =
@@ -95,7 +89,7 @@ fn import(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
             let (sessions, position) = ((session?, supervisor?), position? as usize);
             context.replicated.import.attach_upstream(sessions, position, now_ms);
         }
-        [] if is_shard_import && is_word(arg, "COMPLETE") => {
+        [] if (is_shard_import || is_checked) && is_word(arg, "COMPLETE") => {
             context.replicated.import.complete(now_ms);
         }
         [slots] if is_shard_import && context.request.is_imported && is_word(arg, "CLEAR") => {
@@ -110,10 +104,46 @@ fn import(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
             return clear(context, slots, [context.database]);
         }
         [module, version] if is_word(arg, "JSON") => return set_dialect(context, module, version),
+        [] if is_checked && context.request.is_imported && is_word(arg, "DEEPPATHS") => {
+            context.request.may_create_json_paths = true;
+            context.reply.ok();
+            return Ok(());
+        }
+        _ if is_checked => change_fence(&mut context.replicated.import.fence, arg, rest)?,
         _ => return Err(CommandError::Syntax),
     }
     context.follow_import();
     context.reply.ok();
+    Ok(())
+}
+
+/// RAFT.IMPORT DIVIDE session origins: which primaries have a shard's slots.
+fn divide(context: &mut Context<'_>, session: &[u8], origins: &[u8]) -> Result {
+    let session = unsigned(session).ok_or(CommandError::Syntax)?;
+    let origins: Vec<Origin> = shard::decode(origins)?;
+    let own = context.replicated.sharding.shard().map(|it| it.view().map.slots_of(it.name()));
+    if origins.is_empty() || !Origin::partition(&origins, &own.unwrap_or_default()) {
+        return Err(CommandError::Syntax);
+    }
+    context.replicated.import.divide(session, origins, context.now_ms);
+    Ok(())
+}
+
+/// `RAFT.IMPORT FENCE address replicas lag` and `RAFT.IMPORT FORGET [address]`.
+fn change_fence(fence: &mut Fence, subcommand: &[u8], arguments: &[&[u8]]) -> Result {
+    match arguments {
+        [address, replicas, lag] if is_word(subcommand, "FENCE") => {
+            let settings =
+                unsigned(replicas).zip(unsigned(lag)).ok_or(CommandError::Syntax)?.into();
+            let address = str::from_utf8(address).map_err(|_| CommandError::Syntax)?.to_owned();
+            if !fence.record(FencedNode { address, settings }) {
+                return Err(CommandError::text("ERR invalid address, or too many fenced nodes"));
+            }
+        }
+        [address] if is_word(subcommand, "FORGET") => fence.forget(address),
+        [] if is_word(subcommand, "FORGET") => *fence = Fence::default(),
+        _ => return Err(CommandError::Syntax),
+    }
     Ok(())
 }
 
@@ -332,6 +362,7 @@ impl Context<'_> {
 
 const LOGGED: Flags =
     Flags::of(&[Flags::ADMIN, Flags::NOSCRIPT, Flags::STALE, Flags::NO_MULTI, Flags::LOGGED]);
+const PROBE: Flags = Flags::of(&[Flags::ADMIN, Flags::NOSCRIPT, Flags::STALE, Flags::NO_MULTI]);
 const EXTEND: Flags = Flags::of(&[Flags::ADMIN, Flags::WRITE, Flags::NOSCRIPT]);
 
 #[rustfmt::skip]
@@ -344,6 +375,10 @@ pub static COMMANDS: &[CommandSpec] = &[
         Docs::new("cluster", "1.0.0", "O(1)",
             "Internal: replicates the state of REPLICAOF."))
         .costs(Plain).sends(Nothing).samples(&["CREDENTIALS user password"]),
+    CommandSpec::node_action("raft.probe", -5, PROBE, NodeAction::ProbeSource,
+        Docs::new("cluster", "1.0.0", "O(N) where N is the number of addresses.",
+            "Internal: tests whether this node can connect to the source of an import."))
+        .since(Feature::CheckedImports.level()),
     CommandSpec::engine("raft.restore", -4, EXTEND, Keys::FIRST, restore,
         Docs::new("cluster", "1.0.0", "O(N) where N is the number of elements.",
             "Internal: restores a key of a backup into a full store."))

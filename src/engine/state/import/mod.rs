@@ -6,10 +6,12 @@
 //! unit twice, or after another leader has taken over. A session covers one leader's connection to
 //! the source; units from earlier sessions are rejected.
 
+mod fence;
 mod upstreams;
 
 use std::hash::{Hash, Hasher};
 
+pub(crate) use self::fence::{Fence, FencedNode};
 pub(crate) use self::upstreams::{Origin, Upstream};
 use crate::engine::base::number::unsigned;
 use crate::numbers::Millis;
@@ -32,15 +34,20 @@ pub struct Import {
     progress: Progress,
     upstreams: Vec<Upstream>,
     is_complete: bool,
+    pub(crate) fence: Fence,
 }
 
 /// Releases before level 5 compare this digest, and have no upstreams.
 impl Hash for Import {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        let Self { source, epoch, session, reached, progress, upstreams, is_complete } = self;
+        let Self { source, epoch, session, reached, progress, upstreams, is_complete, fence } =
+            self;
         (source, epoch, session, reached, progress).hash(state);
         if !upstreams.is_empty() || *is_complete {
             (upstreams, is_complete).hash(state);
+        }
+        if !fence.nodes().is_empty() {
+            fence.hash(state);
         }
     }
 }
@@ -208,7 +215,8 @@ impl Import {
     }
 
     pub(in crate::engine) fn stop(&mut self) {
-        *self = Self { epoch: self.epoch, ..Self::default() };
+        *self =
+            Self { epoch: self.epoch, fence: std::mem::take(&mut self.fence), ..Self::default() };
     }
 
     /// Accepts units from this session from now on, provided that there is a source.

@@ -33,11 +33,12 @@ impl Replicated {
     /// The footprint of all metadata, at any level.
     #[inline]
     pub(crate) fn metadata_bytes(&self) -> usize {
-        // These need no quota, since requests cannot grow them.
+        // These need no quota, since the size of an import's source bounds them.
         let upstreams = self.import.upstreams().iter();
         let counted = upstreams.filter(|_| self.level.has(Feature::CountedUpstreams));
         Kind::ALL.into_iter().map(|kind| self.footprint_of(kind)).sum::<usize>()
             + counted.map(|it| it.footprint()).sum::<usize>()
+            + self.import.fence.footprint()
     }
 
     /// Whether clients would get errors if the quotas of these pools applied.

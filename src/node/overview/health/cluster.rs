@@ -1,13 +1,16 @@
 //! The conditions of a cluster as a whole.
 
 use super::{Condition, Warning, cold_start, percent_if_full, percent_if_near, recovery};
+use crate::address;
 use crate::node::overview::{Info, Member, Overview, part};
 
 pub(super) fn warnings(overview: &Overview) -> impl Iterator<Item = Warning> {
     let view = &overview.view;
-    let of_all = [leaderless, diverged, too_few_voters].map(|check| check(overview));
-    let of_view = [data_limit, database_limit, protected_data, upgrade_unfinished, paused, import]
-        .map(|check| check(view));
+    let of_all =
+        [leaderless, diverged, too_few_voters, partial_import].map(|check| check(overview));
+    let of_view =
+        [data_limit, database_limit, protected_data, upgrade_unfinished, paused, import, fence]
+            .map(|check| check(view));
     let quarantined = view.numbered("raft_quarantined").map(quarantined);
     of_all.into_iter().chain(of_view).flatten().chain(quarantined)
 }
@@ -199,5 +202,33 @@ fn import(view: &Info) -> Option<Warning> {
     Some(condition.warning(
         format!("The import from {host}:{port} {fact}{effect}{reason}."),
         format!("{fix} To end the import and keep the data received, send REPLICAOF NO ONE."),
+    ))
+}
+
+/// Only a node that has been connected to the source knows this.
+fn partial_import(overview: &Overview) -> Option<Warning> {
+    let view = &overview.view;
+    let reports = overview.members.iter().filter_map(|it| it.text("import_partial"));
+    view.get("import_partial").into_iter().chain(reports).next()?;
+    let source = address::join(view.get("master_host")?, view.text("master_port"));
+    Some(Condition::IMPORT_PARTIAL.warning(
+        format!("The import has only a part of the data: {source} is one shard of a cluster."),
+        format!(
+            "To copy all shards, send REPLICAOF NO ONE, and run 'mayfly import {source} --flush'."
+        ),
+    ))
+}
+
+fn fence(view: &Info) -> Option<Warning> {
+    // A primary is fenced after its replicas.
+    let source = part(view.numbered("import_fence").last()?, "address");
+    Some(Condition::IMPORT_FENCED.warning(
+        format!(
+            "An import's cut-over is unfinished, and has made its source {source} refuse writes."
+        ),
+        format!(
+            "Unless it is still running, run 'mayfly import {source}' with --cut-over to finish \
+             it, or without to lift the fence. If the source is retired, send RAFT.IMPORT FORGET."
+        ),
     ))
 }

@@ -84,6 +84,8 @@ conditions! {
     CERTIFICATE_EXPIRES "certificate_expires" Warning None;
     CLUSTER_AUTH_OPTIONAL "cluster_auth_optional" Warning None;
     IMPORT_DISCONNECTED "import_disconnected" Warning None;
+    IMPORT_FENCED "import_fenced" Warning None;
+    IMPORT_PARTIAL "import_partial" Warning None;
     TOO_FEW_VOTERS "too_few_voters" Warning None;
     MEMBER_UNAVAILABLE "member_unavailable" Warning None;
     MEMBER_BEHIND "member_behind" Warning None;

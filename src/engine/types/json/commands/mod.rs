@@ -10,6 +10,7 @@ mod array;
 mod delete;
 mod each;
 mod effects;
+mod imported;
 mod read;
 mod scalar;
 mod set;
@@ -68,7 +69,11 @@ fn metered(
         _ if !context.level.has(Feature::StandardJson) => (meter.for_level_5(), Dialect::Level5),
         dialect => (meter, dialect.unwrap_or(Dialect::Standard)),
     };
-    let result = handler(&mut Call { context, meter: &meter, dialect, arguments });
+    let call = &mut Call { context, meter: &meter, dialect, arguments };
+    if call.context.request.may_create_json_paths {
+        call.check_no_path_was_created()?;
+    }
+    let result = handler(call);
     context.request.work.add(meter.spent());
     result
 }
@@ -119,6 +124,8 @@ impl<'c> Call<'c, '_> {
             context.keyspace.tell(context.database, key);
             context.notify(EventClasses::MODULE, event, key);
             self.send(spec(self.context.request.command).name, key, &self.arguments[1..], &effect);
+        } else if self.must_change() {
+            return Err(imported::NO_EFFECT);
         }
         Ok(result)
     }

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::effects::Effect;
+use super::imported::NO_EFFECT;
 use super::set::{Condition, NEEDS_ROOT, Target, store};
 use super::{Call, NO_PATH, Result};
 use crate::engine::base::event::EventClasses;
@@ -70,6 +71,12 @@ pub(super) fn set_many(call: &mut Call<'_, '_>) -> Result {
         } else {
             Editor::rehearse(open(call, key)?, meter, |it| store_all(it, &mut triples, numbers))?;
         }
+    }
+    // An earlier triple may have removed the parent of a later one.
+    if call.context.request.may_create_json_paths
+        && triples.iter().any(|it| !it.is_stored && !is_new(it))
+    {
+        return Err(NO_EFFECT);
     }
     for (key, numbers) in &by_key {
         if !is_new(&triples[numbers[0]]) {

@@ -107,6 +107,26 @@ impl Path<'_> {
         Ok(addresses)
     }
 
+    /// Whether one of the names at the end of the path is missing from an object that it reaches.
+    pub fn lacks_member(
+        &self,
+        root: NodeRef<'_>,
+        ignores_last: bool,
+        meter: &Meter,
+    ) -> Result<bool, CommandError> {
+        for (at, segment) in self.segments.iter().enumerate().rev().skip(ignores_last.into()) {
+            let Segment::Names(names) = segment else { break };
+            for name in names {
+                if self.search(&self.segments[..at], root, meter, &mut |_, it| {
+                    Ok(it.is(Kind::Object) && it.member(name.as_bytes(), meter)?.is_none())
+                })? {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+
     pub(super) fn search<'d>(
         &self,
         segments: &[Segment<'_>],

@@ -29,7 +29,8 @@ fn result(rules: &str, document: &str, command: &str) -> String {
         let (module, version) = rules.parse().map_or((rules, 0), |it: u32| ("ReJSON", it));
         engine = importing(engine);
         unit(&mut engine, 7, 0, &[&format!("RAFT.IMPORT JSON {module} {version}"), &command]);
-        engine.import().progress().errors > 0
+        // A real source does not send a write that has changed nothing.
+        engine.import().divergence().is_some_and(|it| !it.contains("has no effect"))
     };
     let found = call(&mut engine, "JSON.GET k").replace(' ', "␣");
     if has_failed && found == document { "error".to_owned() } else { found }
@@ -46,6 +47,45 @@ fn a_write_follows_the_rules_of_its_origin() {
             }
         }
     }
+}
+
+#[test]
+fn an_import_stops_at_a_write_that_may_have_created_a_path() {
+    // Whether it stops if the source's setting is off, and if it may be on.
+    for (command, stops) in [
+        ("SET k $.x.y 1", [true, true]),
+        ("SET new $.x 1", [true, true]),
+        ("MERGE k $.x.y 1", [true, true]),
+        ("ARRAPPEND k $.x 1", [true, true]),
+        ("ARRINSERT k $.x 0 1", [true, true]),
+        ("STRAPPEND k $.x \"s\"", [true, true]),
+        ("NUMINCRBY k $.x 1", [true, true]),
+        ("MSET k $.s 1 k $.x.y 1", [false, true]),
+        ("MSET k $ {} k $.a.n 1", [false, true]),
+        ("SET k $.*.n 2", [false, true]),
+        ("NUMINCRBY k $.*.n 2", [false, true]),
+        ("SET k $.*.n 2 XX", [false, false]),
+        ("SET k $.a.n 1", [false, false]),
+        ("SET k $.b.n 1", [false, false]),
+        ("MSET k $.b.n 1 new $ 1", [false, false]),
+        ("MERGE k $.a {}", [false, false]),
+        ("MERGE k $.x null", [false, false]),
+        ("NUMINCRBY k $.a.n 0", [false, false]),
+        ("STRAPPEND k $.s \"\"", [false, false]),
+        ("DEL k $.x.y", [false, false]),
+    ] {
+        for (mode, stops) in ["JSON ReJSON 81200", "DEEPPATHS"].into_iter().zip(stops) {
+            let mut engine = importing(engine());
+            let document = quoted(r#"JSON.SET k $ {"a":{"n":1},"b":{},"s":""}"#);
+            let write = quoted(&format!("JSON.{command}"));
+            unit(&mut engine, 7, 0, &[&format!("RAFT.IMPORT {mode}"), &document, &write]);
+            assert_eq!(engine.import().state() == "failed", stops, "{command} after {mode}");
+        }
+    }
+    let mut old = importing(engine());
+    old.set_level(crate::level::Feature::StandardJson.level());
+    unit(&mut old, 7, 0, &["JSON.SET k $ {}", "JSON.SET k $.x.y 1"]);
+    assert_eq!(old.import().state(), "following");
 }
 
 #[test]
