@@ -4,9 +4,9 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use support::rng::Rng;
-use support::scratch::Scratch;
 
-use super::applications::{CACHED, STORED};
+use super::applications::CACHED;
+use super::backups::{back_up, flush_and_restore, stop_and_cold_start};
 use super::connection::Connection;
 use super::endpoints::User;
 use super::fleet::{Fleet, NO_LEADER_TIMEOUT};
@@ -22,11 +22,13 @@ pub struct Event {
     pub may_change_leader: bool,
 }
 
-#[derive(Clone, Copy, PartialEq)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Start {
-    Anywhere,
     /// It comes first, and the cluster is bootstrapped with the last release.
     FromLastRelease,
+    Anywhere,
+    /// It leaves the nodes with a folder to load, which later events would outdate.
+    Last,
 }
 
 const fn event(name: &'static str, run: fn(&mut Fleet, &mut Rng)) -> Event {
@@ -43,6 +45,12 @@ pub const EVENTS: &[Event] = &[
     event("saturation", saturate),
     event("overflow", overflow),
     Event { may_change_leader: true, ..event("rolling_restart", restart_all) },
+    event("restore", flush_and_restore),
+    Event {
+        start: Start::Last,
+        may_change_leader: true,
+        ..event("cold_start", stop_and_cold_start)
+    },
 ];
 
 fn follower(fleet: &mut Fleet, rng: &mut Rng) -> usize {
@@ -117,20 +125,6 @@ fn join_over_a_narrow_link(fleet: &mut Fleet, rng: &mut Rng) {
     let writers = fleet.others(node);
     Load::large_values().during(fleet, &writers, |fleet| replace(fleet, node));
     tc("qdisc del dev lo root");
-}
-
-fn back_up(fleet: &mut Fleet, rng: &mut Rng) {
-    let (folder, marker) = (Scratch::new("backups"), format!("m{:016x}", rng.next()));
-    let mut writer = Connection::open(&fleet.endpoints, 0, User::Application, STORED).unwrap();
-    writer.call(&format!("SET before-backup {marker}")).unwrap();
-    let steps = [
-        ("has failed", fleet.tool(&format!("backup {folder}"))),
-        ("is damaged", run_tool(&binary(), &format!("restore {folder} --verify"))),
-        ("lacks an acknowledged write", run_tool("grep", &format!("-rqF {marker} {folder}"))),
-    ];
-    if let Some((problem, (_, text))) = steps.iter().find(|(_, (is_done, _))| !is_done) {
-        fleet.deviates(&format!("the backup {problem}: {text}"));
-    }
 }
 
 /// Rotates the passwords of the applications and of the nodes.

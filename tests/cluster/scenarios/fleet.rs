@@ -42,6 +42,8 @@ pub struct Fleet {
     pub endpoints: Arc<Endpoints>,
     /// The binary for the next start of a node.
     pub program: String,
+    /// The folder that nodes start with as `load`.
+    pub backups: Option<Scratch>,
     /// `None` while an event has stopped the node.
     processes: Vec<Option<Process>>,
     /// Where the test may not create one, the check of a node's peak enforces the cap.
@@ -59,6 +61,7 @@ impl Fleet {
             setup,
             endpoints: Endpoints::new(PORTS.collect(), tls, setup.memory == Memory::FullCache),
             program,
+            backups: None,
             processes: PORTS.map(|_| None).collect(),
             cgroups: PORTS.map(|_| Cgroup::below_own(LIMIT_MEGABYTES)).collect(),
             folder,
@@ -87,6 +90,7 @@ impl Fleet {
         let (endpoints, port) = (&self.endpoints, self.endpoints.ports[node]);
         let lines = [
             self.setup.configuration(port, &self.folder.0),
+            self.backups.as_ref().map(|folder| format!("load {folder}")).unwrap_or_default(),
             format!("peers {}", addresses(&endpoints.ports)),
             format!("memory-limit {LIMIT_MEGABYTES}mb"),
             format!("raft.election-timeout 1000\n{NO_LEADER_TIMEOUT}\nshutdown-timeout 25"),
@@ -106,15 +110,23 @@ impl Fleet {
 
     /// Sends SIGTERM or SIGKILL, and waits for the exit.
     pub fn stop(&mut self, node: usize, signal: Signal) {
-        println!("scenario: sending {signal:?} to node {node}");
+        self.stop_together(node..node + 1, signal);
+    }
+
+    pub fn stop_together(&mut self, nodes: Range<usize>, signal: Signal) {
         self.check_alive();
-        self.check_peak(node);
-        self.endpoints.outages[node].begin();
-        let mut process = self.processes[node].take().unwrap();
-        process.signal(signal);
-        self.wait("the node exits", |_| !process.is_running());
-        let status = process.wait("the node exits");
-        assert!(status.success() || signal == Signal::KILL, "node {node} stopped with {status}");
+        for node in nodes.clone() {
+            println!("scenario: sending {signal:?} to node {node}");
+            self.check_peak(node);
+            self.endpoints.outages[node].begin();
+        }
+        let stopping = Vec::from_iter(nodes.map(|node| self.processes[node].take().unwrap()));
+        stopping.iter().for_each(|process| process.signal(signal));
+        for mut process in stopping {
+            self.wait("the node exits", |_| !process.is_running());
+            let status = process.wait("the node exits");
+            assert!(status.success() || signal == Signal::KILL, "a node stopped with {status}");
+        }
     }
 
     pub fn connect(&self, node: usize) -> Outcome<Connection> {
@@ -131,7 +143,7 @@ impl Fleet {
 
     /// A field of INFO, or `None` if the node does not answer.
     pub fn info(&self, node: usize, name: &str) -> Option<String> {
-        let text = self.call(node, "INFO raft memory stats").ok()?.text();
+        let text = self.call(node, "INFO raft memory stats health").ok()?.text();
         text.lines().find_map(|line| Some(line.strip_prefix(name)?.strip_prefix(':')?.to_owned()))
     }
 
@@ -157,6 +169,10 @@ impl Fleet {
 
     /// Runs a subcommand against the cluster. Returns whether it succeeded, and its output.
     pub fn tool(&self, command: &str) -> (bool, String) {
+        run_tool(&binary(), &self.with_login(command))
+    }
+
+    pub fn with_login(&self, command: &str) -> String {
         let (port, password) = (PORTS.start, self.endpoints.password(User::Operator));
         let mut line =
             format!("{command} -p {port} --timeout 60 --user Operator --pass {password}");
@@ -164,7 +180,7 @@ impl Fleet {
             let files = " --cacert @/ca.crt --cert @/client.crt --key @/client.key";
             line += &files.replace('@', &self.folder.0);
         }
-        run_tool(&binary(), &line)
+        line
     }
 
     pub fn deviates(&self, text: &str) {

@@ -6,6 +6,7 @@
 //! tests/README.md lists the variables.
 
 mod applications;
+mod backups;
 mod connection;
 mod endpoints;
 mod events;
@@ -74,7 +75,7 @@ impl Scenario {
         let mut rng = Rng::new(seed);
         let setup = Setup::random(&mut rng);
         let mut events: Vec<_> = EVENTS.iter().filter(|_| !rng.once_in(4)).collect();
-        events.sort_by_cached_key(|event| (event.start == Start::Anywhere, rng.next()));
+        events.sort_by_cached_key(|event| (event.start, rng.next()));
         Self { setup, events, seed }
     }
 
@@ -108,7 +109,7 @@ impl Scenario {
             fleet.fill();
             let term = fleet.term();
             // The last release is built without optimisation, and has bugs of its own under load.
-            if event.start == Start::Anywhere {
+            if event.start != Start::FromLastRelease {
                 workload.start_surges();
                 fleet.wait("the surges begin", |_| workload.have_surges_begun());
             }

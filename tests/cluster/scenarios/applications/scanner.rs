@@ -16,17 +16,26 @@ pub struct Scanner {
     cursor: u64,
     seen: BTreeSet<String>,
     steps: u64,
+    /// The mark of full stops when the scan began.
+    full_stop: u64,
 }
 
 impl Scanner {
     fn scan(&mut self, clients: &mut Clients) -> Outcome {
+        if self.cursor == 0 {
+            self.full_stop = clients.endpoints.full_stop.mark();
+        }
         let command = format!("SCAN {} MATCH {} COUNT 100", self.cursor, clients.key("stable:*"));
         let reply = clients.any()?.call(&command)?;
         self.cursor = number(&reply.elements()[0])?;
         self.seen.extend(reply.elements()[1].elements().iter().map(|key| key.text()));
         if self.cursor == 0 {
             let count = std::mem::take(&mut self.seen).len();
-            promise!(count == STABLE_KEYS, "a scan returns {count} of {STABLE_KEYS} keys");
+            let is_void = clients.endpoints.full_stop.was_active_since(self.full_stop);
+            promise!(
+                count == STABLE_KEYS || is_void,
+                "a scan returns {count} of {STABLE_KEYS} keys"
+            );
         }
         Ok(())
     }
