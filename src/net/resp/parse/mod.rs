@@ -2,7 +2,8 @@
 //!
 //! Arguments are slices of the input; nothing is copied. An incomplete request is reparsed from its
 //! start when more bytes arrive. [`ParseState`] records the minimum length needed, so that a large
-//! value is not rescanned every time a piece of it arrives.
+//! value is not rescanned every time a piece of it arrives. A long request is scanned from where
+//! the last attempt stopped, and reparsed only once it is complete.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -41,6 +42,9 @@ const UNAUTHENTICATED_BULK_BYTES_MAX: i64 = 16384;
 
 /// The maximum length of a line: an inline command, or an array or bulk string header.
 const LINE_BYTES_MAX: usize = 64 * 1024;
+
+/// Reparsing this much costs less than scanning the rest of a request twice.
+const REPARSED_BYTES_MAX: usize = 64 * 1024;
 
 impl Limits {
     #[inline]
@@ -150,6 +154,8 @@ impl Arguments {
 pub struct ParseState {
     /// The request is incomplete while the input has fewer bytes than this.
     bytes_min: usize,
+    /// The offset of the first incomplete argument, and the number of arguments from there on.
+    rest: (usize, i64),
     /// The range of the argument that is only partly received.
     cut: Option<Range<usize>>,
     /// Arguments that were received into separate buffers, with the input offsets at which they
@@ -208,10 +214,9 @@ pub fn parse(
     state: &mut ParseState,
     arguments: &mut Arguments,
 ) -> Result<Parsed, ProtocolError> {
-    if input.len() < state.bytes_min {
+    if state.bytes_min > 0 && is_still_incomplete(input, limits, state, arguments) {
         return Ok(Parsed::Incomplete);
     }
-    state.bytes_min = 0;
     state.cut = None;
     arguments.clear();
     match input.first() {
@@ -221,6 +226,23 @@ pub fn parse(
     }
 }
 
+/// Unless it returns true, it resets `bytes_min`.
+#[inline(never)]
+fn is_still_incomplete(
+    input: &[u8],
+    limits: &Limits,
+    state: &mut ParseState,
+    arguments: &mut Arguments,
+) -> bool {
+    if input.len() < state.bytes_min {
+        return true;
+    }
+    (state.bytes_min, state.cut) = (0, None);
+    arguments.clear();
+    state.rest.0 > REPARSED_BYTES_MAX
+        && parse_arguments(input, state.rest, limits, state, arguments) == Ok(Parsed::Incomplete)
+}
+
 #[inline(always)]
 fn parse_array(
     input: &[u8],
@@ -228,7 +250,7 @@ fn parse_array(
     state: &mut ParseState,
     arguments: &mut Arguments,
 ) -> Result<Parsed, ProtocolError> {
-    let (count, mut at) = match number_line(input, 1) {
+    let (count, at) = match number_line(input, 1) {
         Line::Number(count, next) => (count, next),
         Line::Incomplete => return Ok(Parsed::Incomplete),
         Line::TooLong => return Err(ProtocolError::WordCountTooLong),
@@ -244,6 +266,18 @@ fn parse_array(
     if unauthenticated && count > UNAUTHENTICATED_ARGUMENTS_MAX {
         return Err(ProtocolError::UnauthenticatedWordCount);
     }
+    parse_arguments(input, (at, count), limits, state, arguments)
+}
+
+#[inline(always)]
+fn parse_arguments(
+    input: &[u8],
+    (mut at, count): (usize, i64),
+    limits: &Limits,
+    state: &mut ParseState,
+    arguments: &mut Arguments,
+) -> Result<Parsed, ProtocolError> {
+    let unauthenticated = limits.authentication == Authentication::Required;
     for done in 0..count {
         match input.get(at) {
             None => return Ok(incomplete(state, at, count - done)),
@@ -273,7 +307,9 @@ fn parse_array(
         let end = start + len as usize;
         if input.len() < end + 2 {
             state.cut = Some(start..end);
-            return Ok(incomplete(state, end + 2, count - done - 1));
+            let parsed = incomplete(state, end + 2, count - done - 1);
+            state.rest = (at, count - done);
+            return Ok(parsed);
         }
         arguments.push(start..end);
         // Like Redis, skip the CRLF after an argument without checking it.
@@ -290,6 +326,7 @@ const ARGUMENT_BYTES_MIN: usize = 6;
 /// has arrived.
 fn incomplete(state: &mut ParseState, at: usize, missing: i64) -> Parsed {
     state.bytes_min = at + missing as usize * ARGUMENT_BYTES_MIN;
+    state.rest = (at, missing);
     Parsed::Incomplete
 }
 

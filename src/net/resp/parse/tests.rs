@@ -120,6 +120,26 @@ fn before_authentication_requests_are_small() {
 }
 
 #[test]
+fn the_arguments_of_a_long_request_are_not_scanned_for_each_piece() {
+    let argument = format!("$1000\r\n{}\r\n", "x".repeat(1000));
+    let input = format!("*2000\r\n{}PING\r\n", argument.repeat(2000)).into_bytes();
+    let ends = Vec::from_iter((0..input.len() - 10).step_by(4099));
+    let (mut state, mut scanned) = (ParseState::default(), 0);
+    for end in &ends {
+        let mut found = Arguments::default();
+        assert_eq!(
+            parse(&input[..*end], &limits(), &mut state, &mut found),
+            Ok(Parsed::Incomplete)
+        );
+        scanned += found.ranges.len();
+    }
+    assert!(scanned < 3000, "{scanned}");
+    assert!(feed(&input, &ends, &limits()) == feed(&input, &[], &limits()));
+    let broken = [&input[..1_000_000], &input[1_000_001..]].concat();
+    assert_eq!(feed(&broken, &ends, &limits()), Err(ProtocolError::ExpectedBulk(b'1')));
+}
+
+#[test]
 fn a_large_value_is_not_scanned_for_each_piece() {
     let mut state = ParseState::default();
     let mut found = Arguments::default();
