@@ -22,7 +22,11 @@ pub(super) fn warnings(member: &Member, overview: &Overview) -> impl Iterator<It
 fn unavailable(member: &Member, overview: &Overview) -> Option<Warning> {
     let (id, name) = (member.id, member.name());
     let kind = if member.votes() { "Voter" } else { "Member" };
+    let is_successor = |it: &Member| it.id > id && it.address == member.address;
     let replace = match overview.leader().is_some() {
+        true if overview.members.iter().any(|it| is_successor(it) && it.is_linked) => {
+            "It is removed once its replacement has joined.".into()
+        }
         true => format!("Restart it, or remove it permanently with RAFT.NODE REMOVE {id}"),
         false => "Check its process and its network. It can rejoin once there is a leader.".into(),
     };
