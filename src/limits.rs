@@ -182,6 +182,10 @@ const _: () = assert!(4 * PING_INTERVAL_MS < LINK_SILENCE_MS);
 /// that fits in one machine. A core that is stuck in an infinite loop is replaced after this time.
 pub const BUSY_MS_MAX: u64 = 60_000;
 
+/// A frame of this size may block its link for longer than an election timeout. Only a single
+/// request with many arguments or commands makes one.
+pub(crate) const LONG_FRAME_BYTES_MIN: usize = 4 << 20;
+
 /// The size of the pieces in which attachments are sent. Other frames have to wait for the pieces
 /// already queued on the link.
 pub const ATTACHMENT_PIECE_BYTES: usize = 256 << 10;

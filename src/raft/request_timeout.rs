@@ -10,7 +10,7 @@ use super::Raft;
 use crate::numbers::Millis;
 
 /// A link slower than 10 MB/s is treated as broken.
-const SLOW_LINK_BYTES_PER_MS: u64 = 10_000;
+pub(super) const SLOW_LINK_BYTES_PER_MS: u64 = 10_000;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct RequestClock {

@@ -101,6 +101,11 @@ impl Payload {
         self.len
     }
 
+    /// How long a slow link takes for it, without the attachments.
+    pub(crate) fn transfer_ms(&self) -> Millis {
+        self.len as u64 / super::request_timeout::SLOW_LINK_BYTES_PER_MS
+    }
+
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }

@@ -31,6 +31,7 @@ fn echo_of(payload: &Payload) -> MemberId {
 pub(super) struct Forwarded {
     leader: MemberId,
     payloads: BTreeMap<(Stream, Seq), Payload>,
+    /// By when the last one should have left this node.
     last_sent_ms: Millis,
 }
 
@@ -43,7 +44,7 @@ impl Forwarded {
         }
         // The empty payload of an aborted batch replaces the original.
         self.payloads.insert((*stream, *seq), payload.clone());
-        self.last_sent_ms = now_ms;
+        self.last_sent_ms = self.last_sent_ms.max(now_ms + payload.transfer_ms());
     }
 
     /// Turns the echoes in a received message back into entries. Returns false if a payload is

@@ -115,6 +115,16 @@ impl Links {
         }
     }
 
+    /// The peers whose messages wait behind a long frame, of which more has arrived since the last
+    /// [`Self::tick`].
+    pub(crate) fn senders_of_long_frames(&mut self) -> Vec<MemberId> {
+        let sender = |peer: &mut Peer| {
+            let is_sending = peer.consensus.is_receiving_long_frame(self.awake_ms);
+            (is_sending && peer.has_keepalive()).then_some(peer.id)
+        };
+        self.peers.iter_mut().filter_map(sender).collect()
+    }
+
     /// Handles a keepalive from a busy peer.
     pub(super) fn on_busy(
         &mut self,

@@ -4,7 +4,7 @@ use rkyv::util::AlignedVec;
 
 use super::resolve::Route;
 use crate::level::Level;
-use crate::limits::{HANDSHAKE_MS_MAX, REFUSED_DIAL_MS_MAX};
+use crate::limits::{BUSY_MS_MAX, HANDSHAKE_MS_MAX, LONG_FRAME_BYTES_MIN, REFUSED_DIAL_MS_MAX};
 use crate::net::frame::{FrameError, FrameReader, Purpose};
 use crate::net::ring::{Connection, Ring};
 use crate::numbers::Millis;
@@ -29,6 +29,8 @@ pub(super) struct Link {
     carried_ms: Millis,
     /// When bytes were last received, on a clock that stops while this node is suspended.
     heard_awake_ms: Millis,
+    /// On the same clock: since when a long frame has been arriving.
+    long_frame_since_ms: Option<Millis>,
     /// The last attempt showed that large packets are dropped.
     pub(super) asks_for_small_packets: bool,
     /// The last attempt failed in the TLS handshake.
@@ -85,6 +87,7 @@ impl Link {
             since_ms: now_ms,
             carried_ms: now_ms,
             heard_awake_ms: 0,
+            long_frame_since_ms: None,
             asks_for_small_packets: false,
             has_failed_tls: false,
             dial_at_ms: 0,
@@ -285,6 +288,18 @@ impl Link {
             }
             _ => Ok(None),
         }
+    }
+
+    /// Whether a long frame is arriving and has just made progress, for up to [`BUSY_MS_MAX`].
+    pub(super) fn is_receiving_long_frame(&mut self, awake_ms: Millis) -> bool {
+        let partial = match &mut self.state {
+            State::Open { reader, .. } => reader.partial(),
+            _ => None,
+        };
+        let long = partial.filter(|(frame, missing)| frame.len() + missing >= LONG_FRAME_BYTES_MIN);
+        self.long_frame_since_ms = long.map(|_| self.long_frame_since_ms.unwrap_or(awake_ms));
+        self.long_frame_since_ms.is_some_and(|since_ms| awake_ms < since_ms + BUSY_MS_MAX)
+            && self.silence_ms(awake_ms) == 0
     }
 
     /// Reads the next frame. Precondition: the bytes came over the connection of this link.

@@ -81,6 +81,22 @@ impl MemberState {
         self.raft.step(message);
     }
 
+    /// Takes the progress of a long frame for a keepalive, since heartbeats and their responses wait
+    /// behind that frame. A new leader would only have to send it again.
+    pub(super) fn hear_long_frames(&mut self, ring: &mut Ring) {
+        for peer in self.links.senders_of_long_frames() {
+            let (own, term, leads) =
+                (self.raft.id(), self.raft.term(), self.raft.leader_id() == Some(peer));
+            let busy = |leads| Body::Busy { leads, commit_index: Index::ZERO };
+            // Unlike `hear`, this does not lead to BUSY errors.
+            self.monitor.on_keepalive(peer);
+            self.raft.step(Message { from: peer, to: own, term, body: busy(leads) });
+            if leads {
+                self.links.send(ring, Message { from: own, to: peer, term, body: busy(false) });
+            }
+        }
+    }
+
     /// Keeps the applied part of the log within `budget`, and short while all members keep up.
     pub fn compact(&mut self, budget: LogBudget, applied: Index) {
         self.compactor.keep_short(&mut self.raft, &self.outgoing, applied);

@@ -455,6 +455,7 @@ impl RaftRole {
         member.raft.count_readers(true);
         let mode = if self.is_stopping { LeaseMode::Never } else { settings.lease_mode };
         self.leases.tick(&mut member.raft, mode, shared, now_ms);
+        member.hear_long_frames(ring);
         member.raft.tick();
         self.coalescer.tick(&member.raft, now_ms);
         self.slow_members.tick(ring, member, (shared, &self.live), now_ms);

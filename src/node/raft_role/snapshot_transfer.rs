@@ -67,6 +67,7 @@ impl MemberState {
         now_ms: Millis,
     ) {
         if let Some((from, last_index)) = self.incoming.take_overtaken(self.raft.commit_index()) {
+            log::info!("refusing the snapshot from member {from}: the log has overtaken it");
             apply.send(ToApply::DropSnapshot);
             self.refuse_snapshot(ring, from, last_index);
         }

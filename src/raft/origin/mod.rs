@@ -262,11 +262,15 @@ impl Origin {
     }
 
     /// Marks queues that have made no progress for `timeout` for resending. Returns whether there
-    /// were any.
+    /// were any. Large batches get the time that a slow link needs for them.
     pub(crate) fn rewind_stalled(&mut self, timeout: Millis, now: Millis) -> bool {
         let mut stalled = false;
         for stream in &mut self.streams {
-            if stream.sent > 0 && now.saturating_sub(stream.progress_ms) >= timeout {
+            let overdue_ms = now.saturating_sub(stream.progress_ms).checked_sub(timeout);
+            let mut sent = stream.queue.iter().take(stream.sent);
+            if stream.sent > 0
+                && overdue_ms.is_some_and(|ms| sent.all(|it| ms >= it.payload.transfer_ms()))
+            {
                 stream.rewind(0);
                 stream.progress_ms = now;
                 stalled = true;

@@ -94,6 +94,10 @@ fn a_stalled_stream_is_sent_again() {
     assert!(!origin.rewind_stalled(10, 109));
     assert!(origin.rewind_stalled(10, 110));
     assert_eq!(seqs(&mut origin, 110), [1]);
+    origin.submit(0, Ticket(2), payload(&vec![0; 500_000]), 110);
+    assert_eq!(seqs(&mut origin, 110), [2]);
+    assert!(!origin.rewind_stalled(10, 169), "the large batch may still be in transit");
+    assert!(origin.rewind_stalled(10, 170));
 }
 
 #[test]

@@ -41,7 +41,7 @@ fn transmit(bytes: &[u8]) {
 }
 
 /// Starts a node whose inbound connections from other nodes pass through `link`.
-fn launch_behind(link: impl Fn(&[u8]) + Clone + Send + 'static, options: &str) -> Node {
+pub(super) fn launch_behind(link: impl Fn(&[u8]) + Clone + Send + 'static, options: &str) -> Node {
     let port = free_ports(2);
     proxy::forward(port + 1, port + PEER_PORT_OFFSET, link);
     Node::launch(

@@ -1,10 +1,13 @@
 //! A full cache evicts for large requests, and small ones do not wait for them.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::thread;
 use std::time::Duration;
 
 use crate::client::{Client, Value, encode, encode_line};
 use crate::cluster::{Cluster, Layout, Node, check_same_digests, on_both_layouts, on_one_layout};
+use crate::memory::pacing::launch_behind;
 use crate::permit;
 use crate::process::peak_anonymous_memory;
 use crate::wait::{self, LONG};
@@ -77,6 +80,43 @@ fn a_full_cache_takes_requests_of_a_quarter_of_its_size(layout: Layout) {
     first.wait_for("mem_reserved", "0");
     check_peaks(&cluster);
     check_same_digests(&cluster, &cluster.all());
+}
+
+/// Each hop takes longer than two election timeouts.
+#[test]
+fn a_transaction_that_blocks_the_links_crosses_each_once_and_causes_no_election() {
+    const BYTES: usize = 24 * MB;
+    let _permit = permit::heavy();
+    let carried = Arc::new(AtomicUsize::new(0));
+    let launch = |options: &str| {
+        let carried = Arc::clone(&carried);
+        let link = move |bytes: &[u8]| {
+            carried.fetch_add(bytes.len(), Relaxed);
+            wait::rest(Duration::from_nanos(80 * bytes.len() as u64));
+        };
+        let common = "--memory-limit 512mb --raft.election-timeout 1000";
+        let node = launch_behind(link, &format!("{common} {options}"));
+        node.wait_ready();
+        node
+    };
+    let leader = launch("--layout split --init-now");
+    let join = |layout| launch(&format!("--layout {layout} --join 127.0.0.1:{}", leader.port));
+    let nodes = [&leader, &join("split"), &join("folded")];
+    wait::until_true("three voters", LONG, || leader.voters() == 3);
+    nodes.iter().for_each(|node| node.wait_for_level());
+    let upheavals = || {
+        nodes.map(|node| {
+            assert_eq!(node.client().call("DEL nothing"), Value::Integer(0));
+            ["raft_current_term", "raft_snapshots_received"].map(|it| node.number::<u64>(it))
+        })
+    };
+    let before = upheavals();
+    for node in &nodes[..2] {
+        assert_eq!(store(&mut node.client(), "bulk", BYTES), 0);
+        assert_eq!(upheavals(), before, "{}", leader.log());
+    }
+    // A busy machine can make a link slow enough for one retransmission.
+    assert!(carried.load(Relaxed) < 6 * BYTES, "{carried:?}");
 }
 
 fn a_low_maxmemory_costs_only_the_keys_that_must_go(layout: Layout) {
