@@ -107,7 +107,9 @@ fn loader(overview: &Overview, choice: &Choice) -> Result<(String, String), Stri
 fn accept(target: &Target) -> Result<(), String> {
     let overview = Poller::new(target).overview()?.own;
     for member in overview.members.iter().filter(|it| {
-        it.text("health_restore_warning").or(it.text("shard_restore_missing1")).is_some()
+        // The cluster remembers an incomplete restore even after its loading node has restarted.
+        it.id == overview.asked && it.text("health_load").is_some()
+            || it.text("health_restore_warning").or(it.text("shard_restore_missing1")).is_some()
     }) {
         let mut client = connect(overview.address_of(member), target, REPLY_TIMEOUT)?;
         send(&mut client, &["RAFT.CLUSTER", "ACCEPT-RESTORE"])?;

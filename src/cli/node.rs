@@ -8,6 +8,7 @@ use super::arguments::Invalid;
 use super::fail;
 use crate::config::{NodeConfig, options};
 use crate::logging;
+use crate::node::lifecycle::final_backup::Stop;
 use crate::node::lifecycle::preflight::{self, PreflightError};
 use crate::node::{self, NodeError};
 use crate::signals::Signals;
@@ -36,21 +37,21 @@ fn loads_several_files(matches: &ArgMatches) -> bool {
 pub fn run(config: NodeConfig) -> Result<(), ExitCode> {
     let signals = Signals::of_stop().map_err(fail)?;
     let prepared = match preflight::prepare(config) {
-        Err(PreflightError::Stopped) => exit(),
+        Err(PreflightError::Stopped) => exit(0),
         prepared => prepared.map_err(fail)?,
     };
-    node::run(prepared, &signals).map_err(|error| match error {
+    let stop = node::serve(prepared, &signals).map_err(|error| match error {
         NodeError::NotAdmitted(_) => {
             fail(error);
             ExitCode::from(NOT_ADMITTED)
         }
         _ => fail(error),
     })?;
-    exit()
+    exit(i32::from(stop != Stop::Clean))
 }
 
 /// Exits without tearing down the executors, because their teardown has known bugs.
-fn exit() -> ! {
+fn exit(status: i32) -> ! {
     logging::flush();
-    std::process::exit(0)
+    std::process::exit(status)
 }

@@ -142,7 +142,8 @@ pub(super) static GENERAL: &[D] = &[
         "60",
         seconds(0),
         "When the last nodes stop while 'mayfly backup --every' is running, refuse writes and wait \
-         up to this many seconds for a final backup; 0 disables this",
+         up to this many seconds for a final backup. Without one, exit with status 1. 0 disables \
+         both",
     ),
     D::at_run_time(
         Cluster,

@@ -248,6 +248,22 @@ impl NodeConfig {
         Ok(config)
     }
 
+    /// Like [`Self::load`], for a node of `mayfly local`. It takes `--load` even if it joins, so
+    /// that it can forecast the supervisor's next start.
+    pub(crate) fn load_supervised(
+        file: Option<&Path>,
+        overrides: &[(usize, String)],
+    ) -> Result<Self, ConfigError> {
+        let (loads, others): (Vec<_>, Vec<_>) =
+            overrides.iter().cloned().partition(|it| DIRECTIVES[it.0].name == "load");
+        let mut config = Self::load(file, &others)?;
+        for (index, value) in loads {
+            let outcome = config.settings.preset(index, &value);
+            outcome.map_err(|source| ConfigError::Value { option: "load", value, source })?;
+        }
+        Ok(config)
+    }
+
     fn from_settings(settings: Settings) -> Result<Self, ConfigError> {
         settings.check()?;
         let [port, plain_port, tls_port, cluster_port, sentinel_port] = ports(&settings)?;

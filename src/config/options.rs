@@ -114,12 +114,14 @@ pub fn overrides(
 
 pub fn config(matches: &ArgMatches) -> Result<NodeConfig, ConfigError> {
     let file = matches.get_one::<PathBuf>("file");
-    let mut config = NodeConfig::load(file.map(PathBuf::as_path), &overrides(matches, all()))?;
+    let supervisor = matches.get_one::<u32>("supervisor").copied();
+    let load = if supervisor.is_some() { NodeConfig::load_supervised } else { NodeConfig::load };
+    let mut config = load(file.map(PathBuf::as_path), &overrides(matches, all()))?;
     let names: Vec<&String> = matches.get_many("rename-command").into_iter().flatten().collect();
     for [old, new] in names.as_chunks().0 {
         config.settings.renames.rename(old.as_bytes(), new.as_bytes())?;
     }
-    config.supervisor = matches.get_one::<u32>("supervisor").copied();
+    config.supervisor = supervisor;
     if let Some(port) = matches.get_one("preferred-http-port") {
         config.http.port = HttpPort::Preferred(*port);
     }

@@ -260,6 +260,8 @@ pub enum Feature {
     ShardDatabases,
     /// On a shard, a scan cursor includes the epoch of its slot, so a move restarts the scan.
     TaggedCursors,
+    /// A cluster records the backup that it has started from.
+    Lineage,
     /// A cache evicts ahead of a large request, which may then use that memory.
     Reservations,
     /// The replies of writes, bulk transactions and ordinary blocked clients may take more memory.
@@ -412,7 +414,7 @@ impl Feature {
             Self::DatabaseRules | Self::ShardDatabases => Level(6),
             Self::ValuesInParts | Self::AnyRdbVersion => Level(6),
             Self::LeakReports => Level(6),
-            Self::TaggedCursors => Level(7),
+            Self::TaggedCursors | Self::Lineage => Level(7),
             Self::StandardJson | Self::ChunkedStrings | Self::CleanupScripts => Level(6),
             Self::Reservations | Self::WiderBudgets => Level(7),
         }

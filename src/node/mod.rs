@@ -43,6 +43,7 @@ use std::sync::atomic::Ordering;
 
 use self::cores::{Cores, Plan};
 use self::host::placement::Layout;
+use self::lifecycle::final_backup::Stop;
 use self::lifecycle::peer_list::PeerListWatch;
 use self::lifecycle::preflight::{Prepared, through_epoll};
 use self::lifecycle::restart::{restart, restart_and_join};
@@ -59,6 +60,11 @@ use crate::sys::allocator::live_bytes;
 
 /// Runs the node until it is asked to stop.
 pub fn run(prepared: Prepared, signals: &Signals) -> Result<(), NodeError> {
+    serve(prepared, signals).map(drop)
+}
+
+/// Like [`run`], but also says how the node has stopped.
+pub(crate) fn serve(prepared: Prepared, signals: &Signals) -> Result<Stop, NodeError> {
     let Prepared { config, layout, listeners, http, interface, findings, may_succeed } = prepared;
     log_startup(&config, &layout);
     let mut plan = Plan::new(&config, layout.clone(), interface, findings.clone(), may_succeed);
@@ -101,11 +107,11 @@ pub fn run(prepared: Prepared, signals: &Signals) -> Result<(), NodeError> {
     signals.wait_for_stop().map_err(NodeError::Signals)?;
     signals.rearm();
     let Mailboxes { raft, nets, .. } = channels.mailboxes(None);
-    shutdown::stop(&shared, Live::new(settings), raft, &nets, signals);
+    let stop = shutdown::stop(&shared, Live::new(settings), raft, &nets, signals);
     // A stop request after the first one came from outside, and cancels a restart.
     match shared.take_ending(signals.stop_requested()) {
         None if shared.exit.left_behind.load(Ordering::Relaxed) => Err(NodeError::LeftBehind),
-        None => Ok(()),
+        None => Ok(stop),
         Some(Ending::NotAdmitted(reason)) => Err(NodeError::NotAdmitted(reason)),
         Some(Ending::NotLoaded(reason)) => Err(NodeError::NotLoaded(reason)),
         Some(Ending::Anew) => Err(NodeError::Anew(

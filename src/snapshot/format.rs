@@ -136,6 +136,8 @@ pub(super) enum Content {
     Reservations(crate::engine::base::reservations::Reservations),
     /// Comes after the head and before any records. Since level 7.
     Fence(crate::engine::state::import::Fence),
+    /// Comes after the head and before any records. Since level 7.
+    Lineage(Box<crate::engine::state::history::Lineage>),
 }
 
 #[derive(Archive, Serialize)]

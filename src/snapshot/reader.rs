@@ -118,6 +118,11 @@ fn restore_section(engine: &mut Engine, content: &ArchivedContent) -> Result<(),
             let history = rkyv::deserialize::<_, rkyv::rancor::Error>(history.get());
             history.map(|history| engine.history = history).map_err(|_| SnapshotError::Kind)
         }
+        ArchivedContent::Lineage(lineage) => {
+            let lineage = rkyv::deserialize::<_, rkyv::rancor::Error>(lineage.get());
+            engine.lineage = lineage.map_err(|_| SnapshotError::Kind)?;
+            engine.lineage.missing.is_valid().then_some(()).ok_or(SnapshotError::Value)
+        }
         ArchivedContent::InitialHashSeed(seed) => {
             engine.keyspace.initial_hash_seed = Some(seed.to_native());
             Ok(())

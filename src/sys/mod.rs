@@ -283,6 +283,11 @@ pub(crate) fn ignores(signal: libc::c_int) -> bool {
     }
 }
 
+/// Like [`interrupt`], with SIGTERM.
+pub(crate) fn terminate(pid: u32) -> io::Result<()> {
+    Ok(process::kill_process(child_pid(pid.cast_signed()), Signal::TERM)?)
+}
+
 fn child_pid(pid: i32) -> Pid {
     Pid::from_raw(pid.max(0)).expect("invariant: process ids are positive")
 }

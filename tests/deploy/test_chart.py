@@ -104,6 +104,15 @@ class Chart(unittest.TestCase):
                 self.assertTrue(selects(policy["ingress"][2]["from"][0]["podSelector"], labels))
                 self.assertFalse(selects(policy["podSelector"], labels))
 
+    def test_the_final_backup_ends_within_the_grace_period(self):
+        backup = {"volume": {"persistentVolumeClaim": {"claimName": "backups"}}}
+        for given, seconds in ((None, 51), (80, 80), ("1m", 60), (999, 102)):
+            config = {"shutdown-backup-timeout": given} if given else {}
+            manifest = render(backup=backup, config=config)
+            [node] = one(manifest, "StatefulSet")["spec"]["template"]["spec"]["containers"]
+            self.assertIn(f"--shutdown-backup-timeout={seconds}", node["args"])
+            self.assertIn(f"shutdown-timeout {103 - seconds}\\n", str(manifest))
+
     def test_the_cache_example_evicts_and_recovers_by_itself(self) -> None:
         values = yaml.safe_load((CHART / "values-cache.yaml").read_text())
         for shards in (0, 2):

@@ -63,7 +63,7 @@ backup:
   volume: {}
   # The interval, 15m if empty.
   every: ""
-  # How many backups to keep, 7 if 0. The last one of each earlier cluster is kept too.
+  # How many backups to keep, 7 if 0. The last one of a cluster that was not restored stays too.
   keep: 0
 
 restore:

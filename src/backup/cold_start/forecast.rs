@@ -73,7 +73,7 @@ pub fn risk<'a>(plan: &'a Plan<'a>, cluster: &Cluster) -> Option<Risk<'a>> {
 pub fn fits(load: &Load<'_>, memory_limit: u64) -> bool {
     // The write that fills a node takes it slightly beyond its ceiling.
     let pools = Pools::of(memory_limit);
-    let (bytes, peak) = (load.total(|it| it.bytes), peak_bytes(load));
+    let (bytes, peak) = (load.bytes(), peak_bytes(load));
     bytes <= pools.data_max().midpoint(pools.load_below())
         && (peak == bytes || peak <= pools.decode_below())
 }
@@ -81,5 +81,5 @@ pub fn fits(load: &Load<'_>, memory_limit: u64) -> bool {
 /// The largest element may come last, in the file or in the snapshot for another node.
 fn peak_bytes(load: &Load<'_>) -> u64 {
     let largest = load.files.iter().map(|it| it.0.largest_element).max();
-    load.total(|it| it.bytes).saturating_add(largest.unwrap_or(0))
+    load.bytes().saturating_add(largest.unwrap_or(0))
 }

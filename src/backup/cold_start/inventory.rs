@@ -1,6 +1,9 @@
 //! What a node's `--load` offers, and the INFO fields in which nodes and tools exchange that.
 
+use super::{Placement, Starter};
 use crate::engine::export::rdb::backup::{Manifest, Mark};
+use crate::engine::export::rdb::facts::{Database, ShardMap, decode_claims, encode_claims};
+use crate::engine::state::history::Lineage;
 use crate::numbers::{ClusterId, Millis};
 use crate::shard::SlotSet;
 
@@ -17,6 +20,8 @@ pub struct Inventory {
     /// The slots that the node would load.
     pub slots: SlotSet,
     pub files: Vec<File>,
+    /// Empty unless the node is to be a shard.
+    pub placement: Placement,
     /// Why the source is missing or unreadable.
     pub error: String,
 }
@@ -70,6 +75,12 @@ pub struct File {
     pub created_ms: Millis,
     pub was_restored: bool,
     pub mark: Mark,
+    pub lineage: Lineage,
+    pub databases: Vec<Database>,
+    pub shard: String,
+    /// These two are published only as part of the inventory's placement.
+    pub sharded_cluster: u128,
+    pub map: ShardMap,
 }
 
 /// Best first.
@@ -91,17 +102,20 @@ impl File {
     }
 
     pub fn with_manifest(self, manifest: Manifest) -> Self {
-        let Manifest { slots, time_ms, keys, bytes, created_ms, was_restored, mark, .. } = manifest;
-        let largest_element = manifest.largest_element;
         Self {
-            slots,
-            time_ms,
-            keys,
-            bytes,
-            largest_element,
-            created_ms,
-            was_restored,
-            mark,
+            slots: manifest.slots,
+            time_ms: manifest.time_ms,
+            keys: manifest.keys,
+            bytes: manifest.bytes,
+            largest_element: manifest.largest_element,
+            created_ms: manifest.created_ms,
+            was_restored: manifest.was_restored,
+            mark: manifest.mark,
+            lineage: manifest.lineage,
+            databases: manifest.databases,
+            shard: manifest.shard,
+            sharded_cluster: manifest.sharded_cluster,
+            map: manifest.map,
             ..self
         }
     }
@@ -120,6 +134,40 @@ impl File {
         self.cluster == other.cluster || self.created_ms > 0 && self.created_ms == other.created_ms
     }
 
+    /// Identifies its history: a cluster that started empty, and those that were loaded from it.
+    pub(super) fn origin_ms(&self) -> Millis {
+        if self.lineage.origin_ms > 0 { self.lineage.origin_ms } else { self.created_ms }
+    }
+
+    /// Shards that have split one backup continue it separately.
+    fn is_of_same_history(&self, other: &Self) -> bool {
+        self.origin_ms() > 0 && self.origin_ms() == other.origin_ms() && self.shard == other.shard
+    }
+
+    pub(super) fn is_parent_of(&self, new: &Self) -> bool {
+        self.time_ms > 0 && self.time_ms == new.lineage.parent_ms && self.slots.overlaps(&new.slots)
+    }
+
+    /// Whether this file is a later state of the data in an older one.
+    pub(super) fn continues(&self, old: &Self) -> bool {
+        self.cluster == old.cluster
+            || old.is_parent_of(self)
+            || self.is_of_same_history(old) && old.time_ms <= self.lineage.parent_ms
+    }
+
+    /// Whether this file's cluster has started without some slots that an older file has.
+    pub(super) fn lacks_slots_of(&self, old: &Self) -> bool {
+        old.keys > 0 && !self.is_of_same_cluster(old) && self.lineage.missing.overlaps(&old.slots)
+    }
+
+    /// Whether this file's cluster has started from an earlier point of an older file's history.
+    pub(super) fn branches_before(&self, old: &Self) -> bool {
+        old.keys > 0
+            && !self.is_of_same_cluster(old)
+            && self.is_of_same_history(old)
+            && self.lineage.parent_ms < old.time_ms
+    }
+
     fn encode(&self) -> String {
         record(&[
             ("name", self.name.clone()),
@@ -135,6 +183,9 @@ impl File {
             ("created_ms", self.created_ms.to_string()),
             ("restored", u8::from(self.was_restored).to_string()),
             ("mark", self.mark.name().to_owned()),
+            ("lineage", self.lineage.encode()),
+            ("databases", Database::encode_all(&self.databases)),
+            ("shard", self.shard.clone()),
         ])
     }
 
@@ -154,17 +205,36 @@ impl File {
             created_ms: number("created_ms"),
             was_restored: number("restored") != 0,
             mark: Mark::named(&part(line, "mark")),
+            lineage: Lineage::decode(&part(line, "lineage")).unwrap_or_default(),
+            databases: Database::decode_all(&part(line, "databases")).unwrap_or_default(),
+            shard: part(line, "shard"),
+            ..Self::default()
         }
     }
 }
 
 impl Inventory {
+    /// Limits the slots to those that a shard gets according to these files, or else to `fallback`.
+    pub fn for_shard(self, starter: Starter<'_>, fallback: SlotSet) -> Self {
+        // An operator who names the file of another shard is assigning the slots by hand.
+        let counts = |it: &&File| self.source != Source::File || it.shard == starter.name;
+        let placement = Placement::of(self.files.iter().filter(counts));
+        Self { slots: placement.slots_for(starter).unwrap_or(fallback), placement, ..self }
+    }
+
     pub fn fields(&self) -> Vec<(String, String)> {
+        let Placement { time_ms, cluster, map, saved } = &self.placement;
+        let if_placed = |text: String| if *time_ms > 0 { text } else { String::new() };
         let head = record(&[
             ("source", name_in(&SOURCES, self.source)),
             ("path", self.path.clone()),
             ("slots", self.slots.to_string().replace(',', " ")),
             ("error", self.error.clone()),
+            ("map_time_ms", if_placed(time_ms.to_string())),
+            ("map_cluster", if_placed(format!("{cluster:032x}"))),
+            ("map_shards", map.shards.join(" ")),
+            ("map", encode_claims(&map.claims)),
+            ("saved", encode_claims(saved)),
         ]);
         let files = (1..)
             .zip(&self.files)
@@ -180,6 +250,12 @@ impl Inventory {
             path: part(head, "path"),
             slots: part(head, "slots").parse().ok()?,
             error: part(head, "error"),
+            placement: Placement {
+                time_ms: part(head, "map_time_ms").parse().unwrap_or(0),
+                cluster: u128::from_str_radix(&part(head, "map_cluster"), 16).unwrap_or(0),
+                map: ShardMap::decode(&part(head, "map_shards"), &part(head, "map"))?,
+                saved: decode_claims(&part(head, "saved"))?,
+            },
             files: values.map(File::decode).collect(),
         })
     }

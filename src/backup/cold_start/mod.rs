@@ -6,10 +6,13 @@
 
 pub mod forecast;
 mod inventory;
+pub mod loss;
+mod placement;
 mod plan;
 pub mod rotation;
 #[cfg(test)]
 mod tests;
 
 pub use self::inventory::{File, Inventory, Source, State};
+pub use self::placement::{Placement, Starter};
 pub use self::plan::{Choice, Load, Obstacle, Plan, Site, plan};

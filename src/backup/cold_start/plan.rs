@@ -1,23 +1,24 @@
 //! Chooses the node that loads, and its files. One node loads everything, from its own folder.
 //!
 //! Each slot comes from the newest intact file that has it. If better data may be within an
-//! operator's reach, the plan is to wait. If it is not, the plan has a warning.
+//! operator's reach, the plan is to wait. If it is not, the plan has a warning. Within one history,
+//! key counts never make it wait.
 
 use std::cmp::Reverse;
 use std::fmt;
 
+use super::loss::Change;
 use super::{File, Inventory, Source, State};
 use crate::cold_sort::ColdSort;
 use crate::engine::export::rdb::backup::Mark;
+use crate::engine::export::rdb::facts::{Database, ShardMap};
+use crate::engine::state::history::Lineage;
 use crate::numbers::Millis;
 use crate::shard::SlotSet;
 
 /// Schedules on several machines overtake each other from shard to shard, so that no folder has all
 /// the newest files. Up to this difference, that does not stop a cold start.
 const OVERTAKEN_MS_MAX: Millis = 60_000;
-
-/// A few keys, such as locks and queues, often halve without anything being wrong.
-const VANISHED_KEYS_MIN: u64 = 100;
 
 /// Bounds the damaged files in an inventory that a node publishes.
 const SKIPPED_MAX: usize = 16;
@@ -53,7 +54,7 @@ pub struct Load<'a> {
     pub files: Vec<(&'a File, SlotSet)>,
     /// Newer files that are not loaded.
     pub skipped: Vec<&'a File>,
-    /// Older files that have far more keys.
+    /// Older files that have far more keys, in some database or in total.
     pub fuller: Vec<&'a File>,
     pub missing: SlotSet,
 }
@@ -73,7 +74,7 @@ pub enum Obstacle<'a> {
     },
     /// The best folder lacks slots, or newer files that another node has.
     Incomplete(Load<'a>),
-    /// The newest data is far smaller than some that was rescued, or that it has displaced.
+    /// The newest data follows an incomplete restore, or has displaced a far larger history.
     Emptier {
         newest: Load<'a>,
         fuller: Box<Load<'a>>,
@@ -83,7 +84,10 @@ pub enum Obstacle<'a> {
 /// Among equally good sites, the first one loads.
 pub fn plan<'a>(sites: &[Site<'a>], choice: &Choice) -> Plan<'a> {
     let with = |source| sites.iter().copied().filter(move |it| it.inventory.source == source);
-    let slots = sites.iter().fold(SlotSet::default(), |all, it| all.union(&it.inventory.slots));
+    // A node with older backups, or none, does not know where the slots have moved.
+    let latest_ms = sites.iter().map(|it| it.inventory.placement.time_ms).max();
+    let informed = sites.iter().filter(|it| Some(it.inventory.placement.time_ms) == latest_ms);
+    let slots = informed.fold(SlotSet::default(), |all, it| all.union(&it.inventory.slots));
     let known = &distinct_files(sites);
     match choice {
         Choice::Empty => return Plan::Empty,
@@ -143,11 +147,6 @@ fn distinct_files<'a>(sites: &[Site<'a>]) -> Vec<&'a File> {
     all
 }
 
-/// Key counts are comparable only for the same slots.
-fn is_far_fuller(old: &File, new: &File) -> bool {
-    old.is_intact() && old.slots == new.slots && old.keys > new.keys.saturating_mul(2)
-}
-
 impl<'a> Site<'a> {
     fn intact(self) -> impl Iterator<Item = &'a File> {
         self.inventory.files.iter().filter(|it| it.is_intact())
@@ -184,11 +183,7 @@ impl<'a> Load<'a> {
             |it: &&File| it.slots.overlaps(&self.missing) || self.older_than(it).next().is_some();
         self.skipped = known.iter().copied().filter(is_skipped).collect();
         for (new, _) in self.files.iter().filter(|it| !it.1.is_empty()) {
-            self.fuller.extend(known.iter().find(|old| {
-                is_far_fuller(old, new)
-                    && old.is_of_same_cluster(new)
-                    && (new.keys == 0 || old.keys >= VANISHED_KEYS_MIN)
-            }));
+            self.fuller.extend(known.iter().find(|old| old.loss_until(new).is_some()));
         }
         self
     }
@@ -210,27 +205,32 @@ impl<'a> Load<'a> {
         lags.max().unwrap_or(0)
     }
 
-    /// The data at this load's site that an operator may want instead of `newest`: a rescued
-    /// snapshot, another folder, or the last backup of a cluster that was replaced by an empty one.
+    /// The data at this load's site that an operator may want instead of `newest`: the last backup
+    /// of a cluster that was replaced by an empty one, or the slots that a restore has left out.
     fn rival_of(&self, newest: &Self, slots: &SlotSet) -> Option<Self> {
-        let is_other_folder = self.site.inventory.path != newest.site.inventory.path;
-        let rival = |(new, _): &(&File, SlotSet)| {
-            let earlier = self
-                .site
-                .intact()
-                .filter(|it| it.slots == new.slots && !it.is_of_same_cluster(new));
-            let displaced = earlier.max_by_key(|it| it.recency()).filter(|_| !new.was_restored);
-            let rivals = self.site.intact().filter(|old| {
-                old.mark == Mark::Snapshot && old.is_of_same_cluster(new)
-                    || is_other_folder && self.files.iter().any(|it| it.0 == *old)
-                    || displaced.is_some_and(|it| it.name == old.name)
-            });
-            let best = rivals.filter(|old| is_far_fuller(old, new)).max_by_key(|it| it.recency());
-            best.map(|it| it.name.clone())
-        };
-        // A file replaces another as a whole, and must not cost newer data in any other slots.
-        let whole = newest.files.iter().filter(|it| it.1 == it.0.slots.intersection(slots));
-        let names: Vec<_> = whole.filter_map(rival).collect();
+        let mut earlier: Vec<_> = self.site.intact().collect();
+        earlier.cold_sort_by_key(|it| Reverse(it.recency()));
+        let mut names = Vec::new();
+        for (new, taken) in &newest.files {
+            let earlier = || {
+                earlier
+                    .iter()
+                    .filter(|it| it.recency() < new.recency() && !it.is_of_same_cluster(new))
+            };
+            // A file replaces another as a whole, and must not cost newer data in any other slots.
+            if !new.was_restored && *taken == new.slots.intersection(slots) {
+                let displaced = earlier().find(|it| it.slots == new.slots);
+                let fuller = displaced.filter(|it| it.changes_to(new).iter().any(Change::is_loss));
+                names.extend(fuller.map(|it| it.name.clone()));
+            }
+            let mut missing = new.lineage.missing.intersection(taken);
+            for old in earlier() {
+                if old.slots.overlaps(&missing) {
+                    missing = missing.without(&old.slots);
+                    names.extend(new.lacks_slots_of(old).then(|| old.name.clone()));
+                }
+            }
+        }
         let mut load = Self::newest(self.site, slots, &names);
         let is_lacking = |new: &&File| {
             new.slots.overlaps(&load.missing)
@@ -249,13 +249,45 @@ impl<'a> Load<'a> {
         self.files.iter().map(|it| it.0.time_ms).min().unwrap_or(0)
     }
 
-    /// Adds up a figure of the files, assuming that it is spread evenly over their slots.
-    pub fn total(&self, figure: fn(&File) -> u64) -> u64 {
+    pub fn keys(&self) -> u64 {
+        self.total(|it| it.keys, |it| it.keys)
+    }
+
+    /// The size in memory.
+    pub fn bytes(&self) -> u64 {
+        self.total(|it| it.bytes, |it| it.bytes)
+    }
+
+    /// Adds up a figure. Apart from whole databases, it is taken to be even over a file's slots.
+    fn total(&self, of_file: fn(&File) -> u64, of_database: fn(&Database) -> u64) -> u64 {
         let share = |(file, slots): &(&File, SlotSet)| {
             let taken = slots.intersection(&file.slots).len() as u64;
-            figure(file).saturating_mul(taken) / file.slots.len().max(1) as u64
+            let spread = |all: u64| all.saturating_mul(taken) / file.slots.len().max(1) as u64;
+            let parts = file.databases.iter().map(|it| match it.slot {
+                Some(slot) => of_database(it) * u64::from(slots.contains(slot)),
+                None => spread(of_database(it)),
+            });
+            parts.reduce(u64::saturating_add).unwrap_or_else(|| spread(of_file(file)))
         };
         self.files.iter().map(share).fold(0, u64::saturating_add)
+    }
+
+    /// The lineage of the cluster or `shard` that loads this.
+    pub fn lineage(&self, shard: &str) -> Lineage {
+        let files = || self.files.iter().map(|it| it.0);
+        let parent = files().find(|it| it.shard == shard).or_else(|| files().next());
+        Lineage {
+            origin_ms: parent.map_or(0, File::origin_ms),
+            parent_ms: parent.map_or(0, |it| it.time_ms),
+            missing: files()
+                .fold(self.site.inventory.slots.clone(), |all, it| all.without(&it.slots)),
+        }
+    }
+
+    /// The slots that were missing when the clusters which saved these files had started.
+    pub fn unrestored(&self) -> SlotSet {
+        let missing = self.files.iter().map(|it| it.0.lineage.missing.intersection(&it.1));
+        missing.fold(SlotSet::default(), |all, it| all.union(&it))
     }
 
     /// Why this may not be the data that the operator expects.
@@ -264,8 +296,10 @@ impl<'a> Load<'a> {
             State::Intact => format!("another node has the newer {}", it.name),
             _ => format!("the newer {} is skipped ({})", it.name, it.error),
         });
-        let fuller = self.fuller.iter().map(|File { name, keys, .. }| {
-            format!("most keys have vanished since {name}, which has {keys}")
+        let fuller = self.fuller.iter().filter_map(|old| {
+            let loss = self.files.iter().find_map(|it| old.loss_until(it.0))?;
+            let (place, name, keys) = (loss.place(), &old.name, loss.before);
+            Some(format!("most keys{place} have vanished since {name}, which has {keys}"))
         });
         let last = self.files.iter().filter(|it| it.0.mark == Mark::LastCopy).map(|(it, _)| {
             format!("{} was saved without a majority, and may lack the last writes", it.name)
@@ -302,8 +336,13 @@ impl Inventory {
 
     /// What other nodes need to know. Unlike a folder, it does not grow with time.
     pub fn summary(&self) -> Self {
-        let decisive = self.decisive_files(&Choice::Newest);
-        let files = self.files.iter().filter(|it| decisive.contains(it)).cloned().collect();
+        let mut decisive = self.decisive_files(&Choice::Newest);
+        // By the newer slot map of another node, this shard may need the files of other shards.
+        let whole =
+            (self.placement.time_ms > 0).then(|| Self { slots: SlotSet::all(), ..self.clone() });
+        decisive.extend(whole.iter().flat_map(|it| it.decisive_files(&Choice::Newest)));
+        let brief = |it: &File| File { sharded_cluster: 0, map: ShardMap::default(), ..it.clone() };
+        let files = self.files.iter().filter(|it| decisive.contains(it)).map(brief).collect();
         Self { files, ..self.clone() }
     }
 }
@@ -360,9 +399,25 @@ impl fmt::Display for Obstacle<'_> {
             Self::Incomplete(load) => {
                 write!(f, "{} is incomplete: {}", load.site, load.warnings().join("; "))
             }
+            Self::Emptier { newest, fuller } if !newest.unrestored().is_empty() => {
+                let slots = newest.unrestored();
+                write!(
+                    f,
+                    "the newest backup ({newest}) follows a restore without slots {slots}, "
+                )?;
+                write!(f, "but an older one has them ({fuller})")
+            }
             Self::Emptier { newest, fuller } => {
-                let [few, many] = [newest, fuller].map(|load| load.total(|it| it.keys));
-                write!(f, "the newest backup has {few} keys ({newest}), ")?;
+                let total =
+                    Change { before: fuller.keys(), after: newest.keys(), ..Change::default() };
+                let changes = fuller
+                    .files
+                    .iter()
+                    .flat_map(|old| newest.files.iter().flat_map(|new| old.0.changes_to(new.0)));
+                let loss =
+                    [total].into_iter().chain(changes).find(Change::is_loss).unwrap_or(total);
+                let (few, many) = (loss.after, loss.before);
+                write!(f, "the newest backup has {few} keys{} ({newest}), ", loss.place())?;
                 write!(f, "but an older one has {many} ({fuller})")
             }
         }

@@ -11,7 +11,9 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 pub use self::scan::{lists_its_files, path_of, scan, verified};
+use crate::backup::cold_start::Starter;
 use crate::cold_sort::ColdSort;
+use crate::config::ShardOptions;
 use crate::config::acl_file::UserLines;
 use crate::engine::base::rdb::crc64;
 use crate::engine::export::rdb::backup::{
@@ -65,6 +67,11 @@ impl Backup {
     pub fn verify(&self) -> io::Result<Manifest> {
         verify(&File::open(&self.path)?)
     }
+}
+
+pub fn starter(options: &ShardOptions) -> Starter<'_> {
+    let ShardOptions { name, initial_shards, initial_slots, .. } = options;
+    Starter { name, initial_shards, initial_slots }
 }
 
 fn names(folder: &Path) -> io::Result<Vec<String>> {

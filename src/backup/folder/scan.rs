@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::{list, names, read_manifest, verify};
-use crate::backup::cold_start::{File, Inventory, Source, State};
+use crate::backup::cold_start::{File, Inventory, Placement, Source, State};
 use crate::cold_sort::ColdSort;
 use crate::shard::SlotSet;
 use crate::text_file;
@@ -41,7 +41,14 @@ pub fn scan(path: &Path, slots: SlotSet) -> Inventory {
         }
         Err(error) => (Source::Unreadable, Vec::new(), error.to_string()),
     };
-    Inventory { source, path: path.display().to_string(), slots, files, error }
+    Inventory {
+        source,
+        path: path.display().to_string(),
+        slots,
+        files,
+        error,
+        placement: Placement::default(),
+    }
 }
 
 /// Verifies the `needed` files, and those that are needed once others have proved corrupt.
@@ -59,7 +66,10 @@ pub fn verified(mut inventory: Inventory, needed: impl Fn(&Inventory) -> Vec<&Fi
         let position = position.expect("invariant: it is one of them");
         match result {
             Some(damaged) => inventory.files[position] = damaged,
-            None => inventory = scan(inventory.path.as_ref(), inventory.slots),
+            None => {
+                let Inventory { path, slots, placement, .. } = inventory;
+                inventory = Inventory { placement, ..scan(path.as_ref(), slots) };
+            }
         }
     }
 }

@@ -49,7 +49,7 @@ type Result<T = ()> = std::result::Result<T, Error>;
 
 pub fn run(command: &BackupCommand) -> ExitCode {
     let outcome = Signals::of_stop().and_then(|signals| match command.every {
-        Some(interval) => schedule::run(command, interval, &signals).map(|()| true),
+        Some(interval) => schedule::run(command, interval, &signals),
         None => Ok(report(command, run_once(command, &signals))),
     });
     match outcome.inspect_err(|error| warn(&format!("cannot wait for signals: {error}"))) {

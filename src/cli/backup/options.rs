@@ -45,7 +45,8 @@ pub fn command() -> clap::Command {
             "Examples:\n  mayfly backup backups -p 5001\n  mayfly backup /var/lib/mayfly --every \
              15m --config /etc/mayfly/mayfly.conf\n\nTo restore, start the nodes with --load \
              FOLDER. A backup covers all shards, and fits any number of them.\nExit status: 0 \
-             saved, or the schedule was stopped by a signal; 1 failed.",
+             saved, or the schedule was stopped by a signal; 1 failed, or the schedule could not \
+             save the final backup.",
         )
         .arg(
             Arg::new("folder")
@@ -59,9 +60,9 @@ pub fn command() -> clap::Command {
              stops; failures are retried",
         ))
         .arg(option("keep", "number").value_parser(value_parser!(u32).range(1..)).help(format!(
-            "Keep only this many backups, plus the last one of each earlier cluster and the last \
-             from before most keys vanished [default: {SCHEDULED_KEEP} with --every, otherwise \
-             all]"
+            "Keep only this many backups, plus the last one of each cluster that was not restored \
+             and the last from before most keys of a database vanished [default: \
+             {SCHEDULED_KEEP} with --every, otherwise all]"
         )))
         .arg(
             Arg::new("snapshot")

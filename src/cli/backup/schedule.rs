@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use super::options::BackupCommand;
 use super::source::{Entry, call, id_of};
 use super::watch::{POLL_INTERVAL, Watch, poll};
-use super::{Result, back_up, report, save_node, store};
+use super::{Result, back_up, report, save_node, store, warn};
 use crate::client::Client;
 use crate::engine::export::rdb::backup::Mark;
 use crate::node::overview::Info;
@@ -32,8 +32,8 @@ const LINGER: Duration = Duration::from_millis(1500);
 /// How long a stopping node gets to commit its writes in flight. Without a quorum it never will.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// After this many failures, the nodes are told to exit without a final backup.
-const FINAL_ATTEMPTS: usize = 3;
+/// The pause between attempts at a final backup, which continue for as long as its nodes wait.
+const FINAL_PAUSE: Duration = Duration::from_secs(1);
 
 /// How often a survivor whose data has not been saved is looked at again.
 const SURVIVOR_INTERVAL: Duration = Duration::from_secs(5);
@@ -49,7 +49,12 @@ struct Schedule<'a> {
     retry: Option<Instant>,
     backoff: Duration,
     discovered: Option<Instant>,
+    /// How many nodes were up at the last check.
+    nodes_up: usize,
     survivors_due: Instant,
+    final_due: Instant,
+    /// The clusters whose final backup has failed, since the last complete backup.
+    unsaved: BTreeSet<ClusterId>,
     /// The clusters that have had a final backup with a quorum since all nodes were last up.
     stopped: BTreeSet<ClusterId>,
     /// The log index of each cluster's last copy since then.
@@ -62,7 +67,8 @@ struct Node {
     info: Info,
 }
 
-pub fn run(command: &BackupCommand, interval: Duration, signals: &Signals) -> io::Result<()> {
+/// Returns false if a cluster has stopped without its final backup.
+pub fn run(command: &BackupCommand, interval: Duration, signals: &Signals) -> io::Result<bool> {
     let mut schedule = Schedule {
         command,
         signals,
@@ -72,7 +78,10 @@ pub fn run(command: &BackupCommand, interval: Duration, signals: &Signals) -> io
         retry: None,
         backoff: BACKOFF,
         discovered: None,
+        nodes_up: 0,
         survivors_due: Instant::now(),
+        final_due: Instant::now(),
+        unsaved: BTreeSet::new(),
         stopped: BTreeSet::new(),
         rescued: BTreeMap::new(),
     };
@@ -85,7 +94,11 @@ pub fn run(command: &BackupCommand, interval: Duration, signals: &Signals) -> io
         signals.wait(TICK)?;
     }
     signals.rearm();
-    schedule.finish()
+    schedule.finish()?;
+    if !schedule.unsaved.is_empty() {
+        warn("the final backup has failed, so this folder lacks the last writes");
+    }
+    Ok(schedule.unsaved.is_empty())
 }
 
 impl Schedule<'_> {
@@ -119,9 +132,17 @@ impl Schedule<'_> {
 
     fn save_if_due(&mut self, interval: Duration) {
         let now = Instant::now();
+        let nodes_up = self.watch.nodes_in(&[phase::UP]).len();
         // An attempt that waits for a quorum would hold up the final backup.
-        if self.is_any_stopping() && self.watch.nodes_in(&[phase::UP]).is_empty() {
+        if self.is_any_stopping() && nodes_up == 0 {
             return;
+        }
+        // Failures while the nodes were down or loading say nothing about the next attempt.
+        if std::mem::replace(&mut self.nodes_up, nodes_up) < nodes_up && self.retry.is_some() {
+            (self.retry, self.backoff) = (Some(now), BACKOFF);
+            self.watch.set_failure(String::new());
+        } else if self.is_cluster_down() {
+            self.watch.set_failure(String::new());
         }
         // Retries save only what is missing, or they would rotate the other shards' history away.
         if now >= self.due {
@@ -140,10 +161,22 @@ impl Schedule<'_> {
         let outcome = back_up(self.command, &|| self.find(), &mut missing, self.signals);
         self.missing = missing;
         // A single failure, as during an election or a start, is no reason for an alarm.
-        let failure = outcome.as_ref().err().filter(|_| self.backoff > BACKOFF);
-        let folder = self.command.folder.display();
-        self.watch.set_failure(failure.map_or(String::new(), |it| format!("{folder}: {it}")));
+        let is_alarming = self.backoff > BACKOFF && !self.is_cluster_down();
+        self.publish(if is_alarming { &outcome } else { &Ok(()) });
+        if outcome.is_ok() {
+            self.unsaved.clear();
+        }
         report(self.command, outcome)
+    }
+
+    /// Passes an outcome on to the nodes, which show a failure in INFO.
+    fn publish(&self, outcome: &Result) {
+        let (folder, failure) = (self.command.folder.display(), outcome.as_ref().err());
+        self.watch.set_failure(failure.map_or(String::new(), |it| format!("{folder}: {it}")));
+    }
+
+    fn is_cluster_down(&self) -> bool {
+        self.watch.nodes_in(&[phase::UP, phase::QUORUM_LOST]).is_empty()
     }
 
     fn is_any_stopping(&self) -> bool {
@@ -177,12 +210,14 @@ impl Schedule<'_> {
     }
 
     fn save_final(&mut self) {
-        let is_needed = !self.watch.nodes_in(&[phase::FINAL]).is_empty();
+        let is_needed =
+            Instant::now() >= self.final_due && !self.watch.nodes_in(&[phase::FINAL]).is_empty();
         let Some(entry) = self.watch.entry().filter(|_| is_needed) else { return };
         // Nodes that were stopped together are ready at about the same time, and share a backup.
         for (id, mut nodes) in self.visit(&entry, &[phase::FINAL, phase::STOPPING]) {
             nodes.retain_mut(|it| {
-                poll(&mut it.client, &self.watch.id, "").is_ok_and(|it| it == phase::FINAL)
+                poll(&mut it.client, &self.watch.id, &self.watch.failure())
+                    .is_ok_and(|it| it == phase::FINAL)
             });
             if nodes.is_empty() {
                 continue;
@@ -191,18 +226,25 @@ impl Schedule<'_> {
             let has_quorum = nodes.iter_mut().all(Node::commit);
             self.stopped.extend(has_quorum.then_some(id));
             let mark = self.mark(id);
+            self.unsaved.remove(&id);
             for group in nodes.chunks(if has_quorum { nodes.len() } else { 1 }) {
-                let source = &group[group.len() - 1];
-                let is_saved = (0..FINAL_ATTEMPTS).any(|_| self.save_from(&entry, source, mark));
+                let outcome = self.save_from(&entry, &group[group.len() - 1], mark);
+                self.unsaved.extend(outcome.is_err().then_some(id));
                 // After a first signal, `finish` starts over.
-                if !is_saved && self.signals.stop_requested() {
+                if outcome.is_err() && self.signals.stop_requested() {
                     return;
                 }
-                let outcome = if is_saved { "saved" } else { "failed" };
+                if outcome.is_err() || self.unsaved.is_empty() {
+                    self.publish(&outcome);
+                }
+                if !report(self.command, outcome) {
+                    self.final_due = Instant::now() + FINAL_PAUSE;
+                    continue;
+                }
                 for (mut client, _) in group.iter().filter_map(|it| entry.visit(&it.address).ok()) {
                     // If this fails, the node asks again or times out.
                     let _ =
-                        call(&mut client, &["REPLCONF", "backup-final", &self.watch.id, outcome]);
+                        call(&mut client, &["REPLCONF", "backup-final", &self.watch.id, "saved"]);
                 }
             }
         }
@@ -218,7 +260,7 @@ impl Schedule<'_> {
             let Some(best) = nodes.iter().max_by_key(|it| index(it)) else { continue };
             if nodes.iter().all(Node::has_lost_quorum)
                 && self.rescued.get(&id) < Some(&index(best))
-                && self.save_from(&entry, best, self.mark(id))
+                && report(self.command, self.save_from(&entry, best, self.mark(id)))
             {
                 self.rescued.insert(id, index(best));
             }
@@ -231,9 +273,11 @@ impl Schedule<'_> {
         if self.stopped.contains(&id) { Mark::Final } else { Mark::LastCopy }
     }
 
-    fn save_from(&self, entry: &Entry, node: &Node, mark: Mark) -> bool {
-        let save = || save_node(entry, &node.address, mark, self.command, self.signals);
-        node.info.number("shard_slots_owned") == Some(0) || report(self.command, save())
+    fn save_from(&self, entry: &Entry, node: &Node, mark: Mark) -> Result {
+        match node.info.number("shard_slots_owned") {
+            Some(0) => Ok(()),
+            _ => save_node(entry, &node.address, mark, self.command, self.signals),
+        }
     }
 }
 

@@ -70,6 +70,10 @@ impl Watch {
         lock(&self.known).entry.clone()
     }
 
+    pub fn failure(&self) -> String {
+        lock(&self.known).failure.clone()
+    }
+
     pub fn set_failure(&self, failure: String) {
         lock(&self.known).failure = failure;
     }

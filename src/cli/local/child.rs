@@ -43,6 +43,11 @@ impl Child {
         sys::interrupt(self.process.id())
     }
 
+    /// Like [`Self::interrupt`], but the node waits for a final backup.
+    pub fn terminate(&self) -> io::Result<()> {
+        sys::terminate(self.process.id())
+    }
+
     pub fn try_wait(&mut self) -> io::Result<Option<ExitStatus>> {
         self.process.try_wait()
     }

@@ -30,6 +30,9 @@ use crate::signals::Signals;
 /// How long nodes have to shut down before they are killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// What an orderly stop may take in addition to the timeouts that are configured.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(12);
+
 /// The interval between readiness checks.
 const READY_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -87,7 +90,7 @@ pub fn run(config: &LocalConfig) -> Result<(), LocalError> {
         Progress::Ready => {
             supervisor.print_page_urls();
             print_line("ready");
-            supervisor.supervise()
+            supervisor.supervise().and_then(|()| supervisor.stop_with_backup())
         }
         Progress::Stopped => Ok(()),
     };
@@ -294,13 +297,45 @@ impl<'a> Supervisor<'a> {
         Ok(next)
     }
 
-    /// Asks all nodes to stop, and kills those that do not.
-    fn stop_all(&mut self) -> Result<(), LocalError> {
-        for node in &self.nodes {
-            if let State::Running(child) = &node.state {
-                child.interrupt().map_err(failed("stop a node"))?;
+    /// With `--load`, the data outlives the cluster, so the nodes get time for a final backup.
+    /// A second signal ends the wait.
+    fn stop_with_backup(&mut self) -> Result<(), LocalError> {
+        let setting = |name| self.config.nodes[0].settings.get(name).unwrap_or_default();
+        if setting("load").is_empty() {
+            return Ok(());
+        }
+        let timeout = ["shutdown-timeout", "shutdown-backup-timeout"]
+            .into_iter()
+            .map(|name| Duration::from_secs(setting(name).parse().unwrap_or(0)))
+            .fold(EXIT_TIMEOUT, Duration::saturating_add);
+        self.signals.rearm();
+        // If this fails, the stop only takes longer.
+        self.config.nodes.iter().for_each(|node| drop(readiness::expect_full_stop(node)));
+        self.running().try_for_each(Child::terminate).map_err(failed("stop a node"))?;
+        let (began, mut is_clean) = (Instant::now(), true);
+        while self.running().next().is_some() && !self.signals.stop_requested() {
+            let Some(left) = timeout.checked_sub(began.elapsed()) else { break };
+            self.wait(left.min(PORT_INTERVAL))?;
+            for node in &mut self.nodes {
+                is_clean &= node.reap()?.is_none_or(|status| status.success());
             }
         }
+        if is_clean && began.elapsed() < timeout {
+            return Ok(());
+        }
+        Err(failed("stop cleanly")(io::Error::other("writes since the last backup may be lost")))
+    }
+
+    fn running(&self) -> impl Iterator<Item = &Child> {
+        self.nodes.iter().filter_map(|node| match &node.state {
+            State::Running(child) => Some(child),
+            _ => None,
+        })
+    }
+
+    /// Asks all nodes to stop, and kills those that do not.
+    fn stop_all(&mut self) -> Result<(), LocalError> {
+        self.running().try_for_each(Child::interrupt).map_err(failed("stop a node"))?;
         let deadline = Instant::now() + STOP_TIMEOUT;
         loop {
             let mut running = 0;

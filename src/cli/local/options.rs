@@ -39,7 +39,6 @@ const LOCAL_SHARDS_MAX: i64 = 64;
 const SET_BY_LOCAL: &[&str] = &[
     "init",
     "init-now",
-    "load",
     "join",
     "join-attempts",
     "seeds",
@@ -75,7 +74,8 @@ pub fn command() -> clap::Command {
         .long_about(
             "Run a whole cluster on this machine, one process per node, on consecutive ports of \
              127.0.0.1. Prints one line per node, then 'ready'. SIGINT or SIGTERM stops all nodes. \
-             Options of 'mayfly node' are passed to every node.",
+             Options of 'mayfly node' are passed to every node. With --load, a stop waits for the \
+             final backup of 'mayfly backup --every'.",
         )
         .arg(
             Arg::new("nodes")
@@ -141,7 +141,7 @@ pub fn config(matches: &ArgMatches) -> Result<LocalConfig, ConfigError> {
         for (index, first) in &first_ports {
             overrides.push((*index, port_of_node(first, position)));
         }
-        NodeConfig::load(None, &overrides)
+        NodeConfig::load_supervised(None, &overrides)
     });
     let mut nodes: Vec<NodeConfig> = nodes.collect::<Result<_, _>>()?;
     if !matches.contains_id("http-port") {

@@ -45,6 +45,16 @@ pub fn check(node: &NodeConfig, pid: u32, voters: usize) -> Result<Option<u16>, 
     check_by(connect(node, REPLY_TIMEOUT)?, &password, pid, voters, node.shard.as_ref())
 }
 
+/// Tells a node not to wait for a replacement when it stops.
+pub fn expect_full_stop(node: &NodeConfig) -> Result<(), ClientError> {
+    let (mut client, password) =
+        (connect(node, REPLY_TIMEOUT)?, node.settings.tunables().requirepass);
+    if !password.is_empty() {
+        client.call(&["AUTH", &password])?;
+    }
+    client.call(&["CONFIG", "SET", "shutdown-timeout", "0"]).map(drop)
+}
+
 fn connect(node: &NodeConfig, timeout: Duration) -> Result<Client, ClientError> {
     let address = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), node.port);
     contact::connect(address, "localhost", &node.settings.locks.keys(), timeout)
@@ -95,7 +105,7 @@ fn check_shard(client: &mut Client, options: &ShardOptions, nodes: usize) -> Res
     let is_known = |view: &View, name: &String| {
         let known = view.shard(name).map_or(&[][..], |record| &record.details.nodes);
         let online = known.iter().filter(|node| node.health == Health::Online);
-        online.count() == nodes && !view.map.slots_of(name).is_empty()
+        online.count() == nodes && view.map.unclaimed().is_empty()
     };
     match view.is_some_and(|view| options.initial_shards.iter().all(|it| is_known(view, it))) {
         true => Ok(()),

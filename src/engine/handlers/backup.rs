@@ -3,11 +3,18 @@
 use super::Context;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::unsigned;
+use crate::engine::state::history::Lineage;
+use crate::level::Feature;
+use crate::shard::SlotSet;
 
 /// Leaves room for more fencing tokens below the largest integer reply.
 const ARGUMENT_MAX: u64 = 1 << 62;
 
-/// RAFT.SETTING BACKUP, with `STARTED`, `EVERY milliseconds`, `SAVED` or `RESTORED time token`.
+/// Enough for any set of slots.
+const LINEAGE_BYTES_MAX: usize = 128 << 10;
+
+/// RAFT.SETTING BACKUP, with `STARTED`, `EVERY milliseconds`, `SAVED`, `RESTORED time token`,
+/// `LINEAGE text` or `ACCEPTED`.
 pub(super) fn record(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandError> {
     let number =
         |text| unsigned(text).filter(|it| *it < ARGUMENT_MAX).ok_or(CommandError::NotInteger);
@@ -28,8 +35,17 @@ pub(super) fn record(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(
                 .locks
                 .set_last_token(context.replicated.locks.last_token().max(token));
         }
+        [b"LINEAGE", text] if context.level.has(Feature::Lineage) => {
+            let text = str::from_utf8(text).ok().filter(|it| it.len() <= LINEAGE_BYTES_MAX);
+            *context.replicated.lineage =
+                text.and_then(Lineage::decode).ok_or(CommandError::Syntax)?;
+        }
+        [b"ACCEPTED"] if context.level.has(Feature::Lineage) => {
+            context.replicated.lineage.missing = SlotSet::default();
+        }
         _ => return Err(CommandError::Syntax),
     }
+    context.local.changed.history = true;
     context.reply.ok();
     Ok(())
 }

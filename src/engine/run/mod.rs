@@ -237,10 +237,16 @@ impl Engine {
         std::mem::take(&mut self.local.changed.shard)
     }
 
-    /// Whether the settings, the import state or the state of the shard have changed.
+    /// Whether the backup history has changed since the last call.
+    pub(crate) fn take_history_change(&mut self) -> bool {
+        std::mem::take(&mut self.local.changed.history)
+    }
+
+    /// Whether the settings, the history, the import state or the state of the shard have changed.
     #[inline]
     pub fn has_news_for_node(&self) -> bool {
-        self.local.changed.settings | self.local.changed.import | self.local.changed.shard
+        let changed = &self.local.changed;
+        changed.settings | changed.history | changed.import | changed.shard
     }
 
     /// Whether [`Engine::take_settings_change`] will return settings.
@@ -263,6 +269,7 @@ impl Engine {
         let old = std::mem::replace(&mut self.replicated, loaded.replicated);
         self.replicated.keyspace.succeed(old.keyspace);
         self.local.changed.shard = true;
+        self.local.changed.history = true;
         // Any key may differ between the two states.
         self.tracking.drop_all();
         self.replicated.keyspace.gather_changes(self.tracking.is_active());
@@ -503,6 +510,7 @@ impl Engine {
                 scripts: &mut state.scripts,
                 last_script_time: &mut state.last_script_time,
                 history: &mut state.history,
+                lineage: &mut state.lineage,
                 import: &mut state.import,
                 sharding: &mut state.sharding,
                 quarantine: &mut state.quarantine,

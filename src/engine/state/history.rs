@@ -5,6 +5,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::engine::keyspace::digest_of;
 use crate::numbers::Millis;
+use crate::shard::SlotSet;
 
 /// Times are Unix times, or 0 for never. Everything is 0 below level 5. Snapshots hold this type,
 /// so changing its layout needs a level.
@@ -34,5 +35,40 @@ impl History {
     /// from, even if a power cut has set the clocks back.
     pub fn backup_time(&self, clock_ms: Millis) -> Millis {
         clock_ms + (self.restored_ms + 1).saturating_sub(self.created_ms)
+    }
+}
+
+/// The backup that a cluster has started from. It is empty if there was none, and below level 7.
+/// Snapshots hold this type too.
+#[derive(Archive, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct Lineage {
+    /// Identifies a chain of cold starts, by the time at which its first cluster was created.
+    pub origin_ms: Millis,
+    /// The time of the loaded backup.
+    pub parent_ms: Millis,
+    /// The slots that were in no loaded file, until an operator accepts that.
+    pub missing: SlotSet,
+}
+
+impl Lineage {
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    pub fn digest(&self) -> u128 {
+        if self.is_empty() { 0 } else { digest_of(self) }
+    }
+
+    pub fn encode(&self) -> String {
+        format!("{}/{}/{}", self.origin_ms, self.parent_ms, self.missing).replace(',', " ")
+    }
+
+    pub fn decode(text: &str) -> Option<Self> {
+        let mut parts = text.split('/');
+        Some(Self {
+            origin_ms: parts.next()?.parse().ok()?,
+            parent_ms: parts.next()?.parse().ok()?,
+            missing: parts.next()?.parse().ok()?,
+        })
     }
 }

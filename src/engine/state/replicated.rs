@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use super::acl::Acl;
 use super::blocked::BlockedClients;
-use super::history::History;
+use super::history::{History, Lineage};
 use super::hotkeys::Session;
 use super::import::Import;
 use super::locks::Locks;
@@ -35,6 +35,7 @@ pub struct Replicated {
     /// The last time that a script in the log got from TIME, in microseconds. 0 below level 5.
     pub(crate) last_script_time: u64,
     pub(crate) history: History,
+    pub(crate) lineage: Lineage,
     pub quarantine: Quarantine,
     /// The subscriber counts of all nodes.
     pub directory: Directory,
@@ -69,6 +70,7 @@ impl Replicated {
             scripts: Scripts::default(),
             last_script_time: 0,
             history: History::default(),
+            lineage: Lineage::default(),
             quarantine: Quarantine::default(),
             directory: Directory::default(),
             sharding: Sharding::default(),
@@ -101,6 +103,7 @@ impl Replicated {
             scripts,
             last_script_time,
             history,
+            lineage,
             quarantine,
             directory,
             sharding,
@@ -145,6 +148,7 @@ impl Replicated {
             .wrapping_add(u128::from(*last_script_time) << 64)
             .wrapping_add(keyspace.initial_hash_seed.as_ref().map_or(0, digest_of))
             .wrapping_add(history.digest())
+            .wrapping_add(lineage.digest())
             .wrapping_add(directory.digest())
             .wrapping_add(sharding.digest());
         [of_locks, of_swaps, of_handovers, of_quarantine, digest_of_safety(keyspace, *write_panics)]

@@ -93,13 +93,16 @@ impl Outbox {
         }
     }
 
-    /// Publishes the cluster-wide settings if they have changed.
+    /// Publishes the cluster-wide settings and the backup history if they have changed.
     #[cold]
     pub fn publish_settings(&self, engine: &mut Engine) {
         let level = engine.level();
         if let Some(settings) = engine.take_settings_change() {
             self.shared.apply.has_cluster_settings.store(settings.is_founded(), Release);
             self.settings.adopt(settings, level);
+        }
+        if engine.take_history_change() {
+            self.shared.backups.lock().history = engine.history;
         }
     }
 

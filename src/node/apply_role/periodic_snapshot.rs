@@ -5,7 +5,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use super::state_machine::StateMachine;
+use crate::backup::cold_start::loss::{Change, changes};
 use crate::engine::base::pools::Pool::Replication;
+use crate::engine::export::rdb::facts::Database;
 use crate::engine::keyspace::Keyspace;
 use crate::limits::SNAPSHOT_PIECE_BYTES;
 use crate::node::runtime::kept_snapshot::{Snapshot, Store};
@@ -99,17 +101,18 @@ impl PeriodicSnapshot {
         if self.now_ms < store.in_use_until_ms {
             return false;
         }
+        let databases = Database::all(&machine.engine);
+        let changes = store.complete.as_ref().map(|old| changes(&old.databases, &databases));
         let keyspace = &mut machine.engine.keyspace;
-        let keys: usize = keyspace.numbers().map(|database| keyspace.len(database)).sum();
-        match &store.complete {
-            Some(old) if old.index == index => {}
-            // Otherwise a mistaken FLUSHALL could reach the snapshot a moment later.
-            Some(old) if 2 * keys < old.keys && !self.is_postponed => {
+        match changes.into_iter().flatten().rfind(Change::is_loss) {
+            _ if store.complete.as_ref().is_some_and(|old| old.index == index) => {}
+            // Otherwise a mistaken flush could reach the snapshot a moment later.
+            Some(loss @ Change { before, after, .. }) if !self.is_postponed => {
                 self.is_postponed = true;
                 log::warn!(
-                    "the number of keys has fallen from {} to {keys}; keeping the periodic \
-                     snapshot for one more interval. 'mayfly backup --snapshot' saves it",
-                    old.keys
+                    "the number of keys{} has fallen from {before} to {after}; keeping the \
+                     periodic snapshot for one more interval. 'mayfly backup --snapshot' saves it",
+                    loss.place()
                 );
             }
             // Data seldom shrinks to less than a quarter in a snapshot.
@@ -120,7 +123,7 @@ impl PeriodicSnapshot {
                 let unix_ms = shared.raft.log_ms.load(Relaxed);
                 let (level, charge) = (machine.engine.level(), shared.ledger.charge(Replication));
                 let chunks = Vec::new();
-                store.draft = Some(Snapshot { index, level, unix_ms, keys, chunks, charge });
+                store.draft = Some(Snapshot { index, level, unix_ms, databases, chunks, charge });
                 self.writer = Some(Box::new(Writer::begin(&mut machine.engine, index)));
                 machine.engine.keyspace.limit_walk(spare_bytes);
                 return true;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::backup::cold_start::{Choice, Inventory, Obstacle, Plan, Site, Source, plan};
-use crate::backup::folder::{scan, verified};
+use crate::backup::folder::{scan, starter, verified};
 use crate::client::Reply;
 use crate::cold_sort::ColdSort;
 use crate::node::overview::Info;
@@ -59,8 +59,11 @@ fn inventory(path: &str, choice: &Choice, shared: &Shared) -> Inventory {
     if path.is_empty() {
         return Inventory::default();
     }
-    let slots = shared.bus.options.as_ref().map_or(SlotSet::all(), |it| it.initial_slots.clone());
-    verified(scan(path.as_ref(), slots), |it| it.decisive_files(choice))
+    let mut inventory = scan(path.as_ref(), SlotSet::all());
+    if let Some(options) = &shared.bus.options {
+        inventory = inventory.for_shard(starter(options), options.initial_slots.clone());
+    }
+    verified(inventory, |it| it.decisive_files(choice))
 }
 
 /// Why only an operator can choose among this node's files. Other obstacles make the load fail.

@@ -14,7 +14,7 @@ use crate::engine::base::reply::Reply;
 use crate::engine::command::table::resolve;
 use crate::engine::command::{CommandSpec, lookup, spec};
 use crate::glob::glob_match_nocase;
-use crate::level::Level;
+use crate::level::{Feature, Level};
 use crate::net::ring::Failure;
 use crate::node::runtime::addresses;
 use crate::node::runtime::mailbox::AdminCommand;
@@ -63,9 +63,11 @@ pub fn cluster(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandError> {
 }
 
 /// Like [`cluster`], with LOAD `[EMPTY | file...]`: an INIT that chooses what `--load` loads.
+/// ACCEPT-RESTORE accepts the result.
 pub(super) fn cluster_or_load(
     arguments: Arguments<'_, '_>,
     view: &NodeView<'_>,
+    reply: &mut Reply,
 ) -> Result<Outcome, CommandError> {
     let choice = match arguments {
         [name, files @ ..] if is_keyword(name, "LOAD") => match files {
@@ -80,16 +82,29 @@ pub(super) fn cluster_or_load(
             view.shared.backups.lock().requested = Choice::Newest;
             return cluster(arguments);
         }
+        [name] if is_keyword(name, "ACCEPT-RESTORE") => {
+            return Ok(accept_restore(view.shared, reply));
+        }
         _ => return cluster(arguments),
     };
     view.shared.backups.lock().requested = choice;
     init(&[], false)
 }
 
+fn accept_restore(shared: &Shared, reply: &mut Reply) -> Outcome {
+    let mut known = shared.backups.lock();
+    (known.warnings, known.is_accepted) = (Vec::new(), shared.importing.has_loaded());
+    if shared.state().refusal().is_none() && shared.level().has(Feature::Lineage) {
+        return Outcome::ThroughLog(["raft.setting", "BACKUP", "ACCEPTED"].map(Vec::from).into());
+    }
+    reply.ok();
+    Outcome::Replied
+}
+
 const LOAD_FILES_MAX: usize = 1024;
 const FILE_NAME_BYTES_MAX: usize = 255;
 
-/// Answers RAFT.CLUSTER SENTINEL, ADDRESSES, PROFILE and ACCEPT-RESTORE, which need no other role.
+/// Answers RAFT.CLUSTER SENTINEL, ADDRESSES and PROFILE, which need no other role.
 /// Returns whether it was one of them.
 pub fn answer_directly(
     arguments: Arguments<'_, '_>,
@@ -101,11 +116,6 @@ pub fn answer_directly(
         [name] if is_keyword(name, "ADDRESSES") => addresses::write(view.shared, reply),
         [name] if is_keyword(name, "PROFILE") => {
             Profile::own(view.shared, view.settings).write(reply)
-        }
-        [name] if is_keyword(name, "ACCEPT-RESTORE") => {
-            let mut known = view.shared.backups.lock();
-            (known.warnings, known.is_accepted) = (Vec::new(), view.shared.importing.has_loaded());
-            reply.ok();
         }
         _ => return false,
     }

@@ -42,7 +42,7 @@ pub fn replconf(
             if ["backup-watch", "backup-final"].iter().any(|it| is_keyword(option, it)) =>
         {
             check_backup_permission(session)?;
-            reply.simple(poll(option, integer(id)?.unsigned_abs(), text, view)?);
+            reply.simple(poll(option, integer(id)?.unsigned_abs(), text, session, view)?);
             return Ok(Outcome::Replied);
         }
         [option, value] if is_keyword(option, "backup") && is_keyword(value, "saved") => {
@@ -67,23 +67,31 @@ pub fn replconf(
     Ok(Outcome::ThroughLog(argv.map(Vec::from).collect()))
 }
 
-/// `backup-watch id failure` and `backup-final id saved|failed`. Returns this node's phase.
+/// `backup-watch id failure` and `backup-final id saved|failed`. Returns this node's phase. A
+/// schedule that has failed is asked again.
 fn poll(
     option: &[u8],
     id: u64,
     text: &[u8],
+    session: &Session,
     view: &NodeView<'_>,
 ) -> Result<&'static str, CommandError> {
     let mut known = view.shared.backups.lock();
     let (is_stopping, awaits_final) = (known.is_stopping, known.awaits_final);
     let schedule = known.poll(id).ok_or(CommandError::text("ERR too many backup schedules"))?;
+    schedule.is_local = session.peer.ip() == session.local.ip();
     if is_keyword(option, "backup-watch") {
         schedule.failure = excerpt(text, FAILURE_BYTES_MAX).replace(char::is_control, " ");
     } else if awaits_final {
-        schedule.has_final = Some(is_keyword(text, "saved"));
+        match is_keyword(text, "saved") {
+            true => schedule.has_final = true,
+            false => "see the log of 'mayfly backup'".clone_into(&mut schedule.failure),
+        }
     }
+    let has_final = schedule.has_final;
+    known.has_final |= has_final;
     Ok(match view.shared.state() {
-        _ if awaits_final && schedule.has_final.is_none() => phase::FINAL,
+        _ if awaits_final && !has_final => phase::FINAL,
         _ if is_stopping => phase::STOPPING,
         NodeState::Up => phase::UP,
         NodeState::QuorumLost => phase::QUORUM_LOST,

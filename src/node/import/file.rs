@@ -29,7 +29,9 @@ use crate::engine::base::settings::DatabaseSetting;
 use crate::engine::base::slot::{Layout, key_slot};
 use crate::engine::export::rdb::file::{Feed, Item, PART_BYTES};
 use crate::engine::keyspace::digest_of;
+use crate::engine::state::history::Lineage;
 use crate::engine::state::import::{Import, Reached};
+use crate::level::Feature;
 use crate::node::runtime::importing::Loading;
 use crate::node::runtime::mailbox::ToNet;
 use crate::node::runtime::shared::{Ending, Shared};
@@ -74,6 +76,7 @@ struct Plan {
     /// The number of keys in each slot, as far as the folder's other files have them.
     other_keys: Vec<(u16, u64)>,
     source: Source,
+    lineage: Lineage,
     /// Nothing but their slots shows that the files belong together.
     must_be_disjoint: bool,
     /// `None` unless the cluster is to be a shard.
@@ -115,11 +118,13 @@ impl Plan {
             }
         };
         load.warnings().into_iter().for_each(|it| shared.backups.lock().warn(it));
+        let lineage = load.lineage(shared.bus.options.as_ref().map_or("", |it| &it.name));
         let files = load.files.into_iter().map(|(file, slots)| (path_of(&inventory, file), slots));
         Ok(Self {
             files: files.collect(),
             other_keys: folder::keys_by_slot(path, slots.complement()),
             source,
+            lineage,
             must_be_disjoint: source == Source::Export && !folder::lists_its_files(path),
             share,
         })
@@ -173,7 +178,7 @@ fn attempt(shared: &Arc<Shared>, plan: &Plan, local: Option<&Local>) -> Result<(
 
 fn read_files(
     proposer: &mut Proposer,
-    Plan { files, source, must_be_disjoint, share, .. }: &Plan,
+    Plan { files, source, must_be_disjoint, share, lineage, .. }: &Plan,
     local: Option<&Local>,
 ) -> Result<Contents, SessionError> {
     let shared = &Arc::clone(&proposer.shared);
@@ -210,6 +215,11 @@ fn read_files(
             }
             error => error,
         })?;
+    }
+    if !lineage.is_empty() && shared.level().has(Feature::Lineage) {
+        loader
+            .proposer
+            .change_setting(&["BACKUP", "LINEAGE", &lineage.encode()].map(str::as_bytes));
     }
     if let Some(spread) = placement.spread_databases() {
         log::info!("the keys were loaded with spread-databases '{spread}'");

@@ -104,7 +104,12 @@ fn backups(view: &NodeView<'_>) -> Fields {
     let mut all = fields![("health_on_total_loss", view.settings.get("on-total-loss"))];
     let known = view.shared.backups.lock();
     let silence = known.last_poll.unwrap_or(view.shared.started).elapsed();
-    all.extend(fields![("health_backup_silent_seconds", silence.as_secs())]);
+    let count = |is_local| known.schedules().filter(|it| it.is_local == is_local).count();
+    let schedules = fields![("local", count(true)), ("remote", count(false))];
+    all.extend(fields![
+        ("health_backup_silent_seconds", silence.as_secs()),
+        ("health_backup_schedules", schedules),
+    ]);
     all.extend(known.inventory().fields().into_iter().map(|(name, text)| (name, text.into())));
     let occasional = [
         ("health_peers", known.peers.join(" ")),

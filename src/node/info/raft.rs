@@ -210,7 +210,10 @@ fn snapshot(raft: &RaftReport, view: &NodeView<'_>) -> Fields {
         ("snapshot_in_progress", snapshots.is_in_progress),
         ("kept_snapshot_index", Value::optional(kept.map(|it| it.index.0))),
         ("kept_snapshot_time", Value::optional(kept.map(|it| it.unix_ms / 1000))),
-        ("kept_snapshot_keys", Value::optional(kept.map(|it| it.keys as u64))),
+        (
+            "kept_snapshot_keys",
+            Value::optional(kept.map(|it| it.databases.iter().map(|it| it.keys).sum::<u64>()))
+        ),
         ("kept_snapshot_bytes", store.complete_bytes()),
         ("kept_snapshots_skipped", store.skipped),
     ]

@@ -4,30 +4,39 @@
 //! schedule has saved a copy that includes all writes which this node has acknowledged. Every copy
 //! is a prefix of the same log, so the newest one has those of all nodes, in whatever order they
 //! stop and whether or not they still have a quorum.
+//!
+//! The schedules retry until the timeout. If none succeeds, the node exits with an error.
 
 use std::thread;
 use std::time::{Duration, Instant};
 
+use crate::node::runtime::backups::Known;
 use crate::node::runtime::shared::Shared;
 use crate::node::runtime::state::NodeState;
 
 const PAUSE: Duration = Duration::from_millis(20);
 
+const NO_SCHEDULE: &str = "'mayfly backup --every' is no longer running";
+
 /// A migration takes milliseconds to end, unless one of its shards has no leader.
 const MIGRATION_TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(super) fn wait(shared: &Shared, timeout: Duration, is_urgent: &dyn Fn() -> bool) {
-    let any = |outcome| shared.backups.lock().schedules().any(|it| it.has_final == outcome);
+/// Whether a node has stopped as its operator expects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Stop {
+    Clean,
+    /// Writes may be lost. The reason has been logged.
+    WithoutFinalBackup,
+}
+
+pub(super) fn wait(shared: &Shared, timeout: Duration, is_urgent: &dyn Fn() -> bool) -> Stop {
     let is_skipped = || is_urgent() || shared.backups.lock().skips_final;
     let has_data = matches!(shared.state(), NodeState::Up | NodeState::QuorumLost);
     if timeout.is_zero() || !has_data || shared.is_ending() || is_skipped() {
-        return;
+        return Stop::Clean;
     }
-    if !any(None) {
-        if shared.backups.lock().last_poll.is_some() {
-            log::warn!("exiting without a final backup: 'mayfly backup' is no longer running");
-        }
-        return;
+    if shared.backups.lock().schedules().next().is_none() {
+        return if expects_schedule(shared) { fail(NO_SCHEDULE) } else { Stop::Clean };
     }
     log::info!(
         "refusing writes, and waiting up to {} s for a final backup (shutdown-backup-timeout)",
@@ -46,14 +55,38 @@ pub(super) fn wait(shared: &Shared, timeout: Duration, is_urgent: &dyn Fn() -> b
         thread::sleep(PAUSE);
     }
     shared.backups.lock().awaits_final = true;
-    while any(None) && began.elapsed() < timeout && !is_skipped() {
+    while is_pending(&shared.backups.lock()) && began.elapsed() < timeout && !is_skipped() {
         thread::sleep(PAUSE);
     }
-    if any(Some(true)) {
-        log::info!("the final backup is saved");
-    } else {
-        log::error!("exiting without a final backup; see the log of 'mayfly backup'");
+    let (is_skipped, is_expected) = (is_skipped(), expects_schedule(shared));
+    let known = shared.backups.lock();
+    match known.failure() {
+        _ if known.has_final => log::info!("the final backup is saved"),
+        Some(why) => return fail(&why),
+        None if is_skipped => log::warn!("exiting without a final backup, as requested"),
+        None if is_pending(&known) => return fail("shutdown-backup-timeout has passed"),
+        None if is_expected => return fail(NO_SCHEDULE),
+        None => log::info!("exiting without a final backup: the schedule has been ended"),
     }
+    Stop::Clean
+}
+
+/// One copy is enough, so a failing schedule is awaited only until another has succeeded.
+fn is_pending(known: &Known) -> bool {
+    known.schedules().any(|it| !it.has_final && (it.failure.is_empty() || !known.has_final))
+}
+
+/// A cluster that has merely loaded a scheduled backup, as for a test, has no schedule of its own.
+fn expects_schedule(shared: &Shared) -> bool {
+    let has_slots = shared.sharding.get().is_none_or(|it| !it.served().is_empty());
+    let known = shared.backups.lock();
+    let has_run = known.history.saves > 0 || known.last_poll.is_some();
+    has_slots && known.history.interval_ms > 0 && has_run
+}
+
+fn fail(why: &str) -> Stop {
+    log::error!("exiting without a final backup, so writes since the last one may be lost: {why}");
+    Stop::WithoutFinalBackup
 }
 
 fn are_slots_moving(shared: &Shared) -> bool {

@@ -9,7 +9,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::backup::cold_start::{Choice, File, Inventory, Plan, Source};
-use crate::backup::folder::{self, path_of, scan, verified};
+use crate::backup::folder::{self, path_of, scan, starter, verified};
 use crate::config::acl_file::UserLines;
 use crate::config::{NodeConfig, Start, options, raw};
 use crate::engine::state::acl::{Acl, DEFAULT_USER, Seed, User};
@@ -67,7 +67,7 @@ impl LoadWatch {
     /// Returns the pause until the next call.
     fn refresh(&mut self) -> Duration {
         let began = Instant::now();
-        let inventory = scan(&self.path, self.slots());
+        let inventory = self.scan();
         // Verifying takes long for a large file, which must not look absent meanwhile.
         self.publish(&inventory);
         let pause = (began.elapsed() * PAUSE_FACTOR).clamp(PAUSE, PAUSE_MAX);
@@ -83,15 +83,17 @@ impl LoadWatch {
         self.shared.backups.lock().set_inventory(summary);
     }
 
-    /// A shard without initial slots can only return to those that it has.
-    fn slots(&self) -> SlotSet {
-        match (self.shared.bus.next_options(), self.shared.sharding.get()) {
-            (None, _) => SlotSet::all(),
-            (Some(options), Some(shard)) if options.initial_slots.is_empty() => {
+    fn scan(&self) -> Inventory {
+        let inventory = scan(&self.path, SlotSet::all());
+        let Some(options) = self.shared.bus.next_options() else { return inventory };
+        let fallback = match self.shared.sharding.get() {
+            // A shard without initial slots can only return to those that it has.
+            Some(shard) if options.initial_slots.is_empty() => {
                 shard.view().map.slots_of(shard.name())
             }
-            (Some(options), _) => options.initial_slots,
-        }
+            _ => options.initial_slots.clone(),
+        };
+        inventory.for_shard(starter(&options), fallback)
     }
 
     fn revived_users(&mut self, inventory: &Inventory) -> Option<Vec<String>> {

@@ -2,7 +2,7 @@
 
 pub mod dry_run;
 pub mod error;
-mod final_backup;
+pub(crate) mod final_backup;
 pub(super) mod load_watch;
 mod moving;
 pub mod peer_list;

@@ -19,7 +19,7 @@ use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::final_backup;
+use super::final_backup::{self, Stop};
 use super::moving::move_clients;
 use crate::client::Reply;
 use crate::limits::{DRAIN_TIMEOUT, HANDOVER_TIMEOUT, LEAVE_TIMEOUT};
@@ -76,7 +76,7 @@ pub(in crate::node) fn stop(
     raft: Mailbox<ToRaft>,
     nets: &[Mailbox<ToNet>],
     signals: &Signals,
-) {
+) -> Stop {
     log::info!("shutting down");
     let credentials = Credentials::of(&settings);
     let shutdown = Shutdown { raft, credentials, shared: Arc::clone(shared) };
@@ -88,10 +88,11 @@ pub(in crate::node) fn stop(
     shared.backups.lock().is_stopping = true;
     let Turn { must_leave, is_needed } =
         shutdown.await_turn(began, settings.shutdown_timeout, &is_urgent);
-    if is_needed {
-        let seconds = settings.shared().get("shutdown-backup-timeout").parse().unwrap_or(0);
-        final_backup::wait(shared, Duration::from_secs(seconds), &is_urgent);
-    }
+    let seconds = settings.shared().get("shutdown-backup-timeout").parse().unwrap_or(0);
+    let stop = match is_needed {
+        true => final_backup::wait(shared, Duration::from_secs(seconds), &is_urgent),
+        false => Stop::Clean,
+    };
     let time_left = settings.shutdown_timeout.saturating_sub(began.elapsed());
     // A stopping node serves its clients, so one that is busy with `--load` stays in its state.
     let has_file = shared.importing.is_loading() || shared.importing.has_loaded();
@@ -109,6 +110,7 @@ pub(in crate::node) fn stop(
     if must_leave || shutdown.is_permanent() || settings.leave_on_terminate {
         shutdown.leave(is_urgent());
     }
+    stop
 }
 
 /// An operator who asks not to wait knows the risk, so the consequences are not warnings.

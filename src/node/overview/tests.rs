@@ -305,3 +305,19 @@ fn skew_and_an_overcommitted_machine_are_reported() {
         assert_eq!(String::from_iter(all.warnings().iter().map(|it| it.condition.name)), expected);
     }
 }
+
+#[test]
+fn a_schedule_on_only_one_of_several_machines_is_a_warning() {
+    for (first, others, host, expected) in [
+        ("local=1,remote=0", "local=0,remote=1", "other", Health::Warning),
+        ("local=1,remote=0", "local=1,remote=0", "[::1]", Health::Ok),
+        ("local=1,remote=2", "local=1,remote=2", "other", Health::Ok),
+        ("local=0,remote=1", "local=0,remote=1", "other", Health::Ok),
+    ] {
+        let info = |id, schedules| info(id, &format!("health_backup_schedules:{schedules}"));
+        let answers = [1, 3].map(|id| (format!("[::1]:{id}"), Ok(info(id, others))));
+        let mut overview = Overview::of("[::1]:2", info(2, first), &answers.into());
+        overview.members[1].address = format!("{host}:2");
+        assert_eq!(overview.health(), expected, "{first} on {host}");
+    }
+}

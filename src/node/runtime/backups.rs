@@ -1,12 +1,14 @@
 //! What this node knows about backups: what it could load, what it has loaded, and which schedules
-//! are in touch with it. None of it is replicated, so it works without a quorum.
+//! are in touch with it. All of it is available without a quorum.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use crate::backup::cold_start::{Choice, Inventory, Source};
+use crate::engine::state::history::History;
 use crate::node::stats::lock;
+use crate::shard::SlotSet;
 
 /// A schedule that has not polled for this long is taken to have ended.
 const SCHEDULE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -43,14 +45,20 @@ pub(crate) struct Known {
     pub requested: Choice,
     /// What this node loads if it bootstraps a cluster.
     pub choice: Choice,
+    /// The slots with which this node would enroll its shard, once it has decided.
+    pub initial_slots: Option<SlotSet>,
     /// Why the loaded data may be incomplete, until an operator accepts it.
     pub warnings: Vec<String>,
     /// An operator has accepted the loaded data, although other shards may lack their part.
     pub is_accepted: bool,
+    /// As of the last applied entry.
+    pub history: History,
     schedules: BTreeMap<u64, Schedule>,
     pub last_poll: Option<Instant>,
     pub is_stopping: bool,
     pub awaits_final: bool,
+    /// Some schedule has saved the final backup.
+    pub has_final: bool,
     /// SHUTDOWN NOSAVE was received.
     pub skips_final: bool,
 }
@@ -59,8 +67,9 @@ pub(crate) struct Schedule {
     polled: Instant,
     /// Why its last backup has failed; empty if it has not.
     pub failure: String,
-    /// Whether it has saved the final backup, once it has tried.
-    pub has_final: Option<bool>,
+    /// It runs on this node's machine.
+    pub is_local: bool,
+    pub has_final: bool,
 }
 
 impl Backups {
@@ -98,7 +107,7 @@ impl Known {
             return None;
         }
         let polled = *self.last_poll.insert(Instant::now());
-        let new = Schedule { polled, failure: String::new(), has_final: None };
+        let new = Schedule { polled, failure: String::new(), is_local: false, has_final: false };
         Some(self.schedules.entry(id).and_modify(|it| it.polled = polled).or_insert(new))
     }
 

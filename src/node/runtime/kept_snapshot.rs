@@ -6,6 +6,7 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use crate::engine::export::rdb::facts::Database;
 use crate::level::Level;
 use crate::node::memory::Charge;
 use crate::numbers::{Index, Millis};
@@ -33,7 +34,7 @@ pub(crate) struct Snapshot {
     pub level: Level,
     /// When it was taken, on the cluster clock.
     pub unix_ms: Millis,
-    pub keys: usize,
+    pub databases: Vec<Database>,
     /// The engine's chunks, without the consensus state.
     pub chunks: Vec<Payload>,
     /// Their size.

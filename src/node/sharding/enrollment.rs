@@ -5,7 +5,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use super::link::{LinkError, ShardLink, Target};
 use super::seeds::{self, Backoff};
 use super::survey::{Asker, Findings, Survey};
-use super::{Local, clocks};
+use super::{Local, clocks, placement};
 use crate::client::Reply;
 use crate::config::ShardOptions;
 use crate::node::bootstrap::join::STARTUP_GRACE;
@@ -76,6 +76,8 @@ impl Enroller {
             copy_content(local, local.link_to(address)).await?;
             self.has_copied = true;
         }
+        let initial_slots =
+            placement::initial_slots(local, options, found.member().is_none()).await;
         // The clock also outranks an incarnation of which the seeds have not heard.
         let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(1, |it| it.as_secs());
         let number = predecessor.map_or(now, |it| now.max(it.incarnation.number + 1));
@@ -84,7 +86,7 @@ impl Enroller {
             .apply(&Request::Enroll(Enrollment {
                 name: name.clone(),
                 incarnation: Incarnation { number, cluster },
-                initial_slots: options.initial_slots.clone(),
+                initial_slots,
                 expected: options.initial_shards.clone(),
                 has_seeds: found.has_seeds,
             }))

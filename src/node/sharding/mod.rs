@@ -9,6 +9,7 @@
 //!   pair compares a digest every second, and an idle cluster appends no entries.
 //! - `subscribers` copies the other shards' subscriber counts.
 //! - `seeds` looks for shards that are unknown or unreachable.
+//! - `placement` restores the slot map of the backups in a cold start.
 //! - `rivals` confronts shards that serve slots of this one.
 //! - [`migration`] moves slots, while there are jobs.
 //! - `clocks` keeps the skew between shards from changing TTLs and fencing tokens.
@@ -25,6 +26,7 @@ mod enrollment;
 pub mod link;
 pub mod migration;
 mod peer;
+mod placement;
 pub(crate) mod profiles;
 pub(crate) mod restore;
 mod rivals;

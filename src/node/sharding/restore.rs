@@ -1,15 +1,15 @@
 //! Decides which keys of `--load` a new shard takes, and checks that none are left out.
 //!
-//! A shard loads before it joins the others, so it predicts its slots from what its seeds know. A
-//! single file must fit those. Whether the prediction was right, and whether the other shards have
-//! loaded the other keys, shows only once all have joined. An audit asks them then, and keeps the
-//! shard's health critical until they have.
+//! A shard loads before it joins the others, so it predicts its slots from what its seeds know, or
+//! else from the backups. A single file must fit those. Whether the prediction was right, and
+//! whether the other shards have loaded the other keys, shows only once all have joined. An audit
+//! asks them then, and keeps the shard's health critical until they have.
 
 use std::collections::BTreeMap;
 
-use super::Local;
 use super::seeds::{self, Backoff};
 use super::survey::{Asker, Survey};
+use super::{Local, placement};
 use crate::client::Reply;
 use crate::engine::export::rdb::file::{Item, SHARD_SLOTS};
 use crate::engine::keyspace::digest_of;
@@ -50,10 +50,14 @@ impl Share {
                 sleep(backoff.next()).await;
             }
         })?;
+        let (own, is_cold_start) = (options.clone(), member.is_none());
+        let initial = block_on(local, async move |local| {
+            placement::initial_slots(local, &own, is_cold_start).await
+        })?;
         local.shared.bus.set_problem("", None);
         let map = member.as_ref().map(|it| it.map.clone()).unwrap_or_default();
         let previous = map.slots_of(&options.name);
-        let slots = previous.union(&options.initial_slots.intersection(&map.unclaimed()));
+        let slots = previous.union(&initial.intersection(&map.unclaimed()));
         let layout = member.as_ref().map(View::layout);
         Ok(Some(Self { slots, layout, returns_to: member.filter(|_| !previous.is_empty()) }))
     }
@@ -222,7 +226,9 @@ impl Audit {
     /// Takes the slots whose owners have the keys out of `dropped`. Counts the others' keys.
     async fn follow_up(&self, view: &View, dropped: &mut SlotSet) -> BTreeMap<String, u64> {
         for owner in view.others() {
-            let slots = view.map.slots_of(&owner.name);
+            // Its claim may still be in flight.
+            let expected = owner.initial_slots.intersection(&view.map.unclaimed());
+            let slots = view.map.slots_of(&owner.name).union(&expected);
             if slots.overlaps(dropped) && self.has_keys(owner).await {
                 *dropped = dropped.without(&slots);
             }

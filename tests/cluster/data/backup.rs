@@ -102,7 +102,7 @@ fn a_cluster_with_scheduled_backups_comes_back_from_a_power_cut() {
     assert_eq!(client.call("GET app:k"), Value::bulk("kept"));
     schedule.stop();
     let files = folder.files().into_iter().filter(|it| it.ends_with(".rdb"));
-    assert_eq!(files.map(|it| it.contains(&old_cluster)).collect::<Vec<_>>(), [true, false, false]);
+    assert_eq!(files.map(|it| it.contains(&old_cluster)).collect::<Vec<_>>(), [false, false]);
 }
 
 #[test]

@@ -10,7 +10,7 @@ use support::scratch::Scratch;
 use support::shards::Shards;
 
 use super::backup::{Folder, corrupt, cut_power, send};
-use crate::client::Value;
+use crate::client::{Client, Value};
 use crate::cluster::Cluster;
 use crate::process::{Process, binary, free_ports, run_tool};
 use crate::wait::{self, LONG};
@@ -139,11 +139,11 @@ fn history(seed: u64) {
                 send(&mut nodes.client(0), &["FLUSHALL"]);
                 (0..2).for_each(|_| _ = folders[(machine + 1) % 3].save(port, "--keep 1"));
                 assert!(fs::exists(older_file).unwrap());
-                await_status(port, &["A cold start would wait"]);
-                // Another folder with data would be a second candidate.
-                clear(&folders[(machine + 2) % 3]);
                 cut_power(&mut nodes);
-                follow_advice(port, "but an older one has 1");
+                await_status(port, &["have vanished since", file.rsplit('/').next().unwrap()]);
+                nodes.wait_until_ready();
+                mayfly(&format!("restore {file} --keep-existing --yes -t 30 -p {port}"));
+                follow_advice(port, "have vanished since");
             }
             _ => {
                 let _schedule = schedule(&nodes, &folders[machine], "1h");
@@ -206,7 +206,7 @@ fn a_lost_majority_gets_a_marked_backup_but_a_restart_gets_none() {
 
 #[test]
 fn a_schedule_that_is_useless_failing_or_dead_is_a_warning() {
-    let ((mut nodes, _folders), other) = (start(1, ""), Folder::new());
+    let ((mut nodes, _folders), other) = (start(1, "--shutdown-backup-timeout 3"), Folder::new());
     let (port, mut schedule) = (nodes[0].port, schedule(&nodes, &other, "1s"));
     await_status(port, &["A cold start would start empty, although"]);
     wait::until_true("a file in the folder's place", LONG, || {
@@ -215,11 +215,102 @@ fn a_schedule_that_is_useless_failing_or_dead_is_a_warning() {
     let status = await_status(port, &["backups are failing", "none has been saved for"]);
     assert_eq!(nodes[0].info("rdb_last_bgsave_status").unwrap(), "err");
     mayfly(status.lines().find_map(|it| it.split_once("run: mayfly ")).unwrap().1);
-    nodes[0].stop();
+    nodes[0].signal(Signal::TERM);
+    assert_eq!(nodes[0].wait("its exit").code(), Some(1));
     assert!(nodes[0].log().contains("exiting without a final backup"));
-    schedule.kill();
+    schedule.signal(Signal::TERM);
+    assert_eq!(schedule.wait("its exit").code(), Some(1));
     nodes.start_all();
     assert_eq!(nodes[0].info("rdb_last_bgsave_status").unwrap(), "ok");
+}
+
+#[test]
+fn a_final_backup_is_retried_and_one_copy_is_enough() {
+    let ((mut nodes, folders), other) = (start(1, "--shutdown-backup-timeout 600"), Folder::new());
+    let [mut repaired, _broken] = [&folders[0], &other].map(|it| schedule(&nodes, it, "1h"));
+    for folder in [&folders[0], &other] {
+        fs::remove_dir_all(&folder.0).and_then(|()| fs::write(&folder.0, "")).unwrap();
+    }
+    send(&mut nodes.client(0), &["SET counter 7"]);
+    nodes[0].signal(Signal::TERM);
+    wait::until_true("retries", LONG, || repaired.complaints().matches("cannot write").count() > 3);
+    fs::remove_file(&folders[0].0).unwrap();
+    assert!(nodes[0].wait("its exit").success());
+    repaired.stop();
+    nodes.start_all();
+    assert_eq!(counter(&nodes), 7);
+}
+
+#[test]
+fn a_stop_after_that_of_the_schedule_fails_unless_it_was_ended_for_good() {
+    for (command, status) in [("SET late 1", 1), ("REPLCONF backup-every 0", 0)] {
+        let (mut nodes, folders) = start(1, "");
+        schedule(&nodes, &folders[0], "1h").stop();
+        send(&mut nodes.client(0), &[command]);
+        nodes[0].signal(Signal::TERM);
+        assert_eq!(nodes[0].wait("its exit").code(), Some(status));
+    }
+}
+
+#[test]
+fn a_local_cluster_keeps_its_data_over_nightly_restarts() {
+    let _permit = crate::permit::light();
+    let (folder, port) = (Folder::new(), free_ports(3));
+    let line = format!("backup {} --every 1h --keep 1 -p {port}", folder.0);
+    let _schedule = Process::start(&binary(), &line);
+    for (day, signal) in [(1, Signal::INT), (2, Signal::TERM), (3, Signal::TERM)] {
+        let line = format!("local --port {port} --http-port 0 --load {}", folder.0);
+        let (mut local, lines) = Process::start_with_lines(&binary(), &line);
+        while lines.recv_timeout(LONG).unwrap() != "ready" {}
+        let mut clients = [0, 1, 2].map(|it| Client::connect(port + it));
+        assert_eq!(clients[0].info("health_backup_error"), None);
+        wait::until_true("a backup", LONG, || clients[0].number::<i64>("rdb_saves") > 0);
+        clients
+            .iter_mut()
+            .for_each(|it| it.wait_for("health_backup_schedules", "local=1,remote=0"));
+        await_status(port, &["OK: ", "would load"]);
+        assert_eq!(folder.files().len(), 1);
+        assert_eq!(clients[0].call("INCR day"), Value::from(day));
+        local.signal(signal);
+        assert!(local.wait("its exit").success(), "{}", local.complaints());
+    }
+}
+
+#[test]
+fn a_flush_is_noticed_beside_a_cache_but_not_in_it() {
+    let (nodes, folders) = start(1, "--maxmemory-policy allkeys-lru --noeviction-databases 0");
+    let (port, mut client) = (nodes[0].port, nodes.client(0));
+    let restore = format!("restore {} --yes -t 30 -p {port}", folders[0].0);
+    for (database, is_routine) in [(1, true), (0, false)] {
+        send(&mut client, &["SELECT 0", "SET session 1", "SELECT 1", "MSET a 1 b 2 c 3 d 4"]);
+        let full = folders[0].save(port, "--keep 1");
+        send(&mut client, &[&format!("SELECT {database}"), "FLUSHDB"]);
+        folders[0].save(port, "--keep 1");
+        assert_eq!(fs::exists(full).unwrap(), !is_routine);
+        assert_eq!(run_tool(&binary(), &restore).0, is_routine);
+    }
+}
+
+#[test]
+fn a_backup_after_an_incomplete_restore_needs_an_operator() {
+    let (shards, folder) = (Shards::start(2, 1), Folder::new());
+    (0..2).for_each(|it| _ = shards.client().call(&format!("SET {} v", shards.key_in(it))));
+    let file = folder.save(shards.ports(0)[0], "");
+    drop(shards);
+    let nodes = Cluster::listed(1, &format!("--on-total-loss manual --load {}", folder.0));
+    let (other, nodes) =
+        (folder.files().into_iter().find(|it| *it != file).unwrap(), nodes.spawned());
+    let port = nodes[0].port;
+    fs::rename(&other, format!("{other}.away")).unwrap();
+    await_status(port, &["is incomplete"]);
+    mayfly(&format!("cold-start -p {port} {file}"));
+    nodes.wait_until_ready();
+    fs::rename(format!("{other}.away"), &other).unwrap();
+    folder.save(port, "--keep 1");
+    await_status(port, &["would wait", "follows a restore without slots"]);
+    mayfly(&format!("cold-start -p {port} --accept"));
+    folder.save(port, "");
+    await_status(port, &["OK: "]);
 }
 
 #[test]

@@ -170,3 +170,33 @@ fn an_orderly_stop_saves_the_slots_that_are_moving() {
     let restored = Shards::start_with(1, 1, &format!("--load {folder}"));
     assert_eq!(count(&mut restored.client(), "v"), KEYS);
 }
+
+#[test]
+fn a_cold_start_restores_the_slot_map_from_a_folder_for_each_shard() {
+    let folders = [(); 2].map(|()| Scratch::folder("backups"));
+    let mut shards = Shards::start(2, 2);
+    let key = shards.key_in(0);
+    assert_eq!(shards.client().call(&format!("SET {key} v")), Value::ok());
+    let save = |shards: &Shards, shard: usize| {
+        let line =
+            format!("backup {} --own-shard -t 30 -p {}", folders[shard], shards.ports(shard)[0]);
+        assert!(run_tool(&binary(), &line).0);
+    };
+    // Only one of the shards has saved the move.
+    for saver in [0, 1] {
+        (0..2).for_each(|shard| save(&shards, shard));
+        shards.migrate(&key, 0, 1);
+        save(&shards, saver);
+        (0..2).for_each(|shard| shards.kill_shard(shard));
+        for (shard, folder) in folders.iter().enumerate() {
+            shards.options = format!("--load {folder}");
+            shards.restart_shard(shard);
+        }
+        shards.wait_until_ready();
+        assert_eq!(shards.shards[saver].client(0).call(&format!("GET {key}")), Value::bulk("v"));
+        let logs: String =
+            shards.shards.iter().flat_map(|it| &it.nodes).map(|it| it.log()).collect();
+        assert_eq!(logs.contains("may be incomplete"), saver == 0, "{logs}");
+        assert!(!logs.contains("no shard has loaded"), "{logs}");
+    }
+}

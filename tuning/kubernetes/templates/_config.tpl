@@ -6,6 +6,17 @@
 {{- end }}
 {{- end }}
 
+{{/* The seconds for the final backup: by default half of a node's time to stop, up to 60. */}}
+{{- define "mayfly.finalBackupSeconds" -}}
+{{- $time := sub .Values.terminationGracePeriodSeconds (add .Values.preStopSeconds 12) -}}
+{{- $given := include "mayfly.value" (get (.Values.config | default dict) "shutdown-backup-timeout") -}}
+{{- if regexMatch "^[0-9]+[sm]?$" $given -}}
+{{- min (sub $time 1) (mul (regexFind "[0-9]+" $given | atoi) (ternary 60 1 (hasSuffix "m" $given))) -}}
+{{- else -}}
+{{- min 60 (div $time 2) -}}
+{{- end -}}
+{{- end }}
+
 {{/* All settings except the lists of peers and shards. Changing any of them restarts the pods. */}}
 {{- define "mayfly.config" -}}
 {{- /* After shutdown-timeout a node needs up to 11 s to transfer leadership and exit. */ -}}
@@ -13,8 +24,7 @@
 {{- if lt $timeout 1 }}
 {{- fail "terminationGracePeriodSeconds must be at least 13 above preStopSeconds" }}
 {{- else if (.Values.backup).volume }}
-{{- /* The final backup gets half of the time, up to the default of shutdown-backup-timeout. */ -}}
-{{- $timeout = sub $timeout (min 60 (div $timeout 2)) -}}
+{{- $timeout = sub $timeout (include "mayfly.finalBackupSeconds" . | atoi) -}}
 {{- end -}}
 bind * -::*
 cluster-port 16379

@@ -69,6 +69,10 @@ args:
   {{- else if (.Values.backup).volume }}
   - --load=/backups
   {{- end }}
+  {{- if and (.Values.backup).volume (not (regexMatch "^v?0\\.[1-5]\\." (.Values.image.tag | default ""))) }}
+  # A node must report a failed final backup before the kubelet kills it.
+  - --shutdown-backup-timeout={{ include "mayfly.finalBackupSeconds" . }}
+  {{- end }}
 {{- end }}
 
 {{- define "mayfly.volumes" -}}

@@ -1,10 +1,14 @@
 //! The rules of the plan, the forecast and the rotation, one by one.
 
 mod histories;
+mod world;
 
 use super::forecast::{Cluster, Risk, risk};
-use super::{Choice, File, Inventory, Plan, Site, Source, State, plan, rotation};
+use super::{
+    Choice, File, Inventory, Placement, Plan, Site, Source, Starter, State, plan, rotation,
+};
 use crate::engine::export::rdb::backup::{Manifest, Mark, join};
+use crate::engine::export::rdb::facts::{Database, ShardMap};
 use crate::shard::SlotSet;
 
 /// Each file is `minute:keys`, with further properties after more colons.
@@ -27,18 +31,38 @@ fn file(text: &str) -> File {
     let parts: Vec<_> = text.split(':').collect();
     let [stamp, keys] = [0, 1].map(|at| parts[at].parse().unwrap());
     let mut file = File { stamp, time_ms: stamp * 60_000, keys, ..File::named(parts[0].into()) };
+    file.created_ms = 1;
     for property in &parts[2..] {
+        if let Some((name, number)) = property.split_once('=') {
+            describe(&mut file, name, number.parse().unwrap());
+            continue;
+        }
         match *property {
             "corrupt" => file.state = State::Corrupt,
             "locked" => file.state = State::Unreadable,
             "low" => file.slots = SlotSet::share(0, 2),
             "high" => file.slots = SlotSet::share(1, 2),
-            "new" => file.cluster = 1,
-            "restored" => (file.cluster, file.was_restored) = (1, true),
+            "new" => (file.cluster, file.created_ms) = (1, 2),
+            "partly" => file.lineage.missing = SlotSet::share(1, 2),
+            "restored" => (file.cluster, file.created_ms, file.was_restored) = (1, 2, true),
             mark => file.mark = Mark::named(mark),
         }
     }
     file
+}
+
+/// `from` is the minute of the backup that its cluster has loaded. Other names add a database.
+fn describe(file: &mut File, name: &str, number: u64) {
+    if name == "from" {
+        (file.cluster, file.created_ms, file.was_restored) = (number.into(), 9 + number, true);
+        (file.lineage.origin_ms, file.lineage.parent_ms) = (1, number * 60_000);
+        return;
+    }
+    let (is_cache, volatile) = (name == "cache", if name == "ttl" { number } else { 0 });
+    let first = Database { keys: file.keys, ..Database::default() };
+    let second = Database { number: 1, keys: number, volatile, is_cache, ..first };
+    file.databases = [first, second].into_iter().filter(|it| it.keys > 0).collect();
+    file.keys += number;
 }
 
 /// What other nodes and the status command learn of an inventory.
@@ -78,8 +102,19 @@ fn older_emptier_or_partial_data_is_never_loaded_silently() {
         ("1:900 2:3:restored", "2 on 0"),
         ("1:900 | 2:3:new", "Emptier"),
         ("1:900 2:800:new", "2 on 0"),
-        ("1:900:snapshot 2:0", "Emptier"),
-        ("rescue 1:900 | 2:0", "Emptier"),
+        ("1:900:snapshot 2:0", "2 on 0 with a warning"),
+        ("rescue 1:900 | 2:0", "2 on 1 with a warning"),
+        ("rescue 1:5 | 2:2", "2 on 1"),
+        ("rescue 1:900 | 2:3:new", "Emptier"),
+        ("1:9:cache=900 2:0:cache=900", "2 on 0 with a warning"),
+        ("1:9:cache=900 2:9:cache=0", "2 on 0"),
+        ("1:9:cache=900 2:0:cache=900:new", "Emptier"),
+        ("1:900:db=20 2:900:db=0", "2 on 0 with a warning"),
+        ("1:900:db=5 2:900:db=0", "2 on 0"),
+        ("1:9:db=900 2:9:db=0:from=1", "2 on 0 with a warning"),
+        ("1:9:ttl=900 2:9:ttl=0:from=1", "2 on 0"),
+        ("1:9:low 2:9:high 3:99:from=1:partly", "Emptier"),
+        ("1:9:low 3:99:from=1:partly", "3 on 0"),
         ("1:900 2:400:low 3:0:high:new", "3 2 on 0"),
         ("1:9:low | 2:9:high", "Incomplete"),
         ("1:9:low 4:9:high | 2:9:low 3:9:high", "4 1 on 0 with a warning"),
@@ -110,6 +145,12 @@ fn rotation_keeps_the_last_backup_before_a_loss() {
         ("1:900 2:440:low 3:460:high 4:440:low 5:460:high", "2 3 4 5"),
         ("1:9:locked 2:9 3:9 4:9:corrupt 5:9", "1 3 4 5"),
         ("1:9 2:9 3:9:restored 4:9:restored", "2 3 4"),
+        ("1:9 2:9:from=1 3:9:from=2 4:9:from=3", "3 4"),
+        ("1:9 5:9:from=4 6:9:from=5", "5 6"),
+        ("1:9 2:9 3:9:from=1 4:9:from=3 5:9:from=4 6:9:from=5", "2 3 5 6"),
+        ("1:9:cache=900 2:0:cache=900 3:0:cache=900 4:0:cache=900", "1 3 4"),
+        ("1:9:cache=900 2:9:cache=0 3:9:cache=0", "2 3"),
+        ("1:900:db=2 2:900:db=0 3:900:db=0 4:900:db=0", "1 3 4"),
     ] {
         let mut inventory = folder("");
         for new in folder(files).files {
@@ -148,4 +189,34 @@ fn a_manifest_of_version_0_5_is_read() {
         Manifest::decode(&join(["5", "7", "0", "0", "", "0", "0-16383", ""])),
         Some(expected)
     );
+}
+
+#[test]
+fn a_whole_database_counts_in_full_for_the_shard_that_has_its_slot() {
+    let mut inventory = folder("1:100:db=900");
+    inventory.files[0].databases[1].slot = Some(32);
+    for (half, keys) in [(0, 950), (1, 50)] {
+        inventory.slots = SlotSet::share(half, 2);
+        assert!(matches!(inventory.plan(&Choice::Newest), Plan::Load(it) if it.keys() == keys));
+    }
+}
+
+#[test]
+fn the_highest_epochs_of_the_last_cluster_decide_if_the_same_shards_start() {
+    let placement = |time_ms, cluster, claims| {
+        let map = ShardMap::decode("a b idle", claims).unwrap();
+        Placement { time_ms, cluster, map, saved: Vec::new() }
+    };
+    let merged = Placement::merged(&[
+        placement(1, 7, "b/9/0-16383"),
+        placement(2, 8, "a/2/0-9;b/3/10-16383"),
+        placement(3, 8, "a/2/0-99;b/2/100-16383"),
+    ]);
+    for (listed, expected) in
+        [("a b", Some("0-9")), ("idle b a", Some("0-9")), ("a", None), ("a b new", None)]
+    {
+        let initial_shards = &Vec::from_iter(listed.split(' ').map(str::to_owned));
+        let starter = Starter { name: "a", initial_shards, initial_slots: &SlotSet::all() };
+        assert_eq!(merged.slots_for(starter), expected.map(|it| it.parse().unwrap()), "{listed}");
+    }
 }

@@ -4,6 +4,8 @@
 //! Each value is a list of strings, each of which follows its length in 4 big-endian bytes. A later
 //! release may append to the manifest.
 
+use super::facts::{Database, ShardMap, encode_claims};
+use crate::engine::state::history::Lineage;
 use crate::engine::state::replicated::Replicated;
 use crate::numbers::Millis;
 use crate::shard::SlotSet;
@@ -42,6 +44,10 @@ pub struct Manifest {
     /// The interval of its scheduled backups, or 0.
     pub interval_ms: Millis,
     pub mark: Mark,
+    /// Files before version 0.7 lack this, the databases and the map.
+    pub lineage: Lineage,
+    pub databases: Vec<Database>,
+    pub map: ShardMap,
     /// The memory that loading takes besides the data, or 0 if that is little. It is known only
     /// after the last key, and is therefore stored in a [`trailer`].
     pub largest_element: u64,
@@ -114,6 +120,9 @@ impl Manifest {
             created_ms: state.history.created_ms,
             interval_ms: state.history.interval_ms,
             mark,
+            lineage: state.lineage.clone(),
+            databases: Database::all(state),
+            map: shard.map(|it| ShardMap::of(it.view())).unwrap_or_default(),
             largest_element: 0,
         }
     }
@@ -130,6 +139,10 @@ impl Manifest {
             self.created_ms.to_string(),
             self.interval_ms.to_string(),
             self.mark.name().to_owned(),
+            self.lineage.encode(),
+            Database::encode_all(&self.databases),
+            self.map.shards.join(" "),
+            encode_claims(&self.map.claims),
         ];
         join(numbers.iter().map(u64::to_string).chain(rest))
     }
@@ -154,6 +167,9 @@ impl Manifest {
             created_ms: number(9).unwrap_or(0),
             interval_ms: number(10).unwrap_or(0),
             mark: text(11).map(Mark::named).unwrap_or_default(),
+            lineage: text(12).map_or(Some(Lineage::default()), Lineage::decode)?,
+            databases: Database::decode_all(text(13).unwrap_or_default())?,
+            map: ShardMap::decode(text(14).unwrap_or_default(), text(15).unwrap_or_default())?,
             largest_element: 0,
         })
     }

@@ -12,6 +12,7 @@
 //! and uses no more memory than the input and its decoded form need.
 
 pub(crate) mod backup;
+pub(crate) mod facts;
 pub mod file;
 mod file_writer;
 mod library;

@@ -22,7 +22,7 @@ use crate::engine::script::Runtime;
 use crate::engine::state::acl::{Acl, AddedPasswords, CallSite, User};
 use crate::engine::state::blocked::BlockedClients;
 use crate::engine::state::handover::Taken;
-use crate::engine::state::history::History;
+use crate::engine::state::history::{History, Lineage};
 use crate::engine::state::hotkeys;
 use crate::engine::state::import::Import;
 use crate::engine::state::inbox::Inbox;
@@ -89,6 +89,7 @@ pub(in crate::engine) struct ReplicatedParts<'a> {
     pub scripts: &'a mut Scripts,
     pub last_script_time: &'a mut u64,
     pub history: &'a mut History,
+    pub lineage: &'a mut Lineage,
     /// Call `follow_import` after changing it.
     pub import: &'a mut Import,
     /// Change it with `change_shard`.
@@ -170,6 +171,7 @@ pub(in crate::engine) struct Changed {
     pub settings: bool,
     pub import: bool,
     pub shard: bool,
+    pub history: bool,
     pub passwords: AddedPasswords,
 }
 

@@ -1,15 +1,20 @@
 //! The conditions of scheduled backups, periodic snapshots and the last restore.
 
-use super::{Condition, Warning};
+use super::{Condition, Health, Warning};
+use crate::address::host_and_port;
 use crate::backup::cold_start::forecast::overdue_ms;
-use crate::node::overview::{Info, Member, Overview, age};
+use crate::node::overview::{Info, Member, Overview, age, part};
 
 /// Long enough for a schedule to be restarted.
 const SILENCE_SECONDS_MAX: u64 = 60;
 
+/// It needs the INFO of all voters, so it is not in [`Condition::ALL`], and has no metric.
+const FINAL_AT_RISK: Condition =
+    Condition { name: "final_backup_at_risk", severity: Health::Warning, blocks_restart: None };
+
 pub(super) fn warnings(overview: &Overview) -> impl Iterator<Item = Warning> {
     let restores = overview.members.iter().filter_map(|it| doubtful_restore(it, overview));
-    [failing(overview), stale(overview), no_snapshot(overview)]
+    [failing(overview), stale(overview), on_one_machine(overview), no_snapshot(overview)]
         .into_iter()
         .flatten()
         .chain(restores)
@@ -54,6 +59,23 @@ fn stale(overview: &Overview) -> Option<Warning> {
              its log. If you have ended the schedule for good, run: {end}"
         ),
     ))
+}
+
+/// A schedule on a voter's machine stops with that voter, while the others still accept writes.
+fn on_one_machine(overview: &Overview) -> Option<Warning> {
+    let voters = overview.members.iter().filter(|it| it.votes());
+    let voters =
+        voters.map(|it| Some((host_and_port(&it.address).0, it.text("health_backup_schedules")?)));
+    let voters: Vec<_> = voters.collect::<Option<_>>()?;
+    let has = |schedules: &str, kind: &str| part(schedules, kind) != "0";
+    let (host, _) = voters.iter().find(|it| has(it.1, "local") && !has(it.1, "remote"))?;
+    voters.iter().any(|it| it.0 != *host && !has(it.1, "local")).then(|| {
+        FINAL_AT_RISK.warning(
+            format!("The final backup depends on one machine: only {host} runs a schedule."),
+            "If the machines shut down in turn, writes after that one has stopped are lost. Run \
+             'mayfly backup --every' on the machine of each voter.",
+        )
+    })
 }
 
 fn overdue_seconds(view: &Info, interval: u64) -> Option<u64> {

@@ -92,13 +92,13 @@ impl Overview {
         if load.time_ms() == 0 {
             return load.to_string();
         }
-        let fit = match load.total(|it| it.bytes) {
+        let fit = match load.bytes() {
             0 => "",
             _ if fits(load, nodes.memory_limit()) => ", fits",
             _ => ", does not fit",
         };
         let old = age(self.now_ms().saturating_sub(load.time_ms()) / 1000);
-        format!("{load} ({old} old, {} keys{fit})", load.total(|it| it.keys))
+        format!("{load} ({old} old, {} keys{fit})", load.keys())
     }
 
     fn now_ms(&self) -> u64 {
@@ -140,6 +140,11 @@ fn at_risk(risk: &Risk<'_>) -> Warning {
         Risk::Waits(obstacle) => (
             format!("wait, because {obstacle}"),
             match obstacle {
+                Obstacle::Emptier { newest, .. } if !newest.unrestored().is_empty() => {
+                    "If you need those keys, bring them back with 'mayfly restore FILE \
+                     --keep-existing'. Then run 'mayfly cold-start --accept', and take a backup."
+                        .to_owned()
+                }
                 Obstacle::Emptier { .. } => "If you need the older keys, bring them back with \
                     'mayfly restore FILE --keep-existing', and take a backup. Otherwise move that \
                     file out of its folder."

@@ -1,0 +1,113 @@
+//! Compares the backups of all starting shards, so that they divide the slots by the same
+//! [`Placement`] even if each has its own folder.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use super::Local;
+use super::link::LinkError;
+use super::seeds::{self, Backoff};
+use crate::backup::cold_start::{Placement, Source};
+use crate::backup::folder::starter;
+use crate::client::Reply;
+use crate::config::ShardOptions;
+use crate::node::overview::Info;
+use crate::node::tasks::sleep;
+use crate::shard::SlotSet;
+
+/// A silent seed may be gone for good. After this long, the backups within reach decide.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The slots that a new shard claims unless they have an owner. A process decides only once, so
+/// that it enrolls with the slots that it has loaded.
+pub(super) async fn initial_slots(
+    local: &Local,
+    options: &ShardOptions,
+    is_cold_start: bool,
+) -> SlotSet {
+    let backups = &local.shared.backups;
+    if let Some(slots) = backups.lock().initial_slots.clone() {
+        return slots;
+    }
+    let (began, mut backoff, mut poll) = (Instant::now(), Backoff::default(), Poll::default());
+    let asks = is_cold_start && options.initial_shards.len() > 1;
+    let (slots, returned) = loop {
+        let is_complete = !asks || poll.round(local, options).await;
+        let own = backups.lock().inventory();
+        let is_pending = own.source == Source::Pending;
+        let nodes = poll.nodes.values().cloned().chain([(options.name.clone(), own.placement)]);
+        let (placement, returned) = Placement::agreed(&Vec::from_iter(nodes));
+        let slots = placement.slots_for(starter(options)).filter(|_| !poll.has_old_node);
+        if !is_pending && (is_complete || slots.is_none()) || began.elapsed() >= TIMEOUT {
+            break (slots, returned);
+        }
+        local.report("", log::Level::Info, "waiting for the other shards to compare backups");
+        sleep(backoff.next()).await;
+    };
+    let returned = slots.as_ref().map(|it| it.intersection(&returned));
+    if let Some(returned) = returned.filter(|it| !it.is_empty()) {
+        backups.lock().warn(format!(
+            "slots {returned} have returned to this shard, because the shard to which they had \
+             moved has no backup of them"
+        ));
+    }
+    let slots = slots.unwrap_or_else(|| options.initial_slots.clone());
+    if is_cold_start && slots != options.initial_slots {
+        log::info!("restoring the slot map of the backups: this shard gets the slots [{slots}]");
+    }
+    backups.lock().initial_slots.insert(slots).clone()
+}
+
+/// What the nodes of the initial shards have answered so far.
+#[derive(Default)]
+struct Poll {
+    /// The shard and the backups of the node at each address.
+    nodes: BTreeMap<String, (String, Placement)>,
+    /// Whether each shard has bootstrapped, for which it needs all its nodes or an operator.
+    has_started: BTreeMap<String, bool>,
+    /// Nodes before version 0.7 go by their options, so all must.
+    has_old_node: bool,
+}
+
+impl Poll {
+    /// Asks the seeds, and then their peers. Returns whether there is nothing more to wait for.
+    async fn round(&mut self, local: &Local, options: &ShardOptions) -> bool {
+        let seeds = Vec::from_iter(options.seeds.iter().map(ToString::to_string));
+        let mut peers = BTreeSet::from_iter(local.shared.backups.lock().peers.clone());
+        self.has_started.insert(options.name.clone(), true);
+        let have_answered = self.ask(local, options, &seeds, &mut peers).await;
+        let others = Vec::from_iter(peers.into_iter().filter(|it| !seeds.contains(it)));
+        self.ask(local, options, &others, &mut BTreeSet::new()).await;
+        self.has_started.values().all(|it| *it)
+            && (have_answered || self.has_started.len() >= options.initial_shards.len())
+    }
+
+    /// Collects the `peers` of these nodes. Returns whether all have answered.
+    async fn ask(
+        &mut self,
+        local: &Local,
+        options: &ShardOptions,
+        addresses: &[String],
+        peers: &mut BTreeSet<String>,
+    ) -> bool {
+        let replies = seeds::for_each(local, addresses, async |local, address| {
+            local.link_to(address).call(&[b"INFO", b"raft", b"shards", b"health"]).await
+        })
+        .await;
+        for (address, reply) in addresses.iter().zip(&replies) {
+            let Ok(Reply::Bulk(text)) = reply else { continue };
+            let info = Info::parse(&String::from_utf8_lossy(text));
+            let shard = info.text("shard_option").to_owned();
+            if !options.initial_shards.contains(&shard) {
+                continue;
+            }
+            let inventory = info.inventory().unwrap_or_default();
+            peers.extend(info.text("health_peers").split_whitespace().map(str::to_owned));
+            self.has_old_node |= info.get("health_backup_schedules").is_none();
+            *self.has_started.entry(shard.clone()).or_default() |=
+                info.get("raft_dbid").is_some() && inventory.source != Source::Pending;
+            self.nodes.insert(address.clone(), (shard, inventory.placement));
+        }
+        !replies.iter().any(|it| matches!(it, Err(LinkError::Failed(_))))
+    }
+}
