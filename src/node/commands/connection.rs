@@ -85,7 +85,10 @@ fn authenticate(
     view: &NodeView<'_>,
 ) -> Result<(), CommandError> {
     let Some(user) = view.users.get(name).filter(|user| user.admits(password)) else {
-        deny_login(command, name, session, view);
+        // A node sends its password only for the sake of older releases.
+        if !session.is_node {
+            deny_login(command, name, session, view);
+        }
         return Err(WRONG_PASSWORD);
     };
     session.authenticated = true;

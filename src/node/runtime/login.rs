@@ -48,16 +48,35 @@ impl Login {
 
     /// Whether a shard with these users would accept a link that tries these credentials in turn.
     pub fn admits_link(&self, all: &[Credentials]) -> bool {
-        let anonymous = Some(self.users.default_user()).filter(|it| it.admits_anyone());
-        let user = all.iter().find_map(|it| self.user_of(it)).or(anonymous);
-        user.is_some_and(|user| may_link(user))
+        admits_link(&self.users, all)
     }
 
     /// `None` if the login would fail.
     fn user_of(&self, credentials: &Credentials) -> Option<&Arc<User>> {
-        let user = self.users.get(&user_name(credentials));
-        user.filter(|it| it.admits(&raw::bytes(&credentials.password)))
+        user_of(&self.users, credentials)
     }
+}
+
+fn user_of<'a>(users: &'a Acl, credentials: &Credentials) -> Option<&'a Arc<User>> {
+    users.get(&user_name(credentials)).filter(|it| it.admits(&raw::bytes(&credentials.password)))
+}
+
+fn admits_link(users: &Acl, all: &[Credentials]) -> bool {
+    let anonymous = Some(users.default_user()).filter(|it| it.admits_anyone());
+    let user = all.iter().find_map(|it| user_of(users, it)).or(anonymous);
+    user.is_some_and(|user| may_link(user))
+}
+
+/// Whether a change of the users leaves a node without a login for links. Its current credentials
+/// come first in `all`.
+pub(crate) fn is_lockout(
+    [before, after]: [&Acl; 2],
+    added: &AddedPasswords,
+    all: &[Credentials],
+) -> bool {
+    let mut login = Login::default();
+    login.follow(&all[0], &Arc::new(after.clone()), added);
+    admits_link(before, all) && !login.admits_link(&[login.learned(), all].concat())
 }
 
 pub(crate) fn may_link(user: &User) -> bool {

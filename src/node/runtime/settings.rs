@@ -93,13 +93,18 @@ impl SharedSettings {
         }
     }
 
+    /// Whether this node's login to others depends on its password. A client certificate may log it
+    /// in as any user.
+    pub(crate) fn needs_password(&self) -> bool {
+        !self.locks().keys().demands_proof() && self.get("tls-auth-clients-user") == "off"
+    }
+
     /// `shard_login` in INFO.
     pub(crate) fn login_state(&self) -> &'static str {
         let (all, is_rotated) = (self.credentials(), self.tunables().rotated_password.is_some());
-        // A certificate may log the node in as any user.
-        let needs_password = self.get("tls-auth-clients-user") == "off";
+
         match self.login().admits_link(&all) {
-            false if needs_password => "rejected",
+            false if self.needs_password() => "rejected",
             _ if is_rotated => "rotated",
             _ => "configured",
         }

@@ -60,7 +60,7 @@ pub struct Session {
     pub database: u8,
     pub protocol: Protocol,
     pub authenticated: bool,
-    /// The client has authenticated as a node of this cluster.
+    /// The client has authenticated as a node of this cluster, so the ACL does not apply to it.
     pub is_node: bool,
     /// It deals with this shard alone, even under `plain-clients`.
     pub(crate) is_direct: bool,
@@ -243,7 +243,7 @@ impl Session {
 
     /// Makes this the client's user.
     pub fn become_user(&mut self, user: &Arc<User>) {
-        self.is_restricted = !user.is_unrestricted();
+        self.is_restricted = !self.is_node && !user.is_unrestricted();
         self.user = Arc::clone(user);
     }
 

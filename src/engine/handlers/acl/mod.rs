@@ -15,9 +15,9 @@ use crate::engine::command::{
     container, lookup, resolve, spec,
 };
 use crate::engine::state::acl::{
-    Acl, AclError, CallSite, Denial, RuleError, Seed, Selector, category, command_rules, full_name,
-    has_database_rule, is_foreign_category, is_foreign_rule, is_revocation, names_of_category,
-    parse_line, working_bytes,
+    Acl, AclError, CallSite, DEFAULT_USER, Denial, RuleError, Seed, Selector, category,
+    command_rules, full_name, has_database_rule, is_foreign_category, is_foreign_rule,
+    is_revocation, names_of_category, parse_line, working_bytes,
 };
 use crate::level::{Feature, Level};
 use crate::limits::USERS_BYTES_MAX;
@@ -246,7 +246,11 @@ fn adopt(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
             let acl = Arc::make_mut(context.replicated.acl);
             for setting in settings.chunks_exact(2) {
                 match setting[0].eq_ignore_ascii_case(b"requirepass") {
-                    true => acl.set_requirepass(setting[1]),
+                    true => {
+                        acl.set_requirepass(setting[1]);
+                        let rule = [b">", setting[1]].concat();
+                        context.local.changed.passwords.note(DEFAULT_USER, &[rule]);
+                    }
                     false => acl.set_all_channels(is_allchannels(setting[1])),
                 }
             }

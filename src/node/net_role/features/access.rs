@@ -65,6 +65,10 @@ pub(crate) fn check_tls_client(ring: &mut Ring, client: &mut Client, users: &Use
     }
     let (tls, session) = (tls.lock(), &mut client.session);
     session.is_node = tls.is_node();
+    if session.is_node {
+        // The same proof lets it join the cluster, and so read and change everything.
+        (session.authenticated, session.is_restricted) = (true, false);
+    }
     let field = env.settings.locks.keys().options.user_field;
     let Some(field) = field.filter(|_| !session.is_node && session.face == ListenerKind::Data)
     else {

@@ -18,6 +18,7 @@ use crate::node::net_role::client::{Client, Clients};
 use crate::node::net_role::env::Env;
 use crate::node::net_role::pass::Pass;
 use crate::node::net_role::pass::proposals::command_id;
+use crate::node::net_role::upstream::protocol;
 use crate::node::session::{ListenerKind, Session, Transaction};
 use crate::numbers::Millis;
 
@@ -76,7 +77,7 @@ impl Users {
         if env.is_first() && is_seeded {
             self.update_settings(env);
         }
-        for client in clients.iter_mut().filter(|client| !client.is_own_thread) {
+        for client in clients.iter_mut().filter(|client| !client.session.is_node) {
             self.update_client(ring, client);
         }
     }
@@ -124,6 +125,9 @@ impl Users {
     /// The error for a command that the session's restricted user may not run.
     #[cold]
     pub fn denial(&self, session: &Session, argv: &[&[u8]], env: &Env) -> Option<CommandError> {
+        if session.forwarded_for.is_some() && protocol::is_checked_on_entry(argv) {
+            return None;
+        }
         let (argv, _) = commands::split_scope(argv);
         commands::check(command_id(argv[0]), argv, session, &self.view(env)).err()
     }

@@ -61,8 +61,8 @@ struct Link {
 enum Peer {
     /// This side has dialed.
     Owner(ShardId),
-    /// The other side has dialed, and logged in as this user.
-    Entry(Arc<User>),
+    /// The other side has dialed, and logged in as this user, or else as a node.
+    Entry(Option<Arc<User>>),
 }
 
 /// A shard that is needed, but has no link.
@@ -105,7 +105,7 @@ impl Links {
         self.current.get(&shard).copied().ok_or_else(|| &*self.missing.entry(shard).or_insert(new))
     }
 
-    pub fn accept(&mut self, connection: Connection, user: Arc<User>, address: String) {
+    pub fn accept(&mut self, connection: Connection, user: Option<Arc<User>>, address: String) {
         let link = Link { peer: Peer::Entry(user), address, silent_ms: 0, is_retired: false };
         self.all.insert(connection, link);
     }
@@ -204,7 +204,8 @@ impl Links {
                     let mut alive = nodes.iter().filter(|node| node.health != Health::Failed);
                     (!alive.any(|node| node.address == link.address), true)
                 }
-                Peer::Entry(user) => {
+                Peer::Entry(None) => (false, true),
+                Peer::Entry(Some(user)) => {
                     let current = users.get(&user.name).filter(|it| it.number == user.number);
                     (false, current.is_some_and(|user| may_link(user)))
                 }

@@ -19,6 +19,7 @@ pub(super) mod entry;
 mod gathering;
 mod keyspace;
 mod links;
+mod lockout;
 pub(super) mod plain_client;
 pub(super) mod plan;
 pub(super) mod remote;

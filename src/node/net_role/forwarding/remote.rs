@@ -179,7 +179,8 @@ pub(crate) fn accept_link(
         return Err(Refusal::WrongCluster.into());
     }
     let address = session.shown(session.peer);
-    forwarding.links.accept(client.connection, Arc::clone(&session.user), address);
+    let user = (!session.is_node).then(|| Arc::clone(&session.user));
+    forwarding.links.accept(client.connection, user, address);
     forwarding.upgraded.push(client.connection);
     ring.send_copy(client.connection, b"+OK\r\n");
     forwarding.is_due = true;

@@ -65,6 +65,8 @@ fn check_plan(
         return Err(cross_slot(layout).into());
     } else if added_bytes > 0 && added_bytes as u64 > env.shared.ledger.pools().client_input() {
         return Err(CommandError::OverBudget.into());
+    } else if matches!(plan, Plan::Server(_)) {
+        forwarding.check_lockout(argv, users.view(env).users, env)?;
     }
     if spec.runs_script() && spec.name.starts_with("evalsha") {
         forwarding.check_script(ring, client, plan, argv[1], env)?;

@@ -3,6 +3,8 @@
 //! The subcommands of [`COMMAND`] are not in the command table, because they change the connection
 //! rather than the node or the data.
 
+use crate::node::session::is_keyword;
+
 pub(crate) const COMMAND: &[u8] = b"RAFT.FORWARD";
 
 /// `LINK shard cluster-id`: turns the connection into a link, after the reply.
@@ -40,3 +42,11 @@ pub(crate) const BLOCKED: &[u8] = b"&\r\n";
 
 /// Invalidates a client's whole cache. Invalidations are in RESP3, whatever the client's protocol.
 pub(crate) const FLUSH: &[u8] = b">2\r\n$10\r\ninvalidate\r\n_\r\n";
+
+/// Whether an entry node also sends this command for its own purposes, which must not depend on its
+/// client's permissions. If the client sends it, the entry node has checked those.
+pub(crate) fn is_checked_on_entry(argv: &[&[u8]]) -> bool {
+    let [name, subcommand, ..] = argv else { return false };
+    let all = [("SCRIPT", "SHOW"), ("SCRIPT", "LOAD"), ("CLIENT", "LIST"), ("INFO", "KEYSPACE")];
+    all.iter().any(|it| is_keyword(name, it.0) && is_keyword(subcommand, it.1))
+}

@@ -3,6 +3,7 @@
 
 mod commands;
 mod failures;
+mod logins;
 mod memory;
 mod server;
 

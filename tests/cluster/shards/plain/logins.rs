@@ -1,0 +1,54 @@
+//! What nodes do for themselves depends neither on an ACL user nor on their clients' permissions.
+
+use support::scratch::Scratch;
+use support::wait::{self, LONG};
+
+use super::{check, client, next, run, start};
+
+const ADMIN: &str = "ACL SETUSER admin on >word ~* &* +@all; AUTH admin word";
+
+#[test]
+fn nodes_with_a_secret_need_no_user() {
+    let mut shards = start(2, 1, "--cluster-secret 0123456789abcdef");
+    let (it, other) = (&mut client(&shards, 0), &mut client(&shards, 1));
+    check(it, &format!("{ADMIN}; ACL SETUSER default off -@all; MSET a 1 b 2"), "OK OK OK OK");
+    check(other, "GET b; AUTH admin word; GET b", "-NOPERM OK 2");
+    check(&mut client(&shards, 0), "GET a", "-NOAUTH");
+    assert_eq!(it.info("shard_login").unwrap(), "configured");
+    shards.restart_shard(1);
+    wait::until_true("the restarted shard", LONG, || run(it, "SET a 3") == "OK");
+}
+
+#[test]
+fn without_a_secret_only_a_change_that_cuts_the_links_is_refused() {
+    let file = Scratch::file("users", "user default on nopass ~* &* +@all\n");
+    let shards = start(2, 1, &format!("--aclfile {}", file.display()));
+    let (it, other) = (&mut client(&shards, 0), &mut client(&shards, 1));
+    check(it, &format!("ACL LOAD; {ADMIN}"), "OK OK OK");
+    std::fs::write(&file, "user default off\n").unwrap();
+    for change in
+        ["SETUSER default off", "SETUSER default -@admin", "SETUSER default resetpass", "LOAD"]
+    {
+        let reply = it.call(&format!("ACL {change}")).text();
+        assert!(reply.contains("cluster-secret"), "{change}: {reply}");
+    }
+    check(it, "ACL SETUSER default resetpass >new -flushall", "OK");
+    let login = "AUTH admin word; CONFIG SET masteruser admin masterauth word";
+    [&mut *it, &mut *other].into_iter().for_each(|it| check(it, login, "OK OK"));
+    check(it, "ACL SETUSER default off; ACL DELUSER admin; SET b 1", "OK -ERR OK");
+    check(other, "GET b", "1");
+}
+
+#[test]
+fn a_client_needs_permission_only_for_its_own_commands() {
+    let shards = start(2, 1, "");
+    let (it, worker) = (&mut client(&shards, 0), &mut client(&shards, 0));
+    let sha = run(&mut shards.direct(shards.ports(0)[0]), "SCRIPT LOAD return(7)");
+    check(it, "ACL SETUSER app on >word ~* +evalsha +client|unblock; AUTH app word", "OK OK");
+    check(it, &format!("EVALSHA {sha} 1 a; SCRIPT SHOW {sha}"), "7 -NOPERM");
+    check(it, "SCRIPT LOAD return; CLIENT LIST; INFO keyspace", "-NOPERM -NOPERM -NOPERM");
+    let unblock = format!("CLIENT UNBLOCK {} ERROR", run(worker, "CLIENT ID"));
+    worker.send_command("BLPOP a 0");
+    wait::until_true("a blocked worker", LONG, || run(it, &unblock) == "1");
+    assert_eq!(next(worker), "-UNBLOCKED");
+}
