@@ -262,6 +262,8 @@ pub enum Feature {
     TaggedCursors,
     /// A cluster records the backup that it has started from.
     Lineage,
+    /// With `plain-clients`, a script's errors about hash slots name their remedy.
+    ScriptRemedies,
     /// A cache evicts ahead of a large request, which may then use that memory.
     Reservations,
     /// The replies of writes, bulk transactions and ordinary blocked clients may take more memory.
@@ -415,6 +417,7 @@ impl Feature {
             Self::ValuesInParts | Self::AnyRdbVersion => Level(6),
             Self::LeakReports => Level(6),
             Self::TaggedCursors | Self::Lineage => Level(7),
+            Self::TaggedCursors | Self::ScriptRemedies => Level(7),
             Self::StandardJson | Self::ChunkedStrings | Self::CleanupScripts => Level(6),
             Self::Reservations | Self::WiderBudgets => Level(7),
         }

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use super::host::{Host, Stop};
 use super::server_info;
-use super::slots::SlotRule;
+use super::slots::{SlotRule, with_remedy};
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::integer;
 use crate::engine::base::reply::{Reply, ReplyBound};
@@ -454,7 +454,9 @@ impl<'a, 'b> Caller<'a, 'b> {
         arguments: &[&[u8]],
     ) -> Result<(), CommandError> {
         if let Some(rule) = &mut self.slot_rule {
-            rule.check(self.context.replicated.sharding, (id, self.database), arguments)?;
+            let sharding = &*self.context.replicated.sharding;
+            rule.check(sharding, (id, self.database), arguments)
+                .map_err(|error| with_remedy(error, sharding.layout, self.context.level))?;
         }
         if self.checks_growth { self.check_growth(resolved, arguments) } else { Ok(()) }
     }

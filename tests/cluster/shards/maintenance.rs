@@ -1,5 +1,7 @@
 //! A node of a shard that is stopping or loading sends its clients to the leader.
 
+use std::time::{Duration, Instant};
+
 use rustix::process::Signal;
 use support::client::Value;
 use support::cluster::Node;
@@ -38,4 +40,36 @@ fn a_node_redirects_to_its_leader_before_it_serves_and_when_it_stops() {
         Some(client.call("INCR b")).filter(|reply| !matches!(reply, Value::Integer(_)))
     });
     assert!(is_redirect(&reply), "{reply:?}");
+}
+
+#[test]
+fn no_write_overtakes_one_that_a_loading_node_has_redirected() {
+    let mut shards = Shards::start(1, 3);
+    shards.add(1);
+    let shard = &mut shards.shards[0];
+    let (leader, follower) = (shard.nodes[shard.leader()].port, shard.followers()[0]);
+    let options = format!(
+        "--join 127.0.0.1:{leader} --name 127.0.0.1:{} --shard 1 --initial-shards 1,2 \
+         --shard-seeds 127.0.0.1:{leader}",
+        shard.nodes[follower].port
+    );
+    let mut replacement = Node::plan(free_ports(1), &options);
+    replacement.start();
+    let (mut writer, mut reader) = (replacement.client(), replacement.client());
+    let is_moved = |reply: Value| reply.text().starts_with("MOVED");
+    wait::until_true("a redirect", LONG, || is_moved(reader.call("EXISTS b")));
+    let mut redirected_at = Instant::now();
+    assert!(is_moved(writer.call("INCR b")));
+    shard.nodes[follower].kill();
+    wait::until_true("a read on the new node", LONG, || {
+        let is_served = matches!(reader.call("EXISTS b"), Value::Integer(_));
+        let sent_at = Instant::now();
+        match writer.call("INCR b") {
+            // Only a pause of this test ends the redirects.
+            Value::Integer(_) => assert!(redirected_at.elapsed() > Duration::from_millis(900)),
+            _ => redirected_at = sent_at,
+        }
+        is_served
+    });
+    assert!(matches!(replacement.client().call("INCR b"), Value::Integer(_)));
 }

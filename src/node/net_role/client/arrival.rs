@@ -1,4 +1,4 @@
-//! Keeps a pipeline in order while its slots arrive at this shard.
+//! Keeps a pipeline in order while its slots arrive at this shard, or its node finishes loading.
 //!
 //! If one command got MOVED and a later one ran, the client would repeat the first too late. So
 //! only a pipeline's first command for the slots of other shards goes to the engine, which may be a
@@ -12,7 +12,42 @@ use std::sync::Arc;
 
 use crate::engine::base::error::CommandError;
 use crate::engine::state::sharding::redirection;
+use crate::numbers::Millis;
 use crate::shard::Shard;
+
+/// A client that has sent nothing for this long after a redirect is taken to have read it.
+const QUIET_MS: Millis = 1000;
+
+/// Why a client's later commands must follow one that was redirected.
+pub(crate) enum Redirected {
+    ToOwner(Arrival),
+    ToLeader(Diversion),
+}
+
+/// A client that was sent to the leader while this node was loading. It repeats those commands
+/// there, so unlike an [`Arrival`], this can last for as long as it keeps sending.
+#[derive(Default)]
+pub(crate) struct Diversion {
+    last_ms: Millis,
+    has_write: bool,
+}
+
+impl Diversion {
+    /// Records a redirected command.
+    pub fn extend(&mut self, is_write: bool, now_ms: Millis) {
+        (self.last_ms, self.has_write) = (now_ms, self.has_write || is_write);
+    }
+
+    /// Whether it is over for input that has arrived at this time.
+    pub fn has_ended(&self, received_ms: Millis) -> bool {
+        received_ms > self.last_ms + QUIET_MS
+    }
+
+    /// Reads may overtake each other, so that clients which read from followers can stay.
+    pub fn covers(&self, is_write: bool) -> bool {
+        self.has_write || is_write
+    }
+}
 
 /// How far a connection has come.
 #[derive(Clone, Copy)]
@@ -30,8 +65,9 @@ pub(crate) struct Arrival {
 
 impl Arrival {
     /// `None` unless the slot would be redirected.
-    pub fn begin(shard: &Arc<Shard>, slot: u16, start: Traffic) -> Option<Box<Self>> {
-        refusal(shard, slot).map(|_| Box::new(Self { shard: Arc::clone(shard), start }))
+    pub fn begin(shard: &Arc<Shard>, slot: u16, start: Traffic) -> Option<Box<Redirected>> {
+        refusal(shard, slot)
+            .map(|_| Box::new(Redirected::ToOwner(Self { shard: Arc::clone(shard), start })))
     }
 
     pub fn has_ended(&mut self, now: Traffic) -> bool {

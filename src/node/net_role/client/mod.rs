@@ -24,7 +24,7 @@ use crate::node::session::Session;
 use crate::numbers::{Millis, Ticket};
 use crate::shared_bytes::SharedBytes;
 
-use self::arrival::Arrival;
+use self::arrival::Redirected;
 use self::backlog::Backlog;
 use self::partial_argument::{CRLF_BYTES, PartialArgument};
 use self::pending_exec::PendingExec;
@@ -94,7 +94,7 @@ pub(crate) struct Client {
     pub waiting: HoldState,
     /// The slot that it waits for under [`Cause::SlotMoving`]; `None` for all held slots.
     pub awaited_slot: Option<u16>,
-    pub arrival: Option<Box<Arrival>>,
+    pub redirected: Option<Box<Redirected>>,
     /// Its most recent blocking command, if that was a LOCK.
     pub lock: Option<SubmittedLock>,
     /// The size of its subscriptions, as included in the node's total.
@@ -255,7 +255,7 @@ impl Client {
             window: PipelineWindow::default(),
             waiting: HoldState::default(),
             awaited_slot: None,
-            arrival: None,
+            redirected: None,
             lock: None,
             subscription_bytes: 0,
             exec: None,

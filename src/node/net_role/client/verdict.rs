@@ -33,6 +33,8 @@ pub(crate) enum Refusal {
     Outage(CommandError),
     /// An error that never extends to later commands, which may be for other slots.
     Isolated(CommandError),
+    /// An error after which the connection is closed, so that nothing later runs.
+    Final(CommandError),
     /// The entry node of a remote session must send this command and all later ones again.
     Round,
 }

@@ -17,6 +17,7 @@
 pub(super) mod delivery;
 pub(super) mod entry;
 mod gathering;
+pub(super) mod home;
 mod keyspace;
 mod links;
 mod lockout;

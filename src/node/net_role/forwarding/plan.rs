@@ -13,7 +13,7 @@ use crate::node::net_role::upstream::queue::Target;
 use crate::node::net_role::upstream::topology::Topology;
 use crate::node::session::{Session, is_never_queued};
 
-use super::{keyspace, server, split, transactions};
+use super::{home, keyspace, server, split, transactions};
 
 #[derive(Clone, Copy)]
 pub(crate) enum Plan {
@@ -69,7 +69,10 @@ impl Plan {
             "multi" => Self::Multi,
             "exec" if let Some(queued) = &session.transaction => {
                 match transactions::route(queued, layout) {
-                    Route::NoKeys if !session.watches => Self::Local,
+                    Route::NoKeys if !session.watches => {
+                        home::slot_of_all(&queued.commands, layout)
+                            .map_or(Self::Local, |slot| Self::Exec(Route::Slot(slot)))
+                    }
                     route => Self::Exec(route),
                 }
             }
@@ -79,6 +82,9 @@ impl Plan {
             "flushdb" | "flushall" => Self::Keyspace(Flush),
             "delmatch" => Self::Keyspace(Delmatch(layout.whole_slot(session.database))),
             "scan" => Self::Keyspace(Scan),
+            _ if let Some(slot) = home::slot(spec, session.next_database(), layout) => {
+                Self::Slot(slot)
+            }
             _ => server::Operation::of(spec, argv).map_or(Self::Local, Self::Server),
         }
     }

@@ -19,9 +19,9 @@ use crate::node::session::Transaction;
 use crate::numbers::Ticket;
 use crate::shard::SLOT_COUNT;
 
-use super::Forwarding;
 use super::plain_client::watch_failed;
 use super::split::{self, Combine, failure};
+use super::{Forwarding, home};
 
 /// What all parts of a transaction have in common.
 #[derive(Clone, Copy)]
@@ -35,7 +35,7 @@ fn route_of(command: &Command<'_>, layout: Layout) -> Route {
     route_in(layout, command.database, command.id, &command.arguments)
 }
 
-/// The slots of the queued commands. Without any, the transaction runs on the entry node.
+/// The slots of the queued commands.
 pub(super) fn route(transaction: &Transaction, layout: Layout) -> Route {
     transaction.commands.commands().fold(Route::NoKeys, |all, it| all.and(route_of(&it, layout)))
 }
@@ -66,7 +66,7 @@ pub(super) fn with_argv<T>(command: &Command<'_>, run: impl FnOnce(&[&[u8]]) -> 
 }
 
 impl Forwarding {
-    /// Returns false if the transaction has no keys, and is therefore not forwarded.
+    /// Returns false if the transaction can run on any shard, and is therefore not forwarded.
     pub fn start_transaction(
         &mut self,
         ring: &mut Ring,
@@ -93,7 +93,10 @@ impl Forwarding {
             && commands.commands().all(|command| is_divisible(&command, layout));
         let mut has_steps = false;
         match route {
-            Route::NoKeys if kind != Kind::Watched => return false,
+            Route::NoKeys if kind != Kind::Watched => {
+                let Some(slot) = home::slot_of_all(commands, layout) else { return false };
+                envelope.push(Target::Slot(slot), commands, &mut plain.queue);
+            }
             Route::Slot(slot) if kind != Kind::Watched || plain.is_watching(slot, topology) => {
                 envelope.push(Target::Slot(slot), commands, &mut plain.queue);
             }
@@ -188,7 +191,8 @@ impl Envelope {
             let Some(keyless) = keyless.filter(|_| failure(&replies, is_write).is_none()) else {
                 return finish(replies);
             };
-            self.push(Target::Shard(topology.own), &keyless, queue);
+            let home = home::slot_of_all(&keyless, layout).map(Target::Slot);
+            self.push(home.unwrap_or(Target::Shard(topology.own)), &keyless, queue);
             queue.merge_last(1, move |last, _, _| {
                 replies.extend(last);
                 finish(replies)

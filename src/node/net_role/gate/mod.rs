@@ -140,7 +140,9 @@ impl Gate {
         {
             return Ok(action);
         }
-        if self.is_disrupted(env) | client.arrival.is_some() || self.sharding.is_foreign(id, argv) {
+        if self.is_disrupted(env) | client.redirected.is_some()
+            || self.sharding.is_foreign(id, argv)
+        {
             self.check_disruptions(client, request, context.reborrow())?;
         }
         if client.window.is_full() && !self.is_script_read(client, request, env) {
@@ -202,9 +204,9 @@ impl Gate {
         if let Some(error) = refusal.or_else(|| self.sharding.redirect(client, request, env)) {
             return Err(error.into());
         }
-        if let Some(error) = self.sharding.keep_order(context.ring, client, request) {
+        if let Some(refusal) = self.sharding.keep_order(context.ring, client, request, env) {
             self.admit(client, request, context.users, env)?;
-            return Err(Halt::Refuse(Refusal::Isolated(error)));
+            return Err(Halt::Refuse(refusal));
         }
         // The engine decides on the commands of a client that has waited too long for its slot.
         let is_overdue = context.waits.resuming == Some(Cause::SlotMoving);

@@ -17,14 +17,19 @@ use crate::engine::state::sharding::routing::{Route, cross_slot, redirection, ro
 use crate::error_code::ErrorCode;
 use crate::level::Feature;
 use crate::net::ring::Ring;
-use crate::node::net_role::client::arrival::{Arrival, Traffic, is_incoming};
-use crate::node::net_role::client::verdict::Request;
+use crate::node::net_role::client::arrival::{
+    Arrival, Diversion, Redirected, Traffic, is_incoming,
+};
+use crate::node::net_role::client::verdict::{Refusal, Request};
 use crate::node::net_role::client::{Client, Clients, redirects};
 use crate::node::net_role::env::Env;
 use crate::node::net_role::features::pubsub;
 use crate::node::net_role::pass::{Pass, proposals};
-use crate::node::session::{Session, Transaction, is_never_queued};
+use crate::node::session::{Transaction, is_never_queued};
 use crate::shard::{self, JobId, Shard, SlotSet};
+
+const OVERTAKING: CommandError =
+    CommandError::text("TRYAGAIN an earlier command was redirected; reconnect and repeat both");
 
 #[derive(Default)]
 pub(crate) struct Sharding {
@@ -94,14 +99,23 @@ impl Sharding {
     pub fn redirect_if_loading(
         &self,
         error: &str,
-        session: &Session,
-        Request { id, argv, .. }: Request<'_>,
+        client: &mut Client,
+        Request { id, spec, argv, .. }: Request<'_>,
         env: &Env,
     ) -> Option<CommandError> {
         if !matches!(ErrorCode::of(error), ErrorCode::Loading) {
             return None;
         }
-        redirects::to_leader(self.route_of(session.next_database(), id, argv), session, env)
+        let session = &client.session;
+        let moved =
+            redirects::to_leader(self.route_of(session.next_database(), id, argv), session, env)?;
+        let mut diversion = match client.redirected.take().map(|it| *it) {
+            Some(Redirected::ToLeader(diversion)) => diversion,
+            _ => Diversion::default(),
+        };
+        diversion.extend(spec.changes(argv), env.now.monotonic_ms);
+        client.redirected = Some(Box::new(Redirected::ToLeader(diversion)));
+        Some(moved)
     }
 
     /// A malformed command has no keys, and gets its usual error. As in Redis, SUNSUBSCRIBE works
@@ -116,9 +130,31 @@ impl Sharding {
         }
     }
 
-    /// MOVED for a command that could overtake a redirected one; see [`Arrival`]. For plain
-    /// clients, the forwarding node keeps the order.
+    /// Refuses a command that could overtake a redirected one. For plain clients, the forwarding
+    /// node keeps the order.
     pub fn keep_order(
+        &self,
+        ring: &Ring,
+        client: &mut Client,
+        request: Request<'_>,
+        env: &Env,
+    ) -> Option<Refusal> {
+        let (Request { id, spec, argv, .. }, session) = (request, &client.session);
+        let diversion = match client.redirected.as_deref_mut() {
+            Some(Redirected::ToLeader(it)) if !it.has_ended(session.active_at_ms) => it,
+            _ => return self.follow_arrival(ring, client, request).map(Refusal::Isolated),
+        };
+        let route = self.route_of(session.next_database(), id, argv);
+        if !matches!(route, Route::Slot(_)) || !diversion.covers(spec.changes(argv)) {
+            return None;
+        }
+        diversion.extend(spec.changes(argv), env.now.monotonic_ms);
+        let moved = redirects::to_leader(route, session, env);
+        Some(moved.map_or(Refusal::Final(OVERTAKING), Refusal::Isolated))
+    }
+
+    /// Begins, applies or ends the client's [`Arrival`].
+    fn follow_arrival(
         &self,
         ring: &Ring,
         client: &mut Client,
@@ -127,19 +163,22 @@ impl Sharding {
         let ((_, sent_bytes), session) = (client.position(ring), &client.session);
         let (commands, received_bytes) = (session.commands, session.totals.received_bytes);
         let now = Traffic { commands, received_bytes, sent_bytes };
-        client.arrival.take_if(|it| it.has_ended(now));
+        client.redirected.take_if(|it| match &mut **it {
+            Redirected::ToOwner(arrival) => arrival.has_ended(now),
+            Redirected::ToLeader(_) => true,
+        });
         let sees_redirects = session.authenticated && !session.replies.are_dropped();
         let shard = self.shard.as_ref().filter(|_| sees_redirects && !self.layout.is_plain())?;
         let is_exec = matches!(spec(id).handler, Handler::Session(SessionCommand::Exec));
-        let route = match (&session.transaction, &client.arrival) {
+        let route = match (&session.transaction, &client.redirected) {
             (Some(queued), None) if is_exec => queued.route,
             _ => self.route_of(0, id, argv),
         };
         let Route::Slot(slot) = route else { return None };
-        if let Some(arrival) = &client.arrival {
+        if let Some(Redirected::ToOwner(arrival)) = client.redirected.as_deref() {
             return arrival.refusal(slot);
         }
-        client.arrival = match session.transaction.is_some() && !is_exec {
+        client.redirected = match session.transaction.is_some() && !is_exec {
             false => Arrival::begin(shard, slot, now),
             true if self.may_queue(shard, slot) => None,
             // It is about to be refused, and will not be counted.

@@ -78,13 +78,17 @@ impl NetRole {
             Refusal::Inadmissible(error) => (error.to_string(), is_exec, true),
             Refusal::Outage(error) => (error.to_string(), is_exec, false),
             Refusal::Isolated(error) => (error.to_string(), false, false),
+            Refusal::Final(error) => {
+                self.stats.counts().reject(stat_slot(id, argv.get(1)), &error.to_string());
+                self.reply(ring, client, |reply| reply.error(&error));
+                return client.close_after_replies(ring);
+            }
             Refusal::Round => {
                 let reply = remote::refuse_round(client);
                 return self.write(ring, client, reply);
             }
         };
-        let moved =
-            self.gate.sharding.redirect_if_loading(&error, &client.session, request, &self.env);
+        let moved = self.gate.sharding.redirect_if_loading(&error, client, request, &self.env);
         let mut text = moved.map_or_else(|| error.clone(), |moved| moved.to_string());
         self.stats.counts().reject(stat_slot(id, argv.get(1)), &text);
         if is_inadmissible {

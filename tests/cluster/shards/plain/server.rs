@@ -33,6 +33,18 @@ fn scripts_functions_and_settings_reach_all_shards() {
 }
 
 #[test]
+fn a_script_with_undeclared_keys_has_the_same_outcome_on_every_node() {
+    let shards = start(2, 1, "--split-transactions yes");
+    let script = "EVAL return(redis.call('EXISTS',unpack(ARGV)))";
+    let both = format!("{script} 0 a; {script} 0 b");
+    let all = format!("{both}; MULTI; {both}; EXEC; MULTI; MGET a b; {both}; EXEC");
+    let it = &mut client(&shards, 0);
+    check(&mut client(&shards, 1), &all, &run(it, &all));
+    let errors = ["0 a", "0 b", "0 a b", "1 a b"].map(|keys| it.call(&format!("{script} {keys}")));
+    assert_eq!(errors.iter().filter(|it| it.text().contains("whole database")).count(), 3);
+}
+
+#[test]
 fn permissions_are_those_of_the_client_and_only_nodes_can_forward() {
     let shards = start(2, 1, "--requirepass secret");
     let (admin, user) = (&mut client(&shards, 1), &mut client(&shards, 0));
