@@ -264,6 +264,10 @@ pub enum Feature {
     Lineage,
     /// With `plain-clients`, a script's errors about hash slots name their remedy.
     ScriptRemedies,
+    /// Shards report how far they have come with each other's messages, and announce gaps.
+    ShardPositions,
+    /// Plain clients' changes to users, functions and settings have one order on all shards.
+    OrderedChanges,
     /// A cache evicts ahead of a large request, which may then use that memory.
     Reservations,
     /// The replies of writes, bulk transactions and ordinary blocked clients may take more memory.
@@ -412,14 +416,18 @@ impl Feature {
             Self::PartialReplies | Self::DrainingScripts | Self::BoundedPops => Level(6),
             Self::Redis812 | Self::ExactThrottle | Self::LargeFilters => Level(6),
             Self::CheckedLexRanges | Self::LeaderLeases => Level(6),
-            Self::CheckedImports => Level(7),
             Self::DatabaseRules | Self::ShardDatabases => Level(6),
             Self::ValuesInParts | Self::AnyRdbVersion => Level(6),
             Self::LeakReports => Level(6),
-            Self::TaggedCursors | Self::Lineage => Level(7),
-            Self::TaggedCursors | Self::ScriptRemedies => Level(7),
             Self::StandardJson | Self::ChunkedStrings | Self::CleanupScripts => Level(6),
-            Self::Reservations | Self::WiderBudgets => Level(7),
+            Self::CheckedImports
+            | Self::TaggedCursors
+            | Self::Lineage
+            | Self::ScriptRemedies
+            | Self::ShardPositions
+            | Self::OrderedChanges
+            | Self::Reservations
+            | Self::WiderBudgets => Level(7),
         }
     }
 }

@@ -27,6 +27,7 @@ mod membership;
 mod migration;
 mod placeholder;
 mod request;
+pub(crate) mod revision;
 mod slots;
 pub mod specification;
 mod status;
@@ -47,6 +48,7 @@ pub use map::{Claim, Epoch, SlotMap};
 pub use membership::Joining;
 pub use migration::{Finished, Incoming, Outcome, Outgoing, Stage};
 pub use request::{Enrollment, Refusal, Request};
+pub(crate) use revision::Revision;
 pub use slots::{InvalidSlots, SLOT_COUNT, SlotSet};
 pub use status::{JobStatus, Progress};
 pub use view::{Details, Health, Incarnation, JobId, Node, Record, View, is_valid_name};
@@ -187,6 +189,11 @@ impl Shard {
 
     pub fn phase(&self) -> &Phase {
         &self.phase
+    }
+
+    /// Whether the shard has been removed or replaced, so that the others send it nothing.
+    pub(crate) fn has_left(&self) -> bool {
+        self.view.own().is_removed || self.phase == Phase::Superseded
     }
 
     pub fn is_reachable(&self, name: &str) -> bool {

@@ -138,6 +138,8 @@ pub(super) enum Content {
     Fence(crate::engine::state::import::Fence),
     /// Comes after the head and before any records. Since level 7.
     Lineage(Box<crate::engine::state::history::Lineage>),
+    /// Comes after the head and before any records. Since level 7.
+    ShardPositions(Vec<u8>),
 }
 
 #[derive(Archive, Serialize)]

@@ -4,7 +4,8 @@ use rkyv::{Archive, Serialize};
 
 use super::format::SnapshotError;
 use crate::engine::Engine;
-use crate::engine::state::sharding::{Deletion, Sharding};
+use crate::engine::state::sharding::{Deletion, Sharding, Standing};
+use crate::level::Feature;
 use crate::shard::{Shard, decode, encode};
 
 #[derive(Archive, Serialize)]
@@ -26,6 +27,20 @@ pub(super) fn restore(
     let shard = decode(&section.state).ok().filter(Shard::is_valid);
     let (cursor, deleted_keys) = (section.deletion_cursor.into(), section.deleted_keys.into());
     engine.restore_shard(shard.ok_or(SnapshotError::Value)?, Deletion { cursor, deleted_keys });
+    Ok(())
+}
+
+/// `None` if there is nothing to write.
+pub(super) fn positions(engine: &Engine) -> Option<Vec<u8>> {
+    let standing = engine.sharding.standing(&engine.subscribers.forwarding);
+    let is_needed = engine.level().has(Feature::ShardPositions) && standing != Standing::default();
+    is_needed.then(|| encode(&standing))
+}
+
+pub(super) fn restore_positions(engine: &mut Engine, bytes: &[u8]) -> Result<(), SnapshotError> {
+    let Standing { messages, revision } = decode(bytes).map_err(|_| SnapshotError::Value)?;
+    engine.subscribers.forwarding.positions = messages;
+    engine.sharding.revision = revision;
     Ok(())
 }
 

@@ -69,6 +69,7 @@ fn layout_at(level: Level) -> Layout {
 impl Writer {
     /// Precondition: `engine` is between two entries, the last of which is `applied_index`.
     pub fn begin(engine: &mut Engine, applied_index: Index) -> Self {
+        let positions = shard::positions(engine);
         let Replicated {
             keyspace,
             scripts,
@@ -127,6 +128,7 @@ impl Writer {
             keyspace.adaptive_clock().map(Content::AdaptiveClock),
             hotkeys.as_ref().map(hotkeys::section).map(Content::Hotkeys),
             shard::section(sharding).map(Content::Shard),
+            positions.map(Content::ShardPositions),
             (*last_script_time > 0).then_some(Content::LastScriptTime(*last_script_time)),
             keyspace.initial_hash_seed.map(Content::InitialHashSeed),
             (!history.is_empty()).then(|| Content::History(Box::new(*history))),

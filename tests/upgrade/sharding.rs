@@ -68,3 +68,30 @@ fn an_upgraded_shard_shares_its_cluster_id_through_a_released_one() {
     assert_eq!(id(&added.nodes[0]), created);
     assert_eq!(old.info("shard_count").unwrap(), "3");
 }
+
+#[test]
+fn plain_clients_use_shards_of_two_releases() {
+    let Some(program) = releases::last() else { return };
+    let port = free_ports(2);
+    let nodes = [(program, port, "a"), (binary(), port + 1, "b")].map(|(program, own, name)| {
+        let line = format!(
+            "node --port {own} --layout folded --init-now --shard {name} --initial-shards a,b \
+             --shard-seeds 127.0.0.1:{port},127.0.0.1:{} --plain-clients yes \
+             --cluster-secret 0123456789abcdef",
+            port + 1
+        );
+        Node::new(own, Process::start(&program, &line))
+    });
+    nodes.iter().for_each(Node::wait_ready);
+    for (from, to, database) in [(0, 1, 0), (1, 0, 0), (1, 1, 0), (1, 0, 1), (1, 1, 1)] {
+        let (mut sender, mut receiver) = (nodes[from].client(), nodes[to].client());
+        sender.call(&format!("SELECT {database}"));
+        assert_eq!(sender.call("SET k v"), Value::ok());
+        assert_eq!(sender.call("ACL SETUSER app on"), Value::ok());
+        assert_eq!(receiver.call("ACL DELUSER app"), Value::Integer(1));
+        receiver.call("SUBSCRIBE news");
+        sender.call("PUBLISH news hello");
+        assert_eq!(receiver.receive().unwrap().elements()[2].text(), "hello");
+        assert_eq!(receiver.call("UNSUBSCRIBE").elements()[0].text(), "unsubscribe");
+    }
+}

@@ -40,13 +40,24 @@ fn publish_to(
         context.reply.count(local);
         return Ok(());
     }
+    count_receivers(context, (topic, channel), (!is_script).then_some(local))
+}
+
+/// Replies with the receivers in the directories. `local` has those of this node, unless a script
+/// is asking.
+pub(super) fn count_receivers(
+    context: &mut Context<'_>,
+    (topic, channel): (Topic, &[u8]),
+    local: Option<usize>,
+) -> Result<(), CommandError> {
+    let shard = context.replicated.sharding.shard();
     let mut matcher = context.matcher(None);
     let all = context.replicated.directory.receivers(topic, channel, matcher.budget());
     let copies = shard.iter().flat_map(|it| context.replicated.directory.reachable_copies(it));
     let elsewhere: usize = copies.map(|it| it.receivers(topic, channel, matcher.budget())).sum();
     // The directory is empty below level 4, and may lack some of this node's subscribers.
-    context.reply.count(elsewhere + if is_script { all } else { all.max(local) });
-    if is_script { matcher.finish(&context.request.work) } else { Ok(()) }
+    context.reply.count(elsewhere + all.max(local.unwrap_or(0)));
+    if local.is_none() { matcher.finish(&context.request.work) } else { Ok(()) }
 }
 
 const QUERY: Flags = Flags::of(&[Flags::PUBSUB, Flags::LOADING, Flags::STALE]);

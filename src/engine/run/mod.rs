@@ -268,6 +268,7 @@ impl Engine {
     pub fn replace_state(&mut self, loaded: Self) {
         let old = std::mem::replace(&mut self.replicated, loaded.replicated);
         self.replicated.keyspace.succeed(old.keyspace);
+        self.subscribers.forwarding.positions = loaded.subscribers.forwarding.positions;
         self.local.changed.shard = true;
         self.local.changed.history = true;
         // Any key may differ between the two states.

@@ -631,6 +631,7 @@ impl ApplyRole {
         responder.blocked.fail_forgotten(engine, outbox, OUTCOME_UNKNOWN);
         // Skipped entries may have published messages, so subscribers must be disconnected.
         engine.subscribers.lose_all();
+        outbox.shared.bus.backlog.restart(engine.subscribers.forwarding.positions.published);
         outbox.nets.iter().for_each(|net| net.send(ToNet::NodeMessagesMissed));
         responder.send_pushes(engine, outbox);
         responder.answer_ready(machine, outbox);

@@ -120,6 +120,7 @@ impl Outbox {
     pub fn publish_shard(&self, engine: &mut Engine) {
         if engine.take_shard_change() {
             self.shared.bus.functions.store(engine.scripts.libraries.digest(), Relaxed);
+            self.shared.bus.set_revision(engine.sharding.revision);
             let shard = engine.sharding.shard().cloned();
             engine.subscribers.forwarding.covers_all =
                 shard.as_ref().is_some_and(|it| it.layout().is_plain() && it.view().knows_others());
@@ -138,9 +139,8 @@ impl Outbox {
         let Shared { bus, ledger, raft, .. } = &*self.shared;
         let Outgoing { bytes, count, dropped } = engine.subscribers.forwarding.take_outgoing();
         let bytes_max = ledger.pools().shard_backlog();
-        if count > 0 {
-            bus.backlog.push(index.0, bytes.into(), count, bytes_max);
-        }
+        engine.subscribers.forwarding.positions.published = index.0;
+        bus.backlog.push_entry(index.0, bytes.into(), (count.max(1), dropped > 0), bytes_max);
         if dropped > 0 && raft.leads.load(Acquire) {
             let shards = engine.sharding.shard().map_or(0, |it| it.view().others().count());
             bus.dropped_messages.fetch_add(dropped * shards as u64, Relaxed);

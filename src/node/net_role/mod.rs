@@ -417,8 +417,12 @@ impl NetRole {
     fn on_shard_changed(&mut self, ring: &mut Ring, shard: Arc<Shard>) {
         Forwarding::update(&mut self.forwarding, &shard);
         let Self { gate: Gate { sharding, .. }, clients, pass, env, .. } = self;
+        let has_just_left = shard.has_left() && !sharding.has_left();
         if sharding.update(shard, pass, env) {
             sharding.end_moved_subscriptions(ring, clients, pass, env);
+        }
+        if has_just_left {
+            self.close_clients(ring, |it| it.is_plain() || !it.session.subscriptions.is_empty());
         }
         self.resume_settled(ring);
     }

@@ -115,7 +115,9 @@ impl ShardWatch {
         if self.is_held_back || self.is_pending(shared) {
             return Some(NOT_JOINED);
         }
-        match shared.sharding.get()?.phase() {
+        let shard = shared.sharding.get()?;
+        match shard.phase() {
+            _ if shard.view().own().is_removed => Some("the shard has been removed"),
             Phase::Joining(_) => Some(NOT_JOINED),
             Phase::Member | Phase::Disputed(_) => None,
             Phase::Superseded => Some("another cluster has replaced this shard"),

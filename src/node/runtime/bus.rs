@@ -12,7 +12,7 @@ use super::shard_backlog::Backlog;
 use crate::config::ShardOptions;
 use crate::engine::state::acl::Acl;
 use crate::numbers::ClusterId;
-use crate::shard::{Node, View};
+use crate::shard::{Node, Revision, View};
 
 /// The end of the id of a cluster that was bootstrapped with `--shard`. Every member knows the id
 /// before it serves, and at any level, so none serves keys before the cluster has enrolled.
@@ -32,6 +32,8 @@ pub struct Bus {
     pub backlog: Backlog,
     /// The digest of the function libraries, as of the last applied entry.
     pub functions: AtomicU64,
+    /// Until this time on the monotonic clock, other shards may miscount this node's subscribers.
+    pub(crate) miscounted_until_ms: AtomicU64,
     /// RAFT.SHARDGROUP LINK is running.
     pub is_linking: AtomicBool,
     /// This node should lead its shard, because its host has fewer leaders.
@@ -39,6 +41,7 @@ pub struct Bus {
     /// The options for the next start, if the configuration file has been read again.
     next_options: Mutex<Option<ShardOptions>>,
     users: Mutex<Arc<Acl>>,
+    revision: Mutex<Revision>,
     leadership: Mutex<Option<Leadership>>,
     /// At most one for each shard and each seed.
     problems: Mutex<BTreeMap<String, String>>,
@@ -92,6 +95,14 @@ impl Bus {
 
     pub fn set_users(&self, users: Arc<Acl>) {
         *lock(&self.users) = users;
+    }
+
+    pub(crate) fn revision(&self) -> Revision {
+        *lock(&self.revision)
+    }
+
+    pub(crate) fn set_revision(&self, revision: Revision) {
+        *lock(&self.revision) = revision;
     }
 
     pub(crate) fn next_options(&self) -> Option<ShardOptions> {

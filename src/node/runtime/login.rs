@@ -84,7 +84,7 @@ pub(crate) fn may_link(user: &User) -> bool {
     id.is_some_and(|id| user.check_at(CallSite::default(), id, &LINK_PERMISSION).is_ok())
 }
 
-fn user_name(credentials: &Credentials) -> Vec<u8> {
+pub(crate) fn user_name(credentials: &Credentials) -> Vec<u8> {
     if credentials.user.is_empty() { DEFAULT_USER.to_vec() } else { raw::bytes(&credentials.user) }
 }
 

@@ -81,6 +81,11 @@ impl SharedSettings {
         all
     }
 
+    /// The credentials that ACL rules have added, newest first.
+    pub(crate) fn learned_credentials(&self) -> Vec<Credentials> {
+        self.login().learned().to_vec()
+    }
+
     /// Call this when the cluster's users have changed.
     #[cold]
     pub(crate) fn follow_users(&self, users: &Arc<Acl>, added: &AddedPasswords) {

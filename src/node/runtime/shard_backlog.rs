@@ -4,7 +4,7 @@
 //! destinations share one queue, each with its own cursor. Messages that exceed
 //! [`SHARD_BACKLOG_MS`] or the size limit are dropped, whether or not they were sent.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
@@ -20,6 +20,7 @@ const ENTRY_BYTES: usize = size_of::<Entry>() + 32;
 pub struct Backlog {
     queue: Mutex<Queue>,
     news: Notify,
+    progress: Notify,
 }
 
 /// The number of messages that this node has queued before some point.
@@ -30,6 +31,10 @@ struct Queue {
     entries: VecDeque<Entry>,
     bytes: usize,
     end: Cursor,
+    /// The index of the last entry that is no longer queued.
+    dropped_index: u64,
+    /// The cursor of each destination that this node has sent to.
+    sent: BTreeMap<String, Cursor>,
 }
 
 /// The messages of one log entry.
@@ -40,16 +45,35 @@ pub struct Entry {
     /// The cursors before and after them.
     pub start: Cursor,
     pub end: Cursor,
+    /// Some of its messages did not fit.
+    pub(crate) is_partial: bool,
     queued: Instant,
 }
 
 impl Backlog {
     /// Queues `count` messages. The latest entry is kept even if it exceeds `bytes_max`.
     pub fn push(&self, index: u64, messages: Arc<[u8]>, count: u64, bytes_max: usize) {
+        self.push_entry(index, messages, (count, false), bytes_max);
+    }
+
+    pub(crate) fn push_entry(
+        &self,
+        index: u64,
+        messages: Arc<[u8]>,
+        (count, is_partial): (u64, bool),
+        bytes_max: usize,
+    ) {
         let mut queue = self.lock();
         let (start, end, bytes) = (queue.end, queue.end + count, messages.len() + ENTRY_BYTES);
         queue.drop_while(|queue, _| queue.bytes + bytes > bytes_max);
-        queue.entries.push_back(Entry { index, messages, start, end, queued: Instant::now() });
+        queue.entries.push_back(Entry {
+            index,
+            messages,
+            start,
+            end,
+            is_partial,
+            queued: Instant::now(),
+        });
         queue.bytes += bytes;
         queue.end = end;
         drop(queue);
@@ -73,6 +97,31 @@ impl Backlog {
 
     pub fn end(&self) -> Cursor {
         self.lock().end
+    }
+
+    /// Drops all messages, because a snapshot has skipped those up to the entry at `index`.
+    pub(crate) fn restart(&self, index: u64) {
+        let mut queue = self.lock();
+        queue.drop_while(|_, _| true);
+        queue.dropped_index = queue.dropped_index.max(index);
+    }
+
+    /// The index of the last entry that precedes `cursor` or has been dropped.
+    pub(crate) fn index_before(&self, cursor: Cursor) -> u64 {
+        let queue = self.lock();
+        let last = queue.entries.partition_point(|entry| entry.start < cursor).checked_sub(1);
+        last.map_or(queue.dropped_index, |at| queue.entries[at].index)
+    }
+
+    pub(crate) fn note_sent(&self, shard: &str, cursor: Cursor) {
+        self.lock().sent.insert(shard.to_owned(), cursor);
+        self.progress.notify_waiters();
+    }
+
+    /// Waits until a shard has the messages before `cursor`.
+    pub(crate) async fn until_sent(&self, shard: &str, cursor: Cursor) {
+        wait_until(&self.progress, || self.lock().sent.get(shard).is_none_or(|it| *it >= cursor))
+            .await;
     }
 
     /// The next entries from `cursor` on, as many as belong in one request.
@@ -107,6 +156,7 @@ impl Queue {
     fn drop_while(&mut self, condition: impl Fn(&Self, &Entry) -> bool) {
         while let Some(entry) = self.entries.front().filter(|entry| condition(self, entry)) {
             self.bytes -= entry.messages.len() + ENTRY_BYTES;
+            self.dropped_index = entry.index;
             self.entries.pop_front();
         }
     }

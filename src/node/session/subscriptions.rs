@@ -16,6 +16,8 @@ pub struct Subscriptions {
     /// Changes that have not been reported to the apply role yet, oldest first.
     changes: Vec<SubscriptionChange>,
     bytes: usize,
+    /// The client's commands and received bytes when its node last caught up for an UNSUBSCRIBE.
+    pub(crate) caught_up_at: (u64, u64),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,11 +2,10 @@
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use super::link::{LinkError, ShardLink, Target};
+use super::link::{LinkError, Target};
 use super::seeds::{self, Backoff};
 use super::survey::{Asker, Findings, Survey};
-use super::{Local, clocks, placement};
-use crate::client::Reply;
+use super::{Local, clocks, content, placement};
 use crate::config::ShardOptions;
 use crate::node::bootstrap::join::STARTUP_GRACE;
 use crate::node::runtime::bus::{Leadership, is_marked_as_shard};
@@ -73,7 +72,7 @@ impl Enroller {
             return Ok(Some(format!("the shard's name: {error}")));
         }
         if let Some(address) = found.member().filter(|_| !self.has_copied) {
-            copy_content(local, local.link_to(address)).await?;
+            content::copy(local, local.link_to(address)).await?;
             self.has_copied = true;
         }
         let initial_slots =
@@ -161,7 +160,7 @@ impl Enroller {
             let mut link = local.link(Target::Shard(source.name.clone()));
             match link.state().await {
                 Ok(Some(other)) if other.view().has_joined => {
-                    copy_content(local, link).await?;
+                    content::copy(local, link).await?;
                     self.has_copied = true;
                     return Ok(true);
                 }
@@ -171,23 +170,4 @@ impl Enroller {
         }
         failure.map_or(Ok(view.has_joined || view.others().next().is_some()), Err)
     }
-}
-
-/// Copies the ACL users, function libraries and replicated settings of another shard.
-async fn copy_content(local: &Local, mut source: ShardLink) -> Result<(), LinkError> {
-    let copied = match source.call(&[b"RAFT.SHARD", b"EXPORT"]).await {
-        Ok(Reply::Bulk(content)) => local.own().call(&[b"RAFT.SHARD", b"ADOPT", &content]).await,
-        Ok(_) => Err(source.fail_unexpected()),
-        failure => failure,
-    };
-    match copied {
-        Ok(_) => log::info!("copied the users, functions and settings of another shard"),
-        // Another attempt would be refused too.
-        Err(LinkError::Refused(error)) if error.starts_with("ERR") => log::warn!(
-            "cannot copy the users, functions and settings of another shard ({error}); set them \
-             on this shard before you move slots to it"
-        ),
-        Err(error) => return Err(error),
-    }
-    Ok(())
 }

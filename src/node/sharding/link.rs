@@ -14,6 +14,7 @@ pub use super::compat::Link;
 use crate::client::{self, ClientError, Reply};
 use crate::cold_sort::ColdSort;
 use crate::config::raw;
+use crate::engine::state::sharding::Standing;
 use crate::error_code::ErrorCode;
 use crate::node::bootstrap::denial;
 use crate::node::runtime::bus::{Bus, Traffic};
@@ -127,6 +128,14 @@ impl<T: Transport> ShardLink<T> {
         let state = bulk(&reply).and_then(|bytes| shard::decode::<Option<Shard>>(bytes).ok());
         let is_valid = |state: &Option<Shard>| state.iter().all(|it| it.view().is_valid());
         state.filter(is_valid).ok_or_else(|| self.fail_unexpected())
+    }
+
+    /// `None` if the shard is below level 7.
+    pub(super) async fn standing(&mut self) -> Result<Option<Standing>, LinkError> {
+        match self.call(&[b"RAFT.SHARD", b"STANDING"]).await {
+            Err(LinkError::Refused(error)) if error.starts_with("ERR") => Ok(None),
+            reply => Ok(bulk(&reply?).and_then(|bytes| shard::decode(bytes).ok())),
+        }
     }
 
     /// Runs one command, at the first node that accepts it. Precondition: nothing is in flight.

@@ -4,9 +4,10 @@
 //! them when it first leads a shard:
 //!
 //! - The `coordinator` enrolls a new cluster (`survey`, `enrollment`), and describes its nodes.
-//! - One `peer` task for each other shard gossips with it and forwards PUBLISH, so a shard that
+//! - One `peer` task for each other shard gossips with it and sends it `messages`, so a shard that
 //!   is down delays no other. A change is pushed at once by the shard that made it. Otherwise each
 //!   pair compares a digest every second, and an idle cluster appends no entries.
+//! - `content` copies users, functions and settings to a shard that is new or has missed a change.
 //! - `subscribers` copies the other shards' subscriber counts.
 //! - `seeds` looks for shards that are unknown or unreachable.
 //! - `placement` restores the slot map of the backups in a cold start.
@@ -14,16 +15,14 @@
 //! - [`migration`] moves slots, while there are jobs.
 //! - `clocks` keeps the skew between shards from changing TTLs and fencing tokens.
 //! - [`strays`] puts back undelivered elements whose slot has moved.
-//!
-//! Published messages are tagged with the index of their entry, and receivers ignore repeats. So
-//! they arrive once and in order across a failover on either side, unless a shard stays unreachable
-//! for longer than the [backlog](crate::node::runtime::shard_backlog) lasts.
 
 mod clocks;
 mod compat;
+mod content;
 mod coordinator;
 mod enrollment;
 pub mod link;
+mod messages;
 pub mod migration;
 mod peer;
 mod placement;
@@ -45,7 +44,13 @@ use crate::node::runtime::mailbox::{Mailbox, ToNet};
 use crate::node::runtime::settings::SharedSettings;
 use crate::node::runtime::shared::Shared;
 use crate::node::tasks::{self, Queue};
+use crate::numbers::ClusterId;
 use crate::shard::{Refusal, Shard};
+
+/// A Raft cluster's id as an argument of RAFT.SHARD.
+fn hex(cluster: ClusterId) -> String {
+    format!("{cluster:032x}")
+}
 
 /// This node, as its sharding tasks see it.
 #[derive(Clone)]

@@ -4,11 +4,12 @@
 use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
+use super::content::Repairer;
 use super::link::{LinkError, ShardLink, Target};
-use super::{Local, rivals, subscribers, survey};
+use super::messages::Sender;
+use super::{Local, hex, rivals, subscribers, survey};
 use crate::client::Reply;
 use crate::engine::handlers::shard::view_digest;
 use crate::node::runtime::shard_backlog::Cursor;
@@ -49,8 +50,7 @@ struct Worker {
     local: Local,
     control: Rc<Control>,
     link: ShardLink,
-    /// The next message to forward.
-    cursor: Cursor,
+    messages: Sender,
     /// The consecutive failures, and the time of the first.
     failures: Option<(u32, Instant)>,
     /// The digests before the last exchange, and its outcome. Views can differ for good, so the
@@ -68,8 +68,9 @@ impl Peer {
         let control = Rc::new(Control { name, cluster, news, is_stopped });
         let peer = Self { local: local.clone(), control: Rc::clone(&control) };
         tasks::spawn(Queue::Control, Rc::clone(&control).count_subscribers(local.clone()));
-        let local = local.clone();
-        let worker = Worker { local, control, link, cursor, failures: None, compared: None };
+        tasks::spawn(Queue::Control, Rc::clone(&control).repair(local.clone()));
+        let (messages, local) = (Sender::new(local, cluster, cursor), local.clone());
+        let worker = Worker { local, control, link, messages, failures: None, compared: None };
         tasks::spawn(Queue::Control, worker.run());
         peer
     }
@@ -93,6 +94,15 @@ impl Drop for Peer {
 }
 
 impl Control {
+    async fn repair(self: Rc<Self>, local: Local) {
+        let mut repairer = Repairer::new(local, &self.name, self.cluster);
+        while !self.is_stopped.get() {
+            // Gossip reports a shard that fails.
+            let _ = repairer.step().await;
+            tasks::sleep(PROBE_INTERVAL).await;
+        }
+    }
+
     async fn count_subscribers(self: Rc<Self>, local: Local) {
         subscribers::follow(&local, &self.name, self.cluster, || self.is_stopped.get()).await;
     }
@@ -107,7 +117,7 @@ impl Worker {
             let news = control.news.get();
             if std::mem::replace(&mut seen, news) != news || probe_at <= Instant::now() {
                 let outcome = self.gossip().await;
-                may_forward = outcome.is_ok();
+                may_forward = outcome.is_ok() && self.messages.probe(&mut self.link).await.is_ok();
                 if let Some(address) = self.link.take_reused_address().filter(|_| outcome.is_err())
                 {
                     // The next probe calls again.
@@ -121,14 +131,15 @@ impl Worker {
                 let pause = self.note(&outcome).await;
                 probe_at = Instant::now() + pause;
             }
-            self.skip_to(shared.bus.backlog.start());
-            if may_forward && self.forward().await.is_err() {
+            self.messages.drop_before(shared.bus.backlog.start());
+            if may_forward && self.messages.send(&mut self.link).await.is_err() {
                 (may_forward, probe_at) = (false, Instant::now() + RETRY_PAUSE);
             }
+            shared.bus.backlog.note_sent(&control.name, self.messages.cursor);
             let has_work = shared.bus.backlog.until(|end| {
                 control.is_stopped.get()
                     || control.news.get() != seen
-                    || may_forward && end > self.cursor
+                    || may_forward && end > self.messages.cursor
             });
             tasks::timeout_at(probe_at, has_work).await;
         }
@@ -187,36 +198,6 @@ impl Worker {
         }
         if is_reachable { PROBE_INTERVAL } else { LOST_PROBE_INTERVAL }
     }
-
-    /// Sends the next messages in one request. The other shard ignores those that it already has.
-    async fn forward(&mut self) -> Result<(), LinkError> {
-        let entries = self.local.shared.bus.backlog.read(self.cursor);
-        let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return Ok(()) };
-        self.skip_to(first.start);
-        let shard = self.local.shard()?;
-        let (to, from) = (hex(self.control.cluster), hex(shard.view().own().incarnation.cluster));
-        let indexes: Vec<_> = entries.iter().map(|entry| entry.index.to_string()).collect();
-        let mut argv: Vec<&[u8]> = vec![b"RAFT.SHARD", b"PUBLISH", to.as_bytes(), from.as_bytes()];
-        argv.extend(
-            indexes.iter().zip(&entries).flat_map(|(at, it)| [at.as_bytes(), &it.messages]),
-        );
-        self.link.count_in(|bus| &bus.forwarding);
-        match self.link.call(&argv).await {
-            Ok(_) => self.cursor = last.end,
-            // Another attempt would be refused too, and would hold up later messages.
-            Err(LinkError::Refused(error)) if error.starts_with("ERR") => self.skip_to(last.end),
-            Err(error) => return Err(error),
-        }
-        Ok(())
-    }
-
-    /// Gives up on the messages before `cursor`.
-    fn skip_to(&mut self, cursor: Cursor) {
-        if cursor > self.cursor {
-            self.local.shared.bus.dropped_messages.fetch_add(cursor - self.cursor, Relaxed);
-            self.cursor = cursor;
-        }
-    }
 }
 
 /// Lets the Raft cluster `to` learn this shard's view, and learns its view in return.
@@ -243,8 +224,4 @@ pub(super) async fn apply_if_new(
         true => expected.map_err(|refusal| LinkError::Refused(refusal.to_string())),
         false => link.apply(request).await.map(drop),
     }
-}
-
-fn hex(cluster: ClusterId) -> String {
-    format!("{cluster:032x}")
 }

@@ -2,6 +2,7 @@
 
 use support::client::{Client, Value};
 use support::shards::Shards;
+use support::wait::{self, LONG};
 
 /// The payload of the next message.
 fn next(subscriber: &mut Client) -> String {
@@ -16,7 +17,8 @@ fn subscribe(mut client: Client) -> Client {
 #[test]
 fn each_message_arrives_once_and_in_order_while_another_shard_hangs() {
     let shards = Shards::start_with(3, 1, "--notify-keyspace-events KA");
-    let [mut near, mut far] = [0, 1].map(|shard| subscribe(shards.shards[shard].client(0)));
+    let [mut near, mut far, mut hung] =
+        [0, 1, 2].map(|shard| subscribe(shards.shards[shard].client(0)));
     shards.shards[2].nodes[0].pause();
     let mut client = shards.shards[0].client(0);
     let commands: Vec<_> = (0..500).map(|number| format!("PUBLISH news {number}")).collect();
@@ -37,6 +39,12 @@ fn each_message_arrives_once_and_in_order_while_another_shard_hangs() {
     assert_eq!([next(&mut near), next(&mut far)], ["back", "back"]);
 
     shards.shards[0].nodes[0].wait_for("shard_publish_dropped", "501");
+
+    // Only the subscribers that have missed messages are disconnected.
+    shards.shards[2].nodes[0].resume();
+    hung.read_to_end();
+    client.call("PUBLISH news later");
+    assert_eq!([next(&mut near), next(&mut far)], ["later", "later"]);
 }
 
 #[test]
@@ -56,6 +64,31 @@ fn a_failover_on_either_side_neither_loses_nor_repeats_messages() {
         }
         numbers.for_each(|number| assert_eq!(next(&mut subscriber), number.to_string()));
     }
+}
+
+#[test]
+fn a_leader_that_has_joined_by_snapshot_continues_the_messages_and_changes() {
+    let options = "--raft.log-max-cache-size 1mb --raft.append-req-max-size 256kb";
+    let mut shards = Shards::start_with(1, 3, &format!("{PLAIN} {options}"));
+    shards.add(1);
+    let mut subscriber = subscribe(shards.shards[1].client(0));
+    let (leader, follower) = (shards.shards[0].leader(), shards.shards[0].followers()[0]);
+    let mut client = shards.shards[0].client(leader);
+    client.call("PUBLISH news before");
+    assert_eq!(client.call("ACL SETUSER app on"), Value::ok());
+    (0..20).for_each(|_| _ = client.call_argv(&[b"SET", b"k", &vec![0; 100_000]]));
+    shards.restart(0, follower);
+    shards.wait_until_ready();
+    let node = &shards.shards[0].nodes[follower];
+    node.wait_for_log("restored snapshot");
+    assert_eq!(node.client().call("RAFT.SHARD STANDING"), client.call("RAFT.SHARD STANDING"));
+    wait::until_true("a new leader", LONG, || {
+        client.call(&format!("RAFT.TRANSFER_LEADER {}", node.id()));
+        shards.shards[0].leader() == follower
+    });
+    client.call("PUBLISH news after");
+    assert_eq!([next(&mut subscriber), next(&mut subscriber)], ["before", "after"]);
+    assert_eq!(node.client().call("ACL DELUSER app"), Value::Integer(1));
 }
 
 const PLAIN: &str = "--plain-clients yes --spread-databases 0";

@@ -3,6 +3,7 @@
 
 mod bus;
 pub(crate) mod change;
+mod content;
 mod databases;
 pub(crate) mod keyless;
 pub(super) mod migration;
@@ -94,16 +95,16 @@ fn recover(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Ok(())
 }
 
-/// Refuses a subcommand of level 5 below that level. Only containers are checked on admission.
-fn check_level(context: &Context<'_>) -> Result {
-    let refusal = context.level.refuse(Feature::DrainedHandover.level(), "this subcommand");
+/// Refuses a subcommand below its level. Only containers are checked on admission.
+fn check_level(context: &Context<'_>, feature: Feature) -> Result {
+    let refusal = context.level.refuse(feature.level(), "this subcommand");
     refusal.map_or(Ok(()), |text| Err(CommandError::Text(text.into())))
 }
 
 /// RAFT.SHARD CLOCK token: makes later fencing tokens exceed `token`. Replies with the log clock
 /// and the last token.
 fn clock(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    check_level(context)?;
+    check_level(context, Feature::DrainedHandover)?;
     let token = unsigned(arguments[0]).filter(|token| *token <= receiver::NUMBER_MAX);
     let token = token.ok_or(CommandError::NotInteger)?.max(context.replicated.locks.last_token());
     context.replicated.sharding.shard().ok_or(Refusal::NotSharded)?;
@@ -157,11 +158,15 @@ pub static COMMANDS: &[CommandSpec] = &[
 
 #[rustfmt::skip]
 static SUBCOMMANDS: &[CommandSpec] = &[
-    sub("adopt", 3, LOGGED, bus::adopt,
+    sub("adopt", 3, LOGGED, content::adopt,
         "Internal: takes over the users, functions and settings of another shard.")
         .takes("content:string").sends(Nothing).samples(&["1 !"]),
     sub("apply", 3, LOGGED, apply, "Internal: applies a request to the state of the shard.")
         .takes("request:string").sends(Nothing).samples(&["1 !"]),
+    sub("change", -5, LOGGED, content::change,
+        "Internal: runs the next change to the users, functions or settings of all shards.")
+        .since(Feature::OrderedChanges.level()).takes("change:string command:string arg:string*")
+        .sends(Nothing).samples(&["1 1 1 !"]),
     sub("clock", 3, LOGGED, clock, "Internal: returns the log clock, and raises the fencing token.")
         .since(Feature::DrainedHandover.level())
         .takes("token:integer").sends(Nothing).samples(&["1 !"]),
@@ -179,7 +184,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
     sub("drained", 4, LOGGED, unit::drained, "Internal: follows the last write to those slots.")
         .since(Feature::DrainedHandover.level())
         .takes("id:string nets:integer").sends(Nothing).samples(&["1 0 !"]),
-    sub("export", 2, READ, bus::export,
+    sub("export", 2, READ, content::export,
         "Internal: returns the users, functions and settings for a new shard.")
         .samples(&[""]),
     sub("progress", 4, LOGGED, unit::progress, "Internal: records the progress of a migration.")
@@ -187,10 +192,25 @@ static SUBCOMMANDS: &[CommandSpec] = &[
     sub("publish", -6, LOGGED, bus::publish, "Internal: delivers the messages of another shard.")
         .takes("cluster-id:string source-id:string entry:block*(index:integer messages:string)")
         .touches(State::Clients).sends(Nothing).samples(&["1 1 1 1 !"]),
+    sub("receivers", 4, READ, bus::receivers, "Internal: counts the receivers of a message.")
+        .since(Feature::ShardPositions.level()).takes("command:string channel:string")
+        .samples(&["PUBLISH channel"]),
     sub("recover", 3, LOGGED, recover, "Internal: makes a recovered shard join the others again.")
         .takes("cluster-id:string").sends(Nothing).samples(&["1 !"]),
+    sub("repair", -5, LOGGED, content::repair, "Internal: makes up for missed changes.")
+        .since(Feature::OrderedChanges.level())
+        .takes("cluster-id:string revision:string content:string \
+                login:block?*(user:string rule:string)")
+        .sends(Nothing).samples(&["1 1 1 !"]),
     sub("sizes", 3, READ, sizes::sizes, "Internal: scans the sizes of the shard's slots.")
         .since(Feature::RoomForSlots.level()).takes("cursor:integer").samples(&["0 !"]),
+    sub("skip", 6, LOGGED, bus::skip, "Internal: says where another shard's messages continue.")
+        .since(Feature::ShardPositions.level())
+        .takes("cluster-id:string source-id:string index:integer reason:string")
+        .touches(State::Clients).sends(Nothing).samples(&["1 1 1 GAP !"]),
+    sub("standing", 2, READ, bus::standing,
+        "Internal: returns the shard's last messages and its last change.")
+        .since(Feature::ShardPositions.level()).samples(&[""]),
     sub("state", 2, READ, state, "Internal: returns the state of the shard.")
         .samples(&[""]),
     sub("unit", 5, DATA, unit::unit, "Internal: stores data of slots that are being migrated.")

@@ -74,6 +74,7 @@ fn publish(events: Vec<Event>, classes: EventClasses, subscribers: &mut Subscrib
     }
     if is_lost {
         subscribers.lose_all();
+        subscribers.forwarding.lose_events();
     }
 }
 

@@ -1,6 +1,9 @@
-//! Published messages on their way between shards. Like subscriptions, this state is node-local.
+//! Published messages on their way between shards. Like subscriptions, this state is node-local,
+//! but snapshots carry the [`Positions`].
 
 use std::collections::BTreeMap;
+
+use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::limits::SHARD_BACKLOG_BYTES_MAX;
 
@@ -13,8 +16,17 @@ pub struct Forwarding {
     pub(crate) covers_all: bool,
     /// The messages that the current entry has published.
     pub(super) outgoing: Outgoing,
+    pub(crate) positions: Positions,
+}
+
+/// How far a shard has come with the messages between shards. They are numbered by the index of the
+/// entry that has published them.
+#[derive(Archive, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Positions {
+    /// The last entry of this shard that had messages.
+    pub published: u64,
     /// For each other shard: its cluster, and the last of its entries whose messages have arrived.
-    received: BTreeMap<String, (u128, u64)>,
+    pub received: BTreeMap<String, (u128, u64)>,
 }
 
 /// Channels and payloads, each after its length in four bytes.
@@ -71,11 +83,28 @@ impl Forwarding {
         std::mem::take(&mut self.outgoing)
     }
 
+    /// Notes that another shard will send no more messages up to `index`. Returns whether any may be
+    /// missing. At the first contact, that is so only if the sender `has_dropped` some.
+    pub(in crate::engine) fn skip(
+        &mut self,
+        shard: &str,
+        (cluster, index): (u128, u64),
+        has_dropped: bool,
+    ) -> bool {
+        let is_known = self.positions.received.contains_key(shard);
+        self.admit(shard, cluster, index) && (is_known || has_dropped)
+    }
+
+    /// Notes that the current entry has lost notifications.
+    pub(in crate::engine) fn lose_events(&mut self) {
+        self.outgoing.dropped += u64::from(self.covers_all);
+    }
+
     /// Notes that the messages of another shard's entry have arrived. Returns false for a repeat.
     /// Precondition: the shard is in the view, which bounds the number of names.
     pub fn admit(&mut self, shard: &str, cluster: u128, index: u64) -> bool {
-        let Some(last) = self.received.get_mut(shard) else {
-            return self.received.insert(shard.to_owned(), (cluster, index)).is_none();
+        let Some(last) = self.positions.received.get_mut(shard) else {
+            return self.positions.received.insert(shard.to_owned(), (cluster, index)).is_none();
         };
         let is_new = last.0 != cluster || last.1 < index;
         if is_new {

@@ -15,10 +15,13 @@ pub(crate) mod tests;
 
 use std::sync::Arc;
 
+use rkyv::{Archive, Deserialize, Serialize};
+
 use super::handover::Taken;
+use super::pubsub::forwarding::{Forwarding, Positions};
 use crate::engine::base::slot::SlotBits;
 use crate::engine::keyspace::digest_of;
-use crate::shard::{ByteSet, Layout, Shard, SlotSet, View};
+use crate::shard::{ByteSet, Layout, Revision, Shard, SlotSet, View};
 
 pub use routing::{CROSS_SLOT, Route, redirection, route};
 
@@ -28,6 +31,8 @@ pub struct Sharding {
     /// Shared with other threads. Every change makes a new `Arc`.
     pub(in crate::engine) shard: Option<Arc<Shard>>,
     pub(in crate::engine) deletion: Deletion,
+    /// A new shard copies it before it enrolls.
+    pub(crate) revision: Revision,
     pub(in crate::engine) slots: Slots,
     pub(in crate::engine) served: Box<SlotBits>,
     pub(in crate::engine) layout: Layout,
@@ -36,6 +41,13 @@ pub struct Sharding {
     pub(in crate::engine) news: News,
     /// The view of a shard that is looking for the Raft cluster with this id. Not replicated.
     call: Option<(View, u128)>,
+}
+
+/// How far a shard has come with what all shards exchange: the reply to RAFT.SHARD STANDING.
+#[derive(Archive, Serialize, Deserialize, Default, PartialEq, Eq)]
+pub(crate) struct Standing {
+    pub messages: Positions,
+    pub revision: Revision,
 }
 
 /// What an entry has left for the node to do. It is not replicated.
@@ -97,6 +109,10 @@ impl Sharding {
         self.shard.is_some() && self.layout.whole_slot(database).is_none()
     }
 
+    pub(crate) fn standing(&self, forwarding: &Forwarding) -> Standing {
+        Standing { messages: forwarding.positions.clone(), revision: self.revision }
+    }
+
     pub fn slots(&self) -> &Slots {
         &self.slots
     }
@@ -136,7 +152,8 @@ impl Sharding {
 
     /// 0 if the cluster is not sharded.
     pub(in crate::engine) fn digest(&self) -> u128 {
-        self.shard.as_ref().map_or(0, |shard| digest_of(&(shard, self.deletion)))
+        let revision = if self.revision.number == 0 { 0 } else { digest_of(&self.revision) };
+        revision ^ self.shard.as_ref().map_or(0, |shard| digest_of(&(shard, self.deletion)))
     }
 
     /// Replaces the state, and returns the previous slots.

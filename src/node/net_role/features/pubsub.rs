@@ -8,12 +8,13 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use crate::engine::command::{Handler, NodeCommand, spec};
+use crate::engine::command::{CommandSpec, Handler, NodeCommand, spec};
 use crate::engine::state::pubsub::{Change, Question, Topic};
 use crate::level::Feature;
 use crate::limits::DIRECTORY_NAME_BYTES_MAX;
 use crate::net::ring::Ring;
 use crate::node::commands;
+use crate::node::net_role::client::waits::Reason;
 use crate::node::net_role::client::{Client, Clients};
 use crate::node::net_role::env::Env;
 use crate::node::net_role::pass::Pass;
@@ -21,7 +22,10 @@ use crate::node::net_role::pass::proposals::command_id;
 use crate::node::runtime::mailbox::{Source, ToApply};
 use crate::node::runtime::state::NodeState;
 use crate::node::session::subscriptions::SubscriptionChange;
-use crate::numbers::MemberId;
+use crate::numbers::{MemberId, Millis};
+
+/// How long other shards usually take, at most, to copy a changed subscriber count.
+const COPY_MS: Millis = 3000;
 
 /// Moves the subscription changes made by the client's last command into the pass. Returns whether
 /// they are reported to the cluster.
@@ -41,6 +45,7 @@ pub(crate) fn collect_changes(client: &mut Client, pass: &mut Pass, env: &Env) -
         (true, false) => subscribed.fetch_sub(1, Relaxed),
         _ => 0,
     };
+    env.shared.bus.miscounted_until_ms.store(env.now.monotonic_ms + COPY_MS, Relaxed);
     let subscriber = env.subscriber(client.connection);
     let is_reported = env.shared.level().has(Feature::ClusterClients);
     for SubscriptionChange { topic, name, subscribes } in changes {
@@ -69,6 +74,54 @@ pub(crate) fn continues_run(client: &Client, command: NodeCommand, pass: &Pass) 
     commands::is_subscription(command)
         && matches!(last, Some(Handler::Node(last)) if commands::is_subscription(last))
         && deferred.is_some_and(|it| it.ticket == pass.ticket() && it.bytes.is_empty())
+}
+
+/// Holds a command that may end subscriptions until this node has applied all acknowledged entries.
+/// Their PUBLISH commands have counted the client.
+#[inline(never)]
+pub(crate) fn check_unsubscribe(
+    client: &mut Client,
+    spec: &CommandSpec,
+    pass: &mut Pass,
+    env: &Env,
+) -> Result<(), Reason> {
+    if !begin_catch_up(client, spec, env)? {
+        return Ok(());
+    }
+    pass.add_canned(client, &[]);
+    // A message to nobody. A read would not do, since it may be answered from local data.
+    pass.add_internal(command_id(b"raft.send"), &[b"", b"0"], env);
+    Err(Reason::Replies)
+}
+
+/// Returns whether the caller must now catch up for this command. Once is enough for a run of such
+/// commands that had all arrived by then.
+pub(crate) fn begin_catch_up(
+    client: &mut Client,
+    command: &CommandSpec,
+    env: &Env,
+) -> Result<bool, Reason> {
+    let session = &mut client.session;
+    let may_end = || match command.name {
+        "exec" => session.transaction.as_ref().is_some_and(|it| !it.asides.is_empty()),
+        name => name == "reset" || name.ends_with("unsubscribe"),
+    };
+    if session.subscriptions.is_empty() || !may_end() {
+        return Ok(false);
+    }
+    let (now, then) =
+        ((session.commands, session.totals.received_bytes), session.subscriptions.caught_up_at);
+    let is_in_run = session.last_command.is_some_and(|id| spec(id).name.ends_with("subscribe"));
+    let is_possible = matches!(env.shared.state(), NodeState::Up | NodeState::Stopping)
+        && env.shared.level().has(Feature::ClusterClients);
+    if now.0 == then.0 || now.1 == then.1 && is_in_run || !is_possible {
+        return Ok(false);
+    }
+    if client.outstanding > 0 {
+        return Err(Reason::Replies);
+    }
+    session.subscriptions.caught_up_at = now;
+    Ok(true)
 }
 
 /// Replaces this role's rows in the subscriber directory.

@@ -15,8 +15,8 @@ use crate::node::net_role::client::plain::PlainClient;
 use crate::node::net_role::client::verdict::{Request, Verdict};
 use crate::node::net_role::client::waits::{Cause, Reason, Waits};
 use crate::node::net_role::env::Env;
-use crate::node::net_role::features::tracking;
 use crate::node::net_role::features::users::Users;
+use crate::node::net_role::features::{pubsub, tracking};
 use crate::node::net_role::memory::credit::Window;
 use crate::node::net_role::upstream::protocol::FLUSH;
 use crate::node::net_role::upstream::queue::{Kind, Queue, Target};
@@ -26,7 +26,7 @@ use crate::numbers::Ticket;
 
 use super::delivery::buffered_bytes_max;
 use super::plan::Plan;
-use super::{Forwarding, keyspace, server, split, transactions};
+use super::{Forwarding, keyspace, messages, server, split, transactions};
 
 /// A client's queue may have this size even while the role is congested.
 const FREE_BYTES: usize = 4 << 10;
@@ -124,6 +124,20 @@ impl Forwarding {
         Ok(())
     }
 
+    /// A subscription ends only after the messages that any shard has already acknowledged.
+    pub fn check_unsubscribe(
+        &mut self,
+        ring: &mut Ring,
+        client: &mut Client,
+        spec: &CommandSpec,
+        env: &Env,
+    ) -> Verdict {
+        if self.topology.members.len() > 1 && pubsub::begin_catch_up(client, spec, env)? {
+            self.run_first(ring, client, env, messages::catch_up)?;
+        }
+        Ok(())
+    }
+
     /// Sends requests ahead of the client's next command, once. That command waits for them.
     fn run_first(
         &mut self,
@@ -180,7 +194,7 @@ impl Forwarding {
         let Some(plain) = &mut client.plain else { return Ok(()) };
         let (session, window) = (&client.session, &client.window);
         let (target, is_exclusive, gives_data) = match plan {
-            Plan::Slot(slot) => {
+            Plan::Slot(slot) | Plan::Publish(slot) => {
                 (Some(Target::Slot(slot)), may_block(spec, argv), spec.gives_data())
             }
             Plan::Split => (None, false, spec.gives_data()),
@@ -272,6 +286,7 @@ impl Forwarding {
         };
         match plan {
             Plan::Slot(slot) => push(slot, argv),
+            Plan::Publish(slot) => messages::publish(slot, argv, queue, topology, env),
             Plan::Split => {
                 let combine = split::split(spec, argv, push);
                 queue.merge_last(count, move |replies, _, _| {

@@ -9,11 +9,13 @@
 //! 1. `plan` routes each command, and `entry` starts it. `split`, `transactions`, `keyspace` and
 //!    `server` turn those that concern several shards into several requests, and merge the replies,
 //!    whose memory `gathering` bounds. `upstream::isolation` keeps a slow shard from taking it all.
+//!    `home`, `messages` and `changes` give commands without keys the order of a single server.
 //! 2. `plain_client` sends the client's `queue` to an `upstream` for each shard, over the `links`.
 //! 3. `remote` runs a command, or refuses it and all that follow, so that none overtakes another.
 //! 4. `delivery` writes the replies in order. A write is sent again only if it is known not to
 //!    have run.
 
+mod changes;
 pub(super) mod delivery;
 pub(super) mod entry;
 mod gathering;
@@ -21,6 +23,7 @@ pub(super) mod home;
 mod keyspace;
 mod links;
 mod lockout;
+mod messages;
 pub(super) mod plain_client;
 pub(super) mod plan;
 pub(super) mod remote;

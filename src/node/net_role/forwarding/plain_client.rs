@@ -65,7 +65,10 @@ impl PlainClient {
         if !is_retry {
             self.whole_slot = context.whole_slot();
         }
-        if !is_retry || version.0 != self.version.0 {
+        if !is_retry
+            || version.0 != self.version.0
+            || std::mem::take(&mut self.queue.has_progressed)
+        {
             self.waited_ms = is_retry.into();
         }
         if std::mem::replace(&mut self.version, version) == version && !is_retry {

@@ -20,6 +20,8 @@ pub(crate) enum Plan {
     /// The entry node runs it like the command of any client.
     Local,
     Slot(u16),
+    /// A message, and the slot of its database.
+    Publish(u16),
     Split,
     CrossSlot,
     Keyspace(keyspace::Operation),
@@ -83,7 +85,7 @@ impl Plan {
             "delmatch" => Self::Keyspace(Delmatch(layout.whole_slot(session.database))),
             "scan" => Self::Keyspace(Scan),
             _ if let Some(slot) = home::slot(spec, session.next_database(), layout) => {
-                Self::Slot(slot)
+                if spec.runs_script() { Self::Slot(slot) } else { Self::Publish(slot) }
             }
             _ => server::Operation::of(spec, argv).map_or(Self::Local, Self::Server),
         }
@@ -117,7 +119,9 @@ impl Plan {
         topology: &Topology,
     ) -> ShardSet {
         let slots = match (self, &session.transaction) {
-            (Self::Slot(slot) | Self::Exec(Route::Slot(slot)), _) => vec![slot],
+            (Self::Slot(slot) | Self::Publish(slot) | Self::Exec(Route::Slot(slot)), _) => {
+                vec![slot]
+            }
             (Self::Split, _) => split::slots(request.spec, request.argv),
             (Self::Exec(_), Some(it)) => transactions::slots(it, topology.layout).collect(),
             _ => return ShardSet::ALL,

@@ -13,22 +13,26 @@ use crate::engine::base::reply::{Protocol, Reply};
 use crate::engine::command::NodeCommand;
 use crate::engine::state::sharding::Route;
 use crate::net::ring::Ring;
-use crate::node::commands;
+use crate::node::commands::{self, Outcome};
 use crate::node::net_role::client::Client;
 use crate::node::net_role::client::plain::RemoteSession;
 use crate::node::net_role::client::verdict::{self, Halt, Verdict};
 use crate::node::net_role::client::waits::Reason;
 use crate::node::net_role::env::Env;
+use crate::node::net_role::features::command_stats::CommandStats;
+use crate::node::net_role::features::tracking;
 use crate::node::net_role::features::users::Users;
-use crate::node::net_role::features::{pubsub, tracking};
 use crate::node::net_role::pass::{Pass, proposals};
 use crate::node::net_role::upstream::protocol::{
-    BLOCKED, CATCH_UP, DATABASE, FLUSH, INVALIDATE, LINK, NOT_RUN, PING, SESSION, STAMP, UNWATCH,
+    BLOCKED, CATCH_UP, DATABASE, FLUSH, INVALIDATE, LINK, NOT_RUN, PING, RESOLVE, SESSION, STAMP,
+    UNWATCH,
 };
 use crate::node::net_role::upstream::queue::Target;
-use crate::node::net_role::upstream::reader::build;
+use crate::node::net_role::upstream::reader::{build, error};
 use crate::node::net_role::upstream::topology::Topology;
+use crate::node::runtime::mailbox::Source;
 use crate::node::runtime::state::NodeState;
+use crate::node::session::is_keyword;
 use crate::shard::Refusal;
 
 use super::Forwarding;
@@ -60,11 +64,27 @@ pub(crate) fn refuse_round(client: &mut Client) -> &'static [u8] {
 pub(crate) struct Host<'a> {
     pub pass: &'a mut Pass,
     pub users: &'a Users,
+    pub stats: &'a CommandStats,
     pub databases: usize,
     pub env: &'a Env,
 }
 
 impl Host<'_> {
+    fn resolve(&self, client: &mut Client, argv: &[&[u8]]) -> Vec<u8> {
+        let command =
+            if is_keyword(argv[0], "ACL") { NodeCommand::Acl } else { NodeCommand::Config };
+        let call = self.stats.begin_call(proposals::command_id(argv[0]), argv);
+        let (session, view) = (&mut client.session, self.users.view(self.env));
+        build(|reply| {
+            let outcome = commands::run(command, argv, session, &view, reply);
+            self.stats.end_call(&call, session, argv, &reply.buffer, self.env);
+            if let Outcome::ThroughLog(argv) = outcome {
+                reply.array(argv.len());
+                argv.iter().for_each(|argument| reply.bulk(argument));
+            }
+        })
+    }
+
     fn database(&self, number: &[u8]) -> Option<u8> {
         parse(number).filter(|number| usize::from(*number) < self.databases)
     }
@@ -119,14 +139,26 @@ impl Forwarding {
             [UNWATCH] => proposals::unwatch(&mut client.session, host.pass, env),
             [INVALIDATE] => return Ok(FLUSH.to_vec()),
             [PING] if may_run => return Ok(build(Reply::ok)),
-            // Any linearizable read will do.
-            [CATCH_UP] => pubsub::query_cluster(client, &[b"numpat".to_vec()], host.pass),
+            [CATCH_UP] if let Some(text) = env.shared.state().refusal().filter(|_| may_run) => {
+                return Ok(error(text));
+            }
+            [CATCH_UP] if may_run => {
+                host.pass.pending.reads.push(
+                    proposals::command_id(b"raft.shard"),
+                    0,
+                    &[b"standing"],
+                );
+                host.pass.assign_untracked(client, Source::Reads);
+            }
+            [RESOLVE, ref argv @ ..] if may_run && remote.is_local => {
+                return Ok(host.resolve(client, argv));
+            }
             [STAMP] if may_run && remote.has_same_map && topology.shard.view().has_joined => {
                 let fingerprint = topology.fingerprint(topology.own);
                 let stamp = format!("{fingerprint} {} {}", client.session.id, topology.own_version);
                 return Ok(build(|reply| reply.simple(&stamp)));
             }
-            [PING | STAMP] => return Ok(refuse_round(client).to_vec()),
+            [PING | STAMP | CATCH_UP] | [RESOLVE, ..] => return Ok(refuse_round(client).to_vec()),
             _ => client.disconnect(ring),
         }
         Ok(Vec::new())

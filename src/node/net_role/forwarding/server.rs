@@ -17,6 +17,7 @@ use crate::node::net_role::upstream::topology::Topology;
 use crate::node::runtime::survey::Scope;
 use crate::node::session::{FORWARDED_LIBRARY, is_keyword};
 
+use super::changes;
 use super::split::{Combine, failure};
 
 /// How many scripts a net role remembers to have copied. Beyond that, it starts over.
@@ -24,9 +25,8 @@ const KNOWN_SCRIPTS_MAX: usize = 4096;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Operation {
-    /// Starts only if all shards answer, since they would differ afterwards.
+    /// A change to the users, functions or settings.
     Change,
-    ConfigSet,
     ScriptFlush,
     ScriptLoad,
     ScriptExists,
@@ -52,7 +52,7 @@ impl Operation {
             ("acl", "setuser" | "deluser" | "load")
             | ("function", "load" | "delete" | "flush" | "restore") => Self::Change,
             ("config", "set") if arguments.iter().step_by(2).any(|it| is_replicated(it)) => {
-                Self::ConfigSet
+                Self::Change
             }
             ("script", "flush") => Self::ScriptFlush,
             ("script", "load") => Self::ScriptLoad,
@@ -77,16 +77,16 @@ impl Operation {
 
     /// Whether running it on one shard alone would make the shards differ.
     pub fn needs_all_shards(self) -> bool {
-        matches!(self, Self::Change | Self::ConfigSet | Self::ScriptFlush)
+        matches!(self, Self::Change | Self::ScriptFlush)
     }
 
     pub fn start(self, argv: &[&[u8]], queue: &mut Queue, topology: &mut Topology) {
         type Merge = fn(&[Vec<u8>]) -> Vec<u8>;
         let (kind, merge): (Kind, Merge) = match self {
-            Self::Change | Self::ConfigSet => return change(self, argv, queue, topology),
+            Self::Change => return changes::start(argv, queue, topology),
             Self::ScriptFlush => {
                 topology.scripts.clear();
-                return change(self, argv, queue, topology);
+                return changes::start_unordered(argv, queue, topology);
             }
             Self::ClientUnblock => return unblock(argv, queue, topology),
             Self::Info => return info(argv, queue, topology),
@@ -116,23 +116,33 @@ impl Operation {
 
 /// Adds a request for each shard, and returns their number. This node's shard comes first, and is
 /// never optional.
-fn push_all(kind: Kind, argv: &[&[u8]], queue: &mut Queue, topology: &Topology) -> usize {
+pub(super) fn push_all(
+    kind: Kind,
+    argv: &[&[u8]],
+    queue: &mut Queue,
+    topology: &Topology,
+) -> usize {
     let own = if kind == Kind::Optional { Kind::Read } else { kind };
     queue.push(Target::Shard(topology.own), own, argv);
     1 + push_others(kind, argv, queue, topology)
 }
 
-fn push_others(kind: Kind, argv: &[&[u8]], queue: &mut Queue, topology: &Topology) -> usize {
+pub(super) fn push_others(
+    kind: Kind,
+    argv: &[&[u8]],
+    queue: &mut Queue,
+    topology: &Topology,
+) -> usize {
     let others = &topology.own_first()[1..];
     others.iter().for_each(|shard| queue.push(Target::Shard(*shard), kind, argv));
     others.len()
 }
 
-fn owned(argv: &[&[u8]]) -> Vec<Vec<u8>> {
+pub(super) fn owned(argv: &[&[u8]]) -> Vec<Vec<u8>> {
     argv.iter().map(|argument| argument.to_vec()).collect()
 }
 
-fn borrowed(argv: &[Vec<u8>]) -> Vec<&[u8]> {
+pub(super) fn borrowed(argv: &[Vec<u8>]) -> Vec<&[u8]> {
     argv.iter().map(Vec::as_slice).collect()
 }
 
@@ -158,33 +168,6 @@ pub(super) fn is_failed_login(spec: &CommandSpec, argv: &[&[u8]], users: &Acl) -
 pub(super) fn catch_up(queue: &mut Queue, topology: &Topology) {
     queue.push(Target::Shard(topology.own), Kind::Read, &[COMMAND, CATCH_UP]);
     queue.merge_last(1, |_, _, _| Vec::new());
-}
-
-fn change(operation: Operation, argv: &[&[u8]], queue: &mut Queue, topology: &Topology) {
-    let (count, mut argv) = (push_all(Kind::Read, &[COMMAND, PING], queue, topology), owned(argv));
-    queue.merge_last(count, move |replies, queue, topology| {
-        if let Some(error) = failure(&replies, false) {
-            return error;
-        }
-        queue.push(Target::Shard(topology.own), Kind::Write, &borrowed(&argv));
-        if operation == Operation::ConfigSet {
-            let pairs = argv.split_off(2);
-            argv.extend(pairs.chunks(2).filter(|pair| is_replicated(&pair[0])).flatten().cloned());
-        }
-        // An invalid command must fail before it has reached the others.
-        queue.merge_last(1, move |mut all, queue, topology| {
-            if is_error(&all[0]) {
-                return all.swap_remove(0);
-            }
-            let count = push_others(Kind::Write, &borrowed(&argv), queue, topology);
-            queue.merge_last(count, move |others, _, _| {
-                all.extend(others);
-                Combine::First.apply(&all, true)
-            });
-            Vec::new()
-        });
-        Vec::new()
-    });
 }
 
 /// Copies a script to the shards that lack it. Clients send EVAL once, then EVALSHA for any key.

@@ -128,6 +128,7 @@ fn refusal_of_newer(
     let is_unproven = spec.name == SHARD_COMMAND
         && session.authenticated
         && !session.is_node
+        && session.forwarded_for.is_none()
         && env.settings.locks.keys().demands_proof();
     (is_unproven && !is_for_operators(argv))
         .then(|| commands::unproven(session, &env.shared, env.now.monotonic_ms))

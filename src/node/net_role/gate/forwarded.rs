@@ -5,8 +5,9 @@ use crate::engine::base::error::CommandError;
 use crate::engine::state::sharding::routing::cross_slot;
 use crate::node::net_role::client::Client;
 use crate::node::net_role::client::verdict::{Request, Verdict};
-use crate::node::net_role::forwarding::entry;
+use crate::node::net_role::client::waits::Reason;
 use crate::node::net_role::forwarding::plan::Plan;
+use crate::node::net_role::forwarding::{entry, home};
 use crate::node::session::{Session, Transaction, is_never_queued};
 
 use super::{Action, Context, Gate, admission};
@@ -24,10 +25,15 @@ impl Gate {
         let Some(forwarding) = context.forwarding else { return Ok(None) };
         let route = |session: &Session| self.sharding.route_of(session.next_database(), id, argv);
         if let Some(remote) = client.remote {
-            return forwarding.check_remote(remote, || route(&client.session), env).map(|()| None);
+            let session = &client.session;
+            let route = || home::remote_route(route(session), spec, session, forwarding.layout());
+            return forwarding.check_remote(remote, route, env).map(|()| None);
         }
         if !forwarding.adopt(client, env) {
             return Ok(None);
+        }
+        if self.sharding.turns_away(client) {
+            return if client.outstanding > 0 { Err(Reason::Replies.into()) } else { Ok(None) };
         }
         entry::end_stale_watches(context.ring, client);
         let plan =
@@ -70,6 +76,9 @@ fn check_plan(
     }
     if spec.runs_script() && spec.name.starts_with("evalsha") {
         forwarding.check_script(ring, client, plan, argv[1], env)?;
+    }
+    if is_local || matches!(plan, Plan::Exec(_)) {
+        forwarding.check_unsubscribe(ring, client, spec, env)?;
     }
     if is_local {
         forwarding.check_local(

@@ -23,7 +23,7 @@ use self::pause::ClientPause;
 use self::script_reads::ScriptReads;
 use self::sharding::Sharding;
 use self::throttle::Throttle;
-use super::client::verdict::{Halt, Refusal, Request, Verdict};
+use super::client::verdict::{Halt, Request, Verdict};
 use super::client::waits::{Cause, Reason, Waits};
 use super::client::{Client, pipeline, time_slice};
 use super::env::Env;
@@ -165,7 +165,7 @@ impl Gate {
         {
             return Ok(action);
         }
-        decide_by_handler(client, request, &mut self.room, &context)
+        decide_by_handler(client, request, &mut self.room, &mut context)
     }
 
     /// Like [`Self::decide`], for a request that may need room or pre-replication.
@@ -200,6 +200,7 @@ impl Gate {
         context: Context<'_>,
     ) -> Verdict {
         let (Request { spec, argv, .. }, env) = (request, context.env);
+        self.sharding.check_member(client, request)?;
         let refusal = self.pause.refusal(client, spec, argv, env);
         if let Some(error) = refusal.or_else(|| self.sharding.redirect(client, request, env)) {
             return Err(error.into());
@@ -290,7 +291,7 @@ fn decide_by_handler(
     client: &mut Client,
     request: Request<'_>,
     room: &mut Room,
-    context: &Context<'_>,
+    context: &mut Context<'_>,
 ) -> Verdict<Action> {
     let Request { spec, argv, .. } = request;
     match spec.handler {
@@ -303,8 +304,12 @@ fn decide_by_handler(
         Handler::Node(command) if needs_barrier(client, command, argv, context.pass) => {
             Err(Reason::Replies.into())
         }
-        Handler::Node(command) => Ok(Action::Local(command)),
+        Handler::Node(command) => {
+            check_subscriber(client, spec, context)?;
+            Ok(Action::Local(command))
+        }
         Handler::Session(command) => {
+            check_subscriber(client, spec, context)?;
             if matches!(command, SessionCommand::Exec) {
                 room.check_exec(client, context.waits, context.env)?;
                 check_exec(client, context.env)?;
@@ -312,6 +317,14 @@ fn decide_by_handler(
             Ok(Action::Session(command))
         }
     }
+}
+
+#[inline(always)]
+fn check_subscriber(client: &mut Client, spec: &CommandSpec, context: &mut Context<'_>) -> Verdict {
+    if client.subscription_bytes > 0 {
+        pubsub::check_unsubscribe(client, spec, context.pass, context.env)?;
+    }
+    Ok(())
 }
 
 fn check_exec(client: &mut Client, env: &Env) -> Verdict {

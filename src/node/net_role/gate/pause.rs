@@ -1,7 +1,7 @@
 //! CLIENT PAUSE: which commands have to wait.
 
 use crate::engine::base::error::CommandError;
-use crate::engine::command::{CommandSpec, Flags, Handler, SessionCommand, resolve};
+use crate::engine::command::{self, CommandSpec, Flags, Handler, SessionCommand, lookup, resolve};
 use crate::node::commands;
 use crate::node::net_role::client::Client;
 use crate::node::net_role::env::Env;
@@ -57,6 +57,13 @@ impl ClientPause {
         let Some(paused) = self.paused else { return false };
         let (argv, _) = commands::split_scope(argv);
         let resolved = resolve(spec, &argv[1..]).map_or(spec, |(resolved, _)| resolved);
+        // A plain client's change waits like the command that it carries.
+        if (spec.name, resolved.name) == ("raft.shard", "change")
+            && let Some(inner) =
+                lookup(argv[3]).map(command::spec).filter(|it| it.name != spec.name)
+        {
+            return paused == Paused::All || self.applies_to(client, inner, &argv[3..]);
+        }
         let writes = || {
             if resolved.runs_script() {
                 return may_write(resolved, argv);

@@ -20,13 +20,20 @@ use crate::net::ring::Ring;
 use crate::node::net_role::client::arrival::{
     Arrival, Diversion, Redirected, Traffic, is_incoming,
 };
-use crate::node::net_role::client::verdict::{Refusal, Request};
-use crate::node::net_role::client::{Client, Clients, redirects};
+use crate::node::net_role::client::verdict::{Halt, Refusal, Request, Verdict};
+use crate::node::net_role::client::{Client, Clients, Closing, redirects};
 use crate::node::net_role::env::Env;
 use crate::node::net_role::features::pubsub;
+use crate::node::net_role::forwarding::home;
 use crate::node::net_role::pass::{Pass, proposals};
 use crate::node::session::{Transaction, is_never_queued};
 use crate::shard::{self, JobId, Shard, SlotSet};
+
+use super::admission;
+
+/// Client libraries take `LOADING` as a reason to reconnect and retry.
+const LEFT: CommandError =
+    CommandError::text("LOADING this node's shard has left the cluster; use another node");
 
 const OVERTAKING: CommandError =
     CommandError::text("TRYAGAIN an earlier command was redirected; reconnect and repeat both");
@@ -42,7 +49,9 @@ pub(crate) struct Sharding {
     drained: Option<JobId>,
     /// The node is about to stop.
     is_leaving: bool,
-    /// Caches whether it is, or any slot is held or incoming.
+    /// The shard has been removed or replaced.
+    has_left: bool,
+    /// Caches whether either is so, or any slot is held or incoming.
     is_active: bool,
 }
 
@@ -61,6 +70,39 @@ impl Sharding {
             && !self.layout.is_plain()
             && spec(id).accepts(argv.len())
             && matches!(route(id, &argv[1..]), Route::Slot(slot) if !self.present.contains(slot))
+    }
+
+    pub fn has_left(&self) -> bool {
+        self.has_left
+    }
+
+    /// A shard that has left only finishes the input of the clients that it is closing.
+    #[inline]
+    pub fn turns_away(&self, client: &Client) -> bool {
+        self.has_left && client.closing == Closing::No
+    }
+
+    /// Refuses what needs the users or messages of a cluster that this shard has left. Operators can
+    /// still inspect and stop the node, and cluster clients get their redirects.
+    pub fn check_member(
+        &self,
+        client: &Client,
+        Request { spec, argv, .. }: Request<'_>,
+    ) -> Verdict {
+        if !self.turns_away(client) || client.remote.is_some() {
+            return Ok(());
+        }
+        let is_refused = match spec.name {
+            "subscribe" | "psubscribe" => true,
+            "ssubscribe" | "publish" | "spublish" => self.layout.is_plain(),
+            "ping" | "exec" => client.is_plain(),
+            name => {
+                client.is_plain()
+                    && !name.starts_with("raft.")
+                    && admission::needs_cluster(spec, argv)
+            }
+        };
+        if is_refused { Err(Halt::Refuse(Refusal::Final(LEFT))) } else { Ok(()) }
     }
 
     pub fn begin_leaving(&mut self) {
@@ -213,13 +255,14 @@ impl Sharding {
             (None, _) => self.route_of(client.session.database, id, argv),
             (Some(_), _) => return false,
         };
-        client.awaited_slot = match route {
-            Route::Slot(slot) if self.held.contains(slot) => Some(slot),
-            _ if env.shared.level().has(Feature::MovingDeletes) => return false,
-            // These would miss the keys that are changing owners.
-            _ if matches!(spec(id).name, "flushall" | "flushdb" | "delmatch") => None,
-            _ => return false,
-        };
+        client.awaited_slot =
+            match home::remote_route(route, spec(id), &client.session, self.layout) {
+                Route::Slot(slot) if self.held.contains(slot) => Some(slot),
+                _ if env.shared.level().has(Feature::MovingDeletes) => return false,
+                // These would miss the keys that are changing owners.
+                _ if matches!(spec(id).name, "flushall" | "flushdb" | "delmatch") => None,
+                _ => return false,
+            };
         true
     }
 
@@ -262,7 +305,9 @@ impl Sharding {
         let (present, layout) = (shard.served().union(&held), shard.layout());
         let has_moved = self.shard.is_none() || present != self.present || layout != self.layout;
         self.layout = layout;
-        self.is_active = self.is_leaving || !held.is_empty() || shard.incoming().is_some();
+        self.has_left = shard.has_left();
+        self.is_active =
+            self.is_leaving || self.has_left || !held.is_empty() || shard.incoming().is_some();
         (self.shard, self.held, self.present) = (Some(shard), held, present);
         has_moved
     }

@@ -227,7 +227,12 @@ impl NetRole {
         self.resume_settled(ring);
         self.on_leaderless(ring, None);
         // The remote sessions of this node's own clients end with those.
-        let closed = self.clients.iter().filter(|it| !it.remote.is_some_and(|it| it.is_local));
+        self.close_clients(ring, |it| !it.remote.is_some_and(|it| it.is_local));
+    }
+
+    /// Closes each of these clients after the reply to the last command that it has sent so far.
+    pub(crate) fn close_clients(&mut self, ring: &mut Ring, is_meant: fn(&Client) -> bool) {
+        let closed = self.clients.iter().filter(|it| is_meant(it));
         for connection in Vec::from_iter(closed.map(|client| client.connection)) {
             let Some(mut client) = self.clients.take(connection) else { continue };
             ring.pause(connection);

@@ -71,9 +71,9 @@ impl NetRole {
         client: &mut Client,
         arguments: &[&[u8]],
     ) -> Result<(), Reason> {
-        let Self { forwarding, gate, pass, users, env, .. } = self;
+        let Self { forwarding, gate, pass, users, stats, env, .. } = self;
         if let Some((remote, forwarding)) = client.remote.zip(forwarding.as_ref()) {
-            let host = Host { pass, users, databases: gate.sharding.databases(env), env };
+            let host = Host { pass, users, stats, databases: gate.sharding.databases(env), env };
             let reply = forwarding.run_subcommand(ring, client, remote, arguments, host)?;
             self.write(ring, client, &reply);
             return Ok(());

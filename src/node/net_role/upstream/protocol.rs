@@ -3,7 +3,11 @@
 //! The subcommands of [`COMMAND`] are not in the command table, because they change the connection
 //! rather than the node or the data.
 
+use crate::engine::state::sharding::Standing;
 use crate::node::session::is_keyword;
+use crate::shard;
+
+use super::reader::string_of;
 
 pub(crate) const COMMAND: &[u8] = b"RAFT.FORWARD";
 
@@ -26,8 +30,13 @@ pub(crate) const INVALIDATE: &[u8] = b"INVALIDATE";
 /// Replies with OK, whatever the user may do.
 pub(crate) const PING: &[u8] = b"PING";
 
-/// Replies once the node has applied all acknowledged writes, whatever the user may do.
+/// Replies once the node has applied all acknowledged writes, whatever the user may do. From level
+/// 7, the reply has the shard's [standing](standing_in).
 pub(crate) const CATCH_UP: &[u8] = b"CATCHUP";
+
+/// `RESOLVE command...`: does this node's part of CONFIG SET or ACL LOAD, and replies with the
+/// command for the logs of all shards. A node sends it only to itself.
+pub(crate) const RESOLVE: &[u8] = b"RESOLVE";
 
 /// Runs only if the shard has the slots that the entry node expects. Replies with their
 /// fingerprint, followed by a text that is the same only as long as they have not changed.
@@ -47,6 +56,18 @@ pub(crate) const FLUSH: &[u8] = b">2\r\n$10\r\ninvalidate\r\n_\r\n";
 /// client's permissions. If the client sends it, the entry node has checked those.
 pub(crate) fn is_checked_on_entry(argv: &[&[u8]]) -> bool {
     let [name, subcommand, ..] = argv else { return false };
-    let all = [("SCRIPT", "SHOW"), ("SCRIPT", "LOAD"), ("CLIENT", "LIST"), ("INFO", "KEYSPACE")];
+    let all = [
+        ("SCRIPT", "SHOW"),
+        ("SCRIPT", "LOAD"),
+        ("CLIENT", "LIST"),
+        ("INFO", "KEYSPACE"),
+        ("RAFT.SHARD", "CHANGE"),
+        ("RAFT.SHARD", "RECEIVERS"),
+    ];
     all.iter().any(|it| is_keyword(name, it.0) && is_keyword(subcommand, it.1))
+}
+
+/// Reads the reply to [`CATCH_UP`].
+pub(crate) fn standing_in(reply: &[u8]) -> Option<Standing> {
+    shard::decode(string_of(reply)?).ok()
 }

@@ -77,6 +77,8 @@ pub(crate) struct Queue {
     pub retained_bytes: usize,
     /// This round may not be the last, so a new request could overtake an earlier one.
     pub is_stalled: bool,
+    /// What it waits for has advanced, so the next round restarts its timeout.
+    pub has_progressed: bool,
 }
 
 /// Commands in RESP. Large arguments are not copied.
@@ -177,6 +179,13 @@ impl Queue {
         merge: impl FnOnce(Replies, &mut Self, &mut Topology) -> Vec<u8> + Send + Sync + 'static,
     ) {
         self.entries.insert(self.entries.len() - count, Entry::Merge(count, Box::new(merge)));
+    }
+
+    /// Frees the commands of a [`Merge`]'s earlier steps, of which there may be any number.
+    pub fn forget_answered(&mut self) {
+        if self.is_empty() {
+            (self.encoded, self.start) = Default::default();
+        }
     }
 
     /// Leaves the requests that have just been added to the next round.

@@ -106,6 +106,12 @@ impl Topology {
         self.members.iter().copied().filter(|shard| self.fingerprint(*shard) != 0).collect()
     }
 
+    /// The shard that orders changes to users, functions and settings.
+    pub fn ordering_shard(&self) -> ShardId {
+        let name = self.shard.view().ordering_shard().map(|record| record.name.as_str());
+        self.members.iter().copied().find(|it| Some(self.name(*it)) == name).unwrap_or(self.own)
+    }
+
     /// All members, starting with this node's shard.
     pub fn own_first(&self) -> Vec<ShardId> {
         let others = self.members.iter().copied().filter(|shard| *shard != self.own);

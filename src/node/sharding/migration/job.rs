@@ -13,6 +13,7 @@ use crate::limits::{
     MIGRATION_BUSY_MS, MIGRATION_CATCH_UP_MS, MIGRATION_FROZEN_MS, MIGRATION_SILENCE_MS,
     MIGRATION_WINDOW_BYTES,
 };
+use crate::node::runtime::shard_backlog::Cursor;
 use crate::node::sharding::clocks;
 use crate::node::sharding::link::{LinkError, ShardLink, Target};
 use crate::node::tasks::{sleep, timeout_at};
@@ -21,6 +22,9 @@ use crate::shard::{self, Health, JobId, Outgoing, Refusal, Request, View};
 /// How long a source waits for the writes that its nodes have in flight, before it freezes the
 /// slots. Together with [`MIGRATION_FROZEN_MS`], it is below [`SLOT_HOLD_MS_MAX`].
 const MIGRATION_DRAIN_MS: u64 = 500;
+
+/// How long frozen slots wait for the source's messages to reach the other shards.
+const MESSAGES_TIME: Duration = Duration::from_millis(500);
 
 /// The slots are frozen once the target is at most this far behind, which takes it about a
 /// millisecond to make up.
@@ -105,9 +109,11 @@ pub(super) async fn run(node: &Node, own: &mut ShardLink, queued: &Outgoing) -> 
     while_copying(&mut units, drain(node, own, id)).await?;
     let frozen = Instant::now();
     own.apply(&Request::Freeze { id }).await.map_err(at_source)?;
+    let published = node.shared.bus.backlog.end();
     let sealed = units.seal(frozen + Duration::from_millis(MIGRATION_FROZEN_MS)).await?;
     let progress = units.progress();
     drop(units);
+    timeout_at(frozen + MESSAGES_TIME, deliver_messages(node, published)).await;
     let view = own.apply(&Request::Learn { view: sealed, to: None }).await.map_err(at_source)?;
     if view.map.slots_of(&view.name).overlaps(&job.slots) {
         return Err(ENDED.to_owned());
@@ -127,6 +133,16 @@ pub(super) async fn run(node: &Node, own: &mut ShardLink, queued: &Outgoing) -> 
         let _ = own.apply(&Request::Learn { view, to: None }).await;
     }
     Ok(())
+}
+
+/// Plain clients are about to publish on the target, which must not overtake their messages here.
+async fn deliver_messages(node: &Node, end: Cursor) {
+    let Some(shard) = node.shared.sharding.get().filter(|it| it.layout().is_plain()) else {
+        return;
+    };
+    for other in shard.view().others().filter(|it| shard.is_reachable(&it.name)) {
+        node.shared.bus.backlog.until_sent(&other.name, end).await;
+    }
 }
 
 async fn compare_clocks(

@@ -1,10 +1,12 @@
 //! Plain clients of a sharded cluster. Of three shards, the first has the key `b`, the second `c`,
 //! and the third `a` and the whole database 2.
 
+mod changes;
 mod commands;
 mod failures;
 mod logins;
 mod memory;
+mod messages;
 mod server;
 
 use support::client::{Client, Value};

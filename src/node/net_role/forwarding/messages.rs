@@ -1,0 +1,64 @@
+//! Pub/Sub for plain clients. Subscriptions stay on the entry node, while messages are published on
+//! the shard of their database, and come back like those of any other shard.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use crate::node::net_role::env::Env;
+use crate::node::net_role::upstream::protocol::{CATCH_UP, COMMAND, standing_in};
+use crate::node::net_role::upstream::queue::{Kind, Queue, Target};
+use crate::node::net_role::upstream::reader::is_error;
+use crate::node::net_role::upstream::topology::{ShardId, Topology};
+
+/// Sends PUBLISH or SPUBLISH to the owner of `slot`.
+///
+/// That shard's count lacks the latest subscriptions here, so this shard supplies the reply. The
+/// rest of a pipeline saves that request, unless this node has had such subscriptions.
+#[inline(never)]
+pub(super) fn publish(
+    slot: u16,
+    argv: &[&[u8]],
+    queue: &mut Queue,
+    topology: &Topology,
+    env: &Env,
+) {
+    let counts_here = topology.resolve(Target::Slot(slot)) != Some(topology.own)
+        && (queue.is_empty()
+            || env.now.monotonic_ms < env.shared.bus.miscounted_until_ms.load(Relaxed));
+    queue.push(Target::Slot(slot), Kind::Write, argv);
+    if counts_here {
+        let count = [b"RAFT.SHARD", &b"RECEIVERS"[..], argv[0], argv[1]];
+        queue.push(Target::Shard(topology.own), Kind::Optional, &count);
+        queue.merge_last(2, |mut replies, _, _| {
+            let has_failed = replies.iter().any(|it| is_error(it));
+            replies.swap_remove(usize::from(!has_failed))
+        });
+    }
+}
+
+/// Waits until this node has delivered what the reachable shards have published so far.
+pub(super) fn catch_up(queue: &mut Queue, topology: &Topology) {
+    let mut shards = topology.own_first().split_off(1);
+    shards.retain(|shard| topology.shard.is_reachable(topology.name(*shard)));
+    shards.iter().for_each(|it| queue.push(Target::Shard(*it), Kind::Read, &[COMMAND, CATCH_UP]));
+    queue.merge_last(shards.len(), move |replies, queue, topology| {
+        let published =
+            replies.iter().map(|it| standing_in(it).map_or(0, |it| it.messages.published));
+        await_arrival(shards.into_iter().zip(published).collect(), queue, topology);
+        Vec::new()
+    });
+}
+
+/// `awaited` has the last entry with messages of each shard.
+fn await_arrival(mut awaited: Vec<(ShardId, u64)>, queue: &mut Queue, topology: &Topology) {
+    queue.push(Target::Shard(topology.own), Kind::Read, &[COMMAND, CATCH_UP]);
+    queue.merge_last(1, move |replies, queue, topology| {
+        let Some(standing) = standing_in(&replies[0]) else { return Vec::new() };
+        let received = |shard| standing.messages.received.get(topology.name(shard));
+        awaited.retain(|(shard, index)| received(*shard).map_or(0, |it| it.1) < *index);
+        if !awaited.is_empty() {
+            await_arrival(awaited, queue, topology);
+            queue.postpone();
+        }
+        Vec::new()
+    });
+}

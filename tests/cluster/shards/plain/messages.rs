@@ -1,0 +1,65 @@
+//! Messages on a whole database take the same path as its writes.
+
+use support::shards::slot_of;
+
+use super::{check, client, next, run, start};
+
+#[test]
+fn messages_keep_their_order_and_are_pipelined_with_writes() {
+    let shards = start(3, 1, "");
+    let [mut subscriber, mut near, mut far] = [0, 0, 1].map(|shard| client(&shards, shard));
+    check(&mut subscriber, "SUBSCRIBE news", "[subscribe news 1]");
+    check(&mut near, "SELECT 2; PUBLISH news 0; PUBLISH news 1", "OK 1 1");
+    check(&mut far, "SELECT 2", "OK");
+    let ways = [
+        "MULTI; SET k v; PUBLISH news #; EXEC",
+        "PUBLISH news #",
+        "EVAL redis.call('PUBLISH','news',#) 0",
+        "MULTI; PUBLISH news #; EXEC",
+    ];
+    for number in 2..50 {
+        let it = if number % 3 == 0 { &mut far } else { &mut near };
+        run(it, &ways[number % 4].replace('#', &number.to_string()));
+    }
+    let entries = || shards.shards[2].nodes[0].number::<u64>("raft_commit_index");
+    let before = entries();
+    let pairs = (50..250).map(|number| format!("SET k v; PUBLISH news {number}"));
+    run(&mut far, &Vec::from_iter(pairs).join("; "));
+    assert!(entries() - before < 100);
+    (0..250).for_each(|it| assert_eq!(next(&mut subscriber), format!("[message news {it}]")));
+}
+
+#[test]
+fn messages_keep_their_order_while_their_database_moves() {
+    let shards = start(3, 1, "");
+    let [mut subscriber, mut publisher] = [0, 1].map(|shard| client(&shards, shard));
+    let mut direct = shards.direct(shards.ports(0)[0]);
+    direct.call("SELECT 2");
+    let slot: u16 = direct.call("GET k").text().split(' ').nth(1).unwrap().parse().unwrap();
+    let key = (0..).map(|it: u32| it.to_string()).find(|key| slot_of(key) == slot).unwrap();
+    subscriber.call("SUBSCRIBE news");
+    publisher.call("SELECT 2");
+    let mut count = 0;
+    std::thread::scope(|scope| {
+        let mover = scope.spawn(|| shards.migrate(&key, 2, 0));
+        while !mover.is_finished() {
+            publisher.call(&format!("PUBLISH news {count}"));
+            count += 1;
+        }
+    });
+    (0..count).for_each(|it| assert_eq!(next(&mut subscriber), format!("[message news {it}]")));
+}
+
+#[test]
+fn a_message_of_another_shard_precedes_a_later_unsubscribe() {
+    let mut shards = start(3, 1, "--no-leader-timeout 2000");
+    let (subscriber, publisher) = (&mut client(&shards, 0), &mut client(&shards, 1));
+    for database in [0, 2].repeat(10) {
+        check(subscriber, "SUBSCRIBE news", "[subscribe news 1]");
+        run(publisher, &format!("SELECT {database}; PUBLISH news last"));
+        check(subscriber, "UNSUBSCRIBE", "[message news last]");
+        assert_eq!(next(subscriber), "[unsubscribe news 0]");
+    }
+    shards.kill_shard(2);
+    check(subscriber, "SUBSCRIBE news; UNSUBSCRIBE", "[subscribe news 1] [unsubscribe news 0]");
+}
