@@ -57,6 +57,7 @@ pub(super) async fn copy(local: &Local, mut source: ShardLink) -> Result<(), Lin
 pub(super) struct Repairer {
     local: Local,
     name: String,
+    link: ShardLink,
     cluster: ClusterId,
     /// The other shard's revision at the last look, and this shard's just before that.
     theirs: Revision,
@@ -66,36 +67,36 @@ pub(super) struct Repairer {
 impl Repairer {
     pub fn new(local: Local, name: &str, cluster: ClusterId) -> Self {
         let (theirs, ours) = Default::default();
-        Self { local, name: name.to_owned(), cluster, theirs, ours }
+        let link = local.link(Target::Shard(name.to_owned())).with_timeout(REPAIR_TIMEOUT);
+        Self { local, name: name.to_owned(), link, cluster, theirs, ours }
     }
 
-    /// Repairs a shard that still lacks a revision of the last step. Until then, the change itself is
-    /// probably in flight.
+    /// Repairs a shard that still lacks a revision of the last step. Until then, the change itself
+    /// is probably in flight.
     pub async fn step(&mut self) -> Result<(), LinkError> {
         let (ours, shard) = (self.local.shared.bus.revision(), self.local.shard()?);
         if ours <= self.theirs || shard.has_left() {
             return Ok(());
         }
         let due = std::mem::replace(&mut self.ours, ours);
-        let mut link = self.local.link(Target::Shard(self.name.clone()));
+        let link = &mut self.link;
         // This fails at an address that another cluster has taken over.
         link.call(&[b"RAFT.SHARD", b"DIGEST", hex(self.cluster).as_bytes()]).await?;
         let Some(standing) = link.standing().await? else { return Ok(()) };
         self.theirs = standing.revision;
         if self.theirs < due {
-            link.set_timeout(REPAIR_TIMEOUT);
-            self.repair(&mut link).await?;
+            self.repair().await?;
         }
         Ok(())
     }
 
-    async fn repair(&self, link: &mut ShardLink) -> Result<(), LinkError> {
-        let (name, mut own) = (&self.name, self.local.own());
+    async fn repair(&mut self) -> Result<(), LinkError> {
+        let (name, mut own) = (self.name.clone(), self.local.own());
         let content = export(&mut own).await;
         if own.standing().await?.is_none_or(|it| it.revision != self.ours) {
             return Ok(());
         }
-        let outcome = async { self.send(link, content?).await }.await;
+        let outcome = async { self.send(content?).await }.await;
         let Some(error) = lasting_refusal(outcome, &["ERR", "OOM"])? else {
             log::info!("sent shard '{name}' the users, functions or settings that it had missed");
             return Ok(());
@@ -105,10 +106,10 @@ impl Repairer {
              catch up ({error}); repeat the change"
         );
         // Otherwise no further change could start, not even one that removes the cause.
-        self.send(link, Vec::new()).await
+        self.send(Vec::new()).await
     }
 
-    async fn send(&self, link: &mut ShardLink, content: Vec<u8>) -> Result<(), LinkError> {
+    async fn send(&mut self, content: Vec<u8>) -> Result<(), LinkError> {
         let mut arguments =
             vec![hex(self.cluster).into_bytes(), shard::encode(&self.ours), content];
         for login in self.local.settings.learned_credentials().iter().rev() {
@@ -116,6 +117,6 @@ impl Repairer {
         }
         let mut argv: Vec<&[u8]> = vec![b"RAFT.SHARD", b"REPAIR"];
         argv.extend(arguments.iter().map(Vec::as_slice));
-        link.call(&argv).await.map(drop)
+        self.link.call(&argv).await.map(drop)
     }
 }

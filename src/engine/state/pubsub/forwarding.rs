@@ -83,8 +83,8 @@ impl Forwarding {
         std::mem::take(&mut self.outgoing)
     }
 
-    /// Notes that another shard will send no more messages up to `index`. Returns whether any may be
-    /// missing. At the first contact, that is so only if the sender `has_dropped` some.
+    /// Notes that another shard will send no more messages up to `index`. Returns whether any may
+    /// be missing. At the first contact, that is so only if the sender `has_dropped` some.
     pub(in crate::engine) fn skip(
         &mut self,
         shard: &str,

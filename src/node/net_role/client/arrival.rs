@@ -28,6 +28,8 @@ pub(crate) enum Redirected {
 /// there, so unlike an [`Arrival`], this can last for as long as it keeps sending.
 #[derive(Default)]
 pub(crate) struct Diversion {
+    /// Where it was sent last. A node that has just loaded may not know its leader for a moment.
+    pub leader: String,
     last_ms: Millis,
     has_write: bool,
 }

@@ -8,12 +8,15 @@
 //! - **Shard channels.** Their subscribers are unsubscribed when the slot has moved away.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use crate::engine::base::error::CommandError;
 use crate::engine::base::reply::Reply;
 use crate::engine::base::slot::{Layout, key_slot};
 use crate::engine::command::{CommandId, Handler, SessionCommand, resolve, spec};
-use crate::engine::state::sharding::routing::{Route, cross_slot, redirection, route, route_in};
+use crate::engine::state::sharding::routing::{
+    self, Route, cross_slot, redirection, route, route_in,
+};
 use crate::error_code::ErrorCode;
 use crate::level::Feature;
 use crate::net::ring::Ring;
@@ -82,8 +85,8 @@ impl Sharding {
         self.has_left && client.closing == Closing::No
     }
 
-    /// Refuses what needs the users or messages of a cluster that this shard has left. Operators can
-    /// still inspect and stop the node, and cluster clients get their redirects.
+    /// Refuses what needs the users or messages of a cluster that this shard has left. Operators
+    /// can still inspect and stop the node, and cluster clients get their redirects.
     pub fn check_member(
         &self,
         client: &Client,
@@ -149,13 +152,17 @@ impl Sharding {
             return None;
         }
         let session = &client.session;
-        let moved =
-            redirects::to_leader(self.route_of(session.next_database(), id, argv), session, env)?;
+        let Route::Slot(slot) = self.route_of(session.next_database(), id, argv) else {
+            return None;
+        };
+        let leader = redirects::leader_for(session, env)?;
+        let moved = routing::moved(slot, &leader);
         let mut diversion = match client.redirected.take().map(|it| *it) {
             Some(Redirected::ToLeader(diversion)) => diversion,
             _ => Diversion::default(),
         };
         diversion.extend(spec.changes(argv), env.now.monotonic_ms);
+        diversion.leader = leader;
         client.redirected = Some(Box::new(Redirected::ToLeader(diversion)));
         Some(moved)
     }
@@ -186,13 +193,19 @@ impl Sharding {
             Some(Redirected::ToLeader(it)) if !it.has_ended(session.active_at_ms) => it,
             _ => return self.follow_arrival(ring, client, request).map(Refusal::Isolated),
         };
-        let route = self.route_of(session.next_database(), id, argv);
-        if !matches!(route, Route::Slot(_)) || !diversion.covers(spec.changes(argv)) {
+        let Route::Slot(slot) = self.route_of(session.next_database(), id, argv) else {
+            return None;
+        };
+        if !diversion.covers(spec.changes(argv)) {
             return None;
         }
         diversion.extend(spec.changes(argv), env.now.monotonic_ms);
-        let moved = redirects::to_leader(route, session, env);
-        Some(moved.map_or(Refusal::Final(OVERTAKING), Refusal::Isolated))
+        match redirects::leader_for(session, env) {
+            Some(leader) => diversion.leader = leader,
+            None if env.shared.raft.leads.load(Relaxed) => return Some(Refusal::Final(OVERTAKING)),
+            None => {}
+        }
+        Some(Refusal::Isolated(routing::moved(slot, &diversion.leader)))
     }
 
     /// Begins, applies or ends the client's [`Arrival`].

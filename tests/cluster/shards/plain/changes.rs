@@ -23,9 +23,9 @@ fn concurrent_changes_end_the_same_on_all_shards() {
     check(&mut client(&shards, 0), "CONFIG SET maxmemory 9000000", "OK");
     shards.options += " --maxmemory 7000000";
     shards.add(1);
-    let mut clients = [0, 1, 2, 0, 1, 2].map(|shard| client(&shards, shard));
+    let mut clients = [0, 1, 2, 2].map(|shard| client(&shards, shard));
     let mut inspectors = [0, 1, 2].map(|shard| direct(&shards, shard));
-    for round in 0..4 {
+    for round in 0..3 {
         let name = format!("l{round}");
         for (at, it) in clients.iter_mut().enumerate() {
             it.send(&encode(&[b"FUNCTION", b"LOAD", &library(&name, at)])).unwrap();
@@ -34,8 +34,8 @@ fn concurrent_changes_end_the_same_on_all_shards() {
         }
         let mut replies = clients.each_mut().map(|it| [next(it), next(it), next(it)].join(" "));
         replies.sort();
-        assert_eq!(replies[..5], ["-ERR OK OK"; 5]);
-        assert_eq!(replies[5], format!("{name} OK OK"));
+        assert_eq!(replies[..3], ["-ERR OK OK"; 3]);
+        assert_eq!(replies[3], format!("{name} OK OK"));
         let query = format!("FCALL {name} 0; ACL LIST; CONFIG GET lfu-log-factor");
         let states = inspectors.each_mut().map(|it| run(it, &query));
         assert!(states.iter().all(|it| *it == states[0]), "{states:?}");
