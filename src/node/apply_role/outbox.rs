@@ -93,13 +93,14 @@ impl Outbox {
         }
     }
 
-    /// Publishes the cluster-wide settings and the backup history if they have changed.
+    /// Publishes changes to the cluster-wide settings, the backup history and the shard's revision.
     #[cold]
     pub fn publish_settings(&self, engine: &mut Engine) {
         let level = engine.level();
         if let Some(settings) = engine.take_settings_change() {
             self.shared.apply.has_cluster_settings.store(settings.is_founded(), Release);
             self.settings.adopt(settings, level);
+            self.shared.bus.set_revision(engine.sharding.revision);
         }
         if engine.take_history_change() {
             self.shared.backups.lock().history = engine.history;
@@ -120,7 +121,6 @@ impl Outbox {
     pub fn publish_shard(&self, engine: &mut Engine) {
         if engine.take_shard_change() {
             self.shared.bus.functions.store(engine.scripts.libraries.digest(), Relaxed);
-            self.shared.bus.set_revision(engine.sharding.revision);
             let shard = engine.sharding.shard().cloned();
             engine.subscribers.forwarding.covers_all =
                 shard.as_ref().is_some_and(|it| it.layout().is_plain() && it.view().knows_others());

@@ -113,7 +113,7 @@ fn a_node_whose_credentials_are_rejected_names_the_cause_and_the_fix() {
     let (_permit, member) = (permit::light(), free_ports(2));
     let (secret, open) = (format!("--cluster-secret {PRESENT}"), member + 1);
     let _member = start_node(member, &format!("--init-now {secret} --requirepass word"));
-    let _open = start_node(open, "--init-now");
+    let _open = start_node(open, "--init-now --requirepass word");
     let (other, same) = (format!("--cluster-secret {PREVIOUS}"), "the same cluster-secret");
     let optional = format!("--masterauth word {other} --cluster-auth optional");
     let cases = [
@@ -121,8 +121,8 @@ fn a_node_whose_credentials_are_rejected_names_the_cause_and_the_fix() {
         (member, "--masterauth word".into(), "requires peer authentication", "cluster-secret, or"),
         (member, optional, "rejected this node's cluster-secret", "the same one"),
         (open, secret.clone(), "may lack TLS or a cluster-secret", same),
-        (member, secret.clone(), "requires a password", "the cluster's requirepass"),
-        (member, format!("{secret} --masterauth x"), "rejected this node's password", "masterauth"),
+        (open, String::new(), "requires a password", "the cluster's requirepass"),
+        (open, "--masterauth x".into(), "rejected this node's password", "masterauth"),
     ];
     for (target, options, cause, fix) in cases {
         let first = free_ports(2);
@@ -143,6 +143,10 @@ fn a_node_whose_credentials_are_rejected_names_the_cause_and_the_fix() {
             }
         }
     }
+    // The secret alone is enough.
+    let port = free_ports(1);
+    let joiner = start_node(port, &format!("--join 127.0.0.1:{member} {secret}"));
+    expect_logged(|| joiner.complaints(), "state is now up");
 }
 
 #[test]

@@ -216,7 +216,8 @@ fn admit(context: &Context<'_>, command: &Command<'_>) -> Result {
 
 fn set_revision(context: &mut Context<'_>, revision: Revision) {
     context.replicated.sharding.revision = revision;
-    context.local.changed.shard = true;
+    // The node reads it with the settings. News about the shard would start a round of gossip.
+    context.local.changed.settings = true;
 }
 
 /// RAFT.SHARD REPAIR cluster revision content [user rule]...: advances to a higher revision, and
