@@ -146,7 +146,7 @@ fn a_node_whose_credentials_are_rejected_names_the_cause_and_the_fix() {
     // The secret alone is enough.
     let port = free_ports(1);
     let joiner = start_node(port, &format!("--join 127.0.0.1:{member} {secret}"));
-    expect_logged(|| joiner.complaints(), "state is now up");
+    Node::new(port, joiner).wait_for_log("state is now up");
 }
 
 #[test]
