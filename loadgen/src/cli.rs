@@ -48,9 +48,7 @@ const CLIENTS_DEFAULT: usize = 50;
 const CLIENTS_MAX: usize = 1_000_000;
 
 /// Unsupported redis-benchmark options, each with a hint on what to use instead.
-const LACKING: [(&str, &str); 5] = [
-    ("-l", "use --duration to run a test for longer"),
-    ("-u", "URIs are not supported; use -h and -p, with --user, -a and --dbnum as needed"),
+const LACKING: [(&str, &str); 3] = [
     ("-s", "Unix sockets are not supported; connect over TCP with -h and -p"),
     ("-I", "use --rate 1 with --duration to keep connections open and almost idle"),
     ("--precision", "latencies are always printed to the microsecond"),
@@ -74,6 +72,10 @@ Examples:
       send one SET for every ten GETs
   mayfly-loadgen -r 10000 -n 10000 lpush mylist __rand_int__
       run a custom command
+  mayfly-loadgen -p 5001 -r 100k -d 1kb --data random set k:__rand_int__ __data__ ex __int_60_900__
+      write values that all differ, with TTLs from 60 to 900 seconds
+  mayfly-loadgen -p 5001 --replay traffic.txt --speed 2
+      replay the output of 'redis-cli monitor' at twice its pace
   mayfly-loadgen -p 5001 --preset ycsb-f --fill --duration 30s
       run a built-in workload, writing its keys first
   mayfly-loadgen --preset session-store --print-workload >mine.toml
@@ -129,7 +131,7 @@ pub struct BenchOptions {
     #[arg(short, long, value_parser = parse_count::<usize>)]
     pub clients: Option<usize>,
     /// Number of requests per test, e.g. 5000, 20k, 1.5M [default: 100000, or no limit with
-    /// --duration or --trace]
+    /// --duration, --trace or --replay]
     #[arg(short = 'n', long, value_parser = parse_count::<u64>)]
     pub requests: Option<u64>,
     /// Value size in bytes: a size such as 100 or 4kb, a range such as 10-1kb, or
@@ -271,7 +273,8 @@ pub struct BenchOptions {
     /// Print this help
     #[arg(long, action = clap::ArgAction::Help)]
     pub help: Option<bool>,
-    /// Run this command instead of the built-in tests; __rand_int__ and __data__ are substituted
+    /// Run this command instead of the built-in tests; __rand_int__, __data__ and __int_MIN_MAX__
+    /// are substituted
     #[arg(trailing_var_arg = true)]
     pub command: Vec<String>,
 }

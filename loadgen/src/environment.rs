@@ -113,8 +113,9 @@ impl Environment {
         if busiest > BUSY_SHARE_MAX {
             warnings.push(format!(
                 "the generator is the bottleneck: a worker thread was busy {:.0} % of the time, \
-                 which inflates latencies; increase --threads",
-                busiest * 100.0
+                 which inflates latencies; {}",
+                busiest * 100.0,
+                if load.replay().is_some() { "lower --speed" } else { "increase --threads" }
             ));
         }
         let delayed =
@@ -185,7 +186,9 @@ fn command(arguments: impl Iterator<Item = String>) -> String {
             _ if is_password => Some("***".to_owned()),
             _ if word.starts_with("--pass=") => Some("--pass=***".to_owned()),
             _ if word.starts_with("-a") && word.len() > 2 => Some("-a***".to_owned()),
-            _ => None,
+            _ => word.split_once("://").and_then(|(scheme, rest)| {
+                Some(format!("{scheme}://***@{}", rest.rsplit_once('@')?.1))
+            }),
         };
         is_password = !is_password && ["-a", "--pass"].contains(&word.as_str());
         words.push(hidden.unwrap_or(word));

@@ -16,6 +16,7 @@
 //! - [`routing`]: the slot map of `--cluster`, and the keys of a request.
 //! - [`run`]: manages a run's threads, events and interrupts. [`collect`] aggregates the results.
 //! - [`cache`]: the look-aside cache workload, with its patterns ([`zipf`]) and traces.
+//! - `replay`: sends the commands that MONITOR has recorded, with an event loop of its own.
 //! - [`verify`]: detects lost writes, duplicated writes and stale reads.
 //! - [`history`]: records requests and replies for a linearizability checker.
 //! - [`subscribers`]: counts the messages that subscribers get, and measures their latency.
@@ -26,6 +27,7 @@
 //!   side. [`terminal`]: printing that survives a closed pipe.
 //! - [`tls`]: the transport, TCP or TLS.
 //! - [`sweep`]: several rates in one run.
+//! - `program`: [`main()`], and the options that [`cli`] lacks, such as `url` and `content`.
 //! - [`cli`], [`suite`], [`workloads`], [`values`], [`load`], [`mod@bench`]: turn the command line
 //!   into a load. [`failover`] does the same for a cluster that it starts ([`cluster`]).
 //!
@@ -37,7 +39,7 @@
 //! - Latency is recorded only for successes. Errors are counted by code, and include requests whose
 //!   connection was lost. Unsent and unanswered requests are counted separately.
 //! - Queues are bounded: at most connections times pipeline depth requests are in flight, and the
-//!   backlog is counted, not stored.
+//!   backlog is counted, not stored. A replay stores a limited part of it.
 
 pub mod bench;
 pub mod cache;
@@ -46,13 +48,17 @@ pub mod client;
 pub mod cluster;
 pub mod collect;
 pub mod compare;
+mod content;
 pub mod environment;
 pub mod failover;
 pub mod history;
 pub mod keys;
+mod lines;
 pub mod load;
 pub mod outage;
+mod program;
 pub mod record;
+mod replay;
 pub mod reply;
 pub mod report;
 pub mod routing;
@@ -66,8 +72,11 @@ pub mod template;
 pub mod terminal;
 pub mod tls;
 mod units;
+mod url;
 pub mod values;
 pub mod verify;
 pub mod worker;
 pub mod workloads;
 pub mod zipf;
+
+pub use self::program::{command, main};

@@ -1,5 +1,6 @@
 //! Describes a run: its servers, workload, request count and rate.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -8,8 +9,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use mayfly::net::ring::Io;
 
 use crate::cache::Cache;
+use crate::content::Content;
 use crate::keys::{Distribution, Picker};
 use crate::record::Model;
+use crate::replay::Replay;
 use crate::routing::{RoutingError, Topology};
 use crate::schedule::Arrival;
 use crate::subscribers::Subscription;
@@ -142,6 +145,8 @@ pub struct Workload {
     /// Empty unless results are reported for each operation.
     names: Vec<String>,
     wait: Option<Wait>,
+    /// Takes the place of the operations. [`Work`] is released, and cannot have a variant for it.
+    replay: Option<Arc<Replay>>,
 }
 
 /// The WAIT that ends each pipeline.
@@ -197,6 +202,14 @@ impl Workload {
             let variants = &operation.variants;
             operation.weight > 0 && !variants.is_empty() && variants.iter().all(|v| !v.is_empty())
         }));
+        Self::of_any(operations)
+    }
+
+    pub(crate) fn of_replay(replay: Arc<Replay>) -> Self {
+        Self { replay: Some(replay), ..Self::of_any(Vec::new()) }
+    }
+
+    fn of_any(operations: Vec<Operation>) -> Self {
         let mut sum = 0;
         let sums = operations.iter().map(|operation| {
             sum += operation.weight;
@@ -213,6 +226,7 @@ impl Workload {
             subscription: None,
             names: Vec::new(),
             wait: None,
+            replay: None,
         }
     }
 
@@ -266,6 +280,17 @@ impl Workload {
     /// Applies [`Template::group_keys`] to all commands, so that they agree on the keys' names.
     pub fn group_keys(&mut self) {
         self.templates().for_each(Template::group_keys);
+    }
+
+    /// Applies [`Template::vary`] to all commands. Returns the unknown placeholders.
+    pub(crate) fn vary(&mut self, content: Content) -> BTreeSet<String> {
+        let mut unknown = BTreeSet::new();
+        self.templates().for_each(|template| template.vary(content, &mut unknown));
+        unknown
+    }
+
+    pub(crate) fn has_padded_argument(&self) -> bool {
+        self.operations.iter().flat_map(|it| &it.variants[0]).any(Template::has_padded_argument)
     }
 
     fn templates(&mut self) -> impl Iterator<Item = &mut Template> {
@@ -353,6 +378,9 @@ impl Workload {
 impl Load {
     /// The operations that are reported separately.
     pub fn operation_names(&self) -> &[String] {
+        if let Some(summary) = self.replay().and_then(Replay::summary) {
+            return &summary.commands;
+        }
         match &self.work {
             Work::Mix(workload) => &workload.names,
             Work::Cache(_) | Work::Counters { .. } | Work::Registers { .. } => &[],
@@ -370,8 +398,13 @@ impl Load {
         if let Work::Cache(cache) = &self.work { Some(cache) } else { None }
     }
 
+    pub(crate) fn replay(&self) -> Option<&Replay> {
+        if let Work::Mix(workload) = &self.work { workload.replay.as_deref() } else { None }
+    }
+
     pub fn model(&self) -> Model {
         match self.pace {
+            _ if self.replay().is_some_and(|replay| replay.speed.is_some()) => Model::Open,
             Pace::AnswerDriven => Model::Closed,
             Pace::Rate { .. } => Model::Open,
         }

@@ -268,7 +268,7 @@ impl Recorder {
         self.spare.push(latencies);
     }
 
-    fn measures(&self, now_ns: u64) -> bool {
+    pub(crate) fn measures(&self, now_ns: u64) -> bool {
         now_ns >= self.start_ns
     }
 
@@ -288,6 +288,14 @@ impl Recorder {
         record(&mut latencies.response, now_ns - due_ns, count);
         if let Some(service) = &mut latencies.service {
             record(service, now_ns - sent_ns, count);
+        }
+    }
+
+    /// Records a success without its latency.
+    pub(crate) fn on_untimed_ok(&mut self, now_ns: u64) {
+        if let Some(at) = now_ns.checked_sub(self.start_ns) {
+            self.current.ok += 1;
+            self.current.successes_ns.get_or_insert((at, at)).1 = at;
         }
     }
 
@@ -354,7 +362,7 @@ impl Recorder {
 }
 
 #[inline]
-fn record(histogram: &mut Histogram<u64>, latency_ns: u64, count: u64) {
+pub(crate) fn record(histogram: &mut Histogram<u64>, latency_ns: u64, count: u64) {
     let us = ((latency_ns + 500) / 1000).clamp(1, LATENCY_US_MAX);
     histogram.saturating_record_n(us, count);
 }

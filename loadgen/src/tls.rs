@@ -9,28 +9,29 @@ use mayfly::client::{Client, ClientError};
 use mayfly::tls::{ClientOptions, Dialler, Session, Stream, TlsError};
 
 #[derive(Clone, Debug, Default, clap::Args)]
+#[command(group = clap::ArgGroup::new("secure").multiple(true))]
 pub struct TlsOptions {
     /// Connect over TLS
-    #[arg(long)]
+    #[arg(long, group = "secure")]
     pub tls: bool,
     /// CA certificate to verify the server with [default: the system's CAs, also checking the -h
     /// host name]
-    #[arg(long, value_name = "FILE", requires = "tls")]
+    #[arg(long, value_name = "FILE", requires = "secure")]
     pub cacert: Option<PathBuf>,
     /// Directory of CA certificates to verify the server with
-    #[arg(long, value_name = "DIR", requires = "tls")]
+    #[arg(long, value_name = "DIR", requires = "secure")]
     pub cacertdir: Option<PathBuf>,
     /// Client certificate to authenticate with
-    #[arg(long, value_name = "FILE", requires_all = ["tls", "key"])]
+    #[arg(long, value_name = "FILE", requires_all = ["secure", "key"])]
     pub cert: Option<PathBuf>,
     /// Private key for --cert
-    #[arg(long, value_name = "FILE", requires_all = ["tls", "cert"])]
+    #[arg(long, value_name = "FILE", requires_all = ["secure", "cert"])]
     pub key: Option<PathBuf>,
     /// Send this server name (SNI), and require the server's certificate to match it
-    #[arg(long, value_name = "HOST", requires = "tls")]
+    #[arg(long, value_name = "HOST", requires = "secure")]
     pub sni: Option<String>,
     /// Skip verification of the server's certificate
-    #[arg(long, requires = "tls")]
+    #[arg(long, requires = "secure")]
     pub insecure: bool,
 }
 

@@ -28,6 +28,11 @@ pub(crate) fn parse_size(text: &str) -> Option<usize> {
     parse(text, &SIZE_UNITS)?.try_into().ok()
 }
 
+pub(crate) fn parse_hex(digits: [u8; 2]) -> Option<u8> {
+    let [high, low] = digits.map(|digit| char::from(digit).to_digit(16));
+    Some((high? * 16 + low?) as u8)
+}
+
 /// `None` unless the result is a whole number. Floating point would round large ones.
 fn parse(text: &str, units: &[(&str, u64)]) -> Option<u128> {
     let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));

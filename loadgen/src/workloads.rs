@@ -8,6 +8,7 @@ use serde::Deserialize;
 use toml::Spanned;
 
 use crate::cli::{OptionError, parse_rate};
+use crate::content::Content;
 use crate::keys::Distribution;
 use crate::load::{Next, Operation, Workload};
 use crate::subscribers::{SUBSCRIBERS_MAX, Subscription};
@@ -68,6 +69,7 @@ pub struct WorkloadFile {
     pub rate: Option<Rate>,
     pub keys: Option<FileKeys>,
     pub values: Option<FileValues>,
+    pub(crate) data: Option<Content>,
     subscribers: Option<Spanned<FileSubscribers>>,
     operations: Vec<Spanned<FileOperation>>,
 }

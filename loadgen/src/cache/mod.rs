@@ -9,7 +9,7 @@ pub mod trace;
 
 use std::io::Write;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Poll;
 use std::time::Duration;
@@ -17,6 +17,7 @@ use std::time::Duration;
 use self::pattern::{Pattern, Sequence};
 use self::trace::{Columns, Trace, TraceError};
 use crate::cli::{BenchOptions, parse_time};
+use crate::content::Content;
 use crate::units::parse_count;
 use crate::values::ValueSizes;
 use crate::{keys, suite, template};
@@ -31,7 +32,7 @@ const PREFIX_DEFAULT: &str = "cache:";
 const FILLER_BYTES: usize = 64 * 1024;
 
 /// Options that select another workload.
-const OTHER_WORKLOADS: [&str; 13] = [
+pub(crate) const OTHER_WORKLOADS: [&str; 13] = [
     "tests",
     "stdin",
     "command",
@@ -132,11 +133,21 @@ pub struct Cache {
     sizes: Vec<usize>,
     ttl_ms: Option<String>,
     filler: Vec<u8>,
+    content: Content,
+    /// The seed of the next value.
+    seed: AtomicU64,
 }
 
 impl Cache {
     /// The workload that the options select, if any. Reads the first lines of a trace.
     pub fn open(options: &BenchOptions) -> Result<Option<Arc<Self>>, TraceError> {
+        Self::open_with(options, Content::Same)
+    }
+
+    pub(crate) fn open_with(
+        options: &BenchOptions,
+        content: Content,
+    ) -> Result<Option<Arc<Self>>, TraceError> {
         let own = &options.cache;
         let (title, layout, source) = if let Some(path) = &own.trace {
             let trace = Trace::open(path, own.trace_columns.as_ref())?;
@@ -157,6 +168,8 @@ impl Cache {
             sizes: options.data_bytes().all(),
             ttl_ms: own.ttl.map(|ttl| ttl.as_millis().to_string()),
             filler: suite::data(FILLER_BYTES),
+            content,
+            seed: AtomicU64::new(options.seed << 32),
         })))
     }
 
@@ -209,6 +222,11 @@ impl Cache {
         let _infallible = write!(out, "${bytes}\r\n");
         for start in (0..bytes).step_by(FILLER_BYTES) {
             out.extend_from_slice(&self.filler[..FILLER_BYTES.min(bytes - start)]);
+        }
+        if self.content != Content::Same {
+            let seed = keys::fnv1a(&self.seed.fetch_add(1, Ordering::Relaxed).to_le_bytes());
+            let start = out.len() - bytes;
+            self.content.overwrite(&mut out[start..], seed);
         }
         out.extend_from_slice(b"\r\n");
         if let Some(ttl_ms) = &self.ttl_ms {

@@ -3,7 +3,7 @@
 use hdrhistogram::Histogram;
 use serde_json::{Value, json};
 
-use super::{Outcome, Run, ms};
+use super::{Outcome, Run, ms, replay};
 use crate::cache::Lookups;
 use crate::collect::Bucket;
 use crate::load::Pace;
@@ -29,8 +29,11 @@ pub fn value(run: &Run<'_>) -> Value {
         .iter()
         .map(|(name, text)| json!({"name": name, "value": text}))
         .collect();
-    let tests: Vec<Value> =
-        run.outcomes.iter().map(|outcome| with_search(test(outcome), outcome)).collect();
+    let tests: Vec<Value> = run
+        .outcomes
+        .iter()
+        .map(|outcome| replay::add_to_json(with_search(test(outcome), outcome), outcome))
+        .collect();
     json!({ "environment": facts, "tests": tests })
 }
 

@@ -6,6 +6,7 @@ mod hit_rate;
 pub mod hlog;
 pub mod html;
 pub mod json;
+pub(crate) mod replay;
 pub mod text;
 
 use std::ops::Range;
@@ -65,7 +66,9 @@ impl Outcome {
 
     pub fn outages(&self) -> Vec<Outage> {
         let totals = &self.measured.totals;
-        outages(&totals.timeline, totals.bucket_ns, self.measured.elapsed_ns)
+        let mut gaps = outages(&totals.timeline, totals.bucket_ns, self.measured.elapsed_ns);
+        gaps.retain(|gap| self.load.replay().is_none() || replay::is_outage(gap, totals));
+        gaps
     }
 
     /// The indexes in [`Self::outages`] of `first` and of the outages soon after it.

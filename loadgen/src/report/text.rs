@@ -5,7 +5,7 @@ use std::fmt::{self, Display, Formatter, Write};
 use hdrhistogram::Histogram;
 
 use super::hit_rate::hit_rate;
-use super::{Outcome, json, ms};
+use super::{Outcome, json, ms, replay};
 use crate::cache::Lookups;
 use crate::collect::Interval;
 use crate::environment::Environment;
@@ -126,6 +126,7 @@ impl Display for Full<'_> {
         }
         summary(f, outcome)?;
         operations(f, outcome)?;
+        replay::notes(outcome).iter().try_for_each(|note| writeln!(f, "  {note}"))?;
         if let Some(found) = &outcome.deliveries {
             writeln!(f, "  {}", deliveries(found, outcome.measured.totals.ok))?;
         }
@@ -145,6 +146,11 @@ fn head(f: &mut Formatter<'_>, outcome: &Outcome) -> fmt::Result {
     let answered = measured.totals.ok + measured.totals.errors.total();
     writeln!(f, "====== {} ======", outcome.title)?;
     writeln!(f, "  {answered} requests completed in {:.2} seconds", measured.seconds())?;
+    if let Some(replay) = load.replay() {
+        let clients = replay.summary().map_or(0, |summary| summary.connections_max);
+        let speed = replay.speed.map_or("max".to_owned(), |speed| speed.to_string());
+        return writeln!(f, "  {clients} parallel clients\n  speed: {speed}\n");
+    }
     writeln!(f, "  {} parallel clients", load.clients)?;
     writeln!(f, "  {} bytes payload", load.payload)?;
     let keep_alive = u8::from(load.connections == Connections::Kept);

@@ -24,6 +24,7 @@ use crate::history::Entry;
 use crate::keys::Picker;
 use crate::load::{Connections, Load, Pace, Redirects, Work};
 use crate::record::{CODE_LOST, Latencies, OperationTotals, Recorder, Sample, Traffic, error_code};
+use crate::replay::player::Player;
 use crate::reply::{Kind, Reply, Scanner};
 use crate::schedule::{Backlog, Schedule};
 use crate::verify::Counter;
@@ -43,7 +44,7 @@ const RECONNECT_WAIT_NS: u64 = 20_000_000;
 const NEXT_SERVER_WAIT_NS: u64 = 1_000_000;
 
 /// Timeout for the drain at the end of a run, which sends the backlog and waits for replies.
-const DRAIN_NS: u64 = 5_000_000_000;
+pub(crate) const DRAIN_NS: u64 = 5_000_000_000;
 
 /// Delay before asking again for the lines of a trace that have not been read yet.
 const TRACE_WAIT_NS: u64 = 200_000;
@@ -83,11 +84,11 @@ impl Control {
         self.epoch()
     }
 
-    fn is_stopped(&self) -> bool {
+    pub(crate) fn is_stopped(&self) -> bool {
         self.stop.load(Ordering::Relaxed) >= 1
     }
 
-    fn is_abandoned(&self) -> bool {
+    pub(crate) fn is_abandoned(&self) -> bool {
         self.stop.load(Ordering::Relaxed) >= 2
     }
 }
@@ -144,6 +145,16 @@ pub struct Usage {
     pub delayed_ns: u64,
 }
 
+impl Usage {
+    /// `before` has a time, and what [`scheduled`] returned then.
+    pub(crate) fn since(before: Option<(u64, Option<(u64, u64)>)>, now: u64) -> Self {
+        let (Some((since, Some(from))), Some(to)) = (before, scheduled()) else {
+            return Self::default();
+        };
+        Self { wall_ns: now - since, cpu_ns: to.0 - from.0, delayed_ns: to.1 - from.1 }
+    }
+}
+
 /// A running thread, and the channel that returns histograms to it.
 pub struct Handle {
     pub thread: JoinHandle<()>,
@@ -169,14 +180,23 @@ pub fn start(
 }
 
 /// The channels between a thread and the collector of its reports.
-struct Report {
+pub(crate) struct Report {
     part: usize,
     messages: Sender<(usize, Message)>,
     spares: Receiver<Latencies>,
 }
 
 impl Report {
-    fn send(&self, message: Message) {
+    /// Sends the buckets that have ended, and takes back their histograms.
+    #[inline]
+    pub fn roll(&self, recorder: &mut Recorder, now: u64) {
+        recorder.roll(now, |sample| self.send(Message::Sample(sample)));
+        while let Ok(spare) = self.spares.try_recv() {
+            recorder.reuse(spare);
+        }
+    }
+
+    pub fn send(&self, message: Message) {
         // The receiver lives until all threads have ended.
         let _gone = self.messages.send((self.part, message));
     }
@@ -189,8 +209,11 @@ fn run(load: &Load, epoch: Instant, control: &Control, report: Report) {
         Ok(ring) => ring,
         Err(error) => return report.send(Message::Failed(error.to_string())),
     };
-    let worker = Worker::new(load, epoch, report.part);
-    let message = match worker.run(ring, control, &report) {
+    let finish = match load.replay() {
+        Some(replay) => Player::new(replay, load, control.arrive(1)).run(ring, control, &report),
+        None => Worker::new(load, epoch, report.part).run(ring, control, &report),
+    };
+    let message = match finish {
         Ok(finish) => Message::Finished(finish),
         Err(error) => Message::Failed(format!("socket I/O failed in a worker thread: {error}")),
     };
@@ -292,10 +315,7 @@ impl<'a> Worker<'a> {
         let mut before = None;
         loop {
             let now = self.now_ns();
-            self.recorder.roll(now, |sample| report.send(Message::Sample(sample)));
-            while let Ok(spare) = report.spares.try_recv() {
-                self.recorder.reuse(spare);
-            }
+            report.roll(&mut self.recorder, now);
             if before.is_none() && now >= self.measure_ns {
                 before = Some((now, scheduled()));
             }
@@ -390,6 +410,7 @@ impl<'a> Worker<'a> {
             unanswered_ns: age(oldest),
             stopped_ns: self.stopped_ns.map(|at| at.saturating_sub(self.measure_ns)),
             first_error: self.first_error.take(),
+            usage: Usage::since(before, now),
             ..Finish::default()
         };
         if let Some(backlog) = &mut self.backlog {
@@ -397,10 +418,6 @@ impl<'a> Worker<'a> {
             finish.unsent = backlog.waiting();
             finish.unsent_ns = age(backlog.oldest_ns());
             finish.due = backlog.arrived();
-        }
-        if let (Some((since, Some(from))), Some(to)) = (before, scheduled()) {
-            let [cpu_ns, delayed_ns] = [to.0 - from.0, to.1 - from.1];
-            finish.usage = Usage { wall_ns: now - since, cpu_ns, delayed_ns };
         }
         finish
     }
@@ -742,14 +759,14 @@ struct Heard {
 }
 
 /// Converts a server's reply to text for terminals and reports.
-fn text_of(head: &[u8]) -> String {
+pub(crate) fn text_of(head: &[u8]) -> String {
     String::from_utf8_lossy(head).replace(char::is_control, " ")
 }
 
 /// Nanoseconds that this thread has run, and has waited for a CPU
 /// (<https://docs.kernel.org/scheduler/sched-stats.html>). `None` if the kernel does not report
 /// them.
-fn scheduled() -> Option<(u64, u64)> {
+pub(crate) fn scheduled() -> Option<(u64, u64)> {
     let text = fs::read_to_string("/proc/thread-self/schedstat").ok()?;
     let mut numbers = text.split_whitespace().map(str::parse);
     Some((numbers.next()?.ok()?, numbers.next()?.ok()?))

@@ -5,9 +5,11 @@
 
 mod cache;
 mod formats;
+mod imitation;
 mod operations;
 mod program;
 mod redis;
+mod replay;
 mod routing;
 mod server;
 mod stall;

@@ -45,7 +45,7 @@ impl Folder {
 }
 
 /// A folder, a server, and the options that name the server.
-fn start(name: &str) -> (Folder, Redis, String) {
+pub fn start(name: &str) -> (Folder, Redis, String) {
     let redis = Redis::start("");
     let options = format!("-h {} -c 4", redis.address);
     (Folder::new(name), redis, options)
@@ -55,8 +55,15 @@ fn start(name: &str) -> (Folder, Redis, String) {
 fn mistakes_are_refused_before_any_load() {
     let (folder, redis, server) = start("mistakes");
     let cases = [
-        ("-l", 2, "--duration"),
-        (&format!("-u redis://{}", redis.address)[..], 2, "-h and -p"),
+        ("-I", 2, "--duration"),
+        ("-l --verify", 2, "--verify"),
+        ("--data compress:0.5", 2, "from 1 to 100"),
+        ("--speed 2", 2, "--replay"),
+        ("--replay m.txt --speed 0", 2, "a factor"),
+        ("--replay m.txt --rate 5", 2, "--rate"),
+        ("--replay m.txt --dbnum 1", 1, "recorded databases"),
+        ("--replay m.txt", 1, "m.txt: No such file"),
+        (&format!("-u redis://{}", redis.address)[..], 2, "--host"),
         ("--cluster", 1, "cluster support disabled"),
         ("--cluster --wait 1", 2, "--wait"),
         ("--durration 1s", 2, "--duration"),

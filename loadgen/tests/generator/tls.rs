@@ -39,6 +39,10 @@ fn every_kind_of_connection_speaks_tls() {
     }
     run("-t get -r 10 --fill --rate 1k --threads 2 -3 --dbnum 1");
     run("--preset lock");
+    std::fs::write(folder.0.join("m.txt"), "1.0 [1 a] \"PING\"\n".repeat(30)).unwrap();
+    run("--replay m.txt");
+    let url = format!("rediss://{}", redis.address);
+    folder.run(&format!("-u {url} --cacert own/ca.crt {IDENTITY} -c 1 -n 1 -t get"), 0);
     assert_eq!(run("--verify")["verified"]["untold"], 0);
     assert_eq!(run("--preset pubsub")["deliveries"]["received"], 300);
 }

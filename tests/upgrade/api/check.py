@@ -23,7 +23,9 @@ HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[2]
 LIBRARIES = {"mayfly": "src/lib.rs", "mayfly_loadgen": "loadgen/src/lib.rs"}
 CACHE = ROOT / f"target/released/api-{FORMAT}"
-DOCUMENTED = re.compile(r"mayfly::(main\b|(client|manual|numbers|raft(?!::slow))::)")
+DOCUMENTED = re.compile(
+    r"mayfly::(main\b|(client|manual|numbers|raft(?!::slow))::)|mayfly_loadgen::(main|command)\b"
+)
 
 # Only these releases may have entries in breaks.txt.
 BROKEN_RELEASES = {"31b838e", "a35579b", "f69f498", "5d02f99"}

@@ -8,7 +8,6 @@ use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, Command, CommandFactory, value_parser};
 use clap_complete::Shell;
 use clap_mangen::Man;
-use mayfly_loadgen::cli::BenchOptions;
 use mayfly_loadgen::compare::CompareOptions;
 use mayfly_loadgen::failover::FailoverOptions;
 
@@ -36,7 +35,7 @@ fn main() {
 fn loadgen() -> Command {
     // The parent uses -h for the host, which disables clap's help flag in its subcommands too.
     let help = Arg::new("help").short('h').long("help").action(ArgAction::Help).help("Print help");
-    BenchOptions::command()
+    mayfly_loadgen::command()
         .subcommand(FailoverOptions::command().name("failover").arg(&help))
         .subcommand(CompareOptions::command().name("compare").arg(&help))
 }

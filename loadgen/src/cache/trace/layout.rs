@@ -4,8 +4,8 @@ use std::fmt;
 use std::str::FromStr;
 
 use super::Problem;
-use super::lines::Line;
 use crate::cache::Access;
+use crate::lines::Line;
 use crate::values::VALUE_BYTES_MAX;
 
 /// In order of preference. A space stands for any run of spaces and tabs.

@@ -4,7 +4,6 @@
 //! when [`CHUNKS_MAX`] chunks are waiting, which bounds memory for a trace of any length.
 
 mod layout;
-mod lines;
 #[cfg(test)]
 mod tests;
 
@@ -17,9 +16,11 @@ use std::{thread, vec};
 
 use self::layout::Layout;
 pub use self::layout::{Column, Columns};
-use self::lines::{LINE_BYTES_MAX, Line, Lines};
 use super::Access;
+use crate::lines::{Line, LineError, Lines};
 use crate::values::VALUE_BYTES_MAX;
+
+const LINE_BYTES_MAX: usize = 64 * 1024;
 
 /// Lines from which the layout is detected. An error in them is reported before any load is sent.
 const SAMPLE_LINES: usize = 100;
@@ -41,15 +42,8 @@ pub struct TraceError {
 enum Problem {
     #[error("cannot read it: {0}")]
     Read(#[from] io::Error),
-    #[error(
-        "the file is compressed or a spreadsheet; pass text, e.g. {0} FILE | mayfly-loadgen \
-         --trace -"
-    )]
-    Compressed(&'static str),
-    #[error("found a NUL byte; convert the trace to UTF-8 text with one key per line")]
-    Binary,
-    #[error("the line is longer than {LINE_BYTES_MAX} bytes; expected one key per line")]
-    LongLine,
+    #[error(transparent)]
+    Line(#[from] LineError),
     #[error("it contains no keys")]
     Empty,
     #[error(
@@ -105,10 +99,11 @@ impl Trace {
         columns: Option<&Columns>,
     ) -> Result<Self, TraceError> {
         let error = |line, problem| TraceError { name: name.to_owned(), line, problem };
-        let mut lines = Lines::new(input).map_err(|problem| error(None, problem))?;
+        let mut lines =
+            Lines::new(input, LINE_BYTES_MAX).map_err(|it| error(None, Problem::Line(it)))?;
         let sample = std::iter::from_fn(|| lines.next_line().transpose()).take(SAMPLE_LINES);
         let sample: Result<Vec<Line>, _> = sample.collect();
-        let sample = sample.map_err(|problem| error(Some(lines.number), problem))?;
+        let sample = sample.map_err(|problem| error(Some(lines.number), problem.into()))?;
         let layout = Layout::detect(&sample, columns).map_err(|problem| error(None, problem))?;
         let mut first = Vec::new();
         for line in &sample {
@@ -150,7 +145,8 @@ impl Trace {
 fn read_ahead(name: String, mut lines: Lines, layout: &Layout, sender: &SyncSender<Chunk>) {
     let (mut chunk, mut bytes) = (Vec::new(), 0);
     let problem = loop {
-        match lines.next_line().and_then(|line| line.map(|line| layout.parse(&line)).transpose()) {
+        let line = lines.next_line().map_err(Problem::Line);
+        match line.and_then(|line| line.map(|line| layout.parse(&line)).transpose()) {
             Ok(Some(Some(access))) => {
                 bytes += size_of::<Access>() + access.key.len();
                 chunk.push(access);

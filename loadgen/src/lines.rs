@@ -1,10 +1,6 @@
-//! Splits a trace into lines, whatever its encoding and line endings.
+//! Splits a trace or a recording into lines, whatever its encoding and line endings.
 
 use std::io::{self, BufRead, BufReader, Cursor, Read};
-
-use super::Problem;
-
-pub const LINE_BYTES_MAX: usize = 64 * 1024;
 
 const UTF8_BOM: &[u8] = b"\xef\xbb\xbf";
 
@@ -17,6 +13,18 @@ const COMPRESSED: [(&[u8], &str); 5] = [
     (b"PK\x03\x04", "unzip -p"),
 ];
 
+#[derive(Debug, thiserror::Error)]
+pub enum LineError {
+    #[error("cannot read it: {0}")]
+    Read(#[from] io::Error),
+    #[error("the file is compressed or a spreadsheet; pipe in '{0} FILE', and pass - as the file")]
+    Compressed(&'static str),
+    #[error("found a NUL byte; convert the file to UTF-8 text")]
+    Binary,
+    #[error("the line is longer than {0} bytes")]
+    LongLine(usize),
+}
+
 /// A line that is not blank, a comment or a Markdown fence.
 pub struct Line {
     pub number: u64,
@@ -28,14 +36,15 @@ pub struct Lines {
     /// The number of the line that was read last.
     pub number: u64,
     is_after_cr: bool,
+    bytes_max: usize,
 }
 
 impl Lines {
-    pub fn new(mut input: impl Read + Send + 'static) -> Result<Self, Problem> {
+    pub fn new(mut input: impl Read + Send + 'static, bytes_max: usize) -> Result<Self, LineError> {
         let mut head = Vec::new();
         input.by_ref().take(4).read_to_end(&mut head)?;
         if let Some((_, command)) = COMPRESSED.iter().find(|(magic, _)| head.starts_with(magic)) {
-            return Err(Problem::Compressed(command));
+            return Err(LineError::Compressed(command));
         }
         let unit: Option<fn([u8; 2]) -> u16> = match head[..] {
             [0xff, 0xfe, ..] => Some(u16::from_le_bytes),
@@ -47,17 +56,17 @@ impl Lines {
             Some(unit) => Box::new(Utf16 { input: BufReader::new(input), unit }),
             None => Box::new(input),
         };
-        Ok(Self { input: BufReader::new(input), number: 0, is_after_cr: false })
+        Ok(Self { input: BufReader::new(input), number: 0, is_after_cr: false, bytes_max })
     }
 
-    pub fn next_line(&mut self) -> Result<Option<Line>, Problem> {
+    pub fn next_line(&mut self) -> Result<Option<Line>, LineError> {
         while let Some(mut text) = self.read_line()? {
             // Concatenated files have a byte order mark in the middle.
             if text.starts_with(UTF8_BOM) {
                 text.drain(..UTF8_BOM.len());
             }
             if text.contains(&0) {
-                return Err(Problem::Binary);
+                return Err(LineError::Binary);
             }
             let trimmed = text.trim_ascii();
             // Spreadsheets save an empty row as separators. 0x1a marks the end of a DOS file.
@@ -71,7 +80,7 @@ impl Lines {
     }
 
     /// Reads up to the next LF, CRLF or CR.
-    fn read_line(&mut self) -> Result<Option<Vec<u8>>, Problem> {
+    fn read_line(&mut self) -> Result<Option<Vec<u8>>, LineError> {
         self.number += 1;
         let mut text = Vec::new();
         loop {
@@ -87,8 +96,8 @@ impl Lines {
             }
             let end = memchr::memchr2(b'\n', b'\r', buffer);
             let len = end.unwrap_or(buffer.len());
-            if text.len() + len > LINE_BYTES_MAX {
-                return Err(Problem::LongLine);
+            if text.len() + len > self.bytes_max {
+                return Err(LineError::LongLine(self.bytes_max));
             }
             text.extend_from_slice(&buffer[..len]);
             self.is_after_cr = end.is_some_and(|end| buffer[end] == b'\r');

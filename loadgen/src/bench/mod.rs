@@ -1,36 +1,40 @@
 //! `mayfly-loadgen` without a subcommand: runs one test after another and reports each at its end.
 
+mod files;
+
 use std::collections::BTreeSet;
-use std::fs::{self, File};
-use std::io::{self, BufWriter, Read, Write};
+use std::io::{self, Read};
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use mayfly::tls::TlsError;
 
+pub(crate) use self::files::write_file;
+pub use self::files::{Log, check_files, write_files};
 use crate::cache::trace::TraceError;
 use crate::cache::{self, Cache};
-use crate::cli::{BenchOptions, Files, OptionError, ShellEvent};
+use crate::cli::{BenchOptions, OptionError, ShellEvent};
+use crate::content::Content;
 use crate::environment::Environment;
 use crate::history;
 use crate::keys::Distribution;
-use crate::load::{Connections, Greeting, Keys, Load, Pace, Redirects, Work};
+use crate::load::{Connections, Greeting, Keys, Load, Pace, Redirects, Work, Workload};
 use crate::outage::MarkKind;
-use crate::report::hlog::HistogramLog;
-use crate::report::html::{self, Head};
-use crate::report::{Outcome, Run, csv, hgrm, json, part_path, text};
+use crate::program::MoreOptions;
+use crate::replay::Replay;
+use crate::report::html::Head;
+use crate::report::{Outcome, Run, csv, json, replay, text};
 use crate::routing::{RoutingError, Topology};
-use crate::run::{self, Event, Marks, RunError};
+use crate::run::{self, Event, Marks, Measured, RunError};
 use crate::server::{self, Login, Server, ServerError};
 use crate::subscribers::{SubscribeError, Subscribers};
 use crate::suite::{self, Test, UnknownTest};
 use crate::sweep::{Objective, Rates, Search, Searched, Trial};
 use crate::template::Placeholders;
 pub use crate::terminal::print;
-use crate::terminal::{self, tell};
+use crate::terminal::tell;
 use crate::tls::Transport;
 use crate::verify;
 use crate::workloads::{self, MixError, Share, WorkloadFile};
@@ -78,6 +82,14 @@ enum Form {
 }
 
 pub fn run(options: &BenchOptions) -> Result<(), BenchError> {
+    run_with(options, &MoreOptions::default(), None)
+}
+
+pub(crate) fn run_with(
+    options: &BenchOptions,
+    more: &MoreOptions,
+    replay: Option<&Arc<Replay>>,
+) -> Result<(), BenchError> {
     if let Some(preset) = options.preset.filter(|_| options.print_workload) {
         print(preset.text.trim_end());
         return Ok(());
@@ -89,12 +101,19 @@ pub fn run(options: &BenchOptions) -> Result<(), BenchError> {
         true => Placeholders::Patched,
         false => Placeholders::Literal,
     };
-    let cache = Cache::open(options)?;
-    let mut tests = match &cache {
-        Some(cache) => vec![(cache.title.clone(), Work::Cache(Arc::clone(cache)))],
-        None => tests(options, file.as_ref(), keys)?,
+    let content = more.data.or(file.as_ref().and_then(|file| file.data)).unwrap_or_default();
+    let cache = Cache::open_with(options, content)?;
+    let mut tests = match (&cache, replay) {
+        (_, Some(it)) => vec![(it.title.clone(), Work::Mix(Workload::of_replay(Arc::clone(it))))],
+        (Some(cache), _) => vec![(cache.title.clone(), Work::Cache(Arc::clone(cache)))],
+        _ => tests(options, file.as_ref(), keys, content)?,
     };
     let key_names = confine_to_slots(options, &mut tests)?;
+    for (_, work) in &mut tests {
+        if let Work::Mix(workload) = work {
+            vary(workload, content);
+        }
+    }
     let servers = servers(options, &addresses)?;
     run::listen_for_interrupts()?;
     let environment = Environment::look(servers, options.io);
@@ -108,7 +127,7 @@ pub fn run(options: &BenchOptions) -> Result<(), BenchError> {
         print(csv::HEADER);
     }
     for names in key_names.into_iter().filter(|_| options.fill) {
-        if !fill(options, file.as_ref(), &addresses, names)? {
+        if !fill(options, file.as_ref(), &addresses, names, content)? {
             return Ok(());
         }
     }
@@ -119,13 +138,7 @@ pub fn run(options: &BenchOptions) -> Result<(), BenchError> {
     }
     let mut session =
         Session { options, addresses: &addresses, environment: &environment, form, log };
-    let mut outcomes = Vec::new();
-    for (title, work) in tests {
-        session.measure_test(&title, work, &mut outcomes)?;
-        if outcomes.last().is_some_and(|outcome| outcome.measured.was_interrupted) {
-            break;
-        }
-    }
+    let mut outcomes = session.measure_rounds(tests, more.loops)?;
     let log = session.log;
     if form == Form::Full {
         print(&text::environment(&environment));
@@ -141,6 +154,15 @@ pub fn run(options: &BenchOptions) -> Result<(), BenchError> {
     }
     write_files(&options.files, &Run { environment: &environment, outcomes: &outcomes }, &head)?;
     verdict(&outcomes, cache.as_deref())
+}
+
+fn vary(workload: &mut Workload, content: Content) {
+    for name in workload.vary(content) {
+        tell(&format!(
+            "WARNING: unknown placeholder {name} is sent literally; use __rand_int__, \
+             __int_MIN_MAX__ with MIN at most MAX, or __data__ as a whole argument"
+        ));
+    }
 }
 
 /// How the keys of a test are named.
@@ -228,14 +250,39 @@ struct Session<'a> {
 }
 
 impl Session<'_> {
+    /// Measures all tests once, or until interrupted. Returns the last complete round, if any.
+    fn measure_rounds(
+        &mut self,
+        mut tests: Vec<(String, Work)>,
+        loops: bool,
+    ) -> Result<Vec<Outcome>, BenchError> {
+        let (mut seed, mut complete) = (self.options.seed, None);
+        let interrupts = run::interrupts();
+        loop {
+            let mut outcomes = Vec::new();
+            // Templates can be large, so a single round does not copy them.
+            let round = if loops { tests.clone() } else { std::mem::take(&mut tests) };
+            for (title, work) in round {
+                let load = Load { seed, ..load(self.options, self.addresses, work) };
+                self.measure_test(&title, load, &mut outcomes)?;
+                if run::interrupts() > interrupts {
+                    return Ok(complete.unwrap_or(outcomes));
+                }
+            }
+            if !loops || outcomes.iter().all(|outcome| outcome.measured.totals.ok == 0) {
+                return Ok(outcomes);
+            }
+            (seed, complete) = (fastrand::Rng::with_seed(seed).u64(..), Some(outcomes));
+        }
+    }
+
     /// Measures a test once, or at each of several rates.
     fn measure_test(
         &mut self,
         title: &str,
-        work: Work,
+        load: Load,
         outcomes: &mut Vec<Outcome>,
     ) -> Result<(), BenchError> {
-        let load = load(self.options, self.addresses, work);
         if let Some(Rates(rates)) = &self.options.sweep {
             let from = outcomes.len();
             for rate in rates {
@@ -383,6 +430,7 @@ fn tests(
     options: &BenchOptions,
     file: Option<&WorkloadFile>,
     keys: Placeholders,
+    content: Content,
 ) -> Result<Vec<(String, Work)>, BenchError> {
     if options.verify {
         let title = match options.cluster {
@@ -395,7 +443,7 @@ fn tests(
         let work = Work::Registers { prefix: prefix() };
         return Ok(vec![("reads and writes of registers, for a history".to_owned(), work)]);
     }
-    let values = values(options);
+    let values = values(options, content);
     if let Some(file) = file {
         return Ok(vec![(file.name.clone(), Work::Mix(file.workload(&values, keys)))]);
     }
@@ -427,8 +475,8 @@ fn tests(
 }
 
 /// One value of each size.
-fn values(options: &BenchOptions) -> Vec<Vec<u8>> {
-    options.data_bytes().all().into_iter().map(suite::data).collect()
+fn values(options: &BenchOptions, content: Content) -> Vec<Vec<u8>> {
+    options.data_bytes().all().into_iter().map(|len| content.prototype(len)).collect()
 }
 
 /// Writes every key once. False if the user interrupted it.
@@ -437,8 +485,9 @@ fn fill(
     file: Option<&WorkloadFile>,
     addresses: &[SocketAddr],
     names: KeyNames,
+    content: Content,
 ) -> Result<bool, BenchError> {
-    let values = values(options);
+    let values = values(options, content);
     let mut workload = match file {
         Some(file) => file.fill(&values).ok_or(BenchError::NoFill)?,
         None => workloads::fill(&values),
@@ -447,6 +496,7 @@ fn fill(
     if names == KeyNames::Grouped && !is_grouped {
         workload.group_keys();
     }
+    vary(&mut workload, content);
     let mut load = load(options, addresses, Work::Mix(workload));
     load.keys.distribution = Distribution::Sequential;
     load.requests = Some(load.keys.count);
@@ -509,7 +559,7 @@ fn load(options: &BenchOptions, addresses: &[SocketAddr], work: Work) -> Load {
         Some(per_second) => Pace::Rate { per_second, arrival: options.arrival },
         None => Pace::AnswerDriven,
     };
-    Load {
+    let load = Load {
         servers: addresses.to_vec(),
         clients: options.clients(),
         threads: options.threads,
@@ -541,6 +591,10 @@ fn load(options: &BenchOptions, addresses: &[SocketAddr], work: Work) -> Load {
         payload: options.data_bytes().to_string(),
         bucket: options.bucket,
         seed: options.seed,
+    };
+    match load.replay().map(|replay| (replay.connections, replay.pipeline)) {
+        Some((clients, pipeline)) => Load { clients, pipeline, requests: options.requests, ..load },
+        None => load,
     }
 }
 
@@ -584,7 +638,8 @@ pub fn measure(
         log.write(title, interval);
     })?;
     let cost = environment.cost(&measured, &warm.try_recv().unwrap_or(before));
-    let warnings = environment.warnings(&load, &measured);
+    let mut warnings = environment.warnings(&load, &measured);
+    warnings.extend(padding_advice(&load, &measured));
     let persistence = environment.servers().first().and_then(|server| server.persistence.clone());
     let deliveries = subscribers.map(Subscribers::finish);
     let verified = matches!(load.work, Work::Counters { .. }).then(|| {
@@ -609,6 +664,13 @@ pub fn measure(
     })
 }
 
+fn padding_advice(load: &Load, measured: &Measured) -> Option<String> {
+    let mut errors = measured.totals.finishes.iter().filter_map(|it| it.first_error.as_ref());
+    let applies = errors.any(|text| text.contains("not an integer"))
+        && matches!(&load.work, Work::Mix(workload) if workload.has_padded_argument());
+    applies.then(|| "__rand_int__ has leading zeros; for a number, use e.g. __int_1_60__".into())
+}
+
 fn shell_event(event: ShellEvent) -> Event {
     let act = move |marks: &Marks| {
         marks.add(MarkKind::Fault, event.command.clone());
@@ -628,6 +690,7 @@ fn report_doubts(outcome: &Outcome) {
     if let Some(error) = json::first_error(outcome) {
         tell(&format!("Error from server: {error}"));
     }
+    replay::notes(outcome).iter().for_each(|note| tell(note));
     if let Some(deliveries) = &outcome.deliveries {
         tell(&text::deliveries(deliveries, outcome.measured.totals.ok));
     }
@@ -637,108 +700,4 @@ fn report_doubts(outcome: &Outcome) {
     for warning in &outcome.warnings {
         tell(&format!("WARNING: {warning}"));
     }
-}
-
-/// The interval log, if the options ask for one.
-pub struct Log {
-    log: Option<HistogramLog<BufWriter<File>>>,
-    path: String,
-    failure: Option<io::Error>,
-}
-
-impl Log {
-    pub fn open(path: Option<&Path>, environment: &Environment) -> Result<Self, BenchError> {
-        let Some(path) = path else {
-            return Ok(Self { log: None, path: String::new(), failure: None });
-        };
-        let comments: Vec<String> = environment
-            .facts
-            .iter()
-            .map(|(name, value)| format!(" {name}: {}", value.replace('\n', " ")))
-            .collect();
-        let file = File::create(path).map(BufWriter::new);
-        let log = file.and_then(|file| HistogramLog::new(file, &comments)).map_err(failed(path))?;
-        Ok(Self { log: Some(log), path: path.display().to_string(), failure: None })
-    }
-
-    fn begin_test(&mut self, load: &Load) {
-        if let Some(log) = &mut self.log {
-            log.begin_test(load.warmup);
-        }
-    }
-
-    fn write(&mut self, title: &str, interval: &crate::collect::Interval) {
-        if let Some(log) = &mut self.log
-            && self.failure.is_none()
-        {
-            self.failure = log.write(title, interval).err();
-        }
-    }
-
-    pub fn finish(self) -> Result<(), BenchError> {
-        let Some(log) = self.log else { return Ok(()) };
-        let finished = match self.failure {
-            Some(error) => Err(error),
-            None => log.finish(),
-        };
-        finished.map_err(|source| BenchError::Write { path: self.path, source })
-    }
-}
-
-/// Checks before a run that the result files are writable, without changing them. A run with result
-/// files continues if stdout is closed.
-pub fn check_files<'a>(paths: impl Iterator<Item = &'a PathBuf>) -> Result<(), BenchError> {
-    for path in paths {
-        let tried = match fs::metadata(path) {
-            Ok(found) if found.is_file() || found.is_dir() => {
-                File::options().append(true).open(path).map(drop)
-            }
-            // Do not open a named pipe: its reader would see EOF when we close it.
-            Ok(_) => Ok(()),
-            Err(_) if path.is_symlink() => File::create(path).map(drop),
-            Err(_) => File::create_new(path).and_then(|_| fs::remove_file(path)),
-        };
-        tried.map_err(failed(path))?;
-        terminal::outlive_reader();
-    }
-    Ok(())
-}
-
-/// Writes the result files that the options name.
-pub fn write_files(files: &Files, run: &Run<'_>, head: &Head<'_>) -> Result<(), BenchError> {
-    if let Some(path) = &files.hgrm {
-        for outcome in run.outcomes {
-            let path = match run.outcomes {
-                [_] => path.clone(),
-                _ => part_path(path, &outcome.title),
-            };
-            let latencies = &outcome.measured.totals.latencies;
-            write_file(&path, |out| hgrm::write(out, &latencies.response))?;
-            if let Some(service) = &latencies.service {
-                write_file(&part_path(&path, "service"), |out| hgrm::write(out, service))?;
-            }
-        }
-    }
-    if let Some(path) = &files.json {
-        write_file(path, |out| writeln!(out, "{:#}", json::value(run)))?;
-    }
-    if let Some(path) = &files.html {
-        write_file(path, |out| out.write_all(html::page(run, head).as_bytes()))?;
-    }
-    Ok(())
-}
-
-pub(crate) fn write_file(
-    path: &Path,
-    write: impl FnOnce(&mut BufWriter<File>) -> io::Result<()>,
-) -> Result<(), BenchError> {
-    let written = File::create(path).map(BufWriter::new).and_then(|mut out| {
-        write(&mut out)?;
-        out.flush()
-    });
-    written.map_err(failed(path))
-}
-
-fn failed(path: &Path) -> impl FnOnce(io::Error) -> BenchError {
-    move |source| BenchError::Write { path: path.display().to_string(), source }
 }

@@ -3,14 +3,19 @@
 //! Each twelve-character placeholder becomes twelve digits, so the request's length never changes.
 //! `__rand_int__` becomes a key from the distribution, as in redis-benchmark; `__next_int__` the
 //! next new key; `__uniq_int__` a number unique to the operation; and `__sent_time_` the send time
-//! ([`micros_now`]).
+//! ([`micros_now`]). The module `varying` has the parts that cost more.
 
+mod varying;
+
+use std::collections::BTreeSet;
 use std::sync::OnceLock;
 use std::time::Instant;
 
 use mayfly::client::encode;
 use memchr::memmem;
 
+use self::varying::Varying;
+use crate::content::Content;
 use crate::keys::Picker;
 use crate::routing::{RoutingError, request};
 
@@ -58,6 +63,7 @@ pub struct Template {
     has_one_key: bool,
     /// The request repeated back to back, so that one memcpy appends a whole batch.
     repeated: Vec<u8>,
+    varying: Option<Box<Varying>>,
 }
 
 /// The numbers that an operation has substituted for its placeholders.
@@ -66,7 +72,9 @@ pub struct Numbers {
     picked: Option<u64>,
     inserted: Option<u64>,
     unique: Option<u64>,
-    members: u64,
+    members: u32,
+    /// The seed of its plain numbers, or 0 before the first.
+    seed: u32,
 }
 
 impl Numbers {
@@ -90,7 +98,7 @@ impl Numbers {
         self.members += 1;
         let first = picked - picked % GROUP_KEYS;
         let size = picker.count().saturating_sub(first).clamp(picked - first + 1, GROUP_KEYS);
-        first + (picked - first + self.members - 1) % size
+        first + (picked - first + u64::from(self.members) - 1) % size
     }
 }
 
@@ -110,7 +118,7 @@ impl Template {
             }
             slots.sort_unstable_by_key(|(at, _)| *at);
         }
-        Self { request, slots, has_one_key: false, repeated: Vec::new() }
+        Self { request, slots, has_one_key: false, repeated: Vec::new(), varying: None }
     }
 
     /// Makes room for `count` requests to be appended at once.
@@ -164,6 +172,17 @@ impl Template {
             Self { has_one_key: self.has_one_key, ..Self::new(&grouped, Placeholders::Patched) };
     }
 
+    /// Turns on plain numbers and values that differ, and collects the `unknown` placeholders. Call
+    /// it after [`Self::group_keys`].
+    pub(crate) fn vary(&mut self, content: Content, unknown: &mut BTreeSet<String>) {
+        self.varying = Varying::find(&self.request, content, unknown).map(Box::new);
+    }
+
+    /// Whether an argument is only a padded number, which Redis does not accept as an integer.
+    pub(crate) fn has_padded_argument(&self) -> bool {
+        request::decode(&self.request).contains(&RANDOM)
+    }
+
     /// One request, with its placeholders.
     pub fn request(&self) -> &[u8] {
         &self.request
@@ -173,6 +192,29 @@ impl Template {
     /// [`Self::with_one_key`] was called.
     #[inline]
     pub fn append(&self, out: &mut Vec<u8>, count: usize, picker: &mut Picker) {
+        match &self.varying {
+            None => self.append_fixed(out, count, picker),
+            Some(varying) => self.append_varying(varying, out, count, picker),
+        }
+    }
+
+    #[cold]
+    fn append_varying(
+        &self,
+        varying: &Varying,
+        out: &mut Vec<u8>,
+        count: usize,
+        picker: &mut Picker,
+    ) {
+        for _ in 0..count {
+            let start = out.len();
+            self.append_fixed(out, 1, picker);
+            varying.apply(out, start, picker.below(u64::MAX), picker);
+        }
+    }
+
+    #[inline]
+    fn append_fixed(&self, out: &mut Vec<u8>, count: usize, picker: &mut Picker) {
         let start = out.len();
         let mut left = count * self.request.len();
         if left <= self.repeated.len() {
@@ -206,6 +248,12 @@ impl Template {
         for (slot, source) in &self.slots {
             let digits = &mut out[start + slot..start + slot + DIGITS];
             write_digits(digits, numbers.get(*source, picker));
+        }
+        if let Some(varying) = &self.varying {
+            if numbers.seed == 0 {
+                numbers.seed = 1 + picker.below(u32::MAX.into()) as u32;
+            }
+            varying.apply(out, start, numbers.seed.into(), picker);
         }
     }
 }

@@ -1,0 +1,59 @@
+//! Decides how a recorded command is replayed, with the server's command table. PURE.
+
+use mayfly::engine::command::Flags;
+use mayfly::engine::command::table::{lookup, resolve, spec};
+
+/// Commands that are skipped even without the `admin` flag.
+#[rustfmt::skip]
+const SKIPPED: &[&str] = &[
+    // They administer the server, delete whole databases, or reach other servers.
+    "ACL", "CLUSTER", "CONFIG", "DEBUG", "FLUSHALL", "FLUSHDB", "FUNCTION DELETE", "FUNCTION FLUSH",
+    "FUNCTION KILL", "FUNCTION RESTORE", "MEMORY PURGE", "MIGRATE", "MODULE", "SCRIPT DEBUG",
+    "SCRIPT FLUSH", "SCRIPT KILL", "SENTINEL", "SFLUSH", "SWAPDB", "TRIMSLOTS",
+    // The generator sets up its own connections.
+    "ASKING", "AUTH", "CLIENT", "HELLO", "QUIT", "READONLY", "READWRITE", "RESET", "SELECT",
+    // After these, replies no longer match requests one to one.
+    "PSUBSCRIBE", "PUNSUBSCRIBE", "SSUBSCRIBE", "SUBSCRIBE", "SUNSUBSCRIBE", "UNSUBSCRIBE",
+];
+
+const NAME_BYTES_MAX: usize = 40;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    Ordinary,
+    /// It may wait for another client, unless it is in a transaction.
+    Blocking,
+    Multi,
+    /// EXEC or DISCARD.
+    End,
+    Skipped,
+}
+
+/// The name under which a command is reported, and its kind. An unknown command is sent, so that
+/// the report shows whether the server has it. Precondition: `arguments` has the name.
+pub fn classify(client: &[u8], arguments: &[&[u8]]) -> (String, Kind) {
+    if client == b"lua" {
+        return ("issued by scripts".to_owned(), Kind::Skipped);
+    }
+    let printable = |byte: &u8| if byte.is_ascii_graphic() { char::from(*byte) } else { '?' };
+    let mut name: String = arguments[0].iter().take(NAME_BYTES_MAX).map(printable).collect();
+    name.make_ascii_uppercase();
+    let mut command = lookup(arguments[0]).map(spec);
+    if let Some(parent) = command.filter(|it| !it.subcommands.is_empty() && arguments.len() > 1)
+        && !SKIPPED.contains(&&name[..])
+    {
+        name.push(' ');
+        name.extend(arguments[1].iter().take(NAME_BYTES_MAX).map(printable));
+        name.make_ascii_uppercase();
+        command = Some(resolve(parent, &arguments[1..]).map_or(parent, |it| it.0));
+    }
+    let kind = match &name[..] {
+        "MULTI" => Kind::Multi,
+        "EXEC" | "DISCARD" => Kind::End,
+        name if SKIPPED.contains(&name) || name.starts_with("RAFT.") => Kind::Skipped,
+        _ if command.is_some_and(|it| it.flags.contains(Flags::ADMIN)) => Kind::Skipped,
+        _ if command.is_some_and(|it| it.may_block(arguments)) => Kind::Blocking,
+        _ => Kind::Ordinary,
+    };
+    (name, kind)
+}

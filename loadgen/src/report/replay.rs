@@ -1,0 +1,53 @@
+//! The parts of the reports that only a replay has.
+
+use serde_json::{Value, json};
+
+use super::Outcome;
+use crate::collect::{Bucket, Totals};
+use crate::outage::Outage;
+
+/// Lines about the commands that have failed, or that were not replayed as recorded.
+pub(crate) fn notes(outcome: &Outcome) -> Vec<String> {
+    let Some(summary) = outcome.load.replay().and_then(|it| it.summary()) else {
+        return Vec::new();
+    };
+    let errors = summary.first_errors.iter();
+    let mut notes = Vec::from_iter(errors.map(|(name, it)| format!("first error of {name}: {it}")));
+    if !summary.skipped.is_empty() {
+        let counts = summary.skipped.iter().map(|(name, count)| format!("{count} {name}"));
+        notes.push(format!("skipped: {}", Vec::from_iter(counts).join(", ")));
+    }
+    if summary.cancelled > 0 {
+        notes.push(format!("blocking commands cancelled: {}", summary.cancelled));
+    }
+    notes
+}
+
+pub(super) fn add_to_json(mut test: Value, outcome: &Outcome) -> Value {
+    if let Some(replay) = outcome.load.replay()
+        && let Some(summary) = replay.summary()
+    {
+        test["load"]["clients"] = json!(summary.connections_max);
+        test["replay"] = json!({
+            "speed": replay.speed,
+            "skipped": summary.skipped,
+            "cancelled": summary.cancelled,
+            "first_errors": summary.first_errors,
+        });
+    }
+    test
+}
+
+/// Whether requests waited or failed for most of a time without successes. Otherwise it was a pause
+/// in the recording.
+pub(super) fn is_outage(gap: &Outage, totals: &Totals) -> bool {
+    let bucket = |ns: u64| (ns / totals.bucket_ns) as usize;
+    let after_last = gap.end_ns.map_or(usize::MAX, |it| bucket(it) + 1);
+    let buckets = totals.timeline.iter().take(after_last).skip(bucket(gap.start_ns) + 1);
+    let has_failures = |it: &&Bucket| it.connect_failures + it.errors.total() > 0;
+    let has_waited = match gap.end_ns {
+        Some(end_ns) => buckets.clone().any(|it| it.max_us * 1000 > (end_ns - gap.start_ns) / 2),
+        None => totals.finishes.iter().any(|it| it.unsent + it.unanswered > 0),
+    };
+    has_waited || 2 * buckets.clone().filter(has_failures).count() > buckets.count()
+}
