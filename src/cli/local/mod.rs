@@ -33,7 +33,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// What an orderly stop may take in addition to the timeouts that are configured.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(12);
 
-/// The interval between readiness checks.
+/// The shortest pause between readiness checks.
 const READY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The interval between checks of a port that another server holds.
@@ -201,6 +201,7 @@ impl<'a> Supervisor<'a> {
             let State::Running(child) = &self.nodes[position].state else {
                 unreachable!("no node has exited");
             };
+            let began = Instant::now();
             match readiness::check(&self.config.nodes[position], child.pid(), voters) {
                 Ok(http_port) => {
                     self.nodes[position].http_port = http_port;
@@ -217,7 +218,8 @@ impl<'a> Supervisor<'a> {
                         report_at += READY_REPORT_INTERVAL;
                     }
                     position = 0;
-                    self.wait(READY_INTERVAL)?;
+                    // A slow node needs its time to form the cluster.
+                    self.wait(READY_INTERVAL.max(began.elapsed()))?;
                 }
             }
         }

@@ -6,23 +6,30 @@ use std::time::Duration;
 use crate::client::{Client, ClientError, Reply};
 use crate::config::{NodeConfig, ShardOptions};
 use crate::node::overview::Info;
-use crate::node::runtime::contact;
+use crate::node::runtime::contact::{self, Unreachable};
 use crate::shard::{self, Health, Shard, View};
 
-/// The timeout for one reply. The supervisor is blocked while it waits.
-const REPLY_TIMEOUT: Duration = Duration::from_millis(250);
+/// The timeout for one reply. The supervisor is blocked while it waits, but a node still runs an
+/// abandoned request, so early retries would overload one that is short of CPU.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Why a node is not ready yet.
 #[derive(Debug, thiserror::Error)]
 pub enum NotReady {
     #[error("{0}")]
-    Client(#[from] ClientError),
+    Unreachable(Unreachable),
     #[error("{}", unexpected(.0))]
     Refused(Reply),
     #[error("its {field} is {}", .found.as_deref().unwrap_or("missing"))]
     Field { field: &'static str, found: Option<String> },
     #[error("it has not heard from all shards")]
     Shards,
+}
+
+impl From<ClientError> for NotReady {
+    fn from(error: ClientError) -> Self {
+        Self::Unreachable(error.into())
+    }
 }
 
 fn unexpected(reply: &Reply) -> String {
