@@ -34,3 +34,13 @@ pub fn rest(time: Duration) {
 pub fn until_true(what: &str, limit: Duration, mut condition: impl FnMut() -> bool) {
     until(what, limit, || condition().then_some(()));
 }
+
+/// Waits until `count` reaches `goal`. It fails only if the count stands still for [`LONG`], so it
+/// demands no rate.
+#[track_caller]
+pub fn until_count<T: Copy + Ord>(what: &str, goal: T, mut count: impl FnMut() -> T) {
+    let mut last = count();
+    while last < goal {
+        last = until(what, LONG, || Some(count()).filter(|now| *now > last));
+    }
+}

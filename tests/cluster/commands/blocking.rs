@@ -208,9 +208,9 @@ fn every_element_goes_to_one_consumer_across_a_leader_kill(layout: Layout) {
                 }
             });
         }
-        wait::until_true("consumers that take", LONG, || count() > TOTAL / 10);
+        wait::until_count("consumers that take", TOTAL / 10 + 1, count);
         cluster.nodes[leader].kill();
-        wait::until_true("all elements are taken", LONG, || count() >= TOTAL);
+        wait::until_count("all elements are taken", TOTAL, count);
         stop.store(true, Ordering::Relaxed);
     });
     let taken = taken.lock().unwrap();

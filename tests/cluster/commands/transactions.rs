@@ -297,10 +297,10 @@ fn optimistic_counters_are_exact_across_a_leader_kill(layout: Layout) {
             });
         }
         let so_far = || added.load(Ordering::SeqCst);
-        wait::until_true("counting before", LONG, || so_far() > 50);
+        wait::until_count("counting before", 51, so_far);
         cluster.nodes[leader].kill();
         let at_event = so_far();
-        wait::until_true("counting after", LONG, || so_far() > at_event + 50);
+        wait::until_count("counting after", at_event + 51, so_far);
         stop.store(true, Ordering::Relaxed);
     });
     let total = added.load(Ordering::SeqCst);

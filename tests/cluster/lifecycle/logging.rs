@@ -68,12 +68,13 @@ fn a_node_serves_while_nobody_reads_its_log_and_reports_the_dropped_lines() {
     let _permit = permit::light();
     let (node, input) = stalled_node();
     let mut client = node.client();
-    let dropped = wait::until("dropped lines", LONG, || {
+    let dropped = (0..1000).find_map(|_| {
         for _ in 0..50 {
             log(&mut client, &"x".repeat(1000));
         }
         client.info("log_lines_dropped").filter(|count| count != "0")
     });
+    let dropped = dropped.expect("50 MB do not fit into the log's queue");
     assert_eq!(client.call("SET k v"), Value::ok());
     let mut lines = BufReader::new(input).lines().map(Result::unwrap);
     let report = lines.find(|line| line.contains(" warning dropped ")).unwrap();

@@ -77,11 +77,17 @@ fn lost_shards_are_abandoned_and_get_no_slots_if_they_return() {
     shards.shards[3].nodes[0].signal(Signal::STOP);
     // A restarted shard waits for the lost ones, which must not be in the way.
     shards.restart_shard(1);
-    let line = format!(
-        "shard remove 3 4 --accept-data-loss --yes --timeout 0.5 --address {}",
-        address(&shards.shards[0])
-    );
-    let output = Command::new(binary()).args(line.split(' ')).output().unwrap();
+    let remove = |timeout| {
+        let address = address(&shards.shards[0]);
+        let line =
+            format!("shard remove 3 4 --accept-data-loss -y -t {timeout} --address {address}");
+        Command::new(binary()).args(line.split(' ')).output().unwrap()
+    };
+    // Each look at the frozen shard takes a whole timeout. On a busy machine, the others need more.
+    let mut output = remove("0.5");
+    if output.stderr.ends_with(b"timed out\n") {
+        output = remove("5");
+    }
     assert!(output.status.success(), "{output:?}");
     assert_eq!([0, 1].map(|at| slots(&shards.shards[at])), [8192; 2]);
     check(&shards.shards[0], "remove 3 4 --accept-data-loss", 0, &["Nothing to remove"]);
