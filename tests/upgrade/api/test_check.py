@@ -42,9 +42,21 @@ CASES = [
     ),
 ]
 
+# What the contributor's recipes add: a type, a setting or node command, and a node's setting.
+RECIPES = [
+    (
+        "#[non_exhaustive] ^enum Value { A }",
+        "pub(crate) mod m { ^struct S; } #[non_exhaustive] ^enum Value { A, S(m::S) }"
+        "impl From<m::S> for Value { fn from(it: m::S) -> Self { Self::S(it) } }",
+        "",
+    ),
+    ("pub(crate) enum Key { A }", "pub(crate) enum Key { A, B }", ""),
+    ("^struct T { pub(crate) a: u8 }", "^struct T { pub(crate) a: u8, pub(crate) b: u8 }", ""),
+]
 
-def crate(column: int) -> Crate:
-    modules = [f"#[doc(hidden)] ^mod m{at} {{ {case[column]} }}" for at, case in enumerate(CASES)]
+
+def crate(column: int, cases: list[tuple[str, str, str]] = CASES) -> Crate:
+    modules = [f"#[doc(hidden)] ^mod m{at} {{ {case[column]} }}" for at, case in enumerate(cases)]
     with tempfile.TemporaryDirectory() as folder:
         source = Path(folder, "lib.rs")
         source.write_text("\n".join(modules).replace("^", "pub "))
@@ -69,6 +81,14 @@ class CheckTest(unittest.TestCase):
         added = {it.split("::", 2)[2] for it in comparison.added}
         self.assertLessEqual({"g()", "B", "S::b", "T::c()"}, added)
         self.assertFalse({"f()", "E::B"} & added)
+
+    def test_the_recipes_of_the_manual_pass(self) -> None:
+        try:
+            comparison = Comparison(crate(0, RECIPES), crate(1, RECIPES), {})
+        except UnknownFormat as error:
+            self.skipTest(str(error))
+        self.assertEqual(list(comparison.breaks()), [])
+        self.assertEqual(comparison.added, set())
 
     def test_unlisted_breaks_and_stale_entries_fail(self) -> None:
         old, new = "f69f498", "5d02f99"
