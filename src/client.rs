@@ -26,6 +26,10 @@ const DEPTH_MAX: usize = 32;
 /// an empty request, which Redis and every release of Mayfly skip without a reply.
 pub(crate) const RESERVE_REQUEST: &[u8] = b"*0\r\n";
 
+/// Like [`RESERVE_REQUEST`], for a tool that wants `plain-clients` to apply to it. Other tools, and
+/// nodes, deal with one shard at a time.
+pub(crate) const PLAIN_RESERVE_REQUEST: &[u8] = b"*0\r\n*0\r\n";
+
 /// Encodes a request.
 pub fn encode(args: &[&[u8]]) -> Vec<u8> {
     let mut request = format!("*{}\r\n", args.len()).into_bytes();
@@ -122,6 +126,12 @@ impl Client {
         Self { asks_for_reserve: true, ..self }
     }
 
+    /// Sends [`PLAIN_RESERVE_REQUEST`]. Precondition: nothing has been sent yet.
+    pub(crate) fn ask_for_all_shards(&mut self) -> Result<(), ClientError> {
+        self.asks_for_reserve = false;
+        self.send_encoded(PLAIN_RESERVE_REQUEST)
+    }
+
     pub fn call(&mut self, args: &[&str]) -> Result<Reply, ClientError> {
         let args: Vec<&[u8]> = args.iter().map(|arg| arg.as_bytes()).collect();
         self.send(&args)?;
@@ -147,6 +157,11 @@ impl Client {
         Reply::read(&mut self.stream)
     }
 
+    /// Like [`Client::receive`], for a reply of any size.
+    pub(crate) fn receive_data(&mut self) -> Result<Reply, ClientError> {
+        Reply::read_data(&mut self.stream)
+    }
+
     /// Runs encoded requests whose replies may be large or slow. If the database cannot be
     /// selected, each gets that error.
     pub(crate) fn pipeline(
@@ -163,7 +178,7 @@ impl Client {
         let timeout = self.socket().read_timeout()?.unwrap_or(DATA_TIMEOUT);
         self.set_timeout(timeout.max(DATA_TIMEOUT))?;
         self.send_encoded(&requests.concat())?;
-        let replies = requests.iter().map(|_| Reply::read_data(&mut self.stream)).collect();
+        let replies = requests.iter().map(|_| self.receive_data()).collect();
         self.set_timeout(timeout).and(replies)
     }
 }

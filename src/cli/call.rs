@@ -7,15 +7,33 @@ use std::time::Duration;
 
 use clap::{Arg, ArgMatches, value_parser};
 
-use super::arguments::Invalid;
+use super::arguments::{Invalid, flag};
 use super::target::url::is_url;
 use super::target::{self, Target};
+use super::warn;
 use crate::client::{Client, Reply};
+use crate::engine::command::{Flags, lookup, spec};
+use crate::error_code::ErrorCode;
 use crate::node::runtime::contact::Unreachable;
 use crate::tls::Mismatch;
 
 /// The minimum timeout for a reply. A command may have to wait for an election.
 pub const REPLY_TIMEOUT: Duration = Duration::from_secs(60);
+
+#[derive(Clone, Debug)]
+pub struct Request {
+    /// With the command's name. Invariant: not empty.
+    arguments: Vec<Vec<u8>>,
+    is_for_own_shard: bool,
+}
+
+impl Request {
+    /// Whether it reads or writes data, and so means the same on every node.
+    fn is_about_data(&self) -> bool {
+        let command = lookup(&self.arguments[0]).map(spec);
+        command.is_some_and(|it| it.flags.intersects(Flags::WRITE | Flags::READONLY))
+    }
+}
 
 pub fn command() -> clap::Command {
     let command = clap::Command::new("call")
@@ -29,44 +47,72 @@ pub fn command() -> clap::Command {
                 .trailing_var_arg(true)
                 .value_parser(value_parser!(OsString))
                 .help("The command and its arguments, after all options"),
+        )
+        .arg(
+            flag("own-shard")
+                .help("Run the command only on the node's shard, even if plain-clients is on"),
         );
     target::with_options(command, "the command")
 }
 
-pub fn request(matches: &ArgMatches) -> Result<Vec<Vec<u8>>, Invalid> {
+pub fn request(matches: &ArgMatches) -> Result<Request, Invalid> {
     let arguments = matches.get_many::<OsString>("command").into_iter().flatten();
     let arguments: Vec<_> = arguments.cloned().map(OsString::into_vec).collect();
-    match is_url(&String::from_utf8_lossy(&arguments[0])) {
-        true => Err(Invalid::Usage("expected a command; give the cluster's URL with -u")),
-        false => Ok(arguments),
+    let name = String::from_utf8_lossy(&arguments[0]).to_uppercase();
+    if is_url(&name) {
+        return Err(Invalid::Usage("expected a command; give the cluster's URL with -u"));
     }
+    let is_for_own_shard = matches.get_flag("own-shard") || name.starts_with("RAFT.");
+    Ok(Request { arguments, is_for_own_shard })
 }
 
-pub fn run(target: &Target, arguments: &[Vec<u8>]) -> Result<(), String> {
-    let reply = call(target, arguments).map_err(|why| match misplaced_option(arguments) {
-        Some(option) => {
-            let why = why.trim_end_matches('.');
-            format!("{why}; options such as {option} must come before the command")
-        }
-        None => why,
-    });
-    reply.map(|reply| print_reply(&reply))
-}
-
-fn call(target: &Target, arguments: &[Vec<u8>]) -> Result<Reply, String> {
-    let mut client = Err(String::new());
+pub fn run(target: Target, request: &Request) -> Result<(), String> {
+    let target = if request.is_about_data() { target.or_peers() } else { target };
+    if let Some(option) = misplaced_option(&request.arguments) {
+        warn(format!(
+            "{option} is sent to the server as an argument; options such as {option} must come \
+             before the command"
+        ));
+    }
+    let mut opened = Err(String::new());
     for address in &target.addresses {
-        client = client.or_else(|_| connect(address, target, REPLY_TIMEOUT));
+        opened = opened.or_else(|_| open(address, &target, request).map_err(unreachable(address)));
     }
-    let mut client = client?;
+    let (mut client, refusal) = opened?;
+    let mut reply = Ok(Reply::Nil);
     if target.database != 0 {
-        send(&mut client, &["SELECT", &target.database.to_string()])?;
+        reply = send(&mut client, &["SELECT", &target.database.to_string()]);
     }
-    send(&mut client, arguments)
+    let reply = reply.and_then(|_| send(&mut client, &request.arguments));
+    match (refusal, &reply) {
+        (Some(refusal), Err(why)) if ErrorCode::of(why) == ErrorCode::NoAuth => {
+            return Err(refusal);
+        }
+        (Some(refusal), _) => warn(format!("the command was sent without a login: {refusal}")),
+        (None, _) => {}
+    }
+    reply.map(|it| print_reply(&it)).map_err(|why| without_password(why, &request.arguments))
+}
+
+/// Also returns the error if the node has rejected the password.
+fn open(
+    address: &str,
+    target: &Target,
+    request: &Request,
+) -> Result<(Client, Option<String>), Unreachable> {
+    let mut client = target.open(address)?;
+    if !request.is_for_own_shard {
+        client.ask_for_all_shards()?;
+    }
+    let refusal = match target.log_in(&mut client)? {
+        Some(Reply::Error(text)) if ErrorCode::of(&text) == ErrorCode::WrongPass => Some(text),
+        _ => None,
+    };
+    Ok((client.with_timeout(REPLY_TIMEOUT.max(target.timeout))?, refusal))
 }
 
 /// One of the tool's own options among the command's arguments. It may also be a key or a value, so
-/// it only explains a failure.
+/// it is sent anyway.
 fn misplaced_option(arguments: &[Vec<u8>]) -> Option<String> {
     let names = |it: &Arg| {
         [
@@ -74,21 +120,44 @@ fn misplaced_option(arguments: &[Vec<u8>]) -> Option<String> {
             it.get_long().map(|name| format!("--{name}")),
         ]
     };
-    command().get_arguments().flat_map(names).flatten().find(|name| {
+    let is_present = |name: &String| {
         let mut rests = arguments.iter().filter_map(|it| it.strip_prefix(name.as_bytes()));
         rests.any(|rest| matches!(rest, [] | [b'=' | b'0'..=b'9', ..]))
-    })
+    };
+    command().get_arguments().flat_map(names).flatten().find(is_present)
+}
+
+/// Reduces an error reply to its code if an argument may be a password. Searching the reply for the
+/// password would not do, because the server truncates what it quotes.
+fn without_password(error: String, arguments: &[Vec<u8>]) -> String {
+    let may_have_password = |argument: &Vec<u8>| {
+        let text = String::from_utf8_lossy(argument);
+        // In `-asecret`, the password is attached. An ACL rule such as `-append` looks the same.
+        let is_short =
+            text == "-a" || text.starts_with("-a") && error.to_lowercase().contains("-a");
+        is_short || text.starts_with("--pass") || is_url(&text) && text.contains('@')
+    };
+    let code = error.split(' ').next().unwrap_or_default();
+    match code.bytes().all(|it| it.is_ascii_uppercase()) && arguments.iter().any(may_have_password)
+    {
+        true => format!("{code} (the rest of the reply is hidden, since it may quote a password)"),
+        false => error,
+    }
 }
 
 pub fn connect(address: &str, target: &Target, timeout: Duration) -> Result<Client, String> {
     let client = target.connect(address);
     let client = client.and_then(|it| Ok(it.with_timeout(timeout.max(target.timeout))?));
-    client.map_err(|why| format!("{address}: {why}{}", Mismatch::advice(&why.to_string())))
+    client.map_err(unreachable(address))
+}
+
+fn unreachable(address: &str) -> impl Fn(Unreachable) -> String {
+    move |why| format!("{address}: {why}{}", Mismatch::advice(&why.to_string()))
 }
 
 pub fn send(client: &mut Client, arguments: &[impl AsRef<[u8]>]) -> Result<Reply, String> {
     let arguments: Vec<_> = arguments.iter().map(AsRef::as_ref).collect();
-    match client.send(&arguments).and_then(|()| client.receive()).map_err(Unreachable::from) {
+    match client.send(&arguments).and_then(|()| client.receive_data()).map_err(Unreachable::from) {
         Ok(Reply::Error(text)) => Err(text),
         Ok(reply) => Ok(reply),
         // A successful SHUTDOWN has no reply.

@@ -147,7 +147,7 @@ pub mod status {
     pub fn run(config: &StatusConfig) -> ExitCode {
         let target = config.target();
         let tool = match config.parsed.1.clone() {
-            Tool::Call(_, arguments) => Tool::Call(target, arguments),
+            Tool::Call(_, request) => Tool::Call(target, request),
             Tool::ColdStart(_, action) => Tool::ColdStart(target, action),
             _ => Tool::Status(target, Output { json: config.json, watch: config.watch }),
         };

@@ -46,7 +46,7 @@ enum Tool {
     DryRun(Box<NodeConfig>),
     Local(local::options::LocalConfig),
     Status(Target, status::Output),
-    Call(Target, Vec<Vec<u8>>),
+    Call(Target, call::Request),
     ColdStart(Target, cold_start::Action),
     Backup(backup::options::BackupCommand),
     Restore(Job, restore::options::RestoreTask),
@@ -142,21 +142,27 @@ impl Tool {
             fail(&error);
             error.exit_code()
         };
+        let with_peers = |job: Job| Job { target: job.target.or_peers(), ..job };
         let outcome = match self {
             Self::Node(config) => node::run(*config),
             Self::DryRun(config) => dry_run::run(*config).map(print).map_err(fail),
             Self::Local(config) => local::run(&config).map_err(fail),
-            Self::Status(target, output) => return status::run(&target, output),
-            Self::Call(target, arguments) => call::run(&target, &arguments).map_err(fail),
+            Self::Status(target, output) => return status::run(&target.or_peers(), output),
+            Self::Call(target, request) => call::run(target, &request).map_err(fail),
             Self::ColdStart(target, action) => cold_start::run(&target, &action).map_err(fail),
             Self::Backup(command) => return backup::run(&command),
-            Self::Restore(job, task) => restore::run(&job, &task).map_err(fail_job),
-            Self::Import(job, task) => import::run(&job, &task).map_err(fail_job),
-            Self::Shard(job, task) => shard::run(&job, &task).map_err(fail_job),
+            Self::Restore(job, task) => restore::run(&with_peers(job), &task).map_err(fail_job),
+            Self::Import(job, task) => import::run(&with_peers(job), &task).map_err(fail_job),
+            Self::Shard(job, task) => shard::run(&with_peers(job), &task).map_err(fail_job),
             Self::Certificates(request) => authority::run(&request).map(print).map_err(fail),
         };
         outcome.err().unwrap_or(ExitCode::SUCCESS)
     }
+}
+
+fn warn(message: impl Display) {
+    let text = format!("mayfly: warning: {message}");
+    logging::print_error(&redacted(text, config::given_arguments()));
 }
 
 /// Prints an error to stderr and returns the failure exit code.

@@ -356,6 +356,17 @@ impl Settings {
             advertised => Ok(advertised?.client),
         }
     }
+
+    /// The client addresses at which the node looks for its cluster. They may include its own.
+    pub(crate) fn peer_addresses(&self) -> Vec<HostPort> {
+        // A node file can be interpreted only by a node that finds itself in it.
+        let listed = || {
+            let [port, _, _, cluster_port, _] = ports(self).ok()?;
+            let own = announce::advertised(self, self.addresses("bind")[0].ip, port, cluster_port);
+            Some(peer_list(self, &own.ok()?).ok()??.others)
+        };
+        listed().unwrap_or_else(|| [self.peers("peers"), self.peers("join")].concat())
+    }
 }
 
 /// The advertised, plaintext, TLS, peer and Sentinel ports.

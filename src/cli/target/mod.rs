@@ -4,6 +4,7 @@
 mod tests;
 pub mod url;
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +15,8 @@ use clap::{Arg, ArgMatches, value_parser};
 
 use self::url::{Endpoint, Url};
 use super::arguments::{Invalid, flag, option, seconds};
-use crate::client::Client;
+use super::warn;
+use crate::client::{Client, Reply};
 use crate::config::{ConfigError, HostPort, Settings, Tunables};
 use crate::node::overview::Dial;
 use crate::node::runtime::contact::{Credentials, Unreachable, contact, dial};
@@ -29,6 +31,8 @@ const TLS_VALUES: [&str; 5] = ["cacert", "cacertdir", "cert", "key", "sni"];
 pub struct Target {
     /// Client addresses. Invariant: not empty.
     pub addresses: Vec<String>,
+    /// The other nodes that `--config` lists, unless the command line names a node.
+    pub peers: Vec<String>,
     /// Empty for the default user.
     pub user: String,
     /// Empty if none is needed.
@@ -139,6 +143,10 @@ impl Target {
         if addresses.is_empty() {
             addresses.push(single_address(matches, settings.as_ref())?.to_string());
         }
+        let names_node =
+            !endpoints.is_empty() || is_given(matches, "host") || is_given(matches, "port");
+        let peers = settings.iter().filter(|_| !names_node).flat_map(Settings::peer_addresses);
+        let peers = peers.map(|it| it.to_string()).filter(|it| *it != addresses[0]).collect();
         let (tls, mut cli_options) = tls(matches, url.uses_tls)?;
         let user = text("user").or(url.user);
         let path = file.map(Path::to_string_lossy).map(String::from);
@@ -148,6 +156,7 @@ impl Target {
         let password = text("pass").or(url.password);
         Ok(Self {
             addresses,
+            peers,
             user: user.unwrap_or_default(),
             password: password.or_else(|| std::env::var("REDISCLI_AUTH").ok()).unwrap_or_default(),
             tls,
@@ -158,19 +167,50 @@ impl Target {
         })
     }
 
-    /// Connects to any node of the cluster: as a peer with `--config`, and otherwise as a client.
+    /// Switches to the [`Self::peers`] if the node of `--config` is down. Only for work that means
+    /// the same on every node of the cluster.
+    pub fn or_peers(mut self) -> Self {
+        use Unreachable::{Absent, Name, Other, Silent};
+        if self.peers.is_empty() {
+            return self;
+        }
+        let own = &self.addresses[0];
+        // A frozen node still accepts connections.
+        let why = match self.connect(own).and_then(|mut it| Ok(it.call(&["PING"])?)) {
+            Err(why @ (Absent | Name(_) | Silent)) => why.to_string(),
+            Err(Other(why)) if why.kind() == ErrorKind::HostUnreachable => why.to_string(),
+            _ => return self,
+        };
+        warn(format!("{own}: {why}; trying its peers {}", self.peers.join(", ")));
+        self.addresses = std::mem::take(&mut self.peers);
+        self
+    }
+
+    /// Connects to any node of the cluster, to deal with its shard alone.
     pub fn connect(&self, address: &str) -> Result<Client, Unreachable> {
-        if let Some(settings) = &self.node_settings {
-            return contact(address, &Credentials::of(settings), self.timeout);
-        }
-        let mut client = dial(address, self.tls.as_ref(), self.timeout)?.reserved();
-        let (user, password) = (self.user.clone(), self.password.clone());
-        let login = Credentials { user, password, ..Credentials::default() };
-        if let Some(command) = login.command() {
-            // A failed AUTH is ignored: the next reply shows whether it matters.
-            client.call(&command)?;
-        }
+        let mut client = self.open(address)?;
+        // A failed AUTH is ignored: the next reply shows whether it matters.
+        self.log_in(&mut client)?;
         Ok(client)
+    }
+
+    /// Connects without logging in: as a peer with `--config`, and otherwise as a client.
+    pub fn open(&self, address: &str) -> Result<Client, Unreachable> {
+        let Some(Tunables { locks, .. }) = &self.node_settings else {
+            return Ok(dial(address, self.tls.as_ref(), self.timeout)?.reserved());
+        };
+        let keys = Credentials { locks: locks.clone(), ..Credentials::default() };
+        contact(address, &keys, self.timeout)
+    }
+
+    /// Returns the reply to AUTH, if there is a login.
+    pub fn log_in(&self, client: &mut Client) -> Result<Option<Reply>, Unreachable> {
+        let (user, password) = (self.user.clone(), self.password.clone());
+        let login = match &self.node_settings {
+            Some(settings) => Credentials::of(settings),
+            None => Credentials { user, password, ..Credentials::default() },
+        };
+        Ok(login.command().map(|command| client.call(&command)).transpose()?)
     }
 
     /// [`Self::connect`], for a survey's threads.
@@ -180,13 +220,18 @@ impl Target {
     }
 }
 
+fn is_given(matches: &ArgMatches, name: &str) -> bool {
+    matches.value_source(name) == Some(ValueSource::CommandLine)
+}
+
 /// The node that `-h`, `-p` and `--config` name. As in redis-cli, `-p` alone means this machine.
 fn single_address(matches: &ArgMatches, file: Option<&Settings>) -> Result<HostPort, ConfigError> {
-    let is_given = |name| matches.value_source(name) == Some(ValueSource::CommandLine);
     let host = matches.get_one::<String>("host").expect("invariant: it has a default").clone();
     let port = *matches.get_one("port").expect("invariant: it has a default");
-    match file.filter(|_| !is_given("port")) {
-        Some(file) if is_given("host") => Ok(HostPort { host, port: file.client_address()?.port }),
+    match file.filter(|_| !is_given(matches, "port")) {
+        Some(file) if is_given(matches, "host") => {
+            Ok(HostPort { host, port: file.client_address()?.port })
+        }
         Some(file) => file.client_address(),
         None => Ok(HostPort { host, port }),
     }

@@ -1,5 +1,6 @@
 //! Client connections and peer links: the protocol, limits and backpressure.
 
+mod call;
 mod fairness;
 mod interfaces;
 mod limits;

@@ -5,7 +5,7 @@ use std::os::fd::AsRawFd;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use crate::client::RESERVE_REQUEST;
+use crate::client::{PLAIN_RESERVE_REQUEST, RESERVE_REQUEST};
 use crate::engine::state::acl::User;
 use crate::net::ring::{Connection, Ring};
 use crate::net::socket;
@@ -131,7 +131,8 @@ impl NetRole {
     pub(super) fn on_first_bytes(&mut self, ring: &mut Ring, client: &mut Client, bytes: &[u8]) {
         client.has_sent = true;
         access::check_tls_client(ring, client, &self.users, &self.env);
-        client.session.is_direct = client.session.is_node || bytes.starts_with(RESERVE_REQUEST);
+        client.session.is_direct = (client.session.is_node || bytes.starts_with(RESERVE_REQUEST))
+            && !bytes.starts_with(PLAIN_RESERVE_REQUEST);
         if client.is_over_limit {
             reserve::screen(ring, client, bytes, &self.env);
         }
