@@ -81,8 +81,8 @@ impl MemberState {
         self.raft.step(message);
     }
 
-    /// Takes the progress of a long frame for a keepalive, since heartbeats and their responses wait
-    /// behind that frame. A new leader would only have to send it again.
+    /// Takes the progress of a long frame for a keepalive, since heartbeats and their responses
+    /// wait behind that frame. A new leader would only have to send it again.
     pub(super) fn hear_long_frames(&mut self, ring: &mut Ring) {
         for peer in self.links.senders_of_long_frames() {
             let (own, term, leads) =

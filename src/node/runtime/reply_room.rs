@@ -78,8 +78,8 @@ impl ReplyRoom {
         }
     }
 
-    /// Whether the clients without a large reply hold more than large replies leave them. `held` has
-    /// the memory of each client's output in one of `nets` net roles.
+    /// Whether the clients without a large reply hold more than large replies leave them. `held`
+    /// has the memory of each client's output in one of `nets` net roles.
     pub fn is_crowded(self, held: impl Iterator<Item = usize>, nets: usize) -> bool {
         // A buffer can be twice as large as its content.
         let medium = held.filter(|bytes| self.size_of(bytes / 2) != Size::Large);
