@@ -20,14 +20,20 @@ const NO_SHARDS: &str = "(none)";
 pub fn fields(Sources { view, .. }: &Sources<'_>) -> Fields {
     let shared = view.shared;
     let option = shared.bus.options.as_ref().map_or("", |options| options.name.as_str());
+    let seeds = shared.bus.options.iter().flat_map(|it| &it.seeds).map(ToString::to_string);
+    let seeds = Vec::from_iter(seeds).join(" ");
     let Some(shard) = shared.sharding.get() else {
-        return if option.is_empty() { Fields::new() } else { fields![("shard_option", option)] };
+        return match option {
+            "" => Fields::new(),
+            _ => fields![("shard_option", option), ("shard_seeds", seeds)],
+        };
     };
     let id = shard.view().cluster_id().map(|id| format!("{id:032x}"));
     let (map, problems) = (&shard.view().map, shared.bus.problems());
     let mut all = fields![
         ("shard_name", shard.name()),
         ("shard_option", option),
+        ("shard_seeds", seeds),
         ("shard_initial_shards", initial_shards(shared)),
         ("shard_login", view.settings.login_state()),
         ("shard_machine", machine_id()),

@@ -1,8 +1,11 @@
 //! Compares the backups of all starting shards, so that they divide the slots by the same
 //! [`Placement`] even if each has its own folder.
+//!
+//! That has no timeout: a late shard may have the newest slot map, and the initial shards cannot
+//! serve without each other anyway.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use super::Local;
 use super::link::LinkError;
@@ -11,12 +14,10 @@ use crate::backup::cold_start::{Placement, Source};
 use crate::backup::folder::starter;
 use crate::client::Reply;
 use crate::config::ShardOptions;
+use crate::node::bootstrap::join::STARTUP_GRACE;
 use crate::node::overview::Info;
 use crate::node::tasks::sleep;
 use crate::shard::SlotSet;
-
-/// A silent seed may be gone for good. After this long, the backups within reach decide.
-const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The slots that a new shard claims unless they have an owner. A process decides only once, so
 /// that it enrolls with the slots that it has loaded.
@@ -38,10 +39,14 @@ pub(super) async fn initial_slots(
         let nodes = poll.nodes.values().cloned().chain([(options.name.clone(), own.placement)]);
         let (placement, returned) = Placement::agreed(&Vec::from_iter(nodes));
         let slots = placement.slots_for(starter(options)).filter(|_| !poll.has_old_node);
-        if !is_pending && (is_complete || slots.is_none()) || began.elapsed() >= TIMEOUT {
+        if !is_pending && (is_complete || slots.is_none()) {
             break (slots, returned);
         }
-        local.report("", log::Level::Info, "waiting for the other shards to compare backups");
+        if began.elapsed() < STARTUP_GRACE || is_complete {
+            local.report("", log::Level::Info, "waiting for the other shards to compare backups");
+        } else {
+            local.report("", log::Level::Warn, &poll.advice(options));
+        }
         sleep(backoff.next()).await;
     };
     let returned = slots.as_ref().map(|it| it.intersection(&returned));
@@ -65,6 +70,8 @@ struct Poll {
     nodes: BTreeMap<String, (String, Placement)>,
     /// Whether each shard has bootstrapped, for which it needs all its nodes or an operator.
     has_started: BTreeMap<String, bool>,
+    /// The seeds of this shard, and of those that have answered.
+    seeds: BTreeSet<String>,
     /// Nodes before version 0.7 go by their options, so all must.
     has_old_node: bool,
 }
@@ -72,14 +79,26 @@ struct Poll {
 impl Poll {
     /// Asks the seeds, and then their peers. Returns whether there is nothing more to wait for.
     async fn round(&mut self, local: &Local, options: &ShardOptions) -> bool {
-        let seeds = Vec::from_iter(options.seeds.iter().map(ToString::to_string));
+        self.seeds.extend(options.seeds.iter().map(ToString::to_string));
+        let seeds = Vec::from_iter(self.seeds.iter().cloned());
         let mut peers = BTreeSet::from_iter(local.shared.backups.lock().peers.clone());
         self.has_started.insert(options.name.clone(), true);
         let have_answered = self.ask(local, options, &seeds, &mut peers).await;
         let others = Vec::from_iter(peers.into_iter().filter(|it| !seeds.contains(it)));
         self.ask(local, options, &others, &mut BTreeSet::new()).await;
         self.has_started.values().all(|it| *it)
-            && (have_answered || self.has_started.len() >= options.initial_shards.len())
+            && (have_answered && seeds.len() == self.seeds.len()
+                || self.has_started.len() >= options.initial_shards.len())
+    }
+
+    fn advice(&self, options: &ShardOptions) -> String {
+        let mut awaited = options.initial_shards.clone();
+        awaited.retain(|shard| self.has_started.get(shard) != Some(&true));
+        format!(
+            "waiting to compare backups with these shards: {}. If they are gone for good, copy \
+             their backups into the other folders, and restart without them in --initial-shards",
+            awaited.join(", ")
+        )
     }
 
     /// Collects the `peers` of these nodes. Returns whether all have answered.
@@ -97,12 +116,13 @@ impl Poll {
         for (address, reply) in addresses.iter().zip(&replies) {
             let Ok(Reply::Bulk(text)) = reply else { continue };
             let info = Info::parse(&String::from_utf8_lossy(text));
-            let shard = info.text("shard_option").to_owned();
+            let shard = info.get("shard_name").unwrap_or(info.text("shard_option")).to_owned();
             if !options.initial_shards.contains(&shard) {
                 continue;
             }
             let inventory = info.inventory().unwrap_or_default();
             peers.extend(info.text("health_peers").split_whitespace().map(str::to_owned));
+            self.seeds.extend(info.text("shard_seeds").split_whitespace().map(str::to_owned));
             self.has_old_node |= info.get("health_backup_schedules").is_none();
             *self.has_started.entry(shard.clone()).or_default() |=
                 info.get("raft_dbid").is_some() && inventory.source != Source::Pending;

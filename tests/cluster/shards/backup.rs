@@ -191,6 +191,12 @@ fn a_cold_start_restores_the_slot_map_from_a_folder_for_each_shard() {
         for (shard, folder) in folders.iter().enumerate() {
             shards.options = format!("--load {folder}");
             shards.restart_shard(shard);
+            if shard < saver {
+                let advice = format!("compare backups with these shards: {}.", Shards::name(saver));
+                wait::until_true("a wait for the newer map", 2 * LONG, || {
+                    shards.shards[shard].iter().any(|it| it.log().contains(&advice))
+                });
+            }
         }
         shards.wait_until_ready();
         assert_eq!(shards.shards[saver].client(0).call(&format!("GET {key}")), Value::bulk("v"));
