@@ -118,9 +118,8 @@ impl Writer {
         for section in handovers::sections(&waiting.handovers) {
             output.push(Content::Handovers(section));
         }
-        if let Some(section) = quarantine::section(quarantine) {
-            output.push(Content::Quarantine(section));
-        }
+        let quarantined = quarantine::section(quarantine).map(Content::Quarantine);
+        quarantined.into_iter().for_each(|section| drop(output.push(section)));
         locks::sections(locks).into_iter().for_each(|it| drop(output.push(Content::Locks(it))));
         let optional = [
             safety::section(keyspace.ceiling(), *write_panics).map(Content::Safety),
