@@ -14,6 +14,7 @@ use super::warn;
 use crate::client::{Client, Reply};
 use crate::engine::command::{Flags, lookup, spec};
 use crate::error_code::ErrorCode;
+use crate::node::overview::Info;
 use crate::node::runtime::contact::Unreachable;
 use crate::tls::Mismatch;
 
@@ -24,7 +25,7 @@ pub const REPLY_TIMEOUT: Duration = Duration::from_secs(60);
 pub struct Request {
     /// With the command's name. Invariant: not empty.
     arguments: Vec<Vec<u8>>,
-    is_for_own_shard: bool,
+    is_for_all_shards: bool,
 }
 
 impl Request {
@@ -32,6 +33,20 @@ impl Request {
     fn is_about_data(&self) -> bool {
         let command = lookup(&self.arguments[0]).map(spec);
         command.is_some_and(|it| it.flags.intersects(Flags::WRITE | Flags::READONLY))
+    }
+
+    /// Whether a plain client would have got a different result.
+    fn misses_other_shards(&self, reply: &Result<Reply, String>) -> bool {
+        let Some(spec) = lookup(&self.arguments[0]).map(spec) else { return false };
+        let argv = Vec::from_iter(self.arguments.iter().map(Vec::as_slice));
+        match (reply, spec.name) {
+            _ if self.is_for_all_shards => false,
+            (Err(why), _) => why.starts_with("MOVED "),
+            (Ok(_), "acl" | "function" | "script") => spec.changes(&argv),
+            (Ok(_), name) => {
+                matches!(name, "flushall" | "flushdb" | "delmatch" | "keys" | "scan" | "dbsize")
+            }
+        }
     }
 }
 
@@ -49,8 +64,8 @@ pub fn command() -> clap::Command {
                 .help("The command and its arguments, after all options"),
         )
         .arg(
-            flag("own-shard")
-                .help("Run the command only on the node's shard, even if plain-clients is on"),
+            flag("all-shards")
+                .help("With plain-clients, reach all shards instead of only the node's own"),
         );
     target::with_options(command, "the command")
 }
@@ -58,12 +73,10 @@ pub fn command() -> clap::Command {
 pub fn request(matches: &ArgMatches) -> Result<Request, Invalid> {
     let arguments = matches.get_many::<OsString>("command").into_iter().flatten();
     let arguments: Vec<_> = arguments.cloned().map(OsString::into_vec).collect();
-    let name = String::from_utf8_lossy(&arguments[0]).to_uppercase();
-    if is_url(&name) {
+    if is_url(&String::from_utf8_lossy(&arguments[0])) {
         return Err(Invalid::Usage("expected a command; give the cluster's URL with -u"));
     }
-    let is_for_own_shard = matches.get_flag("own-shard") || name.starts_with("RAFT.");
-    Ok(Request { arguments, is_for_own_shard })
+    Ok(Request { arguments, is_for_all_shards: matches.get_flag("all-shards") })
 }
 
 pub fn run(target: Target, request: &Request) -> Result<(), String> {
@@ -84,6 +97,9 @@ pub fn run(target: Target, request: &Request) -> Result<(), String> {
         reply = send(&mut client, &["SELECT", &target.database.to_string()]);
     }
     let reply = reply.and_then(|_| send(&mut client, &request.arguments));
+    if request.misses_other_shards(&reply) && has_plain_clients(&mut client) {
+        warn("the command went only to this node's shard; add --all-shards to reach the others");
+    }
     match (refusal, &reply) {
         (Some(refusal), Err(why)) if ErrorCode::of(why) == ErrorCode::NoAuth => {
             return Err(refusal);
@@ -94,6 +110,12 @@ pub fn run(target: Target, request: &Request) -> Result<(), String> {
     reply.map(|it| print_reply(&it)).map_err(|why| without_password(why, &request.arguments))
 }
 
+fn has_plain_clients(client: &mut Client) -> bool {
+    let Ok(Reply::Bulk(text)) = send(client, &["INFO", "shards"]) else { return false };
+    let info = Info::parse(&String::from_utf8_lossy(&text));
+    info.get("shard_databases_spread").is_some() && info.number("shard_count") > Some(1)
+}
+
 /// Also returns the error if the node has rejected the password.
 fn open(
     address: &str,
@@ -101,7 +123,7 @@ fn open(
     request: &Request,
 ) -> Result<(Client, Option<String>), Unreachable> {
     let mut client = target.open(address)?;
-    if !request.is_for_own_shard {
+    if request.is_for_all_shards {
         client.ask_for_all_shards()?;
     }
     let refusal = match target.log_in(&mut client)? {
