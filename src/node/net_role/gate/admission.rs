@@ -74,7 +74,7 @@ pub(crate) fn check(
         return Some(CommandError::text("ERR Replica can't interact with the keyspace"));
     }
     if spec.is_write() && shared.importing.refuses_writes() {
-        return Some(CommandError::ReadOnly);
+        return Some(refusal_while_importing(env));
     }
     if runs_here
         && (shared.is_out_of_memory() || shared.apply.is_any_voter_leaking.load(Relaxed))
@@ -86,6 +86,12 @@ pub(crate) fn check(
         return Some(CommandError::text(STALE));
     }
     refusal_by_handler(session, spec, argv, users, env)
+}
+
+/// A cold start imports its backup, and clients retry only if they get `LOADING`.
+#[cold]
+fn refusal_while_importing(env: &Env) -> CommandError {
+    env.shared.state().refusal().map_or(CommandError::ReadOnly, CommandError::text)
 }
 
 #[cold]
