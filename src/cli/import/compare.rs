@@ -217,7 +217,7 @@ impl Comparison {
                 let is_same = cursor.is_same(expected, found);
                 if is_same && cursor.advance(expected, self.depth) {
                     open.push(cursor);
-                } else if is_same || has_same_cardinality([source, target], database, cursor.key)? {
+                } else if is_same || is_equivalent([source, target], database, &cursor)? {
                     self.compared += 1;
                 } else {
                     different.push((cursor.key.to_vec(), "has another value"));
@@ -242,6 +242,51 @@ fn differs(how: &str) -> Error {
 fn check_reply(key: &[u8], reply: &Reply) -> Result {
     let Reply::Error(why) = reply else { return Ok(()) };
     Err(Error::Failed(format!("cannot compare key {}: {why}; see --compare", quote(key))))
+}
+
+/// Takes a second look at values whose replies differ.
+fn is_equivalent(
+    [source, target]: [&mut dyn Store; 2],
+    database: u64,
+    &Cursor { key, commands, .. }: &Cursor<'_>,
+) -> Result<bool> {
+    match commands.last() {
+        Some(&"HSCAN") => Ok(has_lasting_fields([source, target], database, key)?
+            && has_lasting_fields([target, source], database, key)?),
+        _ => has_same_cardinality([source, target], database, key),
+    }
+}
+
+/// Whether `other` has the fields of a hash in `one`, apart from those that are about to expire.
+/// HLEN cannot tell, because it may count fields that have expired.
+fn has_lasting_fields(
+    [one, other]: [&mut dyn Store; 2],
+    database: u64,
+    key: &[u8],
+) -> Result<bool> {
+    let mut cursor = Cursor { commands: &["HSCAN"], ..Cursor::new(key, b"hash") };
+    loop {
+        let page = one.run(database, &[cursor.read()])?.remove(0);
+        let found = other.run(database, &[cursor.look_up(&page)])?.remove(0);
+        if [&page, &found].iter().any(|it| matches!(it, Reply::Error(_))) {
+            return Ok(false);
+        }
+        let fields = scanned(&page).as_chunks().0.iter().zip(items(&found));
+        let ttls = fields
+            .filter(|([_, value], found)| value != *found)
+            .map(|([name, _], _)| Request::new("HPTTL", key, &[b"FIELDS", b"1", bytes(name)]));
+        let expires = |reply: &Reply| match items(reply) {
+            [Reply::Integer(ms)] => *ms != -1 && *ms < TTL_TOLERANCE_MS.cast_signed(),
+            _ => false,
+        };
+        let ttls = Vec::from_iter(ttls);
+        if !ttls.is_empty() && !one.run(database, &ttls)?.iter().all(expires) {
+            return Ok(false);
+        }
+        if !cursor.advance(&page, Compare::All) {
+            return Ok(true);
+        }
+    }
 }
 
 /// Equal HyperLogLogs can differ in their encoding and in their cached count.
@@ -413,6 +458,7 @@ mod tests {
             ("RPUSH k #", "LSET k -1 x", "value"),
             ("HSET k # v", "HSET k 299 x", "value"),
             ("HSET k # v", "HSET k more v", "value"),
+            ("HSET k # v;HEXPIRE k 99 FIELDS 1 299", "HDEL k 299", "value"),
             ("SADD k m#", "SREM k m299;SADD k x", "value"),
             ("ZADD k # m#", "ZADD k 300.5 m300", "value"),
             ("XADD k # f v", "XDEL k 300;XADD k 301 f v", "value"),
@@ -433,6 +479,8 @@ mod tests {
             ("SET k v EX 99", "SET k v EX 97"),
             ("SET k v EX 1", "DEL k"),
             ("HSET k a 1 b 2", "HSET k # v;HSET k b 2 a 1;HDEL k #"),
+            ("HSET k # v;HEXPIRE k 1 FIELDS 1 299", "HSET k # v;HDEL k 299"),
+            ("HSET k a 1", "HSET k a 1 b 2;HEXPIRE k 1 FIELDS 1 b"),
             ("JSON.SET k $ [1.0]", "JSON.SET k $ [1]"),
             ("PFADD k a", "PFADD k a;SETRANGE k 8 x"),
         ] {

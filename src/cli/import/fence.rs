@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 use super::cluster::Cluster;
 use super::options::ImportTask;
 use super::source::{Primary, Source};
-use super::store::{items, parse};
+use super::store::{items, key_counts, parse, total};
 use crate::cli::job::{Error, Result};
 use crate::level::Feature;
-use crate::node::overview::part;
+use crate::node::overview::{Info, part};
 
 const SETTINGS: [&str; 2] = ["min-replicas-to-write", "min-replicas-max-lag"];
 
@@ -23,6 +23,9 @@ pub const FENCED: &str =
     "The source refuses writes until it restarts, or you reset min-replicas-to-write on its nodes.";
 
 const IF_RETIRED: &str = "if it is retired, send RAFT.IMPORT FORGET to each shard of the cluster";
+
+const IN_USE: &str = "the cluster has keys and accepts writes, so the source stays fenced. If your \
+    clients use the cluster, send RAFT.IMPORT FORGET to each shard; otherwise add --flush";
 
 pub struct Fence {
     /// The earlier values of [`SETTINGS`], by address.
@@ -67,6 +70,12 @@ impl Fence {
         if !self.nodes.contains_key(&source.given) {
             let members = console.persist(|| source.topology())?.members;
             self.check_source(|it| members.contains(it))?;
+        }
+        let is_in_use =
+            |it: &Info| it.get("import_state").is_none() && total(&key_counts([it])) > 0;
+        if task.cuts_over && !task.flushes && target.infos()?.iter().any(is_in_use) {
+            // A later failure would lift the fence, and both sides would accept writes.
+            return Err(Error::Failed(IN_USE.to_owned()));
         }
         console.say(match task.cuts_over {
             true => "Plan: finish it or, if that fails, let the source accept writes again.",

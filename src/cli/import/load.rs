@@ -80,6 +80,19 @@ impl<'a> Keys<'a> {
         Self { files, selection, level: target.level, now_ms: target.now_ms() }
     }
 
+    /// The slots in which the backups may have selected keys. A whole database has only one.
+    fn needed_slots(&self) -> Result<SlotSet> {
+        let Some(number) = self.selection.from_database else { return Ok(SlotSet::all()) };
+        for file in self.files {
+            let databases = file.manifest()?.unwrap_or_default().databases;
+            let selected = databases.iter().find(|it| u64::from(it.number) == number);
+            if let Some(slot) = selected.and_then(|it| it.slot) {
+                return Ok([slot].into_iter().collect());
+            }
+        }
+        Ok(SlotSet::all())
+    }
+
     /// Visits the selected keys, with the names and databases that they get in the cluster.
     fn read(&self, file: &RdbFile, visit: Visit<'_>) -> Result<Metadata> {
         let Selection { patterns, from_database, to_database, prefix } = &self.selection;
@@ -207,7 +220,8 @@ impl Plan {
                 plan.add_metadata(metadata, &mut scratch)?;
             }
         }
-        match covered.map(|it| it.complement()) {
+        let needed = keys.needed_slots()?;
+        match covered.map(|it| needed.without(&it)) {
             Some(missing) if !missing.is_empty() => {
                 plan.omissions.push(format!("no file has slots {}", ranges(&missing)));
             }

@@ -215,6 +215,8 @@ fn the_fence_of_a_killed_cut_over_is_shown_and_then_lifted_or_finished() {
     interrupt("default", "--cut-over --scan", Signal::KILL);
     run(&shards.shards[1], "status", false, "cut-over is unfinished");
     run(first, &other, false, "with that source first");
+    assert_eq!(shards.client().call("SET mine 1").text(), "OK");
+    run(first, &format!("{import} --cut-over"), false, "the source stays fenced");
     run(first, &format!("{import} --flush --dry-run"), true, "still refuses writes");
     assert!(!is_open());
     run(first, &format!("{import} --flush"), true, "Lifted the fence");
