@@ -78,8 +78,8 @@ pub struct File {
     pub lineage: Lineage,
     pub databases: Vec<Database>,
     pub shard: String,
-    /// These two are published only as part of the inventory's placement.
     pub sharded_cluster: u128,
+    /// Published only as part of the inventory's placement.
     pub map: ShardMap,
 }
 
@@ -186,6 +186,7 @@ impl File {
             ("lineage", self.lineage.encode()),
             ("databases", Database::encode_all(&self.databases)),
             ("shard", self.shard.clone()),
+            ("sharded_cluster", format!("{:x}", self.sharded_cluster)),
         ])
     }
 
@@ -208,6 +209,7 @@ impl File {
             lineage: Lineage::decode(&part(line, "lineage")).unwrap_or_default(),
             databases: Database::decode_all(&part(line, "databases")).unwrap_or_default(),
             shard: part(line, "shard"),
+            sharded_cluster: u128::from_str_radix(&part(line, "sharded_cluster"), 16).unwrap_or(0),
             ..Self::default()
         }
     }

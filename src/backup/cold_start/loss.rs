@@ -97,7 +97,10 @@ impl File {
     /// An alarming loss that happened while the cluster of `new` was running.
     pub(super) fn loss_until(&self, new: &Self) -> Option<Change> {
         let is_parent = self.is_parent_of(new);
-        if self.recency() >= new.recency() || !is_parent && !self.is_of_same_cluster(new) {
+        // A database may have moved to another shard before it was flushed.
+        let is_of_same_run = self.is_of_same_cluster(new)
+            || self.sharded_cluster != 0 && self.sharded_cluster == new.sharded_cluster;
+        if self.recency() >= new.recency() || !is_parent && !is_of_same_run {
             return None;
         }
         // Keys also expire while a cluster is stopped.

@@ -290,6 +290,14 @@ impl<'a> Load<'a> {
         missing.fold(SlotSet::default(), |all, it| all.union(&it))
     }
 
+    /// The slots that have moved away from `shard`, whose folder still has their newest copy.
+    pub fn departed(&self, shard: &str) -> SlotSet {
+        let Inventory { placement, slots, .. } = self.site.inventory;
+        let saved = super::placement::slots(placement.saved.iter().filter(|it| it.owner == shard));
+        let elsewhere = placement.map.claims.iter().filter(|it| it.owner != shard);
+        saved.intersection(&super::placement::slots(elsewhere)).without(slots)
+    }
+
     /// Why this may not be the data that the operator expects.
     pub fn warnings(&self) -> Vec<String> {
         let skipped = self.skipped.iter().take(SKIPPED_MAX).map(|it| match it.state {
@@ -341,7 +349,7 @@ impl Inventory {
         let whole =
             (self.placement.time_ms > 0).then(|| Self { slots: SlotSet::all(), ..self.clone() });
         decisive.extend(whole.iter().flat_map(|it| it.decisive_files(&Choice::Newest)));
-        let brief = |it: &File| File { sharded_cluster: 0, map: ShardMap::default(), ..it.clone() };
+        let brief = |it: &File| File { map: ShardMap::default(), ..it.clone() };
         let files = self.files.iter().filter(|it| decisive.contains(it)).map(brief).collect();
         Self { files, ..self.clone() }
     }

@@ -76,12 +76,10 @@ fn is_pending(known: &Known) -> bool {
     known.schedules().any(|it| !it.has_final && (it.failure.is_empty() || !known.has_final))
 }
 
-/// A cluster that has merely loaded a scheduled backup, as for a test, has no schedule of its own.
+/// A cluster inherits that from the backup that it has loaded.
 fn expects_schedule(shared: &Shared) -> bool {
     let has_slots = shared.sharding.get().is_none_or(|it| !it.served().is_empty());
-    let known = shared.backups.lock();
-    let has_run = known.history.saves > 0 || known.last_poll.is_some();
-    has_slots && known.history.interval_ms > 0 && has_run
+    has_slots && shared.backups.lock().history.interval_ms > 0
 }
 
 fn fail(why: &str) -> Stop {

@@ -249,6 +249,11 @@ fn a_stop_after_that_of_the_schedule_fails_unless_it_was_ended_for_good() {
         send(&mut nodes.client(0), &[command]);
         nodes[0].signal(Signal::TERM);
         assert_eq!(nodes[0].wait("its exit").code(), Some(status));
+        // The backup says that there is a schedule, which nobody has started again.
+        nodes.start_all();
+        send(&mut nodes.client(0), &[command]);
+        nodes[0].signal(Signal::TERM);
+        assert_eq!(nodes[0].wait("its exit").code(), Some(status));
     }
 }
 

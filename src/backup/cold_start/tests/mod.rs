@@ -220,3 +220,21 @@ fn the_highest_epochs_of_the_last_cluster_decide_if_the_same_shards_start() {
         assert_eq!(merged.slots_for(starter), expected.map(|it| it.parse().unwrap()), "{listed}");
     }
 }
+
+#[test]
+fn slots_may_return_while_only_their_old_shard_has_saved_them() {
+    let initial_shards = &["a", "b"].map(String::from);
+    for (files, expected) in
+        [("1:9 2:9:low", SlotSet::share(1, 2)), ("1:9 2:9:low 3:9:high", SlotSet::default())]
+    {
+        let mut folder = folder(files);
+        for (file, shard) in folder.files.iter_mut().zip(["a", "a", "b"]) {
+            file.shard = shard.to_owned();
+            file.map = ShardMap::decode("a b", "a/1/0-8191;b/2/8192-16383").unwrap();
+        }
+        let starter = Starter { name: "a", initial_shards, initial_slots: &SlotSet::all() };
+        let folder = published(&folder.for_shard(starter, SlotSet::all()));
+        let Plan::Load(load) = folder.plan(&Choice::Newest) else { panic!("{files}") };
+        assert_eq!(load.departed("a"), expected, "{files}");
+    }
+}

@@ -98,7 +98,11 @@ impl Overview {
             _ => ", does not fit",
         };
         let old = age(self.now_ms().saturating_sub(load.time_ms()) / 1000);
-        format!("{load} ({old} old, {} keys{fit})", load.keys())
+        let returning = match load.departed(self.view.text("shard_name")) {
+            slots if slots.is_empty() => String::new(),
+            slots => format!(", and slots {slots} unless their new shard has saved them"),
+        };
+        format!("{load} ({old} old, {} keys{fit}){returning}", load.keys())
     }
 
     fn now_ms(&self) -> u64 {

@@ -1,6 +1,7 @@
 //! Plain clients of a sharded cluster. Of three shards, the first has the key `b`, the second `c`,
 //! and the third `a` and the whole database 2.
 
+mod backups;
 mod call;
 mod changes;
 mod commands;
