@@ -82,6 +82,13 @@ pub fn run(mut config: NodeConfig) -> Result<String, DryRunError> {
 
 fn ask(address: &str, credentials: &Credentials) -> Answer {
     let replies = contact(address, credentials, TIMEOUT).and_then(|mut client| {
+        // An authenticated peer needs no password, but clients are going to rely on it.
+        if let Some(login) = credentials.command().filter(|_| credentials.user.is_empty())
+            && let Reply::Error(why) = client.call(&login)?
+            && ErrorCode::of(&why) == ErrorCode::WrongPass
+        {
+            return Ok((Reply::Error(why), Reply::Nil));
+        }
         // Only a node may send the first command, so it is what tests the credentials.
         Ok((client.call(&["RAFT.CLUSTER", "STATE"])?, client.call(&["INFO", "memory"])?))
     });

@@ -39,7 +39,7 @@ const LEFT: CommandError =
     CommandError::text("LOADING this node's shard has left the cluster; use another node");
 
 const OVERTAKING: CommandError =
-    CommandError::text("TRYAGAIN an earlier command was redirected; reconnect and repeat both");
+    CommandError::text("LOADING an earlier command was redirected; reconnect and repeat both");
 
 #[derive(Default)]
 pub(crate) struct Sharding {
