@@ -26,9 +26,9 @@ pub fn listen_with_retry<T>(
     let Err(PreflightError::PortInUse { role, port }) = &result else { return result };
     let timeout = if is_listened_on(*port) { LISTENER_TIMEOUT } else { CONNECTION_TIMEOUT };
     let (name, seconds) = (role.name(), timeout.as_secs());
-    log::warn!("{name} {port} is in use; trying again for {seconds} s");
     let failed = |source| PreflightError::SystemCall { call: "wait for signals", source };
     let signals = Signals::of_stop().map_err(failed)?;
+    log::warn!("{name} {port} is in use; trying again for {seconds} s");
     let deadline = Instant::now() + timeout;
     while matches!(result, Err(PreflightError::PortInUse { .. })) && Instant::now() < deadline {
         signals.wait(PAUSE).map_err(failed)?;
