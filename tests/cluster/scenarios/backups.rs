@@ -47,8 +47,8 @@ pub fn stop_and_cold_start(fleet: &mut Fleet, _: &mut Rng) {
     let folder = Scratch::new("backups");
     let command = fleet.with_login(&format!("backup {folder} --every 1h"));
     let _schedule = Process::start(&binary(), &command);
-    fleet.wait("the first backup", |it| it.number(0, "health_backup_interval_seconds") > 0);
-    fleet.call_all("CONFIG SET shutdown-timeout 1");
+    fleet.wait("the schedule", |it| it.number(0, "health_backup_interval_seconds") > 0);
+    fleet.call_all("CONFIG SET shutdown-timeout 1 shutdown-backup-timeout 110");
     fleet.endpoints.full_stop.begin();
     fleet.stop_together(fleet.nodes(), Signal::TERM);
     fleet.backups = Some(folder);

@@ -16,6 +16,9 @@ use crate::wait;
 /// The rest between two rounds of a steady application.
 const PAUSE: Duration = Duration::from_millis(60);
 
+/// The rest while no node serves. Constant TLS handshakes would starve the final backup of CPU.
+const RECONNECT_PAUSE: Duration = Duration::from_secs(3);
+
 #[derive(Default)]
 struct Control {
     is_over: AtomicBool,
@@ -131,7 +134,11 @@ impl Worker {
     fn goes_on(&self) -> bool {
         // Until the first surge, the nodes may be those of an unoptimised release.
         let is_gentle = self.control.surges_requested.load(SeqCst) == 0;
-        wait::rest(if is_gentle { 5 * PAUSE } else { PAUSE });
+        wait::rest(match is_gentle {
+            _ if self.clients.endpoints.full_stop.is_active() => RECONNECT_PAUSE,
+            true => 5 * PAUSE,
+            false => PAUSE,
+        });
         !self.control.is_over.load(SeqCst)
     }
 
