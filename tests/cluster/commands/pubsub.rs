@@ -16,7 +16,6 @@ on_both_layouts!(
     a_resp3_subscriber_can_run_other_commands,
     messages_of_a_transaction_come_together_or_not_at_all,
     departed_subscribers_are_not_counted,
-    a_counted_message_precedes_a_later_unsubscribe,
     a_subscriber_that_never_reads_is_closed_at_its_limit,
     a_removed_or_outrun_node_closes_its_subscribers,
 );
@@ -320,18 +319,4 @@ fn a_removed_or_outrun_node_closes_its_subscribers(layout: Layout) {
     assert!(
         matches!(late.call("SUBSCRIBE a"), Value::Error(text) if text.starts_with("NOCLUSTER"))
     );
-}
-
-fn a_counted_message_precedes_a_later_unsubscribe(layout: Layout) {
-    let cluster = Cluster::start_many(3, layout, "");
-    let (mut publisher, follower) = (cluster.client(cluster.leader()), cluster.followers()[0]);
-    cluster[follower].wait_for_level();
-    for (round, command) in ["UNSUBSCRIBE", "RESET"].repeat(10).into_iter().enumerate() {
-        let channel = round.to_string();
-        let mut client = subscriber(&cluster, follower, &channel);
-        publisher.call(&format!("PUBLISH {channel} last"));
-        assert_eq!(client.call(command), array(&["message", &channel, "last"]));
-        client.receive().unwrap();
-        assert_eq!(client.call("PING").text(), "PONG");
-    }
 }

@@ -76,26 +76,8 @@ pub(crate) fn continues_run(client: &Client, command: NodeCommand, pass: &Pass) 
         && deferred.is_some_and(|it| it.ticket == pass.ticket() && it.bytes.is_empty())
 }
 
-/// Holds a command that may end subscriptions until this node has applied all acknowledged entries.
-/// Their PUBLISH commands have counted the client.
-#[inline(never)]
-pub(crate) fn check_unsubscribe(
-    client: &mut Client,
-    spec: &CommandSpec,
-    pass: &mut Pass,
-    env: &Env,
-) -> Result<(), Reason> {
-    if !begin_catch_up(client, spec, env)? {
-        return Ok(());
-    }
-    pass.add_canned(client, &[]);
-    // A message to nobody. A read would not do, since it may be answered from local data.
-    pass.add_internal(command_id(b"raft.send"), &[b"", b"0"], env);
-    Err(Reason::Replies)
-}
-
-/// Returns whether the caller must now catch up for this command. Once is enough for a run of such
-/// commands that had all arrived by then.
+/// Returns whether a plain client must now get the acknowledged messages, because this command may
+/// end its subscriptions. Once is enough for a run of such commands that had all arrived by then.
 pub(crate) fn begin_catch_up(
     client: &mut Client,
     command: &CommandSpec,

@@ -165,7 +165,7 @@ impl Gate {
         {
             return Ok(action);
         }
-        decide_by_handler(client, request, &mut self.room, &mut context)
+        decide_by_handler(client, request, &mut self.room, &context)
     }
 
     /// Like [`Self::decide`], for a request that may need room or pre-replication.
@@ -291,7 +291,7 @@ fn decide_by_handler(
     client: &mut Client,
     request: Request<'_>,
     room: &mut Room,
-    context: &mut Context<'_>,
+    context: &Context<'_>,
 ) -> Verdict<Action> {
     let Request { spec, argv, .. } = request;
     match spec.handler {
@@ -304,12 +304,8 @@ fn decide_by_handler(
         Handler::Node(command) if needs_barrier(client, command, argv, context.pass) => {
             Err(Reason::Replies.into())
         }
-        Handler::Node(command) => {
-            check_subscriber(client, spec, context)?;
-            Ok(Action::Local(command))
-        }
+        Handler::Node(command) => Ok(Action::Local(command)),
         Handler::Session(command) => {
-            check_subscriber(client, spec, context)?;
             if matches!(command, SessionCommand::Exec) {
                 room.check_exec(client, context.waits, context.env)?;
                 check_exec(client, context.env)?;
@@ -317,14 +313,6 @@ fn decide_by_handler(
             Ok(Action::Session(command))
         }
     }
-}
-
-#[inline(always)]
-fn check_subscriber(client: &mut Client, spec: &CommandSpec, context: &mut Context<'_>) -> Verdict {
-    if client.subscription_bytes > 0 {
-        pubsub::check_unsubscribe(client, spec, context.pass, context.env)?;
-    }
-    Ok(())
 }
 
 fn check_exec(client: &mut Client, env: &Env) -> Verdict {
