@@ -1,5 +1,5 @@
 //! Published messages on their way between shards. Like subscriptions, this state is node-local,
-//! but snapshots carry the [`Positions`].
+//! but snapshots carry the `Positions`.
 
 use std::collections::BTreeMap;
 
