@@ -78,6 +78,8 @@ impl<'a> Trial<'a> {
     ) -> [isize; N] {
         let before = sizes(&self.engine);
         (0..rounds).for_each(|_| drop(self.step()));
+        // The apply role takes these after each entry.
+        drop(self.engine.added_passwords().take());
         let after = sizes(&self.engine);
         std::array::from_fn(|at| after[at].wrapping_sub(before[at]).cast_signed())
     }
