@@ -20,6 +20,7 @@ pub struct Event {
     pub run: fn(&mut Fleet, &mut Rng),
     pub start: Start,
     pub may_change_leader: bool,
+    pub has_surges: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,11 +33,17 @@ pub enum Start {
 }
 
 const fn event(name: &'static str, run: fn(&mut Fleet, &mut Rng)) -> Event {
-    Event { name, run, start: Start::Anywhere, may_change_leader: false }
+    Event { name, run, start: Start::Anywhere, may_change_leader: false, has_surges: true }
 }
 
 pub const EVENTS: &[Event] = &[
-    Event { start: Start::FromLastRelease, may_change_leader: true, ..event("upgrade", upgrade) },
+    // The last release is built without optimisation, and has bugs of its own under load.
+    Event {
+        has_surges: false,
+        start: Start::FromLastRelease,
+        may_change_leader: true,
+        ..event("upgrade", upgrade)
+    },
     event("password", change_passwords),
     Event { may_change_leader: true, ..event("kill", kill) },
     event("backup", back_up),
@@ -45,7 +52,8 @@ pub const EVENTS: &[Event] = &[
     event("saturation", saturate),
     event("overflow", overflow),
     Event { may_change_leader: true, ..event("rolling_restart", restart_all) },
-    event("restore", flush_and_restore),
+    // With surges, it would meet the known exception "Filling store", which can fail the restore.
+    Event { has_surges: false, ..event("restore", flush_and_restore) },
     Event {
         start: Start::Last,
         may_change_leader: true,

@@ -108,8 +108,7 @@ impl Scenario {
             let deviations = fleet.endpoints.verdict.deviations();
             fleet.fill();
             let term = fleet.term();
-            // The last release is built without optimisation, and has bugs of its own under load.
-            if event.start != Start::FromLastRelease {
+            if event.has_surges {
                 workload.start_surges();
                 fleet.wait("the surges begin", |_| workload.have_surges_begun());
             }
