@@ -18,6 +18,9 @@ const PAUSE: Duration = Duration::from_millis(20);
 
 const NO_SCHEDULE: &str = "'mayfly backup --every' is no longer running";
 
+/// How long a schedule gets to find a node that has only just started.
+const FIRST_POLL_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// A migration takes milliseconds to end, unless one of its shards has no leader.
 const MIGRATION_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -35,8 +38,21 @@ pub(super) fn wait(shared: &Shared, timeout: Duration, is_urgent: &dyn Fn() -> b
     if timeout.is_zero() || !has_data || shared.is_ending() || is_skipped() {
         return Stop::Clean;
     }
+    let began = Instant::now();
+    let is_unpolled = || shared.backups.lock().last_poll.is_none();
+    while is_unpolled()
+        && expects_schedule(shared)
+        && began.elapsed() < FIRST_POLL_TIMEOUT.min(timeout / 4)
+        && !is_skipped()
+    {
+        thread::sleep(PAUSE);
+    }
     if shared.backups.lock().schedules().next().is_none() {
-        return if expects_schedule(shared) { fail(NO_SCHEDULE) } else { Stop::Clean };
+        return if expects_schedule(shared) && !is_skipped() {
+            fail(NO_SCHEDULE)
+        } else {
+            Stop::Clean
+        };
     }
     log::info!(
         "refusing writes, and waiting up to {} s for a final backup (shutdown-backup-timeout)",
@@ -45,7 +61,6 @@ pub(super) fn wait(shared: &Shared, timeout: Duration, is_urgent: &dyn Fn() -> b
     shared.pause.refuse_writes();
     // A net role notices that at the start of its next pass.
     thread::sleep(PAUSE);
-    let began = Instant::now();
     // Migrations are now aborted. One that is past its handover needs both shards to finish.
     while are_slots_moving(shared) && !is_skipped() {
         if began.elapsed() > MIGRATION_TIMEOUT.min(timeout / 4) {
