@@ -189,11 +189,13 @@ fn overflow(fleet: &mut Fleet, rng: &mut Rng) {
     if !fleet.is_cache() {
         endpoints.overflow.begin();
     }
+    endpoints.flood.begin();
     let mut writer = connect();
     let outcome = (0..BATCHES).try_for_each(|batch| {
         let commands = (0..32).map(|key| format!("SETRANGE runaway:{batch}:{key} 32000 x"));
         writer.pipeline(&commands.collect::<Vec<_>>()).map(drop)
     });
+    endpoints.flood.end();
     if outcome.is_ok() && !fleet.is_cache() {
         fleet.deviates("the store has accepted more than it can hold");
     }

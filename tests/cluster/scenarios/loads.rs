@@ -62,6 +62,7 @@ impl Load {
             }
             Ok(())
         };
+        endpoints.flood.begin();
         thread::scope(|scope| {
             let _stop = SetOnDrop(&is_over);
             for node in nodes.iter().cycle().take(nodes.len() * self.clients_per_node) {
@@ -69,5 +70,6 @@ impl Load {
             }
             action(fleet);
         });
+        endpoints.flood.end();
     }
 }

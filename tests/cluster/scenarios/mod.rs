@@ -123,6 +123,7 @@ impl Scenario {
                 fleet.deviates("the leader has changed");
             }
             if fleet.endpoints.verdict.deviations() != deviations {
+                fleet.attribute_to_starvation();
                 fleet.print_logs();
             }
             workload.while_paused(|| fleet.check_data());

@@ -10,7 +10,8 @@ const REPEATS_MAX: usize = 3;
 /// The rows of the manual's table of known exceptions that applications refer to.
 pub const POPPED_ELEMENT: &str = "Popped element";
 pub const SLOW_SUBSCRIBERS: &str = "Slow subscribers";
-pub const OVERFLOWING_STORE: &str = "Overflowing store";
+pub const FLOOD: &str = "Slow clients in a flood";
+pub const STARVED_FOLLOWER: &str = "Starved follower";
 
 pub type Outcome<T = ()> = Result<T, Failure>;
 
@@ -74,6 +75,13 @@ impl Verdict {
         }
     }
 
+    /// Attributes some of the deviations so far to a row, once the nodes' logs show their cause.
+    pub fn attribute(&self, row: &'static str, is_effect: impl Fn(&str) -> bool) {
+        let effects =
+            Vec::from_iter(self.deviations.lock().unwrap().extract_if(.., |it| is_effect(it)));
+        effects.into_iter().for_each(|it| self.record("cluster", Err(Failure::Exception(row, it))));
+    }
+
     pub fn deviations(&self) -> Vec<String> {
         self.deviations.lock().unwrap().clone()
     }
@@ -91,7 +99,8 @@ fn a_deviation_passes_only_with_a_row_in_the_manual() {
     for (failure, passes) in [
         (Failure::Exception(POPPED_ELEMENT, String::new()), true),
         (Failure::Exception(SLOW_SUBSCRIBERS, String::new()), true),
-        (Failure::Exception(OVERFLOWING_STORE, String::new()), true),
+        (Failure::Exception(FLOOD, String::new()), true),
+        (Failure::Exception(STARVED_FOLLOWER, String::new()), true),
         (Failure::Exception("Popped", String::new()), false),
         (Failure::Deviation(POPPED_ELEMENT.to_owned()), false),
     ] {

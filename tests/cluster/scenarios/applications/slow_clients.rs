@@ -13,9 +13,7 @@ use super::{Clients, Surge, value};
 use crate::client::{encode, encode_line};
 use crate::scenarios::connection::Connection;
 use crate::scenarios::endpoints::Endpoints;
-use crate::scenarios::verdict::{
-    Failure, OVERFLOWING_STORE, Outcome, SLOW_SUBSCRIBERS, promise, worst,
-};
+use crate::scenarios::verdict::{FLOOD, Failure, Outcome, SLOW_SUBSCRIBERS, promise, worst};
 use crate::wait;
 use crate::writers::SetOnDrop;
 
@@ -104,13 +102,13 @@ fn overtake(
 ) -> Outcome {
     let (slow, links, transfer) =
         (clients.crowd(CLIENTS, 1)?, &Links::new(&clients.endpoints), &transfer);
-    let mark = links.endpoints.overflow.mark();
+    let mark = links.endpoints.flood.mark();
     let excuse = |failure| match failure {
         Failure::Deviation(text)
             if text.contains("has dropped the connection")
-                && links.endpoints.overflow.was_active_since(mark) =>
+                && links.endpoints.flood.was_active_since(mark) =>
         {
-            Failure::Exception(OVERFLOWING_STORE, text)
+            Failure::Exception(FLOOD, text)
         }
         other => other,
     };
