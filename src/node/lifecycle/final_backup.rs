@@ -16,7 +16,8 @@ use crate::node::runtime::state::NodeState;
 
 const PAUSE: Duration = Duration::from_millis(20);
 
-const NO_SCHEDULE: &str = "'mayfly backup --every' is no longer running";
+const NO_SCHEDULE: &str = "'mayfly backup --every' is no longer running; if that is intended, send \
+                           REPLCONF backup-every 0 before the next stop";
 
 /// How long a schedule gets to find a node that has only just started.
 const FIRST_POLL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -62,8 +63,9 @@ pub(super) fn wait(shared: &Shared, timeout: Duration, is_urgent: &dyn Fn() -> b
     // A net role notices that at the start of its next pass.
     thread::sleep(PAUSE);
     // Migrations are now aborted. One that is past its handover needs both shards to finish.
+    let aborted = Instant::now();
     while are_slots_moving(shared) && !is_skipped() {
-        if began.elapsed() > MIGRATION_TIMEOUT.min(timeout / 4) {
+        if aborted.elapsed() > MIGRATION_TIMEOUT.min(timeout / 4) {
             log::warn!("a slot migration has not ended; the final backups may lack its slots");
             break;
         }

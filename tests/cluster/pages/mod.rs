@@ -141,6 +141,7 @@ fn the_page_on_backups_can_be_typed() {
     stop(original);
     let (restored, _lines) = shells.start(0, page.command("mayfly node --init --load"));
     shells.run_until(0, &node("GET kept"), "safe");
+    shells.run_until(0, page.command("mayfly call REPLCONF"), "OK");
 
     let replica = |command: &str| ask("127.0.0.1:6380", command);
     let (redis, _lines) = shells.start(0, page.command("redis-server"));
