@@ -36,6 +36,11 @@ impl BackupCommand {
     pub(crate) fn target(&self) -> Result<Target, Invalid> {
         Target::read(&self.matches)
     }
+
+    /// A snapshot or last copy is of one node, and a schedule learns the other nodes by itself.
+    pub(crate) fn may_use_peers(&self) -> bool {
+        !self.snapshot && !self.last_copy && self.every.is_none()
+    }
 }
 
 pub fn command() -> clap::Command {

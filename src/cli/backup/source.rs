@@ -68,6 +68,7 @@ impl Entry {
     /// `addresses` replace those of the command line.
     pub fn find_among(command: &BackupCommand, addresses: Option<Vec<String>>) -> Result<Self> {
         let target = command.target().map_err(|it| Error::Failed(it.to_string()))?;
+        let target = if command.may_use_peers() { target.or_peers() } else { target };
         let addresses = addresses.unwrap_or_else(|| target.addresses.clone());
         Self::among(addresses, (target.dial(), target.timeout), !command.is_of_one_shard())
     }

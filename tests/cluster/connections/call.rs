@@ -40,11 +40,14 @@ fn peers_replace_a_dead_node_only_for_requests_to_the_whole_cluster() {
     let peers = format!("peers 127.0.0.1:{live},127.0.0.1:{dead}");
     let join = format!("join 127.0.0.1:{live}");
     let listed = format!("cluster-config-file {}", nodes.display());
+    let folder = Scratch::new("backups");
     for (port, list, line, part, switches) in [
         (dead, &peers, "call {} INCR n", "1\n", true),
         (dead, &join, "call {} INCR n", "2\n", true),
         (dead, &listed, "status {}", "leader", true),
         (dead, &peers, "shard enable a --dry-run {}", "Plan", true),
+        (dead, &peers, &format!("backup {folder} {{}}"), "Saved", true),
+        (dead, &peers, &format!("backup {folder} --last-copy {{}}"), "refused", false),
         (dead, &peers, "call {} SHUTDOWN", "refused", false),
         (dead, &peers, "call {} PING", "refused", false),
         (dead, &peers, "cold-start --empty {}", "refused", false),
