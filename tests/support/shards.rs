@@ -18,6 +18,8 @@ pub struct Shards {
     /// The options of nodes that are started from now on. With `--requirepass` among them, the
     /// fixture's clients log in with that password.
     pub options: String,
+    /// Their seeds: by default, all nodes of the initial shards.
+    pub seeds: Vec<u16>,
     /// The ports of each initial shard.
     initial: Vec<Vec<u16>>,
 }
@@ -37,8 +39,8 @@ impl Shards {
 
     /// Reserves the ports of the initial shards, which [`Shards::start_next`] starts.
     pub fn plan(shards: usize, nodes: u16, options: &str) -> Self {
-        let initial = (0..shards).map(|_| ports(nodes)).collect();
-        Self { shards: Vec::new(), options: options.to_owned(), initial }
+        let initial: Vec<_> = (0..shards).map(|_| ports(nodes)).collect();
+        Self { shards: Vec::new(), options: options.to_owned(), seeds: initial.concat(), initial }
     }
 
     pub fn start_next(&mut self) {
@@ -87,7 +89,7 @@ impl Shards {
             "{layout} --peers {} --shard {} --shard-seeds {} --initial-shards {} {}",
             addresses(peers),
             Self::name(shard),
-            addresses(&self.initial.concat()),
+            addresses(&self.seeds),
             names.join(","),
             self.options
         )

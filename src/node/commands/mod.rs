@@ -205,7 +205,7 @@ fn try_run(
         NodeCommand::Quit => return Ok(quit(reply)),
         NodeCommand::RaftCluster if raft::answer_directly(arguments, view, reply) => {}
         NodeCommand::RaftCluster => {
-            return peers_only(raft::cluster_or_load(arguments, view, reply)?, session);
+            return peers_only(raft::cluster_or_load(arguments, session, view, reply)?, session);
         }
         NodeCommand::RaftConfig => raft::config(arguments, view, reply)?,
         NodeCommand::RaftDebug => return raft::debug(arguments, session, view),

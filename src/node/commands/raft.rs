@@ -63,9 +63,10 @@ pub fn cluster(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandError> {
 }
 
 /// Like [`cluster`], with LOAD `[EMPTY | file...]`: an INIT that chooses what `--load` loads.
-/// ACCEPT-RESTORE accepts the result.
+/// ACCEPT-RESTORE accepts the result. Nodes of other shards send SEED with their own address.
 pub(super) fn cluster_or_load(
     arguments: Arguments<'_, '_>,
+    session: &Session,
     view: &NodeView<'_>,
     reply: &mut Reply,
 ) -> Result<Outcome, CommandError> {
@@ -84,6 +85,15 @@ pub(super) fn cluster_or_load(
         }
         [name] if is_keyword(name, "ACCEPT-RESTORE") => {
             return Ok(accept_restore(view.shared, reply));
+        }
+        [name, address] if is_keyword(name, "SEED") => {
+            check_peer(session, view)?;
+            let address = parse_address(address)?;
+            if view.shared.sharding.get().is_none() {
+                view.shared.bus.add_seed(address);
+            }
+            reply.ok();
+            return Ok(Outcome::Replied);
         }
         _ => return cluster(arguments),
     };
@@ -129,14 +139,17 @@ pub fn require_peer_auth(
     view: &NodeView<'_>,
 ) -> Result<Outcome, CommandError> {
     use AdminCommand::{Admit, Ends, MakeWay, State};
-    match outcome {
-        Outcome::Wait(Wait::Admin(Admit(..) | Ends { .. } | MakeWay { .. } | State))
-            if !session.is_node && view.settings.locks().keys().demands_proof() =>
-        {
-            Err(unproven(session, view.shared, view.now_ms))
-        }
-        outcome => Ok(outcome),
+    if let Outcome::Wait(Wait::Admin(Admit(..) | Ends { .. } | MakeWay { .. } | State)) = outcome {
+        check_peer(session, view)?;
     }
+    Ok(outcome)
+}
+
+fn check_peer(session: &Session, view: &NodeView<'_>) -> Result<(), CommandError> {
+    if !session.is_node && view.settings.locks().keys().demands_proof() {
+        return Err(unproven(session, view.shared, view.now_ms));
+    }
+    Ok(())
 }
 
 /// Logs that a client without peer authentication has sent a command of nodes. Returns its error.

@@ -20,8 +20,7 @@ const NO_SHARDS: &str = "(none)";
 pub fn fields(Sources { view, .. }: &Sources<'_>) -> Fields {
     let shared = view.shared;
     let option = shared.bus.options.as_ref().map_or("", |options| options.name.as_str());
-    let seeds = shared.bus.options.iter().flat_map(|it| &it.seeds).map(ToString::to_string);
-    let seeds = Vec::from_iter(seeds).join(" ");
+    let seeds = Vec::from_iter(shared.bus.seeds()).join(" ");
     let Some(shard) = shared.sharding.get() else {
         return match option {
             "" => Fields::new(),

@@ -1,6 +1,6 @@
 //! What the roles share with the [tasks that talk to other shards](crate::node::sharding).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -11,6 +11,7 @@ use tokio::sync::Notify;
 use super::shard_backlog::Backlog;
 use crate::config::ShardOptions;
 use crate::engine::state::acl::Acl;
+use crate::limits::SHARDS_MAX;
 use crate::numbers::ClusterId;
 use crate::shard::{Node, Revision, View};
 
@@ -46,6 +47,8 @@ pub struct Bus {
     /// At most one for each shard and each seed.
     problems: Mutex<BTreeMap<String, String>>,
     last_call: Mutex<Option<(View, ClusterId)>>,
+    /// Nodes that have this one as a seed, and have said so before it enrolled.
+    announced: Mutex<BTreeSet<String>>,
     wrong_name: OnceLock<String>,
     restore: Mutex<Option<Restore>>,
     /// Notified by [`Bus::wake`].
@@ -152,6 +155,20 @@ impl Bus {
     }
 
     /// The view of the last shard that expected another cluster here, and that cluster's id.
+    /// The seeds in the options, and the announced ones.
+    pub(crate) fn seeds(&self) -> BTreeSet<String> {
+        let listed = self.options.iter().flat_map(|it| &it.seeds).map(ToString::to_string);
+        listed.chain(lock(&self.announced).clone()).collect()
+    }
+
+    /// Only leaders announce themselves. Addresses beyond a few for each shard are ignored.
+    pub(crate) fn add_seed(&self, address: String) {
+        let mut announced = lock(&self.announced);
+        if announced.len() < 4 * SHARDS_MAX {
+            announced.insert(address);
+        }
+    }
+
     pub(crate) fn last_call(&self) -> Option<(View, ClusterId)> {
         lock(&self.last_call).clone()
     }

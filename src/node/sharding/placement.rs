@@ -2,7 +2,8 @@
 //! [`Placement`] even if each has its own folder.
 //!
 //! That has no timeout: a late shard may have the newest slot map, and the initial shards cannot
-//! serve without each other anyway.
+//! serve without each other anyway. Each shard announces itself to its seeds, so those need not
+//! name it in return.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
@@ -74,34 +75,41 @@ struct Poll {
     seeds: BTreeSet<String>,
     /// Nodes before version 0.7 go by their options, so all must.
     has_old_node: bool,
+    /// A shard has joined already, so its slot map outranks the backups.
+    has_survivor: bool,
 }
 
 impl Poll {
     /// Asks the seeds, and then their peers. Returns whether there is nothing more to wait for.
     async fn round(&mut self, local: &Local, options: &ShardOptions) -> bool {
-        self.seeds.extend(options.seeds.iter().map(ToString::to_string));
+        self.seeds.extend(local.shared.bus.seeds());
         let seeds = Vec::from_iter(self.seeds.iter().cloned());
         let mut peers = BTreeSet::from_iter(local.shared.backups.lock().peers.clone());
         self.has_started.insert(options.name.clone(), true);
-        let have_answered = self.ask(local, options, &seeds, &mut peers).await;
+        let is_refused = self.ask(local, options, &seeds, &mut peers).await;
         let others = Vec::from_iter(peers.into_iter().filter(|it| !seeds.contains(it)));
         self.ask(local, options, &others, &mut BTreeSet::new()).await;
-        self.has_started.values().all(|it| *it)
-            && (have_answered && seeds.len() == self.seeds.len()
-                || self.has_started.len() >= options.initial_shards.len())
+        self.has_survivor |= local.shared.bus.last_call().is_some();
+        // A shard that has loaded its backup may demand a password which this one has yet to load.
+        let is_futile = is_refused && self.has_started.values().all(|it| *it);
+        self.has_survivor || is_futile || self.awaited(options).is_empty()
+    }
+
+    fn awaited(&self, options: &ShardOptions) -> Vec<String> {
+        let is_awaited = |shard: &&String| self.has_started.get(*shard) != Some(&true);
+        options.initial_shards.iter().filter(is_awaited).cloned().collect()
     }
 
     fn advice(&self, options: &ShardOptions) -> String {
-        let mut awaited = options.initial_shards.clone();
-        awaited.retain(|shard| self.has_started.get(shard) != Some(&true));
         format!(
-            "waiting to compare backups with these shards: {}. If they are gone for good, copy \
-             their backups into the other folders, and restart without them in --initial-shards",
-            awaited.join(", ")
+            "waiting to compare backups with these shards: {}. If they are running, add them to \
+             --shard-seeds. If they are gone for good, copy their backups into the other folders, \
+             and restart without them in --initial-shards",
+            self.awaited(options).join(", ")
         )
     }
 
-    /// Collects the `peers` of these nodes. Returns whether all have answered.
+    /// Collects the `peers` of these nodes. Returns true if all are up, and some refuse to answer.
     async fn ask(
         &mut self,
         local: &Local,
@@ -110,24 +118,31 @@ impl Poll {
         peers: &mut BTreeSet<String>,
     ) -> bool {
         let replies = seeds::for_each(local, addresses, async |local, address| {
-            local.link_to(address).call(&[b"INFO", b"raft", b"shards", b"health"]).await
+            let mut link = local.link_to(address);
+            let reply = link.call(&[b"INFO", b"raft", b"shards", b"health"]).await;
+            if reply.is_ok() {
+                seeds::announce(local, &mut link).await;
+            }
+            reply
         })
         .await;
         for (address, reply) in addresses.iter().zip(&replies) {
             let Ok(Reply::Bulk(text)) = reply else { continue };
             let info = Info::parse(&String::from_utf8_lossy(text));
             let shard = info.get("shard_name").unwrap_or(info.text("shard_option")).to_owned();
+            self.has_survivor |= info.text("shard_phase") == "member";
+            self.seeds.extend(info.text("shard_seeds").split_whitespace().map(str::to_owned));
             if !options.initial_shards.contains(&shard) {
                 continue;
             }
             let inventory = info.inventory().unwrap_or_default();
             peers.extend(info.text("health_peers").split_whitespace().map(str::to_owned));
-            self.seeds.extend(info.text("shard_seeds").split_whitespace().map(str::to_owned));
             self.has_old_node |= info.get("health_backup_schedules").is_none();
             *self.has_started.entry(shard.clone()).or_default() |=
                 info.get("raft_dbid").is_some() && inventory.source != Source::Pending;
             self.nodes.insert(address.clone(), (shard, inventory.placement));
         }
-        !replies.iter().any(|it| matches!(it, Err(LinkError::Failed(_))))
+        replies.iter().any(Result::is_err)
+            && !replies.iter().any(|it| matches!(it, Err(LinkError::Failed(_))))
     }
 }

@@ -127,7 +127,11 @@ pub(super) async fn introduce(
     let shard = local.shard()?;
     let (view, mut link) = (shard.view().clone(), local.link_to(address));
     let cluster = view.own().incarnation.cluster;
-    let other = match ask(&mut link, cluster).await? {
+    let seed = ask(&mut link, cluster).await?;
+    if matches!(seed, Seed::Enrolling(_) | Seed::Busy(..)) {
+        announce(local, &mut link).await;
+    }
+    let other = match seed {
         Seed::Own => return Ok(false),
         Seed::Unsharded => return Err(LinkError::Refused(Refusal::NotSharded.to_string())),
         Seed::Busy(_, error) | Seed::CutOff(error) => return Err(LinkError::Failed(error)),
@@ -154,6 +158,12 @@ pub(super) async fn introduce(
         return Err(error);
     }
     peer::exchange(local, &mut link, view, theirs.incarnation.cluster).await.map(|()| true)
+}
+
+/// Makes this node known to a starting shard, which may be waiting to compare backups with it and
+/// have no seed that leads here. Nodes before version 0.7 refuse that, and do not wait.
+pub(super) async fn announce(local: &Local, link: &mut ShardLink) {
+    let _ = link.call(&[b"RAFT.CLUSTER", b"SEED", local.shared.client_address.as_bytes()]).await;
 }
 
 /// Fails if merging the views would mix two clusters, or replace a shard that is still running.

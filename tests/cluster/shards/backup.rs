@@ -182,7 +182,8 @@ fn a_cold_start_restores_the_slot_map_from_a_folder_for_each_shard() {
             format!("backup {} --own-shard -t 30 -p {}", folders[shard], shards.ports(shard)[0]);
         assert!(run_tool(&binary(), &line).0);
     };
-    // Only one of the shards has saved the move.
+    // The first shard has no seed that leads to the second, and only one has saved the move.
+    shards.seeds = vec![shards.ports(0)[1]];
     for saver in [0, 1] {
         (0..2).for_each(|shard| save(&shards, shard));
         shards.migrate(&key, 0, 1);
