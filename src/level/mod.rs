@@ -252,7 +252,7 @@ pub enum Feature {
     /// An import stops at a lexicographic range whose result is undefined.
     CheckedLexRanges,
     /// The cluster records the fence of a cut-over, nodes test their access to a source, and an
-    /// import stops at a JSON write that it cannot repeat.
+    /// import stops at a write that it cannot repeat.
     CheckedImports,
     /// A database can be protected from eviction, and can have its own memory limit.
     DatabaseRules,

@@ -4,8 +4,40 @@ use crate::engine::base::reply::{Reply, ReplyBound};
 use crate::engine::command::batch::Command;
 use crate::engine::command::{spec, traits};
 use crate::engine::handlers::Context;
-use crate::engine::state::import::{UNIT, Unit};
+use crate::engine::state::import::{Phase, UNIT, Unit};
 use crate::engine::types::json::dialect::Dialect;
+use crate::level::Feature;
+
+/// Writes that a source replicates only if they have changed something, and whose reply shows
+/// that. Others can be redundant: a source sends DEL, HDEL and SREM for what has expired, and
+/// Mayfly sends SADD and PERSIST to state a result.
+const EFFECTIVE_WRITES: [&str; 19] = [
+    "hsetnx",
+    "linsert",
+    "lmove",
+    "lpop",
+    "lpushx",
+    "lrem",
+    "msetnx",
+    "renamenx",
+    "rpop",
+    "rpoplpush",
+    "rpushx",
+    "setnx",
+    "smove",
+    "zpopmax",
+    "zpopmin",
+    "zrem",
+    "zremrangebylex",
+    "zremrangebyrank",
+    "zremrangebyscore",
+];
+
+/// Whether a replicated write has done less here than at its source.
+fn lacks_effect(command: &Command<'_>, reply: &[u8]) -> bool {
+    matches!(reply, b":0\r\n" | b":-1\r\n" | b"$-1\r\n" | b"*-1\r\n" | b"*0\r\n" | b"_\r\n")
+        && EFFECTIVE_WRITES.contains(&spec(command.id).name)
+}
 
 /// Whether the command starts an import unit. A client's EXEC has no arguments.
 #[inline]
@@ -15,7 +47,7 @@ pub(super) fn is_unit(command: &Command<'_>) -> bool {
 
 impl Context<'_> {
     /// Runs an import unit if it is the next in sequence. Its commands bypass the read-only and
-    /// memory checks, and their replies are only inspected for errors.
+    /// memory checks, and their replies are only inspected for divergence.
     #[cold]
     pub(super) fn run_unit<'b>(
         &mut self,
@@ -35,12 +67,19 @@ impl Context<'_> {
         // Errors go into the replicated state, so every node needs the replies.
         let bound = self.reply.set_bound(ReplyBound::None);
         let start = self.reply.buffer.len();
+        let checks_effects =
+            unit.reached.phase == Phase::Following && self.level.has(Feature::CheckedImports);
         let mut count = 0;
         for command in commands {
             count += 1;
             self.run_queued(&command);
-            if self.reply.buffer.get(start) == Some(&b'-') {
-                self.note_import_error(&command, start);
+            let error = match &self.reply.buffer[start..] {
+                [b'-', text @ ..] => Some(String::from_utf8_lossy(text)),
+                reply => (checks_effects && lacks_effect(&command, reply))
+                    .then_some("ERR the write has no effect here, so the data differs".into()),
+            };
+            if let Some(error) = error {
+                self.replicated.import.note_error(describe(&command, &error).as_bytes());
             }
             self.reply.truncate(start);
         }
@@ -53,13 +92,11 @@ impl Context<'_> {
         self.follow_import();
         self.reply.ok();
     }
+}
 
-    fn note_import_error(&mut self, command: &Command<'_>, start: usize) {
-        let key = command.arguments.first().copied().unwrap_or_default();
-        let key = String::from_utf8_lossy(&key[..key.len().min(128)]);
-        let text = String::from_utf8_lossy(&self.reply.buffer[start + 1..]);
-        let name = spec(command.id).name;
-        let text = format!("{name} '{key}' in database {}: {}", command.database, text.trim_end());
-        self.replicated.import.note_error(text.as_bytes());
-    }
+fn describe(command: &Command<'_>, error: &str) -> String {
+    let key = command.arguments.first().copied().unwrap_or_default();
+    let key = String::from_utf8_lossy(&key[..key.len().min(128)]);
+    let name = spec(command.id).name;
+    format!("{name} '{key}' in database {}: {}", command.database, error.trim_end())
 }

@@ -52,6 +52,31 @@ pub(crate) fn unit(engine: &mut Engine, session: u64, number: u64, lines: &[&str
 }
 
 #[test]
+fn a_write_without_effect_stops_the_import_unless_a_source_may_send_it() {
+    for (line, stops) in [
+        ("LPOP missing", true),
+        ("RPOP missing 2", true),
+        ("LINSERT list BEFORE missing b", true),
+        ("ZPOPMIN missing", true),
+        ("ZREM missing a", true),
+        ("SETNX list v", true),
+        ("LPOP list", false),
+        ("SETNX missing v", false),
+        ("DEL missing", false),
+        ("HDEL missing a", false),
+        ("PERSIST list", false),
+        ("INCRBY missing 0", false),
+    ] {
+        for (level, stops) in [(Level::THIRD_RELEASE, false), (Level::HIGHEST, stops)] {
+            let mut engine = following();
+            engine.set_level(level);
+            unit(&mut engine, 7, 0, &["RPUSH list 0", line]);
+            assert_eq!(engine.import().divergence().is_some(), stops, "{line} at {level}");
+        }
+    }
+}
+
+#[test]
 fn a_field_deadline_that_only_valkey_accepts_is_kept() {
     let mut engine = following();
     let lines = ["HSET h a 1", "HPEXPIREAT h 253402300799000 FIELDS 1 a"];
