@@ -6,6 +6,8 @@ use std::time::Instant;
 
 use super::value::fields;
 use super::{Fields, NodeView, Sources, Value};
+use crate::engine::base::pools::Pool;
+use crate::limits::EVICTION_SLACK_BYTES;
 use crate::node::lifecycle::readiness;
 use crate::node::overview::{Condition, Health, Info, ONLY_VOTER, Overview};
 use crate::node::runtime::payloads::membership::Ready;
@@ -148,8 +150,17 @@ fn memory_needed(engine: &EngineReport, view: &NodeView<'_>) -> Fields {
         "client-query-buffer-limit" => 0,
         name => view.number(name),
     });
-    let buffers = reach.sum().saturating_sub(reach.data).saturating_sub(reach.log);
-    fields![("total", reach.sum()), ("data", reach.data), ("log", reach.log), ("buffers", buffers)]
+    // Up to the size of a cache that sizes itself, the pools keep all that within the limit.
+    let pools = view.shared.ledger.pools().dense(true);
+    let fits = engine.memory.saturating_sub(EVICTION_SLACK_BYTES) as u64 <= pools.cache();
+    let (total, data, log) = if fits && reach.sum() > pools.limit() {
+        let data = reach.data.min(pools.size(Pool::State));
+        (pools.limit(), data, reach.log.min(pools.size(Pool::Replication)))
+    } else {
+        (reach.sum(), reach.data, reach.log)
+    };
+    let buffers = total.saturating_sub(data).saturating_sub(log);
+    fields![("total", total), ("data", data), ("log", log), ("buffers", buffers)]
 }
 
 fn restart_obstacle(raft: &RaftReport, state: NodeState) -> Option<String> {
