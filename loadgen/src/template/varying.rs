@@ -13,7 +13,7 @@ use crate::content::Content;
 use crate::keys::{Picker, fnv1a};
 use crate::routing::request;
 
-/// Text that goes on for longer than this after `__` is no placeholder.
+/// The maximum length of a placeholder after `__`. Longer text is literal.
 const NAME_BYTES_MAX: usize = 64;
 
 /// All positions are offsets into the encoded request.

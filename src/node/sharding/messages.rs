@@ -72,7 +72,7 @@ impl Sender {
         Ok(())
     }
 
-    /// Gives up on the messages before `cursor`.
+    /// Drops the messages before `cursor`.
     pub fn drop_before(&mut self, cursor: Cursor) {
         if cursor > self.cursor {
             self.local.shared.bus.dropped_messages.fetch_add(cursor - self.cursor, Relaxed);

@@ -1,4 +1,4 @@
-//! Published messages on their way between shards. Like subscriptions, this state is node-local,
+//! Published messages in flight between shards. Like subscriptions, this state is node-local,
 //! but snapshots carry the `Positions`.
 
 use std::collections::BTreeMap;

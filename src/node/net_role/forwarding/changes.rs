@@ -18,7 +18,7 @@ use crate::shard::{self, Revision};
 use super::server::{borrowed, owned, push_all, push_others};
 use super::split::{Combine, failure};
 
-/// A client's command on its way through the steps. Each step adds requests to the queue.
+/// A client's command that takes several steps. Each step adds requests to the queue.
 struct Pending {
     argv: Vec<Vec<u8>>,
     /// What goes into the logs in place of CONFIG SET or ACL LOAD.
