@@ -10,8 +10,8 @@ use crate::level::Feature;
 
 /// Writes that a source replicates only if they have changed something, and whose reply shows
 /// that. Others can be redundant: a source sends DEL, HDEL and SREM for what has expired, and
-/// Mayfly sends SADD and PERSIST to state a result.
-const EFFECTIVE_WRITES: [&str; 19] = [
+/// Mayfly sends SADD, ZREM and PERSIST to state a result.
+const EFFECTIVE_WRITES: [&str; 18] = [
     "hsetnx",
     "linsert",
     "lmove",
@@ -27,7 +27,6 @@ const EFFECTIVE_WRITES: [&str; 19] = [
     "smove",
     "zpopmax",
     "zpopmin",
-    "zrem",
     "zremrangebylex",
     "zremrangebyrank",
     "zremrangebyscore",
