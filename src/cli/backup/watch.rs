@@ -3,7 +3,7 @@
 //!
 //! Each node has a thread, so that neither a download nor an unreachable node delays the polls.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -33,10 +33,31 @@ pub struct Watch {
 struct Known {
     entry: Option<Arc<Entry>>,
     /// The addresses that the cluster last listed.
-    listed: Vec<String>,
+    listed: BTreeSet<String>,
     failure: String,
     /// The last reply at each address that has a thread: `None` at first, empty after a failure.
     phases: BTreeMap<String, Option<String>>,
+}
+
+impl Known {
+    /// Lists these nodes, and starts a thread for each new one. `shared` holds `self`.
+    fn add(&mut self, addresses: Vec<String>, shared: &Arc<Mutex<Self>>, id: &str) {
+        for address in addresses {
+            let is_watched = self.phases.contains_key(&address);
+            if !is_watched && self.phases.len() >= NODES_MAX {
+                continue;
+            }
+            self.listed.insert(address.clone());
+            if is_watched {
+                continue;
+            }
+            let (shared, id, at) = (Arc::downgrade(shared), id.to_owned(), address.clone());
+            match sys::spawn("watch", move || run(&shared, &id, &at)) {
+                Ok(_) => drop(self.phases.insert(address, None)),
+                Err(error) => warn(&format!("cannot watch {address}: {error}")),
+            }
+        }
+    }
 }
 
 impl Watch {
@@ -46,19 +67,10 @@ impl Watch {
 
     /// Watches the nodes that `entry` knows, and briefly waits for their first replies.
     pub fn follow(&self, entry: Entry, spans_shards: bool) {
-        let mut known = lock(&self.known);
-        known.listed = entry.nodes(spans_shards);
+        let (mut known, addresses) = (lock(&self.known), entry.nodes(spans_shards));
         known.entry = Some(Arc::new(entry));
-        for address in known.listed.clone() {
-            if known.phases.contains_key(&address) || known.phases.len() >= NODES_MAX {
-                continue;
-            }
-            let (shared, id, at) = (Arc::downgrade(&self.known), self.id.clone(), address.clone());
-            match sys::spawn("watch", move || run(&shared, &id, &at)) {
-                Ok(_) => drop(known.phases.insert(address, None)),
-                Err(error) => warn(&format!("cannot watch {address}: {error}")),
-            }
-        }
+        known.listed.clear();
+        known.add(addresses, &self.known, &self.id);
         drop(known);
         let deadline = Instant::now() + 2 * POLL_INTERVAL;
         while lock(&self.known).phases.values().any(Option::is_none) && Instant::now() < deadline {
@@ -96,7 +108,7 @@ fn lock(known: &Mutex<Known>) -> MutexGuard<'_, Known> {
 
 /// Polls a node until it is neither listed nor reachable.
 fn run(known: &Weak<Mutex<Known>>, id: &str, address: &str) {
-    let mut connection = None;
+    let (mut connection, mut lists_members) = (None, false);
     while let Some(known) = known.upgrade() {
         let entry = lock(&known).entry.clone().expect("invariant: it is set before threads start");
         let failure = lock(&known).failure.clone();
@@ -104,8 +116,23 @@ fn run(known: &Weak<Mutex<Known>>, id: &str, address: &str) {
         connection = connection.or_else(|| connect(&entry, address));
         let phase = connection.as_mut().and_then(|(it, _)| poll(it, id, &failure).ok());
         let is_rejected = phase.is_none() && connection.take().is_some() && is_new;
+        // The node may exit before the next discovery, and be the only one that is known.
+        if let Some((client, _)) = connection.as_mut().filter(|_| is_new || lists_members) {
+            let reply = client.call(&["REPLCONF", "backup-members"]);
+            // Nodes before version 0.7 refuse it.
+            lists_members = matches!(reply, Ok(Reply::Bulk(_)));
+            match reply {
+                Ok(Reply::Bulk(text)) => {
+                    let text = String::from_utf8_lossy(&text);
+                    let members = text.split_whitespace().map(str::to_owned).collect();
+                    lock(&known).add(members, &known, id);
+                }
+                Ok(_) => {}
+                Err(_) => connection = None,
+            }
+        }
         let mut known = lock(&known);
-        if phase.is_none() && known.listed.iter().all(|it| it != address) {
+        if phase.is_none() && !known.listed.contains(address) {
             known.phases.remove(address);
             return;
         }

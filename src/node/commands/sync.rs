@@ -38,6 +38,12 @@ pub fn replconf(
             return super::kept_snapshot::read(rest, session, view, reply)
                 .map(|()| Outcome::Replied);
         }
+        // Unlike INFO, this does not wait for a role that may be busy.
+        [option] if is_keyword(option, "backup-members") => {
+            check_backup_permission(session)?;
+            reply.bulk(view.shared.importing.members().join(" ").as_bytes());
+            return Ok(Outcome::Replied);
+        }
         [option, id, text]
             if ["backup-watch", "backup-final"].iter().any(|it| is_keyword(option, it)) =>
         {

@@ -127,6 +127,10 @@ impl Importing {
         *self.members.lock().unwrap_or_else(PoisonError::into_inner) = addresses;
     }
 
+    pub(crate) fn members(&self) -> Vec<String> {
+        self.members.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
     pub fn is_member(&self, address: &str) -> bool {
         let members = self.members.lock().unwrap_or_else(PoisonError::into_inner);
         members.iter().any(|member| member == address)

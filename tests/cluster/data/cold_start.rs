@@ -242,6 +242,22 @@ fn a_final_backup_is_retried_and_one_copy_is_enough() {
 }
 
 #[test]
+fn a_schedule_saves_the_final_backup_of_members_that_have_just_joined() {
+    let options = "--layout folded --shutdown-timeout 0";
+    let (mut nodes, folder) = (Cluster::start_each(1, |_| options.to_owned()), Folder::new());
+    let mut schedule = schedule(&nodes, &folder, "1h");
+    (0..2).for_each(|_| nodes.add(options));
+    nodes.wait_until_ready();
+    let listed = nodes.client(0).call("REPLCONF backup-members").text();
+    assert!(addresses(&nodes.ports()).split(',').all(|it| listed.contains(it)), "{listed}");
+    (1..3).for_each(|node| nodes[node].wait_for("health_backup_schedules", "local=1,remote=0"));
+    send(&mut nodes.client(0), &["SET late written"]);
+    stop_all(&mut nodes);
+    schedule.stop();
+    assert!(run_tool("grep", &format!("-rq written {}", folder.0)).0);
+}
+
+#[test]
 fn a_stop_after_that_of_the_schedule_fails_unless_it_was_ended_for_good() {
     for (command, status) in [("SET late 1", 1), ("REPLCONF backup-every 0", 0)] {
         let (mut nodes, folders) = start(1, "");
