@@ -136,10 +136,15 @@ fn classify(SourceError { message: why, code, is_tls }: SourceError) -> Error {
     })
 }
 
-/// The ACL rule that allows the command in a NOPERM error.
+/// The ACL rules that allow the command in a NOPERM error.
 pub fn missing_rule(error: &str) -> Option<String> {
     let (name, _) = error.split_once("permissions to run the '")?.1.split_once('\'')?;
-    Some(format!("+{name}"))
+    Some(match name {
+        // Each pair is only useful together.
+        "config|get" | "config|set" => "+config|get +config|set".to_owned(),
+        "psync" | "replconf" => "+psync +replconf".to_owned(),
+        _ => format!("+{name}"),
+    })
 }
 
 impl Source {

@@ -165,7 +165,7 @@ fn the_documented_permissions_are_enough_and_a_missing_one_is_named() {
     there.call_argv(&[b"FUNCTION", b"LOAD", LIBRARY]);
     run(&cluster, &format!("{import} --partial"), true, "not copied");
     for (rule, more) in
-        [("+config|get", ""), ("+config|set", ""), ("+function|list", " +psync"), ("+replconf", "")]
+        [("+config|get +config|set", ""), ("+function|list", " +psync"), ("+replconf", "")]
     {
         run(&cluster, &format!("{import} --cut-over --dry-run"), false, rule);
         send(there, &format!("DEL writable;ACL SETUSER u {rule}{more}"));
