@@ -96,6 +96,11 @@ impl File {
 
     /// An alarming loss that happened while the cluster of `new` was running.
     pub(super) fn loss_until(&self, new: &Self) -> Option<Change> {
+        self.loss_in(None, new)
+    }
+
+    /// The same, but if a database is given, the loss of another one does not count.
+    pub(crate) fn loss_in(&self, database: Option<u64>, new: &Self) -> Option<Change> {
         let is_parent = self.is_parent_of(new);
         // A database may have moved to another shard before it was flushed.
         let is_of_same_run = self.is_of_same_cluster(new)
@@ -106,6 +111,7 @@ impl File {
         // Keys also expire while a cluster is stopped.
         let loaded =
             |it: Change| if is_parent { Change { before: it.persistent, ..it } } else { it };
-        self.changes_to(new).into_iter().map(loaded).find(Change::is_alarming)
+        let counts = |it: &Change| database.zip(it.database).is_none_or(|(a, b)| a == u64::from(b));
+        self.changes_to(new).into_iter().filter(counts).map(loaded).find(Change::is_alarming)
     }
 }

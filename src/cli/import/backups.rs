@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::files::RdbFile;
+use crate::backup::cold_start::loss::Change;
 use crate::backup::cold_start::{Choice, File, Inventory, Load, Obstacle, Plan, Source, State};
 use crate::backup::folder;
 use crate::cli::job::{Error, Result};
@@ -77,7 +78,12 @@ fn in_folder(folder: &Path) -> std::io::Result<Vec<Found>> {
 }
 
 /// Takes each slot from the newest backup up to `until`. Other RDB files are all taken.
-pub fn choose(paths: &[PathBuf], until: Option<u64>) -> Result<Vec<RdbFile>> {
+/// `database` is the only one that will be read, if any.
+pub fn choose(
+    paths: &[PathBuf],
+    until: Option<u64>,
+    database: Option<u64>,
+) -> Result<Vec<RdbFile>> {
     let all = find(paths)?;
     if let Some(plain) = all.iter().find(|it| it.stamp.is_none()) {
         if until.is_some() {
@@ -88,14 +94,16 @@ pub fn choose(paths: &[PathBuf], until: Option<u64>) -> Result<Vec<RdbFile>> {
     }
     let all = &all[all.partition_point(|it| until.is_some() && it.stamp > until)..];
     let backups = inventory(all);
-    let (load, has_lost_keys) = plan(&backups)?;
-    if until.is_none() && has_lost_keys {
-        let is_full = |at: &usize| plan(&inventory(&all[*at..])).is_ok_and(|it| !it.1);
+    let (load, loss) = plan(&backups, database)?;
+    if let Some(place) = loss.filter(|_| until.is_none()).map(|it| it.place()) {
+        let is_full =
+            |at: &usize| plan(&inventory(&all[*at..]), database).is_ok_and(|it| it.1.is_none());
         let before = (1..all.len()).find(is_full).unwrap_or(0);
         let [before, newest] = [before, 0].map(|at| time(backups.files[at].stamp));
         return Err(Error::Failed(format!(
-            "the newest backup has less than half the keys of an earlier one; run 'mayfly restore' \
-             with --at {before} for the earlier one, or with --at {newest} for the newest"
+            "the newest backup has less than half the keys of an earlier one{place}; run \
+             'mayfly restore' with --at {before} for the earlier one, or with --at {newest} for \
+             the newest"
         )));
     }
     let open = |(file, slots): (&File, _)| {
@@ -110,15 +118,17 @@ fn inventory(all: &[Found]) -> Inventory {
     Inventory { source: Source::Folder, slots: SlotSet::all(), files, ..Inventory::default() }
 }
 
-/// What a cold start would load, and whether an earlier backup has far more keys. Missing slots are
+/// What a cold start would load, and where an earlier backup has far more keys. Missing slots are
 /// left to the preflight, which knows whether they are wanted.
-fn plan(backups: &Inventory) -> Result<(Load<'_>, bool)> {
+fn plan(backups: &Inventory, database: Option<u64>) -> Result<(Load<'_>, Option<Change>)> {
     match backups.plan(&Choice::Newest) {
         Plan::Load(load) | Plan::Wait(Obstacle::Incomplete(load)) => {
-            let has_lost_keys = !load.fuller.is_empty();
-            Ok((load, has_lost_keys))
+            let loss_until = |new| backups.files.iter().find_map(|old| old.loss_in(database, new));
+            let mut loaded = load.files.iter().filter(|it| !it.1.is_empty());
+            let loss = loaded.find_map(|it| loss_until(it.0));
+            Ok((load, loss))
         }
-        Plan::Wait(Obstacle::Emptier { newest, .. }) => Ok((newest, true)),
+        Plan::Wait(Obstacle::Emptier { newest, .. }) => Ok((newest, Some(Change::default()))),
         Plan::Wait(Obstacle::Unreadable { file: Some(File { error, .. }), .. }) => {
             Err(Error::Failed(format!("{error}; choose another backup with --list and --at")))
         }

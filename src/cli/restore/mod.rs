@@ -28,7 +28,9 @@ pub fn run(job: &Job, task: &RestoreTask) -> Result {
     let files = match task.action {
         RestoreAction::List => return list(console, &find(&task.paths)?),
         RestoreAction::Verify => return verify(console, &find(&task.paths)?),
-        RestoreAction::Files => Some(choose(&task.paths, task.until)?),
+        RestoreAction::Files => {
+            Some(choose(&task.paths, task.until, task.selection.from_database)?)
+        }
         RestoreAction::Snapshot => None,
     };
     let target = &mut Cluster::find(console, links)?;

@@ -251,6 +251,21 @@ fn a_restore_asks_before_it_changes_a_cluster_that_has_keys() {
 }
 
 #[test]
+fn a_flushed_database_is_named_and_does_not_stop_the_restore_of_another() {
+    let (cluster, folder) = (single(""), Scratch::folder("backups"));
+    let client = &mut cluster.client(0);
+    for (database, keys) in [(1, 30), (0, 10)] {
+        (0..keys).for_each(|key| drop(send(client, &format!("SELECT {database};SET {key} v"))));
+    }
+    run(&cluster, &format!("backup {folder}"), true, "Saved ");
+    send(client, "FLUSHDB");
+    run(&cluster, &format!("backup {folder}"), true, "Saved ");
+    run(&cluster, &format!("restore {folder} -y"), false, "earlier one in database 0");
+    run(&cluster, &format!("restore {folder} -y --from-database 0"), false, "in database 0");
+    run(&cluster, &format!("restore {folder} -y --from-database 1"), true, "Restored 30 keys");
+}
+
+#[test]
 fn a_restore_names_the_kept_keys_that_differ_and_can_put_them_elsewhere() {
     let (cluster, folder) = (single(""), Scratch::folder("backups"));
     let client = &mut cluster.client(0);
