@@ -11,11 +11,15 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use super::{Limits, MemoryLimit, Source, Stage, gauge};
 use crate::engine::base::pools::{Pool, Pools};
+use crate::numbers::Millis;
 use crate::sys::allocator::live_bytes;
 
 /// A pool keeps this share of its size under any pressure, as a divisor, so that an operator can
 /// still connect and take a backup.
 const KEPT_SHARE: usize = 8;
+
+/// How long after it has shrunk the data is expected to grow back.
+const REGROWTH_MS: Millis = 300_000;
 
 /// The pools that borrow free memory, and give it back when it is needed.
 pub(crate) const TRANSIENT_POOLS: [Pool; 2] = [Pool::Clients, Pool::Replication];
@@ -29,16 +33,25 @@ pub(crate) struct Ledger {
     /// What the running request is about to allocate. No pool may borrow it.
     wanted: AtomicU64,
     used: [AtomicUsize; Pool::ALL.len()],
+    /// The largest recent use of the state pool, and when it was last that large.
+    state_peak: AtomicUsize,
+    state_peak_ms: AtomicU64,
     in_use: fn() -> u64,
+    live: fn() -> u64,
 }
 
 impl Ledger {
     pub fn new(limit: u64) -> Arc<Self> {
-        Self::with_gauge(limit, gauge::in_use)
+        Self::with_gauges(limit, gauge::in_use, live_bytes)
     }
 
     /// `in_use` returns the memory that the process uses.
+    #[cfg(test)]
     pub fn with_gauge(limit: u64, in_use: fn() -> u64) -> Arc<Self> {
+        Self::with_gauges(limit, in_use, in_use)
+    }
+
+    fn with_gauges(limit: u64, in_use: fn() -> u64, live: fn() -> u64) -> Arc<Self> {
         let limits = Limits::of(MemoryLimit { bytes: limit, source: Source::Machine }).into();
         Arc::new(Self {
             limits,
@@ -46,7 +59,10 @@ impl Ledger {
             is_dense: false.into(),
             wanted: 0.into(),
             used: Default::default(),
+            state_peak: 0.into(),
+            state_peak_ms: 0.into(),
             in_use,
+            live,
         })
     }
 
@@ -99,7 +115,11 @@ impl Ledger {
 
     /// The allocator's live bytes that no pool accounts for.
     pub fn unaccounted(&self) -> u64 {
-        live_bytes().saturating_sub(Pool::ALL.into_iter().map(|it| self.used(it) as u64).sum())
+        (self.live)().saturating_sub(self.charged())
+    }
+
+    fn charged(&self) -> u64 {
+        Pool::ALL.into_iter().map(|it| self.used(it) as u64).sum()
     }
 
     /// The bytes that `pool` may still allocate.
@@ -107,12 +127,42 @@ impl Ledger {
         self.allowance(pool, self.pools().lend_below()).saturating_sub(self.used(pool))
     }
 
+    /// Call this periodically, for [`Self::regrowth`].
+    pub fn track_state(&self, now_ms: Millis) {
+        let used = self.used(Pool::State);
+        if used >= self.state_peak.load(Relaxed)
+            || now_ms >= self.state_peak_ms.load(Relaxed) + REGROWTH_MS
+        {
+            self.state_peak.store(used, Relaxed);
+            self.state_peak_ms.store(now_ms, Relaxed);
+        }
+    }
+
+    /// The memory that the data has recently freed, as by a flush, and may soon need again.
+    fn regrowth(&self) -> u64 {
+        let peak = (self.state_peak.load(Relaxed) as u64).min(self.pools().cache());
+        // During a flush, memory is freed before the charge follows.
+        let freed = self.charged().saturating_sub((self.live)());
+        peak.saturating_sub((self.used(Pool::State) as u64).saturating_sub(freed))
+    }
+
+    /// Adds that memory to the [credit](Self::credit). Returns false if there is hardly any.
+    pub fn lend_regrowth(&self) -> bool {
+        let is_worthwhile = self.regrowth() > self.pools().step();
+        if is_worthwhile {
+            self.state_peak.store(0, Relaxed);
+        }
+        is_worthwhile
+    }
+
     /// The part of the clients' [room](Self::room) that is for uploads and reads that could wait. A
-    /// slow client keeps what it has borrowed, so this leaves the replication pool its whole size.
+    /// slow client keeps what it has borrowed, so this leaves the replication pool its whole size,
+    /// and the data room to grow back.
     pub fn credit(&self) -> usize {
         let pools = self.pools();
         let owed =
-            pools.size(Pool::Replication).saturating_sub(self.used(Pool::Replication) as u64);
+            pools.size(Pool::Replication).saturating_sub(self.used(Pool::Replication) as u64)
+                + self.regrowth();
         let allowance = self.allowance(Pool::Clients, pools.lend_below().saturating_sub(owed));
         allowance.saturating_sub(self.used(Pool::Clients))
     }
@@ -229,4 +279,24 @@ fn the_credit_of_clients_does_not_depend_on_whether_the_log_has_taken_its_pool()
         log.set(logged << 20);
         assert_eq!(ledger.credit() >> 20, credit, "{data}, {logged}");
     }
+}
+
+#[test]
+fn the_memory_of_deleted_data_is_lent_only_later_or_on_request() {
+    static IN_USE_MB: AtomicUsize = AtomicUsize::new(0);
+    let ledger = Ledger::with_gauge(1 << 30, || (IN_USE_MB.load(Relaxed) as u64) << 20);
+    let mut state = ledger.charge(Pool::State);
+    let mut credit = |data: usize, now_ms| {
+        IN_USE_MB.store(data, Relaxed);
+        state.set(data << 20);
+        ledger.track_state(now_ms);
+        ledger.credit() >> 20
+    };
+    assert_eq!([credit(0, 0), credit(500, 0), credit(0, 1), credit(200, 2)], [736, 236, 236, 236]);
+    assert_eq!([credit(200, REGROWTH_MS), credit(0, REGROWTH_MS)], [536, 536]);
+    credit(200, REGROWTH_MS);
+    IN_USE_MB.store(0, Relaxed);
+    assert_eq!(ledger.credit() >> 20, 536, "the charge lags behind a flush");
+    assert!(ledger.lend_regrowth() && !ledger.lend_regrowth());
+    assert_eq!(credit(0, REGROWTH_MS), 736);
 }

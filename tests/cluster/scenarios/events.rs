@@ -52,8 +52,7 @@ pub const EVENTS: &[Event] = &[
     event("saturation", saturate),
     event("overflow", overflow),
     Event { may_change_leader: true, ..event("rolling_restart", restart_all) },
-    // With surges, it would meet the known exception "Filling store", which can fail the restore.
-    Event { has_surges: false, ..event("restore", flush_and_restore) },
+    event("restore", flush_and_restore),
     Event {
         start: Start::Last,
         may_change_leader: true,

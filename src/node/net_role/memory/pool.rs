@@ -219,6 +219,7 @@ impl ClientMemory<'_> {
     pub fn check(&mut self, ring: &mut Ring, is_input_stuck: bool) {
         self.pool.next_check_ms = self.env.now.monotonic_ms + CHECK_MS;
         self.trim_reused(ring, REUSED_BYTES_MAX);
+        self.env.shared.ledger.track_state(self.env.now.monotonic_ms);
         let pressure = &self.env.shared.net.pressure;
         let waiting_output =
             pressure.parked_bytes.load(Relaxed) + pressure.waiting_roles.load(Relaxed);
@@ -240,6 +241,10 @@ impl ClientMemory<'_> {
             let is_in_the_way = ring.queued_bytes(client.connection) > 0
                 || client.request_bytes() > 0 && client.size(ring) > SMALL_CLIENT_BYTES;
             if is_in_the_way && pool.is_stalled(ring, client, env) {
+                // Nobody is disconnected for memory that the data may never need.
+                if env.shared.ledger.lend_regrowth() {
+                    return;
+                }
                 let cause = format!("{POOL_IS_FULL}, and it has stopped reading or sending");
                 disconnect(ring, client, client.size(ring), &cause, env);
                 pool.stall_seen_ms = Some(env.now.monotonic_ms);
