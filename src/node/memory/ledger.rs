@@ -130,9 +130,11 @@ impl Ledger {
     /// Call this periodically, for [`Self::regrowth`].
     pub fn track_state(&self, now_ms: Millis) {
         let used = self.used(Pool::State);
-        if used >= self.state_peak.load(Relaxed)
-            || now_ms >= self.state_peak_ms.load(Relaxed) + REGROWTH_MS
-        {
+        let peak = self.state_peak.fetch_max(used, Relaxed);
+        // A full cache hovers just below its peak.
+        if used + self.pools().step() as usize >= peak {
+            self.state_peak_ms.store(now_ms, Relaxed);
+        } else if now_ms >= self.state_peak_ms.load(Relaxed) + REGROWTH_MS {
             self.state_peak.store(used, Relaxed);
             self.state_peak_ms.store(now_ms, Relaxed);
         }
@@ -148,7 +150,8 @@ impl Ledger {
 
     /// Adds that memory to the [credit](Self::credit). Returns false if there is hardly any.
     pub fn lend_regrowth(&self) -> bool {
-        let is_worthwhile = self.regrowth() > self.pools().step();
+        let shrunk = self.state_peak.load(Relaxed).saturating_sub(self.used(Pool::State));
+        let is_worthwhile = shrunk as u64 > self.pools().step();
         if is_worthwhile {
             self.state_peak.store(0, Relaxed);
         }
@@ -297,6 +300,8 @@ fn the_memory_of_deleted_data_is_lent_only_later_or_on_request() {
     credit(200, REGROWTH_MS);
     IN_USE_MB.store(0, Relaxed);
     assert_eq!(ledger.credit() >> 20, 536, "the charge lags behind a flush");
+    assert!(!ledger.lend_regrowth(), "a charge that is too high must not spare stalled clients");
+    assert_eq!([credit(199, 2 * REGROWTH_MS - 1), credit(0, 2 * REGROWTH_MS)], [536, 536]);
     assert!(ledger.lend_regrowth() && !ledger.lend_regrowth());
-    assert_eq!(credit(0, REGROWTH_MS), 736);
+    assert_eq!(credit(0, 2 * REGROWTH_MS), 736);
 }
