@@ -61,7 +61,7 @@ fn the_exit_code_and_the_advice_follow_the_cluster() {
 fn the_memory_estimate_exceeds_the_limit_only_above_the_recommended_size() {
     let cluster = Cluster::start_many(1, Layout::Folded, "--memory-limit 256mb");
     let mut client = cluster.client(0);
-    for (megabytes, fits) in [(110, true), (140, false)] {
+    for (megabytes, fits) in [(120, true), (140, false)] {
         (0..megabytes).for_each(|key| drop(client.call(&format!("SETRANGE {key} 1040000 x"))));
         let needed = client.info("health_memory_needed").unwrap();
         assert_eq!(needed.starts_with(&format!("total={},", 256 << 20)), fits, "{needed}");
