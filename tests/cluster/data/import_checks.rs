@@ -164,9 +164,12 @@ fn the_documented_permissions_are_enough_and_a_missing_one_is_named() {
     assert!(!run(&cluster, &import, true, "has 2 keys").contains("Warning"));
     there.call_argv(&[b"FUNCTION", b"LOAD", LIBRARY]);
     run(&cluster, &format!("{import} --partial"), true, "not copied");
-    for (rule, more) in
-        [("+config|get +config|set", ""), ("+function|list", " +psync"), ("+replconf", "")]
-    {
+    for (rule, more) in [
+        ("+config|get", ""),
+        ("+config|get +config|set", ""),
+        ("+function|list", " +psync"),
+        ("+replconf", ""),
+    ] {
         run(&cluster, &format!("{import} --cut-over --dry-run"), false, rule);
         send(there, &format!("DEL writable;ACL SETUSER u {rule}{more}"));
     }
