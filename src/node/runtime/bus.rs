@@ -154,7 +154,6 @@ impl Bus {
         lock(&self.problems).retain(|subject, _| is_relevant(subject));
     }
 
-    /// The view of the last shard that expected another cluster here, and that cluster's id.
     /// The seeds in the options, and the announced ones.
     pub(crate) fn seeds(&self) -> BTreeSet<String> {
         let listed = self.options.iter().flat_map(|it| &it.seeds).map(ToString::to_string);
@@ -169,6 +168,7 @@ impl Bus {
         }
     }
 
+    /// The view of the last shard that expected another cluster here, and that cluster's id.
     pub(crate) fn last_call(&self) -> Option<(View, ClusterId)> {
         lock(&self.last_call).clone()
     }
