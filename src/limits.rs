@@ -784,7 +784,7 @@ pub const SHARD_BACKLOG_BYTES_MAX: usize = 32 << 20;
 /// Unused, and kept only because it was released.
 pub const SHARD_BACKLOG_MEMORY_SHARE: u64 = 32;
 
-/// How long those messages are kept. It covers a failover of the sender or of the receiver.
+/// How long every node keeps those messages. It covers a failover of the sender.
 pub const SHARD_BACKLOG_MS: u64 = 5000;
 
 /// The messages of several entries are forwarded in one request up to this size.

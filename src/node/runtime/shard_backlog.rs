@@ -1,8 +1,9 @@
 //! The messages that were recently published in this shard, for the other shards.
 //!
 //! Every node keeps them, so that a new leader can send what its predecessor may not have sent. All
-//! destinations share one queue, each with its own cursor. Messages that exceed
-//! [`SHARD_BACKLOG_MS`] or the size limit are dropped, whether or not they were sent.
+//! destinations share one queue, each with its own cursor. Messages are dropped at the size limit,
+//! or after [`SHARD_BACKLOG_MS`]. The leader keeps unsent ones for [`BUSY_MS_MAX`], since slow
+//! commands can block a healthy receiver for that long.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -10,7 +11,7 @@ use std::time::Instant;
 
 use tokio::sync::Notify;
 
-use crate::limits::{SHARD_BACKLOG_MS, SHARD_FORWARD_BYTES};
+use crate::limits::{BUSY_MS_MAX, SHARD_BACKLOG_MS, SHARD_FORWARD_BYTES};
 use crate::node::tasks::wait_until;
 
 /// The memory that an entry takes besides its messages.
@@ -33,7 +34,7 @@ struct Queue {
     end: Cursor,
     /// The index of the last entry that is no longer queued.
     dropped_index: u64,
-    /// The cursor of each destination that this node has sent to.
+    /// The cursor of each destination that this node sends to.
     sent: BTreeMap<String, Cursor>,
 }
 
@@ -85,8 +86,16 @@ impl Backlog {
     }
 
     pub fn drop_expired(&self) {
-        let is_old = |entry: &Entry| entry.queued.elapsed().as_millis() > SHARD_BACKLOG_MS.into();
-        self.lock().drop_while(|_, entry| is_old(entry));
+        self.drop_expired_at(Instant::now());
+    }
+
+    fn drop_expired_at(&self, now: Instant) {
+        let mut queue = self.lock();
+        let sent = queue.sent.values().copied().min().unwrap_or(queue.end);
+        queue.drop_while(|_, entry| {
+            let kept_ms = if entry.end > sent { BUSY_MS_MAX } else { SHARD_BACKLOG_MS };
+            (now - entry.queued).as_millis() > kept_ms.into()
+        });
     }
 
     /// The cursor of the oldest message.
@@ -115,6 +124,11 @@ impl Backlog {
 
     pub(crate) fn note_sent(&self, shard: &str, cursor: Cursor) {
         self.lock().sent.insert(shard.to_owned(), cursor);
+        self.progress.notify_waiters();
+    }
+
+    pub(crate) fn remove_destination(&self, shard: &str) {
+        self.lock().sent.remove(shard);
         self.progress.notify_waiters();
     }
 
@@ -173,4 +187,20 @@ fn the_oldest_entries_make_room_and_requests_are_bounded() {
     assert_eq!([read(0), read(10), read(12)], [vec![3, 4], vec![6], vec![]]);
     push(7, 6 * third);
     assert_eq!((backlog.start(), read(0)), (12, vec![7]));
+}
+
+#[test]
+fn only_unsent_messages_are_kept_for_a_busy_receiver() {
+    let backlog = Backlog::default();
+    (1..=3).for_each(|index| backlog.push(index, [].into(), 1, usize::MAX));
+    let start_after = |ms: u64| {
+        backlog.drop_expired_at(Instant::now() + std::time::Duration::from_millis(ms + 1));
+        backlog.start()
+    };
+    backlog.note_sent("a", 1);
+    backlog.note_sent("b", 2);
+    assert_eq!(start_after(SHARD_BACKLOG_MS), 1);
+    backlog.remove_destination("a");
+    assert_eq!(start_after(SHARD_BACKLOG_MS), 2);
+    assert_eq!(start_after(BUSY_MS_MAX), 3);
 }

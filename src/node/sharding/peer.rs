@@ -63,6 +63,7 @@ type Comparison = (i64, bool, i64);
 
 impl Peer {
     pub fn start(local: &Local, name: &str, cluster: ClusterId, cursor: Cursor, news: u64) -> Self {
+        local.shared.bus.backlog.note_sent(name, cursor);
         let (name, news, is_stopped) = (name.to_owned(), news.into(), false.into());
         let link = local.link(Target::Shard(name.clone())).with_timeout(TIMEOUT);
         let control = Rc::new(Control { name, cluster, news, is_stopped });
@@ -89,6 +90,7 @@ impl Peer {
 impl Drop for Peer {
     fn drop(&mut self) {
         self.control.is_stopped.set(true);
+        self.local.shared.bus.backlog.remove_destination(&self.control.name);
         self.local.shared.bus.backlog.wake();
     }
 }
@@ -134,6 +136,9 @@ impl Worker {
             self.messages.drop_before(shared.bus.backlog.start());
             if may_forward && self.messages.send(&mut self.link).await.is_err() {
                 (may_forward, probe_at) = (false, Instant::now() + RETRY_PAUSE);
+            }
+            if control.is_stopped.get() {
+                return;
             }
             shared.bus.backlog.note_sent(&control.name, self.messages.cursor);
             let has_work = shared.bus.backlog.until(|end| {

@@ -1,5 +1,8 @@
 //! PUBLISH reaches the subscribers of all shards. With `plain-clients`, so do other messages.
 
+use std::time::Duration;
+
+use mayfly::limits::{SHARD_BACKLOG_BYTES_MAX, SHARD_BACKLOG_MS};
 use support::client::{Client, Value};
 use support::shards::Shards;
 use support::wait::{self, LONG};
@@ -38,13 +41,30 @@ fn each_message_arrives_once_and_in_order_while_another_shard_hangs() {
     shards.shards[1].client(0).call("PUBLISH news back");
     assert_eq!([next(&mut near), next(&mut far)], ["back", "back"]);
 
-    shards.shards[0].nodes[0].wait_for("shard_publish_dropped", "501");
+    // By then, the messages that all shards have received would be gone.
+    wait::rest(Duration::from_millis(SHARD_BACKLOG_MS + 1000));
+    shards.shards[2].nodes[0].resume();
+    let late = (0..502).map(|_| next(&mut hung)).filter_map(|it| it.parse::<u32>().ok());
+    assert!(late.eq(0..500));
+}
 
-    // Only the subscribers that have missed messages are disconnected.
+#[test]
+fn only_the_subscribers_that_have_missed_messages_are_disconnected() {
+    let shards = Shards::start(3, 1);
+    let [mut near, mut far, mut hung] =
+        [0, 1, 2].map(|shard| subscribe(shards.shards[shard].client(0)));
+    let mut client = shards.shards[0].client(0);
+    let mut publish = |payload: &str| {
+        client.call(&format!("PUBLISH news {payload}"));
+        assert!([next(&mut near), next(&mut far)] == [payload, payload]);
+    };
+    shards.shards[2].nodes[0].pause();
+    let large = "v".repeat(SHARD_BACKLOG_BYTES_MAX / 32);
+    (0..40).for_each(|_| publish(&large));
     shards.shards[2].nodes[0].resume();
     hung.read_to_end();
-    client.call("PUBLISH news later");
-    assert_eq!([next(&mut near), next(&mut far)], ["later", "later"]);
+    assert_ne!(shards.shards[0].nodes[0].info("shard_publish_dropped").unwrap(), "0");
+    publish("later");
 }
 
 #[test]
