@@ -590,6 +590,9 @@ impl ApplyRole {
     #[cold]
     fn on_announcement(&self, channel: Stream, number: Seq) {
         match channel {
+            // A member's id is the index of its admission. It has no other digests of earlier
+            // checks, and these can be most of the work in the log that it has to catch up on.
+            CHECKS if self.machine.applied_index().0 < self.machine.engine.inbox.member.0 => {}
             CHECKS => {
                 let digest = self.machine.engine.digest_of_part(Part::of_number(number.0));
                 self.outbox.raft.send(ToRaft::Finding(Finding { number: number.0, digest }));

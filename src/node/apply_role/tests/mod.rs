@@ -658,3 +658,20 @@ fn reads_in_later_steps_are_deferred_too() {
     assert_eq!((replies.lent.len(), replies.segments[0].steps), (2, 2));
     assert_eq!((replies.undone[0].steps.len(), replies.undone[0].reads.commands().count()), (3, 2));
 }
+
+#[test]
+fn a_member_skips_the_consistency_checks_from_before_its_admission() {
+    let mut bench = Bench::new();
+    bench.role.shared.raft.member.store(2, Ordering::Relaxed);
+    let check = |index| {
+        let (origin, payload) = (MemberId(0), Payload::new(Default::default()));
+        let body = EntryBody::Batch { origin, stream: CHECKS, seq: Seq(index), payload };
+        committed(Entry { index: Index(index), term: Term(1), at_ms: 1_000, seed: 0, body })
+    };
+    [check(1), tick(2), check(3)].into_iter().for_each(|it| bench.send(it));
+    let checked = bench.to_raft.try_iter().filter_map(|it| match it {
+        ToRaft::Finding(finding) => Some(finding.number),
+        _ => None,
+    });
+    assert!(checked.eq([3]));
+}
