@@ -20,5 +20,5 @@ macro_rules! pages {
 pages! {
     architecture backup bloom budgets cache commands comparison concepts configuration contributing
     forwarding guarantees import install json kubernetes memory monitoring operations recipes
-    restore security sharding troubleshooting tuning upgrade
+    replicas restore security sharding troubleshooting tuning upgrade
 }

@@ -142,6 +142,18 @@ fn the_page_on_backups_can_be_typed() {
     let (restored, _lines) = shells.start(0, page.command("mayfly node --init --load"));
     shells.run_until(0, &node("GET kept"), "safe");
     shells.run_until(0, page.command("mayfly call REPLCONF"), "OK");
+    stop(restored);
+    restore_and_stop_three(&shells, &page);
+    page.check_complete(&[("mayfly cold-start", "tests/cluster/data/cold_start.rs runs it")]);
+}
+
+#[test]
+fn the_page_on_replicas_can_be_typed() {
+    let Some(shells) = Shells::open() else { return };
+    let page = Page::read("src/manual/replicas.md");
+    let node = |command: &str| ask("127.0.0.1:5001", command);
+    let (source, _lines) = shells.start(0, "mayfly node --init-now");
+    shells.run_until(0, &node("SET kept safe"), "OK");
 
     let replica = |command: &str| ask("127.0.0.1:6380", command);
     let (redis, _lines) = shells.start(0, page.command("redis-server"));
@@ -168,12 +180,8 @@ fn the_page_on_backups_can_be_typed() {
         changes.try_iter().any(|line| line.starts_with("\"SET\",\"counter\""))
     });
     drop(watcher);
-    stop(restored);
-    restore_and_stop_three(&shells, &page);
-    page.check_complete(&[
-        ("REPLCONF capa eof", "replicas send it, not readers"),
-        ("mayfly cold-start", "tests/cluster/data/cold_start.rs runs it"),
-    ]);
+    stop(source);
+    page.check_complete(&[("REPLCONF capa eof", "replicas send it, not readers")]);
 }
 
 /// Covers "Restore from a file" with a peer list, and "Stop the whole cluster".
