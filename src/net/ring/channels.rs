@@ -153,10 +153,14 @@ impl Multiplexer {
         self.links.get(&link).is_none_or(|link| link.channels == 0)
     }
 
+    pub(crate) fn channels_of(&self, link: Connection) -> Vec<Connection> {
+        let all = self.channels.iter().filter(|(_, channel)| channel.link == link);
+        all.map(|(connection, _)| *connection).collect()
+    }
+
     /// Closes and returns the channels of a link that has been closed.
     pub fn remove_link(&mut self, ring: &mut Ring, link: Connection) -> Vec<Connection> {
-        let all = self.channels.iter().filter(|(_, channel)| channel.link == link);
-        let all: Vec<Connection> = all.map(|(connection, _)| *connection).collect();
+        let all = self.channels_of(link);
         all.iter().for_each(|connection| self.remove(ring, *connection));
         self.links.remove(&link);
         all

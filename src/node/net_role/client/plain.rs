@@ -24,6 +24,8 @@ pub(crate) struct PlainClient {
     pub paused_at_ms: Option<Millis>,
     /// The total of those pauses since slots last moved, or its command last blocked.
     pub waited_ms: Millis,
+    /// Since when the timeout in its blocking command has been running.
+    pub blocked_at_ms: Option<Millis>,
     pub optional_until_ms: Millis,
     /// The slot of the watched keys, and whether a remote session with some of them is gone.
     pub watch: Option<Route>,

@@ -76,7 +76,7 @@ impl Forwarding {
         let (plain, context) = self.context(ring, client, env);
         let is_done = plain.is_busy && plain.queue.is_empty();
         if is_done {
-            plain.is_busy = false;
+            (plain.is_busy, plain.blocked_at_ms) = (false, None);
             plain.queue.reset();
         }
         let exec_reply = (is_done && is_exec).then(|| {

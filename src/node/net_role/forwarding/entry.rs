@@ -26,7 +26,7 @@ use crate::numbers::Ticket;
 
 use super::delivery::buffered_bytes_max;
 use super::plan::Plan;
-use super::{Forwarding, keyspace, messages, server, split, transactions};
+use super::{Forwarding, blocking, keyspace, messages, server, split, transactions};
 
 /// A client's queue may have this size even while the role is congested.
 const FREE_BYTES: usize = 4 << 10;
@@ -285,6 +285,13 @@ impl Forwarding {
             count += 1;
         };
         match plan {
+            Plan::Slot(slot)
+                if may_block(spec, argv)
+                    && spec.name == "xread"
+                    && let Some(keys) = blocking::keys_to_resolve(argv) =>
+            {
+                blocking::read_after_last(Target::Slot(slot), (argv, keys), (kind, caching), queue);
+            }
             Plan::Slot(slot) => push(slot, argv),
             Plan::Publish(slot) => messages::publish(slot, argv, queue, topology, env),
             Plan::Split => {

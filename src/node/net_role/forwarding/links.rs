@@ -161,6 +161,15 @@ impl Links {
         self.all.entry(link).and_modify(|link| link.silent_ms = 0);
     }
 
+    /// The channels from nodes that have been silent for two election timeouts, which is when the
+    /// blocked clients of a member are skipped.
+    pub fn silent_channels(&self, env: &Env) -> Vec<Connection> {
+        let limit_ms = 2 * (env.settings.election_timeout.as_millis() as u64).max(TICK_MS);
+        let silent = self.all.iter().filter(|(_, it)| it.silent_ms > limit_ms);
+        let inbound = silent.filter(|(_, it)| matches!(it.peer, Peer::Entry(_)));
+        inbound.flat_map(|(link, _)| self.multiplexer.channels_of(*link)).collect()
+    }
+
     /// Opens no further channels on a link.
     pub fn retire(&mut self, link: Connection) {
         self.all.entry(link).and_modify(|link| link.is_retired = true);

@@ -13,8 +13,9 @@
 //! 2. `plain_client` sends the client's `queue` to an `upstream` for each shard, over the `links`.
 //! 3. `remote` runs a command, or refuses it and all that follow, so that none overtakes another.
 //! 4. `delivery` writes the replies in order. A write is sent again only if it is known not to
-//!    have run.
+//!    have run. `blocking` keeps the meaning of a command that has already waited.
 
+mod blocking;
 mod changes;
 pub(super) mod delivery;
 pub(super) mod entry;
@@ -49,9 +50,9 @@ use crate::shard::Shard;
 use self::gathering::Gathering;
 use self::links::Links;
 use self::plain_client::Context;
-use super::client::Client;
 use super::client::plain::PlainClient;
 use super::client::waits::{Cause, Waits};
+use super::client::{Client, Clients};
 use super::env::Env;
 use super::features::drain::Drain;
 use super::features::users::Users;
@@ -222,6 +223,19 @@ impl Forwarding {
             self.links.tick(ring, &self.topology, users.view(env).users, env);
         }
         is_due
+    }
+
+    /// Refuses the blocked commands of entry nodes that are silent, so that their workers take no
+    /// more jobs. A node that was only busy sends them again. Returns the sessions to unblock.
+    pub fn recall_blocked(&self, clients: &mut Clients, env: &Env) -> Vec<u64> {
+        let mut sessions = Vec::new();
+        for channel in self.links.silent_channels(env) {
+            if let Some(client) = clients.get_mut(channel).filter(|it| blocking::may_recall(it)) {
+                remote::refuse_round(client);
+                sessions.push(client.session.id);
+            }
+        }
+        sessions
     }
 
     /// Takes the clients to poll, if a poll is due and any client is waiting.

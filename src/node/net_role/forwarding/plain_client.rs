@@ -15,8 +15,8 @@ use crate::node::net_role::upstream::{End, Outcome, Upstream, shard_down};
 use crate::node::session::Session;
 use crate::numbers::Millis;
 
-use super::Forwarding;
 use super::gathering::Gathering;
+use super::{Forwarding, blocking};
 
 /// How long an [optional](Kind::Optional) request waits.
 const OPTIONAL_MS: Millis = 1000;
@@ -131,6 +131,7 @@ impl PlainClient {
             }
             if self.notices.has_blocked {
                 self.waited_ms = 0;
+                self.blocked_at_ms.get_or_insert(context.env.now.monotonic_ms);
             }
             self.remove_ended(context);
             if !self.queue.has_unsent() && !self.try_next_round(context) {
@@ -192,6 +193,10 @@ impl PlainClient {
             // A stall of this node must not use up the timeout.
             self.waited_ms += paused_ms.clamp(1, 2 * RETRY_PAUSE_MS_MAX);
             self.paused_at_ms = None;
+            if let Some(since_ms) = &mut self.blocked_at_ms {
+                let waited_ms = now_ms - std::mem::replace(since_ms, now_ms);
+                self.queue.replace_argument(|argv| blocking::time_left(argv, waited_ms));
+            }
             self.queue.begin_round();
             self.begin_round(context);
         }

@@ -155,8 +155,13 @@ impl NetRole {
             self.on_link_received(ring, link, &input);
         }
         let Self { forwarding: Some(forwarding), users, drain, env, .. } = self else { return };
-        if forwarding.tick(ring, users, drain, env) && env.shared.clients.tracking.load(Relaxed) > 0
-        {
+        if !forwarding.tick(ring, users, drain, env) {
+            return;
+        }
+        for session in forwarding.recall_blocked(&mut self.clients, env) {
+            self.cleanup.try_unblock(session);
+        }
+        if env.shared.clients.tracking.load(Relaxed) > 0 {
             self.tend_tracking(ring);
         }
     }

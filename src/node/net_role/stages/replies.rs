@@ -330,8 +330,11 @@ impl NetRole {
                 client.close_after_replies(ring);
             }
             WaitEnd::Reply(reply) | WaitEnd::Elements { reply, .. } => {
+                let is_recalled = client.remote.is_some_and(|it| it.version.is_none())
+                    && blocked::is_cancelled(&reply);
+                let reply = if is_recalled { remote::refuse_round(&mut client) } else { &reply };
                 client.end_hold();
-                self.write(ring, &mut client, &reply);
+                self.write(ring, &mut client, reply);
                 self.resume(ring, &mut client);
             }
             WaitEnd::Denied { reply, denial } => {

@@ -12,6 +12,7 @@ use crate::attachment::{ATTACHED_LEN_MIN, Attachment};
 use crate::net::ring::{Connection, Ring};
 use crate::shared_bytes::SharedBytes;
 
+use super::reader::{elements_of, replies_in, string_of};
 use super::topology::{ShardId, Topology};
 
 /// An empty queue of more than this is freed.
@@ -340,6 +341,23 @@ impl Queue {
         if let Entry::Request(request) = &mut self.entries[self.cursor] {
             (request.sent_to, self.is_stalled) = (None, true);
         }
+    }
+
+    /// Changes one argument of the last request's last command, unless some are too large to copy.
+    /// Precondition: no request is in flight.
+    pub fn replace_argument(&mut self, change: impl FnOnce(&[&[u8]]) -> Option<(usize, String)>) {
+        let Self { entries, encoded, start, .. } = self;
+        let (Some(Entry::Request(request)), []) = (entries.back_mut(), &encoded.shared[..]) else {
+            return;
+        };
+        let commands = replies_in(&encoded.bytes[request.bytes.clone()]);
+        let Some(old) = commands.last().map(<[u8]>::to_vec) else { return };
+        let mut argv = Vec::from_iter(elements_of(&old).filter_map(string_of));
+        let Some((at, text)) = change(&argv) else { return };
+        argv[at] = text.as_bytes();
+        encoded.bytes.truncate(request.bytes.end - old.len());
+        encoded.add(&argv);
+        (request.bytes.end, *start) = (encoded.bytes.len(), encoded.bytes.len());
     }
 
     /// Precondition: no request is in flight.

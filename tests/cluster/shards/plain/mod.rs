@@ -2,6 +2,7 @@
 //! and the third `a` and the whole database 2.
 
 mod backups;
+mod blocking;
 mod call;
 mod changes;
 mod commands;

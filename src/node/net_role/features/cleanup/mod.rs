@@ -51,6 +51,11 @@ impl SessionCleanup {
         self.ended.push(Ended { session, insists: true, locks: HeldLocks::Stay });
     }
 
+    /// The same for a session that carries on, whose later commands a retry could hit.
+    pub fn try_unblock(&mut self, session: u64) {
+        self.ended.push(Ended { session, insists: false, locks: HeldLocks::Stay });
+    }
+
     /// Removes the session from all nodes. Precondition: nothing more is sent to its client.
     pub fn end_session(&mut self, client: &Client) {
         let session = client.session.id;
