@@ -120,6 +120,18 @@ class Chart(unittest.TestCase):
             self.assertIn("maxmemory-policy allkeys-adaptive", files)
             self.assertIn("on-majority-loss recover", files)
 
+    def test_the_pinned_example_qualifies_for_exclusive_cpus(self) -> None:
+        values = yaml.safe_load((CHART / "values-pinned.yaml").read_text())
+        for shards in (0, 2):
+            manifest = render(shards=shards, **values)
+            self.assertIn("layout split", str(every(manifest, "ConfigMap")))
+            for group in every(manifest, "StatefulSet"):
+                pod = group["spec"]["template"]["spec"]
+                for container in pod["containers"] + pod.get("initContainers", []):
+                    resources = container["resources"]
+                    self.assertEqual(resources["requests"], resources["limits"])
+                    self.assertGreaterEqual(int(resources["limits"]["cpu"]), 3)
+
     def test_the_check_is_left_out_on_request_and_for_an_image_that_lacks_it(self):
         for values in [{"upgradeCheck": False}, {"image": {"repository": "m", "tag": "0.1.0"}}]:
             self.assertEqual(every(render(**values), "Pod"), [])
