@@ -558,10 +558,11 @@ pub(super) static GENERAL: &[D] = &[
     D::at_run_time(
         Consensus,
         "raft.snapshot-interval",
-        "0",
-        seconds(0),
-        "Take a snapshot every this many seconds and keep it in memory, for joining nodes and \
-         'mayfly backup --snapshot'. It needs about as much memory as the data; 0 keeps none",
+        "-1",
+        seconds(-1),
+        "Take a snapshot every this many seconds and keep it in memory, to undo a flush and for \
+         joining nodes. It needs about as much memory as the data. -1 takes one every few minutes \
+         while the data is small and memory is ample; 0 keeps none",
     ),
     D::at_run_time(
         Consensus,

@@ -56,6 +56,7 @@ pub use rewrite::{RewriteError, rewrite};
 pub(crate) use secrets::given_arguments;
 pub use secrets::{command_line, is_secret};
 pub(crate) use settings::ClusterOption;
+pub(crate) use settings::SnapshotInterval;
 pub use settings::{SettingError, Settings, Tunables};
 pub use sharding::ShardOptions;
 pub use value::{

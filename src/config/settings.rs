@@ -126,7 +126,7 @@ pub struct Tunables {
     pub log_max_cache_size: usize,
     /// `None`: no limit.
     pub log_max_entries: Option<u64>,
-    pub(crate) snapshot_interval: Option<Duration>,
+    pub(crate) snapshot_interval: SnapshotInterval,
     pub append_req_max_count: usize,
     pub append_req_max_size: usize,
     pub reconnect_interval: Duration,
@@ -144,6 +144,15 @@ pub struct Tunables {
     /// Short scripts may run in the bytecode evaluator.
     pub script_evaluator: bool,
     pub defrag: super::DefragSettings,
+}
+
+/// The meaning of `raft.snapshot-interval`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SnapshotInterval {
+    Never,
+    /// Only where it is nearly free.
+    Automatic,
+    Fixed(Duration),
 }
 
 impl Default for Settings {
@@ -473,7 +482,11 @@ impl Settings {
             log_max_cache_size: self.size("raft.log-max-cache-size"),
             log_max_entries: NonZeroU64::new(self.size("raft.log-max-entries") as u64)
                 .map(u64::from),
-            snapshot_interval: self.seconds("raft.snapshot-interval"),
+            snapshot_interval: match self.number("raft.snapshot-interval") {
+                ..0 => SnapshotInterval::Automatic,
+                0 => SnapshotInterval::Never,
+                seconds => SnapshotInterval::Fixed(Duration::from_secs(seconds as u64)),
+            },
             append_req_max_count: self.size("raft.append-req-max-count"),
             append_req_max_size: self.size("raft.append-req-max-size"),
             reconnect_interval: self.milliseconds("raft.reconnect-interval"),

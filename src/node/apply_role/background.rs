@@ -219,7 +219,11 @@ impl Background {
             true
         };
         if worked {
-            self.pace.record_piece(start, Instant::now());
+            let end = Instant::now();
+            self.pace.record_piece(start, end);
+            if !is_requested {
+                self.periodic.record_piece(end - start);
+            }
         }
         worked
     }

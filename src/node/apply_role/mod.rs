@@ -63,6 +63,7 @@ use self::snapshot_loader::SnapshotLoader;
 use self::state_machine::Stopwatch;
 pub use self::state_machine::{LevelChange, Outcome, StateMachine};
 use self::usage::UsageSender;
+use crate::config::SnapshotInterval;
 use crate::engine::SharedReplies;
 use crate::engine::base::pools::Pool;
 use crate::engine::base::reply::Reply;
@@ -203,7 +204,10 @@ impl ApplyRole {
             self.charge_engine();
             self.free_some();
             self.gate.refresh(&self.shared);
-            let interval = self.settings.snapshot_interval.filter(|_| self.responder.has_state);
+            let interval = match self.responder.has_state {
+                true => self.settings.snapshot_interval,
+                false => SnapshotInterval::Never,
+            };
             self.background.periodic.set_now(interval, &self.shared, now.monotonic_ms);
         }
         self.usage.now_ms = now.monotonic_ms;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::state_machine::StateMachine;
 use crate::backup::cold_start::loss::{Change, changes};
+use crate::config::SnapshotInterval;
 use crate::engine::base::pools::Pool::Replication;
 use crate::engine::export::rdb::facts::Database;
 use crate::engine::keyspace::Keyspace;
@@ -18,6 +19,19 @@ use crate::snapshot::{WriteProgress, Writer};
 /// A new snapshot must leave this share of the replication pool free, as a divisor.
 const FREE_SHARE: usize = 3;
 
+const AUTOMATIC_INTERVAL_MS: Millis = 180_000;
+
+/// Automatic snapshots take at most these shares of the time and of the memory limit, as divisors.
+const TIME_SHARE: u32 = 100;
+const MEMORY_SHARE: u64 = 8;
+const AUTOMATIC_BYTES_MAX: u64 = 1 << 30;
+
+/// An automatic snapshot is dropped after this many failures to replace it.
+const ATTEMPTS_MAX: u32 = 3;
+
+/// How long an automatic snapshot outlasts a flush, so that a person can react.
+const FLUSH_HOLD_MS: Millis = 3_600_000;
+
 #[derive(Default)]
 pub(super) struct PeriodicSnapshot {
     pub is_due: bool,
@@ -27,16 +41,35 @@ pub(super) struct PeriodicSnapshot {
     ended_ms: Millis,
     /// The last attempt was postponed because most keys were gone.
     is_postponed: bool,
+    /// When an attempt first found that the snapshot has keys which were flushed.
+    flush_found_ms: Option<Millis>,
+    /// The attempts that have begun since the last complete one.
+    attempts: u32,
+    /// The time, on the clock of `now_ms`, from which the work so far is within its share.
+    rested: Duration,
 }
 
 impl PeriodicSnapshot {
-    pub fn set_now(&mut self, interval: Option<Duration>, shared: &Shared, now_ms: Millis) {
+    pub fn set_now(&mut self, interval: SnapshotInterval, shared: &Shared, now_ms: Millis) {
         self.now_ms = now_ms;
         if shared.state().refusal().is_some() {
             self.ended_ms = now_ms;
         }
-        self.is_due = self.writer.is_some()
-            || interval.is_some_and(|it| now_ms >= self.ended_ms + it.as_millis() as Millis);
+        let due_ms = match interval {
+            SnapshotInterval::Never => Millis::MAX,
+            SnapshotInterval::Automatic => {
+                (self.ended_ms + AUTOMATIC_INTERVAL_MS).max(self.rested.as_millis() as Millis)
+            }
+            SnapshotInterval::Fixed(time) => {
+                self.rested = Duration::ZERO;
+                self.ended_ms + time.as_millis() as Millis
+            }
+        };
+        self.is_due = self.writer.is_some() || now_ms >= due_ms;
+    }
+
+    pub fn record_piece(&mut self, took: Duration) {
+        self.rested = self.rested.max(Duration::from_millis(self.now_ms)) + took * TIME_SHARE;
     }
 
     /// Frees the snapshot iterator. The next attempt replaces the draft.
@@ -76,14 +109,16 @@ impl PeriodicSnapshot {
         }
         let missing = writer.estimated_bytes().saturating_sub(draft.charge.bytes());
         let is_in_use = self.now_ms < store.in_use_until_ms;
-        if progress == WriteProgress::Complete && is_in_use {
+        if store.is_automatic && !is_small(shared, draft.charge.bytes()) {
+            self.end(keyspace, store);
+        } else if progress == WriteProgress::Complete && is_in_use {
             store.draft = None;
             self.interrupt(keyspace);
         } else if progress == WriteProgress::Complete {
             log::debug!("took a periodic snapshot at index {}", draft.index);
             store.complete = store.draft.take();
             store.is_skipping = false;
-            self.is_postponed = false;
+            (self.is_postponed, self.flush_found_ms, self.attempts) = (false, None, 0);
             self.end(keyspace, store);
         } else if !fits(shared, 0) {
             // A node with room for only one snapshot would otherwise keep its first forever.
@@ -106,20 +141,28 @@ impl PeriodicSnapshot {
         let keyspace = &mut machine.engine.keyspace;
         match changes.into_iter().flatten().rfind(Change::is_loss) {
             _ if store.complete.as_ref().is_some_and(|old| old.index == index) => {}
+            _ if store.is_automatic && self.is_held_after_flush(keyspace, store) => {}
             // Otherwise a mistaken flush could reach the snapshot a moment later.
             Some(loss @ Change { before, after, .. }) if !self.is_postponed => {
                 self.is_postponed = true;
-                log::warn!(
+                log::log!(
+                    if store.is_automatic { log::Level::Debug } else { log::Level::Warn },
                     "the number of keys{} has fallen from {before} to {after}; keeping the \
                      periodic snapshot for one more interval. 'mayfly backup --snapshot' saves it",
                     loss.place()
                 );
+            }
+            _ if store.is_automatic && !is_nearly_free(shared, keyspace.memory()) => {
+                store.complete = None;
             }
             // Data seldom shrinks to less than a quarter in a snapshot.
             _ if !fits(shared, (keyspace.memory() / 4).saturating_sub(store.complete_bytes())) => {
                 store.warn("skipping", index);
             }
             _ => {
+                // Deleted data must not stay forever because every attempt is cut short.
+                store.complete.take_if(|_| store.is_automatic && self.attempts >= ATTEMPTS_MAX);
+                self.attempts = self.attempts.saturating_add(1);
                 let unix_ms = shared.raft.log_ms.load(Relaxed);
                 let (level, charge) = (machine.engine.level(), shared.ledger.charge(Replication));
                 let chunks = Vec::new();
@@ -131,6 +174,21 @@ impl PeriodicSnapshot {
         }
         self.end(keyspace, store);
         false
+    }
+
+    /// Key counts would not show a flush once the application has refilled its databases.
+    fn is_held_after_flush(&mut self, keyspace: &Keyspace, store: &Store) -> bool {
+        let Some(Snapshot { index, databases, .. }) = &store.complete else { return false };
+        let is_flushed =
+            |it: &Database| !it.is_cache && keyspace.was_flushed_after(it.number, index.0);
+        if self.flush_found_ms.is_none() && databases.iter().any(is_flushed) {
+            self.flush_found_ms = Some(self.now_ms);
+            log::info!(
+                "keeping the periodic snapshot from before a flush for an hour; 'mayfly restore \
+                 --snapshot --keep-existing' brings its keys back"
+            );
+        }
+        self.flush_found_ms.is_some_and(|ms| self.now_ms < ms + FLUSH_HOLD_MS)
     }
 
     /// Waits for the next interval. A remaining draft counts as skipped.
@@ -146,4 +204,13 @@ impl PeriodicSnapshot {
 fn fits(shared: &Shared, bytes: usize) -> bool {
     let free = shared.ledger.pools().size(Replication) as usize / FREE_SHARE;
     shared.ledger.admits(Replication, free + bytes)
+}
+
+fn is_small(shared: &Shared, bytes: usize) -> bool {
+    bytes as u64 <= (shared.ledger.limits().usable / MEMORY_SHARE).min(AUTOMATIC_BYTES_MAX)
+}
+
+/// A snapshot is seldom larger than its data.
+fn is_nearly_free(shared: &Shared, data_bytes: usize) -> bool {
+    is_small(shared, data_bytes) && shared.ledger.is_plentiful(data_bytes as u64)
 }

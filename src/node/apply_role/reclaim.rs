@@ -74,6 +74,7 @@ pub(super) fn before_allocation(bytes: usize) {
     thread_local!(static FAILED: Cell<Option<Instant>> = const { Cell::new(None) });
     with_overseer(|core| {
         let ledger = &core.shared.ledger;
+        core.shared.kept_snapshot.make_room(ledger, bytes as u64);
         let pools = ledger.pools();
         let borrowed = |pool| ledger.used(pool).saturating_sub(pools.size(pool) as usize) as u64;
         let lent: u64 = TRANSIENT_POOLS.into_iter().map(borrowed).sum();
@@ -92,6 +93,7 @@ pub(super) fn before_allocation(bytes: usize) {
 
 impl Reclaimer {
     fn check(&mut self, core: &mut Overseer, keyspace: &mut Keyspace, expected_bytes: u64) {
+        core.shared.kept_snapshot.make_room(&core.shared.ledger, expected_bytes);
         let (pools, in_use) = (core.shared.ledger.pools(), gauge::measure());
         let threshold = pools.shed_above().saturating_sub(expected_bytes);
         if in_use <= threshold {

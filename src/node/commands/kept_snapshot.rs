@@ -10,7 +10,8 @@ use crate::limits::SNAPSHOT_PIECE_BYTES;
 use crate::numbers::Index;
 
 const MISSING: CommandError = CommandError::text(
-    "ERR this node has no periodic snapshot; check raft.snapshot-interval and its log",
+    "ERR this node has no periodic snapshot; check raft.snapshot-interval and its log. By \
+     default, it takes one after three minutes, if the data is small and memory is ample",
 );
 
 const DENIED: CommandError = CommandError::text(

@@ -33,6 +33,9 @@ pub(crate) struct Ledger {
     /// What the running request is about to allocate. No pool may borrow it.
     wanted: AtomicU64,
     used: [AtomicUsize; Pool::ALL.len()],
+    /// The part of that which is freed as soon as memory is not [plentiful](Self::is_plentiful).
+    /// The pools may count on it.
+    dispensable: AtomicU64,
     /// The largest recent use of the state pool, and when it was last that large.
     state_peak: AtomicUsize,
     state_peak_ms: AtomicU64,
@@ -59,6 +62,7 @@ impl Ledger {
             is_dense: false.into(),
             wanted: 0.into(),
             used: Default::default(),
+            dispensable: 0.into(),
             state_peak: 0.into(),
             state_peak_ms: 0.into(),
             in_use,
@@ -77,6 +81,20 @@ impl Ledger {
 
     pub fn set_wanted(&self, bytes: u64) {
         self.wanted.store(bytes, Relaxed);
+    }
+
+    pub fn set_dispensable(&self, bytes: u64) {
+        self.dispensable.store(bytes, Relaxed);
+    }
+
+    pub fn dispensable(&self) -> u64 {
+        self.dispensable.load(Relaxed)
+    }
+
+    /// Whether the process could take `bytes` more, and still be far from any threshold.
+    pub fn is_plentiful(&self, bytes: u64) -> bool {
+        let fits = || (self.in_use)().saturating_add(bytes) <= self.pools().lend_below() / 4 * 3;
+        fits() || gauge::purge() && fits()
     }
 
     pub fn set_dense(&self, is_dense: bool) {
@@ -202,6 +220,7 @@ impl Ledger {
     /// What `pool` may hold, if it may borrow until the process uses `borrow_below`.
     fn allowance(&self, pool: Pool, borrow_below: u64) -> usize {
         let others = (self.in_use)().saturating_sub(self.used(pool) as u64);
+        let borrow_below = borrow_below + self.dispensable();
         let left_below = |threshold: u64| threshold.saturating_sub(others) as usize;
         let size = self.pools().size(pool) as usize;
         left_below(self.pools().shed_above())

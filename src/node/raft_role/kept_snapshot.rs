@@ -2,15 +2,23 @@
 //! the log up to it, frees it when memory is needed, and sends it to joining members. For those it
 //! takes the apply role's place in a round of [`crate::node::snapshots::outgoing`].
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use super::member::MemberState;
+use crate::config::SnapshotInterval;
 use crate::engine::base::pools::Pool::Replication;
 use crate::limits::LOG_DROP_ENTRIES;
+use crate::node::runtime::kept_snapshot::Snapshot;
 use crate::node::runtime::mailbox::{MakingNews, MakingOrder};
 use crate::node::runtime::shared::Shared;
 use crate::numbers::{Index, MemberId, Millis};
 
 /// The snapshot is dropped once less than this share of the replication pool is free, as a divisor.
 const FREE_SHARE_MIN: usize = 6;
+
+/// The log is compacted this long after an automatic snapshot. A follower does not know what the
+/// others lack, and may become their leader.
+const SETTLE_MS: Millis = 60_000;
 
 #[derive(Default)]
 pub(super) struct KeptSender {
@@ -28,11 +36,13 @@ struct Round {
 }
 
 impl MemberState {
-    pub(super) fn tick_kept_snapshot(&mut self, shared: &Shared, is_enabled: bool) {
+    pub(super) fn tick_kept_snapshot(&mut self, shared: &Shared, interval: SnapshotInterval) {
         let (ledger, store) = (&shared.ledger, &mut *shared.kept_snapshot.lock());
-        if !is_enabled {
+        if interval == SnapshotInterval::Never {
             (store.complete, store.draft) = (None, None);
         }
+        store.is_automatic = interval == SnapshotInterval::Automatic;
+        store.give_way(ledger, 0);
         let free_min = ledger.pools().size(Replication) as usize / FREE_SHARE_MIN;
         if (store.draft.is_some() || store.complete.is_some())
             && !ledger.admits(Replication, free_min)
@@ -42,8 +52,13 @@ impl MemberState {
         }
         let first = self.raft.first_index();
         let mut indexes = store.complete.iter().chain(&store.draft).map(|it| it.index);
-        self.outgoing.kept_index = indexes.find(|index| index.next() >= first);
-        if let Some(kept) = store.complete.as_ref().filter(|it| it.index >= first) {
+        self.outgoing.kept_index =
+            indexes.find(|index| index.next() >= first && !store.is_automatic);
+        let is_settled = |it: &Snapshot| {
+            !store.is_automatic || shared.raft.log_ms.load(Relaxed) >= it.unix_ms + SETTLE_MS
+        };
+        if let Some(kept) = store.complete.as_ref().filter(|it| it.index >= first && is_settled(it))
+        {
             let through = kept.index.min(Index(first.0 + LOG_DROP_ENTRIES));
             // A follower that was away briefly must not need a snapshot because of this one.
             let peers = self.raft.status().peers;
@@ -83,7 +98,8 @@ impl MemberState {
     fn choose_kept(&mut self, shared: &Shared) -> Option<Index> {
         let (receivers, newest) = (self.outgoing.first_receivers(), self.kept.newest_receiver);
         self.kept.newest_receiver = newest.max(receivers.iter().copied().max());
-        let index = shared.kept_snapshot.lock().complete.as_ref()?.index;
+        let store = shared.kept_snapshot.lock();
+        let index = store.complete.as_ref().filter(|_| !store.is_automatic)?.index;
         let is_joining = |id: &MemberId| {
             Some(*id) > newest
                 && !self.raft.configuration().is_voter(*id)

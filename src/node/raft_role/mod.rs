@@ -462,7 +462,7 @@ impl RaftRole {
         member.raft.pause_appends(lags || member.monitor.is_resting());
         member.tick_slow_receivers(ring, now_ms);
         member.links.tick(ring, now_ms);
-        member.tick_kept_snapshot(shared, self.live.snapshot_interval.is_some());
+        member.tick_kept_snapshot(shared, self.live.snapshot_interval);
         self.pool.tick(ring, member, shared);
         self.pacing.tick(member, shared, settings.log_budget.bytes, now_ms);
         self.pacing.start_large_writes(ring, member);

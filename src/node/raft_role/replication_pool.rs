@@ -97,6 +97,7 @@ pub(super) fn make_room_for_snapshot(
     // Loaded data is larger than its chunks, so only the start can be compared with the old size.
     let window = SNAPSHOT_WINDOW_BYTES as u64;
     let expected = if arrived < window { old + window } else { window };
+    shared.kept_snapshot.make_room(&shared.ledger, expected);
     let fits = || shared.ledger.stage_with(expected) == Stage::Ample;
     if !(fits() || gauge::purge() && fits()) && member.raft.discard_state(state) {
         log::warn!(

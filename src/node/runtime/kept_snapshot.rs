@@ -3,12 +3,15 @@
 //!
 //! All of its chunks are here, also while it is being built or sent. The raft role can therefore
 //! free them at any time, even in the middle of a long entry.
+//!
+//! Without a configured interval, snapshots are *automatic*. Nobody has planned memory for those,
+//! so they give way early and without a warning, and neither hold back the log nor serve joins.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crate::engine::export::rdb::facts::Database;
 use crate::level::Level;
-use crate::node::memory::Charge;
+use crate::node::memory::{Charge, Ledger};
 use crate::numbers::{Index, Millis};
 use crate::raft::types::Payload;
 
@@ -22,6 +25,7 @@ pub(crate) struct KeptSnapshot(Mutex<Store>);
 pub(crate) struct Store {
     pub complete: Option<Snapshot>,
     pub draft: Option<Snapshot>,
+    pub is_automatic: bool,
     /// How many were skipped or dropped for lack of memory.
     pub skipped: u64,
     /// That has happened since the last complete one.
@@ -45,6 +49,13 @@ impl KeptSnapshot {
     pub fn lock(&self) -> MutexGuard<'_, Store> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
+
+    /// Call it before allocating `bytes` at once, which cannot wait for the raft role's tick.
+    pub fn make_room(&self, ledger: &Ledger, bytes: u64) {
+        if ledger.dispensable() > 0 {
+            self.lock().give_way(ledger, bytes);
+        }
+    }
 }
 
 impl Store {
@@ -61,8 +72,23 @@ impl Store {
         self.complete.as_ref().map_or(0, |it| it.charge.bytes())
     }
 
-    /// Counts and logs a snapshot for which there is no memory.
+    /// Frees automatic snapshots unless memory stays plentiful with `bytes` more.
+    pub fn give_way(&mut self, ledger: &Ledger, bytes: u64) {
+        let mut held = 0;
+        if self.is_automatic {
+            for place in [&mut self.draft, &mut self.complete] {
+                place.take_if(|_| !ledger.is_plentiful(bytes));
+                held += place.as_ref().map_or(0, |it| it.charge.bytes());
+            }
+        }
+        ledger.set_dispensable(held as u64);
+    }
+
+    /// Counts and logs a snapshot for which there is no memory, if an interval is configured.
     pub fn warn(&mut self, action: &str, index: Index) {
+        if self.is_automatic {
+            return;
+        }
         self.skipped += 1;
         self.is_skipping = true;
         log::warn!(

@@ -8,7 +8,10 @@ use crate::permit;
 use crate::process::peak_anonymous_memory;
 use crate::wait::{self, LONG};
 
-on_both_layouts!(members_join_from_the_kept_snapshot_while_the_log_allows,);
+on_both_layouts!(
+    members_join_from_the_kept_snapshot_while_the_log_allows,
+    an_automatic_snapshot_costs_the_cluster_nothing,
+);
 
 fn set_interval(node: &Node, interval: &str) {
     let command = format!("CONFIG SET raft.snapshot-interval {interval}");
@@ -32,7 +35,6 @@ fn members_join_from_the_kept_snapshot_while_the_log_allows(layout: Layout) {
     let mut cluster = Cluster::start_many(1, layout, options);
     let leader = &cluster.nodes[0];
     fill(leader, 0..6);
-    assert_eq!(leader.number::<i64>("raft_kept_snapshot_index"), -1, "there is none by default");
     set_interval(leader, "1");
     await_snapshot(leader, 6 * 64);
     set_interval(leader, "1h");
@@ -58,6 +60,31 @@ fn members_join_from_the_kept_snapshot_while_the_log_allows(layout: Layout) {
     check_same_digests(&cluster, &[0, 1, 2]);
     set_interval(&cluster.nodes[0], "0");
     await_snapshot(&cluster.nodes[0], -1);
+}
+
+fn an_automatic_snapshot_costs_the_cluster_nothing(layout: Layout) {
+    let _permit = permit::heavy();
+    let options = "--memory-limit 256mb --raft.election-timeout 5000";
+    let mut cluster = Cluster::start_many(1, layout, options);
+    let leader = &cluster.nodes[0];
+    let default = leader.client().call("CONFIG GET raft.snapshot-interval").elements()[1].text();
+    fill(leader, 0..6);
+    // This saves waiting for the first one.
+    set_interval(leader, "1");
+    await_snapshot(leader, 6 * 64);
+    set_interval(leader, &default);
+    cluster.add(options);
+    cluster.wait_until_complete();
+    let leader = &cluster.nodes[0];
+    fill(leader, 6..30);
+    wait::until_true("a short log", LONG, || {
+        fill(leader, 0..1);
+        leader.number::<i64>("raft_cache_memory_size") < 12 << 20
+    });
+    await_snapshot(leader, 6 * 64);
+    fill(leader, 30..150);
+    await_snapshot(leader, -1);
+    assert!(!leader.log().contains("the periodic snapshot"), "{}", leader.log());
 }
 
 #[test]

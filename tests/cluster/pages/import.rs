@@ -50,6 +50,7 @@ fn the_pages_on_imports_and_restores_can_be_typed() {
     wait::until_true("a periodic snapshot", LONG, has_snapshot);
     assert!(shells.run(0, page.command("mayfly backup rescue")).starts_with("Saved "));
     shells.run_until(0, periodic, "OK");
+    shells.run_until(0, &periodic.replace("15m", "-1"), "OK");
     shells.run_until(0, &here("FLUSHALL"), "OK");
     check(page.command("mayfly restore --snapshot"), "Restored 2 keys");
     shells.run_until(0, &here("GET cart:1"), "full");

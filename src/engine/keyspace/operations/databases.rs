@@ -79,6 +79,7 @@ impl Keyspace {
     /// Queues the keys of a flushed database for lazy freeing, once the snapshot iterator no longer
     /// needs them.
     pub(super) fn free_lazily(&mut self, database: u8, flushed: Database) {
+        self.flushes.insert(database, self.version);
         let mut table = Some(flushed.table.into());
         if let Some(snapshot_iter) = &mut self.snapshot_iter {
             table = table.and_then(|table| snapshot_iter.flush(database, table));
@@ -87,6 +88,11 @@ impl Keyspace {
         if flushed.size.footprint > FREED_AT_ONCE_BYTES {
             self.lazy_free.add_flushed(table, flushed.size.footprint);
         }
+    }
+
+    /// Whether this node has applied a flush of the database after the entry at `index`.
+    pub(crate) fn was_flushed_after(&self, database: u8, index: u64) -> bool {
+        self.flushes.get(&database).is_some_and(|at| *at > index)
     }
 
     pub fn flush_all(&mut self) {

@@ -10,6 +10,7 @@ use crate::engine::state::acl::Acl;
 use crate::engine::state::pubsub::{Change, Subscriber, Topic};
 use crate::level::Level;
 use crate::net::ring::{Connection, Ring};
+use crate::node::memory::Ledger;
 use crate::node::runtime::mailbox::{
     MakingNews, MakingOrder, Pending, SnapshotProgress, Source, Step, Wants,
 };
@@ -20,6 +21,7 @@ use crate::snapshot::{self, Reader};
 
 use super::*;
 
+mod automatic_snapshots;
 mod blocked_clients;
 
 struct Bench {
@@ -36,13 +38,17 @@ fn id(name: &str) -> CommandId {
 
 impl Bench {
     fn new() -> Self {
+        // Under this pressure, the replication pool has 36 MB.
+        Self::with_ledger(Ledger::with_gauge(3 << 30, || 3 << 30))
+    }
+
+    fn with_ledger(ledger: Arc<Ledger>) -> Self {
         let (apply, inbox) = flume::unbounded();
         let (raft, to_raft) = flume::unbounded();
         let (net, to_net) = flume::unbounded();
         let text = |text: &str| text.to_owned();
         let mut shared = Shared::new(text("a"), 1, text("a:1"), text("a:2"), 1, text("folded"));
-        // Under this pressure, the replication pool has 36 MB.
-        shared.ledger = crate::node::memory::Ledger::with_gauge(3 << 30, || 3 << 30);
+        shared.ledger = ledger;
         let nets = vec![Mailbox::new(net, None)];
         let settings = Arc::new(SharedSettings::new(Settings::default(), None));
         let raft = Mailbox::new(raft, None);
@@ -664,7 +670,7 @@ fn a_member_skips_the_consistency_checks_from_before_its_admission() {
     let mut bench = Bench::new();
     bench.role.shared.raft.member.store(2, Ordering::Relaxed);
     let check = |index| {
-        let (origin, payload) = (MemberId(0), Payload::new(Default::default()));
+        let (origin, payload) = (MemberId(0), Payload::empty());
         let body = EntryBody::Batch { origin, stream: CHECKS, seq: Seq(index), payload };
         committed(Entry { index: Index(index), term: Term(1), at_ms: 1_000, seed: 0, body })
     };
