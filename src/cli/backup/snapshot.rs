@@ -18,6 +18,9 @@ use crate::raft::types::Payload;
 use crate::signals::Signals;
 use crate::snapshot::{ReadProgress, Reader};
 
+/// The INFO field with the databases that were flushed after a node's snapshot.
+pub const FLUSHED: &str = "raft_kept_snapshot_flushed";
+
 /// Writes an RDB file to `out`, and returns its size.
 pub fn download(mut client: Client, out: &mut impl Write, signals: &Signals) -> Result<u64> {
     let mut engine = load(&mut client, signals)?;

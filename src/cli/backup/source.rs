@@ -7,6 +7,7 @@ use std::time::Duration;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 
 use super::options::BackupCommand;
+use super::snapshot::FLUSHED;
 use super::{Error, Result, warn};
 use crate::client::{Client, ClientError, Reply};
 use crate::cold_sort::ColdSort;
@@ -174,11 +175,25 @@ impl Entry {
     pub fn cluster(self, command: &BackupCommand) -> Result<Cluster> {
         let id = self.id();
         let Self { addresses, address, info, dial, timeout } = self;
+        let (shard, has_flush) =
+            (info.text("shard_name").to_owned(), !info.text(FLUSHED).is_empty());
         let overview =
             Overview::gather(&address, info, &mut Survey::new(Arc::clone(&dial), timeout));
         let view = &overview.view;
         if view.text("import_state") == "loading" {
             return Err(Error::Failed("the cluster is still loading its data".to_owned()));
+        }
+        if command.snapshot && !shard.is_empty() {
+            warn(&format!(
+                "this saves only shard {shard}; repeat it with a node of each other one"
+            ));
+        }
+        let holds_flush = |it: &&Member| it.text(FLUSHED).is_some_and(|it| !it.is_empty());
+        if let Some(other) = overview.members.iter().find(holds_flush)
+            && command.snapshot
+            && !has_flush
+        {
+            warn(&format!("{} has a snapshot from before a flush, unlike {address}", other.name()));
         }
         let needs_quorum = !command.snapshot && view.text("health_quorum_reads") == "yes";
         if needs_quorum && view.text("raft_state") == "quorum_lost" {

@@ -4,6 +4,8 @@ mod inspect;
 mod kept;
 pub mod options;
 
+use std::collections::BTreeSet;
+
 use self::inspect::{list, verify};
 use self::options::{RestoreAction, RestoreTask};
 use super::backup;
@@ -34,11 +36,18 @@ pub fn run(job: &Job, task: &RestoreTask) -> Result {
         RestoreAction::Snapshot => None,
     };
     let target = &mut Cluster::find(console, links)?;
-    let files = files.map_or_else(|| snapshots(target), Ok)?;
-    restore(target, &files, task)
+    let mut flushed = BTreeSet::new();
+    let files = files.map_or_else(|| snapshots(target, &mut flushed), Ok)?;
+    restore(target, &files, task, &flushed)
 }
 
-fn restore(target: &mut Cluster<'_>, files: &[RdbFile], task: &RestoreTask) -> Result {
+/// `flushed` has the databases that are known to have been flushed since, named as in INFO.
+fn restore(
+    target: &mut Cluster<'_>,
+    files: &[RdbFile],
+    task: &RestoreTask,
+    flushed: &BTreeSet<String>,
+) -> Result {
     let (console, selection, databases) = (target.console, &task.selection, target.databases());
     if let Some(number) = selection.to_database.filter(|it| *it >= databases) {
         return Err(Error::Failed(format!(
@@ -68,6 +77,14 @@ fn restore(target: &mut Cluster<'_>, files: &[RdbFile], task: &RestoreTask) -> R
         Existing::Replace => format!("Plan: restore, and overwrite {existing}. Other keys stay."),
         Existing::Keep => format!("Plan: restore, except for {existing}. Other keys stay."),
     });
+    let has_others = plan.inventory.keys.keys().any(|it| !flushed.contains(&format!("db{it}")));
+    if !flushed.is_empty() && selection.from_database.is_none() && has_others {
+        console.say(format!(
+            "Warning: the snapshot was kept for a flush of {}. Without --from-database, keys that \
+             were deleted from other databases come back too.",
+            Vec::from_iter(flushed.iter().map(String::as_str)).join(", ")
+        ));
+    }
     let changes_libraries = task.existing != Existing::Keep && plan.changes_libraries(target)?;
     if changes_libraries {
         console.say("Plan: overwrite the function libraries that have changed since.");
@@ -88,11 +105,19 @@ fn restore(target: &mut Cluster<'_>, files: &[RdbFile], task: &RestoreTask) -> R
     Ok(())
 }
 
-/// Downloads a periodic snapshot of each shard: the given node's, or else any member's.
-fn snapshots(target: &mut Cluster<'_>) -> Result<Vec<RdbFile>> {
+/// Downloads a periodic snapshot of each shard: one that was kept because of a flush, or else the
+/// given node's, or else any member's.
+fn snapshots(target: &mut Cluster<'_>, flushed: &mut BTreeSet<String>) -> Result<Vec<RdbFile>> {
     let (console, mut all) = (target.console, Vec::new());
     for shard in 0..target.shards().len() {
-        let nodes = target.nodes(shard)?;
+        let mut nodes = target.nodes(shard)?;
+        let holder = nodes.iter().position(|address| {
+            let info = target.links.connect(address).and_then(|mut it| it.info());
+            let names = info.as_ref().map_or("", |it| it.text(backup::snapshot::FLUSHED));
+            flushed.extend(names.split_whitespace().map(str::to_owned));
+            !names.is_empty()
+        });
+        nodes.rotate_left(holder.unwrap_or(0));
         let node = target.links.first(&nodes, |it| it.call(&[b"REPLCONF", b"snapshot", b"info"]));
         let Ok((node, _)) = node.map_err(|why| console.say(format!("Warning: {why}"))) else {
             continue;

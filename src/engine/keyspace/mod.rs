@@ -83,8 +83,8 @@ pub struct Keyspace {
     /// whether the iterator still needs it.
     snapshot_iter: Option<Box<SnapshotIter>>,
     lazy_free: LazyFreeQueue,
-    /// The last entry that flushed each database. Snapshots do not include it.
-    flushes: std::collections::BTreeMap<u8, u64>,
+    /// The last entry that flushed each database, until the node has taken note of it.
+    pub(crate) flushes: std::collections::BTreeMap<u8, u64>,
     /// Clients that watch, track or are blocked on keys, to be notified when an entry changes or is
     /// removed.
     interest: Interest,

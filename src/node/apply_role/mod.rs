@@ -209,6 +209,11 @@ impl ApplyRole {
                 false => SnapshotInterval::Never,
             };
             self.background.periodic.set_now(interval, &self.shared, now.monotonic_ms);
+            let keyspace = &mut self.machine.engine.keyspace;
+            if !keyspace.flushes.is_empty() {
+                let store = &mut self.shared.kept_snapshot.lock();
+                self.background.periodic.note_flushes(keyspace, store);
+            }
         }
         self.usage.now_ms = now.monotonic_ms;
         self.hotkeys.set_now(now, log_ms);

@@ -41,8 +41,8 @@ pub(super) struct PeriodicSnapshot {
     ended_ms: Millis,
     /// The last attempt was postponed because most keys were gone.
     is_postponed: bool,
-    /// When an attempt first found that the snapshot has keys which were flushed.
-    flush_found_ms: Option<Millis>,
+    /// It has logged that an automatic one would cost too much memory.
+    is_too_large: bool,
     /// The attempts that have begun since the last complete one.
     attempts: u32,
     /// The time, on the clock of `now_ms`, from which the work so far is within its share.
@@ -118,7 +118,7 @@ impl PeriodicSnapshot {
             log::debug!("took a periodic snapshot at index {}", draft.index);
             store.complete = store.draft.take();
             store.is_skipping = false;
-            (self.is_postponed, self.flush_found_ms, self.attempts) = (false, None, 0);
+            (self.is_postponed, self.is_too_large, self.attempts) = (false, false, 0);
             self.end(keyspace, store);
         } else if !fits(shared, 0) {
             // A node with room for only one snapshot would otherwise keep its first forever.
@@ -139,9 +139,11 @@ impl PeriodicSnapshot {
         let databases = Database::all(&machine.engine);
         let changes = store.complete.as_ref().map(|old| changes(&old.databases, &databases));
         let keyspace = &mut machine.engine.keyspace;
+        self.note_flushes(keyspace, store);
+        let is_held = store.complete.as_ref().is_some_and(|it| self.now_ms < it.held_until_ms);
         match changes.into_iter().flatten().rfind(Change::is_loss) {
             _ if store.complete.as_ref().is_some_and(|old| old.index == index) => {}
-            _ if store.is_automatic && self.is_held_after_flush(keyspace, store) => {}
+            _ if store.is_automatic && is_held => {}
             // Otherwise a mistaken flush could reach the snapshot a moment later.
             Some(loss @ Change { before, after, .. }) if !self.is_postponed => {
                 self.is_postponed = true;
@@ -154,6 +156,12 @@ impl PeriodicSnapshot {
             }
             _ if store.is_automatic && !is_nearly_free(shared, keyspace.memory()) => {
                 store.complete = None;
+                if !std::mem::replace(&mut self.is_too_large, true) {
+                    log::info!(
+                        "taking no periodic snapshots while this much memory is in use; to undo a \
+                         flush, schedule backups or set raft.snapshot-interval"
+                    );
+                }
             }
             // Data seldom shrinks to less than a quarter in a snapshot.
             _ if !fits(shared, (keyspace.memory() / 4).saturating_sub(store.complete_bytes())) => {
@@ -165,8 +173,17 @@ impl PeriodicSnapshot {
                 self.attempts = self.attempts.saturating_add(1);
                 let unix_ms = shared.raft.log_ms.load(Relaxed);
                 let (level, charge) = (machine.engine.level(), shared.ledger.charge(Replication));
-                let chunks = Vec::new();
-                store.draft = Some(Snapshot { index, level, unix_ms, databases, chunks, charge });
+                let (flushed, held_until_ms, chunks) = Default::default();
+                store.draft = Some(Snapshot {
+                    index,
+                    level,
+                    unix_ms,
+                    databases,
+                    flushed,
+                    held_until_ms,
+                    chunks,
+                    charge,
+                });
                 self.writer = Some(Box::new(Writer::begin(&mut machine.engine, index)));
                 machine.engine.keyspace.limit_walk(spare_bytes);
                 return true;
@@ -176,19 +193,23 @@ impl PeriodicSnapshot {
         false
     }
 
-    /// Key counts would not show a flush once the application has refilled its databases.
-    fn is_held_after_flush(&mut self, keyspace: &Keyspace, store: &Store) -> bool {
-        let Some(Snapshot { index, databases, .. }) = &store.complete else { return false };
-        let is_flushed =
-            |it: &Database| !it.is_cache && keyspace.was_flushed_after(it.number, index.0);
-        if self.flush_found_ms.is_none() && databases.iter().any(is_flushed) {
-            self.flush_found_ms = Some(self.now_ms);
-            log::info!(
-                "keeping the periodic snapshot from before a flush for an hour; 'mayfly restore \
-                 --snapshot --keep-existing' brings its keys back"
-            );
+    /// Holds the automatic snapshots that can undo a flush. Key counts would not show it once the
+    /// application has refilled its databases.
+    #[cold]
+    pub fn note_flushes(&self, keyspace: &mut Keyspace, store: &mut Store) {
+        let flushes = std::mem::take(&mut keyspace.flushes);
+        for kept in store.complete.iter_mut().chain(&mut store.draft).filter(|_| store.is_automatic)
+        {
+            let guarded = kept.databases.iter().filter(|it| !it.is_cache).map(|it| it.number);
+            kept.flushed.extend(guarded.filter(|it| flushes.get(it) > Some(&kept.index.0)));
+            if kept.held_until_ms == 0 && !kept.flushed.is_empty() {
+                kept.held_until_ms = self.now_ms + FLUSH_HOLD_MS;
+                log::info!(
+                    "keeping the periodic snapshot from before a flush for an hour; 'mayfly \
+                     restore --snapshot --keep-existing' brings its keys back"
+                );
+            }
         }
-        self.flush_found_ms.is_some_and(|ms| self.now_ms < ms + FLUSH_HOLD_MS)
     }
 
     /// Waits for the next interval. A remaining draft counts as skipped.

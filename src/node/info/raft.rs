@@ -199,6 +199,8 @@ fn log(raft: &RaftReport, engine: &EngineReport) -> Fields {
 fn snapshot(raft: &RaftReport, view: &NodeView<'_>) -> Fields {
     let store = view.shared.kept_snapshot.lock();
     let kept = store.complete.as_ref();
+    let flushed =
+        Vec::from_iter(kept.iter().flat_map(|it| &it.flushed).map(|it| format!("db{it}")));
     let snapshots = &raft.snapshots;
     fields![
         ("snapshot_last_idx", snapshots.last_index.0),
@@ -216,6 +218,7 @@ fn snapshot(raft: &RaftReport, view: &NodeView<'_>) -> Fields {
         ),
         ("kept_snapshot_bytes", store.complete_bytes()),
         ("kept_snapshots_skipped", store.skipped),
+        ("kept_snapshot_flushed", flushed.join(" ")),
     ]
 }
 

@@ -301,6 +301,29 @@ fn a_restore_names_the_kept_keys_that_differ_and_can_put_them_elsewhere() {
 }
 
 #[test]
+fn a_flush_is_undone_from_the_member_whose_snapshot_precedes_it() {
+    let (cluster, folder) = (Cluster::listed(2, "").started(), Scratch::folder("backups"));
+    let take_snapshot = |node: usize, keys| {
+        send(&mut cluster.client(node), "CONFIG SET raft.snapshot-interval 1s");
+        cluster[node].wait_for("raft_kept_snapshot_keys", keys);
+        send(&mut cluster.client(node), "CONFIG SET raft.snapshot-interval -1");
+    };
+    send(&mut cluster.client(0), "SET job v;SELECT 1;SET cached v");
+    take_snapshot(1, "2");
+    wait::until_true("a held snapshot", LONG, || {
+        send(&mut cluster.client(0), "SELECT 1;FLUSHDB");
+        cluster[1].info("raft_kept_snapshot_flushed").unwrap() == "db1"
+    });
+    send(&mut cluster.client(0), "RENAME job done");
+    take_snapshot(0, "1");
+    run(&cluster, &format!("backup {folder} --snapshot"), true, "from before a flush");
+    let undo = "restore --snapshot --keep-existing -y";
+    run(&cluster, &format!("{undo} --dry-run"), true, "kept for a flush of db1");
+    let printed = run(&cluster, &format!("{undo} --from-database 1"), true, "Restored 1 key.");
+    assert!(!printed.contains("kept for a flush"), "{printed}");
+}
+
+#[test]
 fn shards_are_restored_from_their_snapshots_or_into_another_layout() {
     let (shards, folder) = (Shards::start(2, 1), Scratch::folder("backups"));
     let (first, mut client) = (&shards.shards[0], shards.client());
@@ -312,6 +335,8 @@ fn shards_are_restored_from_their_snapshots_or_into_another_layout() {
         shard.nodes[0].wait_for("raft_kept_snapshot_keys", "1");
         send(&mut shard.client(0), "CONFIG SET raft.snapshot-interval 1h;FLUSHALL");
     }
+    let rescue = Scratch::folder("rescue");
+    run(first, &format!("backup {rescue} --snapshot"), true, "this saves only shard");
     run(first, "restore --snapshot", true, "Restored 2 keys.");
     assert_eq!(["GET a", "GET b"].map(|it| client.call(it).text()), ["v", "v"]);
 

@@ -90,11 +90,6 @@ impl Keyspace {
         }
     }
 
-    /// Whether this node has applied a flush of the database after the entry at `index`.
-    pub(crate) fn was_flushed_after(&self, database: u8, index: u64) -> bool {
-        self.flushes.get(&database).is_some_and(|at| *at > index)
-    }
-
     pub fn flush_all(&mut self) {
         self.numbers().for_each(|database| self.flush(database));
     }

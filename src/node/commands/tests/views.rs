@@ -145,7 +145,7 @@ fn every_section_has_its_fields_in_order() {
              raft_snapshot_size raft_snapshot_time_secs \
              raft_snapshots_created raft_snapshots_received raft_snapshot_in_progress \
              raft_kept_snapshot_index raft_kept_snapshot_time raft_kept_snapshot_keys \
-             raft_kept_snapshot_bytes raft_kept_snapshots_skipped \
+             raft_kept_snapshot_bytes raft_kept_snapshots_skipped raft_kept_snapshot_flushed \
              raft_transfer_target raft_pending_reads raft_read_lease raft_lease_reads \
              raft_lease_holders \
              raft_outstanding_batches raft_bad_frames raft_dropped_messages \
