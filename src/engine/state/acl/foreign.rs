@@ -2,7 +2,8 @@
 //! If Mayfly does not have it, they match nothing, but are stored, so that ACL LIST returns them
 //! and a denial still holds once the command exists.
 //!
-//! All nodes must accept the same rules, so adding a name here needs a new level.
+//! All nodes must accept the same rules, so these released lists cannot grow. A rule for any other
+//! command is refused below that command's level.
 
 use super::{Acl, Seed, joined};
 use crate::engine::command::unsupported::{missing_feature, prefix};
@@ -81,8 +82,10 @@ impl Acl {
 }
 
 #[test]
-fn a_rule_is_foreign_exactly_if_its_command_is_newer_than_level_4() {
-    for spec in crate::engine::command::table::all() {
+fn the_commands_of_levels_5_and_6_are_foreign_and_older_ones_are_not() {
+    let lens = [CATEGORIES, MODULE_PREFIXES, COMMANDS].map(<[_]>::len);
+    assert_eq!(lens, [9, 2, 19], "released nodes would refuse a rule with a new name");
+    for spec in crate::engine::command::table::all().filter(|it| it.level.number() <= 6) {
         let is_new = spec.level > crate::level::Level::FOURTH_RELEASE;
         let is_foreign = is_foreign_rule(format!("-{}", spec.name).as_bytes());
         // Mayfly's own commands are in no other server's ACL file.
