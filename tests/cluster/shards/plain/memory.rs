@@ -81,6 +81,8 @@ fn check_burst(layout: &str, values: usize, clients: usize, keys_per_read: usize
     thread::scope(|scope| {
         for requests in [&transaction[1..2], &transaction].repeat(clients / 2) {
             let mut it = client(&shards, 0);
+            // The last client waits for all the others.
+            it.set_timeout(4 * support::wait::LONG).unwrap();
             scope.spawn(move || {
                 let replies = Value::Array(it.pipeline(requests).unwrap());
                 assert_eq!(string_bytes(&replies), keys_per_read * MB / 10);
