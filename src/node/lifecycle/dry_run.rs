@@ -82,8 +82,8 @@ pub fn run(mut config: NodeConfig) -> Result<String, DryRunError> {
 
 fn ask(address: &str, credentials: &Credentials) -> Answer {
     let replies = contact(address, credentials, TIMEOUT).and_then(|mut client| {
-        // An authenticated peer needs no password, but clients are going to rely on it.
-        if let Some(login) = credentials.command().filter(|_| credentials.user.is_empty())
+        // An authenticated peer needs no password, but clients and tools are going to rely on it.
+        if let Some(login) = credentials.command()
             && let Reply::Error(why) = client.call(&login)?
             && ErrorCode::of(&why) == ErrorCode::WrongPass
         {

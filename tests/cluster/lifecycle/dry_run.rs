@@ -44,6 +44,7 @@ fn the_running_cluster_must_accept_the_node_and_its_data_must_fit() {
     check_refused(&format!("{node} --cluster-secret the-secret-of-another"), "'OLD NEW'");
     check_refused(&format!("{node} --memory-limit 50mb"), "the cluster holds");
     check_refused(&format!("{node} --requirepass new"), "ACL SETUSER default >NEW");
+    check_refused(&format!("{node} --masteruser tools --masterauth x"), "ACL SETUSER tools >NEW");
     let elsewhere = free_ports(1);
     let seeded = format!("{node} --port {elsewhere} --seeds 127.0.0.1:{}", cluster.nodes[0].port);
     assert!(dry_run(&seeded).unwrap().contains("accepts this node"));
