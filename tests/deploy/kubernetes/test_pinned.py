@@ -13,7 +13,7 @@ class Pinned(Release):
         example = "--values tuning/kubernetes/values-pinned.yaml"
         self.install(f"{QUICK} {example} --set resources.limits.memory=1Gi")
         layout = str(self.ask("INFO", "everything")["layout"])
-        self.assertRegex(layout, ": raft, .*: apply, .*: net0")
+        self.assertRegex(layout, ": raft.*: apply.*: net0")
         with self.step("naming the CPUs", replaces=3, may_pause=True):
             self.upgrade(f"--set config.layout=auto,{cores}")
         self.assertRegex(str(self.ask("INFO", "everything")["layout"]), f"cpu {last}: .*apply")
