@@ -23,12 +23,9 @@ ROOT = Path(__file__).resolve().parent.parent
 IMAGES = ROOT / "src/manual/images"
 # The table's column, the legend and the color of each bar.
 SERIES = [
-    ("leader", "Mayfly, three nodes", "#0969da"),
-    ("Redis, 2 replicas", "Redis with two asynchronous replicas", "#afb8c1"),
-]
-ROWS = [
-    "SET, one client", "SET, no pipeline", "SET P=16, 1M keys", "SET P=64, 1M keys",
-    "GET, no pipeline", "GET P=16, 1M keys", "Lua rate limiter, P=16", "BullMQ jobs",
+    ("Mayfly", "Mayfly, three nodes: keeps acknowledged writes", "#0969da"),
+    ("RedisRaft", "RedisRaft, three nodes: keeps acknowledged writes", "#1a7f37"),
+    ("Redis, WAIT 1", "Redis, two replicas, WAIT 1: a failover can still lose them", "#afb8c1"),
 ]
 CLUSTER_PORT_OFFSET, HTTP_PORT_OFFSET = 10_000, 20_000
 
@@ -36,9 +33,8 @@ CLUSTER_PORT_OFFSET, HTTP_PORT_OFFSET = 10_000, 20_000
 def chart(page: str) -> str:
     table = re.findall(r"(?:^\|.*\n)+", page, re.MULTILINE)[0].splitlines()
     headings, _, *rows = ([cell.strip() for cell in line.split("|")[1:-1]] for line in table)
-    rows = [next(row for row in rows if row[0] == name) for name in ROWS]
     largest = max(float(row[headings.index(it[0])] or 0) for row in rows for it in SERIES)
-    left, unit, top, step = 170, round(580 / max(largest, 1)), 78, 38
+    left, unit, top, step = 170, round(580 / max(largest, 1)), 114, 53
     bottom = top + step * len(rows)
     parts = [
         f'<svg xmlns="http://www.w3.org/2000/svg" width="800" viewBox="0 0 800 {bottom + 10}"'
@@ -47,15 +43,16 @@ def chart(page: str) -> str:
         '<text x="20" y="26" font-size="15" font-weight="bold">'
         "Throughput relative to the faster of a single Redis and a single Valkey</text>",
         f'<path d="M{left + unit} {top - 4}V{bottom}" stroke="#8c959f" stroke-dasharray="3"/>',
-        f'<text x="{left + unit}" y="{top - 8}" text-anchor="middle">single server</text>',
+        f'<text x="{left + unit}" y="{top - 8}" text-anchor="middle">'
+        "single server: a crash loses all writes</text>",
     ]
     for index, (_, legend, color) in enumerate(SERIES):
-        x = 20 + 170 * index
-        parts.append(f'<path d="M{x} 40h11v11h-11z" fill="{color}"/>'
-                     f'<text x="{x + 16}" y="50">{legend}</text>')
+        y = 40 + 18 * index
+        parts.append(f'<path d="M20 {y}h11v11h-11z" fill="{color}"/>'
+                     f'<text x="36" y="{y + 10}">{legend}</text>')
     for number, row in enumerate(rows):
         y = top + step * number
-        line = f'<text x="{left - 8}" y="{y + 19}" text-anchor="end">{html.escape(row[0])}</text>'
+        line = f'<text x="{left - 8}" y="{y + 26}" text-anchor="end">{html.escape(row[0])}</text>'
         for column, _, color in SERIES:
             if ratio := row[headings.index(column)]:
                 width = round(float(ratio) * unit)

@@ -9,9 +9,13 @@ pub struct Scratch(PathBuf);
 
 impl Scratch {
     pub fn new() -> io::Result<Self> {
+        Self::inside(&env::temp_dir())
+    }
+
+    pub fn inside(parent: &Path) -> io::Result<Self> {
         let mut number = 0u32;
         loop {
-            let path = env::temp_dir().join(format!("mayfly-bench-{}-{number}", process::id()));
+            let path = parent.join(format!("mayfly-bench-{}-{number}", process::id()));
             match DirBuilder::new().mode(0o700).create(&path) {
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => number += 1,
                 made => return made.map(|()| Self(path)),

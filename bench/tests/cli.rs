@@ -35,6 +35,7 @@ fn bad_arguments_are_refused_by_name() {
         ("uses --clients 0", "--clients"),
         ("uses --uses lock,shout", "shout"),
         ("compare --against nobody", "replicas"),
+        ("compare --redisraft module.so --tls", "--redisraft <PATH>"),
         ("compare --tests mget", "mget_10"),
         ("compare --clients 10,0", "--clients"),
         ("compare --sizes 0", "--sizes"),

@@ -8,6 +8,7 @@ mod bullmq;
 mod delay;
 mod leases;
 mod measure;
+mod redisraft;
 mod report;
 mod servers;
 mod workloads;
@@ -50,6 +51,9 @@ pub struct Options {
     /// (repeatable)
     #[arg(long, value_name = "PATH", conflicts_with_all = ["redis", "valkey"])]
     server: Vec<String>,
+    /// Also measure three RedisRaft nodes with this module, with their logs on tmpfs and no fsync
+    #[arg(long, value_name = "PATH", conflicts_with_all = ["delay", "tls"])]
+    redisraft: Option<PathBuf>,
     /// The workloads to measure with read leases on all nodes. Except with none, every workload is
     /// also measured with automatic leases
     #[arg(long, value_name = "WHICH", default_value = "reads")]

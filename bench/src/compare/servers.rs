@@ -14,7 +14,8 @@ use crate::tls::Certificates;
 use crate::work::Work;
 
 use super::leases::Mode;
-use super::{Against, Leases, Options, leases};
+use super::redisraft::RedisRaft;
+use super::{Against, Leases, Options, bullmq, leases};
 
 /// The servers of one comparison. Dropping it stops those that it started.
 #[derive(Default)]
@@ -24,6 +25,7 @@ pub struct Servers {
     alone: Vec<RedisServer>,
     replicated: Vec<Replicated>,
     floor: Option<Floor>,
+    redisraft: Option<RedisRaft>,
     cluster: Option<Cluster>,
     /// A second cluster with the split layout, unless the first has it.
     split: Option<Cluster>,
@@ -47,6 +49,7 @@ pub struct Target {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     Rival(Against),
+    RedisRaft,
     Node(Mode),
     /// A server given with `--target`.
     Running,
@@ -59,6 +62,12 @@ impl Servers {
         let mut servers = Self { certificates, ..Self::default() };
         let room = room_for(clients);
         servers.start_rivals(rivals, &room, options)?;
+        if let Some(module) = &options.redisraft {
+            let program = &rivals[0].program;
+            let group = servers.redisraft.insert(RedisRaft::start(program, module, &room)?);
+            let (name, endpoint, pids) = ("redisraft".to_owned(), group.leader(), group.pids());
+            servers.fixed.push(Target { name, endpoint, pids, kind: Kind::RedisRaft });
+        }
         for (name, port) in &options.target {
             let endpoint = Endpoint::of_running(*port)?;
             let (name, pids) = (name.clone(), vec![endpoint.pid]);
@@ -148,6 +157,8 @@ impl Servers {
         if work.is_tls || work.load.test.as_deref() != Some("set") {
             targets.retain(|target| target.kind != Kind::Rival(Against::Floor));
         }
+        // RedisRaft has no streams, which BullMQ needs.
+        targets.retain(|target| target.kind != Kind::RedisRaft || work.test() != bullmq::TEST);
         if let Some(split) = &self.split {
             targets.push(Target {
                 name: Mode::No.name("leader, split"),
@@ -194,6 +205,7 @@ impl Servers {
                     Client::connect(port)?.call(&["DBSIZE"])?;
                 }
             }
+            Kind::RedisRaft => self.redisraft.iter().try_for_each(RedisRaft::settle)?,
             Kind::Rival(Against::Alone | Against::Floor) | Kind::Running => {}
         }
         Ok(())
