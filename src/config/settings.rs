@@ -155,6 +155,16 @@ pub(crate) enum SnapshotInterval {
     Fixed(Duration),
 }
 
+impl SnapshotInterval {
+    fn of(seconds: i64) -> Self {
+        match u64::try_from(seconds) {
+            Err(_) => Self::Automatic,
+            Ok(0) => Self::Never,
+            Ok(seconds) => Self::Fixed(Duration::from_secs(seconds)),
+        }
+    }
+}
+
 impl Default for Settings {
     fn default() -> Self {
         let values = DIRECTIVES.iter().map(|directive| directive.default_value());
@@ -482,11 +492,7 @@ impl Settings {
             log_max_cache_size: self.size("raft.log-max-cache-size"),
             log_max_entries: NonZeroU64::new(self.size("raft.log-max-entries") as u64)
                 .map(u64::from),
-            snapshot_interval: match self.number("raft.snapshot-interval") {
-                ..0 => SnapshotInterval::Automatic,
-                0 => SnapshotInterval::Never,
-                seconds => SnapshotInterval::Fixed(Duration::from_secs(seconds as u64)),
-            },
+            snapshot_interval: SnapshotInterval::of(self.number("raft.snapshot-interval")),
             append_req_max_count: self.size("raft.append-req-max-count"),
             append_req_max_size: self.size("raft.append-req-max-size"),
             reconnect_interval: self.milliseconds("raft.reconnect-interval"),
