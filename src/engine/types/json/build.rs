@@ -56,7 +56,7 @@ impl<'a> Builder<'a> {
     }
 
     /// Adds a scalar, or the name of a member.
-    #[inline]
+    #[inline(always)]
     pub fn scalar(&mut self, value: View<'_>) -> Result<Built, Limit> {
         if let View::String(string) = value
             && string.len() > BODY_BYTES_MAX

@@ -57,8 +57,9 @@ pub(super) fn header(kind: Kind, body_bytes: usize) -> [u8; HEADER_BYTES] {
     [tag | (body_bytes >> 8) as u8, body_bytes as u8]
 }
 
-/// Appends a value. An array or object is empty.
-#[inline]
+/// Appends a value. An array or object is empty. Most callers know the variant, so little of this
+/// remains once it is inlined.
+#[inline(always)]
 pub(super) fn write(out: &mut Vec<u8>, value: View<'_>) {
     let mut tagged = |tag, bytes: &[u8]| {
         out.push(tag);
@@ -131,7 +132,7 @@ fn string(value: &[u8]) -> &[u8] {
 }
 
 /// Splits off the first value.
-#[inline]
+#[inline(always)]
 fn split(bytes: &[u8]) -> (&[u8], &[u8]) {
     bytes.split_at(match bytes[0] {
         len @ ..ARRAY => 1 + usize::from(len),
