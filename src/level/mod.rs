@@ -268,6 +268,8 @@ pub enum Feature {
     ShardPositions,
     /// Plain clients' changes to users, functions and settings have one order on all shards.
     OrderedChanges,
+    /// Remote sessions number their requests, and another node can take them over.
+    RemoteSessions,
     /// A cache evicts ahead of a large request, which may then use that memory.
     Reservations,
     /// The replies of writes, bulk transactions and ordinary blocked clients may take more memory.
@@ -426,6 +428,7 @@ impl Feature {
             | Self::ScriptRemedies
             | Self::ShardPositions
             | Self::OrderedChanges
+            | Self::RemoteSessions
             | Self::Reservations
             | Self::WiderBudgets => Level(7),
         }

@@ -140,6 +140,8 @@ pub(super) enum Content {
     Lineage(Box<crate::engine::state::history::Lineage>),
     /// Comes after the head and before any records. Since level 7.
     ShardPositions(Vec<u8>),
+    /// Comes after the head and before any records. Since level 7.
+    Sessions(super::shard::SessionsSection),
 }
 
 #[derive(Archive, Serialize)]

@@ -4,6 +4,7 @@ use rkyv::{Archive, Serialize};
 
 use super::format::SnapshotError;
 use crate::engine::Engine;
+use crate::engine::state::sessions::Record;
 use crate::engine::state::sharding::{Deletion, Sharding, Standing};
 use crate::level::Feature;
 use crate::shard::{Shard, decode, encode};
@@ -42,6 +43,25 @@ pub(super) fn restore_positions(engine: &mut Engine, bytes: &[u8]) -> Result<(),
     engine.subscribers.forwarding.positions = messages;
     engine.sharding.revision = revision;
     Ok(())
+}
+
+#[derive(Archive, Serialize)]
+pub(super) struct SessionsSection(Vec<Record>);
+
+pub(super) fn sessions(sharding: &Sharding) -> impl Iterator<Item = SessionsSection> {
+    const RECORDS_MAX: usize = 4096;
+    let mut records = sharding.sessions.records();
+    std::iter::repeat_with(move || SessionsSection(records.by_ref().take(RECORDS_MAX).collect()))
+        .take_while(|section| !section.0.is_empty())
+}
+
+pub(super) fn restore_sessions(
+    engine: &mut Engine,
+    section: &ArchivedSessionsSection,
+) -> Result<(), SnapshotError> {
+    let mut records = section.0.iter().map(rkyv::deserialize::<Record, rkyv::rancor::Failure>);
+    let is_valid = records.all(|it| it.is_ok_and(|it| engine.sharding.sessions.restore(it)));
+    is_valid.then_some(()).ok_or(SnapshotError::Value)
 }
 
 #[cfg(test)]

@@ -137,6 +137,7 @@ impl Writer {
             safety::reservations(keyspace).map(Content::Reservations),
         ];
         optional.into_iter().flatten().for_each(|section| drop(output.push(section)));
+        shard::sessions(sharding).for_each(|it| drop(output.push(Content::Sessions(it))));
         subscribers::write(directory, |section| drop(output.push(Content::Subscribers(section))));
         Self::after_head(output, keyspace.footprint())
     }

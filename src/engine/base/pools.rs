@@ -104,6 +104,16 @@ impl Pools {
         self.quota(Kind::Blocked).max(wider.min(ENOUGH_BYTES))
     }
 
+    /// From level 7, the quota for remote sessions. Further ones work, but cannot be taken over.
+    pub fn sessions(self) -> usize {
+        self.limit as usize / 64
+    }
+
+    /// The replies that a node keeps for those. They fit into the allowance for fragmentation.
+    pub fn receipts(self) -> usize {
+        self.limit as usize / 128
+    }
+
     /// How much this much metadata takes from the data. The usual amount fits into the allowance
     /// for fragmentation. The result moves in steps, so that bounds seldom need recomputing.
     pub fn deduction(self, metadata_bytes: usize) -> usize {

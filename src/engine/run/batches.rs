@@ -67,6 +67,9 @@ impl Engine {
             self.replicated.keyspace.settle();
             return None;
         }
+        if self.local.notes.is_some() && !self.replicated.keyspace.are_reads_local() {
+            return self.run_noted(rest, quota, reply, now_ms, random);
+        }
         let mut growth = self.local.growth;
         let mut context = self.context(reply, now_ms, random);
         let mut requests = 0;

@@ -10,6 +10,7 @@ mod overshoot;
 pub mod pending_writes;
 mod permissions;
 mod rejection;
+mod sessions;
 pub(crate) mod shard_cleanup;
 mod shared_replies;
 mod transaction;
@@ -97,6 +98,8 @@ struct Local {
     growth: Growth,
     allocation_hook: AllocationHook,
     changed: Changed,
+    /// The position in the notes of the current batch, which are the same on all nodes.
+    notes: Option<Box<sessions::Cursor>>,
 }
 
 impl Deref for Engine {
@@ -146,6 +149,7 @@ impl Engine {
                 growth: Growth::default(),
                 allocation_hook: |_| {},
                 changed: Changed::default(),
+                notes: None,
             },
         };
         engine.reset_stats();
@@ -289,9 +293,12 @@ impl Engine {
         self.replicated.digest_without_keys()
     }
 
-    /// The memory of all replicated state at any level, and of what is waiting to be freed.
+    /// The memory of all replicated state at any level, of receipts, and of what is to be freed.
     pub(crate) fn state_bytes(&self) -> usize {
-        self.keyspace.footprint() + self.keyspace.lazy_free_bytes() + self.metadata_bytes()
+        self.keyspace.footprint()
+            + self.keyspace.lazy_free_bytes()
+            + self.metadata_bytes()
+            + self.sharding.sessions.receipts.bytes()
     }
 
     /// The memory that node-local caches keep between requests.
@@ -399,6 +406,7 @@ impl Engine {
     /// Forgets the watches, blocked clients, subscribers, lock holders, memory reports and
     /// reservations of members that have left the cluster.
     pub fn keep_members(&mut self, is_member: impl Fn(MemberId) -> bool) {
+        self.detach_sessions(&is_member);
         self.replicated.keyspace.keep_watches_of(&is_member);
         self.replicated.waiting.keep_members(&mut self.replicated.keyspace, &is_member);
         let mut reports = self.replicated.keyspace.ceiling().reports().clone();
@@ -407,7 +415,8 @@ impl Engine {
         self.replicated.keyspace.change_reservations(|all| all.keep_members(&is_member));
         self.local.stats.timing.hotkeys.keep_members(&is_member);
         self.replicated.directory.retain(|owner| is_member(owner.member));
-        self.replicated.locks.keep_members(is_member);
+        let Replicated { locks, sharding, .. } = &mut self.replicated;
+        locks.keep_sessions(|it| is_member(it.member) || sharding.sessions.contains(*it));
         // The cleanup may have caused keyspace events.
         propagate(&mut self.replicated.keyspace, &mut self.subscribers, &mut self.tracking);
     }
@@ -437,10 +446,13 @@ impl Engine {
         self.replicated.keyspace.set_always_news(false);
     }
 
-    /// When the next key expires or the next blocked client times out.
+    /// When the next key or remote session expires, or the next blocked client times out.
     pub fn next_deadline(&self) -> Option<Millis> {
-        let deadlines =
-            [self.replicated.keyspace.next_deadline(), self.replicated.waiting.next_deadline()];
+        let deadlines = [
+            self.replicated.keyspace.next_deadline(),
+            self.replicated.waiting.next_deadline(),
+            self.sharding.sessions.next_deadline(),
+        ];
         deadlines.into_iter().flatten().min()
     }
 
@@ -466,6 +478,9 @@ impl Engine {
     #[inline]
     pub fn take_served(&mut self) -> Vec<Served> {
         self.local.stats.timing.retry_nanos.clear();
+        if !self.sharding.sessions.is_empty() {
+            self.keep_served();
+        }
         self.replicated
             .waiting
             .take_unserved(|command, how| self.local.stats.count_unserved(command, how));

@@ -7,6 +7,7 @@ use crate::engine::command::{Awaited, spec};
 use crate::engine::handlers::context::dispatch::propagate;
 use crate::engine::keyspace::Place;
 use crate::engine::state::blocked::{Due, Waiter};
+use crate::engine::state::sessions::receipts::REPLY_BYTES_MAX;
 use crate::engine::state::sharding::Route;
 use crate::level::Feature;
 use crate::limits::BLOCKED_REPLY_UNCHECKED_BYTES;
@@ -19,6 +20,9 @@ impl Engine {
         self.replicated.keyspace.expire_due(limit);
         if self.replicated.keyspace.has_overdue_keys() {
             self.end_awaited_leases();
+        }
+        if self.sharding.sessions.next_deadline().is_some_and(|it| it <= self.keyspace.clock_ms()) {
+            self.expire_sessions();
         }
         if self.replicated.keyspace.has_news() {
             propagate(&mut self.replicated.keyspace, &mut self.subscribers, &mut self.tracking);
@@ -119,7 +123,10 @@ impl Engine {
             || matches!(self.local.reply_bound, ReplyBound::None);
         let mut reply = Reply::new(waiter.protocol);
         let spec = spec(waiter.command);
-        if !is_wanted {
+        let is_kept = self.sharding.sessions.contains(waiter.session) && spec.is_write();
+        if !is_wanted && is_kept && !self.keyspace.is_recording() {
+            reply.set_bound(ReplyBound::Bytes(REPLY_BYTES_MAX));
+        } else if !is_wanted {
             reply.set_bound(self.discarded_reply_bound());
         } else if spec.awaits == Some(Awaited::Stream) || spec.may_amplify() {
             // Stream entries and moved batches can go to any number of clients, whereas a popped
@@ -140,7 +147,7 @@ impl Engine {
             context.local.stats.end_retry(began, &command, is_wanted.then_some(waiter.session));
         }
         self.replicated.keyspace.count_lookups(counted);
-        if !is_wanted {
+        if !is_wanted && !is_kept {
             reply = Reply::default();
         }
         self.tracking.go_on(outer);
@@ -163,11 +170,14 @@ impl Engine {
                     );
                 }
                 None => {
-                    if let Some(shared) = &mut self.shared_replies {
+                    if let Some(shared) = self.shared_replies.as_mut().filter(|_| is_wanted) {
                         shared.offer(waiter.session, &mut reply.buffer);
                     }
                     self.replicated.waiting.note_served(waiter.session, reply);
                 }
+            }
+            if is_kept {
+                self.keep_served();
             }
         }
     }

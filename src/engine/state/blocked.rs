@@ -124,6 +124,8 @@ pub struct BlockedClients {
     /// Popped elements that may have to be put back.
     pub handovers: Handovers,
     served: Vec<Served>,
+    /// How many of those [`Self::newly_served`] has returned.
+    seen_served: usize,
     /// Commands unblocked without data since the last [`Self::take_unserved`].
     unserved: Vec<(CommandId, Unserved)>,
 }
@@ -339,6 +341,21 @@ impl BlockedClients {
         numbers.len()
     }
 
+    /// Skips one client in the same way. Returns whether it was blocked.
+    pub(in crate::engine) fn recall(
+        &mut self,
+        keyspace: &mut Keyspace,
+        session: SessionId,
+    ) -> bool {
+        let waiter =
+            self.by_session.get(&session).copied().and_then(|it| self.remove(keyspace, it));
+        waiter.inspect(|waiter| self.let_wait_again(waiter)).is_some()
+    }
+
+    pub(in crate::engine) fn waiter_of(&self, session: SessionId) -> Option<&Waiter> {
+        self.waiters.get(self.by_session.get(&session)?)
+    }
+
     /// Asks the client's node to block it again with its full timeout, if it is still connected.
     pub fn let_wait_again(&mut self, waiter: &Waiter) {
         let (_, arguments) = waiter.end_and_arguments();
@@ -431,7 +448,14 @@ impl BlockedClients {
         }
     }
 
+    /// The part of [`Self::take_served`] that is new since the last call.
+    pub(in crate::engine) fn newly_served(&mut self) -> &mut [Served] {
+        let seen = std::mem::replace(&mut self.seen_served, self.served.len());
+        &mut self.served[seen..]
+    }
+
     pub fn take_served(&mut self) -> Vec<Served> {
+        self.seen_served = 0;
         std::mem::take(&mut self.served)
     }
 

@@ -236,9 +236,12 @@ impl Locks {
     /// Detaches locks from the sessions of members that have left the cluster, so that they last
     /// until their leases expire. Such a client may still believe that it holds the lock.
     pub fn keep_members(&mut self, is_member: impl Fn(MemberId) -> bool) {
-        let stays = |session: &SessionId| is_member(session.member);
+        self.keep_sessions(|session| is_member(session.member));
+    }
+
+    pub(in crate::engine) fn keep_sessions(&mut self, stays: impl Fn(&SessionId) -> bool) {
         let Self { grants, by_session, unanswered, .. } = self;
-        if by_session.keys().chain(unanswered.keys()).all(stays) {
+        if by_session.keys().chain(unanswered.keys()).all(&stays) {
             return;
         }
         for grant in grants.values_mut() {
@@ -246,6 +249,16 @@ impl Locks {
         }
         by_session.retain(|session, _| stays(session));
         unanswered.retain(|session, _| stays(session));
+    }
+
+    /// Gives the locks that end with one session to another.
+    pub(in crate::engine) fn transfer(&mut self, from: SessionId, to: SessionId) {
+        self.note_answered(from);
+        for place in self.by_session.remove(&from).unwrap_or_default() {
+            let holder = Some(Holder { session: to, on_close: true });
+            self.grants.entry(place.clone()).and_modify(|grant| grant.holder = holder);
+            self.by_session.entry(to).or_default().insert(place);
+        }
     }
 
     /// All grants, ordered by database and key.

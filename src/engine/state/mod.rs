@@ -15,6 +15,7 @@ pub mod quarantine;
 pub(crate) mod replicated;
 pub mod script_log;
 pub(crate) mod scripts;
+pub(crate) mod sessions;
 pub mod sharding;
 pub(crate) mod stats;
 pub mod timing;

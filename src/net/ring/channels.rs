@@ -61,6 +61,7 @@ pub(crate) enum ChannelEvent<'a> {
     Closed(Connection),
     /// The other side wants no new channels on this link.
     GoAway,
+    Ping,
 }
 
 /// How much input the owner of the channels can take.
@@ -151,6 +152,10 @@ impl Multiplexer {
 
     pub fn is_unused(&self, link: Connection) -> bool {
         self.links.get(&link).is_none_or(|link| link.channels == 0)
+    }
+
+    pub fn link_of(&self, channel: Connection) -> Option<Connection> {
+        self.channels.get(&channel).map(|it| it.link)
     }
 
     pub(crate) fn channels_of(&self, link: Connection) -> Vec<Connection> {
@@ -257,7 +262,8 @@ impl Multiplexer {
                     return Some(ChannelEvent::Closed(connection));
                 }
                 (GO_AWAY, _) => return Some(ChannelEvent::GoAway),
-                (CREDIT | END | CLOSE | PING, _) => {}
+                (PING, _) => return Some(ChannelEvent::Ping),
+                (CREDIT | END | CLOSE, _) => {}
                 (kind, _) => {
                     log::warn!("closing a forwarding link: invalid frame of kind {kind}");
                     ring.close(from);

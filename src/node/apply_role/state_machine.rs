@@ -131,7 +131,9 @@ impl StateMachine {
             let attached = payload.attached().iter().map(Attachment::bytes);
             self.engine.keyspace.set_sources(attached.chain([payload.shared()]).collect());
         }
-        run(&mut self.engine, ArchivedBatch::commands_with(payload.as_slice(), payload.attached()));
+        let (preamble, commands) = ArchivedBatch::parts(payload.as_slice(), payload.attached());
+        self.engine.set_notes(preamble);
+        run(&mut self.engine, commands);
         if is_large {
             self.engine.keyspace.set_sources(Vec::new());
         }

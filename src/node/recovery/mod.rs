@@ -258,8 +258,9 @@ fn requests_before(count: u32, entry: Option<&Entry>) -> Payload {
         return Payload::empty();
     };
     let mut kept = Batch::default();
-    ArchivedBatch::commands_with(payload.as_slice(), payload.attached())
-        .move_next(count as usize, &mut kept);
+    let (preamble, mut commands) = ArchivedBatch::parts(payload.as_slice(), payload.attached());
+    commands.move_next(count as usize, &mut kept);
+    preamble.into_iter().for_each(|bytes| kept.add_preamble(bytes));
     Payload::new(kept.to_archive()).with_attached(kept.take_attached())
 }
 

@@ -22,6 +22,7 @@ use crate::engine::state::acl::Acl;
 use crate::engine::state::blocked::Served;
 use crate::engine::state::pubsub::{Change, Published, Question, Subscriber};
 use crate::engine::state::script_log::ScriptDenial;
+use crate::engine::state::sessions::notes::Event;
 use crate::engine::state::timing::Notable;
 use crate::engine::state::tracking::{self, Invalidation};
 use crate::level::Level;
@@ -362,6 +363,8 @@ pub struct Pending {
     pub ended: Vec<Ended>,
     /// Undelivered elements that this pass puts back, in [`Source::Quiet`] steps.
     pub returned: Vec<Undelivered>,
+    /// Its events of remote sessions that are logged again if it is aborted.
+    pub(crate) session_events: Vec<Event>,
     /// Some of its commands may be slow, so the apply role fills `client_nanos`.
     pub(crate) may_be_slow: bool,
     /// The engine time that the steps have taken.
@@ -453,6 +456,7 @@ impl Pending {
         self.canned.clear();
         self.ended.clear();
         self.returned.clear();
+        self.session_events.clear();
         self.is_independent = false;
         self.may_be_slow = false;
         self.evicts = false;

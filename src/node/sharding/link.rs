@@ -346,9 +346,8 @@ impl<T: Transport> ShardLink<T> {
 }
 
 impl ShardLink {
-    /// Runs a command that changes the protocol. Returns the node's address and the connection.
-    pub async fn upgrade(mut self, argv: &[&[u8]]) -> Result<(String, Detached), LinkError> {
-        self.call(argv).await?;
+    /// Returns the node's address and the connection. Precondition: the last call has succeeded.
+    pub fn detach(self) -> Result<(String, Detached), LinkError> {
         let Connection { client, address, .. } =
             self.connection.expect("invariant: it has just replied");
         Ok((address, client.detach().map_err(|error| LinkError::Failed(error.to_string()))?))

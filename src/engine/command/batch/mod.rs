@@ -22,6 +22,7 @@
 //! `shape` is a single column, rather than one per field, because it is read once from front to
 //! back. Several commands then share a cache line.
 
+mod preamble;
 mod preview;
 
 use std::borrow::Cow;
@@ -456,9 +457,7 @@ impl ArchivedBatch {
 
     /// Like [`Self::commands`], for a batch with attachments. `attached` must hold all of them.
     pub fn commands_with<'a>(bytes: &'a [u8], attached: &'a [Attachment]) -> Commands<'a> {
-        let batch = rkyv::access::<ArchivedBatch, rkyv::rancor::Failure>(bytes)
-            .expect("invariant: payloads are validated before they enter the log");
-        Commands { shape: &batch.shape, blob: &batch.blob, attached }
+        Self::parts(bytes, attached).1
     }
 }
 

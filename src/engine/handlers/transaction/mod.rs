@@ -34,11 +34,12 @@ impl Context<'_> {
             SessionCommand::Reset => {
                 self.unwatch();
                 if let Some(session) = self.session {
-                    self.replicated.waiting.end_session(
-                        self.keyspace,
-                        session,
-                        Unserved::Unblocked,
-                    );
+                    let waiting = &mut self.replicated.waiting;
+                    // A remote session may continue elsewhere, so its client must get no error.
+                    match self.replicated.sharding.sessions.contains(session) {
+                        true => waiting.recall(self.keyspace, session),
+                        false => waiting.end_session(self.keyspace, session, Unserved::Unblocked),
+                    };
                 }
                 self.reply.simple("RESET");
             }

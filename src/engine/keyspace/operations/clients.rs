@@ -28,8 +28,12 @@ impl Keyspace {
 
     /// Drops all watches of a session, and makes its next transaction fail.
     pub(in crate::engine) fn fail_watches(&mut self, session: SessionId) {
-        self.interest.unwatch(session, |key| self.hasher.hash(key));
+        self.drop_watches(session);
         self.interest.mark(session);
+    }
+
+    pub(in crate::engine) fn drop_watches(&mut self, session: SessionId) {
+        self.interest.unwatch(session, |key| self.hasher.hash(key));
     }
 
     /// Drops all watches of a session. Returns true if it had any and none of the keys changed.
@@ -49,9 +53,7 @@ impl Keyspace {
     pub fn keep_watches_of(&mut self, is_member: impl Fn(MemberId) -> bool) {
         let gone = |session: &&SessionId| !is_member(session.member);
         let gone: Vec<SessionId> = self.interest.sessions().keys().filter(gone).copied().collect();
-        for session in gone {
-            self.interest.unwatch(session, |key| self.hasher.hash(key));
-        }
+        gone.into_iter().for_each(|session| self.drop_watches(session));
     }
 
     /// The footprint of the watches, after adding one for each of these keys.

@@ -86,7 +86,8 @@ impl PendingWrites {
         // XREADGROUP with CLAIM takes entries when they have been idle for long enough.
         let may_claim =
             engine.waiting.has_group_readers() && is_due(engine.waiting.next_deadline());
-        if self.changes_anything > applied || may_claim || self.may_evict(engine) {
+        let may_unlock = is_due(engine.sharding.sessions.next_deadline());
+        if self.changes_anything > applied || may_claim || may_unlock || self.may_evict(engine) {
             return true;
         }
         let may_expire = is_due(keyspace.next_deadline()) || keyspace.has_field_deadlines();

@@ -39,6 +39,7 @@ impl Replicated {
         Kind::ALL.into_iter().map(|kind| self.footprint_of(kind)).sum::<usize>()
             + counted.map(|it| it.footprint()).sum::<usize>()
             + self.import.fence.footprint()
+            + self.sharding.sessions.footprint()
     }
 
     /// Whether clients would get errors if the quotas of these pools applied.

@@ -19,6 +19,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use super::handover::Taken;
 use super::pubsub::forwarding::{Forwarding, Positions};
+use super::sessions::Sessions;
 use crate::engine::base::slot::SlotBits;
 use crate::engine::keyspace::digest_of;
 use crate::shard::{ByteSet, Layout, Revision, Shard, SlotSet, View};
@@ -33,6 +34,7 @@ pub struct Sharding {
     pub(in crate::engine) deletion: Deletion,
     /// A new shard copies it before it enrolls.
     pub(crate) revision: Revision,
+    pub(crate) sessions: Sessions,
     pub(in crate::engine) slots: Slots,
     pub(in crate::engine) served: Box<SlotBits>,
     pub(in crate::engine) layout: Layout,
@@ -153,7 +155,9 @@ impl Sharding {
     /// 0 if the cluster is not sharded.
     pub(in crate::engine) fn digest(&self) -> u128 {
         let revision = if self.revision.number == 0 { 0 } else { digest_of(&self.revision) };
-        revision ^ self.shard.as_ref().map_or(0, |shard| digest_of(&(shard, self.deletion)))
+        revision
+            ^ self.sessions.digest()
+            ^ self.shard.as_ref().map_or(0, |shard| digest_of(&(shard, self.deletion)))
     }
 
     /// Replaces the state, and returns the previous slots.

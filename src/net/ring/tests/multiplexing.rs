@@ -43,7 +43,7 @@ impl Looped {
                         ChannelEvent::Received(it, new) => input.entry(it).or_default().extend(new),
                         ChannelEvent::Ended(it) => input.entry(it).or_default().push(b'$'),
                         ChannelEvent::Closed(it) => input.entry(it).or_default().push(b'!'),
-                        ChannelEvent::GoAway => panic!("nobody has sent that"),
+                        ChannelEvent::GoAway | ChannelEvent::Ping => panic!("nobody has sent that"),
                     }
                 }
             }

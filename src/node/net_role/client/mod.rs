@@ -29,7 +29,7 @@ use self::backlog::Backlog;
 use self::partial_argument::{CRLF_BYTES, PartialArgument};
 use self::pending_exec::PendingExec;
 use self::pipeline::PipelineWindow;
-use self::plain::{PlainClient, RemoteSession};
+use self::plain::{Numbering, PlainClient, RemoteSession};
 use self::waits::{Cause, Hold, HoldState};
 use super::env::Env;
 
@@ -109,6 +109,9 @@ pub(crate) struct Client {
     /// Set once its commands are forwarded.
     pub plain: Option<Box<PlainClient>>,
     pub remote: Option<RemoteSession>,
+    pub numbering: Option<Box<Numbering>>,
+    /// The number of its last request that has been dispatched, whether or not that has run.
+    pub requests: u64,
 }
 
 /// Push messages that must follow the client's replies in a pass: the confirmation of their
@@ -266,6 +269,8 @@ impl Client {
             progress: Progress::default(),
             plain: None,
             remote: None,
+            numbering: None,
+            requests: 0,
         }
     }
 
@@ -302,6 +307,12 @@ impl Client {
     #[inline]
     pub fn is_plain(&self) -> bool {
         self.plain.is_some() && !self.session.is_direct
+    }
+
+    /// Whether its next read goes through the log, so that other nodes keep the reply.
+    #[inline]
+    pub fn logs_reads(&self) -> bool {
+        self.numbering.as_ref().is_some_and(|it| it.logs_reads && self.window.expects_small_reply())
     }
 
     /// A remote session does not count in `blocked_clients`, since its client does.

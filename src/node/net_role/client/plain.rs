@@ -1,6 +1,8 @@
 //! A plain client's state on its entry node and in its remote sessions. `forwarding` drives both.
 
+use crate::engine::state::sessions::notes::Address;
 use crate::engine::state::sharding::Route;
+use crate::net::ring::Connection;
 use crate::node::net_role::upstream::isolation::{ShardSet, Share};
 use crate::node::net_role::upstream::queue::Queue;
 use crate::node::net_role::upstream::{Notices, Upstream};
@@ -26,6 +28,10 @@ pub(crate) struct PlainClient {
     pub waited_ms: Millis,
     /// Since when the timeout in its blocking command has been running.
     pub blocked_at_ms: Option<Millis>,
+    /// It has sent a read to another shard since its queue was last empty.
+    pub has_remote_read: bool,
+    /// In how many more pipelines its reads are logged, because writes have followed them.
+    pub mixed_pipelines: u8,
     pub optional_until_ms: Millis,
     /// The slot of the watched keys, and whether a remote session with some of them is gone.
     pub watch: Option<Route>,
@@ -57,12 +63,13 @@ pub(crate) struct PlainClient {
 impl PlainClient {
     /// The memory that it takes.
     pub fn bytes(&self) -> usize {
-        let readers = self.upstreams.iter().map(|it| CHANNEL_BYTES + it.reader.capacity());
+        let readers = self.upstreams.iter().map(|it| CHANNEL_BYTES + it.bytes());
         size_of::<Self>()
             + self.queue.used_bytes()
             + self.queue.spare_bytes()
             + readers.sum::<usize>()
             + self.notices.invalidations.capacity()
+            + self.notices.ids.capacity()
             + self.exec_reply.capacity()
     }
 
@@ -80,4 +87,19 @@ pub(crate) struct RemoteSession {
     pub version: Option<u64>,
     /// The entry node then knew the shard's slots, so its requests need not be routed again.
     pub has_same_map: bool,
+    /// The last request that was unblocked with elements, and the entry that has popped them.
+    pub popped: (u64, u64),
+}
+
+/// The further state of a remote session that another node can take over.
+pub(crate) struct Numbering {
+    pub link: Connection,
+    pub address: Address,
+    pub logs_reads: bool,
+    /// The entry node has the replies to all requests that have been logged.
+    pub is_acknowledged: bool,
+    /// The shard may have a record of it.
+    pub is_logged: bool,
+    /// The entry node has ended it.
+    pub is_ended: bool,
 }

@@ -59,6 +59,17 @@ pub(crate) fn prepare_merge(client: &mut Client, env: &Env) -> usize {
     if fits || plain.is_overflowing { 0 } else { bytes }
 }
 
+/// Closes a client that has hung up just before its popped elements arrive, so that they go back.
+#[cold]
+pub(crate) fn close_if_gone(ring: &mut Ring, client: &mut Client) {
+    let upstream = client.plain.as_mut().and_then(|it| it.popping());
+    if upstream.is_some_and(|it| !it.reader.unread().is_empty())
+        && ring.has_hung_up(client.connection)
+    {
+        ring.close(client.connection);
+    }
+}
+
 impl Forwarding {
     /// Ends the blocked command of a client that is being closed. If it has just been served, the
     /// reply still arrives.
@@ -77,6 +88,8 @@ impl Forwarding {
         let is_done = plain.is_busy && plain.queue.is_empty();
         if is_done {
             (plain.is_busy, plain.blocked_at_ms) = (false, None);
+            (plain.has_remote_read, plain.notices.ids) = (false, Vec::new());
+            plain.mixed_pipelines = plain.mixed_pipelines.saturating_sub(1);
             plain.queue.reset();
         }
         let exec_reply = (is_done && is_exec).then(|| {

@@ -21,12 +21,12 @@ use crate::node::net_role::memory::credit::Window;
 use crate::node::net_role::upstream::protocol::FLUSH;
 use crate::node::net_role::upstream::queue::{Kind, Queue, Target};
 use crate::node::net_role::upstream::topology::Topology;
-use crate::node::session::is_keyword;
+use crate::node::session::{Session, is_keyword};
 use crate::numbers::Ticket;
 
 use super::delivery::buffered_bytes_max;
 use super::plan::Plan;
-use super::{Forwarding, blocking, keyspace, messages, server, split, transactions};
+use super::{Forwarding, keyspace, messages, server, split, transactions};
 
 /// A client's queue may have this size even while the role is congested.
 const FREE_BYTES: usize = 4 << 10;
@@ -40,12 +40,35 @@ fn may_block(spec: &CommandSpec, argv: &[&[u8]]) -> bool {
 fn kind_of(spec: &CommandSpec, argv: &[&[u8]]) -> Kind {
     match spec.handler {
         Handler::Session(SessionCommand::Watch) => Kind::Watch,
+        Handler::Node(NodeCommand::Migrate) => Kind::Stepwise,
         _ if spec.only_reads(argv.get(1)) => Kind::Read,
         _ if spec.may_lock() && argv.iter().skip(4).any(|it| is_keyword(it, "ONCLOSE")) => {
             Kind::Lock
         }
         _ if may_block(spec, argv) => Kind::Blocking,
         _ => Kind::Write,
+    }
+}
+
+/// Whether the request is a write that [waits for earlier reads](PlainClient::awaits_reads).
+#[inline]
+fn follows_reads(
+    plain: &mut PlainClient,
+    request: Request<'_>,
+    plan: Plan,
+    session: &Session,
+) -> bool {
+    let kind = match (plan, &session.transaction) {
+        (Plan::Exec(_), Some(queued)) if !queued.writes => Kind::Read,
+        _ => kind_of(request.spec, request.argv),
+    };
+    match (kind, plan) {
+        (Kind::Read, _) => false,
+        (Kind::Stepwise, _) => true,
+        (_, Plan::Slot(slot) | Plan::Publish(slot) | Plan::Exec(Route::Slot(slot))) => {
+            plain.awaits_reads(Some(Target::Slot(slot)))
+        }
+        _ => plain.awaits_reads(None),
     }
 }
 
@@ -100,7 +123,8 @@ impl Forwarding {
             _ if is_backpressured => return Err(Cause::Backpressure.into()),
             Handler::Engine(_) => {}
             Handler::Session(SessionCommand::Reset) => {
-                plain.upstreams.drain(..).for_each(|it| self.close_channel(it.channel));
+                let channels = plain.upstreams.drain(..).flat_map(|it| it.channels());
+                channels.for_each(|it| self.close_channel(it));
             }
             Handler::Node(_) | Handler::Session(_) => plain.desync(),
         }
@@ -202,6 +226,9 @@ impl Forwarding {
             Plan::Exec(_) => (None, session.watches, true),
             _ => (None, true, true),
         };
+        if plain.has_remote_read && follows_reads(plain, request, plan, session) {
+            return Err(Reason::Replies.into());
+        }
         let bytes = plain.queue.used_bytes() + bytes + session.queued_bytes();
         let is_large =
             bytes > FREE_BYTES || target.is_none() && window.mean_reply_bytes() > FREE_BYTES;
@@ -275,7 +302,7 @@ impl Forwarding {
             }
         }
         if client.parse.has_long() {
-            queue.encoded.offered = client.parse.long();
+            queue.encoded.offered.extend(client.parse.long().iter().map(|it| it.bytes()));
         }
         let caching = client.session.tracking.as_ref().and_then(|tracking| tracking.caching);
         let mut count = 0;
@@ -285,13 +312,6 @@ impl Forwarding {
             count += 1;
         };
         match plan {
-            Plan::Slot(slot)
-                if may_block(spec, argv)
-                    && spec.name == "xread"
-                    && let Some(keys) = blocking::keys_to_resolve(argv) =>
-            {
-                blocking::read_after_last(Target::Slot(slot), (argv, keys), (kind, caching), queue);
-            }
             Plan::Slot(slot) => push(slot, argv),
             Plan::Publish(slot) => messages::publish(slot, argv, queue, topology, env),
             Plan::Split => {

@@ -90,7 +90,11 @@ impl Cover {
             return self.finish();
         }
         queue.retained_bytes = self.replies.values().map(|(_, reply)| reply.len()).sum();
-        let kind = if self.is_write() { Kind::Write } else { Kind::Read };
+        let kind = match self.operation {
+            Operation::Delmatch(_) => Kind::Stepwise,
+            Operation::Flush => Kind::Write,
+            _ => Kind::Read,
+        };
         shards.iter().for_each(|shard| push_stamped(*shard, kind, &self.argv, queue));
         queue.merge_last(3 * shards.len(), move |replies, queue, topology| {
             let failed = self.add(&shards, replies, topology);

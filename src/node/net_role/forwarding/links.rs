@@ -11,14 +11,19 @@ use std::time::Duration;
 
 use ahash::RandomState;
 
+use crate::engine::base::error::CommandError;
 use crate::engine::state::acl::{Acl, User};
+use crate::level::Feature;
 use crate::net::ring::channels::{LOOPBACK, Multiplexer};
 use crate::net::ring::{Connection, Ring};
 use crate::node::net_role::env::Env;
+use crate::node::net_role::upstream::Names;
 use crate::node::net_role::upstream::protocol::{COMMAND, LINK};
 use crate::node::net_role::upstream::topology::{ShardId, Topology};
 use crate::node::runtime::login::may_link;
-use crate::node::sharding::link::{ShardLink, Target};
+use crate::node::runtime::shared::random_id;
+use crate::node::session::Session;
+use crate::node::sharding::link::{LinkError, ShardLink, Target};
 use crate::node::tasks::client::Detached;
 use crate::node::tasks::{self, Queue};
 use crate::numbers::Millis;
@@ -27,14 +32,14 @@ use crate::shard::{Health, Record};
 /// The interval of [`Links::tick`], in which both sides ping.
 pub(super) const TICK_MS: Millis = 250;
 
-/// How long a node may be silent if its own shard reports it as failed.
-const REPORTED_SILENCE_MS: Millis = 1000;
+/// How long a node may be silent, or keep its sessions, if its own shard reports it as failed.
+pub(super) const REPORTED_SILENCE_MS: Millis = 1000;
 
 const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 const REDIAL_MS: Millis = 50;
 
-/// The address of the node that has accepted, and the connection to it.
-type Dialed = (ShardId, Result<(String, Detached), String>);
+/// The address of the node that has accepted, the connection to it, and the link's name.
+type Dialed = (ShardId, Result<(String, Detached, Option<u64>), String>);
 
 pub(crate) struct Links {
     pub multiplexer: Multiplexer,
@@ -44,8 +49,10 @@ pub(crate) struct Links {
     missing: BTreeMap<ShardId, Missing>,
     /// Holds at most one result for each shard.
     dialed: (flume::Sender<Dialed>, flume::Receiver<Dialed>),
-    /// The links that have been closed, but still have their channels.
-    pub closed: Vec<Connection>,
+    /// The links that have been closed, but still have their channels, and the names of inbound ones.
+    pub closed: Vec<(Connection, Option<u64>)>,
+    /// The last name of a link or session. Each role counts up from a random number.
+    last_name: u64,
     /// Counts the changes of `current`.
     pub version: u64,
 }
@@ -55,7 +62,29 @@ struct Link {
     address: String,
     /// Counted in ticks, so that a stall of this node is not blamed on the other.
     silent_ms: Millis,
+    /// For how long the other node's shard has reported it as failed.
+    reported_ms: Millis,
+    heard_at_ms: Millis,
     is_retired: bool,
+    name: Option<u64>,
+    /// It was accepted below level 7, and is replaced by one with a name when that is reached.
+    is_provisional: bool,
+}
+
+impl Link {
+    fn new(peer: Peer, address: String, name: Option<u64>) -> Self {
+        let (silent_ms, reported_ms, heard_at_ms, is_retired, is_provisional) = Default::default();
+        Self {
+            peer,
+            address,
+            silent_ms,
+            reported_ms,
+            heard_at_ms,
+            is_retired,
+            name,
+            is_provisional,
+        }
+    }
 }
 
 enum Peer {
@@ -77,7 +106,8 @@ pub(crate) struct Missing {
 impl Links {
     pub fn new() -> Self {
         let (multiplexer, all, current, missing, closed) = Default::default();
-        Self { multiplexer, all, current, missing, dialed: flume::unbounded(), closed, version: 0 }
+        let (dialed, last_name) = (flume::unbounded(), random_id() as u64 >> 1);
+        Self { multiplexer, all, current, missing, dialed, closed, last_name, version: 0 }
     }
 
     #[inline]
@@ -105,8 +135,26 @@ impl Links {
         self.current.get(&shard).copied().ok_or_else(|| &*self.missing.entry(shard).or_insert(new))
     }
 
-    pub fn accept(&mut self, connection: Connection, user: Option<Arc<User>>, address: String) {
-        let link = Link { peer: Peer::Entry(user), address, silent_ms: 0, is_retired: false };
+    pub fn name_of(&self, link: Connection) -> Option<u64> {
+        self.all.get(&link)?.name
+    }
+
+    /// Names a new session, if its link has a name.
+    pub fn name_session(&mut self, link: Connection) -> Option<Names> {
+        self.last_name += 1;
+        Some(Names { link: self.name_of(link)?, session: self.last_name })
+    }
+
+    pub fn accept(
+        &mut self,
+        connection: Connection,
+        session: &Session,
+        name: Option<u64>,
+        env: &Env,
+    ) {
+        let user = (!session.is_node).then(|| Arc::clone(&session.user));
+        let mut link = Link::new(Peer::Entry(user), session.shown(session.peer), name);
+        link.is_provisional = !env.shared.level().has(Feature::RemoteSessions);
         self.all.insert(connection, link);
     }
 
@@ -126,19 +174,18 @@ impl Links {
                 return missing.next_dial_ms.is_none();
             };
             if missing.next_dial_ms.take_if(|due_ms| *due_ms <= now_ms).is_some() {
-                dial((*shard, record), &self.dialed.0, ring, env);
+                self.last_name += 1;
+                dial((*shard, record), self.last_name, &self.dialed.0, ring, env);
             }
             true
         });
         for (shard, outcome) in self.dialed.1.try_iter() {
             let mut missing = self.missing.remove(&shard)?;
             match outcome {
-                Ok((address, Detached { socket, tls, input })) => {
+                Ok((address, Detached { socket, tls, input }, name)) => {
                     let connection = ring.adopt_established(socket, tls);
                     ring.start_metering(connection, usize::MAX);
-                    let peer = Peer::Owner(shard);
-                    let link = Link { peer, address, silent_ms: 0, is_retired: false };
-                    self.all.insert(connection, link);
+                    self.all.insert(connection, Link::new(Peer::Owner(shard), address, name));
                     self.current.insert(shard, connection);
                     self.version += 1;
                     return Some((connection, input));
@@ -157,17 +204,28 @@ impl Links {
         None
     }
 
-    pub fn note_input(&mut self, link: Connection) {
-        self.all.entry(link).and_modify(|link| link.silent_ms = 0);
+    pub fn note_input(&mut self, link: Connection, now_ms: Millis) {
+        self.all.entry(link).and_modify(|link| (link.silent_ms, link.heard_at_ms) = (0, now_ms));
     }
 
-    /// The channels from nodes that have been silent for two election timeouts, which is when the
+    /// `None` if the link is closed.
+    pub fn heard_at_ms(&self, link: Connection) -> Option<Millis> {
+        self.all.get(&link).map(|link| link.heard_at_ms)
+    }
+
+    /// A host pings before it sends popped elements, and waits for an answer.
+    pub fn on_ping(&mut self, ring: &mut Ring, link: Connection) {
+        if !self.is_inbound(link) && self.name_of(link).is_some() {
+            self.multiplexer.ping(ring, link);
+        }
+    }
+
+    /// The links from nodes that have been silent for two election timeouts, which is when the
     /// blocked clients of a member are skipped.
-    pub fn silent_channels(&self, env: &Env) -> Vec<Connection> {
+    pub fn silent(&self, env: &Env) -> Vec<Connection> {
         let limit_ms = 2 * (env.settings.election_timeout.as_millis() as u64).max(TICK_MS);
         let silent = self.all.iter().filter(|(_, it)| it.silent_ms > limit_ms);
-        let inbound = silent.filter(|(_, it)| matches!(it.peer, Peer::Entry(_)));
-        inbound.flat_map(|(link, _)| self.multiplexer.channels_of(*link)).collect()
+        silent.filter(|(_, it)| matches!(it.peer, Peer::Entry(_))).map(|(link, _)| *link).collect()
     }
 
     /// Opens no further channels on a link.
@@ -194,9 +252,9 @@ impl Links {
     }
 
     pub fn on_closed(&mut self, link: Connection) {
-        if self.all.remove(&link).is_some() {
+        if let Some(Link { peer, name, .. }) = self.all.remove(&link) {
             self.retire(link);
-            self.closed.push(link);
+            self.closed.push((link, name.filter(|_| matches!(peer, Peer::Entry(_)))));
         }
     }
 
@@ -220,12 +278,22 @@ impl Links {
                 }
             };
             let limit_ms = if is_reported { REPORTED_SILENCE_MS } else { timeout_ms };
-            if link.silent_ms > limit_ms || !is_allowed {
-                let why = if is_allowed { "it does not respond" } else { "its user was revoked" };
+            link.reported_ms = if is_reported { link.reported_ms + TICK_MS } else { 0 };
+            let why = match () {
+                () if !is_allowed => Some("its user was revoked"),
+                () if link.silent_ms > limit_ms => Some("it does not respond"),
+                () => (link.reported_ms > REPORTED_SILENCE_MS && link.name.is_some())
+                    .then_some("its shard has lost contact with it"),
+            };
+            if let Some(why) = why {
                 log::warn!("closing the forwarding link with {}: {why}", link.address);
                 ring.close(connection);
             } else if is_reported && !link.is_retired {
                 self.retire(connection);
+            } else if env.shared.level().has(Feature::RemoteSessions)
+                && std::mem::take(&mut link.is_provisional)
+            {
+                self.multiplexer.go_away(ring, connection);
             }
             self.multiplexer.ping(ring, connection);
             self.close_if_done(ring, connection);
@@ -240,6 +308,7 @@ pub(super) fn cluster_id(record: &Record) -> String {
 
 fn dial(
     (shard, record): (ShardId, &Record),
+    link_name: u64,
     results: &flume::Sender<Dialed>,
     ring: &Ring,
     env: &Env,
@@ -249,8 +318,16 @@ fn dial(
     let (sender, bell) = (results.clone(), ring.doorbell());
     let started = tasks::submit(Queue::Control, async move || {
         let link = ShardLink::new(&shared, &settings, Target::Shard(name.clone()));
-        let argv = [COMMAND, LINK, name.as_bytes(), id.as_bytes()];
-        let outcome = link.with_timeout(DIAL_TIMEOUT).upgrade(&argv).await;
+        let (mut link, digits) = (link.with_timeout(DIAL_TIMEOUT), link_name.to_string());
+        let argv = [COMMAND, LINK, name.as_bytes(), id.as_bytes(), digits.as_bytes()];
+        let accepted = match link.call(&argv).await {
+            Err(LinkError::Refused(error)) if error == CommandError::Syntax.to_string() => {
+                link.call(&argv[..4]).await.map(|_| None)
+            }
+            reply => reply.map(|_| Some(link_name)),
+        };
+        let outcome =
+            accepted.and_then(|name| link.detach().map(|(address, it)| (address, it, name)));
         drop(sender.send((shard, outcome.map_err(|error| error.to_string()))));
         bell.ring();
     });

@@ -14,6 +14,7 @@
 //! 3. `remote` runs a command, or refuses it and all that follow, so that none overtakes another.
 //! 4. `delivery` writes the replies in order. A write is sent again only if it is known not to
 //!    have run. `blocking` keeps the meaning of a command that has already waited.
+//! 5. If a host fails, `takeover` moves its sessions to another node. `hosting` is that one's part.
 
 mod blocking;
 mod changes;
@@ -21,6 +22,7 @@ pub(super) mod delivery;
 pub(super) mod entry;
 mod gathering;
 pub(super) mod home;
+pub(super) mod hosting;
 mod keyspace;
 mod links;
 mod lockout;
@@ -30,6 +32,7 @@ pub(super) mod plan;
 pub(super) mod remote;
 mod server;
 mod split;
+mod takeover;
 mod transactions;
 
 use std::collections::HashMap;
@@ -39,9 +42,10 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use ahash::RandomState;
 
+use crate::client::encode;
 use crate::engine::base::pools::Pool;
 use crate::engine::base::slot::Layout;
-use crate::net::ring::channels::Allowance;
+use crate::net::ring::channels::{Allowance, LOOPBACK};
 use crate::net::ring::{Connection, Ring};
 use crate::node::runtime::client_pressure::STALL_MS;
 use crate::numbers::Millis;
@@ -57,7 +61,9 @@ use super::env::Env;
 use super::features::drain::Drain;
 use super::features::users::Users;
 use super::memory::credit::Window;
+use super::upstream::Upstream;
 use super::upstream::isolation::Awaited;
+use super::upstream::protocol::{COMMAND, UNDELIVERED};
 use super::upstream::topology::Topology;
 
 /// How often one call moves bytes between the two ends of local channels. Then sockets get a turn.
@@ -79,6 +85,9 @@ pub(crate) struct Forwarding {
     pub upgraded: Vec<Connection>,
     /// Channels that have yet to be closed.
     unused: Vec<Connection>,
+    /// The same for those whose client has left during a blocking pop.
+    undelivered: Vec<Connection>,
+    pub withheld: Vec<hosting::Withheld>,
     /// The clients that wait for a time, a link or a new slot map.
     polled: Vec<Connection>,
     /// The size of all clients' queues, and when a large request last entered one.
@@ -119,6 +128,8 @@ impl Forwarding {
                 clients: HashMap::default(),
                 upgraded: Vec::new(),
                 unused: Vec::new(),
+                undelivered: Vec::new(),
+                withheld: Vec::new(),
                 polled: Vec::new(),
                 queued_bytes: 0,
                 admitted_ms: 0,
@@ -168,11 +179,11 @@ impl Forwarding {
         self.links.on_closed(link);
     }
 
-    pub fn on_client_closed(&mut self, client: &Client, env: &Env) {
+    pub fn on_client_closed(&mut self, client: &mut Client, env: &Env) {
         if client.remote.is_some() {
             env.shared.net.remote_sessions.fetch_sub(1, Relaxed);
         }
-        if let Some(plain) = &client.plain {
+        if let Some(plain) = &mut client.plain {
             self.queued_bytes -= plain.counted_bytes;
             self.gathering.remove(client.connection, env);
             if plain.has_reservation {
@@ -180,7 +191,13 @@ impl Forwarding {
             }
             self.awaited_by_large.remove(&plain.large);
             self.awaited_by_merges.remove(&plain.merge);
-            plain.upstreams.iter().for_each(|upstream| self.close_channel(upstream.channel));
+            let popping = plain.popping().filter(|it| it.names.is_some() || it.link == LOOPBACK);
+            let popping = popping.map(|it| it.channel);
+            for channel in plain.upstreams.iter().flat_map(Upstream::channels) {
+                self.clients.remove(&channel);
+                let is_popping = Some(channel) == popping;
+                if is_popping { &mut self.undelivered } else { &mut self.unused }.push(channel);
+            }
         }
     }
 
@@ -229,7 +246,8 @@ impl Forwarding {
     /// more jobs. A node that was only busy sends them again. Returns the sessions to unblock.
     pub fn recall_blocked(&self, clients: &mut Clients, env: &Env) -> Vec<u64> {
         let mut sessions = Vec::new();
-        for channel in self.links.silent_channels(env) {
+        let silent = self.links.silent(env).into_iter();
+        for channel in silent.flat_map(|link| self.links.multiplexer.channels_of(link)) {
             if let Some(client) = clients.get_mut(channel).filter(|it| blocking::may_recall(it)) {
                 remote::refuse_round(client);
                 sessions.push(client.session.id);
@@ -250,6 +268,14 @@ impl Forwarding {
     /// Returns `None` if no channel has work. Hand the result back to [`Self::reuse`].
     pub fn flush(&mut self, ring: &mut Ring, window: &Window, env: &Env) -> Option<Flushed> {
         self.unused.drain(..).for_each(|channel| ring.close(channel));
+        while let Some(channel) = self.undelivered.pop() {
+            // A command that has not been sent completely must not run now.
+            if ring.queued_bytes(channel) > 0 {
+                ring.close(channel);
+            }
+            ring.send_copy(channel, &encode(&[COMMAND, UNDELIVERED]));
+            ring.close_after_flush(channel);
+        }
         let multiplexer = &mut self.links.multiplexer;
         if !multiplexer.is_due(ring) {
             return None;

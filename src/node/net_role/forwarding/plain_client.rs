@@ -27,6 +27,9 @@ const RETRY_PAUSE_MS_MAX: Millis = 50;
 /// Replacing a reply of up to this size with an error would save no memory.
 const SHORT_REPLY_BYTES: usize = 128;
 
+/// After a write has followed a read, reads are logged in this many pipelines.
+const MIXED_PIPELINES: u8 = 16;
+
 /// Everything outside a [`PlainClient`] that it works with.
 pub(crate) struct Context<'a> {
     pub ring: &'a mut Ring,
@@ -53,6 +56,21 @@ impl PlainClient {
         self.queue.is_stalled || self.version != forwarding.version()
     }
 
+    /// Whether a write must wait for earlier reads. If their host failed after it had run, they could
+    /// not be repeated. Later reads are logged instead, so only the first such write waits.
+    pub(super) fn awaits_reads(&mut self, target: Option<Target>) -> bool {
+        self.mixed_pipelines < MIXED_PIPELINES
+            && target.is_none_or(|target| self.queue.may_read(target))
+            && std::mem::replace(&mut self.mixed_pipelines, MIXED_PIPELINES) == 0
+    }
+
+    /// The upstream that runs its blocking pop.
+    pub(super) fn popping(&mut self) -> Option<&mut Upstream> {
+        let (request, shard) = self.queue.current()?;
+        let upstream = self.upstreams.iter_mut().find(|it| it.shard == shard);
+        upstream.filter(|_| matches!(request.kind, Kind::Blocking | Kind::Lock))
+    }
+
     /// Notes that the client's session changes. Precondition: no request is in flight.
     pub(super) fn desync(&mut self) {
         self.upstreams.iter_mut().for_each(|upstream| upstream.is_synced = false);
@@ -77,7 +95,7 @@ impl PlainClient {
         self.desync();
         for upstream in self.upstreams.iter_mut().filter(|it| is_retry || !it.has_locks) {
             if context.forwarding.links.is_retired(upstream.link) {
-                upstream.end = Some(End::Clean);
+                upstream.end(End::Clean, context.env.now.monotonic_ms);
             }
         }
         self.remove_ended(context);
@@ -87,6 +105,7 @@ impl PlainClient {
     #[inline]
     pub(super) fn send(&mut self, context: &mut Context<'_>) {
         let Self { queue, upstreams, waited_ms, optional_until_ms, whole_slot, .. } = self;
+        let (logs_reads, has_remote_read) = (self.mixed_pipelines > 0, &mut self.has_remote_read);
         queue.send_each(|request, encoded| {
             let shard = context.forwarding.topology.resolve(request.target);
             if *waited_ms > 0 && *waited_ms >= context.timeout_ms(request.kind) {
@@ -103,13 +122,13 @@ impl PlainClient {
                 Ok(_) => return Some(watch_failed(context.session)),
                 Err(reply) => return reply,
             };
-            encoded.send(request.bytes.clone(), context.ring, upstream.channel);
-            (request.sent_to, upstream.in_flight) = (shard, upstream.in_flight + 1);
+            upstream.send(context.ring, request, encoded, logs_reads);
             match request.kind {
                 Kind::Watch => upstream.watches = true,
                 Kind::Lock => upstream.has_locks = true,
                 Kind::Optional => *optional_until_ms = context.env.now.monotonic_ms + OPTIONAL_MS,
-                Kind::Read | Kind::Write | Kind::Blocking | Kind::Watched => {}
+                Kind::Read => *has_remote_read |= upstream.names.is_some(),
+                Kind::Write | Kind::Stepwise | Kind::Blocking | Kind::Watched => {}
             }
             None
         });
@@ -123,6 +142,9 @@ impl PlainClient {
         output: &mut Vec<u8>,
     ) {
         loop {
+            for upstream in self.upstreams.iter_mut().filter(|it| it.takeover.is_some()) {
+                upstream.continue_takeover(context);
+            }
             self.send(context);
             self.collect(context, part_bytes, output);
             for upstream in &mut self.upstreams {
@@ -178,7 +200,9 @@ impl PlainClient {
             Some((request, _)) => request.kind == Kind::Optional,
             None => !self.queue.is_empty(),
         };
-        is_timed || self.flush_at_ms.is_some()
+        is_timed
+            || self.flush_at_ms.is_some()
+            || self.upstreams.iter().any(Upstream::lacks_successor)
     }
 
     fn try_next_round(&mut self, context: &mut Context<'_>) -> bool {
@@ -195,7 +219,8 @@ impl PlainClient {
             self.paused_at_ms = None;
             if let Some(since_ms) = &mut self.blocked_at_ms {
                 let waited_ms = now_ms - std::mem::replace(since_ms, now_ms);
-                self.queue.replace_argument(|argv| blocking::time_left(argv, waited_ms));
+                let ids = &self.notices.ids;
+                self.queue.replace_arguments(|argv| blocking::changes(argv, ids, waited_ms));
             }
             self.queue.begin_round();
             self.begin_round(context);
@@ -222,6 +247,9 @@ impl PlainClient {
                 true => usize::MAX,
                 false => part_bytes,
             };
+            let may_repeat = upstream.end.is_some()
+                && kind.is_repeatable()
+                && !queue.later_for(request.target).any(|it| upstream.is_overtaken_by(it));
             match upstream.read(request, part_bytes, notices) {
                 Outcome::Part(_) if is_dropped => return,
                 Outcome::Reply(reply) if is_dropped && (is_cut || reply.len() > part_bytes) => {
@@ -251,11 +279,7 @@ impl PlainClient {
                     queue.answer(&watch_failed(session), output)
                 }
                 Outcome::NotRun => queue.retry(),
-                Outcome::Unknown
-                    if kind.is_repeatable() && !queue.has_later_write(request.target) =>
-                {
-                    queue.retry();
-                }
+                Outcome::Unknown if may_repeat => queue.retry(),
                 // Workers reconnect after a closed connection, but some exit after an error.
                 Outcome::Unknown if kind != Kind::Blocking => {
                     let name = topology.name(shard);
@@ -279,7 +303,7 @@ impl PlainClient {
         end: End,
         is_leaving: bool,
     ) {
-        let upstream = self.upstreams.iter_mut().find(|it| it.channel == channel);
+        let upstream = self.upstreams.iter_mut().find_map(|it| it.with_channel(channel));
         let Some(upstream) = upstream else { return };
         // The owner disconnects a session whose client does not read, and would do so again.
         let is_evicted = end == End::Broken
@@ -289,19 +313,29 @@ impl PlainClient {
         if is_evicted || is_leaving && upstream.in_flight > 0 {
             context.ring.close(context.connection);
         }
-        upstream.end = Some(end);
+        upstream.end(end, context.env.now.monotonic_ms);
+        if upstream.takeover.is_some() && context.session.tracking.is_some() {
+            self.notices.invalidate(FLUSH);
+        }
         self.queue.is_stalled |= upstream.in_flight > 0;
     }
 
-    /// Forgets the remote sessions that have ended, and makes up for their state.
+    /// Replaces or forgets the remote sessions that have ended, and makes up for their state.
     #[inline]
     pub(super) fn remove_ended(&mut self, context: &mut Context<'_>) {
-        let is_gone = |upstream: &Upstream| upstream.end.is_some() && upstream.in_flight == 0;
+        let is_gone = |it: &Upstream| {
+            it.end.is_some()
+                && it.in_flight == 0
+                && it.takeover.as_ref().is_none_or(|it| it.history.is_some())
+        };
         while let Some(at) = self.upstreams.iter().position(is_gone) {
             let upstream = self.upstreams.swap_remove(at);
             context.forwarding.close_channel(upstream.channel);
             self.is_watch_lost |= upstream.watches;
-            self.must_close |= upstream.has_locks;
+            match upstream.takeover.and_then(|it| it.successor) {
+                Some(successor) => self.upstreams.push(successor),
+                None => self.must_close |= upstream.has_locks,
+            }
             if context.session.tracking.is_some() {
                 self.notices.invalidate(FLUSH);
             }
@@ -318,7 +352,7 @@ impl PlainClient {
         (self.watch, self.is_watch_lost) = (None, false);
         for upstream in &mut self.upstreams {
             if std::mem::take(&mut upstream.watches) {
-                upstream.tell(ring, UNWATCH);
+                upstream.tell(ring, &[UNWATCH]);
             }
         }
     }
@@ -340,7 +374,7 @@ impl PlainClient {
             if self.upstreams.iter().all(|upstream| upstream.shard != shard)
                 && let Ok(upstream) = context.upstream(&mut self.upstreams, shard, Kind::Optional)
             {
-                upstream.tell(context.ring, INVALIDATE);
+                upstream.tell(context.ring, &[INVALIDATE]);
             }
         }
     }
@@ -352,7 +386,7 @@ impl Context<'_> {
         self.forwarding.topology.layout.whole_slot(self.session.database)
     }
 
-    fn timeout_ms(&self, kind: Kind) -> Millis {
+    pub(super) fn timeout_ms(&self, kind: Kind) -> Millis {
         match kind {
             Kind::Optional => OPTIONAL_MS,
             _ => self.env.settings.no_leader_timeout.as_millis() as u64,
@@ -371,6 +405,9 @@ impl Context<'_> {
         if at == all.len() {
             all.push(self.open(shard, kind)?);
         }
+        if all[at].takeover.is_some() {
+            return Err(None);
+        }
         if !all[at].is_synced {
             all[at].sync(self.ring, self.session, &self.forwarding.topology);
         }
@@ -378,7 +415,7 @@ impl Context<'_> {
     }
 
     #[cold]
-    fn open(&mut self, shard: ShardId, kind: Kind) -> Result<Upstream, Option<Vec<u8>>> {
+    pub(super) fn open(&mut self, shard: ShardId, kind: Kind) -> Result<Upstream, Option<Vec<u8>>> {
         let timeout_ms = self.timeout_ms(kind);
         let Forwarding { topology, links, clients, .. } = self.forwarding;
         let link = match topology.record(shard) {
@@ -392,7 +429,7 @@ impl Context<'_> {
         };
         let channel = links.multiplexer.open(self.ring, link);
         clients.insert(channel, self.connection);
-        Ok(Upstream::new(shard, link, channel))
+        Ok(Upstream::new(shard, link, channel, links.name_session(link)))
     }
 }
 

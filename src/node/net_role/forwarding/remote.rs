@@ -5,13 +5,14 @@
 //! a pipeline, and its rest would run before its beginning.
 
 use std::str::FromStr;
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::engine::base::error::CommandError;
 use crate::engine::base::reply::{Protocol, Reply};
 use crate::engine::command::NodeCommand;
+use crate::engine::state::sessions::notes::Event;
 use crate::engine::state::sharding::Route;
+use crate::level::Feature;
 use crate::net::ring::Ring;
 use crate::node::commands::{self, Outcome};
 use crate::node::net_role::client::Client;
@@ -24,19 +25,19 @@ use crate::node::net_role::features::tracking;
 use crate::node::net_role::features::users::Users;
 use crate::node::net_role::pass::{Pass, proposals};
 use crate::node::net_role::upstream::protocol::{
-    BLOCKED, CATCH_UP, DATABASE, FLUSH, INVALIDATE, LINK, NOT_RUN, PING, RESOLVE, SESSION, STAMP,
-    UNWATCH,
+    ADOPT, BLOCKED, CATCH_UP, DATABASE, FLUSH, INVALIDATE, LINK, NAME, NOT_RUN, PING, RESOLVE,
+    SESSION, STAMP, UNDELIVERED, UNWATCH,
 };
 use crate::node::net_role::upstream::queue::Target;
 use crate::node::net_role::upstream::reader::{build, error};
 use crate::node::net_role::upstream::topology::Topology;
-use crate::node::runtime::mailbox::Source;
+use crate::node::runtime::mailbox::{Source, Undelivered};
 use crate::node::runtime::state::NodeState;
 use crate::node::session::is_keyword;
 use crate::shard::Refusal;
 
-use super::Forwarding;
-use super::links::cluster_id;
+use super::links::{REPORTED_SILENCE_MS, cluster_id};
+use super::{Forwarding, hosting};
 
 /// Whether other nodes should forward to this one.
 pub(super) fn can_serve(env: &Env) -> bool {
@@ -137,6 +138,20 @@ impl Forwarding {
                 client.session.transaction.iter_mut().for_each(|it| it.database = database);
             }
             [UNWATCH] => proposals::unwatch(&mut client.session, host.pass, env),
+            [NAME, ref arguments @ ..] if let Some(()) = self.name_session(client, arguments) => {}
+            [ADOPT, ..] if !can_serve(env) => return Ok(NOT_RUN.to_vec()),
+            [ADOPT, ref arguments @ ..]
+                if let Some(()) = hosting::adopt(client, arguments, host.pass) => {}
+            [UNDELIVERED] => {
+                let ((request, index), session) = (remote.popped, client.session.id);
+                if request == client.requests && env.is_serving() {
+                    proposals::return_elements(
+                        vec![Undelivered { session, index }],
+                        host.pass,
+                        env,
+                    );
+                }
+            }
             [INVALIDATE] => return Ok(FLUSH.to_vec()),
             [PING] if may_run => return Ok(build(Reply::ok)),
             [CATCH_UP] if let Some(text) = env.shared.state().refusal().filter(|_| may_run) => {
@@ -197,10 +212,10 @@ pub(crate) fn accept_link(
     ring: &mut Ring,
     client: &mut Client,
     arguments: &[&[u8]],
+    pass: &mut Pass,
     env: &Env,
 ) -> Result<(), CommandError> {
-    let session = &client.session;
-    let (&[LINK, name, id], 0) = (arguments, client.outstanding) else {
+    let (&[LINK, name, id, ref link @ ..], 0) = (arguments, client.outstanding) else {
         return Err(CommandError::Syntax);
     };
     let forwarding = forwarding.filter(|_| can_serve(env));
@@ -210,9 +225,21 @@ pub(crate) fn accept_link(
     if name != own.name.as_bytes() || id != cluster_id(own).as_bytes() {
         return Err(Refusal::WrongCluster.into());
     }
-    let address = session.shown(session.peer);
-    let user = (!session.is_node).then(|| Arc::clone(&session.user));
-    forwarding.links.accept(client.connection, user, address);
+    let link = match link {
+        [] => None,
+        [link]
+            if let Some(link) = parse(link)
+                && env.shared.level().has(Feature::RemoteSessions) =>
+        {
+            // The entry node may take one timeout to notice a loss, and another to find a node.
+            let timeout_ms = env.settings.no_leader_timeout.as_millis() as u64;
+            let grace_ms = 2 * timeout_ms.max(REPORTED_SILENCE_MS);
+            pass.add_event(Event::Open { link, grace_ms }, env);
+            Some(link)
+        }
+        _ => return Err(CommandError::Syntax),
+    };
+    forwarding.links.accept(client.connection, &client.session, link, env);
     forwarding.upgraded.push(client.connection);
     ring.send_copy(client.connection, b"+OK\r\n");
     forwarding.is_due = true;
@@ -220,6 +247,6 @@ pub(crate) fn accept_link(
     Ok(())
 }
 
-fn parse<T: FromStr>(argument: &[u8]) -> Option<T> {
+pub(super) fn parse<T: FromStr>(argument: &[u8]) -> Option<T> {
     str::from_utf8(argument).ok()?.parse().ok()
 }

@@ -125,7 +125,7 @@ fn is_divisible(command: &Command<'_>, layout: Layout) -> bool {
 
 impl Envelope {
     fn push(self, target: Target, commands: &Batch, queue: &mut Queue) {
-        queue.encoded.offered = commands.attached().to_vec();
+        queue.encoded.offered.extend(commands.attached().iter().map(|it| it.bytes()));
         queue.add_caching(self.caching);
         queue.add_command(&[b"MULTI"]);
         let mut database = self.database;

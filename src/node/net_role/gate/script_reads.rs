@@ -78,6 +78,7 @@ impl ScriptReads {
             } else {
                 let Step { protocol, tracks, .. } =
                     pipeline::take_first_deferred(client, &mut pass.writes);
+                pass.number(client, false);
                 client.outstanding +=
                     pass.pending.add_step(connection, protocol, Source::Entry, 1, tracks);
                 client.last_write = pass.ticket();

@@ -13,6 +13,7 @@
 //! rest of the pass, and may be answered before earlier passes. The exception is a write that is
 //! acknowledged before it commits, which no read may [overtake](Pass::order_later_reads).
 
+mod notes;
 pub(super) mod proposals;
 pub(super) mod reply_buffer;
 
@@ -41,6 +42,7 @@ use super::env::{Env, Mailboxes};
 pub(crate) struct Pass {
     /// The commands for the log entry.
     pub writes: Batch,
+    notes: notes::PassNotes,
     /// The part that goes to the apply role: steps, reads and canned replies.
     pub pending: Pending,
     /// The independent reads. Their ticket is the one before `ticket`.
@@ -74,6 +76,7 @@ impl Pass {
     pub fn new() -> Self {
         Self {
             writes: Batch::default(),
+            notes: notes::PassNotes::default(),
             pending: Pending::default(),
             independent: Pending::default(),
             ticket: Ticket(2),
@@ -153,7 +156,9 @@ impl Pass {
     /// Adds a client's command for the engine.
     #[inline(always)]
     pub fn add_command(&mut self, client: &mut Client, request: Request<'_>, env: &Env) {
-        self.add_as(client, request, request.spec.changes(request.argv), env);
+        let is_logged = request.spec.changes(request.argv)
+            || client.logs_reads() && request.spec.keys.first > 0 && !request.spec.may_be_slow();
+        self.add_as(client, request, is_logged, env);
     }
 
     /// Adds an EVALSHA or FCALL whose script declares `no-writes`.
@@ -176,6 +181,9 @@ impl Pass {
             client.session.locks |= spec.may_lock();
             client.lock = spec.may_lock().then(|| SubmittedLock::new(self.ticket, env));
             self.push_blocking(client, (Called::by(argv[0], id), database, &argv[1..]), env);
+            if client.remote.is_some() {
+                self.resolve_ids(client, argv, env);
+            }
             client.await_unblocking();
         } else {
             let is_independent = (env.settings.read_leases | self.has_lease)
@@ -239,6 +247,9 @@ impl Pass {
     pub fn assign(&mut self, client: &mut Client, source: Source, env: &Env) {
         let (connection, protocol) = (client.connection, client.session.protocol);
         let tracks = client.session.tracks_next();
+        if source == Source::Entry && client.numbering.is_some() {
+            self.number(client, true);
+        }
         client.outstanding += self.pending.add_step(connection, protocol, source, 1, tracks);
         if source == Source::Entry {
             client.last_write = self.ticket;
@@ -415,6 +426,9 @@ impl Pass {
             self.send(pending, false, env);
         }
         if has_others {
+            if !self.notes.is_empty() {
+                self.write_notes();
+            }
             let spare = self.spare.pop().unwrap_or_default();
             let mut pending = std::mem::replace(&mut self.pending, spare);
             pending.ticket = self.ticket;

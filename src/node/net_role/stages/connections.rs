@@ -201,14 +201,20 @@ impl NetRole {
         client.session.stop_tracking();
         pubsub::collect_changes(&mut client, &mut self.pass, env);
         tracking::report_change(&mut client, env);
+        let (forwarding, is_stopping) = (self.forwarding.as_ref(), self.drain.is_stopping());
+        let is_detached =
+            forwarding.is_some_and(|it| it.detach(&client, is_stopping, &mut self.pass, env));
         if client.session.is_known {
-            self.cleanup.end_session(&client);
+            match is_detached {
+                true => self.cleanup.cancel_blocking(client.session.id),
+                false => self.cleanup.end_session(&client),
+            }
             if client.session.is_blocked {
                 self.cleanup.propose(&mut self.pass, env);
             }
         }
         if let Some(forwarding) = &mut self.forwarding {
-            forwarding.on_client_closed(&client, env);
+            forwarding.on_client_closed(&mut client, env);
         }
         client.set_blocked(false, env);
         if !client.is_over_limit {

@@ -3,7 +3,10 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use crate::engine::command::batch::Batch;
 use crate::engine::command::{Handler, spec};
+use crate::engine::state::blocked::WaitEnd;
+use crate::engine::state::sessions::notes::Event;
 use crate::net::ring::channels::{ChannelEvent, LOOPBACK};
 use crate::net::ring::{Connection, Ring};
 use crate::net::socket::UNIX_ADDRESS;
@@ -13,6 +16,7 @@ use crate::node::net_role::client::verdict::Request;
 use crate::node::net_role::client::waits::{Cause, Hold, Reason, Recheck, Waiter};
 use crate::node::net_role::client::{Client, Closing};
 use crate::node::net_role::features::tracking;
+use crate::node::net_role::forwarding::hosting::Withheld;
 use crate::node::net_role::forwarding::plain_client::Context;
 use crate::node::net_role::forwarding::plan::Plan;
 use crate::node::net_role::forwarding::remote::{self, Host};
@@ -22,6 +26,7 @@ use crate::node::net_role::pass::proposals;
 use crate::node::net_role::upstream::End;
 use crate::node::net_role::upstream::reader::replies_in;
 use crate::node::runtime::login::LINK_PERMISSION;
+use crate::node::runtime::mailbox::Undelivered;
 use crate::node::session::{FORWARDED_LIBRARY, ListenerKind, Session};
 
 impl NetRole {
@@ -82,7 +87,7 @@ impl NetRole {
         let permission = spec(proposals::command_id(LINK_PERMISSION[0]));
         let refusal = admission::refusal(&client.session, permission, &LINK_PERMISSION, users, env);
         let accept =
-            || remote::accept_link(forwarding.as_deref_mut(), ring, client, arguments, env);
+            || remote::accept_link(forwarding.as_deref_mut(), ring, client, arguments, pass, env);
         if let Err(error) = refusal.map_or_else(accept, Err) {
             client.abort_transaction();
             self.reply(ring, client, |reply| reply.error(&error));
@@ -144,10 +149,13 @@ impl NetRole {
             self.remove_client(link);
             ring.limit_receives(link, None);
         }
-        while let Some(link) = self.forwarding().links.closed.pop() {
+        while let Some((link, name)) = self.forwarding().links.closed.pop() {
             for channel in self.forwarding().links.multiplexer.remove_link(ring, link) {
-                self.on_upstream_ended(ring, channel, End::Broken);
+                self.remove_client(channel);
+                self.on_upstream_ended(ring, channel, End::Lost);
             }
+            self.release_withheld(ring, link, false);
+            name.into_iter().for_each(|link| self.pass.add_event(Event::Close { link }, &self.env));
         }
         while let Some(forwarding) = &mut self.forwarding
             && let Some((link, input)) = forwarding.next_connected(ring, &self.env)
@@ -158,12 +166,30 @@ impl NetRole {
         if !forwarding.tick(ring, users, drain, env) {
             return;
         }
+        for link in forwarding.links.silent(env) {
+            self.release_withheld(ring, link, false);
+        }
+        let Self { forwarding: Some(forwarding), env, .. } = self else { return };
         for session in forwarding.recall_blocked(&mut self.clients, env) {
             self.cleanup.try_unblock(session);
         }
         if env.shared.clients.tracking.load(Relaxed) > 0 {
             self.tend_tracking(ring);
         }
+    }
+
+    /// Sends the popped elements that have waited for this link, or puts them back.
+    #[cold]
+    fn release_withheld(&mut self, ring: &mut Ring, link: Connection, is_alive: bool) {
+        for Withheld { channel, mut served, .. } in self.forwarding().take_withheld(link) {
+            if let (&WaitEnd::Elements { index, .. }, false) = (&served.end, is_alive) {
+                self.blocked
+                    .add_undelivered([Undelivered { session: served.session.number, index }]);
+                served.end = WaitEnd::Again(Batch::default());
+            }
+            self.on_unblocked(ring, channel, served);
+        }
+        self.blocked.return_undelivered(&mut self.pass, &self.env);
     }
 
     fn tend_tracking(&mut self, ring: &mut Ring) {
@@ -189,10 +215,16 @@ impl NetRole {
     }
 
     pub(super) fn on_link_received(&mut self, ring: &mut Ring, link: Connection, mut bytes: &[u8]) {
-        self.forwarding().links.note_input(link);
+        let now_ms = self.env.now.monotonic_ms;
+        self.forwarding().links.note_input(link, now_ms);
         while let Some(event) =
             self.forwarding().links.multiplexer.next_event(ring, link, &mut bytes)
         {
+            if let ChannelEvent::Ended(channel) | ChannelEvent::Closed(channel) = event
+                && let Some(Client { numbering: Some(it), .. }) = self.clients.get_mut(channel)
+            {
+                it.is_ended = true;
+            }
             let is_session = |channel| self.clients.get(channel).is_some();
             match event {
                 ChannelEvent::Opened(channel) => self.adopt_remote_session(ring, link, channel),
@@ -205,7 +237,11 @@ impl NetRole {
                 ChannelEvent::Closed(it) if is_session(it) => self.on_closed(it),
                 ChannelEvent::Closed(it) => self.on_upstream_ended(ring, it, End::Broken),
                 ChannelEvent::GoAway => self.forwarding().links.retire(link),
+                ChannelEvent::Ping => self.forwarding().links.on_ping(ring, link),
             }
+        }
+        if !self.forwarding().withheld.is_empty() {
+            self.release_withheld(ring, link, true);
         }
         self.forwarding().links.close_if_done(ring, link);
     }
@@ -226,7 +262,8 @@ impl NetRole {
         let mut session = Session::new(id, UNIX_ADDRESS, UNIX_ADDRESS, user, now_ms);
         (session.authenticated, session.forwarded_for) = (true, Some(0));
         session.library_name = FORWARDED_LIBRARY.to_vec();
-        let remote = Some(RemoteSession { is_local, version: None, has_same_map: false });
+        let remote =
+            Some(RemoteSession { is_local, version: None, has_same_map: false, popped: (0, 0) });
         let client = Client::new(channel, session);
         self.clients.insert(Client { has_sent: true, is_over_limit: true, remote, ..client });
         self.env.shared.net.remote_sessions.fetch_add(1, Relaxed);
@@ -235,7 +272,7 @@ impl NetRole {
     fn on_upstream_received(&mut self, ring: &mut Ring, channel: Connection, bytes: &[u8]) {
         let Some(&connection) = self.forwarding().clients.get(&channel) else { return };
         self.update_plain_client(ring, connection, |plain, _| {
-            let upstream = plain.upstreams.iter_mut().find(|it| it.channel == channel);
+            let upstream = plain.upstreams.iter_mut().find_map(|it| it.with_channel(channel));
             upstream.into_iter().for_each(|upstream| upstream.reader.append(bytes));
         });
     }
@@ -275,6 +312,9 @@ impl NetRole {
     }
 
     fn deliver_forwarded(&mut self, ring: &mut Ring, mut client: Box<Client>) {
+        if client.session.is_blocked {
+            delivery::close_if_gone(ring, &mut client);
+        }
         let (connection, bytes) =
             (client.connection, delivery::prepare_merge(&mut client, &self.env));
         let is_open = ring.is_live(connection) && self.admit_bytes(ring, &mut client, bytes);

@@ -15,7 +15,7 @@ use crate::node::net_role::client::{
     Client, Closing, SubmittedLock, pipeline, redirects, time_slice,
 };
 use crate::node::net_role::features::{blocked, command_stats, replicas, tracking};
-use crate::node::net_role::forwarding::remote;
+use crate::node::net_role::forwarding::{hosting, remote};
 use crate::node::net_role::pass::proposals;
 use crate::node::net_role::pass::reply_buffer::{self, ClientReplies, PassReplies};
 use crate::node::runtime::mailbox::{Pending, Replies, Segment, Source, Undone};
@@ -294,6 +294,7 @@ impl NetRole {
     #[cold]
     pub(crate) fn on_aborted(&mut self, ring: &mut Ring, pending: Pending, reason: GiveUpReason) {
         let Self { clients, gate, waits, stats, env, .. } = self;
+        hosting::hand_off(ring, &pending, clients, env);
         let refuse_input = |client: &mut Client| gate.outage.refuse(client, waits, env);
         let replies = aborted::replies(pending, reason, clients, refuse_input, stats, env);
         self.deliver(ring, replies);
@@ -306,6 +307,7 @@ impl NetRole {
         }
         self.pass.has_lost_client_news |= pass.has_client_news;
         self.drain.on_pass_aborted(pass);
+        pass.session_events.iter().for_each(|it| self.pass.add_event(*it, &self.env));
         self.cleanup.retry(&pass.ended);
         // Returning an element is idempotent, so it is safe to retry.
         self.blocked.add_undelivered(pass.returned.drain(..));
@@ -313,10 +315,23 @@ impl NetRole {
 
     /// Handles the end of a blocking command.
     pub(crate) fn on_unblocked(&mut self, ring: &mut Ring, connection: Connection, served: Served) {
+        let served = match &mut self.forwarding {
+            Some(it) => {
+                it.screen(ring, self.clients.get(connection), served, self.env.now.monotonic_ms)
+            }
+            None => Some(served),
+        };
+        served.into_iter().for_each(|served| self.unblock(ring, connection, served));
+    }
+
+    fn unblock(&mut self, ring: &mut Ring, connection: Connection, served: Served) {
         let is_open = self.blocked.remove(ring, connection, &served, &self.clients);
         let Some(mut client) = self.clients.take(connection) else { return };
         client.set_blocked(false, &self.env);
         client.outstanding -= 1;
+        if let (Some(remote), WaitEnd::Elements { index, .. }) = (&mut client.remote, &served.end) {
+            remote.popped = (client.requests, *index);
+        }
         match served.end {
             // No element was taken for this client. An error would reach the application, whereas
             // a closed connection makes the client library reconnect to another node and block
@@ -345,6 +360,13 @@ impl NetRole {
             }
             // The end of this client's session has been proposed, or soon will be.
             WaitEnd::Again(_) if !is_open => {}
+            // Its entry node sends it again, with the time that is left.
+            WaitEnd::Again(_) if client.numbering.is_some() => {
+                let reply = remote::refuse_round(&mut client);
+                client.end_hold();
+                self.write(ring, &mut client, reply);
+                self.resume(ring, &mut client);
+            }
             WaitEnd::Again(batch)
                 if let Some(forwarding) = &mut self.forwarding
                     && forwarding.adopt(&mut client, &self.env) =>

@@ -79,7 +79,10 @@ impl NetRole {
         let limits = Limits::new(self.env.settings.proto_max_bulk_len, client.authentication());
         let bytes = match parse(input, &limits, &mut client.parse, found) {
             Ok(Parsed::Request { consumed }) => consumed,
-            Ok(Parsed::Empty { consumed }) => return Ok(Some(consumed)),
+            Ok(Parsed::Empty { consumed }) => {
+                client.numbering.iter_mut().for_each(|it| it.is_acknowledged = true);
+                return Ok(Some(consumed));
+            }
             Ok(Parsed::Incomplete) => return Ok(None),
             Err(error) => {
                 self.reply(ring, client, |reply| reply.error_text(&format!("ERR {error}")));
@@ -111,6 +114,7 @@ impl NetRole {
         if has_attachments {
             client.parse.drop_long();
         }
+        client.requests += 1;
         Ok(Some(bytes))
     }
 

@@ -21,7 +21,7 @@ use std::sync::atomic::Ordering;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::reply::Reply;
 use crate::engine::command::batch::{Called, Caller};
-use crate::engine::command::{CommandId, NodeCommand, SessionCommand, stat_slot};
+use crate::engine::command::{CommandId, NodeCommand, SessionCommand, spec, stat_slot};
 use crate::level::Feature;
 use crate::net::ring::{Connection, Ring};
 use crate::node::commands::{self, Outcome};
@@ -197,10 +197,13 @@ impl NetRole {
             return;
         }
         let Transaction { commands, count, writes, changes_users, .. } = transaction;
+        let is_logged = writes
+            || watches
+            || client.logs_reads() && commands.commands().all(|it| !spec(it.id).may_be_slow());
         if pipeline::is_limited(&self.env) {
             client.window.add(true, self.pass.ticket());
         }
-        if writes || watches {
+        if is_logged {
             let unwatched =
                 Caller { session: Caller::NO_SESSION, protocol: client.session.protocol };
             let is_bounded = self.env.shared.level().has(Feature::BoundedResults);

@@ -10,12 +10,14 @@ pub(super) mod topology;
 
 use crate::client::encode;
 use crate::engine::base::reply::Protocol;
+use crate::engine::state::sessions::receipts::History;
 use crate::error_code::ErrorCode;
 use crate::net::ring::{Connection, Ring};
 use crate::node::session::Session;
+use crate::numbers::Millis;
 
-use self::protocol::{BLOCKED, COMMAND, FLUSH, NOT_RUN, SESSION};
-use self::queue::{Request, Target};
+use self::protocol::{ACKNOWLEDGE, BLOCKED, COMMAND, FLUSH, NAME, NOT_RUN, SESSION};
+use self::queue::{Encoded, Kind, Request, Target};
 use self::reader::{Reader, error, is_error, text_of};
 use self::topology::{ShardId, Topology};
 
@@ -39,14 +41,45 @@ pub(crate) struct Upstream {
     pub is_paused: bool,
     pub watches: bool,
     pub has_locks: bool,
+    /// A request that cannot be repeated may be in flight.
+    pub has_writes: bool,
     pub end: Option<End>,
+    /// `None` if no other node can take the session over.
+    pub names: Option<Names>,
+    /// The number of the last command that was sent.
+    pub sent: u64,
+    /// What the last [`NAME`] has said.
+    logs_reads: Option<bool>,
+    pub takeover: Option<Box<Takeover>>,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Names {
+    pub link: u64,
+    pub session: u64,
+}
+
+/// The move of a session whose channel has ended.
+#[derive(Default)]
+pub(crate) struct Takeover {
+    pub since_ms: Millis,
+    pub next_attempt_ms: Millis,
+    /// An earlier attempt may have succeeded.
+    pub is_repeated: bool,
+    /// The session on its new host, and that node's reply.
+    pub successor: Option<Upstream>,
+    pub history: Option<History>,
+    pub history_bytes: usize,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum End {
     /// Every command that has run was answered.
     Clean,
+    /// The host has disconnected the session.
     Broken,
+    /// Its link is gone.
+    Lost,
 }
 
 /// What remote sessions have sent between their replies.
@@ -54,6 +87,8 @@ pub(crate) enum End {
 pub(crate) struct Notices {
     pub invalidations: Vec<u8>,
     pub has_blocked: bool,
+    /// The last arguments of a blocked XREAD; see [`BLOCKED`].
+    pub ids: Vec<u8>,
 }
 
 /// The state of a request.
@@ -80,7 +115,12 @@ impl Notices {
 }
 
 impl Upstream {
-    pub fn new(shard: ShardId, link: Connection, channel: Connection) -> Self {
+    pub fn new(
+        shard: ShardId,
+        link: Connection,
+        channel: Connection,
+        names: Option<Names>,
+    ) -> Self {
         Self {
             shard,
             link,
@@ -94,13 +134,84 @@ impl Upstream {
             is_paused: false,
             watches: false,
             has_locks: false,
+            has_writes: false,
             end: None,
+            names,
+            sent: 0,
+            logs_reads: None,
+            takeover: None,
         }
     }
 
-    /// Sends a subcommand that has no reply.
-    pub fn tell(&self, ring: &mut Ring, subcommand: &[u8]) {
-        ring.send_copy(self.channel, &encode(&[COMMAND, subcommand]));
+    /// The memory of its buffers.
+    pub fn bytes(&self) -> usize {
+        let of_takeover = self.takeover.as_ref().map_or(0, |it| {
+            it.history_bytes + it.successor.as_ref().map_or(0, |it| it.reader.capacity())
+        });
+        self.reader.capacity() + of_takeover
+    }
+
+    /// Its channel, and that of its successor.
+    pub fn channels(&self) -> impl Iterator<Item = Connection> + use<> {
+        let successor = self.takeover.as_ref().and_then(|it| it.successor.as_ref());
+        std::iter::once(self.channel).chain(successor.map(|it| it.channel))
+    }
+
+    /// Itself or its successor, if that has this channel.
+    #[inline]
+    pub fn with_channel(&mut self, channel: Connection) -> Option<&mut Self> {
+        if self.channel == channel {
+            return Some(self);
+        }
+        self.takeover.as_mut()?.successor.as_mut().filter(|it| it.channel == channel)
+    }
+
+    /// Sends a subcommand that belongs to no request.
+    pub fn tell(&mut self, ring: &mut Ring, subcommand: &[&[u8]]) {
+        ring.send_copy(self.channel, &encode(&[&[COMMAND], subcommand].concat()));
+        self.sent += 1;
+    }
+
+    #[cold]
+    pub fn send_name(&mut self, ring: &mut Ring, names: Names, logs_reads: bool) {
+        let texts =
+            [names.session.to_string(), (self.sent + 1).to_string(), logs_reads.to_string()];
+        self.tell(ring, &[NAME, texts[0].as_bytes(), texts[1].as_bytes(), texts[2].as_bytes()]);
+        self.logs_reads = Some(logs_reads);
+    }
+
+    #[inline]
+    pub fn send(
+        &mut self,
+        ring: &mut Ring,
+        request: &mut Request,
+        all: &Encoded,
+        logs_reads: bool,
+    ) {
+        if let Some(names) = self.names {
+            if self.logs_reads != Some(logs_reads) {
+                self.send_name(ring, names, logs_reads);
+            }
+            if self.in_flight == 0 {
+                ring.send_copy(self.channel, ACKNOWLEDGE);
+                self.has_writes = false;
+            }
+            self.has_writes |= !request.kind.is_repeatable();
+        }
+        all.send(request.bytes.clone(), ring, self.channel);
+        self.sent += u64::from(request.commands);
+        self.in_flight += 1;
+        (request.sent_to, request.number) = (Some(self.shard), self.sent);
+    }
+
+    /// Whether repeating a read would reorder it with this later request for its target.
+    pub fn is_overtaken_by(&self, later: &Request) -> bool {
+        let history = self.takeover.as_ref().and_then(|it| it.history.as_ref());
+        history.map_or(!later.kind.is_repeatable(), |History { last, replies }| {
+            later.sent_to.is_some()
+                && later.number <= *last
+                && (!later.kind.is_repeatable() || replies.contains_key(&later.number))
+        })
     }
 
     #[cold]
@@ -114,10 +225,10 @@ impl Upstream {
             &session.no_touch,
         ];
         let texts = texts.map(ToString::to_string);
-        let mut argv = vec![COMMAND, SESSION, &session.user.name, session.logged_name()];
+        let mut argv = vec![SESSION, &session.user.name, session.logged_name()];
         argv.extend(texts.iter().map(String::as_bytes));
         argv.extend(session.tracking.iter().flat_map(|tracking| tracking.arguments()));
-        ring.send_copy(self.channel, &encode(&argv));
+        self.tell(ring, &argv);
         self.is_synced = true;
     }
 
@@ -133,6 +244,7 @@ impl Upstream {
             }
             match self.reader.take() {
                 BLOCKED => notices.has_blocked = true,
+                [b'&', ids @ ..] => notices.ids = ids.trim_ascii_end().to_vec(),
                 message @ [b'>', ..] => notices.invalidate(message),
                 _ => self.abandoned -= 1,
             }
@@ -166,18 +278,41 @@ impl Upstream {
             let cause = self.first_error.take();
             return match self.reader.take() {
                 reply if is_cut => Outcome::Reply(reply),
-                NOT_RUN => Outcome::NotRun,
-                reply if is_error(reply) => judge_error(reply, cause, request.target),
-                reply => Outcome::Reply(reply),
+                reply => judge(reply, cause, request.target),
             };
         }
-        let Some(end) = self.end else { return Outcome::Pending };
-        self.in_flight -= 1;
-        match end {
-            _ if self.reader.is_cut => Outcome::Truncated,
-            End::Clean => Outcome::NotRun,
-            End::Broken => Outcome::Unknown,
+        match self.end {
+            Some(end) => self.read_after(end, request),
+            None => Outcome::Pending,
         }
+    }
+
+    /// The outcome of a request whose reply has not arrived before the end of the channel.
+    #[cold]
+    fn read_after(&mut self, end: End, request: &Request) -> Outcome<'_> {
+        let takeover = self.takeover.as_ref().filter(|_| request.kind != Kind::Stepwise);
+        let outcome = match takeover.map(|it| &it.history) {
+            _ if self.reader.is_cut => Outcome::Truncated,
+            _ if end == End::Clean => Outcome::NotRun,
+            None => Outcome::Unknown,
+            Some(None) => return Outcome::Pending,
+            Some(Some(history)) if request.number > history.last => Outcome::NotRun,
+            Some(Some(history)) => {
+                let reply = history.replies.get(&request.number);
+                reply.map_or(Outcome::Unknown, |reply| judge(reply, None, request.target))
+            }
+        };
+        self.in_flight -= 1;
+        outcome
+    }
+}
+
+#[inline]
+fn judge(reply: &[u8], cause: Option<String>, target: Target) -> Outcome<'_> {
+    match reply {
+        NOT_RUN => Outcome::NotRun,
+        _ if is_error(reply) => judge_error(reply, cause, target),
+        _ => Outcome::Reply(reply),
     }
 }
 

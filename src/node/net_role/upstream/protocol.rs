@@ -3,6 +3,7 @@
 //! The subcommands of [`COMMAND`] are not in the command table, because they change the connection
 //! rather than the node or the data.
 
+use crate::engine::state::sessions::receipts;
 use crate::engine::state::sharding::Standing;
 use crate::node::session::is_keyword;
 use crate::shard;
@@ -11,12 +12,26 @@ use super::reader::string_of;
 
 pub(crate) const COMMAND: &[u8] = b"RAFT.FORWARD";
 
-/// `LINK shard cluster-id`: turns the connection into a link, after the reply.
+/// `LINK shard cluster-id [name]`: turns the connection into a link, after the reply. A name needs
+/// level 7. Only on a link that has one, and within a node, are the parts of that level used.
 pub(crate) const LINK: &[u8] = b"LINK";
 
 /// `SESSION user name fingerprint id address database is-resp3 no-touch [ON tracking-option ...]`:
 /// copies the client's state, and ends a run of [`NOT_RUN`]. It has no reply.
 pub(crate) const SESSION: &[u8] = b"SESSION";
+
+/// `NAME session number logs-reads`: lets another node take the session over. `number` is that of
+/// this command, and both sides count on from there. It has no reply. From level 7.
+pub(crate) const NAME: &[u8] = b"NAME";
+
+/// `ADOPT link fences is-repeated`: takes the named session over from a link. From level 7.
+pub(crate) const ADOPT: &[u8] = b"ADOPT";
+
+/// Puts back what the last command has popped, if it was blocked. It has no reply. From level 7.
+pub(crate) const UNDELIVERED: &[u8] = b"UNDELIVERED";
+
+/// Confirms that all replies have arrived. An empty command is the cheapest to parse.
+pub(crate) const ACKNOWLEDGE: &[u8] = b"*0\r\n";
 
 /// `DATABASE number`: selects the database of the next queued commands. It has no reply.
 pub(crate) const DATABASE: &[u8] = b"DATABASE";
@@ -44,9 +59,10 @@ pub(crate) const STAMP: &[u8] = b"STAMP";
 
 /// The reply to a command that has not run, and to all later ones until the next [`SESSION`]. It is
 /// not RESP, so no script can return it.
-pub(crate) const NOT_RUN: &[u8] = b"?\r\n";
+pub(crate) const NOT_RUN: &[u8] = receipts::NOT_RUN;
 
-/// Precedes the reply to a command that has blocked.
+/// Precedes the reply to a command that has blocked. From level 7, an XREAD with `$` first gets
+/// such a line with its last arguments, resolved and separated by spaces.
 pub(crate) const BLOCKED: &[u8] = b"&\r\n";
 
 /// Invalidates a client's whole cache. Invalidations are in RESP3, whatever the client's protocol.

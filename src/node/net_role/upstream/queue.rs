@@ -8,11 +8,12 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use crate::attachment::{ATTACHED_LEN_MIN, Attachment};
+use crate::attachment::ATTACHED_LEN_MIN;
 use crate::net::ring::{Connection, Ring};
+use crate::resp::Header;
 use crate::shared_bytes::SharedBytes;
 
-use super::reader::{elements_of, replies_in, string_of};
+use super::reader::split_header;
 use super::topology::{ShardId, Topology};
 
 /// An empty queue of more than this is freed.
@@ -32,6 +33,8 @@ pub(crate) enum Kind {
     /// A read that fails rather than wait long for its shard.
     Optional,
     Write,
+    /// A write that its host runs in several steps, which no other node can continue.
+    Stepwise,
     /// A write that may block. It is the only request in its queue.
     Blocking,
     Watch,
@@ -46,9 +49,11 @@ pub(crate) struct Request {
     pub target: Target,
     pub kind: Kind,
     pub bytes: Range<usize>,
+    pub commands: u32,
     pub replies: u32,
-    /// Where it is in flight.
+    /// Where it is in flight, and the number of its last command there.
     pub sent_to: Option<ShardId>,
+    pub number: u64,
 }
 
 /// Turns the replies to several requests into the client's reply. If the client is on hold, it may
@@ -89,7 +94,9 @@ pub(crate) struct Encoded {
     /// Each is missing from `bytes` at this offset.
     shared: Vec<(usize, SharedBytes)>,
     /// The buffers of the large arguments that are about to be added.
-    pub offered: Vec<Attachment>,
+    pub offered: Vec<SharedBytes>,
+    /// The number of commands that belong to no request yet.
+    commands: u32,
 }
 
 impl Kind {
@@ -101,6 +108,7 @@ impl Kind {
 impl Encoded {
     #[inline]
     pub fn add(&mut self, argv: &[&[u8]]) {
+        self.commands += 1;
         self.add_length(b'*', argv.len());
         for argument in argv {
             self.add_length(b'$', argument.len());
@@ -129,11 +137,32 @@ impl Encoded {
 
     #[cold]
     fn add_large(&mut self, argument: &[u8]) {
-        let found = self.offered.iter().find_map(|it| it.bytes().find(argument));
+        let found = self.offered.iter().find_map(|it| it.find(argument));
         // A command for all shards repeats its arguments.
         let last = || self.shared.last().map(|(_, it)| it).filter(|it| it[..] == *argument);
         let found = found.or_else(|| last().cloned());
         self.shared.push((self.bytes.len(), found.unwrap_or_else(|| argument.to_vec().into())));
+    }
+
+    /// The arguments of the last command in this range.
+    fn last_command(&self, Range { start: mut at, end }: Range<usize>) -> (usize, Vec<&[u8]>) {
+        let (mut start, mut argv) = (at, Vec::new());
+        while at < end {
+            let (line, rest) = split_header(&self.bytes[at..]);
+            at += line.len();
+            match (Header::parse(line), self.shared.binary_search_by_key(&at, |it| it.0)) {
+                (Some(Header::Bulk(_)), Ok(shared)) => {
+                    argv.push(&self.shared[shared].1[..]);
+                    at += 2;
+                }
+                (Some(Header::Bulk(len)), Err(_)) => {
+                    argv.push(&rest[..len]);
+                    at += len + 2;
+                }
+                _ => (start, argv) = (at - line.len(), Vec::new()),
+            }
+        }
+        (start, argv)
     }
 
     #[inline]
@@ -164,7 +193,8 @@ impl Queue {
         let end = self.encoded.bytes.len();
         let bytes = std::mem::replace(&mut self.start, end)..end;
         let replies = std::mem::take(&mut self.replies);
-        let request = Request { target, kind, bytes, replies, sent_to: None };
+        let commands = std::mem::take(&mut self.encoded.commands);
+        let request = Request { target, kind, bytes, commands, replies, sent_to: None, number: 0 };
         self.entries.push_back(Entry::Request(request));
     }
 
@@ -316,11 +346,20 @@ impl Queue {
         self.cursor == 0
     }
 
-    /// Whether a later write to the target of the current request may have run.
-    pub fn has_later_write(&self, target: Target) -> bool {
-        self.entries.range(self.cursor + 1..).any(|entry| {
-            matches!(entry, Entry::Request(it) if it.target == target && !it.kind.is_repeatable())
+    /// The requests after the current one that have this target.
+    pub fn later_for(&self, target: Target) -> impl Iterator<Item = &Request> {
+        self.entries.range(self.cursor + 1..).filter_map(move |entry| match entry {
+            Entry::Request(it) if it.target == target => Some(it),
+            _ => None,
         })
+    }
+
+    /// Whether a read for this target may be unanswered. Only a short queue is searched.
+    pub fn may_read(&self, target: Target) -> bool {
+        self.entries.len() > 64
+            || self.entries.iter().any(|entry| {
+                matches!(entry, Entry::Request(it) if it.target == target && it.kind == Kind::Read)
+            })
     }
 
     /// Answers the current request.
@@ -343,21 +382,20 @@ impl Queue {
         }
     }
 
-    /// Changes one argument of the last request's last command, unless some are too large to copy.
-    /// Precondition: no request is in flight.
-    pub fn replace_argument(&mut self, change: impl FnOnce(&[&[u8]]) -> Option<(usize, String)>) {
-        let Self { entries, encoded, start, .. } = self;
-        let (Some(Entry::Request(request)), []) = (entries.back_mut(), &encoded.shared[..]) else {
-            return;
-        };
-        let commands = replies_in(&encoded.bytes[request.bytes.clone()]);
-        let Some(old) = commands.last().map(<[u8]>::to_vec) else { return };
-        let mut argv = Vec::from_iter(elements_of(&old).filter_map(string_of));
-        let Some((at, text)) = change(&argv) else { return };
-        argv[at] = text.as_bytes();
-        encoded.bytes.truncate(request.bytes.end - old.len());
-        encoded.add(&argv);
-        (request.bytes.end, *start) = (encoded.bytes.len(), encoded.bytes.len());
+    /// Replaces arguments, by position, in the last command of its only request. Precondition: that
+    /// is not in flight.
+    pub fn replace_arguments(&mut self, change: impl FnOnce(&[&[u8]]) -> Vec<(usize, Vec<u8>)>) {
+        let Some(Entry::Request(request)) = self.entries.front_mut() else { return };
+        let old = std::mem::take(&mut self.encoded);
+        let (start, mut argv) = old.last_command(request.bytes.clone());
+        let changes = change(&argv);
+        changes.iter().for_each(|(at, argument)| argv[*at] = argument);
+        let new = &mut self.encoded;
+        new.bytes.extend_from_slice(&old.bytes[request.bytes.start..start]);
+        new.offered.extend(old.shared.iter().map(|(_, it)| it.clone()));
+        new.add(&argv);
+        (new.offered, new.commands) = Default::default();
+        (request.bytes, self.start) = (0..new.bytes.len(), new.bytes.len());
     }
 
     /// Precondition: no request is in flight.

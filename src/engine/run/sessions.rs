@@ -1,0 +1,259 @@
+//! Runs the requests of a batch that has [notes](crate::engine::state::sessions::notes).
+
+use super::{Engine, Progress, Quota, Ran};
+use crate::engine::base::event::EventClasses;
+use crate::engine::base::reply::{Protocol, Reply, ReplyBound};
+use crate::engine::command::prefetch::Prefetched;
+use crate::engine::keyspace::SessionId;
+use crate::engine::state::blocked::WaitEnd;
+use crate::engine::state::replicated::Replicated;
+use crate::engine::state::sessions::Adoption;
+use crate::engine::state::sessions::notes::{Address, Event, Note, Notes, Span, Subject};
+use crate::engine::state::sessions::receipts::{NOT_RUN, REPLY_BYTES_MAX};
+use crate::level::Feature;
+use crate::numbers::{MemberId, Millis};
+use crate::random::Random;
+
+/// The most memory for receipts, and for sessions, whatever the memory limit.
+const BYTES_MAX: usize = 64 << 20;
+
+/// No further request of a span is recorded together with replies of this size.
+const RECORD_BYTES: usize = 16 << 10;
+
+/// The longest stream id.
+const ID_BYTES_MAX: usize = 41;
+
+const ONE_REQUEST: Progress = Progress { requests: 1, last: Ran::Replied };
+
+/// The notes of the current batch that are still to come, in reverse order.
+pub(super) struct Cursor {
+    notes: Vec<Note>,
+    /// The position of the next request.
+    at: u32,
+    /// What `Sessions::admit` has returned for the current span.
+    admitted: Option<bool>,
+}
+
+impl Engine {
+    /// Call after [`Engine::begin_batch`], with the batch's preamble.
+    #[inline]
+    pub(crate) fn set_notes(&mut self, preamble: Option<&[u8]>) {
+        self.local.notes =
+            preamble.filter(|_| self.level().has(Feature::RemoteSessions)).map(|bytes| {
+                let Notes(mut notes) = Notes::decode(bytes);
+                notes.reverse();
+                Box::new(Cursor { notes, at: 0, admitted: None })
+            });
+    }
+
+    /// Like [`Engine::run_some`], but stops where a note begins or ends.
+    #[inline(never)]
+    pub(super) fn run_noted(
+        &mut self,
+        rest: &mut Prefetched<'_>,
+        quota: Quota,
+        reply: &mut Reply,
+        now_ms: Millis,
+        random: &mut Random,
+    ) -> Option<Progress> {
+        let mut cursor = self.local.notes.take()?;
+        let Some(&Note { at, subject }) = cursor.notes.last() else {
+            return self.run_some(rest, quota, reply, now_ms, random);
+        };
+        let count = if let Subject::Span(span) = subject { span.count } else { 1 };
+        let end = if cursor.at < at { at } else { at.saturating_add(count) };
+        let quota = Quota { requests: quota.requests.min(end.saturating_sub(cursor.at)), ..quota };
+        if let (Subject::Span(span), true) = (&subject, cursor.at == at) {
+            let (host, quota) = (self.current.origin, self.sessions_quota());
+            cursor.admitted = self.sharding.sessions.admit(span, host, quota);
+        }
+        let progress = match (subject, cursor.admitted) {
+            _ if cursor.at < at => self.run_some(rest, quota, reply, now_ms, random)?,
+            (Subject::Span(span), Some(true)) if span.is_exact => {
+                let first = span.first.saturating_add((cursor.at - at).into());
+                let span =
+                    Span { first, acknowledges: span.acknowledges && cursor.at == at, ..span };
+                self.run_span(&span, rest, quota, reply, (now_ms, random))?
+            }
+            (Subject::Span(_), Some(_)) => self.run_some(rest, quota, reply, now_ms, random)?,
+            (Subject::Span(_), None) => {
+                rest.skip_next();
+                reply.unbounded(|reply| reply.put(NOT_RUN));
+                ONE_REQUEST
+            }
+            (Subject::Resolve, _) => {
+                let progress = self.run_some(rest, quota, reply, now_ms, random)?;
+                if let Ran::Waits(session) = progress.last {
+                    self.report_ids(session, reply);
+                }
+                progress
+            }
+            (Subject::Event(event), _) => {
+                rest.skip_next();
+                self.run_event(event, reply);
+                ONE_REQUEST
+            }
+        };
+        cursor.at += progress.requests;
+        cursor.notes.pop_if(|_| cursor.at >= at.saturating_add(count));
+        self.local.notes = Some(cursor).filter(|it| !it.notes.is_empty());
+        Some(progress)
+    }
+
+    /// Runs requests from `span.first` on, and keeps their replies.
+    fn run_span(
+        &mut self,
+        span: &Span,
+        rest: &mut Prefetched<'_>,
+        mut quota: Quota,
+        reply: &mut Reply,
+        (now_ms, random): (Millis, &mut Random),
+    ) -> Option<Progress> {
+        let (start, written) = (reply.buffer.len(), reply.written());
+        let (is_discarded, outer) = (reply.is_discarded(), (reply.protocol, reply.borrows));
+        reply.protocol = if span.is_resp3 { Protocol::Resp3 } else { Protocol::Resp2 };
+        quota.reply_bytes = quota.reply_bytes.min(RECORD_BYTES);
+        if is_discarded {
+            reply.set_bound(ReplyBound::Bytes(start + 2 * RECORD_BYTES + REPLY_BYTES_MAX));
+            (reply.borrows, quota.reply_bytes) = (false, RECORD_BYTES);
+        }
+        let progress = self.run_some(rest, quota, reply, now_ms, random);
+        let (name, bytes_max) = (span.address.name, self.receipts_max());
+        if let Some(Progress { requests, last: Ran::Waits(_) }) = progress {
+            self.keep_served();
+            self.sharding
+                .sessions
+                .set_blocked(name, span.first.saturating_add((requests - 1).into()));
+        }
+        // Lent values are missing from the buffer.
+        let replies =
+            Some(&reply.buffer[start..]).filter(|it| it.len() == reply.written() - written);
+        let receipts = &mut self.sharding.sessions.receipts;
+        receipts.add((name, span.first), replies.unwrap_or_default(), span.acknowledges, bytes_max);
+        (reply.protocol, reply.borrows) = outer;
+        if is_discarded {
+            reply.truncate(start);
+            reply.set_bound(ReplyBound::Discard);
+        }
+        progress
+    }
+
+    /// Writes a line with the last arguments of a blocked XREAD, which include all its ids.
+    fn report_ids(&self, session: SessionId, reply: &mut Reply) {
+        let Some(waiter) = self.waiting.waiter_of(session).filter(|_| !reply.is_discarded()) else {
+            return;
+        };
+        let may_be_id = |argument: &[u8]| {
+            (1..=ID_BYTES_MAX).contains(&argument.len())
+                && argument.iter().all(|it| it.is_ascii_digit() || b"+-".contains(it))
+        };
+        let count = waiter.arguments.iter().rev().take_while(|it| may_be_id(it)).count();
+        let ids = waiter.arguments[waiter.arguments.len() - count..].iter().map(|it| &**it);
+        let line = [b"&", &Vec::from_iter(ids).join(&b' ')[..], b"\r\n"].concat();
+        reply.unbounded(|reply| reply.put(&line));
+    }
+
+    #[cold]
+    fn run_event(&mut self, event: Event, reply: &mut Reply) {
+        self.keyspace.settle();
+        self.keep_served();
+        let (host, now_ms, quota) =
+            (self.current.origin, self.keyspace.clock_ms(), self.sessions_quota());
+        let sessions = &mut self.sharding.sessions;
+        match event {
+            Event::Open { link, grace_ms } => sessions.open(link, host, Some(grace_ms), quota),
+            Event::Close { link } => sessions.fence(link, true, now_ms),
+            Event::End { client, is_agreed } => {
+                sessions.end(SessionId { member: host, number: client }, is_agreed);
+            }
+            Event::Adopt { to, from, number, fences, is_repeated } => {
+                sessions.open(to.link, host, None, quota);
+                if fences {
+                    sessions.fence(from, false, now_ms);
+                }
+                let last = match sessions.adopt(to, host, from, number) {
+                    Adoption::Moved { from, last } => {
+                        self.hand_over_session(from, to);
+                        last
+                    }
+                    Adoption::Absent if !is_repeated => 0,
+                    Adoption::Absent | Adoption::Unknown => return reply.unbounded(Reply::null),
+                };
+                if !reply.is_discarded() {
+                    let history = self.sharding.sessions.receipts.history(to.name, last);
+                    reply.unbounded(|reply| reply.bulk(&history));
+                }
+            }
+        }
+    }
+
+    /// Moves a session's locks. Its entry node makes up for the watches and the blocked command.
+    fn hand_over_session(&mut self, from: SessionId, to: Address) {
+        let (to, bytes_max) =
+            (SessionId { member: self.current.origin, number: to.client }, self.receipts_max());
+        let Replicated { keyspace, waiting, locks, sharding, .. } = &mut self.replicated;
+        if waiting.recall(keyspace, from)
+            && let Some(request) = sharding.sessions.blocked_request(to)
+        {
+            sharding.sessions.receipts.add(request, NOT_RUN, false, bytes_max);
+        }
+        // The entry node gets the popped elements now, so the old host must not put them back.
+        waiting.handovers.forget_session(from);
+        keyspace.drop_watches(from);
+        locks.transfer(from, to);
+    }
+
+    /// Keeps the outcomes of the blocked commands that have ended since the last call.
+    #[inline(never)]
+    pub(super) fn keep_served(&mut self) {
+        let bytes_max = self.receipts_max();
+        let Replicated { waiting, sharding, .. } = &mut self.replicated;
+        for served in waiting.newly_served() {
+            let Some(request) = sharding.sessions.blocked_request(served.session) else { continue };
+            let receipts = &mut sharding.sessions.receipts;
+            match &mut served.end {
+                WaitEnd::Again(_) => receipts.add(request, NOT_RUN, false, bytes_max),
+                WaitEnd::Reply(reply)
+                | WaitEnd::Elements { reply, .. }
+                | WaitEnd::Denied { reply, .. } => {
+                    receipts.add(request, reply, false, bytes_max);
+                    if served.session.member != self.local.member {
+                        *reply = Vec::new();
+                    }
+                }
+            }
+        }
+    }
+
+    /// Starts the grace period of the sessions whose hosts have left the cluster.
+    pub(super) fn detach_sessions(&mut self, is_member: impl Fn(MemberId) -> bool) {
+        let Replicated { keyspace, waiting, sharding, .. } = &mut self.replicated;
+        sharding.sessions.keep_members(&is_member, keyspace.clock_ms());
+        let blocked = waiting.waiters().values().map(|it| it.session);
+        let gone = blocked.filter(|it| !is_member(it.member) && sharding.sessions.contains(*it));
+        Vec::from_iter(gone).into_iter().for_each(|it| _ = waiting.recall(keyspace, it));
+    }
+
+    /// Ends the sessions whose grace period is over.
+    #[cold]
+    pub(super) fn expire_sessions(&mut self) {
+        let Replicated { keyspace, waiting, locks, sharding, .. } = &mut self.replicated;
+        for session in sharding.sessions.expire(keyspace.clock_ms()) {
+            waiting.recall(keyspace, session);
+            keyspace.drop_watches(session);
+            for (database, key) in locks.end_session(keyspace, session, true) {
+                keyspace.remove(database, &key);
+                keyspace.notify(EventClasses::GENERIC, "del", database, &key);
+            }
+        }
+        keyspace.settle();
+    }
+
+    fn sessions_quota(&self) -> usize {
+        self.keyspace.pools().map_or(BYTES_MAX, |it| it.sessions().min(BYTES_MAX))
+    }
+
+    fn receipts_max(&self) -> usize {
+        self.keyspace.pools().map_or(BYTES_MAX, |it| it.receipts().min(BYTES_MAX))
+    }
+}

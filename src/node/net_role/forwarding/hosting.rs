@@ -1,0 +1,123 @@
+//! The host's part in sessions that [another node can take over](super::takeover).
+//!
+//! Elements that are popped for a blocked client leave only if the entry node has just been heard
+//! from. Until then it cannot have delivered them, so they can be put back.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use crate::engine::state::blocked::{Served, WaitEnd};
+use crate::engine::state::sessions::notes::{Address, Event};
+use crate::net::ring::{Connection, Ring};
+use crate::node::net_role::client::plain::Numbering;
+use crate::node::net_role::client::{Client, Clients};
+use crate::node::net_role::env::Env;
+use crate::node::net_role::pass::Pass;
+use crate::node::net_role::upstream::reader::error;
+use crate::node::runtime::mailbox::{Pending, Source};
+use crate::node::runtime::state::{OUTCOME_UNKNOWN, REMOVED};
+use crate::numbers::Millis;
+
+use super::Forwarding;
+use super::remote::parse;
+
+/// An entry node that has been heard from within this time is taken to be alive.
+const RECENT_MS: Millis = 50;
+
+/// A reply with popped elements that waits for a sign of life. They have left the data, so it takes
+/// no further memory.
+pub(crate) struct Withheld {
+    link: Connection,
+    pub channel: Connection,
+    pub served: Served,
+}
+
+impl Forwarding {
+    /// Runs [`NAME`](crate::node::net_role::upstream::protocol::NAME). Fails if it is invalid.
+    pub(super) fn name_session(&self, client: &mut Client, arguments: &[&[u8]]) -> Option<()> {
+        let [name, number, logs_reads] = arguments else { return None };
+        let link = self.links.multiplexer.link_of(client.connection)?;
+        let address = Address {
+            link: self.links.name_of(link)?,
+            name: parse(name)?,
+            client: client.session.id,
+        };
+        client.requests = parse::<i64>(number)?.unsigned_abs().checked_sub(1)?;
+        let (is_acknowledged, is_logged, is_ended) = Default::default();
+        let new =
+            Numbering { link, address, logs_reads: false, is_acknowledged, is_logged, is_ended };
+        client.numbering.get_or_insert_with(|| Box::new(new)).logs_reads = parse(logs_reads)?;
+        Some(())
+    }
+
+    /// Logs the end of a session, unless it may continue on another node. Returns whether it may.
+    pub fn detach(&self, client: &Client, is_stopping: bool, pass: &mut Pass, env: &Env) -> bool {
+        let Some(numbering) = client.numbering.as_ref().filter(|it| it.is_logged) else {
+            return false;
+        };
+        let may_continue = !numbering.is_ended && (is_stopping || !self.is_link(numbering.link));
+        if !may_continue {
+            pass.add_event(
+                Event::End { client: client.session.id, is_agreed: numbering.is_ended },
+                env,
+            );
+        }
+        may_continue
+    }
+
+    /// Returns the outcome of a blocked command, unless it must wait for the entry node.
+    #[inline(never)]
+    pub fn screen(
+        &mut self,
+        ring: &mut Ring,
+        client: Option<&Client>,
+        served: Served,
+        now_ms: Millis,
+    ) -> Option<Served> {
+        let both = client.and_then(|it| Some((it.numbering.as_ref()?.link, it.connection)));
+        let Some((link, channel)) = both else { return Some(served) };
+        match &served.end {
+            WaitEnd::Elements { .. }
+                if self.links.heard_at_ms(link).is_some_and(|it| it + RECENT_MS < now_ms) =>
+            {
+                self.links.multiplexer.ping(ring, link);
+                self.withheld.push(Withheld { link, channel, served });
+                return None;
+            }
+            // The other nodes know the outcome.
+            WaitEnd::Reply(reply)
+                if reply.starts_with(b"-")
+                    && [OUTCOME_UNKNOWN, REMOVED].map(error).contains(reply) =>
+            {
+                ring.close(link);
+            }
+            _ => {}
+        }
+        Some(served)
+    }
+
+    pub fn take_withheld(&mut self, link: Connection) -> Vec<Withheld> {
+        self.withheld.extract_if(.., |it| it.link == link).collect()
+    }
+}
+
+/// Runs [`ADOPT`](crate::node::net_role::upstream::protocol::ADOPT). Fails if it is invalid.
+pub(super) fn adopt(client: &mut Client, arguments: &[&[u8]], pass: &mut Pass) -> Option<()> {
+    let ([from, fences, is_repeated], Some(numbering)) = (arguments, &mut client.numbering) else {
+        return None;
+    };
+    let (from, fences, is_repeated) = (parse(from)?, parse(fences)?, parse(is_repeated)?);
+    let (to, number) = (numbering.address, client.requests + 1);
+    (numbering.is_logged, client.session.is_known, client.session.locks) = (true, true, true);
+    pass.push_event(Event::Adopt { to, from, number, fences, is_repeated });
+    pass.assign_untracked(client, Source::Entry);
+    Some(())
+}
+
+/// Closes the links of an aborted pass if its shard still works, so that other nodes answer it.
+#[cold]
+pub(crate) fn hand_off(ring: &mut Ring, aborted: &Pending, clients: &Clients, env: &Env) {
+    if env.leaderless_ms.is_none() && !env.shared.raft.is_leader_out_of_memory.load(Relaxed) {
+        let sessions = aborted.steps.iter().filter_map(|step| clients.get(step.connection));
+        sessions.filter_map(|it| it.numbering.as_ref()).for_each(|it| ring.close(it.link));
+    }
+}

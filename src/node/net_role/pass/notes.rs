@@ -1,0 +1,105 @@
+//! Adds the [notes](crate::engine::state::sessions::notes) about remote sessions to a pass.
+
+use crate::engine::base::reply::Protocol;
+use crate::engine::state::sessions::notes::{Event, Note, Notes, Span, Subject};
+use crate::level::Feature;
+use crate::node::net_role::client::Client;
+use crate::node::net_role::env::Env;
+use crate::node::runtime::mailbox::{Source, Step};
+
+use super::{Pass, proposals};
+
+#[derive(Default)]
+pub(super) struct PassNotes {
+    all: Notes,
+    /// The number of steps that have been counted, and of their requests in the entry.
+    counted: (usize, u32),
+}
+
+impl PassNotes {
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.all.0.is_empty()
+    }
+}
+
+impl Pass {
+    /// The position in the entry of the next request that is assigned.
+    fn next_position(&mut self) -> u32 {
+        let logged =
+            |it: &Step| it.count * u32::from(matches!(it.source, Source::Entry | Source::Quiet));
+        let Some((last, earlier)) = self.pending.steps.split_last() else { return 0 };
+        let (steps, requests) = &mut self.notes.counted;
+        *requests += earlier[*steps..].iter().map(logged).sum::<u32>();
+        *steps = earlier.len();
+        *requests + logged(last)
+    }
+
+    fn add_note(&mut self, subject: Subject) {
+        let at = self.next_position();
+        self.notes.all.0.push(Note { at, subject });
+    }
+
+    /// Numbers the write that is assigned next. If `is_exact`, it is the request that is being
+    /// dispatched, and otherwise an earlier one.
+    #[inline(never)]
+    pub fn number(&mut self, client: &mut Client, is_exact: bool) {
+        let Some(numbering) = &mut client.numbering else { return };
+        let (at, first) = (self.next_position(), client.requests + u64::from(is_exact));
+        let (address, is_resp3) = (numbering.address, client.session.protocol == Protocol::Resp3);
+        match self.notes.all.0.last_mut() {
+            // An XREAD needs no number, since it can be repeated.
+            Some(note) if note.at == at => {}
+            Some(Note { at: start, subject: Subject::Span(it) })
+                if (it.address, *start + it.count, it.first + u64::from(it.count))
+                    == (address, at, first)
+                    && it.is_exact
+                    && is_exact =>
+            {
+                it.count += 1;
+            }
+            _ => {
+                let acknowledges = std::mem::take(&mut numbering.is_acknowledged);
+                let span = Span { address, first, count: 1, is_exact, is_resp3, acknowledges };
+                self.notes.all.0.push(Note { at, subject: Subject::Span(span) });
+                numbering.is_logged = true;
+            }
+        }
+    }
+
+    /// If the blocking command that is assigned next is an XREAD with `$`, asks for its ids.
+    #[cold]
+    pub(super) fn resolve_ids(&mut self, client: &Client, argv: &[&[u8]], env: &Env) {
+        if (client.numbering.is_some() || client.remote.is_some_and(|it| it.is_local))
+            && argv[0].eq_ignore_ascii_case(b"xread")
+            && argv.contains(&&b"$"[..])
+            && env.shared.level().has(Feature::RemoteSessions)
+        {
+            self.add_note(Subject::Resolve);
+        }
+    }
+
+    /// Pushes an event, which must then be assigned like a write.
+    pub fn push_event(&mut self, event: Event) {
+        self.add_note(Subject::Event(event));
+        self.writes.push(proposals::command_id(b"exec"), 0, &[]);
+    }
+
+    /// Adds an event that has no reply.
+    pub fn add_event(&mut self, event: Event, env: &Env) {
+        // The other members close the links of one that has been removed.
+        if env.is_serving() {
+            self.push_event(event);
+            self.assign_to_node(1);
+            // Repeated after some of its link's requests, an opening would claim to precede them.
+            if !matches!(event, Event::Open { .. }) {
+                self.pending.session_events.push(event);
+            }
+        }
+    }
+
+    #[inline(never)]
+    pub(super) fn write_notes(&mut self) {
+        self.writes.add_preamble(&std::mem::take(&mut self.notes).all.encode());
+    }
+}
