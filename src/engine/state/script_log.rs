@@ -105,6 +105,10 @@ impl ScriptLog {
         !self.denials.is_empty() || !self.calls.calls.is_empty() || self.calls.are_lost
     }
 
+    pub(crate) fn call_count(&self) -> usize {
+        self.calls.calls.len()
+    }
+
     pub fn take_calls(&mut self) -> ScriptCalls {
         std::mem::take(&mut self.calls)
     }

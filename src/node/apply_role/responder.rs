@@ -252,7 +252,7 @@ impl Responder {
         outbox.shared.long_script.end_batch();
         execution.engine.witness.end();
         if execution.engine.witness.has_news() {
-            send_script_calls(execution.engine, outbox, net);
+            send_script_calls(&mut execution, outbox, net);
         }
         pass.undelivered = undelivered;
         if !execution.parked.is_empty() {
@@ -307,11 +307,16 @@ impl Responder {
 
 /// Sends MONITOR lines for the commands that scripts have called.
 #[cold]
-fn send_script_calls(engine: &mut Engine, outbox: &Outbox, net: usize) {
-    let mut lines = Vec::new();
-    for ScriptCall { database, words } in &engine.witness.take_calls().calls {
-        let arguments: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
-        write_line(&arguments, *database, &SCRIPT, &mut lines);
+fn send_script_calls(execution: &mut Execution<'_>, outbox: &Outbox, net: usize) {
+    let (all, mut start) = (execution.engine.witness.take_calls(), 0);
+    for &(connection, end) in &execution.script_calls {
+        let mut lines = Vec::new();
+        for ScriptCall { database, words } in all.calls.get(start..end).unwrap_or_default() {
+            let arguments: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
+            write_line(&arguments, *database, &SCRIPT, &mut lines);
+        }
+        if std::mem::replace(&mut start, end) < end || all.are_lost {
+            outbox.nets[net].send(ToNet::ScriptLinesOf(connection, lines));
+        }
     }
-    outbox.nets[net].send(ToNet::ScriptLines(lines));
 }

@@ -24,7 +24,7 @@ use std::cell::OnceCell;
 
 pub(crate) use self::members::replicas;
 pub use self::members::run_id;
-pub(crate) use self::memory::Usage;
+pub(crate) use self::memory::{Usage, human};
 pub use self::raft::{has_quorum, raft_info};
 pub use self::statistics::counted;
 pub use self::value::{Fields, Value};

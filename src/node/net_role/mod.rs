@@ -305,14 +305,13 @@ impl NetRole {
             ToNet::Monitored(_) | ToNet::FromNode(..) => self.on_pushes(ring, message),
             ToNet::Aborted(pending, reason) => self.on_aborted(ring, *pending, reason),
             ToNet::Leaderless(clock_ms) => self.on_leaderless(ring, clock_ms),
-            ToNet::Served(served) => {
-                for (connection, served) in served {
-                    self.on_unblocked(ring, connection, served);
-                }
+            ToNet::Served(all) => {
+                all.into_iter().for_each(|it| self.on_unblocked(ring, it.0, it.1))
             }
             ToNet::SharedReply(connection, reply) => self.write_shared(ring, connection, reply),
             ToNet::Notable(notable) => self.stats.log_notable(notable, clients, env),
-            ToNet::ScriptLines(lines) => self.monitor.record_script_lines(&lines),
+            ToNet::ScriptLines(lines) => self.on_script_lines(ring, Connection::NONE, &lines),
+            ToNet::ScriptLinesOf(client, lines) => self.on_script_lines(ring, client, &lines),
             ToNet::ScriptDenials(denials) => self.users.log_script_denials(denials, clients, env),
             ToNet::Users(acl) => self.users.replace(ring, acl, clients, env),
             ToNet::Shard(shard) => self.on_shard_changed(ring, shard),
@@ -401,6 +400,12 @@ impl NetRole {
     fn on_node_messages_missed(&mut self, ring: &mut Ring) {
         tracking::flush_targets(ring, &mut self.clients, &self.env);
         self.deliver_monitored(ring, &[], |it| it.monitors_cluster);
+    }
+
+    #[cold]
+    fn on_script_lines(&mut self, ring: &mut Ring, connection: Connection, lines: &[u8]) {
+        forwarding::hosting::send_script_lines(ring, self.clients.get(connection), lines);
+        self.monitor.record_script_lines(lines);
     }
 
     fn deliver_monitored(&mut self, ring: &mut Ring, lines: &[u8], wants: fn(&Session) -> bool) {

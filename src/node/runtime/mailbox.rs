@@ -686,6 +686,8 @@ pub enum ToNet {
     WithdrawPressure(MemberId),
     Move(Box<Move>),
     Stop,
+    /// Like [`ToNet::ScriptLines`], for one client.
+    ScriptLinesOf(Connection, Vec<u8>),
 }
 
 /// The replies to one [`Pending`], which comes back to have its buffers reused.

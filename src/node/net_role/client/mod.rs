@@ -312,7 +312,9 @@ impl Client {
     /// Whether its next read goes through the log, so that other nodes keep the reply.
     #[inline]
     pub fn logs_reads(&self) -> bool {
-        self.numbering.as_ref().is_some_and(|it| it.logs_reads && self.window.expects_small_reply())
+        self.numbering
+            .as_ref()
+            .is_some_and(|it| it.mode.logs_reads && self.window.expects_small_reply())
     }
 
     /// A remote session does not count in `blocked_clients`, since its client does.

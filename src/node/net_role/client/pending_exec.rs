@@ -61,6 +61,11 @@ impl PendingExec {
         None
     }
 
+    /// Whether it is past the engine's reply, and waits for that to a local command.
+    pub fn has_begun(&self) -> bool {
+        self.position > 0
+    }
+
     /// Adds the reply to the current local command.
     pub fn append(&mut self, reply: &[u8]) {
         self.reply.extend_from_slice(reply);

@@ -4,6 +4,7 @@ use crate::engine::state::sessions::notes::Address;
 use crate::engine::state::sharding::Route;
 use crate::net::ring::Connection;
 use crate::node::net_role::upstream::isolation::{ShardSet, Share};
+use crate::node::net_role::upstream::protocol::Mode;
 use crate::node::net_role::upstream::queue::Queue;
 use crate::node::net_role::upstream::{Notices, Upstream};
 use crate::numbers::Millis;
@@ -95,7 +96,7 @@ pub(crate) struct RemoteSession {
 pub(crate) struct Numbering {
     pub link: Connection,
     pub address: Address,
-    pub logs_reads: bool,
+    pub mode: Mode,
     /// The entry node has the replies to all requests that have been logged.
     pub is_acknowledged: bool,
     /// The shard may have a record of it.

@@ -5,7 +5,9 @@
 
 use crate::engine::base::error::CommandError;
 use crate::engine::command::batch::Batch;
-use crate::engine::command::{CommandSpec, Flags, Handler, NodeCommand, SessionCommand, spec};
+use crate::engine::command::{
+    CommandSpec, Flags, Handler, NodeCommand, SessionCommand, lookup, spec,
+};
 use crate::engine::state::sharding::Route;
 use crate::engine::state::sharding::routing::{cross_slot, route_in};
 use crate::limits::BATCH_BYTES_MAX;
@@ -377,6 +379,24 @@ impl Forwarding {
         client.lock = None;
         client.await_replies();
         self.send(ring, client, env);
+    }
+
+    /// Starts a local command of a pending EXEC, if it asks for statistics. Returns whether it does.
+    pub fn start_queued(
+        &mut self,
+        ring: &mut Ring,
+        client: &mut Client,
+        argv: &[&[u8]],
+        env: &Env,
+    ) -> bool {
+        let operation = lookup(argv[0]).and_then(|id| server::Operation::of(spec(id), argv));
+        let Some(server::Operation::Statistics(statistics)) = operation else { return false };
+        let (plain, context) = self.context(ring, client, env);
+        plain.desync();
+        statistics.start(argv, &mut plain.queue, &context.forwarding.topology);
+        client.await_exec();
+        self.send(ring, client, env);
+        true
     }
 
     /// Sends a plain client's changed session to all shards. Its next reply waits for that.

@@ -12,6 +12,7 @@ use crate::node::net_role::client::plain::Numbering;
 use crate::node::net_role::client::{Client, Clients};
 use crate::node::net_role::env::Env;
 use crate::node::net_role::pass::Pass;
+use crate::node::net_role::upstream::protocol::{Mode, SCRIPT_LINE};
 use crate::node::net_role::upstream::reader::error;
 use crate::node::runtime::mailbox::{Pending, Source};
 use crate::node::runtime::state::{OUTCOME_UNKNOWN, REMOVED};
@@ -33,8 +34,13 @@ pub(crate) struct Withheld {
 
 impl Forwarding {
     /// Runs [`NAME`](crate::node::net_role::upstream::protocol::NAME). Fails if it is invalid.
-    pub(super) fn name_session(&self, client: &mut Client, arguments: &[&[u8]]) -> Option<()> {
-        let [name, number, logs_reads] = arguments else { return None };
+    pub(super) fn name_session(
+        &self,
+        client: &mut Client,
+        arguments: &[&[u8]],
+        env: &Env,
+    ) -> Option<()> {
+        let [name, number, logs_reads, is_monitored] = arguments else { return None };
         let link = self.links.multiplexer.link_of(client.connection)?;
         let address = Address {
             link: self.links.name_of(link)?,
@@ -42,10 +48,16 @@ impl Forwarding {
             client: client.session.id,
         };
         client.requests = parse::<i64>(number)?.unsigned_abs().checked_sub(1)?;
-        let (is_acknowledged, is_logged, is_ended) = Default::default();
+        let wanted = Mode { logs_reads: parse(logs_reads)?, is_monitored: parse(is_monitored)? };
+        let (mode, is_acknowledged, is_logged, is_ended) = Default::default();
         let new =
-            Numbering { link, address, logs_reads: false, is_acknowledged, is_logged, is_ended };
-        client.numbering.get_or_insert_with(|| Box::new(new)).logs_reads = parse(logs_reads)?;
+            || Box::new(Numbering { link, address, mode, is_acknowledged, is_logged, is_ended });
+        let old = std::mem::replace(&mut client.numbering.get_or_insert_with(new).mode, wanted);
+        match (old.is_monitored, wanted.is_monitored) {
+            (false, true) => env.shared.observed.monitoring.begin(),
+            (true, false) => env.shared.observed.monitoring.end(),
+            _ => {}
+        }
         Some(())
     }
 
@@ -119,5 +131,18 @@ pub(crate) fn hand_off(ring: &mut Ring, aborted: &Pending, clients: &Clients, en
     if env.leaderless_ms.is_none() && !env.shared.raft.is_leader_out_of_memory.load(Relaxed) {
         let sessions = aborted.steps.iter().filter_map(|step| clients.get(step.connection));
         sessions.filter_map(|it| it.numbering.as_ref()).for_each(|it| ring.close(it.link));
+    }
+}
+
+/// Sends the MONITOR lines of a session's scripts to its entry node, if that wants them.
+#[cold]
+pub(crate) fn send_script_lines(ring: &mut Ring, client: Option<&Client>, lines: &[u8]) {
+    if let Some(Client { connection, numbering: Some(numbering), .. }) = client
+        && numbering.mode.is_monitored
+    {
+        let lines = if lines.is_empty() { b"\r\n" } else { lines };
+        for line in lines.split_inclusive(|it| *it == b'\n') {
+            [SCRIPT_LINE, line].into_iter().for_each(|it| ring.send_copy(*connection, it));
+        }
     }
 }

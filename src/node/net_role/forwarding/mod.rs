@@ -6,8 +6,8 @@
 //! time slices and backpressure therefore work there as they do for any client. The entry node's
 //! own shard is reached in the same way, without a socket.
 //!
-//! 1. `plan` routes each command, and `entry` starts it. `split`, `transactions`, `keyspace` and
-//!    `server` turn those that concern several shards into several requests, and merge the replies,
+//! 1. `plan` routes each command, and `entry` starts it. `split`, `transactions`, `keyspace`,
+//!    `server` and `statistics` turn those for several shards into requests, and merge the replies,
 //!    whose memory `gathering` bounds. `upstream::isolation` keeps a slow shard from taking it all.
 //!    `home`, `messages` and `changes` give commands without keys the order of a single server.
 //! 2. `plain_client` sends the client's `queue` to an `upstream` for each shard, over the `links`.
@@ -32,6 +32,7 @@ pub(super) mod plan;
 pub(super) mod remote;
 mod server;
 mod split;
+mod statistics;
 mod takeover;
 mod transactions;
 
@@ -182,6 +183,9 @@ impl Forwarding {
     pub fn on_client_closed(&mut self, client: &mut Client, env: &Env) {
         if client.remote.is_some() {
             env.shared.net.remote_sessions.fetch_sub(1, Relaxed);
+        }
+        if client.numbering.as_ref().is_some_and(|it| it.mode.is_monitored) {
+            env.shared.observed.monitoring.end();
         }
         if let Some(plain) = &mut client.plain {
             self.queued_bytes -= plain.counted_bytes;

@@ -7,7 +7,7 @@ use crate::net::ring::{Connection, Ring};
 use crate::node::net_role::client::plain::PlainClient;
 use crate::node::net_role::env::Env;
 use crate::node::net_role::upstream::isolation::ShardSet;
-use crate::node::net_role::upstream::protocol::{FLUSH, INVALIDATE, UNWATCH};
+use crate::node::net_role::upstream::protocol::{FLUSH, INVALIDATE, Mode, UNWATCH};
 use crate::node::net_role::upstream::queue::{Kind, Queue, Target};
 use crate::node::net_role::upstream::reader::{build, elements_of, error, string_of};
 use crate::node::net_role::upstream::topology::{ShardId, Topology};
@@ -107,6 +107,10 @@ impl PlainClient {
         let Self { queue, upstreams, waited_ms, optional_until_ms, whole_slot, .. } = self;
         let (logs_reads, has_remote_read) = (self.mixed_pipelines > 0, &mut self.has_remote_read);
         queue.send_each(|request, encoded| {
+            let mode = Mode {
+                logs_reads,
+                is_monitored: context.env.shared.observed.monitoring.has_monitors(),
+            };
             let shard = context.forwarding.topology.resolve(request.target);
             if *waited_ms > 0 && *waited_ms >= context.timeout_ms(request.kind) {
                 return Some(unavailable(shard, &context.forwarding.topology));
@@ -122,7 +126,7 @@ impl PlainClient {
                 Ok(_) => return Some(watch_failed(context.session)),
                 Err(reply) => return reply,
             };
-            upstream.send(context.ring, request, encoded, logs_reads);
+            upstream.send(context.ring, request, encoded, mode);
             match request.kind {
                 Kind::Watch => upstream.watches = true,
                 Kind::Lock => upstream.has_locks = true,

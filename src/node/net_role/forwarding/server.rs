@@ -1,7 +1,7 @@
 //! Commands about state that each shard has a copy or a part of: users, functions, settings,
 //! scripts, subscribers and clients.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use crate::engine::base::reply::Protocol;
 use crate::engine::command::{CommandSpec, resolve};
@@ -19,6 +19,7 @@ use crate::node::session::{FORWARDED_LIBRARY, is_keyword};
 
 use super::changes;
 use super::split::{Combine, failure};
+use super::statistics::Statistics;
 
 /// How many scripts a net role remembers to have copied. Beyond that, it starts over.
 const KNOWN_SCRIPTS_MAX: usize = 4096;
@@ -37,7 +38,7 @@ pub(crate) enum Operation {
     Channels,
     ClientList,
     ClientUnblock,
-    Info,
+    Statistics(Statistics),
 }
 
 impl Operation {
@@ -66,12 +67,7 @@ impl Operation {
             ("client", "kill") if is_global && arguments.len() == 1 => Self::Any(Kind::Write),
             ("client", "kill") if is_global => Self::Sum(Kind::Write),
             ("client", "unblock") => Self::ClientUnblock,
-            ("info", _)
-                if arguments.is_empty() || has(&["keyspace", "default", "all", "everything"]) =>
-            {
-                Self::Info
-            }
-            _ => return None,
+            _ => Self::Statistics(Statistics::of(spec, subcommand.name, arguments)?),
         })
     }
 
@@ -89,7 +85,7 @@ impl Operation {
                 return changes::start_unordered(argv, queue, topology);
             }
             Self::ClientUnblock => return unblock(argv, queue, topology),
-            Self::Info => return info(argv, queue, topology),
+            Self::Statistics(it) => return it.start(argv, queue, topology),
             // A shard that misses the script gets it before its first EVALSHA.
             Self::ScriptLoad => (Kind::Optional, |replies| replies[0].clone()),
             Self::ScriptExists => {
@@ -227,51 +223,8 @@ fn unblock(argv: &[&[u8]], queue: &mut Queue, topology: &Topology) {
     });
 }
 
-/// This node's INFO, with the keys of all shards. Clients send INFO when they connect, so a lost
-/// shard only takes that section away, unless nothing else was asked for.
-fn info(argv: &[&[u8]], queue: &mut Queue, topology: &Topology) {
-    let is_required = matches!(argv, [_, section] if is_keyword(section, "keyspace"));
-    let kind = if is_required { Kind::Read } else { Kind::Optional };
-    queue.push(Target::Shard(topology.own), Kind::Read, argv);
-    let count = 1 + push_others(kind, &[b"INFO", b"keyspace"], queue, topology);
-    queue.merge_last(count, move |replies, _, _| {
-        const TITLE: &str = "# Keyspace\r\n";
-        let texts = replies.iter().map(|it| String::from_utf8_lossy(string_of(it).unwrap_or(&[])));
-        let texts: Vec<_> = texts.collect();
-        let Some((before, rest)) = texts[0].split_once(TITLE) else { return replies[0].clone() };
-        let lines_of =
-            |text| str::split_inclusive(text, '\n').take_while(|it| it.starts_with("db"));
-        let section = match failure(&replies, false) {
-            Some(error) if is_required => return error,
-            Some(_) => String::new(),
-            None => {
-                let sections = texts.iter().filter_map(|text| Some(text.split_once(TITLE)?.1));
-                TITLE.to_owned() + &sum_databases(sections.flat_map(lines_of))
-            }
-        };
-        let after = &rest[lines_of(rest).map(str::len).sum()..];
-        text_like(&replies[0], [before, &section, after].concat().as_bytes())
-    });
-}
-
-fn sum_databases<'a>(lines: impl Iterator<Item = &'a str>) -> String {
-    let mut sums: BTreeMap<u128, [u128; 4]> = BTreeMap::new();
-    for line in lines {
-        let numbers = line.split(|it: char| !it.is_ascii_digit()).filter_map(|it| it.parse().ok());
-        if let [database, keys, expires, mean_ttl, hashes, ..] = Vec::from_iter(numbers)[..] {
-            let sum = sums.entry(database).or_default().iter_mut();
-            sum.zip([keys, expires, mean_ttl * expires, hashes]).for_each(|(sum, it)| *sum += it);
-        }
-    }
-    let line = |(database, [keys, expires, ttl, hashes]): (u128, [u128; 4])| {
-        let mean = ttl / expires.max(1);
-        format!("db{database}:keys={keys},expires={expires},avg_ttl={mean},subexpiry={hashes}\r\n")
-    };
-    sums.into_iter().map(line).collect()
-}
-
 /// A text in the protocol of another.
-fn text_like(model: &[u8], text: &[u8]) -> Vec<u8> {
+pub(super) fn text_like(model: &[u8], text: &[u8]) -> Vec<u8> {
     build(|reply| {
         reply.protocol = if model.starts_with(b"=") { Protocol::Resp3 } else { Protocol::Resp2 };
         reply.verbatim(&String::from_utf8_lossy(text));

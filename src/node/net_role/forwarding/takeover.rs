@@ -5,7 +5,7 @@
 //! locks is simply replaced.
 
 use crate::engine::state::sessions::receipts::History;
-use crate::node::net_role::upstream::protocol::{ADOPT, NOT_RUN};
+use crate::node::net_role::upstream::protocol::{ADOPT, Mode, NOT_RUN};
 use crate::node::net_role::upstream::queue::Kind;
 use crate::node::net_role::upstream::reader::{is_error, string_of};
 use crate::node::net_role::upstream::{End, Names, Takeover, Upstream};
@@ -65,7 +65,7 @@ impl Upstream {
         let names = Names { link: new.link, ..old };
         (successor.names, successor.sent) = (Some(names), self.sent);
         successor.has_locks = self.has_locks;
-        successor.send_name(context.ring, names, false);
+        successor.send_name(context.ring, names, Mode::default());
         let fences = self.end == Some(End::Lost);
         let texts = [old.link.to_string(), fences.to_string(), takeover.is_repeated.to_string()];
         let [link, fences, is_repeated] = texts.each_ref().map(String::as_bytes);

@@ -324,6 +324,14 @@ impl NetRole {
         };
         forwarding.write_replies(ring, &mut client, &mut scratch.reply.buffer, &pool.window, env);
         buffers.check_output(ring, &mut client, env);
+        if let Some(plain) = client.plain.as_mut().filter(|it| !it.notices.script_lines.is_empty())
+        {
+            for line in
+                std::mem::take(&mut plain.notices.script_lines).split_inclusive(|it| *it == b'\n')
+            {
+                self.monitor.record_script_lines(line.trim_ascii_start());
+            }
+        }
         let settled = forwarding.settle(ring, &mut client, env);
         clients.put_back(client);
         for message in replies_in(&settled.invalidations) {

@@ -229,6 +229,10 @@ impl NetRole {
         let Some(mut client) = self.clients.take(connection) else { return };
         client.end_hold();
         match (reply, &mut client.exec) {
+            (_, Some(exec)) if exec.has_begun() => {
+                exec.append(reply);
+                self.continue_exec(ring, &mut client);
+            }
             ([b'*', b'0'..=b'9', ..], Some(exec)) => {
                 exec.set_engine_replies(reply);
                 self.continue_exec(ring, &mut client);
@@ -272,6 +276,12 @@ impl NetRole {
                 }
             };
             let argv: Vec<&[u8]> = argv.iter().map(Vec::as_slice).collect();
+            let forwarding =
+                self.forwarding.as_mut().filter(|_| client.is_plain() && self.env.is_serving());
+            if forwarding.is_some_and(|it| it.start_queued(ring, client, &argv, &self.env)) {
+                return;
+            }
+            let Some(exec) = &mut client.exec else { return };
             let call = self.stats.begin_call(proposals::command_id(argv[0]), &argv);
             let view = self.users.view(&self.env);
             let outcome = with_bounded_reply(&mut reply, exec.reply_bytes(), |reply| {

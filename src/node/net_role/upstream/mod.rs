@@ -16,7 +16,9 @@ use crate::net::ring::{Connection, Ring};
 use crate::node::session::Session;
 use crate::numbers::Millis;
 
-use self::protocol::{ACKNOWLEDGE, BLOCKED, COMMAND, FLUSH, NAME, NOT_RUN, SESSION};
+use self::protocol::{
+    ACKNOWLEDGE, BLOCKED, COMMAND, FLUSH, Mode, NAME, NOT_RUN, SCRIPT_LINE, SESSION,
+};
 use self::queue::{Encoded, Kind, Request, Target};
 use self::reader::{Reader, error, is_error, text_of};
 use self::topology::{ShardId, Topology};
@@ -49,7 +51,7 @@ pub(crate) struct Upstream {
     /// The number of the last command that was sent.
     pub sent: u64,
     /// What the last [`NAME`] has said.
-    logs_reads: Option<bool>,
+    mode: Option<Mode>,
     pub takeover: Option<Box<Takeover>>,
 }
 
@@ -89,6 +91,7 @@ pub(crate) struct Notices {
     pub has_blocked: bool,
     /// The last arguments of a blocked XREAD; see [`BLOCKED`].
     pub ids: Vec<u8>,
+    pub script_lines: Vec<u8>,
 }
 
 /// The state of a request.
@@ -138,7 +141,7 @@ impl Upstream {
             end: None,
             names,
             sent: 0,
-            logs_reads: None,
+            mode: None,
             takeover: None,
         }
     }
@@ -173,24 +176,19 @@ impl Upstream {
     }
 
     #[cold]
-    pub fn send_name(&mut self, ring: &mut Ring, names: Names, logs_reads: bool) {
-        let texts =
-            [names.session.to_string(), (self.sent + 1).to_string(), logs_reads.to_string()];
-        self.tell(ring, &[NAME, texts[0].as_bytes(), texts[1].as_bytes(), texts[2].as_bytes()]);
-        self.logs_reads = Some(logs_reads);
+    pub fn send_name(&mut self, ring: &mut Ring, names: Names, mode: Mode) {
+        let texts: [&dyn ToString; 4] =
+            [&names.session, &(self.sent + 1), &mode.logs_reads, &mode.is_monitored];
+        let texts = texts.map(ToString::to_string);
+        self.tell(ring, &[&[NAME][..], &texts.each_ref().map(String::as_bytes)].concat());
+        self.mode = Some(mode);
     }
 
     #[inline]
-    pub fn send(
-        &mut self,
-        ring: &mut Ring,
-        request: &mut Request,
-        all: &Encoded,
-        logs_reads: bool,
-    ) {
+    pub fn send(&mut self, ring: &mut Ring, request: &mut Request, all: &Encoded, mode: Mode) {
         if let Some(names) = self.names {
-            if self.logs_reads != Some(logs_reads) {
-                self.send_name(ring, names, logs_reads);
+            if self.mode != Some(mode) {
+                self.send_name(ring, names, mode);
             }
             if self.in_flight == 0 {
                 ring.send_copy(self.channel, ACKNOWLEDGE);
@@ -244,6 +242,9 @@ impl Upstream {
             }
             match self.reader.take() {
                 BLOCKED => notices.has_blocked = true,
+                notice if let Some(line) = notice.strip_prefix(SCRIPT_LINE) => {
+                    notices.script_lines.extend_from_slice(line)
+                }
                 [b'&', ids @ ..] => notices.ids = ids.trim_ascii_end().to_vec(),
                 message @ [b'>', ..] => notices.invalidate(message),
                 _ => self.abandoned -= 1,

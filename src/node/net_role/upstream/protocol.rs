@@ -20,8 +20,8 @@ pub(crate) const LINK: &[u8] = b"LINK";
 /// copies the client's state, and ends a run of [`NOT_RUN`]. It has no reply.
 pub(crate) const SESSION: &[u8] = b"SESSION";
 
-/// `NAME session number logs-reads`: lets another node take the session over. `number` is that of
-/// this command, and both sides count on from there. It has no reply. From level 7.
+/// `NAME session number logs-reads is-monitored`: lets another node take the session over. `number`
+/// is that of this command, and both sides count on from there. It has no reply. From level 7.
 pub(crate) const NAME: &[u8] = b"NAME";
 
 /// `ADOPT link fences is-repeated`: takes the named session over from a link. From level 7.
@@ -64,6 +64,17 @@ pub(crate) const NOT_RUN: &[u8] = receipts::NOT_RUN;
 /// Precedes the reply to a command that has blocked. From level 7, an XREAD with `$` first gets
 /// such a line with its last arguments, resolved and separated by spaces.
 pub(crate) const BLOCKED: &[u8] = b"&\r\n";
+
+/// Precedes the MONITOR line of a command that a script has run. An empty line stands for lost ones.
+pub(crate) const SCRIPT_LINE: &[u8] = b"&m";
+
+/// What [`NAME`] asks of the host.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Mode {
+    /// Reads go through the log, so that other nodes keep their replies.
+    pub logs_reads: bool,
+    pub is_monitored: bool,
+}
 
 /// Invalidates a client's whole cache. Invalidations are in RESP3, whatever the client's protocol.
 pub(crate) const FLUSH: &[u8] = b">2\r\n$10\r\ninvalidate\r\n_\r\n";
