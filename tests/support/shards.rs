@@ -67,6 +67,13 @@ impl Shards {
         self.shards[shard][node].spawn();
     }
 
+    /// Sends SHUTDOWN, and waits until the node closes its connections.
+    pub fn stop(&self, shard: usize, node: usize) {
+        let mut client = self.direct(self.ports(shard)[node]);
+        client.send_command("SHUTDOWN");
+        client.read_to_end();
+    }
+
     pub fn kill_shard(&mut self, shard: usize) {
         self.shards[shard].nodes.iter_mut().for_each(Node::kill);
     }

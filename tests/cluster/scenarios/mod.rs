@@ -16,6 +16,7 @@ mod loads;
 #[path = "../../upgrade/releases.rs"]
 mod releases;
 mod setup;
+mod sharded;
 mod verdict;
 mod workload;
 

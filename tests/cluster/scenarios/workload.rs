@@ -26,6 +26,7 @@ struct Control {
     running: RwLock<()>,
     surges_requested: AtomicU64,
     is_event_over: AtomicBool,
+    is_brisk: AtomicBool,
 }
 
 #[derive(Default)]
@@ -79,7 +80,15 @@ impl Workload {
         Self { endpoints: Arc::clone(endpoints), control, steady, surges, threads }
     }
 
+    /// Runs at the full pace, but without surges.
+    pub fn start_steady(endpoints: &Arc<Endpoints>, seed: u64) -> Self {
+        let workload = Self::start(endpoints, seed);
+        workload.control.is_brisk.store(true, SeqCst);
+        workload
+    }
+
     pub fn start_surges(&self) {
+        self.control.is_brisk.store(true, SeqCst);
         self.control.is_event_over.store(false, SeqCst);
         self.control.surges_requested.fetch_add(1, SeqCst);
     }
@@ -133,7 +142,7 @@ impl Drop for Workload {
 impl Worker {
     fn goes_on(&self) -> bool {
         // Until the first surge, the nodes may be those of an unoptimised release.
-        let is_gentle = self.control.surges_requested.load(SeqCst) == 0;
+        let is_gentle = !self.control.is_brisk.load(SeqCst);
         wait::rest(match is_gentle {
             _ if self.clients.endpoints.full_stop.is_active() => RECONNECT_PAUSE,
             true => 5 * PAUSE,

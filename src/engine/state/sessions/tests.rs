@@ -1,1 +1,276 @@
+//! A model of one entry node and three real engines. Hosts fail at any point, and what they had
+//! submitted commits arbitrarily late.
 
+use std::collections::VecDeque;
+
+use super::notes::{Address, Event, Note, Notes, Span, Subject};
+use super::receipts::{History, NOT_RUN, REPLY_BYTES_MAX, Receipts};
+use crate::engine::Engine;
+use crate::engine::base::reply::{Protocol, Reply, ReplyBound};
+use crate::engine::command::batch::{Batch, Caller};
+use crate::engine::command::lookup;
+use crate::engine::testing::{advance, engine, flat};
+use crate::numbers::{Index, MemberId};
+use crate::random::Random;
+use crate::resp::{self, Header};
+use crate::snapshot::{Reader, write};
+
+const GRACE_MS: u64 = 1000;
+
+/// Link `n` leads to node `n % 3`, where the session has the client id `n`.
+struct Shard([Engine; 3]);
+
+fn address(link: u64) -> Address {
+    Address { link, name: 7, client: link }
+}
+
+fn span(link: u64, first: u64, acknowledges: bool) -> Subject {
+    let address = address(link);
+    Subject::Span(Span { address, first, count: 1, is_exact: true, is_resp3: false, acknowledges })
+}
+
+fn adoption(from: u64, to: u64, number: u64, is_repeated: bool) -> Subject {
+    Subject::Event(Event::Adopt { to: address(to), from, number, fences: true, is_repeated })
+}
+
+fn history_in(mut reply: &[u8]) -> Option<History> {
+    let (header, bytes) = resp::next(&mut reply).unwrap();
+    matches!(header, Header::Bulk(_)).then(|| History::decode(bytes).unwrap())
+}
+
+impl Shard {
+    fn new() -> Self {
+        let mut shard = Self([0; 3].map(|_| engine()));
+        shard.0.iter_mut().for_each(|it| it.set_reply_bound(ReplyBound::FreeMemory(|_| true)));
+        shard.open(0);
+        shard
+    }
+
+    /// Commits a request, and returns its host's reply.
+    fn commit(&mut self, link: u64, subject: Option<Subject>, line: &str) -> Vec<u8> {
+        let argv = Vec::from_iter(line.split(' ').map(str::as_bytes));
+        let (mut batch, mut reply) = (Batch::default(), Reply::default());
+        let caller = Caller { session: link, protocol: Protocol::Resp2 };
+        batch.push_for(caller, lookup(argv[0]).unwrap(), 0, &argv[1..]);
+        let notes = subject.map(|subject| Notes(vec![Note { at: 0, subject }]).encode());
+        for (node, engine) in (0..).zip(&mut self.0) {
+            advance(engine, 0);
+            engine.expire_due(100);
+            engine.begin_batch(MemberId(link % 3 + 1));
+            engine.set_notes(notes.as_deref());
+            let now_ms = engine.keyspace.clock_ms();
+            if node == link % 3 {
+                engine.begin_own_batch();
+                engine.run_next(&mut batch.commands(), &mut reply, now_ms, &mut Random::new(1));
+            } else {
+                engine.apply_batch(batch.commands(), 1, now_ms, &mut Reply::default());
+            }
+            engine.end_batch();
+            engine.take_served();
+        }
+        reply.buffer
+    }
+
+    fn open(&mut self, link: u64) {
+        self.commit(link, Some(Subject::Event(Event::Open { link, grace_ms: GRACE_MS })), "EXEC");
+    }
+
+    fn adopt(&mut self, from: u64, to: u64) -> Option<History> {
+        self.open(to);
+        history_in(&self.commit(to, Some(adoption(from, to, 100 * to, false)), "EXEC"))
+    }
+
+    fn wait(&mut self, millis: u64) {
+        self.0.iter_mut().for_each(|engine| advance(engine, millis));
+        self.commit(0, None, "DEL nothing");
+    }
+
+    fn reload(&mut self, node: usize) {
+        let (engine, mut reader) = (&mut self.0[node], Reader::default());
+        let (index, level) = (Index(engine.keyspace.entry_index()), engine.level());
+        write(engine, index).iter().for_each(|it| _ = reader.read(it.as_slice()).unwrap());
+        engine.replace_state(reader.finish().unwrap().engine);
+        engine.set_level(level);
+    }
+
+    fn read(&mut self, line: &str) -> String {
+        assert!(self.0.iter().all(|it| it.digest() == self.0[0].digest()));
+        flat(&mut self.0[0], line)
+    }
+}
+
+/// The entry node, whose client appends 1, 2, 3 and so on to a list.
+#[derive(Default)]
+struct Entry {
+    /// What the host of each link has submitted. The last link is in use.
+    submitted: Vec<VecDeque<(Subject, String)>>,
+    replies: VecDeque<Vec<u8>>,
+    sent: u64,
+    answered: usize,
+    in_flight: VecDeque<u64>,
+    moving_from: Option<u64>,
+}
+
+impl Entry {
+    fn send(&mut self) {
+        self.sent += 1;
+        let (link, job) = (self.submitted.len() - 1, self.answered + self.in_flight.len() + 1);
+        let subject = span(link as u64, self.sent, self.in_flight.is_empty());
+        self.submitted[link].push_back((subject, format!("RPUSH jobs {job}")));
+        self.in_flight.push_back(self.sent);
+    }
+
+    fn lose_link(&mut self, shard: &mut Shard, last_words: Option<Event>) {
+        let link = self.submitted.len() as u64 - 1;
+        self.submitted[link as usize]
+            .extend(last_words.map(|it| (Subject::Event(it), "EXEC".into())));
+        self.replies.clear();
+        self.sent += 1;
+        let is_repeated = self.moving_from.is_some();
+        let subject =
+            adoption(*self.moving_from.get_or_insert(link), link + 1, self.sent, is_repeated);
+        shard.open(link + 1);
+        self.submitted.push([(subject, "EXEC".into())].into());
+    }
+
+    fn commit(&mut self, shard: &mut Shard, link: usize) -> Option<()> {
+        let (subject, line) = self.submitted[link].pop_front()?;
+        let reply = shard.commit(link as u64, Some(subject), &line);
+        self.replies.extend((link + 1 == self.submitted.len()).then_some(reply));
+        Some(())
+    }
+
+    /// Returns `None` if an outcome is unknown.
+    fn receive(&mut self) -> Option<()> {
+        let Some(reply) = self.replies.pop_front() else { return Some(()) };
+        let replies = if self.moving_from.take().is_some() {
+            let History { last, mut replies } = history_in(&reply)?;
+            let ran = self.in_flight.drain(..).filter(|number| *number <= last);
+            ran.map(|number| replies.remove(&number)).collect::<Option<_>>()?
+        } else {
+            self.in_flight.pop_front();
+            vec![reply]
+        };
+        for reply in replies {
+            self.answered += 1;
+            assert_eq!(str::from_utf8(&reply).unwrap(), format!(":{}\r\n", self.answered));
+        }
+        Some(())
+    }
+}
+
+#[test]
+fn each_write_runs_once_and_in_order_however_hosts_fail() {
+    let mut answered = 0;
+    for seed in 0..600 {
+        // Without snapshots, timeouts and evicted sessions, every outcome must also be known.
+        let (mut random, forgets) = (Random::new(seed), seed % 2 == 0);
+        let (mut shard, mut entry) = (Shard::new(), Entry { sent: 1, ..Entry::default() });
+        entry.submitted.push(VecDeque::new());
+        if !forgets {
+            shard.commit(0, Some(span(0, 1, true)), "LOCK lock me 999999 ONCLOSE");
+        }
+        let is_known = (0..120).all(|_| {
+            let (link, pick) = (entry.submitted.len() as u64 - 1, random.next() as usize);
+            let evicted = Event::End { client: link, is_agreed: false };
+            match random.next() % 40 {
+                0 | 1 => entry.lose_link(&mut shard, None),
+                2 | 3 => entry.lose_link(&mut shard, Some(Event::Close { link })),
+                4 if forgets => entry.lose_link(&mut shard, Some(evicted)),
+                5 if forgets => shard.reload(pick % 3),
+                6 if forgets => shard.wait(GRACE_MS),
+                7..14 if entry.moving_from.is_none() => entry.send(),
+                14..22 => _ = entry.commit(&mut shard, link as usize),
+                22..30 => _ = entry.commit(&mut shard, pick % entry.submitted.len()),
+                _ => return entry.receive().is_some(),
+            }
+            true
+        });
+        for link in 0..entry.submitted.len() {
+            while entry.commit(&mut shard, link).is_some() {}
+        }
+        let jobs = shard.read("LRANGE jobs 0 -1");
+        assert!(
+            jobs.split_whitespace().zip(1..).all(|it| it.0 == it.1.to_string()),
+            "{seed}: {jobs}"
+        );
+        assert!(forgets || is_known && shard.read("GET lock") == "me", "{seed}");
+        answered += entry.answered;
+    }
+    assert!(answered > 1000, "{answered}");
+}
+
+#[test]
+fn a_popped_element_reaches_its_client_or_its_list_but_not_both() {
+    let (push, put_back) = ("RPUSH q job", "RAFT.RETURN MEMBER 1 0");
+    for (before, reply, left) in [
+        (&[][..], NOT_RUN, ""),
+        (&[push], b"*2\r\n$1\r\nq\r\n$3\r\njob\r\n", ""),
+        (&[push, put_back], NOT_RUN, "job"),
+        (&["RESET", push], NOT_RUN, "job"),
+        (&["CLIENT UNBLOCK 0"], b"*-1\r\n", ""),
+    ] {
+        let mut shard = Shard::new();
+        shard.commit(0, Some(span(0, 1, true)), "BLPOP q 0");
+        shard.reload(1);
+        before.iter().for_each(|line| _ = shard.commit(0, None, line));
+        for link in [1, 2] {
+            assert_eq!(shard.adopt(0, link).unwrap().replies[&1], reply, "{before:?}");
+            shard.commit(1, None, put_back);
+        }
+        assert_eq!(shard.read("LRANGE q 0 -1"), left, "{before:?}");
+        assert!(shard.0[0].waiting().waiters().is_empty());
+    }
+}
+
+#[test]
+fn a_lock_ends_with_the_grace_period_unless_its_session_has_moved() {
+    for moves in [false, true] {
+        let mut shard = Shard::new();
+        shard.commit(0, Some(span(0, 1, true)), "LOCK lock me 999999 ONCLOSE");
+        shard.wait(10 * GRACE_MS);
+        shard.0.iter_mut().for_each(|it| it.keep_members(|member| member.0 != 1));
+        shard.wait(GRACE_MS - 1);
+        shard.reload(2);
+        assert_eq!(shard.read("GET lock"), "me");
+        assert!(!moves || shard.adopt(0, 1).is_some());
+        shard.wait(1);
+        assert_eq!(shard.read("GET lock") == "me", moves);
+        assert_eq!(shard.0[0].sharding.sessions.is_empty(), !moves);
+        assert!(shard.adopt(0, 2).is_none());
+        shard.commit(1, None, "RAFT.UNLOCK");
+        assert_eq!(shard.read("EXISTS lock"), ":0");
+    }
+}
+
+#[test]
+fn a_reply_that_is_too_large_to_keep_is_unknown() {
+    let mut shard = Shard::new();
+    shard.commit(0, Some(span(0, 1, true)), &format!("SETRANGE k {} x", 2 * REPLY_BYTES_MAX));
+    shard.commit(0, Some(span(0, 2, false)), "GETDEL k");
+    let History { last, replies } = shard.adopt(0, 1).unwrap();
+    assert_eq!((last, Vec::from_iter(replies.into_keys())), (2, vec![1]));
+    assert_eq!(shard.read("EXISTS k"), ":0");
+}
+
+#[test]
+fn a_session_beyond_the_quota_runs_but_cannot_move() {
+    let (mut shard, Subject::Span(span)) = (Shard::new(), span(0, 1, true)) else { unreachable!() };
+    assert_eq!(shard.0[1].sharding.sessions.admit(&span, MemberId(1), 0), Some(false));
+    assert!(shard.adopt(0, 1).is_none() && shard.adopt(0, 2).is_some());
+}
+
+#[test]
+fn large_receipts_make_room_for_small_ones() {
+    let mut receipts = Receipts::default();
+    receipts.add((0, 1), b"+OK\r\n", true, 100_000);
+    for name in 1..100 {
+        receipts.add((name, 1), &b"+OK\r\n".repeat(2000), true, 100_000);
+        assert!(receipts.bytes() <= 100_000);
+    }
+    let kept =
+        [0, 1, 99].map(|it| History::decode(&receipts.history(it, 1)).unwrap().replies.len());
+    assert_eq!(kept, [1, 0, 1]);
+    (0..100).for_each(|name| receipts.remove(name));
+    assert_eq!(receipts.bytes(), 0);
+}

@@ -35,38 +35,6 @@ fn a_lost_shard_gives_errors_and_never_a_partial_answer() {
 }
 
 #[test]
-fn a_crash_repeats_only_reads_and_a_clean_stop_everything() {
-    let mut shards = start(2, 3, "");
-    let [mut reader, mut writer, mut watcher, mut worker] = [0; 4].map(|_| client(&shards, 0));
-    let host = |shards: &support::shards::Shards| {
-        let list = "CLIENT LIST LIB-NAME mayfly-forwarded SCOPE NODE";
-        let has_sessions = |port: &u16| !shards.connect(*port).call(list).text().is_empty();
-        shards.ports(1).iter().position(has_sessions).unwrap()
-    };
-    check(&mut watcher, "INCR a; WATCH a", "1 OK");
-    worker.send_command("BLPOP {a}other 0");
-    shards.shards[0][0].wait_for("blocked_clients", "1");
-    let crashed = host(&shards);
-    shards.shards[1][crashed].pause();
-    reader.send_command("GET a");
-    writer.send_command("INCR a");
-    assert_eq!([next(&mut reader), next(&mut writer)], ["1", "-TIMEOUT"]);
-    assert_eq!(worker.read_to_end(), b"");
-    shards.restart(1, crashed);
-    check(&mut watcher, "MULTI; INCR a; EXEC; GET a", "OK Null 1");
-    shards.wait_until_ready();
-
-    let mut worker = client(&shards, 0);
-    worker.send_command("BLPOP {a}jobs 0");
-    shards.shards[0][0].wait_for("blocked_clients", "1");
-    let mut stopping = shards.connect(shards.ports(1)[host(&shards)]);
-    stopping.send_command("SHUTDOWN");
-    stopping.read_to_end();
-    check(&mut writer, "INCR a; RPUSH {a}jobs x", "2 1");
-    assert_eq!(next(&mut worker), "[{a}jobs x]");
-}
-
-#[test]
 fn a_full_shard_refuses_only_its_own_writes() {
     let _permit = support::permit::heavy();
     let shards = start(2, 1, "--enable-debug-command yes --memory-limit 128mb");

@@ -11,6 +11,8 @@ mod logins;
 mod memory;
 mod messages;
 mod server;
+mod statistics;
+mod takeover;
 
 use support::client::{Client, Value};
 use support::shards::Shards;

@@ -1,0 +1,145 @@
+//! Remote sessions that move to another node. The clients use a node of the first shard, and keys
+//! of the second.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
+use std::thread;
+
+use support::client::Client;
+use support::cluster::check_digests;
+use support::shards::Shards;
+use support::wait::{self, LONG};
+
+use super::{check, client, next, run, start};
+use crate::writers::SetOnDrop;
+
+/// The node of the second shard that has remote sessions.
+fn host(shards: &Shards) -> usize {
+    let list = "CLIENT LIST LIB-NAME mayfly-forwarded SCOPE NODE";
+    let has_sessions = |port: &u16| !shards.direct(*port).call(list).text().is_empty();
+    wait::until("a host", LONG, || shards.ports(1).iter().position(has_sessions))
+}
+
+/// Kills, freezes and stops the host. `progress` returns once clients are served without it.
+fn fail_hosts(shards: &mut Shards, mut progress: impl FnMut()) {
+    for failure in ["kill", "freeze", "stop"] {
+        progress();
+        let node = host(shards);
+        match failure {
+            "kill" => shards.shards[1][node].kill(),
+            "freeze" => shards.shards[1][node].pause(),
+            _ => shards.stop(1, node),
+        }
+        progress();
+        match failure {
+            "freeze" => shards.shards[1][node].resume(),
+            _ => shards.restart(1, node),
+        }
+        shards.wait_until_ready();
+    }
+}
+
+/// Sends one pipeline of a counter that is at `2 * round`.
+fn count(client: &mut Client, number: usize, round: u64) {
+    let [old, middle, new] = [0, 1, 2].map(|it| 2 * round + it);
+    let (commands, expected) = match number % 4 {
+        0 => ("INCR @; INCR @", format!("{middle} {new}")),
+        1 => {
+            ("GET @; INCR @; GET @; INCR @; GET @", format!("{old} {middle} {middle} {new} {new}"))
+        }
+        2 => (
+            "MULTI; INCR @; GET @; EXEC; PING; INCR @",
+            format!("OK [{middle} {middle}] PONG {new}"),
+        ),
+        _ => (
+            "EVAL return(redis.call('incr',KEYS[1])) 1 @; LPOP @; INCR @",
+            format!("{middle} -WRONGTYPE {new}"),
+        ),
+    };
+    check(client, &commands.replace('@', &format!("{{a}}{number}")), &expected);
+}
+
+#[test]
+fn pipelines_get_every_reply_once_when_their_host_fails() {
+    let _permit = support::permit::heavy();
+    let mut shards = start(2, 3, "--layout split --no-leader-timeout 20000");
+    let (is_over, rounds) = (&AtomicBool::new(false), [0; 12].map(AtomicU64::new));
+    thread::scope(|scope| {
+        let _stop = SetOnDrop(is_over);
+        for (number, round) in rounds.iter().enumerate() {
+            let mut client = client(&shards, 0);
+            check(&mut client, &format!("SET {{a}}{number} 0"), "OK");
+            scope.spawn(move || {
+                while !is_over.load(SeqCst) {
+                    count(&mut client, number, round.fetch_add(1, SeqCst));
+                }
+            });
+        }
+        fail_hosts(&mut shards, || {
+            for (round, before) in Vec::from_iter(rounds.iter().map(|it| (it, it.load(SeqCst)))) {
+                wait::until_true("more rounds", LONG, || round.load(SeqCst) > before + 5);
+            }
+        });
+    });
+    check_digests(&shards.ports(1));
+}
+
+#[test]
+fn locks_and_blocked_commands_outlive_their_host() {
+    let mut shards = start(2, 3, "--no-leader-timeout 20000");
+    let [mut holder, mut worker, mut reader, mut watcher, mut other] =
+        [0; 5].map(|_| client(&shards, 0));
+    holder.call("LOCK a me 600000 ONCLOSE");
+    check(&mut watcher, "XADD {a}feed 1 f old; WATCH {a}x", "1-0 OK");
+    worker.call("HELLO 3");
+    worker.send_command("BZPOPMIN {a}jobs 0");
+    reader.send_command("XREAD BLOCK 0 STREAMS {a}feed $");
+    shards.shards[0][0].wait_for("blocked_clients", "2");
+    fail_hosts(&mut shards, || check(&mut other, "LOCK a you 1000", "Null"));
+    check(&mut other, "ZADD {a}jobs 1 job; XADD {a}feed 2 f new", "1 2-0");
+    assert!(next(&mut worker).starts_with("[{a}jobs job "));
+    assert_eq!(next(&mut reader), "[[{a}feed [[2-0 [f new]]]]]");
+    check(&mut watcher, "MULTI; INCR {a}x; EXEC", "OK Null");
+    check(&mut holder, "GET a", "me");
+    drop(holder);
+    wait::until_true("the release", LONG, || run(&mut other, "GET a") == "Null");
+}
+
+#[test]
+fn a_dead_entry_node_keeps_no_job_and_no_lock() {
+    let mut shards = start(2, 1, "--no-leader-timeout 2000 --raft.election-timeout 1500");
+    let (worker, other) = (&mut client(&shards, 0), &mut client(&shards, 1));
+    worker.call("LOCK {a}lock me 600000 ONCLOSE");
+    worker.send_command("BLPOP a 0");
+    shards.shards[0][0].wait_for("blocked_clients", "1");
+    shards.shards[0][0].pause();
+    // A node that has just been heard from is trusted.
+    wait::rest(std::time::Duration::from_millis(700));
+    check(other, "RPUSH a job", "1");
+    shards.kill_shard(0);
+    wait::until_true("the cleanup", LONG, || run(other, "LLEN a; GET {a}lock") == "1 Null");
+}
+
+#[test]
+fn a_job_goes_back_if_its_worker_leaves_while_it_is_in_flight() {
+    let shards = start(2, 1, "--no-leader-timeout 60000");
+    let other = &mut client(&shards, 1);
+    for _ in 0..10 {
+        let mut worker = client(&shards, 0);
+        shards.shards[0][0].wait_for("blocked_clients", "0");
+        worker.send_command("BLPOP a 0");
+        shards.shards[0][0].wait_for("blocked_clients", "1");
+        shards.shards[0][0].pause();
+        check(other, "RPUSH a job", "1");
+        drop(worker);
+        shards.shards[0][0].resume();
+        wait::until_true("its return", LONG, || run(other, "LPOP a") == "job");
+    }
+    let mut worker = client(&shards, 0);
+    worker.send_command("BLPOP a 0");
+    shards.shards[0][0].wait_for("blocked_clients", "1");
+    check(other, "RPUSH a delivered", "1");
+    assert_eq!(next(&mut worker), "[a delivered]");
+    worker.send_command("BLPOP {a}other 0");
+    drop(worker);
+    check(&mut client(&shards, 0), "BLPOP a 0.2", "Null");
+}
