@@ -195,6 +195,12 @@ pub fn brief(id: CommandId) -> bool {
     traits(id).is_brief
 }
 
+/// Whether the command's work is at most linear in the keys that it names.
+pub(crate) fn is_light(id: CommandId) -> bool {
+    let Traits { spec, is_heavy, .. } = traits(id);
+    spec.keys.first > 0 && !is_heavy
+}
+
 #[inline]
 pub(in crate::engine) fn cost(id: CommandId) -> Cost {
     traits(id).cost

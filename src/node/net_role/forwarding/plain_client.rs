@@ -89,6 +89,13 @@ impl PlainClient {
         {
             self.waited_ms = is_retry.into();
         }
+        if version.0 != self.version.0
+            && context.session.tracking.is_some()
+            && !self.upstreams.is_empty()
+        {
+            // A slot's old owner says so too, but a reply from the new one could overtake that.
+            self.notices.invalidate(FLUSH);
+        }
         if std::mem::replace(&mut self.version, version) == version && !is_retry {
             return;
         }
@@ -244,6 +251,7 @@ impl PlainClient {
             let upstream = upstream.expect("invariant: an upstream outlives its requests");
             let (kind, now_ms) = (request.kind, context.env.now.monotonic_ms);
             let (is_kept, is_cut) = (!queue.is_at_front(), upstream.reader.is_cut);
+            notices.go_first = !is_kept;
             self.is_overflowing &= is_kept && kind.is_repeatable();
             let is_dropped = self.is_overflowing || is_kept && is_cut;
             let part_bytes = match is_kept {

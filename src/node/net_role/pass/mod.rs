@@ -21,6 +21,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use crate::engine::base::reply::Protocol;
 use crate::engine::command::batch::{Batch, Called};
+use crate::engine::command::table::is_light;
 use crate::engine::command::{CommandId, Flags};
 use crate::engine::state::pubsub::Change;
 use crate::level::Feature;
@@ -156,8 +157,8 @@ impl Pass {
     /// Adds a client's command for the engine.
     #[inline(always)]
     pub fn add_command(&mut self, client: &mut Client, request: Request<'_>, env: &Env) {
-        let is_logged = request.spec.changes(request.argv)
-            || client.logs_reads() && request.spec.keys.first > 0 && !request.spec.may_be_slow();
+        let is_logged =
+            request.spec.changes(request.argv) || client.logs_reads() && is_light(request.id);
         self.add_as(client, request, is_logged, env);
     }
 

@@ -47,6 +47,8 @@ impl Pass {
         let Some(numbering) = &mut client.numbering else { return };
         let (at, first) = (self.next_position(), client.requests + u64::from(is_exact));
         let (address, is_resp3) = (numbering.address, client.session.protocol == Protocol::Resp3);
+        // The engine has only a part of the reply to an EXEC with denied commands.
+        let is_exact = is_exact && client.exec.is_none();
         match self.notes.all.0.last_mut() {
             // An XREAD needs no number, since it can be repeated.
             Some(note) if note.at == at => {}

@@ -308,10 +308,14 @@ impl NetRole {
         let Some(mut client) = self.clients.take(connection) else { return };
         let (plain, mut context) = forwarding.context(ring, &mut client, &self.env);
         change(plain, &mut context);
-        self.deliver_forwarded(ring, client);
+        while self.deliver_forwarded(ring, client) {
+            let Some(same) = self.clients.take(connection) else { return };
+            client = same;
+        }
     }
 
-    fn deliver_forwarded(&mut self, ring: &mut Ring, mut client: Box<Client>) {
+    /// Returns whether it has sent invalidations, for which further replies may have waited.
+    fn deliver_forwarded(&mut self, ring: &mut Ring, mut client: Box<Client>) -> bool {
         if client.session.is_blocked {
             delivery::close_if_gone(ring, &mut client);
         }
@@ -320,7 +324,8 @@ impl NetRole {
         let is_open = ring.is_live(connection) && self.admit_bytes(ring, &mut client, bytes);
         let Self { forwarding, clients, pass, buffers, pool, scratch, env, .. } = self;
         let Some(forwarding) = forwarding.as_mut().filter(|_| is_open) else {
-            return clients.put_back(client);
+            clients.put_back(client);
+            return false;
         };
         forwarding.write_replies(ring, &mut client, &mut scratch.reply.buffer, &pool.window, env);
         buffers.check_output(ring, &mut client, env);
@@ -342,5 +347,6 @@ impl NetRole {
             None if settled.is_released => self.release(ring, connection, &Hold::Barrier),
             None => self.check_growth(ring),
         }
+        !settled.invalidations.is_empty()
     }
 }

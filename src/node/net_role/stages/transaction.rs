@@ -21,7 +21,8 @@ use std::sync::atomic::Ordering;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::reply::Reply;
 use crate::engine::command::batch::{Called, Caller};
-use crate::engine::command::{CommandId, NodeCommand, SessionCommand, spec, stat_slot};
+use crate::engine::command::table::is_light;
+use crate::engine::command::{CommandId, NodeCommand, SessionCommand, stat_slot};
 use crate::level::Feature;
 use crate::net::ring::{Connection, Ring};
 use crate::node::commands::{self, Outcome};
@@ -199,7 +200,7 @@ impl NetRole {
         let Transaction { commands, count, writes, changes_users, .. } = transaction;
         let is_logged = writes
             || watches
-            || client.logs_reads() && commands.commands().all(|it| !spec(it.id).may_be_slow());
+            || client.logs_reads() && commands.commands().all(|it| is_light(it.id));
         if pipeline::is_limited(&self.env) {
             client.window.add(true, self.pass.ticket());
         }

@@ -88,6 +88,8 @@ pub(crate) enum End {
 #[derive(Default)]
 pub(crate) struct Notices {
     pub invalidations: Vec<u8>,
+    /// The client can be sent its invalidations now, so later replies wait for that.
+    pub go_first: bool,
     pub has_blocked: bool,
     /// The last arguments of a blocked XREAD; see [`BLOCKED`].
     pub ids: Vec<u8>,
@@ -263,6 +265,9 @@ impl Upstream {
     ) -> Outcome<'_> {
         while self.take_notices(notices) {
             let (is_last, is_cut) = (self.skipped + 1 == request.replies, self.reader.is_cut);
+            if !notices.invalidations.is_empty() && notices.go_first && !is_cut {
+                return Outcome::Pending;
+            }
             if !self.reader.scan() {
                 if is_last && self.end.is_none() && self.reader.peek().len() > part_bytes {
                     return Outcome::Part(self.reader.take());

@@ -140,3 +140,20 @@ fn a_new_password_works_at_once_on_a_follower_that_is_behind() {
     cluster[follower].resume();
     assert_eq!(next(user), "OK");
 }
+
+#[test]
+fn an_invalidation_precedes_a_reply_that_arrives_with_it() {
+    let shards = start(2, 1, "--no-leader-timeout 60000");
+    let (it, owner) = (&mut client(&shards, 0), &mut shards.direct(shards.ports(1)[0]));
+    it.call("HELLO 3");
+    check(it, "CLIENT TRACKING ON; GET a", "OK Null");
+    it.send_command("BLPOP {a}jobs 0");
+    shards.shards[0][0].wait_for("blocked_clients", "1");
+    shards.shards[0][0].pause();
+    check(owner, "SET a 1", "OK");
+    let list = owner.call("CLIENT LIST LIB-NAME mayfly-forwarded").text();
+    owner.call(&format!("CLIENT UNBLOCK {}", list.split(['=', ' ']).nth(1).unwrap()));
+    check(owner, "RPUSH {a}jobs x", "1");
+    shards.shards[0][0].resume();
+    assert_eq!(next(it), "[invalidate [a]]");
+}
