@@ -2,7 +2,9 @@
 //!
 //! The `crc` and `crc-fast` crates compute the same checksum, but are slower on the few-byte pieces
 //! in which an RDB file is mostly read. 10 bytes take 11 ns here and 38 ns with `crc`, and 16 bytes
-//! take three times as long with `crc-fast`. They win only on long inputs, at 2.3 and 11 GB/s.
+//! take three times as long with `crc-fast`.
+
+use crate::sys::vector::fold_crc;
 
 /// The polynomial with its bits reflected.
 const POLYNOMIAL: u64 = 0x95ac_9329_ac4b_c9b5;
@@ -13,17 +15,24 @@ const STEP: usize = 8;
 /// `TABLES[i][byte]` is the CRC of `byte` followed by `i` zero bytes.
 static TABLES: [[u64; 256]; STEP] = tables();
 
+/// The powers of x that move the halves of a lane ahead by 512 bits. A product of reflected factors
+/// is shifted by one bit, which the exponents make up for.
+const FOLD_FACTORS: [u64; 2] = [times_x(1 << 63, 512 + 64 - 1), times_x(1 << 63, 512 - 1)];
+
+/// Multiplies by a power of x, modulo the polynomial.
+const fn times_x(mut crc: u64, mut exponent: u32) -> u64 {
+    while exponent > 0 {
+        crc = if crc & 1 == 1 { crc >> 1 ^ POLYNOMIAL } else { crc >> 1 };
+        exponent -= 1;
+    }
+    crc
+}
+
 const fn tables() -> [[u64; 256]; STEP] {
     let mut tables = [[0; 256]; STEP];
     let mut byte = 0;
     while byte < 256 {
-        let mut crc = byte as u64;
-        let mut bit = 0;
-        while bit < 8 {
-            crc = if crc & 1 == 1 { crc >> 1 ^ POLYNOMIAL } else { crc >> 1 };
-            bit += 1;
-        }
-        tables[0][byte] = crc;
+        tables[0][byte] = times_x(byte as u64, 8);
         byte += 1;
     }
     let mut table = 1;
@@ -44,7 +53,16 @@ pub fn checksum(bytes: &[u8]) -> u64 {
 }
 
 /// Extends the checksum `crc` with `bytes`.
-pub fn update(mut crc: u64, bytes: &[u8]) -> u64 {
+pub fn update(crc: u64, bytes: &[u8]) -> u64 {
+    if let (blocks @ [_, _, ..], rest) = bytes.as_chunks()
+        && let Some(folded) = fold_crc(crc, blocks, FOLD_FACTORS)
+    {
+        return by_table(by_table(0, &folded), rest);
+    }
+    by_table(crc, bytes)
+}
+
+fn by_table(mut crc: u64, bytes: &[u8]) -> u64 {
     let (words, rest) = bytes.as_chunks::<STEP>();
     for word in words {
         let mixed = (crc ^ u64::from_le_bytes(*word)).to_le_bytes();
@@ -69,12 +87,14 @@ mod tests {
     fn checksums_are_those_of_the_catalogue() {
         assert_eq!(checksum(b"123456789"), 0xe9c6_d914_c4b8_d9ca);
         assert_eq!(checksum(b""), 0);
-        let bytes: Vec<u8> = (0..100).collect();
-        for len in 0..100 {
+        let mut random = crate::random::Random::new(1);
+        let bytes = Vec::from_iter((0..600).map(|_| random.next() as u8));
+        for len in 0..bytes.len() {
             let slow = |crc: u64, byte: &u8| {
                 (0..8).fold(crc ^ u64::from(*byte), |crc, _| (crc >> 1) ^ (POLYNOMIAL * (crc & 1)))
             };
             assert_eq!(checksum(&bytes[..len]), bytes[..len].iter().fold(0, slow));
+            assert_eq!(checksum(&bytes[..len]), by_table(0, &bytes[..len]));
             assert_eq!(update(checksum(&bytes[..len]), &bytes[len..]), checksum(&bytes));
         }
     }
