@@ -19,6 +19,10 @@ impl Explicit {
         self.0.insert(index, is_applied);
     }
 
+    pub(super) fn indexes(&self) -> impl Iterator<Item = usize> {
+        self.0.keys().copied()
+    }
+
     pub fn contains(&self, index: usize) -> bool {
         self.0.contains_key(&index)
     }

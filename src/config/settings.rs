@@ -186,6 +186,14 @@ impl Settings {
         find(name).map(|index| self.values[index].to_string())
     }
 
+    /// The value of a directive as a number, or 0 if it is none or is negative.
+    pub(crate) fn amount_of(&self, name: &str) -> u64 {
+        match self.value(name) {
+            Value::Number(number) => u64::try_from(*number).unwrap_or(0),
+            other => other.to_string().parse().unwrap_or(0),
+        }
+    }
+
     /// Name and value of every directive that matches one of the patterns, each name once. For a
     /// pattern without special characters the name is returned as it was given, as in Redis.
     pub fn matching(&self, patterns: &[&[u8]]) -> Vec<(String, String)> {
@@ -303,9 +311,8 @@ impl Settings {
 
     /// The current values of the cluster-wide settings that were set explicitly.
     pub(crate) fn explicit_of_cluster(&self) -> Vec<ClusterOption> {
-        let explicit = self.values.iter().enumerate().filter(|it| self.explicit.contains(it.0));
-        let options = explicit.filter_map(|(index, value)| {
-            let name = DIRECTIVES[index].name;
+        let options = self.explicit.indexes().filter_map(|index| {
+            let (name, value) = (DIRECTIVES[index].name, &self.values[index]);
             let level = match value {
                 Value::OfCluster(own) => own.level(),
                 _ => DatabaseSetting::find(name).map(|_| DatabaseSetting::LEVEL)?,

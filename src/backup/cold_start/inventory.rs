@@ -280,5 +280,9 @@ fn record(parts: &[(&str, String)]) -> String {
 
 fn part(record: &str, name: &str) -> String {
     let value = record.split(',').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='));
-    ESCAPES.iter().rfold(value.unwrap_or_default().to_owned(), |all, it| all.replace(it.1, it.0))
+    let value = value.unwrap_or_default().to_owned();
+    if !value.contains('%') {
+        return value;
+    }
+    ESCAPES.iter().rfold(value, |all, it| all.replace(it.1, it.0))
 }

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io::{self, Read};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::{LazyLock, OnceLock};
 
@@ -32,7 +33,7 @@ pub struct CpuSeconds {
 /// Reads the memory usage. An unreadable value is reported as 0, so that INFO never fails.
 pub fn memory() -> Memory {
     static SYSTEM: OnceLock<u64> = OnceLock::new();
-    let status = read("/proc/self/status").unwrap_or_default();
+    let status = status().unwrap_or_default();
     // A failure is not cached, since the process may only be out of file descriptors.
     if SYSTEM.get().is_none()
         && let Ok(meminfo) = read("/proc/meminfo")
@@ -46,6 +47,25 @@ pub fn memory() -> Memory {
     }
 }
 
+/// Keeps the file open, since INFO reads it each time.
+fn status() -> io::Result<String> {
+    static FILE: OnceLock<fs::File> = OnceLock::new();
+    let file = match FILE.get() {
+        Some(file) => file,
+        None => fs::File::open("/proc/self/status").map(|file| FILE.get_or_init(|| file))?,
+    };
+    // Only a single read from the start is consistent, since other threads share the file.
+    let mut bytes = vec![0; 4096];
+    loop {
+        let len = file.read_at(&mut bytes, 0)?;
+        if len < bytes.len() {
+            bytes.truncate(len);
+            return String::from_utf8(bytes).map_err(io::Error::other);
+        }
+        bytes.resize(2 * len, 0);
+    }
+}
+
 /// Files in `/proc` report no size, so `fs::read_to_string` would read them in many small steps.
 fn read(path: &str) -> io::Result<String> {
     let mut text = String::with_capacity(4096);
@@ -53,13 +73,14 @@ fn read(path: &str) -> io::Result<String> {
 }
 
 fn kilobytes(text: &str, name: &str) -> u64 {
-    let line = text.lines().find_map(|line| line.strip_prefix(name));
-    let number = line.and_then(|line| line.split_whitespace().next());
+    let start = memchr::memmem::find(text.as_bytes(), name.as_bytes());
+    let number = start.and_then(|at| text[at + name.len()..].split_ascii_whitespace().next());
     number.and_then(|number| number.parse::<u64>().ok()).unwrap_or(0) * 1024
 }
 
 pub fn cpu_seconds() -> CpuSeconds {
-    cpu_seconds_of(libc::RUSAGE_SELF)
+    let CpuSeconds { user, system, .. } = cpu_seconds_of(libc::RUSAGE_CHILDREN);
+    CpuSeconds { children_user: user, children_system: system, ..cpu_seconds_of(libc::RUSAGE_SELF) }
 }
 
 /// The CPU time of the calling thread alone.
@@ -68,9 +89,8 @@ pub fn thread_cpu_seconds() -> CpuSeconds {
 }
 
 fn cpu_seconds_of(who: libc::c_int) -> CpuSeconds {
-    let [[user, system], [children_user, children_system]] =
-        [who, libc::RUSAGE_CHILDREN].map(|who| cpu_usage(who).map(|time| time.as_secs_f64()));
-    CpuSeconds { user, system, children_user, children_system }
+    let [user, system] = cpu_usage(who).map(|time| time.as_secs_f64());
+    CpuSeconds { user, system, ..CpuSeconds::default() }
 }
 
 /// The file from which other threads can read the CPU time of the calling one.

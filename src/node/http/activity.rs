@@ -8,6 +8,7 @@ use super::routes::CACHE_AGE_MAX;
 use super::source::Reports;
 use crate::cold_sort::ColdSort;
 use crate::node::info::activity::{List, ROWS_MAX, section};
+use crate::node::info::as_answer;
 use crate::node::overview::{Ask, Info, Json, NodeSurvey, member_addresses};
 
 pub struct ClusterActivity {
@@ -41,11 +42,10 @@ impl ClusterActivity {
     }
 
     async fn refresh(&mut self, reports: &Reports<'_>) {
-        let others: Vec<_> =
-            member_addresses(&Info::from_sections(&reports.info(&["raft"]).0)).collect();
+        let others: Vec<_> = member_addresses(&as_answer(&reports.info(&["raft"]).0)).collect();
         let answers = self.survey.answers(&others).await.into_iter();
         self.members = answers.map(|(address, info)| (address, info.unwrap_or_default())).collect();
-        let own = Info::from_sections(&[section(&List::ALL, &reports.view())]);
+        let own = as_answer(&[section(&List::ALL, &reports.view())]);
         self.members.insert(reports.source.shared.client_address.clone(), own);
         self.asked_at = Some(Instant::now());
     }

@@ -13,7 +13,8 @@ use super::activity::ClusterActivity;
 use super::keys::TopKeys;
 use super::source::{Reports, Source};
 use super::{json, metrics, probes};
-use crate::node::overview::{Info, NodeSurvey, Overview, SECTIONS, Shards};
+use crate::node::info::as_answer;
+use crate::node::overview::{NodeSurvey, Overview, SECTIONS, Shards};
 use crate::node::runtime::payloads::membership::Ready;
 use crate::node::runtime::settings::Live;
 
@@ -150,7 +151,7 @@ impl Routes {
             return text.clone();
         }
         let address = self.source.shared.client_address.clone();
-        let own = Info::from_sections(&reports.info(SECTIONS).0);
+        let own = as_answer(&reports.info(SECTIONS).0);
         let cli_options = reports.view().cli_options();
         let overview = Overview::gather_with(&address, own, &mut status.members).await;
         let overview = overview.with_cli_options(cli_options);

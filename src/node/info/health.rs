@@ -5,11 +5,11 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
 use super::value::fields;
-use super::{Fields, NodeView, Sources, Value};
+use super::{Fields, NodeView, Sources, Value, as_answer};
 use crate::engine::base::pools::Pool;
 use crate::limits::EVICTION_SLACK_BYTES;
 use crate::node::lifecycle::readiness;
-use crate::node::overview::{Condition, Health, Info, ONLY_VOTER, Overview};
+use crate::node::overview::{Condition, Health, ONLY_VOTER, Overview};
 use crate::node::runtime::payloads::membership::Ready;
 use crate::node::runtime::state::NodeState;
 use crate::node::stats::report::{EngineReport, RaftReport};
@@ -129,7 +129,8 @@ fn backups(view: &NodeView<'_>) -> Fields {
 
 /// The last fields of INFO health: what the health model makes of this node's other fields.
 pub fn conclusions(sections: &[(&str, Fields)], view: &NodeView<'_>) -> Fields {
-    let overview = Overview::of_node(&view.shared.client_address, Info::from_sections(sections));
+    let evidence = as_answer(sections.iter().filter(|(title, _)| EVIDENCE.contains(title)));
+    let overview = Overview::of_node(&view.shared.client_address, evidence);
     let overview = overview.with_cli_options(view.cli_options());
     let warnings = overview.warnings();
     let holds = |condition: &&Condition| warnings.iter().any(|it| it.condition == **condition);

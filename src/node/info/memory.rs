@@ -45,7 +45,7 @@ pub fn fields(sources: &Sources<'_>) -> Fields {
     let scripts = &sources.engine.scripts;
     let log_bytes = sources.raft.status.as_ref().map_or(0, |status| status.log_bytes);
     let all_scripts = (scripts.bytes + scripts.library_bytes) as u64;
-    fields![
+    let mut all = fields![
         ("used_memory", used),
         ("used_memory_human", human(used)),
         ("used_memory_rss", memory.resident),
@@ -90,22 +90,19 @@ pub fn fields(sources: &Sources<'_>) -> Fields {
         ("mem_allocator", "mimalloc"),
         ("active_defrag_running", sources.view.shared.apply.defrag.effort.load(Relaxed)),
         ("lazyfree_pending_objects", sources.engine.condemned),
-    ]
-    .into_iter()
-    .chain(limits(sources))
-    .chain(pools(&sources.view.shared.ledger))
-    .chain(fields![(
-        "mem_parked_replies",
-        sources.view.shared.net.pressure.parked_bytes.load(Relaxed)
-    )])
-    .collect()
+    ];
+    let shared = sources.view.shared;
+    all.extend(limits(sources));
+    all.extend(pools(&shared.ledger));
+    all.extend(fields![("mem_parked_replies", shared.net.pressure.parked_bytes.load(Relaxed))]);
+    all
 }
 
 /// The use and size of each pool, and the live bytes that belong to none.
 fn pools(ledger: &Ledger) -> Fields {
     let pool = |pool: Pool| {
-        let (name, size) = (format!("mem_pool_{}", pool.name()), ledger.pools().size(pool));
-        fields![(&name, ledger.used(pool)), (name + "_size", size)]
+        let field = |suffix, value: Value| (["mem_pool_", pool.name(), suffix].concat(), value);
+        [field("", ledger.used(pool).into()), field("_size", ledger.pools().size(pool).into())]
     };
     let totals = fields![("mem_live", live_bytes()), ("mem_unaccounted", ledger.unaccounted())];
     Pool::ALL.into_iter().flat_map(pool).chain(totals).collect()

@@ -31,7 +31,7 @@ pub use self::value::{Fields, Value};
 pub use self::view::NodeView;
 pub use crate::address::host_and_port;
 use crate::level::Level;
-use crate::node::overview::is_printable_ascii;
+use crate::node::overview::{FIELD_BYTES, Info};
 use crate::node::stats::counts::Counted;
 use crate::node::stats::report::{EngineReport, RaftReport};
 
@@ -138,7 +138,17 @@ impl Sections {
     }
 
     pub fn to_text(&self) -> String {
-        let mut text = String::with_capacity(self.0.iter().map(|it| 40 * it.1.len()).sum());
+        // One check of the whole text is much cheaper than one for each field.
+        let text = self.render(|_, _| {});
+        let lines = self.0.iter().map(|(_, fields)| 2 + fields.len()).sum::<usize>();
+        let is_plain = count_unprintable(&text) == "\r\n".len() * lines.saturating_sub(1);
+        if is_plain { text } else { self.render(escape_from) }
+    }
+
+    /// Calls `finish_field` with the start of each field's line.
+    fn render(&self, finish_field: impl Fn(&mut String, usize)) -> String {
+        let mut text =
+            String::with_capacity(self.0.iter().map(|it| FIELD_BYTES * it.1.len()).sum());
         for (title, fields) in &self.0 {
             if !text.is_empty() {
                 text.push_str("\r\n");
@@ -148,8 +158,8 @@ impl Sections {
                 let start = text.len();
                 text.push_str(name);
                 text.push(':');
-                value.write(&mut text).expect("invariant: a string accepts any text");
-                escape_from(&mut text, start);
+                value.append_to(&mut text);
+                finish_field(&mut text, start);
                 text.push_str("\r\n");
             }
         }
@@ -157,10 +167,40 @@ impl Sections {
     }
 }
 
+/// The INFO of this node, so that an overview can treat it like that of any other member.
+pub(crate) fn as_answer<'a>(
+    sections: impl IntoIterator<Item = &'a (&'a str, Fields)> + Clone,
+) -> Info {
+    let mut info = Info::with_capacity(sections.clone().into_iter().map(|it| it.1.len()).sum());
+    let mut record = String::with_capacity(4 * FIELD_BYTES);
+    for (title, fields) in sections {
+        info.begin_section(title);
+        for (name, value) in fields {
+            match value {
+                Value::Text(text) => info.push(name, text),
+                Value::Record(_) => {
+                    record.clear();
+                    value.append_to(&mut record);
+                    info.push(name, &record);
+                }
+                _ => info.push_printable(name, |text| value.append_to(text)),
+            }
+        }
+    }
+    info
+}
+
+/// Counts the bytes that are not printable ASCII. Sums of one byte suit vector instructions.
+fn count_unprintable(text: &str) -> usize {
+    let count =
+        |chunk: &[u8]| chunk.iter().map(|byte| u8::from(!matches!(byte, b' '..=b'~'))).sum::<u8>();
+    text.as_bytes().chunks(128).map(count).map(usize::from).sum()
+}
+
 /// Escapes the control characters from `start` on. User-supplied text could otherwise forge a
 /// field, or control a terminal.
 fn escape_from(text: &mut String, start: usize) {
-    if is_printable_ascii(&text[start..]) {
+    if count_unprintable(&text[start..]) == 0 {
         return;
     }
     for c in text.split_off(start).chars() {
@@ -187,4 +227,6 @@ fn no_control_character_of_a_field_reaches_the_text() {
     let fields = value::fields![("a\x07", "key 'é\x1b[2J\0\u{9b}'\r\nb:1")];
     let text = Sections(vec![("Title", fields)]).to_text();
     assert_eq!(text, "# Title\r\na\\x07:key 'é\\x1b[2J\\x00\\x9b'  b:1\r\n");
+    let sections = Sections(vec![("A", Fields::new()), ("B", value::fields![("a", "\r\nb:1")])]);
+    assert_eq!(sections.to_text(), "# A\r\n\r\n# B\r\na:  b:1\r\n");
 }

@@ -15,7 +15,7 @@ use crate::raft::types::Member;
 use crate::raft::{ProgressState, RoleKind, Status};
 
 pub fn fields(&Sources { raft, engine, view, .. }: &Sources<'_>) -> Fields {
-    let version = fields![("version", VERSION)];
+    let version = fields![("raft_version", VERSION)];
     let groups = [
         version,
         general(raft, engine, view),
@@ -23,18 +23,23 @@ pub fn fields(&Sources { raft, engine, view, .. }: &Sources<'_>) -> Fields {
         snapshot(raft, view),
         links(raft, engine),
     ];
-    groups.into_iter().flatten().map(|(name, value)| (format!("raft_{name}"), value)).collect()
+    let mut all = Fields::with_capacity(groups.iter().map(Vec::len).sum());
+    groups.into_iter().for_each(|group| all.extend(group));
+    all
 }
 
 /// The reply to RAFT.INFO: the fields of INFO raft, in sections and without the `raft_` prefix.
 pub fn raft_info(raft: &RaftReport, engine: &EngineReport, view: &NodeView<'_>) -> String {
-    let sections = Sections(vec![
+    let mut sections = Sections(vec![
         ("RedisRaft", fields![("redisraft_version", VERSION)]),
         ("Raft", general(raft, engine, view)),
         ("Log", log(raft, engine)),
         ("Snapshot", snapshot(raft, view)),
         ("Links", links(raft, engine)),
     ]);
+    for (name, _) in sections.0.iter_mut().flat_map(|(_, fields)| fields) {
+        *name = name.strip_prefix("raft_").unwrap_or(name).to_owned();
+    }
     sections.to_text()
 }
 
@@ -53,36 +58,39 @@ fn general(raft: &RaftReport, engine: &EngineReport, view: &NodeView<'_>) -> Fie
         Value::Flag(if it.is_joint() { it.voters_outgoing.contains(id) } else { it.is_voter(*id) })
     };
     let mut all = fields![
-        ("dbid", dbid),
-        ("node_id", raft.member.0),
-        ("state", view.shared.state().name()),
-        ("role", status.map_or("(none)", |status| status.role.name())),
-        ("is_voting", status.map_or("-".into(), is_voting)),
-        ("voted_for", optional_id(status.and_then(|status| status.voted_for))),
-        ("leader_id", optional_id(leader_id)),
-        ("current_term", status.map_or(0, |status| status.term.0)),
-        ("num_nodes", configuration.map_or(0, |it| it.members.len())),
-        ("num_voting_nodes", configuration.map_or(0, |it| it.voters.len())),
+        ("raft_dbid", dbid),
+        ("raft_node_id", raft.member.0),
+        ("raft_state", view.shared.state().name()),
+        ("raft_role", status.map_or("(none)", |status| status.role.name())),
+        ("raft_is_voting", status.map_or("-".into(), is_voting)),
+        ("raft_voted_for", optional_id(status.and_then(|status| status.voted_for))),
+        ("raft_leader_id", optional_id(leader_id)),
+        ("raft_current_term", status.map_or(0, |status| status.term.0)),
+        ("raft_num_nodes", configuration.map_or(0, |it| it.members.len())),
+        ("raft_num_voting_nodes", configuration.map_or(0, |it| it.voters.len())),
     ];
     if let Some(status) = status {
         let others = status.configuration.members.iter().filter(|member| member.id != status.id);
         for (number, member) in others.enumerate() {
-            all.push((format!("node{}", number + 1), member_record(member, status, raft, view)));
+            all.push((
+                format!("raft_node{}", number + 1),
+                member_record(member, status, raft, view),
+            ));
         }
     }
     let leader = configuration.zip(leader_id).and_then(|(it, id)| it.member(id));
     all.extend(fields![
-        ("leader_addr", leader.map_or("", |leader| &leader.client_address)),
-        ("quorum_ok", status.is_some_and(|status| has_quorum(status, view))),
-        ("is_joint", configuration.is_some_and(|it| it.is_joint())),
-        ("is_observer", view.shared.observer),
-        ("join_refusal", view.shared.join_refusal()),
-        ("level", view.shared.level().number()),
-        ("level_max", Level::HIGHEST.number()),
-        ("level_held_by", raft.level_held_by.as_deref().unwrap_or_default()),
-        ("wrong_members", raft.wrong_members.as_str()),
-        ("clock_offset_ms", view.shared.raft.clock_offset_ms.load(Relaxed)),
-        ("clock_jumps", view.shared.raft.clock_jumps.load(Relaxed)),
+        ("raft_leader_addr", leader.map_or("", |leader| &leader.client_address)),
+        ("raft_quorum_ok", status.is_some_and(|status| has_quorum(status, view))),
+        ("raft_is_joint", configuration.is_some_and(|it| it.is_joint())),
+        ("raft_is_observer", view.shared.observer),
+        ("raft_join_refusal", view.shared.join_refusal()),
+        ("raft_level", view.shared.level().number()),
+        ("raft_level_max", Level::HIGHEST.number()),
+        ("raft_level_held_by", raft.level_held_by.as_deref().unwrap_or_default()),
+        ("raft_wrong_members", raft.wrong_members.as_str()),
+        ("raft_clock_offset_ms", view.shared.raft.clock_offset_ms.load(Relaxed)),
+        ("raft_clock_jumps", view.shared.raft.clock_jumps.load(Relaxed)),
     ]);
     all.extend(readiness(raft, engine, view.shared.state()));
     all.extend(recovery::fields(raft, view.shared));
@@ -105,10 +113,10 @@ fn readiness(raft: &RaftReport, engine: &EngineReport, state: NodeState) -> Fiel
         obstacle == Some(None) && is_caught_up && state != NodeState::Joining
     };
     fields![
-        ("is_caught_up", is_caught_up),
-        ("voters_connected", reaches_all),
-        ("is_ready", is_ready(Ready::Roll) && raft.restart_blocker.is_none()),
-        ("serves", is_ready(Ready::Serves)),
+        ("raft_is_caught_up", is_caught_up),
+        ("raft_voters_connected", reaches_all),
+        ("raft_is_ready", is_ready(Ready::Roll) && raft.restart_blocker.is_none()),
+        ("raft_serves", is_ready(Ready::Serves)),
     ]
 }
 
@@ -187,12 +195,12 @@ fn log(raft: &RaftReport, engine: &EngineReport) -> Fields {
         bytes = status.log_bytes as u64;
     }
     fields![
-        ("log_entries", entries),
-        ("current_index", last),
-        ("commit_index", commit),
-        ("last_applied_index", engine.applied_index.0),
-        ("cache_memory_size", bytes),
-        ("cache_entries", entries),
+        ("raft_log_entries", entries),
+        ("raft_current_index", last),
+        ("raft_commit_index", commit),
+        ("raft_last_applied_index", engine.applied_index.0),
+        ("raft_cache_memory_size", bytes),
+        ("raft_cache_entries", entries),
     ]
 }
 
@@ -203,22 +211,22 @@ fn snapshot(raft: &RaftReport, view: &NodeView<'_>) -> Fields {
         Vec::from_iter(kept.iter().flat_map(|it| &it.flushed).map(|it| format!("db{it}")));
     let snapshots = &raft.snapshots;
     fields![
-        ("snapshot_last_idx", snapshots.last_index.0),
-        ("snapshot_last_term", snapshots.last_term.0),
-        ("snapshot_size", snapshots.last_bytes),
-        ("snapshot_time_secs", Value::optional(snapshots.made_in_ms.map(|ms| ms / 1000))),
-        ("snapshots_created", snapshots.created),
-        ("snapshots_received", snapshots.received),
-        ("snapshot_in_progress", snapshots.is_in_progress),
-        ("kept_snapshot_index", Value::optional(kept.map(|it| it.index.0))),
-        ("kept_snapshot_time", Value::optional(kept.map(|it| it.unix_ms / 1000))),
+        ("raft_snapshot_last_idx", snapshots.last_index.0),
+        ("raft_snapshot_last_term", snapshots.last_term.0),
+        ("raft_snapshot_size", snapshots.last_bytes),
+        ("raft_snapshot_time_secs", Value::optional(snapshots.made_in_ms.map(|ms| ms / 1000))),
+        ("raft_snapshots_created", snapshots.created),
+        ("raft_snapshots_received", snapshots.received),
+        ("raft_snapshot_in_progress", snapshots.is_in_progress),
+        ("raft_kept_snapshot_index", Value::optional(kept.map(|it| it.index.0))),
+        ("raft_kept_snapshot_time", Value::optional(kept.map(|it| it.unix_ms / 1000))),
         (
-            "kept_snapshot_keys",
+            "raft_kept_snapshot_keys",
             Value::optional(kept.map(|it| it.databases.iter().map(|it| it.keys).sum::<u64>()))
         ),
-        ("kept_snapshot_bytes", store.complete_bytes()),
-        ("kept_snapshots_skipped", store.skipped),
-        ("kept_snapshot_flushed", flushed.join(" ")),
+        ("raft_kept_snapshot_bytes", store.complete_bytes()),
+        ("raft_kept_snapshots_skipped", store.skipped),
+        ("raft_kept_snapshot_flushed", flushed.join(" ")),
     ]
 }
 
@@ -226,19 +234,19 @@ fn links(raft: &RaftReport, engine: &EngineReport) -> Fields {
     let status = raft.status.as_ref();
     let transfer = status.and_then(|status| status.transfer_target);
     fields![
-        ("transfer_target", optional_id(transfer)),
-        ("pending_reads", status.map_or(0, |status| status.pending_reads)),
-        ("read_lease", raft.lease.name()),
-        ("lease_reads", raft.lease_reads),
-        ("lease_holders", raft.lease_holders),
-        ("outstanding_batches", status.map_or(0, |it| it.outstanding_batches)),
-        ("bad_frames", raft.counters.bad_frames),
-        ("dropped_messages", raft.counters.dropped_messages),
-        ("relayed_messages", raft.counters.relayed_messages),
-        ("usage_reports_sent", raft.counters.usage_reports_sent),
-        ("usage_reports_received", raft.counters.usage_reports_received),
-        ("usage_reports_dropped", raft.counters.usage_reports_dropped),
+        ("raft_transfer_target", optional_id(transfer)),
+        ("raft_pending_reads", status.map_or(0, |status| status.pending_reads)),
+        ("raft_read_lease", raft.lease.name()),
+        ("raft_lease_reads", raft.lease_reads),
+        ("raft_lease_holders", raft.lease_holders),
+        ("raft_outstanding_batches", status.map_or(0, |it| it.outstanding_batches)),
+        ("raft_bad_frames", raft.counters.bad_frames),
+        ("raft_dropped_messages", raft.counters.dropped_messages),
+        ("raft_relayed_messages", raft.counters.relayed_messages),
+        ("raft_usage_reports_sent", raft.counters.usage_reports_sent),
+        ("raft_usage_reports_received", raft.counters.usage_reports_received),
+        ("raft_usage_reports_dropped", raft.counters.usage_reports_dropped),
         // Only sessions that use WATCH are replicated.
-        ("num_sessions", engine.watching_clients),
+        ("raft_num_sessions", engine.watching_clients),
     ]
 }

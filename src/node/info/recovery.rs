@@ -13,14 +13,14 @@ use crate::numbers::Boot;
 /// A healthy node reports only the first of these fields.
 pub fn fields(raft: &RaftReport, shared: &Shared) -> Fields {
     let survived = shared.raft.survived_losses.load(Ordering::Relaxed);
-    let mut all = fields![("majority_losses_survived", survived)];
+    let mut all = fields![("raft_majority_losses_survived", survived)];
     if let Some(waiting) = &raft.waiting {
-        all.extend(fields![("waiting_for", waiting.as_str())]);
+        all.extend(fields![("raft_waiting_for", waiting.as_str())]);
     }
     if let Some(lost) = &raft.lost_quorum {
-        all.extend(fields![("last_log_id", lost.last.to_string())]);
+        all.extend(fields![("raft_last_log_id", lost.last.to_string())]);
         for (number, slot) in lost.slots.iter().enumerate() {
-            all.push((format!("slot{}", number + 1), voter_record(slot)));
+            all.push((format!("raft_slot{}", number + 1), voter_record(slot)));
         }
     }
     all
@@ -28,12 +28,12 @@ pub fn fields(raft: &RaftReport, shared: &Shared) -> Fields {
 
 /// Empty unless a request has crashed nodes.
 pub fn quarantine(quarantine: &Quarantine) -> impl Iterator<Item = (String, Value)> {
-    let paused = quarantine.pauses_writes.then(|| ("writes_paused".to_owned(), true.into()));
+    let paused = quarantine.pauses_writes.then(|| ("raft_writes_paused".to_owned(), true.into()));
     let requests = (1..).zip(&quarantine.requests).map(|(number, request)| {
         // Clients split a record at these two characters.
         let summary = request.summary.replace(',', "\\x2c").replace('=', "\\x3d");
         let record = fields![("id", format!("{:016x}", request.id)), ("request", summary)];
-        (format!("quarantined{number}"), record.into())
+        (format!("raft_quarantined{number}"), record.into())
     });
     paused.into_iter().chain(requests)
 }

@@ -55,8 +55,18 @@ impl Value {
         parts.iter().find(|(part, _)| part == name).map(|(_, value)| value)
     }
 
+    /// Appends the INFO text. Most values are a single digit or plain text.
+    #[inline]
+    pub(super) fn append_to(&self, out: &mut String) {
+        match self {
+            Self::Integer(digit @ 0..10) => out.push(char::from(b'0' + *digit as u8)),
+            Self::Text(text) => out.push_str(text),
+            _ => self.write(out).expect("invariant: a string accepts any text"),
+        }
+    }
+
     /// Avoids the formatting machinery where it can, since INFO has hundreds of values.
-    pub(super) fn write(&self, out: &mut impl fmt::Write) -> fmt::Result {
+    fn write(&self, out: &mut impl fmt::Write) -> fmt::Result {
         match self {
             Self::Integer(number) => match i64::try_from(*number) {
                 Ok(number) => out.write_str(itoa::Buffer::new().format(number)),

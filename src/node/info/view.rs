@@ -20,7 +20,7 @@ pub struct NodeView<'a> {
 impl NodeView<'_> {
     /// The value of a numeric setting.
     pub(super) fn number(&self, setting: &str) -> u64 {
-        self.settings.get(setting).parse().unwrap_or(0)
+        self.settings.amount_of(setting)
     }
 
     /// The options that redis-cli needs for the advertised address, as far as the node knows them.

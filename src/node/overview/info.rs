@@ -1,15 +1,17 @@
 //! Parses the INFO text of another node. That node may run any release, so any field may be
 //! missing.
 
-use std::fmt::{Display, Write};
+use memchr::memchr_iter;
 
 use super::json::Json;
 use crate::backup::cold_start::Inventory;
-use crate::engine::base::bytes::are_same;
 use crate::engine::keyspace::DatabaseStats;
 
 /// Fields that stay strings in JSON even if they look like a number or a record.
 const TEXT_FIELDS: [&str; 3] = ["slot_name", "config_file", "raft_wrong_members"];
+
+/// More than the average field takes.
+pub(crate) const FIELD_BYTES: usize = 40;
 
 /// The names and values share one buffer, because a node builds this for each INFO that it answers.
 #[derive(Clone, Debug, Default)]
@@ -17,8 +19,23 @@ pub struct Info {
     text: String,
     /// Where each field's name starts, where its value starts, and where that ends.
     fields: Vec<[usize; 3]>,
+    /// The [`tag`] of each field's name. A search compares only the names that have the right one.
+    tags: Vec<u8>,
     /// Each title in lower case, with the number of its fields.
     sections: Vec<(String, usize)>,
+}
+
+/// The tag of all names that end in a digit.
+const NUMBERED: u8 = 0;
+
+#[inline]
+fn tag(name: &str) -> u8 {
+    match name.as_bytes() {
+        [] | [.., b'0'..=b'9'] => NUMBERED,
+        bytes @ [.., last] => {
+            (bytes.len() * 37 + usize::from(*last) * 11 + usize::from(bytes[bytes.len() / 2])) as u8
+        }
+    }
 }
 
 impl Info {
@@ -26,7 +43,7 @@ impl Info {
         let mut info = Self::default();
         for line in text.lines() {
             if let Some(title) = line.strip_prefix("# ") {
-                info.sections.push((title.to_lowercase(), 0));
+                info.begin_section(title);
             } else if let Some((name, value)) = line.split_once(':') {
                 info.push(name, value);
             }
@@ -34,47 +51,65 @@ impl Info {
         info
     }
 
-    /// The INFO of this node, so that an overview can treat it like that of any other member.
-    pub(crate) fn from_sections(sections: &[(&str, Vec<(String, impl Display)>)]) -> Self {
-        let mut info = Self::default();
-        for (title, fields) in sections {
-            info.sections.push((title.to_lowercase(), 0));
-            fields.iter().for_each(|(name, value)| info.push(name, value));
+    pub(crate) fn with_capacity(fields: usize) -> Self {
+        Self {
+            text: String::with_capacity(fields * FIELD_BYTES),
+            fields: Vec::with_capacity(fields),
+            tags: Vec::with_capacity(fields),
+            sections: Vec::new(),
         }
-        info
+    }
+
+    pub(crate) fn begin_section(&mut self, title: &str) {
+        self.sections.push((title.to_lowercase(), 0));
     }
 
     /// Adds a field to the last section, if there is one.
-    fn push(&mut self, name: &str, value: impl Display) {
+    pub(crate) fn push(&mut self, name: &str, value: &str) {
+        // Values may be printed to a terminal, so they must not contain escape sequences.
+        self.push_printable(name, |text| match is_printable_ascii(value) {
+            true => text.push_str(value),
+            false => text.push_str(&value.replace(char::is_control, " ")),
+        });
+    }
+
+    /// Like [`Self::push`]. Precondition: `write_value` appends no control character.
+    #[inline]
+    pub(crate) fn push_printable(&mut self, name: &str, write_value: impl FnOnce(&mut String)) {
         let Some((_, count)) = self.sections.last_mut() else { return };
         *count += 1;
         let (start, middle) = (self.text.len(), self.text.len() + name.len());
         self.text.push_str(name);
-        write!(self.text, "{value}").expect("invariant: a string accepts any text");
-        // Values may be printed to a terminal, so they must not contain escape sequences.
-        if !is_printable_ascii(&self.text[middle..]) {
-            let value = self.text.split_off(middle);
-            self.text.push_str(&value.replace(char::is_control, " "));
-        }
+        write_value(&mut self.text);
         self.fields.push([start, middle, self.text.len()]);
+        self.tags.push(tag(name));
     }
 
-    /// The fields whose names start with `prefix`: the rest of each name, and the value.
-    fn with_prefix(&self, prefix: &'static str) -> impl Iterator<Item = (&str, &str)> {
-        self.fields.iter().filter_map(move |&[start, middle, end]| {
-            let head = self.text.as_bytes()[start..middle].get(..prefix.len())?;
-            are_same(head, prefix.as_bytes())
-                .then(|| (&self.text[start + prefix.len()..middle], &self.text[middle..end]))
-        })
+    /// The name and the value.
+    #[inline]
+    fn field(&self, index: usize) -> (&str, &str) {
+        let [start, middle, end] = self.fields[index];
+        (&self.text[start..middle], &self.text[middle..end])
+    }
+
+    fn all(&self) -> impl Iterator<Item = (&str, &str)> {
+        (0..self.fields.len()).map(|index| self.field(index))
+    }
+
+    fn with_tag(&self, tag: u8) -> impl Iterator<Item = (&str, &str)> {
+        memchr_iter(tag, &self.tags).map(|index| self.field(index))
+    }
+
+    /// The fields named `prefix` followed by a number: that number, and the value.
+    fn with_numbers(&self, prefix: &'static str) -> impl Iterator<Item = (u64, &str)> {
+        let number = move |name: &str| name.strip_prefix(prefix)?.parse::<u32>().ok();
+        self.with_tag(NUMBERED).filter_map(move |(name, value)| Some((number(name)?.into(), value)))
     }
 
     /// `None` if the field is missing or empty.
     pub fn get(&self, name: &str) -> Option<&str> {
-        let (text, name) = (self.text.as_bytes(), name.as_bytes());
-        let &[_, middle, end] = self.fields.iter().find(|&&[start, middle, _]| {
-            middle - start == name.len() && are_same(&text[start..middle], name)
-        })?;
-        Some(&self.text[middle..end]).filter(|value| !value.is_empty())
+        let (_, value) = self.with_tag(tag(name)).find(|(other, _)| *other == name)?;
+        Some(value).filter(|value| !value.is_empty())
     }
 
     pub fn text(&self, name: &str) -> &str {
@@ -87,18 +122,17 @@ impl Info {
 
     /// The values of the fields named `prefix` followed by a number.
     pub fn numbered(&self, prefix: &'static str) -> impl Iterator<Item = &str> {
-        self.with_prefix(prefix).filter_map(|(rest, value)| rest.parse::<u32>().ok().map(|_| value))
+        self.with_numbers(prefix).map(|(_, value)| value)
     }
 
     /// The number and the keyspace line of each database.
     pub(crate) fn databases(&self) -> impl Iterator<Item = (u64, &str)> {
-        self.with_prefix("db").filter_map(|(rest, line)| Some((rest.parse().ok()?, line)))
+        self.with_numbers("db")
     }
 
     /// The section `Databases`.
     pub(crate) fn database_stats(&self) -> impl Iterator<Item = (u64, DatabaseStats)> {
-        self.with_prefix("database").filter_map(|(rest, line)| {
-            let database = rest.parse().ok()?;
+        self.with_numbers("database").map(|(database, line)| {
             let number = |name| part(line, name).parse::<u64>().unwrap_or(0);
             let stats = DatabaseStats {
                 bytes: number("bytes") as usize,
@@ -109,13 +143,13 @@ impl Info {
                 misses: number("misses"),
                 evicted: number("evicted_keys"),
             };
-            Some((database, stats))
+            (database, stats)
         })
     }
 
     /// The name and the statistics of each command that has been called.
     pub(crate) fn commands(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.with_prefix("cmdstat_")
+        self.all().filter_map(|(name, value)| Some((name.strip_prefix("cmdstat_")?, value)))
     }
 
     /// What the node's `--load` offers.
@@ -135,7 +169,7 @@ impl Info {
     /// One object for each section, with types inferred from the text. Values of the form `a=1,b=2`
     /// become nested objects.
     pub fn to_json(&self) -> Json {
-        let mut fields = self.with_prefix("").map(|(name, value)| (name, infer_type(name, value)));
+        let mut fields = self.all().map(|(name, value)| (name, infer_type(name, value)));
         Json::object(
             self.sections
                 .iter()
@@ -146,7 +180,7 @@ impl Info {
 
 /// Does not stop early, so that the loop can use vector instructions.
 #[inline]
-pub(crate) fn is_printable_ascii(text: &str) -> bool {
+fn is_printable_ascii(text: &str) -> bool {
     text.bytes().fold(true, |all, byte| all & (b' '..=b'~').contains(&byte))
 }
 

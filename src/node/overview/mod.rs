@@ -23,7 +23,7 @@ pub use self::document::COLUMNS;
 pub(crate) use self::health::recovery::redis_cli;
 pub use self::health::{Condition, Health, Warning};
 pub(crate) use self::health::{UNDECIDED, restart_blocker};
-pub(crate) use self::info::is_printable_ascii;
+pub(crate) use self::info::FIELD_BYTES;
 pub use self::info::{Info, part};
 pub use self::json::Json;
 pub(crate) use self::shards::{Listed, Migration, Shards};

@@ -54,6 +54,10 @@ impl SharedSettings {
         self.lock().get(name).expect("invariant: the node asks for settings that there are")
     }
 
+    pub(crate) fn amount_of(&self, name: &str) -> u64 {
+        self.lock().amount_of(name)
+    }
+
     /// The `cluster-enabled` setting; `None` if it is unset, in which case the mode depends on the
     /// client.
     pub fn cluster_enabled(&self) -> Option<bool> {
