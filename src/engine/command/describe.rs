@@ -3,6 +3,8 @@
 //! A script can store these replies. They therefore cover only the commands of the cluster's level,
 //! and changing the description of a released command requires a new level.
 
+use std::sync::OnceLock;
+
 use super::table::{self, resolve_at};
 use super::{Begin, CommandSpec, Find, Flags, Keys, categories, key_accesses, lookup, spec};
 use crate::engine::base::bytes::is_word;
@@ -29,6 +31,18 @@ pub fn answer(
         _ => return None,
     }
     Some(Ok(()))
+}
+
+/// COMMAND without arguments, at the highest level. Many cluster clients send it on connecting, so
+/// each protocol's reply is rendered once. Both are part of [`crate::limits::NODE_BYTES`].
+pub(crate) fn whole_table(reply: &mut Reply) {
+    static RENDERED: [OnceLock<Box<[u8]>>; 2] = [const { OnceLock::new() }; 2];
+    let protocol = reply.protocol;
+    reply.put(RENDERED[protocol as usize].get_or_init(|| {
+        let mut rendered = Reply::new(protocol);
+        info_of(&[], Level::HIGHEST, &mut rendered);
+        rendered.buffer.into()
+    }));
 }
 
 /// A command, or a subcommand with its container.
@@ -336,4 +350,15 @@ fn all_names(level: Level, fits: impl Fn(&str, &CommandSpec) -> bool) -> Vec<Str
         }
     }
     names
+}
+
+#[test]
+fn the_whole_table_is_small_and_in_the_protocol_of_each_client() {
+    use crate::engine::base::reply::Protocol::{Resp2, Resp3};
+    for protocol in [Resp2, Resp3, Resp2] {
+        let [mut cached, mut fresh] = [protocol; 2].map(Reply::new);
+        whole_table(&mut cached);
+        info_of(&[], Level::HIGHEST, &mut fresh);
+        assert!(cached.buffer == fresh.buffer && cached.buffer.len() < 256 << 10);
+    }
 }

@@ -13,6 +13,7 @@ pub fn run(
 ) -> Result<(), CommandError> {
     let (name, arguments) = subcommand(NodeCommand::Command, argv, session)?;
     match name {
+        "command" | "info" if arguments.is_empty() => describe::whole_table(reply),
         "docs" => docs::docs(arguments, reply),
         "help" => help(reply, "COMMAND", HELP),
         _ => describe::answer(name, arguments, Level::HIGHEST, reply)
