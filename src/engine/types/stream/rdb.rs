@@ -16,6 +16,8 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
 
+use smallvec::SmallVec;
+
 use super::records::StreamItem;
 use super::{
     Counts, Delivery, ENTRY_BYTES_MAX, Entry, Group, Limits, Producers, Stream, StreamId, StreamLog,
@@ -48,7 +50,7 @@ const OVERHEAD_ITEMS: i64 = 4;
 pub(super) fn listpacks(stream: &Stream, first: StreamId) -> impl Iterator<Item = Vec<Entry<'_>>> {
     let mut rest = stream.log.range(first, StreamId::MAX);
     std::iter::from_fn(move || {
-        let (mut entries, mut bytes) = (Vec::new(), 0);
+        let (mut entries, mut bytes) = (Vec::with_capacity(LISTPACK_ENTRIES), 0);
         while bytes < LISTPACK_BYTES
             && entries.len() < LISTPACK_ENTRIES
             && let Some(entry) = rest.next()
@@ -367,6 +369,7 @@ pub(super) fn read_listpack(
     }
     items.item()?;
     let common_bytes: usize = common.iter().map(Vec::len).sum();
+    let mut fields = Vec::new();
     while let Some(flags) = items.next()? {
         let flags = flags.integer()?;
         let id = StreamId {
@@ -380,7 +383,7 @@ pub(super) fn read_listpack(
             input.unpack(common_bytes)?;
         }
         let count = if has_common { common.len() as i64 } else { items.item()?.integer()? };
-        let mut fields = Vec::new();
+        fields.clear();
         for index in 0..count {
             match common.get(index as usize) {
                 Some(field) if has_common => fields.push(Cow::from(field)),
@@ -397,7 +400,7 @@ pub(super) fn read_listpack(
         if id <= log.last_id() || fields.is_empty() || bytes > ENTRY_BYTES_MAX {
             return Err(RdbError::Format);
         }
-        log.append(id, &fields.iter().map(|it| &it[..]).collect::<Vec<_>>());
+        log.append(id, &fields.iter().map(|it| &it[..]).collect::<SmallVec<[_; 16]>>());
     }
     Ok(())
 }

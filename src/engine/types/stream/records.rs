@@ -36,10 +36,8 @@ pub enum StreamItem {
 
 impl StreamItem {
     fn from_word(word: u32) -> Option<Self> {
-        let of_groups = [Self::Group, Self::Consumer, Self::Pending];
-        let of_producers = [Self::Producers, Self::Sent, Self::SentAgain];
-        let mut all = [Self::Entry].into_iter().chain(of_producers).chain(of_groups);
-        all.find(|item| *item as u32 == word)
+        use StreamItem::{Consumer, Entry, Group, Pending, Producers, Sent, SentAgain};
+        [Entry, Group, Consumer, Pending, Producers, Sent, SentAgain].get(word as usize).copied()
     }
 }
 
@@ -243,6 +241,7 @@ fn known(number: u64) -> Option<u64> {
     (number != UNKNOWN).then_some(number)
 }
 
+#[inline]
 fn read_id(words: &mut Words<'_>) -> Result<StreamId, Malformed> {
     Ok(StreamId { ms: words.number()?, seq: words.number()? })
 }

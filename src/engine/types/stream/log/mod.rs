@@ -12,12 +12,14 @@
 
 #[cfg(test)]
 mod tests;
+mod varint;
 
 use std::collections::VecDeque;
 use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::ops::{AddAssign, Range, SubAssign};
 
+use self::varint::{number_size, push_number, push_string, string_size, take_number, take_string};
 use super::StreamId;
 use crate::engine::base::bytes::are_same;
 use crate::engine::base::defrag::Defrag;
@@ -99,6 +101,16 @@ pub struct Entry<'a> {
     /// The block's common fields, if this entry stores only its values.
     common: Option<&'a [u8]>,
     packed: &'a [u8],
+}
+
+/// An entry that is about to be added to a block.
+#[derive(Clone, Copy)]
+struct NewEntry<'a> {
+    id: StreamId,
+    fields: &'a [&'a [u8]],
+    sizes: Sizes,
+    /// Whether its fields are the block's common ones.
+    has_common: bool,
 }
 
 impl StreamLog {
@@ -237,10 +249,11 @@ impl StreamLog {
     pub fn append(&mut self, id: StreamId, fields: &[&[u8]]) {
         assert!(id > self.last_id);
         self.note(0, move |log| _ = log.delete(id));
-        let repeated = self.blocks.back().map_or(0, |last| last.last().repeated_by(fields));
+        let (has_common, repeated) = self.blocks.back().map_or((false, 0), |it| it.compare(fields));
         let sizes = Sizes { fields: size_of_fields(fields.iter().copied()), repeated };
+        let new = NewEntry { id, fields, sizes, has_common };
         let last = self.blocks.back_mut().filter(|last| last.bytes.len() < BLOCK_BYTES);
-        if !last.is_some_and(|last| last.make_mut().append(id, fields, sizes)) {
+        if !last.is_some_and(|last| last.make_mut().append(new)) {
             self.add_block(id, fields, Sizes { repeated: 0, ..sizes });
         }
         self.sizes += sizes;
@@ -261,7 +274,7 @@ impl StreamLog {
                 block.bytes.make_room(last.bytes.len());
             }
         }
-        block.append(id, fields, sizes);
+        block.append(NewEntry { id, fields, sizes, has_common: true });
         self.blocks.make_room(1);
         self.blocks.push_back(Chunk::new(block));
     }
@@ -340,7 +353,8 @@ impl StreamLog {
         for entry in (next.head..next.starts.len()).map(|at| next.entry(at)) {
             let fields: Vec<&[u8]> = entry.fields().collect();
             let sizes = entry.sizes_between([Some(merged.last()), None]);
-            merged.push(entry.id, &fields, sizes, usize::MAX);
+            let has_common = merged.has_common(&fields);
+            merged.push(NewEntry { id: entry.id, fields: &fields, sizes, has_common }, usize::MAX);
         }
         self.note_block(index);
         self.blocks[index] = Chunk::new(merged);
@@ -447,6 +461,7 @@ impl Block {
         self.entry(self.head)
     }
 
+    #[inline(always)]
     fn last(&self) -> Entry<'_> {
         self.entry(self.starts.len() - 1)
     }
@@ -456,13 +471,14 @@ impl Block {
     }
 
     /// Decodes the id at the start of `rest` and advances past it.
-    #[inline]
+    #[inline(always)]
     fn take_id(&self, rest: &mut &[u8]) -> StreamId {
         let (ms, seq) = (take_number(rest), take_number(rest));
         let seq = if ms == 0 { self.base.seq + seq } else { seq };
         StreamId { ms: self.base.ms + ms, seq }
     }
 
+    #[inline(always)]
     fn entry(&self, entry: usize) -> Entry<'_> {
         let mut packed = &self.bytes[self.starts[entry] as usize..];
         let id = self.take_id(&mut packed);
@@ -486,28 +502,40 @@ impl Block {
         self.head + live.partition_point(is_before)
     }
 
+    #[inline(always)]
     fn has_common(&self, fields: &[&[u8]]) -> bool {
         let mut common = &*self.common;
-        take_number(&mut common) == fields.len() as u64
-            && fields.iter().step_by(2).all(|field| are_same(take_string(&mut common), field))
+        let (mut is_same, mut at) = (take_number(&mut common) == fields.len() as u64, 0);
+        while is_same && at < fields.len() {
+            (is_same, at) = (are_same(take_string(&mut common), fields[at]), at + 2);
+        }
+        is_same
     }
 
-    /// Appends an entry with these sizes. Does nothing and returns false if the block is full.
-    fn append(&mut self, id: StreamId, fields: &[&[u8]], sizes: Sizes) -> bool {
+    /// Whether the fields are the common ones, and the size of the names if the last entry has them.
+    #[inline(always)]
+    fn compare(&self, fields: &[&[u8]]) -> (bool, usize) {
+        let (has_common, last) = (self.has_common(fields), self.last());
+        let names = last.common.filter(|_| has_common);
+        (has_common, names.map_or_else(|| last.repeated_by(fields), <[u8]>::len))
+    }
+
+    /// Does nothing and returns false if the block is full.
+    #[inline(always)]
+    fn append(&mut self, new: NewEntry<'_>) -> bool {
         let bytes_max = if self.starts.is_empty() { usize::MAX } else { BLOCK_BYTES };
-        self.starts.len() < BLOCK_ENTRIES && self.push(id, fields, sizes, bytes_max)
+        self.starts.len() < BLOCK_ENTRIES && self.push(new, bytes_max)
     }
 
     /// Appends an entry, unless the block would then exceed `bytes_max`.
-    fn push(&mut self, id: StreamId, fields: &[&[u8]], sizes: Sizes, bytes_max: usize) -> bool {
-        let ms = id.ms - self.base.ms;
+    #[inline(always)]
+    fn push(&mut self, new: NewEntry<'_>, bytes_max: usize) -> bool {
+        let NewEntry { id, fields, sizes, has_common } = new;
+        let (ms, count) = (id.ms - self.base.ms, fields.len() as u64);
         let seq = if ms == 0 { id.seq - self.base.seq } else { id.seq };
-        let (mark, first, step) =
-            if self.has_common(fields) { (0, 1, 2) } else { (fields.len() as u64 + 1, 0, 1) };
-        let strings = || fields.iter().skip(first).step_by(step);
-        let numbers = [ms, seq, mark];
-        let size = numbers.map(number_size).iter().sum::<usize>()
-            + strings().map(|string| string_size(string)).sum::<usize>();
+        let (mark, omitted) =
+            if has_common { (0, self.common.len()) } else { (count + 1, number_size(count)) };
+        let size = number_size(ms) + number_size(seq) + number_size(mark) + sizes.fields - omitted;
         if self.bytes.len() + size > bytes_max {
             return false;
         }
@@ -515,8 +543,12 @@ impl Block {
         self.starts.make_room(1);
         self.starts.push(start);
         self.bytes.make_room(size);
-        numbers.iter().for_each(|number| push_number(&mut self.bytes, *number));
-        strings().for_each(|string| push_string(&mut self.bytes, string));
+        [ms, seq, mark].iter().for_each(|number| push_number(&mut self.bytes, *number));
+        match has_common {
+            true => fields.chunks_exact(2).for_each(|pair| push_string(&mut self.bytes, pair[1])),
+            false => fields.iter().for_each(|string| push_string(&mut self.bytes, string)),
+        }
+        debug_assert_eq!(self.bytes.len(), start as usize + size);
         self.last_id = id;
         self.sizes += sizes;
         true
@@ -590,10 +622,13 @@ impl<'a> Entry<'a> {
     /// Alternating fields and values.
     pub fn fields(&self) -> impl Iterator<Item = &'a [u8]> + use<'a> {
         let (mut common, mut packed) = (self.common, self.packed);
-        (0..self.count).map(move |index| match &mut common {
-            Some(fields) if index % 2 == 0 => take_string(fields),
-            _ => take_string(&mut packed),
-        })
+        (0..self.count).map(
+            #[inline(always)]
+            move |index| match &mut common {
+                Some(fields) if index % 2 == 0 => take_string(fields),
+                _ => take_string(&mut packed),
+            },
+        )
     }
 
     fn names(&self) -> impl Iterator<Item = &'a [u8]> + use<'a> {
@@ -656,54 +691,6 @@ fn size_of_fields<'a>(fields: impl Iterator<Item = &'a [u8]>) -> usize {
     number_size(count) + size
 }
 
-fn push_string(bytes: &mut Vec<u8>, string: &[u8]) {
-    push_number(bytes, string.len() as u64);
-    bytes.extend_from_slice(string);
-}
-
-fn string_size(string: &[u8]) -> usize {
-    number_size(string.len() as u64) + string.len()
-}
-
-#[inline]
-fn take_string<'a>(bytes: &mut &'a [u8]) -> &'a [u8] {
-    let len = take_number(bytes) as usize;
-    let (string, rest) = bytes.split_at(len);
-    *bytes = rest;
-    string
-}
-
-/// Appends a varint: seven bits per byte, least significant first, with the high bit as
-/// continuation flag.
-#[inline]
-fn push_number(bytes: &mut Vec<u8>, mut number: u64) {
-    while number >= 0x80 {
-        bytes.push(number as u8 | 0x80);
-        number >>= 7;
-    }
-    bytes.push(number as u8);
-}
-
-#[inline]
-fn number_size(number: u64) -> usize {
-    if number < 0x80 { 1 } else { number.ilog2() as usize / 7 + 1 }
-}
-
-#[inline]
-fn take_number(bytes: &mut &[u8]) -> u64 {
-    let mut number = 0;
-    let mut shift = 0;
-    loop {
-        let (&byte, rest) = bytes.split_first().expect("invariant: entries are whole");
-        *bytes = rest;
-        number |= u64::from(byte & 0x7f) << shift;
-        if byte < 0x80 {
-            return number;
-        }
-        shift += 7;
-    }
-}
-
 /// A double-ended iterator over the entries in an id range.
 #[derive(Clone, Debug)]
 pub struct Entries<'a> {
@@ -718,11 +705,12 @@ pub struct Entries<'a> {
 impl<'a> Iterator for Entries<'a> {
     type Item = Entry<'a>;
 
+    #[inline(always)]
     fn next(&mut self) -> Option<Self::Item> {
         if self.front >= self.back {
             return None;
         }
-        let block = &self.blocks[self.front.0];
+        let block: &Block = &self.blocks[self.front.0];
         let entry = block.entry(self.front.1);
         self.front.1 += 1;
         if self.front.1 == block.starts.len() {
