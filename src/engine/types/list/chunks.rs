@@ -269,24 +269,10 @@ impl Chunks {
                 End::Left => step,
                 End::Right => self.chunks.len() - 1 - step,
             };
-            let chunk = &mut self.chunks[index];
-            let matches = chunk.iter().filter(|&other| other == element).count();
-            if matches == 0 {
+            let removed = remove_from_chunk(&mut self.chunks[index], element, left, from);
+            if removed == 0 {
                 continue;
             }
-            let removed = matches.min(left);
-            let spared = match from {
-                End::Left => 0,
-                End::Right => matches - removed,
-            };
-            let mut seen = 0;
-            chunk.make_mut().retain(|other| {
-                if other != element {
-                    return true;
-                }
-                seen += 1;
-                seen <= spared || seen > spared + removed
-            });
             left -= removed;
             (first, last) = (first.min(index), last.max(index));
         }
@@ -344,4 +330,28 @@ impl Chunks {
         }
         unreachable!("an index below the length lies in a chunk")
     }
+}
+
+/// Like [`Chunks::remove_equal`]. A shared chunk is copied only if it changes.
+fn remove_from_chunk(chunk: &mut Chunk<Packed>, element: &[u8], limit: usize, from: End) -> usize {
+    // Queues acknowledge a job in this way, and it is usually near the end.
+    if limit == 1 {
+        let offset = if from == End::Left { chunk.find(element) } else { chunk.rfind(element) };
+        return offset.map(|offset| chunk.make_mut().remove(offset)).is_some().into();
+    }
+    let matches = chunk.iter().filter(|&other| other == element).count();
+    if matches == 0 {
+        return 0;
+    }
+    let removed = matches.min(limit);
+    let spared = if from == End::Left { 0 } else { matches - removed };
+    let mut seen = 0;
+    chunk.make_mut().retain(|other| {
+        if other != element {
+            return true;
+        }
+        seen += 1;
+        seen <= spared || seen > spared + removed
+    });
+    removed
 }

@@ -36,6 +36,7 @@ pub enum End {
     Right,
 }
 
+#[inline]
 fn length_size(len: usize) -> usize {
     match len {
         _ if len < usize::from(WIDE) => 1,
@@ -45,11 +46,13 @@ fn length_size(len: usize) -> usize {
 }
 
 /// The encoded size of an entry of `len` bytes.
+#[inline]
 pub fn entry_size(len: usize) -> usize {
     len + 2 * length_size(len)
 }
 
 /// Encodes an entry into `target`, which must be exactly the right size.
+#[inline]
 fn write_entry(target: &mut [u8], bytes: &[u8]) {
     let len = bytes.len();
     let size = length_size(len);
@@ -165,13 +168,21 @@ impl Packed {
         }
     }
 
+    /// The offset of the last entry equal to `bytes`.
+    pub(crate) fn rfind(&self, bytes: &[u8]) -> Option<usize> {
+        let mut iter = self.iter();
+        iter.rfind(|entry| *entry == bytes).map(|_| iter.rest.len())
+    }
+
     /// Makes room for entries of `size` bytes at the back.
+    #[inline]
     pub fn reserve(&mut self, size: usize) {
         if self.buffer.len() - (self.end as usize) < size {
             self.make_room(size, End::Right);
         }
     }
 
+    #[inline]
     pub fn push_back(&mut self, bytes: &[u8]) {
         let size = entry_size(bytes.len());
         self.reserve(size);
@@ -336,9 +347,11 @@ impl Packed {
         if capacity == self.buffer.len() {
             self.buffer.copy_within(old, start);
         } else {
-            let mut buffer = vec![0; capacity].into_boxed_slice();
-            buffer[start..end].copy_from_slice(&self.buffer[old]);
-            self.buffer = buffer;
+            let mut buffer = Vec::with_capacity(capacity);
+            buffer.resize(start, 0);
+            buffer.extend_from_slice(&self.buffer[old]);
+            buffer.resize(capacity, 0);
+            self.buffer = buffer.into();
         }
         (self.start, self.end) = (start as u32, end as u32);
     }
