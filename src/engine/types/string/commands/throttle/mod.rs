@@ -9,14 +9,10 @@
 //! debt is a number of tokens, which stays the same if the next call has another rate. Level 5,
 //! redis-cell and Dragonfly store only the time, in nanoseconds.
 
-use std::num::NonZeroU64;
-
-use smallvec::SmallVec;
-
 use super::{GROW_FAST, Result};
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
-use crate::engine::base::number::integer;
+use crate::engine::base::number::{self, integer};
 use crate::engine::command::Cost::Plain;
 use crate::engine::command::Effect::Journaled;
 use crate::engine::command::{CommandSpec, Docs, Keys};
@@ -30,6 +26,9 @@ const NANOS_PER_SECOND: u64 = 1_000_000_000;
 
 /// The latest time that a limiter can hold, which is in the year 2262.
 const NANOS_MAX: u128 = i64::MAX as u128;
+
+/// Enough for any time and rate.
+const VALUE_BYTES_MAX: usize = 100;
 
 /// `count` tokens in `interval` nanoseconds. Time is measured in *ticks* of `1 / count`
 /// nanoseconds, so one token takes exactly `interval` ticks.
@@ -79,12 +78,17 @@ fn unsigned(argument: &[u8]) -> Result<u64> {
 
 /// Parses a value that includes its rate.
 fn decode(text: &[u8]) -> Option<(u128, Rate)> {
-    const BYTES_MAX: usize = 100;
-    let text = Some(text).filter(|it| it.len() <= BYTES_MAX)?;
-    let mut numbers = str::from_utf8(text).ok()?.splitn(3, ' ');
-    let paid_at = numbers.next()?.parse().ok()?;
-    let mut positive = || Some(numbers.next()?.parse::<NonZeroU64>().ok()?.get().into());
-    Some((paid_at, Rate { count: positive()?, interval: positive()? }))
+    let text = Some(text).filter(|it| it.len() <= VALUE_BYTES_MAX)?;
+    // The rate is shorter than the time, so this looks at fewer bytes than a search from the start.
+    let mut numbers = text.rsplitn(3, |byte| *byte == b' ').map(|digits| {
+        // Parsing 128 bits is slow, and rarely needed.
+        number::unsigned(digits)
+            .map(u128::from)
+            .or_else(|| str::from_utf8(digits).ok()?.parse().ok())
+    });
+    let mut positive = || numbers.next()?.filter(|it| (1..=u64::MAX.into()).contains(it));
+    let rate = Rate { interval: positive()?, count: positive()? };
+    Some((numbers.next()??, rate))
 }
 
 fn throttle(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
@@ -141,15 +145,17 @@ fn throttle(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 
 fn store(context: &mut Context<'_>, key: &[u8], paid_at: u128, rate: Rate, with_rate: bool) {
     let mut digits = itoa::Buffer::new();
-    let mut text = SmallVec::<[u8; 128]>::from_slice(digits.format(paid_at).as_bytes());
-    if with_rate {
-        for number in [rate.count, rate.interval] {
-            text.push(b' ');
-            text.extend_from_slice(digits.format(number as u64).as_bytes());
-        }
+    let (mut text, mut len) = ([b' '; VALUE_BYTES_MAX], 0);
+    for &number in &[paid_at, rate.count, rate.interval][..if with_rate { 3 } else { 1 }] {
+        let digits = match u64::try_from(number) {
+            Ok(narrow) => digits.format(narrow),
+            Err(_) => digits.format(number),
+        };
+        text[len..][..digits.len()].copy_from_slice(digits.as_bytes());
+        len += digits.len() + 1;
     }
     let deadline = Deadline::At(paid_at.div_ceil(rate.count * NANOS_PER_MS) as u64);
-    context.keyspace.store_string(context.database, key, &text, deadline);
+    context.keyspace.store_string(context.database, key, &text[..len - 1], deadline);
     context.notify(EventClasses::STRING, "set", key);
     context.notify(EventClasses::GENERIC, "expire", key);
 }
