@@ -67,6 +67,7 @@ pub fn are_same(one: &[u8], other: &[u8]) -> bool {
         8..=16 => have_same_ends::<8>(one, other),
         17..=32 => have_same_ends::<16>(one, other),
         4..8 => have_same_ends::<4>(one, other),
+        len @ 1..4 => have_same_ends::<1>(one, other) & (one[len / 2] == other[len / 2]),
         _ => one == other,
     }
 }

@@ -3,6 +3,7 @@
 use super::error::CommandError;
 
 /// Parses a 64-bit signed integer in canonical form: no `+`, leading zeros or spaces.
+#[inline]
 pub fn parse_integer(bytes: &[u8]) -> Option<i64> {
     let (negative, digits) = match bytes {
         [b'-', rest @ ..] => (true, rest),
@@ -99,10 +100,20 @@ pub fn format_double(out: &mut Vec<u8>, value: f64) {
     format_shortest(out, value.abs());
 }
 
-/// Precondition: `value` is finite and positive.
+/// Precondition: `value` is finite and positive, and not an integer below 2^62.
 fn format_shortest(out: &mut Vec<u8>, value: f64) {
     let mut buffer = ryu::Buffer::new();
     let shortest = buffer.format_finite(value);
+    // Most scores are in this range, where the notations agree.
+    let point = shortest.bytes().position(|byte| byte == b'.').unwrap_or(0);
+    if (0.001..1e15).contains(&value) && (value < 1e4 || shortest.len() - point <= 7) {
+        return out.extend_from_slice(shortest.as_bytes());
+    }
+    convert_notation(out, shortest);
+}
+
+/// Rewrites a number from ryu's notation in that of Redis.
+fn convert_notation(out: &mut Vec<u8>, shortest: &str) {
     let (mantissa, exponent) = shortest.split_once('e').unwrap_or((shortest, "0"));
     let exponent: i32 = exponent.parse().expect("invariant: ryu writes a number");
     let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
@@ -171,6 +182,21 @@ mod tests {
             assert_eq!(out, text.as_bytes());
             if !value.is_nan() {
                 assert_eq!(parse_float(&out), Some(value));
+            }
+        }
+    }
+
+    #[test]
+    fn the_conversion_of_notations_is_skipped_only_if_it_changes_nothing() {
+        let mut random = crate::random::Random::new(1);
+        for _ in 0..50_000 {
+            let text = format!("{}e-{}", random.next() >> random.below(64), random.below(24));
+            let value: f64 = text.parse().unwrap();
+            if value.fract() != 0.0 {
+                let (mut found, mut expected) = (Vec::new(), Vec::new());
+                format_double(&mut found, value);
+                convert_notation(&mut expected, ryu::Buffer::new().format_finite(value));
+                assert_eq!(found, expected, "{value}");
             }
         }
     }

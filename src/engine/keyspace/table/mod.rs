@@ -178,7 +178,11 @@ impl<'a> Entries<'a> {
 
     pub fn iter(self) -> impl Iterator<Item = EntryRef<'a>> {
         self.prefetch_records();
-        self.positions().map(move |position| self.table.at(position))
+        // Inlined, it reads only what the caller uses of an entry.
+        self.positions().map(
+            #[inline(always)]
+            move |position| self.table.at(position),
+        )
     }
 }
 

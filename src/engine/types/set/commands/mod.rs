@@ -276,7 +276,8 @@ fn intersection<'a>(
         work.add(2 * set.stored().len() as u64);
     }
     smallest.filter(move |member| {
-        let missing = sets[1..].iter().position(|other| !other.contains(member));
+        let is_smallest = |set: &View<'_>| std::ptr::eq(set.stored(), sets[0].stored());
+        let missing = sets[1..].iter().position(|it| !is_smallest(it) && !it.contains(member));
         work.add(
             missing.map_or(sets.len(), |at| at + 1) as u64 * (1 + steps_of_bytes(member.len())),
         );

@@ -251,7 +251,7 @@ fn combine<'a>(
     room.take(size_of_val(&combined[..]))?;
     work.add_result(combined.len(), 0);
     combined.sort_unstable_by(|(left, left_score), (right, right_score)| {
-        left_score.partial_cmp(right_score).unwrap_or(Ordering::Equal).then(left.cmp(right))
+        left_score.partial_cmp(right_score).unwrap_or(Ordering::Equal).then_with(|| left.cmp(right))
     });
     Ok(combined)
 }

@@ -67,8 +67,14 @@ pub(in crate::engine) fn live_deadline<K: Expiring>(
     name: &[u8],
     clock_ms: Millis,
 ) -> Option<Option<Millis>> {
-    let deadline = value.filter(|value| value.contains(name))?.deadline(name);
+    let deadline = stored_deadline(value?, name)?;
     deadline.is_none_or(|at_ms| at_ms > clock_ms).then_some(deadline)
+}
+
+/// Like [`live_deadline`], but includes an expired element. It usually needs only one search.
+fn stored_deadline<K: Expiring>(value: &K, name: &[u8]) -> Option<Option<Millis>> {
+    let deadline = value.deadline(name);
+    (deadline.is_some() || value.contains(name)).then_some(deadline)
 }
 
 fn view<'a>(context: &'a Context<'_>, key: &[u8]) -> Result<Option<View<'a>>> {
@@ -140,10 +146,8 @@ impl Expiry {
 
     /// Updates the field if the condition holds, and returns HEXPIRE's result code for it.
     fn apply<K: Expiring>(&self, value: &mut K, name: &[u8]) -> i64 {
-        if !value.contains(name) {
-            return NO_FIELD;
-        }
-        if !self.applies(value.deadline(name)) {
+        let Some(old_ms) = stored_deadline(value, name) else { return NO_FIELD };
+        if !self.applies(old_ms) {
             return 0;
         }
         if self.at_ms > self.clock_ms {
