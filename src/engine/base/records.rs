@@ -24,12 +24,13 @@ pub trait ItemSink {
     fn deadline(&self, at_ms: u64) -> u64;
 
     /// Writes an item without words, and advances `index` past it.
-    #[inline]
+    #[inline(always)]
     fn element(&mut self, index: &mut usize, strings: &[&[u8]], numbers: &[u64]) -> Flow {
         self.item(&[], strings, numbers).map_continue(|()| *index += 1)
     }
 }
 
+#[inline]
 pub fn word(len: usize) -> u32 {
     u32::try_from(len).expect("invariant: lengths are below 4 GiB")
 }

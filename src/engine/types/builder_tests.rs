@@ -6,6 +6,8 @@ use super::list::{self, End, List};
 use super::set::{self, Set, SetEncoding};
 use super::sorted_set::{self, SortedSet};
 use super::value::Value;
+use crate::engine::base::number::parse_integer;
+use crate::engine::export::rdb;
 use crate::engine::keyspace::digest_of;
 use crate::random::Random;
 
@@ -42,10 +44,28 @@ fn sets() {
         let mut built = plain.clone();
         let mut builder = set::Builder::new(&mut built);
         for name in &names {
-            assert_eq!((builder.bytes(), builder.add(name)), (plain.bytes(), plain.add(name)));
+            let is_new = match parse_integer(name).filter(|_| case % 3 == 0) {
+                Some(integer) => builder.add_integer(integer),
+                None => builder.add(name),
+            };
+            assert_eq!((is_new, builder.bytes()), (plain.add(name), plain.bytes()));
         }
         drop(builder);
         assert_same([built, plain].map(Value::Set), case);
+    }
+}
+
+#[test]
+fn sets_with_member_ttls() {
+    for (case, names) in cases().filter(|(_, names)| !names.is_empty()) {
+        let mut plain = Set::default();
+        plain.make_expiring();
+        for (at, name) in (0..).zip(&names) {
+            plain.add(name);
+            assert!(at % 3 == 1 || plain.set_deadline(name, 1 + at % 7));
+        }
+        let plain = Value::Set(plain);
+        assert_same([rdb::load(&rdb::dump(&plain)).unwrap(), plain], case);
     }
 }
 
@@ -55,11 +75,17 @@ fn hashes() {
         let encoding = if case % 7 == 0 { HashEncoding::Hashtable } else { HashEncoding::Listpack };
         let [mut built, mut plain] = [encoding; 2].map(Hash::with_encoding);
         let mut builder = hash::Builder::new(&mut built);
-        for (field, value) in names.iter().zip(names.iter().rev()) {
+        for (at, (field, value)) in (0..).zip(names.iter().zip(names.iter().rev())) {
             assert_eq!(builder.bytes(), plain.bytes());
             assert_eq!(builder.set(field, value), plain.set(field, value));
+            let deadline = [None, Some(900 - at), Some(at % 4).filter(|ms| *ms > 0)][case % 3];
+            builder.expire(field, deadline);
+            assert!(deadline.is_none_or(|at_ms| plain.set_deadline(field, at_ms)));
         }
         drop(builder);
+        let deadlines = plain.iter().skip(1).map(|(field, _)| plain.deadline(field).unwrap_or(0));
+        assert!(built.deadlines_from(1).eq(deadlines));
+        assert_eq!(built.first_deadline(), plain.first_deadline());
         assert_same([built, plain].map(Value::Hash), case);
     }
 }
@@ -85,7 +111,9 @@ fn lists() {
     for (case, names) in cases() {
         let [mut built, mut plain] = <[List; 2]>::default();
         let mut builder = list::Builder::new(&mut built);
-        for name in &names {
+        for (at, name) in names.iter().enumerate() {
+            // Some elements take most of a chunk, or more.
+            let name = &name.repeat(if (at + case) % 50 == 0 { case } else { 1 });
             builder.push(name);
             plain.push(End::Right, name);
             assert_eq!(builder.bytes(), plain.bytes());

@@ -3,7 +3,7 @@
 use super::hash::{FIELD_DEADLINE_LIMIT_MS, FIELD_DEADLINE_MAX_MS, Hash};
 use super::set::Set;
 use super::value::{Kind, Readable};
-use crate::engine::base::rdb::{self, Bytes, Input, RdbError, new_only};
+use crate::engine::base::rdb::{self, Bytes, Input, RdbError};
 use crate::engine::base::records::{Malformed, Words};
 use crate::numbers::Millis;
 
@@ -56,17 +56,13 @@ macro_rules! expiring {
 
 expiring!(Hash, Set);
 
-/// Reads the deadline of a field or member from a record, and returns whether it is valid.
-pub(super) fn read_deadline(
-    value: &mut impl Expiring,
-    name: &[u8],
-    words: &mut Words<'_>,
-) -> Result<bool, Malformed> {
-    Ok(match words.number()? {
-        0 => true,
-        at_ms @ ..FIELD_DEADLINE_LIMIT_MS => value.set_deadline(name, at_ms),
-        _ => false,
-    })
+/// Reads the deadline of a field or member from a record.
+pub(super) fn read_deadline(words: &mut Words<'_>) -> Result<Option<Millis>, Malformed> {
+    match words.number()? {
+        0 => Ok(None),
+        at_ms @ ..FIELD_DEADLINE_LIMIT_MS => Ok(Some(at_ms)),
+        _ => Err(Malformed::Value),
+    }
 }
 
 /// Reads an RDB deadline that is stored relative to the earliest one.
@@ -81,14 +77,10 @@ pub(super) fn listed_deadline(at_ms: i64) -> rdb::Result<Option<Millis>> {
     Ok(Some(at_ms).filter(|at_ms| *at_ms != 0))
 }
 
-pub(super) fn set_deadline(
-    value: &mut impl Expiring,
-    name: &[u8],
-    deadline: Option<Millis>,
-) -> rdb::Result<()> {
+/// Rejects a deadline that Redis cannot have written.
+pub(super) fn checked_deadline(deadline: Option<Millis>) -> rdb::Result<Option<Millis>> {
     match deadline {
-        None => Ok(()),
-        Some(at_ms @ 1..=FIELD_DEADLINE_MAX_MS) => new_only(value.set_deadline(name, at_ms)),
+        None | Some(1..=FIELD_DEADLINE_MAX_MS) => Ok(deadline),
         Some(_) => Err(RdbError::Format),
     }
 }

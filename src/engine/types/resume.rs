@@ -37,10 +37,18 @@ pub fn scores(set: &SortedSet, start: usize) -> impl Iterator<Item = (&[u8], f64
 /// `at` is `None` for a compact encoding, which can only be read from the start.
 fn resume<T>(
     start: usize,
-    all: impl Iterator<Item = T>,
+    mut all: impl Iterator<Item = T>,
     at: Option<impl Fn(usize) -> Option<T>>,
 ) -> impl Iterator<Item = T> {
-    let indexed = at.filter(|_| start > 0).map(|at| (start..).map_while(at));
-    let scanned = indexed.is_none().then(|| all.skip(start));
-    indexed.into_iter().flatten().chain(scanned.into_iter().flatten())
+    let at = at.filter(|_| start > 0);
+    if at.is_none() && start > 0 {
+        all.nth(start - 1);
+    }
+    (start..).map_while(
+        #[inline(always)]
+        move |position| match &at {
+            Some(at) => at(position),
+            None => all.next(),
+        },
+    )
 }

@@ -2,8 +2,7 @@
 
 use std::borrow::Cow;
 
-use super::packed::Visit;
-use super::{Bytes, RdbError, Result, form};
+use super::{Bytes, RdbError, Result, form, length};
 
 /// The maximum decoded string length, which is Redis's default `proto-max-bulk-len`.
 pub(crate) const STRING_BYTES_MAX: usize = 512 << 20;
@@ -52,6 +51,7 @@ impl Bytes for Input<'_> {
     type Error = RdbError;
     const DAMAGED: RdbError = RdbError::Format;
 
+    #[inline]
     fn array<const N: usize>(&mut self) -> Result<[u8; N]> {
         let (array, rest) = self.rest.split_first_chunk().ok_or(RdbError::Format)?;
         self.rest = rest;
@@ -97,6 +97,7 @@ impl<'a> Input<'a> {
         self.rest.len()
     }
 
+    #[inline]
     pub fn take(&mut self, len: usize) -> Result<&'a [u8]> {
         let (taken, rest) = self.rest.split_at_checked(len).ok_or(RdbError::Format)?;
         self.rest = rest;
@@ -113,7 +114,7 @@ impl<'a> Input<'a> {
         usize::try_from(self.length()?).map_err(|_| RdbError::Format)
     }
 
-    #[inline]
+    #[inline(always)]
     pub fn string(&mut self) -> Result<Cow<'a, [u8]>> {
         // Most elements have a length of six bits.
         if let [len @ 0..0x40, rest @ ..] = self.rest
@@ -125,8 +126,36 @@ impl<'a> Input<'a> {
         self.any_string()
     }
 
+    /// Like [`Self::string`], but formats an integer in `digits` instead of allocating.
+    #[inline(always)]
+    pub(crate) fn element<'b>(&mut self, digits: &'b mut itoa::Buffer) -> Result<Cow<'b, [u8]>>
+    where
+        'a: 'b,
+    {
+        match self.integer() {
+            Some(integer) => Ok(Cow::Borrowed(digits.format(integer).as_bytes())),
+            None => self.string(),
+        }
+    }
+
+    /// Reads the next string if it is encoded as an integer.
+    #[inline(always)]
+    pub(crate) fn integer(&mut self) -> Option<i32> {
+        let (first, rest) = self.rest.split_first()?;
+        let (integer, rest) = match (first.checked_sub(length::STRING_FORM << 6)?, rest) {
+            (form::INT_8, [a, rest @ ..]) => (a.cast_signed().into(), rest),
+            (form::INT_16, [a, b, rest @ ..]) => (i16::from_le_bytes([*a, *b]).into(), rest),
+            (form::INT_32, [a, b, c, d, rest @ ..]) => (i32::from_le_bytes([*a, *b, *c, *d]), rest),
+            _ => return None,
+        };
+        self.rest = rest;
+        Some(integer)
+    }
+
     fn any_string(&mut self) -> Result<Cow<'a, [u8]>> {
-        let integer = |number: i32| Cow::Owned(number.to_string().into_bytes());
+        if let Some(integer) = self.integer() {
+            return Ok(Cow::Owned(integer.to_string().into_bytes()));
+        }
         Ok(match self.length_or_form()? {
             Ok(len) => {
                 let len = usize::try_from(len).map_err(|_| RdbError::Format)?;
@@ -135,9 +164,6 @@ impl<'a> Input<'a> {
                 }
                 Cow::Borrowed(self.take(len)?)
             }
-            Err(form::INT_8) => integer(i8::from_le_bytes(self.array()?).into()),
-            Err(form::INT_16) => integer(i16::from_le_bytes(self.array()?).into()),
-            Err(form::INT_32) => integer(i32::from_le_bytes(self.array()?)),
             Err(form::LZF) => {
                 let (packed_len, len) = (self.size()?, self.size()?);
                 self.unpack(len)?;
@@ -166,14 +192,6 @@ impl<'a> Input<'a> {
                 let len = (end - out.len()).min(out.len() - start);
                 out.extend_from_within(start..start + len);
             }
-        }
-        Ok(())
-    }
-
-    /// Visits each string of a count-prefixed list.
-    pub fn strings(&mut self, visit: &mut Visit<'_>) -> Result<()> {
-        for _ in 0..self.length()? {
-            visit(&self.string()?)?;
         }
         Ok(())
     }

@@ -29,6 +29,7 @@ impl<'a> Item<'a> {
         }
     }
 
+    #[inline]
     pub(crate) fn into_bytes(self) -> Cow<'a, [u8]> {
         match self {
             Self::Bytes(bytes) => bytes.into(),
@@ -36,6 +37,7 @@ impl<'a> Item<'a> {
         }
     }
 
+    #[inline]
     pub fn integer(self) -> Result<i64> {
         match self {
             Self::Integer(integer) => Ok(integer),
@@ -63,6 +65,7 @@ impl<'a, T: Items> Sequence<'a, T> {
     }
 
     /// The next item, or `None` at the end marker, which must be the last byte.
+    #[inline(always)]
     pub fn next(&mut self) -> Result<Option<Item<'a>>> {
         match T::next(&mut self.input)? {
             None if !self.input.is_empty() => Err(RdbError::Format),
@@ -71,6 +74,7 @@ impl<'a, T: Items> Sequence<'a, T> {
     }
 
     /// The next item, which must exist.
+    #[inline(always)]
     pub fn item(&mut self) -> Result<Item<'a>> {
         self.next()?.ok_or(RdbError::Format)
     }
@@ -110,11 +114,23 @@ impl Items for Listpack {
         header(bytes, 2).map(Sequence::new)
     }
 
+    #[inline(always)]
     fn next<'a>(input: &mut Input<'a>) -> Result<Option<Item<'a>>> {
-        let first = input.byte()?;
+        // Most items are small integers or short strings, whose size takes one byte.
+        match input.byte()? {
+            first @ 0x00..0x80 => input.take(1).map(|_| Some(Item::Integer(first.into()))),
+            first @ 0x80..0xc0 => {
+                let len = usize::from(first & 0x3f);
+                Ok(Some(Item::Bytes(&input.take(len + 1)?[..len])))
+            }
+            first => Self::wide_item(first, input),
+        }
+    }
+}
+
+impl Listpack {
+    fn wide_item<'a>(first: u8, input: &mut Input<'a>) -> Result<Option<Item<'a>>> {
         let (head, item) = match first {
-            0x00..0x80 => (1, Item::Integer(first.into())),
-            0x80..0xc0 => (1, Item::Bytes(input.take(usize::from(first & 0x3f))?)),
             0xc0..0xe0 => {
                 let bits = i16::from(first & 0x1f) << 8 | i16::from(input.byte()?);
                 (2, Item::Integer((bits << 3 >> 3).into()))
@@ -144,6 +160,7 @@ impl Items for Listpack {
 }
 
 /// The number of bytes in an item's trailing size field.
+#[inline]
 fn back_len(size: usize) -> usize {
     match size {
         0..128 => 1,
@@ -241,6 +258,9 @@ pub fn zipmap(bytes: &[u8], visit: &mut VisitPair<'_>) -> Result<()> {
     if input.is_empty() { Ok(()) } else { Err(RdbError::Format) }
 }
 
+/// Enough for most listpacks.
+const INITIAL_BYTES: usize = 8192;
+
 /// Writes a [`Listpack`].
 pub struct ListpackWriter<'a> {
     /// Long strings, and where they belong in `bytes`.
@@ -251,15 +271,25 @@ pub struct ListpackWriter<'a> {
 
 impl<'a> ListpackWriter<'a> {
     pub fn new() -> Self {
+        let mut bytes = Vec::with_capacity(INITIAL_BYTES);
         // Room for the header.
-        Self { borrowed: Vec::new(), bytes: vec![0; 6], count: 0 }
+        bytes.resize(6, 0);
+        Self { borrowed: Vec::new(), bytes, count: 0 }
     }
 
+    #[inline(always)]
     pub fn integer(&mut self, integer: i64) {
+        if !(0..0x80).contains(&integer) {
+            return self.wide_integer(integer);
+        }
+        self.bytes.extend_from_slice(&[integer as u8, 1]);
+        self.count += 1;
+    }
+
+    fn wide_integer(&mut self, integer: i64) {
         let start = self.bytes.len();
         let bytes = integer.to_le_bytes();
         match integer {
-            0..0x80 => self.bytes.push(bytes[0]),
             -0x1000..0x1000 => self.bytes.extend([0xc0 | bytes[1] & 0x1f, bytes[0]]),
             _ => {
                 let (first, len) = match integer {
@@ -275,6 +305,7 @@ impl<'a> ListpackWriter<'a> {
         self.end_item(self.bytes.len() - start);
     }
 
+    #[inline]
     pub fn string(&mut self, string: &[u8]) {
         let start = self.bytes.len();
         match string.len() {
@@ -290,6 +321,7 @@ impl<'a> ListpackWriter<'a> {
     }
 
     /// Like [`Self::string`], but does not copy a long one.
+    #[inline]
     pub fn borrow(&mut self, string: &'a [u8]) {
         if string.len() < 0x1000 {
             return self.string(string);
@@ -301,13 +333,17 @@ impl<'a> ListpackWriter<'a> {
     }
 
     /// Writes the item's size with 7 bits per byte, setting the high bit in all but the first.
+    #[inline]
     fn end_item(&mut self, size: usize) {
+        self.count += 1;
+        if size < 0x80 {
+            return self.bytes.push(size as u8);
+        }
         let len = back_len(size);
         for position in (0..len).rev() {
             let mark = if position + 1 == len { 0 } else { 0x80 };
             self.bytes.push((size >> (7 * position)) as u8 & 0x7f | mark);
         }
-        self.count += 1;
     }
 
     /// Precondition: nothing is borrowed.

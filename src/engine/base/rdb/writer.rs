@@ -36,11 +36,11 @@ pub(crate) struct Window {
 }
 
 impl Window {
-    fn clip<'a>(&mut self, bytes: &'a [u8]) -> &'a [u8] {
+    #[cold]
+    fn copy(&mut self, bytes: &[u8], out: &mut Vec<u8>) {
         let within = |at: usize| at.saturating_sub(self.offered).min(bytes.len());
-        let kept = &bytes[within(self.range.start)..within(self.range.end)];
+        out.extend_from_slice(&bytes[within(self.range.start)..within(self.range.end)]);
         self.offered += bytes.len();
-        kept
     }
 }
 
@@ -85,6 +85,7 @@ impl Writer {
         self.length(len as u64);
     }
 
+    #[inline]
     pub fn byte(&mut self, byte: u8) {
         self.raw(&[byte]);
     }
@@ -114,28 +115,45 @@ impl Writer {
     }
 
     /// Writes bytes without a length prefix.
-    #[inline]
+    #[inline(always)]
     pub fn raw(&mut self, bytes: &[u8]) {
-        self.bytes.extend_from_slice(self.window.as_mut().map_or(bytes, |it| it.clip(bytes)));
+        // Separate copies keep the length of an array constant, so that it needs no function call.
+        match &mut self.window {
+            None => self.bytes.extend_from_slice(bytes),
+            Some(window) => window.copy(bytes, &mut self.bytes),
+        }
     }
 
+    #[inline(always)]
     pub fn string(&mut self, bytes: &[u8]) {
         let integer = Some(bytes).filter(|bytes| bytes.len() <= INTEGER_LEN_MAX);
         let integer = integer.and_then(parse_integer).and_then(|number| i32::try_from(number).ok());
         if let Some(integer) = integer {
             return self.integer(integer);
         }
-        self.length(bytes.len() as u64);
+        match bytes.len() {
+            len @ 0..0x40 => self.byte(len as u8),
+            len => self.length(len as u64),
+        }
         self.raw(bytes);
     }
 
+    /// Equivalent to [`Self::string`] with the integer's digits.
+    #[inline]
+    pub(crate) fn digits(&mut self, integer: i64) {
+        match i32::try_from(integer) {
+            Ok(integer) => self.integer(integer),
+            Err(_) => self.string(itoa::Buffer::new().format(integer).as_bytes()),
+        }
+    }
+
+    #[inline]
     fn integer(&mut self, integer: i32) {
-        let (form, len) = match integer {
-            -0x80..0x80 => (form::INT_8, 1),
-            -0x8000..0x8000 => (form::INT_16, 2),
-            _ => (form::INT_32, 4),
-        };
-        self.byte(length::STRING_FORM << 6 | form);
-        self.raw(&integer.to_le_bytes()[..len]);
+        let ([a, b, c, d], special) = (integer.to_le_bytes(), length::STRING_FORM << 6);
+        match integer {
+            -0x80..0x80 => self.raw(&[special | form::INT_8, a]),
+            -0x8000..0x8000 => self.raw(&[special | form::INT_16, a, b]),
+            _ => self.raw(&[special | form::INT_32, a, b, c, d]),
+        }
     }
 }

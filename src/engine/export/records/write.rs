@@ -3,6 +3,8 @@
 use std::mem;
 use std::ops::ControlFlow::{Break, Continue};
 
+use rkyv::rend::u32_le;
+
 use super::{CONTINUES, FIRST, Head, Kind, Records, USED, VERSION_BITS};
 use crate::engine::base::records::{CHUNK_BYTES, Flow, ItemSink, word};
 use crate::engine::base::skew::Skew;
@@ -136,6 +138,7 @@ impl<S: Sink> Encoder<'_, S> {
         Continue(())
     }
 
+    #[inline]
     fn is_split(&self, key: &[u8], strings: &[&[u8]]) -> bool {
         let bytes: usize = strings.iter().map(|string| string.len()).sum();
         self.layout.is_linear && key.len() + bytes > ITEM_BYTES_MAX
@@ -223,7 +226,7 @@ impl<S: Sink> Encoder<'_, S> {
 }
 
 impl<S: Sink> ItemSink for Encoder<'_, S> {
-    #[inline]
+    #[inline(always)]
     fn item(&mut self, words: &[u32], strings: &[&[u8]], numbers: &[u64]) -> Flow {
         if let Some(open) = &self.open
             && (self.output.records().bytes() >= open.chunk_bytes_min
@@ -237,9 +240,15 @@ impl<S: Sink> ItemSink for Encoder<'_, S> {
         }
         let bytes = if self.open.is_some() { Bytes::Due } else { self.open_record(strings)? };
         self.open.as_mut().expect("invariant: just opened").items += 1;
-        words.iter().for_each(|word| self.word(*word));
-        strings.iter().for_each(|string| self.string(string, bytes));
-        numbers.iter().for_each(|number| self.number(*number));
+        let Records { shape, blob, .. } = self.output.records();
+        shape.extend(words.iter().map(|word| u32_le::from(*word)));
+        shape.extend(strings.iter().map(|string| u32_le::from(word(string.len()))));
+        for &number in numbers {
+            shape.extend_from_slice(&[(number as u32).into(), ((number >> 32) as u32).into()]);
+        }
+        if bytes == Bytes::Due {
+            strings.iter().for_each(|string| blob.extend_from_slice(string));
+        }
         Continue(())
     }
 

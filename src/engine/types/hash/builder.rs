@@ -2,6 +2,7 @@
 
 use super::pairs::PairsDraft;
 use super::{Form, Hash, HashEncoding};
+use crate::numbers::Millis;
 
 /// Its methods have the same results as those of [`Hash`](struct@Hash). Dropping it completes the
 /// hash.
@@ -23,14 +24,25 @@ impl<'a> Builder<'a> {
         self.draft.as_ref().map_or_else(|| self.hash.bytes(), PairsDraft::logical_bytes)
     }
 
+    #[inline]
     pub fn set(&mut self, field: &[u8], value: &[u8]) -> bool {
         self.draft.as_mut().is_some_and(|draft| draft.try_push(field, value))
             || self.flush().set(field, value)
     }
 
+    /// Sets the deadline, if any, of the field that has just been set.
+    #[inline]
+    pub fn expire(&mut self, field: &[u8], deadline: Option<Millis>) {
+        let Some(at_ms) = deadline else { return };
+        match &mut self.draft {
+            Some(draft) => draft.expire_last(field, at_ms),
+            None => _ = self.hash.set_deadline(field, at_ms),
+        }
+    }
+
     /// The hash so far. Later fields are added to it one by one.
     pub fn flush(&mut self) -> &mut Hash {
-        if let Some(draft) = &self.draft {
+        if let Some(draft) = &mut self.draft {
             self.hash.form = Form::Packed(draft.finish());
             self.draft = None;
         }

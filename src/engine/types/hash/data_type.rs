@@ -83,10 +83,13 @@ impl DataType for Hash {
     }
 
     fn write_records(hash: &Self, out: &mut impl ItemSink, next: &mut Position) -> Flow {
-        let is_expiring = hash.first_deadline() != 0;
-        resume::fields(hash, next.index).try_for_each(|(field, value)| {
-            let deadline = is_expiring.then(|| out.deadline(hash.deadline(field).unwrap_or(0)));
-            out.element(&mut next.index, &[field, value], deadline.as_slice())
+        let mut fields = resume::fields(hash, next.index);
+        if hash.first_deadline() == 0 {
+            return fields
+                .try_for_each(|(field, value)| out.element(&mut next.index, &[field, value], &[]));
+        }
+        fields.zip(hash.deadlines_from(next.index)).try_for_each(|((field, value), at_ms)| {
+            out.element(&mut next.index, &[field, value], &[out.deadline(at_ms)])
         })
     }
 
@@ -108,7 +111,10 @@ impl DataType for Hash {
         (0..items).try_for_each(|_| {
             let field = words.bytes()?;
             require(hash.set(field, words.bytes()?))?;
-            require(encoding & EXPIRING == 0 || read_deadline(hash.flush(), field, words)?)
+            if encoding & EXPIRING != 0 {
+                hash.expire(field, read_deadline(words)?);
+            }
+            Ok(())
         })
     }
 
@@ -123,8 +129,7 @@ impl DataType for Hash {
     }
 
     fn write_rdb_items(hash: &Self, out: &mut Writer, next: &mut Position, goal: usize) -> bool {
-        let fields = resume::fields(hash, next.index);
-        out.items(fields, &mut next.index, goal, |out, pair| rdb::write_field(hash, pair, out))
+        rdb::write_fields(hash, out, &mut next.index, goal)
     }
 
     fn newer_dump(hash: &Self) -> Option<Vec<u8>> {

@@ -319,6 +319,18 @@ impl Hash {
         }
     }
 
+    /// The deadline of each field from position `start` on, with 0 for none.
+    pub(super) fn deadlines_from(&self, start: usize) -> impl Iterator<Item = Millis> {
+        let packed = match &self.form {
+            Form::Packed(pairs) => pairs.deadlines_by_position(),
+            Form::Table(_) => [0; _],
+        };
+        (start..self.len()).map(move |index| match &self.form {
+            Form::Packed(_) => packed[index],
+            Form::Table(table) => table.deadline_at(index),
+        })
+    }
+
     /// The fields that have a TTL, with their deadlines, by deadline and then by name.
     pub fn expiring_fields(&self) -> impl Iterator<Item = (&[u8], Millis)> {
         let (mut packed, table) = match &self.form {

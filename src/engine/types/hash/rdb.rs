@@ -7,7 +7,8 @@ use crate::engine::base::rdb::{
     Bytes, FieldDeadlines, Input, RdbError, TEMPLATE_FIELD_BYTES, Writer, kind, new_only,
     template_format,
 };
-use crate::engine::types::expiring::{deadline_after, listed_deadline, set_deadline};
+use crate::engine::types::expiring::{checked_deadline, deadline_after, listed_deadline};
+use crate::engine::types::resume;
 use crate::engine::types::value::Value;
 use crate::level::{Feature, Level};
 use crate::numbers::Millis;
@@ -44,19 +45,30 @@ pub(super) fn write_head(hash: &Hash, out: &mut Writer) {
     }
 }
 
-pub(super) fn write_field(hash: &Hash, (field, value): (&[u8], &[u8]), out: &mut Writer) {
-    let form = form_of(hash, out);
-    if form == FieldDeadlines::Redis {
-        // Redis rejects the later deadlines that may have come from Valkey.
-        let first_ms = hash.first_deadline().min(FIELD_DEADLINE_MAX_MS);
-        let deadline = hash.deadline(field).map(|at_ms| at_ms.min(FIELD_DEADLINE_MAX_MS));
-        out.length(deadline.map_or(0, |at_ms| at_ms - first_ms + 1));
+/// Writes the fields from `index` on, as [`Writer::items`] does.
+pub(super) fn write_fields(hash: &Hash, out: &mut Writer, index: &mut usize, goal: usize) -> bool {
+    let (form, fields) = (form_of(hash, out), resume::fields(hash, *index));
+    if form == FieldDeadlines::LeftOut {
+        return out.items(fields, index, goal, |out, (field, value)| {
+            out.string(field);
+            out.string(value);
+        });
     }
-    out.string(field);
-    out.string(value);
-    if form == FieldDeadlines::Valkey {
-        out.raw(&hash.deadline(field).map_or(-1, u64::cast_signed).to_le_bytes());
-    }
+    // Redis rejects the later deadlines that may have come from Valkey.
+    let first_ms = hash.first_deadline().min(FIELD_DEADLINE_MAX_MS);
+    let relative = |at_ms: Millis| at_ms.min(FIELD_DEADLINE_MAX_MS) - first_ms + 1;
+    let fields = fields.zip(hash.deadlines_from(*index));
+    out.items(fields, index, goal, |out, ((field, value), at_ms)| {
+        let deadline = (at_ms != 0).then_some(at_ms);
+        if form == FieldDeadlines::Redis {
+            out.length(deadline.map_or(0, relative));
+        }
+        out.string(field);
+        out.string(value);
+        if form == FieldDeadlines::Valkey {
+            out.raw(&deadline.map_or(-1, u64::cast_signed).to_le_bytes());
+        }
+    })
 }
 
 pub(super) fn read_plain(hash: &mut Hash, input: &mut Input<'_>, kind: u8) -> Result<(), RdbError> {
@@ -66,8 +78,9 @@ pub(super) fn read_plain(hash: &mut Hash, input: &mut Input<'_>, kind: u8) -> Re
         |field: &[u8], value: &[u8]| new_only(hash.set(field, value)).and(check_size(hash.bytes()));
     match kind {
         kind::HASH => {
+            let [field, value] = &mut [itoa::Buffer::new(); 2];
             for _ in 0..input.length()? {
-                set(&input.string()?, &input.string()?)?;
+                set(&input.element(field)?, &input.element(value)?)?;
             }
         }
         kind::HASH_ZIPMAP => zipmap(&input.string()?, &mut set)?,
@@ -129,15 +142,18 @@ pub(super) fn read_expiring(
         _ => Millis::from_le_bytes(input.array()?),
     };
     let check_size = input.growth_check(if hash.is_empty() { 0 } else { hash.bytes() });
+    let mut hash = Builder::new(hash);
     let mut set = |field: &[u8], value: &[u8], at_ms: Option<Millis>| {
         new_only(hash.set(field, value)).and(check_size(hash.bytes()))?;
-        match at_ms {
+        let deadline = match at_ms {
             // Valkey has no maximum; see `check_field_deadlines`.
             Some(at_ms @ 1..) if kind == kind::HASH_DEADLINES => {
-                new_only(hash.set_deadline(field, at_ms.min(FIELD_DEADLINE_LIMIT_MS)))
+                Some(at_ms.min(FIELD_DEADLINE_LIMIT_MS))
             }
-            _ => set_deadline(hash, field, at_ms),
-        }
+            _ => checked_deadline(at_ms)?,
+        };
+        hash.expire(field, deadline);
+        Ok::<_, RdbError>(())
     };
     if kind == kind::HASH_DEADLINES {
         for _ in 0..input.length()? {
@@ -146,9 +162,10 @@ pub(super) fn read_expiring(
             set(&field, &value, Millis::try_from(at_ms).ok())?;
         }
     } else if kind == kind::HASH_METADATA {
+        let [field, value] = &mut [itoa::Buffer::new(); 2];
         for _ in 0..input.length()? {
             let at_ms = deadline_after(input, first)?;
-            set(&input.string()?, &input.string()?, at_ms)?;
+            set(&input.element(field)?, &input.element(value)?, at_ms)?;
         }
     } else {
         let bytes = input.string()?;

@@ -171,6 +171,11 @@ impl Table {
         Some(self.rows.expiry(self.index(field)?).0).filter(|at_ms| *at_ms != 0)
     }
 
+    /// The deadline at `index` in iteration order, or 0. Precondition: `index < len`.
+    pub fn deadline_at(&self, index: usize) -> Millis {
+        self.deadlines.as_ref().map_or(0, |_| self.rows.expiry(index).0)
+    }
+
     /// Replaces the field's deadline and returns the old one, if the field exists. 0 means none.
     pub fn replace_deadline(&mut self, field: &[u8], at_ms: Millis) -> Option<Millis> {
         assert!(at_ms < 1 << 48, "invariant: commands and loaders check the deadline");

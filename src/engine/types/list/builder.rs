@@ -1,48 +1,56 @@
-//! Fills a list without moving its compact form again and again.
+//! Fills a list a whole chunk at a time, instead of growing it in small steps.
 
+use std::mem;
+
+use super::chunks::CHUNK_BYTES_MAX;
 use super::{Compact, End, Form, List, Packed, entry_size};
-
-/// Enough for most compact lists.
-const INITIAL_BYTES: usize = 2048;
+use crate::engine::types::containers::chunk::Chunk;
 
 /// Its methods have the same results as those of [`List`]. Dropping it completes the list.
 pub(in crate::engine) struct Builder<'a> {
     list: &'a mut List,
-    /// The content, while a list that started empty is compact.
+    /// The elements after those of `list`, if that started empty.
     draft: Option<Packed>,
 }
 
 impl<'a> Builder<'a> {
     pub fn new(list: &'a mut List) -> Self {
         let is_new = list.is_empty() && matches!(list.0, Form::Compact(_));
-        Self { list, draft: is_new.then(|| Packed::with_room(INITIAL_BYTES, End::Right)) }
+        Self { list, draft: is_new.then(|| Packed::with_room(CHUNK_BYTES_MAX, End::Right)) }
     }
 
     #[inline]
     pub fn bytes(&self) -> usize {
-        self.draft.as_ref().map_or_else(|| self.list.bytes(), Packed::size)
+        self.list.bytes() + self.draft.as_ref().map_or(0, Packed::size)
     }
 
     /// Pushes at the right end.
+    #[inline(always)]
     pub fn push(&mut self, element: &[u8]) {
-        if let Some(draft) = &mut self.draft
-            && Compact::fits(draft.len() + 1, draft.size() + entry_size(element.len()))
-        {
-            return draft.push_back(element);
+        let Some(draft) = &mut self.draft else { return self.list.push(End::Right, element) };
+        let size = entry_size(element.len());
+        if draft.size() + size > CHUNK_BYTES_MAX {
+            let room = if size > CHUNK_BYTES_MAX / 2 { size } else { CHUNK_BYTES_MAX };
+            attach(self.list, mem::replace(draft, Packed::with_room(room, End::Right)));
         }
-        self.flush();
-        self.list.push(End::Right, element);
-    }
-
-    fn flush(&mut self) {
-        if let Some(draft) = self.draft.take() {
-            self.list.0 = Form::Compact(Compact::of(draft.iter()));
-        }
+        draft.push_back(element);
     }
 }
 
 impl Drop for Builder<'_> {
     fn drop(&mut self) {
-        self.flush();
+        let Some(draft) = self.draft.take() else { return };
+        if self.list.is_empty() && Compact::fits(draft.len(), draft.size()) {
+            self.list.0 = Form::Compact(Compact::of(draft.iter()));
+        } else {
+            attach(self.list, draft);
+        }
+    }
+}
+
+fn attach(list: &mut List, mut chunk: Packed) {
+    if !chunk.is_empty() {
+        chunk.fit();
+        list.chunks().attach(End::Right, Chunk::new(chunk));
     }
 }

@@ -80,7 +80,11 @@ impl DataType for List {
             check_size(list.bytes())
         };
         match kind {
-            kind::LIST => input.strings(&mut push)?,
+            kind::LIST => {
+                for _ in 0..input.length()? {
+                    push(&input.element(&mut itoa::Buffer::new())?)?;
+                }
+            }
             kind::LIST_ZIPLIST => Ziplist::items(&input.string()?)?.each(&mut push)?,
             kind::LIST_QUICKLIST => {
                 for _ in 0..input.length()? {

@@ -1,7 +1,7 @@
 //! Fills a set without a linear search and a reallocation for each member.
 
 use super::compact::CompactDraft;
-use super::{Form, Set};
+use super::{Form, Member, Set};
 
 /// Its methods have the same results as those of [`Set`]. Dropping it completes the set.
 pub(in crate::engine) struct Builder<'a> {
@@ -25,13 +25,21 @@ impl<'a> Builder<'a> {
         self.draft.as_ref().map_or_else(|| self.set.bytes(), CompactDraft::logical_bytes)
     }
 
+    #[inline]
     pub fn add(&mut self, member: &[u8]) -> bool {
         let is_new = self.draft.as_mut().and_then(|draft| draft.try_add(member));
         is_new.unwrap_or_else(|| self.flush().add(member))
     }
 
+    /// Equivalent to [`Self::add`] with the integer's digits.
+    #[inline]
+    pub fn add_integer(&mut self, integer: i64) -> bool {
+        let is_new = self.draft.as_mut().and_then(|draft| draft.try_add_integer(integer));
+        is_new.unwrap_or_else(|| self.add(&Member::integer(integer)))
+    }
+
     /// The set so far. Later members are added to it one by one.
-    pub fn flush(&mut self) -> &mut Set {
+    fn flush(&mut self) -> &mut Set {
         if let Some(draft) = &self.draft {
             self.set.form = Form::Compact(draft.finish());
             self.draft = None;

@@ -36,8 +36,18 @@ fn width_of(integer: i64) -> usize {
 
 #[inline]
 fn decode(bytes: &[u8]) -> i64 {
-    let (high, low) = bytes.split_last().expect("invariant: no width is 0");
-    low.iter().rev().fold(high.cast_signed().into(), |sum, byte| sum << 8 | i64::from(*byte))
+    match *bytes {
+        [a] => a.cast_signed().into(),
+        [a, b] => i16::from_le_bytes([a, b]).into(),
+        [a, b, c] => (i32::from_le_bytes([0, a, b, c]) >> 8).into(),
+        _ => {
+            // The two words overlap, unless the width is 8.
+            let ends = bytes.first_chunk().zip(bytes.last_chunk());
+            let (low, high) = ends.expect("invariant: no width is 0");
+            i64::from(i32::from_le_bytes(*high)) << (8 * (bytes.len() - 4))
+                | i64::from(u32::from_le_bytes(*low))
+        }
+    }
 }
 
 impl Compact {
@@ -100,6 +110,11 @@ impl Compact {
         }
     }
 
+    /// `None` for a set of strings.
+    pub fn integers(&self) -> Option<impl Iterator<Item = i64>> {
+        Some(self.body().chunks_exact(self.width()?).map(decode))
+    }
+
     pub fn at(&self, index: usize) -> Option<Member<'_>> {
         match self.iter() {
             Iter::Integers(mut integers) => integers.nth(index).map(decode).map(Member::integer),
@@ -118,16 +133,14 @@ impl Compact {
 
     /// Like [`slice::binary_search`].
     fn search(&self, integer: i64, width: usize) -> Result<usize, usize> {
-        let (body, mut low, mut high) = (self.body(), 0, self.len());
-        while low < high {
-            let middle = low.midpoint(high);
-            match decode(&body[middle * width..][..width]) {
-                found if found == integer => return Ok(middle),
-                found if found < integer => low = middle + 1,
-                _ => high = middle,
-            }
+        fn among<const WIDTH: usize>(body: &[u8], integer: i64) -> Result<usize, usize> {
+            body.as_chunks::<WIDTH>().0.binary_search_by_key(&integer, |bytes| decode(bytes))
         }
-        Err(low)
+        let by_width = [
+            among::<1>, among::<2>, among::<3>, among::<4>, among::<5>, among::<6>, among::<7>,
+            among::<8>,
+        ];
+        by_width[width - 1](self.body(), integer)
     }
 
     /// Returns whether the integer is new. Precondition: this is a set of integers.
@@ -148,10 +161,13 @@ impl Compact {
     }
 
     fn of_integers(integers: impl ExactSizeIterator<Item = i64>, width: usize) -> Self {
-        let mut bytes = Vec::with_capacity(1 + integers.len() * width);
-        bytes.push(INTEGERS + width as u8);
-        integers.for_each(|integer| bytes.extend_from_slice(&integer.to_le_bytes()[..width]));
-        Self { bytes: bytes.into_boxed_slice() }
+        // Writing whole words needs no function call. Each overwrites the excess of the last.
+        let len = 1 + integers.len() * width;
+        let mut bytes = vec![INTEGERS + width as u8; len + size_of::<i64>()];
+        for (index, integer) in integers.enumerate() {
+            bytes[1 + index * width..][..size_of::<i64>()].copy_from_slice(&integer.to_le_bytes());
+        }
+        Self { bytes: bytes[..len].into() }
     }
 
     /// Appends a string. Precondition: this is a set of fewer than 200 strings, and the member is
@@ -217,15 +233,10 @@ impl CompactDraft {
     /// Returns whether the member is new, or `None` if the set might no longer be compact.
     #[inline]
     pub fn try_add(&mut self, member: &[u8]) -> Option<bool> {
-        if let Some(integers) = &mut self.integers
+        if self.integers.is_some()
             && let Some(integer) = parse_integer(member)
         {
-            let place = match integers.last() < Some(&integer) {
-                true => Some(integers.len()),
-                false => integers.binary_search(&integer).err(),
-            };
-            let fits = integers.len() < Set::INTEGERS_LEN_MAX;
-            return fits.then(|| place.inspect(|at| integers.insert(*at, integer)).is_some());
+            return self.try_add_integer(integer);
         }
         let len = self.integers.as_ref().map_or(self.strings.len(), Vec::len);
         if len >= COMPACT_LEN_MAX || member.len() > COMPACT_STRING_BYTES_MAX {
@@ -237,8 +248,20 @@ impl CompactDraft {
         Some(self.add_string(member))
     }
 
+    /// Like [`Self::try_add`], but also returns `None` for a set of strings.
     #[inline]
-    fn add_string(&mut self, member: &[u8]) -> bool {
+    pub fn try_add_integer(&mut self, integer: i64) -> Option<bool> {
+        let integers = self.integers.as_mut().filter(|it| it.len() < Set::INTEGERS_LEN_MAX)?;
+        if integers.last() < Some(&integer) {
+            integers.push(integer);
+            return Some(true);
+        }
+        Some(integers.binary_search(&integer).map_err(|at| integers.insert(at, integer)).is_err())
+    }
+
+    /// Precondition: this is a set of strings, and the member fits.
+    #[inline]
+    pub fn add_string(&mut self, member: &[u8]) -> bool {
         let is_new = self.strings.admit(member, |bytes, at| &bytes[at + 1..][..bytes[at].into()]);
         if is_new {
             let bytes = &mut self.strings.bytes;

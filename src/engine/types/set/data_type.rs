@@ -17,8 +17,9 @@ use crate::engine::types::containers::undo_log::UndoLog;
 use crate::engine::types::data_type::{CommandSink, DataType};
 use crate::engine::types::encoding_limits::EncodingLimits;
 use crate::engine::types::expiring::{
-    deadline_after, listed_deadline, read_deadline, set_deadline,
+    checked_deadline, deadline_after, listed_deadline, read_deadline,
 };
+use crate::engine::types::hash;
 use crate::engine::types::resume::{self, Position};
 use crate::level::Feature;
 use crate::numbers::Millis;
@@ -99,10 +100,12 @@ impl DataType for Set {
     }
 
     fn write_records(set: &Self, out: &mut impl ItemSink, next: &mut Position) -> Flow {
-        resume::members(set, next.index).try_for_each(|member| {
-            let deadline =
-                set.as_fields().map(|it| out.deadline(it.deadline(&member).unwrap_or(0)));
-            out.element(&mut next.index, &[&member], deadline.as_slice())
+        let mut members = resume::members(set, next.index);
+        let Some(fields) = set.as_fields() else {
+            return members.try_for_each(|member| out.element(&mut next.index, &[&member], &[]));
+        };
+        members.zip(fields.deadlines_from(next.index)).try_for_each(|(member, at_ms)| {
+            out.element(&mut next.index, &[&member], &[out.deadline(at_ms)])
         })
     }
 
@@ -123,10 +126,15 @@ impl DataType for Set {
     ) -> Result<(), Malformed> {
         let (_, is_expiring) = ENCODINGS[usize::from(encoding)];
         require(is_expiring == self.as_fields().is_some())?;
-        let mut set = Builder::new(self);
+        let Some(fields) = self.as_fields_mut() else {
+            let mut set = Builder::new(self);
+            return (0..items).try_for_each(|_| require(set.add(words.bytes()?)));
+        };
+        let mut fields = hash::Builder::new(fields);
         (0..items).try_for_each(|_| {
             let member = words.bytes()?;
-            require(set.add(member) && (!is_expiring || read_deadline(set.flush(), member, words)?))
+            require(fields.set(member, b""))?;
+            read_deadline(words).map(|deadline| fields.expire(member, deadline))
         })
     }
 
@@ -140,6 +148,9 @@ impl DataType for Set {
 
     /// Leaves out the member TTLs.
     fn write_rdb_items(set: &Self, out: &mut Writer, next: &mut Position, goal: usize) -> bool {
+        if let Some(integers) = set.integers() {
+            return out.items(integers.skip(next.index), &mut next.index, goal, Writer::digits);
+        }
         let members = resume::members(set, next.index);
         out.items(members, &mut next.index, goal, |out, it| out.string(&it))
     }
@@ -165,7 +176,15 @@ impl DataType for Set {
         let mut set = Builder::new(self);
         let mut add = |member: &[u8]| new_only(set.add(member)).and(check_size(set.bytes()));
         match kind {
-            kind::SET => input.strings(&mut add)?,
+            kind::SET => {
+                for _ in 0..input.length()? {
+                    new_only(match input.integer() {
+                        Some(integer) => set.add_integer(integer.into()),
+                        None => set.add(&input.string()?),
+                    })?;
+                    check_size(set.bytes())?;
+                }
+            }
             kind::SET_INTSET => intset(&input.string()?, &mut add)?,
             _ => Listpack::items(&input.string()?)?.each(&mut add)?,
         }
@@ -264,9 +283,11 @@ fn read_expiring(set: &mut Set, input: &mut Input<'_>, kind: u8) -> Result<(), R
     let is_later = !set.is_empty();
     set.make_expiring();
     let check_size = input.growth_check(if is_later { set.bytes() } else { 0 });
+    let mut fields = hash::Builder::new(set.as_fields_mut().expect("invariant: it is expiring"));
     let mut add = |member: &[u8], at_ms: Option<Millis>| {
-        new_only(set.add(member) || is_later).and(check_size(set.bytes()))?;
-        set_deadline(set, member, at_ms)
+        new_only(is_later && fields.flush().contains(member) || fields.set(member, b""))?;
+        check_size(fields.bytes())?;
+        checked_deadline(at_ms).map(|deadline| fields.expire(member, deadline))
     };
     if kind == kind::SET_METADATA {
         for _ in 0..input.length()? {

@@ -26,7 +26,7 @@ use super::{COMPACT_LEN_MAX, COMPACT_STRING_BYTES_MAX};
 use crate::engine::base::defrag::Defrag;
 use crate::engine::base::number::parse_integer;
 pub(in crate::engine) use builder::Builder;
-use compact::Compact;
+use compact::{Compact, CompactDraft};
 pub use expiry::View;
 use large::Large;
 
@@ -170,6 +170,11 @@ impl Set {
         }
     }
 
+    /// The members of an intset.
+    fn integers(&self) -> Option<impl Iterator<Item = i64>> {
+        if let Form::Compact(compact) = &self.form { compact.integers() } else { None }
+    }
+
     /// Adds the member and returns whether it is new. An existing member keeps its TTL.
     pub fn add(&mut self, member: &[u8]) -> bool {
         if member.len() > COMPACT_STRING_BYTES_MAX {
@@ -233,9 +238,9 @@ impl Set {
     /// Converts an intset to a compact set of strings, keeping the order. Precondition: it is small
     /// enough.
     pub fn make_packed(&mut self) {
-        let mut strings = Compact::of_strings();
-        self.iter().for_each(|member| strings.push_string(&member));
-        self.form = Form::Compact(strings);
+        let mut strings = CompactDraft::new(false);
+        self.iter().for_each(|member| _ = strings.add_string(&member));
+        self.form = Form::Compact(strings.finish());
     }
 
     /// Converts a compact encoding to a table.
@@ -256,6 +261,7 @@ pub enum Member<'a> {
 }
 
 impl Member<'_> {
+    #[inline]
     fn integer(integer: i64) -> Self {
         Self::Integer(SmallVec::from_slice(itoa::Buffer::new().format(integer).as_bytes()))
     }

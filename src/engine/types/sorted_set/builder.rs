@@ -22,6 +22,7 @@ impl<'a> Builder<'a> {
         self.draft.as_ref().map_or_else(|| self.set.bytes(), |it| EMPTY_BYTES + it.logical_bytes())
     }
 
+    #[inline]
     pub fn insert(&mut self, member: &[u8], score: f64) -> Option<f64> {
         assert!(!score.is_nan());
         // The addition turns -0 into 0.

@@ -121,8 +121,9 @@ impl DataType for SortedSet {
                 Listpack::items(&input.string()?)?.each_pair(&mut insert_text)?
             }
             _ => {
+                let mut digits = itoa::Buffer::new();
                 for _ in 0..input.length()? {
-                    let member = input.string()?;
+                    let member = input.element(&mut digits)?;
                     let score = match kind {
                         kind::ZSET => short_decimal(input)?,
                         _ => f64::from_le_bytes(input.array()?),

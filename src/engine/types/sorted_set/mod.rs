@@ -131,11 +131,14 @@ impl SortedSet {
     /// All members, in the order used by random picks and scans. Inserting them in this order into
     /// a set with the same encoding produces an indistinguishable set.
     pub fn entries(&self) -> impl Iterator<Item = (&[u8], f64)> {
-        let (packed, ordered) = match &self.0 {
-            Form::Packed(packed) => (Some(packed.range(0..packed.len())), None),
+        let (mut packed, mut ordered) = match &self.0 {
+            Form::Packed(packed) => (Some(packed.entries()), None),
             Form::Ordered(ordered) => (None, Some(ordered.entries())),
         };
-        packed.into_iter().flatten().chain(ordered.into_iter().flatten())
+        std::iter::from_fn(move || match &mut packed {
+            Some(packed) => packed.next(),
+            None => ordered.as_mut()?.next(),
+        })
     }
 
     /// The accounted size, which is the same on every node.

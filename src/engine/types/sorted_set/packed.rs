@@ -117,6 +117,10 @@ impl Packed {
         extents(&self.bytes).take_while(|extent| before(item(&self.bytes, extent.start).1)).count()
     }
 
+    pub(super) fn entries(&self) -> impl Iterator<Item = (&[u8], f64)> {
+        extents(&self.bytes).map(|extent| item(&self.bytes, extent.start))
+    }
+
     /// Precondition: `rank < len`.
     pub fn at(&self, rank: usize) -> (&[u8], f64) {
         let extent = extents(&self.bytes).nth(rank).expect("invariant: ranks are below the length");
@@ -316,6 +320,7 @@ pub struct PackedRange<'a> {
 impl<'a> Iterator for PackedRange<'a> {
     type Item = (&'a [u8], f64);
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         self.ranks.next().map(|rank| item(self.bytes, self.offsets.at(rank)))
     }

@@ -15,6 +15,7 @@ use std::ops::Range;
 
 use super::deadlines::DEADLINE_OVERHEAD_BYTES;
 use super::table::PAIR_OVERHEAD_BYTES;
+use crate::engine::base::bytes::are_same;
 use crate::engine::base::defrag::Defrag;
 use crate::engine::types::containers::capacity::{edit, resize_gap};
 use crate::engine::types::containers::draft::Draft;
@@ -127,22 +128,30 @@ fn size_of_pair(field_len: usize, value_len: usize) -> usize {
 
 /// Replaces the bytes at `gap`, which is one pair or empty, with a pair.
 fn put(bytes: &mut Vec<u8>, gap: Range<usize>, field: &[u8], value: &[u8]) {
-    write_pair(resize_gap(bytes, gap, size_of_pair(field.len(), value.len())), field, value);
-}
-
-/// Precondition: `target` has the size of the pair.
-#[inline(always)]
-fn write_pair(target: &mut [u8], field: &[u8], value: &[u8]) {
-    let (lengths, rest) = target.split_at_mut(target.len() - field.len() - value.len());
-    if let [mark, field_len, value_len] = lengths {
-        *mark = (WIDE << 4 | value.len() >> 8) as u8;
-        *field_len = field.len() as u8;
-        *value_len = value.len() as u8;
-    } else {
-        lengths[0] = (field.len() << 4 | value.len()) as u8;
+    let (lengths, width) = lengths_of(field, value);
+    let target = resize_gap(bytes, gap, width + field.len() + value.len());
+    let (head, rest) = target.split_at_mut(width);
+    match head {
+        [both] => *both = lengths[0],
+        _ => head.copy_from_slice(&lengths),
     }
     rest[..field.len()].copy_from_slice(field);
     rest[field.len()..].copy_from_slice(value);
+}
+
+/// The bytes that encode the lengths of a pair, and how many they are.
+#[inline(always)]
+fn lengths_of(field: &[u8], value: &[u8]) -> ([u8; 3], usize) {
+    let (field, value) = (field.len(), value.len());
+    match size_of_pair(field, value) - field - value {
+        1 => ([(field << 4 | value) as u8, 0, 0], 1),
+        _ => ([(WIDE << 4 | value >> 8) as u8, field as u8, value as u8], 3),
+    }
+}
+
+fn record(index: u8, at_ms: Millis) -> [u8; RECORD_BYTES] {
+    let [a, b, c, d, e, f, ..] = at_ms.to_le_bytes();
+    [index, a, b, c, d, e, f]
 }
 
 #[inline]
@@ -155,7 +164,7 @@ fn find(bytes: &[u8], wanted: &[u8]) -> Option<Place> {
     loop {
         let start = bytes.len() - pairs.rest.len();
         let (field, value) = pairs.next()?;
-        if field.len() == wanted.len() && field.last() == last && field == wanted {
+        if field.len() == wanted.len() && field.last() == last && are_same(field, wanted) {
             let end = bytes.len() - pairs.rest.len();
             return Some(Place { index, pair: start..end, value: end - value.len()..end });
         }
@@ -353,9 +362,15 @@ impl Pairs {
 
     /// The fields that have a deadline, in iteration order.
     pub fn expiring_fields(&self) -> impl Iterator<Item = (Millis, &[u8])> {
+        let fields = self.iter().map(|(field, _)| field);
+        self.deadlines_by_position().into_iter().zip(fields).filter(|(at, _)| *at != 0)
+    }
+
+    /// 0 means none.
+    pub fn deadlines_by_position(&self) -> [Millis; COMPACT_LEN_MAX + 1] {
         let mut deadlines = [0; COMPACT_LEN_MAX + 1];
         records(&self.bytes).for_each(|(index, at_ms)| deadlines[index] = at_ms);
-        deadlines.into_iter().zip(self.iter().map(|(field, _)| field)).filter(|(at, _)| *at != 0)
+        deadlines
     }
 
     pub fn deadline(&self, field: &[u8]) -> Option<Millis> {
@@ -375,9 +390,8 @@ impl Pairs {
             header.accounted += field.len() + DEADLINE_OVERHEAD_BYTES;
             header.write(bytes);
             let start = HEADER_BYTES + rank * RECORD_BYTES;
-            let record = resize_gap(bytes, start..start, RECORD_BYTES);
-            record[0] = index as u8;
-            record[1..].copy_from_slice(&at_ms.to_le_bytes()[..RECORD_BYTES - 1]);
+            resize_gap(bytes, start..start, RECORD_BYTES)
+                .copy_from_slice(&record(index as u8, at_ms));
         });
         true
     }
@@ -396,39 +410,60 @@ impl Pairs {
     }
 }
 
-/// A plain hash that is being built.
-pub(super) struct PairsDraft(Draft);
+/// A `listpack` hash that is being built.
+pub(super) struct PairsDraft {
+    pairs: Draft,
+    /// With the positions of their pairs.
+    deadlines: Vec<(Millis, u8)>,
+    /// Their accounted size.
+    deadline_bytes: usize,
+}
 
 impl PairsDraft {
     #[inline]
     pub fn new() -> Self {
-        Self(Draft::new(1))
+        Self { pairs: Draft::new(1), deadlines: Vec::new(), deadline_bytes: 0 }
     }
 
     #[inline]
     pub fn logical_bytes(&self) -> usize {
-        if self.0.len() == 0 { 0 } else { self.0.bytes.len() }
+        if self.pairs.len() == 0 { 0 } else { self.pairs.bytes.len() + self.deadline_bytes }
     }
 
-    /// Returns false if the field exists, or the hash would no longer be plain.
+    /// Returns false if the field exists, or the hash would change its encoding.
     #[inline]
     pub fn try_push(&mut self, field: &[u8], value: &[u8]) -> bool {
-        let is_admitted = self.0.len() < COMPACT_LEN_MAX
+        let pairs = &mut self.pairs;
+        let is_admitted = pairs.len() < COMPACT_LEN_MAX
             && field.len().max(value.len()) <= COMPACT_STRING_BYTES_MAX
-            && self
-                .0
-                .admit(field, |all, at| Iter { rest: &all[at..] }.next().unwrap_or_default().0);
+            && pairs.admit(field, |all, at| Iter { rest: &all[at..] }.next().unwrap_or_default().0);
         if is_admitted {
-            let (start, bytes) = (self.0.bytes.len(), &mut self.0.bytes);
-            bytes.resize(start + size_of_pair(field.len(), value.len()), 0);
-            write_pair(&mut bytes[start..], field, value);
-            bytes[0] += 1;
+            match lengths_of(field, value) {
+                ([both, ..], 1) => pairs.bytes.push(both),
+                (lengths, _) => pairs.bytes.extend_from_slice(&lengths),
+            }
+            pairs.bytes.extend_from_slice(field);
+            pairs.bytes.extend_from_slice(value);
         }
         is_admitted
     }
 
-    pub fn finish(&self) -> Pairs {
-        Pairs { bytes: self.0.bytes[..self.logical_bytes()].into() }
+    /// Preconditions: the field is the last one and has no deadline; `at_ms` fits in 48 bits.
+    pub fn expire_last(&mut self, field: &[u8], at_ms: Millis) {
+        self.deadlines.push((at_ms, (self.pairs.len() - 1) as u8));
+        self.deadline_bytes += field.len() + DEADLINE_OVERHEAD_BYTES;
+    }
+
+    pub fn finish(&mut self) -> Pairs {
+        let (len, deadlines) = (self.pairs.len(), self.deadlines.len());
+        let header = Header { len, deadlines, is_table: false, accounted: self.logical_bytes() };
+        let pairs = &self.pairs.bytes[1..];
+        let mut bytes = Vec::with_capacity(header.records().end + pairs.len());
+        header.write(&mut bytes);
+        self.deadlines.sort_unstable();
+        self.deadlines.iter().for_each(|&(at_ms, index)| bytes.extend(record(index, at_ms)));
+        bytes.extend_from_slice(pairs);
+        Pairs { bytes: bytes.into() }
     }
 }
 
