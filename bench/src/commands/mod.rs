@@ -40,7 +40,7 @@ pub struct Options {
     #[arg(long, default_value_t = 200, value_parser = value_parser!(u32).range(1..=2000))]
     calls: u32,
     /// Interleaved measurements, of which the median counts
-    #[arg(long, default_value_t = 3, value_parser = value_parser!(u32).range(1..))]
+    #[arg(long, default_value_t = 5, value_parser = value_parser!(u32).range(1..))]
     rounds: u32,
     /// Also list the rows that take at most 1.3 times the CPU time of the cheaper peer
     #[arg(long)]
@@ -53,6 +53,8 @@ pub struct Options {
 struct Measured {
     name: String,
     size: u32,
+    /// The memory of the key. A Bloom filter grows in steps, so it can be far ahead of its size.
+    bytes: f64,
     own: f64,
     /// `None` for a peer that refuses the call.
     peers: [Option<f64>; 2],
@@ -65,7 +67,7 @@ impl Measured {
 
     fn outgrows(&self, other: &Self) -> bool {
         let growth = f64::from(self.size) / f64::from(other.size);
-        growth > 1.0 && self.own > other.own * growth * GROWTH_SLACK
+        growth > 1.0 && self.own > other.own * growth.max(self.bytes / other.bytes) * GROWTH_SLACK
     }
 }
 
@@ -104,7 +106,14 @@ pub fn run(options: &Options) -> Result<()> {
 
 fn measure(servers: [Endpoint; 3], row: &Row, size: u32, options: &Options) -> Result<Measured> {
     let mut samples = <[Vec<f64>; 3]>::default();
-    let setup = [vec![request("FLUSHALL", 0, b"")], row.fill(size), row.copies(options.calls)];
+    let mut setup = vec![vec![request("FLUSHALL", 0, b"")], row.fill(size)];
+    Pipeline::connect(servers[0].port)?.run(&setup.concat())?;
+    let mut client = Client::connect(servers[0].port)?;
+    let bytes = client.call(&["MEMORY", "USAGE", "0:k"])?.parse().map_err(|_| Error::Nothing)?;
+    setup.push(row.copies(options.calls));
+    if row.has_size() && client.call(&["TYPE", "0:k"])? == "string" {
+        setup.push(Row::separations(options.calls));
+    }
     for round in 0..options.rounds {
         for (server, samples) in servers.into_iter().zip(&mut samples) {
             interrupt::check()?;
@@ -118,7 +127,7 @@ fn measure(servers: [Endpoint; 3], row: &Row, size: u32, options: &Options) -> R
         }
     }
     let [own, peers @ ..] = samples.map(|it| Some(Summary::of(it)?.median));
-    Ok(Measured { name: row.name(), size, own: own.ok_or(Error::Nothing)?, peers })
+    Ok(Measured { name: row.name(), size, bytes, own: own.ok_or(Error::Nothing)?, peers })
 }
 
 fn sample(server: Endpoint, setup: &[Vec<Vec<u8>>], call: &str, count: u32) -> Result<f64> {
@@ -164,7 +173,8 @@ fn report(mut all: Vec<Measured>, [redis, valkey]: [&str; 2], lists_all: bool) {
 
 #[test]
 fn only_a_cost_that_grows_faster_than_the_size_is_reported() {
-    let at = |size, own| Measured { name: String::new(), size, own, peers: [None; 2] };
+    let at = |size, own| Measured { name: String::new(), size, bytes: 1.0, own, peers: [None; 2] };
     assert!(at(100, 100.0).outgrows(&at(10, 1.0)));
+    assert!(!Measured { bytes: 50.0, ..at(100, 100.0) }.outgrows(&at(10, 1.0)));
     assert!(!at(100, 15.0).outgrows(&at(10, 1.0)) && !at(10, 1.0).outgrows(&at(100, 1.0)));
 }

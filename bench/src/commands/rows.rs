@@ -54,6 +54,13 @@ impl Row {
         let lines = keys.into_iter().map(|key| format!("COPY 0:{key} @{key}"));
         lines.flat_map(|line| (1..=count).map(move |prefix| request(&line, prefix, b""))).collect()
     }
+
+    /// The copies of a long string share its bytes, and a call must not pay for separating them.
+    /// These commands change the first byte of each, and change it back.
+    pub fn separations(count: u32) -> Vec<Vec<u8>> {
+        let line = "BITFIELD @k INCRBY u8 0 1 INCRBY u8 0 -1";
+        (1..=count).map(|prefix| request(line, prefix, b"")).collect()
+    }
 }
 
 /// Encodes a command for the keys with this prefix.
