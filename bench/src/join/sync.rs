@@ -31,7 +31,7 @@ const SHAPES: [(&str, &str, &str, usize); 7] = [
 #[derive(Args)]
 pub struct Options {
     /// The size of the arguments that create each dataset, in MiB
-    #[arg(long, default_value_t = 64, value_parser = value_parser!(u32).range(1..=4096))]
+    #[arg(long, default_value_t = 128, value_parser = value_parser!(u32).range(1..=4096))]
     megabytes: u32,
     #[command(flatten)]
     redis: RedisOption,
