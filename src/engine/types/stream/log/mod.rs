@@ -512,7 +512,7 @@ impl Block {
         is_same
     }
 
-    /// Whether the fields are the common ones, and the size of the names if the last entry has them.
+    /// Whether the fields are the common ones, and the size of names that repeat the last entry.
     #[inline(always)]
     fn compare(&self, fields: &[&[u8]]) -> (bool, usize) {
         let (has_common, last) = (self.has_common(fields), self.last());
