@@ -53,12 +53,14 @@ const LIBRARY: &str = "#!lua name=limits
 
 const SET: &str = "SET key:# xxx";
 const HSET: &str = "HSET myhash element:# xxx";
+const HSETEX: &str = "HSETEX k EX 9000 FIELDS 1 element:# xxx";
+const XADD: &str = "XADD k * user element:#";
 const JSON_SET: &str = "JSON.SET key:# . {}";
 /// Enough elements for the dense encoding.
 const PFADD: &str = "PFADD k a# b# c# d# e# f# g# h#";
 const ZADD: &str = "ZADD myzset % element:#";
 
-pub const ALL: [Workload; 34] = [
+pub const ALL: [Workload; 45] = [
     plain("set", SET),
     Workload { grows: true, ..plain("set-new", SET) },
     replicated("set-p16", SET, 16),
@@ -93,11 +95,22 @@ pub const ALL: [Workload; 34] = [
     restore("restore-hash", "HSET k element:# xxx"),
     restore("restore-set", "SADD k element:#"),
     restore("restore-zset", "ZADD k % element:#"),
+    restore("restore-intset", "SADD k %"),
+    restore("restore-list", "RPUSH k a# b# c#"),
+    restore("restore-ttls", HSETEX),
+    restore("restore-stream", XADD),
+    on_hundred("dump-zset", "ZADD k % element:#", "DUMP k"),
+    on_hundred("dump-ttls", HSETEX, "DUMP k"),
+    on_hundred("dump-stream", XADD, "DUMP k"),
+    on_hundred("httl", HSETEX, "HTTL k FIELDS 1 element:#"),
+    on_hundred("intset-lookup", "SADD k %", "SMISMEMBER k % % % % % % % %"),
+    Workload { keyspace: 2000, ..filled("lrem", "RPUSH k element:#", "LREM k 1 element:#") },
     filled("pfcount", PFADD, "PFCOUNT k"),
     Workload { requests: 100, ..filled("pfmerge", PFADD, "PFMERGE union k") },
     bitmap("bitcount", "BITCOUNT k"),
     bitmap("bitop", "BITOP AND result k k"),
     Workload { keyspace: 2, requests: 50, ..small("info", "INFO", 1) },
+    Workload { keyspace: 2, requests: 50, ..small("command", "COMMAND", 1) },
     small("config-get", "CONFIG GET maxmemory", 50),
 ];
 
@@ -105,9 +118,13 @@ const fn filled(name: &'static str, fill: &'static str, request: &'static str) -
     Workload { fill: Some(fill), requests: 1000, ..small(name, request, 50) }
 }
 
+/// The fill runs 100 times, which leaves most collections in their compact encoding.
+const fn on_hundred(name: &'static str, fill: &'static str, request: &'static str) -> Workload {
+    Workload { keyspace: 100, pipeline: 10, requests: 200, ..filled(name, fill, request) }
+}
+
 const fn restore(name: &'static str, fill: &'static str) -> Workload {
-    let base = filled(name, fill, "RESTORE copy 0 @ REPLACE");
-    Workload { dumped: Some("k"), keyspace: 100, pipeline: 10, requests: 200, ..base }
+    Workload { dumped: Some("k"), ..on_hundred(name, fill, "RESTORE copy 0 @ REPLACE") }
 }
 
 /// The bitmap is large enough to be kept in chunks.
