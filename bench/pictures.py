@@ -2,11 +2,12 @@
 """Regenerates the throughput chart and the screenshot of the live page in src/manual/images.
 
 The chart is drawn from the first table of bench/README.md. The screenshot needs Chromium, and shows
-a local cluster under a fixed request rate.
+a local cluster under a fixed request rate. --commands draws the histogram of all commands instead.
 """
 
 import argparse
 import html
+import math
 import os
 import random
 import re
@@ -14,6 +15,7 @@ import socket
 import subprocess
 import tempfile
 import time
+from collections import Counter
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -28,6 +30,17 @@ SERIES = [
     ("Redis, WAIT 1", "Redis, two replicas, WAIT 1: a failover can still lose them", "#afb8c1"),
 ]
 CLUSTER_PORT_OFFSET, HTTP_PORT_OFFSET = 10_000, 20_000
+# `bench commands` lists the rows above this ratio.
+RATIO_MAX = 1.3
+
+
+def frame(height: int, title: str) -> list[str]:
+    return [
+        f'<svg xmlns="http://www.w3.org/2000/svg" width="800" viewBox="0 0 800 {height}"'
+        ' font-family="Helvetica,Arial,sans-serif" font-size="13" fill="#1f2328">',
+        '<rect width="100%" height="100%" rx="8" fill="#fff"/>',
+        f'<text x="20" y="26" font-size="15" font-weight="bold">{title}</text>',
+    ]
 
 
 def chart(page: str) -> str:
@@ -37,11 +50,8 @@ def chart(page: str) -> str:
     left, unit, top, step = 170, round(580 / max(largest, 1)), 114, 53
     bottom = top + step * len(rows)
     parts = [
-        f'<svg xmlns="http://www.w3.org/2000/svg" width="800" viewBox="0 0 800 {bottom + 10}"'
-        ' font-family="Helvetica,Arial,sans-serif" font-size="13" fill="#1f2328">',
-        '<rect width="100%" height="100%" rx="8" fill="#fff"/>',
-        '<text x="20" y="26" font-size="15" font-weight="bold">'
-        "Throughput relative to the faster of a single Redis and a single Valkey</text>",
+        *frame(bottom + 10,
+               "Throughput relative to the faster of a single Redis and a single Valkey"),
         f'<path d="M{left + unit} {top - 4}V{bottom}" stroke="#8c959f" stroke-dasharray="3"/>',
         f'<text x="{left + unit}" y="{top - 8}" text-anchor="middle">'
         "single server: a crash loses all writes</text>",
@@ -60,6 +70,36 @@ def chart(page: str) -> str:
                          f'<text x="{left + width + 4}" y="{y + 12}">{ratio}</text>')
             y += 15
         parts.append(line)
+    return "\n".join([*parts, "</svg>\n"])
+
+
+def histogram(report: str) -> str:
+    """Counts the rows of `bench commands --all` by ratio, in bins of a third of a doubling."""
+    ratios = [float(it) for it in re.findall(r"\(after .* (\d+\.\d+)$", report, re.MULTILINE)]
+    if not ratios or f"The median of {len(ratios)} ratios" not in report:
+        raise SystemExit("expected the complete output of `bench commands --all`")
+    first, last, width, bottom = -13, 10, 30, 250
+
+    def position(ratio: float) -> float:
+        return 3 * math.log2(max(ratio, 0.01) / RATIO_MAX)
+
+    bins = Counter(min(max(math.ceil(position(it)), first), last) for it in ratios)
+    left = 40 + width * (1 - first)
+    parts = [
+        *frame(bottom + 52, "Calls by CPU time, relative to the cheaper of Redis and Valkey"),
+        f'<text x="400" y="{bottom + 42}" text-anchor="middle">Lower is better. The scale is'
+        " logarithmic, and the outermost bins include all beyond them.</text>",
+    ]
+    for index, count in sorted(bins.items()):
+        x, height = left + width * (index - 1), math.ceil(190 * count / max(bins.values()))
+        y, color = bottom - height, "#bc4c00" if index > 0 else "#0969da"
+        parts.append(
+            f'<rect x="{x + 1}" y="{y}" width="{width - 2}" height="{height}" fill="{color}"/>'
+            f'<text x="{x + width // 2}" y="{y - 4}" text-anchor="middle">{count}</text>')
+    for ratio in (0.1, 0.25, 0.5, 1, RATIO_MAX, 2, 4, 8):
+        x = round(left + width * position(ratio))
+        parts.append(f'<path d="M{x} {bottom}v6" stroke="#1f2328"/>'
+                     f'<text x="{x}" y="{bottom + 20}" text-anchor="middle">{ratio}</text>')
     return "\n".join([*parts, "</svg>\n"])
 
 
@@ -121,7 +161,12 @@ def main() -> None:
                         help="use mayfly and mayfly-loadgen from this folder instead of building")
     parser.add_argument("--chromium", default="chromium", help="run this browser")
     parser.add_argument("--seconds", type=int, default=50, help="record this much history")
+    parser.add_argument("--commands", type=Path, metavar="FILE",
+                        help="draw only the histogram, from this output of `bench commands --all`")
     options = parser.parse_args()
+    if options.commands:
+        (IMAGES / "commands.svg").write_text(histogram(options.commands.read_text("utf-8")))
+        return
     (IMAGES / "throughput.svg").write_text(chart((ROOT / "bench/README.md").read_text("utf-8")))
     if options.chart_only:
         return
