@@ -381,7 +381,7 @@ impl Forwarding {
         self.send(ring, client, env);
     }
 
-    /// Starts a local command of a pending EXEC, if it asks for statistics. Returns whether it does.
+    /// Starts a local command of a pending EXEC, and returns true, if it asks for statistics.
     pub fn start_queued(
         &mut self,
         ring: &mut Ring,

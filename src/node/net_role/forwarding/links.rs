@@ -49,7 +49,7 @@ pub(crate) struct Links {
     missing: BTreeMap<ShardId, Missing>,
     /// Holds at most one result for each shard.
     dialed: (flume::Sender<Dialed>, flume::Receiver<Dialed>),
-    /// The links that have been closed, but still have their channels, and the names of inbound ones.
+    /// The closed links that still have their channels, with the names of inbound ones.
     pub closed: Vec<(Connection, Option<u64>)>,
     /// The last name of a link or session. Each role counts up from a random number.
     last_name: u64,

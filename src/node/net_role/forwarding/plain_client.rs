@@ -56,8 +56,8 @@ impl PlainClient {
         self.queue.is_stalled || self.version != forwarding.version()
     }
 
-    /// Whether a write must wait for earlier reads. If their host failed after it had run, they could
-    /// not be repeated. Later reads are logged instead, so only the first such write waits.
+    /// Whether a write must wait for earlier reads. Once it has run, another host could not
+    /// repeat them. Later reads are logged instead, so only the first such write waits.
     pub(super) fn awaits_reads(&mut self, target: Option<Target>) -> bool {
         self.mixed_pipelines < MIXED_PIPELINES
             && target.is_none_or(|target| self.queue.may_read(target))

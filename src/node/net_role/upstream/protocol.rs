@@ -65,7 +65,7 @@ pub(crate) const NOT_RUN: &[u8] = receipts::NOT_RUN;
 /// such a line with its last arguments, resolved and separated by spaces.
 pub(crate) const BLOCKED: &[u8] = b"&\r\n";
 
-/// Precedes the MONITOR line of a command that a script has run. An empty line stands for lost ones.
+/// Precedes the MONITOR line of a command that a script has run. An empty one reports a loss.
 pub(crate) const SCRIPT_LINE: &[u8] = b"&m";
 
 /// What [`NAME`] asks of the host.

@@ -153,7 +153,7 @@ fn an_invalidation_precedes_a_reply_that_arrives_with_it() {
     check(owner, "SET a 1", "OK");
     let list = owner.call("CLIENT LIST LIB-NAME mayfly-forwarded").text();
     owner.call(&format!("CLIENT UNBLOCK {}", list.split(['=', ' ']).nth(1).unwrap()));
-    check(owner, "RPUSH {a}jobs x", "1");
+    check(owner, "GET a", "1");
     shards.shards[0][0].resume();
     assert_eq!(next(it), "[invalidate [a]]");
 }
