@@ -3,6 +3,8 @@
 use super::{Engine, Progress, Quota, Ran};
 use crate::engine::base::event::EventClasses;
 use crate::engine::base::reply::{Protocol, Reply, ReplyBound};
+use crate::engine::command::batch::Command;
+use crate::engine::command::lookup;
 use crate::engine::command::prefetch::Prefetched;
 use crate::engine::keyspace::SessionId;
 use crate::engine::state::blocked::WaitEnd;
@@ -166,14 +168,14 @@ impl Engine {
             Event::End { client, is_agreed } => {
                 sessions.end(SessionId { member: host, number: client }, is_agreed);
             }
-            Event::Adopt { to, from, number, fences, is_repeated } => {
+            Event::Adopt { to, from, number, unanswered, fences, is_repeated } => {
                 sessions.open(to.link, host, None, quota);
                 if fences {
                     sessions.fence(from, false, now_ms);
                 }
                 let last = match sessions.adopt(to, host, from, number) {
                     Adoption::Moved { from, last } => {
-                        self.hand_over_session(from, to);
+                        self.hand_over_session(from, to, unanswered);
                         last
                     }
                     Adoption::Absent if !is_repeated => 0,
@@ -188,19 +190,35 @@ impl Engine {
     }
 
     /// Moves a session's locks. Its entry node makes up for the watches and the blocked command.
-    fn hand_over_session(&mut self, from: SessionId, to: Address) {
-        let (to, bytes_max) =
-            (SessionId { member: self.current.origin, number: to.client }, self.receipts_max());
+    fn hand_over_session(&mut self, from: SessionId, to: Address, unanswered: u64) {
+        let (request, bytes_max) = ((to.name, unanswered), self.receipts_max());
+        let to = SessionId { member: self.current.origin, number: to.client };
+        let is_awaited =
+            unanswered > 0 && self.sharding.sessions.blocked_request(to) == Some(request);
+        // Unlike a receipt, this works on every node.
+        let is_put_back = is_awaited && self.put_back_popped(from);
         let Replicated { keyspace, waiting, locks, sharding, .. } = &mut self.replicated;
-        if waiting.recall(keyspace, from)
-            && let Some(request) = sharding.sessions.blocked_request(to)
-        {
-            sharding.sessions.receipts.add(request, NOT_RUN, false, bytes_max);
+        if waiting.recall(keyspace, from) && is_awaited || is_put_back {
+            sharding.sessions.receipts.add(request, NOT_RUN, true, bytes_max);
         }
-        // The entry node gets the popped elements now, so the old host must not put them back.
         waiting.handovers.forget_session(from);
         keyspace.drop_watches(from);
         locks.transfer(from, to);
+    }
+
+    /// Puts back what was last popped for a blocked client. Returns false if that is not recorded.
+    fn put_back_popped(&mut self, session: SessionId) -> bool {
+        let Some(index) = self.waiting.handovers.index_of(session) else { return false };
+        let [number, index] = [session.number, index].map(|it| it.to_string());
+        let arguments = [&b"CLIENTS"[..], number.as_bytes(), index.as_bytes()];
+        let id = lookup(b"raft.return").expect("invariant: it is in the table");
+        let command = Command::new(id, 0, arguments.into_iter().collect());
+        let origin = std::mem::replace(&mut self.current.origin, session.member);
+        self.run(&command, &mut Reply::default(), self.keyspace.clock_ms(), &mut Random::new(0));
+        self.current.origin = origin;
+        self.keyspace.settle();
+        self.follow_own_changes();
+        self.waiting.handovers.index_of(session).is_none()
     }
 
     /// Keeps the outcomes of the blocked commands that have ended since the last call.

@@ -64,6 +64,8 @@ pub(crate) enum Event {
         to: Address,
         from: u64,
         number: u64,
+        /// The number of its last request, if the entry node lacks that reply, and otherwise 0.
+        unanswered: u64,
         fences: bool,
         is_repeated: bool,
     },

@@ -30,7 +30,14 @@ fn span(link: u64, first: u64, acknowledges: bool) -> Subject {
 }
 
 fn adoption(from: u64, to: u64, number: u64, is_repeated: bool) -> Subject {
-    Subject::Event(Event::Adopt { to: address(to), from, number, fences: true, is_repeated })
+    Subject::Event(Event::Adopt {
+        to: address(to),
+        from,
+        number,
+        unanswered: 1,
+        fences: true,
+        is_repeated,
+    })
 }
 
 fn history_in(mut reply: &[u8]) -> Option<History> {
@@ -201,11 +208,11 @@ fn each_write_runs_once_and_in_order_however_hosts_fail() {
 }
 
 #[test]
-fn a_popped_element_reaches_its_client_or_its_list_but_not_both() {
+fn an_element_that_the_entry_node_lacks_goes_back_once() {
     let (push, put_back) = ("RPUSH q job", "RAFT.RETURN MEMBER 1 0");
     for (before, reply, left) in [
         (&[][..], NOT_RUN, ""),
-        (&[push], b"*2\r\n$1\r\nq\r\n$3\r\njob\r\n", ""),
+        (&[push], NOT_RUN, "job"),
         (&[push, put_back], NOT_RUN, "job"),
         (&["RESET", push], NOT_RUN, "job"),
         (&["CLIENT UNBLOCK 0"], b"*-1\r\n", ""),
@@ -220,6 +227,18 @@ fn a_popped_element_reaches_its_client_or_its_list_but_not_both() {
         }
         assert_eq!(shard.read("LRANGE q 0 -1"), left, "{before:?}");
         assert!(shard.0[0].waiting().waiters().is_empty());
+    }
+}
+
+#[test]
+fn an_element_that_was_delivered_or_moved_stays_taken() {
+    for (number, command) in [(2, "BLPOP q 0"), (1, "BLMOVE q taken LEFT LEFT 0")] {
+        let mut shard = Shard::new();
+        shard.commit(0, Some(span(0, number, true)), command);
+        shard.commit(2, None, "RPUSH q job");
+        assert!(shard.adopt(0, 1).unwrap().replies[&number].ends_with(b"job\r\n"));
+        shard.commit(1, None, "RAFT.RETURN MEMBER 1 0");
+        assert_eq!(shard.read("LLEN q"), ":0");
     }
 }
 

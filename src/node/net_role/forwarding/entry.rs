@@ -115,6 +115,7 @@ impl Forwarding {
         client: &mut Client,
         Request { spec, argv, .. }: Request<'_>,
         is_backpressured: bool,
+        env: &Env,
     ) -> Verdict {
         let Some(plain) = &mut client.plain else { return Ok(()) };
         match spec.handler {
@@ -124,10 +125,7 @@ impl Forwarding {
             _ if plain.is_busy => return Err(Reason::Replies.into()),
             _ if is_backpressured => return Err(Cause::Backpressure.into()),
             Handler::Engine(_) => {}
-            Handler::Session(SessionCommand::Reset) => {
-                let channels = plain.upstreams.drain(..).flat_map(|it| it.channels());
-                channels.for_each(|it| self.close_channel(it));
-            }
+            Handler::Session(SessionCommand::Reset) => self.end_sessions(plain, env),
             Handler::Node(_) | Handler::Session(_) => plain.desync(),
         }
         Ok(())
@@ -329,6 +327,9 @@ impl Forwarding {
             }
         }
         queue.encoded.offered.clear();
+        if may_block(spec, argv) {
+            plain.blocked_at_ms = Some(env.now.monotonic_ms);
+        }
         if matches!(plan, Plan::Keyspace(_) | Plan::Server(_)) || may_block(spec, argv) {
             client.await_replies();
         } else if spec.gives_data() {

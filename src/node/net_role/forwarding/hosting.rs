@@ -114,13 +114,15 @@ impl Forwarding {
 
 /// Runs [`ADOPT`](crate::node::net_role::upstream::protocol::ADOPT). Fails if it is invalid.
 pub(super) fn adopt(client: &mut Client, arguments: &[&[u8]], pass: &mut Pass) -> Option<()> {
-    let ([from, fences, is_repeated], Some(numbering)) = (arguments, &mut client.numbering) else {
+    let ([from, unanswered, fences, is_repeated], Some(numbering)) =
+        (arguments, &mut client.numbering)
+    else {
         return None;
     };
     let (from, fences, is_repeated) = (parse(from)?, parse(fences)?, parse(is_repeated)?);
-    let (to, number) = (numbering.address, client.requests + 1);
+    let (to, number, unanswered) = (numbering.address, client.requests + 1, parse(unanswered)?);
     (numbering.is_logged, client.session.is_known, client.session.locks) = (true, true, true);
-    pass.push_event(Event::Adopt { to, from, number, fences, is_repeated });
+    pass.push_event(Event::Adopt { to, from, number, unanswered, fences, is_repeated });
     pass.assign_untracked(client, Source::Entry);
     Some(())
 }

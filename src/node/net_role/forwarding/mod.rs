@@ -62,7 +62,6 @@ use super::env::Env;
 use super::features::drain::Drain;
 use super::features::users::Users;
 use super::memory::credit::Window;
-use super::upstream::Upstream;
 use super::upstream::isolation::Awaited;
 use super::upstream::protocol::{COMMAND, UNDELIVERED};
 use super::upstream::topology::Topology;
@@ -88,6 +87,7 @@ pub(crate) struct Forwarding {
     unused: Vec<Connection>,
     /// The same for those whose client has left during a blocking pop.
     undelivered: Vec<Connection>,
+    orphans: Vec<takeover::Orphan>,
     pub withheld: Vec<hosting::Withheld>,
     /// The clients that wait for a time, a link or a new slot map.
     polled: Vec<Connection>,
@@ -130,6 +130,7 @@ impl Forwarding {
                 upgraded: Vec::new(),
                 unused: Vec::new(),
                 undelivered: Vec::new(),
+                orphans: Vec::new(),
                 withheld: Vec::new(),
                 polled: Vec::new(),
                 queued_bytes: 0,
@@ -195,13 +196,20 @@ impl Forwarding {
             }
             self.awaited_by_large.remove(&plain.large);
             self.awaited_by_merges.remove(&plain.merge);
-            let popping = plain.popping().filter(|it| it.names.is_some() || it.link == LOOPBACK);
-            let popping = popping.map(|it| it.channel);
-            for channel in plain.upstreams.iter().flat_map(Upstream::channels) {
-                self.clients.remove(&channel);
-                let is_popping = Some(channel) == popping;
-                if is_popping { &mut self.undelivered } else { &mut self.unused }.push(channel);
-            }
+            self.end_sessions(plain, env);
+        }
+    }
+
+    fn end_sessions(&mut self, plain: &mut PlainClient, env: &Env) {
+        let popping = plain.popping().filter(|it| it.names.is_some() || it.link == LOOPBACK);
+        let popping = popping.map(|it| it.channel);
+        for it in plain.upstreams.iter().filter(|it| it.has_locks || Some(it.channel) == popping) {
+            self.add_orphan(it, env.now.monotonic_ms);
+        }
+        for channel in plain.upstreams.drain(..).flat_map(|it| it.channels()) {
+            self.clients.remove(&channel);
+            let is_popping = Some(channel) == popping;
+            if is_popping { &mut self.undelivered } else { &mut self.unused }.push(channel);
         }
     }
 
@@ -242,6 +250,7 @@ impl Forwarding {
         if is_due {
             self.next_tick_ms = env.now.monotonic_ms + links::TICK_MS;
             self.links.tick(ring, &self.topology, users.view(env).users, env);
+            self.tend_orphans(ring, env);
         }
         is_due
     }

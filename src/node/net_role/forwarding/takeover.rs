@@ -5,17 +5,95 @@
 //! locks is simply replaced.
 
 use crate::engine::state::sessions::receipts::History;
+use crate::net::ring::{Connection, Ring};
+use crate::node::net_role::env::Env;
 use crate::node::net_role::upstream::protocol::{ADOPT, Mode, NOT_RUN};
 use crate::node::net_role::upstream::queue::Kind;
 use crate::node::net_role::upstream::reader::{is_error, string_of};
+use crate::node::net_role::upstream::topology::ShardId;
 use crate::node::net_role::upstream::{End, Names, Takeover, Upstream};
 use crate::numbers::Millis;
 
+use super::Forwarding;
 use super::plain_client::Context;
 
 const ATTEMPT_INTERVAL_MS: Millis = 50;
 
+/// A host that is heard from this long after the end of a session has logged that.
+const CONFIRMATION_MS: Millis = 1000;
+
+/// Further sessions that end just as their host fails keep their locks for the grace period.
+const ORPHANS_MAX: usize = 8192;
+
+/// What a node must know to adopt a session.
+#[derive(Clone, Copy)]
+struct Claim {
+    names: Names,
+    sent: u64,
+    unanswered: u64,
+}
+
+/// A session with locks or a blocking pop whose client has left. If its host fails before it has
+/// cleaned up, another node adopts the session just to end it.
+pub(super) struct Orphan {
+    claim: Claim,
+    shard: ShardId,
+    link: Connection,
+    /// Its channel had ended before.
+    is_detached: bool,
+    since_ms: Millis,
+}
+
+impl Forwarding {
+    /// Keeps what it takes to end the session of a client that has left.
+    pub(super) fn add_orphan(&mut self, upstream: &Upstream, since_ms: Millis) {
+        let Upstream { shard, link, sent, names: Some(names), end, .. } = *upstream else { return };
+        let claim = Claim { names, sent, unanswered: upstream.unanswered() };
+        if self.orphans.len() < ORPHANS_MAX {
+            self.orphans.push(Orphan { claim, shard, link, is_detached: end.is_some(), since_ms });
+        }
+    }
+
+    pub(super) fn tend_orphans(&mut self, ring: &mut Ring, env: &Env) {
+        let (links, timeout_ms) =
+            (&mut self.links, env.settings.no_leader_timeout.as_millis() as u64);
+        self.orphans.retain(|orphan| {
+            let heard_at_ms = links.heard_at_ms(orphan.link);
+            if let Some(heard_at_ms) = heard_at_ms.filter(|_| !orphan.is_detached) {
+                return heard_at_ms < orphan.since_ms + CONFIRMATION_MS;
+            }
+            let Ok(link) = links.to(orphan.shard, env) else {
+                return env.now.monotonic_ms < orphan.since_ms + 2 * timeout_ms;
+            };
+            let channel = links.multiplexer.open(ring, link);
+            let mut successor =
+                Upstream::new(orphan.shard, link, channel, links.name_session(link));
+            successor.adopt(ring, orphan.claim, heard_at_ms.is_none(), true);
+            ring.close_after_flush(channel);
+            false
+        });
+    }
+}
+
 impl Upstream {
+    fn unanswered(&self) -> u64 {
+        let current = if self.in_flight > 0 { self.sent } else { 0 };
+        self.takeover.as_ref().map_or(current, |it| it.unanswered)
+    }
+
+    /// Makes a new upstream continue a session. Returns false if its link cannot do that.
+    fn adopt(&mut self, ring: &mut Ring, claim: Claim, fences: bool, is_repeated: bool) -> bool {
+        let Some(Names { link, .. }) = self.names else { return false };
+        let names = Names { link, ..claim.names };
+        (self.names, self.sent) = (Some(names), claim.sent);
+        self.send_name(ring, names, Mode::default());
+        let texts: [&dyn ToString; 4] =
+            [&claim.names.link, &claim.unanswered, &fences, &is_repeated];
+        let texts = texts.map(ToString::to_string);
+        self.tell(ring, &[&[ADOPT][..], &texts.each_ref().map(String::as_bytes)].concat());
+        true
+    }
+
     /// Notes that its channel has ended, or is no longer used.
     pub(super) fn end(&mut self, end: End, now_ms: Millis) {
         if self.end.is_none() {
@@ -24,8 +102,10 @@ impl Upstream {
                 End::Lost => self.has_locks || self.has_writes && self.in_flight > 0,
                 End::Broken => false,
             };
-            self.takeover = (is_needed && self.names.is_some())
-                .then(|| Box::new(Takeover { since_ms: now_ms, ..Takeover::default() }));
+            let unanswered = self.unanswered();
+            self.takeover = (is_needed && self.names.is_some()).then(|| {
+                Box::new(Takeover { since_ms: now_ms, unanswered, ..Takeover::default() })
+            });
         }
     }
 
@@ -61,15 +141,13 @@ impl Upstream {
             Ok(successor) => takeover.successor.insert(successor),
             Err(reply) => return reply.is_none(),
         };
-        let Some((old, new)) = self.names.zip(successor.names) else { return false };
-        let names = Names { link: new.link, ..old };
-        (successor.names, successor.sent) = (Some(names), self.sent);
+        let Some(names) = self.names else { return false };
+        let claim = Claim { names, sent: self.sent, unanswered: takeover.unanswered };
+        if !successor.adopt(context.ring, claim, self.end == Some(End::Lost), takeover.is_repeated)
+        {
+            return false;
+        }
         successor.has_locks = self.has_locks;
-        successor.send_name(context.ring, names, Mode::default());
-        let fences = self.end == Some(End::Lost);
-        let texts = [old.link.to_string(), fences.to_string(), takeover.is_repeated.to_string()];
-        let [link, fences, is_repeated] = texts.each_ref().map(String::as_bytes);
-        successor.tell(context.ring, &[ADOPT, link, fences, is_repeated]);
         (self.sent, takeover.next_attempt_ms) = (successor.sent, now_ms + ATTEMPT_INTERVAL_MS);
         context.forwarding.is_due = true;
         true

@@ -85,6 +85,7 @@ fn check_plan(
             client,
             request,
             super::is_backpressured(client, pass, waits, env),
+            env,
         )?;
         return Ok(None);
     }

@@ -84,7 +84,9 @@ impl Pass {
     /// Pushes an event, which must then be assigned like a write.
     pub fn push_event(&mut self, event: Event) {
         self.add_note(Subject::Event(event));
-        self.writes.push(proposals::command_id(b"exec"), 0, &[]);
+        // The placeholder tells read leases whether any key may change.
+        let name = if matches!(event, Event::Adopt { .. }) { "raft.return" } else { "exec" };
+        self.writes.push(proposals::command_id(name.as_bytes()), 0, &[]);
     }
 
     /// Adds an event that has no reply.

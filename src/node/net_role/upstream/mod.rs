@@ -66,6 +66,8 @@ pub(crate) struct Names {
 pub(crate) struct Takeover {
     pub since_ms: Millis,
     pub next_attempt_ms: Millis,
+    /// The number of the last request, if that was in flight.
+    pub unanswered: u64,
     /// An earlier attempt may have succeeded.
     pub is_repeated: bool,
     /// The session on its new host, and that node's reply.

@@ -24,7 +24,7 @@ pub(crate) const SESSION: &[u8] = b"SESSION";
 /// is that of this command, and both sides count on from there. It has no reply. From level 7.
 pub(crate) const NAME: &[u8] = b"NAME";
 
-/// `ADOPT link fences is-repeated`: takes the named session over from a link. From level 7.
+/// `ADOPT link unanswered fences is-repeated`: takes the named session over. From level 7.
 pub(crate) const ADOPT: &[u8] = b"ADOPT";
 
 /// Puts back what the last command has popped, if it was blocked. It has no reply. From level 7.

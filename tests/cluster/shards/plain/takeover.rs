@@ -43,9 +43,10 @@ fn count(client: &mut Client, number: usize, round: u64) {
     let [old, middle, new] = [0, 1, 2].map(|it| 2 * round + it);
     let (commands, expected) = match number % 4 {
         0 => ("INCR @; INCR @", format!("{middle} {new}")),
-        1 => {
-            ("GET @; INCR @; GET @; INCR @; GET @", format!("{old} {middle} {middle} {new} {new}"))
-        }
+        1 => (
+            "GET @; INCR @; GETRANGE @ 0 -1; INCR @; GET @",
+            format!("{old} {middle} {middle} {new} {new}"),
+        ),
         2 => (
             "MULTI; INCR @; GET @; EXEC; PING; INCR @",
             format!("OK [{middle} {middle}] PONG {new}"),
@@ -102,6 +103,24 @@ fn locks_and_blocked_commands_outlive_their_host() {
     check(&mut holder, "GET a", "me");
     drop(holder);
     wait::until_true("the release", LONG, || run(&mut other, "GET a") == "Null");
+}
+
+#[test]
+fn a_frozen_host_keeps_no_job_and_no_lock_of_a_client_that_has_left() {
+    let shards = start(2, 3, "--no-leader-timeout 60000");
+    let [mut holder, mut leaver, mut worker] = [0; 3].map(|_| client(&shards, 0));
+    holder.call("LOCK a me 600000 ONCLOSE");
+    leaver.send_command("BLPOP {a}small 0");
+    worker.send_command("BLPOP {a}large 0");
+    shards.shards[0][0].wait_for("blocked_clients", "2");
+    let (node, job) = (host(&shards), "x".repeat(1_500_000));
+    shards.shards[1][node].pause();
+    drop((holder, leaver));
+    let other = &mut shards.connect(shards.ports(1)[(node + 1) % 3]);
+    check(other, &format!("RPUSH {{a}}small x; RPUSH {{a}}large {job}"), "1 1");
+    assert!(next(&mut worker) == format!("[{{a}}large {job}]"));
+    wait::until_true("the cleanup", LONG, || run(other, "LLEN {a}small; GET a") == "1 Null");
+    check(other, "LLEN {a}large", "0");
 }
 
 #[test]
