@@ -106,9 +106,7 @@ impl Writer {
         };
         let mut output = Output { layout: layout_at(*level), ..Output::default() };
         output.push(Content::Engine(head));
-        for section in scripts::sections(scripts) {
-            output.push(Content::Scripts(section));
-        }
+        scripts::sections(scripts).into_iter().for_each(|it| _ = output.push(Content::Scripts(it)));
         for section in libraries::sections(&scripts.libraries) {
             output.push(Content::Libraries(section));
         }
