@@ -270,6 +270,8 @@ pub enum Feature {
     OrderedChanges,
     /// Remote sessions number their requests, and another node can take them over.
     RemoteSessions,
+    /// `set-max-listpack-entries` is capped for sets of integers too.
+    CappedSetListpacks,
     /// A cache evicts ahead of a large request, which may then use that memory.
     Reservations,
     /// The replies of writes, bulk transactions and ordinary blocked clients may take more memory.
@@ -429,6 +431,7 @@ impl Feature {
             | Self::ShardPositions
             | Self::OrderedChanges
             | Self::RemoteSessions
+            | Self::CappedSetListpacks
             | Self::Reservations
             | Self::WiderBudgets => Level(7),
         }

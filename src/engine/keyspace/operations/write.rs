@@ -597,7 +597,7 @@ impl Keyspace {
     /// Otherwise a read, which runs on one node only, would convert the value on that node alone.
     pub fn keep_forms(&mut self) {
         if self.encoding_limits.is_tight {
-            let encoding_limits = self.encoding_limits;
+            let encoding_limits = self.encoding_limits.at(self.level());
             if let Some(value) = self.open_value() {
                 value.limit_encoding(&encoding_limits);
             }

@@ -313,3 +313,16 @@ fn an_approximate_union_has_the_count_of_a_hyperloglog() {
         assert_eq!(flat(&mut engine, &format!("SUNIONCARD 3 a a b {options}")), expected);
     }
 }
+
+#[test]
+fn a_long_set_of_integers_keeps_its_members_without_intsets() {
+    let mut engine = engine();
+    let settings = "RAFT.SETTING SET set-max-intset-entries 0 set-max-listpack-entries 512";
+    check(&mut engine, settings, "+OK\r\n");
+    for (len, encoding) in [(128, "listpack"), (129, "hashtable"), (300, "hashtable")] {
+        let members = String::from_iter((0..len).map(|it| format!(" {it}")));
+        check(&mut engine, &format!("SADD {len}{members}"), &format!(":{len}\r\n"));
+        check(&mut engine, &format!("SCARD {len}"), &format!(":{len}\r\n"));
+        assert_eq!(flat(&mut engine, &format!("OBJECT ENCODING {len}")), encoding);
+    }
+}
