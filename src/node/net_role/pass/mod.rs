@@ -157,8 +157,8 @@ impl Pass {
     /// Adds a client's command for the engine.
     #[inline(always)]
     pub fn add_command(&mut self, client: &mut Client, request: Request<'_>, env: &Env) {
-        let is_logged =
-            request.spec.changes(request.argv) || client.logs_reads() && is_light(request.id);
+        let is_logged = request.spec.changes(request.argv)
+            || client.logs_reads() && is_light(request.id) && !client.parse.has_long();
         self.add_as(client, request, is_logged, env);
     }
 

@@ -200,7 +200,9 @@ impl NetRole {
         let Transaction { commands, count, writes, changes_users, .. } = transaction;
         let is_logged = writes
             || watches
-            || client.logs_reads() && commands.commands().all(|it| is_light(it.id));
+            || client.logs_reads()
+                && commands.attached().is_empty()
+                && commands.commands().all(|it| is_light(it.id));
         if pipeline::is_limited(&self.env) {
             client.window.add(true, self.pass.ticket());
         }
