@@ -93,7 +93,8 @@ fn wait_counts_alike_on_every_node() {
         let mut client = nodes.client(position);
         assert_eq!(client.call("SET k v"), Value::ok());
         assert_eq!(client.call("WAIT 2 20000"), 2.into(), "{position}");
-        assert_eq!(client.call("WAIT 0 0"), 2.into(), "{position}");
+        // It does not wait, so the count is lower while an entry of a node itself is in flight.
+        client.wait_for_reply("WAIT 0 0", &2.into());
     }
     nodes[2].kill();
     for position in 0..2 {
