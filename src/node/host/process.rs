@@ -79,8 +79,7 @@ fn kilobytes(text: &str, name: &str) -> u64 {
 }
 
 pub fn cpu_seconds() -> CpuSeconds {
-    let CpuSeconds { user, system, .. } = cpu_seconds_of(libc::RUSAGE_CHILDREN);
-    CpuSeconds { children_user: user, children_system: system, ..cpu_seconds_of(libc::RUSAGE_SELF) }
+    cpu_seconds_of(libc::RUSAGE_SELF)
 }
 
 /// The CPU time of the calling thread alone.
@@ -89,8 +88,9 @@ pub fn thread_cpu_seconds() -> CpuSeconds {
 }
 
 fn cpu_seconds_of(who: libc::c_int) -> CpuSeconds {
-    let [user, system] = cpu_usage(who).map(|time| time.as_secs_f64());
-    CpuSeconds { user, system, ..CpuSeconds::default() }
+    let [[user, system], [children_user, children_system]] =
+        [who, libc::RUSAGE_CHILDREN].map(|who| cpu_usage(who).map(|time| time.as_secs_f64()));
+    CpuSeconds { user, system, children_user, children_system }
 }
 
 /// The file from which other threads can read the CPU time of the calling one.
