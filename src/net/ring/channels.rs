@@ -36,6 +36,10 @@ const CLOSE: u8 = 4;
 const PING: u8 = 5;
 const GO_AWAY: u8 = 6;
 
+/// A [`CREDIT`] of no bytes has one of these as its backlog. Version 0.6 ignores that frame.
+const URGENT: usize = 1;
+const NOT_URGENT: usize = 2;
+
 const HEADER_BYTES: usize = 18;
 
 #[derive(Clone, Copy, Default)]
@@ -59,6 +63,8 @@ pub(crate) enum ChannelEvent<'a> {
     Ended(Connection),
     /// The other side has closed the channel, and so has the ring.
     Closed(Connection),
+    /// Whether the other side will resume its paused channels only after this one's output.
+    Urgent(Connection, bool),
     /// The other side wants no new channels on this link.
     GoAway,
     Ping,
@@ -138,6 +144,14 @@ impl Multiplexer {
     pub fn hang_up(&mut self, ring: &mut Ring, connection: Connection) {
         if let Some(&Channel { link, header, .. }) = self.channels.get(&connection) {
             self.send(ring, link, Header { kind: END, ..header });
+        }
+    }
+
+    /// Causes [`ChannelEvent::Urgent`] on the other side.
+    pub fn set_urgent(&mut self, ring: &mut Ring, connection: Connection, is_urgent: bool) {
+        if let Some(&Channel { link, header, .. }) = self.channels.get(&connection) {
+            let backlog = if is_urgent { URGENT } else { NOT_URGENT };
+            self.send(ring, link, Header { kind: CREDIT, backlog, ..header });
         }
     }
 
@@ -245,6 +259,9 @@ impl Multiplexer {
                     (link.receiver, link.payload_left) = (Some(connection), header.bytes);
                     self.lent -= channel.on_data(header);
                     ring.flush(connection);
+                }
+                (CREDIT, Some(_)) if header.backlog > 0 => {
+                    return Some(ChannelEvent::Urgent(connection, header.backlog == URGENT));
                 }
                 (CREDIT, Some(channel)) => {
                     channel.credit = channel.credit.saturating_add(header.bytes);

@@ -102,12 +102,13 @@ impl ReplyRoom {
         small.max(medium.min(self.room)).max(large)
     }
 
-    /// Decides on the first parked read of its size. Returns `None` if it must keep waiting.
-    pub fn grant(self, bytes: usize) -> Option<Grant> {
+    /// Decides on the first parked read of its size. Returns `None` if it must keep waiting. An
+    /// urgent one may exceed the pool, which cannot drain before it has run.
+    pub fn grant(self, bytes: usize, is_urgent: bool) -> Option<Grant> {
         // A buffer is copied as it grows, and keeps a margin.
         let peak = (bytes + REPLY_UNCHECKED_BYTES) / 4 * 5 + bytes;
         let can_build = bytes < unchecked_reply_bytes() || peak + self.granted <= self.free;
-        if can_build && bytes <= self.limit(self.size_of(bytes) == Size::Large) {
+        if can_build && (is_urgent || bytes <= self.limit(self.size_of(bytes) == Size::Large)) {
             return Some(Grant::Reserved(bytes));
         }
         let free_max = self.free.saturating_add(self.output);
@@ -130,13 +131,15 @@ fn a_read_waits_only_if_its_size_has_no_room_and_draining_would_make_some() {
         output: output * MB,
         is_large_starving: false,
     };
-    let served = |it: ReplyRoom| [1000, 100_000, MB, 30 * MB].map(|len| it.grant(len).is_some());
+    let served =
+        |it: ReplyRoom| [1000, 100_000, MB, 30 * MB].map(|len| it.grant(len, false).is_some());
     assert_eq!(served(with(40, 4)), [true; 4]);
     assert_eq!(served(with(10, 34)), [true, true, true, false]);
     assert_eq!(served(with(4, 40)), [true, true, false, false]);
     assert_eq!(served(with(0, 44)), [true, false, false, false]);
     assert_eq!(served(with(0, 0)), [true; 4], "the pool is full of something else");
-    assert_eq!(with(4, 40).grant(500 * MB), Some(Grant::Final));
+    assert_eq!(with(4, 40).grant(500 * MB, false), Some(Grant::Final));
+    assert_eq!([MB, 30 * MB].map(|len| with(0, 44).grant(len, true).is_some()), [true, false]);
     assert_eq!(with(40, 4).limit(false), MB / 4, "another large reply is first in line");
     let starving = ReplyRoom { is_large_starving: true, ..with(10, 34) };
     assert_eq!(served(starving), [true, false, true, false]);

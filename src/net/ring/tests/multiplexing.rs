@@ -43,7 +43,9 @@ impl Looped {
                         ChannelEvent::Received(it, new) => input.entry(it).or_default().extend(new),
                         ChannelEvent::Ended(it) => input.entry(it).or_default().push(b'$'),
                         ChannelEvent::Closed(it) => input.entry(it).or_default().push(b'!'),
-                        ChannelEvent::GoAway | ChannelEvent::Ping => panic!("nobody has sent that"),
+                        ChannelEvent::GoAway | ChannelEvent::Ping | ChannelEvent::Urgent(..) => {
+                            panic!("nobody has sent that")
+                        }
                     }
                 }
             }

@@ -80,7 +80,7 @@ impl PlainClient {
     }
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub(crate) struct RemoteSession {
     /// Its client is on this node.
     pub is_local: bool,
@@ -88,6 +88,8 @@ pub(crate) struct RemoteSession {
     pub version: Option<u64>,
     /// The entry node then knew the shard's slots, so its requests need not be routed again.
     pub has_same_map: bool,
+    /// Its entry node takes the replies of other sessions only after its own.
+    pub is_urgent: bool,
     /// The last request that was unblocked with elements, and the entry that has popped them.
     pub popped: (u64, u64),
 }

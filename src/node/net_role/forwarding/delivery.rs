@@ -177,7 +177,11 @@ impl Forwarding {
         }
         let is_held = is_behind || plain.awaits_turn && gathered > 0;
         let (awaited, mut is_mid_reply) = (plain.queue.current().map(|(_, shard)| shard), false);
+        let has_turn = gathering.has_turn(connection);
         for upstream in &mut plain.upstreams {
+            if std::mem::replace(&mut upstream.is_urgent, has_turn) != has_turn {
+                self.links.multiplexer.set_urgent(ring, upstream.channel, has_turn);
+            }
             let is_ahead = upstream.in_flight > 0 && Some(upstream.shard) != awaited;
             let is_paused = is_held || is_ahead && upstream.reader.unread().len() > limit;
             match (std::mem::replace(&mut upstream.is_paused, is_paused), is_paused) {

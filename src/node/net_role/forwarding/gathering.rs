@@ -3,8 +3,8 @@
 //!
 //! They may take half of the clients pool. A client reserves their likely size before it sends its
 //! requests. If they turn out larger, one client at a time receives more, and the others leave
-//! their replies with the owners. The reservations keep those few, since an owner that is full of
-//! them could not serve the client whose turn it is.
+//! their replies with the owners. Those can fill an owner's pool, so the channels of the client
+//! whose turn it is are *urgent*: its reads do not wait for room there.
 
 use std::collections::VecDeque;
 
@@ -76,6 +76,11 @@ impl Gathering {
         if let Some(turn) = self.turn_of(client) {
             turn.ended_ms = Some(env.now.monotonic_ms);
         }
+    }
+
+    #[inline]
+    pub(super) fn has_turn(&mut self, client: Connection) -> bool {
+        self.turn_of(client).is_some()
     }
 
     #[inline]

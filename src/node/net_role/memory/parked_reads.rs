@@ -23,6 +23,9 @@ use crate::numbers::Millis;
 /// Nothing is sealed while the pool has this much room for every client.
 const AMPLE_BYTES: usize = 16 << 20;
 
+/// The queue of the remote sessions that the output of others waits for. Each link has at most one.
+const URGENT: usize = 3;
+
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum Output {
     #[default]
@@ -34,8 +37,8 @@ enum Output {
 #[derive(Default)]
 pub(crate) struct ParkedReads {
     output: Output,
-    /// One queue for each size of reply, in order of arrival. A client is in at most one, once.
-    queues: [VecDeque<Queued<(Connection, usize)>>; 3],
+    /// One queue for each size of reply, and [`URGENT`]. A client is in at most one, once.
+    queues: [VecDeque<Queued<(Connection, usize)>>; 4],
     has_any: bool,
     /// When the queue of large reads was last empty or advanced.
     large_moved_ms: Millis,
@@ -96,19 +99,34 @@ impl ParkedReads {
             let size = ReplyRoom::now(&env.shared, 0).size_of(bytes);
             let total = &env.shared.net.pressure.parked_bytes;
             let read = Queued::new((client.connection, bytes), bytes, total);
-            self.queues[size as usize].push_back(read);
+            let is_urgent = client.remote.is_some_and(|it| it.is_urgent);
+            self.queues[if is_urgent { URGENT } else { size as usize }].push_back(read);
             self.has_any = true;
         }
         matches!(client.window.room(), Some(Room::Awaited))
+    }
+
+    pub fn set_urgent(&mut self, client: Option<&mut Client>, is_urgent: bool) {
+        let Some(Client { connection, remote: Some(remote), .. }) = client else { return };
+        remote.is_urgent = is_urgent;
+        let [by_size @ .., urgent] = &mut self.queues;
+        for queue in by_size.iter_mut().filter(|_| is_urgent) {
+            let at = queue.iter().position(|it| it.content.0 == *connection);
+            urgent.extend(at.and_then(|at| queue.remove(at)));
+        }
     }
 
     /// Gives the next client its grant if there is room. Its reads must then be resubmitted.
     pub fn grant_next(&mut self, clients: &mut Clients, env: &Env) -> Option<Connection> {
         self.has_any = self.queues.iter().any(|it| !it.is_empty());
         let room = ReplyRoom::now(&env.shared, 0);
-        let (grant, (connection, bytes)) = self.queues.iter_mut().find_map(|queue| {
-            Some((room.grant(queue.front()?.content.1)?, queue.pop_front()?.content))
-        })?;
+        let (grant, (connection, bytes)) =
+            self.queues.iter_mut().enumerate().find_map(|(at, queue)| {
+                Some((
+                    room.grant(queue.front()?.content.1, at == URGENT)?,
+                    queue.pop_front()?.content,
+                ))
+            })?;
         if room.size_of(bytes) == Size::Large {
             self.large_moved_ms = env.now.monotonic_ms;
         }

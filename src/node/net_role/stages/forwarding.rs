@@ -236,6 +236,9 @@ impl NetRole {
                 ChannelEvent::Ended(it) => self.on_upstream_ended(ring, it, End::Clean),
                 ChannelEvent::Closed(it) if is_session(it) => self.on_closed(it),
                 ChannelEvent::Closed(it) => self.on_upstream_ended(ring, it, End::Broken),
+                ChannelEvent::Urgent(it, is_urgent) => {
+                    self.parked.set_urgent(self.clients.get_mut(it), is_urgent)
+                }
                 ChannelEvent::GoAway => self.forwarding().links.retire(link),
                 ChannelEvent::Ping => self.forwarding().links.on_ping(ring, link),
             }
@@ -262,8 +265,7 @@ impl NetRole {
         let mut session = Session::new(id, UNIX_ADDRESS, UNIX_ADDRESS, user, now_ms);
         (session.authenticated, session.forwarded_for) = (true, Some(0));
         session.library_name = FORWARDED_LIBRARY.to_vec();
-        let remote =
-            Some(RemoteSession { is_local, version: None, has_same_map: false, popped: (0, 0) });
+        let remote = Some(RemoteSession { is_local, ..RemoteSession::default() });
         let client = Client::new(channel, session);
         self.clients.insert(Client { has_sent: true, is_over_limit: true, remote, ..client });
         self.env.shared.net.remote_sessions.fetch_add(1, Relaxed);

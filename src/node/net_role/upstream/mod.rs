@@ -41,6 +41,7 @@ pub(crate) struct Upstream {
     /// The session has the client's current state.
     pub is_synced: bool,
     pub is_paused: bool,
+    pub is_urgent: bool,
     pub watches: bool,
     pub has_locks: bool,
     /// A request that cannot be repeated may be in flight.
@@ -139,6 +140,7 @@ impl Upstream {
             first_error: None,
             is_synced: false,
             is_paused: false,
+            is_urgent: false,
             watches: false,
             has_locks: false,
             has_writes: false,

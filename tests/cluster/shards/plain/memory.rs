@@ -66,6 +66,8 @@ fn a_burst_of_large_merged_replies_is_served_in_turn() {
         check_burst(layout, 2000, 100, 40);
         // That is more than the recommended amount of data.
         check_burst(layout, 3200, 200, 20);
+        // The replies of the clients that await their turn fill the pool.
+        check_burst(layout, 3200, 20, 80);
     }
 }
 
@@ -91,7 +93,9 @@ fn check_burst(layout: &str, values: usize, clients: usize, keys_per_read: usize
     });
     check(&mut client(&shards, 1), "GET n", &(clients / 2).to_string());
     check_peaks(&shards);
-    assert!(shards.shards.iter().all(|shard| !shard[0].log().contains("evicting")));
+    for log in shards.shards.iter().map(|shard| shard[0].log()) {
+        assert!(!log.contains("evicting"), "{log}");
+    }
 }
 
 #[test]
