@@ -200,7 +200,13 @@ impl Responder {
     }
 
     #[inline]
-    fn answer(&mut self, engine: &mut Engine, outbox: &mut Outbox, pass: Pending, action: Action) {
+    fn answer(
+        &mut self,
+        engine: &mut Engine,
+        outbox: &mut Outbox,
+        mut pass: Pending,
+        action: Action,
+    ) {
         match action {
             Action::Read { .. } if !self.has_state => {
                 self.answer(engine, outbox, pass, Action::Abort(GiveUpReason::OutcomeUnknown));
@@ -212,6 +218,8 @@ impl Responder {
             }
             Action::Abort(reason) => {
                 self.eviction_ended |= pass.evicts;
+                self.pushes.send_published_to(engine, outbox, pass.stream.into());
+                change_subscriptions(engine, &mut pass);
                 let net = &outbox.nets[usize::from(pass.stream)];
                 net.send(ToNet::Aborted(Box::new(pass), reason));
             }
@@ -231,6 +239,9 @@ impl Responder {
         // keys. Invalidations and messages that the pass itself causes follow its replies.
         self.send_invalidations(engine, outbox);
         self.pushes.send_published_to(engine, outbox, net);
+        if !pass.subscriptions.is_empty() {
+            change_subscriptions(engine, &mut pass);
+        }
         engine.witness.begin(outbox.shared.observed.monitoring.has_monitors());
         let mut execution = Execution::new(engine, &mut pass, Random::new(seed), now_ms);
         let mut remaining = Remaining::all(&pass, writes);
@@ -303,6 +314,11 @@ impl Responder {
         }
         self.pacer.count(reply.written(), &outbox.shared)
     }
+}
+
+#[cold]
+fn change_subscriptions(engine: &mut Engine, pass: &mut Pending) {
+    std::mem::take(&mut pass.subscriptions).into_iter().for_each(|it| engine.subscribers.apply(it));
 }
 
 /// Sends MONITOR lines for the commands that scripts have called.

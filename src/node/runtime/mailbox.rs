@@ -365,6 +365,8 @@ pub struct Pending {
     pub returned: Vec<Undelivered>,
     /// Its events of remote sessions that are logged again if it is aborted.
     pub(crate) session_events: Vec<Event>,
+    /// Subscription changes that take effect at its turn, even if it is aborted.
+    pub(crate) subscriptions: Vec<Change>,
     /// Some of its commands may be slow, so the apply role fills `client_nanos`.
     pub(crate) may_be_slow: bool,
     /// The engine time that the steps have taken.

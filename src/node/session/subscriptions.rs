@@ -6,6 +6,7 @@ use super::{ListenerKind, Session};
 use crate::engine::base::heap::allocated;
 use crate::engine::base::reply::{Protocol, Reply};
 use crate::engine::state::pubsub::Topic;
+use crate::numbers::Ticket;
 
 /// The channels, patterns and shard channels that a client is subscribed to.
 #[derive(Clone, Debug, Default)]
@@ -18,6 +19,8 @@ pub struct Subscriptions {
     bytes: usize,
     /// The client's commands and received bytes when its node last caught up for an UNSUBSCRIBE.
     pub(crate) caught_up_at: (u64, u64),
+    /// The pass at whose turn some have yet to end, and the protocol of the messages until then.
+    pub(crate) ending: Option<(Ticket, Protocol)>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,6 +43,16 @@ impl Subscriptions {
 
     pub fn is_empty(&self) -> bool {
         self.channels.is_empty() && self.patterns.is_empty() && self.shards.is_empty()
+    }
+
+    /// Whether the client may get messages, if only until an UNSUBSCRIBE is confirmed.
+    pub(crate) fn is_listening(&self) -> bool {
+        !self.is_empty() || self.ending.is_some()
+    }
+
+    /// Notes that the messages from before this pass have been delivered.
+    pub(crate) fn reach(&mut self, ticket: Ticket) {
+        self.ending.take_if(|(last, _)| *last <= ticket);
     }
 
     pub fn has(&self, topic: Topic, name: &[u8]) -> bool {
@@ -79,6 +92,11 @@ impl Subscriptions {
             self.confirm("sunsubscribe", Topic::Shard, Some(&name), reply);
             self.note(Topic::Shard, name, false);
         }
+    }
+
+    /// Whether the last change that has not been taken ends a subscription.
+    pub(crate) fn has_just_ended(&self) -> bool {
+        self.changes.last().is_some_and(|it| !it.subscribes)
     }
 
     pub fn take_changes(&mut self) -> Vec<SubscriptionChange> {

@@ -16,6 +16,8 @@ on_both_layouts!(
     a_resp3_subscriber_can_run_other_commands,
     messages_of_a_transaction_come_together_or_not_at_all,
     departed_subscribers_are_not_counted,
+    a_counted_message_precedes_the_end_of_its_subscription,
+    a_subscriber_that_comes_and_goes_gets_exactly_the_counted_messages,
     a_subscriber_that_never_reads_is_closed_at_its_limit,
     a_removed_or_outrun_node_closes_its_subscribers,
 );
@@ -319,4 +321,49 @@ fn a_removed_or_outrun_node_closes_its_subscribers(layout: Layout) {
     assert!(
         matches!(late.call("SUBSCRIBE a"), Value::Error(text) if text.starts_with("NOCLUSTER"))
     );
+}
+
+fn a_counted_message_precedes_the_end_of_its_subscription(layout: Layout) {
+    let cluster = Cluster::start_many(3, layout, "");
+    let (mut publisher, follower) = (cluster.client(cluster.leader()), cluster.followers()[0]);
+    cluster[follower].wait_for_level();
+    for command in ["UNSUBSCRIBE", "RESET"].repeat(10) {
+        let mut client = subscriber(&cluster, follower, "news");
+        publisher.call("PUBLISH news last");
+        assert_eq!(client.call(command), array(&["message", "news", "last"]));
+        client.receive().unwrap();
+        assert_eq!(client.call("PING").text(), "PONG");
+
+        client.pipeline(&["HELLO 3", "SUBSCRIBE news"].map(String::from)).unwrap();
+        publisher.call("PUBLISH news last");
+        let mut all = client.pipeline(&["MULTI", "UNSUBSCRIBE", "EXEC"].map(String::from)).unwrap();
+        all.push(client.call("PING"));
+        assert!(all.contains(&array(&["message", "news", "last"])), "{all:?}");
+    }
+}
+
+fn a_subscriber_that_comes_and_goes_gets_exactly_the_counted_messages(layout: Layout) {
+    let cluster = Cluster::start_many(3, layout, "--cluster-enabled no");
+    let follower = cluster.followers()[0];
+    cluster[follower].wait_for_level();
+    let mut client = subscriber(&cluster, follower, "news");
+    for node in [cluster.leader(), follower].repeat(50) {
+        let mut publisher = cluster.client(node);
+        publisher.call("PING");
+        let mut publish = |numbers: std::ops::Range<u32>| {
+            numbers.for_each(|it| publisher.send_command(&format!("PUBLISH news {it}")));
+        };
+        publish(0..10);
+        client.send(b"UNSUBSCRIBE news\r\nSUBSCRIBE news\r\nUNSUBSCRIBE news\r\n").unwrap();
+        publish(10..20);
+        for number in (0..20).filter(|_| publisher.receive().unwrap() == 1.into()) {
+            assert_eq!(client.receive().unwrap(), array(&["message", "news", &number.to_string()]));
+        }
+        for kind in ["unsubscribe", "subscribe", "unsubscribe"] {
+            assert_eq!(client.receive().unwrap().elements()[0].text(), kind);
+        }
+        // The read brings the follower past these messages.
+        assert_eq!(client.call("DBSIZE"), 0.into());
+        client.call("SUBSCRIBE news");
+    }
 }

@@ -398,7 +398,10 @@ impl Client {
     /// Whether the commands of other clients add to its output.
     pub fn gets_pushes(&self) -> bool {
         let Session { subscriptions, monitors, tracking, .. } = &self.session;
-        !subscriptions.is_empty() || *monitors || tracking.is_some() || self.tracker.may_be_target
+        subscriptions.is_listening()
+            || *monitors
+            || tracking.is_some()
+            || self.tracker.may_be_target
     }
 
     /// The size of its unsent output, including deferred push messages.

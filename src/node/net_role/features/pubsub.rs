@@ -4,10 +4,15 @@
 //! They also go through the log, to the subscriber directory. The client gets its confirmation
 //! after that, so that a PUBLISH on any node then counts it.
 //!
+//! A subscription begins at once, since some clients publish without awaiting the confirmation. But
+//! it ends at its place in the log, so the client gets every message for which it was counted.
+//! Until then, the client's further changes wait for their pass too, which keeps them in order.
+//!
 //! A subscriber that does not read is disconnected at the `pubsub` output buffer limit.
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use crate::engine::base::reply::Protocol;
 use crate::engine::command::{CommandSpec, Handler, NodeCommand, spec};
 use crate::engine::state::pubsub::{Change, Question, Topic};
 use crate::level::Feature;
@@ -26,6 +31,27 @@ use crate::numbers::{MemberId, Millis};
 
 /// How long other shards usually take, at most, to copy a changed subscriber count.
 const COPY_MS: Millis = 3000;
+
+/// Like [`collect_changes`], for a command whose reply is written next. `protocol` is the one that
+/// the client had before it.
+#[inline]
+pub(crate) fn confirm_changes(client: &mut Client, protocol: Protocol, pass: &mut Pass, env: &Env) {
+    let session = &mut client.session;
+    if session.subscriptions.has_just_ended() && !session.replies.are_dropped() && can_catch_up(env)
+    {
+        session.subscriptions.ending = Some((pass.ticket(), protocol));
+        pass.add_canned(client, &[]);
+    }
+    if collect_changes(client, pass, env) && client.session.subscriptions.ending.is_none() {
+        await_report(client, pass, env);
+    }
+}
+
+/// Whether an entry will commit, and so bring this node the acknowledged messages.
+pub(crate) fn can_catch_up(env: &Env) -> bool {
+    matches!(env.shared.state(), NodeState::Up | NodeState::Stopping)
+        && env.shared.level().has(Feature::ClusterClients)
+}
 
 /// Moves the subscription changes made by the client's last command into the pass. Returns whether
 /// they are reported to the cluster.
@@ -48,11 +74,24 @@ pub(crate) fn collect_changes(client: &mut Client, pass: &mut Pass, env: &Env) -
     env.shared.bus.miscounted_until_ms.store(env.now.monotonic_ms + COPY_MS, Relaxed);
     let subscriber = env.subscriber(client.connection);
     let is_reported = env.shared.level().has(Feature::ClusterClients);
+    client.session.subscriptions.ending.take_if(|_| client.outstanding == 0);
+    if client.session.subscriptions.ending.is_some() {
+        pass.begin_unsubscribing(env);
+    }
+    let mut at_turn = Vec::new();
     for SubscriptionChange { topic, name, subscribes } in changes {
-        pass.add_subscription_change(Change { subscriber, topic, name: name.clone(), subscribes });
+        let change = Change { subscriber, topic, name: name.clone(), subscribes };
+        match client.session.subscriptions.ending {
+            Some(_) => at_turn.push(change),
+            None => pass.add_subscription_change(change),
+        }
         if is_reported {
             report(subscribes, (topic, &name), pass, env);
         }
+    }
+    if let Some((ticket, _)) = &mut client.session.subscriptions.ending {
+        *ticket = pass.ticket();
+        pass.change_subscriptions_at_turn(client, at_turn);
     }
     is_reported
 }
@@ -69,11 +108,18 @@ pub(crate) fn await_report(client: &mut Client, pass: &mut Pass, env: &Env) {
 /// Whether `command` changes subscriptions, like all of the client's outstanding commands, and
 /// these are in the current pass. Such a run needs only one log entry.
 pub(crate) fn continues_run(client: &Client, command: NodeCommand, pass: &Pass) -> bool {
+    use NodeCommand::{Punsubscribe, Sunsubscribe, Unsubscribe};
     let last = client.session.last_command.map(|id| spec(id).handler);
-    let deferred = client.deferred_pushes.as_ref();
+    let is_in_pass = match (client.session.subscriptions.ending, &client.deferred_pushes) {
+        (Some((ticket, _)), _) => ticket == pass.ticket(),
+        // The messages of the subscriptions that end would be deferred past their confirmation.
+        _ if matches!(command, Unsubscribe | Punsubscribe | Sunsubscribe) => false,
+        (None, Some(it)) => it.ticket == pass.ticket() && it.bytes.is_empty(),
+        (None, None) => false,
+    };
     commands::is_subscription(command)
         && matches!(last, Some(Handler::Node(last)) if commands::is_subscription(last))
-        && deferred.is_some_and(|it| it.ticket == pass.ticket() && it.bytes.is_empty())
+        && is_in_pass
 }
 
 /// Returns whether a plain client must now get the acknowledged messages, because this command may
@@ -94,9 +140,7 @@ pub(crate) fn begin_catch_up(
     let (now, then) =
         ((session.commands, session.totals.received_bytes), session.subscriptions.caught_up_at);
     let is_in_run = session.last_command.is_some_and(|id| spec(id).name.ends_with("subscribe"));
-    let is_possible = matches!(env.shared.state(), NodeState::Up | NodeState::Stopping)
-        && env.shared.level().has(Feature::ClusterClients);
-    if now.0 == then.0 || now.1 == then.1 && is_in_run || !is_possible {
+    if now.0 == then.0 || now.1 == then.1 && is_in_run || !can_catch_up(env) {
         return Ok(false);
     }
     if client.outstanding > 0 {
@@ -161,7 +205,7 @@ pub(crate) fn query(client: &Client, question: &Question, pass: &mut Pass, env: 
 /// to signal the gap.
 pub(crate) fn close_subscribers(ring: &mut Ring, clients: &Clients, reason: &str) {
     let mut count = 0;
-    for client in clients.iter().filter(|client| !client.session.subscriptions.is_empty()) {
+    for client in clients.iter().filter(|client| client.session.subscriptions.is_listening()) {
         ring.close(client.connection);
         count += 1;
     }

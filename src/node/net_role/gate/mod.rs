@@ -305,6 +305,11 @@ fn decide_by_handler(
             Err(Reason::Replies.into())
         }
         Handler::Node(command) => Ok(Action::Local(command)),
+        Handler::Session(SessionCommand::Reset)
+            if client.outstanding > 0 && client.session.subscriptions.is_listening() =>
+        {
+            Err(Reason::Replies.into())
+        }
         Handler::Session(command) => {
             if matches!(command, SessionCommand::Exec) {
                 room.check_exec(client, context.waits, context.env)?;

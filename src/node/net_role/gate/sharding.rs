@@ -352,9 +352,13 @@ impl Sharding {
             let mut reply = Reply::new(client.session.protocol);
             client.session.subscriptions.end_shard_channels(is_gone, &mut reply);
             if !reply.buffer.is_empty() {
-                client.push(ring, &reply.buffer);
-                env.count_output(reply.buffer.len());
                 pubsub::collect_changes(client, pass, env);
+                if client.session.subscriptions.ending.is_some() {
+                    pass.add_canned(client, &reply.buffer);
+                } else {
+                    client.push(ring, &reply.buffer);
+                    env.count_output(reply.buffer.len());
+                }
             }
         }
     }

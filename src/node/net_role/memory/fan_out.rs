@@ -153,8 +153,10 @@ impl FanOut {
 fn defer_to_replies(memory: &mut ClientMemory<'_>, replies: &Replies) {
     for segment in &replies.segments {
         let client = memory.clients.get_mut(segment.connection);
-        let subscriber = client.filter(|client| !client.session.subscriptions.is_empty());
-        subscriber.into_iter().for_each(|client| client.defer_pushes(replies.pending.ticket));
+        if let Some(client) = client.filter(|it| it.session.subscriptions.is_listening()) {
+            client.session.subscriptions.reach(replies.pending.ticket);
+            client.defer_pushes(replies.pending.ticket);
+        }
     }
 }
 
@@ -169,11 +171,14 @@ fn deliver_to(
 ) {
     let ClientMemory { clients, pass, env, .. } = memory;
     let Some(client) = clients.get_mut(receiver) else { return };
-    // The client may have unsubscribed since the apply role sent these messages.
-    if !client.session.subscriptions.has(run[0].topic, run[0].name()) {
-        return;
-    }
-    let encoded = &mut encoded[usize::from(client.session.protocol == Protocol::Resp3)];
+    let Session { subscriptions, protocol, .. } = &client.session;
+    let protocol = match subscriptions.ending {
+        Some((_, earlier)) => earlier,
+        None if subscriptions.has(run[0].topic, run[0].name()) => *protocol,
+        // The subscription has ended since the apply role sent these messages.
+        None => return,
+    };
+    let encoded = &mut encoded[usize::from(protocol == Protocol::Resp3)];
     if encoded.reply.buffer.is_empty() {
         encoded.write(run);
     }

@@ -57,6 +57,8 @@ pub(crate) struct Pass {
     processed: u64,
     /// Subscription changes that the apply role must see before this pass.
     subscription_changes: Vec<Change>,
+    /// The size of `writes` when `pending.subscriptions` last grew.
+    unsubscribed_bytes: usize,
     /// Some [client news](Self::add_client_news) may not have reached the log.
     pub has_lost_client_news: bool,
     /// The size of the passes that are submitted but not answered.
@@ -85,6 +87,7 @@ impl Pass {
             read_barrier: None,
             processed: 0,
             subscription_changes: Vec::new(),
+            unsubscribed_bytes: 0,
             has_lost_client_news: false,
             in_flight_bytes: 0,
             submitted_write_bytes: 0,
@@ -363,6 +366,22 @@ impl Pass {
 
     pub fn add_subscription_change(&mut self, change: Change) {
         self.subscription_changes.push(change);
+    }
+
+    /// Submits the writes so far, whose messages must still reach the subscriptions that end next.
+    pub fn begin_unsubscribing(&mut self, env: &Env) {
+        let continues = !self.pending.subscriptions.is_empty()
+            && self.writes.bytes() == self.unsubscribed_bytes;
+        if !self.writes.is_empty() && !continues {
+            self.submit(env);
+        }
+    }
+
+    /// Makes these changes, and the client's next reply, wait for all earlier entries.
+    pub fn change_subscriptions_at_turn(&mut self, client: &mut Client, changes: Vec<Change>) {
+        self.pending.subscriptions.extend(changes);
+        (self.pending.defers_pushes, self.unsubscribed_bytes) = (true, self.writes.bytes());
+        self.add_canned(client, &[]);
     }
 
     /// Sends the subscription changes to the apply role. It must get them before any later command

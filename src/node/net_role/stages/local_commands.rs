@@ -48,9 +48,7 @@ impl NetRole {
         if command == NodeCommand::Monitor {
             self.refresh_monitor_and_pause();
         }
-        if pubsub::collect_changes(client, &mut self.pass, &self.env) {
-            pubsub::await_report(client, &mut self.pass, &self.env);
-        }
+        pubsub::confirm_changes(client, client.session.protocol, &mut self.pass, &self.env);
         self.report_tracking(ring, client);
         replicas::report_ack(client, &self.env);
         match outcome {

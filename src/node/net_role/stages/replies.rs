@@ -181,8 +181,10 @@ impl NetRole {
     fn end_pass(&mut self, ring: &mut Ring, pending: &Pending, undone: Vec<Undone>) {
         if pending.defers_pushes {
             for step in &pending.steps {
-                let client = self.clients.get_mut(step.connection);
-                client.into_iter().for_each(|it| it.send_deferred_pushes(ring, pending.ticket));
+                if let Some(client) = self.clients.get_mut(step.connection) {
+                    client.session.subscriptions.reach(pending.ticket);
+                    client.send_deferred_pushes(ring, pending.ticket);
+                }
             }
         }
         // An independent pass says nothing about the earlier ones.

@@ -115,9 +115,9 @@ impl NetRole {
 
     fn reset(&mut self, ring: &mut Ring, client: &mut Client) {
         client.session.transaction = None;
-        let mut reply = Reply::default();
+        let (mut reply, protocol) = (Reply::default(), client.session.protocol);
         commands::reset(&mut client.session, &self.users.view(&self.env), &mut reply);
-        pubsub::collect_changes(client, &mut self.pass, &self.env);
+        pubsub::confirm_changes(client, protocol, &mut self.pass, &self.env);
         tracking::report_change(client, &self.env);
         self.write(ring, client, &reply.buffer);
         // `session.locks` stays set, so that closing the connection releases the locks if this
@@ -188,7 +188,11 @@ impl NetRole {
             client.session.note_queued_caching(&transaction.asides);
             client.exec = Some(Box::new(PendingExec::new(&transaction)));
         }
-        if caller.is_none() && transaction.count == 0 {
+        // A queued UNSUBSCRIBE must not precede the messages that have been acknowledged.
+        let catches_up = has_local
+            && !client.session.subscriptions.is_empty()
+            && pubsub::can_catch_up(&self.env);
+        if caller.is_none() && transaction.count == 0 && !catches_up {
             // There is nothing for the engine to run or check.
             self.stats.count_call(exec);
             match has_local {
@@ -200,6 +204,7 @@ impl NetRole {
         let Transaction { commands, count, writes, changes_users, .. } = transaction;
         let is_logged = writes
             || watches
+            || catches_up
             || client.logs_reads()
                 && commands.attached().is_empty()
                 && commands.commands().all(|it| is_light(it.id));
