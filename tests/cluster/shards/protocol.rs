@@ -319,3 +319,26 @@ fn no_command_overtakes_a_redirected_one_across_a_whole_migration() {
     }
     assert_eq!([plain.call("INCR a"), queuing.call("INCR a")], [1.into(), 2.into()]);
 }
+
+#[test]
+fn no_command_overtakes_a_redirect_that_its_client_has_not_read() {
+    let shards = Shards::start_with(2, 1, "");
+    let [mut writer, mut reader] = [(); 2].map(|()| shards.shards[0].client(0));
+    writer.send_command("INCR a");
+    writer.socket().peek(&mut [0]).unwrap();
+    let (mut sent_at, mut has_paused) = (Instant::now(), false);
+    std::thread::scope(|scope| {
+        scope.spawn(|| shards.migrate("a", 1, 0));
+        support::wait::until_true("the disconnect", support::wait::LONG, || {
+            // A client that only reads is not disconnected.
+            reader.send_command("GET a");
+            has_paused |=
+                std::mem::replace(&mut sent_at, Instant::now()).elapsed().as_millis() > 800;
+            let clients = shards.shards[0].client(0).call("CLIENT LIST").text();
+            has_paused || writer.send(b"INCR a\r\n").is_err() || !clients.contains("cmd=incr")
+        });
+    });
+    assert!(shards.client().call("GET a") == Value::Null || has_paused);
+    reader.send_command("PING");
+    while reader.receive().unwrap().text() != "PONG" {}
+}

@@ -6,7 +6,9 @@
 //! by then.
 //!
 //! The pipeline ends when input follows a reply. That input may be the repeated command, which must
-//! not be redirected forever.
+//! not be redirected forever. But the client may also have sent it before reading the redirect. So
+//! if its slot has arrived, it is held for [`QUIET_MS`]. A client that awaits its replies sends
+//! nothing meanwhile, and is served. Any other is redirected again, and disconnected.
 
 use std::sync::Arc;
 
@@ -15,12 +17,15 @@ use crate::engine::state::sharding::redirection;
 use crate::numbers::Millis;
 use crate::shard::Shard;
 
+use super::verdict::{Halt, Refusal};
+use super::waits::Cause;
+
 /// A client that has sent nothing for this long after a redirect is taken to have read it.
-const QUIET_MS: Millis = 1000;
+pub(crate) const QUIET_MS: Millis = 1000;
 
 /// Why a client's later commands must follow one that was redirected.
 pub(crate) enum Redirected {
-    ToOwner(Arrival),
+    ToOwner(Foreign),
     ToLeader(Diversion),
 }
 
@@ -30,11 +35,17 @@ pub(crate) enum Redirected {
 pub(crate) struct Diversion {
     /// Where it was sent last. A node that has just loaded may not know its leader for a moment.
     pub leader: String,
+    pub recent: Recent,
+}
+
+/// The redirects that a client may not have read yet.
+#[derive(Default)]
+pub(crate) struct Recent {
     last_ms: Millis,
     has_write: bool,
 }
 
-impl Diversion {
+impl Recent {
     /// Records a redirected command.
     pub fn extend(&mut self, is_write: bool, now_ms: Millis) {
         (self.last_ms, self.has_write) = (now_ms, self.has_write || is_write);
@@ -59,29 +70,112 @@ pub(crate) struct Traffic {
     pub sent_bytes: u64,
 }
 
+/// A client that has used slots of other shards.
+#[derive(Default)]
+pub(crate) struct Foreign {
+    pipeline: Option<Arrival>,
+    unread: Option<Unread>,
+}
+
+/// Its recent redirects. They are for slots from `first` to `last` that `shard` did not have.
+struct Unread {
+    recent: Recent,
+    shard: Arc<Shard>,
+    first: u16,
+    last: u16,
+    /// How much the client had sent when its command was put on hold.
+    held_at_bytes: Option<u64>,
+}
+
+/// A command's use of a slot.
+#[derive(Clone, Copy)]
+pub(crate) struct Access {
+    pub slot: u16,
+    pub is_write: bool,
+    /// This shard serves or holds the slot.
+    pub is_present: bool,
+    /// Where an [`Arrival`] would start; `None` if the command is only queued.
+    pub start: Option<Traffic>,
+}
+
+impl Foreign {
+    /// Forgets what does not apply to input from `received_ms`.
+    pub fn expire(&mut self, now: Traffic, received_ms: Millis) {
+        self.pipeline.take_if(|it| it.has_ended(now));
+        self.unread.take_if(|it| match it.held_at_bytes {
+            Some(bytes) => bytes == now.received_bytes,
+            None => it.recent.has_ended(received_ms),
+        });
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.pipeline.is_none() && self.unread.is_none()
+    }
+
+    pub fn is_in_pipeline(&self) -> bool {
+        self.pipeline.is_some()
+    }
+
+    /// Stops a command that could overtake a redirected one.
+    pub fn check(
+        &mut self,
+        Access { slot, is_write, is_present, start }: Access,
+        shard: &Arc<Shard>,
+        now: Traffic,
+        now_ms: Millis,
+    ) -> Option<Halt> {
+        let mut moved = self.pipeline.as_ref().and_then(|it| refusal(&it.shard, slot));
+        if moved.is_none()
+            && let Some(unread) = &mut self.unread
+            && let Some(earlier) = unread.refusal(slot, is_write)
+        {
+            if is_present {
+                return Some(match unread.held_at_bytes.replace(now.received_bytes) {
+                    None => Cause::Redirect.into(),
+                    Some(_) => Halt::Refuse(Refusal::Final(earlier)),
+                });
+            }
+            moved = refusal(shard, slot);
+        }
+        let start = start.filter(|_| self.pipeline.is_none() && refusal(shard, slot).is_some());
+        let is_redirected = moved.is_some() || start.is_some() && !is_present;
+        if let Some(mut start) = start {
+            // A command that is refused here will not be counted.
+            start.commands = start.commands.wrapping_sub(moved.is_some().into());
+            self.pipeline = Some(Arrival { shard: Arc::clone(shard), start });
+        }
+        if is_redirected {
+            let shard = Arc::clone(self.pipeline.as_ref().map_or(shard, |it| &it.shard));
+            let (recent, held_at_bytes) = Default::default();
+            let new = Unread { recent, shard, first: slot, last: slot, held_at_bytes };
+            let unread = self.unread.get_or_insert(new);
+            (unread.first, unread.last) = (unread.first.min(slot), unread.last.max(slot));
+            unread.recent.extend(is_write, now_ms);
+        }
+        moved.map(|it| Halt::Refuse(Refusal::Isolated(it)))
+    }
+}
+
+impl Unread {
+    fn refusal(&self, slot: u16, is_write: bool) -> Option<CommandError> {
+        let is_covered = (self.first..=self.last).contains(&slot) && self.recent.covers(is_write);
+        is_covered.then(|| refusal(&self.shard, slot))?
+    }
+}
+
 /// A pipeline that has used a slot of another shard, and the state of things when it first did.
-pub(crate) struct Arrival {
+struct Arrival {
     shard: Arc<Shard>,
     start: Traffic,
 }
 
 impl Arrival {
-    /// `None` unless the slot would be redirected.
-    pub fn begin(shard: &Arc<Shard>, slot: u16, start: Traffic) -> Option<Box<Redirected>> {
-        refusal(shard, slot)
-            .map(|_| Box::new(Redirected::ToOwner(Self { shard: Arc::clone(shard), start })))
-    }
-
-    pub fn has_ended(&mut self, now: Traffic) -> bool {
+    fn has_ended(&mut self, now: Traffic) -> bool {
         if now.sent_bytes == self.start.sent_bytes {
             self.start.received_bytes = now.received_bytes;
         }
         // If the first command was put on hold, it is dispatched again, and starts afresh.
         now.received_bytes != self.start.received_bytes || now.commands == self.start.commands
-    }
-
-    pub fn refusal(&self, slot: u16) -> Option<CommandError> {
-        refusal(&self.shard, slot)
     }
 }
 

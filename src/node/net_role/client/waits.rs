@@ -16,6 +16,7 @@ use crate::node::host::clock::nanoseconds;
 use crate::node::net_role::env::Env;
 use crate::numbers::Millis;
 
+use super::arrival::QUIET_MS;
 use super::{Client, Clients};
 
 /// Why a client's input is not being parsed.
@@ -79,6 +80,8 @@ pub(crate) enum Cause {
     SlowBatch,
     /// The hash slot of the next command is changing owners.
     SlotMoving,
+    /// The next command may have been sent before the client read a redirect for its slot.
+    Redirect,
     /// The next command is a write, and must wait for eviction.
     Eviction,
     /// The cache is evicting for the rest of its request.
@@ -151,6 +154,7 @@ impl Cause {
         Self::Pause,
         Self::SlowBatch,
         Self::SlotMoving,
+        Self::Redirect,
         Self::Eviction,
         Self::UploadRoom,
         Self::Room,
@@ -171,6 +175,7 @@ impl Cause {
             Self::Pause => (TurnStart, Pace::AfterPause, Timeout::None),
             Self::SlowBatch => (TurnStart, Pace::EveryTick, Timeout::None),
             Self::SlotMoving => (TurnStart, Pace::Idle, Timeout::Fixed(SLOT_HOLD_MS_MAX)),
+            Self::Redirect => (TurnStart, Pace::Idle, Timeout::Fixed(QUIET_MS)),
             Self::Eviction => (AfterMessages, Pace::EveryPass, Timeout::None),
             Self::UploadRoom => (AfterMessages, Pace::EveryTick, Timeout::Fixed(TICK_MS)),
             Self::Room | Self::RoomTurn => (AfterMessages, Pace::EveryTick, Timeout::None),

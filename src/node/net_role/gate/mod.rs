@@ -23,7 +23,7 @@ use self::pause::ClientPause;
 use self::script_reads::ScriptReads;
 use self::sharding::Sharding;
 use self::throttle::Throttle;
-use super::client::verdict::{Halt, Request, Verdict};
+use super::client::verdict::{Request, Verdict};
 use super::client::waits::{Cause, Reason, Waits};
 use super::client::{Client, pipeline, time_slice};
 use super::env::Env;
@@ -205,9 +205,9 @@ impl Gate {
         if let Some(error) = refusal.or_else(|| self.sharding.redirect(client, request, env)) {
             return Err(error.into());
         }
-        if let Some(refusal) = self.sharding.keep_order(context.ring, client, request, env) {
+        if let Some(halt) = self.sharding.keep_order(context.ring, client, request, env) {
             self.admit(client, request, context.users, env)?;
-            return Err(Halt::Refuse(refusal));
+            return Err(halt);
         }
         // The engine decides on the commands of a client that has waited too long for its slot.
         let is_overdue = context.waits.resuming == Some(Cause::SlotMoving);

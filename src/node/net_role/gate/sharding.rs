@@ -21,7 +21,7 @@ use crate::error_code::ErrorCode;
 use crate::level::Feature;
 use crate::net::ring::Ring;
 use crate::node::net_role::client::arrival::{
-    Arrival, Diversion, Redirected, Traffic, is_incoming,
+    Access, Diversion, Foreign, Redirected, Traffic, is_incoming,
 };
 use crate::node::net_role::client::verdict::{Halt, Refusal, Request, Verdict};
 use crate::node::net_role::client::{Client, Clients, Closing, redirects};
@@ -161,7 +161,7 @@ impl Sharding {
             Some(Redirected::ToLeader(diversion)) => diversion,
             _ => Diversion::default(),
         };
-        diversion.extend(spec.changes(argv), env.now.monotonic_ms);
+        diversion.recent.extend(spec.changes(argv), env.now.monotonic_ms);
         diversion.leader = leader;
         client.redirected = Some(Box::new(Redirected::ToLeader(diversion)));
         Some(moved)
@@ -179,7 +179,7 @@ impl Sharding {
         }
     }
 
-    /// Refuses a command that could overtake a redirected one. For plain clients, the forwarding
+    /// Stops a command that could overtake a redirected one. For plain clients, the forwarding
     /// node keeps the order.
     pub fn keep_order(
         &self,
@@ -187,59 +187,67 @@ impl Sharding {
         client: &mut Client,
         request: Request<'_>,
         env: &Env,
-    ) -> Option<Refusal> {
+    ) -> Option<Halt> {
         let (Request { id, spec, argv, .. }, session) = (request, &client.session);
         let diversion = match client.redirected.as_deref_mut() {
-            Some(Redirected::ToLeader(it)) if !it.has_ended(session.active_at_ms) => it,
-            _ => return self.follow_arrival(ring, client, request).map(Refusal::Isolated),
+            Some(Redirected::ToLeader(it)) if !it.recent.has_ended(session.active_at_ms) => it,
+            _ => return self.follow_arrival(ring, client, request, env),
         };
         let Route::Slot(slot) = self.route_of(session.next_database(), id, argv) else {
             return None;
         };
-        if !diversion.covers(spec.changes(argv)) {
+        if !diversion.recent.covers(spec.changes(argv)) {
             return None;
         }
-        diversion.extend(spec.changes(argv), env.now.monotonic_ms);
+        diversion.recent.extend(spec.changes(argv), env.now.monotonic_ms);
         match redirects::leader_for(session, env) {
             Some(leader) => diversion.leader = leader,
-            None if env.shared.raft.leads.load(Relaxed) => return Some(Refusal::Final(OVERTAKING)),
+            None if env.shared.raft.leads.load(Relaxed) => {
+                return Some(Halt::Refuse(Refusal::Final(OVERTAKING)));
+            }
             None => {}
         }
-        Some(Refusal::Isolated(routing::moved(slot, &diversion.leader)))
+        Some(Halt::Refuse(Refusal::Isolated(routing::moved(slot, &diversion.leader))))
     }
 
-    /// Begins, applies or ends the client's [`Arrival`].
+    /// Begins, applies or ends the client's [`Foreign`] state.
     fn follow_arrival(
         &self,
         ring: &Ring,
         client: &mut Client,
-        Request { id, argv, .. }: Request<'_>,
-    ) -> Option<CommandError> {
+        Request { id, spec, argv, .. }: Request<'_>,
+        env: &Env,
+    ) -> Option<Halt> {
         let ((_, sent_bytes), session) = (client.position(ring), &client.session);
         let (commands, received_bytes) = (session.commands, session.totals.received_bytes);
         let now = Traffic { commands, received_bytes, sent_bytes };
-        client.redirected.take_if(|it| match &mut **it {
-            Redirected::ToOwner(arrival) => arrival.has_ended(now),
-            Redirected::ToLeader(_) => true,
-        });
+        let mut foreign = match client.redirected.take().map(|it| *it) {
+            Some(Redirected::ToOwner(it)) => it,
+            _ => Foreign::default(),
+        };
+        foreign.expire(now, session.active_at_ms);
         let sees_redirects = session.authenticated && !session.replies.are_dropped();
-        let shard = self.shard.as_ref().filter(|_| sees_redirects && !self.layout.is_plain())?;
-        let is_exec = matches!(spec(id).handler, Handler::Session(SessionCommand::Exec));
-        let route = match (&session.transaction, &client.redirected) {
-            (Some(queued), None) if is_exec => queued.route,
-            _ => self.route_of(0, id, argv),
+        let shard = self.shard.as_ref().filter(|_| sees_redirects && !self.layout.is_plain());
+        let is_exec = matches!(spec.handler, Handler::Session(SessionCommand::Exec));
+        let (route, is_write) = match &session.transaction {
+            Some(it) if is_exec && !it.aborted && !foreign.is_in_pipeline() => {
+                (it.route, it.writes)
+            }
+            _ => (self.route_of(0, id, argv), spec.changes(argv)),
         };
-        let Route::Slot(slot) = route else { return None };
-        if let Some(Redirected::ToOwner(arrival)) = client.redirected.as_deref() {
-            return arrival.refusal(slot);
+        let mut halt = None;
+        if let (Some(shard), Route::Slot(slot)) = (shard, route) {
+            let start = match session.transaction.is_some() && !is_exec {
+                false => Some(now),
+                true if self.may_queue(shard, slot) => None,
+                // It is about to be refused, and will not be counted.
+                true => Some(Traffic { commands: commands - 1, ..now }),
+            };
+            let access = Access { slot, is_write, is_present: self.present.contains(slot), start };
+            halt = foreign.check(access, shard, now, env.now.monotonic_ms);
         }
-        client.redirected = match session.transaction.is_some() && !is_exec {
-            false => Arrival::begin(shard, slot, now),
-            true if self.may_queue(shard, slot) => None,
-            // It is about to be refused, and will not be counted.
-            true => Arrival::begin(shard, slot, Traffic { commands: commands - 1, ..now }),
-        };
-        None
+        client.redirected = (!foreign.is_empty()).then(|| Box::new(Redirected::ToOwner(foreign)));
+        halt
     }
 
     /// How many databases clients can select.

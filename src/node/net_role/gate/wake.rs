@@ -27,7 +27,7 @@ impl Wake<'_> {
         let engine = &env.shared.long_script;
         match cause {
             Cause::Yield => true,
-            Cause::Overrun | Cause::SlotMoving | Cause::UploadRoom => {
+            Cause::Overrun | Cause::SlotMoving | Cause::Redirect | Cause::UploadRoom => {
                 first.deadline.has_passed(env)
             }
             Cause::Pause => gate.pause.has_ended(env),
