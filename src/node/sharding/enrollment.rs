@@ -4,7 +4,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use super::link::{LinkError, Target};
 use super::seeds::{self, Backoff};
-use super::survey::{Asker, Findings, Survey};
+use super::survey::{Asker, Findings, HAS_LOST_NAMESAKES, Survey};
 use super::{Local, clocks, content, placement};
 use crate::config::ShardOptions;
 use crate::node::bootstrap::join::STARTUP_GRACE;
@@ -40,7 +40,9 @@ impl Enroller {
         };
         if let Some(obstacle) = obstacle {
             let text = format!("waiting for {obstacle}");
-            let is_lasting = obstacle.contains(seeds::NAME_IN_USE) || obstacle.contains("NOAUTH");
+            let is_lasting = [seeds::NAME_IN_USE, HAS_LOST_NAMESAKES, "NOAUTH"]
+                .iter()
+                .any(|it| obstacle.contains(it));
             local.report("", if is_lasting { log::Level::Warn } else { level }, &text);
         }
         Ok(self.backoff.next())

@@ -2,7 +2,7 @@
 //!
 //! Command lines go stale, so a shard that owns slots may be in no list of seeds. Such a survivor
 //! keeps probing the addresses of the shards that it has lost, and [calls](call) the cluster that
-//! starts there. It then counts as a seed.
+//! starts there. It then counts as a seed, unless the new shard may belong to another cluster.
 
 use std::time::{Duration, Instant};
 
@@ -19,6 +19,8 @@ const ABSENT_SEED_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long to wait for a survivor's call if no member answers. It spans several of its probes.
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
+
+pub(super) const HAS_LOST_NAMESAKES: &str = "has lost shards with these names";
 
 #[derive(Default)]
 pub(super) struct Survey {
@@ -71,7 +73,8 @@ impl Survey {
         let elapsed = self.started.get_or_insert_with(Instant::now).elapsed();
         let is_recovered = asker.recovered.is_some();
         let (mut found, mut answered, mut missing) = (Findings::default(), Vec::new(), Vec::new());
-        for (address, answer) in ask_all(local, leadership, asker).await {
+        let caller = caller(local, leadership.cluster, asker).await;
+        for (address, answer) in ask_all(local, leadership, caller.clone().unwrap_or(None)).await {
             found.has_seeds |= !matches!(answer, Ok(Seed::Own));
             match answer {
                 Ok(Seed::Unsharded) if !is_recovered => {
@@ -105,6 +108,11 @@ impl Survey {
         found.shards.cold_sort_by_key(|(_, shard)| !shard.view().has_joined);
         if found.member().is_some() {
             return Ok(found);
+        }
+        // Another of the new shards may have the caller among its seeds.
+        if let Err((cluster, obstacle)) = caller {
+            let mut known = found.shards.iter().flat_map(|(_, it)| it.view().members());
+            known.find(|it| it.incarnation.cluster == cluster).ok_or(obstacle)?;
         }
         if !answered.is_empty() || is_recovered {
             self.first_answer.get_or_insert_with(Instant::now);
@@ -176,7 +184,7 @@ enum Doubt {
 async fn ask_all(
     local: &Local,
     leadership: &Leadership,
-    asker: &Asker<'_>,
+    caller: Option<Record>,
 ) -> Vec<(String, Result<Seed, LinkError>)> {
     let own = leadership.cluster;
     let ask = async |addresses: Vec<String>| {
@@ -189,7 +197,7 @@ async fn ask_all(
     let listed = local.shared.bus.options.iter().flat_map(|it| &it.seeds).map(ToString::to_string);
     let is_remote = |seed: &String| leadership.nodes.iter().all(|node| node.address != *seed);
     let mut all: Vec<_> = ask(listed.filter(is_remote).collect()).await.collect();
-    if let Some(Record { details, incarnation, .. }) = caller(local, own, asker).await {
+    if let Some(Record { details, incarnation, .. }) = caller {
         let answers = ask(details.nodes.into_iter().map(|node| node.address).collect()).await;
         all.extend(answers.filter(|(_, answer)| match answer {
             Ok(Seed::Shard(it)) => it.view().own().incarnation.cluster == incarnation.cluster,
@@ -206,15 +214,49 @@ async fn ask_all(
 ///
 /// If one of those still runs, a new shard needs no call: it either waits for that very shard, or
 /// belongs to another cluster and has only inherited an address.
-async fn caller(local: &Local, own: ClusterId, asker: &Asker<'_>) -> Option<Record> {
-    let (view, lost) = local.shared.bus.last_call()?;
-    let options = local.shared.bus.options.iter().filter(|_| asker.recovered.is_none());
-    let initial = options.flat_map(|it| &it.initial_shards).filter(|it| *it != asker.name);
-    view.shard(asker.name).filter(|it| it.incarnation.cluster == lost)?;
-    for name in initial {
-        seeds::check_gone(local, view.shard(name)?, own).await.ok()?;
+///
+/// If one of them has not come back at its old place, this may be a new cluster as well as the old
+/// one. A wrong guess would merge two clusters or split one, so the operator must decide. The
+/// error then has the caller and the obstacle.
+async fn caller(
+    local: &Local,
+    own: ClusterId,
+    asker: &Asker<'_>,
+) -> Result<Option<Record>, (ClusterId, String)> {
+    let Some((view, lost)) = local.shared.bus.last_call() else { return Ok(None) };
+    if view.shard(asker.name).is_none_or(|it| it.incarnation.cluster != lost) {
+        return Ok(None);
     }
-    Some(view.own().clone())
+    let options = local.shared.bus.options.iter().filter(|_| asker.recovered.is_none());
+    let mut absent = None;
+    for name in options.flat_map(|it| &it.initial_shards).filter(|it| *it != asker.name) {
+        let Some(record) = view.shard(name) else { return Ok(None) };
+        if seeds::check_gone(local, record, own).await.is_err() {
+            return Ok(None);
+        }
+        if !record.is_removed && !is_in_its_place(local, record, own).await {
+            absent = Some(name);
+        }
+    }
+    let (caller, Some(name)) = (view.own(), absent) else { return Ok(Some(view.own().clone())) };
+    let address = caller.details.nodes.first().map_or("", |it| &it.address);
+    let obstacle = format!(
+        "shard '{name}' at its old address: the cluster at {address} {HAS_LOST_NAMESAKES}. To take \
+         their place, add that address to --shard-seeds; for a new cluster, use another port"
+    );
+    Err((caller.incarnation.cluster, obstacle))
+}
+
+/// Whether an address of a lost shard is a seed, or has a new shard.
+async fn is_in_its_place(local: &Local, lost: &Record, own: ClusterId) -> bool {
+    let addresses = Vec::from_iter(lost.details.nodes.iter().map(|it| it.address.clone()));
+    let mut listed = local.shared.bus.options.iter().flat_map(|it| &it.seeds);
+    let has_shard = async move |local: &Local, address: &str| {
+        let answer = seeds::ask(&mut local.link_to(address), own).await;
+        !matches!(answer, Err(_) | Ok(Seed::Own | Seed::Unsharded | Seed::CutOff(_)))
+    };
+    listed.any(|seed| addresses.contains(&seed.to_string()))
+        || seeds::for_each(local, &addresses, has_shard).await.contains(&true)
 }
 
 /// Makes this shard known to a new cluster that has taken an address of the cluster `lost`. If

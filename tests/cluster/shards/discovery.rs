@@ -140,3 +140,20 @@ fn a_new_cluster_that_reuses_an_address_stays_separate() {
         assert_eq!(old.shards[shard].client(0).call(&format!("GET {key}")), Value::bulk("old"));
     }
 }
+
+#[test]
+fn a_shard_that_shares_only_one_address_with_lost_ones_waits_for_the_operator() {
+    let (old, get) = lose_initial_shards(1);
+    let (ports, survivor) = ([old.ports(0)[0], free_ports(1)], &old.shards[2].nodes[0]);
+    let first = start(ports[0], "1", "1,2", &ports);
+    first.wait_for_log("has lost shards with these names");
+    let mut second = start(ports[1], "2", "1,2", &ports);
+    second.wait_for_log("enrolled as shard");
+    assert!(!first.log().contains("enrolled as shard"));
+
+    second.kill();
+    let _second = start(ports[1], "2", "1,2", &[ports[0], survivor.port]);
+    first.wait_ready();
+    assert_eq!(cluster_id(&first), cluster_id(survivor));
+    assert_eq!(survivor.client().call(&get), Value::bulk("v"));
+}
