@@ -1,6 +1,6 @@
 //! [`Family`]: the tables of related commands, whose rows are checked at compile time.
 
-use super::{CommandSpec, Flags, Handler};
+use super::{CommandSpec, Flags, Forward, Handler};
 
 #[derive(Clone, Copy)]
 pub(in crate::engine) struct Family {
@@ -40,6 +40,9 @@ const fn check(mut rows: &[CommandSpec], container: Option<&CommandSpec>) {
             None => row.cost.is_some(),
         };
         assert!(has_cost_on_top_level_row || !is_engine, "{}", row.name);
+        let has_keys = row.keys.first > 0 || !row.key_specs.is_empty();
+        let says_where_it_runs = has_keys || !matches!(row.forward, Forward::ByKeys);
+        assert!(says_where_it_runs || container.is_some(), "{}", row.name);
         if row.subcommands.is_empty() && !matches!(row.handler, Handler::Node(_)) {
             let needs_effect = is_engine && row.flags.intersects(Flags::WRITE.union(Flags::LOGGED));
             assert!(row.effect.is_some() == needs_effect, "{}", row.name);
@@ -58,11 +61,14 @@ mod tests {
     use crate::engine::command::{Cost, Docs, Effect, Keys};
 
     #[test]
-    fn a_row_needs_its_cost_effect_and_samples() {
+    fn a_row_needs_its_cost_effect_samples_and_forwarding() {
         let docs = || Docs::new("", "", "", "");
-        let row = || CommandSpec::engine("new", 1, Flags::WRITE, Keys::NONE, |_, _| Ok(()), docs());
+        let row =
+            || CommandSpec::engine("new", 1, Flags::WRITE, Keys::FIRST, |_, _| Ok(()), docs());
         let passes = |row| catch_unwind(move || check(&[row], None)).is_ok();
-        assert!(passes(row().costs(Cost::Plain).sends(Effect::Whole).samples(&[""])));
+        let complete = || row().costs(Cost::Plain).sends(Effect::Whole).samples(&[""]);
+        assert!(passes(complete()) && !passes(complete().keys(Keys::NONE)));
+        assert!(passes(complete().keys(Keys::NONE).forwards(Forward::Local)));
         assert!(!passes(row().sends(Effect::Whole).samples(&[""])));
         assert!(!passes(row().costs(Cost::Plain).samples(&[""])));
         assert!(!passes(row().costs(Cost::Plain).sends(Effect::Whole)));

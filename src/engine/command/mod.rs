@@ -9,7 +9,8 @@
 //! 1. Write its handler and its row in its family's file, with tests of its replies alongside.
 //! 2. Give the row its level (`since`), arguments (`takes`), events (`notifies`), cost (`costs`),
 //!    sample calls (`samples`) and, if it writes, its effects (`sends`). The build fails without
-//!    the last three. Add `touches` if it changes state other than keys.
+//!    the last three. Add `touches` if it changes state other than keys, and `forwards` if it has
+//!    no keys.
 //! 3. Run `cargo test --lib conformance`.
 //! 4. Add a line to `tests/support/differential/grammar.txt` and, if it writes, to
 //!    `tests/upgrade/formats/entries.txt`.
@@ -26,6 +27,7 @@ pub(crate) mod demand;
 pub mod describe;
 mod effect;
 mod family;
+mod forward;
 mod keys;
 pub mod prefetch;
 mod reach;
@@ -47,6 +49,7 @@ pub use container::{help, unknown_options};
 pub(in crate::engine) use cost::Cost;
 pub(in crate::engine) use effect::{Edit, Effect};
 pub(in crate::engine) use family::Family;
+pub(crate) use forward::{Forward, Split};
 pub use keys::{Begin, Find, KeyAccess, KeySpec, key_accesses, keys_of, used_keys};
 pub(in crate::engine) use keys::{KeyLayout, access};
 pub use reach::{Reach, reach};

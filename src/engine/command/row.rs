@@ -14,7 +14,8 @@
 use super::categories::Categories;
 use super::keys::{KeyAccess, KeyFinder, KeySpec};
 use super::{
-    Cost, Effect, EngineHandler, Flags, Handler, Keys, NodeAction, NodeCommand, SessionCommand,
+    Cost, Effect, EngineHandler, Flags, Forward, Handler, Keys, NodeAction, NodeCommand,
+    SessionCommand,
 };
 use crate::level::{Feature, Level};
 
@@ -76,6 +77,7 @@ pub struct CommandSpec {
     pub(in crate::engine) touches: Option<State>,
     pub(in crate::engine) samples: &'static [&'static str],
     pub(crate) action: Option<NodeAction>,
+    pub(crate) forward: Forward,
 }
 
 const _: () = assert!(std::mem::offset_of!(CommandSpec, docs) <= 64);
@@ -213,6 +215,7 @@ impl CommandSpec {
             touches: None,
             samples: &[],
             action: None,
+            forward: Forward::ByKeys,
         }
     }
 
@@ -287,6 +290,12 @@ impl CommandSpec {
     /// command that goes through the log.
     pub(in crate::engine) const fn sends(mut self, effect: Effect) -> Self {
         self.effect = Some(effect);
+        self
+    }
+
+    /// Sets where a plain client's call runs. Required for a top-level row without keys.
+    pub(crate) const fn forwards(mut self, forward: Forward) -> Self {
+        self.forward = forward;
         self
     }
 

@@ -2,7 +2,7 @@
 //! them. Some are implemented with Raft, and the others do not apply to Mayfly.
 
 use crate::engine::command::{
-    Categories, CommandSpec, Docs, Flags, Handler, Keys, NodeAction, NodeCommand, access,
+    Categories, CommandSpec, Docs, Flags, Forward, Handler, Keys, NodeAction, NodeCommand, access,
 };
 
 const QUERY: Flags = Flags::of(&[Flags::LOADING, Flags::STALE]);
@@ -62,34 +62,38 @@ const fn of_module(
 
 #[rustfmt::skip]
 pub static COMMANDS: &[CommandSpec] = &[
-    of_disk("bgrewriteaof", 1, DISK, NO_AOF),
+    of_disk("bgrewriteaof", 1, DISK, NO_AOF)
+        .forwards(Forward::Local),
     of_disk("bgsave", -1, DISK, NO_RDB)
-        .takes("schedule:token?^3.2.2='SCHEDULE'"),
+        .takes("schedule:token?^3.2.2='SCHEDULE'").forwards(Forward::Local),
     server("failover", -1, FAILOVER, NodeCommand::Failover, "6.2.0",
         "Transfers leadership to another member.")
         .takes("target:block?='TO'(host:string port:integer force:token?='FORCE') \
-            abort:token?='ABORT' milliseconds:integer?='TIMEOUT'"),
+            abort:token?='ABORT' milliseconds:integer?='TIMEOUT'")
+        .forwards(Forward::Local),
     server("lastsave", 1, LASTSAVE, NodeCommand::Lastsave, "1.0.0",
         "Returns the node's start time, because nothing is ever saved.")
-        .in_categories(Categories::ADMIN).varies(),
+        .in_categories(Categories::ADMIN).varies().forwards(Forward::Local),
     CommandSpec::container("module", -2, Flags::empty(), Handler::Node(NodeCommand::Module), MODULE,
-        docs("server", "4.0.0", "Lists the built-in modules.")),
+        docs("server", "4.0.0", "Lists the built-in modules."))
+        .forwards(Forward::Local),
     of_hyperloglog("pfdebug", 3, PFDEBUG)
         .keys(SECOND)
         .takes("subcommand:string key:key#0")
         .uses(access::READ_AND_CACHE).of_system(),
     of_hyperloglog("pfselftest", 1, Flags::ADMIN)
-        .of_system(),
+        .of_system().forwards(Forward::Local),
     server("psync", -3, SAVE, NodeCommand::Sync, "2.8.0",
         "Starts replication to a replica, resuming at its offset if possible.")
-        .takes("replicationid:string offset:integer"),
+        .takes("replicationid:string offset:integer").forwards(Forward::Local),
     server("replconf", -1, REPLCONF, NodeCommand::Replconf, "3.0.0",
         "Reports a replica's capabilities or offset to this node.")
-        .of_system(),
+        .of_system().forwards(Forward::Local),
     server("replicaof", 3, REPLICAOF, NodeCommand::Replicaof, "5.0.0",
         "Makes the cluster replicate from a Redis server, or stop with NO ONE.")
         .takes("args:oneof(host-port:block(host:string port:integer) no-one:block(no:token='NO' \
-            one:token='ONE'))"),
+            one:token='ONE'))")
+        .forwards(Forward::Local),
     server("restore-asking", -4, RESTORE, NodeCommand::Migrate, "3.0.0",
         "Runs RESTORE for a MIGRATE from a node of Redis Cluster.")
         .keys(Keys::FIRST)
@@ -98,14 +102,16 @@ pub static COMMANDS: &[CommandSpec] = &[
             frequency:integer?^5.0.0='FREQ'")
         .uses(access::OVERWRITE).in_categories(Categories::KEYSPACE.union(Categories::DANGEROUS))
         .of_system(),
-    of_disk("save", 1, SAVE, NO_RDB),
+    of_disk("save", 1, SAVE, NO_RDB)
+        .forwards(Forward::Local),
     server("slaveof", 3, REPLICAOF, NodeCommand::Replicaof, "1.0.0",
         "Makes the cluster replicate from a Redis server, or stop with NO ONE.")
         .takes("args:oneof(host-port:block(host:string port:integer) no-one:block(no:token='NO' \
             one:token='ONE'))")
-        .superseded("5.0.0", "`REPLICAOF`"),
+        .superseded("5.0.0", "`REPLICAOF`").forwards(Forward::Local),
     server("sync", 1, SAVE, NodeCommand::Sync, "1.0.0",
-        "Sends a snapshot to a replica, followed by every change."),
+        "Sends a snapshot to a replica, followed by every change.")
+        .forwards(Forward::Local),
 ];
 
 #[rustfmt::skip]

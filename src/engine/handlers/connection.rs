@@ -5,7 +5,7 @@ use super::blocking::unblock;
 use crate::engine::command::Cost::Plain;
 use crate::engine::command::Effect::Nothing;
 use crate::engine::command::{
-    Categories, CommandSpec, Docs, Flags, Handler, Keys, NodeCommand, SessionCommand,
+    Categories, CommandSpec, Docs, Flags, Forward, Handler, Keys, NodeCommand, SessionCommand,
 };
 use crate::level::Level;
 
@@ -66,41 +66,43 @@ const fn client(
 pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec::node("auth", -2, GREETING, NodeCommand::Auth,
         docs("1.0.0", "O(1)", "Logs the connection in as a user."))
-        .takes("username:string?^6.0.0 password:string"),
+        .takes("username:string?^6.0.0 password:string").forwards(Forward::Local),
     CommandSpec::container("client", -2, Flags::empty(), Handler::Node(NodeCommand::Client),
         SUBCOMMANDS,
         docs("2.4.0", "Depends on the subcommand.", "Inspects and manages client connections."))
-        .costs(Plain),
+        .costs(Plain).forwards(Forward::Local),
     CommandSpec::node("echo", 2, FAST, NodeCommand::Echo,
         docs("1.0.0", "O(1)", "Returns its argument."))
-        .takes("message:string"),
+        .takes("message:string").forwards(Forward::Local),
     CommandSpec::node("hello", -1, GREETING, NodeCommand::Hello,
         docs("6.0.0", "O(1)", "Negotiates the protocol version."))
         .takes("arguments:block?(protover:integer username_password:block?='AUTH'(username:string \
-            password:string) clientname:string?='SETNAME')"),
+            password:string) clientname:string?='SETNAME')")
+        .forwards(Forward::Local),
     CommandSpec::node("ping", -1, Flags::FAST, NodeCommand::Ping,
         docs("1.0.0", "O(1)", "Checks that the node responds."))
         .takes("message:string?")
-        .tips(&["request_policy:all_shards", "response_policy:all_succeeded"]),
+        .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
+        .forwards(Forward::Local),
     CommandSpec::node("quit", -1, GREETING, NodeCommand::Quit,
         docs("1.0.0", "O(1)", "Closes the connection."))
-        .superseded("7.2.0", "just closing the connection"),
+        .superseded("7.2.0", "just closing the connection").forwards(Forward::Local),
     CommandSpec::session("reset", 1, GREETING, SessionCommand::Reset,
         docs("6.2.0", "O(1)", "Restores the connection's initial state."))
-        .samples(&[""]),
+        .samples(&[""]).forwards(Forward::Local),
     CommandSpec::node("select", 2, FAST, NodeCommand::Select,
         docs("1.0.0", "O(1)", "Switches to another database."))
-        .takes("index:integer"),
+        .takes("index:integer").forwards(Forward::Local),
     CommandSpec::node("wait", 3, Flags::NOSCRIPT, NodeCommand::Wait,
         Docs::new("generic", "3.0.0", "O(1)",
             "Counts the other nodes that have all previous writes."))
         .takes("numreplicas:integer timeout:integer")
         .in_categories(Categories::CONNECTION)
-        .tips(&["request_policy:all_shards", "response_policy:agg_min"]),
+        .tips(&["request_policy:all_shards", "response_policy:agg_min"]).forwards(Forward::Local),
     CommandSpec::node("waitaof", 4, Flags::NOSCRIPT, NodeCommand::Waitaof,
         Docs::new("generic", "7.2.0", "O(1)", "Counts synced append-only files: always none."))
         .takes("numlocal:integer numreplicas:integer timeout:integer")
-        .in_categories(Categories::CONNECTION),
+        .in_categories(Categories::CONNECTION).forwards(Forward::Local),
 ];
 
 #[rustfmt::skip]
@@ -120,10 +122,11 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .varies(),
     client("kill", -3, CLIENT_ADMIN, "2.4.0", ALL_CLIENTS, "Disconnects clients.")
         .takes(concat!("filter:oneof(ip:port:string~2.8.12 new-format:oneof*(", filters!(), ")) ",
-            scope!())),
+            scope!()))
+        .forwards(Forward::ClientKill),
     client("list", -2, CLIENT_ADMIN, "2.4.0", ALL_CLIENTS, "Lists connections.")
         .takes(concat!(filters!(), " ", scope!()))
-        .varies(),
+        .varies().forwards(Forward::ClientList),
     client("maint_notifications", -3, CLIENT, "8.8.0", "O(1)",
         "Asks for a MOVING push message before the node stops.")
         .takes("enabled:oneof(on:token='ON' off:token='OFF') \
@@ -160,5 +163,5 @@ static SUBCOMMANDS: &[CommandSpec] = &[
             "Interrupts a client's blocking command."))
         .takes("client-id:integer timeout_error:oneof?(timeout:token='TIMEOUT' \
             error:token='ERROR')")
-        .sends(Nothing).samples(&["1"]),
+        .sends(Nothing).samples(&["1"]).forwards(Forward::ClientUnblock),
 ];

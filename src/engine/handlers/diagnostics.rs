@@ -1,6 +1,6 @@
 //! Commands that report what a node has run and how long it took. The node answers them itself.
 
-use crate::engine::command::{CommandSpec, Docs, Flags, Handler, NodeCommand};
+use crate::engine::command::{CommandSpec, Docs, Flags, Forward, Handler, NodeCommand};
 
 const ADMIN: Flags = Flags::of(&[Flags::ADMIN, Flags::LOADING, Flags::STALE]);
 const ADMIN_NOSCRIPT: Flags = Flags::of(&[ADMIN, Flags::NOSCRIPT]);
@@ -18,16 +18,19 @@ const fn docs(since: &'static str, complexity: &'static str, summary: &'static s
 pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec::container("commandlog", -2, Flags::empty(), Handler::Node(NodeCommand::Commandlog),
         COMMANDLOG,
-        docs("8.1.0", DEPENDS, "Inspects slow commands, large requests and large replies.")),
+        docs("8.1.0", DEPENDS, "Inspects slow commands, large requests and large replies."))
+        .forwards(Forward::Local),
     CommandSpec::container("latency", -2, Flags::empty(), Handler::Node(NodeCommand::Latency),
         LATENCY,
-        docs("2.8.13", DEPENDS, "Inspects latency spikes.")),
+        docs("2.8.13", DEPENDS, "Inspects latency spikes."))
+        .forwards(Forward::Local),
     CommandSpec::node("monitor", 1, ADMIN_NOSCRIPT, NodeCommand::Monitor,
         docs("1.0.0", "O(1)", "Streams the commands of clients."))
-        .takes(super::connection::scope!()),
+        .takes(super::connection::scope!()).forwards(Forward::Local),
     CommandSpec::container("slowlog", -2, Flags::empty(), Handler::Node(NodeCommand::Slowlog),
         SLOWLOG,
-        docs("2.2.12", DEPENDS, "Inspects the slow log.")),
+        docs("2.2.12", DEPENDS, "Inspects the slow log."))
+        .forwards(Forward::Local),
 ];
 
 #[rustfmt::skip]
@@ -36,19 +39,21 @@ static COMMANDLOG: &[CommandSpec] = &[
         docs("8.1.0", ENTRIES, "Returns the entries of a log."))
         .takes("count:integer type:oneof(slow:token='SLOW' large-request:token='LARGE-REQUEST' \
             large-reply:token='LARGE-REPLY')")
-        .tips(&["request_policy:all_nodes", "nondeterministic_output"]),
+        .tips(&["request_policy:all_nodes", "nondeterministic_output"]).forwards(Forward::Log(1)),
     CommandSpec::node("help", 2, QUERY, NodeCommand::Commandlog,
         docs("8.1.0", "O(1)", "Lists the subcommands.")),
     CommandSpec::node("len", 3, ADMIN, NodeCommand::Commandlog,
         docs("8.1.0", "O(1)", "Counts the entries of a log."))
         .takes("type:oneof(slow:token='SLOW' large-request:token='LARGE-REQUEST' \
             large-reply:token='LARGE-REPLY')")
-        .tips(&["request_policy:all_nodes", "response_policy:agg_sum", "nondeterministic_output"]),
+        .tips(&["request_policy:all_nodes", "response_policy:agg_sum", "nondeterministic_output"])
+        .forwards(Forward::Log(1)),
     CommandSpec::node("reset", 3, ADMIN, NodeCommand::Commandlog,
         docs("8.1.0", ENTRIES, "Empties a log."))
         .takes("type:oneof(slow:token='SLOW' large-request:token='LARGE-REQUEST' \
             large-reply:token='LARGE-REPLY')")
-        .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"]),
+        .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
+        .forwards(Forward::Log(1)),
 ];
 
 #[rustfmt::skip]
@@ -85,13 +90,15 @@ static SLOWLOG: &[CommandSpec] = &[
     CommandSpec::node("get", -2, ADMIN, NodeCommand::Slowlog,
         docs("2.2.12", ENTRIES, "Returns the entries of the log."))
         .takes("count:integer?")
-        .tips(&["request_policy:all_nodes", "nondeterministic_output"]),
+        .tips(&["request_policy:all_nodes", "nondeterministic_output"]).forwards(Forward::Log(1)),
     CommandSpec::node("help", 2, QUERY, NodeCommand::Slowlog,
         docs("6.2.0", "O(1)", "Lists the subcommands.")),
     CommandSpec::node("len", 2, ADMIN, NodeCommand::Slowlog,
         docs("2.2.12", "O(1)", "Counts the entries of the log."))
-        .tips(&["request_policy:all_nodes", "response_policy:agg_sum", "nondeterministic_output"]),
+        .tips(&["request_policy:all_nodes", "response_policy:agg_sum", "nondeterministic_output"])
+        .forwards(Forward::Log(1)),
     CommandSpec::node("reset", 2, ADMIN, NodeCommand::Slowlog,
         docs("2.2.12", ENTRIES, "Empties the log."))
-        .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"]),
+        .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
+        .forwards(Forward::Log(1)),
 ];

@@ -6,7 +6,9 @@ use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::command::Cost::Plain;
 use crate::engine::command::Effect::Nothing;
-use crate::engine::command::{CommandSpec, Docs, Flags, Handler, Keys, NodeCommand, State};
+use crate::engine::command::{
+    CommandSpec, Docs, Flags, Forward, Handler, Keys, NodeCommand, State,
+};
 use crate::engine::state::hotkeys::{Report, Session};
 use crate::level::Level;
 
@@ -86,10 +88,12 @@ pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec::container("hotkeys", -2, Flags::empty(), Handler::Node(NodeCommand::Hotkeys),
         SUBCOMMANDS,
         docs("Depends on the subcommand.", "Finds the keys that cause the most load."))
-        .since(Level::FOURTH_RELEASE).touches(State::Administration).costs(Plain),
+        .since(Level::FOURTH_RELEASE).touches(State::Administration).costs(Plain)
+        .forwards(Forward::Local),
     CommandSpec::engine("raft.hotkeys", -2, LOGGED, Keys::NONE, exchange,
         Docs::new("cluster", "1.0.0", "O(1)", "Internal: gathers the counts for HOTKEYS GET."))
-        .since(Level::FOURTH_RELEASE).costs(Plain).sends(Nothing).samples(&["COLLECT"]),
+        .since(Level::FOURTH_RELEASE).costs(Plain).sends(Nothing).samples(&["COLLECT"])
+        .forwards(Forward::Local),
 ];
 
 #[rustfmt::skip]

@@ -5,7 +5,7 @@ use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::integer;
 use crate::engine::command::Cost::Linear;
-use crate::engine::command::{Categories, CommandSpec, Docs, Flags, Keys};
+use crate::engine::command::{Categories, CommandSpec, Docs, Flags, Forward, Keys};
 use crate::level::Level;
 use crate::random::Random;
 
@@ -63,7 +63,8 @@ pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("lolwut", -1, Flags::READONLY.union(Flags::FAST), Keys::NONE, lolwut,
         Docs::new("server", "5.0.0", "O(1)", "Draws a swarm of mayflies and the version."))
         .takes("version:integer?='VERSION' argument:integer?*")
-        .in_categories(Categories::empty()).costs(Linear(|_, _| 100)).samples(&[""]),
+        .in_categories(Categories::empty()).costs(Linear(|_, _| 100)).samples(&[""])
+        .forwards(Forward::Local),
 ];
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use crate::engine::base::error::CommandError;
 use crate::engine::base::number::integer;
 use crate::engine::command::Cost::Linear;
 use crate::engine::command::{
-    Categories, CommandSpec, Docs, Flags, Handler, Keys, NodeCommand, access,
+    Categories, CommandSpec, Docs, Flags, Forward, Handler, Keys, NodeCommand, access,
 };
 
 type Result = std::result::Result<(), CommandError>;
@@ -43,7 +43,7 @@ pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec::container("memory", -2, Flags::empty(), Handler::Node(NodeCommand::Memory),
         SUBCOMMANDS,
         docs("Depends on the subcommand.", "Inspects memory usage."))
-        .costs(Linear(|it, _| it.settings.databases() as u64 / 16)),
+        .costs(Linear(|it, _| it.settings.databases() as u64 / 16)).forwards(Forward::Local),
 ];
 
 #[rustfmt::skip]

@@ -6,7 +6,9 @@ use crate::engine::base::error::CommandError;
 use crate::engine::base::work::Scope;
 use crate::engine::command::Cost::Plain;
 use crate::engine::command::Effect::Keyless;
-use crate::engine::command::{Channels, CommandSpec, Docs, Flags, Handler, Keys, NodeCommand};
+use crate::engine::command::{
+    Channels, CommandSpec, Docs, Flags, Forward, Handler, Keys, NodeCommand,
+};
 use crate::engine::state::pubsub::Topic;
 
 fn publish(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandError> {
@@ -98,50 +100,54 @@ pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec::node("psubscribe", -2, SUBSCRIBE, NodeCommand::Psubscribe,
         docs("2.0.0", NAMES, "Subscribes to the channels that match patterns."))
         .takes("pattern:block*(pattern:pattern)")
-        .channels(Channels::Patterns),
+        .channels(Channels::Patterns).forwards(Forward::Local),
     CommandSpec::engine("publish", 3, PUBLISH, Keys::NONE, publish,
         docs("2.0.0", RECEIVERS, "Sends a message to a channel."))
         .takes("channel:string message:string")
-        .channels(Channels::One).costs(Plain).sends(Keyless(send_message)).samples(&["channel 1"]),
+        .channels(Channels::One).costs(Plain).sends(Keyless(send_message)).samples(&["channel 1"])
+        .forwards(Forward::Message),
     CommandSpec::container("pubsub", -2, Flags::empty(), Handler::Node(NodeCommand::Pubsub),
         SUBCOMMANDS,
-        docs("2.8.0", "Depends on the subcommand.", "Inspects channels and subscribers.")),
+        docs("2.8.0", "Depends on the subcommand.", "Inspects channels and subscribers."))
+        .forwards(Forward::Local),
     CommandSpec::node("punsubscribe", -1, SUBSCRIBE, NodeCommand::Punsubscribe,
         docs("2.0.0", NAMES, "Unsubscribes from patterns."))
-        .takes("pattern:pattern?*"),
+        .takes("pattern:pattern?*").forwards(Forward::Local),
     CommandSpec::engine("spublish", 3, PUBLISH, Keys::FIRST, spublish,
         docs("7.0.0", "O(N) where N is the number of receivers.",
             "Sends a message to a shard channel."))
         .takes("shardchannel:string message:string")
         .channels(Channels::One)
-        .costs(Plain).sends(Keyless(send_shard_message)).samples(&["channel 1"]),
+        .costs(Plain).sends(Keyless(send_shard_message)).samples(&["channel 1"])
+        .forwards(Forward::Message),
     sharded("ssubscribe", -2, NodeCommand::Ssubscribe,
         docs("7.0.0", NAMES, "Subscribes to shard channels."))
         .takes("shardchannel:string*")
-        .channels(Channels::All),
+        .channels(Channels::All).forwards(Forward::Local),
     CommandSpec::node("subscribe", -2, SUBSCRIBE, NodeCommand::Subscribe,
         docs("2.0.0", NAMES, "Subscribes to channels."))
         .takes("channel:string*")
-        .channels(Channels::All),
+        .channels(Channels::All).forwards(Forward::Local),
     sharded("sunsubscribe", -1, NodeCommand::Sunsubscribe,
         docs("7.0.0", NAMES, "Unsubscribes from shard channels."))
-        .takes("shardchannel:string?*"),
+        .takes("shardchannel:string?*").forwards(Forward::Local),
     CommandSpec::node("unsubscribe", -1, SUBSCRIBE, NodeCommand::Unsubscribe,
         docs("2.0.0", NAMES, "Unsubscribes from channels."))
-        .takes("channel:string?*"),
+        .takes("channel:string?*").forwards(Forward::Local),
 ];
 
 #[rustfmt::skip]
 static SUBCOMMANDS: &[CommandSpec] = &[
     tells("channels", -2, "2.8.0", "Lists the channels that have subscribers.")
-        .takes("pattern:pattern?"),
+        .takes("pattern:pattern?").forwards(Forward::Union),
     CommandSpec::node("help", 2, HELP, NodeCommand::Pubsub,
         docs("6.2.0", "O(1)", "Lists the subcommands.")),
-    tells("numpat", 2, "2.8.0", "Counts the patterns that have subscribers."),
+    tells("numpat", 2, "2.8.0", "Counts the patterns that have subscribers.")
+        .forwards(Forward::Sum),
     tells("numsub", -2, "2.8.0", "Counts the subscribers of channels.")
-        .takes("channel:string?*"),
+        .takes("channel:string?*").forwards(Forward::Sums),
     tells("shardchannels", -2, "7.0.0", "Lists the shard channels that have subscribers.")
-        .takes("pattern:pattern?"),
+        .takes("pattern:pattern?").forwards(Forward::Union),
     tells("shardnumsub", -2, "7.0.0", "Counts the subscribers of shard channels.")
-        .takes("shardchannel:string?*"),
+        .takes("shardchannel:string?*").forwards(Forward::Sums),
 ];

@@ -5,7 +5,7 @@ use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::command::Cost::Plain;
 use crate::engine::command::Effect::Nothing;
-use crate::engine::command::{CommandSpec, Docs, Flags, Keys};
+use crate::engine::command::{CommandSpec, Docs, Flags, Forward, Keys};
 use crate::engine::state::quarantine::Request;
 use crate::level::Level;
 
@@ -57,5 +57,6 @@ pub static COMMANDS: &[CommandSpec] = &[
             "Lists or clears the requests that are refused because they have crashed nodes."))
         .takes("action:oneof(list:token='LIST' clear:block='CLEAR'(id:string?) \
             resume:token='RESUME')")
-        .since(Level::FOURTH_RELEASE).costs(Plain).sends(Nothing).samples(&["CLEAR 1"]),
+        .since(Level::FOURTH_RELEASE).costs(Plain).sends(Nothing).samples(&["CLEAR 1"])
+        .forwards(Forward::Local),
 ];

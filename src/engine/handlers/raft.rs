@@ -15,7 +15,7 @@ use crate::engine::base::reservations::{Holder, Reservation};
 use crate::engine::base::settings::{DatabaseSetting, SettingKey, Settings};
 use crate::engine::command::Cost::Plain;
 use crate::engine::command::Effect::{Journaled, Nothing};
-use crate::engine::command::{CommandSpec, Docs, Flags, Keys, NodeCommand, State};
+use crate::engine::command::{CommandSpec, Docs, Flags, Forward, Keys, NodeCommand, State};
 use crate::engine::keyspace::WARM_RUN;
 use crate::level::{Feature, Level};
 use crate::numbers::MemberId;
@@ -242,51 +242,57 @@ const fn docs(summary: &'static str) -> Docs {
 pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("raft.read", 1, Flags::READONLY, Keys::NONE, read,
         docs("Reads the linearizable register."))
-        .costs(Plain).samples(&[""]),
+        .costs(Plain).samples(&[""]).forwards(Forward::Local),
     CommandSpec::engine("raft.write", 2, Flags::of(&[Flags::WRITE, Flags::DENYOOM]), Keys::NONE,
         write, docs("Sets the linearizable register."))
-        .takes("value:string").touches(State::Register).costs(Plain).sends(Nothing).samples(&["1"]),
+        .takes("value:string").touches(State::Register).costs(Plain).sends(Nothing).samples(&["1"])
+        .forwards(Forward::Local),
     CommandSpec::node("raft.cluster", -2, ADMIN, NodeCommand::RaftCluster,
         docs("Bootstraps, joins or recovers a cluster."))
         .takes("action:oneof(init:block='INIT'(id:string?) address:string*='JOIN' \
             force-recover:block='FORCE-RECOVER'(id:string last-log-id:string \
-            accept-data-loss:token='ACCEPT-DATA-LOSS'))"),
+            accept-data-loss:token='ACCEPT-DATA-LOSS'))")
+        .forwards(Forward::Local),
     CommandSpec::node("raft.config", -2, ADMIN, NodeCommand::RaftConfig,
         docs("Reads or changes Raft settings."))
         .takes("action:oneof(pattern:pattern='GET' setting:block='SET'(parameter:string \
-            value:string))"),
+            value:string))")
+        .forwards(Forward::Local),
     CommandSpec::node("raft.debug", -2, ADMIN, NodeCommand::RaftDebug,
         docs("Compacts the log, computes a digest of the data, or runs a read locally."))
         .takes("action:oneof(compact:token='COMPACT' digest:token='DIGEST' \
-            exec:block='EXEC'(command:string arg:string?*))"),
+            exec:block='EXEC'(command:string arg:string?*))")
+        .forwards(Forward::Local),
     CommandSpec::engine("raft.evict", -2, LOGGED, Keys::NONE, evict,
         docs("Internal: evicts the keys that the leader chose."))
-        .costs(Plain).sends(Journaled).samples(&["9999 0 k"]),
+        .costs(Plain).sends(Journaled).samples(&["9999 0 k"]).forwards(Forward::Local),
     CommandSpec::node("raft.info", 1, QUERY, NodeCommand::RaftInfo,
         docs("Shows this node's Raft state."))
-        .varies(),
+        .varies().forwards(Forward::Local),
     CommandSpec::node("raft.node", -3, ADMIN, NodeCommand::RaftNode,
         docs("Adds or removes a cluster member."))
-        .takes("id:integer='REMOVE'"),
+        .takes("id:integer='REMOVE'").forwards(Forward::Local),
     CommandSpec::node("raft.nodeshutdown", 2, ADMIN, NodeCommand::RaftNodeshutdown,
         docs("Shuts this node down if it has the given id."))
-        .takes("id:integer"),
+        .takes("id:integer").forwards(Forward::Local),
     CommandSpec::engine("raft.setting", -2, LOGGED, Keys::NONE, setting,
         docs("Internal: replicates a cluster-wide setting."))
-        .touches(State::Administration).costs(Plain).sends(Nothing).samples(&["SET max-ttl 0"]),
+        .touches(State::Administration).costs(Plain).sends(Nothing).samples(&["SET max-ttl 0"])
+        .forwards(Forward::Local),
     CommandSpec::node("raft.shardgroup", -2, ADMIN, NodeCommand::RaftShardgroup,
         docs("Shows this shard's slots and nodes, or links it to another shard."))
         .takes("action:oneof(get:token='GET' address:string='LINK')")
-        .since(Level::FOURTH_RELEASE),
+        .since(Level::FOURTH_RELEASE).forwards(Forward::Local),
     CommandSpec::node("raft.timeout_now", 1, ADMIN, NodeCommand::RaftTimeoutNow,
-        docs("Makes this node start an election immediately.")),
+        docs("Makes this node start an election immediately."))
+        .forwards(Forward::Local),
     CommandSpec::node("raft.transfer_leader", -1, ADMIN, NodeCommand::RaftTransferLeader,
         docs("Transfers leadership to another member."))
-        .takes("id:integer?"),
+        .takes("id:integer?").forwards(Forward::Local),
     CommandSpec::engine("raft.unblock", 2, ADMIN.union(Flags::LOGGED), Keys::NONE, unblock,
         docs("Skips a member's blocked clients; a live member blocks them again."))
-        .takes("id:integer").costs(Plain).sends(Nothing).samples(&["1"]),
+        .takes("id:integer").costs(Plain).sends(Nothing).samples(&["1"]).forwards(Forward::Local),
     CommandSpec::node("raft.wait_ready", -2, ADMIN, NodeCommand::RaftWaitReady,
         docs("Waits until the node serves, or until the next one can be restarted."))
-        .takes("timeout:integer"),
+        .takes("timeout:integer").forwards(Forward::Local),
 ];

@@ -10,7 +10,7 @@ use crate::engine::base::number::parse_integer;
 use crate::engine::command::Cost::{Linear, Plain};
 use crate::engine::command::Effect::Journaled;
 use crate::engine::command::{
-    Categories, CommandSpec, Docs, Flags, Handler, Keys, NodeCommand, State,
+    Categories, CommandSpec, Docs, Flags, Forward, Handler, Keys, NodeCommand, State,
 };
 use crate::level::Feature;
 
@@ -91,47 +91,52 @@ pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec::container("command", -1, QUERY, Handler::Node(NodeCommand::Command), COMMAND,
         docs("2.8.13", ALL_COMMANDS, "Describes the available commands."))
         .in_categories(Categories::CONNECTION).unordered()
-        .costs(Linear(|_, args| 200 + 4 * cost::bytes_of(args) as u64)),
+        .costs(Linear(|_, args| 200 + 4 * cost::bytes_of(args) as u64)).forwards(Forward::Local),
     CommandSpec::container("config", -2, Flags::empty(), Handler::Node(NodeCommand::Config), CONFIG,
-        docs("2.0.0", DEPENDS, "Reads or changes settings.")),
+        docs("2.0.0", DEPENDS, "Reads or changes settings."))
+        .forwards(Forward::Local),
     CommandSpec::engine("dbsize", 1, READ_FAST, Keys::NONE, dbsize,
         docs("1.0.0", "O(1)", "Counts the keys of the database."))
         .tips(&["request_policy:all_shards", "response_policy:agg_sum"])
-        .costs(Plain).samples(&[""]),
+        .costs(Plain).samples(&[""]).forwards(Forward::Size),
     CommandSpec::engine("flushall", -1, Flags::WRITE, Keys::NONE, flushall,
         docs("1.0.0", ALL_KEYS, "Deletes all keys in all databases."))
         .takes("async:oneof?(async:token^4.0.0='ASYNC' sync:token^6.2.0='SYNC')")
         .in_categories(Categories::KEYSPACE.union(Categories::DANGEROUS))
         .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
-        .touches(State::Databases).costs(Linear(cost::flush)).sends(Journaled).samples(&["ASYNC"]),
+        .touches(State::Databases).costs(Linear(cost::flush)).sends(Journaled).samples(&["ASYNC"])
+        .forwards(Forward::Flush),
     CommandSpec::engine("flushdb", -1, Flags::WRITE, Keys::NONE, flushdb,
         docs("1.0.0", ALL_KEYS, "Deletes all keys in the database."))
         .takes("async:oneof?(async:token^4.0.0='ASYNC' sync:token^6.2.0='SYNC')")
         .in_categories(Categories::KEYSPACE.union(Categories::DANGEROUS))
         .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
-        .touches(State::Databases).costs(Linear(cost::flush)).sends(Journaled).samples(&[""]),
+        .touches(State::Databases).costs(Linear(cost::flush)).sends(Journaled).samples(&[""])
+        .forwards(Forward::Flush),
     CommandSpec::node("info", -1, QUERY, NodeCommand::Info,
         docs("1.0.0", "O(1)", "Shows the node's state and statistics."))
         .takes("section:string?*")
         .in_categories(Categories::DANGEROUS)
         .tips(&["nondeterministic_output", "request_policy:all_shards", "response_policy:special"])
-        .costs(Linear(|_, _| 20)),
+        .costs(Linear(|_, _| 20)).forwards(Forward::Info),
     CommandSpec::node("role", 1, ROLE, NodeCommand::Role,
         docs("2.8.12", "O(1)", "Shows the node's replication role."))
-        .in_categories(Categories::ADMIN).varies(),
+        .in_categories(Categories::ADMIN).varies().forwards(Forward::Local),
     CommandSpec::node("shutdown", -1, SHUTDOWN, NodeCommand::Shutdown,
         docs("1.0.0", "O(1)", "Shuts the node down."))
         .takes("nosave_save:oneof?(nosave:token='NOSAVE' save:token='SAVE') \
             now:token?^7.0.0='NOW' force:token?^7.0.0='FORCE' safe:token?^9.0.0='SAFE' \
-            failover:token?^9.0.0='FAILOVER' abort:token?^7.0.0='ABORT'"),
+            failover:token?^9.0.0='FAILOVER' abort:token?^7.0.0='ABORT'")
+        .forwards(Forward::Local),
     CommandSpec::engine("swapdb", 3, WRITE_FAST, Keys::NONE, swapdb,
         docs("4.0.0", "O(1)", "Swaps the contents of two databases."))
         .takes("index1:integer index2:integer")
         .in_categories(Categories::KEYSPACE.union(Categories::DANGEROUS)).touches(State::Databases)
-        .costs(Linear(cost::flush)).sends(Journaled).samples(&["0 1", "15 0"]),
+        .costs(Linear(cost::flush)).sends(Journaled).samples(&["0 1", "15 0"])
+        .forwards(Forward::Local),
     CommandSpec::node("time", 1, TIME, NodeCommand::Time,
         docs("2.6.0", "O(1)", "Returns the current time."))
-        .varies(),
+        .varies().forwards(Forward::Local),
 ];
 
 #[rustfmt::skip]
@@ -176,7 +181,8 @@ static CONFIG: &[CommandSpec] = &[
         docs("5.0.0", "O(1)", "Lists the subcommands.")),
     CommandSpec::node("resetstat", 2, ADMIN, NodeCommand::Config,
         docs("2.0.0", "O(1)", "Resets the node's statistics."))
-        .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"]),
+        .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
+        .forwards(Forward::Log(1)),
     CommandSpec::node("rewrite", 2, ADMIN, NodeCommand::Config,
         docs("2.8.0", "O(N) where N is the number of settings.",
             "Writes the settings into the configuration file.")),
@@ -184,5 +190,5 @@ static CONFIG: &[CommandSpec] = &[
         docs("2.0.0", "O(N) where N is the number of settings.", "Changes settings."))
         .takes("parameter_value:block*(parameter:string value:string)")
         .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
-        .notifies(&["set", "expire"]),
+        .notifies(&["set", "expire"]).forwards(Forward::Settings),
 ];

@@ -11,8 +11,8 @@ use crate::engine::base::reply::Reply;
 use crate::engine::command::Cost::Plain;
 use crate::engine::command::Effect::Nothing;
 use crate::engine::command::{
-    Categories, CommandSpec, Docs, Flags, Handler, Keys, NodeCommand, State, category_names,
-    container, lookup, resolve, spec,
+    Categories, CommandSpec, Docs, Flags, Forward, Handler, Keys, NodeCommand, State,
+    category_names, container, lookup, resolve, spec,
 };
 use crate::engine::state::acl::{
     Acl, AclError, CallSite, DEFAULT_USER, Denial, RuleError, Seed, Selector, category,
@@ -315,11 +315,12 @@ const ALL_RULES: &str = "O(N) where N is the number of rules.";
 pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec::container("acl", -2, Flags::empty(), Handler::Node(NodeCommand::Acl), ACL,
         docs("6.0.0", DEPENDS, "Manages users and their permissions."))
-        .touches(State::Administration).costs(Plain),
+        .touches(State::Administration).costs(Plain).forwards(Forward::Local),
     CommandSpec::engine("raft.acl", -3, CHANGE, Keys::NONE, raft_acl,
         Docs::new("cluster", "1.0.0", ALL_USERS,
             "Internal: replicates a node's users or password."))
-        .costs(Plain).sends(Nothing).samples(&["SET requirepass password"]),
+        .costs(Plain).sends(Nothing).samples(&["SET requirepass password"])
+        .forwards(Forward::Local),
 ];
 
 #[rustfmt::skip]
@@ -331,7 +332,8 @@ static ACL: &[CommandSpec] = &[
     CommandSpec::engine("deluser", -3, CHANGE, Keys::NONE, deluser,
         docs("6.0.0", "O(1) for every user.", "Deletes users and disconnects their clients."))
         .takes("username:string*")
-        .in_categories(Categories::empty()).sends(Nothing).samples(&["user | ACL SETUSER user"]),
+        .in_categories(Categories::empty()).sends(Nothing).samples(&["user | ACL SETUSER user"])
+        .forwards(Forward::Change),
     CommandSpec::engine("dryrun", -4, ADMIN, Keys::NONE, dryrun,
         docs("7.0.0", "O(1)", "Checks whether a user may run a command."))
         .takes("username:string command:string arg:string?*")
@@ -349,18 +351,20 @@ static ACL: &[CommandSpec] = &[
         docs("6.0.0", ALL_USERS, "Lists all users in ACL file format."))
         .in_categories(Categories::empty()).samples(&[""]),
     CommandSpec::node("load", 2, ADMIN, NodeCommand::Acl,
-        docs("6.0.0", ALL_USERS, "Replaces the users with those in the ACL file.")),
+        docs("6.0.0", ALL_USERS, "Replaces the users with those in the ACL file."))
+        .forwards(Forward::Change),
     CommandSpec::node("log", -2, ADMIN, NodeCommand::Acl,
         docs("6.0.0", "O(N) where N is the number of entries shown.",
             "Shows recently denied requests."))
-        .takes("operation:oneof?(count:integer reset:token='RESET')"),
+        .takes("operation:oneof?(count:integer reset:token='RESET')").forwards(Forward::Log(19)),
     CommandSpec::node("save", 2, ADMIN, NodeCommand::Acl,
         docs("6.0.0", ALL_USERS, "Not supported: the ACL file is never written.")),
     CommandSpec::engine("setuser", -3, CHANGE, Keys::NONE, setuser,
         docs("6.0.0", ALL_RULES, "Creates a user or changes its rules."))
         .takes("username:string rule:string?*")
         .in_categories(Categories::empty()).sends(Nothing)
-        .samples(&["user", r#"u{} on >password ~key &channel +select|1 "(+get ~key)""#]),
+        .samples(&["user", r#"u{} on >password ~key &channel +select|1 "(+get ~key)""#])
+        .forwards(Forward::Change),
     CommandSpec::engine("users", 2, ADMIN, Keys::NONE, users,
         docs("6.0.0", ALL_USERS, "Lists all user names."))
         .in_categories(Categories::empty()).samples(&[""]),

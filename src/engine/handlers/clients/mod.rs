@@ -7,7 +7,7 @@ use crate::engine::base::number::integer;
 use crate::engine::base::pools::Kind;
 use crate::engine::command::Cost::Plain;
 use crate::engine::command::Effect::Nothing;
-use crate::engine::command::{CommandSpec, Docs, Flags, Keys, State};
+use crate::engine::command::{CommandSpec, Docs, Flags, Forward, Keys, State};
 use crate::engine::state::pubsub::directory::{self, Owner, Row};
 use crate::engine::state::pubsub::{Question, Topic};
 use crate::level::Level;
@@ -96,15 +96,18 @@ const fn docs(summary: &'static str) -> Docs {
 pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("raft.pubsub", -2, INTERNAL, Keys::NONE, pubsub,
         docs("Internal: answers PUBSUB for all nodes."))
-        .since(Level::FOURTH_RELEASE).costs(Plain).samples(&["NUMSUB channel"]),
+        .since(Level::FOURTH_RELEASE).costs(Plain).samples(&["NUMSUB channel"])
+        .forwards(Forward::Local),
     CommandSpec::engine("raft.send", -3, LOGGED, Keys::NONE, send,
         docs("Internal: carries a message about clients to other nodes."))
         .since(Level::FOURTH_RELEASE)
-        .touches(State::Clients).costs(Plain).sends(Nothing).samples(&["message 1"]),
+        .touches(State::Clients).costs(Plain).sends(Nothing).samples(&["message 1"])
+        .forwards(Forward::Local),
     CommandSpec::engine("raft.subscribers", -3, LOGGED, Keys::NONE, subscribers,
         docs("Internal: updates the subscriber counts."))
         .since(Level::FOURTH_RELEASE)
-        .touches(State::Clients).costs(Plain).sends(Nothing).samples(&["ADD 0 0 channel"]),
+        .touches(State::Clients).costs(Plain).sends(Nothing).samples(&["ADD 0 0 channel"])
+        .forwards(Forward::Local),
 ];
 
 #[cfg(test)]

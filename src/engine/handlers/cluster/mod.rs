@@ -15,7 +15,9 @@ use crate::engine::base::number::integer;
 use crate::engine::base::slot::{SLOT_COUNT, key_slot};
 use crate::engine::command::Cost::Linear;
 use crate::engine::command::Effect::Nothing;
-use crate::engine::command::{Categories, CommandSpec, Docs, Flags, Handler, Keys, NodeCommand};
+use crate::engine::command::{
+    Categories, CommandSpec, Docs, Flags, Forward, Handler, Keys, NodeCommand,
+};
 use crate::engine::keyspace::EntryRef;
 use crate::level::Level;
 
@@ -237,18 +239,18 @@ const fn refused(name: &'static str, arity: i16, flags: Flags, since: &'static s
 pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec::node("asking", 1, Flags::FAST, NodeCommand::Asking,
         docs("3.0.0", "O(1)", "Has no effect, because hash slots migrate atomically."))
-        .in_categories(Categories::CONNECTION),
+        .in_categories(Categories::CONNECTION).forwards(Forward::Local),
     CommandSpec::container("cluster", -2, Flags::empty(), Handler::Node(NodeCommand::Cluster),
         SUBCOMMANDS,
         docs("3.0.0", "Depends on the subcommand.",
             "Inspects the cluster through the Redis Cluster interface."))
-        .costs(Linear(cost::cluster)),
+        .costs(Linear(cost::cluster)).forwards(Forward::Local),
     CommandSpec::node("readonly", 1, FAST, NodeCommand::Readonly,
         docs("3.0.0", "O(1)", "Allows the connection to read from a follower."))
-        .in_categories(Categories::CONNECTION),
+        .in_categories(Categories::CONNECTION).forwards(Forward::Local),
     CommandSpec::node("readwrite", 1, FAST, NodeCommand::Readwrite,
         docs("3.0.0", "O(1)", "Undoes READONLY."))
-        .in_categories(Categories::CONNECTION),
+        .in_categories(Categories::CONNECTION).forwards(Forward::Local),
 ];
 
 #[rustfmt::skip]

@@ -12,7 +12,7 @@ use crate::engine::base::number::{integer, parse_integer};
 use crate::engine::command::Cost::Product;
 use crate::engine::command::Effect::{Journaled, Nothing};
 use crate::engine::command::{
-    CommandSpec, Docs, EngineHandler, Flags, Handler, Keys, NodeCommand, State,
+    CommandSpec, Docs, EngineHandler, Flags, Forward, Handler, Keys, NodeCommand, State,
 };
 use crate::engine::export::rdb;
 use crate::engine::keyspace::{Entry, Keyspace, database_among};
@@ -211,7 +211,8 @@ const fn node(name: &'static str, arity: i16, summary: &'static str) -> CommandS
 pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec::container("debug", -2, FLAGS, Handler::Node(NodeCommand::Debug), SUBCOMMANDS,
         docs("Provides testing aids, if enable-debug-command allows it."))
-        .of_system().touches(State::Administration).costs(Product(cost::union)),
+        .of_system().touches(State::Administration).costs(Product(cost::union))
+        .forwards(Forward::Local),
 ];
 
 #[rustfmt::skip]

@@ -27,7 +27,7 @@ use crate::engine::base::number::integer;
 use crate::engine::base::work::{COMPARISONS_PER_STEP, steps_of_bytes};
 use crate::engine::command::Cost::Plain;
 use crate::engine::command::Effect::Journaled;
-use crate::engine::command::{Categories, CommandSpec, Docs, Flags, Keys, NodeCommand};
+use crate::engine::command::{Categories, CommandSpec, Docs, Flags, Forward, Keys, NodeCommand};
 pub use crate::engine::state::replicated::Swaps;
 use crate::engine::types::value::TYPES;
 use crate::glob;
@@ -164,11 +164,12 @@ pub static COMMANDS: &[CommandSpec] = &[
         .in_categories(Categories::KEYSPACE.union(Categories::DANGEROUS))
         .tips(&["request_policy:all_shards", "response_policy:agg_sum"])
         .writes_by_pattern()
-        .since(Level::FOURTH_RELEASE),
+        .since(Level::FOURTH_RELEASE).forwards(Forward::Delmatch),
     CommandSpec::engine("raft.delmatch", -4, FLAGS.union(Flags::ADMIN), Keys::NONE, step,
         Docs::new("cluster", "1.0.0", "O(1)", "Internal: runs one step of DELMATCH."))
         .writes_by_pattern().notifies(&["del"])
-        .since(Level::FOURTH_RELEASE).costs(Plain).sends(Journaled).samples(&["k* 0 0"]),
+        .since(Level::FOURTH_RELEASE).costs(Plain).sends(Journaled).samples(&["k* 0 0"])
+        .forwards(Forward::Local),
 ];
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use crate::engine::base::number::unsigned;
 use crate::engine::base::rdb::{OVERSIZED_BYTES, kind, new_only};
 use crate::engine::command::Cost::{self, Linear, Plain};
 use crate::engine::command::Effect::{ByHandler, Nothing, Whole};
-use crate::engine::command::{CommandSpec, Docs, Flags, Keys, NodeAction};
+use crate::engine::command::{CommandSpec, Docs, Flags, Forward, Keys, NodeAction};
 use crate::engine::export::effects::whole;
 use crate::engine::export::rdb::{self, Continuation, RdbError};
 use crate::engine::keyspace::{Deadline, EntryRef};
@@ -374,11 +374,12 @@ pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("raft.import", -2, LOGGED, Keys::NONE, import,
         Docs::new("cluster", "1.0.0", "O(1)",
             "Internal: replicates the state of REPLICAOF."))
-        .costs(Plain).sends(Nothing).samples(&["CREDENTIALS user password"]),
+        .costs(Plain).sends(Nothing).samples(&["CREDENTIALS user password"])
+        .forwards(Forward::Local),
     CommandSpec::node_action("raft.probe", -5, PROBE, NodeAction::ProbeSource,
         Docs::new("cluster", "1.0.0", "O(N) where N is the number of addresses.",
             "Internal: tests whether this node can connect to the source of an import."))
-        .since(Feature::CheckedImports.level()),
+        .since(Feature::CheckedImports.level()).forwards(Forward::Local),
     CommandSpec::engine("raft.restore", -4, EXTEND, Keys::FIRST, restore,
         Docs::new("cluster", "1.0.0", "O(N) where N is the number of elements.",
             "Internal: restores a key of a backup into a full store."))

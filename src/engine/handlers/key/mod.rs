@@ -12,7 +12,9 @@ use crate::engine::base::number::integer;
 use crate::engine::base::work::{Scope, Work};
 use crate::engine::command::Cost::{Linear, Plain};
 use crate::engine::command::Effect::{Journaled, Whole};
-use crate::engine::command::{Categories, CommandSpec, Docs, Flags, KeySpec, Keys, access};
+use crate::engine::command::{
+    Categories, CommandSpec, Docs, Flags, Forward, KeySpec, Keys, Split, access,
+};
 use crate::engine::keyspace::{Deadline, EntryRef};
 use crate::level::Feature;
 
@@ -420,12 +422,13 @@ pub static COMMANDS: &[CommandSpec] = &[
         .takes("key:key#0*")
         .uses(access::REMOVE).brief()
         .tips(&["request_policy:multi_shard", "response_policy:agg_sum"]).notifies(&["del"])
-        .in_effects().costs(Plain).sends(Journaled).samples(&["k"]),
+        .in_effects().costs(Plain).sends(Journaled).samples(&["k"])
+        .forwards(Forward::Split(Split::Count)),
     CommandSpec::engine("exists", -2, READ_FAST, Keys::ALL, exists,
         docs("1.0.0", PER_KEY, "Counts how many of the keys exist."))
         .takes("key:key#0*")
         .uses(access::LOOK).tips(&["request_policy:multi_shard", "response_policy:agg_sum"])
-        .costs(Plain).samples(&["k"]),
+        .costs(Plain).samples(&["k"]).forwards(Forward::Split(Split::Count)),
     CommandSpec::engine("expire", -3, WRITE_FAST, Keys::FIRST, expire,
         docs("1.0.0", "O(1)", "Sets a key's TTL in seconds."))
         .takes("key:key#0 seconds:integer condition:oneof?^7.0.0(nx:token='NX' xx:token='XX' \
@@ -446,7 +449,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .takes("pattern:pattern")
         .in_categories(Categories::KEYSPACE.union(Categories::DANGEROUS))
         .tips(&["request_policy:all_shards", "nondeterministic_output_order"])
-        .costs(Linear(|it, _| cost::key_count(it) / 4)).samples(&["1"]),
+        .costs(Linear(|it, _| cost::key_count(it) / 4)).samples(&["1"]).forwards(Forward::Keys),
     CommandSpec::engine("move", 3, WRITE_FAST, Keys::FIRST, move_key,
         docs("1.0.0", "O(1)", "Moves a key to another database, unless it exists there."))
         .takes("key:key#0 db:integer").notifies(&["move_from", "move_to"])
@@ -478,7 +481,7 @@ pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("randomkey", 1, READ_ANY, Keys::NONE, randomkey,
         docs("1.0.0", "O(1)", "Picks a key at random."))
         .tips(&["request_policy:all_shards", "nondeterministic_output"])
-        .costs(Linear(cost::random_key)).samples(&[""]),
+        .costs(Linear(cost::random_key)).samples(&[""]).forwards(Forward::RandomKey),
     CommandSpec::engine("rename", 3, Flags::WRITE, BOTH, rename,
         docs("1.0.0", "O(1)", "Renames a key, replacing any key with the new name."))
         .takes("key:key#0 newkey:key#1")
@@ -496,12 +499,12 @@ pub static COMMANDS: &[CommandSpec] = &[
         .takes("cursor:integer pattern:pattern?='MATCH' count:integer?='COUNT' \
             type:string?^6.0.0='TYPE'")
         .tips(&["nondeterministic_output", "request_policy:special", "response_policy:special"])
-        .costs(Linear(cost::scan)).samples(&["1"]),
+        .costs(Linear(cost::scan)).samples(&["1"]).forwards(Forward::Scan),
     CommandSpec::engine("touch", -2, READ_FAST, Keys::ALL, touch,
         docs("3.2.1", PER_KEY, "Counts how many of the keys exist."))
         .takes("key:key#0*")
         .uses(access::LOOK).tips(&["request_policy:multi_shard", "response_policy:agg_sum"])
-        .costs(Plain).samples(&["k"]),
+        .costs(Plain).samples(&["k"]).forwards(Forward::Split(Split::Count)),
     CommandSpec::engine("ttl", 2, READ_FAST, Keys::FIRST, ttl,
         docs("1.0.0", "O(1)", "Returns a key's TTL in seconds."))
         .takes("key:key#0")
@@ -514,7 +517,8 @@ pub static COMMANDS: &[CommandSpec] = &[
         docs("4.0.0", PER_KEY, "Deletes keys."))
         .takes("key:key#0*")
         .uses(access::REMOVE).tips(&["request_policy:multi_shard", "response_policy:agg_sum"])
-        .notifies(&["del"]).costs(Plain).sends(Journaled).samples(&["k"]),
+        .notifies(&["del"]).costs(Plain).sends(Journaled).samples(&["k"])
+        .forwards(Forward::Split(Split::Count)),
 ];
 
 #[cfg(test)]

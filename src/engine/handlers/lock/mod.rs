@@ -10,7 +10,7 @@ use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
 use crate::engine::command::Cost::Plain;
 use crate::engine::command::Effect::Journaled;
-use crate::engine::command::{Awaited, CommandSpec, Docs, Flags, Keys, State, access};
+use crate::engine::command::{Awaited, CommandSpec, Docs, Flags, Forward, Keys, State, access};
 use crate::engine::keyspace::Deadline;
 use crate::engine::state::handover::{Elements, Taken};
 use crate::engine::state::locks::{Holder, is_owned};
@@ -154,7 +154,8 @@ pub static COMMANDS: &[CommandSpec] = &[
         Docs::new("cluster", "1.0.0", "O(N) where N is the number of these locks.",
             "Internal: releases the ONCLOSE locks of a closed connection."))
         .notifies(&["del"])
-        .since(Level::SECOND_RELEASE).costs(Plain).sends(Journaled).samples(&[""]),
+        .since(Level::SECOND_RELEASE).costs(Plain).sends(Journaled).samples(&[""])
+        .forwards(Forward::Local),
     CommandSpec::engine("unlock", 3, Flags::of(&[Flags::WRITE, Flags::FAST]), Keys::FIRST, unlock,
         docs("Releases a lock if the given owner holds it."))
         .takes("key:key#0 owner:string")

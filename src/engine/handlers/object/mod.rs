@@ -3,7 +3,7 @@
 use super::Context;
 use crate::engine::base::error::CommandError;
 use crate::engine::command::Cost::Plain;
-use crate::engine::command::{CommandSpec, Docs, Flags, Handler, Keys, access, container};
+use crate::engine::command::{CommandSpec, Docs, Flags, Forward, Handler, Keys, access, container};
 
 type Result = std::result::Result<(), CommandError>;
 
@@ -88,7 +88,7 @@ const fn docs(since: &'static str, complexity: &'static str, summary: &'static s
 pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec::container("object", -2, Flags::empty(), Handler::Engine(object), SUBCOMMANDS,
         docs("2.2.3", "Depends on the subcommand.", "Inspects how values are stored."))
-        .costs(Plain),
+        .costs(Plain).forwards(Forward::Local),
 ];
 
 #[rustfmt::skip]

@@ -11,7 +11,7 @@ use crate::engine::base::event::EventClasses;
 use crate::engine::base::number::parse_integer;
 use crate::engine::command::Cost::Plain;
 use crate::engine::command::Effect::ByHandler;
-use crate::engine::command::{CommandSpec, Docs, Flags, Keys};
+use crate::engine::command::{CommandSpec, Docs, Flags, Forward, Keys};
 use crate::engine::keyspace::effects::CommandWriter;
 use crate::engine::keyspace::{Place, SessionId};
 use crate::engine::state::handover::{Elements, Taken};
@@ -194,7 +194,8 @@ pub static COMMANDS: &[CommandSpec] = &[
         .notifies(&["lpush", "rpush", "zadd", "del"]).since(Level::SECOND_RELEASE).costs(Plain)
         .sends(ByHandler)
         .samples(&["MEMBER 1 0 | BLPOP q 0 | RENAME k q",
-            "MEMBER 1 0 | BZPOPMIN q 0 | RENAME k q", "MEMBER 1 0 | BLPOP q 0 | RPUSH q job"]),
+            "MEMBER 1 0 | BZPOPMIN q 0 | RENAME k q", "MEMBER 1 0 | BLPOP q 0 | RPUSH q job"])
+        .forwards(Forward::Local),
 ];
 
 #[cfg(test)]

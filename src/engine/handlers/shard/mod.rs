@@ -17,7 +17,9 @@ use crate::engine::base::error::CommandError;
 use crate::engine::base::number::unsigned;
 use crate::engine::command::Cost::Plain;
 use crate::engine::command::Effect::Nothing;
-use crate::engine::command::{CommandSpec, Docs, EngineHandler, Flags, Handler, Keys, State};
+use crate::engine::command::{
+    CommandSpec, Docs, EngineHandler, Flags, Forward, Handler, Keys, State,
+};
 use crate::level::{Feature, Level};
 use crate::shard::{self, Refusal, Request};
 
@@ -153,7 +155,7 @@ const fn sub(
 pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec::container("raft.shard", -2, READ, Handler::Engine(container), SUBCOMMANDS,
         docs("Internal: reads and changes the state of a shard."))
-        .since(Level::FOURTH_RELEASE).costs(Plain),
+        .since(Level::FOURTH_RELEASE).costs(Plain).forwards(Forward::Local),
 ];
 
 #[rustfmt::skip]

@@ -5,7 +5,7 @@
 use super::Context;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::pools::Kind;
-use crate::engine::command::{CommandSpec, Docs, Flags, Keys, SessionCommand, access};
+use crate::engine::command::{CommandSpec, Docs, Flags, Forward, Keys, SessionCommand, access};
 use crate::engine::state::blocked::Unserved;
 
 impl Context<'_> {
@@ -75,16 +75,16 @@ pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec::session("discard", 1, FLAGS, SessionCommand::Discard,
         docs("2.0.0", "O(N) where N is the number of queued commands.",
             "Discards the queued commands of a transaction."))
-        .samples(&[""]),
+        .samples(&[""]).forwards(Forward::Local),
     CommandSpec::session("exec", 1, EXEC, SessionCommand::Exec,
         docs("1.2.0", "That of the queued commands.", "Runs all commands of a transaction."))
-        .samples(&["!"]),
+        .samples(&["!"]).forwards(Forward::Exec),
     CommandSpec::session("multi", 1, NO_MULTI, SessionCommand::Multi,
         docs("1.2.0", "O(1)", "Begins a transaction."))
-        .samples(&["!"]),
+        .samples(&["!"]).forwards(Forward::Multi),
     CommandSpec::session("unwatch", 1, FLAGS, SessionCommand::Unwatch,
         docs("2.2.0", "O(1)", "Forgets all watched keys."))
-        .samples(&[""]),
+        .samples(&[""]).forwards(Forward::Local),
     CommandSpec::session("watch", -2, NO_MULTI, SessionCommand::Watch,
         docs("2.2.0", "O(1) for every key.",
             "Makes the next transaction fail if these keys change."))

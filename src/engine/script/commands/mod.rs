@@ -7,7 +7,7 @@ use crate::engine::base::error::CommandError;
 use crate::engine::command::Cost::{Metered, Plain};
 use crate::engine::command::Effect::{Journaled, Nothing};
 use crate::engine::command::{
-    CommandSpec, Docs, Flags, Handler, KeySpec, Keys, State, access, container,
+    CommandSpec, Docs, Flags, Forward, Handler, KeySpec, Keys, State, access, container,
 };
 use crate::engine::handlers::Context;
 use crate::engine::script::{self, Sha};
@@ -153,7 +153,7 @@ pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec::container("script", -2, Flags::empty(), Handler::Engine(script), SUBCOMMANDS,
         docs("2.6.0", "Depends on the subcommand.",
             "Manages the script cache."))
-        .touches(State::Scripts).costs(Plain),
+        .touches(State::Scripts).costs(Plain).forwards(Forward::Local),
 ];
 
 #[rustfmt::skip]
@@ -164,23 +164,24 @@ static SUBCOMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("exists", -3, QUERY, Keys::NONE, exists,
         docs("2.6.0", "O(N log M) where N is the number of digests, and M that of scripts.",
             "Checks which scripts are cached."))
-        .takes("sha1:string*").samples(&["1"]),
+        .takes("sha1:string*").samples(&["1"]).forwards(Forward::ScriptExists),
     CommandSpec::engine("flush", -2, CHANGE, Keys::NONE, flush,
         docs("2.6.0", "O(N) where N is the number of scripts.", "Empties the script cache."))
         .takes("async:oneof?^6.2.0(async:token='ASYNC' sync:token='SYNC')")
-        .sends(Nothing).samples(&["| SCRIPT LOAD <script>"]),
+        .sends(Nothing).samples(&["| SCRIPT LOAD <script>"]).forwards(Forward::ScriptFlush),
     CommandSpec::engine("help", 2, HELP, Keys::NONE, help,
         docs("5.0.0", "O(1)", "Lists the subcommands."))
         .samples(&[""]),
     CommandSpec::engine("kill", 2, KILL, Keys::NONE, kill,
         docs("2.6.0", "O(1)", "Stops the running read-only script."))
-        .samples(&["!"]),
+        .samples(&["!"]).forwards(Forward::Kill),
     CommandSpec::engine("load", 3, LOAD, Keys::NONE, load,
         docs("2.6.0", "O(N) where N is the length of the script.", "Adds a script to the cache."))
-        .takes("script:string").sends(Nothing).samples(&[r#""return {}""#]),
+        .takes("script:string").sends(Nothing).samples(&[r#""return {}""#])
+        .forwards(Forward::ScriptLoad),
     CommandSpec::engine("show", 3, QUERY, Keys::NONE, show,
         docs("8.0.0", "O(1)", "Returns the source of a cached script."))
-        .takes("sha1:string").samples(&["<sha> | SCRIPT LOAD <script>"]),
+        .takes("sha1:string").samples(&["<sha> | SCRIPT LOAD <script>"]).forwards(Forward::Find),
 ];
 
 #[cfg(test)]

@@ -3,15 +3,15 @@
 
 use crate::engine::base::slot::Layout;
 use crate::engine::command::batch::Batch;
-use crate::engine::command::{CommandSpec, spec};
+use crate::engine::command::{CommandSpec, Forward, spec};
 use crate::engine::state::sharding::Route;
 use crate::node::session::Session;
 
 /// The slot for a command without keys, or `None` if any shard will do. A script may use keys that
 /// it has not declared, and a message must keep its place among the writes to a whole database.
 pub(crate) fn slot(spec: &CommandSpec, database: u8, layout: Layout) -> Option<u16> {
-    match spec.name {
-        "publish" | "spublish" => layout.whole_slot(database),
+    match spec.forward {
+        Forward::Message => layout.whole_slot(database),
         _ => (spec.runs_script() && layout.is_plain()).then(|| Layout::home_slot(database)),
     }
 }
@@ -31,7 +31,9 @@ pub(crate) fn remote_route(
     let home = match &session.transaction {
         _ if route != Route::NoKeys || session.forwarded_for.is_none() => None,
         None => slot(spec, session.database, layout),
-        Some(it) if spec.name == "exec" && it.route == Route::NoKeys && !session.watches => {
+        Some(it)
+            if spec.forward == Forward::Exec && it.route == Route::NoKeys && !session.watches =>
+        {
             slot_of_all(&it.commands, layout)
         }
         Some(_) => None,

@@ -2,7 +2,7 @@
 
 use crate::engine::base::error::CommandError;
 use crate::engine::base::slot::Layout;
-use crate::engine::command::{CommandSpec, Handler, NodeCommand};
+use crate::engine::command::{CommandSpec, Forward, Handler, NodeCommand, Split};
 use crate::engine::state::sharding::Route;
 use crate::engine::state::sharding::routing::cross_slot;
 use crate::node::host::clock::nanoseconds;
@@ -67,9 +67,9 @@ impl Plan {
         layout: Layout,
     ) -> Self {
         use keyspace::Operation::{Delmatch, Flush, Keys, RandomKey, Scan, Size};
-        match spec.name {
-            "multi" => Self::Multi,
-            "exec" if let Some(queued) = &session.transaction => {
+        match spec.forward {
+            Forward::Multi => Self::Multi,
+            Forward::Exec if let Some(queued) = &session.transaction => {
                 match transactions::route(queued, layout) {
                     Route::NoKeys if !session.watches => {
                         home::slot_of_all(&queued.commands, layout)
@@ -78,12 +78,12 @@ impl Plan {
                     route => Self::Exec(route),
                 }
             }
-            "keys" => Self::Keyspace(Keys),
-            "dbsize" => Self::Keyspace(Size),
-            "randomkey" => Self::Keyspace(RandomKey((nanoseconds() >> 10) as usize)),
-            "flushdb" | "flushall" => Self::Keyspace(Flush),
-            "delmatch" => Self::Keyspace(Delmatch(layout.whole_slot(session.database))),
-            "scan" => Self::Keyspace(Scan),
+            Forward::Keys => Self::Keyspace(Keys),
+            Forward::Size => Self::Keyspace(Size),
+            Forward::RandomKey => Self::Keyspace(RandomKey((nanoseconds() >> 10) as usize)),
+            Forward::Flush => Self::Keyspace(Flush),
+            Forward::Delmatch => Self::Keyspace(Delmatch(layout.whole_slot(session.database))),
+            Forward::Scan => Self::Keyspace(Scan),
             _ if let Some(slot) = home::slot(spec, session.next_database(), layout) => {
                 if spec.runs_script() { Self::Slot(slot) } else { Self::Publish(slot) }
             }
@@ -105,7 +105,7 @@ impl Plan {
     pub(super) fn may_merge_much(self, spec: &CommandSpec) -> bool {
         use keyspace::Operation::{Keys, Scan};
         match self {
-            Self::Split => matches!(spec.name, "mget" | "json.mget"),
+            Self::Split => spec.forward == Forward::Split(Split::Values),
             _ => matches!(self, Self::Exec(Route::CrossSlot) | Self::Keyspace(Keys | Scan)),
         }
     }

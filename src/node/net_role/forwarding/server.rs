@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use crate::engine::base::reply::Protocol;
-use crate::engine::command::{CommandSpec, resolve};
+use crate::engine::command::{CommandSpec, Forward, resolve};
 use crate::engine::state::acl::{Acl, DEFAULT_USER};
 use crate::node::commands::{is_replicated, split_scope};
 use crate::node::net_role::upstream::is_shard_down;
@@ -19,7 +19,7 @@ use crate::node::session::{FORWARDED_LIBRARY, is_keyword};
 
 use super::changes;
 use super::split::{Combine, failure};
-use super::statistics::Statistics;
+use super::statistics::{SECTIONS, Statistics, has_any};
 
 /// How many scripts a net role remembers to have copied. Beyond that, it starts over.
 const KNOWN_SCRIPTS_MAX: usize = 4096;
@@ -45,29 +45,30 @@ impl Operation {
     pub fn of(spec: &'static CommandSpec, argv: &[&[u8]]) -> Option<Self> {
         let (argv, scope) = split_scope(argv);
         let (subcommand, arguments) = resolve(spec, &argv[1..]).ok()?;
-        let has = |names: &[&str]| {
-            arguments.iter().any(|argument| names.iter().any(|name| is_keyword(argument, name)))
-        };
-        let is_global = scope == Some(Scope::Cluster) || scope.is_none() && has(&["ID"]);
-        Some(match (spec.name, subcommand.name) {
-            ("acl", "setuser" | "deluser" | "load")
-            | ("function", "load" | "delete" | "flush" | "restore") => Self::Change,
-            ("config", "set") if arguments.iter().step_by(2).any(|it| is_replicated(it)) => {
+        let is_global =
+            scope.map_or_else(|| has_any(arguments, &["ID"]), |it| it == Scope::Cluster);
+        Some(match subcommand.forward {
+            Forward::Change => Self::Change,
+            Forward::Settings if arguments.iter().step_by(2).any(|it| is_replicated(it)) => {
                 Self::Change
             }
-            ("script", "flush") => Self::ScriptFlush,
-            ("script", "load") => Self::ScriptLoad,
-            ("script", "exists") => Self::ScriptExists,
-            ("script", "show") => Self::Any(Kind::Read),
-            ("script" | "function", "kill") => Self::Any(Kind::Write),
-            ("pubsub", "numpat") => Self::Sum(Kind::Read),
-            ("pubsub", "numsub" | "shardnumsub") => Self::Numsub,
-            ("pubsub", "channels" | "shardchannels") => Self::Channels,
-            ("client", "list") if scope != Some(Scope::Node) => Self::ClientList,
-            ("client", "kill") if is_global && arguments.len() == 1 => Self::Any(Kind::Write),
-            ("client", "kill") if is_global => Self::Sum(Kind::Write),
-            ("client", "unblock") => Self::ClientUnblock,
-            _ => Self::Statistics(Statistics::of(spec, subcommand.name, arguments)?),
+            Forward::ScriptFlush => Self::ScriptFlush,
+            Forward::ScriptLoad => Self::ScriptLoad,
+            Forward::ScriptExists => Self::ScriptExists,
+            Forward::Find => Self::Any(Kind::Read),
+            Forward::Kill => Self::Any(Kind::Write),
+            Forward::Sum => Self::Sum(Kind::Read),
+            Forward::Sums => Self::Numsub,
+            Forward::Union => Self::Channels,
+            Forward::ClientList if scope != Some(Scope::Node) => Self::ClientList,
+            Forward::ClientKill if is_global && arguments.len() == 1 => Self::Any(Kind::Write),
+            Forward::ClientKill if is_global => Self::Sum(Kind::Write),
+            Forward::ClientUnblock => Self::ClientUnblock,
+            Forward::Info if arguments.is_empty() || has_any(arguments, &SECTIONS) => {
+                Self::Statistics(Statistics::Info)
+            }
+            Forward::Log(time_at) => Self::Statistics(Statistics::Log(time_at)),
+            _ => return None,
         })
     }
 

@@ -7,7 +7,7 @@ use indexmap::IndexMap;
 use smallvec::SmallVec;
 
 use crate::engine::base::slot::key_slot;
-use crate::engine::command::{CommandSpec, keys_of};
+use crate::engine::command::{CommandSpec, Forward, Split, keys_of};
 use crate::node::net_role::upstream::reader::{
     build, elements_of, error, integer_of, is_error, split_header, text_of,
 };
@@ -30,14 +30,14 @@ pub(super) enum Combine {
 
 /// The number of arguments for each key, if the command means the same when it is split.
 pub(super) fn stride(spec: &CommandSpec, argv: &[&[u8]]) -> Option<usize> {
-    match spec.name {
-        "mget" | "json.mget" | "del" | "unlink" | "exists" | "touch" => Some(1),
-        "mset" if argv.len() % 2 == 1 => Some(2),
-        "msetex" => {
+    let Forward::Split(split) = spec.forward else { return None };
+    match split {
+        Split::Values | Split::Count => Some(1),
+        Split::Pairs => (argv.len() % 2 == 1).then_some(2),
+        Split::CountedPairs => {
             let options = argv.get(keys_of(spec, argv).last()? + 2..)?;
             (!options.iter().any(|it| is_keyword(it, "NX") || is_keyword(it, "XX"))).then_some(2)
         }
-        _ => None,
     }
 }
 
@@ -72,17 +72,18 @@ pub(super) fn split(
         part
     };
     let parts = keys.iter().map(&mut part_of).collect();
+    let has_count = spec.forward == Forward::Split(Split::CountedPairs);
     for (slot, keys) in slots {
         let mut count = itoa::Buffer::new();
         let mut part: SmallVec<[&[u8]; 8]> = SmallVec::from_slice(&argv[..1]);
-        part.extend((spec.name == "msetex").then_some(count.format(keys.len()).as_bytes()));
+        part.extend(has_count.then_some(count.format(keys.len()).as_bytes()));
         part.extend(keys.iter().flat_map(|at| &argv[*at..at + stride]).chain(options).copied());
         add(slot, &part);
     }
-    match spec.name {
-        "mget" | "json.mget" => Combine::Interleave(parts),
-        "mset" | "msetex" => Combine::First,
-        _ => Combine::Sum,
+    match spec.forward {
+        Forward::Split(Split::Values) => Combine::Interleave(parts),
+        Forward::Split(Split::Count) => Combine::Sum,
+        _ => Combine::First,
     }
 }
 

@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 
 use crate::cold_sort::ColdSort;
 use crate::engine::base::number::parse_integer;
-use crate::engine::command::CommandSpec;
 use crate::node::info::human;
 use crate::node::net_role::upstream::queue::{Kind, Queue, Target};
 use crate::node::net_role::upstream::reader::{build, elements_of, integer_of, string_of};
@@ -19,11 +18,11 @@ use super::server::{push_all, push_others, text_like};
 use super::split::failure;
 
 /// The arguments of INFO that select a section with sums.
-const SECTIONS: [&str; 7] =
-    ["keyspace", "memory", "stats", "commandstats", "default", "all", "everything"];
+pub(super) const SECTIONS: [&str; 8] =
+    ["keyspace", "memory", "stats", "commandstats", "errorstats", "default", "all", "everything"];
 
 /// The other fields describe a process or its connections.
-const SUMS: [&str; 11] = [
+const SUMS: [&str; 12] = [
     "used_memory",
     "used_memory_peak",
     "used_memory_dataset",
@@ -35,7 +34,10 @@ const SUMS: [&str; 11] = [
     "evicted_keys",
     "keyspace_hits",
     "keyspace_misses",
+    "total_error_replies",
 ];
+
+const ERROR_PREFIX: &str = "errorstat_";
 
 /// The number of entries that SLOWLOG GET and ACL LOG show by default.
 const ENTRIES_DEFAULT: i64 = 10;
@@ -48,19 +50,6 @@ pub(crate) enum Statistics {
 }
 
 impl Statistics {
-    pub fn of(spec: &CommandSpec, subcommand: &str, arguments: &[&[u8]]) -> Option<Self> {
-        match (spec.name, subcommand) {
-            ("info", _) if arguments.is_empty() || has_any(arguments, &SECTIONS) => {
-                Some(Self::Info)
-            }
-            ("slowlog" | "commandlog", "get" | "len" | "reset") | ("config", "resetstat") => {
-                Some(Self::Log(1))
-            }
-            ("acl", "log") => Some(Self::Log(19)),
-            _ => None,
-        }
-    }
-
     pub fn start(self, argv: &[&[u8]], queue: &mut Queue, topology: &Topology) {
         let Self::Log(time_at) = self else { return info(argv, queue, topology) };
         let wanted = argv.get(2).and_then(|it| parse_integer(it)).unwrap_or(ENTRIES_DEFAULT);
@@ -75,7 +64,7 @@ impl Statistics {
     }
 }
 
-fn has_any(arguments: &[&[u8]], names: &[&str]) -> bool {
+pub(super) fn has_any(arguments: &[&[u8]], names: &[&str]) -> bool {
     arguments.iter().any(|argument| names.iter().any(|name| is_keyword(argument, name)))
 }
 
@@ -93,7 +82,7 @@ fn info(argv: &[&[u8]], queue: &mut Queue, topology: &Topology) {
     let is_required = matches!(argv, [_, section] if is_keyword(section, "keyspace"));
     let mut request = vec![&b"INFO"[..], b"keyspace"];
     if !is_required {
-        request.extend([&b"memory"[..], b"stats"]);
+        request.extend([&b"memory"[..], b"stats", b"errorstats"]);
     }
     if has_any(argv, &["commandstats", "all", "everything"]) {
         request.push(b"commandstats");
@@ -116,7 +105,8 @@ fn merge(texts: &[&str], is_complete: bool) -> String {
     let lines = || texts.iter().flat_map(|text| text.lines());
     let mut numbers: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
     for (name, value) in lines().filter_map(|it| it.split_once(':')) {
-        if SUMS.contains(&name) {
+        if SUMS.contains(&name) || name.starts_with(ERROR_PREFIX) {
+            let value = value.trim_start_matches("count=");
             numbers.entry(name).or_default().extend(value.parse::<u64>());
         }
     }
@@ -136,7 +126,13 @@ fn merge(texts: &[&str], is_complete: bool) -> String {
             "# Commandstats" => {
                 text.extend([line, "\r\n", &sum_commands(lines().filter(is_command))])
             }
-            _ if is_database(&line) || is_command(&line) => {}
+            "# Errorstats" => {
+                text.extend([line, "\r\n"]);
+                for name in numbers.keys().filter(|it| it.starts_with(ERROR_PREFIX)) {
+                    text += &format!("{name}:count={}\r\n", sum(name).unwrap_or(0));
+                }
+            }
+            _ if is_database(&line) || is_command(&line) || line.starts_with(ERROR_PREFIX) => {}
             name if let Some(sum) = sum(name) => text += &format!("{name}:{sum}\r\n"),
             name if let Some(bytes) = name.strip_suffix("_human").and_then(sum) => {
                 text += &format!("{name}:{}\r\n", human(bytes));

@@ -10,6 +10,7 @@ mod failures;
 mod logins;
 mod memory;
 mod messages;
+mod rows;
 mod server;
 mod statistics;
 mod takeover;

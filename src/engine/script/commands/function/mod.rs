@@ -6,7 +6,7 @@ use crate::engine::base::error::CommandError;
 use crate::engine::command::Cost::{Metered, Product};
 use crate::engine::command::Effect::{Journaled, Keyless};
 use crate::engine::command::{
-    Categories, CommandSpec, Docs, Flags, Handler, KeySpec, Keys, State, access, container,
+    Categories, CommandSpec, Docs, Flags, Forward, Handler, KeySpec, Keys, State, access, container,
 };
 use crate::engine::handlers::Context;
 use crate::engine::handlers::cost::sum;
@@ -234,7 +234,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .costs(Metered).samples(&["r1 0 | FUNCTION LOAD <library>"]),
     CommandSpec::container("function", -2, Flags::empty(), Handler::Engine(function), SUBCOMMANDS,
         docs("Depends on the subcommand.", "Manages function libraries."))
-        .touches(State::Scripts).costs(Product(function_steps)),
+        .touches(State::Scripts).costs(Product(function_steps)).forwards(Forward::Local),
 ];
 
 #[rustfmt::skip]
@@ -242,7 +242,8 @@ static SUBCOMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("delete", 3, CHANGE, Keys::NONE, delete,
         docs("O(N) where N is the number of functions.", "Deletes a library."))
         .takes("library-name:string")
-        .sends(Keyless(send_deleted)).samples(&["l1 | FUNCTION LOAD <library>"]),
+        .sends(Keyless(send_deleted)).samples(&["l1 | FUNCTION LOAD <library>"])
+        .forwards(Forward::Change),
     CommandSpec::engine("dump", 2, QUERY, Keys::NONE, dump,
         docs("O(N) where N is the number of functions.",
             "Serialises all libraries into one payload."))
@@ -250,13 +251,13 @@ static SUBCOMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("flush", -2, CHANGE, Keys::NONE, flush,
         docs("O(N) where N is the number of functions.", "Deletes all libraries."))
         .takes("async:oneof?(async:token='ASYNC' sync:token='SYNC')")
-        .sends(Keyless(send_all)).samples(&["| FUNCTION LOAD <library>"]),
+        .sends(Keyless(send_all)).samples(&["| FUNCTION LOAD <library>"]).forwards(Forward::Change),
     CommandSpec::engine("help", 2, HELP, Keys::NONE, help,
         docs("O(1)", "Lists the subcommands."))
         .samples(&[""]),
     CommandSpec::engine("kill", 2, QUERY_BUSY, Keys::NONE, super::kill,
         docs("O(1)", "Stops the running read-only function."))
-        .samples(&["!"]),
+        .samples(&["!"]).forwards(Forward::Kill),
     CommandSpec::engine("list", -2, QUERY, Keys::NONE, list,
         docs("O(N) where N is the number of functions.", "Lists the libraries."))
         .takes("library-name-pattern:string?='LIBRARYNAME' withcode:token?='WITHCODE'")
@@ -264,13 +265,13 @@ static SUBCOMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("load", -3, ADD, Keys::NONE, load,
         docs("O(1), without the time that the library takes.", "Loads a library."))
         .takes("replace:token?='REPLACE' function-code:string")
-        .sends(Keyless(send_loaded)).samples(&["<library>"]),
+        .sends(Keyless(send_loaded)).samples(&["<library>"]).forwards(Forward::Change),
     CommandSpec::engine("restore", -3, ADD, Keys::NONE, restore,
         docs("O(N) where N is the number of functions.", "Loads the libraries in a payload."))
         .takes("serialized-value:string policy:oneof?(flush:token='FLUSH' append:token='APPEND' \
             replace:token='REPLACE')")
         .in_categories(Categories::SCRIPTING.union(Categories::DANGEROUS))
-        .amplifies().sends(Keyless(send_all)).samples(&["<libraries>"]),
+        .amplifies().sends(Keyless(send_all)).samples(&["<libraries>"]).forwards(Forward::Change),
     CommandSpec::engine("stats", 2, QUERY_BUSY, Keys::NONE, stats,
         docs("O(1)", "Counts the libraries and functions."))
         .samples(&[""]),

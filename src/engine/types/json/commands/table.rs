@@ -4,7 +4,8 @@ use super::{array, delete, metered, read, scalar, set, set_many};
 use crate::engine::command::Cost::Metered;
 use crate::engine::command::Effect::ByHandler;
 use crate::engine::command::{
-    CommandSpec, Context, Docs, EngineHandler, Family, Flags, Handler, Keys, access, container,
+    CommandSpec, Context, Docs, EngineHandler, Family, Flags, Forward, Handler, Keys, Split,
+    access, container,
 };
 use crate::engine::types::json::number::Operation::{Add, Multiply, Raise};
 use crate::level::Feature;
@@ -106,7 +107,7 @@ static COMMANDS: &[CommandSpec] = &[
         .notifies(&["json.clear"]).samples(&["k $.*", "k"]),
     CommandSpec::container("json.debug", -2, Flags::READONLY, Handler::Engine(help), DEBUG,
         docs("1.0.0", "Depends on the subcommand.", "Inspects JSON documents."))
-        .since(Feature::Json.level()).costs(Metered),
+        .since(Feature::Json.level()).costs(Metered).forwards(Forward::Local),
     writes("json.del", -2, Flags::WRITE, run!(delete::delete),
         docs("1.0.0", VISITED, "Deletes the selected values."))
         .takes("key:key#0 path:string?").uses(access::TAKE)
@@ -128,7 +129,8 @@ static COMMANDS: &[CommandSpec] = &[
         .samples(&[r#"k $ {"n":null,"o":{"new{}":{"a":null}}}"#, "new $ 1"]),
     reads("json.mget", -3, run!(read::get_many),
         docs("1.0.0", SIZED, "Returns the selected values of several documents."))
-        .keys(ALL_BUT_LAST).takes("key:key#0* path:string").samples(&["k new $.n"]),
+        .keys(ALL_BUT_LAST).takes("key:key#0* path:string").samples(&["k new $.n"])
+        .forwards(Forward::Split(Split::Values)),
     writes("json.mset", -4, GROW, run!(set_many::set_many),
         docs("2.6.0", SIZED, "Sets values in several documents atomically."))
         .keys(TRIPLES).takes("triple:block*(key:key#0 path:string value:string)")

@@ -7,7 +7,7 @@ use super::{xadd, xdel, xlen, xrange, xrevrange, xsetid, xtrim};
 use crate::engine::command::Cost::{Bounded, Linear, Metered, Plain, Product};
 use crate::engine::command::Effect::{Builds, Parts, Verbatim};
 use crate::engine::command::{
-    Awaited, CommandSpec, Docs, Family, Flags, Handler, KeySpec, Keys, access,
+    Awaited, CommandSpec, Docs, Family, Flags, Forward, Handler, KeySpec, Keys, access,
 };
 use crate::level::Level;
 
@@ -109,10 +109,10 @@ static COMMANDS: &[CommandSpec] = &[
         .samples(&["k DELREF IDS 1 0-1"]),
     CommandSpec::container("xgroup", -2, Flags::empty(), Handler::Engine(group::xgroup), XGROUP,
         docs("5.0.0", "Depends on the subcommand.", "Makes, changes and removes groups."))
-        .replayed().costs(Plain),
+        .replayed().costs(Plain).forwards(Forward::Local),
     CommandSpec::container("xinfo", -2, Flags::empty(), Handler::Engine(info::xinfo), XINFO,
         docs("5.0.0", "Depends on the subcommand.", "Inspects streams and consumer groups."))
-        .costs(Linear(cost::info)),
+        .costs(Linear(cost::info)).forwards(Forward::Local),
     CommandSpec::engine("xlen", 2, READ_FAST, Keys::FIRST, xlen,
         docs("5.0.0", "O(1)", "Counts the entries of a stream."))
         .takes("key:key#0")

@@ -14,7 +14,9 @@ use crate::engine::base::number::{integer, parse_integer};
 use crate::engine::base::reply::Reply;
 use crate::engine::command::Cost::{Linear, Plain};
 use crate::engine::command::Effect::{Journaled, Verbatim};
-use crate::engine::command::{CommandSpec, Docs, Family, Flags, KeyAccess, KeySpec, Keys, access};
+use crate::engine::command::{
+    CommandSpec, Docs, Family, Flags, Forward, KeyAccess, KeySpec, Keys, Split, access,
+};
 use crate::engine::handlers::Context;
 use crate::engine::handlers::options::TimeForm;
 use crate::engine::keyspace::Deadline;
@@ -581,13 +583,15 @@ static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("mget", -2, READ_FAST, Keys::ALL, mget,
         docs("1.0.0", PER_KEY, "Reads several strings atomically."))
         .takes("key:key#0*")
-        .tips(&["request_policy:multi_shard"]).costs(Plain).samples(&["k"]),
+        .tips(&["request_policy:multi_shard"]).costs(Plain).samples(&["k"])
+        .forwards(Forward::Split(Split::Values)),
     CommandSpec::engine("mset", -3, GROW, PAIRS, mset,
         docs("1.0.1", PER_KEY, "Sets several strings atomically."))
         .takes("key_value:block*(key:key#0 value:string)")
         .uses(access::OVERWRITE).brief()
         .tips(&["request_policy:multi_shard", "response_policy:all_succeeded"]).notifies(&["set"])
-        .costs(Plain).sends(Journaled).samples(&["k 1 new 2"]),
+        .costs(Plain).sends(Journaled).samples(&["k 1 new 2"])
+        .forwards(Forward::Split(Split::Pairs)),
     CommandSpec::engine("msetex", -4, GROW.union(Flags::MOVABLE_KEYS), Keys::NONE, msetex,
         docs("8.4.0", PER_KEY, "Sets several strings together with their TTL."))
         .takes("numkeys:integer key_value:block*(key:key#0 value:string) \
@@ -597,7 +601,8 @@ static COMMANDS: &[CommandSpec] = &[
             keepttl:token='KEEPTTL')")
         .keys_at(&[KeySpec::counted_pairs(1, access::OVERWRITE)]).brief()
         .since(Level::SECOND_RELEASE).notifies(&["set", "expire"])
-        .costs(Plain).sends(Journaled).samples(&["1 k 1 PX 5000"]),
+        .costs(Plain).sends(Journaled).samples(&["1 k 1 PX 5000"])
+        .forwards(Forward::Split(Split::CountedPairs)),
     CommandSpec::engine("msetnx", -3, GROW, PAIRS, msetnx,
         docs("1.0.1", PER_KEY, "Sets several strings if none of the keys exists."))
         .takes("key_value:block*(key:key#0 value:string)")
