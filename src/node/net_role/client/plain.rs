@@ -4,6 +4,7 @@ use crate::engine::state::sessions::notes::Address;
 use crate::engine::state::sharding::Route;
 use crate::net::ring::Connection;
 use crate::node::net_role::upstream::isolation::{ShardSet, Share};
+use crate::node::net_role::upstream::prefix::{Prefix, Resumption};
 use crate::node::net_role::upstream::protocol::Mode;
 use crate::node::net_role::upstream::queue::Queue;
 use crate::node::net_role::upstream::{Notices, Upstream};
@@ -37,6 +38,9 @@ pub(crate) struct PlainClient {
     /// The slot of the watched keys, and whether a remote session with some of them is gone.
     pub watch: Option<Route>,
     pub is_watch_lost: bool,
+    /// What it has been sent of a reply that comes in parts.
+    pub prefix: Option<Box<Prefix>>,
+    pub resumption: Option<Box<Resumption>>,
     /// It has lost a lock or a reply, which only closing the connection can tell it.
     pub must_close: bool,
     /// The number of the last command for which requests were sent in advance.

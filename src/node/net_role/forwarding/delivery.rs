@@ -191,7 +191,7 @@ impl Forwarding {
             }
             is_mid_reply |= upstream.reader.is_cut;
         }
-        let is_mid_reply = is_mid_reply || plain.must_close;
+        let is_mid_reply = is_mid_reply || plain.must_close || plain.resumption.is_some();
         *scratch = output;
         client.window.count_reply_bytes(written);
         env.count_output(written);

@@ -7,6 +7,7 @@ use crate::net::ring::{Connection, Ring};
 use crate::node::net_role::client::plain::PlainClient;
 use crate::node::net_role::env::Env;
 use crate::node::net_role::upstream::isolation::ShardSet;
+use crate::node::net_role::upstream::prefix::Resumption;
 use crate::node::net_role::upstream::protocol::{FLUSH, INVALIDATE, Mode, UNWATCH};
 use crate::node::net_role::upstream::queue::{Kind, Queue, Target};
 use crate::node::net_role::upstream::reader::{build, elements_of, error, string_of};
@@ -157,7 +158,14 @@ impl PlainClient {
                 upstream.continue_takeover(context);
             }
             self.send(context);
-            self.collect(context, part_bytes, output);
+            let start = output.len();
+            let is_truncated = self.collect(context, part_bytes, output);
+            if is_truncated || self.resumption.is_some() {
+                self.resume_reply(is_truncated, output, start);
+            }
+            if is_truncated {
+                continue;
+            }
             for upstream in &mut self.upstreams {
                 upstream.take_notices(&mut self.notices);
                 upstream.reader.trim();
@@ -170,6 +178,22 @@ impl PlainClient {
             if !self.queue.has_unsent() && !self.try_next_round(context) {
                 return;
             }
+        }
+    }
+
+    /// Keeps the client from getting the beginning of a reply twice. `output` is new from `start`.
+    #[cold]
+    fn resume_reply(&mut self, is_truncated: bool, output: &mut Vec<u8>, start: usize) {
+        match self.resumption.as_mut().map_or(Some(true), |it| it.skip(output, start)) {
+            Some(true) => self.resumption = None,
+            None if !self.queue.is_empty() => {}
+            Some(false) | None => {
+                output.truncate(start);
+                (self.queue, self.must_close) = (Queue::default(), true);
+            }
+        }
+        if let Some(sent) = self.prefix.take_if(|_| is_truncated) {
+            self.resumption = Some(Resumption::new(*sent, self.resumption.take()));
         }
     }
 
@@ -239,14 +263,20 @@ impl PlainClient {
         is_due
     }
 
+    /// Returns whether it has stopped at a [truncated](Outcome::Truncated) reply.
     #[inline]
-    fn collect(&mut self, context: &mut Context<'_>, part_bytes: usize, output: &mut Vec<u8>) {
+    fn collect(
+        &mut self,
+        context: &mut Context<'_>,
+        part_bytes: usize,
+        output: &mut Vec<u8>,
+    ) -> bool {
         let Self { queue, upstreams, notices, .. } = self;
         let session = context.session;
         let topology = &mut context.forwarding.topology;
         loop {
             queue.advance(output, topology);
-            let Some((request, shard)) = queue.current() else { return };
+            let Some((request, shard)) = queue.current() else { return false };
             let upstream = upstreams.iter_mut().find(|upstream| upstream.shard == shard);
             let upstream = upstream.expect("invariant: an upstream outlives its requests");
             let (kind, now_ms) = (request.kind, context.env.now.monotonic_ms);
@@ -259,16 +289,14 @@ impl PlainClient {
                 true => usize::MAX,
                 false => part_bytes,
             };
-            let may_repeat = upstream.end.is_some()
-                && kind.is_repeatable()
-                && !queue.later_for(request.target).any(|it| upstream.is_overtaken_by(it));
             match upstream.read(request, part_bytes, notices) {
-                Outcome::Part(_) if is_dropped => return,
+                Outcome::Part(_) if is_dropped => return false,
                 Outcome::Reply(reply) if is_dropped && (is_cut || reply.len() > part_bytes) => {
                     queue.answer(&build(|it| it.error(&CommandError::ReplyTooLarge)), output);
                 }
                 Outcome::Reply(reply) => {
                     queue.answer(reply, output);
+                    self.prefix.take_if(|_| is_cut);
                     upstream.reader.trim();
                 }
                 Outcome::Pending if kind == Kind::Optional && now_ms >= self.optional_until_ms => {
@@ -276,8 +304,13 @@ impl PlainClient {
                     upstream.abandoned += request.replies;
                     queue.answer(&unavailable(Some(shard), topology), output);
                 }
-                Outcome::Pending => return,
-                Outcome::Part(part) => return output.extend_from_slice(part),
+                Outcome::Pending => return false,
+                Outcome::Part(part) => {
+                    self.prefix.get_or_insert_default().extend(part);
+                    output.extend_from_slice(part);
+                    return false;
+                }
+                Outcome::Truncated => return true,
                 Outcome::Error(reply) => {
                     let command = &queue.encoded.bytes[request.bytes.clone()];
                     if reply.starts_with(b"-NOSCRIPT ")
@@ -290,18 +323,23 @@ impl PlainClient {
                 Outcome::NotRun if kind == Kind::Watched => {
                     queue.answer(&watch_failed(session), output)
                 }
-                Outcome::NotRun => queue.retry(),
-                Outcome::Unknown if may_repeat => queue.retry(),
+                // Another pop could take another element, which the client could not be sent.
+                Outcome::NotRun if kind != Kind::Blocking || self.resumption.is_none() => {
+                    queue.retry()
+                }
                 // Workers reconnect after a closed connection, but some exit after an error.
                 Outcome::Unknown if kind != Kind::Blocking => {
-                    let name = topology.name(shard);
-                    let text =
-                        format!("TIMEOUT lost a node of shard '{name}'; the outcome is unknown");
-                    queue.answer(&error(&text), output);
+                    if kind.is_repeatable()
+                        && !queue.later_for(request.target).any(|it| upstream.is_overtaken_by(it))
+                    {
+                        queue.retry();
+                    } else {
+                        queue.answer(&outcome_unknown(topology.name(shard)), output);
+                    }
                 }
-                Outcome::Unknown | Outcome::Truncated => {
+                Outcome::Unknown | Outcome::NotRun => {
                     (*queue, self.must_close) = (Queue::default(), true);
-                    return;
+                    return false;
                 }
             }
         }
@@ -443,6 +481,10 @@ impl Context<'_> {
         clients.insert(channel, self.connection);
         Ok(Upstream::new(shard, link, channel, links.name_session(link)))
     }
+}
+
+fn outcome_unknown(shard: &str) -> Vec<u8> {
+    error(&format!("TIMEOUT lost a node of shard '{shard}'; the outcome is unknown"))
 }
 
 fn unavailable(shard: Option<ShardId>, topology: &Topology) -> Vec<u8> {

@@ -3,6 +3,7 @@
 //! The submodules hold the other parts of forwarding that a client's state is built from.
 
 pub(super) mod isolation;
+pub(super) mod prefix;
 pub(super) mod protocol;
 pub(super) mod queue;
 pub(super) mod reader;
@@ -109,7 +110,7 @@ pub(crate) enum Outcome<'a> {
     Error(Vec<u8>),
     NotRun,
     Unknown,
-    /// The rest of the reply is lost.
+    /// The rest of the reply is lost. The next call reports on the request as a whole.
     Truncated,
 }
 
@@ -300,9 +301,14 @@ impl Upstream {
     /// The outcome of a request whose reply has not arrived before the end of the channel.
     #[cold]
     fn read_after(&mut self, end: End, request: &Request) -> Outcome<'_> {
+        if self.reader.is_cut {
+            self.reader = Reader::new();
+            // The request has run, whatever the end of the channel implies.
+            self.end = Some(if end == End::Clean { End::Broken } else { end });
+            return Outcome::Truncated;
+        }
         let takeover = self.takeover.as_ref().filter(|_| request.kind != Kind::Stepwise);
         let outcome = match takeover.map(|it| &it.history) {
-            _ if self.reader.is_cut => Outcome::Truncated,
             _ if end == End::Clean => Outcome::NotRun,
             None => Outcome::Unknown,
             Some(None) => return Outcome::Pending,

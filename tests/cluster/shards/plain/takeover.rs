@@ -162,3 +162,35 @@ fn a_job_goes_back_if_its_worker_leaves_while_it_is_in_flight() {
     drop(worker);
     check(&mut client(&shards, 0), "BLPOP a 0.2", "Null");
 }
+
+#[test]
+fn a_large_reply_continues_on_another_host_unless_its_beginning_has_changed() {
+    let mut shards = start(2, 3, "--no-leader-timeout 20000");
+    let [mut steady, mut changed, mut writer] = [0; 3].map(|_| client(&shards, 0));
+    for (reader, key) in [(&mut steady, "a"), (&mut changed, "{a}2")] {
+        check(&mut writer, &format!("SETRANGE {key} 29999999 x"), "30000000");
+        reader.send_command(&format!("GET {key}"));
+        reader.socket().peek(&mut [0]).unwrap();
+    }
+    check(&mut writer, "SETRANGE {a}2 0 y", "30000000");
+    let node = host(&shards);
+    shards.shards[1][node].kill();
+    assert!(steady.receive().unwrap() == writer.call("GET a"));
+    check(&mut steady, "STRLEN a", "30000000");
+    assert!(changed.read_to_end().len() < 30_000_000);
+}
+
+#[test]
+fn a_session_stays_with_its_host_when_another_node_fails() {
+    let mut shards = start(2, 3, "--no-leader-timeout 20000 --raft.election-timeout 1000");
+    let it = &mut client(&shards, 0);
+    check(it, "WATCH a", "OK");
+    let other = (host(&shards) + 1) % 3;
+    shards.shards[1][other].kill();
+    let mut entry = shards.direct(shards.ports(0)[0]);
+    wait::until_true("the report", LONG, || entry.call("CLUSTER NODES").text().contains("fail"));
+    shards.restart(1, other);
+    shards.wait_until_ready();
+    // A takeover would have failed the transaction.
+    check(it, "MULTI; INCR a; EXEC", "OK [1]");
+}
