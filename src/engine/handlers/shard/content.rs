@@ -132,9 +132,14 @@ fn replace(
         acl.set_requirepass(&requirepass);
         // The rules describe each user from scratch.
         acl.set_all_channels(false);
-        acl.replace_users(&rules).map_err(|_| Refusal::Malformed)?;
+        // The other shard may have much more memory.
+        let quota =
+            context.keyspace.usable_quota(Kind::Users).max(context.replicated.acl.footprint());
+        acl.replace_users_up_to(&rules, quota).map_err(|_| Refusal::Malformed)?;
         acl.set_all_channels(all_channels);
-        context.check_quota(Kind::Users, context.replicated.acl.footprint(), acl.footprint())?;
+        if acl.footprint() > quota {
+            return Err(Kind::Users.refusal());
+        }
         if acl.bytes() > USERS_BYTES_MAX {
             return Err(Refusal::Malformed.into());
         }

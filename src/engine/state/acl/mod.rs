@@ -342,8 +342,20 @@ impl Acl {
     /// Replaces all users with those from a configuration, like ACL LOAD. The default user is reset
     /// if the configuration omits it. On error, nothing changes.
     pub fn replace_users(&mut self, lines: &[(Vec<u8>, Vec<Vec<u8>>)]) -> Result<(), AclError> {
+        self.replace_users_up_to(lines, usize::MAX)
+    }
+
+    /// Stops once the footprint exceeds `footprint_max`. The caller must then discard the result.
+    pub(crate) fn replace_users_up_to(
+        &mut self,
+        lines: &[(Vec<u8>, Vec<Vec<u8>>)],
+        footprint_max: usize,
+    ) -> Result<(), AclError> {
         let mut fresh = Self { users: Table::default(), ..self.clone() };
         for (name, rules) in lines {
+            if fresh.footprint() > footprint_max {
+                break;
+            }
             if fresh.users.get(name).is_some() {
                 return Err(AclError::Twice(String::from_utf8_lossy(name).into_owned()));
             }

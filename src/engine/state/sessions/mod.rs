@@ -173,7 +173,7 @@ impl Sessions {
     }
 
     /// Moves a session that has sent its last requests over the link `from`. `number` is that of
-    /// this request, so an attempt that its entry node has given up cannot undo a later one.
+    /// this request, so an attempt that its entry node has aborted cannot undo a later one.
     pub fn adopt(&mut self, to: Address, host: MemberId, from: u64, number: u64) -> Adoption {
         let (Address { link, name, client }, Some(old_link)) = (to, self.links.get(&from)) else {
             return Adoption::Unknown;

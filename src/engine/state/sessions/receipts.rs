@@ -57,7 +57,8 @@ impl Receipts {
         acknowledges: bool,
         bytes_max: usize,
     ) {
-        let replies = if replies.len() > 2 * REPLY_BYTES_MAX { &[] } else { replies };
+        let replies =
+            if replies.len() > bytes_max.min(2 * REPLY_BYTES_MAX) { &[] } else { replies };
         let kept = self.by_name.entry(name).or_default();
         self.bytes -= kept.bytes();
         if acknowledges {
@@ -106,6 +107,11 @@ pub(crate) struct History {
 }
 
 impl History {
+    /// About the memory that it takes.
+    pub fn bytes(&self) -> usize {
+        self.replies.values().map(|it| ENTRY_BYTES + it.len()).sum()
+    }
+
     pub fn decode(mut bytes: &[u8]) -> Option<Self> {
         let word =
             |bytes: &mut &[u8]| Some(u64::from_le_bytes(*bytes.split_off(..8)?.first_chunk()?));

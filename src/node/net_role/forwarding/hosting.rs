@@ -5,9 +5,11 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use crate::engine::base::pools::Pool;
 use crate::engine::state::blocked::{Served, WaitEnd};
 use crate::engine::state::sessions::notes::{Address, Event};
 use crate::net::ring::{Connection, Ring};
+use crate::node::memory::Charge;
 use crate::node::net_role::client::plain::Numbering;
 use crate::node::net_role::client::{Client, Clients};
 use crate::node::net_role::env::Env;
@@ -24,12 +26,12 @@ use super::remote::parse;
 /// An entry node that has been heard from within this time is taken to be alive.
 const RECENT_MS: Millis = 50;
 
-/// A reply with popped elements that waits for a sign of life. They have left the data, so it takes
-/// no further memory.
+/// A reply with popped elements that waits for a sign of life.
 pub(crate) struct Withheld {
     link: Connection,
     pub channel: Connection,
     pub served: Served,
+    _charge: Charge,
 }
 
 impl Forwarding {
@@ -83,16 +85,21 @@ impl Forwarding {
         ring: &mut Ring,
         client: Option<&Client>,
         served: Served,
-        now_ms: Millis,
+        env: &Env,
     ) -> Option<Served> {
         let both = client.and_then(|it| Some((it.numbering.as_ref()?.link, it.connection)));
         let Some((link, channel)) = both else { return Some(served) };
         match &served.end {
-            WaitEnd::Elements { .. }
-                if self.links.heard_at_ms(link).is_some_and(|it| it + RECENT_MS < now_ms) =>
+            WaitEnd::Elements { reply, .. }
+                if self
+                    .links
+                    .heard_at_ms(link)
+                    .is_some_and(|it| it + RECENT_MS < env.now.monotonic_ms) =>
             {
                 self.links.multiplexer.ping(ring, link);
-                self.withheld.push(Withheld { link, channel, served });
+                let mut charge = env.shared.ledger.charge(Pool::Clients);
+                charge.set(size_of::<Withheld>() + reply.capacity());
+                self.withheld.push(Withheld { link, channel, served, _charge: charge });
                 return None;
             }
             // The other nodes know the outcome.

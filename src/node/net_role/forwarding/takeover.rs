@@ -87,10 +87,11 @@ impl Upstream {
         let names = Names { link, ..claim.names };
         (self.names, self.sent) = (Some(names), claim.sent);
         self.send_name(ring, names, Mode::default());
-        let texts: [&dyn ToString; 4] =
-            [&claim.names.link, &claim.unanswered, &fences, &is_repeated];
-        let texts = texts.map(ToString::to_string);
-        self.tell(ring, &[&[ADOPT][..], &texts.each_ref().map(String::as_bytes)].concat());
+        self.tell_values(
+            ring,
+            ADOPT,
+            [&claim.names.link, &claim.unanswered, &fences, &is_repeated],
+        );
         true
     }
 
@@ -115,7 +116,7 @@ impl Upstream {
         self.takeover.as_ref().is_some_and(|it| it.successor.is_none())
     }
 
-    /// Takes the next step of its takeover, or gives it up.
+    /// Takes the next step of its takeover, or aborts it.
     #[cold]
     pub(super) fn continue_takeover(&mut self, context: &mut Context<'_>) {
         let Some(mut takeover) = self.takeover.take_if(|it| it.history.is_none()) else { return };
@@ -163,7 +164,7 @@ impl Takeover {
             (Some(NOT_RUN), _) | (None, Some(End::Clean)) => {}
             (Some(reply), _) if !is_error(reply) => {
                 self.history = string_of(reply).and_then(History::decode);
-                self.history_bytes = reply.len();
+                self.history_bytes = self.history.as_ref().map_or(0, History::bytes);
                 successor.reader.trim();
                 return self.history.is_some();
             }

@@ -318,9 +318,7 @@ impl NetRole {
     /// Handles the end of a blocking command.
     pub(crate) fn on_unblocked(&mut self, ring: &mut Ring, connection: Connection, served: Served) {
         let served = match &mut self.forwarding {
-            Some(it) => {
-                it.screen(ring, self.clients.get(connection), served, self.env.now.monotonic_ms)
-            }
+            Some(it) => it.screen(ring, self.clients.get(connection), served, &self.env),
             None => Some(served),
         };
         served.into_iter().for_each(|served| self.unblock(ring, connection, served));

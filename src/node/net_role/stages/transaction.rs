@@ -238,7 +238,10 @@ impl NetRole {
         client.end_hold();
         match (reply, &mut client.exec) {
             (_, Some(exec)) if exec.has_begun() => {
-                exec.append(reply);
+                let mut bounded = Reply::default();
+                with_bounded_reply(&mut bounded, exec.reply_bytes(), |it| it.buffer.extend(reply));
+                exec.append(&bounded.buffer);
+                self.check_exec_growth(ring, &mut client);
                 self.continue_exec(ring, &mut client);
             }
             ([b'*', b'0'..=b'9', ..], Some(exec)) => {
@@ -316,8 +319,13 @@ impl NetRole {
                 }
                 Outcome::Replied | Outcome::ReplyAndClose | Outcome::Shutdown => {}
             }
-            self.memory().check_growth_of(ring, client);
-            client.exec.take_if(|_| client.counted.is_none());
+            self.check_exec_growth(ring, client);
         }
+    }
+
+    /// Ends a pending EXEC if its reply has cost the client its connection.
+    fn check_exec_growth(&mut self, ring: &mut Ring, client: &mut Client) {
+        self.memory().check_growth_of(ring, client);
+        client.exec.take_if(|_| client.counted.is_none());
     }
 }

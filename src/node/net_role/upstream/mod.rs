@@ -182,12 +182,19 @@ impl Upstream {
         self.sent += 1;
     }
 
+    pub fn tell_values(&mut self, ring: &mut Ring, subcommand: &[u8], values: [&dyn ToString; 4]) {
+        let texts = values.map(ToString::to_string);
+        self.tell(ring, &[&[subcommand][..], &texts.each_ref().map(String::as_bytes)].concat());
+    }
+
     #[cold]
     pub fn send_name(&mut self, ring: &mut Ring, names: Names, mode: Mode) {
-        let texts: [&dyn ToString; 4] =
-            [&names.session, &(self.sent + 1), &mode.logs_reads, &mode.is_monitored];
-        let texts = texts.map(ToString::to_string);
-        self.tell(ring, &[&[NAME][..], &texts.each_ref().map(String::as_bytes)].concat());
+        let number = self.sent + 1;
+        self.tell_values(
+            ring,
+            NAME,
+            [&names.session, &number, &mode.logs_reads, &mode.is_monitored],
+        );
         self.mode = Some(mode);
     }
 
