@@ -80,13 +80,6 @@ impl Workload {
         Self { endpoints: Arc::clone(endpoints), control, steady, surges, threads }
     }
 
-    /// Runs at the full pace, but without surges.
-    pub fn start_steady(endpoints: &Arc<Endpoints>, seed: u64) -> Self {
-        let workload = Self::start(endpoints, seed);
-        workload.control.is_brisk.store(true, SeqCst);
-        workload
-    }
-
     pub fn start_surges(&self) {
         self.control.is_brisk.store(true, SeqCst);
         self.control.is_event_over.store(false, SeqCst);
