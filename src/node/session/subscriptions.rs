@@ -94,9 +94,9 @@ impl Subscriptions {
         }
     }
 
-    /// Whether the last change that has not been taken ends a subscription.
+    /// Whether a change that has not been taken ends a subscription.
     pub(crate) fn has_just_ended(&self) -> bool {
-        self.changes.last().is_some_and(|it| !it.subscribes)
+        self.changes.iter().any(|it| !it.subscribes)
     }
 
     pub fn take_changes(&mut self) -> Vec<SubscriptionChange> {

@@ -334,11 +334,19 @@ fn a_counted_message_precedes_the_end_of_its_subscription(layout: Layout) {
         client.receive().unwrap();
         assert_eq!(client.call("PING").text(), "PONG");
 
-        client.pipeline(&["HELLO 3", "SUBSCRIBE news"].map(String::from)).unwrap();
-        publisher.call("PUBLISH news last");
-        let mut all = client.pipeline(&["MULTI", "UNSUBSCRIBE", "EXEC"].map(String::from)).unwrap();
-        all.push(client.call("PING"));
-        assert!(all.contains(&array(&["message", "news", "last"])), "{all:?}");
+        client.call("HELLO 3");
+        for (commands, count) in
+            [("MULTI,UNSUBSCRIBE,EXEC", 4), ("CLIENT REPLY OFF,UNSUBSCRIBE,DEL k,RESET", 3)]
+        {
+            client.call("SUBSCRIBE news");
+            publisher.call("PUBLISH news last");
+            commands.split(',').for_each(|it| client.send_command(it));
+            let all = Vec::from_iter((0..count).map(|_| client.receive().unwrap()));
+            let text = format!("{all:?}");
+            let at = |word| text.find(&format!("{:?}", Value::bulk(word))).expect(&text);
+            assert!(at("message") < at("unsubscribe"), "{text}");
+        }
+        assert_eq!(client.call("PING").text(), "PONG");
     }
 }
 

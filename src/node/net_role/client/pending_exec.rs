@@ -1,7 +1,9 @@
 //! Assembles the reply to an EXEC whose transaction mixes engine commands and local commands.
 
 use crate::engine::base::reply::{Reply, first_reply_len};
-use crate::node::session::{LocalCommand, Transaction};
+use crate::engine::command::NodeCommand;
+use crate::node::commands::is_subscription;
+use crate::node::session::{LocalCommand, LocalWork, Transaction};
 
 pub(crate) struct PendingExec {
     /// The local commands that have not run yet, in order.
@@ -19,6 +21,8 @@ pub(crate) struct PendingExec {
     pub deferred: Vec<u8>,
     /// The reply must wait until the transaction's subscriptions are counted.
     pub awaits_report: bool,
+    /// No local command shows the subscriptions or waits, so they can all change at the end.
+    pub only_subscribes: bool,
 }
 
 impl PendingExec {
@@ -36,6 +40,11 @@ impl PendingExec {
             reply: reply.buffer,
             deferred: Vec::new(),
             awaits_report: false,
+            only_subscribes: transaction.asides.iter().all(|it| match it.work {
+                LocalWork::Run { command: NodeCommand::Ping | NodeCommand::Echo, .. }
+                | LocalWork::Refuse(_) => true,
+                LocalWork::Run { command, .. } => is_subscription(command),
+            }),
         }
     }
 

@@ -37,12 +37,14 @@ const COPY_MS: Millis = 3000;
 #[inline]
 pub(crate) fn confirm_changes(client: &mut Client, protocol: Protocol, pass: &mut Pass, env: &Env) {
     let session = &mut client.session;
-    if session.subscriptions.has_just_ended() && !session.replies.are_dropped() && can_catch_up(env)
-    {
+    if session.subscriptions.has_just_ended() && can_catch_up(env) {
         session.subscriptions.ending = Some((pass.ticket(), protocol));
         pass.add_canned(client, &[]);
     }
-    if collect_changes(client, pass, env) && client.session.subscriptions.ending.is_none() {
+    // Under CLIENT REPLY OFF, the confirmation waits as a push message.
+    if collect_changes(client, pass, env)
+        && (client.session.subscriptions.ending.is_none() || client.session.replies.are_dropped())
+    {
         await_report(client, pass, env);
     }
 }

@@ -305,8 +305,11 @@ fn decide_by_handler(
             Err(Reason::Replies.into())
         }
         Handler::Node(command) => Ok(Action::Local(command)),
+        // It changes which messages and replies the client gets.
         Handler::Session(SessionCommand::Reset)
-            if client.outstanding > 0 && client.session.subscriptions.is_listening() =>
+            if client.outstanding > 0
+                && (client.session.subscriptions.is_listening()
+                    || client.session.replies.are_dropped()) =>
         {
             Err(Reason::Replies.into())
         }

@@ -171,7 +171,8 @@ fn deliver_to(
 ) {
     let ClientMemory { clients, pass, env, .. } = memory;
     let Some(client) = clients.get_mut(receiver) else { return };
-    let Session { subscriptions, protocol, .. } = &client.session;
+    let Session { subscriptions, protocol, replies, .. } = &client.session;
+    let precedes_deferred = subscriptions.ending.is_some() && replies.are_dropped();
     let protocol = match subscriptions.ending {
         Some((_, earlier)) => earlier,
         None if subscriptions.has(run[0].topic, run[0].name()) => *protocol,
@@ -182,11 +183,15 @@ fn deliver_to(
     if encoded.reply.buffer.is_empty() {
         encoded.write(run);
     }
+    let confirmations = client.deferred_pushes.take_if(|_| precedes_deferred);
     let queued = match &encoded.shared {
         Some(shared) => client.push_shared(ring, shared),
         None => client.push(ring, &encoded.reply.buffer),
     };
     let queued = payload.map_or(queued, |payload| client.push_shared(ring, payload));
+    if precedes_deferred {
+        client.deferred_pushes = confirmations;
+    }
     let Some(queued) = queued else { return };
     env.count_output(encoded.reply.buffer.len() + payload.map_or(0, |it| it.len()));
     let limit = env.settings.client_output_buffer_limit.pubsub;

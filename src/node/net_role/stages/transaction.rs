@@ -189,7 +189,7 @@ impl NetRole {
             client.exec = Some(Box::new(PendingExec::new(&transaction)));
         }
         // A queued UNSUBSCRIBE must not precede the messages that have been acknowledged.
-        let catches_up = has_local
+        let catches_up = client.exec.as_ref().is_some_and(|it| !it.only_subscribes)
             && !client.session.subscriptions.is_empty()
             && pubsub::can_catch_up(&self.env);
         if caller.is_none() && transaction.count == 0 && !catches_up {
@@ -264,8 +264,12 @@ impl NetRole {
     /// Runs the remaining local commands of a pending EXEC, until one of them suspends the client.
     pub(crate) fn continue_exec(&mut self, ring: &mut Ring, client: &mut Client) {
         while let Some(exec) = &mut client.exec {
+            let (has_pushes, only_subscribes) = (!exec.deferred.is_empty(), exec.only_subscribes);
             if let Some(reply) = exec.take_complete_reply() {
-                if client.exec.take().is_some_and(|exec| exec.awaits_report) {
+                let awaits_report = client.exec.take().is_some_and(|exec| exec.awaits_report);
+                pubsub::confirm_changes(client, client.session.protocol, &mut self.pass, &self.env);
+                // Further messages must not overtake those that follow this reply.
+                if awaits_report || has_pushes && client.session.subscriptions.ending.is_some() {
                     pubsub::await_report(client, &mut self.pass, &self.env);
                 }
                 return self.write(ring, client, &reply);
@@ -300,7 +304,8 @@ impl NetRole {
             });
             self.stats.end_call(&call, &client.session, &argv, &reply.buffer, &self.env);
             exec.append(&reply.buffer);
-            if pubsub::collect_changes(client, &mut self.pass, &self.env)
+            if !only_subscribes
+                && pubsub::collect_changes(client, &mut self.pass, &self.env)
                 && let Some(exec) = &mut client.exec
             {
                 exec.awaits_report = true;
