@@ -18,7 +18,7 @@ use crate::node::runtime::mailbox::{Queued, ToNet};
 use crate::numbers::{Millis, Ticket};
 
 use super::Forwarding;
-use super::gathering::can_merge;
+use super::gathering::{can_merge, is_tight};
 
 /// The replies to a pipeline come from several shards, and each send costs a system call. So they
 /// wait for each other, up to this time and size.
@@ -175,7 +175,13 @@ impl Forwarding {
         if !is_behind && !plain.awaits_turn {
             plain.awaits_turn = gathering.try_hold(connection, gathered, env);
         }
-        let is_held = is_behind || plain.awaits_turn && gathered > 0;
+        // The reply to a write would be lost with its host, so it waits here if there is room.
+        let takes_all = || {
+            plain.queue.current().is_some_and(|(it, _)| !it.kind.is_repeatable())
+                && gathered == 0
+                && !is_tight(queued, env)
+        };
+        let is_held = is_behind && !takes_all() || plain.awaits_turn && gathered > 0;
         let (awaited, mut is_mid_reply) = (plain.queue.current().map(|(_, shard)| shard), false);
         let has_turn = gathering.has_turn(connection);
         for upstream in &mut plain.upstreams {

@@ -113,7 +113,7 @@ impl Gathering {
     }
 }
 
-fn is_tight(bytes: usize, env: &Env) -> bool {
+pub(super) fn is_tight(bytes: usize, env: &Env) -> bool {
     let ledger = &env.shared.ledger;
     ledger.used(Pool::Clients) + bytes > ledger.room(Pool::Clients)
 }

@@ -4,7 +4,7 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::thread;
 
-use support::client::Client;
+use support::client::{Client, Value};
 use support::cluster::check_digests;
 use support::shards::Shards;
 use support::wait::{self, LONG};
@@ -193,4 +193,16 @@ fn a_session_stays_with_its_host_when_another_node_fails() {
     shards.wait_until_ready();
     // A takeover would have failed the transaction.
     check(it, "MULTI; INCR a; EXEC", "OK [1]");
+}
+
+#[test]
+fn a_slow_worker_gets_its_large_job_although_the_host_stops() {
+    let shards = start(2, 3, "");
+    let [mut worker, mut producer] = [0; 2].map(|_| client(&shards, 0));
+    let job = vec![b'j'; 20_000_000];
+    assert_eq!(producer.call_argv(&[b"RPUSH", b"a", &job]), 1.into());
+    worker.send_command("BLPOP a 0");
+    worker.socket().peek(&mut [0]).unwrap();
+    shards.stop(1, host(&shards));
+    assert!(worker.receive().unwrap().elements()[1] == Value::Bulk(job));
 }
