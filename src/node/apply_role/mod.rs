@@ -683,7 +683,9 @@ impl ApplyRole {
     fn report(&mut self, client: ClientHandle, raft: Box<RaftReport>) {
         self.charge_engine();
         let machine = &mut self.machine;
-        let mut engine = Box::new(EngineReport::of(&machine.engine, machine.applied_index()));
+        let is_full = self.shared.full_reports.remove(client);
+        let report = if is_full { EngineReport::of } else { EngineReport::brief };
+        let mut engine = Box::new(report(&machine.engine, machine.applied_index()));
         engine.replicas = self.background.replicas.describe(&mut machine.engine.keyspace);
         let connection = client.connection;
         self.outbox.net_of(client).send(ToNet::Report { connection, raft, engine });

@@ -148,6 +148,16 @@ pub enum ReportKind {
     Sentinel(SentinelQuery),
 }
 
+impl ReportKind {
+    /// Whether the reply needs the statistics of each command.
+    pub(crate) fn shows_commands(&self) -> bool {
+        match self {
+            Self::Info { sections } => info::shows_commands(sections),
+            _ => matches!(self, Self::LatencyHistogram { .. }),
+        }
+    }
+}
+
 type Arguments<'a, 'b> = &'a [&'b [u8]];
 
 /// Runs a command that the node answers itself.

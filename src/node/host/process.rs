@@ -87,6 +87,12 @@ pub fn thread_cpu_seconds() -> CpuSeconds {
     cpu_seconds_of(libc::RUSAGE_THREAD)
 }
 
+/// Like [`thread_cpu_seconds`], but saves the system call for the child processes.
+pub(crate) fn own_thread_cpu_seconds() -> CpuSeconds {
+    let [user, system] = cpu_usage(libc::RUSAGE_THREAD).map(|time| time.as_secs_f64());
+    CpuSeconds { user, system, ..CpuSeconds::default() }
+}
+
 fn cpu_seconds_of(who: libc::c_int) -> CpuSeconds {
     let [[user, system], [children_user, children_system]] =
         [who, libc::RUSAGE_CHILDREN].map(|who| cpu_usage(who).map(|time| time.as_secs_f64()));

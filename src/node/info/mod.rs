@@ -87,6 +87,24 @@ static SECTIONS: &[(&str, Shown, Build)] = &[
     ("Timeline", Shown::ByName, health::timeline),
 ];
 
+/// The titles of the sections that these arguments of INFO select.
+fn requested(names: &[impl AsRef<str>]) -> impl Iterator<Item = &'static str> {
+    let asks_for =
+        move |name: &str| names.iter().any(|asked| asked.as_ref().eq_ignore_ascii_case(name));
+    let default = names.is_empty() || asks_for("default");
+    let all = asks_for("all") || asks_for("everything");
+    SECTIONS.iter().filter_map(move |&(title, shown, _)| {
+        let by_default = default && shown == Shown::ByDefault;
+        let with_all = all && shown != Shown::ByName;
+        (by_default || with_all || asks_for(title)).then_some(title)
+    })
+}
+
+/// Whether these arguments of INFO select the statistics of each command.
+pub(crate) fn shows_commands(names: &[impl AsRef<str>]) -> bool {
+    requested(names).any(|title| matches!(title, "Commandstats" | "Latencystats"))
+}
+
 /// The title and fields of each requested section.
 pub struct Sections(pub Vec<(&'static str, Fields)>);
 
@@ -98,16 +116,7 @@ impl Sections {
         engine: &EngineReport,
         view: &NodeView<'_>,
     ) -> Self {
-        let asks_for =
-            |name: &str| names.iter().any(|asked| asked.as_ref().eq_ignore_ascii_case(name));
-        let default = names.is_empty() || asks_for("default");
-        let all = asks_for("all") || asks_for("everything");
-        let requested = SECTIONS.iter().filter(|(title, shown, _)| {
-            let by_default = default && *shown == Shown::ByDefault;
-            let with_all = all && *shown != Shown::ByName;
-            by_default || with_all || asks_for(title)
-        });
-        let requested: Vec<&str> = requested.map(|(title, ..)| *title).collect();
+        let requested: Vec<&str> = requested(names).collect();
         let evidence: &[&str] = if requested.contains(&"Health") { &health::EVIDENCE } else { &[] };
         let needed =
             SECTIONS.iter().filter(|it| requested.contains(&it.0) || evidence.contains(&it.0));
@@ -229,4 +238,12 @@ fn no_control_character_of_a_field_reaches_the_text() {
     assert_eq!(text, "# Title\r\na\\x07:key 'é\\x1b[2J\\x00\\x9b'  b:1\r\n");
     let sections = Sections(vec![("A", Fields::new()), ("B", value::fields![("a", "\r\nb:1")])]);
     assert_eq!(sections.to_text(), "# A\r\n\r\n# B\r\na:  b:1\r\n");
+}
+
+#[test]
+fn only_two_sections_need_the_statistics_of_each_command() {
+    for name in ["all", "everything", "commandstats", "latencystats"] {
+        assert!(shows_commands(&["server", name]));
+    }
+    assert!(!shows_commands(&["default", "errorstats", "timeline"]) && !shows_commands(&[""; 0]));
 }

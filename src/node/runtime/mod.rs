@@ -9,6 +9,7 @@ pub mod client_ids;
 pub(crate) mod client_pressure;
 pub mod contact;
 pub mod defrag_status;
+pub(crate) mod full_reports;
 pub mod importing;
 pub mod keepalive;
 pub(crate) mod kept_snapshot;

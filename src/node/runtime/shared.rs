@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
+use super::full_reports::FullReports;
 use super::node_message::OtherMembers;
 use super::pause::Pause;
 use super::state::{AtomicState, DIVERGED, JOINING, NO_LEADER, NodeEvent, NodeState, STALE};
@@ -62,6 +63,7 @@ pub struct Shared {
     pub started_unix_ms: Millis,
     pub raft: RaftStatus,
     pub apply: ApplyStatus,
+    pub(crate) full_reports: FullReports,
     pub net: NetStatus,
     pub exit: ExitRequest,
     state: AtomicState,
@@ -134,6 +136,7 @@ impl Shared {
                 .map_or(0, |since| since.as_millis() as Millis),
             raft: RaftStatus::default(),
             apply: ApplyStatus::default(),
+            full_reports: FullReports::default(),
             net: NetStatus::new(boot),
             exit: ExitRequest::default(),
             state: AtomicState::default(),

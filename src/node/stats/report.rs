@@ -211,8 +211,21 @@ impl EngineReport {
         Self { thread_cpu, ..Self::default() }.refilled(engine, applied_index)
     }
 
+    /// Omits the statistics of each command, which can take hundreds of kilobytes, and the CPU time
+    /// of child processes.
+    pub(crate) fn brief(engine: &Engine, applied_index: Index) -> Self {
+        let thread_cpu = process::own_thread_cpu_seconds();
+        Self { thread_cpu, ..Self::default() }.with_totals(engine, applied_index)
+    }
+
     /// Updates the report, reusing its buffers. The CPU time is left unchanged.
     pub fn refilled(mut self, engine: &Engine, applied_index: Index) -> Self {
+        self.commands.clone_from(&engine.stats().commands);
+        self.histograms.clone_from(&engine.stats().histograms);
+        self.with_totals(engine, applied_index)
+    }
+
+    fn with_totals(mut self, engine: &Engine, applied_index: Index) -> Self {
         let keyspace = &engine.keyspace;
         let database = |number| {
             let KeyCounts { keys, volatile } = keyspace.visible(number);
@@ -226,8 +239,6 @@ impl EngineReport {
         let all = keyspace.numbers().map(|number| (number, keyspace.database_stats(number)));
         self.database_stats.clear();
         self.database_stats.extend(all.filter(|(_, it)| *it != DatabaseStats::default()));
-        self.commands.clone_from(&stats.commands);
-        self.histograms.clone_from(&stats.histograms);
         self.errors.resize_with(stats.errors.len(), Default::default);
         for (kept, (code, count)) in self.errors.iter_mut().zip(&stats.errors) {
             kept.0.clone_from(code);

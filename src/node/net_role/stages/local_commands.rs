@@ -138,7 +138,10 @@ impl NetRole {
                 protocol: client.session.protocol,
                 command: command.clone(),
             }),
-            Wait::Report(_) => {
+            Wait::Report(kind) => {
+                if kind.shows_commands() {
+                    env.shared.full_reports.add(handle);
+                }
                 env.mailboxes.raft.send(ToRaft::Report(ReportRequest { client: handle }));
             }
             Wait::Survey(survey, scope) => surveys.start(client.connection, survey, *scope, env),
