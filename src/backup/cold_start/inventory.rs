@@ -226,14 +226,16 @@ impl Inventory {
 
     pub fn fields(&self) -> Vec<(String, String)> {
         let Placement { time_ms, cluster, map, saved } = &self.placement;
-        let if_placed = |text: String| if *time_ms > 0 { text } else { String::new() };
+        let if_placed = |text: std::fmt::Arguments<'_>| {
+            if *time_ms > 0 { text.to_string() } else { String::new() }
+        };
         let head = record(&[
             ("source", name_in(&SOURCES, self.source)),
             ("path", self.path.clone()),
             ("slots", self.slots.to_string().replace(',', " ")),
             ("error", self.error.clone()),
-            ("map_time_ms", if_placed(time_ms.to_string())),
-            ("map_cluster", if_placed(format!("{cluster:032x}"))),
+            ("map_time_ms", if_placed(format_args!("{time_ms}"))),
+            ("map_cluster", if_placed(format_args!("{cluster:032x}"))),
             ("map_shards", map.shards.join(" ")),
             ("map", encode_claims(&map.claims)),
             ("saved", encode_claims(saved)),

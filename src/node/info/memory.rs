@@ -135,14 +135,20 @@ fn limits(sources: &Sources<'_>) -> Fields {
 }
 
 fn percent(part: u64, whole: u64) -> String {
-    format!("{:.2}%", part as f64 * 100.0 / whole.max(1) as f64)
+    with_unit(&Value::float(part as f64 * 100.0 / whole.max(1) as f64, 2), "%")
 }
 
 pub(crate) fn human(bytes: u64) -> String {
     const UNITS: [(u64, &str); 4] =
         [(1 << 40, "T"), (1 << 30, "G"), (1 << 20, "M"), (1 << 10, "K")];
     match UNITS.iter().find(|(size, _)| bytes >= *size) {
-        Some((size, unit)) => format!("{:.2}{unit}", bytes as f64 / *size as f64),
-        None => format!("{bytes}B"),
+        Some((size, unit)) => with_unit(&Value::float(bytes as f64 / *size as f64, 2), unit),
+        None => with_unit(&bytes.into(), "B"),
     }
+}
+
+fn with_unit(number: &Value, unit: &str) -> String {
+    let mut text = String::with_capacity("1023.99K".len());
+    number.append_to(&mut text);
+    text + unit
 }

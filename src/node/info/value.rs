@@ -72,7 +72,7 @@ impl Value {
                 Ok(number) => out.write_str(itoa::Buffer::new().format(number)),
                 Err(_) => write!(out, "{number}"),
             },
-            Self::Float { value, decimals } => write!(out, "{value:.decimals$}"),
+            Self::Float { value, decimals } => write_float(out, *value, *decimals),
             Self::Flag(is_set) => out.write_str(if *is_set { "yes" } else { "no" }),
             Self::Link(is_up) => out.write_str(if *is_up { "up" } else { "down" }),
             Self::Text(text) => out.write_str(text),
@@ -85,6 +85,22 @@ impl Value {
             }
         }
     }
+}
+
+/// Equivalent to `{value:.decimals$}`, but several times faster for the usual values.
+fn write_float(out: &mut impl fmt::Write, value: f64, decimals: usize) -> fmt::Result {
+    let scale = 10_u64.pow(decimals.min(6) as u32);
+    let scaled = value * scale as f64;
+    let fraction = scaled - scaled as u64 as f64;
+    // The product is off by less than 0.001, which matters only near a tie.
+    let is_clear = value.is_sign_positive() && scaled < 1e12 && (fraction - 0.5).abs() > 0.001;
+    if !is_clear || !(1..=6).contains(&decimals) {
+        return write!(out, "{value:.decimals$}");
+    }
+    let (rounded, mut digits) = (scaled as u64 + u64::from(fraction > 0.5), itoa::Buffer::new());
+    out.write_str(digits.format(rounded / scale))?;
+    out.write_char('.')?;
+    out.write_str(&digits.format(scale + rounded % scale)[1..])
 }
 
 impl fmt::Display for Value {
@@ -142,4 +158,16 @@ fn each_type_is_written_in_the_format_of_info() {
     let number = |name| record.part(name)?.as_number().map(|it| it.to_string());
     assert_eq!(["c", "d", "e"].map(|name| number(name).unwrap()), ["1.00", "1", "0"]);
     assert_eq!(number("f"), None);
+}
+
+#[test]
+fn floats_are_rounded_as_by_the_standard_library() {
+    let mut random = crate::random::Random::new(1);
+    let usual =
+        (0..9000).map(|at| (random.next() >> (at % 64)) as f64 / [1e3, 1024.0, 1e7][at % 3]);
+    for value in usual.chain([0.0, -0.0, -1.5, 0.125, 0.999_999_9, f64::NAN, f64::INFINITY]) {
+        for decimals in [0, 2, 3, 6, 7] {
+            assert_eq!(Value::float(value, decimals).to_string(), format!("{value:.decimals$}"));
+        }
+    }
 }

@@ -133,16 +133,20 @@ impl Info {
     /// The section `Databases`.
     pub(crate) fn database_stats(&self) -> impl Iterator<Item = (u64, DatabaseStats)> {
         self.with_numbers("database").map(|(database, line)| {
-            let number = |name| part(line, name).parse::<u64>().unwrap_or(0);
-            let stats = DatabaseStats {
-                bytes: number("bytes") as usize,
-                limit: Some(number("maxmemory") as usize).filter(|bytes| *bytes > 0),
-                is_protected: part(line, "protected") == "yes",
-                is_full: part(line, "full") == "yes",
-                hits: number("hits"),
-                misses: number("misses"),
-                evicted: number("evicted_keys"),
-            };
+            let mut stats = DatabaseStats::default();
+            for (name, value) in line.split(',').filter_map(|pair| pair.split_once('=')) {
+                let number = value.parse::<u64>().unwrap_or(0);
+                match name {
+                    "bytes" => stats.bytes = number as usize,
+                    "maxmemory" => stats.limit = Some(number as usize).filter(|bytes| *bytes > 0),
+                    "protected" => stats.is_protected = value == "yes",
+                    "full" => stats.is_full = value == "yes",
+                    "hits" => stats.hits = number,
+                    "misses" => stats.misses = number,
+                    "evicted_keys" => stats.evicted = number,
+                    _ => {}
+                }
+            }
             (database, stats)
         })
     }

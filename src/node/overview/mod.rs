@@ -147,10 +147,10 @@ impl Overview {
             answer: Ok(first.clone()),
         });
         members.cold_sort_by(|a, b| (&a.address, a.id).cmp(&(&b.address, b.id)));
-        let infos = members.iter().filter_map(Member::info);
-        let leaders = infos.filter(|info| info.text("raft_role") == "leader");
-        let view =
-            leaders.max_by_key(|it| it.number("raft_current_term")).cloned().unwrap_or(first);
+        let infos = members.iter().filter_map(|it| Some((it.id, it.info()?)));
+        let leaders = infos.filter(|(_, info)| info.text("raft_role") == "leader");
+        let leader = leaders.max_by_key(|(_, info)| info.number("raft_current_term"));
+        let view = leader.filter(|(id, _)| *id != asked).map_or(first, |(_, info)| info.clone());
         members.iter_mut().for_each(|member| member.update_from(&view));
         Self {
             view,
