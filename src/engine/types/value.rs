@@ -251,10 +251,8 @@ impl<'a> ValueRef<'a> {
 
     /// A DUMP payload with this RDB version.
     pub(in crate::engine) fn dump_as(self, form: FieldDeadlines, version: u16) -> Vec<u8> {
-        /// Spares a small payload the first steps of growth.
-        const RESERVED_BYTES_MAX: usize = 16 << 10;
         let mut out = Writer::new(form);
-        out.bytes.reserve(RESERVED_BYTES_MAX.min(self.logical_bytes()) + 2 * rdb::FOOTER_BYTES);
+        out.reserve_payload(self.logical_bytes());
         self.write_rdb_head(&mut out);
         let is_complete = self.write_rdb_items(&mut out, &mut Position::default(), usize::MAX);
         debug_assert!(is_complete);

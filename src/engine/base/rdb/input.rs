@@ -104,6 +104,15 @@ impl<'a> Input<'a> {
         Ok(taken)
     }
 
+    /// Calls a function that is not inlined with a copy, so that this input can stay in registers.
+    #[inline(always)]
+    pub(super) fn out_of_line<T>(&mut self, read: impl FnOnce(&mut Self) -> T) -> T {
+        let mut copy = Self { ..*self };
+        let result = read(&mut copy);
+        *self = copy;
+        result
+    }
+
     /// Accounts for decoded bytes that are not in the input.
     pub fn unpack(&mut self, len: usize) -> Result<()> {
         self.unpacked_left = self.unpacked_left.checked_sub(len).ok_or(RdbError::Format)?;
@@ -116,14 +125,16 @@ impl<'a> Input<'a> {
 
     #[inline(always)]
     pub fn string(&mut self) -> Result<Cow<'a, [u8]>> {
-        // Most elements have a length of six bits.
-        if let [len @ 0..0x40, rest @ ..] = self.rest
-            && let Some((string, rest)) = rest.split_at_checked(usize::from(*len))
-        {
-            self.rest = rest;
-            return Ok(Cow::Borrowed(string));
-        }
-        self.any_string()
+        // Most elements have a length of 6 or 14 bits.
+        let (len, rest) = match self.rest {
+            [len @ 0..0x40, rest @ ..] => (usize::from(*len), rest),
+            [high @ 0x40..0x80, low, rest @ ..] => {
+                (usize::from(high & 0x3f) << 8 | usize::from(*low), rest)
+            }
+            _ => return self.any_string(),
+        };
+        self.rest = rest;
+        self.take(len).map(Cow::Borrowed)
     }
 
     /// Like [`Self::string`], but formats an integer in `digits` instead of allocating.

@@ -23,9 +23,15 @@ pub enum Item<'a> {
 
 impl<'a> Item<'a> {
     pub fn with<T>(self, read: impl FnOnce(&[u8]) -> T) -> T {
+        read(self.bytes(&mut itoa::Buffer::new()))
+    }
+
+    /// Formats an integer in `digits`.
+    #[inline(always)]
+    pub(crate) fn bytes(self, digits: &'a mut itoa::Buffer) -> &'a [u8] {
         match self {
-            Self::Bytes(bytes) => read(bytes),
-            Self::Integer(integer) => read(itoa::Buffer::new().format(integer).as_bytes()),
+            Self::Bytes(bytes) => bytes,
+            Self::Integer(integer) => digits.format(integer).as_bytes(),
         }
     }
 
@@ -123,7 +129,7 @@ impl Items for Listpack {
                 let len = usize::from(first & 0x3f);
                 Ok(Some(Item::Bytes(&input.take(len + 1)?[..len])))
             }
-            first => Self::wide_item(first, input),
+            first => input.out_of_line(|input| Self::wide_item(first, input)),
         }
     }
 }
@@ -258,6 +264,8 @@ pub fn zipmap(bytes: &[u8], visit: &mut VisitPair<'_>) -> Result<()> {
     if input.is_empty() { Ok(()) } else { Err(RdbError::Format) }
 }
 
+const HEADER_BYTES: usize = 6;
+
 /// Enough for most listpacks.
 const INITIAL_BYTES: usize = 8192;
 
@@ -272,8 +280,7 @@ pub struct ListpackWriter<'a> {
 impl<'a> ListpackWriter<'a> {
     pub fn new() -> Self {
         let mut bytes = Vec::with_capacity(INITIAL_BYTES);
-        // Room for the header.
-        bytes.resize(6, 0);
+        bytes.resize(HEADER_BYTES, 0);
         Self { borrowed: Vec::new(), bytes, count: 0 }
     }
 
@@ -284,6 +291,24 @@ impl<'a> ListpackWriter<'a> {
         }
         self.bytes.extend_from_slice(&[integer as u8, 1]);
         self.count += 1;
+    }
+
+    #[inline(always)]
+    pub(crate) fn integers<const N: usize>(&mut self, integers: [i64; N]) {
+        let (mut items, mut bits) = ([[0, 1]; N], 0);
+        for at in 0..N {
+            (items[at][0], bits) = (integers[at] as u8, bits | integers[at]);
+        }
+        if !(0..0x80).contains(&bits) {
+            return integers.iter().for_each(|integer| self.integer(*integer));
+        }
+        self.bytes.extend_from_slice(items.as_flattened());
+        self.count += N;
+    }
+
+    /// Precondition: the first item and its replacement are integers below 128.
+    pub(crate) fn replace_first(&mut self, integer: u8) {
+        self.bytes[HEADER_BYTES] = integer;
     }
 
     fn wide_integer(&mut self, integer: i64) {
@@ -305,7 +330,7 @@ impl<'a> ListpackWriter<'a> {
         self.end_item(self.bytes.len() - start);
     }
 
-    #[inline]
+    #[inline(always)]
     pub fn string(&mut self, string: &[u8]) {
         let start = self.bytes.len();
         match string.len() {
@@ -321,7 +346,7 @@ impl<'a> ListpackWriter<'a> {
     }
 
     /// Like [`Self::string`], but does not copy a long one.
-    #[inline]
+    #[inline(always)]
     pub fn borrow(&mut self, string: &'a [u8]) {
         if string.len() < 0x1000 {
             return self.string(string);
@@ -333,7 +358,7 @@ impl<'a> ListpackWriter<'a> {
     }
 
     /// Writes the item's size with 7 bits per byte, setting the high bit in all but the first.
-    #[inline]
+    #[inline(always)]
     fn end_item(&mut self, size: usize) {
         self.count += 1;
         if size < 0x80 {

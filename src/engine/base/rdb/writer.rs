@@ -49,6 +49,12 @@ impl Writer {
         Self { bytes: Vec::new(), field_deadlines, window: None }
     }
 
+    /// Spares the payload of a value with this accounted size the first steps of growth.
+    pub(crate) fn reserve_payload(&mut self, bytes: usize) {
+        const RESERVED_BYTES_MAX: usize = 128 << 10;
+        self.bytes.reserve(RESERVED_BYTES_MAX.min(bytes) + 2 * super::FOOTER_BYTES);
+    }
+
     /// The length of what `write` writes.
     pub(crate) fn measure(write: impl FnOnce(&mut Self)) -> usize {
         let mut out = Self { window: Some(Window::default()), ..Self::default() };
@@ -133,6 +139,7 @@ impl Writer {
         }
         match bytes.len() {
             len @ 0..0x40 => self.byte(len as u8),
+            len @ 0x40..0x4000 => self.raw(&[length::BITS_14 << 6 | (len >> 8) as u8, len as u8]),
             len => self.length(len as u64),
         }
         self.raw(bytes);

@@ -38,15 +38,10 @@ fn dump(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         }
         value => {
             context.room().check(entry.dump_bytes())?;
-            let newer = match value {
-                ValueRef::Stream(stream) if context.level.has(Feature::Redis8) => {
-                    stream::rdb::dump_newer(stream)
-                }
-                _ => None,
-            };
-            context
-                .reply
-                .bulk(&newer.unwrap_or_else(|| payload(value, context.keyspace.clock_ms())));
+            context.reply.bulk(&match value {
+                ValueRef::Stream(it) => stream::rdb::dump(it, context.level.has(Feature::Redis8)),
+                _ => payload(value, context.keyspace.clock_ms()),
+            });
         }
     }
     Ok(())

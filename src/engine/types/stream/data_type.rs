@@ -86,18 +86,12 @@ impl DataType for Stream {
     }
 
     fn write_rdb_head(stream: &Self, out: &mut Writer) {
-        out.begin(kind::STREAM_LISTPACKS_2, rdb::listpacks(stream, StreamId::MIN).count());
+        out.begin(kind::STREAM_LISTPACKS_2, rdb::count_listpacks(stream));
     }
 
     fn write_rdb_items(stream: &Self, out: &mut Writer, next: &mut Position, goal: usize) -> bool {
         if next.kind == records::StreamItem::Entry {
-            // The id is the start of the last listpack written, so skip that one.
-            let listpacks = rdb::listpacks(stream, next.id).skip(usize::from(next.index > 0));
-            let has_all = out.items(listpacks, &mut next.index, goal, |out, entries| {
-                next.id = entries[0].id;
-                rdb::write_listpack(out, &entries);
-            });
-            if !has_all {
+            if rdb::write_listpacks(out, stream, next, goal).is_break() {
                 return false;
             }
             rdb::write_counters(out, stream);

@@ -9,6 +9,7 @@
 
 use std::borrow::Cow;
 
+use super::log::Builder;
 use super::rdb::{self, GROUP_BYTES, RECORD_BYTES, id_of_raw};
 use super::{Counts, Delivery, Group, Limits, Name, Stream};
 use crate::engine::base::bytes::SmallBytes;
@@ -35,7 +36,9 @@ pub(super) fn read(stream: &mut Stream, input: &mut Input<'_>) -> Result<()> {
     let mut producer = None;
     while !input.is_empty() {
         match input.byte()? {
-            tag::LISTPACK => rdb::read_listpack(&mut stream.log, old_bytes, input)?,
+            tag::LISTPACK => {
+                rdb::read_listpack(&mut Builder::new(&mut stream.log), old_bytes, input)?
+            }
             tag::COUNTERS => rdb::read_counters(&mut stream.log, input, kind)?,
             tag::GROUP => {
                 input.allocate(GROUP_BYTES)?;

@@ -11,21 +11,18 @@
 //! producers appear only in newer formats, which Redis 7.0 rejects. If the active time is missing,
 //! the last-seen time is used.
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
 
-use smallvec::SmallVec;
-
+use super::log::{Builder, Entries};
 use super::records::StreamItem;
-use super::{
-    Counts, Delivery, ENTRY_BYTES_MAX, Entry, Group, Limits, Producers, Stream, StreamId, StreamLog,
-};
+use super::{Counts, Delivery, Group, Limits, Producers, Stream, StreamId, StreamLog};
 use crate::engine::base::bytes::SmallBytes;
 use crate::engine::base::rdb::packed::{Items, Listpack, ListpackWriter};
 use crate::engine::base::rdb::{
-    Bytes, Input, RdbError, Result, VERSION_ACTIVE_TIMES, VERSION_PRODUCERS, Writer, close, kind,
+    Bytes, Input, RdbError, Result, VERSION, VERSION_ACTIVE_TIMES, VERSION_PRODUCERS, Writer,
+    close, kind,
 };
 use crate::engine::base::records::Flow;
 use crate::engine::types::resume::Position;
@@ -46,49 +43,70 @@ const COMMON_FIELDS: i64 = 2;
 /// The flags, the two parts of the id, and the field count.
 const OVERHEAD_ITEMS: i64 = 4;
 
-/// The entries from `first` on, grouped into listpacks.
-pub(super) fn listpacks(stream: &Stream, first: StreamId) -> impl Iterator<Item = Vec<Entry<'_>>> {
-    let mut rest = stream.log.range(first, StreamId::MAX);
-    std::iter::from_fn(move || {
-        let (mut entries, mut bytes) = (Vec::with_capacity(LISTPACK_ENTRIES), 0);
-        while bytes < LISTPACK_BYTES
-            && entries.len() < LISTPACK_ENTRIES
-            && let Some(entry) = rest.next()
-        {
-            bytes += entry.fields().map(<[u8]>::len).sum::<usize>();
-            entries.push(entry);
+/// Whether a listpack ends after this many entries, whose strings total this many bytes.
+#[inline]
+fn is_full(entries: usize, bytes: usize) -> bool {
+    entries >= LISTPACK_ENTRIES || bytes >= LISTPACK_BYTES
+}
+
+pub(super) fn count_listpacks(stream: &Stream) -> usize {
+    let (mut full, mut entries, mut bytes) = (0, 0, 0);
+    for entry in stream.log.range(StreamId::MIN, StreamId::MAX) {
+        (entries, bytes) = (entries + 1, bytes + entry.fields().map(<[u8]>::len).sum::<usize>());
+        if is_full(entries, bytes) {
+            (full, entries, bytes) = (full + 1, 0, 0);
         }
-        (!entries.is_empty()).then_some(entries)
-    })
+    }
+    full + usize::from(entries > 0)
 }
 
-pub(super) fn write_listpack(out: &mut Writer, entries: &[Entry<'_>]) {
-    let (id, listpack) = listpack_of(entries);
-    out.string(&raw_id(id));
-    listpack.write_to(out);
+/// Writes at least one listpack, and stops once `out` has `goal` bytes. The position's index counts
+/// them.
+pub(super) fn write_listpacks(
+    out: &mut Writer,
+    stream: &Stream,
+    next: &mut Position,
+    goal: usize,
+) -> Flow {
+    let (mut rest, start) = (stream.log.range(next.id, StreamId::MAX), next.index);
+    while let Some(first) = rest.clone().next() {
+        next.id = first.id;
+        if next.index > start && out.bytes.len() >= goal {
+            return Break(());
+        }
+        out.string(&raw_id(first.id));
+        take_listpack(first.id, &mut rest).write_to(out);
+        next.index += 1;
+    }
+    Continue(())
 }
 
-/// The payload in the oldest format that has room for the stream's active times and producers.
-/// Returns `None` if that is the format of Redis 7.0.
-pub(in crate::engine) fn dump_newer(stream: &Stream) -> Option<Vec<u8>> {
+/// The payload in the format of Redis 7.0, or if it `may_be_newer`, in the oldest one that has room
+/// for the stream's active times and producers.
+pub(in crate::engine) fn dump(stream: &Stream, may_be_newer: bool) -> Vec<u8> {
     let mut consumers = stream.groups.values().flat_map(Group::consumers);
-    let (kind, version) = if stream.producers.is_some() {
+    let producers = stream.producers.as_ref().filter(|_| may_be_newer);
+    let (kind, version) = if producers.is_some() {
         (kind::STREAM_LISTPACKS_4, VERSION_PRODUCERS)
-    } else if consumers.any(|(_, it)| it.active_ms != Some(it.seen_ms)) {
+    } else if may_be_newer && consumers.any(|(_, it)| it.active_ms != Some(it.seen_ms)) {
         (kind::STREAM_LISTPACKS_3, VERSION_ACTIVE_TIMES)
     } else {
-        return None;
+        (kind::STREAM_LISTPACKS_2, VERSION)
     };
-    let mut out = Writer::default();
-    out.raw(&[kind]);
-    out.length(listpacks(stream, StreamId::MIN).count() as u64);
-    listpacks(stream, StreamId::MIN).for_each(|entries| write_listpack(&mut out, &entries));
+    let (mut out, mut head, mut end) = <(Writer, Writer, Position)>::default();
+    out.reserve_payload(stream.log.bytes());
+    // Filling in the number of listpacks afterwards saves a pass over the entries.
+    out.begin(kind, 0);
+    let placeholder = ..out.bytes.len();
+    _ = write_listpacks(&mut out, stream, &mut end, usize::MAX);
+    head.begin(kind, end.index);
+    out.bytes.splice(placeholder, head.bytes);
     write_counters(&mut out, stream);
     _ = write_groups(&mut out, stream, kind, &mut Position::at_groups(), usize::MAX);
-    if let Some(producers) = &stream.producers {
+    if let Some(producers) = producers {
         write_producers(&mut out, producers);
     }
-    Some(close(out.into_bytes(), version))
+    close(out.into_bytes(), version)
 }
 
 fn write_producers(out: &mut Writer, producers: &Producers) {
@@ -197,24 +215,26 @@ pub(super) fn id_of_raw(raw: [u8; 16]) -> StreamId {
     StreamId { ms: (bits >> 64) as u64, seq: bits as u64 }
 }
 
-/// Precondition: `entries` is not empty.
-fn listpack_of<'a>(entries: &'a [Entry<'_>]) -> (StreamId, ListpackWriter<'a>) {
-    let first = entries[0].id;
-    let mut out = ListpackWriter::new();
+/// Encodes as many entries as a listpack holds. Precondition: the next one has the id `first`.
+fn take_listpack<'a>(first: StreamId, rest: &mut Entries<'a>) -> ListpackWriter<'a> {
+    let (mut out, mut entries, mut bytes) = (ListpackWriter::new(), 0, 0);
     // Live entries, deleted entries, common fields, terminator.
-    for number in [entries.len() as i64, 0, 0, 0] {
-        out.integer(number);
-    }
-    for entry in entries {
+    out.integers([0; 4]);
+    while !is_full(entries, bytes)
+        && let Some(entry) = rest.next()
+    {
         let items = entry.field_count() as i64;
-        out.integer(0);
-        out.integer(entry.id.ms.wrapping_sub(first.ms) as i64);
-        out.integer(entry.id.seq.wrapping_sub(first.seq) as i64);
-        out.integer(items / 2);
-        entry.fields().for_each(|field| out.borrow(field));
+        let (ms, seq) = (entry.id.ms.wrapping_sub(first.ms), entry.id.seq.wrapping_sub(first.seq));
+        out.integers([0, ms as i64, seq as i64, items / 2]);
+        for field in entry.fields() {
+            out.borrow(field);
+            bytes += field.len();
+        }
         out.integer(items + OVERHEAD_ITEMS);
+        entries += 1;
     }
-    (first, out)
+    out.replace_first(entries as u8);
+    out
 }
 
 /// Approximate memory for a group, for any other stream record, and for a field being read. Each
@@ -225,9 +245,11 @@ const FIELD_BYTES: usize = 32;
 
 pub(super) fn read(input: &mut Input<'_>, kind: u8) -> Result<Stream> {
     let mut stream = Stream::default();
+    let mut log = Builder::new(&mut stream.log);
     for _ in 0..input.length()? {
-        read_listpack(&mut stream.log, 0, input)?;
+        read_listpack(&mut log, 0, input)?;
     }
+    drop(log);
     read_counters(&mut stream.log, input, kind)?;
     for _ in 0..input.length()? {
         input.allocate(GROUP_BYTES)?;
@@ -351,7 +373,7 @@ pub(super) fn read_id(input: &mut Input<'_>) -> Result<StreamId> {
 
 /// Reads a listpack and its key. `old_bytes` of the log do not count towards the input's limit.
 pub(super) fn read_listpack(
-    log: &mut StreamLog,
+    log: &mut Builder<'_>,
     old_bytes: usize,
     input: &mut Input<'_>,
 ) -> Result<()> {
@@ -362,14 +384,14 @@ pub(super) fn read_listpack(
     for _ in 0..2 {
         items.item()?;
     }
-    let (mut common, check_size) = (Vec::<Vec<u8>>::new(), input.size_check());
+    let (mut common, check_size) = (Vec::new(), input.size_check());
     for _ in 0..items.item()?.integer()? {
-        items.item()?.with(|field| common.push(field.to_vec()));
+        common.push(items.item()?);
         check_size(common.len() * FIELD_BYTES)?;
     }
     items.item()?;
-    let common_bytes: usize = common.iter().map(Vec::len).sum();
-    let mut fields = Vec::new();
+    let common_bytes: usize = common.iter().map(|it| it.with(<[u8]>::len)).sum();
+    let mut pairs = Vec::new();
     while let Some(flags) = items.next()? {
         let flags = flags.integer()?;
         let id = StreamId {
@@ -383,24 +405,17 @@ pub(super) fn read_listpack(
             input.unpack(common_bytes)?;
         }
         let count = if has_common { common.len() as i64 } else { items.item()?.integer()? };
-        fields.clear();
+        pairs.clear();
+        let log_bytes = log.bytes() - old_bytes;
         for index in 0..count {
-            match common.get(index as usize) {
-                Some(field) if has_common => fields.push(Cow::from(field)),
-                _ => fields.push(items.item()?.into_bytes()),
-            }
-            fields.push(items.item()?.into_bytes());
-            check_size(log.bytes() - old_bytes + fields.len() * FIELD_BYTES)?;
+            let name = if has_common { common[index as usize] } else { items.item()? };
+            pairs.push([name, items.item()?]);
+            check_size(log_bytes + 2 * pairs.len() * FIELD_BYTES)?;
         }
         items.item()?;
-        if flags & DELETED != 0 {
-            continue;
-        }
-        let bytes: usize = fields.iter().map(|it| it.len()).sum();
-        if id <= log.last_id() || fields.is_empty() || bytes > ENTRY_BYTES_MAX {
+        if flags & DELETED == 0 && (pairs.is_empty() || !log.append(id, pairs.as_flattened())) {
             return Err(RdbError::Format);
         }
-        log.append(id, &fields.iter().map(|it| &it[..]).collect::<SmallVec<[_; 16]>>());
     }
     Ok(())
 }

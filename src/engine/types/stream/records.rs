@@ -13,8 +13,10 @@
 
 use std::ops::ControlFlow::Continue;
 
-use super::{Counts, Delivery, ENTRY_BYTES_MAX, Group, Limits, Name, Producers, Stream, StreamId};
+use super::log::Builder;
+use super::{Counts, Delivery, Group, Limits, Name, Producers, Stream, StreamId};
 use crate::engine::base::bytes::SmallBytes;
+use crate::engine::base::rdb::packed::Item;
 use crate::engine::base::records::{Flow, ItemSink, Malformed, Words, require, word};
 use crate::engine::types::resume::Position;
 
@@ -143,39 +145,47 @@ pub(super) fn read(
     let group = stream.groups.pop_last();
     let last = group.as_ref().and_then(|(_, group)| group.all_consumers().next_back());
     let consumer = last.map(|(name, _)| Name::clone(name));
-    let mut reader = Reader { stream, group, consumer, fields: Vec::new() };
-    (0..items).try_for_each(|_| require(reader.read_item(words)?))?;
+    let mut reader = Reader { stream, group, consumer, items };
+    while reader.items > 0 {
+        require(reader.read_item(words)?)?;
+    }
     require(reader.end_group())
 }
 
-struct Reader<'a, 'w> {
+struct Reader<'a> {
     stream: &'a mut Stream,
     /// The consumer group being read, with its name, and the current consumer in that group.
     group: Option<(SmallBytes, Group)>,
     consumer: Option<Name>,
-    /// Reused for each entry.
-    fields: Vec<&'w [u8]>,
+    /// The number of items that are left in the record.
+    items: u32,
 }
 
-impl<'w> Reader<'_, 'w> {
-    /// Reads an item and returns whether it is valid at this point in the stream.
-    fn read_item(&mut self, words: &mut Words<'w>) -> Result<bool, Malformed> {
-        match StreamItem::from_word(words.word()?).ok_or(Malformed::Value)? {
-            StreamItem::Entry => {
-                let id = read_id(words)?;
-                let fields = &mut self.fields;
-                fields.clear();
-                for _ in 0..words.word()? {
-                    fields.push(words.bytes()?);
-                }
-                let bytes: usize = fields.iter().map(|field| field.len()).sum();
-                let log = &mut self.stream.log;
-                let fits = id > log.last_id() && bytes <= ENTRY_BYTES_MAX;
-                if fits {
-                    log.append(id, fields);
-                }
-                Ok(fits)
+impl Reader<'_> {
+    /// Reads the rest of an entry, and all entries that follow it.
+    fn read_entries(&mut self, words: &mut Words<'_>) -> Result<(), Malformed> {
+        let (mut log, mut fields) = (Builder::new(&mut self.stream.log), Vec::new());
+        loop {
+            let id = read_id(words)?;
+            fields.clear();
+            for _ in 0..words.word()? {
+                fields.push(Item::Bytes(words.bytes()?));
             }
+            require(log.append(id, &fields))?;
+            match words.shape {
+                [kind, rest @ ..] if self.items > 0 && *kind == StreamItem::Entry as u32 => {
+                    (words.shape, self.items) = (rest, self.items - 1);
+                }
+                _ => return Ok(()),
+            }
+        }
+    }
+
+    /// Reads an item and returns whether it is valid at this point in the stream.
+    fn read_item(&mut self, words: &mut Words<'_>) -> Result<bool, Malformed> {
+        self.items -= 1;
+        match StreamItem::from_word(words.word()?).ok_or(Malformed::Value)? {
+            StreamItem::Entry => self.read_entries(words).map(|()| true),
             StreamItem::Producers => {
                 let limits = Limits { seconds: words.number()?, names: words.number()? };
                 let counts = Counts { added: words.number()?, duplicates: words.number()? };

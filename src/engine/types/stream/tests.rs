@@ -1,8 +1,10 @@
-//! The size and the undo log of a stream as a whole.
+//! The size, the undo log and the payload of a stream as a whole.
 
-use super::{Group, Limits, Stream, StreamId};
+use super::{Group, Limits, Stream, StreamId, rdb};
+use crate::engine::base::rdb::{Input, VERSION, Writer, close};
 use crate::engine::keyspace::digest_of;
 use crate::engine::types::data_type::DataType;
+use crate::engine::types::resume::Position;
 use crate::random::Random;
 
 /// Changes the groups or the producers of `stream` at random.
@@ -50,4 +52,20 @@ fn the_undo_log_of_an_addition_does_not_grow_with_groups_or_producers() {
         stream.end_undo_log().bytes()
     };
     assert_eq!(logged_bytes(1), logged_bytes(1000));
+}
+
+#[test]
+fn a_payload_is_the_same_in_one_pass_and_in_steps() {
+    for (len, value_len) in [(0, 0), (100, 1), (101, 1), (64, 127), (7000, 0), (70, 5000)] {
+        let mut stream = Stream::default();
+        for at in 1..=len {
+            stream.log.append(StreamId { ms: 2 * at, seq: at % 3 }, &[b"f", &vec![7; value_len]]);
+        }
+        let (mut out, mut next) = <(Writer, Position)>::default();
+        Stream::write_rdb_head(&stream, &mut out);
+        while !Stream::write_rdb_items(&stream, &mut out, &mut next, 0) {}
+        let read = rdb::read(&mut Input::new(&out.bytes[1..]), out.bytes[0]).unwrap();
+        assert_eq!(digest_of(&read), digest_of(&stream));
+        assert_eq!(rdb::dump(&stream, false), close(out.bytes, VERSION));
+    }
 }

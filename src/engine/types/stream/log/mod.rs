@@ -10,6 +10,7 @@
 //! Invariants: every block has a live entry; ids are strictly ascending, and none exceeds
 //! `last_id`.
 
+mod builder;
 #[cfg(test)]
 mod tests;
 mod varint;
@@ -19,6 +20,7 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::ops::{AddAssign, Range, SubAssign};
 
+pub(in crate::engine) use self::builder::Builder;
 use self::varint::{number_size, push_number, push_string, string_size, take_number, take_string};
 use super::StreamId;
 use crate::engine::base::bytes::are_same;
@@ -256,6 +258,11 @@ impl StreamLog {
         if !last.is_some_and(|last| last.make_mut().append(new)) {
             self.add_block(id, fields, Sizes { repeated: 0, ..sizes });
         }
+        self.count_appended(id, sizes);
+    }
+
+    #[inline(always)]
+    fn count_appended(&mut self, id: StreamId, sizes: Sizes) {
         self.sizes += sizes;
         self.len += 1;
         self.last_id = id;
@@ -266,8 +273,7 @@ impl StreamLog {
     fn add_block(&mut self, id: StreamId, fields: &[&[u8]], sizes: Sizes) {
         let (mut block, spare) = (Block::new(id, fields), self.stored_bytes() / SPARE_SHARE);
         if let Some(last) = self.blocks.back_mut().and_then(Chunk::get_mut) {
-            last.starts.fit();
-            last.bytes.fit();
+            last.fit();
             // The blocks of a stream are similar in size.
             if last.bytes.len() <= spare.min(BLOCK_BYTES) {
                 block.starts.make_room(last.starts.len());
@@ -470,6 +476,12 @@ impl Block {
         self.starts[self.head] as usize + self.head * size_of::<u32>()
     }
 
+    #[inline(always)]
+    fn deltas(&self, id: StreamId) -> (u64, u64) {
+        let ms = id.ms - self.base.ms;
+        (ms, if ms == 0 { id.seq - self.base.seq } else { id.seq })
+    }
+
     /// Decodes the id at the start of `rest` and advances past it.
     #[inline(always)]
     fn take_id(&self, rest: &mut &[u8]) -> StreamId {
@@ -531,8 +543,7 @@ impl Block {
     #[inline(always)]
     fn push(&mut self, new: NewEntry<'_>, bytes_max: usize) -> bool {
         let NewEntry { id, fields, sizes, has_common } = new;
-        let (ms, count) = (id.ms - self.base.ms, fields.len() as u64);
-        let seq = if ms == 0 { id.seq - self.base.seq } else { id.seq };
+        let ((ms, seq), count) = (self.deltas(id), fields.len() as u64);
         let (mark, omitted) =
             if has_common { (0, self.common.len()) } else { (count + 1, number_size(count)) };
         let size = number_size(ms) + number_size(seq) + number_size(mark) + sizes.fields - omitted;
@@ -581,6 +592,10 @@ impl Block {
         for later in &mut self.starts[entries.start..] {
             *later -= (end - start) as u32;
         }
+        self.fit();
+    }
+
+    fn fit(&mut self) {
         self.starts.fit();
         self.bytes.fit();
     }

@@ -232,3 +232,48 @@ fn a_large_entry_makes_no_room_for_another() {
     assert_eq!(stream.blocks.len(), 2);
     assert!(stream.blocks[1].bytes.capacity() <= BLOCK_BYTES * 2);
 }
+
+#[test]
+fn a_builder_makes_the_same_blocks_as_appending() {
+    use crate::engine::base::number::parse_integer;
+    use crate::engine::base::rdb::packed::Item;
+
+    for seed in 0..40 {
+        let mut random = Random::new(seed);
+        let [mut built, mut plain] = <[StreamLog; 2]>::default();
+        let len_max = [3, 40, 300, 5000][seed as usize % 4];
+        for is_undone in [false, false, true, false] {
+            let before = plain.clone();
+            built.undo_log = if is_undone { UndoLog::on() } else { UndoLog::default() };
+            let mut builder = Builder::new(&mut built);
+            for _ in 0..random.below(300) {
+                let StreamId { ms, seq } = plain.last_id();
+                let id = [id(ms, seq + 1), id(ms + 1, 0), id(ms + 200, 1 << 40)][random.below(3)];
+                let value = "v".repeat(random.below(len_max));
+                let number = random.next().cast_signed().to_string();
+                let name = if random.below(30) == 0 { "other" } else { "7" };
+                let fields = ["name", &value, name, &number].map(str::as_bytes);
+                let items =
+                    fields.map(|it| parse_integer(it).map_or(Item::Bytes(it), Item::Integer));
+                let count = if random.below(30) == 0 { 2 } else { 4 };
+                assert!(builder.append(id, &items[..count]) && !builder.append(id, &items));
+                plain.append(id, &fields[..count]);
+                assert_eq!(builder.bytes(), plain.bytes());
+            }
+            drop(builder);
+            if is_undone {
+                std::mem::take(&mut built.undo_log).walk_back(&mut built);
+                plain = before;
+            }
+            let counters = |it: &StreamLog| (it.len, it.sizes, it.last_id, it.entries_added);
+            assert_eq!(counters(&built), counters(&plain));
+            assert_eq!(built.blocks.len(), plain.blocks.len());
+            for (one, other) in built.blocks.iter().zip(&plain.blocks) {
+                assert_eq!((one.base, one.last_id), (other.base, other.last_id));
+                assert_eq!((one.sizes, &one.common), (other.sizes, &other.common));
+                assert_eq!((&one.starts, &one.bytes), (&other.starts, &other.bytes));
+                assert!(one.bytes.capacity() <= allocated(one.bytes.len()));
+            }
+        }
+    }
+}
