@@ -11,24 +11,28 @@ pub(in crate::engine) struct Builder<'a> {
     list: &'a mut List,
     /// The elements after those of `list`, if that started empty.
     draft: Option<Packed>,
+    /// The accounted size of both.
+    bytes: usize,
 }
 
 impl<'a> Builder<'a> {
     pub fn new(list: &'a mut List) -> Self {
         let is_new = list.is_empty() && matches!(list.0, Form::Compact(_));
-        Self { list, draft: is_new.then(|| Packed::with_room(CHUNK_BYTES_MAX, End::Right)) }
+        let draft = is_new.then(|| Packed::with_room(CHUNK_BYTES_MAX, End::Right));
+        Self { bytes: list.bytes(), list, draft }
     }
 
     #[inline]
     pub fn bytes(&self) -> usize {
-        self.list.bytes() + self.draft.as_ref().map_or(0, Packed::size)
+        self.bytes
     }
 
     /// Pushes at the right end.
     #[inline(always)]
     pub fn push(&mut self, element: &[u8]) {
-        let Some(draft) = &mut self.draft else { return self.list.push(End::Right, element) };
         let size = entry_size(element.len());
+        self.bytes += size;
+        let Some(draft) = &mut self.draft else { return self.list.push(End::Right, element) };
         if draft.size() + size > CHUNK_BYTES_MAX {
             let room = if size > CHUNK_BYTES_MAX / 2 { size } else { CHUNK_BYTES_MAX };
             attach(self.list, mem::replace(draft, Packed::with_room(room, End::Right)));

@@ -82,7 +82,8 @@ impl DataType for List {
         match kind {
             kind::LIST => {
                 for _ in 0..input.length()? {
-                    push(&input.element(&mut itoa::Buffer::new())?)?;
+                    list.push(&input.element(&mut itoa::Buffer::new())?);
+                    check_size(list.bytes())?;
                 }
             }
             kind::LIST_ZIPLIST => Ziplist::items(&input.string()?)?.each(&mut push)?,

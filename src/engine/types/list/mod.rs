@@ -346,7 +346,7 @@ pub struct Range<'a> {
 impl<'a> Iterator for Range<'a> {
     type Item = &'a [u8];
 
-    #[inline]
+    #[inline(always)]
     fn next(&mut self) -> Option<&'a [u8]> {
         if self.left == 0 {
             return None;

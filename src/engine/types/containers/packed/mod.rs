@@ -52,31 +52,28 @@ pub fn entry_size(len: usize) -> usize {
 }
 
 /// Encodes an entry into `target`, which must be exactly the right size.
-#[inline]
+#[inline(always)]
 fn write_entry(target: &mut [u8], bytes: &[u8]) {
-    let len = bytes.len();
-    let size = length_size(len);
-    target[size..size + len].copy_from_slice(bytes);
-    let last = target.len() - 1;
-    match size {
-        1 => {
-            target[0] = len as u8;
-            target[last] = len as u8;
+    match target {
+        [first, body @ .., last] if body.len() == bytes.len() => {
+            (*first, *last) = (bytes.len() as u8, bytes.len() as u8);
+            body.copy_from_slice(bytes);
         }
-        3 => {
-            let coded = (len as u16).to_le_bytes();
-            target[0] = WIDE;
-            target[1..3].copy_from_slice(&coded);
-            target[last - 2..last].copy_from_slice(&coded);
-            target[last] = WIDE;
-        }
-        _ => {
-            let coded = (len as u32).to_le_bytes();
-            target[0] = WIDEST;
-            target[1..5].copy_from_slice(&coded);
-            target[last - 4..last].copy_from_slice(&coded);
-            target[last] = WIDEST;
-        }
+        _ => write_wide_entry(target, bytes),
+    }
+}
+
+fn write_wide_entry(target: &mut [u8], bytes: &[u8]) {
+    let [a, b, c, d] = (bytes.len() as u32).to_le_bytes();
+    let (head, rest) = target.split_at_mut(length_size(bytes.len()));
+    let (body, tail) = rest.split_at_mut(bytes.len());
+    body.copy_from_slice(bytes);
+    if head.len() == 3 {
+        head.copy_from_slice(&[WIDE, a, b]);
+        tail.copy_from_slice(&[a, b, WIDE]);
+    } else {
+        head.copy_from_slice(&[WIDEST, a, b, c, d]);
+        tail.copy_from_slice(&[a, b, c, d, WIDEST]);
     }
 }
 
@@ -182,7 +179,7 @@ impl Packed {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     pub fn push_back(&mut self, bytes: &[u8]) {
         let size = entry_size(bytes.len());
         self.reserve(size);
