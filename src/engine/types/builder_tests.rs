@@ -14,8 +14,9 @@ use crate::random::Random;
 /// Sequences around the limits of the compact encodings, with a few unusual or repeated names.
 fn cases() -> impl Iterator<Item = (usize, Vec<Vec<u8>>)> {
     let mut random = Random::new(1);
-    (0..330).map(move |case| {
-        let len = [0, 1, 2, 9, 127, 128, 129, 255, 256, 512, 513][case % 11];
+    (0..510).map(move |case| {
+        let len =
+            [0, 1, 2, 9, 32, 33, 34, 127, 128, 129, 130, 255, 256, 480, 512, 513, 540][case % 17];
         let style = random.below(3);
         let mut names = Vec::from_iter((0..len).map(|at| match style {
             0 => format!("{at}"),
@@ -33,14 +34,16 @@ fn cases() -> impl Iterator<Item = (usize, Vec<Vec<u8>>)> {
 
 fn assert_same(values: [Value; 2], case: usize) {
     let views = values.each_ref().map(Value::view);
-    let [one, other] = views.map(|it| (digest_of(&it), it.footprint(), it.logical_bytes()));
+    let [one, other] =
+        views.map(|it| (digest_of(&it), it.footprint(), it.overcount(), it.logical_bytes()));
     assert_eq!(one, other, "case {case}");
 }
 
 #[test]
 fn sets() {
     for (case, names) in cases() {
-        let mut plain = Set::with_encoding([SetEncoding::Intset, SetEncoding::Listpack][case % 2]);
+        let encodings = [SetEncoding::Intset, SetEncoding::Listpack, SetEncoding::Hashtable];
+        let mut plain = Set::with_encoding(encodings[case % 5 / 2]);
         let mut built = plain.clone();
         let mut builder = set::Builder::new(&mut built);
         for name in &names {
@@ -51,6 +54,7 @@ fn sets() {
             assert_eq!((is_new, builder.bytes()), (plain.add(name), plain.bytes()));
         }
         drop(builder);
+        assert!(names.iter().all(|name| built.contains(name)));
         assert_same([built, plain].map(Value::Set), case);
     }
 }
@@ -79,12 +83,14 @@ fn hashes() {
             assert_eq!(builder.bytes(), plain.bytes());
             assert_eq!(builder.set(field, value), plain.set(field, value));
             let deadline = [None, Some(900 - at), Some(at % 4).filter(|ms| *ms > 0)][case % 3];
+            let deadline = deadline.filter(|_| case % 2 == 0 || at > 200);
             builder.expire(field, deadline);
             assert!(deadline.is_none_or(|at_ms| plain.set_deadline(field, at_ms)));
         }
         drop(builder);
         let deadlines = plain.iter().skip(1).map(|(field, _)| plain.deadline(field).unwrap_or(0));
         assert!(built.deadlines_from(1).eq(deadlines));
+        assert!(plain.iter().all(|(field, value)| built.get(field) == Some(value)));
         assert_eq!(built.first_deadline(), plain.first_deadline());
         assert_same([built, plain].map(Value::Hash), case);
     }

@@ -7,23 +7,22 @@ use super::lookup::hash_of;
 use crate::engine::base::bytes::are_same;
 use crate::engine::types::COMPACT_LEN_MAX;
 
-const SLOTS: usize = 4 * COMPACT_LEN_MAX;
+/// Enough for most collections.
+const INITIAL_BYTES_PER_SLOT: usize = 8;
 
-/// Enough for most compact collections.
-const INITIAL_BYTES: usize = 4096;
-
-pub(crate) struct Draft {
+/// It has about four slots for each element that it may hold.
+pub(crate) struct Draft<const SLOTS: usize = { 4 * COMPACT_LEN_MAX }> {
     pub bytes: Vec<u8>,
     len: usize,
     /// The offsets of the elements by the hash of their names, with linear probing. 0 is empty.
     offsets: [u16; SLOTS],
 }
 
-impl Draft {
+impl<const SLOTS: usize> Draft<SLOTS> {
     /// Starts with room for a header. Precondition: it has at least one byte.
     #[inline]
     pub fn new(header_bytes: usize) -> Self {
-        let mut bytes = Vec::with_capacity(INITIAL_BYTES);
+        let mut bytes = Vec::with_capacity(SLOTS * INITIAL_BYTES_PER_SLOT);
         bytes.resize(header_bytes, 0);
         Self { bytes, len: 0, offsets: [0; SLOTS] }
     }
@@ -37,7 +36,17 @@ impl Draft {
     /// the name of the element at an offset. Precondition: the element fits the compact encoding.
     #[inline]
     pub fn admit(&mut self, name: &[u8], name_at: impl Fn(&[u8], usize) -> &[u8]) -> bool {
-        let mut slot = hash_of(name) as usize % SLOTS;
+        self.admit_hashed(name, hash_of(name), name_at)
+    }
+
+    #[inline(always)]
+    pub fn admit_hashed(
+        &mut self,
+        name: &[u8],
+        hash: u32,
+        name_at: impl Fn(&[u8], usize) -> &[u8],
+    ) -> bool {
+        let mut slot = hash as usize % SLOTS;
         while self.offsets[slot] != 0 {
             if are_same(name_at(&self.bytes, self.offsets[slot].into()), name) {
                 return false;

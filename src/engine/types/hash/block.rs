@@ -19,12 +19,17 @@ use crate::engine::base::bytes::are_same;
 use crate::engine::base::defrag::Defrag;
 use crate::engine::base::heap::allocated;
 use crate::engine::types::containers::chunk::{Chunk, Sharing};
+use crate::engine::types::containers::draft::Draft;
+use crate::engine::types::containers::lookup::hash_of;
 use crate::numbers::Millis;
 use crate::sys::{prefetch, prefetch_start};
 
 /// The number of rows in each block of an indexed hash.
 pub(super) const BLOCK_LEN: usize = 32;
 const MARK_STEP: usize = 4;
+
+/// The most rows in a [`BlockDraft`].
+pub(super) const DRAFT_LEN_MAX: usize = 512;
 
 const EXPIRES: u8 = 0x80;
 const LONG: u8 = 0x7f;
@@ -470,5 +475,51 @@ impl Block {
             Long::Huge(chunk) => Long::Huge(chunk.share(sharing, |it| allocated(it.len())).into()),
         });
         Self { bytes: self.bytes.clone(), long: long.collect(), ..*self }
+    }
+}
+
+/// A block that is being built, of inline pairs without deadlines.
+pub(super) struct BlockDraft {
+    /// They follow one unused byte.
+    records: Draft<{ 4 * DRAFT_LEN_MAX }>,
+    marks: [[u8; 2]; DRAFT_LEN_MAX / MARK_STEP],
+    tags: [u8; DRAFT_LEN_MAX],
+}
+
+impl BlockDraft {
+    #[inline]
+    pub fn new() -> Self {
+        Self { records: Draft::new(1), marks: [[0; 2]; _], tags: [0; _] }
+    }
+
+    /// Returns false if the field exists. Precondition: the pair is inline, and fits.
+    #[inline(always)]
+    pub fn push(&mut self, field: &[u8], value: &[u8]) -> bool {
+        let (records, hash) = (&mut self.records, hash_of(field));
+        let row = records.len();
+        if !records
+            .admit_hashed(field, hash, |all, at| &all[at + HEAD_BYTES..][..all[at + 1].into()])
+        {
+            return false;
+        }
+        self.tags[row] = hash as u8;
+        if row.is_multiple_of(MARK_STEP) {
+            self.marks[row / MARK_STEP] = (records.bytes.len() as u16 - 1).to_le_bytes();
+        }
+        let size = HEAD_BYTES + field.len() + value.len();
+        records.bytes.extend_from_slice(&[size as u8, field.len() as u8]);
+        records.bytes.extend_from_slice(field);
+        records.bytes.extend_from_slice(value);
+        true
+    }
+
+    pub fn finish(&self) -> Block {
+        let (len, records) = (self.records.len(), &self.records.bytes[1..]);
+        let marks = marks_size(len);
+        let mut bytes = Vec::with_capacity(allocated(3 * marks + records.len()));
+        bytes.extend_from_slice(&self.marks.as_flattened()[..marks]);
+        bytes.extend_from_slice(&self.tags[..2 * marks]);
+        bytes.extend_from_slice(records);
+        Block { bytes, long: Box::default(), len: len as u16, start: 3 * marks as u16 }
     }
 }

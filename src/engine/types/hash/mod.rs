@@ -31,6 +31,7 @@ pub(in crate::engine) use builder::Builder;
 pub(crate) use expiry::LivePositions;
 pub use expiry::View;
 use pairs::Pairs;
+pub(super) use rows::RowsDraft;
 use table::Table;
 
 /// A hash is stored inline in a `Value`, so that a small one needs only one allocation.
@@ -45,7 +46,7 @@ pub const FIELD_DEADLINE_LIMIT_MS: Millis = (1 << 48) - 1;
 
 /// The most fields, and the largest accounted size, of a packed hash in the `hashtable` encoding.
 /// Beyond these, a linear search would be slower than a table.
-const PACKED_TABLE_LEN_MAX: usize = 32;
+pub(super) const PACKED_TABLE_LEN_MAX: usize = 32;
 const PACKED_TABLE_BYTES_MAX: usize = 10 << 10;
 
 #[derive(Clone, Default)]
@@ -116,6 +117,11 @@ impl Hash {
             hash.make_table();
         }
         hash
+    }
+
+    /// Precondition: it has too many fields to be packed.
+    pub(super) fn of_draft(rows: &RowsDraft) -> Self {
+        Self { form: Form::Table(Table::of(rows.finish())) }
     }
 
     pub fn encoding(&self) -> HashEncoding {

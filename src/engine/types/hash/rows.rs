@@ -7,8 +7,10 @@ use std::mem;
 use std::ops::Range;
 
 use super::block::{
-    BLOCK_LEN, Block, HUGE_BYTES_MIN, INLINE_BYTES_MAX, RECORD_OVERHEAD_MAX, Row, long_footprint,
+    BLOCK_LEN, Block, BlockDraft, DRAFT_LEN_MAX, HUGE_BYTES_MIN, INLINE_BYTES_MAX,
+    RECORD_OVERHEAD_MAX, Row, long_footprint,
 };
+use super::table::PAIR_OVERHEAD_BYTES;
 use crate::engine::base::defrag::Defrag;
 use crate::engine::base::heap::allocated;
 use crate::engine::types::COMPACT_STRING_BYTES_MAX;
@@ -368,6 +370,48 @@ impl Rows {
     pub fn release_before(&mut self, position: usize) {
         if let Store::Indexed(blocks, _) = &mut self.store {
             blocks.release_before(position / BLOCK_LEN);
+        }
+    }
+}
+
+/// Rows that are being built, as long as they are narrow and form one block.
+pub(in crate::engine::types) struct RowsDraft {
+    block: BlockDraft,
+    totals: Totals,
+}
+
+impl RowsDraft {
+    pub fn new() -> Box<Self> {
+        Box::new(Self { block: BlockDraft::new(), totals: Totals::default() })
+    }
+
+    /// The accounted size of the hash.
+    #[inline]
+    pub fn logical_bytes(&self) -> usize {
+        self.totals.payload + self.totals.len as usize * PAIR_OVERHEAD_BYTES
+    }
+
+    /// Returns whether the field is new, or `None` if it might not fit. An old one keeps its value.
+    #[inline(always)]
+    pub fn try_push(&mut self, field: &[u8], value: &[u8]) -> Option<bool> {
+        const { assert!(FLAT_WEIGHT <= DRAFT_LEN_MAX * NARROW_WEIGHT_MIN) };
+        if self.totals.weight >= FLAT_WEIGHT
+            || field.len().max(value.len()) > COMPACT_STRING_BYTES_MAX
+        {
+            return None;
+        }
+        let is_new = self.block.push(field, value);
+        if is_new {
+            self.totals.count(1, field.len(), value.len());
+        }
+        Some(is_new)
+    }
+
+    pub(super) fn finish(&self) -> Rows {
+        let block = self.block.finish();
+        Rows {
+            totals: Totals { heap: block.footprint(), ..self.totals },
+            store: Store::Flat(block),
         }
     }
 }

@@ -28,6 +28,13 @@ pub(super) struct Table {
 }
 
 impl Table {
+    /// Precondition: no row has a deadline.
+    pub fn of(rows: Rows) -> Box<Self> {
+        let mut table = Box::new(Self { rows, ..Self::default() });
+        table.recount();
+        table
+    }
+
     #[inline]
     pub fn len(&self) -> usize {
         self.rows.len()

@@ -1,13 +1,13 @@
 //! A set whose members are the fields of a hash: one in the `hashtable` encoding, or one that has
 //! had a member TTL. Only the latter has the accounted size and the undo steps of its hash.
 
-use super::{Form, Set};
+use super::{Form, Member, Set};
 use crate::engine::base::bytes::{INLINE_MAX, SmallBytes};
 use crate::engine::base::heap::allocated;
 use crate::engine::types::containers::chunk::Sharing;
 use crate::engine::types::containers::undo_log::UndoLog;
 use crate::engine::types::data_type::DataType;
-use crate::engine::types::hash::{self, Hash, HashEncoding};
+use crate::engine::types::hash::{self, Hash, HashEncoding, RowsDraft};
 use crate::engine::types::level_four::{self, Footprints};
 
 /// The accounted size of a member, including up to [`INLINE_MAX`] bytes of it.
@@ -126,6 +126,46 @@ impl Large {
         let fields = self.fields.share(sharing)?;
         sharing.copied(BOX_BYTES);
         Some(Box::new(Self { fields, undo_log: UndoLog::default(), ..*self }))
+    }
+}
+
+/// A large set that is being built, until it needs an index.
+pub(super) struct LargeDraft {
+    rows: Box<RowsDraft>,
+    len: usize,
+    payload: usize,
+    rounded_payload: usize,
+}
+
+impl LargeDraft {
+    /// `None` if the members do not fit.
+    pub fn of<'a>(mut members: impl Iterator<Item = Member<'a>>) -> Option<Self> {
+        let mut draft = Self { rows: RowsDraft::new(), len: 0, payload: 0, rounded_payload: 0 };
+        members.all(|member| draft.try_add(&member).is_some()).then_some(draft)
+    }
+
+    #[inline]
+    pub fn logical_bytes(&self) -> usize {
+        self.payload + self.len * MEMBER_OVERHEAD_BYTES
+    }
+
+    /// Returns whether the member is new, or `None` if it might not fit.
+    pub fn try_add(&mut self, member: &[u8]) -> Option<bool> {
+        let is_new = self.rows.try_push(member, b"")?;
+        self.len += usize::from(is_new);
+        if is_new && member.len() > INLINE_MAX {
+            self.payload += member.len();
+            self.rounded_payload += allocated(member.len());
+        }
+        Some(is_new)
+    }
+
+    pub fn finish(self) -> Box<Large> {
+        let Self { rows, payload, rounded_payload, .. } = self;
+        let fields = Hash::of_draft(&rows);
+        let mut large = Box::new(Large { fields, payload, rounded_payload, ..Large::default() });
+        large.recount();
+        large
     }
 }
 
