@@ -131,6 +131,12 @@ impl Compact {
         }
     }
 
+    /// `None` for a set of strings.
+    #[inline]
+    pub fn contains_integer(&self, integer: i64) -> Option<bool> {
+        Some(self.search(integer, self.width()?).is_ok())
+    }
+
     /// Like [`slice::binary_search`].
     fn search(&self, integer: i64, width: usize) -> Result<usize, usize> {
         fn among<const WIDTH: usize>(body: &[u8], integer: i64) -> Result<usize, usize> {

@@ -130,6 +130,14 @@ impl<'a> View<'a> {
         self.set.contains(member) && !self.hides(member)
     }
 
+    /// Equivalent to [`Self::contains`] with the integer's digits.
+    pub(super) fn contains_integer(self, integer: i64) -> bool {
+        match &self.set.form {
+            Form::Compact(it) if let Some(is_found) = it.contains_integer(integer) => is_found,
+            _ => self.contains(&Member::integer(integer)),
+        }
+    }
+
     /// All members in order.
     pub fn iter(self) -> impl Iterator<Item = Member<'a>> {
         self.shown(self.set.iter())

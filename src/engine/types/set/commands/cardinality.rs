@@ -1,6 +1,6 @@
 //! SINTERCARD, SDIFFCARD and SUNIONCARD, which count the result of a set operation.
 
-use super::{Result, difference, intersection, read_sets, union};
+use super::{Result, difference, intersection, is_in_others, read_sets, smallest_first, union};
 use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::integer;
@@ -8,7 +8,7 @@ use crate::engine::base::work::{Work, steps_of_bytes};
 use crate::engine::handlers::Context;
 use crate::engine::handlers::context::budget::Room;
 use crate::engine::types::hyperloglog::Union;
-use crate::engine::types::set::{Member, Set};
+use crate::engine::types::set::{Member, Set, View};
 
 /// The work of computing an estimate from the registers of a HyperLogLog.
 const ESTIMATE_STEPS: u64 = 400;
@@ -49,8 +49,22 @@ impl<'a, 'b> Request<'a, 'b> {
 pub(super) fn sintercard(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let Request { keys, limit, .. } = Request::parse(arguments, false)?;
     let sets = read_sets(context.keyspace, context.database, keys)?;
-    context.reply.count(intersection(&sets, &context.request.work).take(limit).count());
+    context.reply.count(count_common(&sets, limit, &context.request.work));
     Ok(())
+}
+
+/// Counts the [`intersection`], without formatting the members of an intset.
+fn count_common(sets: &[Option<View<'_>>], limit: usize, work: &Work) -> usize {
+    let sorted = smallest_first(sets);
+    let Some(integers) = sorted.first().and_then(|it| it.stored().integers()) else {
+        return intersection(sets, work).take(limit).count();
+    };
+    let common = integers.filter(|integer| {
+        let (is_common, visited) = is_in_others(&sorted, |set| set.contains_integer(*integer));
+        work.add(visited);
+        is_common
+    });
+    common.take(limit).count()
 }
 
 pub(super) fn sdiffcard(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
@@ -110,5 +124,21 @@ fn estimate_distinct<'a>(
             return estimate.min(limit);
         }
         batch *= 2;
+    }
+}
+
+#[test]
+fn integers_are_counted_and_charged_like_strings() {
+    let mut sets = <[Set; 4]>::default();
+    for (set, (step, len)) in sets.iter_mut().zip([(2, 30), (3, 300), (5, 60), (1, 600)]) {
+        (-9..len).for_each(|at: i32| _ = set.add((at * step).to_string().as_bytes()));
+    }
+    assert!(sets[2].add(b"text") && sets[3].set_deadline(b"6", 1));
+    for (case, limit) in (0..125).flat_map(|case| [(case, 3), (case, usize::MAX)]) {
+        let views = [case % 5, case / 5 % 5, case / 25].map(|at| Some(sets.get(at)?.at_time(2)));
+        let [work, expected_work] = <[Work; 2]>::default();
+        let expected = intersection(&views, &expected_work).take(limit).count();
+        assert_eq!(count_common(&views, limit, &work), expected);
+        assert_eq!(work.spent(), expected_work.spent());
     }
 }

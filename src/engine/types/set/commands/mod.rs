@@ -269,20 +269,31 @@ fn intersection<'a>(
     sets: &[Option<View<'a>>],
     work: &'a Work,
 ) -> impl Iterator<Item = Member<'a>> + use<'a> {
-    let mut sets = sets.iter().copied().collect::<Option<Vec<View<'_>>>>().unwrap_or_default();
-    sets.sort_by_key(|set| set.stored().len());
+    let sets = smallest_first(sets);
     let smallest = sets.first().copied().into_iter().flat_map(View::iter);
     if let Some(set) = sets.first().filter(|set| set.hides_some()) {
         work.add(2 * set.stored().len() as u64);
     }
     smallest.filter(move |member| {
-        let is_smallest = |set: &View<'_>| std::ptr::eq(set.stored(), sets[0].stored());
-        let missing = sets[1..].iter().position(|it| !is_smallest(it) && !it.contains(member));
-        work.add(
-            missing.map_or(sets.len(), |at| at + 1) as u64 * (1 + steps_of_bytes(member.len())),
-        );
-        missing.is_none()
+        let (is_common, visited) = is_in_others(&sets, |set| set.contains(member));
+        work.add(visited * (1 + steps_of_bytes(member.len())));
+        is_common
     })
+}
+
+/// Empty if one of the sets is missing.
+fn smallest_first<'a>(sets: &[Option<View<'a>>]) -> Vec<View<'a>> {
+    let mut sets = sets.iter().copied().collect::<Option<Vec<View<'_>>>>().unwrap_or_default();
+    sets.sort_by_key(|set| set.stored().len());
+    sets
+}
+
+/// Whether all sets have a member of the first, and the number of sets to charge for.
+#[inline(always)]
+fn is_in_others(sets: &[View<'_>], has_it: impl Fn(View<'_>) -> bool) -> (bool, u64) {
+    let is_first = |set: &View<'_>| std::ptr::eq(set.stored(), sets[0].stored());
+    let missing = sets[1..].iter().position(|it| !is_first(it) && !has_it(*it));
+    (missing.is_none(), missing.map_or(sets.len(), |at| at + 1) as u64)
 }
 
 /// The members of the first set that no other one has.
