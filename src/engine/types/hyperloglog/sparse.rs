@@ -20,6 +20,9 @@ const SHORT_ZEROS_MAX: usize = 64;
 /// matches Redis.
 const JOIN_STEPS: usize = 5;
 
+/// The number of runs that a search skips at once.
+const STRIDE: usize = 16;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Run {
     value: u8,
@@ -51,17 +54,39 @@ pub enum Raised {
     NoRoom,
 }
 
+/// Whether a run that starts with this byte has a second one.
+#[inline(always)]
+fn is_wide(byte: u8) -> bool {
+    byte >> 6 == 1
+}
+
+/// The length of a run of one byte.
+#[inline(always)]
+const fn narrow_len(byte: u8) -> u8 {
+    (byte & if byte < 0x80 { 0x3f } else { 3 }) + 1
+}
+
+/// The value and length of each run of one byte. A branch on its kind would often be mispredicted.
+static NARROW_RUNS: [(u8, u8); 256] = {
+    let (mut runs, mut at) = ([(0, 0); 256], 0);
+    while at < runs.len() {
+        let byte = at as u8;
+        runs[at] = (if byte < 0x80 { 0 } else { (byte >> 2 & 0x1f) + 1 }, narrow_len(byte));
+        at += 1;
+    }
+    runs
+};
+
 /// The run at a position, or `None` at the end or if its second byte is missing.
+#[inline(always)]
 fn run_at(bytes: &[u8], at: usize) -> Option<Run> {
     let byte = *bytes.get(at)?;
-    Some(match byte >> 6 {
-        0 => Run { value: 0, len: usize::from(byte) + 1, size: 1 },
-        1 => {
-            let low = *bytes.get(at + 1)?;
-            Run { value: 0, len: (usize::from(byte & 0x3f) << 8 | usize::from(low)) + 1, size: 2 }
-        }
-        _ => Run { value: (byte >> 2 & 0x1f) + 1, len: usize::from(byte & 3) + 1, size: 1 },
-    })
+    if is_wide(byte) {
+        let len = usize::from(byte & 0x3f) << 8 | usize::from(*bytes.get(at + 1)?);
+        return Some(Run { value: 0, len: len + 1, size: 2 });
+    }
+    let (value, len) = NARROW_RUNS[usize::from(byte)];
+    Some(Run { value, len: len.into(), size: 1 })
 }
 
 /// Appends a run to `bytes`, unless its length is 0. Precondition: the run is encodable.
@@ -136,13 +161,29 @@ pub fn raise(
 fn find(bytes: &[u8], register: usize, from: Place) -> Result<(Place, Place, Run), Corrupted> {
     let (mut previous, mut here) = (from, from);
     loop {
-        let run = run_at(bytes, here.at).ok_or(Corrupted)?;
-        if register < here.first + run.len {
-            return Ok((previous, here, run));
+        for _ in 0..STRIDE {
+            let run = run_at(bytes, here.at).ok_or(Corrupted)?;
+            if register < here.first + run.len {
+                return Ok((previous, here, run));
+            }
+            previous = here;
+            here = Place { at: here.at + run.size, first: here.first + run.len };
         }
-        previous = here;
-        here = Place { at: here.at + run.size, first: here.first + run.len };
+        while let Some(runs @ [.., last]) = bytes[here.at..].first_chunk::<STRIDE>()
+            && let Some(len) = total_len(runs).filter(|len| here.first + len <= register)
+        {
+            here = Place { at: here.at + STRIDE, first: here.first + len };
+            previous =
+                Place { at: here.at - 1, first: here.first - usize::from(narrow_len(*last)) };
+        }
     }
+}
+
+/// `None` unless each byte is a run. Neither loop stops early, so both can use vector instructions.
+#[inline(always)]
+fn total_len(runs: &[u8; STRIDE]) -> Option<usize> {
+    let len: u32 = runs.iter().map(|byte| u32::from(narrow_len(*byte))).sum();
+    runs.iter().fold(true, |all, byte| all & !is_wide(*byte)).then_some(len as usize)
 }
 
 /// Merges adjacent runs of equal values, starting at `at`.
@@ -161,5 +202,23 @@ fn join_equal(bytes: &mut Vec<u8>, mut at: usize) {
             }
             _ => at += run.size,
         }
+    }
+}
+
+#[test]
+fn a_search_finds_each_run_and_the_one_before() {
+    for count in [0, 30, 500, 1500_u32] {
+        let mut bytes = super::empty();
+        (0..count).for_each(|element| _ = super::add(&mut bytes, &element.to_le_bytes()));
+        let (mut previous, mut here) = (Place::START, Place::START);
+        while let Some(run) = run_at(&bytes, here.at) {
+            for register in [here.first, here.first + run.len - 1] {
+                assert_eq!(find(&bytes, register, Place::START), Ok((previous, here, run)));
+            }
+            assert_eq!(find(&bytes[..here.at], here.first, Place::START), Err(Corrupted));
+            (previous, here) =
+                (here, Place { at: here.at + run.size, first: here.first + run.len });
+        }
+        assert_eq!(here.first, REGISTERS);
     }
 }
