@@ -76,6 +76,51 @@ fn unsigned(argument: &[u8]) -> Result<u64> {
     u64::try_from(integer(argument)?).map_err(|_| CommandError::NotInteger)
 }
 
+/// The text of a value, which is written from its end.
+struct Text {
+    bytes: [u8; VALUE_BYTES_MAX],
+    start: usize,
+}
+
+impl Text {
+    /// What follows the time.
+    #[inline(always)]
+    fn of_rate(rate: Rate, is_stored: bool) -> Self {
+        let mut text = Self { bytes: [b' '; _], start: VALUE_BYTES_MAX };
+        if is_stored {
+            for number in [rate.interval, rate.count] {
+                text.prepend(number);
+                text.start -= 1;
+            }
+        }
+        text
+    }
+
+    #[inline(always)]
+    fn prepend(&mut self, number: u128) {
+        let mut put = |digits: &[u8]| {
+            self.start -= digits.len();
+            self.bytes[self.start..][..digits.len()].copy_from_slice(digits);
+        };
+        match u64::try_from(number) {
+            Ok(digit @ 0..10) => put(&[b'0' + digit as u8]),
+            Ok(narrow) => put(itoa::Buffer::new().format(narrow).as_bytes()),
+            Err(_) => put(itoa::Buffer::new().format(number).as_bytes()),
+        }
+    }
+
+    fn as_bytes(&self) -> &[u8] {
+        &self.bytes[self.start..]
+    }
+}
+
+/// Like [`decode`], but parses only the time if the rate has not changed.
+#[inline]
+fn decode_expecting(text: &[u8], rate: Rate, suffix: &Text) -> Option<(u128, Rate)> {
+    let time = text.strip_suffix(suffix.as_bytes()).and_then(number::unsigned);
+    time.map(|time| (time.into(), rate)).or_else(|| decode(text))
+}
+
 /// Parses a value that includes its rate.
 fn decode(text: &[u8]) -> Option<(u128, Rate)> {
     let text = Some(text).filter(|it| it.len() <= VALUE_BYTES_MAX)?;
@@ -106,10 +151,14 @@ fn throttle(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         _ => return Err(CommandError::Syntax),
     };
     let stored = context.keyspace.read::<StringValue>(context.database, key)?;
-    let mut digits = Digits::default();
+    let (mut digits, mut text) = (Digits::default(), Text::of_rate(rate, is_exact));
     let (old_debt, is_new_rate) = match stored {
         None => (0, false),
-        Some(value) if is_exact && let Some((paid_at, old)) = decode(value.head(&mut digits)) => {
+        Some(value)
+            if is_exact
+                && let Some((paid_at, old)) =
+                    decode_expecting(value.head(&mut digits), rate, &text) =>
+        {
             let debt = rate.converted(paid_at.saturating_sub(now * old.count), old);
             (debt.min(rate.debt_max(now)), old != rate)
         }
@@ -128,7 +177,7 @@ fn throttle(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     };
     // Even a refused call changes the rate, or its retry would come too early.
     if debt > 0 && (debt != old_debt || is_new_rate) {
-        store(context, key, now * rate.count + debt, rate, is_exact);
+        store(context, key, now * rate.count + debt, rate, &mut text);
     } else if debt != old_debt {
         context.keyspace.remove(context.database, key);
         context.notify(EventClasses::GENERIC, "del", key);
@@ -143,19 +192,10 @@ fn throttle(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Ok(())
 }
 
-fn store(context: &mut Context<'_>, key: &[u8], paid_at: u128, rate: Rate, with_rate: bool) {
-    let mut digits = itoa::Buffer::new();
-    let (mut text, mut len) = ([b' '; VALUE_BYTES_MAX], 0);
-    for &number in &[paid_at, rate.count, rate.interval][..if with_rate { 3 } else { 1 }] {
-        let digits = match u64::try_from(number) {
-            Ok(narrow) => digits.format(narrow),
-            Err(_) => digits.format(number),
-        };
-        text[len..][..digits.len()].copy_from_slice(digits.as_bytes());
-        len += digits.len() + 1;
-    }
+fn store(context: &mut Context<'_>, key: &[u8], paid_at: u128, rate: Rate, text: &mut Text) {
+    text.prepend(paid_at);
     let deadline = Deadline::At(paid_at.div_ceil(rate.count * NANOS_PER_MS) as u64);
-    context.keyspace.store_string(context.database, key, &text[..len - 1], deadline);
+    context.keyspace.store_string(context.database, key, text.as_bytes(), deadline);
     context.notify(EventClasses::STRING, "set", key);
     context.notify(EventClasses::GENERIC, "expire", key);
 }

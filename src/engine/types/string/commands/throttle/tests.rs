@@ -1,3 +1,4 @@
+use super::{Rate, Text, decode, decode_expecting};
 use crate::engine::Engine;
 use crate::engine::base::reply::Protocol::Resp2;
 use crate::engine::testing::{START_MS, advance, check, engine, flat, run_line};
@@ -135,5 +136,16 @@ fn extreme_and_invalid_arguments_change_nothing() {
     for value in ["text", "1 0 1", "1 1 0", "1 1", "1 1 1 1"] {
         flat(&mut engine, &format!("SET k \"{value}\""));
         check(&mut engine, "CL.THROTTLE k 1 1 1", not_integer);
+    }
+}
+
+#[test]
+fn a_value_is_decoded_alike_whatever_rate_is_expected() {
+    let rate = Rate { count: 3, interval: 1000 };
+    for time in ["", "0", "07", "+7", "-7", "7 7", "1700000000000000000", "51000000000000000000"] {
+        for suffix in ["", " 3 1000", "3 1000", " 13 1000", " 3 100"] {
+            let text = [time, suffix].concat().into_bytes();
+            assert!(decode_expecting(&text, rate, &Text::of_rate(rate, true)) == decode(&text));
+        }
     }
 }
