@@ -174,14 +174,16 @@ impl Segment {
         let chunk = &mut self.deadlines[number / CHUNK_SLOTS];
         let all = chunk.all.get_or_insert_with(|| Box::new([0; CHUNK_SLOTS]));
         all[number % CHUNK_SLOTS] = new;
-        chunk.first = match old != 0 && old == chunk.first {
+        // Keys that were written in one batch are often neighbors, and have the same deadline.
+        let is_shared = || all[(number + 1) % CHUNK_SLOTS] == old;
+        chunk.first = match old != 0 && old == chunk.first && !is_shared() {
             true => earliest(**all),
             false => earliest([chunk.first, new]),
         };
         if chunk.first == 0 {
             chunk.all = None;
         }
-        self.first_deadline = match old != 0 && old == self.first_deadline {
+        self.first_deadline = match old != 0 && old == self.first_deadline && old != chunk.first {
             true => earliest(self.deadlines.iter().map(|chunk| chunk.first)),
             false => earliest([self.first_deadline, new]),
         };
