@@ -11,19 +11,6 @@ use super::library::Libraries;
 use super::shebang::ScriptFlags;
 use crate::limits::{SCRIPT_CACHE_BYTES_MAX, SCRIPTS_OF_EVAL_MAX};
 
-/// Maps each byte to its value as a hexadecimal digit, or to a sentinel.
-const VALUES: [u8; 256] = {
-    let mut values = [NO_DIGIT; 256];
-    let mut digit = 0;
-    while digit < 16 {
-        values[b"0123456789abcdef"[digit] as usize] = digit as u8;
-        values[b"0123456789ABCDEF"[digit] as usize] = digit as u8;
-        digit += 1;
-    }
-    values
-};
-const NO_DIGIT: u8 = 0x80;
-
 /// The SHA1 of a script.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Sha(pub [u8; 20]);
@@ -38,17 +25,15 @@ impl Sha {
 
     /// Parses 40 hexadecimal digits of either case.
     pub fn parse(text: &[u8]) -> Option<Self> {
+        let text: &[u8; Self::DIGITS] = text.try_into().ok()?;
+        // Neither loop has a branch or a table, so both can use vector instructions.
         let mut sha = [0; 20];
-        if text.len() != Self::DIGITS {
-            return None;
+        for (byte, pair) in sha.iter_mut().zip(text.as_chunks().0) {
+            let pair = u16::from_le_bytes(*pair);
+            let values = (pair & 0x0f0f) + (pair >> 6 & 0x0101) * 9;
+            *byte = (values << 4 | values >> 8) as u8;
         }
-        let mut all = 0;
-        for (byte, pair) in sha.iter_mut().zip(text.chunks_exact(2)) {
-            let (high, low) = (VALUES[usize::from(pair[0])], VALUES[usize::from(pair[1])]);
-            *byte = high << 4 | low & 0xf;
-            all |= high | low;
-        }
-        (all & NO_DIGIT == 0).then_some(Self(sha))
+        text.iter().fold(true, |all, digit| all & digit.is_ascii_hexdigit()).then_some(Self(sha))
     }
 }
 
@@ -232,5 +217,15 @@ impl Scripts {
 
     pub fn set_uses(&mut self, uses: u64) {
         self.uses = uses;
+    }
+}
+
+#[test]
+fn a_sha_has_only_hexadecimal_digits() {
+    for (at, byte) in (0..Sha::DIGITS).flat_map(|at| (0..=255).map(move |byte| (at, byte))) {
+        let mut text = *b"0123456789abcdefABCDEF0123456789abcdefAB";
+        text[at] = byte;
+        let expected = byte.is_ascii_hexdigit().then(|| text.to_ascii_lowercase());
+        assert_eq!(Sha::parse(&text).map(|sha| sha.to_string().into_bytes()), expected);
     }
 }
