@@ -60,7 +60,7 @@ const JSON_SET: &str = "JSON.SET key:# . {}";
 const PFADD: &str = "PFADD k a# b# c# d# e# f# g# h#";
 const ZADD: &str = "ZADD myzset % element:#";
 
-pub const ALL: [Workload; 45] = [
+pub const ALL: [Workload; 50] = [
     plain("set", SET),
     Workload { grows: true, ..plain("set-new", SET) },
     replicated("set-p16", SET, 16),
@@ -99,11 +99,16 @@ pub const ALL: [Workload; 45] = [
     restore("restore-list", "RPUSH k a# b# c#"),
     restore("restore-ttls", HSETEX),
     restore("restore-stream", XADD),
+    Workload { keyspace: 500, pipeline: 2, ..restore("restore-hash-500", "HSET k element:# xxx") },
+    Workload { keyspace: 500, pipeline: 2, ..restore("restore-set-500", "SADD k element:#") },
+    on_hundred("dump-list", "RPUSH k a# b# c#", "DUMP k"),
     on_hundred("dump-zset", "ZADD k % element:#", "DUMP k"),
     on_hundred("dump-ttls", HSETEX, "DUMP k"),
     on_hundred("dump-stream", XADD, "DUMP k"),
     on_hundred("httl", HSETEX, "HTTL k FIELDS 1 element:#"),
     on_hundred("intset-lookup", "SADD k %", "SMISMEMBER k % % % % % % % %"),
+    on_hundred("sintercard", "SADD k %", "SINTERCARD 1 k"),
+    on_hundred("pfadd-sparse", PFADD, "PFADD k a#"),
     Workload { keyspace: 2000, ..filled("lrem", "RPUSH k element:#", "LREM k 1 element:#") },
     filled("pfcount", PFADD, "PFCOUNT k"),
     Workload { requests: 100, ..filled("pfmerge", PFADD, "PFMERGE union k") },
