@@ -29,9 +29,8 @@ pub(crate) enum Refusal {
     /// The usual case. EXEC gets EXECABORT and discards its transaction. An error that invites a
     /// retry extends to the rest of the client's input.
     Inadmissible(CommandError),
-    /// The rest of such input. EXEC discards its transaction, but gets the error unchanged.
-    Outage(CommandError),
-    /// An error that never extends to later commands, which may be for other slots.
+    /// An error that does not itself extend to later commands, which may be for other slots. EXEC
+    /// discards its transaction, but gets the error unchanged.
     Isolated(CommandError),
     /// An error after which the connection is closed, so that nothing later runs.
     Final(CommandError),

@@ -74,10 +74,9 @@ impl NetRole {
     ) {
         let Request { id, spec, argv, .. } = request;
         let is_exec = matches!(spec.handler, Handler::Session(SessionCommand::Exec));
-        let (error, discards, is_inadmissible) = match refusal {
-            Refusal::Inadmissible(error) => (error.to_string(), is_exec, true),
-            Refusal::Outage(error) => (error.to_string(), is_exec, false),
-            Refusal::Isolated(error) => (error.to_string(), false, false),
+        let (error, is_inadmissible) = match refusal {
+            Refusal::Inadmissible(error) => (error.to_string(), true),
+            Refusal::Isolated(error) => (error.to_string(), false),
             Refusal::Final(error) => {
                 self.stats.counts().reject(stat_slot(id, argv.get(1)), &error.to_string());
                 self.reply(ring, client, |reply| reply.error(&error));
@@ -102,7 +101,7 @@ impl NetRole {
         }
         client.abort_transaction();
         self.reply(ring, client, |reply| reply.error_text(&text));
-        if discards {
+        if is_exec {
             client.session.transaction = None;
             proposals::unwatch(&mut client.session, &mut self.pass, &self.env);
         }

@@ -79,7 +79,7 @@ pub(super) fn check(client: &Client, request: Request<'_>, env: &Env) -> Verdict
         return Ok(());
     }
     if let Some(text) = &client.refusal {
-        return Err(Halt::Refuse(Refusal::Outage(CommandError::Text(text.to_string().into()))));
+        return Err(Halt::Refuse(Refusal::Isolated(CommandError::Text(text.to_string().into()))));
     }
     let is_logged = match (executed, spec.handler) {
         (Some(queued), _) => queued.writes || session.watches,
