@@ -76,6 +76,8 @@ impl PlainClient {
             + self.notices.invalidations.capacity()
             + self.notices.ids.capacity()
             + self.exec_reply.capacity()
+            + self.prefix.as_deref().map_or(0, size_of_val)
+            + self.resumption.as_deref().map_or(0, size_of_val)
     }
 
     /// Queues a reply of this node behind the forwarded requests.
