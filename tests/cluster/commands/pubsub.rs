@@ -335,9 +335,11 @@ fn a_counted_message_precedes_the_end_of_its_subscription(layout: Layout) {
         assert_eq!(client.call("PING").text(), "PONG");
 
         client.call("HELLO 3");
-        for (commands, count) in
-            [("MULTI,UNSUBSCRIBE,EXEC", 4), ("CLIENT REPLY OFF,UNSUBSCRIBE,DEL k,RESET", 3)]
-        {
+        for (commands, count) in [
+            ("MULTI,UNSUBSCRIBE,EXEC", 4),
+            ("MULTI,UNSUBSCRIBE,PUBSUB NUMPAT,EXEC", 5),
+            ("CLIENT REPLY OFF,UNSUBSCRIBE,DEL k,RESET", 3),
+        ] {
             client.call("SUBSCRIBE news");
             publisher.call("PUBLISH news last");
             commands.split(',').for_each(|it| client.send_command(it));

@@ -333,7 +333,7 @@ fn no_command_overtakes_a_redirect_that_its_client_has_not_read() {
             // A client that only reads is not disconnected.
             reader.send_command("GET a");
             has_paused |=
-                std::mem::replace(&mut sent_at, Instant::now()).elapsed().as_millis() > 800;
+                std::mem::replace(&mut sent_at, Instant::now()).elapsed().as_millis() > 400;
             let clients = shards.shards[0].client(0).call("CLIENT LIST").text();
             has_paused || writer.send(b"INCR a\r\n").is_err() || !clients.contains("cmd=incr")
         });
@@ -341,4 +341,28 @@ fn no_command_overtakes_a_redirect_that_its_client_has_not_read() {
     assert!(shards.client().call("GET a") == Value::Null || has_paused);
     reader.send_command("PING");
     while reader.receive().unwrap().text() != "PONG" {}
+}
+
+#[test]
+fn a_client_that_awaits_its_replies_stays_connected_when_its_slot_arrives() {
+    let mut shards = Shards::plan(1, 1, "--shard-slots 0-8191");
+    shards.start_next();
+    let connect = || shards.connect(shards.ports(0)[0]);
+    let (mut client, mut queuing) = (connect(), connect());
+    assert_eq!(client.call("RAFT.WAIT_READY 25000"), Value::ok());
+    let mut source = Source::copying(connect(), "a");
+    let refusal = client.call("INCR a");
+    // Only the write makes this transaction follow the redirected read.
+    let commands = ["GET a", "MULTI", "GET a", "FLUSHALL", "EXEC", "PING"];
+    let [.., exec, ping] = commands.map(|it| queuing.call(it));
+    assert_eq!((&exec, &ping.text()[..]), (&refusal, "PONG"));
+    source.seal();
+    source.gossip();
+    // This takes several receives.
+    let pipeline = vec!["INCR a".to_owned(); 10_000];
+    let mut replies = client.pipeline(&pipeline).unwrap();
+    if replies.iter().all(|it| *it == refusal) {
+        replies = client.pipeline(&pipeline).unwrap();
+    }
+    assert!(replies.into_iter().eq((1..=10_000).map(Value::from)));
 }

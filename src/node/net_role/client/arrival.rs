@@ -7,8 +7,12 @@
 //!
 //! The pipeline ends when input follows a reply. That input may be the repeated command, which must
 //! not be redirected forever. But the client may also have sent it before reading the redirect. So
-//! if its slot has arrived, it is held for [`QUIET_MS`]. A client that awaits its replies sends
-//! nothing meanwhile, and is served. Any other is redirected again, and disconnected.
+//! if its slot has arrived, it is held for [`QUIET_MS`]:
+//!
+//! - A client that sends nothing meanwhile is served.
+//! - One that sends more and then stops is reading its replies. That input is redirected as one
+//!   pipeline, and whatever follows is served.
+//! - One that keeps sending would be redirected forever, so it is disconnected.
 
 use std::sync::Arc;
 
@@ -70,6 +74,13 @@ pub(crate) struct Traffic {
     pub sent_bytes: u64,
 }
 
+impl Traffic {
+    /// The start of an [`Arrival`] whose first command is refused, and so will not be counted.
+    pub fn before_refusal(self) -> Self {
+        Self { commands: self.commands.wrapping_sub(1), ..self }
+    }
+}
+
 /// A client that has used slots of other shards.
 #[derive(Default)]
 pub(crate) struct Foreign {
@@ -83,8 +94,8 @@ struct Unread {
     shard: Arc<Shard>,
     first: u16,
     last: u16,
-    /// How much the client had sent when its command was put on hold.
-    held_at_bytes: Option<u64>,
+    /// When the client's command was put on hold, and how many bytes it had sent by then.
+    held: Option<(Millis, u64)>,
 }
 
 /// A command's use of a slot.
@@ -102,14 +113,23 @@ impl Foreign {
     /// Forgets what does not apply to input from `received_ms`.
     pub fn expire(&mut self, now: Traffic, received_ms: Millis) {
         self.pipeline.take_if(|it| it.has_ended(now));
-        self.unread.take_if(|it| match it.held_at_bytes {
-            Some(bytes) => bytes == now.received_bytes,
+        let ended = self.unread.take_if(|it| match it.held {
+            Some((held_ms, _)) => received_ms < held_ms + QUIET_MS / 2,
             None => it.recent.has_ended(received_ms),
         });
+        if let Some(Unread { shard, held: Some((_, bytes)), .. }) = ended
+            && bytes != now.received_bytes
+        {
+            self.pipeline = Some(Arrival { shard, start: now.before_refusal(), is_awaited: true });
+        }
     }
 
     pub fn is_empty(&self) -> bool {
         self.pipeline.is_none() && self.unread.is_none()
+    }
+
+    pub fn is_held(&self) -> bool {
+        self.unread.as_ref().is_some_and(|it| it.held.is_some())
     }
 
     pub fn is_in_pipeline(&self) -> bool {
@@ -130,7 +150,7 @@ impl Foreign {
             && let Some(earlier) = unread.refusal(slot, is_write)
         {
             if is_present {
-                return Some(match unread.held_at_bytes.replace(now.received_bytes) {
+                return Some(match unread.held.replace((now_ms, now.received_bytes)) {
                     None => Cause::Redirect.into(),
                     Some(_) => Halt::Refuse(Refusal::Final(earlier)),
                 });
@@ -139,15 +159,14 @@ impl Foreign {
         }
         let start = start.filter(|_| self.pipeline.is_none() && refusal(shard, slot).is_some());
         let is_redirected = moved.is_some() || start.is_some() && !is_present;
-        if let Some(mut start) = start {
-            // A command that is refused here will not be counted.
-            start.commands = start.commands.wrapping_sub(moved.is_some().into());
-            self.pipeline = Some(Arrival { shard: Arc::clone(shard), start });
+        if let Some(start) = start {
+            let start = if moved.is_some() { start.before_refusal() } else { start };
+            self.pipeline = Some(Arrival { shard: Arc::clone(shard), start, is_awaited: false });
         }
-        if is_redirected {
+        if is_redirected && !self.pipeline.as_ref().is_some_and(|it| it.is_awaited) {
             let shard = Arc::clone(self.pipeline.as_ref().map_or(shard, |it| &it.shard));
-            let (recent, held_at_bytes) = Default::default();
-            let new = Unread { recent, shard, first: slot, last: slot, held_at_bytes };
+            let (recent, held) = Default::default();
+            let new = Unread { recent, shard, first: slot, last: slot, held };
             let unread = self.unread.get_or_insert(new);
             (unread.first, unread.last) = (unread.first.min(slot), unread.last.max(slot));
             unread.recent.extend(is_write, now_ms);
@@ -167,6 +186,8 @@ impl Unread {
 struct Arrival {
     shard: Arc<Shard>,
     start: Traffic,
+    /// The client has stopped sending, so it reads these redirects before it goes on.
+    is_awaited: bool,
 }
 
 impl Arrival {

@@ -24,7 +24,7 @@ use crate::node::net_role::client::arrival::{
     Access, Diversion, Foreign, Redirected, Traffic, is_incoming,
 };
 use crate::node::net_role::client::verdict::{Halt, Refusal, Request, Verdict};
-use crate::node::net_role::client::{Client, Clients, Closing, redirects};
+use crate::node::net_role::client::{Client, Clients, Closing, Reading, redirects};
 use crate::node::net_role::env::Env;
 use crate::node::net_role::features::pubsub;
 use crate::node::net_role::forwarding::home;
@@ -225,7 +225,9 @@ impl Sharding {
             Some(Redirected::ToOwner(it)) => it,
             _ => Foreign::default(),
         };
-        foreign.expire(now, session.active_at_ms);
+        // A client whose socket is not being read may still be sending.
+        let is_heard = client.reading != Reading::Stopped || !foreign.is_held();
+        foreign.expire(now, if is_heard { session.active_at_ms } else { env.now.monotonic_ms });
         let sees_redirects = session.authenticated && !session.replies.are_dropped();
         let shard = self.shard.as_ref().filter(|_| sees_redirects && !self.layout.is_plain());
         let is_exec = matches!(spec.handler, Handler::Session(SessionCommand::Exec));
@@ -240,8 +242,7 @@ impl Sharding {
             let start = match session.transaction.is_some() && !is_exec {
                 false => Some(now),
                 true if self.may_queue(shard, slot) => None,
-                // It is about to be refused, and will not be counted.
-                true => Some(Traffic { commands: commands - 1, ..now }),
+                true => Some(now.before_refusal()),
             };
             let access = Access { slot, is_write, is_present: self.present.contains(slot), start };
             halt = foreign.check(access, shard, now, env.now.monotonic_ms);
@@ -361,9 +362,13 @@ impl Sharding {
             client.session.subscriptions.end_shard_channels(is_gone, &mut reply);
             if !reply.buffer.is_empty() {
                 pubsub::collect_changes(client, pass, env);
-                if client.session.subscriptions.ending.is_some() {
+                let is_ending = client.session.subscriptions.ending.is_some();
+                if is_ending && !client.session.replies.are_dropped() {
                     pass.add_canned(client, &reply.buffer);
                 } else {
+                    if is_ending {
+                        pubsub::await_report(client, pass, env);
+                    }
                     client.push(ring, &reply.buffer);
                     env.count_output(reply.buffer.len());
                 }

@@ -6,6 +6,7 @@
 //! - If it hangs up, the rest of its input is read, which the socket's buffer bounds.
 //! - If its wait has no deadline, reading continues as far as memory allows. Above all, that is a
 //!   client that sends a whole pipeline before it reads any reply, and would otherwise deadlock.
+//!   So does a wait that is to show whether the client stops sending.
 //! - If memory allows no more, it waits. Once it counts as deadlocked, reading continues anyway,
 //!   so that the `pool` disconnects the largest client.
 
@@ -91,10 +92,8 @@ impl ReadAhead {
                 return true;
             }
             let is_stuck = ring.queued_bytes(connection) > 0 || client.session.is_blocked;
-            if !is_stopped
-                || stalled_ms < STALL_MS
-                || !is_stuck && *client.hold() != Hold::Queued(Cause::Pause)
-            {
+            let reads_on = matches!(client.hold(), Hold::Queued(Cause::Pause | Cause::Redirect));
+            if !is_stopped || stalled_ms < STALL_MS || !is_stuck && !reads_on {
                 return true;
             }
             let is_deadlocked = is_stuck && stalled_ms >= DEADLOCK_MS;
