@@ -157,3 +157,22 @@ fn a_shard_that_shares_only_one_address_with_lost_ones_waits_for_the_operator() 
     assert_eq!(cluster_id(&first), cluster_id(survivor));
     assert_eq!(survivor.client().call(&get), Value::bulk("v"));
 }
+
+#[test]
+fn a_refused_login_neither_revives_a_lost_shard_nor_loses_a_running_one() {
+    let mut shards = Shards::start(3, 1);
+    let [lost, running] = [1, 2].map(|shard| format!("GET {}", shards.key_in(shard)));
+    let mut client = shards.shards[0].client(0);
+    let mut gets = |command: &str, code| client.call(command).text().starts_with(code);
+    shards.kill_shard(1);
+    wait::until_true("the outage", LONG, || gets(&lost, "CLUSTERDOWN"));
+
+    let _stranger = Node::launch(shards.ports(1)[0], "--layout folded --init --requirepass other");
+    let survivor = &shards.shards[0].nodes[0];
+    survivor.wait_for_log("cannot exchange the slot map with shard '2'");
+    let mut operator = shards.shards[2].client(0);
+    assert_eq!(operator.call("CONFIG SET requirepass new"), Value::ok());
+    operator.call("CLIENT KILL TYPE normal");
+    survivor.wait_for_log("cannot exchange the slot map with shard '3'");
+    assert!(gets(&lost, "CLUSTERDOWN") && gets(&running, "MOVED"));
+}
