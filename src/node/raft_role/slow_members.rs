@@ -83,10 +83,14 @@ impl SlowMembers {
 
     fn log_verdicts(&mut self, MemberState { monitor, .. }: &MemberState) {
         self.logged.retain(|id| monitor.is_too_slow(*id));
-        for it in monitor.assessments().filter(|it| monitor.is_too_slow(it.id)) {
-            if let Some(resource) = it.lacks.filter(|_| !self.logged.contains(&it.id)) {
+        for it in monitor.assessments() {
+            if let Some(why) = monitor.why_too_slow(it.id)
+                && let Some(resource) = it.lacks.filter(|_| !self.logged.contains(&it.id))
+            {
                 let (id, resource) = (it.id, resource.name());
-                log::warn!("member {id} is too slow, so writes skip it; check its {resource}");
+                log::warn!(
+                    "member {id} is too slow, so writes skip it; check its {resource} ({why})"
+                );
                 self.logged.push(id);
             }
         }

@@ -40,7 +40,8 @@ pub(super) struct Drag {
     /// The least lag since the member was last silent, busy, joining or out of step. Lag from such
     /// a time says nothing about its speed.
     least_lag_ms: Option<Millis>,
-    is_too_slow: bool,
+    /// Why it was first found to be too slow, as a clause for the log.
+    pub verdict: Option<&'static str>,
     too_slow: Backoff,
 }
 
@@ -69,13 +70,14 @@ pub(super) fn measure(members: &mut [Member], raft: &Raft, time: Time) {
             .then_some(member.lag_ms);
         let has_caught_up = follows && !member.is_behind && !member.starved.is_on();
         let drag = &mut member.drag;
-        if drag.add_hold(holds, time) | drag.has_fallen_behind(lag_ms, time) {
-            drag.is_too_slow = true;
+        let has_held = drag.add_hold(holds, time);
+        if drag.has_fallen_behind(lag_ms, time) || has_held {
+            drag.verdict.get_or_insert(if has_held { "it held up writes" } else { "its lag grew" });
             start_probation(&mut drag.too_slow, time);
         } else if member.starved.is_on() && follows {
-            drag.is_too_slow = true;
+            drag.verdict.get_or_insert("it was starved");
         } else if has_caught_up && !drag.too_slow.is_waiting(time.now_ms) {
-            drag.is_too_slow &= raft.is_beyond_lag_limit(peer);
+            drag.verdict.take_if(|_| !raft.is_beyond_lag_limit(peer));
         }
     }
 }
@@ -94,7 +96,7 @@ impl Drag {
     }
 
     pub fn is_too_slow(&self) -> bool {
-        self.is_too_slow
+        self.verdict.is_some()
     }
 
     /// The limit is about two stalls of half a unit in quick succession.

@@ -274,6 +274,10 @@ impl Monitor {
         self.member(id).is_some_and(|it| it.drag.is_too_slow())
     }
 
+    pub(crate) fn why_too_slow(&self, id: MemberId) -> Option<&'static str> {
+        self.member(id)?.drag.verdict
+    }
+
     pub fn is_starved(&self, id: MemberId) -> bool {
         self.member(id).is_some_and(|it| it.starved.is_on())
     }

@@ -25,6 +25,9 @@ const OPTIONS: &str = "--no-leader-timeout 1000 --busy-reply-threshold 1000 --me
 /// The log's limit, and the batches that the clients can have in flight.
 const LOG_BYTES_MAX: u64 = 64 << 20;
 
+const REACTIONS: &[&str] =
+    &["transferring leadership", "too slow", "far behind", "restored snapshot"];
+
 const PHASES: &[Phase] = &[Phase::Apply, Phase::Raft, Phase::Net, Phase::SlowRequests];
 
 /// Takes clusters, each with the hash tag for its clients, and whether to load the leader in each
@@ -46,10 +49,11 @@ fn saturate(clusters: &[(&Cluster, String)], phases: &[Phase], rounds: &[bool]) 
                 nodes().for_each(|node| _ = scope.spawn(|| watch_log(node, seconds)));
             });
             assert_eq!(nodes().map(Node::term).collect::<Vec<_>>(), terms);
+            for line in nodes().map(Node::log).collect::<String>().lines() {
+                let is_reaction = REACTIONS.iter().any(|it| line.contains(it));
+                assert!(!is_reaction, "{phase:?}, on the leader: {on_leader}: {line}");
+            }
         }
-    }
-    for reaction in ["transferring leadership", "too slow", "far behind", "restored snapshot"] {
-        assert!(!nodes().any(|node| node.log().contains(reaction)), "{reaction}");
     }
     clusters.iter().for_each(|(cluster, _)| check_same_digests(cluster, &cluster.all()));
 }
