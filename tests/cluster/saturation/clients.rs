@@ -107,7 +107,12 @@ impl<'a> Load<'a> {
                     .into(),
             ),
             Phase::Net => (8, vec!["CLIENT INFO".to_owned(); 200]),
-            Phase::SlowRequests => (0, Vec::new()),
+            Phase::SlowRequests => {
+                // These clients only observe. If they left a script less than a quarter of a CPU,
+                // its node would rightly count as starved. Their threads inherit this priority.
+                rustix::process::nice(10).unwrap();
+                (0, Vec::new())
+            }
         };
         thread::scope(|scope| {
             for _ in 0..count {

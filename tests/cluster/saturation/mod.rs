@@ -80,8 +80,11 @@ fn slow_scripts_with_leases() {
 fn two_split_shards() {
     let _permit = permit::exclusive();
     let all = Shards::start_with(2, 3, &format!("{OPTIONS} --layout split"));
-    let tags = [0, 1].map(|at| (&all.shards[at], all.key_in(at).replace(['{', '}'], "")));
-    saturate(&tags, PHASES, &[true, false]);
+    // The shards take turns. Saturated together, their nodes would starve each other of CPU.
+    for (at, on_leader) in [(0, true), (1, false)] {
+        let tag = all.key_in(at).replace(['{', '}'], "");
+        saturate(&[(&all.shards[at], tag)], PHASES, &[on_leader]);
+    }
 }
 
 #[test]
