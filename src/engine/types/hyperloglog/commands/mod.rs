@@ -3,6 +3,8 @@
 //! Unlike in Redis, PFCOUNT never writes, because reads are not replicated. It uses the cached
 //! estimate in the header if that is valid, but keeps new ones in the node's own cache.
 
+use std::sync::Arc;
+
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
 use crate::engine::command::Cost::{Bounded, Product};
@@ -35,6 +37,14 @@ fn estimate(keyspace: &Keyspace, database: u8, key: &[u8]) -> Result<u64> {
         .map_or_else(|| hyperloglog::estimate(bytes), |it| keyspace.estimates.of(it))?)
 }
 
+/// The buffer that identifies a key's string in the cache of estimates, if that is in use.
+fn cached_buffer<'a>(keyspace: &'a Keyspace, database: u8, key: &[u8]) -> Option<&'a Arc<Vec<u8>>> {
+    if keyspace.estimates.heap_bytes() == 0 {
+        return None;
+    }
+    StringValue::read(keyspace.peek(database, key)?.value).ok()?.buffer()
+}
+
 fn checked(bytes: &[u8]) -> Result<&[u8]> {
     if hyperloglog::is_one(bytes) { Ok(bytes) } else { Err(NOT_ONE) }
 }
@@ -60,6 +70,8 @@ fn change_or_create<'a>(
 
 fn pfadd(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let (key, elements) = (arguments[0], &arguments[1..]);
+    let buffer = cached_buffer(context.keyspace, context.database, key);
+    let cached = buffer.and_then(|it| context.keyspace.estimates.get(it));
     let (bytes, is_new) = change_or_create(context.keyspace, context.database, key)?;
     let mut changed = is_new;
     for element in elements {
@@ -70,6 +82,11 @@ fn pfadd(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         hyperloglog::invalidate(bytes);
         context.keyspace.tell(context.database, key);
         context.notify(EventClasses::STRING, "pfadd", key);
+    } else if let Some(count) = cached
+        && let Some(buffer) = cached_buffer(context.keyspace, context.database, key)
+    {
+        // Borrowing the string for writing has changed its address.
+        context.keyspace.estimates.insert(buffer, count);
     }
     context.reply.integer(changed.into());
     Ok(())

@@ -90,7 +90,7 @@ fn a_cached_estimate_never_outlives_its_value() {
 
     let (mut engine, mut random) = (engine(), crate::random::Random::new(1));
     for step in 0..300 {
-        let add = format!("PFADD k {step}");
+        let add = format!("PFADD k {}", step / 2);
         let others = ["DEL k", "COPY k j REPLACE", "RENAME j k", "PFMERGE k j", "SWAPDB 0 1"];
         flat(&mut engine, others.get(random.below(15)).copied().unwrap_or(&add));
         let uncached = flat(&mut engine, "PFCOUNT k k");
@@ -103,4 +103,16 @@ fn a_cached_estimate_never_outlives_its_value() {
     assert!(engine.scratch_bytes() > 0);
     engine.shed_scratch();
     assert_eq!(engine.scratch_bytes(), 0);
+}
+
+#[test]
+fn only_a_pfadd_that_changes_a_register_drops_the_cached_estimate() {
+    let mut engine = engine();
+    for (line, expected) in
+        [("PFADD k a", None), ("PFCOUNT k", Some(1)), ("PFADD k a", Some(1)), ("PFADD k b", None)]
+    {
+        run_line(&mut engine, Protocol::Resp2, line);
+        let buffer = super::cached_buffer(&engine.keyspace, 0, b"k");
+        assert_eq!(buffer.and_then(|it| engine.keyspace.estimates.get(it)), expected, "{line}");
+    }
 }
