@@ -230,7 +230,7 @@ fn integer_24([low, middle, high]: [u8; 3]) -> i64 {
 
 /// Layout: the member size (4 bytes), the member count (4 bytes), and the members in ascending
 /// order.
-pub fn intset(bytes: &[u8], visit: &mut Visit<'_>) -> Result<()> {
+pub fn intset(bytes: &[u8], mut visit: impl FnMut(i64) -> Result<()>) -> Result<()> {
     let mut input = Input::new(bytes);
     let size = u32::from_le_bytes(input.array()?);
     for _ in 0..u32::from_le_bytes(input.array()?) {
@@ -240,7 +240,7 @@ pub fn intset(bytes: &[u8], visit: &mut Visit<'_>) -> Result<()> {
             8 => i64::from_le_bytes(input.array()?),
             _ => return Err(RdbError::Format),
         };
-        Item::Integer(member).with(&mut *visit)?;
+        visit(member)?;
     }
     if input.is_empty() { Ok(()) } else { Err(RdbError::Format) }
 }

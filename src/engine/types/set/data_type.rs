@@ -185,7 +185,9 @@ impl DataType for Set {
                     check_size(set.bytes())?;
                 }
             }
-            kind::SET_INTSET => intset(&input.string()?, &mut add)?,
+            kind::SET_INTSET => intset(&input.string()?, |integer| {
+                new_only(set.add_integer(integer)).and(check_size(set.bytes()))
+            })?,
             _ => Listpack::items(&input.string()?)?.each(&mut add)?,
         }
         Ok(())
