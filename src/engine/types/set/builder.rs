@@ -58,7 +58,7 @@ impl<'a> Builder<'a> {
     }
 
     /// Equivalent to [`Self::add`] with the integer's digits.
-    #[inline]
+    #[inline(always)]
     pub fn add_integer(&mut self, integer: i64) -> bool {
         let is_new = self.draft.as_mut().and_then(|draft| draft.try_add_integer(integer));
         is_new.unwrap_or_else(|| self.add(&Member::integer(integer)))

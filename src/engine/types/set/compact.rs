@@ -255,7 +255,7 @@ impl CompactDraft {
     }
 
     /// Like [`Self::try_add`], but also returns `None` for a set of strings.
-    #[inline]
+    #[inline(always)]
     pub fn try_add_integer(&mut self, integer: i64) -> Option<bool> {
         let integers = self.integers.as_mut().filter(|it| it.len() < Set::INTEGERS_LEN_MAX)?;
         if integers.last() < Some(&integer) {
