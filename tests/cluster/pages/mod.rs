@@ -204,6 +204,8 @@ fn the_page_on_operations_can_be_typed() {
     use_a_file(&shells, &page);
     let local = start_local(&shells, page.command("mayfly local --respawn"));
     assert_eq!(shells.run(0, &ask("127.0.0.1:5001", page.command("RAFT.QUARANTINE LIST"))), "");
+    let digest = shells.run(0, &ask("127.0.0.1:5001", page.command("RAFT.DEBUG DIGEST")));
+    assert_eq!(digest.lines().count(), 2, "{digest}");
     let status = shells.run(0, &format!("{} 127.0.0.1:5001", page.command("mayfly status")));
     assert!(status.contains("leader"), "{status}");
     let clear = page.command("RAFT.QUARANTINE CLEAR").replace("<id>", "1");
