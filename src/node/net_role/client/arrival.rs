@@ -186,7 +186,7 @@ impl Unread {
 struct Arrival {
     shard: Arc<Shard>,
     start: Traffic,
-    /// The client has stopped sending, so it reads these redirects before it goes on.
+    /// The client has stopped sending, so it reads these redirects before it sends more.
     is_awaited: bool,
 }
 

@@ -6,7 +6,7 @@
 //! - If it hangs up, the rest of its input is read, which the socket's buffer bounds.
 //! - If its wait has no deadline, reading continues as far as memory allows. Above all, that is a
 //!   client that sends a whole pipeline before it reads any reply, and would otherwise deadlock.
-//!   So does a wait that is to show whether the client stops sending.
+//!   Reading also continues during the hold after a redirect, to see whether the client pauses.
 //! - If memory allows no more, it waits. Once it counts as deadlocked, reading continues anyway,
 //!   so that the `pool` disconnects the largest client.
 
