@@ -12,7 +12,6 @@ use super::messages::Sender;
 use super::{Local, hex, rivals, subscribers, survey};
 use crate::client::Reply;
 use crate::engine::handlers::shard::view_digest;
-use crate::error_code::ErrorCode;
 use crate::node::runtime::shard_backlog::Cursor;
 use crate::node::tasks::{self, Queue};
 use crate::numbers::ClusterId;
@@ -184,11 +183,6 @@ impl Worker {
             Err(LinkError::Refused(error)) => {
                 let text = format!("cannot exchange the slot map with shard '{name}': {error}");
                 local.report(name, log::Level::Warn, &text);
-                // A node that refuses the login may be of another cluster, so it is no sign that
-                // a lost shard is back.
-                if matches!(ErrorCode::of(error), ErrorCode::NoAuth) {
-                    return PROBE_INTERVAL;
-                }
             }
             Err(LinkError::Failed(error)) => {
                 local.shared.bus.set_problem(name, Some(error));

@@ -167,12 +167,18 @@ fn a_refused_login_neither_revives_a_lost_shard_nor_loses_a_running_one() {
     shards.kill_shard(1);
     wait::until_true("the outage", LONG, || gets(&lost, "CLUSTERDOWN"));
 
-    let _stranger = Node::launch(shards.ports(1)[0], "--layout folded --init --requirepass other");
+    let stranger = Node::launch(shards.ports(1)[0], "--layout folded --init --requirepass other");
+    stranger.wait_for_log("elected leader");
     let survivor = &shards.shards[0].nodes[0];
-    survivor.wait_for_log("cannot exchange the slot map with shard '2'");
     let mut operator = shards.shards[2].client(0);
     assert_eq!(operator.call("CONFIG SET requirepass new"), Value::ok());
     operator.call("CLIENT KILL TYPE normal");
     survivor.wait_for_log("cannot exchange the slot map with shard '3'");
-    assert!(gets(&lost, "CLUSTERDOWN") && gets(&running, "MOVED"));
+    assert!(gets(&running, "MOVED"));
+
+    shards.shards[2].nodes[0].pause();
+    wait::until_true("the second outage", LONG, || gets(&running, "CLUSTERDOWN"));
+    shards.shards[2].nodes[0].resume();
+    wait::until_true("its end", LONG, || gets(&running, "MOVED"));
+    assert!(gets(&lost, "CLUSTERDOWN"));
 }

@@ -12,7 +12,7 @@ use crate::node::net_role::features::users::Users;
 use crate::node::runtime::long_script::Stall;
 use crate::node::runtime::state::STALE;
 use crate::node::session::{Session, is_keyword};
-use crate::shard::{self, Request};
+use crate::shard::{self, Refusal, Request};
 
 const SHARD_COMMAND: &str = "raft.shard";
 
@@ -131,6 +131,12 @@ fn refusal_of_newer(
     if let Some(refusal) = env.shared.refuse_below(spec.level, format_args!("'{}'", spec.name)) {
         return Some(CommandError::Text(refusal.into()));
     }
+    if spec.name == SHARD_COMMAND
+        && (!session.authenticated || session.is_restricted)
+        && is_misdirected_probe(argv, env)
+    {
+        return Some(Refusal::WrongCluster.into());
+    }
     let is_unproven = spec.name == SHARD_COMMAND
         && session.authenticated
         && !session.is_node
@@ -138,6 +144,14 @@ fn refusal_of_newer(
         && env.settings.locks.keys().demands_proof();
     (is_unproven && !is_for_operators(argv))
         .then(|| commands::unproven(session, &env.shared, env.now.monotonic_ms))
+}
+
+/// Whether this RAFT.SHARD looks for a shard that used to have this node's address. A denied login
+/// would make the sender think that it is back, and redirect clients here.
+fn is_misdirected_probe(argv: &[&[u8]], env: &Env) -> bool {
+    let [_, b"DIGEST", cluster] = argv else { return false };
+    let own = env.shared.sharding.get().map(|it| it.view().own().incarnation.cluster);
+    env.is_serving() && own.is_none_or(|own| format!("{own:032x}").as_bytes() != *cluster)
 }
 
 /// Whether this RAFT.SHARD is one that `mayfly shard` sends. Only nodes send the others.
