@@ -31,22 +31,23 @@ impl PatternDelete {
         std::iter::once(&b"delmatch"[..]).chain(self.arguments.iter().map(Vec::as_slice)).collect()
     }
 
-    /// The arguments of the next RAFT.DELMATCH.
-    pub(crate) fn next_step(&self) -> Vec<Vec<u8>> {
+    /// The arguments of the next RAFT.DELMATCH. If `is_cumulative`, it replies with the total.
+    pub(crate) fn next_step(&self, is_cumulative: bool) -> Vec<Vec<u8>> {
         let mut arguments = self.arguments.clone();
         arguments.splice(1..1, [self.start, self.cursor].map(|it| it.to_string().into_bytes()));
+        arguments.extend(is_cumulative.then(|| self.deleted.to_string().into_bytes()));
         arguments
     }
 
     /// Takes the engine's reply to a step. Returns the reply to DELMATCH if it has finished.
-    pub(crate) fn advance(&mut self, reply: &[u8]) -> Option<Vec<u8>> {
+    pub(crate) fn advance(&mut self, reply: &[u8], is_cumulative: bool) -> Option<Vec<u8>> {
         let reply = String::from_utf8_lossy(reply);
         let numbers = reply.lines().filter_map(|line| line.strip_prefix(':')?.parse().ok());
         let [start, cursor, deleted] = numbers.collect::<Vec<u64>>()[..] else {
             return Some(self.failure(reply.trim_start_matches('-').trim_end()));
         };
         (self.start, self.cursor) = (start, cursor);
-        self.deleted += deleted;
+        self.deleted = if is_cumulative { deleted } else { self.deleted + deleted };
         (cursor == 0).then(|| format!(":{}\r\n", self.deleted).into_bytes())
     }
 
@@ -66,11 +67,11 @@ fn steps_continue_where_the_last_one_ended_and_their_counts_add_up() {
     let Ok(Outcome::Wait(Wait::Delmatch(mut delete))) = delmatch(&[b"a*", b"TYPE", b"set"]) else {
         panic!("the arguments are valid")
     };
-    assert_eq!(delete.next_step().join(&b' '), b"a* 0 0 TYPE set");
-    assert_eq!(delete.advance(b"-CLUSTERDOWN x\r\n").unwrap(), b"-CLUSTERDOWN x\r\n");
-    assert_eq!(delete.advance(b"*3\r\n:7\r\n:99\r\n:5\r\n"), None);
-    assert_eq!(delete.next_step().join(&b' '), b"a* 7 99 TYPE set");
-    let stopped = delete.advance(b"-CLUSTERDOWN x\r\n").unwrap();
+    assert_eq!(delete.next_step(false).join(&b' '), b"a* 0 0 TYPE set");
+    assert_eq!(delete.advance(b"-CLUSTERDOWN x\r\n", false).unwrap(), b"-CLUSTERDOWN x\r\n");
+    assert_eq!(delete.advance(b"*3\r\n:7\r\n:99\r\n:5\r\n", false), None);
+    assert_eq!(delete.next_step(false).join(&b' '), b"a* 7 99 TYPE set");
+    let stopped = delete.advance(b"-CLUSTERDOWN x\r\n", false).unwrap();
     assert_eq!(stopped, b"-CLUSTERDOWN x (DELMATCH is incomplete: 5 keys deleted so far)\r\n");
-    assert_eq!(delete.advance(b"*3\r\n:7\r\n:0\r\n:2\r\n").unwrap(), b":7\r\n");
+    assert_eq!(delete.advance(b"*3\r\n:7\r\n:0\r\n:2\r\n", false).unwrap(), b":7\r\n");
 }

@@ -31,7 +31,7 @@ use crate::engine::command::{Categories, CommandSpec, Docs, Flags, Forward, Keys
 pub use crate::engine::state::replicated::Swaps;
 use crate::engine::types::value::TYPES;
 use crate::glob;
-use crate::level::Level;
+use crate::level::{Feature, Level};
 
 type Result<T = ()> = std::result::Result<T, CommandError>;
 
@@ -88,12 +88,19 @@ impl<'a> Filter<'a> {
     }
 }
 
-/// `RAFT.DELMATCH pattern start cursor [TYPE type]`: one step. `start` is the index of the first
-/// step's entry, and both numbers are 0 in the first step. Replies with `start`, the next cursor (0
-/// at the end) and the number of deleted keys. A step that fails has deleted nothing.
+/// `RAFT.DELMATCH pattern start cursor [TYPE type] [deleted]`: one step. `start` is the index of
+/// the first step's entry, and all numbers are 0 in the first step. Replies with `start`, the next
+/// cursor (0 at the end) and the number of deleted keys. A step that fails has deleted nothing.
+///
+/// A remote session passes its count so far, so that its last receipt has the total.
 fn step(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    let filter = Filter::parse(arguments[0], &arguments[3..], context.level)?;
     let unsigned = |text| u64::try_from(integer(text)?).map_err(|_| CommandError::NotInteger);
+    let has_count = arguments.len().is_multiple_of(2) && context.level.has(Feature::RemoteSessions);
+    let (options, mut deleted) = match &arguments[3..] {
+        [options @ .., deleted] if has_count => (options, unsigned(*deleted)?),
+        options => (options, 0),
+    };
+    let filter = Filter::parse(arguments[0], options, context.level)?;
     let start = match unsigned(arguments[1])? {
         0 => context.keyspace.entry_index(),
         start => start,
@@ -110,7 +117,6 @@ fn step(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         return Err(SLOTS_MOVED);
     }
     let (keys, next) = select(context, &filter, start, cursor)?;
-    let mut deleted = 0;
     for key in &keys {
         if context.keyspace.remove(context.database, key) {
             context.notify(EventClasses::GENERIC, "del", key);

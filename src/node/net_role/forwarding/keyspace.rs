@@ -90,11 +90,7 @@ impl Cover {
             return self.finish();
         }
         queue.retained_bytes = self.replies.values().map(|(_, reply)| reply.len()).sum();
-        let kind = match self.operation {
-            Operation::Delmatch(_) => Kind::Stepwise,
-            Operation::Flush => Kind::Write,
-            _ => Kind::Read,
-        };
+        let kind = if self.is_write() { Kind::Write } else { Kind::Read };
         shards.iter().for_each(|shard| push_stamped(*shard, kind, &self.argv, queue));
         queue.merge_last(3 * shards.len(), move |replies, queue, topology| {
             let failed = self.add(&shards, replies, topology);
@@ -119,6 +115,9 @@ impl Cover {
             if reply.starts_with(b"-TRYAGAIN ") {
                 self.deleted +=
                     text_of(&reply).split(' ').find_map(|it| it.parse().ok()).unwrap_or(0);
+            } else if self.is_write() && reply.starts_with(b"*") {
+                // The host has failed, and this is the receipt of the last step of DELMATCH.
+                self.deleted += elements_of(&reply).last().map_or(0, integer_of);
             } else if is_error(&reply) {
                 errors.extend(topology.record(*shard).map(|_| reply));
             } else if let Some(slots) = covered(before, after) {

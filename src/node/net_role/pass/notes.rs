@@ -69,6 +69,21 @@ impl Pass {
         }
     }
 
+    /// Numbers the write that is assigned next as a step of the client's last request. Its receipt
+    /// replaces all earlier ones. Precondition: the entry node has the replies to earlier writes.
+    pub fn number_step(&mut self, client: &mut Client) {
+        let Some(numbering) = &mut client.numbering else { return };
+        numbering.is_logged = true;
+        self.add_note(Subject::Span(Span {
+            address: numbering.address,
+            first: client.requests,
+            count: 1,
+            is_exact: true,
+            is_resp3: false,
+            acknowledges: true,
+        }));
+    }
+
     /// If the blocking command that is assigned next is an XREAD with `$`, asks for its ids.
     #[cold]
     pub(super) fn resolve_ids(&mut self, client: &Client, argv: &[&[u8]], env: &Env) {

@@ -3,6 +3,9 @@
 //! Each step is admitted like a new command. CLIENT PAUSE therefore suspends a DELMATCH, and a
 //! revoked permission, CLIENT KILL or a shutdown ends it with an error. The request timeout applies
 //! to each step, not to the whole command.
+//!
+//! All steps of a remote session have the number of its DELMATCH. If this node fails, the entry
+//! node finds the count in the last step's receipt, and repeats the command for the remaining keys.
 
 use std::collections::VecDeque;
 
@@ -25,6 +28,7 @@ use crate::node::runtime::mailbox::Source;
 const STEPS_IN_FLIGHT_MAX: usize = 4;
 
 const SHUTTING_DOWN: &str = "ERR this node is shutting down; run DELMATCH again on another node";
+const HOST_SHUTTING_DOWN: &str = "TRYAGAIN this node is shutting down";
 const CLOSING: &str = "ERR this connection is being closed";
 
 /// The clients that are in a DELMATCH. Some may have disconnected.
@@ -65,8 +69,10 @@ impl PatternDeletes {
         env: &Env,
     ) -> Option<Vec<u8>> {
         let Hold::Suspended(Wait::Delmatch(delete)) = client.hold() else { return None };
+        let is_numbered = client.numbering.is_some();
         if drain.is_stopping() {
-            return Some(delete.failure(SHUTTING_DOWN));
+            let error = if is_numbered { HOST_SHUTTING_DOWN } else { SHUTTING_DOWN };
+            return Some(delete.failure(error));
         }
         if client.closing == Closing::AfterReplies {
             return Some(delete.failure(CLOSING));
@@ -76,9 +82,10 @@ impl PatternDeletes {
         if let Some(refusal) = admission::refusal(session, spec, &argv, users, env) {
             return Some(delete.failure(&refusal.to_string()));
         }
-        let arguments = delete.next_step();
+        let arguments = delete.next_step(is_numbered);
         let arguments: Vec<&[u8]> = arguments.iter().map(Vec::as_slice).collect();
         pass.writes.push(command_id(b"raft.delmatch"), session.database, &arguments);
+        pass.number_step(client);
         pass.assign_untracked(client, Source::Entry);
         // The time that the command takes does not count towards the idle timeout.
         client.session.active_at_ms = env.now.monotonic_ms;
@@ -99,8 +106,9 @@ impl PatternDeletes {
 
     /// Takes the reply to a step. Returns the reply to DELMATCH if no further step follows.
     pub fn advance(&mut self, client: &mut Client, reply: &[u8]) -> Option<Vec<u8>> {
+        let is_numbered = client.numbering.is_some();
         let Wait::Delmatch(delete) = client.suspended_mut()? else { return None };
-        let last = delete.advance(reply);
+        let last = delete.advance(reply, is_numbered);
         if last.is_none() {
             self.enqueue(client.connection);
         }
