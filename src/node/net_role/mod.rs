@@ -420,7 +420,7 @@ impl NetRole {
 
     #[cold]
     fn on_shard_changed(&mut self, ring: &mut Ring, shard: Arc<Shard>) {
-        Forwarding::update(&mut self.forwarding, &shard);
+        Forwarding::update(&mut self.forwarding, &shard, &self.env);
         let Self { gate: Gate { sharding, .. }, clients, pass, env, .. } = self;
         let has_just_left = shard.has_left() && !sharding.has_left();
         if sharding.update(shard, pass, env) {

@@ -6,7 +6,7 @@ use super::{ListenerKind, Session};
 use crate::engine::base::heap::allocated;
 use crate::engine::base::reply::{Protocol, Reply};
 use crate::engine::state::pubsub::Topic;
-use crate::numbers::Ticket;
+use crate::numbers::{Millis, Ticket};
 
 /// The channels, patterns and shard channels that a client is subscribed to.
 #[derive(Clone, Debug, Default)]
@@ -17,6 +17,8 @@ pub struct Subscriptions {
     /// Changes that have not been reported to the apply role yet, oldest first.
     changes: Vec<SubscriptionChange>,
     bytes: usize,
+    /// When the client last went from no subscriptions to some.
+    pub(crate) since_ms: Millis,
     /// The client's commands and received bytes when its node last caught up for an UNSUBSCRIBE.
     pub(crate) caught_up_at: (u64, u64),
     /// The pass at whose turn some have yet to end, and the protocol of the messages until then.

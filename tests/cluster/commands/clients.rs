@@ -267,11 +267,14 @@ fn subscriptions_that_change_without_a_majority_are_counted_afterwards(layout: L
     let cluster = start(layout, STANDALONE);
     let [alone, other] = cluster.followers()[..] else { panic!("two followers") };
     let majority = [&cluster.nodes[cluster.leader()], &cluster.nodes[other]];
-    let mut client = subscriber(&cluster, alone, "SUBSCRIBE old");
+    let mut leaving = subscriber(&cluster, alone, "SUBSCRIBE old");
     majority.iter().for_each(|node| node.pause());
     cluster.nodes[alone].wait_for("raft_leader_id", "-1");
-    // The confirmations come once the reports have timed out.
-    client.pipeline(&["SUBSCRIBE new", "UNSUBSCRIBE old"].map(str::to_owned)).unwrap();
+    leaving.send_command("UNSUBSCRIBE old");
+    // The confirmation comes once the report has timed out.
+    let _client = subscriber(&cluster, alone, "SUBSCRIBE new");
+    // The majority could have published further messages.
+    assert!(leaving.read_to_end().is_empty());
     majority.iter().for_each(|node| node.resume());
     let mut asking = cluster.client(other);
     wait::until_true("the counts are right", LONG, || {

@@ -346,8 +346,7 @@ fn a_counted_message_precedes_the_end_of_its_subscription(layout: Layout) {
             let all = Vec::from_iter((0..count).map(|_| client.receive().unwrap()));
             let text = format!("{all:?}");
             let at = |word| text.find(&format!("{:?}", Value::bulk(word))).expect(&text);
-            // While EXEC waits for the cluster, messages are deferred until after its reply.
-            assert!(at("message") < at("unsubscribe") || commands.contains("PUBSUB"), "{text}");
+            assert!(at("message") < at("unsubscribe"), "{text}");
         }
         assert_eq!(client.call("PING").text(), "PONG");
     }

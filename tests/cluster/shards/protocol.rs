@@ -130,8 +130,13 @@ fn subscribers_of_a_moved_slot_are_unsubscribed_after_its_last_message() {
     assert_eq!(subscriber.call("SUBSCRIBE b"), confirmation("subscribe", "b", 1));
     let mut publisher = shards.shards[0].client(0);
     let message = |parts: [&str; 3]| Value::Array(parts.map(Value::bulk).to_vec());
+    let mut silent = shards.shards[0].client(1);
+    silent.send_command("CLIENT REPLY OFF");
+    assert_eq!(silent.call("SSUBSCRIBE b"), confirmation("ssubscribe", "b", 1));
     publisher.call("SPUBLISH b last");
     shards.migrate("b", 0, 1);
+    assert_eq!(silent.receive().unwrap(), message(["smessage", "b", "last"]));
+    assert_eq!(silent.receive().unwrap(), confirmation("sunsubscribe", "b", 0));
     assert_eq!(subscriber.receive().unwrap(), message(["smessage", "b", "last"]));
     assert_eq!(subscriber.receive().unwrap(), confirmation("sunsubscribe", "b", 1));
     assert!(subscriber.call("SSUBSCRIBE b").text().starts_with("MOVED "));

@@ -6,7 +6,8 @@
 //!
 //! A subscription begins at once, since some clients publish without awaiting the confirmation. But
 //! it ends at its place in the log, so the client gets every message for which it was counted.
-//! Until then, the client's further changes wait for their pass too, which keeps them in order.
+//! Until then, the client's further changes wait for their pass too, which keeps them in order. If
+//! that pass is aborted, messages may be missing, so the client is disconnected.
 //!
 //! A subscriber that does not read is disconnected at the `pubsub` output buffer limit.
 
@@ -27,6 +28,7 @@ use crate::node::net_role::pass::proposals::command_id;
 use crate::node::runtime::mailbox::{Source, ToApply};
 use crate::node::runtime::state::NodeState;
 use crate::node::session::subscriptions::SubscriptionChange;
+use crate::node::session::{LocalWork, Transaction};
 use crate::numbers::{MemberId, Millis};
 
 /// How long other shards usually take, at most, to copy a changed subscriber count.
@@ -49,9 +51,9 @@ pub(crate) fn confirm_changes(client: &mut Client, protocol: Protocol, pass: &mu
     }
 }
 
-/// Whether an entry will commit, and so bring this node the acknowledged messages.
+/// Whether this node can propose an entry, whose commit brings it the acknowledged messages.
 pub(crate) fn can_catch_up(env: &Env) -> bool {
-    matches!(env.shared.state(), NodeState::Up | NodeState::Stopping)
+    matches!(env.shared.state(), NodeState::Up | NodeState::QuorumLost | NodeState::Stopping)
         && env.shared.level().has(Feature::ClusterClients)
 }
 
@@ -73,6 +75,9 @@ pub(crate) fn collect_changes(client: &mut Client, pass: &mut Pass, env: &Env) -
         (true, false) => subscribed.fetch_sub(1, Relaxed),
         _ => 0,
     };
+    if before == 0 {
+        client.session.subscriptions.since_ms = env.now.monotonic_ms;
+    }
     env.shared.bus.miscounted_until_ms.store(env.now.monotonic_ms + COPY_MS, Relaxed);
     let subscriber = env.subscriber(client.connection);
     let is_reported = env.shared.level().has(Feature::ClusterClients);
@@ -100,7 +105,8 @@ pub(crate) fn collect_changes(client: &mut Client, pass: &mut Pass, env: &Env) -
 
 /// Makes the client's next reply, and its push messages, wait until its changes are counted.
 pub(crate) fn await_report(client: &mut Client, pass: &mut Pass, env: &Env) {
-    if env.shared.state() != NodeState::QuorumLost {
+    if env.shared.state() != NodeState::QuorumLost || client.session.subscriptions.ending.is_some()
+    {
         pass.add_canned(client, &[]);
         pass.pending.defers_pushes = true;
         client.defer_pushes(pass.ticket());
@@ -110,18 +116,45 @@ pub(crate) fn await_report(client: &mut Client, pass: &mut Pass, env: &Env) {
 /// Whether `command` changes subscriptions, like all of the client's outstanding commands, and
 /// these are in the current pass. Such a run needs only one log entry.
 pub(crate) fn continues_run(client: &Client, command: NodeCommand, pass: &Pass) -> bool {
-    use NodeCommand::{Punsubscribe, Sunsubscribe, Unsubscribe};
     let last = client.session.last_command.map(|id| spec(id).handler);
     let is_in_pass = match (client.session.subscriptions.ending, &client.deferred_pushes) {
         (Some((ticket, _)), _) => ticket == pass.ticket(),
         // The messages of the subscriptions that end would be deferred past their confirmation.
-        _ if matches!(command, Unsubscribe | Punsubscribe | Sunsubscribe) => false,
+        _ if is_unsubscribe(command) => false,
         (None, Some(it)) => it.ticket == pass.ticket() && it.bytes.is_empty(),
         (None, None) => false,
     };
     commands::is_subscription(command)
         && matches!(last, Some(Handler::Node(last)) if commands::is_subscription(last))
         && is_in_pass
+}
+
+fn is_unsubscribe(command: NodeCommand) -> bool {
+    use NodeCommand::{Punsubscribe, Sunsubscribe, Unsubscribe};
+    matches!(command, Unsubscribe | Punsubscribe | Sunsubscribe)
+}
+
+pub(crate) fn has_unsubscribe(transaction: &Transaction) -> bool {
+    let mut queued = transaction.asides.iter();
+    queued.any(|it| matches!(it.work, LocalWork::Run { command, .. } if is_unsubscribe(command)))
+}
+
+/// Disconnects a client of an aborted pass if that was to end one of its subscriptions.
+#[cold]
+pub(crate) fn on_aborted(ring: &mut Ring, client: &mut Client) {
+    if client.session.subscriptions.ending.is_some() {
+        close_unsubscriber(ring, client, "the leader");
+    }
+}
+
+/// A confirmation would tell the client that it has all messages from `source`.
+#[cold]
+pub(crate) fn close_unsubscriber(ring: &mut Ring, client: &mut Client, source: &str) {
+    log::info!(
+        "closing subscriber {}: it unsubscribed, and {source} has not sent its last messages",
+        client.session.id
+    );
+    client.disconnect(ring);
 }
 
 /// Returns whether a plain client must now get the acknowledged messages, because this command may
@@ -133,7 +166,7 @@ pub(crate) fn begin_catch_up(
 ) -> Result<bool, Reason> {
     let session = &mut client.session;
     let may_end = || match command.name {
-        "exec" => session.transaction.as_ref().is_some_and(|it| !it.asides.is_empty()),
+        "exec" => session.transaction.as_ref().is_some_and(|it| has_unsubscribe(it)),
         name => name == "reset" || name.ends_with("unsubscribe"),
     };
     if session.subscriptions.is_empty() || !may_end() {

@@ -10,7 +10,7 @@ use crate::net::ring::{Connection, Ring};
 use crate::node::net_role::client::waits::Hold;
 use crate::node::net_role::client::{Client, Clients, Closing};
 use crate::node::net_role::env::Env;
-use crate::node::net_role::features::tracking;
+use crate::node::net_role::features::{pubsub, tracking};
 use crate::node::net_role::memory::credit::Window;
 use crate::node::net_role::pass::Pass;
 use crate::node::net_role::upstream::reader::{elements_of, string_of};
@@ -86,6 +86,7 @@ impl Forwarding {
         let is_exec = *client.hold() == Hold::Exec;
         let (plain, context) = self.context(ring, client, env);
         let is_done = plain.is_busy && plain.queue.is_empty();
+        let lacks_messages = std::mem::take(&mut plain.queue.lacks_messages);
         if is_done {
             (plain.is_busy, plain.blocked_at_ms) = (false, None);
             (plain.has_remote_read, plain.notices.ids) = (false, Vec::new());
@@ -109,6 +110,9 @@ impl Forwarding {
             if client.session.is_blocked && !is_done {
                 self.cancel_blocked(ring, client);
             }
+        }
+        if lacks_messages {
+            pubsub::close_unsubscriber(ring, client, "a shard");
         }
         if has_blocked || is_done {
             client.set_blocked(has_blocked, env);

@@ -157,7 +157,11 @@ impl Forwarding {
         env: &Env,
     ) -> Verdict {
         if self.topology.members.len() > 1 && pubsub::begin_catch_up(client, spec, env)? {
-            self.run_first(ring, client, env, messages::catch_up)?;
+            // Otherwise a shard's outage would disconnect the same client again and again.
+            let skips_unreachable = client.session.subscriptions.since_ms >= self.outage_at_ms;
+            self.run_first(ring, client, env, |queue, topology| {
+                messages::catch_up(skips_unreachable, queue, topology)
+            })?;
         }
         Ok(())
     }

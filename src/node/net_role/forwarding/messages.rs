@@ -1,6 +1,7 @@
 //! Pub/Sub for plain clients. Subscriptions stay on the entry node, while messages are published on
 //! the shard of their database, and come back like those of any other shard.
 
+use std::ops::Range;
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::node::net_role::env::Env;
@@ -35,27 +36,37 @@ pub(super) fn publish(
     }
 }
 
-/// Waits until this node has delivered what the reachable shards have published so far.
-pub(super) fn catch_up(queue: &mut Queue, topology: &Topology) {
+/// Waits until this node has delivered what the other shards have published so far. If that fails,
+/// it sets [`Queue::lacks_messages`].
+pub(super) fn catch_up(skips_unreachable: bool, queue: &mut Queue, topology: &Topology) {
     let mut shards = topology.own_first().split_off(1);
-    shards.retain(|shard| topology.shard.is_reachable(topology.name(*shard)));
+    shards.retain(|shard| !skips_unreachable || topology.shard.is_reachable(topology.name(*shard)));
     shards.iter().for_each(|it| queue.push(Target::Shard(*it), Kind::Read, &[COMMAND, CATCH_UP]));
     queue.merge_last(shards.len(), move |replies, queue, topology| {
-        let published =
-            replies.iter().map(|it| standing_in(it).map_or(0, |it| it.messages.published));
-        await_arrival(shards.into_iter().zip(published).collect(), queue, topology);
+        let mut awaited = Vec::new();
+        for (shard, reply) in shards.into_iter().zip(&replies) {
+            queue.lacks_messages |= is_error(reply) && topology.record(shard).is_some();
+            awaited.extend(standing_in(reply).map(|it| (shard, 0..it.messages.published)));
+        }
+        await_arrival(awaited, queue, topology);
         Vec::new()
     });
 }
 
-/// `awaited` has the last entry with messages of each shard.
-fn await_arrival(mut awaited: Vec<(ShardId, u64)>, queue: &mut Queue, topology: &Topology) {
+/// `awaited` has the entries of each shard whose messages have not been seen to arrive.
+fn await_arrival(mut awaited: Vec<(ShardId, Range<u64>)>, queue: &mut Queue, topology: &Topology) {
     queue.push(Target::Shard(topology.own), Kind::Read, &[COMMAND, CATCH_UP]);
     queue.merge_last(1, move |replies, queue, topology| {
+        queue.lacks_messages |= is_error(&replies[0]);
         let Some(standing) = standing_in(&replies[0]) else { return Vec::new() };
-        let received = |shard| standing.messages.received.get(topology.name(shard));
-        awaited.retain(|(shard, index)| received(*shard).map_or(0, |it| it.1) < *index);
+        awaited.retain_mut(|(shard, entries)| {
+            let received = standing.messages.received.get(topology.name(*shard));
+            let before = std::mem::replace(&mut entries.start, received.map_or(0, |it| it.1));
+            queue.has_progressed |= entries.start > before;
+            entries.start < entries.end && topology.record(*shard).is_some()
+        });
         if !awaited.is_empty() {
+            queue.forget_answered();
             await_arrival(awaited, queue, topology);
             queue.postpone();
         }

@@ -94,6 +94,8 @@ pub(crate) struct Forwarding {
     /// The size of all clients' queues, and when a large request last entered one.
     queued_bytes: usize,
     admitted_ms: Millis,
+    /// When a shard last became unreachable.
+    outage_at_ms: Millis,
     pub gathering: Gathering,
     awaited_by_large: Awaited,
     awaited_by_merges: Awaited,
@@ -118,7 +120,7 @@ pub(crate) struct Flushed {
 
 impl Forwarding {
     /// Adopts a new state of the shard.
-    pub fn update(this: &mut Option<Box<Self>>, shard: &Arc<Shard>) {
+    pub fn update(this: &mut Option<Box<Self>>, shard: &Arc<Shard>, env: &Env) {
         if this.is_none() && !shard.layout().is_plain() {
             return;
         }
@@ -135,6 +137,7 @@ impl Forwarding {
                 polled: Vec::new(),
                 queued_bytes: 0,
                 admitted_ms: 0,
+                outage_at_ms: 0,
                 gathering: Gathering::default(),
                 awaited_by_large: Awaited::new(),
                 awaited_by_merges: Awaited::new(),
@@ -145,6 +148,10 @@ impl Forwarding {
                 flushed: Flushed::default(),
             })
         });
+        let is_lost = |name| this.topology.shard.is_reachable(name) && !shard.is_reachable(name);
+        if shard.view().members().any(|it| is_lost(&it.name)) {
+            this.outage_at_ms = env.now.monotonic_ms;
+        }
         this.topology.update(shard);
         this.next_poll_ms = 0;
     }

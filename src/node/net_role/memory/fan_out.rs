@@ -184,6 +184,10 @@ fn deliver_to(
         encoded.write(run);
     }
     let confirmations = client.deferred_pushes.take_if(|_| precedes_deferred);
+    // An EXEC whose pass is still to come may end this subscription.
+    let precedes_exec =
+        client.deferred_pushes.is_none() && client.plain.as_ref().is_none_or(|it| !it.is_busy);
+    let exec = client.exec.take_if(|it| precedes_exec && !it.has_begun() && it.deferred.is_empty());
     let queued = match &encoded.shared {
         Some(shared) => client.push_shared(ring, shared),
         None => client.push(ring, &encoded.reply.buffer),
@@ -191,6 +195,9 @@ fn deliver_to(
     let queued = payload.map_or(queued, |payload| client.push_shared(ring, payload));
     if precedes_deferred {
         client.deferred_pushes = confirmations;
+    }
+    if exec.is_some() {
+        client.exec = exec;
     }
     let Some(queued) = queued else { return };
     env.count_output(encoded.reply.buffer.len() + payload.map_or(0, |it| it.len()));

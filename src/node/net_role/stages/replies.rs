@@ -14,7 +14,7 @@ use crate::node::net_role::client::waits::{Cause, Hold, Recheck};
 use crate::node::net_role::client::{
     Client, Closing, SubmittedLock, pipeline, redirects, time_slice,
 };
-use crate::node::net_role::features::{blocked, command_stats, replicas, tracking};
+use crate::node::net_role::features::{blocked, command_stats, pubsub, replicas, tracking};
 use crate::node::net_role::forwarding::{hosting, remote};
 use crate::node::net_role::pass::proposals;
 use crate::node::net_role::pass::reply_buffer::{self, ClientReplies, PassReplies};
@@ -139,12 +139,12 @@ impl NetRole {
         }
         for segment in &segments {
             let replies = all.next(segment.len);
-            if is_aborted
-                && let Some(client) = self.clients.get(segment.connection)
-                && *client.hold() == Hold::Blocking
-            {
-                // The aborted command may still commit. It must not take an element then.
-                self.cleanup.cancel_blocking(client.session.id);
+            if is_aborted && let Some(client) = self.clients.get_mut(segment.connection) {
+                pubsub::on_aborted(ring, client);
+                if *client.hold() == Hold::Blocking {
+                    // The aborted command may still commit. It must not take an element then.
+                    self.cleanup.cancel_blocking(client.session.id);
+                }
             }
             self.deliver_to(ring, pending.ticket, segment, &replies);
         }

@@ -191,6 +191,7 @@ impl NetRole {
         // A queued UNSUBSCRIBE must not precede the messages that have been acknowledged.
         let catches_up = client.exec.as_ref().is_some_and(|it| !it.only_subscribes)
             && !client.session.subscriptions.is_empty()
+            && pubsub::has_unsubscribe(&transaction)
             && pubsub::can_catch_up(&self.env);
         if caller.is_none() && transaction.count == 0 && !catches_up {
             // There is nothing for the engine to run or check.

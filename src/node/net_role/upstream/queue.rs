@@ -85,6 +85,8 @@ pub(crate) struct Queue {
     pub is_stalled: bool,
     /// What it waits for has advanced, so the next round restarts its timeout.
     pub has_progressed: bool,
+    /// The client is about to unsubscribe, and some of its messages may not have arrived.
+    pub lacks_messages: bool,
 }
 
 /// Commands in RESP. Large arguments are not copied.

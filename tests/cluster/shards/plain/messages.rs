@@ -1,6 +1,7 @@
 //! Messages on a whole database take the same path as its writes.
 
 use support::shards::slot_of;
+use support::wait::{self, LONG};
 
 use super::{check, client, next, run, start};
 
@@ -52,7 +53,7 @@ fn messages_keep_their_order_while_their_database_moves() {
 
 #[test]
 fn a_message_of_another_shard_precedes_a_later_unsubscribe() {
-    let mut shards = start(3, 1, "--no-leader-timeout 2000");
+    let shards = start(3, 1, "");
     let (subscriber, publisher) = (&mut client(&shards, 0), &mut client(&shards, 1));
     for database in [0, 2].repeat(10) {
         check(subscriber, "SUBSCRIBE news", "[subscribe news 1]");
@@ -60,6 +61,39 @@ fn a_message_of_another_shard_precedes_a_later_unsubscribe() {
         check(subscriber, "UNSUBSCRIBE", "[message news last]");
         assert_eq!(next(subscriber), "[unsubscribe news 0]");
     }
-    shards.kill_shard(2);
-    check(subscriber, "SUBSCRIBE news; UNSUBSCRIBE", "[subscribe news 1] [unsubscribe news 0]");
+}
+
+#[test]
+fn unsubscribing_disconnects_only_those_who_may_lack_the_messages_of_a_silent_shard() {
+    let shards = start(2, 1, "--no-leader-timeout 2000");
+    let [mut early, mut late, mut staying] = [0; 3].map(|shard| client(&shards, shard));
+    for it in [&mut early, &mut late, &mut staying] {
+        check(it, "SUBSCRIBE news", "[subscribe news 1]");
+    }
+    shards.shards[1][0].pause();
+    early.send_command("UNSUBSCRIBE");
+    assert!(early.read_to_end().is_empty());
+    shards.shards[0][0].wait_for_log("shard '2' is unreachable");
+    late.send_command("RESET");
+    assert!(late.read_to_end().is_empty());
+    let new = &mut client(&shards, 0);
+    check(new, "SUBSCRIBE news; UNSUBSCRIBE", "[subscribe news 1] [unsubscribe news 0]");
+
+    shards.shards[1][0].resume();
+    wait::until_true("the shard's return", LONG, || new.call("DBSIZE") == 0.into());
+    check(&mut staying, "UNSUBSCRIBE", "[unsubscribe news 0]");
+}
+
+#[test]
+fn unsubscribing_waits_for_the_failover_of_either_shard() {
+    let mut shards = start(2, 3, "--no-leader-timeout 20000");
+    let subscriber = &mut shards.shards[0].client(shards.shards[0].followers()[0]);
+    for shard in [1, 0] {
+        check(subscriber, "SUBSCRIBE news", "[subscribe news 1]");
+        run(&mut client(&shards, shard), "PUBLISH news last");
+        let leader = shards.shards[shard].leader();
+        shards.shards[shard][leader].kill();
+        check(subscriber, "UNSUBSCRIBE", "[message news last]");
+        assert_eq!(next(subscriber), "[unsubscribe news 0]");
+    }
 }
