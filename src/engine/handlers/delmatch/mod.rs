@@ -97,7 +97,7 @@ fn step(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let unsigned = |text| u64::try_from(integer(text)?).map_err(|_| CommandError::NotInteger);
     let has_count = arguments.len().is_multiple_of(2) && context.level.has(Feature::RemoteSessions);
     let (options, mut deleted) = match &arguments[3..] {
-        [options @ .., deleted] if has_count => (options, unsigned(*deleted)?),
+        [options @ .., last] if has_count && let Ok(count) = unsigned(*last) => (options, count),
         options => (options, 0),
     };
     let filter = Filter::parse(arguments[0], options, context.level)?;
