@@ -276,6 +276,8 @@ pub enum Feature {
     Reservations,
     /// The replies of writes, bulk transactions and ordinary blocked clients may take more memory.
     WiderBudgets,
+    /// Snapshots have the entries of a stream in whole blocks.
+    StreamRuns,
 }
 
 /// The announcement channel for the cluster level.
@@ -433,7 +435,8 @@ impl Feature {
             | Self::RemoteSessions
             | Self::CappedSetListpacks
             | Self::Reservations
-            | Self::WiderBudgets => Level(7),
+            | Self::WiderBudgets
+            | Self::StreamRuns => Level(7),
         }
     }
 }

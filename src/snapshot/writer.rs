@@ -62,8 +62,12 @@ pub struct Writer {
 }
 
 fn layout_at(level: Level) -> Layout {
-    let is_linear = level.has(Feature::LinearSnapshots);
-    Layout { is_linear, has_usage: level.has(Feature::SharedUsage), is_resumable: false }
+    Layout {
+        is_linear: level.has(Feature::LinearSnapshots),
+        has_stream_runs: level.has(Feature::StreamRuns),
+        has_usage: level.has(Feature::SharedUsage),
+        is_resumable: false,
+    }
 }
 
 impl Writer {

@@ -20,6 +20,9 @@ pub trait ItemSink {
     /// Whether the reader has [`Feature::LinearSnapshots`](crate::level::Feature::LinearSnapshots).
     fn is_linear(&self) -> bool;
 
+    /// Whether the reader has [`Feature::StreamRuns`](crate::level::Feature::StreamRuns).
+    fn has_stream_runs(&self) -> bool;
+
     /// The number to write for a deadline, since the reader may have another clock.
     fn deadline(&self, at_ms: u64) -> u64;
 

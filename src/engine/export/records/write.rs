@@ -30,6 +30,8 @@ pub struct Layout {
     pub is_linear: bool,
     /// Records carry the LRU/LFU data.
     pub has_usage: bool,
+    /// Streams are written in whole blocks where possible.
+    pub has_stream_runs: bool,
     /// Each record of a key has the whole header, so a reader needs nothing but the value so far.
     pub is_resumable: bool,
 }
@@ -259,5 +261,9 @@ impl<S: Sink> ItemSink for Encoder<'_, S> {
 
     fn is_linear(&self) -> bool {
         self.layout.is_linear
+    }
+
+    fn has_stream_runs(&self) -> bool {
+        self.layout.has_stream_runs
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! entry: the id (4), the number of fields and values, the length of each
+//! run: the base id (4), the lengths of the common fields and of the entries
 //! group: the length of the name, the last id (4), the entries read (2)
 //! consumer of that group: the length of the name, seen time (2), active time (2)
 //! pending for that consumer: the id (4), delivery time (2), delivery count (2)
@@ -13,7 +14,7 @@
 
 use std::ops::ControlFlow::Continue;
 
-use super::log::Builder;
+use super::log::{Builder, Run};
 use super::{Counts, Delivery, Group, Limits, Name, Producers, Stream, StreamId};
 use crate::engine::base::bytes::SmallBytes;
 use crate::engine::base::rdb::packed::Item;
@@ -34,12 +35,16 @@ pub enum StreamItem {
     Sent = 5,
     /// Like `Sent`, but for the producer of an earlier entry, whose name is not repeated.
     SentAgain = 6,
+    /// Consecutive entries with the same fields.
+    Run = 7,
 }
 
 impl StreamItem {
     fn from_word(word: u32) -> Option<Self> {
-        use StreamItem::{Consumer, Entry, Group, Pending, Producers, Sent, SentAgain};
-        [Entry, Group, Consumer, Pending, Producers, Sent, SentAgain].get(word as usize).copied()
+        use StreamItem::{Consumer, Entry, Group, Pending, Producers, Run, Sent, SentAgain};
+        [Entry, Group, Consumer, Pending, Producers, Sent, SentAgain, Run]
+            .get(word as usize)
+            .copied()
     }
 }
 
@@ -55,14 +60,7 @@ impl Position {
 /// Writes the entries, then the producers, then each group.
 pub(super) fn write(out: &mut impl ItemSink, stream: &Stream, next: &mut Position) -> Flow {
     if next.kind == StreamItem::Entry {
-        let mut fields = Vec::new();
-        for entry in stream.log.range(next.id, StreamId::MAX) {
-            next.id = entry.id;
-            fields.clear();
-            fields.extend(entry.fields());
-            let [a, b, c, d] = words_of(entry.id);
-            out.item(&[StreamItem::Entry as u32, a, b, c, d, word(fields.len())], &fields, &[])?;
-        }
+        write_entries(out, stream, next)?;
         next.move_to(StreamItem::Producers);
     }
     if matches!(next.kind, StreamItem::Producers | StreamItem::Sent) {
@@ -77,6 +75,25 @@ pub(super) fn write(out: &mut impl ItemSink, stream: &Stream, next: &mut Positio
         next.move_to(StreamItem::Group);
     }
     Continue(())
+}
+
+fn write_entries(out: &mut impl ItemSink, stream: &Stream, next: &mut Position) -> Flow {
+    let (mut rest, mut fields) = (stream.log.range(next.id, StreamId::MAX), Vec::new());
+    loop {
+        while out.has_stream_runs()
+            && let Some((first, run)) = rest.next_run()
+        {
+            next.id = first;
+            let [a, b, c, d] = words_of(run.base);
+            out.item(&[StreamItem::Run as u32, a, b, c, d], &[run.common, run.entries], &[])?;
+        }
+        let Some(entry) = rest.next() else { return Continue(()) };
+        next.id = entry.id;
+        fields.clear();
+        fields.extend(entry.fields());
+        let [a, b, c, d] = words_of(entry.id);
+        out.item(&[StreamItem::Entry as u32, a, b, c, d, word(fields.len())], &fields, &[])?;
+    }
 }
 
 fn write_producers(out: &mut impl ItemSink, producers: &Producers, next: &mut Position) -> Flow {
@@ -186,6 +203,10 @@ impl Reader<'_> {
         self.items -= 1;
         match StreamItem::from_word(words.word()?).ok_or(Malformed::Value)? {
             StreamItem::Entry => self.read_entries(words).map(|()| true),
+            StreamItem::Run => {
+                let (base, common, entries) = (read_id(words)?, words.bytes()?, words.bytes()?);
+                Ok(self.stream.log.append_run(Run { base, common, entries }))
+            }
             StreamItem::Producers => {
                 let limits = Limits { seconds: words.number()?, names: words.number()? };
                 let counts = Counts { added: words.number()?, duplicates: words.number()? };

@@ -11,6 +11,7 @@
 //! `last_id`.
 
 mod builder;
+mod runs;
 #[cfg(test)]
 mod tests;
 mod varint;
@@ -21,6 +22,7 @@ use std::hash::{Hash, Hasher};
 use std::ops::{AddAssign, Range, SubAssign};
 
 pub(in crate::engine) use self::builder::Builder;
+pub(in crate::engine) use self::runs::Run;
 use self::varint::{number_size, push_number, push_string, string_size, take_number, take_string};
 use super::StreamId;
 use crate::engine::base::bytes::are_same;

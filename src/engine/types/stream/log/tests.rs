@@ -54,6 +54,60 @@ fn assert_same(stream: &StreamLog, model: &Model, random: &mut Random) {
     assert_eq!((stream.sizes, stream.footprint()), (copy.sizes, copy.footprint()));
 }
 
+fn copy_in_runs(stream: &StreamLog) -> StreamLog {
+    let (mut rest, mut copy) = (stream.range(StreamId::MIN, StreamId::MAX), StreamLog::default());
+    loop {
+        while let Some((_, run)) = rest.next_run() {
+            assert!(copy.append_run(run));
+        }
+        let Some(entry) = rest.next() else { return copy };
+        copy.append(entry.id, &Vec::from_iter(entry.fields()));
+    }
+}
+
+#[test]
+fn a_copy_from_runs_behaves_like_its_source() {
+    let (mut stream, mut model, mut random) = (StreamLog::default(), Model::new(), Random::new(1));
+    for step in 1..4000 {
+        let name: &[u8] = if step % 700 < 650 { b"usual" } else { b"rare" };
+        let (new, value) = (id(step / 3 * 90, step % 3), vec![7; random.below(200)]);
+        stream.append(new, &[name, &value]);
+        model.insert(new, vec![name.to_vec(), value]);
+        let old = *model.keys().nth(random.below(model.len())).unwrap();
+        match random.below(6) {
+            0 | 1 => assert!(stream.remove(old) && model.remove(&old).is_some()),
+            2 => assert!(stream.trim_to_len(0, 1) == 1 && model.pop_first().is_some()),
+            _ => {}
+        }
+        if step % 250 == 0 {
+            stream = copy_in_runs(&stream);
+            assert_same(&stream, &model, &mut random);
+        }
+    }
+}
+
+#[test]
+fn a_damaged_run_is_refused_or_gives_a_sound_stream() {
+    let mut source = StreamLog::default();
+    for id in [id(5, 1), id(5, 300), id(9000, 0), id(u64::MAX, u64::MAX)] {
+        source.append(id, &[b"a", b"one", b"bb", b""]);
+    }
+    let (_, run) = source.range(StreamId::MIN, StreamId::MAX).next_run().unwrap();
+    assert!(!source.clone().append_run(run));
+    let intact = [run.common, run.entries].concat();
+    for (at, byte) in (0..intact.len()).flat_map(|at| (0..=255).map(move |byte| (at, byte))) {
+        let (mut bytes, mut copy) = (intact.clone(), StreamLog::default());
+        bytes[at] = byte;
+        let (common, entries) = bytes.split_at(run.common.len());
+        assert!(copy.append_run(Run { common, entries, ..run }) || bytes != intact);
+        let mut expected = StreamLog::default();
+        for entry in copy.range(StreamId::MIN, StreamId::MAX) {
+            expected.append(entry.id, &Vec::from_iter(entry.fields()));
+        }
+        assert_eq!((copy.len, copy.sizes), (expected.len, expected.sizes));
+    }
+}
+
 #[test]
 fn random_operations_agree_with_the_model() {
     for seed in 0..12 {

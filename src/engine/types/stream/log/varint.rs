@@ -45,3 +45,28 @@ pub fn take_number(bytes: &mut &[u8]) -> u64 {
     }
     number
 }
+
+/// Like [`take_number`], for untrusted input. It accepts only what [`push_number`] writes.
+#[inline(always)]
+pub fn check_number(bytes: &mut &[u8]) -> Option<u64> {
+    let first = *bytes.split_off_first()?;
+    if first < 0x80 {
+        return Some(first.into());
+    }
+    let mut number = u64::from(first & 0x7f);
+    for shift in (7..u64::BITS).step_by(7) {
+        let byte = *bytes.split_off_first()?;
+        number |= u64::from(byte & 0x7f) << shift;
+        if byte < 0x80 {
+            return (byte != 0 && number >> shift == u64::from(byte)).then_some(number);
+        }
+    }
+    None
+}
+
+/// Skips a string of untrusted input.
+#[inline(always)]
+pub fn check_string(bytes: &mut &[u8]) -> Option<()> {
+    let len = check_number(bytes)?;
+    bytes.split_off(..len as usize).map(drop)
+}
