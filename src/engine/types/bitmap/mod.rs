@@ -127,6 +127,29 @@ impl Operation {
             Self::Xor => join_with(shared, right, |left, right| left ^ right),
         }
     }
+
+    /// Like four calls of [`Self::join`], but the cache misses of the sources overlap.
+    /// Precondition: all have the same length.
+    fn join_four(self, left: &mut [u8], rights: [&[u8]; 4]) {
+        match self {
+            Self::And => join_four_with(left, rights, |left, right| left & right),
+            Self::Or => join_four_with(left, rights, |left, right| left | right),
+            Self::Xor => join_four_with(left, rights, |left, right| left ^ right),
+        }
+    }
+}
+
+fn join_four_with(left: &mut [u8], [a, b, c, d]: [&[u8]; 4], join: impl Fn(u8, u8) -> u8) {
+    vectorized(
+        #[inline(always)]
+        || {
+            let len = left.len();
+            let (a, b, c, d) = (&a[..len], &b[..len], &c[..len], &d[..len]);
+            for at in 0..len {
+                left[at] = join(left[at], join(join(a[at], b[at]), join(c[at], d[at])));
+            }
+        },
+    );
 }
 
 /// Combines each byte of `left` with that of `right`, as far as both reach.
@@ -280,6 +303,11 @@ mod tests {
                 let joined = [Operation::And, Operation::Or, Operation::Xor].map(|operation| {
                     let mut bytes = left.to_vec();
                     operation.join(&mut bytes, right);
+                    let rights = [0, 1, 2, 3].map(|start| &all[start..][..len]);
+                    let (mut at_once, mut in_turn) = (left.to_vec(), left.to_vec());
+                    operation.join_four(&mut at_once, rights);
+                    rights.iter().for_each(|right| operation.join(&mut in_turn, right));
+                    assert_eq!(at_once, in_turn);
                     bytes
                 });
                 for (at, (a, b)) in left.iter().zip(right).enumerate() {

@@ -275,12 +275,21 @@ fn combine(
 }
 
 /// Combines a range of the first string, which is in `result`, with that of the other strings.
+/// Precondition: those are sorted by length.
 fn combine_range(
     combination: Combination,
     result: &mut [u8],
-    values: &[StringRef<'_>],
+    mut values: &[StringRef<'_>],
     range: Range<usize>,
 ) {
+    while let (Combination::Joined(operation), [rest @ .., a, b, c, d]) = (combination, values)
+        && a.len() >= range.end
+    {
+        let [e, f, g, h] = &mut <[Digits; 4]>::default();
+        let four = [(a, e), (b, f), (c, g), (d, h)];
+        operation.join_four(result, four.map(|(it, digits)| it.range(range.clone(), digits)));
+        values = rest;
+    }
     // For `FirstAndRest`, `other` is the OR of all strings but the first. For `One`, it holds the
     // bits that are set in more than one string.
     let mut other = vec![0; combination.other_len(range.len())];

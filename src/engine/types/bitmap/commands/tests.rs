@@ -287,7 +287,9 @@ fn bitop_combines_strings_that_end_in_different_pages() {
         bytes
     });
     let mut compare = |name: &str, expected: fn([u8; 3]) -> u8| {
-        check(&mut engine, &format!("BITOP {name} out a b c"), ":1048585\r\n");
+        // Repeats do not change these results, but they are combined four at a time.
+        let repeats = if matches!(name, "AND" | "XOR") { " b a b a b b" } else { "" };
+        check(&mut engine, &format!("BITOP {name} out a b c{repeats}"), ":1048585\r\n");
         check(&mut engine, "APPEND out x", ":1048586\r\n");
         let out = engine.keyspace.read::<StringValue>(0, b"out").unwrap().unwrap().to_vec();
         for at in (0..out.len() - 1).rev().step_by(7) {
