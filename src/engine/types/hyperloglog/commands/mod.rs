@@ -3,8 +3,6 @@
 //! Unlike in Redis, PFCOUNT never writes, because reads are not replicated. It uses the cached
 //! estimate in the header if that is valid, but keeps new ones in the node's own cache.
 
-use std::sync::Arc;
-
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
 use crate::engine::command::Cost::{Bounded, Product};
@@ -37,42 +35,42 @@ fn estimate(keyspace: &Keyspace, database: u8, key: &[u8]) -> Result<u64> {
         .map_or_else(|| hyperloglog::estimate(bytes), |it| keyspace.estimates.of(it))?)
 }
 
-/// The buffer that identifies a key's string in the cache of estimates, if that is in use.
-fn cached_buffer<'a>(keyspace: &'a Keyspace, database: u8, key: &[u8]) -> Option<&'a Arc<Vec<u8>>> {
-    if keyspace.estimates.heap_bytes() == 0 {
-        return None;
+/// Keeps the estimate of an unchanged string, which gets a new address when borrowed for writing.
+fn keep_estimate(keyspace: &Keyspace, database: u8, key: &[u8], count: u64) {
+    let string = keyspace.peek(database, key).and_then(|it| StringValue::read(it.value).ok());
+    if let Some(buffer) = string.and_then(|it| it.buffer()) {
+        keyspace.estimates.insert(buffer, count);
     }
-    StringValue::read(keyspace.peek(database, key)?.value).ok()?.buffer()
 }
 
 fn checked(bytes: &[u8]) -> Result<&[u8]> {
     if hyperloglog::is_one(bytes) { Ok(bytes) } else { Err(NOT_ONE) }
 }
 
-/// Returns the HyperLogLog at a key for writing, and whether it is new. The caller must notify the
-/// key's watchers.
+/// Returns the HyperLogLog at a key for writing, whether it is new, and its cached estimate. The
+/// caller must notify the key's watchers.
 fn change_or_create<'a>(
     keyspace: &'a mut Keyspace,
     database: u8,
     key: &[u8],
-) -> Result<(&'a mut Vec<u8>, bool)> {
+) -> Result<(&'a mut Vec<u8>, bool, Option<u64>)> {
     let entry = keyspace.peek(database, key);
-    let is_new = entry.is_none();
+    let (is_new, mut cached) = (entry.is_none(), None);
     if let Some(entry) = entry {
-        checked(StringValue::read(entry.value)?.head(&mut Digits::default()))?;
+        let string = StringValue::read(entry.value)?;
+        checked(string.head(&mut Digits::default()))?;
+        cached = string.buffer().and_then(|it| keyspace.estimates.get(it));
     } else {
         let value = Value::String(StringValue::from_vec(hyperloglog::empty()));
         keyspace.insert(database, key, value);
     }
     let value = keyspace.change_or_create_quietly::<StringValue>(database, key)?;
-    Ok((value.bytes_mut(), is_new))
+    Ok((value.bytes_mut(), is_new, cached))
 }
 
 fn pfadd(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let (key, elements) = (arguments[0], &arguments[1..]);
-    let buffer = cached_buffer(context.keyspace, context.database, key);
-    let cached = buffer.and_then(|it| context.keyspace.estimates.get(it));
-    let (bytes, is_new) = change_or_create(context.keyspace, context.database, key)?;
+    let (bytes, is_new, cached) = change_or_create(context.keyspace, context.database, key)?;
     let mut changed = is_new;
     for element in elements {
         context.request.work.add(hyperloglog::sparse_len(bytes) as u64 / 32);
@@ -82,11 +80,8 @@ fn pfadd(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         hyperloglog::invalidate(bytes);
         context.keyspace.tell(context.database, key);
         context.notify(EventClasses::STRING, "pfadd", key);
-    } else if let Some(count) = cached
-        && let Some(buffer) = cached_buffer(context.keyspace, context.database, key)
-    {
-        // Borrowing the string for writing has changed its address.
-        context.keyspace.estimates.insert(buffer, count);
+    } else if let Some(count) = cached {
+        keep_estimate(context.keyspace, context.database, key, count);
     }
     context.reply.integer(changed.into());
     Ok(())
@@ -105,7 +100,7 @@ fn pfcount(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 fn pfmerge(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     // The destination is also a source.
     let union = union(context.keyspace, context.database, arguments)?;
-    let (target, _) = change_or_create(context.keyspace, context.database, arguments[0])?;
+    let (target, ..) = change_or_create(context.keyspace, context.database, arguments[0])?;
     union.store(target)?;
     context.keyspace.tell(context.database, arguments[0]);
     context.notify(EventClasses::STRING, "pfadd", arguments[0]);

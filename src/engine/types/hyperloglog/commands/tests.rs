@@ -112,7 +112,8 @@ fn only_a_pfadd_that_changes_a_register_drops_the_cached_estimate() {
         [("PFADD k a", None), ("PFCOUNT k", Some(1)), ("PFADD k a", Some(1)), ("PFADD k b", None)]
     {
         run_line(&mut engine, Protocol::Resp2, line);
-        let buffer = super::cached_buffer(&engine.keyspace, 0, b"k");
+        let buffer =
+            engine.keyspace.read::<super::StringValue>(0, b"k").unwrap().and_then(|it| it.buffer());
         assert_eq!(buffer.and_then(|it| engine.keyspace.estimates.get(it)), expected, "{line}");
     }
 }
