@@ -85,9 +85,11 @@ impl Set {
 
     fn table_of<'a>(members: impl Iterator<Item = Member<'a>>) -> Self {
         let mut set = Self::with_encoding(SetEncoding::Hashtable);
+        let mut builder = Builder::new(&mut set);
         for member in members {
-            set.add(&member);
+            builder.add(&member);
         }
+        drop(builder);
         set
     }
 

@@ -404,8 +404,15 @@ pub(super) fn zintercard(
         return Err(CommandError::Syntax);
     }
     inputs.sort_by_key(Input::len);
-    context
-        .reply
-        .count(intersection(&inputs, Aggregate::Sum, &context.request.work).take(limit).count());
+    let work = &context.request.work;
+    let count = match &inputs[..] {
+        [Input { source: Source::SortedSet(set), .. }] => {
+            // All releases must charge the same: a step for each member.
+            work.add(set.len().min(limit) as u64);
+            set.len().min(limit)
+        }
+        _ => intersection(&inputs, Aggregate::Sum, work).take(limit).count(),
+    };
+    context.reply.count(count);
     Ok(())
 }
