@@ -54,15 +54,21 @@ pub fn passes(mut pattern: &[u8]) -> usize {
 /// Like [`glob_match`], but subtracts its comparisons from `budget`. The result is meaningless if
 /// the budget reaches 0. These comparisons count toward the replicated work limit, so changing
 /// their number requires a new level.
+#[inline]
 pub fn match_within(pattern: &[u8], text: &[u8], budget: &mut u64) -> bool {
     if text.is_empty() || *budget == 0 {
         return pattern.is_empty();
     }
-    let Some((mut pattern, mut text)) = strip_run(pattern, text, budget) else { return false };
-    if pattern.is_empty() {
-        return text.is_empty();
+    match strip_run(pattern, text, budget) {
+        None => false,
+        Some(([], text)) => text.is_empty(),
+        Some(([_star, pattern @ ..], text)) => match_after_star(pattern, text, budget),
     }
-    pattern = &pattern[1..];
+}
+
+/// Most keys fail before the first star, so callers inline only that part.
+#[inline(never)]
+fn match_after_star(mut pattern: &[u8], mut text: &[u8], budget: &mut u64) -> bool {
     loop {
         let (run, rest) = Run::split(pattern);
         spend(budget, 1 + run.pattern.len());
@@ -116,7 +122,7 @@ fn spend(budget: &mut u64, comparisons: usize) {
 }
 
 /// Matches the first run of `pattern` at the start of `text`, and returns what is left of both.
-#[inline]
+#[inline(always)]
 fn strip_run<'a, 'b>(
     pattern: &'a [u8],
     text: &'b [u8],

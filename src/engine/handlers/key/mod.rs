@@ -329,19 +329,18 @@ fn keys(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let header = context.reply.defer();
     let mut count = 0;
     let mut matcher = context.matcher(Some(arguments[0]).filter(|pattern| *pattern != b"*"));
-    let keys = context.keyspace.entries(context.database).map(|entry| entry.key);
-    let keys = keys.filter(|key| matcher.matches(key));
-    let write = |key| {
-        context.reply.bulk(key);
-        count += 1;
-    };
-    if context.keyspace.must_read_alike() {
-        let mut keys: Vec<_> = keys.map(|key| (context.keyspace.hash(key), key)).collect();
-        keys.sort_unstable();
-        keys.into_iter().map(|(_, key)| key).for_each(write);
-    } else {
-        keys.for_each(write);
-    }
+    let mut sorted = Vec::new();
+    context.keyspace.each_key(context.database, |key| {
+        if matcher.matches(key) {
+            count += 1;
+            match context.keyspace.must_read_alike() {
+                true => sorted.push((context.keyspace.hash(key), key)),
+                false => context.reply.bulk(key),
+            }
+        }
+    });
+    sorted.sort_unstable();
+    sorted.into_iter().for_each(|(_, key)| context.reply.bulk(key));
     context.reply.fill_array(header, count);
     matcher.finish(&context.request.work)?;
     // If the matcher has failed, the count differs between nodes.

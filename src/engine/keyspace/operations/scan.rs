@@ -46,13 +46,30 @@ const SEGMENTS_PER_SCAN_MAX: usize = 16;
 /// wide gap would be picked too often.
 const RANDOM_NEIGHBOURS: usize = 16;
 
-/// How many slots [`Keyspace::sample_key`] tries before it searches.
+/// How many keys [`Keyspace::sample_key`] tries before it searches.
 const SAMPLE_ATTEMPTS: usize = 16;
 
 impl Keyspace {
     /// All live entries of a database that are not hidden, in no particular order.
     pub fn entries(&self, database: u8) -> impl Iterator<Item = EntryRef<'_>> {
         self.databases[database].table.iter().filter(move |entry| self.is_listed(database, *entry))
+    }
+
+    /// Visits the keys of [`Keyspace::entries`]. It reads no value that cannot have expired.
+    #[inline(always)]
+    pub(in crate::engine) fn each_key<'a>(&'a self, database: u8, mut visit: impl FnMut(&'a [u8])) {
+        let table = &self.databases[database].table;
+        for entries in table.segments() {
+            let all_live = entries.volatile_len() == 0 && !self.fields_are_due();
+            entries.prefetch_records();
+            for position in entries.positions() {
+                let key = table.key(position);
+                if (all_live || self.is_live(table.at(position))) && !self.is_hidden(database, key)
+                {
+                    visit(key);
+                }
+            }
+        }
     }
 
     /// The total length of the keys of a database.
@@ -208,11 +225,15 @@ impl Keyspace {
         random: &mut Random,
     ) -> Option<EntryRef<'_>> {
         let mut local = Random::new(random.clone().next());
-        let sampled = (0..SAMPLE_ATTEMPTS).find_map(|_| {
-            let (entries, _) = self.databases[database].table.range_of(local.next());
-            let entry = entries.get(local.below_u64(entries.len() as u64) as u32)?;
-            self.is_listed(database, entry).then_some(entry)
+        let table = &self.databases[database].table;
+        // After a mass deletion most segments are empty, and trying one costs next to nothing.
+        let draws = if table.len() == 0 { 0 } else { SAMPLE_ATTEMPTS * table.segments().len() };
+        let drawn = (0..draws).filter_map(|_| {
+            let (entries, _) = table.range_of(local.next());
+            let len = Some(entries.len() as u64).filter(|len| *len > 0)?;
+            entries.get(local.below_u64(len) as u32)
         });
+        let sampled = drawn.take(SAMPLE_ATTEMPTS).find(|entry| self.is_listed(database, *entry));
         if sampled.is_none() {
             return self.random_key(database, random);
         }

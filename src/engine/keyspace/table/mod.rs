@@ -172,7 +172,7 @@ impl<'a> Entries<'a> {
     }
 
     /// Records are scattered over the slabs, so reading each would be a cache miss.
-    fn prefetch_records(self) {
+    pub fn prefetch_records(self) {
         self.positions().for_each(|position| self.table.prefetch_record(position));
     }
 
