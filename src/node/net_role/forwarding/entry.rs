@@ -248,9 +248,9 @@ impl Forwarding {
         // Replies that wait for those of another shard must fit here. Left with their owners, they
         // could make two shards that are short of memory wait for each other.
         let may_pile_up = || {
-            let shard = target.and_then(|target| self.topology.resolve(target));
+            let shard = || target.and_then(|target| self.topology.resolve(target));
             window.expected_bytes() + window.mean_reply_bytes() > buffered_bytes_max(input_window)
-                && plain.upstreams.iter().any(|it| it.in_flight > 0 && Some(it.shard) != shard)
+                && plain.upstreams.iter().any(|it| it.in_flight > 0 && Some(it.shard) != shard())
         };
         if client.outstanding > 0
             && (!plain.is_busy

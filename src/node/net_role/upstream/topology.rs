@@ -26,7 +26,8 @@ pub(crate) struct Topology {
     pub scripts: BTreeMap<Vec<u8>, Vec<ShardId>>,
     names: Vec<String>,
     fingerprints: Vec<u64>,
-    owners: Vec<Option<ShardId>>,
+    /// The first slot and the owner of each range. A table by slot would miss the CPU cache.
+    owners: Vec<(u16, Option<ShardId>)>,
 }
 
 impl Topology {
@@ -41,7 +42,7 @@ impl Topology {
             scripts: BTreeMap::new(),
             names: Vec::new(),
             fingerprints: Vec::new(),
-            owners: vec![None; SLOT_COUNT.into()],
+            owners: vec![(0, None)],
         }
     }
 
@@ -53,11 +54,12 @@ impl Topology {
         }
         self.own = self.id_of(shard.name());
         self.members = view.members().map(|record| self.id_of(&record.name)).collect();
-        self.owners.fill(None);
+        self.owners = (0..SLOT_COUNT).map(|slot| (slot, None)).collect();
         for claim in view.map.claims() {
             let owner = Some(self.id_of(&claim.owner));
-            claim.slots.iter().for_each(|slot| self.owners[usize::from(slot)] = owner);
+            claim.slots.iter().for_each(|slot| self.owners[usize::from(slot)].1 = owner);
         }
+        self.owners.dedup_by_key(|(_, owner)| *owner);
         let layout = shard.layout();
         let new =
             Vec::from_iter(self.names.iter().map(|it| fingerprint(&view.map.slots_of(it), layout)));
@@ -77,7 +79,7 @@ impl Topology {
     #[inline]
     pub fn resolve(&self, target: Target) -> Option<ShardId> {
         match target {
-            Target::Slot(slot) => self.owners[usize::from(slot)],
+            Target::Slot(slot) => self.owners[self.owners.partition_point(|it| it.0 <= slot) - 1].1,
             Target::Shard(shard) => Some(shard),
         }
     }
