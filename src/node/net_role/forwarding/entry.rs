@@ -158,9 +158,9 @@ impl Forwarding {
     ) -> Verdict {
         if self.topology.members.len() > 1 && pubsub::begin_catch_up(client, spec, env)? {
             // Otherwise a shard's outage would disconnect the same client again and again.
-            let skips_unreachable = client.session.subscriptions.since_ms >= self.outage_at_ms;
+            let tolerates_outage = client.session.subscriptions.since_ms >= self.outage_at_ms;
             self.run_first(ring, client, env, |queue, topology| {
-                messages::catch_up(skips_unreachable, queue, topology)
+                messages::catch_up(tolerates_outage, queue, topology)
             })?;
         }
         Ok(())

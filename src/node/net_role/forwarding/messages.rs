@@ -38,14 +38,22 @@ pub(super) fn publish(
 
 /// Waits until this node has delivered what the other shards have published so far. If that fails,
 /// it sets [`Queue::lacks_messages`].
-pub(super) fn catch_up(skips_unreachable: bool, queue: &mut Queue, topology: &Topology) {
-    let mut shards = topology.own_first().split_off(1);
-    shards.retain(|shard| !skips_unreachable || topology.shard.is_reachable(topology.name(*shard)));
-    shards.iter().for_each(|it| queue.push(Target::Shard(*it), Kind::Read, &[COMMAND, CATCH_UP]));
+///
+/// If it `tolerates_outage`, the unreachable shards need not answer. They are still asked, since
+/// one can be back for seconds before this shard's leader notices.
+pub(super) fn catch_up(tolerates_outage: bool, queue: &mut Queue, topology: &Topology) {
+    let shards = Vec::from_iter(topology.own_first()[1..].iter().map(|&shard| {
+        let is_optional = tolerates_outage && !topology.shard.is_reachable(topology.name(shard));
+        (shard, if is_optional { Kind::Optional } else { Kind::Read })
+    }));
+    for (shard, kind) in &shards {
+        queue.push(Target::Shard(*shard), *kind, &[COMMAND, CATCH_UP]);
+    }
     queue.merge_last(shards.len(), move |replies, queue, topology| {
         let mut awaited = Vec::new();
-        for (shard, reply) in shards.into_iter().zip(&replies) {
-            queue.lacks_messages |= is_error(reply) && topology.record(shard).is_some();
+        for ((shard, kind), reply) in shards.into_iter().zip(&replies) {
+            let must_answer = kind == Kind::Read && topology.record(shard).is_some();
+            queue.lacks_messages |= must_answer && is_error(reply);
             awaited.extend(standing_in(reply).map(|it| (shard, 0..it.messages.published)));
         }
         await_arrival(awaited, queue, topology);

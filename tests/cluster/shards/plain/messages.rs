@@ -79,9 +79,15 @@ fn unsubscribing_disconnects_only_those_who_may_lack_the_messages_of_a_silent_sh
     let new = &mut client(&shards, 0);
     check(new, "SUBSCRIBE news; UNSUBSCRIBE", "[subscribe news 1] [unsubscribe news 0]");
 
+    let subscriber = &mut client(&shards, 0);
+    check(subscriber, "SUBSCRIBE news", "[subscribe news 1]");
     shards.shards[1][0].resume();
     wait::until_true("the shard's return", LONG, || new.call("DBSIZE") == 0.into());
-    check(&mut staying, "UNSUBSCRIBE", "[unsubscribe news 0]");
+    run(&mut client(&shards, 1), "PUBLISH news back");
+    for it in [subscriber, &mut staying] {
+        check(it, "UNSUBSCRIBE", "[message news back]");
+        assert_eq!(next(it), "[unsubscribe news 0]");
+    }
 }
 
 #[test]
