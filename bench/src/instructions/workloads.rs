@@ -3,7 +3,8 @@
 use crate::fill;
 
 /// In a request, `#` stands for a 12-digit number below `keyspace`, `%` for a score, `@` for the
-/// reply to `setup`, `$` for a value of 1 KiB, and `{}` for a JSON document of that size.
+/// reply to `setup`, `$` for a value of 1 KiB, and `{}` for a JSON document of that size. Commands that
+/// are separated by `; ` take turns.
 pub struct Workload {
     pub name: &'static str,
     /// Sent once, unless it is empty.
@@ -51,6 +52,9 @@ const LIBRARY: &str = "#!lua name=limits
         return count
     end)";
 
+const MASS_DELETION: &str = "for i = 1, 20000 do redis.call('SET', i, 1) end
+    for i = 2, 20000 do redis.call('DEL', i) end";
+
 const SET: &str = "SET key:# xxx";
 const HSET: &str = "HSET myhash element:# xxx";
 const HSETEX: &str = "HSETEX k EX 9000 FIELDS 1 element:# xxx";
@@ -58,9 +62,10 @@ const XADD: &str = "XADD k * user element:#";
 const JSON_SET: &str = "JSON.SET key:# . {}";
 /// Enough elements for the dense encoding.
 const PFADD: &str = "PFADD k a# b# c# d# e# f# g# h#";
+const PFADD_MANY: &str = "PFADD k# a b c d e f g h i j k l m n o p q r s t u v w x y z";
 const ZADD: &str = "ZADD myzset % element:#";
 
-pub const ALL: [Workload; 50] = [
+pub const ALL: [Workload; 55] = [
     plain("set", SET),
     Workload { grows: true, ..plain("set-new", SET) },
     replicated("set-p16", SET, 16),
@@ -92,6 +97,8 @@ pub const ALL: [Workload; 50] = [
     },
     filled("scan", SET, "SCAN 0"),
     filled("randomkey", SET, "RANDOMKEY"),
+    Workload { setup: &["EVAL", MASS_DELETION, "0"], ..small("randomkey-sparse", "RANDOMKEY", 50) },
+    filled("keys", SET, "KEYS other*"),
     restore("restore-hash", "HSET k element:# xxx"),
     restore("restore-set", "SADD k element:#"),
     restore("restore-zset", "ZADD k % element:#"),
@@ -108,12 +115,15 @@ pub const ALL: [Workload; 50] = [
     on_hundred("httl", HSETEX, "HTTL k FIELDS 1 element:#"),
     on_hundred("intset-lookup", "SADD k %", "SMISMEMBER k % % % % % % % %"),
     on_hundred("sintercard", "SADD k %", "SINTERCARD 1 k"),
+    on_hundred("intset-to-table", "SADD k % 1# 2#", "COPY k copy REPLACE; SADD copy text"),
     on_hundred("pfadd-sparse", PFADD, "PFADD k a#"),
     Workload { keyspace: 2000, ..filled("lrem", "RPUSH k element:#", "LREM k 1 element:#") },
     filled("pfcount", PFADD, "PFCOUNT k"),
+    Workload { keyspace: 199, ..filled("pfcount-many", PFADD_MANY, "PFADD k# a; PFCOUNT k#") },
     Workload { requests: 100, ..filled("pfmerge", PFADD, "PFMERGE union k") },
     bitmap("bitcount", "BITCOUNT k"),
     bitmap("bitop", "BITOP AND result k k"),
+    bitmap("bitop-8", "BITOP OR result k k k k k k k k"),
     Workload { keyspace: 2, requests: 50, ..small("info", "INFO", 1) },
     Workload { keyspace: 2, requests: 50, ..small("command", "COMMAND", 1) },
     small("config-get", "CONFIG GET maxmemory", 50),
@@ -180,6 +190,8 @@ impl Workload {
             _ => argument.to_owned(),
         };
         let expand = |it| if it == "@" { setup_reply.to_vec() } else { expand(it).into_bytes() };
-        self.fill.filter(|_| is_fill).unwrap_or(self.request).split(' ').map(expand).collect()
+        let commands = self.fill.filter(|_| is_fill).unwrap_or(self.request);
+        let commands = Vec::from_iter(commands.split("; "));
+        commands[position as usize % commands.len()].split(' ').map(expand).collect()
     }
 }
