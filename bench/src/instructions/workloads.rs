@@ -3,8 +3,8 @@
 use crate::fill;
 
 /// In a request, `#` stands for a 12-digit number below `keyspace`, `%` for a score, `@` for the
-/// reply to `setup`, `$` for a value of 1 KiB, and `{}` for a JSON document of that size. Commands that
-/// are separated by `; ` take turns.
+/// reply to `setup`, `$` for a value of 1 KiB, and `{}` for a JSON document of that size. Commands
+/// that are separated by `; ` take turns.
 pub struct Workload {
     pub name: &'static str,
     /// Sent once, unless it is empty.
