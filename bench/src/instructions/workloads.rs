@@ -62,7 +62,6 @@ const XADD: &str = "XADD k * user element:#";
 const JSON_SET: &str = "JSON.SET key:# . {}";
 /// Enough elements for the dense encoding.
 const PFADD: &str = "PFADD k a# b# c# d# e# f# g# h#";
-const PFADD_MANY: &str = "PFADD k# a b c d e f g h i j k l m n o p q r s t u v w x y z";
 const ZADD: &str = "ZADD myzset % element:#";
 
 pub const ALL: [Workload; 55] = [
@@ -119,7 +118,12 @@ pub const ALL: [Workload; 55] = [
     on_hundred("pfadd-sparse", PFADD, "PFADD k a#"),
     Workload { keyspace: 2000, ..filled("lrem", "RPUSH k element:#", "LREM k 1 element:#") },
     filled("pfcount", PFADD, "PFCOUNT k"),
-    Workload { keyspace: 199, ..filled("pfcount-many", PFADD_MANY, "PFADD k# a; PFCOUNT k#") },
+    Workload {
+        setup: &["EVAL", "for i = 1, 3000 do redis.call('PFADD', 'k', i) end", "0"],
+        keyspace: 199,
+        requests: 4000,
+        ..filled("pfcount-many", "PFMERGE k# k", "PFADD k# 1; PFCOUNT k#")
+    },
     Workload { requests: 100, ..filled("pfmerge", PFADD, "PFMERGE union k") },
     bitmap("bitcount", "BITCOUNT k"),
     bitmap("bitop", "BITOP AND result k k"),
