@@ -120,9 +120,10 @@ pub const ALL: [Workload; 55] = [
     filled("pfcount", PFADD, "PFCOUNT k"),
     Workload {
         setup: &["EVAL", "for i = 1, 3000 do redis.call('PFADD', 'k', i) end", "0"],
-        keyspace: 199,
+        // More keys could collide in the cache of estimates, depending on their addresses.
+        keyspace: 7,
         requests: 4000,
-        ..filled("pfcount-many", "PFMERGE k# k", "PFADD k# 1; PFCOUNT k#")
+        ..filled("pfadd-pfcount", "PFMERGE k# k", "PFADD k# 1; PFCOUNT k#")
     },
     Workload { requests: 100, ..filled("pfmerge", PFADD, "PFMERGE union k") },
     bitmap("bitcount", "BITCOUNT k"),
