@@ -167,8 +167,8 @@ fn a_refused_login_neither_revives_a_lost_shard_nor_loses_a_running_one() {
     shards.kill_shard(1);
     wait::until_true("the outage", LONG, || gets(&lost, "CLUSTERDOWN"));
 
-    let stranger = Node::launch(shards.ports(1)[0], "--layout folded --init --requirepass other");
-    stranger.wait_for_log("elected leader");
+    let unrelated = Node::launch(shards.ports(1)[0], "--layout folded --init --requirepass other");
+    unrelated.wait_for_log("elected leader");
     let survivor = &shards.shards[0].nodes[0];
     let mut operator = shards.shards[2].client(0);
     assert_eq!(operator.call("CONFIG SET requirepass new"), Value::ok());
