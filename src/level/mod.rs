@@ -278,6 +278,8 @@ pub enum Feature {
     WiderBudgets,
     /// Snapshots have the entries of a stream in whole blocks.
     StreamRuns,
+    /// Only migrations of its own database interrupt DELMATCH.
+    DeletesByDatabase,
 }
 
 /// The announcement channel for the cluster level.
@@ -436,7 +438,8 @@ impl Feature {
             | Self::CappedSetListpacks
             | Self::Reservations
             | Self::WiderBudgets
-            | Self::StreamRuns => Level(7),
+            | Self::StreamRuns
+            | Self::DeletesByDatabase => Level(7),
         }
     }
 }

@@ -7,7 +7,7 @@ use crate::engine::state::handover::{Elements, Taken};
 use crate::engine::state::sharding::Route;
 use crate::level::Feature;
 use crate::numbers::Millis;
-use crate::shard::{self, Outcome, Request, Stage};
+use crate::shard::{self, Outcome, Request, SlotSet, Stage};
 
 /// The error of a command for all keys that would miss those that are moving.
 pub(in crate::engine) const SLOTS_MOVED: CommandError =
@@ -24,13 +24,18 @@ impl Context<'_> {
         if !self.level.has(Feature::MovingDeletes) {
             return !self.replicated.sharding.slots.held.is_empty();
         }
-        let handed_over = shard.outgoing().iter().filter(|job| job.stage == Stage::HandedOver);
-        let mut history = shard.history().iter();
+        let matters = |slots: &SlotSet| {
+            !self.level.has(Feature::DeletesByDatabase)
+                || self.replicated.sharding.layout.overlaps(self.database, slots)
+        };
+        let outgoing = || shard.outgoing().iter().filter(|job| matters(&job.slots));
+        let handed_over = outgoing().filter(|job| job.stage == Stage::HandedOver);
+        let mut history = shard.history().iter().filter(|job| matters(&job.slots));
         let last =
             history.rfind(|it| it.source == shard.name() && it.outcome == Outcome::Succeeded);
         let gone = handed_over.map(|job| job.id).chain(last.map(|job| job.id));
         let mut statuses = gone.filter_map(|id| shard.status(id));
-        shard.sending().is_some_and(|job| job.stage == Stage::Frozen)
+        outgoing().any(|job| job.stage == Stage::Frozen)
             || statuses.any(|it| self.now_ms.saturating_sub(it.updated_ms) < HANDOVER_MARGIN_MS)
     }
 
