@@ -69,6 +69,7 @@ fn upgrade(fleet: &mut Fleet, rng: &mut Rng) {
     fleet.program = binary();
     restart_all(fleet, rng);
     fleet.wait_for_level();
+    fleet.endpoints.last_release.end();
 }
 
 fn restart_all(fleet: &mut Fleet, rng: &mut Rng) {

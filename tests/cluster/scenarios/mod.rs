@@ -101,6 +101,9 @@ impl Scenario {
     }
 
     fn go_through_events(&self, mut fleet: Fleet) {
+        if fleet.program != binary() {
+            fleet.endpoints.last_release.begin();
+        }
         let (mut rng, workload) =
             (Rng::new(self.seed), Workload::start(&fleet.endpoints, self.seed));
         for event in &self.events {

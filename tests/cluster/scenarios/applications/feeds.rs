@@ -53,7 +53,7 @@ impl Application for StreamReader {
     }
 }
 
-/// Misses no message for as long as it stays connected.
+/// Misses no message for as long as it stays connected, not even just before it unsubscribes.
 #[derive(Default)]
 pub struct Subscriber {
     /// Each connection has its own channel, on which no interrupted PUBLISH can arrive late.
@@ -71,10 +71,20 @@ impl Application for Subscriber {
         for message in messages.clone() {
             clients.any()?.call(&format!("PUBLISH {channel} {message}"))?;
         }
+        // 0.6 drops the messages that have yet to reach the subscriber's node.
+        let resubscribes =
+            self.published.is_multiple_of(4) && !clients.endpoints.last_release.is_active();
+        if resubscribes {
+            clients.home()?.send("UNSUBSCRIBE")?;
+        }
         for message in messages {
             let got = clients.home()?.receive()?;
             let is_next = got.is_message() && number(&got.elements()[2])? == message;
             promise!(is_next, "{got:?} arrives instead of message {message}");
+        }
+        if resubscribes {
+            clients.home()?.receive()?;
+            clients.home()?.call(&format!("SUBSCRIBE {channel}"))?;
         }
         Ok(())
     }
