@@ -10,10 +10,33 @@ use crate::level::Level;
 pub struct PatternDelete {
     /// The pattern and the options.
     arguments: Vec<Vec<u8>>,
+    pub(crate) progress: Progress,
+}
+
+/// How far a DELMATCH has come. It is encoded like the reply to a step.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Progress {
     /// The log index of the first step, or 0 before it has run.
-    start: u64,
-    cursor: u64,
-    deleted: u64,
+    pub start: u64,
+    pub cursor: u64,
+    pub deleted: u64,
+}
+
+impl Progress {
+    pub fn encode(self) -> Vec<u8> {
+        let Self { start, cursor, deleted } = self;
+        format!("*3\r\n:{start}\r\n:{cursor}\r\n:{deleted}\r\n").into_bytes()
+    }
+
+    pub fn decode(reply: &[u8]) -> Option<Self> {
+        let mut lines = str::from_utf8(reply).ok()?.strip_prefix("*3\r\n")?.lines();
+        let mut next = || lines.next()?.strip_prefix(':')?.parse().ok();
+        Some(Self { start: next()?, cursor: next()?, deleted: next()? })
+    }
+
+    pub fn is_complete(self) -> bool {
+        self.start != 0 && self.cursor == 0
+    }
 }
 
 /// Precondition: the arity has been checked.
@@ -21,7 +44,7 @@ pub fn delmatch(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandError> {
     // Each step checks the type against the cluster level.
     Filter::parse(arguments[0], &arguments[1..], Level::HIGHEST)?;
     let arguments = arguments.iter().map(|argument| argument.to_vec()).collect();
-    let delete = PatternDelete { arguments, start: 0, cursor: 0, deleted: 0 };
+    let delete = PatternDelete { arguments, progress: Progress::default() };
     Ok(Outcome::Wait(Wait::Delmatch(Box::new(delete))))
 }
 
@@ -33,30 +56,32 @@ impl PatternDelete {
 
     /// The arguments of the next RAFT.DELMATCH. If `is_cumulative`, it replies with the total.
     pub(crate) fn next_step(&self, is_cumulative: bool) -> Vec<Vec<u8>> {
+        let Progress { start, cursor, deleted } = self.progress;
         let mut arguments = self.arguments.clone();
-        arguments.splice(1..1, [self.start, self.cursor].map(|it| it.to_string().into_bytes()));
-        arguments.extend(is_cumulative.then(|| self.deleted.to_string().into_bytes()));
+        arguments.splice(1..1, [start, cursor].map(|it| it.to_string().into_bytes()));
+        arguments.extend(is_cumulative.then(|| deleted.to_string().into_bytes()));
         arguments
     }
 
     /// Takes the engine's reply to a step. Returns the reply to DELMATCH if it has finished.
     pub(crate) fn advance(&mut self, reply: &[u8], is_cumulative: bool) -> Option<Vec<u8>> {
-        let reply = String::from_utf8_lossy(reply);
-        let numbers = reply.lines().filter_map(|line| line.strip_prefix(':')?.parse().ok());
-        let [start, cursor, deleted] = numbers.collect::<Vec<u64>>()[..] else {
-            return Some(self.failure(reply.trim_start_matches('-').trim_end()));
+        let Some(step) = Progress::decode(reply) else {
+            let error = String::from_utf8_lossy(reply);
+            return Some(self.failure(error.trim_start_matches('-').trim_end()));
         };
-        (self.start, self.cursor) = (start, cursor);
-        self.deleted = if is_cumulative { deleted } else { self.deleted + deleted };
-        (cursor == 0).then(|| format!(":{}\r\n", self.deleted).into_bytes())
+        let deleted = step.deleted + if is_cumulative { 0 } else { self.progress.deleted };
+        self.progress = Progress { deleted, ..step };
+        step.is_complete().then(|| format!(":{deleted}\r\n").into_bytes())
     }
 
     /// The reply if the command stops with this error. Most errors imply that nothing has run, so
     /// it says if that is not the case.
     pub(crate) fn failure(&self, error: &str) -> Vec<u8> {
-        let progress = match self.start {
+        let progress = match self.progress.start {
             0 => String::new(),
-            _ => format!(" (DELMATCH is incomplete: {} keys deleted so far)", self.deleted),
+            _ => {
+                format!(" (DELMATCH is incomplete: {} keys deleted so far)", self.progress.deleted)
+            }
         };
         format!("-{error}{progress}\r\n").into_bytes()
     }

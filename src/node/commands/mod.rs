@@ -15,7 +15,7 @@ mod command;
 mod config;
 mod connection;
 mod debug;
-mod delmatch;
+pub(crate) mod delmatch;
 mod docs;
 mod failover;
 mod hotkeys;

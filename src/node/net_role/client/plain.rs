@@ -3,6 +3,7 @@
 use crate::engine::state::sessions::notes::Address;
 use crate::engine::state::sharding::Route;
 use crate::net::ring::Connection;
+use crate::node::commands::delmatch::Progress;
 use crate::node::net_role::upstream::isolation::{ShardSet, Share};
 use crate::node::net_role::upstream::prefix::{Prefix, Resumption};
 use crate::node::net_role::upstream::protocol::Mode;
@@ -111,4 +112,6 @@ pub(crate) struct Numbering {
     pub is_logged: bool,
     /// The entry node has ended it.
     pub is_ended: bool,
+    /// The number of a DELMATCH that continues that of another host, and where it does.
+    pub resumed: Option<(u64, Progress)>,
 }

@@ -9,6 +9,7 @@ use crate::engine::base::pools::Pool;
 use crate::engine::state::blocked::{Served, WaitEnd};
 use crate::engine::state::sessions::notes::{Address, Event};
 use crate::net::ring::{Connection, Ring};
+use crate::node::commands::delmatch::Progress;
 use crate::node::memory::Charge;
 use crate::node::net_role::client::plain::Numbering;
 use crate::node::net_role::client::{Client, Clients};
@@ -51,9 +52,18 @@ impl Forwarding {
         };
         client.requests = parse::<i64>(number)?.unsigned_abs().checked_sub(1)?;
         let wanted = Mode { logs_reads: parse(logs_reads)?, is_monitored: parse(is_monitored)? };
-        let (mode, is_acknowledged, is_logged, is_ended) = Default::default();
-        let new =
-            || Box::new(Numbering { link, address, mode, is_acknowledged, is_logged, is_ended });
+        let (mode, is_acknowledged, is_logged, is_ended, resumed) = Default::default();
+        let new = || {
+            Box::new(Numbering {
+                link,
+                address,
+                mode,
+                is_acknowledged,
+                is_logged,
+                is_ended,
+                resumed,
+            })
+        };
         let old = std::mem::replace(&mut client.numbering.get_or_insert_with(new).mode, wanted);
         match (old.is_monitored, wanted.is_monitored) {
             (false, true) => env.shared.observed.monitoring.begin(),
@@ -131,6 +141,14 @@ pub(super) fn adopt(client: &mut Client, arguments: &[&[u8]], pass: &mut Pass) -
     (numbering.is_logged, client.session.is_known, client.session.locks) = (true, true, true);
     pass.push_event(Event::Adopt { to, from, number, unanswered, fences, is_repeated });
     pass.assign_untracked(client, Source::Entry);
+    Some(())
+}
+
+/// Runs [`RESUME`](crate::node::net_role::upstream::protocol::RESUME). Fails if it is invalid.
+pub(super) fn resume(client: &mut Client, start: &[u8], cursor: &[u8]) -> Option<()> {
+    let progress = Progress { start: parse(start)?, cursor: parse(cursor)?, deleted: 0 };
+    // This command has not been counted yet.
+    client.numbering.as_mut()?.resumed = Some((client.requests + 2, progress));
     Some(())
 }
 

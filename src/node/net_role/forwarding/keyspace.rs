@@ -1,21 +1,22 @@
 //! Commands about all keys of a database, which must miss none while slots move.
 //!
-//! The command runs between two [`STAMP`]s, which show the slots that the shard had throughout. It
+//! A read runs between two [`STAMP`]s, which show the slots that the shard had throughout. It
 //! is complete once the stamps of all shards match one slot map. Until then, it is repeated on the
-//! shards whose slots have changed.
+//! shards whose slots have changed. Writes are a [`Deletion`].
 
 use std::collections::BTreeMap;
 
 use crate::engine::handlers::collection::parse_cursor;
 use crate::engine::keyspace::{SHORT_CURSOR_BASE, digest_of};
-use crate::node::net_role::upstream::protocol::{COMMAND, STAMP};
+use crate::node::net_role::upstream::no_owner;
+use crate::node::net_role::upstream::protocol::{COMMAND, STAMP, Stamp};
 use crate::node::net_role::upstream::queue::{Kind, Queue, Target};
 use crate::node::net_role::upstream::reader::{
-    build, elements_of, integer_of, is_error, split_header, string_of, text_of,
+    build, elements_of, is_error, split_header, string_of,
 };
-use crate::node::net_role::upstream::shard_down;
 use crate::node::net_role::upstream::topology::{ShardId, Topology};
 
+use super::deletion::Deletion;
 use super::split::{Combine, failure};
 
 /// A cursor has a shard's own position in its low 32 bits. The next 20 bits identify that shard and
@@ -35,52 +36,36 @@ pub(crate) enum Operation {
     Scan,
 }
 
-/// A command in progress.
+/// A read in progress.
 struct Cover {
     operation: Operation,
     argv: Vec<Vec<u8>>,
     /// The reply of each shard, and the fingerprint of the slots that it covers.
     replies: BTreeMap<ShardId, (u64, Vec<u8>)>,
-    /// The keys that DELMATCH has deleted, also in attempts that did not count.
-    deleted: i64,
 }
 
 pub(super) fn start(operation: Operation, argv: &[&[u8]], queue: &mut Queue, topology: &Topology) {
     let argv = argv.iter().map(|argument| argument.to_vec()).collect();
     let reply = match operation {
         Operation::Scan => scan(argv, queue, topology),
-        _ => Cover { operation, argv, replies: BTreeMap::new(), deleted: 0 }.step(queue, topology),
+        Operation::Flush => Deletion::new(argv, false, None).step(queue, topology),
+        Operation::Delmatch(slot) => Deletion::new(argv, true, slot).step(queue, topology),
+        _ => Cover { operation, argv, replies: BTreeMap::new() }.step(queue, topology),
     };
     queue.push_reply(reply);
 }
 
-fn push_stamped(shard: ShardId, kind: Kind, argv: &[Vec<u8>], queue: &mut Queue) {
+fn push_stamped(shard: ShardId, argv: &[Vec<u8>], queue: &mut Queue) {
     let target = Target::Shard(shard);
     queue.push(target, Kind::Read, &[COMMAND, STAMP]);
-    queue.push(target, kind, &Vec::from_iter(argv.iter().map(Vec::as_slice)));
+    queue.push(target, Kind::Read, &Vec::from_iter(argv.iter().map(Vec::as_slice)));
     queue.push(target, Kind::Read, &[COMMAND, STAMP]);
-}
-
-/// The fingerprint of the slots that a shard had between two stamps, if they did not change.
-fn covered(before: &[u8], after: &[u8]) -> Option<u64> {
-    text_of(before).split(' ').next()?.parse().ok().filter(|_| before == after)
-}
-
-fn no_owner() -> Vec<u8> {
-    shard_down("no shard serves this database; see 'mayfly status'")
 }
 
 impl Cover {
-    fn is_write(&self) -> bool {
-        matches!(self.operation, Operation::Flush | Operation::Delmatch(_))
-    }
-
     /// Returns the reply, or asks the shards that are not covered yet.
     fn step(mut self, queue: &mut Queue, topology: &Topology) -> Vec<u8> {
-        let mut shards = match self.operation {
-            Operation::Delmatch(Some(slot)) => Vec::from_iter(topology.resolve(Target::Slot(slot))),
-            _ => topology.owners(),
-        };
+        let mut shards = topology.owners();
         if shards.is_empty() {
             return no_owner();
         }
@@ -90,8 +75,7 @@ impl Cover {
             return self.finish();
         }
         queue.retained_bytes = self.replies.values().map(|(_, reply)| reply.len()).sum();
-        let kind = if self.is_write() { Kind::Write } else { Kind::Read };
-        shards.iter().for_each(|shard| push_stamped(*shard, kind, &self.argv, queue));
+        shards.iter().for_each(|shard| push_stamped(*shard, &self.argv, queue));
         queue.merge_last(3 * shards.len(), move |replies, queue, topology| {
             let failed = self.add(&shards, replies, topology);
             let reply = failed.unwrap_or_else(|| self.step(queue, topology));
@@ -111,25 +95,17 @@ impl Cover {
         let mut errors = Vec::new();
         for (shard, [before, reply, after]) in shards.iter().zip(replies.as_chunks_mut().0) {
             let reply = std::mem::take(reply);
-            self.deleted += integer_of(&reply);
-            if reply.starts_with(b"-TRYAGAIN ") {
-                self.deleted +=
-                    text_of(&reply).split(' ').find_map(|it| it.parse().ok()).unwrap_or(0);
-            } else if self.is_write() && reply.starts_with(b"*") {
-                // The host has failed, and this is the receipt of the last step of DELMATCH.
-                self.deleted += elements_of(&reply).last().map_or(0, integer_of);
-            } else if is_error(&reply) {
+            if is_error(&reply) {
                 errors.extend(topology.record(*shard).map(|_| reply));
-            } else if let Some(slots) = covered(before, after) {
+            } else if let Some(slots) = Stamp::steady(before, after) {
                 self.replies.insert(*shard, (slots, reply));
             }
         }
-        let all = errors.iter().chain(self.replies.values().map(|(_, reply)| reply));
-        failure(&Vec::from_iter(all), self.is_write())
+        failure(&errors, false)
     }
 
     fn finish(self) -> Vec<u8> {
-        let mut replies = Vec::from_iter(self.replies.into_values().map(|(_, reply)| reply));
+        let replies = Vec::from_iter(self.replies.into_values().map(|(_, reply)| reply));
         match self.operation {
             Operation::Keys => {
                 let count = replies.iter().map(|keys| elements_of(keys).count()).sum();
@@ -143,8 +119,9 @@ impl Cover {
                 let keys = Vec::from_iter(replies.iter().filter(|it| string_of(it).is_some()));
                 random.checked_rem(keys.len()).map_or(&replies[0], |at| keys[at]).clone()
             }
-            Operation::Delmatch(_) => build(|reply| reply.integer(self.deleted)),
-            Operation::Flush | Operation::Scan => replies.swap_remove(0),
+            Operation::Flush | Operation::Delmatch(_) | Operation::Scan => {
+                unreachable!("invariant: these are not a `Cover`")
+            }
         }
     }
 }
@@ -178,13 +155,13 @@ fn scan(mut argv: Vec<Vec<u8>>, queue: &mut Queue, topology: &Topology) -> Vec<u
     let shard = owners[place as usize];
     let own_cursor = if position == 0 { 0 } else { SHORT_CURSOR_BASE + position };
     argv[1] = own_cursor.to_string().into_bytes();
-    push_stamped(shard, Kind::Read, &argv, queue);
+    push_stamped(shard, &argv, queue);
     let slots = topology.fingerprint(shard);
     queue.merge_last(3, move |mut replies, _, topology| {
         if is_error(&replies[1]) && topology.record(shard).is_some() {
             return replies.swap_remove(1);
         }
-        let is_covered = covered(&replies[0], &replies[2]) == Some(slots);
+        let is_covered = Stamp::steady(&replies[0], &replies[2]) == Some(slots);
         let mut page = elements_of(&replies[1]).filter(|_| is_covered);
         let next = match page.next().and_then(string_of).map(parse_cursor) {
             Some(Ok(0)) if place + 1 == count => 0,

@@ -7,8 +7,9 @@
 //! own shard is reached in the same way, without a socket.
 //!
 //! 1. `plan` routes each command, and `entry` starts it. `split`, `transactions`, `keyspace`,
-//!    `server` and `statistics` turn those for several shards into requests, and merge the replies,
-//!    whose memory `gathering` bounds. `upstream::isolation` keeps a slow shard from taking it all.
+//!    `deletion`, `server` and `statistics` turn those for several shards into requests, and merge
+//!    the replies, whose memory `gathering` bounds. `upstream::isolation` keeps a slow shard from
+//!    taking it all.
 //!    `home`, `messages` and `changes` give commands without keys the order of a single server.
 //! 2. `plain_client` sends the client's `queue` to an `upstream` for each shard, over the `links`.
 //! 3. `remote` runs a command, or refuses it and all that follow, so that none overtakes another.
@@ -18,6 +19,7 @@
 
 mod blocking;
 mod changes;
+mod deletion;
 pub(super) mod delivery;
 pub(super) mod entry;
 mod gathering;

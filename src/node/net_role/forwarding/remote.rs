@@ -26,7 +26,7 @@ use crate::node::net_role::features::users::Users;
 use crate::node::net_role::pass::{Pass, proposals};
 use crate::node::net_role::upstream::protocol::{
     ADOPT, BLOCKED, CATCH_UP, DATABASE, FLUSH, INVALIDATE, LINK, NAME, NOT_RUN, PING, RESOLVE,
-    SESSION, STAMP, UNDELIVERED, UNWATCH,
+    RESUME, SESSION, STAMP, Stamp, UNDELIVERED, UNWATCH,
 };
 use crate::node::net_role::upstream::queue::Target;
 use crate::node::net_role::upstream::reader::{build, error};
@@ -59,6 +59,16 @@ pub(crate) fn refuse_round(client: &mut Client) -> &'static [u8] {
     client.remote.iter_mut().for_each(|remote| remote.version = None);
     client.session.transaction = None;
     NOT_RUN
+}
+
+fn stamp(client: &Client, remote: RemoteSession, topology: &Topology) -> Stamp {
+    let has_claims = remote.is_local || client.numbering.is_some();
+    Stamp {
+        fingerprint: topology.fingerprint(topology.own),
+        session: client.session.id,
+        version: topology.own_version,
+        claims: has_claims.then(|| topology.ownership(topology.own).digest()),
+    }
 }
 
 /// The parts of the role that a remote session's subcommands use.
@@ -143,6 +153,7 @@ impl Forwarding {
             [ADOPT, ..] if !can_serve(env) => return Ok(NOT_RUN.to_vec()),
             [ADOPT, ref arguments @ ..]
                 if let Some(()) = hosting::adopt(client, arguments, host.pass) => {}
+            [RESUME, start, cursor] if let Some(()) = hosting::resume(client, start, cursor) => {}
             [UNDELIVERED] => {
                 let ((request, index), session) = (remote.popped, client.session.id);
                 if request == client.requests && env.is_serving() {
@@ -170,9 +181,7 @@ impl Forwarding {
                 return Ok(host.resolve(client, argv));
             }
             [STAMP] if may_run && remote.has_same_map && topology.shard.view().has_joined => {
-                let fingerprint = topology.fingerprint(topology.own);
-                let stamp = format!("{fingerprint} {} {}", client.session.id, topology.own_version);
-                return Ok(build(|reply| reply.simple(&stamp)));
+                return Ok(stamp(client, remote, topology).encode());
             }
             [PING | STAMP | CATCH_UP] | [RESOLVE, ..] => return Ok(refuse_round(client).to_vec()),
             _ => client.disconnect(ring),

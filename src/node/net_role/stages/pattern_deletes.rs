@@ -5,7 +5,8 @@
 //! to each step, not to the whole command.
 //!
 //! All steps of a remote session have the number of its DELMATCH. If this node fails, the entry
-//! node finds the count in the last step's receipt, and repeats the command for the remaining keys.
+//! node finds the progress in the last step's receipt, and has another host continue from there. A
+//! node that stops serving replies with the progress itself.
 
 use std::collections::VecDeque;
 
@@ -28,7 +29,6 @@ use crate::node::runtime::mailbox::Source;
 const STEPS_IN_FLIGHT_MAX: usize = 4;
 
 const SHUTTING_DOWN: &str = "ERR this node is shutting down; run DELMATCH again on another node";
-const HOST_SHUTTING_DOWN: &str = "TRYAGAIN this node is shutting down";
 const CLOSING: &str = "ERR this connection is being closed";
 
 /// The clients that are in a DELMATCH. Some may have disconnected.
@@ -68,11 +68,19 @@ impl PatternDeletes {
         pass: &mut Pass,
         env: &Env,
     ) -> Option<Vec<u8>> {
+        if let Some((number, progress)) = client.numbering.as_mut().and_then(|it| it.resumed.take())
+            && number == client.requests
+            && let Some(Wait::Delmatch(delete)) = client.suspended_mut()
+        {
+            delete.progress = progress;
+        }
         let Hold::Suspended(Wait::Delmatch(delete)) = client.hold() else { return None };
         let is_numbered = client.numbering.is_some();
+        if is_numbered && (drain.is_stopping() || !env.is_serving()) {
+            return Some(delete.progress.encode());
+        }
         if drain.is_stopping() {
-            let error = if is_numbered { HOST_SHUTTING_DOWN } else { SHUTTING_DOWN };
-            return Some(delete.failure(error));
+            return Some(delete.failure(SHUTTING_DOWN));
         }
         if client.closing == Closing::AfterReplies {
             return Some(delete.failure(CLOSING));

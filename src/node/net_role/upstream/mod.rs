@@ -367,6 +367,10 @@ pub(crate) fn shard_down(reason: &str) -> Vec<u8> {
     error(&format!("SHARDDOWN {reason}"))
 }
 
+pub(crate) fn no_owner() -> Vec<u8> {
+    shard_down("no shard serves this database; see 'mayfly status'")
+}
+
 pub(crate) fn is_shard_down(reply: &[u8]) -> bool {
     reply.starts_with(b"-SHARDDOWN ")
 }

@@ -8,7 +8,7 @@ use crate::engine::state::sharding::Standing;
 use crate::node::session::is_keyword;
 use crate::shard;
 
-use super::reader::string_of;
+use super::reader::{string_of, text_of};
 
 pub(crate) const COMMAND: &[u8] = b"RAFT.FORWARD";
 
@@ -26,6 +26,10 @@ pub(crate) const NAME: &[u8] = b"NAME";
 
 /// `ADOPT link unanswered fences is-repeated`: takes the named session over. From level 7.
 pub(crate) const ADOPT: &[u8] = b"ADOPT";
+
+/// `RESUME start cursor`: makes the next command, a DELMATCH, continue one whose reply was its
+/// [progress](crate::node::commands::delmatch::Progress). It has no reply. From level 7.
+pub(crate) const RESUME: &[u8] = b"RESUME";
 
 /// Puts back what the last command has popped, if it was blocked. It has no reply. From level 7.
 pub(crate) const UNDELIVERED: &[u8] = b"UNDELIVERED";
@@ -53,8 +57,7 @@ pub(crate) const CATCH_UP: &[u8] = b"CATCHUP";
 /// command for the logs of all shards. A node sends it only to itself.
 pub(crate) const RESOLVE: &[u8] = b"RESOLVE";
 
-/// Runs only if the shard has the slots that the entry node expects. Replies with their
-/// fingerprint, followed by a text that is the same only as long as they have not changed.
+/// Runs only if the shard has the slots that the entry node expects. Replies with a [`Stamp`].
 pub(crate) const STAMP: &[u8] = b"STAMP";
 
 /// The reply to a command that has not run, and to all later ones until the next [`SESSION`]. It is
@@ -74,6 +77,39 @@ pub(crate) struct Mode {
     /// Reads go through the log, so that other nodes keep their replies.
     pub logs_reads: bool,
     pub is_monitored: bool,
+}
+
+/// Identifies the slots of a host's shard.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Stamp {
+    pub fingerprint: u64,
+    /// Within one session, the version is the same only as long as the slots have not changed.
+    pub session: u64,
+    pub version: u64,
+    /// The [digest](super::topology::Ownership::digest) of its claims. From level 7.
+    pub claims: Option<u64>,
+}
+
+impl Stamp {
+    pub fn encode(self) -> Vec<u8> {
+        let Self { fingerprint, session, version, claims } = self;
+        let claims = claims.map_or(String::new(), |it| format!(" {it}"));
+        format!("+{fingerprint} {session} {version}{claims}\r\n").into_bytes()
+    }
+
+    pub fn decode(reply: &[u8]) -> Option<Self> {
+        let text = text_of(reply);
+        let mut numbers = text.split(' ');
+        let mut next = || numbers.next()?.parse().ok();
+        Some(Self { fingerprint: next()?, session: next()?, version: next()?, claims: next() })
+    }
+
+    /// The fingerprint in two stamps, if one host has sent both and seen no change in between.
+    pub fn steady(before: &[u8], after: &[u8]) -> Option<u64> {
+        let (before, after) = (Self::decode(before)?, Self::decode(after)?);
+        // An aborted migration changes the claims, but not the slots.
+        (before == Self { claims: before.claims, ..after }).then_some(after.fingerprint)
+    }
 }
 
 /// Invalidates a client's whole cache. Invalidations are in RESP3, whatever the client's protocol.

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::engine::base::slot::Layout;
-use crate::shard::{Record, SLOT_COUNT, Shard, SlotSet};
+use crate::engine::keyspace::digest_of;
+use crate::shard::{Epoch, Incarnation, Record, SLOT_COUNT, Shard, SlotSet};
 
 use super::queue::Target;
 
@@ -28,6 +29,33 @@ pub(crate) struct Topology {
     fingerprints: Vec<u64>,
     /// The first slot and the owner of each range. A table by slot would miss the CPU cache.
     owners: Vec<(u16, Option<ShardId>)>,
+}
+
+/// A shard's part of one slot map.
+pub(crate) struct Ownership {
+    pub shard: ShardId,
+    /// `None` if the shard has left.
+    pub incarnation: Option<Incarnation>,
+    pub fingerprint: u64,
+    pub claims: BTreeMap<Epoch, SlotSet>,
+}
+
+impl Ownership {
+    pub fn slots(&self) -> SlotSet {
+        self.claims.values().flat_map(SlotSet::ranges).collect()
+    }
+
+    /// Unlike the fingerprint, it differs after a slot has left the shard and returned.
+    pub fn digest(&self) -> u64 {
+        digest_of(&self.claims) as u64
+    }
+
+    /// The slots that no migration has touched, since each raises their epoch.
+    pub fn unchanged_since(&self, earlier: &Self) -> SlotSet {
+        let kept = |(epoch, slots)| Some(earlier.claims.get(epoch)?.intersection(slots));
+        let parts = Vec::from_iter(self.claims.iter().filter_map(kept));
+        parts.iter().flat_map(SlotSet::ranges).collect()
+    }
 }
 
 impl Topology {
@@ -101,6 +129,17 @@ impl Topology {
     /// Two nodes agree on the layout and a shard's slots if they agree on this. No slots give 0.
     pub fn fingerprint(&self, shard: ShardId) -> u64 {
         self.fingerprints[usize::from(shard)]
+    }
+
+    pub fn ownership(&self, shard: ShardId) -> Ownership {
+        let all = self.shard.view().map.claims().iter();
+        let own = all.filter(|claim| claim.owner == self.name(shard));
+        Ownership {
+            shard,
+            incarnation: self.record(shard).map(|record| record.incarnation),
+            fingerprint: self.fingerprint(shard),
+            claims: own.map(|claim| (claim.epoch, claim.slots.clone())).collect(),
+        }
     }
 
     /// The members that have slots.

@@ -6,6 +6,7 @@ mod blocking;
 mod call;
 mod changes;
 mod commands;
+mod deletions;
 mod failures;
 mod logins;
 mod memory;

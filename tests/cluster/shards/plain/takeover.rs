@@ -3,7 +3,6 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::thread;
-use std::time::Instant;
 
 use support::client::{Client, Value};
 use support::cluster::check_digests;
@@ -14,7 +13,7 @@ use super::{check, client, next, run, start};
 use crate::writers::SetOnDrop;
 
 /// The node of the second shard that has remote sessions.
-fn host(shards: &Shards) -> usize {
+pub fn host(shards: &Shards) -> usize {
     let list = "CLIENT LIST LIB-NAME mayfly-forwarded SCOPE NODE";
     let has_sessions = |port: &u16| !shards.direct(*port).call(list).text().is_empty();
     wait::until("a host", LONG, || shards.ports(1).iter().position(has_sessions))
@@ -82,34 +81,6 @@ fn pipelines_get_every_reply_once_when_their_host_fails() {
             }
         });
     });
-    check_digests(&shards.ports(1));
-}
-
-#[test]
-fn delmatch_counts_every_key_when_its_host_fails() {
-    let mut shards = start(2, 3, "--no-leader-timeout 20000");
-    let client = &mut client(&shards, 0);
-    let fill = "for i = 1, 50000 do redis.call('SET', '{a}' .. i, 1) end";
-    for stop in [
-        |it: &mut Shards, node: usize| it.shards[1][node].kill(),
-        |it: &mut Shards, node| it.stop(1, node),
-    ] {
-        client.call_argv(&["EVAL", fill, "1", "a"].map(str::as_bytes));
-        let node = host(&shards);
-        let mut operator = shards.direct(shards.ports(1)[node]);
-        client.send_command("DELMATCH {a}*");
-        let deadline = Instant::now() + LONG;
-        // Any sleep would give it the time to finish.
-        while operator.call("DBSIZE") == 50_000.into() {
-            assert!(Instant::now() < deadline);
-        }
-        operator.call("CLIENT PAUSE 60000 WRITE");
-        stop(&mut shards, node);
-        assert_eq!(next(client), "50000");
-        check(client, "DBSIZE", "0");
-        shards.restart(1, node);
-        shards.wait_until_ready();
-    }
     check_digests(&shards.ports(1));
 }
 
