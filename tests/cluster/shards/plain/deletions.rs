@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use support::client::{Client, Value};
+use support::client::Client;
 use support::cluster::check_digests;
 use support::shards::Shards;
 use support::wait::{self, LONG};
@@ -22,8 +22,9 @@ fn select(mut client: Client, database: u8) -> Client {
 }
 
 fn fill(client: &mut Client, name: &str, count: usize) {
-    let script = format!("for i = 1, {count} do redis.call('SET', '{{a}}{name}' .. i, 1) end");
-    assert_eq!(client.call_argv(&["EVAL", &script, "1", "a"].map(str::as_bytes)), Value::Null);
+    for keys in Vec::from_iter((0..count).map(|it| format!(" {{a}}{name}{it} 1"))).chunks(5000) {
+        check(client, &format!("MSET{}", keys.concat()), "OK");
+    }
 }
 
 /// Starts a DELMATCH, and pauses its host after the first steps.
