@@ -11,7 +11,7 @@ use crate::engine::state::blocked::WaitEnd;
 use crate::engine::state::replicated::Replicated;
 use crate::engine::state::sessions::Adoption;
 use crate::engine::state::sessions::notes::{Address, Event, Note, Notes, Span, Subject};
-use crate::engine::state::sessions::receipts::{NOT_RUN, REPLY_BYTES_MAX};
+use crate::engine::state::sessions::receipts::{NOT_RUN, reply_bytes_max};
 use crate::level::Feature;
 use crate::numbers::{MemberId, Millis};
 use crate::random::Random;
@@ -112,15 +112,17 @@ impl Engine {
         (now_ms, random): (Millis, &mut Random),
     ) -> Option<Progress> {
         let (start, written) = (reply.buffer.len(), reply.written());
+        let (name, bytes_max) = (span.address.name, self.receipts_max());
         let (is_discarded, outer) = (reply.is_discarded(), (reply.protocol, reply.borrows));
         reply.protocol = if span.is_resp3 { Protocol::Resp3 } else { Protocol::Resp2 };
         quota.reply_bytes = quota.reply_bytes.min(RECORD_BYTES);
         if is_discarded {
-            reply.set_bound(ReplyBound::Bytes(start + 2 * RECORD_BYTES + REPLY_BYTES_MAX));
+            reply.set_bound(ReplyBound::Bytes(
+                start + 2 * RECORD_BYTES + reply_bytes_max(bytes_max),
+            ));
             (reply.borrows, quota.reply_bytes) = (false, RECORD_BYTES);
         }
         let progress = self.run_some(rest, quota, reply, now_ms, random);
-        let (name, bytes_max) = (span.address.name, self.receipts_max());
         if let Some(Progress { requests, last: Ran::Waits(_) }) = progress {
             self.keep_served();
             self.sharding

@@ -14,12 +14,17 @@ use crate::resp;
 /// The receipt of a blocked command that was cancelled, and should be sent again.
 pub(crate) const NOT_RUN: &[u8] = b"?\r\n";
 
-/// A larger reply is not kept.
-pub(crate) const REPLY_BYTES_MAX: usize = 1 << 20;
+/// A larger reply is kept only in spare room, and is not built for another node's blocked client.
+pub(crate) const LARGE_REPLY_BYTES: usize = 1 << 20;
 
 /// The cost of a session without its buffer, and the largest buffer that is reused.
 const ENTRY_BYTES: usize = 64;
 const REUSED_BYTES_MAX: usize = 1 << 10;
+
+/// The largest reply that is kept if all receipts may take `bytes_max`.
+pub(crate) fn reply_bytes_max(bytes_max: usize) -> usize {
+    LARGE_REPLY_BYTES.max(bytes_max / 4)
+}
 
 #[derive(Default)]
 pub(crate) struct Receipts {
@@ -57,8 +62,8 @@ impl Receipts {
         acknowledges: bool,
         bytes_max: usize,
     ) {
-        let replies =
-            if replies.len() > bytes_max.min(2 * REPLY_BYTES_MAX) { &[] } else { replies };
+        let fits = replies.len() <= bytes_max.min(2 * reply_bytes_max(bytes_max));
+        let replies = if fits { replies } else { &[] };
         let kept = self.by_name.entry(name).or_default();
         self.bytes -= kept.bytes();
         if acknowledges {
@@ -80,7 +85,9 @@ impl Receipts {
     fn shrink_to(&mut self, bytes: usize) {
         let all = self.by_name.iter();
         let mut all = Vec::from_iter(all.map(|(name, it)| (it.bytes(), it.age, *name)));
-        all.cold_sort_by_key(|(bytes, age, _)| (*bytes <= ENTRY_BYTES + REUSED_BYTES_MAX, *age));
+        let class =
+            |bytes| [LARGE_REPLY_BYTES, REUSED_BYTES_MAX].map(|it| bytes <= ENTRY_BYTES + it);
+        all.cold_sort_by_key(|(bytes, age, _)| (class(*bytes), *age));
         for (_, _, name) in all {
             if self.bytes > bytes {
                 self.remove(name);

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 
 use super::notes::{Address, Event, Note, Notes, Span, Subject};
-use super::receipts::{History, NOT_RUN, REPLY_BYTES_MAX, Receipts};
+use super::receipts::{History, NOT_RUN, Receipts};
 use crate::engine::Engine;
 use crate::engine::base::reply::{Protocol, Reply, ReplyBound};
 use crate::engine::command::batch::{Batch, Caller};
@@ -265,7 +265,7 @@ fn a_lock_ends_with_the_grace_period_unless_its_session_has_moved() {
 #[test]
 fn a_reply_that_is_too_large_to_keep_is_unknown() {
     let mut shard = Shard::new();
-    shard.commit(0, Some(span(0, 1, true)), &format!("SETRANGE k {} x", 2 * REPLY_BYTES_MAX));
+    shard.commit(0, Some(span(0, 1, true)), "SETRANGE k 20000000 x");
     shard.commit(0, Some(span(0, 2, false)), "GETDEL k");
     let History { last, replies } = shard.adopt(0, 1).unwrap();
     assert_eq!((last, Vec::from_iter(replies.into_keys())), (2, vec![1]));
@@ -292,4 +292,16 @@ fn large_receipts_make_room_for_small_ones() {
     assert_eq!(kept, [1, 0, 1]);
     (0..100).for_each(|name| receipts.remove(name));
     assert_eq!(receipts.bytes(), 0);
+}
+
+#[test]
+fn receipts_of_megabytes_displace_only_each_other() {
+    let bulk = |len| format!("${len}\r\n{}\r\n", "x".repeat(len)).into_bytes();
+    let mut receipts = Receipts::default();
+    for name in 0..10 {
+        receipts.add((name, 1), &bulk(if name == 0 { 100_000 } else { 4 << 20 }), true, 16 << 20);
+        assert!(receipts.bytes() <= 16 << 20);
+    }
+    let kept = [0, 1, 9].map(|it| History::decode(&receipts.history(it, 1)).unwrap().replies.len());
+    assert_eq!(kept, [1, 0, 1]);
 }

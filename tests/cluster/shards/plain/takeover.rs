@@ -206,3 +206,25 @@ fn a_slow_worker_gets_its_large_job_although_the_host_stops() {
     shards.stop(1, host(&shards));
     assert!(worker.receive().unwrap().elements()[1] == Value::Bulk(job));
 }
+
+#[test]
+fn a_job_of_megabytes_arrives_although_its_host_dies_after_the_pop() {
+    let mut shards = start(2, 3, "--memory-limit 4gb --no-leader-timeout 60000");
+    let [mut worker, mut producer] = [0; 2].map(|_| client(&shards, 0));
+    let job = vec![b'j'; 8_000_000];
+    assert_eq!(producer.call_argv(&[b"RPUSH", b"a", &job, b"next"]), 2.into());
+    let node = host(&shards);
+    let host = &mut shards.direct(shards.ports(1)[node]);
+    check(host, "CLIENT PAUSE 60000 WRITE", "OK");
+    worker.send_command("LPOP a");
+    wait::until_true("the worker's session", LONG, || {
+        run(host, "CLIENT LIST LIB-NAME mayfly-forwarded").lines().count() == 2
+    });
+    shards.shards[0][0].pause();
+    check(host, "CLIENT UNPAUSE", "OK");
+    wait::until_true("the pop", LONG, || run(host, "LLEN a") == "1");
+    shards.shards[1][node].kill();
+    shards.shards[0][0].resume();
+    assert!(worker.receive().unwrap() == Value::Bulk(job));
+    check(&mut worker, "LRANGE a 0 -1", "[next]");
+}
