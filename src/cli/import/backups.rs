@@ -96,9 +96,7 @@ pub fn choose(
     let backups = inventory(all);
     let (load, loss) = plan(&backups, database)?;
     if let Some(place) = loss.filter(|_| until.is_none()).map(|it| it.place()) {
-        let is_full =
-            |at: &usize| plan(&inventory(&all[*at..]), database).is_ok_and(|it| it.1.is_none());
-        let before = (1..all.len()).find(is_full).unwrap_or(0);
+        let before = last_before_loss(all, &load, database);
         let [before, newest] = [before, 0].map(|at| time(backups.files[at].stamp));
         return Err(Error::Failed(format!(
             "the newest backup has less than half the keys of an earlier one{place}; run \
@@ -111,6 +109,23 @@ pub fn choose(
         Ok(RdbFile::open(all[at].path.clone())?.only(slots))
     };
     load.files.into_iter().map(open).collect()
+}
+
+/// The position of the newest file that precedes the loss in `newest` on all shards.
+fn last_before_loss(all: &[Found], newest: &Load<'_>, database: Option<u64>) -> usize {
+    let is_full =
+        |at: &usize| plan(&inventory(&all[*at..]), database).is_ok_and(|it| it.1.is_none());
+    let Some(first) = (1..all.len()).find(is_full) else { return 0 };
+    // A shard that has only a cache shows no loss, although its file may follow the same flush.
+    let files = inventory(&all[first..]).files;
+    let has_lost_keys =
+        |old: &File| newest.files.iter().any(|(new, _)| old.loss_in(database, new).is_some());
+    let has_halved = |at: &usize| {
+        let previous = files[at + 1..].iter().find(|it| it.slots == files[*at].slots);
+        previous.is_some_and(|it| it.keys > files[*at].keys.saturating_mul(2))
+    };
+    let mut uncertain = 0..files.iter().position(has_lost_keys).unwrap_or(0);
+    first + uncertain.rfind(has_halved).map_or(0, |at| at + 1)
 }
 
 fn inventory(all: &[Found]) -> Inventory {

@@ -31,3 +31,27 @@ fn a_flush_after_a_move_is_noticed_and_undone_from_the_old_shards_file() {
     succeeds(format!("restore {} --from-database 2 --to-database 3 --yes", old.display()), 0);
     check(client, "DBSIZE; SELECT 3; DBSIZE", "1 OK 200");
 }
+
+#[test]
+fn the_suggested_time_precedes_the_flush_on_a_shard_that_has_only_a_cache() {
+    let shards = start(2, 1, "--maxmemory-policy allkeys-lru --noeviction-databases 2");
+    let tool = |line: String| run_tool(&binary(), &format!("{line} -p {}", shards.ports(0)[0]));
+    let client = &mut client(&shards, 0);
+    let pairs = String::from_iter((0..300).map(|key| format!(" {key} v")));
+    // After FLUSHDB, the other shard's newer file is still the best one.
+    for (flush, value) in [("FLUSHALL", "old"), ("FLUSHDB", "new")] {
+        let folder = Scratch::folder("backups");
+        check(
+            client,
+            &format!("SELECT 0; MSET b old{pairs}; SELECT 2; MSET{pairs}"),
+            "OK OK OK OK",
+        );
+        assert!(tool(format!("backup {folder}")).0);
+        check(client, &format!("{flush}; SELECT 0; SET b new"), "OK OK OK");
+        assert!(tool(format!("backup {folder}")).0);
+        let advice = tool(format!("restore {folder} --yes")).1;
+        let time = advice.split("--at ").nth(1).unwrap().split(' ').next().unwrap();
+        assert!(tool(format!("restore {folder} --yes --at {time}")).0);
+        check(client, "GET b; DBSIZE; SELECT 2; DBSIZE", &format!("{value} 301 OK 300"));
+    }
+}
