@@ -6,6 +6,8 @@ use crate::engine::base::error::CommandError;
 use crate::engine::handlers::delmatch::Filter;
 use crate::level::Level;
 
+const INCOMPLETE: &str = " (DELMATCH is incomplete: ";
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PatternDelete {
     /// The pattern and the options.
@@ -77,14 +79,22 @@ impl PatternDelete {
     /// The reply if the command stops with this error. Most errors imply that nothing has run, so
     /// it says if that is not the case.
     pub(crate) fn failure(&self, error: &str) -> Vec<u8> {
-        let progress = match self.progress.start {
-            0 => String::new(),
-            _ => {
-                format!(" (DELMATCH is incomplete: {} keys deleted so far)", self.progress.deleted)
-            }
-        };
-        format!("-{error}{progress}\r\n").into_bytes()
+        match self.progress.start {
+            0 => format!("-{error}\r\n").into_bytes(),
+            _ => incomplete(error, self.progress.deleted),
+        }
     }
+}
+
+/// The reply to a DELMATCH that an error has stopped after it had begun.
+pub(crate) fn incomplete(error: &str, deleted: u64) -> Vec<u8> {
+    format!("-{error}{INCOMPLETE}{deleted} keys deleted so far)\r\n").into_bytes()
+}
+
+/// The inverse of [`incomplete`], for the text of an error.
+pub(crate) fn split_incomplete(text: &str) -> Option<(&str, u64)> {
+    let (error, rest) = text.rsplit_once(INCOMPLETE)?;
+    Some((error, rest.split(' ').next()?.parse().ok()?))
 }
 
 #[test]

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::node::commands::delmatch::Progress;
+use crate::node::commands::delmatch::{Progress, incomplete, split_incomplete};
 use crate::node::net_role::upstream::protocol::{CATCH_UP, COMMAND, RESUME, STAMP, Stamp};
 use crate::node::net_role::upstream::queue::{Kind, Queue, Target};
 use crate::node::net_role::upstream::reader::{build, integer_of, is_error, text_of};
@@ -26,7 +26,7 @@ pub(super) struct Deletion {
     /// A log index and a cursor are valid only in one incarnation of a shard.
     interrupted: BTreeMap<ShardId, (Option<Incarnation>, Progress)>,
     /// The keys that DELMATCH has deleted in all attempts.
-    deleted: i64,
+    deleted: u64,
     /// Some attempt has succeeded.
     has_run: bool,
 }
@@ -50,10 +50,9 @@ impl Deletion {
             let deleted = self.deleted;
             let attempts = owners.iter().zip(replies.as_chunks().0);
             let errors = attempts.filter_map(|(owner, it)| self.add(owner, it, topology));
-            let mut outcomes = Vec::from_iter(errors);
-            outcomes.extend((self.has_run || self.deleted > 0).then_some(OK));
+            let errors = Vec::from_iter(errors);
             queue.has_progressed = self.deleted > deleted;
-            let reply = failure(&outcomes, true).unwrap_or_else(|| self.step(queue, topology));
+            let reply = self.failure(errors).unwrap_or_else(|| self.step(queue, topology));
             queue.postpone();
             reply
         });
@@ -85,9 +84,11 @@ impl Deletion {
         let resumed = self.interrupted.remove(&then.shard);
         let is_valid = resumed.is_none_or(|(incarnation, _)| incarnation == now.incarnation);
         let progress = Progress::decode(reply);
-        self.deleted += progress.map_or(integer_of(reply), |it| it.deleted as i64);
+        self.deleted += match (progress, split_incomplete(&text_of(reply))) {
+            (Some(Progress { deleted, .. }), _) | (_, Some((_, deleted))) => deleted,
+            _ => integer_of(reply) as u64,
+        };
         if reply.starts_with(b"-TRYAGAIN ") {
-            self.deleted += text_of(reply).split(' ').find_map(|it| it.parse().ok()).unwrap_or(0);
             return None;
         }
         self.has_run |= !is_error(reply) && progress.is_none_or(Progress::is_complete);
@@ -103,11 +104,22 @@ impl Deletion {
         None
     }
 
+    /// The reply if any attempt has failed. Its count covers all shards and hosts.
+    fn failure(&self, mut outcomes: Vec<&[u8]>) -> Option<Vec<u8>> {
+        // SHARDDOWN by itself would promise that nothing has run.
+        let has_begun = self.deleted > 0 && outcomes.iter().any(|it| is_shard_down(it));
+        outcomes.extend((self.has_run || has_begun).then_some(OK));
+        let reply = failure(&outcomes, true)?;
+        let text = text_of(&reply);
+        let error = split_incomplete(&text).map_or(&*text, |(error, _)| error);
+        Some(if self.deleted > 0 { incomplete(error, self.deleted) } else { reply })
+    }
+
     fn finish(self) -> Vec<u8> {
         match (self.has_run, self.is_delmatch) {
             (false, _) => no_owner(),
             (true, false) => OK.to_vec(),
-            (true, true) => build(|reply| reply.integer(self.deleted)),
+            (true, true) => build(|reply| reply.integer(self.deleted as i64)),
         }
     }
 }

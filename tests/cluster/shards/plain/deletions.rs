@@ -30,7 +30,7 @@ fn fill(client: &mut Client, name: &str, count: usize) {
 /// Starts a DELMATCH, and pauses its host after the first steps.
 fn begin_delmatch(client: &mut Client, host: &mut Client) {
     let (size, deadline) = (host.call("DBSIZE"), Instant::now() + LONG);
-    client.send_command("DELMATCH {a}*");
+    client.send_command("DELMATCH *");
     // Any sleep would give it the time to finish.
     while host.call("DBSIZE") == size {
         assert!(Instant::now() < deadline);
@@ -65,6 +65,26 @@ fn another_host_continues_a_delmatch() {
         shards.wait_until_ready();
     }
     check_digests(&shards.ports(1));
+}
+
+#[test]
+fn a_delmatch_that_fails_counts_the_keys_of_all_shards_and_hosts() {
+    let mut shards = start(2, 3, OPTIONS);
+    let client = &mut client(&shards, 0);
+    check(client, "SET b 1", "OK");
+    fill(client, "old", 50_000);
+    let node = host(&shards);
+    let [mut host, mut other] = [node, (node + 1) % 3].map(|it| shards.direct(shards.ports(1)[it]));
+    begin_delmatch(client, &mut host);
+    check(&mut other, "ACL SETUSER default -delmatch", "OK");
+    shards.shards[1][node].kill();
+    let reply = client.receive().unwrap().text();
+    // On a busy machine, it can finish before the pause.
+    let expected = match run(client, "DBSIZE").parse::<u32>().unwrap() {
+        0 => "50001".to_owned(),
+        left => format!("command (DELMATCH is incomplete: {} keys deleted so far)", 50_001 - left),
+    };
+    assert!(reply.ends_with(&expected), "{reply} instead of {expected}");
 }
 
 #[test]
