@@ -383,7 +383,12 @@ impl PlainClient {
             context.forwarding.close_channel(upstream.channel);
             self.is_watch_lost |= upstream.watches;
             match upstream.takeover.and_then(|it| it.successor) {
-                Some(successor) => self.upstreams.push(successor),
+                Some(mut successor) => {
+                    // CLIENT LIST must identify an idle lock holder too.
+                    successor.sync(context.ring, context.session, &context.forwarding.topology);
+                    successor.is_synced = false;
+                    self.upstreams.push(successor);
+                }
                 None => self.must_close |= upstream.has_locks,
             }
             if context.session.tracking.is_some() {
