@@ -273,7 +273,7 @@ impl Engine {
         self.keyspace.pools().map_or(BYTES_MAX, |it| it.sessions().min(BYTES_MAX))
     }
 
-    fn receipts_max(&self) -> usize {
+    pub(super) fn receipts_max(&self) -> usize {
         self.keyspace.pools().map_or(BYTES_MAX, |it| it.receipts().min(BYTES_MAX))
     }
 }

@@ -14,8 +14,8 @@ use crate::resp;
 /// The receipt of a blocked command that was cancelled, and should be sent again.
 pub(crate) const NOT_RUN: &[u8] = b"?\r\n";
 
-/// A larger reply is kept only in spare room, and is not built for another node's blocked client.
-pub(crate) const LARGE_REPLY_BYTES: usize = 1 << 20;
+/// A larger reply is kept only in spare room.
+const LARGE_REPLY_BYTES: usize = 1 << 20;
 
 /// The cost of a session without its buffer, and the largest buffer that is reused.
 const ENTRY_BYTES: usize = 64;

@@ -89,7 +89,7 @@ fn locks_and_blocked_commands_outlive_their_host() {
     let mut shards = start(2, 3, "--no-leader-timeout 20000");
     let [mut holder, mut worker, mut reader, mut watcher, mut other] =
         [0; 5].map(|_| client(&shards, 0));
-    holder.call("LOCK a me 600000 ONCLOSE");
+    run(&mut holder, "CLIENT SETNAME holder; LOCK a me 600000 ONCLOSE");
     check(&mut watcher, "XADD {a}feed 1 f old; WATCH {a}x", "1-0 OK");
     worker.call("HELLO 3");
     worker.send_command("BZPOPMIN {a}jobs 0");
@@ -100,6 +100,9 @@ fn locks_and_blocked_commands_outlive_their_host() {
     assert!(next(&mut worker).starts_with("[{a}jobs job "));
     assert_eq!(next(&mut reader), "[[{a}feed [[2-0 [f new]]]]]");
     check(&mut watcher, "MULTI; INCR {a}x; EXEC", "OK Null");
+    wait::until_true("the idle holder's name", LONG, || {
+        run(&mut other, "CLIENT LIST LIB-NAME mayfly-forwarded").contains(" name=holder ")
+    });
     check(&mut holder, "GET a", "me");
     drop(holder);
     wait::until_true("the release", LONG, || run(&mut other, "GET a") == "Null");
@@ -227,4 +230,20 @@ fn a_job_of_megabytes_arrives_although_its_host_dies_after_the_pop() {
     shards.shards[0][0].resume();
     assert!(worker.receive().unwrap() == Value::Bulk(job));
     check(&mut worker, "LRANGE a 0 -1", "[next]");
+}
+
+#[test]
+fn a_blocked_consumer_gets_an_entry_of_megabytes_although_its_host_freezes() {
+    let shards = start(2, 3, "--memory-limit 4gb --no-leader-timeout 60000");
+    let worker = &mut client(&shards, 0);
+    check(worker, "XGROUP CREATE a group $ MKSTREAM", "OK");
+    worker.send_command("XREADGROUP GROUP group me BLOCK 0 STREAMS a >");
+    shards.shards[0][0].wait_for("blocked_clients", "1");
+    let (node, job) = (host(&shards), "x".repeat(3_000_000));
+    shards.shards[0][0].pause();
+    shards.shards[1][node].pause();
+    let other = &mut shards.direct(shards.ports(1)[(node + 1) % 3]);
+    check(other, &format!("XADD a 1 f {job}"), "1-0");
+    shards.shards[0][0].resume();
+    assert!(next(worker) == format!("[[a [[1-0 [f {job}]]]]]"));
 }
