@@ -115,7 +115,9 @@ pub fn choose(
 fn last_before_loss(all: &[Found], newest: &Load<'_>, database: Option<u64>) -> usize {
     let is_full =
         |at: &usize| plan(&inventory(&all[*at..]), database).is_ok_and(|it| it.1.is_none());
-    let Some(first) = (1..all.len()).find(is_full) else { return 0 };
+    // `--at` cannot separate files of the same millisecond.
+    let mut times = (1..all.len()).filter(|at| all[*at].stamp != all[at - 1].stamp);
+    let Some(first) = times.find(is_full) else { return 0 };
     // A shard that has only a cache shows no loss, although its file may follow the same flush.
     let files = inventory(&all[first..]).files;
     let has_lost_keys =

@@ -48,7 +48,9 @@ fn the_suggested_time_precedes_the_flush_on_a_shard_that_has_only_a_cache() {
         );
         assert!(tool(format!("backup {folder}")).0);
         check(client, &format!("{flush}; SELECT 0; SET b new"), "OK OK OK");
-        assert!(tool(format!("backup {folder}")).0);
+        for port in [0, 1].map(|it| shards.ports(it)[0]) {
+            assert!(run_tool(&binary(), &format!("backup {folder} --own-shard -p {port}")).0);
+        }
         let advice = tool(format!("restore {folder} --yes")).1;
         let time = advice.split("--at ").nth(1).unwrap().split(' ').next().unwrap();
         assert!(tool(format!("restore {folder} --yes --at {time}")).0);
