@@ -54,6 +54,8 @@ fn the_pages_on_imports_and_restores_can_be_typed() {
     shells.run_until(0, &here("FLUSHALL"), "OK");
     check(page.command("mayfly restore --snapshot"), "Restored 2 keys");
     shells.run_until(0, &here("GET cart:1"), "full");
+    shells.run_until(0, &here("FLUSHALL"), "OK");
+    check(page.command("mayfly restore backups --keep-existing"), "Restored 1 key");
     stop(node);
     page.check_complete(&[]);
 }
