@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
+use rustix::process::Signal;
+
 use crate::client::{Client, Value, encode};
 use crate::cluster::{Cluster, Layout, on_both_layouts};
 use crate::wait::{self, LONG};
@@ -376,4 +378,31 @@ fn a_subscriber_that_comes_and_goes_gets_exactly_the_counted_messages(layout: La
         assert_eq!(client.call("DBSIZE"), 0.into());
         client.call("SUBSCRIBE news");
     }
+}
+
+#[test]
+fn a_stopping_node_delivers_a_counted_message_before_it_ends_the_subscription() {
+    let cluster = Cluster::start(Layout::Split);
+    let node = cluster.followers()[0];
+    let (mut listener, mut publisher) = (subscriber(&cluster, node, "news"), cluster.client(node));
+    // The shutdown releases both commands at once.
+    publisher.send(b"CLIENT PAUSE 60000 ALL\r\nPUBLISH news last\r\n").unwrap();
+    assert_eq!(publisher.receive().unwrap(), Value::ok());
+    listener.send_command("UNSUBSCRIBE");
+    cluster[node].signal(Signal::TERM);
+    assert_eq!(publisher.receive().unwrap(), 1.into());
+    assert_eq!(listener.receive().unwrap(), array(&["message", "news", "last"]));
+}
+
+#[test]
+fn reset_does_not_hide_that_a_removed_node_misses_messages() {
+    let cluster = Cluster::start(Layout::Split);
+    let node = cluster.followers()[0];
+    let (mut listener, mut other) = (subscriber(&cluster, node, "news"), cluster.client(node));
+    let remove = format!("RAFT.NODE REMOVE {}", cluster[node].id());
+    assert_eq!(cluster.client(cluster.leader()).call(&remove), Value::ok());
+    cluster[node].wait_for("raft_state", "removed");
+    _ = listener.send(b"RESET\r\n");
+    assert!(listener.receive().is_err());
+    assert_eq!(other.call("RESET").text(), "RESET");
 }

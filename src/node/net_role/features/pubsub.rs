@@ -53,8 +53,7 @@ pub(crate) fn confirm_changes(client: &mut Client, protocol: Protocol, pass: &mu
 
 /// Whether this node can propose an entry, whose commit brings it the acknowledged messages.
 pub(crate) fn can_catch_up(env: &Env) -> bool {
-    matches!(env.shared.state(), NodeState::Up | NodeState::QuorumLost | NodeState::Stopping)
-        && env.shared.level().has(Feature::ClusterClients)
+    env.is_serving() && env.shared.level().has(Feature::ClusterClients)
 }
 
 /// Moves the subscription changes made by the client's last command into the pass. Returns whether

@@ -114,6 +114,10 @@ impl NetRole {
     }
 
     fn reset(&mut self, ring: &mut Ring, client: &mut Client) {
+        // Unlike UNSUBSCRIBE, this command also runs on a node that gets no more messages.
+        if !self.env.is_serving() && !client.session.subscriptions.is_empty() {
+            return pubsub::close_unsubscriber(ring, client, "the leader");
+        }
         client.session.transaction = None;
         let (mut reply, protocol) = (Reply::default(), client.session.protocol);
         commands::reset(&mut client.session, &self.users.view(&self.env), &mut reply);
