@@ -95,6 +95,9 @@ impl Cover {
         let mut errors = Vec::new();
         for (shard, [before, reply, after]) in shards.iter().zip(replies.as_chunks_mut().0) {
             let reply = std::mem::take(reply);
+            if reply.starts_with(b"-TRYAGAIN ") {
+                continue;
+            }
             if is_error(&reply) {
                 errors.extend(topology.record(*shard).map(|_| reply));
             } else if let Some(slots) = Stamp::steady(before, after) {
