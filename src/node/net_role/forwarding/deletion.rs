@@ -84,10 +84,11 @@ impl Deletion {
         let resumed = self.interrupted.remove(&then.shard);
         let is_valid = resumed.is_none_or(|(incarnation, _)| incarnation == now.incarnation);
         let progress = Progress::decode(reply);
-        self.deleted += match (progress, split_incomplete(&text_of(reply))) {
+        let deleted = match (progress, split_incomplete(&text_of(reply))) {
             (Some(Progress { deleted, .. }), _) | (_, Some((_, deleted))) => deleted,
             _ => integer_of(reply) as u64,
         };
+        self.deleted = self.deleted.saturating_add(deleted);
         if reply.starts_with(b"-TRYAGAIN ") {
             return None;
         }
@@ -131,18 +132,19 @@ fn owned_throughout(known: [&Ownership; 2], before: &[u8], after: &[u8]) -> Slot
     if let Some(view) = known.iter().find(|it| Some(it.fingerprint) == steady) {
         return view.slots();
     }
-    let last = known.iter().find(|it| Some(it.digest()) == claims.flatten());
+    let last = known.iter().find(|it| Some(it.digest) == claims.flatten());
     last.map(|it| it.unchanged_since(known[0])).unwrap_or_default()
 }
 
 #[test]
 fn stamps_of_different_hosts_count_only_for_slots_that_have_kept_their_epoch() {
     let view = |fingerprint, claims: &[(u64, u16)]| {
+        let digest = crate::engine::keyspace::digest_of(&claims) as u64;
         let claims = claims.iter().map(|&(epoch, slot)| (epoch, SlotSet::of(slot..=slot)));
-        Ownership { shard: 0, incarnation: None, fingerprint, claims: claims.collect() }
+        Ownership { shard: 0, incarnation: None, fingerprint, claims: claims.collect(), digest }
     };
     let stamp = |view: &Ownership, session| {
-        let (fingerprint, claims) = (view.fingerprint, Some(view.digest()));
+        let (fingerprint, claims) = (view.fingerprint, Some(view.digest));
         Stamp { fingerprint, session, version: 1, claims }.encode()
     };
     let (first, lost) = (&view(7, &[(1, 10), (2, 20)]), &view(8, &[(1, 10)]));

@@ -67,7 +67,7 @@ fn stamp(client: &Client, remote: RemoteSession, topology: &Topology) -> Stamp {
         fingerprint: topology.fingerprint(topology.own),
         session: client.session.id,
         version: topology.own_version,
-        claims: has_claims.then(|| topology.ownership(topology.own).digest()),
+        claims: has_claims.then(|| topology.ownership(topology.own).digest),
     }
 }
 

@@ -27,6 +27,7 @@ pub(crate) struct Topology {
     pub scripts: BTreeMap<Vec<u8>, Vec<ShardId>>,
     names: Vec<String>,
     fingerprints: Vec<u64>,
+    ownerships: Vec<Arc<Ownership>>,
     /// The first slot and the owner of each range. A table by slot would miss the CPU cache.
     owners: Vec<(u16, Option<ShardId>)>,
 }
@@ -38,16 +39,13 @@ pub(crate) struct Ownership {
     pub incarnation: Option<Incarnation>,
     pub fingerprint: u64,
     pub claims: BTreeMap<Epoch, SlotSet>,
+    /// Of the claims. Unlike the fingerprint, it differs after a slot has left and returned.
+    pub digest: u64,
 }
 
 impl Ownership {
     pub fn slots(&self) -> SlotSet {
         self.claims.values().flat_map(SlotSet::ranges).collect()
-    }
-
-    /// Unlike the fingerprint, it differs after a slot has left the shard and returned.
-    pub fn digest(&self) -> u64 {
-        digest_of(&self.claims) as u64
     }
 
     /// The slots that no migration has touched, since each raises their epoch.
@@ -70,6 +68,7 @@ impl Topology {
             scripts: BTreeMap::new(),
             names: Vec::new(),
             fingerprints: Vec::new(),
+            ownerships: Vec::new(),
             owners: vec![(0, None)],
         }
     }
@@ -95,6 +94,8 @@ impl Topology {
         self.version += u64::from(new != self.fingerprints);
         self.own_version += u64::from(new.get(own) != self.fingerprints.get(own));
         (self.shard, self.layout, self.fingerprints) = (Arc::clone(shard), layout, new);
+        let all = 0..self.names.len() as ShardId;
+        self.ownerships = all.map(|shard| Arc::new(self.build_ownership(shard))).collect();
     }
 
     fn id_of(&mut self, name: &str) -> ShardId {
@@ -131,14 +132,20 @@ impl Topology {
         self.fingerprints[usize::from(shard)]
     }
 
-    pub fn ownership(&self, shard: ShardId) -> Ownership {
+    pub fn ownership(&self, shard: ShardId) -> Arc<Ownership> {
+        Arc::clone(&self.ownerships[usize::from(shard)])
+    }
+
+    fn build_ownership(&self, shard: ShardId) -> Ownership {
         let all = self.shard.view().map.claims().iter();
         let own = all.filter(|claim| claim.owner == self.name(shard));
+        let claims = BTreeMap::from_iter(own.map(|claim| (claim.epoch, claim.slots.clone())));
         Ownership {
             shard,
             incarnation: self.record(shard).map(|record| record.incarnation),
             fingerprint: self.fingerprint(shard),
-            claims: own.map(|claim| (claim.epoch, claim.slots.clone())).collect(),
+            digest: digest_of(&claims) as u64,
+            claims,
         }
     }
 
