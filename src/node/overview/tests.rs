@@ -100,6 +100,15 @@ fn each_fault_has_its_warning() {
     }
 }
 
+#[test]
+fn a_restore_is_doubtful_only_once_the_cluster_exists() {
+    let field = "health_restore_warning:a newer backup is corrupt";
+    let warns = |it: Overview| it.warnings().iter().any(|it| it.text.contains("may be incomplete"));
+    assert!(warns(overview(field, Ok(info(3, "")))));
+    let fresh = Info::parse(&format!("# Raft\nraft_dbid:\n{field}\n"));
+    assert!(!warns(Overview::of_node("[::1]:1", fresh)));
+}
+
 fn certificate(seconds_left: i64, due: &str) -> String {
     format!(
         "health_certificate_file:a.crt\nhealth_certificate_seconds_left:{seconds_left}\n\

@@ -31,7 +31,8 @@ fn await_status(port: u16, parts: &[&str]) -> String {
 /// Runs the command of the warning that contains `text`.
 fn follow_advice(port: u16, text: &str) {
     let status = await_status(port, &[text, "    mayfly cold-start"]);
-    mayfly(status.lines().find_map(|it| it.strip_prefix("    mayfly ")).unwrap());
+    let mut advice = status.rsplit_once(text).unwrap().1.lines();
+    mayfly(advice.find_map(|it| it.strip_prefix("    mayfly ")).expect(&status));
 }
 
 /// Nodes with a folder each.

@@ -97,7 +97,8 @@ fn no_snapshot(overview: &Overview) -> Option<Warning> {
 }
 
 fn doubtful_restore(member: &Member, overview: &Overview) -> Option<Warning> {
-    let why = member.text("health_restore_warning")?;
+    // A node records its warnings when it chooses a backup, just before it creates the cluster.
+    let why = member.text("raft_dbid").and(member.text("health_restore_warning"))?;
     let warning = Condition::RESTORE_DOUBTFUL.warning(
         format!("The data that this cluster started from may be incomplete: {why}."),
         "Check the data. 'mayfly restore FILE --keep-existing' adds the keys of another backup. \
