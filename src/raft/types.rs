@@ -38,7 +38,7 @@ impl Payload {
     /// lifetime.
     pub fn new(buffer: AlignedVec) -> Self {
         let len = buffer.len();
-        let checksum = crc32fast::hash(&buffer);
+        let checksum = libdeflater::crc32(&buffer);
         Self { buffer: Arc::new(buffer), start: 0, len, checksum, attached: None }
     }
 
@@ -55,7 +55,7 @@ impl Payload {
         checksum: u32,
     ) -> Option<Self> {
         let bytes = buffer.get(start..start.checked_add(len)?)?;
-        if !start.is_multiple_of(PAYLOAD_ALIGNMENT) || crc32fast::hash(bytes) != checksum {
+        if !start.is_multiple_of(PAYLOAD_ALIGNMENT) || libdeflater::crc32(bytes) != checksum {
             return None;
         }
         Some(Self { buffer: Arc::clone(buffer), start, len, checksum, attached: None })
@@ -75,7 +75,7 @@ impl Payload {
     #[doc(hidden)]
     pub fn part(buffer: &Arc<AlignedVec>, start: usize, len: usize) -> Self {
         assert!(start.is_multiple_of(PAYLOAD_ALIGNMENT), "the part is aligned");
-        let checksum = crc32fast::hash(&buffer[start..start + len]);
+        let checksum = libdeflater::crc32(&buffer[start..start + len]);
         Self { buffer: Arc::clone(buffer), start, len, checksum, attached: None }
     }
 

@@ -110,7 +110,7 @@ pub fn write(order: &Order) -> Result<(), TlsError> {
     fs::create_dir_all(folder.0).map_err(failed(folder.0))?;
     let key = new_key()?;
     // Give each CA a unique name, because clients distinguish CAs by name during a rotation.
-    let name = format!("{AUTHORITY_NAME} {:08x}", crc32fast::hash(key.public_key_raw()));
+    let name = format!("{AUTHORITY_NAME} {:08x}", libdeflater::crc32(key.public_key_raw()));
     let end = authority_end(order.days);
     let authority = Authority { name, identifier: KeyIdMethod::Sha256, key, end };
     let certificate = authority.described(end)?.self_signed(&authority.key)?.pem();

@@ -44,7 +44,7 @@ pub(in crate::net) fn write_head<'a>(
     writer.body(body)?;
     let payload_bytes = u32::try_from(writer.payload_bytes).ok()?;
     let header_len = u16::try_from(head.len() - HEADER_AT).ok()?;
-    let checksum = crc32fast::hash(&head[HEADER_AT..]);
+    let checksum = libdeflater::crc32(&head[HEADER_AT..]);
     head[..2].copy_from_slice(&MAGIC);
     head[2..4].copy_from_slice(&header_len.to_le_bytes());
     head[4..8].copy_from_slice(&payload_bytes.to_le_bytes());
@@ -87,7 +87,7 @@ pub(super) fn frame_bytes(prefix: &[u8; PREFIX_BYTES]) -> Result<usize, FrameErr
 pub(super) fn decode(payloads: &mut Payloads<'_>) -> Result<Frame, FrameError> {
     let frame = payloads.frame;
     let header = &frame[HEADER_AT..HEADER_AT + header_len(frame)];
-    if crc32fast::hash(header).to_le_bytes() != frame[8..HEADER_AT] {
+    if libdeflater::crc32(header).to_le_bytes() != frame[8..HEADER_AT] {
         return Err(FrameError::Checksum);
     }
     payloads.next = head_bytes(header.len());

@@ -345,7 +345,7 @@ fn encode(header: &Header, payloads: Vec<Payload>) -> Encoded {
     head.extend_from_slice(&MAGIC.to_le_bytes());
     head.extend_from_slice(&header_len.to_le_bytes());
     head.extend_from_slice(&(payload_bytes as u64).to_le_bytes());
-    head.extend_from_slice(&crc32fast::hash(&archive).to_le_bytes());
+    head.extend_from_slice(&libdeflater::crc32(&archive).to_le_bytes());
     // The Raft group number. There is only one group.
     head.extend_from_slice(&0_u32.to_le_bytes());
     head.extend_from_slice(&PROTOCOL_VERSION.to_le_bytes());
@@ -411,7 +411,7 @@ fn decode_archived(payloads: &mut Payloads<'_>) -> Result<Frame, FrameError> {
     let word = |at: usize| u32::from_le_bytes(frame[at..at + 4].try_into().expect("4 bytes"));
     let (header_len, checksum, level) = (word(4) as usize, word(16), word(LEVEL_AT));
     let archive = &frame[PREFIX_BYTES..PREFIX_BYTES + header_len];
-    if crc32fast::hash(archive) != checksum {
+    if libdeflater::crc32(archive) != checksum {
         return Err(FrameError::Checksum);
     }
     let archived = rkyv::access::<ArchivedHeader, rkyv::rancor::Failure>(archive)
