@@ -11,7 +11,11 @@ impl Batch {
     /// Precondition: the batch is about to be archived, and has no preamble yet.
     pub(crate) fn add_preamble(&mut self, bytes: &[u8]) {
         self.shape.splice(..0, [HEAD, 1, bytes.len() as u32].map(Into::into));
-        self.blob.splice(..0, bytes.iter().copied());
+        // `splice` would copy one byte at a time.
+        let len = self.blob.len();
+        self.blob.extend_from_slice(bytes);
+        self.blob.copy_within(..len, bytes.len());
+        self.blob[..bytes.len()].copy_from_slice(bytes);
     }
 }
 

@@ -146,6 +146,7 @@ impl Sessions {
 
     /// Records requests that are about to run. Returns `None` if they must not, and otherwise
     /// whether their session has a record.
+    #[inline]
     pub fn admit(&mut self, span: &Span, host: MemberId, quota: usize) -> Option<bool> {
         let Address { link, name, client } = span.address;
         let last = span.first.saturating_add(span.count.into()).saturating_sub(1);

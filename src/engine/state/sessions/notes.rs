@@ -1,6 +1,7 @@
 //! What a host logs about its remote sessions. The notes are the preamble of their batch, so no
 //! client can send one, and other batches pay nothing for them.
 
+use rkyv::api::high::to_bytes_in;
 use rkyv::rancor::Failure;
 use rkyv::util::AlignedVec;
 use rkyv::{Archive, Deserialize, Serialize};
@@ -76,7 +77,9 @@ pub(crate) struct Notes(pub Vec<Note>);
 
 impl Notes {
     pub fn encode(&self) -> AlignedVec {
-        rkyv::to_bytes::<Failure>(self).expect("invariant: plain data always archives")
+        let bytes = size_of::<ArchivedNotes>() + self.0.len() * size_of::<ArchivedNote>();
+        to_bytes_in::<_, Failure>(self, AlignedVec::with_capacity(bytes))
+            .expect("invariant: plain data always archives")
     }
 
     /// Invalid bytes give no notes.

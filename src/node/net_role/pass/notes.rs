@@ -9,6 +9,9 @@ use crate::node::runtime::mailbox::{Source, Step};
 
 use super::{Pass, proposals};
 
+/// The next pass reuses the room for this many notes.
+const REUSED_NOTES_MAX: usize = 64;
+
 #[derive(Default)]
 pub(super) struct PassNotes {
     all: Notes,
@@ -119,6 +122,10 @@ impl Pass {
 
     #[inline(never)]
     pub(super) fn write_notes(&mut self) {
-        self.writes.add_preamble(&std::mem::take(&mut self.notes).all.encode());
+        let PassNotes { all, counted } = &mut self.notes;
+        self.writes.add_preamble(&all.encode());
+        all.0.clear();
+        all.0.shrink_to(REUSED_NOTES_MAX);
+        *counted = (0, 0);
     }
 }
