@@ -1,6 +1,6 @@
 //! What happens to a cluster while the applications run.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rustix::process::Signal;
 use support::rng::Rng;
@@ -131,7 +131,7 @@ fn join_over_a_narrow_link(fleet: &mut Fleet, rng: &mut Rng) {
     tc("class add dev lo parent 7: classid 7:1 htb rate 120mbit burst 1m cburst 1m");
     tc(&format!("filter add dev lo parent 7: u32 match ip dport {port} 0xffff classid 7:1"));
     let writers = fleet.others(node);
-    Load::large_values().during(fleet, &writers, |fleet| replace(fleet, node));
+    Load::large_values().during(&fleet.endpoints.clone(), &writers, || replace(fleet, node));
     tc("qdisc del dev lo root");
 }
 
@@ -169,10 +169,7 @@ fn saturate(fleet: &mut Fleet, rng: &mut Rng) {
     };
     let before = snapshots(fleet);
     fleet.call_all("CONFIG SET no-leader-timeout 1000");
-    for load in [Load::on_apply_role(), Load::on_raft_role(), Load::on_net_role()] {
-        let end = Instant::now() + Duration::from_secs(3);
-        load.during(fleet, &nodes, |it| it.wait("the load's end", |_| Instant::now() >= end));
-    }
+    Load::saturate(&fleet.endpoints, &nodes);
     fleet.call_all(&format!("CONFIG SET {NO_LEADER_TIMEOUT}"));
     if snapshots(fleet) != before {
         fleet.deviates("a busy node was left behind, and needed a snapshot");

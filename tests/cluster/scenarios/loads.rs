@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use super::applications::CACHED;
 use super::connection::Connection;
-use super::endpoints::User;
-use super::fleet::Fleet;
+use super::endpoints::{Endpoints, User};
 use super::verdict::Outcome;
 use crate::client::encode_line;
 use crate::wait;
@@ -30,19 +29,26 @@ impl Load {
         Self { pause: Duration::from_millis(150), ..Self::unpaced(1, vec![set(3_000_000)]) }
     }
 
+    /// Saturates each role of these nodes in turn.
+    pub fn saturate(endpoints: &Arc<Endpoints>, nodes: &[usize]) {
+        for load in [Self::on_apply_role(), Self::on_raft_role(), Self::on_net_role()] {
+            load.during(endpoints, nodes, || wait::rest(Duration::from_secs(3)));
+        }
+    }
+
     /// Small requests for scripts that write a lot.
-    pub fn on_apply_role() -> Self {
+    fn on_apply_role() -> Self {
         let script = "for\ti=1,500\tdo\tredis.call('INCR',KEYS[1]..i)\tend";
-        Self::unpaced(20, vec![format!("EVAL {script} 1 load"); 2])
+        Self::unpaced(20, vec![format!("EVAL {script} 1 {{load}}"); 2])
     }
 
     /// Large values, which are stored without a copy.
-    pub fn on_raft_role() -> Self {
+    fn on_raft_role() -> Self {
         Self::unpaced(4, [2_200_000, 300_000, 20_000].map(set).into())
     }
 
     /// A command that a net role answers itself.
-    pub fn on_net_role() -> Self {
+    fn on_net_role() -> Self {
         Self::unpaced(4, vec!["CLIENT INFO".to_owned(); 200])
     }
 
@@ -50,11 +56,11 @@ impl Load {
         Self { clients_per_node, commands, pause: Duration::ZERO }
     }
 
-    pub fn during(&self, fleet: &mut Fleet, nodes: &[usize], action: impl FnOnce(&mut Fleet)) {
-        let (endpoints, is_over) = (Arc::clone(&fleet.endpoints), AtomicBool::new(false));
+    pub fn during(&self, endpoints: &Arc<Endpoints>, nodes: &[usize], action: impl FnOnce()) {
+        let is_over = AtomicBool::new(false);
         let requests = self.commands.iter().map(|it| encode_line(it)).collect::<Vec<_>>().concat();
         let run = |node: usize| -> Outcome {
-            let mut connection = Connection::open(&endpoints, node, User::Application, CACHED)?;
+            let mut connection = Connection::open(endpoints, node, User::Application, CACHED)?;
             while !is_over.load(SeqCst) {
                 connection.send_bytes(&requests)?;
                 self.commands.iter().try_for_each(|_| connection.receive().map(drop))?;
@@ -68,7 +74,7 @@ impl Load {
             for node in nodes.iter().cycle().take(nodes.len() * self.clients_per_node) {
                 scope.spawn(|| endpoints.verdict.record("load", run(*node)));
             }
-            action(fleet);
+            action();
         });
         endpoints.flood.end();
     }

@@ -10,6 +10,7 @@ use super::applications::{CACHED, SCANNED, STORED};
 use super::endpoints::{Endpoints, User};
 use super::first_seed;
 use super::fleet::{NO_LEADER_TIMEOUT, TIMEOUT};
+use super::loads::Load;
 use super::workload::Workload;
 use crate::process::{binary, run_tool};
 use crate::{permit, wait};
@@ -20,10 +21,21 @@ fn fill(client: &mut Client) {
     assert!(client.pipeline(&commands).unwrap().iter().all(|it| *it == 40_000.into()));
 }
 
-/// Clients use only the first shard's nodes, so only the failure of their own excuses an error.
 #[test]
 fn plain_clients_notice_nothing_that_happens_to_other_shards() {
     let _permit = permit::heavy();
+    run(&["move", "freeze", "kill", "rolling_restart", "kill_entry", "add_shard", "remove_shard"]);
+}
+
+/// It runs alone, because other scenarios could starve a follower.
+#[test]
+fn a_saturated_shard_only_slows_plain_clients_down() {
+    let _permit = permit::exclusive();
+    run(&["move", "saturation"]);
+}
+
+/// Clients use only the first shard's nodes, so only the failure of their own excuses an error.
+fn run(events: &[&'static str]) {
     // A node that is joining knows only the users in its own configuration.
     let rule = Endpoints::new(Vec::new(), None, true).acl_rule(User::Application);
     let folder = Scratch::folder("sharded-scenario");
@@ -48,9 +60,7 @@ fn plain_clients_notice_nothing_that_happens_to_other_shards() {
             workload.has_advanced_since(&rounds)
         });
     };
-    for event in
-        ["move", "freeze", "kill", "rolling_restart", "kill_entry", "add_shard", "remove_shard"]
-    {
+    for &event in events {
         endpoints.verdict.begin(event);
         fill(&mut shards.connect(endpoints.ports[0]));
         workload.start_surges();
@@ -58,6 +68,8 @@ fn plain_clients_notice_nothing_that_happens_to_other_shards() {
         let leader = shards.shards[1].leader();
         match event {
             "move" => [1, 2].into_iter().for_each(|to| tool(&format!("move {STORED} {to}"))),
+            // The keys of these loads are on the second shard.
+            "saturation" => Load::saturate(&endpoints, &[0, 1]),
             "freeze" => {
                 shards.shards[1][leader].pause();
                 advance();
