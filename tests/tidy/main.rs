@@ -174,5 +174,8 @@ fn only_known_packages_build_native_code() {
     let packages = include_str!("../../Cargo.lock").split("[[package]]");
     let native = packages.filter(|package| tools.iter().any(|tool| package.contains(tool)));
     let names: Vec<_> = native.filter_map(|package| package.split('"').nth(1)).collect();
-    assert_eq!(names, ["libmimalloc-sys", "lua-src", "mayfly", "mlua-sys", "ring"]);
+    assert_eq!(
+        names,
+        ["libdeflate-sys", "libmimalloc-sys", "lua-src", "mayfly", "mlua-sys", "ring"]
+    );
 }
