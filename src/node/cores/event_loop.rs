@@ -29,7 +29,7 @@ use crate::node::runtime::state::NodeState;
 pub struct Core {
     pub ring: OwnedRing,
     pub clock: Clock,
-    /// When the latest pass began.
+    /// When the latest pass had received its events.
     pub now: Now,
     pub(crate) stalls: StallMeter,
     pub(super) schedule: Schedule,
@@ -150,16 +150,6 @@ impl Core {
 
     /// Hands the events of the ring to the roles; returns whether there were any.
     fn take_events(&mut self) -> bool {
-        let now = self.clock.now();
-        self.now = now;
-        self.schedule.set_now(now.monotonic_ms);
-        // Long sleeps would hide most of the further stalls.
-        if self.stalls.on_pass(&self.shared.core_loads, now.monotonic_ms) {
-            self.schedule.note_activity();
-        }
-        if let Some(net) = &mut self.net {
-            net.set_now(now);
-        }
         let mut events = 0;
         let mut owners = Owners {
             net: &mut self.net,
@@ -168,15 +158,28 @@ impl Core {
             client_listeners: &self.client_listeners,
             sentinel_listeners: &self.sentinel_listeners,
             peer_listeners: &self.peer_listeners,
-            now,
+            now: self.now,
         };
+        // The pass takes its time from when the ring has collected the events. Otherwise, those
+        // that arrive during a pause of the process would be dated before that pause.
+        let mut has_begun = false;
         let passed = self.ring.pass(|ring, event| {
+            let is_first = !std::mem::replace(&mut has_begun, true);
+            if is_first {
+                owners.begin_pass(self.clock.now(), &mut self.schedule);
+            }
             match event {
                 // A completed send does not imply more work.
                 Event::Drained { .. } => return owners.on_event(ring, event),
                 Event::Received { connection, .. } => match owners.client_of(connection) {
                     Some(_) => self.schedule.on_client_event(),
-                    None => self.schedule.on_peer_event(),
+                    None => {
+                        // With epoll, these bytes were read just now. Transit times depend on that.
+                        if !is_first {
+                            owners.now = self.clock.now();
+                        }
+                        self.schedule.on_peer_event();
+                    }
                 },
                 _ => {
                     self.schedule.on_client_event();
@@ -188,6 +191,14 @@ impl Core {
         });
         if let Err(error) = passed {
             refused_by_kernel(&error);
+        }
+        if !has_begun {
+            owners.begin_pass(self.clock.now(), &mut self.schedule);
+        }
+        self.now = owners.now;
+        // Long sleeps would hide most of the further stalls.
+        if self.stalls.on_pass(&self.shared.core_loads, self.now.monotonic_ms) {
+            self.schedule.note_activity();
         }
         self.schedule.end_events(events > 0);
         self.stop_listening_if_stopping();
@@ -250,6 +261,14 @@ struct Owners<'a> {
 }
 
 impl Owners<'_> {
+    fn begin_pass(&mut self, now: Now, schedule: &mut Schedule) {
+        self.now = now;
+        schedule.set_now(now.monotonic_ms);
+        if let Some(net) = self.net {
+            net.set_now(now);
+        }
+    }
+
     fn on_event(&mut self, ring: &mut Ring, event: Event<'_>) {
         let now_ms = self.now.monotonic_ms;
         match event {

@@ -1,4 +1,4 @@
-//! The clocks of a node. A core reads them once per pass.
+//! The clocks of a node.
 
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -14,6 +14,9 @@ const JUMP_MS: u64 = 500;
 /// How far [`distinct_unix_micros`] may run ahead of the wall clock.
 const AHEAD_MICROS_MAX: u64 = 10_000;
 
+/// How often [`Reading::after`] tries to read both clocks within one millisecond.
+const READINGS_MAX: usize = 4;
+
 /// Nanoseconds since an arbitrary moment of this process, to measure durations.
 pub fn nanoseconds() -> u64 {
     static ORIGIN: LazyLock<Duration> = LazyLock::new(sys::monotonic);
@@ -25,11 +28,11 @@ pub fn nanoseconds() -> u64 {
     sys::monotonic().saturating_sub(origin).as_nanos() as u64
 }
 
-/// The clock for read leases. Unlike the monotonic clock, it keeps counting while the machine is
-/// suspended.
+/// The clock for read leases and the log clock. Unlike the monotonic clock, it keeps counting while
+/// the machine is suspended.
 pub fn lease_clock_ms() -> Millis {
     #[cfg(test)]
-    if let Some(time) = super::virtual_time::now() {
+    if let Some(time) = super::virtual_time::read() {
         return time.as_millis() as u64;
     }
     sys::since_boot().as_millis() as u64
@@ -42,6 +45,10 @@ pub fn unix_seconds() -> u64 {
 
 /// Microseconds since the Unix epoch.
 pub(crate) fn unix_micros() -> u64 {
+    #[cfg(test)]
+    if let Some(time) = super::virtual_time::read() {
+        return super::virtual_time::START_UNIX_MS * 1000 + time.as_micros() as u64;
+    }
     sys::since_epoch().as_micros() as u64
 }
 
@@ -75,14 +82,39 @@ impl Clock {
 
     pub fn now(&self) -> Now {
         #[cfg(test)]
-        if let Some(ms) = super::virtual_time::now().map(|it| it.as_millis() as u64) {
-            return Now { monotonic_ms: ms, unix_ms: (1 << 40) + ms };
+        if let Some(ms) = super::virtual_time::read().map(|it| it.as_millis() as u64) {
+            return Now { monotonic_ms: ms, unix_ms: super::virtual_time::START_UNIX_MS + ms };
         }
         let unix = sys::since_epoch();
         Now {
             monotonic_ms: sys::monotonic().saturating_sub(self.origin).as_millis() as u64,
             unix_ms: unix.as_millis() as u64,
         }
+    }
+}
+
+/// [`lease_clock_ms`] and the wall clock, at the same instant.
+pub(crate) struct Reading {
+    pub now: Now,
+    /// The microseconds after `now.unix_ms`.
+    pub micros: u64,
+}
+
+impl Reading {
+    /// A pause between the two clocks would look like a step of the wall clock. There was none if
+    /// that clock still shows the millisecond of an `earlier` reading.
+    #[inline]
+    pub fn after(earlier: Now) -> Self {
+        let mut reading = Self { now: earlier, micros: 0 };
+        for _ in 0..READINGS_MAX {
+            let before_ms = reading.now.unix_ms;
+            let (monotonic_ms, wall) = (lease_clock_ms(), unix_micros());
+            reading = Self { now: Now { monotonic_ms, unix_ms: wall / 1000 }, micros: wall % 1000 };
+            if reading.now.unix_ms == before_ms {
+                break;
+            }
+        }
+        reading
     }
 }
 
@@ -109,8 +141,7 @@ impl Machine {
         Some(ahead_ms - before_ms).filter(|jump_ms| jump_ms.unsigned_abs() >= JUMP_MS)
     }
 
-    /// Adds the time spent suspended, so that keys whose TTL ran out meanwhile expire. Timeouts
-    /// between nodes do not count that time.
+    /// Adds the time for which the machine is known to have been suspended.
     pub fn awake(&self, now: Now) -> Now {
         Now { monotonic_ms: now.monotonic_ms + self.suspended_ms, ..now }
     }

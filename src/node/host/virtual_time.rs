@@ -3,6 +3,7 @@
 //! The threads on a [`Timeline`] run one at a time, always the one that is furthest behind. Each
 //! *step*, such as reading the stopwatch or sending a message, takes a random time that depends on
 //! the thread's speed. Any number of threads thus interleave as if each had a CPU of its own.
+//! A thread can also be paused right after it has read a clock, so that it acts on an old reading.
 
 use std::cell::RefCell;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
@@ -12,10 +13,21 @@ use crate::random::Random;
 
 const ENDED: Duration = Duration::MAX;
 
+/// The wall clock at the start of a timeline. The log clock ignores dates before 2026.
+pub(crate) const START_UNIX_MS: u64 = 1_800_000_000_000;
+
 pub(crate) struct Timeline {
     /// The time that each thread has reached.
     reached: Mutex<Vec<Duration>>,
     turns: Vec<Condvar>,
+    pause: Mutex<Option<Pause>>,
+}
+
+pub(crate) struct Pause {
+    pub thread: usize,
+    /// How many readings of a clock still pass without it.
+    pub readings: u64,
+    pub length: Duration,
 }
 
 struct Actor {
@@ -47,7 +59,23 @@ fn furthest_behind(reached: &[Duration]) -> usize {
 impl Timeline {
     pub fn new(threads: usize) -> Arc<Self> {
         let turns = (0..threads).map(|_| Condvar::new()).collect();
-        Arc::new(Self { reached: Mutex::new(vec![Duration::ZERO; threads]), turns })
+        let reached = Mutex::new(vec![Duration::ZERO; threads]);
+        Arc::new(Self { reached, turns, pause: Mutex::default() })
+    }
+
+    pub fn schedule(&self, pause: Pause) {
+        assert!(self.pause.lock().unwrap().replace(pause).is_none(), "the last pause never began");
+    }
+
+    /// Counts a reading by this thread, and returns the length of the pause that follows it.
+    fn pause_after_reading(&self, thread: usize) -> Option<Duration> {
+        let mut scheduled = self.pause.lock().unwrap();
+        let pause = scheduled.as_mut().filter(|it| it.thread == thread)?;
+        if pause.readings == 0 {
+            return scheduled.take().map(|it| it.length);
+        }
+        pause.readings -= 1;
+        None
     }
 
     /// Puts the calling thread on the timeline, and waits for its first turn.
@@ -75,17 +103,33 @@ impl Timeline {
 impl Actor {
     fn advance(&mut self, mean: Duration) -> Duration {
         let time = mean * (self.random.next() % 201) as u32 / 100;
+        self.spend(time);
+        time
+    }
+
+    fn spend(&mut self, time: Duration) {
         self.now += time;
         let reached = self.timeline.reach(self.number, self.now);
         let is_ahead = |reached: &mut Vec<_>| furthest_behind(reached) != self.number;
         drop(self.timeline.turns[self.number].wait_while(reached, is_ahead));
-        time
     }
 }
 
 /// `None` on a thread that runs in real time, as for the other functions.
 pub(crate) fn now() -> Option<Duration> {
     ACTOR.with_borrow(|actor| Some(actor.as_ref()?.now))
+}
+
+/// Like [`now`], but a [`Pause`] may follow before it returns.
+pub(crate) fn read() -> Option<Duration> {
+    ACTOR.with_borrow_mut(|actor| {
+        let actor = actor.as_mut()?;
+        let reading = actor.now;
+        if let Some(length) = actor.timeline.pause_after_reading(actor.number) {
+            actor.spend(length);
+        }
+        Some(reading)
+    })
 }
 
 pub(crate) fn cpu_time() -> Option<Duration> {

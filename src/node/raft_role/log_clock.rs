@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use super::member::MemberState;
 use crate::level::DELETIONS;
 use crate::limits::SLOT_DELETION_PAUSE_MS_MAX;
-use crate::node::host::clock::{Machine, unix_micros};
+use crate::node::host::clock::{Machine, Reading};
 use crate::node::runtime::status::{ApplyStatus, RaftStatus};
 use crate::numbers::{Index, Millis};
 use crate::raft::{LogClock, Now, Raft};
@@ -14,6 +14,8 @@ pub(super) struct Timekeeper {
     machine: Machine,
     /// The current time of the log clock.
     log_ms: Millis,
+    /// The wall clock at the same instant.
+    wall_ms: Millis,
     /// The applied index when the last tick entry was appended.
     ticked_after: Index,
     /// The deletion step that is in flight, and when it was appended.
@@ -26,13 +28,18 @@ impl Timekeeper {
         Self {
             machine: Machine::default(),
             log_ms: now.unix_ms,
+            wall_ms: now.unix_ms,
             ticked_after: Index::ZERO,
             deletion: None,
             next_deletion_ms: 0,
         }
     }
 
-    /// Sets the time of consensus for this pass, with the log clock in place of the wall clock.
+    /// Sets the time of consensus for this turn, with the log clock in place of the wall clock.
+    ///
+    /// Call it once all input of the turn has arrived. It reads the clocks itself, because the
+    /// process may have been paused since `now`. A follower would count that pause twice, and a
+    /// leader would backdate its entries. Either would end leases early.
     pub fn advance(
         &mut self,
         raft: &mut Raft,
@@ -40,15 +47,16 @@ impl Timekeeper {
         status: &RaftStatus,
         now: Now,
     ) {
-        let (awake, last_at_ms) = (self.machine.awake(now), raft.last_at_ms());
+        let (reading, last_at_ms) = (Reading::after(now), raft.last_at_ms());
+        self.wall_ms = reading.now.unix_ms;
         self.log_ms = match raft.is_leader() {
-            true => clock.lead(awake, last_at_ms),
-            false => clock.follow(awake, last_at_ms),
+            true => clock.lead(reading.now, last_at_ms),
+            false => clock.follow(reading.now, last_at_ms),
         };
         // Without an entry, the log clock is only this machine's wall clock.
         status.log_ms.store(if last_at_ms > 0 { self.log_ms } else { 0 }, Ordering::Relaxed);
         raft.set_now(Now { unix_ms: self.log_ms, ..now });
-        raft.set_micros(unix_micros().saturating_sub(now.unix_ms * 1000));
+        raft.set_micros(reading.micros);
     }
 
     /// Reports jumps of the wall clock, and its offset from the log clock.
@@ -61,7 +69,7 @@ impl Timekeeper {
                 jump_ms as f64 / 1000.0
             );
         }
-        let offset_ms = self.log_ms.wrapping_sub(now.unix_ms) as i64;
+        let offset_ms = self.log_ms.wrapping_sub(self.wall_ms) as i64;
         status.clock_offset_ms.store(offset_ms, Ordering::Relaxed);
     }
 

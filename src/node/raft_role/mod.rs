@@ -256,11 +256,14 @@ impl RaftRole {
         let before = mem::replace(&mut self.now, now);
         let now_ms = now.monotonic_ms;
         self.shared.keepalive.passed(now_ms);
+        // Later messages wait for the next turn. They could hold up the tick, and their entries
+        // would get a time from before their requests were sent.
+        let queued = self.inbox.len();
         if let Some(MemberState { raft, clock, .. }) = &mut self.member {
             self.timekeeper.advance(raft, clock, &self.shared.raft, now);
             raft.resume(now_ms - before.monotonic_ms);
         }
-        let mut worked = self.drain_inbox(ring);
+        let mut worked = self.drain_inbox(ring, queued);
         let is_tick_due = now_ms >= self.next_tick_ms || self.memory_watch.is_urgent(&self.shared);
         if is_tick_due && self.readiness.is_awaited() {
             self.poll_readiness();
@@ -298,9 +301,7 @@ impl RaftRole {
         worked
     }
 
-    /// Messages that arrive meanwhile wait for the next turn, so that they cannot hold up the tick.
-    fn drain_inbox(&mut self, ring: &mut Ring) -> bool {
-        let queued = self.inbox.len();
+    fn drain_inbox(&mut self, ring: &mut Ring, queued: usize) -> bool {
         for _ in 0..queued {
             let Ok(message) = self.inbox.try_recv() else { break };
             self.on_message(ring, message);

@@ -1,10 +1,12 @@
 use std::sync::atomic::AtomicU64;
+use std::time::Duration;
 
 use rkyv::util::AlignedVec;
 
 use super::*;
 use crate::config::Settings;
 use crate::node::bootstrap::Startup;
+use crate::node::host::virtual_time::{self, Timeline};
 use crate::node::memory::Ledger;
 use crate::node::runtime::settings::SharedSettings;
 use crate::numbers::Ticket;
@@ -46,6 +48,7 @@ fn a_stopping_node_ignores_its_removal() {
 
 #[test]
 fn expired_keys_get_entries_of_their_own_while_the_apply_role_is_behind() {
+    let _membership = Timeline::new(1).join(0, 1, Duration::ZERO);
     let (mut role, mut ring) = (role(), Ring::new(8).unwrap());
     (0..9).for_each(|_| role.member.as_mut().unwrap().raft.tick_entry());
     role.turn(&mut ring, Now::default());
@@ -55,6 +58,7 @@ fn expired_keys_get_entries_of_their_own_while_the_apply_role_is_behind() {
         role.shared.apply.applied_index.store(applied, Ordering::Relaxed);
         role.shared.apply.is_expiry_behind.store(is_expiry_behind, Ordering::Relaxed);
         let before = role.member.as_ref().unwrap().raft.commit_index();
+        virtual_time::idle(Duration::from_secs(1));
         role.turn(&mut ring, Now { monotonic_ms: ms, unix_ms: ms });
         let after = role.member.as_ref().unwrap().raft.commit_index();
         assert_eq!(after.0 - before.0, appended, "at {ms} ms");

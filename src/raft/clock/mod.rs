@@ -73,6 +73,8 @@ impl LogClock {
     ///
     /// A timestamp that is earlier than expected means that the entry arrived late or that the
     /// leader is slewing backwards. It is trusted only up to the maximum slew.
+    ///
+    /// Precondition: `now` was read after that entry arrived.
     pub fn follow(&mut self, now: Now, last_at_ms: Millis) -> Millis {
         let passed = self.passed_micros(now);
         self.asked_ms = now.monotonic_ms;

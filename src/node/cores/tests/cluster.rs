@@ -1,6 +1,7 @@
 //! Three nodes in the split layout, whose real cores and roles run on virtual time.
 
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::thread::{self, JoinHandle};
@@ -17,7 +18,7 @@ use crate::net::socket::listen_socket;
 use crate::node::bootstrap::Decision;
 use crate::node::host::clock::Clock;
 use crate::node::host::placement::{CorePlan, Layout, Roles};
-use crate::node::host::virtual_time::{self, Membership, Timeline};
+use crate::node::host::virtual_time::{self, Membership, Pause, Timeline};
 use crate::node::lifecycle::preflight::Listeners;
 use crate::node::runtime::settings::SharedSettings;
 use crate::node::runtime::shared::Shared;
@@ -52,6 +53,8 @@ pub struct Node {
     pub address: SocketAddr,
     pub shared: Arc<Shared>,
     pub channels: Arc<Channels>,
+    /// The numbers of its cores on the timeline: the net roles, then raft and apply.
+    pub threads: Range<usize>,
 }
 
 /// The calling thread is on its timeline too. The first node leads.
@@ -157,7 +160,13 @@ impl Cluster {
                 .push(thread::Builder::new().stack_size(CORE_STACK_BYTES).spawn(body).unwrap());
         }
         let address = plan.shared.client_address.parse().unwrap();
-        self.nodes.push(Node { address, shared: plan.shared, channels });
+        let end = self.threads.len() + 1;
+        let threads = end - speeds.cores().len()..end;
+        self.nodes.push(Node { address, shared: plan.shared, channels, threads });
+    }
+
+    pub fn schedule(&self, pause: Pause) {
+        self.timeline.schedule(pause);
     }
 
     /// Lets the cores run for a moment, and returns the time in milliseconds.

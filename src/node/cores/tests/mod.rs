@@ -5,6 +5,7 @@
 
 mod cluster;
 mod load;
+mod pauses;
 
 use std::sync::atomic::Ordering::Relaxed;
 
