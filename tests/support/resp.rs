@@ -1,5 +1,7 @@
 //! A strict reader of RESP2 and RESP3 that keeps every type distinct. It shares no code with the
 //! server, so that a mistake there cannot hide itself.
+//!
+//! The readers are not generic, so that they are compiled in this crate, which is optimised.
 
 use std::fmt;
 use std::io::{self, BufRead, ErrorKind, Read};
@@ -95,7 +97,7 @@ impl fmt::Debug for Value {
 }
 
 /// Reads one value.
-pub fn read(input: &mut impl BufRead) -> io::Result<Value> {
+pub fn read(input: &mut dyn BufRead) -> io::Result<Value> {
     let (mut value, len) = header(input)?;
     match &mut value {
         Value::Text(_, bytes) => copy_string(input, len, bytes)?,
@@ -106,7 +108,7 @@ pub fn read(input: &mut impl BufRead) -> io::Result<Value> {
 }
 
 /// Reads one value of RESP2 without keeping it in memory.
-pub fn skip(input: &mut impl BufRead) -> io::Result<()> {
+pub fn skip(input: &mut dyn BufRead) -> io::Result<()> {
     match header(input)? {
         (Value::Text(b'$', _), len) => copy_string(input, len, &mut io::sink()),
         (Value::Many(b'*', _), len) => (0..len).try_for_each(|_| skip(input)),
@@ -116,7 +118,7 @@ pub fn skip(input: &mut impl BufRead) -> io::Result<()> {
 }
 
 /// A value without its contents, and the number of bytes or values that follow.
-fn header(input: &mut impl BufRead) -> io::Result<(Value, u64)> {
+fn header(input: &mut dyn BufRead) -> io::Result<(Value, u64)> {
     let mut line = Vec::new();
     input.read_until(b'\n', &mut line)?;
     let (kind, rest) = match &line[..] {
@@ -139,9 +141,9 @@ fn header(input: &mut impl BufRead) -> io::Result<(Value, u64)> {
     })
 }
 
-fn copy_string(input: &mut impl BufRead, len: u64, to: &mut impl io::Write) -> io::Result<()> {
+fn copy_string(input: &mut dyn BufRead, len: u64, to: &mut impl io::Write) -> io::Result<()> {
     let mut end = [0; 2];
-    io::copy(&mut input.by_ref().take(len), to)?;
+    io::copy(&mut Read::take(&mut *input, len), to)?;
     input.read_exact(&mut end)?;
     if end == *b"\r\n" { Ok(()) } else { Err(bad(b"a string without its end")) }
 }

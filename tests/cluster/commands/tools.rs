@@ -25,7 +25,8 @@ fn redis_benchmark_runs_its_whole_suite_on_every_node(layout: Layout) {
     let _permit = permit::heavy();
     let mut cluster = Cluster::start(layout);
     for node in &cluster.nodes {
-        for options in ["-n 4000", "-n 40000 -P 64"] {
+        // Each of its 50 clients sends several requests or pipelines of every test.
+        for options in ["-n 1000", "-n 6400 -P 64"] {
             let printed = benchmark(node.port, options);
             for test in ["PING_MBULK", "SET", "INCR", "ZPOPMIN", "LRANGE_600", "MSET"] {
                 assert!(printed.contains(test), "{test} did not run: {printed}");

@@ -17,7 +17,9 @@ const MIB: usize = 1 << 20;
 
 /// A value of this many MiB, no two parts of which are alike.
 fn long(mebibytes: usize) -> Vec<u8> {
-    (0..mebibytes * MIB / 8).flat_map(|number| format!("{number:08}").into_bytes()).collect()
+    let line =
+        |number| format!("{number:08}abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ+-*/");
+    String::from_iter((0..mebibytes * MIB / 64).map(line)).into_bytes()
 }
 
 fn replies_of_any_size_arrive_whole(layout: Layout) {

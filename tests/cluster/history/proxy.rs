@@ -267,7 +267,7 @@ fn pass_on(
     mut ends: (&TcpStream, &TcpStream),
     greeting: Vec<u8>,
 ) {
-    let mut bytes = greeting;
+    let (mut bytes, mut buffer) = (greeting, vec![0; 1 << 16]);
     loop {
         if !bytes.is_empty() {
             match wait_for_passage(shared, connection.traffic, route, true) {
@@ -284,11 +284,11 @@ fn pass_on(
                 break;
             }
         }
-        bytes.resize(1 << 16, 0);
-        match ends.0.read(&mut bytes) {
+        bytes.clear();
+        match ends.0.read(&mut buffer) {
             Ok(0) => break,
-            Ok(count) => bytes.truncate(count),
-            Err(error) if error.kind() == ErrorKind::Interrupted => bytes.clear(),
+            Ok(count) => bytes.extend_from_slice(&buffer[..count]),
+            Err(error) if error.kind() == ErrorKind::Interrupted => {}
             Err(_) => break,
         }
     }
