@@ -124,7 +124,7 @@ fn compare(options: &Options, platform: &str) -> Result<()> {
     let baseline = fs::read_to_string(baseline).map_err(file_error(baseline))?;
     let expected = field(&baseline, "platform").ok_or(Error::NoBaseline("platform".into()))?;
     if expected != platform {
-        println!("instructions: not compared: the baseline is for {expected}; this is {platform}");
+        println!("SKIPPED: instructions: the baseline is for {expected}; this is {platform}");
         return Ok(());
     }
     let released = fs::read_to_string(RELEASED).map_err(file_error(RELEASED))?;
