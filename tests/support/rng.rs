@@ -1,6 +1,18 @@
 //! The random numbers of a simulation: the same seed gives the same run, bit for bit.
 
 use std::hash::Hasher;
+use std::ops::Range;
+
+use crate::process::variable;
+
+/// The seed in `MAYFLY_SIM_SEED`, or as many as `MAYFLY_SIM_SEEDS` says, or else the `usual` ones.
+pub fn simulation_seeds(usual: Range<u64>) -> Range<u64> {
+    match (variable("MAYFLY_SIM_SEED"), variable::<u64>("MAYFLY_SIM_SEEDS")) {
+        (Some(seed), _) => seed..seed + 1,
+        (None, Some(count)) => usual.start..usual.start + count,
+        (None, None) => usual,
+    }
+}
 
 pub struct Rng(u64);
 

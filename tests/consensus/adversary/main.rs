@@ -40,11 +40,7 @@ impl Drop for Announce {
 }
 
 fn seeds(default: u64) -> impl Iterator<Item = u64> {
-    let (first, count) = match variable("MAYFLY_SIM_SEED") {
-        Some(seed) => (seed, 1),
-        None => (1, variable("MAYFLY_SIM_SEEDS").unwrap_or(default)),
-    };
-    first..first + count
+    support::rng::simulation_seeds(1..1 + default)
 }
 
 /// Runs every seed, each with the adversary parameters that `style` generates for it.

@@ -1,6 +1,5 @@
 //! Random runs with more shards, slots and faults than the model checker can exhaust.
 
-use std::env;
 use std::mem::discriminant;
 use std::ops::Range;
 
@@ -25,13 +24,8 @@ const BUSY: Budget = Budget {
     ..Budget::NONE
 };
 
-/// The seed in `MAYFLY_SIM_SEED`, or as many seeds as `MAYFLY_SIM_SEEDS` says.
 pub fn seeds() -> Range<u64> {
-    let number = |name: &str| env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
-    match number("MAYFLY_SIM_SEED") {
-        Some(seed) => seed..seed + 1,
-        None => 0..number("MAYFLY_SIM_SEEDS").unwrap_or(SEEDS),
-    }
+    support::rng::simulation_seeds(0..SEEDS)
 }
 
 /// Runs two or three initial shards, and up to two more, from their first start.

@@ -404,7 +404,7 @@ impl World {
 #[test]
 fn every_element_is_in_the_queue_or_with_one_client() {
     let (mut pushed, mut lost, mut returned, mut early_commits) = (0, 0, 0, 0);
-    for seed in 1..=crate::number("MAYFLY_SIM_SEEDS").unwrap_or(5) {
+    for seed in crate::rng::simulation_seeds(1..6) {
         let outcome = World::new(if seed % 3 == 0 { 5 } else { 3 }, seed, seed > 2).run();
         early_commits += outcome.early_commits;
         pushed += outcome.pushed.len();
@@ -412,5 +412,6 @@ fn every_element_is_in_the_queue_or_with_one_client() {
         returned += outcome.returned;
     }
     println!("{pushed} elements pushed, {returned} returned, {lost} lost in delivery");
-    assert!(returned > 20 && pushed > 3_000 && early_commits > 100);
+    let is_covered = returned > 20 && pushed > 3_000 && early_commits > 100;
+    assert!(is_covered || crate::number("MAYFLY_SIM_SEED").is_some());
 }

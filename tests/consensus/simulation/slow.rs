@@ -13,7 +13,6 @@ use crate::features::Features;
 use crate::leases::Leases;
 use crate::light::LightMachine;
 use crate::network::Pid;
-use crate::number;
 use crate::scenario::{mixture, settle};
 
 /// The lag at which flow control begins.
@@ -183,7 +182,7 @@ impl World {
 }
 
 fn seeds() -> impl Iterator<Item = u64> {
-    (0..number("MAYFLY_SIM_SEEDS").unwrap_or(4)).inspect(|seed| println!("seed {seed}"))
+    crate::rng::simulation_seeds(0..4).inspect(|seed| println!("seed {seed}"))
 }
 
 #[test]

@@ -1,5 +1,5 @@
 //! Runs every fuzz target of `tests/fuzz` without a fuzzer, on its seeds, its corpus, and mutations
-//! of both. The mutations use a fixed seed, so runs are reproducible.
+//! of both. The mutations are the same in every run, unless `MAYFLY_FUZZ_SEED` selects others.
 //!
 //! ```text
 //! cargo test --test fuzz_smoke
@@ -87,7 +87,8 @@ fn smoke(name: &str, executions: u64) {
     for input in &inputs {
         execute(target, input);
     }
-    let mut mutator = Mutator::new(name);
+    let mut mutator =
+        Mutator::new(&(name.to_owned() + &env::var("MAYFLY_FUZZ_SEED").unwrap_or_default()));
     for _ in 0..executions {
         execute(target, &mutator.mutate(&inputs, INPUT_BYTES_MAX));
     }

@@ -1,7 +1,8 @@
 //! Simulates the hand-offs between roles, with the schedules of a machine that has a CPU for each.
 //!
 //! A seed chooses the speed of every core and the length of every step. The sockets are real, so a
-//! repeated run can differ in detail. `MAYFLY_SIM_SEEDS=n` runs more seeds.
+//! repeated run can differ in detail. `MAYFLY_SIM_SEEDS=n` runs more seeds, and
+//! `MAYFLY_SIM_SEED=n` another one.
 
 mod cluster;
 mod load;
@@ -29,7 +30,7 @@ fn errors(seen: &[Seen]) -> Vec<&str> {
 
 #[test]
 fn roles_of_any_relative_speeds_give_no_errors() {
-    for seed in 0..support::process::variable("MAYFLY_SIM_SEEDS").unwrap_or(6) {
+    for seed in support::rng::simulation_seeds(0..6) {
         let mut random = Random::new(seed);
         let mut below = |bound: u64| random.next() % bound;
         // Each role in turn is the slowest. Its speed differs between nodes by up to a factor of 2.

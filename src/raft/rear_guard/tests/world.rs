@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use support::process::variable;
 use support::rng::Rng;
 
 use crate::raft::message::{Body, Message};
@@ -273,13 +272,9 @@ impl World {
 
 /// Runs `MAYFLY_SIM_SEED`, or `MAYFLY_SIM_SEEDS` seeds, or else `count` of them.
 pub(super) fn for_seeds<R>(count: u64, run: fn(u64) -> R) -> Vec<R> {
-    let seeds = match variable("MAYFLY_SIM_SEED") {
-        Some(seed) => seed..=seed,
-        None => 1..=variable("MAYFLY_SIM_SEEDS").unwrap_or(count),
-    };
     let run = |seed| {
         let result = std::panic::catch_unwind(|| run(seed));
         result.unwrap_or_else(|_| panic!("repeat with MAYFLY_SIM_SEED={seed}"))
     };
-    seeds.map(run).collect()
+    support::rng::simulation_seeds(1..1 + count).map(run).collect()
 }
