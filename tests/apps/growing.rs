@@ -22,7 +22,7 @@ struct Application {
 
 #[test]
 fn a_cache_and_job_queues_keep_running_while_their_cluster_grows() {
-    let _permit = support::permit::exclusive();
+    let _permit = support::permit::heavy();
     let mut shards = [3, 1, 3].map(|nodes| Cluster::start_many(nodes, Layout::Folded, ""));
     shards.iter().for_each(|shard| shard[0].wait_for_level());
     assert_eq!(shards[0].client(0).call(&format!("CONFIG SET {SETTINGS}")), Value::ok());

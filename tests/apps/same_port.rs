@@ -11,7 +11,7 @@ const HOSTS: [&str; 3] = ["127.0.0.1", "127.0.0.2", "127.0.0.3"];
 
 /// Runs a program in Python that asks for a rolling restart. It gets each node's port.
 pub fn python(script: &str, options: &str) {
-    let _permit = support::permit::exclusive();
+    let _permit = support::permit::heavy();
     let port = free_ports(1);
     let addresses = HOSTS.map(|host| format!("{host}:{port}"));
     let peers = addresses.join(",");

@@ -56,7 +56,7 @@ impl Stage {
 
     pub fn start_with(options: &str) -> Self {
         // The cluster keeps the permit.
-        let _permit = support::permit::exclusive();
+        let _permit = support::permit::heavy();
         let first_sentinel = free_ports(NODES);
         let port = free_ports(1);
         let options = options.replace(BALANCER, &format!("127.0.0.1:{port}"));

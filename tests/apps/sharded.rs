@@ -43,7 +43,7 @@ struct Stage {
 
 #[test]
 fn cluster_clients_follow_migrations_and_failovers() {
-    let _permit = support::permit::exclusive();
+    let _permit = support::permit::heavy();
     let mut stage = Stage::start();
     stage.check_tools();
     stage.start_clients();

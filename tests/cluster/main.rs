@@ -10,7 +10,6 @@
 // Tests fail by panicking, which clippy allows in test functions, but not in their helpers.
 #![allow(clippy::unwrap_used)]
 
-mod chaos;
 mod clock;
 mod commands;
 mod connections;
@@ -23,6 +22,8 @@ mod memory;
 mod namespaces;
 mod overload;
 mod pages;
+mod raft_info;
+mod random;
 mod saturation;
 mod scenarios;
 mod shards;

@@ -4,6 +4,7 @@
 //! the unit tests would compile that twice.
 
 pub mod builds;
+pub mod cgroup;
 pub mod client;
 pub mod cluster;
 pub mod generated;
@@ -17,9 +18,11 @@ pub mod redis_cluster;
 pub mod resp;
 pub mod rng;
 pub mod scratch;
+pub mod semaphore;
 pub mod servers;
 pub mod shards;
 pub mod skip;
+pub mod starvation;
 pub mod wait;
 pub mod writers;
 

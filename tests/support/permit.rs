@@ -1,4 +1,4 @@
-//! A weighted semaphore that decides which tests of a suite run at the same time.
+//! Decides which tests run at the same time, among all suites and checkouts of this user.
 //!
 //! Most cluster tests spend their time waiting, so several run at once. But nodes that are starved
 //! of CPU miss heartbeats, so a test that keeps a core busy must say so. Every test that starts a
@@ -13,7 +13,9 @@ use std::fs::File;
 use std::io::Write;
 use std::sync::{Arc, Condvar, Mutex, Weak};
 use std::thread;
-use std::time::Instant;
+use std::time::{Duration, Instant};
+
+use crate::semaphore::{Semaphore, Unit};
 
 /// Light tests that share one core.
 const UNITS_PER_CORE: usize = 3;
@@ -22,7 +24,12 @@ const UNITS_PER_CORE: usize = 3;
 /// machine too.
 const CORES_MAX: usize = 4;
 
-static USED: Mutex<usize> = Mutex::new(0);
+/// How often a waiting test looks for units that another process has returned.
+const POLL: Duration = Duration::from_millis(100);
+
+/// By the number of units. Only the first test in each queue polls.
+static QUEUES: [Mutex<()>; UNITS_PER_CORE * CORES_MAX + 1] = [const { Mutex::new(()) }; _];
+static WAITING: Mutex<()> = Mutex::new(());
 static RELEASED: Condvar = Condvar::new();
 
 thread_local! {
@@ -36,18 +43,18 @@ pub struct Permit {
 }
 
 struct Units {
-    count: usize,
+    held: Vec<Unit>,
     test: String,
     taken: Instant,
 }
 
 impl Drop for Units {
     fn drop(&mut self) {
-        *USED.lock().unwrap() -= self.count;
+        let count = std::mem::take(&mut self.held).len();
         RELEASED.notify_all();
         // For the summary of tests/run: the seconds for which the test occupied the whole machine.
         if let Some(path) = std::env::var_os("MAYFLY_TEST_COSTS") {
-            let cost = self.taken.elapsed().as_secs_f64() * self.count as f64 / capacity() as f64;
+            let cost = self.taken.elapsed().as_secs_f64() * count as f64 / capacity() as f64;
             let mut file = File::options().append(true).create(true).open(path).unwrap();
             file.write_all(format!("{cost:.1} {}\n", self.test).as_bytes()).unwrap();
         }
@@ -64,10 +71,37 @@ pub fn heavy() -> Permit {
     acquire(UNITS_PER_CORE)
 }
 
-/// For a test that saturates the machine, needs gigabytes, or asserts a tight time limit.
-pub fn exclusive() -> Permit {
+/// For a test that keeps all cores busy. If it also forbids a reaction to slowness, define it with
+/// [`exclusive`](crate::exclusive) instead.
+pub fn whole_machine() -> Permit {
     acquire(capacity())
 }
+
+/// Defines tests that have the machine to themselves, because they forbid a reaction to slowness.
+/// No other test holds a permit meanwhile. Builds and simulations hold none, so `tests/run` selects
+/// these tests by their module's name, and runs them when all else has finished.
+#[macro_export]
+macro_rules! exclusive {
+    ($($once:ident),* $(; on_both_layouts: $($each:ident),+)? $(,)?) => {
+        mod exclusive {
+            $(#[test] fn $once() {
+                let _permit = $crate::permit::whole_machine();
+                super::$once()
+            })*
+            $(
+                $(fn $each(layout: $crate::cluster::Layout) {
+                    let _permit = $crate::permit::whole_machine();
+                    super::$each(layout)
+                })+
+                $crate::on_both_layouts!($($each),+);
+            )?
+        }
+    };
+    (on_both_layouts: $($each:ident),+ $(,)?) => {
+        $crate::exclusive!(; on_both_layouts: $($each),+);
+    };
+}
+pub use exclusive;
 
 fn capacity() -> usize {
     UNITS_PER_CORE * thread::available_parallelism().map_or(1, usize::from).min(CORES_MAX)
@@ -76,13 +110,25 @@ fn capacity() -> usize {
 fn acquire(count: usize) -> Permit {
     if let Some(units) = HELD.with_borrow(Weak::upgrade) {
         // Two tests that each wait for more while they hold some would deadlock.
-        assert!(units.count >= count, "a test must take its largest permit first");
+        assert!(units.held.len() >= count, "a test must take its largest permit first");
         return Permit { _units: units };
     }
-    let capacity = capacity();
-    *RELEASED.wait_while(USED.lock().unwrap(), |used| *used + count > capacity).unwrap() += count;
+    let held = wait_for_units(count);
     let test = thread::current().name().unwrap_or_default().to_owned();
-    let units = Arc::new(Units { count, test, taken: Instant::now() });
+    let units = Arc::new(Units { held, test, taken: Instant::now() });
     HELD.set(Arc::downgrade(&units));
     Permit { _units: units }
+}
+
+fn wait_for_units(count: usize) -> Vec<Unit> {
+    let name = format!("mayfly-test-permits-{}", rustix::process::getuid().as_raw());
+    let semaphore = Semaphore { folder: std::env::temp_dir().join(name), capacity: capacity() };
+    let _first_in_queue = QUEUES[count].lock().unwrap();
+    let mut waiting = WAITING.lock().unwrap();
+    loop {
+        if let Some(units) = semaphore.try_acquire(count) {
+            return units;
+        }
+        waiting = RELEASED.wait_timeout(waiting, POLL).unwrap().0;
+    }
 }

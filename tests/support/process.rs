@@ -10,10 +10,12 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::mpsc::{Receiver, channel};
 use std::sync::{LazyLock, Mutex};
 use std::thread;
+use std::time::Instant;
 
 use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, prlimit, setrlimit};
 use socket2::{Domain, Socket, Type};
 
+use crate::starvation;
 use crate::wait::{self, LONG};
 
 /// The server under test: `MAYFLY_BIN`, or else the binary that cargo built with the tests.
@@ -123,11 +125,12 @@ pub fn unique_name(prefix: &str) -> String {
     format!("{prefix}-{}-{}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed))
 }
 
-/// A process that is killed on drop. Its standard error goes to a file, whose last lines are
-/// printed if the test fails.
+/// A process that is killed on drop. Its standard error goes to a file. If the test fails, the last
+/// lines are printed, with the time that the process has waited for a CPU.
 pub struct Process {
     child: Child,
     log: PathBuf,
+    started: Instant,
 }
 
 impl Process {
@@ -166,7 +169,7 @@ impl Process {
             .stderr(stderr.unwrap_or_else(|| File::create(&log).unwrap().into()))
             .spawn()
             .unwrap_or_else(|error| panic!("{program}: {error}"));
-        Self { child, log }
+        Self { child, log, started: Instant::now() }
     }
 
     pub fn pid(&self) -> u32 {
@@ -232,6 +235,9 @@ fn bound_to_thread(program: &str) -> Command {
 
 impl Drop for Process {
     fn drop(&mut self) {
+        if thread::panicking() && self.is_running() {
+            starvation::report(self.pid(), self.started.elapsed());
+        }
         // This fails only if the process has exited, and then `wait` returns at once.
         let _ = self.child.kill();
         let _ = self.child.wait();

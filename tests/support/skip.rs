@@ -1,16 +1,29 @@
-//! The one way to skip a test that this machine cannot run.
-//!
-//! `tests/run` collects the `SKIPPED:` lines from its logs and lists them at the end. In CI, any
-//! such line fails the run.
+//! The one way to leave out a test or to excuse a deviation. `tests/run` collects these lines from
+//! its logs, and counts them in its summary.
 
 use std::io::Write;
 use std::net::{Ipv6Addr, TcpListener};
 use std::process::{Command, Stdio};
 
-/// Reports that the calling test is skipped, wholly or in part. `reason` says what is missing.
+/// Reports that the calling test is skipped, wholly or in part. `reason` says what is missing. In
+/// CI, this fails the run.
 pub fn report(reason: &str) {
+    print("SKIPPED", reason);
+}
+
+/// Reports a part of a test that needs something which no tier installs.
+pub fn report_optional(what: &str) {
+    print("NOT RUN", what);
+}
+
+/// Reports a deviation that passes because this row of the manual's known exceptions describes it.
+pub fn report_excused(row: &str, what: &str) {
+    print(&format!("EXCUSED: {row}"), what);
+}
+
+fn print(label: &str, text: &str) {
     let thread = std::thread::current();
-    let line = format!("SKIPPED: {}: {reason}\n", thread.name().unwrap_or("a test"));
+    let line = format!("{label}: {}: {text}\n", thread.name().unwrap_or("a test"));
     // The test harness would capture `eprintln!` and hide it for a test that passes.
     std::io::stderr().write_all(line.as_bytes()).unwrap();
 }

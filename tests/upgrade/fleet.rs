@@ -19,7 +19,8 @@ pub struct Fleet {
 impl Fleet {
     /// Starts nodes with the same peer list and binary.
     pub fn start(program: &str, count: u16) -> Self {
-        let _permit = permit::exclusive();
+        // A release is unoptimised. If it lags too, it stops before it has answered all commands.
+        let _permit = permit::whole_machine();
         let mut cluster = Cluster::listed(count, "--layout folded");
         cluster.iter_mut().for_each(|node| node.program = program.to_owned());
         let (options, mut cluster) = (cluster[0].options.clone(), cluster.spawned());
@@ -58,6 +59,11 @@ impl Fleet {
         let node = &mut self.cluster[position];
         (node.program, node.options) = (program.to_owned(), format!("{} {extra}", self.options));
         node.spawn();
+    }
+
+    /// Whether the upgraded nodes support a level that the release does not.
+    pub fn has_higher_level(&self) -> bool {
+        self.cluster[0].info("raft_level_max").unwrap() != self.first_level
     }
 
     /// Restarts a node with the current binary.

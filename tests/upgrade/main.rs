@@ -3,6 +3,8 @@
 //! Run with `cargo test --test upgrade` or `tests/run full`. `released.txt` lists the released
 //! commits. Each is built once, which takes a few minutes, and cached in `target/released`. The
 //! current binary is `MAYFLY_BIN`, or else the one that cargo built for this test.
+//!
+//! CI builds only the first and the last release. The long tier runs the modules named `older`.
 
 // Tests fail by panicking, which clippy allows in test functions, but not in their helpers.
 #![allow(clippy::unwrap_used)]
@@ -23,6 +25,10 @@ use support::{client, cluster, lines, permit, process, wait, writers};
 use cluster::check_same_digests;
 use fleet::Fleet;
 use generate::Generator;
+use sharding::{
+    an_upgraded_cluster_becomes_the_first_shard,
+    an_upgraded_shard_shares_its_cluster_id_through_a_released_one,
+};
 use writers::Nodes;
 
 /// Number of clients that count while nodes are replaced.
@@ -67,81 +73,116 @@ fn check_that_the_previous_version_is_refused(fleet: &mut Fleet, program: &str) 
 
 /// `tests/run` runs this on its own first, so that the builds overlap with other suites.
 #[test]
-fn each_released_binary_builds_and_runs() {
-    for program in releases::programs() {
+fn the_first_and_the_last_release_build_and_run() {
+    for program in [releases::last(), releases::of_level(1)].iter().flatten() {
         let (success, version) = process::run_tool(program, "--version");
         assert!(success && version.starts_with("mayfly "), "{program}: {version}");
     }
 }
 
+/// Defines a module that runs each of the upgrades from the releases of these levels.
+macro_rules! from_releases {
+    ($module:ident, $levels:expr => $($name:ident),+ $(,)?) => {
+        mod $module {
+            $(#[test] fn $name() {
+                for program in $levels.into_iter().filter_map(crate::releases::of_level) {
+                    println!("from {program}");
+                    super::$name(&program);
+                }
+            })+
+        }
+    };
+}
+
+macro_rules! from_every_release {
+    ($($name:ident),+ $(,)?) => {
+        from_releases!(last, [crate::releases::last_level()] => $($name),+);
+        from_releases!(older, 1..crate::releases::last_level() => $($name),+);
+    };
+}
+
+from_every_release!(
+    three_nodes_are_upgraded_leader_first,
+    three_nodes_are_upgraded_leader_last,
+    five_nodes_are_upgraded,
+    an_upgrade_is_taken_back_half_way,
+    an_upgrade_is_taken_back_as_a_whole_while_the_level_is_held,
+);
+
+// These depend on a rise of the level, which the last release may not need.
+from_releases!(first, [1] =>
+    three_nodes_are_upgraded_leader_first,
+    an_upgrade_is_taken_back_as_a_whole_while_the_level_is_held,
+);
+
+from_releases!(older_third, [3] =>
+    the_level_is_held_until_the_data_fits,
+    an_upgraded_cluster_becomes_the_first_shard,
+);
+
+from_releases!(older_fourth, [4] => an_upgraded_shard_shares_its_cluster_id_through_a_released_one);
+
 /// The leader is replaced first, so a new node leads released ones.
-#[test]
-fn three_nodes_are_upgraded_leader_first() {
-    for program in releases::programs() {
-        let mut fleet = Fleet::start(program, 3);
-        data::write(&mut fleet.cluster.client(1));
-        let before = data::read(&mut fleet.cluster.client(2));
-        let nodes = Nodes::of(&fleet.cluster, CLIENTS);
-        let done = nodes.work_during(|| {
-            let first = fleet.cluster.leader();
-            fleet.upgrade(first, Signal::TERM, &nodes);
-            fleet.cluster.make_leader(first);
-            fleet.upgrade((first + 1) % 3, Signal::KILL, &nodes);
-            wait_for_level(&fleet, false);
-            fleet.upgrade((first + 2) % 3, Signal::TERM, &nodes);
-        });
-        wait_for_level(&fleet, true);
+fn three_nodes_are_upgraded_leader_first(program: &str) {
+    let mut fleet = Fleet::start(program, 3);
+    data::write(&mut fleet.cluster.client(1));
+    let before = data::read(&mut fleet.cluster.client(2));
+    let nodes = Nodes::of(&fleet.cluster, CLIENTS);
+    let done = nodes.work_during(|| {
+        let first = fleet.cluster.leader();
+        fleet.upgrade(first, Signal::TERM, &nodes);
+        fleet.cluster.make_leader(first);
+        fleet.upgrade((first + 1) % 3, Signal::KILL, &nodes);
+        wait_for_level(&fleet, false);
+        fleet.upgrade((first + 2) % 3, Signal::TERM, &nodes);
+    });
+    wait_for_level(&fleet, true);
+    if fleet.has_higher_level() {
         check_that_the_previous_version_is_refused(&mut fleet, program);
-        check_all(&fleet, &before, &done);
     }
+    check_all(&fleet, &before, &done);
 }
 
 /// A released node leads until all others are new.
-#[test]
-fn three_nodes_are_upgraded_leader_last() {
-    for program in releases::programs() {
-        let mut fleet = Fleet::start(program, 3);
-        data::write(&mut fleet.cluster.client(1));
-        let before = data::read(&mut fleet.cluster.client(2));
-        let nodes = Nodes::of(&fleet.cluster, CLIENTS);
-        let done = nodes.work_during(|| {
-            let last = fleet.cluster.leader();
-            for (position, signal) in [(last + 1, Signal::KILL), (last + 2, Signal::TERM)] {
-                fleet.upgrade(position % 3, signal, &nodes);
-                fleet.cluster.make_leader(last);
-            }
-            fleet.upgrade(last, Signal::TERM, &nodes);
-        });
-        wait_for_level(&fleet, true);
-        check_all(&fleet, &before, &done);
-    }
+fn three_nodes_are_upgraded_leader_last(program: &str) {
+    let mut fleet = Fleet::start(program, 3);
+    data::write(&mut fleet.cluster.client(1));
+    let before = data::read(&mut fleet.cluster.client(2));
+    let nodes = Nodes::of(&fleet.cluster, CLIENTS);
+    let done = nodes.work_during(|| {
+        let last = fleet.cluster.leader();
+        for (position, signal) in [(last + 1, Signal::KILL), (last + 2, Signal::TERM)] {
+            fleet.upgrade(position % 3, signal, &nodes);
+            fleet.cluster.make_leader(last);
+        }
+        fleet.upgrade(last, Signal::TERM, &nodes);
+    });
+    wait_for_level(&fleet, true);
+    check_all(&fleet, &before, &done);
 }
 
 /// Upgrades two nodes, then rolls back. Meanwhile all nodes behave the same, whichever is the
 /// leader.
-#[test]
-fn an_upgrade_is_taken_back_half_way() {
-    for program in releases::programs() {
-        let mut fleet = Fleet::start(program, 3);
-        data::write(&mut fleet.cluster.client(0));
-        let nodes = Nodes::of(&fleet.cluster, CLIENTS);
-        nodes.work_during(|| {
-            fleet.upgrade(1, Signal::TERM, &nodes);
-            fleet.upgrade(2, Signal::TERM, &nodes);
-        });
-        run_random(&fleet);
-        wait_for_level(&fleet, false);
-        // The random commands have changed users, settings and keys.
-        assert_eq!(fleet.cluster.client(0).call("FLUSHALL"), client::Value::ok());
-        data::write(&mut fleet.cluster.client(1));
-        let before = data::read(&mut fleet.cluster.client(2));
-        let nodes = Nodes::of(&fleet.cluster, CLIENTS);
-        let done = nodes.work_during(|| {
-            fleet.replace(1, Signal::TERM, program, &nodes);
-            fleet.replace(2, Signal::KILL, program, &nodes);
-        });
-        check_all(&fleet, &before, &done);
-    }
+fn an_upgrade_is_taken_back_half_way(program: &str) {
+    let mut fleet = Fleet::start(program, 3);
+    data::write(&mut fleet.cluster.client(0));
+    let nodes = Nodes::of(&fleet.cluster, CLIENTS);
+    nodes.work_during(|| {
+        fleet.upgrade(1, Signal::TERM, &nodes);
+        fleet.upgrade(2, Signal::TERM, &nodes);
+    });
+    run_random(&fleet);
+    wait_for_level(&fleet, false);
+    // The random commands have changed users, settings and keys.
+    assert_eq!(fleet.cluster.client(0).call("FLUSHALL"), client::Value::ok());
+    data::write(&mut fleet.cluster.client(1));
+    let before = data::read(&mut fleet.cluster.client(2));
+    let nodes = Nodes::of(&fleet.cluster, CLIENTS);
+    let done = nodes.work_during(|| {
+        fleet.replace(1, Signal::TERM, program, &nodes);
+        fleet.replace(2, Signal::KILL, program, &nodes);
+    });
+    check_all(&fleet, &before, &done);
 }
 
 /// Runs random commands of every family through nodes of both releases. Each node leads for a time.
@@ -161,31 +202,28 @@ fn run_random(fleet: &Fleet) {
 }
 
 /// `raft.upgrade hold` keeps rollback possible after all nodes are upgraded.
-#[test]
-fn an_upgrade_is_taken_back_as_a_whole_while_the_level_is_held() {
-    for program in releases::programs() {
-        let mut fleet = Fleet::start(program, 3);
-        data::write(&mut fleet.cluster.client(0));
-        let before = data::read(&mut fleet.cluster.client(2));
-        let held = format!("{} --raft.upgrade hold", process::binary());
-        for position in 0..3 {
-            fleet.end_and_start(position, Signal::TERM, &held);
-            fleet.cluster.nodes[position].wait_ready();
-        }
-        fleet.cluster.nodes[0].wait_for("raft_level_held_by", "raft.upgrade is hold");
-        wait_for_level(&fleet, false);
-        for position in 0..3 {
-            fleet.end_and_start(position, Signal::TERM, program);
-            fleet.cluster.nodes[position].wait_ready();
-        }
-        check_all(&fleet, &before, &[]);
+fn an_upgrade_is_taken_back_as_a_whole_while_the_level_is_held(program: &str) {
+    let mut fleet = Fleet::start(program, 3);
+    data::write(&mut fleet.cluster.client(0));
+    let before = data::read(&mut fleet.cluster.client(2));
+    let held = format!("{} --raft.upgrade hold", process::binary());
+    for position in 0..3 {
+        fleet.end_and_start(position, Signal::TERM, &held);
+        fleet.cluster.nodes[position].wait_ready();
     }
+    if fleet.has_higher_level() {
+        fleet.cluster.nodes[0].wait_for("raft_level_held_by", "raft.upgrade is hold");
+    }
+    wait_for_level(&fleet, false);
+    for position in 0..3 {
+        fleet.end_and_start(position, Signal::TERM, program);
+        fleet.cluster.nodes[position].wait_ready();
+    }
+    check_all(&fleet, &before, &[]);
 }
 
 /// The allocator rounds these values up, which only level 4 counts.
-#[test]
-fn the_level_is_held_until_the_data_fits() {
-    let Some(program) = releases::third() else { return };
+fn the_level_is_held_until_the_data_fits(program: &str) {
     let mut fleet = Fleet::start(program, 3);
     let mut client = fleet.cluster.client(0);
     client.call("CONFIG SET maxmemory 9mb maxmemory-policy allkeys-lru");
@@ -211,20 +249,17 @@ fn the_level_is_held_until_the_data_fits() {
     assert_eq!(client.call("DBSIZE"), client::Value::Integer(1001));
 }
 
-#[test]
-fn five_nodes_are_upgraded() {
-    for program in releases::programs() {
-        let mut fleet = Fleet::start(program, 5);
-        data::write(&mut fleet.cluster.client(1));
-        let before = data::read(&mut fleet.cluster.client(2));
-        let nodes = Nodes::of(&fleet.cluster, CLIENTS);
-        let done = nodes.work_during(|| {
-            for position in [3, 1, 4, 0, 2] {
-                let signal = if position == 4 { Signal::KILL } else { Signal::TERM };
-                fleet.upgrade(position, signal, &nodes);
-            }
-        });
-        wait_for_level(&fleet, true);
-        check_all(&fleet, &before, &done);
-    }
+fn five_nodes_are_upgraded(program: &str) {
+    let mut fleet = Fleet::start(program, 5);
+    data::write(&mut fleet.cluster.client(1));
+    let before = data::read(&mut fleet.cluster.client(2));
+    let nodes = Nodes::of(&fleet.cluster, CLIENTS);
+    let done = nodes.work_during(|| {
+        for position in [3, 1, 4, 0, 2] {
+            let signal = if position == 4 { Signal::KILL } else { Signal::TERM };
+            fleet.upgrade(position, signal, &nodes);
+        }
+    });
+    wait_for_level(&fleet, true);
+    check_all(&fleet, &before, &done);
 }

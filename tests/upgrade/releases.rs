@@ -1,13 +1,12 @@
 //! The released commits, and their binaries, built once from this repository's history.
 //!
-//! `MAYFLY_RELEASED` names a binary to use in place of all releases.
+//! `MAYFLY_RELEASED` names a binary to use in place of the last release.
 
 use std::env;
 use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::OnceLock;
 
 const RELEASES: &str = include_str!("released.txt");
 
@@ -15,32 +14,20 @@ const RELEASES: &str = include_str!("released.txt");
 const HOW_TO_GET: &str =
     "get the whole history (git fetch --unshallow, or a clone in place of an unpacked archive)";
 
-/// The released binaries. If the git history is missing, reports that and returns none.
-pub fn programs() -> &'static [String] {
-    static PROGRAMS: OnceLock<Vec<String>> = OnceLock::new();
-    PROGRAMS.get_or_init(|| match env::var("MAYFLY_RELEASED") {
-        Ok(program) => vec![program],
-        Err(_) => commits().filter_map(program_of).collect(),
-    })
+/// The level of the last release.
+pub fn last_level() -> usize {
+    commits().count()
 }
 
-/// The binary of the last release. If the git history is missing, reports that and returns `None`.
+/// The binary of the release with this level. If the git history is missing, reports that and
+/// returns `None`.
+pub fn of_level(level: usize) -> Option<String> {
+    let given = env::var("MAYFLY_RELEASED").ok().filter(|_| level == last_level());
+    given.or_else(|| program_of(commits().nth(level - 1).expect("a released level")))
+}
+
 pub fn last() -> Option<String> {
-    static PROGRAM: OnceLock<Option<String>> = OnceLock::new();
-    let find = || env::var("MAYFLY_RELEASED").ok().or_else(|| program_of(commits().last()?));
-    PROGRAM.get_or_init(find).clone()
-}
-
-/// The binary of the last release below level 4, for tests of what that level changes.
-pub fn third() -> Option<&'static str> {
-    let commit = commits().nth(2).expect("three releases");
-    programs().iter().map(String::as_str).find(|program| program.contains(commit))
-}
-
-/// The binary of the first release with shards.
-pub fn fourth() -> Option<&'static str> {
-    let commit = commits().nth(3).expect("four releases");
-    programs().iter().map(String::as_str).find(|program| program.contains(commit))
+    of_level(last_level())
 }
 
 /// The first release. If the git history is missing, reports that and returns `None`.
@@ -77,11 +64,16 @@ pub fn folder(commit: &str) -> PathBuf {
 fn program_of(commit: &str) -> Option<String> {
     let program = folder(commit).join("mayfly");
     if !program.exists() {
-        let lost = "no upgrade from it is tested, unless MAYFLY_RELEASED names a program of it";
-        if !is_known(commit, lost) {
+        if !is_known(commit, "no upgrade from it is tested") {
             return None;
         }
-        build(commit, &folder(commit), &target().join("build"));
+        // All builds use one folder, and another test may be building this very release.
+        fs::create_dir_all(target()).unwrap();
+        let lock = fs::File::create(target().join("lock")).unwrap();
+        lock.lock().unwrap();
+        if !program.exists() {
+            build(commit, &folder(commit), &target().join("build"));
+        }
     }
     Some(program.to_str().expect("the path is UTF-8").to_owned())
 }

@@ -9,9 +9,7 @@ use crate::process::{Process, binary, free_ports, run_tool};
 use crate::wait::{self, LONG};
 use crate::{data, releases};
 
-#[test]
-fn an_upgraded_cluster_becomes_the_first_shard() {
-    let Some(program) = releases::third() else { return };
+pub fn an_upgraded_cluster_becomes_the_first_shard(program: &str) {
     let mut fleet = Fleet::start(program, 3);
     data::write(&mut fleet.cluster.client(0));
     let mut client = fleet.cluster.client(0);
@@ -39,9 +37,7 @@ fn an_upgraded_cluster_becomes_the_first_shard() {
     data::check_shards([fleet.cluster.client(2), second.client(0)], &before);
 }
 
-#[test]
-fn an_upgraded_shard_shares_its_cluster_id_through_a_released_one() {
-    let Some(program) = releases::fourth() else { return };
+pub fn an_upgraded_shard_shares_its_cluster_id_through_a_released_one(program: &str) {
     let mut fleet = Fleet::start(program, 3);
     let (first, port) = (fleet.cluster.ports()[0], free_ports(1));
     let tool = |line: &str| {

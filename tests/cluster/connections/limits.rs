@@ -7,8 +7,9 @@ use crate::permit;
 use crate::process::{peak_memory, raise_open_files, run_tool};
 use crate::wait::{self, LONG};
 
+permit::exclusive!(on_both_layouts: thousands_of_clients_work_beside_thousands_of_idle_ones);
+
 on_both_layouts!(
-    thousands_of_clients_work_beside_thousands_of_idle_ones,
     a_client_that_never_reads_cannot_grow_memory,
     a_client_over_maxclients_gets_an_error,
     a_client_that_goes_away_takes_its_memory_along,
@@ -16,7 +17,6 @@ on_both_layouts!(
 
 fn thousands_of_clients_work_beside_thousands_of_idle_ones(layout: Layout) {
     const IDLE: usize = 4000;
-    let _permit = permit::exclusive();
     let files = raise_open_files();
     assert!(files >= 16_384, "only {files} files may be open: raise the hard limit (ulimit -Hn)");
     let mut cluster = Cluster::start(layout);

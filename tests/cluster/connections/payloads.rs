@@ -10,8 +10,9 @@ use crate::permit;
 use crate::wait::LONG;
 use crate::writers::SetOnDrop;
 
+permit::exclusive!(on_both_layouts: long_values_block_no_client);
+
 on_both_layouts!(
-    long_values_block_no_client,
     a_partial_payload_from_a_dying_node_is_dropped,
     pipelined_values_of_any_size_arrive_intact,
 );
@@ -20,7 +21,10 @@ const LEN: usize = 100 << 20;
 
 /// A value whose parts differ.
 fn value(len: usize, seed: usize) -> Vec<u8> {
-    (0..len).map(|at| (at / 4096 * 31 + seed) as u8).collect()
+    let pages = (0..len.div_ceil(4096)).map(|page| [(page * 31 + seed) as u8; 4096]);
+    let mut bytes = Vec::from_iter(pages).into_flattened();
+    bytes.truncate(len);
+    bytes
 }
 
 fn start(layout: Layout) -> Cluster {
@@ -44,7 +48,6 @@ fn check_value(cluster: &Cluster, key: &str, expected: &[u8]) {
 }
 
 fn long_values_block_no_client(layout: Layout) {
-    let _permit = permit::exclusive();
     let mut cluster = start(layout);
     let (leader, follower) = (cluster.leader(), cluster.followers()[0]);
     let terms = |cluster: &Cluster| cluster.nodes.iter().map(|it| it.term()).collect::<Vec<_>>();

@@ -86,8 +86,7 @@ fn pipelines_share_one_memory_limit(layout: Layout) {
     let peak = peak_memory(cluster.nodes[0].pid()) as usize;
     assert!(peak < 256 * MIB, "took {} MiB", peak / MIB);
     assert!(cluster.nodes[0].log().contains("no memory is left for clients"));
-    // The node may be short of memory until the freed buffers have returned to the system.
-    wait::until_true("a write", LONG, || cluster.client(0).call("SET k v") == Value::ok());
+    assert_eq!(cluster.client(0).call("SET k v"), Value::ok());
 }
 
 fn a_disconnect_is_noticed_in_every_wait(layout: Layout) {

@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::chaos::random::Random;
 use crate::client::{Client, Value};
+use crate::random::Random;
 use crate::wait;
 
 /// Longer than any documented timeout plus any pause of a node.

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 
-use crate::chaos::swarm::Info;
 use crate::client::{Client, Value};
 use crate::clock::WallClock;
 use crate::cluster::{Node, start_node};
 use crate::permit::{self, Permit};
 use crate::process::{Process, addresses, binary, free_ports, is_free};
+use crate::raft_info::Info;
 use crate::wait::{self, LONG};
 
 /// Timeout for a node-local reply on a busy machine.
@@ -28,6 +28,8 @@ pub struct Fleet {
     spare: VecDeque<u16>,
     /// The ports at which clients look for a node.
     pub served: Arc<Mutex<Vec<u16>>>,
+    /// The options that every node gets, whatever its command line.
+    common: String,
     _permit: Permit,
 }
 
@@ -35,6 +37,7 @@ pub struct Machine {
     /// The number of the machine in the printed lines.
     pub name: usize,
     pub node: Node,
+    common: String,
     clock: WallClock,
     pub is_up: bool,
 }
@@ -70,16 +73,18 @@ pub fn rest(time: Duration) {
 }
 
 impl Machine {
-    fn new(name: usize, port: u16) -> Self {
+    fn new(name: usize, port: u16, common: String) -> Self {
         let (mut node, clock) = (Node::plan(port, ""), WallClock::new(0));
         node.program = format!("env {} {}", clock.own_environment(), binary());
-        Self { name, node, clock, is_up: false }
+        Self { name, node, common, clock, is_up: false }
     }
 
     pub fn start(&mut self) {
-        let (name, Node { port, options: line, .. }) = (self.name, &self.node);
+        let (name, port, line) = (self.name, self.node.port, self.node.options.clone());
         say(&format!("start {name} --port {port} {line}; p{name}=$!"));
+        self.node.options = format!("{line} {}", self.common);
         self.node.spawn_now();
+        self.node.options = line;
         self.is_up = true;
     }
 
@@ -147,25 +152,25 @@ impl Machine {
 }
 
 impl Fleet {
-    pub fn new() -> Self {
+    pub fn new(common: String) -> Self {
         let permit = permit::heavy();
         let first = free_ports(PORTS);
         let spare = (first..first + PORTS).collect();
-        Self { machines: Vec::new(), spare, served: Arc::default(), _permit: permit }
+        Self { machines: Vec::new(), spare, served: Arc::default(), common, _permit: permit }
     }
 
     /// Prints the shell function that the later lines call.
-    pub fn introduce() {
-        let environment = WallClock::environment("clock$name");
+    pub fn introduce(&self) {
+        let (environment, common) = (WallClock::environment("clock$name"), &self.common);
         say("start() { name=$1; shift; [ -e clock$name ] || echo +0s > clock$name");
-        say(&format!("  env {environment} mayfly node \"$@\" 2>> log$name & }}"));
+        say(&format!("  env {environment} mayfly node {common} \"$@\" 2>> log$name & }}"));
     }
 
     /// Adds a machine, without a command line yet.
     pub fn add(&mut self) {
         let name = (1..).find(|name| self.machines.iter().all(|it| it.name != *name)).unwrap();
         let port = self.spare.pop_front().unwrap();
-        self.machines.push(Machine::new(name, port));
+        self.machines.push(Machine::new(name, port, self.common.clone()));
         self.publish();
     }
 
@@ -206,6 +211,11 @@ impl Fleet {
 
     pub fn ports(&self) -> Vec<u16> {
         self.machines.iter().map(|machine| machine.node.port).collect()
+    }
+
+    /// As many consecutive positions as may fail at once.
+    pub fn minority_from(&self, first: usize) -> Vec<usize> {
+        (0..(self.len() - 1) / 2).map(|next| (first + next) % self.len()).collect()
     }
 
     /// The addresses of all other machines.

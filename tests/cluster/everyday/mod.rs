@@ -1,26 +1,32 @@
 //! Random everyday operations under write load. Operators start, stop, kill, add and remove nodes,
 //! restart them at the same or a new address, change clocks, suspend machines and mix up command
 //! lines. No acknowledged write is lost, a node that cannot serve says why, and all nodes end up
-//! with the same data.
+//! with the same data. Each cluster also goes through [`crashes`], with three nodes and with five.
 //!
 //! `MAYFLY_EVERYDAY_OPERATIONS=1000 cargo test --test cluster everyday -- --nocapture` runs more
 //! operations, and `MAYFLY_EVERYDAY_SEED=7` picks different ones. The printed commands can be
 //! pasted into bash.
 
 mod clients;
+mod crashes;
 mod fleet;
+mod load;
 mod operations;
+mod prefill;
+mod respawn;
 mod settled;
 
 use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::Duration;
 
-use crate::chaos::random::Random;
+use crate::cluster::{Layout, on_both_layouts};
+use crate::random::Random;
 use crate::writers::SetOnDrop;
 use clients::Clients;
+use crashes::{CRASHES, Crash};
 use fleet::{Fleet, rest, say};
-use operations::Operator;
+use operations::{NODES_MAX, Operator};
 use settled::Watch;
 use support::process::{addresses, variable};
 
@@ -29,8 +35,10 @@ const CLIENTS: usize = 3;
 /// Operations per cluster, before a new one is bootstrapped.
 const LIFE: usize = 20;
 
-/// The options of all nodes: a test cannot wait a minute for each dead voter.
-const OPTIONS: &str = "--silent-voter-timeout 5s";
+/// A log far smaller than the data, which is compacted every second or two, and enough time for an
+/// election on a busy machine.
+const UNDER_LOAD: &str = "--raft.log-max-cache-size 1mb --raft.append-req-max-size 256kb \
+                          --no-leader-timeout 20s";
 
 /// The way in which an operator starts the nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,16 +53,21 @@ enum Style {
     Pods,
 }
 
-#[test]
-fn everyday_operations_lose_nothing_and_leave_no_riddle() {
-    let count = variable::<usize>("MAYFLY_EVERYDAY_OPERATIONS").unwrap_or(30);
+on_both_layouts!(operations_and_crashes_lose_nothing);
+
+fn operations_and_crashes_lose_nothing(layout: Layout) {
+    let count = variable::<usize>("MAYFLY_EVERYDAY_OPERATIONS").unwrap_or(15);
     let seed = variable::<usize>("MAYFLY_EVERYDAY_SEED").unwrap_or(1);
     say(&format!("# MAYFLY_EVERYDAY_SEED={seed} MAYFLY_EVERYDAY_OPERATIONS={count}"));
-    Fleet::introduce();
+    // The layouts start with different styles, and share the crashes between them.
+    let seed = seed * 2 + layout as usize;
     let mut random = Random::new(seed as u64);
-    let mut fleet = Fleet::new();
-    let styles = [Style::ByHand, Style::Listed, Style::Named, Style::Pods];
-    for (first, style) in (0..count).step_by(LIFE).zip(styles.iter().cycle()) {
+    // A test cannot wait a minute for each dead voter.
+    let mut fleet =
+        Fleet::new(format!("{} {UNDER_LOAD} --silent-voter-timeout 5s", layout.option()));
+    fleet.introduce();
+    let styles = [Style::Named, Style::Pods, Style::ByHand, Style::Listed];
+    for (first, style) in (0..count).step_by(LIFE).zip(styles.iter().cycle().skip(seed % 4)) {
         let operations = first..(first + LIFE).min(count);
         say(&format!("# {style:?}"));
         found(&mut fleet, *style, &mut random);
@@ -64,19 +77,23 @@ fn everyday_operations_lose_nothing_and_leave_no_riddle() {
             let end = SetOnDrop(&clients.done);
             let mut operator = Operator::new(&mut fleet, *style, &mut random, &mut watch);
             operator.settle();
+            prefill::write(operator.fleet.ports()[0]);
             for number in 0..CLIENTS {
                 let (clients, random) = (&clients, Random::new((seed + first + number) as u64));
                 scope.spawn(move || clients.work(number, random));
             }
+            operator.crash(CRASHES.into_iter().skip(seed % 2).step_by(2));
             for number in operations {
                 operator.operate(number + 1);
             }
-            operator.settle();
+            operator.grow(NODES_MAX);
+            operator.crash([Crash::Minority, Crash::LeaderDuringJoin]);
             drop(end);
         });
         assert!(clients.done.load(Ordering::SeqCst));
         clients.check();
         watch.check_all(&fleet);
+        fleet.ports().into_iter().for_each(prefill::check);
         fleet.end_all();
     }
 }
@@ -110,8 +127,8 @@ fn found(fleet: &mut Fleet, style: Style, random: &mut Random) {
 /// The options common to all of a node's command lines.
 fn options(style: Style, name: usize) -> String {
     match style {
-        Style::ByHand | Style::Listed => OPTIONS.to_owned(),
-        Style::Named => format!("--name node-{name} {OPTIONS}"),
-        Style::Pods => format!("--leave-on-terminate yes {OPTIONS}"),
+        Style::ByHand | Style::Listed => String::new(),
+        Style::Named => format!("--name node-{name}"),
+        Style::Pods => "--leave-on-terminate yes".to_owned(),
     }
 }

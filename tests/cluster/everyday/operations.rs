@@ -3,12 +3,13 @@
 
 use std::time::Duration;
 
+use super::crashes::CRASHES;
 use super::fleet::{End, Fleet, rest, say};
 use super::settled::Watch;
-use super::{OPTIONS, Style, options};
-use crate::chaos::random::Random;
+use super::{Style, options};
 use crate::client::{Client, Value};
 use crate::process::PEER_PORT_OFFSET;
+use crate::random::Random;
 use crate::wait::{self, LONG};
 
 /// The bounds between which a cluster grows and shrinks.
@@ -16,16 +17,16 @@ const NODES_MIN: usize = 3;
 pub const NODES_MAX: usize = 5;
 
 pub struct Operator<'a, 'b> {
-    fleet: &'a mut Fleet,
+    pub fleet: &'a mut Fleet,
     style: Style,
-    random: &'a mut Random,
-    watch: &'a mut Watch<'b>,
+    pub random: &'a mut Random,
+    pub watch: &'a mut Watch<'b>,
     /// Whether the cluster has settled since the last operation.
     is_settled: bool,
 }
 
 /// The operations to choose from. The frequent ones are listed several times.
-const OPERATIONS: [Operation; 20] = [
+const OPERATIONS: [Operation; 22] = [
     Operation::Restart,
     Operation::Restart,
     Operation::Restart,
@@ -34,6 +35,8 @@ const OPERATIONS: [Operation; 20] = [
     Operation::Restart,
     Operation::StopTwo,
     Operation::KillMinority,
+    Operation::Crash,
+    Operation::Crash,
     Operation::Scale,
     Operation::Scale,
     Operation::Scale,
@@ -54,6 +57,7 @@ enum Operation {
     /// Two nodes stop, one after the other, and come back in any order.
     StopTwo,
     KillMinority,
+    Crash,
     /// The cluster grows from three nodes to five or shrinks back, by one or two at a time.
     Scale,
     Clock,
@@ -102,6 +106,10 @@ impl<'a, 'b> Operator<'a, 'b> {
             Operation::Restart => self.restart(),
             Operation::StopTwo => self.stop_two(),
             Operation::KillMinority => self.kill_minority(),
+            Operation::Crash => {
+                let crash = self.random.pick(&CRASHES);
+                self.crash([crash]);
+            }
             Operation::Scale => self.scale(),
             Operation::Clock => self.set_clocks(),
             Operation::Pause => self.pause(),
@@ -117,11 +125,11 @@ impl<'a, 'b> Operator<'a, 'b> {
         }
     }
 
-    fn any(&mut self) -> usize {
+    pub fn any(&mut self) -> usize {
         self.random.below(self.fleet.len())
     }
 
-    fn other_than(&mut self, position: usize) -> usize {
+    pub fn other_than(&mut self, position: usize) -> usize {
         (position + 1 + self.random.below(self.fleet.len() - 1)) % self.fleet.len()
     }
 
@@ -176,8 +184,8 @@ impl<'a, 'b> Operator<'a, 'b> {
 
     fn kill_minority(&mut self) {
         self.settle();
-        let (first, count) = (self.any(), (self.fleet.len() - 1) / 2);
-        let victims: Vec<_> = (0..count).map(|next| (first + next) % self.fleet.len()).collect();
+        let first = self.any();
+        let victims = self.fleet.minority_from(first);
         for victim in &victims {
             self.fleet.machines[*victim].ask_to_end(End::Kill);
         }
@@ -209,9 +217,9 @@ impl<'a, 'b> Operator<'a, 'b> {
                 self.fleet.machines[position].node.options = usual;
             }
             Return::Founding => {
-                self.fleet.machines[position].node.options = format!("--init {OPTIONS}");
+                self.fleet.machines[position].node.options = "--init".to_owned();
             }
-            Return::Bare => OPTIONS.clone_into(&mut self.fleet.machines[position].node.options),
+            Return::Bare => self.fleet.machines[position].node.options.clear(),
         }
         self.start_again(position);
     }
@@ -230,7 +238,7 @@ impl<'a, 'b> Operator<'a, 'b> {
         self.fleet.machines[position].start();
     }
 
-    fn join_line(&self, position: usize) -> String {
+    pub fn join_line(&self, position: usize) -> String {
         let options = options(self.style, self.fleet.machines[position].name);
         format!("--join {} {options}", self.fleet.others_of(position))
     }
@@ -248,6 +256,12 @@ impl<'a, 'b> Operator<'a, 'b> {
             }
             return;
         }
+        self.grow(count);
+    }
+
+    /// Adds up to `count` nodes.
+    pub fn grow(&mut self, count: usize) {
+        self.is_settled = false;
         for _ in 0..count.min(NODES_MAX - self.fleet.len()) {
             self.fleet.add();
             let newest = self.fleet.len() - 1;

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use super::clients::Clients;
 use super::fleet::{Fleet, Machine, say};
 use super::operations::NODES_MAX;
-use crate::chaos::swarm::Info;
 use crate::client::{Client, Value};
 use crate::cluster::check_digests;
+use crate::raft_info::Info;
 use crate::wait;
 
 /// Polling interval; each poll costs CPU time.

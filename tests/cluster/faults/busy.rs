@@ -7,7 +7,9 @@ use crate::cluster::{Cluster, Layout, call_when_caught_up, check_same_digests, o
 use crate::permit;
 use crate::wait::LONG;
 
-on_both_layouts!(a_command_that_takes_long_changes_no_leader, a_leader_that_sleeps_is_replaced,);
+permit::exclusive!(on_both_layouts: a_command_that_takes_long_changes_no_leader);
+
+on_both_layouts!(a_leader_that_sleeps_is_replaced,);
 
 /// A script that takes a few hundred milliseconds.
 const WORK: &str = "for i = 1, 4000000 do end";
@@ -28,7 +30,6 @@ fn work(client: &mut Client, command: &str, times: u32) -> Duration {
 }
 
 fn a_command_that_takes_long_changes_no_leader(layout: Layout) {
-    let _permit = permit::exclusive();
     let mut cluster = Cluster::start(layout);
     let (leader, followers) = (cluster.leader(), cluster.followers());
     let terms =

@@ -10,9 +10,9 @@ use super::nemesis::{FAULTS, Plan};
 use super::record::{History, Names};
 use super::workload::Window;
 use super::{CLIENTS_MAX, OPTIONS, disturb, edn, summary, this_build, verify, verify_transactions};
-use crate::chaos::random::Random;
 use crate::cluster::{Layout, check_digests};
 use crate::process::{Killed, variable};
+use crate::random::Random;
 
 /// The `record.py` process. It exits when its stdin closes, and is killed on drop.
 struct Recorder(Killed);

@@ -2,7 +2,8 @@
 //! rule, the checks must reject the patched build and accept the real one.
 //!
 //! The patches of `controls.txt` are applied to a copy of the sources in `target/controls`, which
-//! is built once. An environment variable that only the copy reads chooses the patch.
+//! is built once. An environment variable that only the copy reads chooses the patch. Only
+//! the long tier runs the tests of that copy, which are in [`patched`].
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -19,9 +20,9 @@ use super::transactions::request::{Connection, Form, Request};
 use super::transactions::{self, Step};
 use super::workload::Window;
 use super::{CLIENTS_MAX, check, disturb, this_build};
-use crate::chaos::random::Random;
 use crate::cluster::Layout;
 use crate::permit;
+use crate::random::Random;
 use crate::wait;
 
 /// Attempts to detect a control's bug. One is enough unless the machine stalls.
@@ -47,7 +48,7 @@ fn patched_binary() -> &'static str {
     static BINARY: std::sync::OnceLock<String> = std::sync::OnceLock::new();
     BINARY.get_or_init(|| {
         // The build takes all CPU time, so no cluster may run meanwhile.
-        let _permit = permit::exclusive();
+        let _permit = permit::whole_machine();
         let root = Path::new(env!("CARGO_MANIFEST_DIR"));
         let folder = root.join("target/controls");
         // The manifest names all of these.
@@ -73,13 +74,6 @@ fn patched_binary() -> &'static str {
     })
 }
 
-/// `tests/run` runs this on its own first, so that the build overlaps with other tests.
-#[test]
-fn the_patched_copy_builds_and_runs() {
-    let (success, version) = crate::process::run_tool(patched_binary(), "--version");
-    assert!(success && version.starts_with("mayfly "), "{version}");
-}
-
 /// The patched copy with one patch enabled.
 struct Control {
     environment: String,
@@ -96,7 +90,7 @@ impl Control {
     }
 }
 
-/// Runs `schedule` on the patched build until a violation is detected, and once on the real build.
+/// Runs `schedule` on the patched build until a violation is detected.
 fn check_control(name: &str, schedule: Schedule) {
     let control = control(name);
     let build = control.build();
@@ -106,7 +100,10 @@ fn check_control(name: &str, schedule: Schedule) {
         Some(violation)
     });
     assert!(detected.is_some(), "{name} is not detected in {ROUNDS_MAX} rounds");
-    if let Err(violation) = play(&format!("{name}-acquitted"), schedule, &this_build()) {
+}
+
+fn check_real_build(name: &str, schedule: Schedule) {
+    if let Err(violation) = play(name, schedule, &this_build()) {
         panic!("the real build fails the schedule of {name}: {violation:?}");
     }
 }
@@ -185,28 +182,23 @@ fn ask_an_isolated_lease_holder(stage: &mut Stage<'_>) {
 }
 
 #[test]
-fn commits_without_lease_holders_are_detected_as_stale_reads() {
-    check_control("commit-without-holders", ask_an_isolated_lease_holder);
+fn an_isolated_lease_holder_serves_no_stale_read() {
+    check_real_build("isolated-holder", ask_an_isolated_lease_holder);
 }
 
 #[test]
-fn leases_that_never_expire_are_detected_as_stale_reads() {
-    check_control("lease-without-end", ask_an_isolated_lease_holder);
+fn a_deposed_leader_serves_no_stale_read() {
+    check_real_build("deposed-leader", ask_a_deposed_leader);
 }
 
 #[test]
-fn reads_without_a_heartbeat_round_are_detected_as_stale() {
-    check_control("read-without-round", ask_a_deposed_leader);
+fn a_resent_command_runs_once() {
+    check_real_build("resent-command", send_a_command_again);
 }
 
 #[test]
-fn a_forwarded_command_that_is_applied_twice_is_detected() {
-    check_control("forward-taken-twice", send_a_command_again);
-}
-
-#[test]
-fn identities_that_survive_a_restart_are_detected_as_lost_writes() {
-    check_control("same-identity-after-restart", vote_after_amnesia);
+fn a_restarted_voter_loses_no_write() {
+    check_real_build("restarted-voter", vote_after_amnesia);
 }
 
 /// Runs the regular clients and `fault` until the check of each key and the check across keys have
@@ -242,12 +234,6 @@ fn reads_without_a_quorum_are_detected_by_the_ordinary_history() {
     convict_by_the_ordinary_history(&this_build(), "--raft.quorum-reads no", fault);
 }
 
-#[test]
-fn reads_without_a_round_are_detected_by_the_ordinary_history() {
-    let build = control("read-without-round");
-    convict_by_the_ordinary_history(&build.build(), "", Fault::Stubborn);
-}
-
 /// The bug is in the client here. Like a careless connection pool, it spreads a pipeline over two
 /// nodes, so that a read overtakes the write before it.
 #[test]
@@ -268,4 +254,42 @@ fn a_pipeline_that_is_spread_over_two_nodes_is_detected_of_reordering() {
     fleet.network.heal();
     let verdict = transactions::check::check(&[writer.receive(write).unwrap(), read].concat());
     assert!(matches!(verdict, Err(Anomaly::PipelineOrder(_))), "{verdict:?}");
+}
+
+mod patched {
+    use super::{
+        Fault, ask_a_deposed_leader, ask_an_isolated_lease_holder, check_control, control,
+        convict_by_the_ordinary_history, send_a_command_again, vote_after_amnesia,
+    };
+
+    #[test]
+    fn commits_without_lease_holders_are_detected_as_stale_reads() {
+        check_control("commit-without-holders", ask_an_isolated_lease_holder);
+    }
+
+    #[test]
+    fn leases_that_never_expire_are_detected_as_stale_reads() {
+        check_control("lease-without-end", ask_an_isolated_lease_holder);
+    }
+
+    #[test]
+    fn reads_without_a_heartbeat_round_are_detected_as_stale() {
+        check_control("read-without-round", ask_a_deposed_leader);
+    }
+
+    #[test]
+    fn a_forwarded_command_that_is_applied_twice_is_detected() {
+        check_control("forward-taken-twice", send_a_command_again);
+    }
+
+    #[test]
+    fn identities_that_survive_a_restart_are_detected_as_lost_writes() {
+        check_control("same-identity-after-restart", vote_after_amnesia);
+    }
+
+    #[test]
+    fn reads_without_a_round_are_detected_by_the_ordinary_history() {
+        let build = control("read-without-round");
+        convict_by_the_ordinary_history(&build.build(), "", Fault::Stubborn);
+    }
 }

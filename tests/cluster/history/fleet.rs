@@ -10,11 +10,11 @@ use std::time::Duration;
 use support::scratch::Scratch;
 
 use super::proxy::{ANNOUNCED, Network};
-use crate::chaos::swarm::Info;
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout, Node};
 use crate::permit;
 use crate::process::run_tool;
+use crate::raft_info::Info;
 use crate::wait;
 
 /// Timeout for a node to die, restart, load a snapshot and replace its predecessor, on a slow

@@ -11,10 +11,10 @@ use socket2::SockRef;
 
 use super::fleet::{Fleet, PATIENCE};
 use super::{OPTIONS, this_build};
-use crate::chaos::random::Random;
 use crate::client::{Client, Value, encode_line};
 use crate::cluster::{Layout, check_digests};
 use crate::process::variable;
+use crate::random::Random;
 use crate::wait;
 use crate::writers::alongside;
 

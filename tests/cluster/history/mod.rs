@@ -33,9 +33,9 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::chaos::random::Random;
 use crate::cluster::{Layout, check_digests};
 use crate::process::{binary, variable};
+use crate::random::Random;
 use crate::wait;
 use crate::writers::SetOnDrop;
 use edn::Model;

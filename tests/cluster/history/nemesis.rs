@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::fleet::{Fleet, Life};
 use super::proxy::Passage;
 use super::workload::{ANSWER_TIME, Window};
-use crate::chaos::random::Random;
+use crate::random::Random;
 use crate::wait;
 
 /// The target of a fault.

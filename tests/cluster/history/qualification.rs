@@ -5,9 +5,9 @@ use super::check::{check, is_linearizable, is_linearizable_to_stateright};
 use super::edn;
 use super::record::{History, Op, Operation, Outcome, Reply};
 use super::workload::OPERATIONS_MAX;
-use crate::chaos::random::Random;
 use crate::history::spec::State;
 use crate::permit;
+use crate::random::Random;
 
 use Op::{
     Append, AppendAndRange, Delete, DeleteIfEqual, Get, Increment, Range, Set, SetIfAbsent,

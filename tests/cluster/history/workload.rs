@@ -9,8 +9,8 @@ use std::time::Duration;
 use super::edn::Model;
 use super::record::{History, Names, Op, Operation, Outcome, Reply, perform};
 use super::transactions::workload::Workload;
-use crate::chaos::random::Random;
 use crate::client::Client;
+use crate::random::Random;
 use crate::wait;
 
 /// Reply timeout. It is shorter than most faults, so that some operations end with an unknown

@@ -34,7 +34,7 @@ fn a_full_cluster_is_restarted_by_who_looks_at_nothing() {
 
 /// Stops and starts each node. `pause` waits between a start and the next stop.
 fn restart_full_cluster(pause: impl Fn(u16)) {
-    let _permit = permit::exclusive();
+    let _permit = permit::whole_machine();
     let usual = if std::env::var("MAYFLY_BIN").is_ok() { 3_000_000 } else { 300_000 };
     let keys = variable::<usize>("MAYFLY_ROLLING_KEYS").unwrap_or(usual);
     let options = "--enable-debug-command local";

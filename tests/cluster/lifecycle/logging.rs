@@ -1,7 +1,6 @@
 //! The log: an output that nobody reads stalls nothing, a rotated file is reopened, and routine
 //! operations cause no warnings.
 
-use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, ErrorKind, Write};
 use std::os::fd::OwnedFd;
@@ -197,37 +196,26 @@ fn logs_of_rolling_restart(mut nodes: Cluster) -> String {
     logs + &[0, 1, 2].map(|position| nodes[position].log()).concat()
 }
 
-/// On a loaded machine a node may stall, and the warnings about that are right. A wrong warning is
-/// logged in every attempt.
-fn check_quiet(nodes: impl Fn() -> Cluster) {
-    let mut recurring = BTreeSet::new();
-    for attempt in 0..6 {
-        let logs = logs_of_rolling_restart(nodes());
-        assert_eq!(logs.matches("notice shutting down\n").count(), 3, "{logs}");
-        for debug_form in ["Some(", "None", "Id(", " { "] {
-            assert!(!logs.contains(debug_form), "{debug_form}: {logs}");
-        }
-        // Another test may have used the ports.
-        let lines = logs.lines().filter(|line| !line.contains("in use recently"));
-        let warnings = lines.filter_map(|line| Some(line.split_once(" warning ")?.1));
-        let without_numbers = |text: &str| {
-            Vec::from_iter(text.split(' ').filter(|it| !it.contains(char::is_numeric))).join(" ")
-        };
-        let kinds = warnings.map(without_numbers);
-        recurring = kinds.filter(|it| attempt == 0 || recurring.contains(it)).collect();
-        if recurring.is_empty() {
-            return;
-        }
+fn check_quiet(nodes: Cluster) {
+    let logs = logs_of_rolling_restart(nodes);
+    assert_eq!(logs.matches("notice shutting down\n").count(), 3, "{logs}");
+    for debug_form in ["Some(", "None", "Id(", " { "] {
+        assert!(!logs.contains(debug_form), "{debug_form}: {logs}");
     }
-    panic!("every attempt logged {recurring:#?}");
+    // Another test may have used the ports.
+    let is_warning = |line: &str| line.contains(" warning ") && !line.contains("in use recently");
+    assert!(!logs.lines().any(is_warning), "{logs}");
 }
 
-#[test]
+permit::exclusive!(
+    a_bootstrap_and_a_rolling_restart_with_a_peer_list_log_no_warnings,
+    a_bootstrap_and_a_rolling_restart_with_init_and_join_log_no_warnings,
+);
+
 fn a_bootstrap_and_a_rolling_restart_with_a_peer_list_log_no_warnings() {
-    check_quiet(|| Cluster::listed(3, &format!("{HEALTHY} --cluster-secret 0123456789abcdef")));
+    check_quiet(Cluster::listed(3, &format!("{HEALTHY} --cluster-secret 0123456789abcdef")));
 }
 
-#[test]
 fn a_bootstrap_and_a_rolling_restart_with_init_and_join_log_no_warnings() {
-    check_quiet(|| Cluster::manual(HEALTHY));
+    check_quiet(Cluster::manual(HEALTHY));
 }

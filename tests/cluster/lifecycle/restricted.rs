@@ -88,7 +88,7 @@ fn without_memory_that_may_be_locked() {
 #[test]
 fn on_one_cpu_and_a_read_only_file_system() {
     // All processes of a user share the locked memory that io_uring needs.
-    let _permit = permit::exclusive();
+    let _permit = permit::whole_machine();
     check("--cpus 1 --read-only --user 65534", "", &["io_uring"], &[]);
 }
 

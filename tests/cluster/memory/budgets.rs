@@ -47,7 +47,7 @@ fn check_refused(reply: &Value) {
 
 #[test]
 fn a_huge_reply_is_an_error_and_other_nodes_do_not_build_it() {
-    let _permit = permit::exclusive();
+    let _permit = permit::whole_machine();
     let mut cluster = start([200; 3], "");
     let mut client = cluster.client(1);
     client.call(&format!("SADD s {}", "x".repeat(10_000)));

@@ -2,7 +2,6 @@
 
 mod backstop;
 pub mod budgets;
-pub mod cgroup;
 pub mod client_memory;
 mod databases;
 mod defrag;

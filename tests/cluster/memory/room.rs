@@ -6,13 +6,13 @@ use std::thread;
 use std::time::Duration;
 
 use crate::client::{Client, Value, encode, encode_line};
-use crate::cluster::{Cluster, Layout, Node, check_same_digests, on_both_layouts, on_one_layout};
+use crate::cluster::{Cluster, Layout, Node, check_same_digests, on_one_layout};
 use crate::memory::pacing::launch_behind;
 use crate::permit;
 use crate::process::peak_anonymous_memory;
 use crate::wait::{self, LONG};
 
-on_both_layouts!(a_full_cache_takes_requests_of_a_quarter_of_its_size,);
+permit::exclusive!(on_both_layouts: a_full_cache_takes_requests_of_a_quarter_of_its_size);
 
 on_one_layout!(
     a_low_maxmemory_costs_only_the_keys_that_must_go,
@@ -66,7 +66,6 @@ fn check_peaks(cluster: &Cluster) {
 }
 
 fn a_full_cache_takes_requests_of_a_quarter_of_its_size(layout: Layout) {
-    let _permit = permit::exclusive();
     let (cluster, bound) = full_cache(3, layout, "", 20_000);
     let mut clients = [0, 1, 2].map(|position| cluster.client(position));
     let (value, [first, second, third]) = (vec![b'v'; bound / 4], &mut clients);
@@ -199,8 +198,7 @@ fn a_cache_keeps_its_size_when_its_values_get_smaller(layout: Layout) {
     for round in 0..16 {
         fill(&mut client, &round.to_string(), 8 * MB, 2000);
         let size: usize = client.number("used_memory");
-        // This cache is larger than recommended, so it may be cut once before a sweep starts.
-        assert!(size > bound / 4 * 3, "{size} in round {round}");
+        assert!(size > bound / 10 * 9, "{size} in round {round}");
     }
     check_peaks(&cluster);
 }

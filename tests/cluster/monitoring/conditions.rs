@@ -89,7 +89,7 @@ fn certificate(folder: &Scratch, name: &str, seconds_left: u64) -> String {
 
 #[test]
 fn a_certificate_warns_days_ahead_and_forbids_restarts_once_it_has_expired() {
-    let _permit = permit::exclusive();
+    let _permit = permit::heavy();
     let (folder, http, tls) = (Scratch::folder("expiry"), free_ports(3), free_ports(3));
     let file = |at| certificate(&folder, &format!("{at}.pem"), 90 * 86_400);
     let cluster = Cluster::start_each(3, |at| {
@@ -156,7 +156,7 @@ fn optional_peer_authentication_warns_but_lets_the_rollout_continue() {
 
 #[test]
 fn a_missing_voter_warns_until_it_is_taken_out_of_the_peer_list() {
-    let (_permit, folder) = (permit::exclusive(), Scratch::folder("voters"));
+    let (_permit, folder) = (permit::heavy(), Scratch::folder("voters"));
     let (nodes, http) = (support::process::ports(4), free_ports(4));
     let list =
         |count| folder.write("mayfly.conf", &format!("peers {}\n", addresses(&nodes[..count])));

@@ -11,7 +11,7 @@ use crate::http::await_status;
 pub fn start(nodes: u16, options: &str) -> (Cluster, Vec<u16>) {
     let first = free_ports(nodes);
     // The cluster keeps the permit.
-    let _permit = support::permit::exclusive();
+    let _permit = support::permit::heavy();
     let cluster = Cluster::start_each(nodes, |at| format!("--http-port {} {options}", first + at));
     let ports: Vec<u16> = (first..first + nodes).collect();
     ports.iter().for_each(|port| drop(await_status(*port, "/rollz", 200)));

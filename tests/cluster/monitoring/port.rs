@@ -53,7 +53,7 @@ fn a_suspended_voter_makes_a_restart_unsafe() {
 
 #[test]
 fn a_node_without_a_cluster_is_alive_but_not_ready() {
-    let _permit = permit::exclusive();
+    let _permit = permit::heavy();
     let (port, http) = (free_ports(1), free_ports(1));
     let _node = start_node(port, &format!("--http-port {http}"));
     await_status(http, "/livez", 200);
@@ -170,7 +170,7 @@ fn errors_for_invalid_options_name_the_option() {
 
 #[test]
 fn a_local_cluster_prints_its_page_urls_even_if_a_port_is_taken() {
-    let _permit = permit::exclusive();
+    let _permit = permit::heavy();
     let port = free_ports(2);
     // If the bind fails, another process has the port, which serves the test equally well.
     let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, port + 20_000));

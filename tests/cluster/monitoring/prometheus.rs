@@ -110,7 +110,7 @@ fn start_failover(folder: &Scratch, http: u16) -> (Process, Vec<String>) {
 
 #[test]
 fn alerts_fire_at_a_failover_and_clear_and_every_panel_has_data() {
-    let _permit = permit::exclusive();
+    let _permit = permit::heavy();
     let (folder, first) = (Scratch::folder("prometheus"), free_ports(3));
     let ports = [first, first + 1, first + 2];
     let prometheus = Prometheus::start(&folder, ports);

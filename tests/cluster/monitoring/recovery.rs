@@ -58,13 +58,13 @@ fn back_up_and_recover(
 
 #[test]
 fn the_printed_commands_back_up_and_recover_a_survivor() {
-    let _permit = permit::exclusive();
+    let _permit = permit::heavy();
     back_up_and_recover(&Scratch::folder("recovery"), |_| String::new(), "", None);
 }
 
 #[test]
 fn the_printed_commands_work_with_tls_and_a_user() {
-    let _permit = permit::exclusive();
+    let _permit = permit::heavy();
     let folder = Scratch::folder("recovery-tls");
     let keys = &folder.0;
     assert!(run_tool(&binary(), &format!("certificates --out {keys}")).0);

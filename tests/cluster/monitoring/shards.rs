@@ -22,7 +22,7 @@ fn await_sample(port: u16, sample: &str) -> String {
 
 #[test]
 fn any_node_reports_all_shards_and_a_lost_shard_fails_no_probe_of_another() {
-    let _permit = permit::exclusive();
+    let _permit = permit::heavy();
     let (mut shards, port) = (Shards::start(2, 3), free_ports(1));
     shards.options = format!("--http-port {port}");
     shards.restart(0, 0);
@@ -106,7 +106,7 @@ fn threads(pid: u32) -> Vec<String> {
 
 #[test]
 fn more_shards_take_no_more_threads_on_either_runtime() {
-    let _permit = permit::exclusive();
+    let _permit = permit::heavy();
     for io in ["auto", "epoll"] {
         let port = free_ports(1);
         let mut shards =

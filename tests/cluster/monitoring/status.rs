@@ -90,7 +90,7 @@ fn the_memory_estimate_grows_and_the_backup_command_works() {
 
 #[test]
 fn all_members_are_visible_with_tls_and_a_password() {
-    let _permit = permit::exclusive();
+    let _permit = permit::heavy();
     let folder = Scratch::folder("status-tls");
     let (keys, port, http) = (&folder.0, free_ports(2), free_ports(2));
     assert!(run_tool(&binary(), &format!("certificates --out {keys}")).0);

@@ -1,10 +1,9 @@
 //! Load makes a healthy cluster slower, never wrong. These are the cases that [`crate::scenarios`]
-//! lacks: shards, slow requests and bursts of thousands of clients.
+//! lacks: shards and slow requests.
 //!
 //! Each [`Phase`] saturates first the leader and then a follower, for longer than any timeout.
 //! Meanwhile every node serves a job queue, subscribers and the command table's samples.
 
-mod bursts;
 mod clients;
 mod slow_requests;
 
@@ -15,8 +14,15 @@ use support::shards::Shards;
 
 use self::clients::{Load, Phase};
 use crate::cluster::{Cluster, Node, check_same_digests};
+use crate::permit;
 use crate::process::variable;
-use crate::{permit, wait};
+use crate::wait::{self, LONG};
+
+permit::exclusive!(
+    slow_scripts_with_leases,
+    two_split_shards,
+    two_shards_that_forward_to_each_other,
+);
 
 /// Requests would time out after 1.6 s, and a lag of 2 s would make a node stale.
 const OPTIONS: &str = "--no-leader-timeout 1000 --busy-reply-threshold 1000 --memory-limit 1gb \
@@ -48,6 +54,7 @@ fn saturate(clusters: &[(&Cluster, String)], phases: &[Phase], rounds: &[bool]) 
                 }
                 nodes().for_each(|node| _ = scope.spawn(|| watch_log(node, seconds)));
             });
+            clusters.iter().for_each(|(cluster, _)| wait_for_engines(cluster));
             assert_eq!(nodes().map(Node::term).collect::<Vec<_>>(), terms);
             for line in nodes().map(Node::log).collect::<String>().lines() {
                 let is_reaction = REACTIONS.iter().any(|it| line.contains(it));
@@ -56,6 +63,14 @@ fn saturate(clusters: &[(&Cluster, String)], phases: &[Phase], rounds: &[bool]) 
         }
     }
     clusters.iter().for_each(|(cluster, _)| check_same_digests(cluster, &cluster.all()));
+}
+
+/// Followers run a slow script after their leader, and a forwarded request does not wait for them.
+fn wait_for_engines(cluster: &Cluster) {
+    let applied = |node: &Node| node.info("raft_last_applied_index")?.parse::<u64>().ok();
+    let all = || cluster.iter().map(applied).collect::<Option<Vec<_>>>();
+    let last = wait::until("no BUSY", 4 * LONG, || all()?.into_iter().max());
+    wait::until("the same entries", 4 * LONG, || all()?.into_iter().min().filter(|it| *it >= last));
 }
 
 fn watch_log(node: &Node, time: Duration) {
@@ -68,17 +83,13 @@ fn watch_log(node: &Node, time: Duration) {
     }
 }
 
-#[test]
 fn slow_scripts_with_leases() {
-    let _permit = permit::exclusive();
     let options = format!("{OPTIONS} --layout split --raft.read-leases auto");
     let cluster = Cluster::listed(3, &options).started();
     saturate(&[(&cluster, "tag".to_owned())], &[Phase::SlowRequests], &[true, false]);
 }
 
-#[test]
 fn two_split_shards() {
-    let _permit = permit::exclusive();
     let all = Shards::start_with(2, 3, &format!("{OPTIONS} --layout split"));
     // The shards take turns. Saturated together, their nodes would starve each other of CPU.
     for (at, on_leader) in [(0, true), (1, false)] {
@@ -87,9 +98,7 @@ fn two_split_shards() {
     }
 }
 
-#[test]
 fn two_shards_that_forward_to_each_other() {
-    let _permit = permit::exclusive();
     let options = format!("{OPTIONS} --layout split --plain-clients yes --spread-databases 0");
     let all = Shards::start_with(2, 3, &options);
     saturate(&[0, 1].map(|at| (&all.shards[at], all.key_in(1 - at))), PHASES, &[true]);

@@ -11,12 +11,16 @@ use crate::cluster::{
 use crate::permit;
 use crate::wait::{self, LONG};
 
+permit::exclusive!(
+    on_both_layouts:
+    writers_wait_for_a_busy_follower_that_has_no_room_for_entries,
+    the_backlog_of_a_busy_follower_does_not_fill_a_store,
+);
+
 on_both_layouts!(
     a_write_that_commits_behind_a_slow_read_gets_its_reply,
     a_slow_read_is_not_lag,
     a_slow_command_outside_the_log_holds_nobody_afterwards,
-    writers_wait_for_a_busy_follower_that_has_no_room_for_entries,
-    the_backlog_of_a_busy_follower_does_not_fill_a_store,
 );
 
 fn start(layout: Layout, options: &str) -> Cluster {
@@ -102,7 +106,6 @@ fn the_backlog_of_a_busy_follower_does_not_fill_a_store(layout: Layout) {
 }
 
 fn write_past_a_busy_follower(layout: Layout, stored_keys: usize) {
-    let _permit = permit::exclusive();
     let cluster = start(layout, &OPTIONS.replace("1gb", "256mb"));
     let (leader, follower) = (&cluster[cluster.leader()], &cluster[cluster.followers()[0]]);
     let (mut filler, value) = (leader.client(), "v".repeat(4000));

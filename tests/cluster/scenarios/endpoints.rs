@@ -62,8 +62,6 @@ pub struct Endpoints {
     pub flood: Disturbance,
     /// While all nodes restart, which invalidates scan cursors as a restart of Redis does.
     pub full_stop: Disturbance,
-    /// Until the cluster has been upgraded from the last release.
-    pub last_release: Disturbance,
     pub verdict: Verdict,
 }
 
@@ -78,7 +76,6 @@ impl Endpoints {
             overflow: Disturbance::default(),
             broadcast: Disturbance::default(),
             flood: Disturbance::default(),
-            last_release: Disturbance::default(),
             full_stop: Disturbance::default(),
             verdict: Verdict::default(),
         })

@@ -21,6 +21,8 @@ pub struct Event {
     pub start: Start,
     pub may_change_leader: bool,
     pub has_surges: bool,
+    /// It forbids any reaction to slowness, so no other test may take the CPUs meanwhile.
+    pub is_exclusive: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,7 +35,14 @@ pub enum Start {
 }
 
 const fn event(name: &'static str, run: fn(&mut Fleet, &mut Rng)) -> Event {
-    Event { name, run, start: Start::Anywhere, may_change_leader: false, has_surges: true }
+    Event {
+        name,
+        run,
+        start: Start::Anywhere,
+        may_change_leader: false,
+        has_surges: true,
+        is_exclusive: false,
+    }
 }
 
 pub const EVENTS: &[Event] = &[
@@ -49,7 +58,7 @@ pub const EVENTS: &[Event] = &[
     event("backup", back_up),
     Event { may_change_leader: true, ..event("freeze", freeze) },
     event("narrow_join", join_over_a_narrow_link),
-    event("saturation", saturate),
+    Event { is_exclusive: true, ..event("saturation", saturate) },
     event("overflow", overflow),
     Event { may_change_leader: true, ..event("rolling_restart", restart_all) },
     event("restore", flush_and_restore),
@@ -69,7 +78,6 @@ fn upgrade(fleet: &mut Fleet, rng: &mut Rng) {
     fleet.program = binary();
     restart_all(fleet, rng);
     fleet.wait_for_level();
-    fleet.endpoints.last_release.end();
 }
 
 fn restart_all(fleet: &mut Fleet, rng: &mut Rng) {

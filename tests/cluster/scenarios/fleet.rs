@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use mayfly::tls::{ClientOptions, Dialler};
 use rustix::process::Signal;
+use support::cgroup::Cgroup;
 use support::resp::Value;
 use support::scratch::Scratch;
 
@@ -13,8 +14,7 @@ use super::applications::BALLAST;
 use super::connection::Connection;
 use super::endpoints::{Endpoints, User};
 use super::setup::{Memory, Security, Setup};
-use super::verdict::{Failure, Outcome, STARVED_FOLLOWER};
-use crate::memory::cgroup::Cgroup;
+use super::verdict::{Failure, Outcome};
 use crate::process::{
     Process, addresses, binary, is_free, peak_anonymous_memory, raise_open_files, run_tool,
 };
@@ -185,23 +185,6 @@ impl Fleet {
 
     pub fn deviates(&self, text: &str) {
         self.endpoints.verdict.record("cluster", Err(Failure::Deviation(text.to_owned())));
-    }
-
-    /// Scenarios share their CPUs. The `saturation` tests, which do not, allow none of this.
-    pub fn attribute_to_starvation(&self) {
-        let logs = String::from_iter(self.nodes().map(|node| self.process(node).complaints()));
-        for node in self.nodes() {
-            let id = self.number(node, "raft_node_id");
-            if logs.contains(&format!("member {id} is too slow, so writes skip it; check its cpu"))
-            {
-                let errors = ["replies -TIMEOUT", "replies -LOADING", "has dropped the connection"];
-                self.endpoints.verdict.attribute(STARVED_FOLLOWER, |text| {
-                    text.starts_with("saturation: ")
-                        && (text.contains("was left behind")
-                            || errors.iter().any(|it| text.contains(&format!("node {node} {it}"))))
-                });
-            }
-        }
     }
 
     /// A later event may replace the nodes, and their logs with them.

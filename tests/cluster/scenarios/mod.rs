@@ -21,7 +21,7 @@ mod verdict;
 mod workload;
 
 use std::net::Ipv4Addr;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 use std::{env, panic, thread};
 
 use support::rng::Rng;
@@ -37,7 +37,7 @@ use crate::namespaces::Namespaces;
 use crate::process::{binary, free_ports, variable};
 use crate::{permit, wait};
 
-/// Defines a test for each setup, and lists them in `COVERING`.
+/// Lists the setups in `COVERING`. Each gets a test of the exclusive events, and one of the others.
 macro_rules! covering {
     ($($name:ident: $threads:ident, $leases:ident, $memory:ident, $security:ident;)+) => {
         const COVERING: &[(&str, Setup)] = &[$((stringify!($name), Setup {
@@ -46,7 +46,11 @@ macro_rules! covering {
             memory: Memory::$memory,
             security: Security::$security,
         })),+];
-        $(#[test] fn $name() { Scenario::covering(stringify!($name)).run() })+
+        $(fn $name() { Scenario::covering(stringify!($name), true).run() })+
+        permit::exclusive!($($name),+);
+        mod shared {
+            $(#[test] fn $name() { super::Scenario::covering(stringify!($name), false).run() })+
+        }
     };
 }
 
@@ -63,11 +67,11 @@ struct Scenario {
 }
 
 impl Scenario {
-    fn covering(name: &str) -> Self {
+    fn covering(name: &str, is_exclusive: bool) -> Self {
         let at = COVERING.iter().position(|it| it.0 == name).unwrap();
         Self {
             setup: COVERING[at].1,
-            events: EVENTS.iter().collect(),
+            events: EVENTS.iter().filter(|it| it.is_exclusive == is_exclusive).collect(),
             seed: first_seed() + at as u64,
         }
     }
@@ -88,22 +92,20 @@ impl Scenario {
             _ => Some(binary()),
         };
         let (Some(program), true) = (program, self.setup.fits_this_machine()) else { return };
-        // The applications are paced, and no check depends on speed.
+        // The applications are paced, and only the exclusive events depend on speed.
         let _permit = permit::light();
         let Some(network) = Namespaces::new(Ipv4Addr::new(10, 0, 0, 1), 0) else { return };
         println!("scenario: {:?}, seed {}", self.setup, self.seed);
         // The thread stays in the namespace, so it must not be one of the test harness.
-        let isolated = thread::spawn(move || {
+        let builder = thread::Builder::new().name(thread::current().name().unwrap().to_owned());
+        let isolated = builder.spawn(move || {
             network.enter_hub();
             self.go_through_events(Fleet::start(self.setup, program));
         });
-        isolated.join().unwrap_or_else(|failure| panic::resume_unwind(failure));
+        isolated.unwrap().join().unwrap_or_else(|failure| panic::resume_unwind(failure));
     }
 
     fn go_through_events(&self, mut fleet: Fleet) {
-        if fleet.program != binary() {
-            fleet.endpoints.last_release.begin();
-        }
         let (mut rng, workload) =
             (Rng::new(self.seed), Workload::start(&fleet.endpoints, self.seed));
         for event in &self.events {
@@ -127,7 +129,6 @@ impl Scenario {
                 fleet.deviates("the leader has changed");
             }
             if fleet.endpoints.verdict.deviations() != deviations {
-                fleet.attribute_to_starvation();
                 fleet.print_logs();
             }
             workload.while_paused(|| fleet.check_data());
@@ -156,21 +157,18 @@ fn chosen(variable: &str, all: impl Iterator<Item = &'static str>) -> Vec<&'stat
 }
 
 #[test]
-#[ignore = "runs for MAYFLY_SCENARIO_SECONDS"]
+#[ignore = "the long tier runs it with fresh seeds"]
 fn random() {
-    let time = Duration::from_secs(variable("MAYFLY_SCENARIO_SECONDS").unwrap_or(0));
-    let began = Instant::now();
-    for seed in first_seed().. {
-        Scenario::random(seed).run();
-        if began.elapsed() >= time {
-            break;
-        }
-    }
+    let _permit = permit::whole_machine();
+    Scenario::random(first_seed()).run();
 }
 
 #[test]
 fn every_event_meets_every_setup_value() {
-    let scenarios: Vec<_> = COVERING.iter().map(|it| Scenario::covering(it.0)).collect();
+    let scenarios: Vec<_> = COVERING
+        .iter()
+        .flat_map(|it| [false, true].map(|part| Scenario::covering(it.0, part)))
+        .collect();
     for value in Setup::all_values() {
         let with_value = scenarios.iter().filter(|it| it.setup.values().contains(&value));
         let met: Vec<_> = with_value.flat_map(|it| &it.events).map(|event| event.name).collect();

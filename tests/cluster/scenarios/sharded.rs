@@ -15,6 +15,8 @@ use super::workload::Workload;
 use crate::process::{binary, run_tool};
 use crate::{permit, wait};
 
+permit::exclusive!(a_saturated_shard_only_slows_plain_clients_down);
+
 /// Writes more than the shards can hold, so that the cache evicts.
 fn fill(client: &mut Client) {
     let commands = Vec::from_iter((0..2500).map(|key| format!("SETRANGE ballast:{key} 39999 x")));
@@ -27,10 +29,7 @@ fn plain_clients_notice_nothing_that_happens_to_other_shards() {
     run(&["move", "freeze", "kill", "rolling_restart", "kill_entry", "add_shard", "remove_shard"]);
 }
 
-/// It runs alone, because other scenarios could starve a follower.
-#[test]
 fn a_saturated_shard_only_slows_plain_clients_down() {
-    let _permit = permit::exclusive();
     run(&["move", "saturation"]);
 }
 

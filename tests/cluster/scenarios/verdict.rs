@@ -11,7 +11,6 @@ const REPEATS_MAX: usize = 3;
 pub const POPPED_ELEMENT: &str = "Popped element";
 pub const SLOW_SUBSCRIBERS: &str = "Slow subscribers";
 pub const FLOOD: &str = "Slow clients in a flood";
-pub const STARVED_FOLLOWER: &str = "Starved follower";
 
 pub type Outcome<T = ()> = Result<T, Failure>;
 
@@ -50,6 +49,7 @@ pub fn worst(outcomes: impl IntoIterator<Item = Outcome>) -> Outcome {
 pub struct Verdict {
     event: Mutex<Option<&'static str>>,
     deviations: Mutex<Vec<String>>,
+    excused: Mutex<Vec<(&'static str, String)>>,
 }
 
 impl Verdict {
@@ -64,7 +64,7 @@ impl Verdict {
             Failure::Interrupted => return,
             Failure::Deviation(text) => text,
             Failure::Exception(row, text) if is_listed(row) => {
-                return println!("scenario: known exception '{row}': {place}{text}");
+                return self.excused.lock().unwrap().push((row, format!("{place}{text:.300}")));
             }
             Failure::Exception(row, text) => format!("the manual does not list '{row}': {text}"),
         };
@@ -75,11 +75,11 @@ impl Verdict {
         }
     }
 
-    /// Attributes some of the deviations so far to a row, once the nodes' logs show their cause.
-    pub fn attribute(&self, row: &'static str, is_effect: impl Fn(&str) -> bool) {
-        let effects =
-            Vec::from_iter(self.deviations.lock().unwrap().extract_if(.., |it| is_effect(it)));
-        effects.into_iter().for_each(|it| self.record("cluster", Err(Failure::Exception(row, it))));
+    /// Lists the deviations that have passed, for the summary of `tests/run`.
+    pub fn report_excused(&self) {
+        for (row, text) in self.excused.lock().unwrap().drain(..) {
+            support::skip::report_excused(row, &text);
+        }
     }
 
     pub fn deviations(&self) -> Vec<String> {
@@ -100,12 +100,12 @@ fn a_deviation_passes_only_with_a_row_in_the_manual() {
         (Failure::Exception(POPPED_ELEMENT, String::new()), true),
         (Failure::Exception(SLOW_SUBSCRIBERS, String::new()), true),
         (Failure::Exception(FLOOD, String::new()), true),
-        (Failure::Exception(STARVED_FOLLOWER, String::new()), true),
         (Failure::Exception("Popped", String::new()), false),
         (Failure::Deviation(POPPED_ELEMENT.to_owned()), false),
     ] {
         let verdict = Verdict::default();
         verdict.record("test", worst([Ok(()), Err(Failure::Interrupted), Err(failure)]));
         assert_eq!(verdict.deviations().is_empty(), passes, "{:?}", verdict.deviations());
+        assert_eq!(verdict.excused.lock().unwrap().len(), usize::from(passes));
     }
 }

@@ -126,6 +126,7 @@ impl Workload {
 
 impl Drop for Workload {
     fn drop(&mut self) {
+        self.endpoints.verdict.report_excused();
         // After a failure, the nodes are about to be killed, which clients need not report.
         self.endpoints.outages.iter().for_each(|outage| outage.begin());
         self.control.is_over.store(true, SeqCst);

@@ -8,11 +8,11 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
-use std::sync::Once;
 use std::sync::mpsc::RecvTimeoutError;
+use std::sync::{Mutex, MutexGuard, Once, PoisonError};
 
 use crate::output::{Outcome, Results};
-use crate::permit;
+use crate::permit::{self, Permit};
 use crate::process::{Process, binary};
 use crate::run::{SILENCE, folder, judge, rows_of};
 use crate::skipped::parse;
@@ -33,7 +33,7 @@ const UNITS: [&str; 9] = [
 
 #[test]
 fn the_suite_passes_on_servers_of_its_own() {
-    let _permit = permit::exclusive();
+    let _turn = take_turn();
     let folder = folder();
     put_programs(&folder);
     let failing = parse(include_str!("failing_own.txt"));
@@ -55,6 +55,12 @@ fn the_suite_passes_on_servers_of_its_own() {
     }
     println!("redis suite, servers of its own: {passed} passed");
     assert!(complaints.is_empty(), "{complaints:#?}");
+}
+
+/// Each run of the suite deletes the temporary files in its folder, so only one may run at a time.
+pub fn take_turn() -> (MutexGuard<'static, ()>, Permit) {
+    static FOLDER: Mutex<()> = Mutex::new(());
+    (FOLDER.lock().unwrap_or_else(PoisonError::into_inner), permit::heavy())
 }
 
 /// Installs the binaries where the suite expects Redis's, once per process.

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout};
 use crate::output::{Outcome, Results};
-use crate::own::put_programs;
+use crate::own::{put_programs, take_turn};
 use crate::process::{Process, run_tool};
 use crate::skipped::{Skipped, What, parse};
 use crate::wait::{self, LONG};
@@ -30,7 +30,7 @@ pub const SILENCE: Duration = Duration::from_secs(150);
 
 /// Runs all units, or those that `MAYFLY_SUITE_UNITS` names.
 pub fn suite() {
-    let _permit = crate::permit::exclusive();
+    let _turn = take_turn();
     let folder = folder();
     put_programs(&folder);
     let listed = std::env::var_os("MAYFLY_SUITE_LISTED").is_some();

@@ -56,6 +56,11 @@ fn a_replica_with_the_modules_follows() {
     let payloads = payloads(replica.port);
     let generator = Generator { families: &families, payloads: &payloads, libraries: &payloads };
     let has_modules = families.iter().any(|family| family.module.is_some());
+    if !has_modules {
+        support::skip::report_optional(
+            "JSON and Bloom filters are compared with Redis only if MAYFLY_DIFF_MODULES is set",
+        );
+    }
     for seed in 0..if has_modules { 40 } else { 2 } {
         send(&[node.port], &generator.sequence(seed, SEQUENCE));
         run(&mut client, &["CL.THROTTLE limit 99 1 60"]);

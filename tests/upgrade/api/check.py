@@ -4,10 +4,13 @@ Run `python3 -B tests/upgrade/api/check.py`. It compares every public item, also
 and fails on any break, except those that earlier releases made and `breaks.txt` records. It also
 fails on a new public item outside the documented API, since that could never be changed again.
 Lifetimes, the bounds of `impl` blocks, and the values of constants are not compared.
+
+It compares with the last release, which was compared with its predecessors. `--all` repeats that.
 """
 
 from __future__ import annotations
 
+import argparse
 import gc
 import json
 import re
@@ -118,9 +121,15 @@ def problems(breaks: dict[Entry, str], known: set[Entry]) -> list[str]:
 
 
 def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--all", action="store_true", help="compare with every release")
     # The documentation has millions of objects and no cycles.
     gc.disable()
     releases = [line.split()[0] for line in lines(HERE.parent / "released.txt")]
+    known = known_breaks(lines(HERE / "breaks.txt"))
+    if not parser.parse_args().all:
+        releases = releases[-1:]
+        known = {it for it in known if it[0] not in BROKEN_RELEASES}
     if any(subprocess.call(["git", "cat-file", "-e", it], cwd=ROOT) for it in releases):
         print("SKIPPED: public API: the git history lacks a release; run git fetch --unshallow")
         return
@@ -129,7 +138,7 @@ def main() -> None:
     except UnknownFormat as error:
         print(error)
         return
-    if found := problems(breaks, known_breaks(lines(HERE / "breaks.txt"))):
+    if found := problems(breaks, known):
         print("\n".join(found))
         sys.exit("FAIL: public API: keep released items in a compat.rs, and new ones private")
     print(f"public API: {len(releases)} releases compared, {len(breaks)} known breaks")

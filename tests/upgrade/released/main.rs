@@ -40,7 +40,7 @@ fn today() -> HashSet<String> {
 #[test]
 fn released_tests_pass_or_have_changed_with_a_reason() {
     let Some(commit) = released::first() else { return };
-    let _permit = permit::exclusive();
+    let _permit = permit::heavy();
     let (suite, today) = (Suite::of(commit), today());
     let run = |target, mut tests: Vec<String>| {
         let mut outcomes = changed::take_endless(&mut tests);

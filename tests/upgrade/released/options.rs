@@ -27,7 +27,7 @@ fn lines(text: &str) -> impl Iterator<Item = &str> {
 #[test]
 fn released_settings_are_taken_and_have_their_defaults() {
     let file = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/upgrade/released/settings.conf");
-    let _permit = permit::exclusive();
+    let _permit = permit::light();
     let port = free_ports(2);
     let start = |line: &str, port| Process::start(&binary(), &format!("{line} --port {port}"));
     let _nodes =

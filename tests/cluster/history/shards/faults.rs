@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use crate::chaos::random::Random;
 use crate::history::fleet::Fleet;
 use crate::history::proxy::Passage;
+use crate::random::Random;
 use crate::wait;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use mayfly::shard::{self, JobId, Outcome, Record, Shard, SlotSet};
 
-use crate::chaos::random::Random;
 use crate::client::{Client, Value};
 use crate::history::fleet::PATIENCE;
 use crate::history::workload::ANSWER_TIME;
+use crate::random::Random;
 use crate::wait;
 
 /// The slots move in this many ranges.

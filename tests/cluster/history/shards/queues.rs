@@ -6,11 +6,11 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::SeqCst};
 use std::time::Duration;
 
-use crate::chaos::random::Random;
 use crate::client::{Client, Value};
 use crate::history::fleet::PATIENCE;
 use crate::history::record::{Outcome, outcome_of_error};
 use crate::history::workload::RETRY;
+use crate::random::Random;
 use crate::wait;
 
 /// Longer than a consumer blocks.

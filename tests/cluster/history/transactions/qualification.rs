@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use super::check::{Anomaly, check};
 use super::{Status, Step, Transaction};
-use crate::chaos::random::Random;
+use crate::random::Random;
 
 /// Parses transactions like `a 0-5 x+1 y=2,3`, separated by `;`. This one was sent on connection
 /// `a` at time 0 and answered at 5. It appended 1 to `x`, and read `[2, 3]` from `y`. After the

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use super::request::{Connection, Form, Request};
 use super::{Status, Step, Transaction};
-use crate::chaos::random::Random;
 use crate::client::Client;
 use crate::history::workload::{ANSWER_TIME, RETRY};
+use crate::random::Random;
 use crate::wait;
 
 /// Keys in use at a time. Few keys make many conflicts, and only conflicts reveal an order.

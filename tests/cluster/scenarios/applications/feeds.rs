@@ -71,9 +71,7 @@ impl Application for Subscriber {
         for message in messages.clone() {
             clients.any()?.call(&format!("PUBLISH {channel} {message}"))?;
         }
-        // 0.6 drops the messages that have yet to reach the subscriber's node.
-        let resubscribes =
-            self.published.is_multiple_of(4) && !clients.endpoints.last_release.is_active();
+        let resubscribes = self.published.is_multiple_of(4);
         if resubscribes {
             clients.home()?.send("UNSUBSCRIBE")?;
         }

@@ -1,72 +1,34 @@
 //! Many clients send at once to nodes whose memory is full. All are served, and no node exceeds its
-//! limit. tests/README.md lists the variables for longer runs.
+//! limit.
 
 use std::sync::Barrier;
+use std::thread;
 use std::time::{Duration, Instant};
-use std::{env, thread};
 
+use super::rig::Rig;
 use crate::client::{Client, Value, encode, encode_line};
-use crate::cluster::{Cluster, Layout, Node, check_same_digests, on_both_layouts};
-use crate::memory::cgroup::Cgroup;
+use crate::cluster::{Layout, Node, on_both_layouts};
 use crate::permit;
-use crate::process::{peak_anonymous_memory, raise_open_files, variable};
+use crate::process::variable;
 
-on_both_layouts!(
-    a_full_cache_serves_every_burst,
-    a_full_store_delivers_every_job,
-    only_clients_that_stall_are_disconnected,
+on_both_layouts!(only_clients_that_stall_are_disconnected);
+
+permit::exclusive!(
+    a_burst_evicts_around_a_protected_database;
+    on_both_layouts: a_full_cache_serves_every_burst, a_full_store_delivers_every_job,
 );
 
 const MB: usize = 1_000_000;
 
-struct Rig {
-    cluster: Cluster,
-    megabytes: usize,
-    _cgroups: Vec<Cgroup>,
-}
-
-impl Rig {
-    fn start(layout: Layout, nodes: usize, policy: &str) -> Self {
-        raise_open_files();
-        let megabytes = variable("MAYFLY_BURST_MEGABYTES").unwrap_or(256);
-        let options = format!("--memory-limit {megabytes}mb --maxmemory-policy {policy}");
-        let cluster = Cluster::start_many(nodes as _, layout, &options);
-        cluster.iter().for_each(Node::wait_for_level);
-        let confine = |node: &Node| {
-            let cgroup =
-                Cgroup::new(env::var_os("MAYFLY_BURST_CGROUP")?.as_ref(), megabytes as u64);
-            cgroup.add(node.pid());
-            Some(cgroup)
-        };
-        Self { _cgroups: cluster.iter().filter_map(confine).collect(), cluster, megabytes }
-    }
-
-    /// Runs `round` on the leader and a follower in turn. Each layout starts with another one.
-    fn repeat(&self, layout: Layout, round: impl Fn(&Node)) {
-        let time = Duration::from_secs(variable("MAYFLY_BURST_SECONDS").unwrap_or(0));
-        let (cluster, began) = (&self.cluster, Instant::now());
-        for turn in layout as usize.. {
-            round(&cluster[[cluster.followers()[0], cluster.leader()][turn % 2]]);
-            self.check_peaks();
-            if began.elapsed() >= time {
-                break;
-            }
-        }
-        check_same_digests(cluster, &cluster.all());
-    }
-
-    fn check_peaks(&self) {
-        for node in self.cluster.iter() {
-            let peak = peak_anonymous_memory(node.pid()) as usize >> 20;
-            assert!(peak < self.megabytes, "{peak} MB: {}", node.log());
-        }
-    }
-
-    fn fill_cache(&self) {
-        let mut client = self.cluster.client(0);
-        for batch in 0..self.megabytes * 4 / 5 {
-            let keys = (0..250).map(|key| format!("SETRANGE {batch}:{key} 4000 x"));
-            client.pipeline(&keys.collect::<Vec<_>>()).unwrap();
+/// Runs `round` on the leader and a follower in turn. Each layout starts with another one.
+fn repeat(rig: &Rig, layout: Layout, round: impl Fn(&Node)) {
+    let time = Duration::from_secs(variable("MAYFLY_OVERLOAD_SECONDS").unwrap_or(0));
+    let (cluster, began) = (&rig.cluster, Instant::now());
+    for turn in layout as usize.. {
+        round(&cluster[[cluster.followers()[0], cluster.leader()][turn % 2]]);
+        rig.check();
+        if began.elapsed() >= time {
+            break;
         }
     }
 }
@@ -103,11 +65,10 @@ fn write(command: &str, key: &str, len: usize) -> Vec<u8> {
 }
 
 fn a_full_cache_serves_every_burst(layout: Layout) {
-    let _permit = permit::exclusive();
     let rig = Rig::start(layout, 3, "allkeys-lru");
     let sets =
         |count, len| Vec::from_iter((0..count).map(|at| write("SET", &format!("{at}"), len)));
-    rig.repeat(layout, |node| {
+    repeat(&rig, layout, |node| {
         rig.fill_cache();
         for (clients, count, len) in
             [(3000, 50, 100), (3000, 1, 50_000), (500, 100, 4000), (200, 1, MB)]
@@ -124,9 +85,7 @@ fn a_full_cache_serves_every_burst(layout: Layout) {
     });
 }
 
-#[test]
 fn a_burst_evicts_around_a_protected_database() {
-    let _permit = permit::exclusive();
     let rig = Rig::start(Layout::Split, 3, "allkeys-lru");
     let mut client = rig.cluster.client(0);
     for line in ["CONFIG SET noeviction-databases 1", "SELECT 1"] {
@@ -138,7 +97,7 @@ fn a_burst_evicts_around_a_protected_database() {
     let [select, pop] = ["SELECT 1", "LPOP jobs"].map(encode_line);
     let requests =
         [encode(&[b"EVAL", cache, b"0"]), select.clone(), write("RPUSH", "jobs", MB / 10)];
-    rig.repeat(Layout::Split, |node| {
+    repeat(&rig, Layout::Split, |node| {
         rig.fill_cache();
         burst(node, 300, &requests);
         assert_eq!(burst(node, 300, &[select.clone(), pop.clone()]), 30 * MB);
@@ -150,7 +109,6 @@ fn a_burst_evicts_around_a_protected_database() {
 fn a_full_store_delivers_every_job(layout: Layout) {
     const JOB_BYTES: usize = 100_000;
     const TAKE: &[u8] = b"local job = redis.call('LPOP', 'jobs') return job";
-    let _permit = permit::exclusive();
     let rig = Rig::start(layout, 3, "noeviction");
     let ways = [
         vec![encode_line("RPOP jobs 10")],
@@ -158,7 +116,7 @@ fn a_full_store_delivers_every_job(layout: Layout) {
         vec![encode(&[b"EVAL", TAKE, b"0"]); 10],
         ["MULTI", "LRANGE jobs 0 9", "LTRIM jobs 10 -1", "EXEC"].map(encode_line).into(),
     ];
-    rig.repeat(layout, |node| {
+    repeat(&rig, layout, |node| {
         let (mut client, job) = (node.client(), vec![b'j'; JOB_BYTES]);
         for requests in &ways {
             let mut len = 0;

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use crate::client::{Client, Value, encode};
+use crate::raft_info::Info;
 use crate::wait;
 use crate::writers::alongside;
 
@@ -53,8 +54,7 @@ impl Host {
         self.is_strained.load(Ordering::SeqCst)
     }
 
-    /// From here on, clients accept no errors.
-    pub fn settle(&self) {
+    fn settle(&self) {
         self.is_strained.store(false, Ordering::SeqCst);
         if is_disturbed(self.life()) {
             self.life.fetch_add(1, Ordering::SeqCst);
@@ -101,18 +101,33 @@ impl Load {
         assert!(failures.is_empty(), "clients failed:\n{}", failures.join("\n"));
     }
 
-    /// Waits until each of `hosts` has answered `more` further pipelines.
-    pub fn wait_for_answers(&self, hosts: &[usize], more: u64) {
-        let answered = |host: &usize| self.hosts[*host].answered.load(Ordering::SeqCst);
-        let before: Vec<u64> = hosts.iter().map(answered).collect();
-        wait::until_true("clients go on", wait::LONG, || {
+    /// From here on, clients accept no errors of any node.
+    pub fn settle(&self) {
+        self.hosts.iter().for_each(Host::settle);
+    }
+
+    pub fn leader(&self) -> usize {
+        let leads = |host: &Host| Info::of(host.port, wait::LONG).is_some_and(|it| it.leads());
+        wait::until("a leader", wait::LONG, || self.hosts.iter().position(leads))
+    }
+
+    /// Waits until each host has answered some further pipelines.
+    pub fn wait_for_answers(&self) {
+        let answered = |host: &Host| host.answered.load(Ordering::SeqCst);
+        let before: Vec<u64> = self.hosts.iter().map(answered).collect();
+        wait::until_true("clients continue", wait::LONG, || {
             self.check();
-            hosts.iter().zip(&before).all(|(host, before)| answered(host) >= before + more)
+            self.hosts.iter().zip(&before).all(|(host, before)| answered(host) >= before + 5)
         });
     }
 
-    /// Checks the data on the node at `port` against all clients' records.
-    pub fn verify(&self, accounts: &[Account], port: u16) {
+    /// Checks the data on every node against all clients' records.
+    pub fn verify(&self, accounts: &[Account]) {
+        println!("# checking {} increments and {} keys", counted(accounts), keys(accounts));
+        self.hosts.iter().for_each(|host| self.verify_node(accounts, host.port));
+    }
+
+    fn verify_node(&self, accounts: &[Account], port: u16) {
         let mut client = Client::connect(port);
         let mut get = |keys: &[&String]| {
             let commands: Vec<String> = keys.iter().map(|key| format!("GET {key}")).collect();
@@ -444,11 +459,11 @@ fn verify_shared(accounts: &[Account], value: &Value, port: u16) {
 }
 
 /// Number of keys known to be set, for the test's sanity checks.
-pub fn keys(accounts: &[Account]) -> usize {
+fn keys(accounts: &[Account]) -> usize {
     accounts.iter().map(|account| account.set.len()).sum()
 }
 
 /// Number of increments of the shared counter that got a reply.
-pub fn counted(accounts: &[Account]) -> usize {
+fn counted(accounts: &[Account]) -> usize {
     accounts.iter().map(|account| account.shared.len()).sum()
 }
