@@ -1,4 +1,4 @@
-# Part of tests/run: builds, runs and reports steps.
+# Part of tests/run: builds and runs steps.
 
 # By step: the tests to which `tests/run failed` limits it.
 declare -A failed_tests
@@ -31,7 +31,7 @@ step() {
     [[ -z $chosen || " $chosen " == *" $1 "* ]] || return 0
     say "started: $1 (log: $log)"
     if measure "$@" >"$log" 2>&1; then
-        grep -aE '^(test result: ok. [1-9]|Ran [0-9]+ test|instructions: |ok +at )' "$log" || true
+        grep -aE '^(test result: ok. [1-9]|Ran [0-9]+ test|instructions: |fresh seed |ok +at )' "$log" || true
     else
         grep -avE '^test .* (ok|has been running for over 60 seconds)$' "$log" || true
     fi
@@ -65,7 +65,10 @@ in_parallel() {
 
 build() { cargo test --no-run --message-format json-render-diagnostics "$@"; }
 
-build_tests() { { build --workspace && build --workspace "$@"; } >$logs/build.json; }
+build_tests() { build "$@" >>$logs/build.json; }
+
+# The first command omits the suites with `test = false`.
+build_all_tests() { build_tests --workspace && build_tests --workspace --test '*'; }
 
 # Prints the field $2 of what cargo reported about the test program of the target $1. It builds that
 # program unless the run has built all of them.
@@ -112,58 +115,3 @@ suite() { step "$1" run_tests "$@"; }
 
 # tests/support/permit.rs limits how many of these threads run a cluster at a time.
 clusters() { step "$1" run_tests cluster --test-threads=64 "${@:2}"; }
-
-# Prints the processes that have this run's id in their environment, whoever their parent is now.
-leftover_processes() {
-    local environment pid
-    for environment in /proc/[0-9]*/environ; do
-        pid=${environment#/proc/}
-        pid=${pid%/environ}
-        if [ "$pid" != "$$" ] && grep -qsz "^MAYFLY_TEST_RUN=$run_id\$" "$environment"; then
-            printf '%s %s\n' "$pid" "$(tr '\0' ' ' 2>/dev/null <"/proc/$pid/cmdline")"
-        fi
-    done
-}
-
-# Prints the summary, and exits with the status of the whole run.
-finish() {
-    local status=$? leftovers skips pid name
-    # After an interruption, the background jobs must not start their next steps.
-    for pid in $(jobs -pr); do kill "$pid" 2>/dev/null || true; done
-    leftovers=$(leftover_processes)
-    skips=$(grep -ahso 'SKIPPED: .*' "$logs"/*.log | sort -u || true)
-    if [[ -s $logs/costs.txt && $tier != repeat ]]; then
-        say "the most expensive tests of servers, in seconds of the whole machine:"
-        awk '{ cost[$2] += $1 } END { for (it in cost) printf "%6.1f  %s\n", cost[it], it }' \
-            $logs/costs.txt | sort -rn | sed -n 1,20p
-    fi
-    say "steps:"
-    cat $results
-    for name in $chosen; do
-        grep -q " $name\$" $results || { status=1; say "no step named $name has run"; }
-    done
-    if grep -q ^FAILED $results; then
-        status=1
-        # The failures may be far up in the output, so repeat them.
-        cat "$logs"/*.log 2>/dev/null | sed -n '/^failures:$/,/^test result:/p' |
-            grep -a -A 8 ' panicked at ' | cut -c -400 | head -60 || true
-        grep -asE '^test .* FAILED$|: failed: |^(FAIL|ERROR): ' "$logs"/*.log || true
-    fi
-    if [ -n "$leftovers" ]; then
-        [ $status -ne 0 ] || status=1
-        say "killing processes that were left running:"
-        printf '%s\n' "$leftovers"
-        for pid in $(printf '%s\n' "$leftovers" | cut -d' ' -f1); do
-            kill -KILL "$pid" 2>/dev/null || true
-        done
-    fi
-    if [ -n "$skips" ]; then
-        printf '%s\n' "$skips"
-        if [ -n "${CI:-}" ]; then
-            status=1
-            say "tests were skipped, which is an error when CI is set"
-        fi
-    fi
-    [ $status -eq 0 ] || { say "FAILED after $(minutes $SECONDS)"; exit $status; }
-    say "PASSED in $(minutes $SECONDS)"
-}

@@ -3,7 +3,8 @@
 //! [`rules`] has the rules for one file, [`layers`] those for all modules together. [`source`]
 //! splits a Rust file into code and comments. [`samples`] shows that each rule can fail.
 //! [`mutants`] checks the patches of the mutants, since changes of the sources can break them.
-//! [`links`] and [`specification`] check documents, and [`builds`] the manifests.
+//! [`links`] and [`specification`] check documents, and [`builds`] the manifests. [`permits`] tests
+//! how suites share the machine, and [`summary`] the verdict of `tests/run`.
 //!
 //! A violation is printed as `file:line: rule`.
 
@@ -14,10 +15,12 @@ mod builds;
 mod layers;
 mod links;
 mod mutants;
+mod permits;
 mod rules;
 mod samples;
 mod source;
 mod specification;
+mod summary;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

@@ -93,7 +93,7 @@ const STARTS_THREADS: [&str; 2] = ["src/sys", "src/node/cores/mod.rs"];
 /// The only test file that may wait for a fixed time.
 pub const SLEEPS: [&str; 1] = ["tests/support/wait.rs"];
 
-/// The file with the one test that runs only on request, for as long as a variable says.
+/// The file with the one test that runs only on request.
 const RUNS_ON_REQUEST: (&str, &str) = ("tests/cluster/scenarios/mod.rs", "#[ignore");
 
 pub struct File<'a> {

@@ -27,14 +27,9 @@ const SEEDS: &str = "MAYFLY_SIM_SEEDS";
 
 #[test]
 fn every_mutant_is_killed() {
-    let mut mutants = table::read(&core::root()).unwrap_or_else(|e| panic!("{e}"));
+    let mutants = table::read(&core::root()).unwrap_or_else(|e| panic!("{e}"));
     let patches: Vec<Patch> = mutants.iter().map(|mutant| mutant.patch.clone()).collect();
     let programs = core::build(&patches);
-    if let Some(stride) = support::process::variable::<usize>("MAYFLY_MUTANTS_STRIDE") {
-        for (_, mutant) in mutants.iter_mut().enumerate().filter(|it| it.0 % stride != 0) {
-            mutant.simulator = Simulator::Cannot("not in the sample".to_owned());
-        }
-    }
     check_unmutated(&programs, &mutants);
     let judged = on_every_core(&mutants, |mutant| judge(&programs, mutant));
     println!(

@@ -1,0 +1,8 @@
+//! Tests for machines that users have and CI does not. `tests/run long` emulates them.
+//!
+//! `guest` runs this program under another kernel. Emulation shows behaviour, but not speed.
+
+// Tests fail by panicking, which clippy allows in test functions, but not in their helpers.
+#![allow(clippy::unwrap_used)]
+
+mod eight_cpus;

@@ -1,0 +1,76 @@
+# Part of tests/run: the steps outside CI. They run only if they are chosen.
+
+long_steps=(
+    older-releases released older-api mutants controls rare-apps large-dataset lint-tool-docs
+    memcheck-ring memcheck-scripts long-simulation rear-guard-simulation large-shard-models
+    eight-cpus kubernetes
+    fresh-{simulations,properties,histories,hostile,overload,everyday,differential,scenarios}
+)
+
+# Name filters for the tests of tests/apps whose clients have few users.
+rare_apps=(anyevent_ dramatiq_ eredis_ huey_ perl_ redigo_ redis_lua_ tcl_ twemproxy_)
+
+long_tier() {
+    local name
+    step older-releases run_tests upgrade older
+    suite released
+    step older-api python3 -B tests/upgrade/api/check.py --all
+    suite mutants
+    clusters controls controls::patched::
+    step rare-apps run_tests apps "${rare_apps[@]}"
+    clusters large-dataset large_dataset::
+    lint tool-docs
+    step memcheck-ring memcheck ring
+    step memcheck-scripts memcheck scripts
+    MAYFLY_SIM_STEPS=10000000 step long-simulation run_tests raft_sim all_scenarios
+    MAYFLY_SIM_SEEDS=300 step rear-guard-simulation run_tests mayfly raft::rear_guard
+    step large-shard-models cargo test --release --test shard_model -- --show-output exhaustive::
+    step eight-cpus in_guest 8 eight_cpus::
+    step kubernetes tests/deploy/run kubernetes
+    for name in "${long_steps[@]}"; do
+        [[ $name != fresh-* ]] || step "$name" with_fresh_seeds "$name"
+    done
+}
+
+memcheck() { install valgrind && with_program mayfly tests/memcheck "$1"; }
+
+# Runs the tests that match the filter $2 on an emulated machine with $1 CPUs.
+in_guest() {
+    local program
+    install guest && program=$(built machines executable) && has_test "$program" "$2" &&
+        tests/machines/guest --cpus "$1" "$program" --test-threads=1 "$2"
+}
+
+# Runs the suites of the step $1 with one random seed after another, until its time is up.
+with_fresh_seeds() {
+    local seed end=$((SECONDS + ${MAYFLY_FRESH_SECONDS:-300}))
+    while true; do
+        seed=${MAYFLY_FRESH_SEED:-$((RANDOM << 15 | RANDOM))}
+        echo "fresh seed $seed"
+        export MAYFLY_{COLD_START,DIFF,EVERYDAY,FUZZ,HISTORY,HOSTILE,OVERLOAD}_SEED="$seed"
+        export MAYFLY_{SATURATION,SCENARIO,SIM}_SEED="$seed" PROPTEST_RNG_SEED="$seed"
+        seeded_suites "$1" ||
+            { echo "FAIL: repeat with MAYFLY_FRESH_SEED=$seed tests/run long $1"; return 1; }
+        [[ -z ${MAYFLY_FRESH_SEED:-} && $SECONDS -lt $end ]] || return 0
+    done
+}
+
+seeded_suites() {
+    local cluster=(run_tests cluster --test-threads=64)
+    case ${1#fresh-} in
+    simulations)
+        run_tests raft_sim _every_promise queue:: slow:: --skip=reference_ &&
+            run_tests raft_adversary && run_tests shard_model --skip=exhaustive:: &&
+            run_tests mayfly raft::rear_guard roles_of_any_relative_speeds
+        ;;
+    properties)
+        run_tests fuzz_smoke && run_tests mayfly_loadgen && run_tests mayfly --skip=conformance::
+        ;;
+    histories) "${cluster[@]}" history:: --skip={controls,directed,qualification}:: ;;
+    hostile) "${cluster[@]}" hostile:: ;;
+    overload) "${cluster[@]}" overload::leaks:: saturation::exclusive:: ;;
+    everyday) "${cluster[@]}" operations_and_crashes cold_start::random_histories ;;
+    differential) run_tests differential answers_as replica::random:: ;;
+    scenarios) "${cluster[@]}" --ignored scenarios::random ;;
+    esac
+}
