@@ -22,10 +22,14 @@ pub(super) fn read(root: &Path) -> Option<u64> {
 fn unreclaimable(group: &Path) -> Option<u64> {
     let stat = fs::read_to_string(group.join("memory.stat")).ok()?;
     let sum = |names: &[&str]| names.iter().filter_map(|name| field(&stat, name)).sum::<u64>();
-    let of_v2 = ["anon", "shmem", "sock", "kernel_stack", "pagetables", "slab_unreclaimable"];
-    // Version 1 does not say how much of its kernel memory is cache.
-    let of_v1 = ["total_rss", "total_shmem"];
-    Some(sum(if field(&stat, "anon").is_some() { &of_v2 } else { &of_v1 }))
+    if field(&stat, "anon").is_none() {
+        // Version 1 does not say how much of its kernel memory is cache.
+        return Some(sum(&["total_rss", "total_shmem"]));
+    }
+    // The total exists since Linux 5.18, and includes more than its listed parts, such as rings.
+    let total = sum(&["kernel"]).saturating_sub(sum(&["slab_reclaimable"]));
+    let parts = sum(&["kernel_stack", "pagetables", "slab_unreclaimable", "zswap"]);
+    Some(sum(&["anon", "shmem", "sock"]) + total.max(parts))
 }
 
 /// The number on the line that starts with the word `name`.
@@ -47,6 +51,12 @@ fn the_tightest_scope_counts_and_caches_do_not() {
         ),
         ("sys/fs/cgroup/pod/node/memory.max", "1000\n", Some(880)),
         ("sys/fs/cgroup/pod/memory.high", "2000\n", Some(880)),
+        ("sys/fs/cgroup/pod/memory.stat", "anon 1000\nzswap 200\n", Some(800)),
+        (
+            "sys/fs/cgroup/pod/memory.stat",
+            "anon 1000\nkernel 400\nzswap 200\nslab_reclaimable 100\n",
+            Some(700),
+        ),
         ("sys/fs/cgroup/pod/memory.stat", "anon 1000\nshmem 500\n", Some(500)),
         (
             "sys/fs/cgroup/memory/old/memory.stat",

@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::Path;
 
+use super::headroom::field;
 use crate::node::host::cgroup;
 
 /// Where the limit comes from.
@@ -44,13 +45,17 @@ pub fn find(root: &Path) -> MemoryLimit {
 }
 
 pub(super) fn of_group(group: &Path) -> Option<u64> {
-    FILES.iter().filter_map(|it| fs::read_to_string(group.join(it)).ok()?.trim().parse().ok()).min()
+    let read = |file: &str| fs::read_to_string(group.join(file)).ok();
+    let own = FILES.iter().filter_map(|it| read(it)?.trim().parse().ok()).min()?;
+    // Version 1 has the limits of the ancestors here, which a container cannot see otherwise.
+    let stat = group.join(FILES[2]).exists().then(|| read("memory.stat")).flatten();
+    Some(stat.and_then(|it| field(&it, "hierarchical_memory_limit")).map_or(own, |it| it.min(own)))
 }
 
 /// The memory of the machine; `u64::MAX` if it is unknown.
 fn memory_of_machine(root: &Path) -> u64 {
     let text = fs::read_to_string(root.join("proc/meminfo")).unwrap_or_default();
-    super::headroom::field(&text, "MemTotal:").map_or(u64::MAX, |kilobytes| kilobytes * 1024)
+    field(&text, "MemTotal:").map_or(u64::MAX, |kilobytes| kilobytes * 1024)
 }
 
 #[cfg(test)]
@@ -78,7 +83,7 @@ mod tests {
     fn the_least_limit_of_all_groups_around_the_process_counts() {
         let v2 = ("proc/self/cgroup", "0::/a/b\n");
         let v1 = ("proc/self/cgroup", "5:cpu,cpuacct:/x\n4:memory:/a/b\n0::/\n");
-        let cases: [(&[(&str, &str)], _); 10] = [
+        let cases: [(&[(&str, &str)], _); 11] = [
             (&[], (16 * GIB, Source::Machine)),
             (&[v2], (16 * GIB, Source::Machine)),
             (&[v2, ("sys/fs/cgroup/a/b/memory.max", "max\n")], (16 * GIB, Source::Machine)),
@@ -100,6 +105,15 @@ mod tests {
             ),
             (
                 &[v1, ("sys/fs/cgroup/memory/a/memory.limit_in_bytes", "1073741824\n")],
+                (GIB, Source::ControlGroup),
+            ),
+            // A parent that is hidden from the container.
+            (
+                &[
+                    v1,
+                    ("sys/fs/cgroup/memory/memory.limit_in_bytes", "9223372036854771712\n"),
+                    ("sys/fs/cgroup/memory/memory.stat", "hierarchical_memory_limit 1073741824\n"),
+                ],
                 (GIB, Source::ControlGroup),
             ),
             // A container that sees the path of its host, and its own group as the root.
