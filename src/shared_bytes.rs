@@ -27,7 +27,8 @@
 //!   would take a quarter more memory, and is copied.
 
 use std::ops::{Deref, Range};
-use std::sync::Arc;
+use std::panic::RefUnwindSafe;
+use std::sync::{Arc, Weak};
 
 use rkyv::util::AlignedVec;
 
@@ -99,6 +100,22 @@ impl SharedBytes {
         match &self.owner {
             Owner::Aligned(buffer) => Arc::as_ptr(buffer).addr(),
             Owner::Plain(bytes) => Arc::as_ptr(bytes).addr(),
+        }
+    }
+
+    /// Whether anything else refers to that buffer.
+    pub(crate) fn is_shared(&self) -> bool {
+        match &self.owner {
+            Owner::Aligned(buffer) => Arc::strong_count(buffer) > 1,
+            Owner::Plain(bytes) => Arc::strong_count(bytes) > 1,
+        }
+    }
+
+    /// A weak reference to that buffer.
+    pub(crate) fn downgrade(&self) -> Weak<dyn Send + Sync + RefUnwindSafe> {
+        match &self.owner {
+            Owner::Aligned(buffer) => Arc::<AlignedVec>::downgrade(buffer),
+            Owner::Plain(bytes) => Arc::<Vec<u8>>::downgrade(bytes),
         }
     }
 

@@ -133,6 +133,37 @@ pub(crate) fn tcp_send_idle_ms(socket: BorrowedFd<'_>) -> Option<u64> {
     (result == 0 && info.tcpi_pmtu > 0).then_some(info.tcpi_last_data_sent.into())
 }
 
+/// Returns the whole pages of a vector's spare capacity to the system. They can be resident
+/// without having been written, if the allocator has reused them or they are part of a huge page.
+pub(crate) fn release_spare_capacity(bytes: &mut Vec<u8>) {
+    let (spare, page) = (bytes.spare_capacity_mut(), page_bytes());
+    let skipped = spare.as_ptr().align_offset(page).min(spare.len());
+    let pages = &mut spare[skipped..];
+    let len = pages.len() / page * page;
+    // SAFETY: the range is uninitialized memory that the vector owns, so its content may be lost.
+    unsafe { libc::madvise(pages.as_mut_ptr().cast(), len, libc::MADV_DONTNEED) };
+}
+
+/// Stops or restarts the kernel's tuning of a receive buffer. Returns false before Linux 5.15.
+pub(crate) fn lock_receive_buffer(socket: BorrowedFd<'_>, is_locked: bool) -> bool {
+    const SO_BUF_LOCK: libc::c_int = 72;
+    const SOCK_RCVBUF_LOCK: libc::c_int = 2;
+    set_option(socket, libc::SOL_SOCKET, SO_BUF_LOCK, if is_locked { SOCK_RCVBUF_LOCK } else { 0 })
+}
+
+/// Sets the largest window that a socket offers, which need not follow a larger SO_RCVBUF.
+pub(crate) fn set_window_clamp(socket: BorrowedFd<'_>, bytes: usize) {
+    set_option(socket, libc::SOL_TCP, libc::TCP_WINDOW_CLAMP, bytes as libc::c_int);
+}
+
+fn set_option(socket: BorrowedFd<'_>, level: i32, name: i32, value: libc::c_int) -> bool {
+    let len = size_of_val(&value) as libc::socklen_t;
+    // SAFETY: the pointer is valid, and the kernel reads at most `len` bytes.
+    unsafe {
+        libc::setsockopt(socket.as_raw_fd(), level, name, (&raw const value).cast(), len) == 0
+    }
+}
+
 /// Registers this process for expedited membarriers. This is instant while the process is
 /// single-threaded. If it were left to glommio's first executor, with other threads running, it
 /// would take tens of milliseconds.

@@ -8,7 +8,7 @@ const FILE_LINES_MAX: usize = 800;
 const COLUMNS_MAX: usize = 100;
 
 /// Folders and files without I/O, clocks, ambient randomness and runtimes.
-pub const PURE: [&str; 19] = [
+pub const PURE: [&str; 20] = [
     "src/address.rs",
     "src/cold_sort.rs",
     "src/backup/cold_start/",
@@ -18,6 +18,7 @@ pub const PURE: [&str; 19] = [
     "src/engine/",
     "src/snapshot/",
     "src/node/apply_role/state_machine.rs",
+    "src/node/memory/rule/",
     "src/net/resp/",
     "src/net/frame/",
     "src/wire.rs",

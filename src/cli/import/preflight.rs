@@ -209,7 +209,12 @@ pub fn check(
                 None => (label.to_string(), "the memory limit or maxmemory, add shards"),
             };
             let needed = added + pinned;
-            let room = if way == Way::Follow { limits(info).0 } else { bound };
+            let room = match (way, database, info.number("mem_planned_bound")) {
+                (Way::Follow, ..) => limits(info).0,
+                // A cache that has shrunk for slow clients or a join will grow back.
+                (_, None, Some(planned)) => planned.clamp(bound, limits(info).0),
+                _ => bound,
+            };
             let problem = |room| {
                 let [needed, room] = [added + staying, room].map(HumanBytes);
                 format!("{label} would hold {about}{needed}, but has room for {room}")

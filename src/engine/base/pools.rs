@@ -204,17 +204,6 @@ impl Pools {
         self.size(Pool::Clients) as usize / if is_exhausted { 32 } else { 2 }
     }
 
-    /// The unsent output that the kernel takes per client, unless the node can afford the default.
-    pub fn socket_output(self) -> Option<u32> {
-        (self.limit <= 4 << 30).then_some((self.limit >> 12) as u32)
-    }
-
-    /// SO_RCVBUF for a new client among this many, unless the kernel may size that buffer itself.
-    /// Any less than the minimum would take back a part of the window that the handshake offered.
-    pub fn socket_input(self, clients: usize) -> Option<usize> {
-        Some((self.limit as usize / 128 / clients).max(64 << 10)).filter(|bytes| *bytes < 1 << 20)
-    }
-
     /// The output that is encrypted at a time per client: at least one TLS record.
     pub fn encrypted_output(self) -> usize {
         ((self.limit >> 28).max(1) << 14) as usize
@@ -308,11 +297,6 @@ impl Pools {
     /// Above this, a node whose memory still grows stops applying entries.
     pub fn wait_above(self) -> u64 {
         self.limit - self.margin() / 4
-    }
-
-    /// Partly used huge pages take about 20 MB, which must fit between two thresholds.
-    pub fn affords_huge_pages(self) -> bool {
-        self.limit >= 512 << 20
     }
 
     /// A change in use that is worth reacting to.

@@ -29,6 +29,14 @@ pub enum ReplyBound {
     FreeMemory(fn(usize) -> bool),
 }
 
+/// The memory for the replies to reads that can run again later.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ReplyRoom {
+    pub bytes: usize,
+    /// Whether [`Lent`] values are free. They become a cost if their keys change.
+    pub may_borrow: bool,
+}
+
 /// A growing buffer of encoded replies.
 #[derive(Debug)]
 pub struct Reply {
@@ -113,13 +121,13 @@ impl Reply {
         std::mem::replace(&mut self.bound, bound)
     }
 
-    /// Keeps what `write` adds only if it fits into `bytes_max` and the free memory. Otherwise the
+    /// Keeps what `write` adds only if it fits into `room` and the free memory. Otherwise the
     /// rest is only counted, no command fails, and the error is about the size that it would have.
     ///
     /// Precondition: the bound is [`ReplyBound::FreeMemory`].
     pub(in crate::engine) fn attempt<T>(
         &mut self,
-        bytes_max: usize,
+        ReplyRoom { bytes: bytes_max, may_borrow }: ReplyRoom,
         write: impl FnOnce(&mut Self) -> T,
     ) -> Result<T, usize> {
         let Self { limit, client_limit, lent_bytes, .. } = *self;
@@ -129,7 +137,9 @@ impl Reply {
         let result = write(self);
         (self.limit, self.client_limit) = (self.limit.max(limit), client_limit);
         self.is_attempt = false;
-        let bytes = self.written() - len - lent_bytes;
+        let borrowed = self.lent[lent..].iter().filter(|it| may_borrow && it.bytes.is_shared());
+        let bytes = (self.written() - len - lent_bytes)
+            .saturating_sub(borrowed.map(|it| it.bytes.len()).sum());
         if !std::mem::take(&mut self.is_exhausted) && bytes <= bytes_max {
             return Ok(result);
         }
@@ -609,9 +619,15 @@ mod tests {
             (0..99).for_each(|_| reply.bulk(&[0; 1000]));
             reply.has_overflowed()
         };
-        assert_eq!(reply.attempt(5000, write), Err(100_900));
+        let room = |bytes| ReplyRoom { bytes, may_borrow: true };
+        assert_eq!(reply.attempt(room(5000), write), Err(100_900));
         assert!(reply.written() == 5 && reply.buffer.capacity() < 10_000);
-        assert_eq!(reply.attempt(100_900, write), Ok(false));
+        assert_eq!(reply.attempt(room(100_900), write), Ok(false));
         assert_eq!((reply.written(), reply.take_lent().len()), (100_905, 1));
+
+        let stored = SharedBytes::from(vec![0; 1000]);
+        let lend = |reply: &mut Reply| reply.bulk_around(b"", stored.clone(), b"");
+        assert_eq!(reply.attempt(room(100), lend), Ok(()));
+        assert_eq!(reply.attempt(ReplyRoom { may_borrow: false, ..room(100) }, lend), Err(1009));
     }
 }

@@ -432,6 +432,11 @@ impl SnapshotIter {
         }
     }
 
+    pub fn paced_bytes(&self) -> usize {
+        let whole = self.largest_bytes.min(self.moved_bytes + self.copied_bytes);
+        self.displaced_bytes().saturating_sub(whole)
+    }
+
     pub fn bytes_without_largest(&self) -> usize {
         let of_shared = self.largest_shared_bytes.min(self.retained.bytes() - self.copied_bytes);
         self.displaced_bytes().saturating_sub(self.largest_bytes.max(of_shared))

@@ -1,7 +1,7 @@
 //! Runs the requests of a batch. A request is a command, or a whole transaction.
 
 use super::{Engine, Ran};
-use crate::engine::base::reply::Reply;
+use crate::engine::base::reply::{Reply, ReplyRoom};
 use crate::engine::base::work::Work;
 use crate::engine::command::CommandId;
 use crate::engine::command::batch::{Command, Commands};
@@ -103,18 +103,18 @@ impl Engine {
         Some(Progress { requests, last: waiting.map_or(Ran::Replied, Ran::Waits) })
     }
 
-    /// Like [`Engine::run_some`] for reads, but takes them back if their replies exceed `bytes_max`
+    /// Like [`Engine::run_some`] for reads, but takes them back if their replies exceed `room`
     /// or the free memory. The error is their estimated size. Statistics count the attempt.
     pub(crate) fn try_reads(
         &mut self,
         reads: &mut Prefetched<'_>,
-        (quota, bytes_max): (Quota, usize),
+        (quota, room): (Quota, ReplyRoom),
         reply: &mut Reply,
         now_ms: Millis,
         random: &mut Random,
     ) -> Result<Option<Progress>, usize> {
         let (commands, published) = (reads.commands.clone(), self.subscribers.mark());
-        let ran = reply.attempt(bytes_max, |it| self.run_some(reads, quota, it, now_ms, random));
+        let ran = reply.attempt(room, |it| self.run_some(reads, quota, it, now_ms, random));
         if ran.is_err() {
             *reads = Prefetched::new(commands);
             // A read that misses may have published a `keymiss` event.

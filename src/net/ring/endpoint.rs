@@ -258,6 +258,14 @@ impl Endpoint {
         self.queued_bytes().max(owned + self.pinned_bytes)
     }
 
+    pub(super) fn allocated_bytes(&self, meter: &Meter) -> usize {
+        let of_piece = |piece: &Piece| match piece {
+            Piece::Shared(slice) if meter.is_free(slice) => 0,
+            _ => piece.as_slice().len(),
+        };
+        self.output.len() + self.queue.iter().map(of_piece).sum::<usize>()
+    }
+
     pub(super) fn has_unsent(&self) -> bool {
         self.queued_bytes() > 0
             || matches!(&self.layer, Layer::Tls(tls) if tls.has_unsent(&self.stage))

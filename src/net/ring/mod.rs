@@ -400,10 +400,8 @@ impl Ring {
         })
     }
 
-    /// The input that is waiting in the socket, before decryption.
-    pub(crate) fn unread_bytes(&self, connection: Connection) -> usize {
-        let socket = self.get(connection).and_then(|endpoint| endpoint.socket.as_ref());
-        socket.and_then(|it| rustix::io::ioctl_fionread(it).ok()).unwrap_or(0) as usize
+    pub(crate) fn socket(&self, connection: Connection) -> Option<&Socket> {
+        self.get(connection)?.socket.as_ref()
     }
 
     /// Like [`Ring::live`], for reading.

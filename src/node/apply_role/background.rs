@@ -142,7 +142,7 @@ impl Background {
         let backup = backup.filter(|it| 2 * it.left > ledger.room(Replication));
         let in_flight = sharding.unconfirmed_bytes.load(Relaxed);
         *apply.exports() = [backup, self.migration.transfer(keyspace, in_flight)];
-        apply.copied_bytes.store(keyspace.displaced_bytes_beside_largest(), Relaxed);
+        apply.copied_bytes.store(keyspace.paced_copy_bytes(), Relaxed);
         self.is_active = self.has_work() || self.migration.is_active();
     }
 

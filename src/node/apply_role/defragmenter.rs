@@ -19,7 +19,7 @@ use super::state_machine::StateMachine;
 use crate::config::DefragSettings;
 use crate::engine::base::defrag::Defrag;
 use crate::engine::keyspace::{DefragCursor, Keyspace};
-use crate::node::memory::{ResidentMemory, Sizes, Stage, Trimmer};
+use crate::node::memory::{HUGE_PAGE_BYTES, ResidentMemory, Sizes, Stage, Trimmer};
 use crate::node::runtime::defrag_status::DefragStatus;
 use crate::node::runtime::shared::Shared;
 use crate::numbers::{Index, Millis};
@@ -138,8 +138,8 @@ impl Defragmenter {
         let (resident, data) = (resident as usize, keyspace.memory());
         let sizes = Sizes { resident, data, maxmemory: keyspace.bound() };
         if shared.apply.has_cluster_settings.load(Relaxed) {
-            let is_affordable = shared.ledger.pools().affords_huge_pages();
-            sys::allow_huge_pages(is_affordable && self.trimmer.allows_huge_pages(sizes));
+            let limit = shared.ledger.pools().limit() as usize;
+            sys::allow_huge_pages(self.trimmer.allows_huge_pages(sizes, limit, *HUGE_PAGE_BYTES));
         }
         if self.trimmer.should_purge(sizes, now_ms) {
             shared.raft.memory_returns.fetch_add(1, Relaxed);
@@ -150,7 +150,8 @@ impl Defragmenter {
         // Pages may be partly untouched, so the survey can promise more than is resident.
         let excess = resident.saturating_sub(data);
         let is_needed = keyspace.can_make_room()
-            && shared.ledger.stage_with(keyspace.reservations().bytes() as u64) >= Stage::Tight;
+            && (shared.ledger.stage_with(keyspace.reservations().bytes() as u64) >= Stage::Tight
+                || shared.net.pressure.displacing_bytes.load(Relaxed) > 0);
         if self.sweep.is_none()
             && !is_needed
             && (data == 0 || effort(settings, excess, data).is_none())

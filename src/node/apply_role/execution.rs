@@ -4,13 +4,13 @@
 //! are deferred if they allow it ([`Step::may_stay`]). The net role gets them back ([`Undone`]) and
 //! resubmits them when the client has caught up. The same happens when its time slice is over,
 //! at an FCALL that turns out to need the log, and at a read that is
-//! [parked](crate::node::runtime::reply_room) because the node has no memory for its reply.
+//! *parked* because the node has no memory for its reply.
 
 use std::collections::HashMap;
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::reply_pacer::{READ_BOUND, REPLY_BOUND};
-use crate::engine::base::reply::Reply;
+use crate::engine::base::reply::{Reply, ReplyRoom};
 use crate::engine::command::batch::Commands;
 use crate::engine::command::prefetch::Prefetched;
 use crate::engine::keyspace::SessionId;
@@ -19,12 +19,12 @@ use crate::engine::state::script_log::ScriptDenial;
 use crate::engine::state::timing::Notable;
 use crate::engine::{Engine, Quota, Ran};
 use crate::level::Feature;
-use crate::limits::{CLIENT_OUTPUT_SOFT_BYTES, CLIENT_SLICE_NANOS};
+use crate::limits::{CLIENT_OUTPUT_SOFT_BYTES, CLIENT_SLICE_NANOS, SHORT_REPLY_BYTES};
 use crate::net::ring::Connection;
+use crate::node::memory::rule::FREE_BYTES;
 use crate::node::memory::{gauge, unchecked_reply_bytes};
-use crate::node::runtime::client_pressure::SMALL_OUTPUT_BYTES;
+use crate::node::runtime::client_pressure::{Grant, SMALL_OUTPUT_BYTES};
 use crate::node::runtime::mailbox::{Pending, Replies, Segment, Source, Step, Undone};
-use crate::node::runtime::reply_room::{Grant, ReplyRoom};
 use crate::node::runtime::shared::Shared;
 use crate::numbers::{Millis, Stream};
 use crate::random::Random;
@@ -35,6 +35,9 @@ const PART_BUFFER_BYTES: usize = 512 << 10;
 
 /// A step with fewer bytes of replies never makes the apply role wait.
 const UNPACED_BYTES: usize = 4 << 10;
+
+/// The bound on the replies that are in flight without a grant, while there is no room.
+const UNGRANTED_BYTES_MAX: usize = 1 << 20;
 
 pub(super) struct Execution<'a> {
     pub engine: &'a mut Engine,
@@ -283,8 +286,12 @@ impl<'a> Execution<'a> {
         read_random: &mut Random,
         shared: &Shared,
     ) -> u32 {
-        let has_turn = shared.net.pressure.parked_bytes.load(Relaxed) == 0;
-        let limit = ReplyRoom::now(shared, self.reply.written()).limit(has_turn);
+        let usage = shared.memory_usage(self.reply.buffer.len());
+        let in_flight =
+            self.reply.buffer.len() + shared.net.pressure.undelivered_bytes.load(Relaxed);
+        let ungranted =
+            if in_flight < UNGRANTED_BYTES_MAX { FREE_BYTES } else { SHORT_REPLY_BYTES };
+        let (limit, may_borrow) = (usage.room().max(ungranted), usage.used <= usage.ceiling());
         let mut grants = pending.parking.iter().flat_map(|it| &it.grants).map(|it| it.content);
         // A grant is for the client's first replies.
         let is_own = |client| client == step.connection && !self.owed.contains_key(&client);
@@ -293,6 +300,7 @@ impl<'a> Execution<'a> {
             Some((_, Grant::Final)) => None,
             None => Some(limit),
         };
+        let room = room.map(|bytes| ReplyRoom { bytes, may_borrow });
         let bound = self.reply.swap_bound(READ_BOUND);
         let left = self.read(pending, &Step { may_stay: true, ..*step }, reads, read_random, room);
         self.reply.swap_bound(bound);
@@ -308,7 +316,7 @@ impl<'a> Execution<'a> {
         step: &Step,
         reads: &mut Prefetched<'_>,
         read_random: &mut Random,
-        room: Option<usize>,
+        room: Option<ReplyRoom>,
     ) -> u32 {
         let (start, began) = (self.reply.written(), self.engine.timed_nanos());
         let ((owed, nanos), bytes_max) = match (step.may_stay, pending.reply_bytes_max) {
@@ -318,7 +326,7 @@ impl<'a> Execution<'a> {
             (false, max) => ((0, 0), max),
         };
         // The other half is for the reply that crosses this limit.
-        let bytes_max = room.map_or(bytes_max, |room| bytes_max.min(room / 2));
+        let bytes_max = room.map_or(bytes_max, |room| bytes_max.min(room.bytes / 2));
         let spent = |engine: &Engine| nanos + engine.timed_nanos().saturating_sub(began);
         let is_sliced = step.may_stay && pending.may_be_slow;
         let mut requests = step.count;

@@ -58,8 +58,7 @@ impl Migration {
         let Running { sender, feed, produced_bytes, is_draining } = self.running.as_deref()?;
         let (queued, recorded) =
             (feed.backlog.queued.load(Relaxed), feed.backlog.recorded.load(Relaxed));
-        let copies =
-            if sender.is_copying() { keyspace.displaced_bytes_beside_largest() } else { 0 };
+        let copies = if sender.is_copying() { keyspace.paced_copy_bytes() } else { 0 };
         (!is_draining && (sender.is_copying() || sender.is_following())).then(|| Transfer {
             delivered: produced_bytes - queued,
             left: sender.bytes_left(keyspace),

@@ -226,6 +226,9 @@ impl ApplyRole {
         self.responder.pushes.account(engine, &self.outbox);
         self.responder.send_invalidations(engine, &self.outbox);
         self.state_charge.set(engine.state_bytes());
+        let maxmemory = engine.keyspace.maxmemory().unwrap_or(usize::MAX);
+        self.shared.ledger.set_unused_maxmemory(maxmemory.saturating_sub(engine.keyspace.memory()));
+        self.shared.apply.protected_bytes.store(engine.keyspace.protected_bytes(), Relaxed);
         self.scratch_charge.set(engine.scratch_bytes());
         if self.scratch_charge.bytes() > 0 && self.shared.ledger.excess(Pool::Scratch) > 0 {
             engine.shed_scratch();

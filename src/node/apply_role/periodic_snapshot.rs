@@ -229,6 +229,7 @@ fn fits(shared: &Shared, bytes: usize) -> bool {
 
 fn is_small(shared: &Shared, bytes: usize) -> bool {
     bytes as u64 <= (shared.ledger.limits().usable / MEMORY_SHARE).min(AUTOMATIC_BYTES_MAX)
+        && bytes <= shared.ledger.unused_maxmemory()
 }
 
 /// A snapshot is seldom larger than its data.

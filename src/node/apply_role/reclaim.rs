@@ -1,5 +1,5 @@
 //! Pauses an entry that is about to exhaust the node's memory, and reclaims what the data has a
-//! right to: deleted values, memory that other pools have borrowed, and fragmented pages.
+//! right to: deleted values, fragmented pages, and memory that other pools have borrowed.
 //!
 //! The bound on the data is replicated, so it cannot depend on any of these. They are normally
 //! reclaimed in the background, which a pipeline that creates large values would outrun. During the
@@ -14,24 +14,12 @@ use super::defragmenter::run_slice;
 use crate::engine::base::reservations::Readiness;
 use crate::engine::keyspace::{DefragCursor, Keyspace};
 use crate::limits::BATCH_BYTES_MAX;
+use crate::node::memory::rule::timers::{CHECK_MS, RELEASE_MS, STALL_MS};
 use crate::node::memory::{Stage, TRANSIENT_POOLS, gauge};
 use crate::node::runtime::long_script::{Overseer, with_overseer};
+use crate::numbers::Millis;
 use crate::raft::types::EntryBody;
 use crate::sys::allocator::SparsePages;
-
-/// A command may announce each element that it adds, and must not wait in vain for all of them.
-const RETRY_INTERVAL: Duration = Duration::from_secs(2);
-
-/// The time between two purges and measurements.
-const ROUND: Duration = Duration::from_millis(5);
-
-/// How many rounds the other pools get to return their memory. Clients keep their connections for
-/// the first half.
-const RETURN_ROUNDS: usize = 100;
-
-/// The longest that one pause defragments. A sweep over a large keyspace takes far longer, so the
-/// next pause continues it.
-const DEFRAG_TIME_MAX: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 struct Reclaimer {
@@ -76,11 +64,11 @@ pub(super) fn before_allocation(bytes: usize) {
         let ledger = &core.shared.ledger;
         core.shared.kept_snapshot.make_room(ledger, bytes as u64);
         let pools = ledger.pools();
-        let borrowed = |pool| ledger.used(pool).saturating_sub(pools.size(pool) as usize) as u64;
-        let lent: u64 = TRANSIENT_POOLS.into_iter().map(borrowed).sum();
+        let lent: u64 = TRANSIENT_POOLS.into_iter().map(|it| ledger.borrowed(it)).sum();
+        // A command may announce each element that it adds, and must not wait in vain for each.
         if lent < pools.step()
             || ledger.stage_with(bytes as u64) < Stage::Exhausted
-            || FAILED.get().is_some_and(|at| at.elapsed() < RETRY_INTERVAL)
+            || FAILED.get().is_some_and(|at| !has_passed(at, STALL_MS))
         {
             return;
         }
@@ -95,7 +83,8 @@ impl Reclaimer {
     fn check(&mut self, core: &mut Overseer, keyspace: &mut Keyspace, expected_bytes: u64) {
         core.shared.kept_snapshot.make_room(&core.shared.ledger, expected_bytes);
         let (pools, in_use) = (core.shared.ledger.pools(), gauge::measure());
-        let threshold = pools.shed_above().saturating_sub(expected_bytes);
+        // This starts early, because a cache refuses writes once its memory is exhausted.
+        let threshold = pools.shed_above().saturating_sub(expected_bytes.max(pools.step()));
         if in_use <= threshold {
             self.retry_above = 0;
         } else if in_use > self.retry_above
@@ -108,16 +97,16 @@ impl Reclaimer {
     /// Returns whether the process now uses at most `target` bytes.
     #[cold]
     fn reclaim(&mut self, core: &mut Overseer, keyspace: &mut Keyspace, target: u64) -> bool {
-        if work_until(core, target, |_| keyspace.free_some()) || wait_for_pools(core, target) {
-            return true;
-        }
         core.settings.refresh();
-        core.settings.defrag.is_enabled && self.defragment(core, keyspace, target)
+        work_until(core, target, |_| keyspace.free_some())
+            || core.settings.defrag.is_enabled && self.defragment(core, keyspace, target)
+            || wait_for_pools(core, target)
     }
 
     fn defragment(&mut self, core: &mut Overseer, keyspace: &mut Keyspace, target: u64) -> bool {
         let start = Instant::now();
-        let has_time = || start.elapsed() < DEFRAG_TIME_MAX;
+        // A sweep over a large keyspace takes far longer, so the next pause continues it.
+        let has_time = || !has_passed(start, STALL_MS / 2);
         // The first sweep may begin in the middle of the keyspace.
         (0..2).take_while(|_| has_time()).any(|_| {
             let pages = SparsePages::survey();
@@ -133,13 +122,13 @@ impl Reclaimer {
 /// Waits while the other pools have memory to return. Returns whether the process now uses at most
 /// `target` bytes.
 fn wait_for_pools(core: &mut Overseer, target: u64) -> bool {
-    let mut rounds = 0..RETURN_ROUNDS;
+    let start = Instant::now();
     let is_reached = work_until(core, target, |core| {
         core.shared.raft.memory_returns.fetch_add(1, Relaxed);
-        core.shared.net.pressure.is_urgent.store(rounds.len() < RETURN_ROUNDS / 2, Relaxed);
-        thread::sleep(ROUND);
+        core.shared.net.pressure.is_urgent.store(has_passed(start, RELEASE_MS), Relaxed);
+        thread::sleep(Duration::from_millis(CHECK_MS));
         TRANSIENT_POOLS.map(|pool| core.shared.ledger.excess(pool)) != [0, 0]
-            && rounds.next().is_some()
+            && !has_passed(start, 2 * RELEASE_MS)
     });
     core.shared.net.pressure.is_urgent.store(false, Relaxed);
     is_reached
@@ -151,7 +140,7 @@ fn work_until(core: &mut Overseer, target: u64, mut step: impl FnMut(&Overseer) 
     let mut start = Instant::now();
     loop {
         let has_more = step(core);
-        if has_more && start.elapsed() < ROUND {
+        if has_more && !has_passed(start, CHECK_MS) {
             continue;
         }
         core.run_other_roles();
@@ -161,4 +150,8 @@ fn work_until(core: &mut Overseer, target: u64, mut step: impl FnMut(&Overseer) 
         }
         start = Instant::now();
     }
+}
+
+fn has_passed(since: Instant, ms: Millis) -> bool {
+    since.elapsed() >= Duration::from_millis(ms)
 }

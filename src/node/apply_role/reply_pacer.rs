@@ -1,10 +1,10 @@
-//! Makes the apply role wait for clients to read, before it builds replies that cannot be put off.
+//! Pauses the apply role if replies that cannot be put off would exhaust the node's memory.
 //!
-//! A read that does not fit is [parked](crate::node::runtime::reply_room). But a write is already
-//! in the log, so it can be neither refused nor reordered, and nor can its client's earlier reads.
-//! A pass is therefore answered in parts. If such replies are about to make memory short, the next
-//! part that has any waits. So do the entries after those that have unblocked clients. Meanwhile
-//! the other roles of the core keep running, and the net roles disconnect clients that do not read.
+//! A read that does not fit is parked. But a write is already in the log, so it can be neither
+//! refused nor reordered, and nor can its client's earlier reads. A pass is therefore answered in
+//! parts, and each part with such replies asks the [rule](crate::node::memory::rule) first. So do
+//! the entries after those that have unblocked clients. During a pause, the other roles of the core
+//! keep running.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::thread;
@@ -12,8 +12,10 @@ use std::time::{Duration, Instant};
 
 use crate::engine::base::pools::Pool;
 use crate::engine::base::reply::ReplyBound;
-use crate::node::memory::{Stage, gauge};
-use crate::node::runtime::client_pressure::{SMALL_OUTPUT_BYTES, STALL_MS};
+use crate::node::memory::gauge;
+use crate::node::memory::rule::timers::{SLOW_MS, STALL_MS};
+use crate::node::memory::rule::{Decision, Demand, decide};
+use crate::node::runtime::client_pressure::SMALL_OUTPUT_BYTES;
 use crate::node::runtime::long_script::{Overseer, with_overseer};
 use crate::node::runtime::mailbox::Queued;
 use crate::node::runtime::shared::Shared;
@@ -25,20 +27,12 @@ pub(super) const READ_BOUND: ReplyBound = ReplyBound::FreeMemory(has_room);
 
 const POLL_INTERVAL: Duration = Duration::from_micros(100);
 
-/// By this time, the clients that do not read at all are gone.
-const DRAIN_TIMEOUT: Duration = Duration::from_millis(STALL_MS + 1000);
-
-/// How long the net roles get to disconnect those that read too slowly.
-const EVICTION_TIMEOUT: Duration = Duration::from_millis(250);
-
 #[derive(Default)]
 pub(super) struct ReplyPacer {
     /// The replies that are not counted as undelivered yet.
     uncounted_bytes: usize,
-    /// The large replies since the last wait that could not be parked, and how much data their
-    /// commands have removed.
+    /// The large replies since the last wait that could not be parked.
     forced_bytes: usize,
-    freed_bytes: usize,
 }
 
 impl ReplyPacer {
@@ -51,9 +45,8 @@ impl ReplyPacer {
             .then(|| Queued::new((), std::mem::take(&mut self.uncounted_bytes), undelivered))
     }
 
-    pub fn count_forced(&mut self, bytes: usize, freed_bytes: usize) {
+    pub fn count_forced(&mut self, bytes: usize) {
         self.forced_bytes += bytes;
-        self.freed_bytes += freed_bytes;
     }
 
     #[inline]
@@ -64,28 +57,16 @@ impl ReplyPacer {
     /// Returns when the next part may be built.
     #[cold]
     pub fn wait(&mut self, shared: &Shared) {
-        let replaces_data = self.freed_bytes >= self.forced_bytes / 2;
-        (self.forced_bytes, self.freed_bytes) = (0, 0);
-        if shared.ledger.stage_with(0) > Stage::Ample {
-            with_overseer(|core| wait_for_pool(core, replaces_data));
+        self.forced_bytes = 0;
+        let is_granted = |Shared { net, ledger, .. }: &Shared| {
+            // The net role may copy the replies that it has yet to see.
+            let bytes = net.pressure.undelivered_bytes.load(Relaxed);
+            let backlog = net.pressure.output_bytes().min(ledger.used(Pool::Clients) + bytes);
+            decide(&ledger.usage(0, bytes), Demand::Committed { bytes, backlog }) != Decision::Wait
+        };
+        if !is_granted(shared) {
+            with_overseer(|core| pause(core, SMALL_OUTPUT_BYTES, is_granted));
         }
-    }
-}
-
-/// Replies that replace the data, as those of pops do, may keep its memory.
-#[cold]
-fn wait_for_pool(core: &mut Overseer, replaces_data: bool) {
-    let has_room = |Shared { net, ledger, .. }: &Shared| {
-        net.pressure.undelivered_bytes.load(Relaxed) == 0
-            && (net.pressure.output_bytes() < SMALL_OUTPUT_BYTES
-                || gauge::in_use() <= ledger.pools().short_above(u64::MAX)
-                || ledger.excess(Pool::Clients) == 0
-                || replaces_data && ledger.stage_with(ledger.pools().step()) < Stage::Exhausted)
-    };
-    if !wait_until(core, DRAIN_TIMEOUT, has_room) {
-        core.shared.net.pressure.is_urgent.store(true, Relaxed);
-        wait_until(core, EVICTION_TIMEOUT, has_room);
-        core.shared.net.pressure.is_urgent.store(false, Relaxed);
     }
 }
 
@@ -105,30 +86,23 @@ fn make_room(bytes: usize) -> bool {
             return true;
         }
         gauge::purge();
-        wait_until(core, DRAIN_TIMEOUT, |Shared { net, .. }| {
+        pause(core, bytes, |Shared { net, .. }| {
             let wanted = gauge::in_use().saturating_sub(usable) as usize;
             let output = net.pressure.output_bytes();
             // Buffers can be twice as large as their content.
-            let can_help = output >= SMALL_OUTPUT_BYTES && (1..=2 * output).contains(&wanted);
-            net.pressure.wanted_bytes.store(if can_help { wanted } else { 0 }, Relaxed);
-            !can_help
+            output < SMALL_OUTPUT_BYTES || !(1..=2 * output).contains(&wanted)
         });
-        core.shared.net.pressure.wanted_bytes.store(0, Relaxed);
         !gauge::exceeds(usable)
     };
     with_overseer(in_core).unwrap_or(true)
 }
 
-/// Returns false at the timeout.
-fn wait_until(core: &mut Overseer, timeout: Duration, is_met: impl Fn(&Shared) -> bool) -> bool {
-    let start = Instant::now();
-    let _waiting = Queued::new((), 1, &core.shared.net.pressure.waiting_roles);
-    while !is_met(&core.shared) {
-        if start.elapsed() >= timeout {
-            return false;
-        }
+/// Waits for the memory for `bytes`. The net roles disconnect slow clients before the timeout.
+fn pause(core: &mut Overseer, bytes: usize, is_over: impl Fn(&Shared) -> bool) {
+    let deadline = Instant::now() + Duration::from_millis(STALL_MS + SLOW_MS);
+    let _pause = Queued::new((), bytes, &core.shared.net.pressure.paused_bytes);
+    while !is_over(&core.shared) && Instant::now() < deadline {
         core.run_other_roles();
         thread::sleep(POLL_INTERVAL);
     }
-    true
 }

@@ -166,7 +166,7 @@ impl Responder {
     #[inline]
     pub fn pace_unblocked(&mut self, outbox: &Outbox) {
         if self.blocked.unpaced_bytes >= SMALL_OUTPUT_BYTES {
-            self.pacer.count_forced(std::mem::take(&mut self.blocked.unpaced_bytes), 0);
+            self.pacer.count_forced(std::mem::take(&mut self.blocked.unpaced_bytes));
             self.pacer.wait(&outbox.shared);
         }
     }
@@ -288,7 +288,6 @@ impl Responder {
         if self.pacer.is_due() && !remaining.can_all_be_parked(pass) {
             self.pacer.wait(shared);
         }
-        let data_bytes = execution.engine.keyspace.memory();
         execution.engine.begin_timing(true, shared.observed.thresholds());
         let forced_bytes = execution.run_part(pass, remaining, shared, &mut self.read_random);
         let Execution { engine, reply, blocked, notable, denials, .. } = execution;
@@ -308,10 +307,7 @@ impl Responder {
             outbox.publish_settings(engine);
             outbox.publish_shard(engine);
         }
-        if forced_bytes > 0 {
-            let freed_bytes = data_bytes.saturating_sub(engine.keyspace.memory());
-            self.pacer.count_forced(forced_bytes, freed_bytes);
-        }
+        self.pacer.count_forced(forced_bytes);
         self.pacer.count(reply.written(), &outbox.shared)
     }
 }

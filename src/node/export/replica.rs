@@ -216,7 +216,7 @@ impl Replica {
         (self.phase == Phase::Writing).then(|| Transfer {
             delivered: self.drained,
             left: self.footprint.saturating_sub(self.drained).max(link.window_bytes),
-            copies: keyspace.displaced_bytes_beside_largest(),
+            copies: keyspace.paced_copy_bytes(),
             room: usize::MAX,
             next_item: link.inflight,
             ..Transfer::default()

@@ -112,6 +112,7 @@ fn pools(ledger: &Ledger) -> Fields {
 fn limits(sources: &Sources<'_>) -> Fields {
     let shared = sources.view.shared;
     let Limits { hard: limit, usable, .. } = shared.ledger.limits();
+    let planned_bound = shared.apply.planned_bound.load(Relaxed);
     let reach = shared.memory.reach(|name| sources.view.number(name));
     fields![
         ("mem_limit", limit.bytes),
@@ -122,6 +123,7 @@ fn limits(sources: &Sources<'_>) -> Fields {
         ("mem_refuses_writes", sources.engine.rejects_growth || shared.is_out_of_memory()),
         ("mem_is_stalled", shared.apply.waits_for_memory.load(Relaxed)),
         ("mem_bound", sources.engine.memory_bound),
+        ("mem_planned_bound", planned_bound.max(sources.engine.memory_bound)),
         ("mem_forced_evictions", sources.engine.forced_evictions),
         ("mem_reserved", shared.apply.room.applied().0.bytes()),
         ("mem_reach", reach.sum()),

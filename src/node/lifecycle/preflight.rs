@@ -18,6 +18,7 @@ use socket2::Socket;
 
 use super::ports::listen_with_retry;
 use crate::config::{BindAddress, HttpPort, NodeConfig, Presence, SystemCheck};
+use crate::engine::base::pools::Pools;
 use crate::limits::{RESERVE_CANDIDATES_MAX, RESERVED_CLIENTS_MAX};
 use crate::logging;
 use crate::net::ring::{self, Interface, Io, NoUring};
@@ -26,7 +27,7 @@ use crate::node::host::cpu;
 use crate::node::host::placement::{self, Layout, PlacementError};
 use crate::node::host::predecessor;
 use crate::node::host::system_check::{self, Finding};
-use crate::node::memory::{Memory, MemoryError, Trimmer};
+use crate::node::memory::{Memory, MemoryError, sockets};
 use crate::sys::{self, Limit, Resource};
 
 /// File descriptors needed in addition to one per client: standard streams, listeners, the rings
@@ -164,6 +165,10 @@ pub fn prepare(mut config: NodeConfig) -> Result<Prepared, PreflightError> {
     }
     let may_succeed = predecessor::are_left(&[config.port, config.cluster_port]);
     let listeners = listen_with_retry(|| listen(&config))?;
+    let pools = Pools::of(Memory::find(&config.settings, &layout).limit.bytes);
+    for listener in listeners.clients.iter().chain(&listeners.sentinels) {
+        sockets::prepare_listener(listener, pools);
+    }
     let http = listen_with_retry(|| listen_http(&mut config))?;
     let findings = check_system(config.system_check)?;
     Ok(Prepared { config, layout, listeners, http, interface, findings, may_succeed })
@@ -311,7 +316,8 @@ fn fit_memory(config: &mut NodeConfig, layout: &Layout) -> Result<(), MemoryErro
     if let Some(warning) = memory.check(&memory.reach(bytes_of))? {
         log::warn!("{warning}");
     }
-    Trimmer::prepare(bytes_of("maxmemory") as usize, memory.limit.bytes);
+    // The trimmer allows them once there is enough data.
+    sys::allow_huge_pages(false);
     Ok(())
 }
 

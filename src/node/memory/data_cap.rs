@@ -8,13 +8,8 @@
 //! defragmented, since evicting would only make more.
 
 use super::Pressure;
+use super::rule::timers::{SETTLE_MS, SLOW_MS};
 use crate::numbers::Millis;
-
-/// How long resident memory is given to follow a cut.
-const SETTLE_MS: Millis = 10_000;
-
-/// The interval at which the cap is raised. Each change takes a log entry.
-const RAISE_MS: Millis = 1000;
 
 #[derive(Debug, Default)]
 pub struct DataCap {
@@ -62,7 +57,7 @@ impl DataCap {
             // New data may take a quarter more than its accounted size.
             let fitting = data + target.saturating_sub(taken) / 5 * 4;
             if now_ms >= self.next_raise_ms && fitting >= planned.min(cap + step) {
-                self.next_raise_ms = now_ms + RAISE_MS;
+                self.next_raise_ms = now_ms + SLOW_MS;
                 self.bytes = Some(fitting).filter(|bytes| *bytes < planned);
             }
         }

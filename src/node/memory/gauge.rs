@@ -9,11 +9,9 @@ use std::sync::{LazyLock, Mutex};
 use std::time::{Duration, Instant};
 
 use super::ResidentMemory;
+use super::rule::timers::SURVEY_MS;
 use crate::sys;
 use crate::sys::allocator::live_bytes;
-
-/// The shortest time between two purges, each of which can take milliseconds.
-const PURGE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Resident bytes minus live bytes at the last measurement, wrapping. It can be negative, because a
 /// block becomes resident only as it is written.
@@ -69,7 +67,7 @@ pub(crate) fn purge_and_measure() -> u64 {
 pub(crate) fn purge() -> bool {
     static LAST: Mutex<Option<Instant>> = Mutex::new(None);
     let Ok(mut last) = LAST.try_lock() else { return false };
-    let is_due = last.is_none_or(|last| last.elapsed() >= PURGE_INTERVAL);
+    let is_due = last.is_none_or(|last| last.elapsed() >= Duration::from_millis(SURVEY_MS));
     if is_due {
         purge_and_measure();
         *last = Some(Instant::now());

@@ -9,17 +9,10 @@ use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use super::rule::{KEPT_SHARE, Usage};
 use super::{Limits, MemoryLimit, Source, Stage, gauge};
 use crate::engine::base::pools::{Pool, Pools};
-use crate::numbers::Millis;
 use crate::sys::allocator::live_bytes;
-
-/// A pool keeps this share of its size under any pressure, as a divisor, so that an operator can
-/// still connect and take a backup.
-const KEPT_SHARE: usize = 8;
-
-/// How long after it has shrunk the data is expected to grow back.
-const REGROWTH_MS: Millis = 300_000;
 
 /// The pools that borrow free memory, and give it back when it is needed.
 pub(crate) const TRANSIENT_POOLS: [Pool; 2] = [Pool::Clients, Pool::Replication];
@@ -36,9 +29,8 @@ pub(crate) struct Ledger {
     /// The part of that which is freed as soon as memory is not [plentiful](Self::is_plentiful).
     /// The pools may count on it.
     dispensable: AtomicU64,
-    /// The largest recent use of the state pool, and when it was last that large.
-    state_peak: AtomicUsize,
-    state_peak_ms: AtomicU64,
+    /// What the data leaves of `maxmemory`.
+    unused_maxmemory: AtomicUsize,
     in_use: fn() -> u64,
     live: fn() -> u64,
 }
@@ -63,8 +55,7 @@ impl Ledger {
             wanted: 0.into(),
             used: Default::default(),
             dispensable: 0.into(),
-            state_peak: 0.into(),
-            state_peak_ms: 0.into(),
+            unused_maxmemory: usize::MAX.into(),
             in_use,
             live,
         })
@@ -81,6 +72,19 @@ impl Ledger {
 
     pub fn set_wanted(&self, bytes: u64) {
         self.wanted.store(bytes, Relaxed);
+    }
+
+    pub fn wanted(&self) -> usize {
+        self.wanted.load(Relaxed) as usize
+    }
+
+    pub fn set_unused_maxmemory(&self, bytes: usize) {
+        self.unused_maxmemory.store(bytes, Relaxed);
+    }
+
+    /// The bound on what the node keeps without having been asked to.
+    pub fn unused_maxmemory(&self) -> usize {
+        self.unused_maxmemory.load(Relaxed)
     }
 
     pub fn set_dispensable(&self, bytes: u64) {
@@ -145,47 +149,19 @@ impl Ledger {
         self.allowance(pool, self.pools().lend_below()).saturating_sub(self.used(pool))
     }
 
-    /// Call this periodically, for [`Self::regrowth`].
-    pub fn track_state(&self, now_ms: Millis) {
-        let used = self.used(Pool::State);
-        let peak = self.state_peak.fetch_max(used, Relaxed);
-        // A full cache hovers just below its peak.
-        if used + self.pools().step() as usize >= peak {
-            self.state_peak_ms.store(now_ms, Relaxed);
-        } else if now_ms >= self.state_peak_ms.load(Relaxed) + REGROWTH_MS {
-            self.state_peak.store(used, Relaxed);
-            self.state_peak_ms.store(now_ms, Relaxed);
-        }
+    /// The input of the [rule](super::rule), with `promised` bytes for clients that are not
+    /// allocated yet, and `uncharged` ones that are.
+    #[inline]
+    pub fn usage(&self, promised: usize, uncharged: usize) -> Usage {
+        let spare = self.dispensable() as usize;
+        let used = ((self.in_use)() as usize + self.wanted() + promised).saturating_sub(spare);
+        let clients = self.used(Pool::Clients) + promised + uncharged;
+        Usage::new(self.pools(), used, clients, self.used(Pool::Replication).saturating_sub(spare))
     }
 
-    /// The memory that the data has recently freed, as by a flush, and may soon need again.
-    fn regrowth(&self) -> u64 {
-        let peak = (self.state_peak.load(Relaxed) as u64).min(self.pools().cache());
-        // During a flush, memory is freed before the charge follows.
-        let freed = self.charged().saturating_sub((self.live)());
-        peak.saturating_sub((self.used(Pool::State) as u64).saturating_sub(freed))
-    }
-
-    /// Adds that memory to the [credit](Self::credit). Returns false if there is hardly any.
-    pub fn lend_regrowth(&self) -> bool {
-        let shrunk = self.state_peak.load(Relaxed).saturating_sub(self.used(Pool::State));
-        let is_worthwhile = shrunk as u64 > self.pools().step();
-        if is_worthwhile {
-            self.state_peak.store(0, Relaxed);
-        }
-        is_worthwhile
-    }
-
-    /// The part of the clients' [room](Self::room) that is for uploads and reads that could wait. A
-    /// slow client keeps what it has borrowed, so this leaves the replication pool its whole size,
-    /// and the data room to grow back.
-    pub fn credit(&self) -> usize {
-        let pools = self.pools();
-        let owed =
-            pools.size(Pool::Replication).saturating_sub(self.used(Pool::Replication) as u64)
-                + self.regrowth();
-        let allowance = self.allowance(Pool::Clients, pools.lend_below().saturating_sub(owed));
-        allowance.saturating_sub(self.used(Pool::Clients))
+    /// What `pool` holds beyond its size.
+    pub fn borrowed(&self, pool: Pool) -> u64 {
+        (self.used(pool) as u64).saturating_sub(self.pools().size(pool))
     }
 
     /// Whether `pool` may allocate `bytes`, if necessary after returning freed memory to the
@@ -299,28 +275,6 @@ fn the_credit_of_clients_does_not_depend_on_whether_the_log_has_taken_its_pool()
     for (data, logged, credit) in [(600, 0, 136), (600, 96, 136), (600, 120, 112), (800, 0, 64)] {
         IN_USE_MB.store(data + logged, Relaxed);
         log.set(logged << 20);
-        assert_eq!(ledger.credit() >> 20, credit, "{data}, {logged}");
+        assert_eq!(ledger.usage(0, 0).room() >> 20, credit, "{data}, {logged}");
     }
-}
-
-#[test]
-fn the_memory_of_deleted_data_is_lent_only_later_or_on_request() {
-    static IN_USE_MB: AtomicUsize = AtomicUsize::new(0);
-    let ledger = Ledger::with_gauge(1 << 30, || (IN_USE_MB.load(Relaxed) as u64) << 20);
-    let mut state = ledger.charge(Pool::State);
-    let mut credit = |data: usize, now_ms| {
-        IN_USE_MB.store(data, Relaxed);
-        state.set(data << 20);
-        ledger.track_state(now_ms);
-        ledger.credit() >> 20
-    };
-    assert_eq!([credit(0, 0), credit(500, 0), credit(0, 1), credit(200, 2)], [736, 236, 236, 236]);
-    assert_eq!([credit(200, REGROWTH_MS), credit(0, REGROWTH_MS)], [536, 536]);
-    credit(200, REGROWTH_MS);
-    IN_USE_MB.store(0, Relaxed);
-    assert_eq!(ledger.credit() >> 20, 536, "the charge lags behind a flush");
-    assert!(!ledger.lend_regrowth(), "a charge that is too high must not spare stalled clients");
-    assert_eq!([credit(199, 2 * REGROWTH_MS - 1), credit(0, 2 * REGROWTH_MS)], [536, 536]);
-    assert!(ledger.lend_regrowth() && !ledger.lend_regrowth());
-    assert_eq!(credit(0, 2 * REGROWTH_MS), 736);
 }

@@ -9,7 +9,7 @@
 //! 3. Voters publish their limits through the log (`engine::ceiling`). The smallest determines each
 //!    request's budget (`Budget`), and bounds a cache. Nodes of shards that share a machine publish
 //!    only their `share` of it.
-//! 4. Only the client's node builds a reply, within its own free memory.
+//! 4. Clients get memory by one `rule`, and their `sockets` share one budget.
 //! 5. An idle node keeps its log no larger than its data, and returns freed memory to the system.
 //! 6. Defragmentation and purging keep the resident size close to the size of the data.
 
@@ -22,7 +22,9 @@ pub(super) mod limit_watch;
 mod pressure;
 mod process;
 mod resident;
+pub(crate) mod rule;
 pub(crate) mod share;
+pub(crate) mod sockets;
 mod stage;
 mod trimmer;
 
@@ -38,7 +40,7 @@ pub use process::{ALLOCATOR, Allocator};
 pub(super) use process::{REPLY_BOUND, with_bounded_reply};
 pub(super) use resident::ResidentMemory;
 pub(crate) use stage::{Stage, is_read_or_deletion};
-pub(super) use trimmer::{Sizes, Trimmer};
+pub(super) use trimmer::{HUGE_PAGE_BYTES, Sizes, Trimmer};
 
 use crate::config::{Settings, Tunables};
 use crate::engine::base::pools::Pools;

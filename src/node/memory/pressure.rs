@@ -1,6 +1,7 @@
 //! Detects that the node is about to run out of memory, early enough to evict keys or to refuse
 //! commands that need more. Otherwise the OOM killer would end the process and lose its data.
 
+use super::rule::timers::RELEASE_MS;
 use super::{Stage, gauge};
 use crate::engine::base::pools::Pools;
 use crate::limits::MEMORY_CHECK_MS;
@@ -12,6 +13,10 @@ pub struct Pressure {
     pub(crate) pools: Pools,
     /// Bytes in use that do not make memory short.
     excused: u64,
+    /// What clients hold beyond their pool. No stage counts it, since they must give it back.
+    borrowed: u64,
+    /// A recent peak of that, and when its memory will have returned to the system.
+    released: (u64, Millis),
     /// Bytes in use at the last measurement.
     pub(super) last_taken: u64,
     next_look_ms: Millis,
@@ -26,6 +31,8 @@ impl Pressure {
             outstanding,
             pools: Pools::of(limit),
             excused: 0,
+            borrowed: 0,
+            released: (0, 0),
             last_taken: 0,
             next_look_ms: 0,
             stage: Stage::Ample,
@@ -38,6 +45,18 @@ impl Pressure {
         let top = self.pools.shed_above().saturating_sub(self.pools.step());
         self.excused =
             transient_bytes.min(top.saturating_sub(self.pools.short_above(self.outstanding)));
+    }
+
+    pub(crate) fn set_borrowed(&mut self, bytes: u64, now_ms: Millis) {
+        if bytes >= self.released.0 || now_ms >= self.released.1 {
+            self.released = (bytes.min(self.pools.margin() / 2), now_ms + RELEASE_MS);
+        }
+        self.borrowed = bytes.max(self.released.0);
+    }
+
+    #[inline]
+    fn in_use(&self) -> u64 {
+        gauge::in_use().saturating_sub(self.borrowed)
     }
 
     #[inline]
@@ -68,13 +87,13 @@ impl Pressure {
             // Without a rate limit: buffers that were just freed must not cause a refusal.
             gauge::purge_and_measure();
         }
-        self.judge(gauge::in_use())
+        self.judge(self.in_use())
     }
 
     /// Whether the process has passed its next threshold since the last measurement.
     #[inline]
     pub(crate) fn has_risen(&self) -> bool {
-        self.stage_at(gauge::in_use()) > self.stage.max(Stage::Tight) && !self.is_exhausted()
+        self.stage_at(self.in_use()) > self.stage.max(Stage::Tight) && !self.is_exhausted()
     }
 
     pub(crate) fn is_exhausted(&self) -> bool {

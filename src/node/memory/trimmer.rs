@@ -6,20 +6,27 @@
 //! second while it is well above `maxmemory`.
 //!
 //! **Huge pages.** mimalloc asks for them, and they save up to a tenth of the CPU time of a write.
-//! But they cost about 20 MB for partly used ones, and khugepaged refills purged memory around any
-//! block that is still live, without the allocator knowing. So they are turned off for a small
-//! `maxmemory` or memory limit, and while the process is well below its peak size. Huge pages that
-//! it already has stay.
+//! But about ten of them are only partly used, and khugepaged refills purged memory around any
+//! block that is still live, without the allocator knowing. So they are turned off while there is
+//! little data, for a small `maxmemory` or memory limit, and while the process is well below its
+//! peak size. Huge pages that it already has stay.
 
-use crate::engine::base::pools::Pools;
+use std::fs;
+use std::sync::LazyLock;
+
+use super::rule::timers::SLOW_MS;
 use crate::numbers::Millis;
-use crate::sys;
 
-/// The shortest time between two purges. Memory that is needed again must be zeroed by the kernel.
-const PURGE_INTERVAL_MS: Millis = 1000;
+/// 2 MiB on x86-64, but up to 512 MiB on arm64.
+pub(crate) static HUGE_PAGE_BYTES: LazyLock<usize> = LazyLock::new(|| {
+    let text = fs::read_to_string("/sys/kernel/mm/transparent_hugepage/hpage_pmd_size");
+    text.ok().and_then(|it| it.trim().parse().ok()).unwrap_or(2 << 20)
+});
 
-/// Below this `maxmemory`, the fixed cost of huge pages is too large a part of the total.
-const HUGE_PAGES_MAXMEMORY_MIN: usize = 256 << 20;
+/// Below these sizes, in huge pages, the partly used ones are too large a part of the total.
+const DATA_PAGES_MIN: usize = 16;
+const MAXMEMORY_PAGES_MIN: usize = 128;
+const LIMIT_PAGES_MIN: usize = 256;
 
 /// With less data than this, hardly any blocks are live, so earlier peaks no longer matter.
 const EMPTY_BYTES: usize = 1 << 20;
@@ -40,30 +47,23 @@ pub struct Trimmer {
 }
 
 impl Trimmer {
-    /// Turns huge pages off before a small cache makes its first large allocations. A `maxmemory`
-    /// of 0 means none.
-    pub fn prepare(maxmemory: usize, limit: u64) {
-        sys::allow_huge_pages(!is_small(maxmemory) && Pools::of(limit).affords_huge_pages());
-    }
-
     pub fn should_purge(&mut self, sizes: Sizes, now_ms: Millis) -> bool {
         let is_large = sizes.maxmemory.is_some_and(|bytes| sizes.resident > with_margin(bytes));
         let is_due = is_large && now_ms >= self.next_purge_ms;
         if is_due {
-            self.next_purge_ms = now_ms + PURGE_INTERVAL_MS;
+            self.next_purge_ms = now_ms + SLOW_MS;
         }
         is_due
     }
 
-    pub fn allows_huge_pages(&mut self, sizes: Sizes) -> bool {
+    pub fn allows_huge_pages(&mut self, sizes: Sizes, limit: usize, page_bytes: usize) -> bool {
         let earlier_peak = if sizes.data < EMPTY_BYTES { 0 } else { self.resident_peak };
         self.resident_peak = earlier_peak.max(sizes.resident);
-        !sizes.maxmemory.is_some_and(is_small) && self.resident_peak <= with_margin(sizes.resident)
+        sizes.data >= DATA_PAGES_MIN * page_bytes
+            && sizes.maxmemory.is_none_or(|bytes| bytes >= MAXMEMORY_PAGES_MIN * page_bytes)
+            && limit >= LIMIT_PAGES_MIN * page_bytes
+            && self.resident_peak <= with_margin(sizes.resident)
     }
-}
-
-fn is_small(maxmemory: usize) -> bool {
-    (1..HUGE_PAGES_MAXMEMORY_MIN).contains(&maxmemory)
 }
 
 /// Adds what the log and buffers of a busy node take and release.
@@ -95,8 +95,19 @@ mod tests {
     #[test]
     fn huge_pages_are_off_for_a_small_cache_and_while_the_heap_has_holes() {
         let mut trimmer = Trimmer::default();
-        assert!(!trimmer.allows_huge_pages(sizes(20, 0, Some(100))));
-        assert!(trimmer.allows_huge_pages(sizes(20, 0, Some(256))));
+        for (data, maxmemory, limit, page, is_allowed) in [
+            (50, 256, 512, 2, true),
+            (10, 256, 512, 2, false),
+            (50, 100, 512, 2, false),
+            (50, 256, 400, 2, false),
+            (500, 2000, 4000, 512, false),
+        ] {
+            let sizes = sizes(data, data, Some(maxmemory));
+            assert_eq!(
+                Trimmer::default().allows_huge_pages(sizes, limit << 20, page << 20),
+                is_allowed
+            );
+        }
         for (resident, data, is_allowed) in [
             (1000, 950, true),
             (950, 900, true),
@@ -105,10 +116,13 @@ mod tests {
             (990, 950, true),
             (300, 250, false),
             // After FLUSHALL.
-            (40, 0, true),
+            (40, 0, false),
             (300, 250, true),
         ] {
-            assert_eq!(trimmer.allows_huge_pages(sizes(resident, data, None)), is_allowed);
+            assert_eq!(
+                trimmer.allows_huge_pages(sizes(resident, data, None), 4 << 30, 2 << 20),
+                is_allowed
+            );
         }
     }
 }

@@ -66,13 +66,11 @@ use self::forwarding::Forwarding;
 use self::gate::Gate;
 use self::memory::attachments::Attachments;
 use self::memory::buffers::BufferLimits;
-use self::memory::credit::{self, Credits};
-use self::memory::express::Express;
 use self::memory::fan_out::{self, FanOut};
-use self::memory::parked_reads::ParkedReads;
+use self::memory::grants::Grants;
 use self::memory::pool::{ADMITTED_BYTES_MIN, ClientMemory, ClientsPool, Scratch};
-use self::memory::push_credit;
 use self::memory::read_ahead::ReadAhead;
+use self::memory::sealing::Sealing;
 use self::pass::{Pass, proposals};
 use self::stages::pattern_deletes::PatternDeletes;
 
@@ -93,10 +91,9 @@ pub struct NetRole {
     http_guard: HttpGuard,
     buffers: BufferLimits,
     pool: ClientsPool,
-    credit: Credits,
-    express: Express,
+    grants: Grants,
     read_ahead: ReadAhead,
-    parked: ParkedReads,
+    sealing: Sealing,
     fan_out: FanOut,
     attachments: Attachments,
     blocked: BlockedClients,
@@ -137,10 +134,9 @@ impl NetRole {
             http_guard: HttpGuard::default(),
             buffers: BufferLimits::new(&env),
             pool: ClientsPool::new(&env),
-            credit: Credits::default(),
-            express: Express::default(),
+            grants: Grants::default(),
             read_ahead: ReadAhead::default(),
-            parked: ParkedReads::default(),
+            sealing: Sealing::default(),
             fan_out: FanOut::default(),
             attachments: Attachments::default(),
             blocked: BlockedClients::default(),
@@ -175,8 +171,8 @@ impl NetRole {
         let mut worked = self.forwarding.is_some() && self.forward(ring);
         worked |= self.pass.submit(&self.env);
         worked |= self.handle_messages(ring);
-        if self.parked.has_any() {
-            self.resume_parked(ring);
+        if self.grants.is_active() {
+            worked |= self.resume_granted(ring);
         }
         if self.deletes.has_waiting() {
             self.propose_delete_steps(ring);
@@ -209,9 +205,8 @@ impl NetRole {
         }
         self.gate.outage.end_refusals(ring, &mut self.clients);
         if self.pool.is_check_due(&self.env) {
-            let is_input_stuck = credit::is_stuck(&self.waits, &self.env);
-            self.memory().check(ring, is_input_stuck);
-            self.parked.refresh(ring, &self.clients, &self.env);
+            self.memory().check(ring);
+            self.sealing = Sealing::now(&self.env);
         } else if self.pool.window.bytes().is_some() {
             // Clients or the apply role may be waiting for what has just been freed.
             self.memory().update_charge(ring);
@@ -236,7 +231,7 @@ impl NetRole {
     #[inline]
     pub(crate) fn has_waiting_clients(&self) -> bool {
         self.waits.needs_ticks()
-            || self.parked.has_any()
+            || self.grants.is_active()
             || self.unfinished.is_some()
             || self.forwarding.as_ref().is_some_and(|it| it.has_waiting_clients())
     }
@@ -280,7 +275,7 @@ impl NetRole {
             self.unfinished = Some(Box::new(message));
             return;
         }
-        let before = push_credit::usage(ring);
+        let before = fan_out::usage(ring);
         match message {
             ToNet::Replies(mut replies) => {
                 (replies.published, replies.pending.defers_pushes) = (None, true);

@@ -159,9 +159,9 @@ fn more_clients_are_disconnected_within_a_turn_only_if_the_process_keeps_growing
         peer
     });
     role.env.shared.net.pressure.is_urgent.store(true, Relaxed);
-    for (in_use_mb, evicted) in [(220, 3), (220, 3), (230, 5)] {
+    for (in_use_mb, evicted) in [(220, 0), (236, 3), (236, 3), (239, 7)] {
         IN_USE_MB.store(in_use_mb, Relaxed);
-        role.memory().check(ring, false);
+        role.memory().check(ring);
         assert_eq!(role.env.shared.clients.evicted.load(Relaxed), evicted, "{in_use_mb}");
     }
 }

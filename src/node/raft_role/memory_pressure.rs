@@ -7,7 +7,9 @@ use std::sync::atomic::Ordering;
 use super::compaction::LogBudget;
 use super::member::MemberState;
 use crate::engine::base::ceiling::MemoryReport;
+use crate::engine::base::pools::Pool;
 use crate::level::Feature;
+use crate::node::memory::rule::CACHE_SHARE;
 use crate::node::memory::{DataCap, Limits, Pressure};
 use crate::node::runtime::shared::Shared;
 use crate::numbers::{Index, Millis};
@@ -17,9 +19,14 @@ use crate::sys;
 /// bursts of load, during which the allocator should keep its freed memory.
 const IDLE_MS: Millis = 2000;
 
+/// A cache shrinks in steps of this share of its size, as a divisor. Each takes a log entry.
+const CEDED_STEP_SHARE: usize = 128;
+
 pub(super) struct MemoryWatch {
     pressure: Pressure,
     data_cap: DataCap,
+    /// How much of its bound a cache has given to slow clients and joins.
+    ceded_bytes: usize,
     idleness: Idleness,
     /// While memory is short: when the cores are next asked to return freed memory.
     next_return_ms: Millis,
@@ -32,6 +39,7 @@ impl MemoryWatch {
         Self {
             pressure,
             data_cap: DataCap::default(),
+            ceded_bytes: 0,
             idleness: Idleness::default(),
             next_return_ms: 0,
             has_seen_leak: false,
@@ -39,9 +47,9 @@ impl MemoryWatch {
     }
 
     /// The size to which a cache must shrink for this node to stay within its limit. A report that
-    /// is short and has no cap makes all nodes refuse growth. `for_joins` is the size that would
-    /// leave enough room for the log.
-    pub fn data_cap(&self, shared: &Shared, for_joins: Option<u64>) -> Option<u64> {
+    /// is short and has no cap makes all nodes refuse growth. `for_joins` is the room that the
+    /// log needs.
+    pub fn data_cap(&mut self, shared: &Shared, for_joins: usize) -> Option<u64> {
         let is_leaking =
             self.pressure.is_short() && shared.apply.only_deletes.load(Ordering::Relaxed);
         if is_leaking && shared.level().has(Feature::LeakReports) {
@@ -50,8 +58,29 @@ impl MemoryWatch {
         let data = shared.apply.data_bytes.load(Ordering::Relaxed) as u64;
         let is_futile = self.data_cap.has_failed(&self.pressure, data)
             || shared.apply.waits_for_memory.load(Ordering::Relaxed);
-        let cap = self.data_cap.bytes().into_iter().chain(for_joins).min();
+        let cap =
+            self.data_cap.bytes().into_iter().chain(self.cap_for_buffers(shared, for_joins)).min();
         cap.filter(|_| !(is_futile && shared.level().has(Feature::Backstop)))
+    }
+
+    /// The cap stays just ahead of eviction. A lower one would make writes evict arbitrary keys.
+    fn cap_for_buffers(&mut self, shared: &Shared, for_joins: usize) -> Option<u64> {
+        let Shared { apply, net, ledger, .. } = shared;
+        let [planned, data, protected, for_clients] = [
+            &apply.planned_bound,
+            &apply.data_bytes,
+            &apply.protected_bytes,
+            &net.pressure.displacing_bytes,
+        ]
+        .map(|it| it.load(Ordering::Relaxed));
+        // The cache has already made room for large uploads.
+        let for_clients = for_clients.saturating_sub(apply.room.applied().0.bytes());
+        let wanted = (for_joins + for_clients).min(planned.saturating_sub(protected) / CACHE_SHARE);
+        let step = (planned / CEDED_STEP_SHARE).clamp(1, ledger.pools().step() as usize);
+        let reachable = self.ceded_bytes.max((planned + 2 * step).saturating_sub(data));
+        self.ceded_bytes = wanted.min(reachable) / step * step;
+        (self.ceded_bytes > 0 && apply.can_make_room.load(Ordering::Relaxed))
+            .then_some((planned - self.ceded_bytes) as u64)
     }
 
     /// Whether the next tick would come too late.
@@ -106,7 +135,10 @@ impl MemoryWatch {
         self.pressure.pools = shared.ledger.pools();
         // A cache evicts instead, and must start in time.
         let is_cache = shared.apply.can_make_room.load(Ordering::Relaxed);
-        self.pressure.excuse(if is_cache { 0 } else { shared.ledger.transient() });
+        let borrowed = shared.ledger.borrowed(Pool::Clients);
+        let buffers = shared.ledger.transient().saturating_sub(borrowed);
+        self.pressure.set_borrowed(borrowed, now_ms);
+        self.pressure.excuse(if is_cache { 0 } else { buffers });
         if let Some(is_short) = self.pressure.look(now_ms) {
             shared.raft.is_short_of_memory.store(is_short, Ordering::Relaxed);
             let Limits { hard, usable, .. } = shared.ledger.limits();

@@ -471,7 +471,7 @@ impl RaftRole {
         self.apply_watch.tick(ring, member, &shared.apply, heartbeat_ms, now_ms);
 
         let MemberState { raft, links, outgoing, incoming, .. } = member;
-        let data_cap = self.memory_watch.data_cap(shared, self.pacing.data_cap(shared));
+        let data_cap = self.memory_watch.data_cap(shared, self.pacing.evicted_bytes(shared));
         // The memory that loading takes is no reason for the other members to evict keys.
         if raft.has_state() && !incoming.is_busy() {
             self.memory_reporter.tick(raft, (shared, &self.live), &self.proposer, data_cap, now_ms);

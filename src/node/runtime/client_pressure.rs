@@ -1,12 +1,11 @@
-//! How the roles cooperate while the clients pool is full.
+//! The measurements that the roles share in order to follow the [rule](crate::node::memory::rule).
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use super::shared::Shared;
+use crate::node::memory::rule::Usage;
 use crate::numbers::Millis;
-
-/// A client that holds memory which others need may go without progress for this long.
-pub(crate) const STALL_MS: Millis = 3000;
 
 /// Less output than this is not worth a check or a wait.
 pub(crate) const SMALL_OUTPUT_BYTES: usize = 256 << 10;
@@ -20,15 +19,29 @@ pub(crate) struct ClientPressure {
     /// The replies that parked reads need, and those that resubmitted reads have been granted.
     pub parked_bytes: Arc<AtomicUsize>,
     pub granted_bytes: Arc<AtomicUsize>,
-    /// The number of large parked reads that smaller replies must make way for.
-    pub starving_reads: Arc<AtomicUsize>,
-    /// The number of roles that stand still until clients have read some output.
-    pub waiting_roles: Arc<AtomicUsize>,
-    /// What the apply role needs the pool to free, even within its allowance.
-    pub wanted_bytes: AtomicUsize,
+    /// What the first waiting client of each net role needs.
+    pub claimed_bytes: Arc<AtomicUsize>,
+    pub share_bytes: Arc<AtomicUsize>,
+    /// The committed output for which roles have paused.
+    pub paused_bytes: Arc<AtomicUsize>,
+    /// What clients hold and will free without a further grant, as of the last surveys.
+    pub draining_bytes: Arc<AtomicUsize>,
+    /// The buffers of slow clients for which a cache should shrink.
+    pub displacing_bytes: Arc<AtomicUsize>,
+    /// By how much the receive buffers of sockets have grown.
+    pub socket_bytes: Arc<AtomicUsize>,
     /// The apply role can wait no longer, so clients lose their connections despite their progress.
     pub is_urgent: AtomicBool,
     eviction: Mutex<ClientEviction>,
+}
+
+/// Lets a parked read run again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Grant {
+    /// This much is reserved. The read is parked again if its reply has grown far beyond that.
+    Reserved(usize),
+    /// Waiting cannot help, so the read gets its reply or an error.
+    Final,
 }
 
 /// How the net roles agree on which clients to disconnect for lack of memory.
@@ -36,20 +49,19 @@ pub(crate) struct ClientPressure {
 pub(crate) struct ClientEviction {
     /// Per net role: at least the size of its largest client that it may disconnect.
     pub largest: Vec<usize>,
-    /// What the clients pool could hold at a recent eviction. It may hold that much until the
-    /// memory is released, so that no further client is disconnected for the same shortage.
-    pub allowance: usize,
-    pub released_at_ms: u64,
-    /// Above this use of memory, the process cannot wait for that.
-    pub in_use_max: u64,
+    pub release: Option<Release>,
 }
 
-impl ClientEviction {
-    /// Whether `allowance` still holds. Time alone must not decide that: a role's clock stands
+/// The memory of disconnected clients counts as free while it returns to the system, so that no
+/// further client is disconnected for the same shortage.
+#[derive(Clone, Copy)]
+pub(crate) struct Release {
+    /// What the process will then use.
+    pub in_use: usize,
+    pub until_ms: Millis,
+    /// Above this, the process cannot wait. Time alone must not decide that: a role's clock stands
     /// still during its turn, and the remaining clients may not be able to reuse what was freed.
-    pub fn is_releasing(&self, now_ms: Millis, in_use: u64) -> bool {
-        now_ms < self.released_at_ms && in_use <= self.in_use_max
-    }
+    pub in_use_max: usize,
 }
 
 impl ClientPressure {
@@ -60,5 +72,18 @@ impl ClientPressure {
     /// The output that has yet to reach a socket.
     pub fn output_bytes(&self) -> usize {
         self.undelivered_bytes.load(Relaxed) + self.unsent_bytes.load(Relaxed)
+    }
+}
+
+impl Shared {
+    /// `built` is the size of the replies that the caller has not handed over yet.
+    pub(crate) fn memory_usage(&self, built: usize) -> Usage {
+        let pressure = &self.net.pressure;
+        let uncharged = built + pressure.undelivered_bytes.load(Relaxed);
+        Usage {
+            claimed: pressure.claimed_bytes.load(Relaxed),
+            share_used: pressure.share_bytes.load(Relaxed),
+            ..self.ledger.usage(pressure.granted_bytes.load(Relaxed), uncharged)
+        }
     }
 }

@@ -76,12 +76,15 @@ impl Store {
         self.complete.as_ref().map_or(0, |it| it.charge.bytes())
     }
 
-    /// Frees automatic snapshots unless memory stays plentiful with `bytes` more.
+    /// Frees automatic snapshots unless they fit into `maxmemory` together with the data, and
+    /// memory stays plentiful with `bytes` more.
     pub fn give_way(&mut self, ledger: &Ledger, bytes: u64) {
         let mut held = 0;
         if self.is_automatic {
             for place in [&mut self.draft, &mut self.complete] {
-                place.take_if(|_| !ledger.is_plentiful(bytes));
+                let is_too_large =
+                    |it: &Snapshot| held + it.charge.bytes() > ledger.unused_maxmemory();
+                place.take_if(|it| is_too_large(it) || !ledger.is_plentiful(bytes));
                 held += place.as_ref().map_or(0, |it| it.charge.bytes());
             }
         }

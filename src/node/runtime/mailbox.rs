@@ -36,6 +36,7 @@ use crate::raft::{Committed, FreshNode, GiveUpReason, GivenUp, LogId, ReadReady}
 use crate::shared_bytes::SharedBytes;
 use crate::snapshot::SnapshotError;
 
+use crate::node::runtime::client_pressure::Grant;
 use crate::node::runtime::node_message::SurveyId;
 use crate::node::runtime::payloads::membership::ProbeNews;
 use crate::node::runtime::payloads::membership::Ready;
@@ -43,7 +44,6 @@ use crate::node::runtime::payloads::membership::Standing;
 use crate::node::runtime::payloads::transfer::Sent;
 use crate::node::runtime::payloads::transfer::Units;
 use crate::node::runtime::payloads::transfer::{FromReplica, ToReplica};
-use crate::node::runtime::reply_room::Grant;
 use crate::node::runtime::survey::{Response, Survey};
 use crate::node::stats::monitor::Lines;
 use crate::node::stats::report::{EngineReport, RaftReport};
@@ -472,7 +472,7 @@ impl Pending {
     }
 }
 
-/// What a pass needs for [parking reads](super::reply_room).
+/// What a pass needs for parking the reads whose replies do not fit.
 #[derive(Default)]
 pub(crate) struct Parking {
     /// The positions of steps whose client submits nothing more until they are answered, ascending.
@@ -780,6 +780,10 @@ impl<T> Queued<T> {
     pub fn new(content: T, bytes: usize, queued: &Arc<AtomicUsize>) -> Self {
         queued.fetch_add(bytes, Ordering::Relaxed);
         Self { content, bytes, queued: Arc::clone(queued) }
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
     }
 }
 

@@ -24,7 +24,6 @@ pub(crate) mod profiles;
 pub mod refusal;
 pub(crate) mod refused_clients;
 pub mod rejection_log;
-pub(crate) mod reply_room;
 pub(crate) mod room_status;
 pub(crate) mod sender;
 pub mod sentinels;

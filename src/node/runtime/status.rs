@@ -53,6 +53,8 @@ pub struct RaftStatus {
     pub(crate) is_busy: AtomicBool,
     /// Bytes left below the memory limit, as last measured.
     pub memory_headroom: AtomicUsize,
+    /// What the leader may append in this tick; `usize::MAX` unless a transfer paces writers.
+    pub(crate) paced_bytes: AtomicUsize,
     /// Incremented to make all cores return freed memory to the operating system.
     pub memory_returns: AtomicU64,
     /// How often this node has recovered automatically from the loss of a majority.
@@ -87,6 +89,7 @@ impl Default for RaftStatus {
             is_stale: AtomicBool::new(false),
             is_busy: AtomicBool::new(false),
             memory_headroom: AtomicUsize::new(usize::MAX),
+            paced_bytes: AtomicUsize::new(usize::MAX),
             memory_returns: AtomicU64::new(0),
             survived_losses: AtomicU64::new(0),
             snapshot_chunks_read: AtomicU64::new(0),
@@ -145,6 +148,8 @@ pub struct ApplyStatus {
     pub write_room: AtomicUsize,
     /// The bound of a cache while no voter is under memory pressure; 0 if there is none.
     pub planned_bound: AtomicUsize,
+    /// The size of the databases that a cache never evicts from.
+    pub(crate) protected_bytes: AtomicUsize,
     pub is_any_voter_short: AtomicBool,
     /// A voter has reported `only_deletes`, which then applies to all nodes.
     pub(crate) is_any_voter_leaking: AtomicBool,
@@ -203,6 +208,7 @@ impl Default for ApplyStatus {
             can_make_room: AtomicBool::new(false),
             write_room: AtomicUsize::new(usize::MAX),
             planned_bound: AtomicUsize::new(0),
+            protected_bytes: AtomicUsize::new(0),
             is_any_voter_short: AtomicBool::new(false),
             is_any_voter_leaking: AtomicBool::new(false),
             only_deletes: AtomicBool::new(false),

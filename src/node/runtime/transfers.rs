@@ -11,7 +11,7 @@ pub(crate) struct Transfer {
     pub left: usize,
     /// The changes that are kept for the receiver.
     pub backlog: usize,
-    /// Copy-on-write data, apart from the largest value.
+    /// Copy-on-write data, apart from the largest value that was preserved whole.
     pub copies: usize,
     /// While changes are being sent: their total so far, including the backlog.
     pub changes: Option<usize>,

@@ -8,7 +8,7 @@ use socket2::SockRef;
 use crate::client::{Client, Value, encode};
 use crate::cluster::{Cluster, Layout, on_both_layouts, on_one_layout};
 use crate::permit;
-use crate::process::peak_memory;
+use crate::process::peak_anonymous_memory;
 use crate::wait::{self, LONG};
 
 on_both_layouts!(
@@ -83,8 +83,8 @@ fn pipelines_share_one_memory_limit(layout: Layout) {
     let clients = [(); 3].map(|()| cluster.client(0));
     let senders = clients.map(|client| std::thread::spawn(|| is_cut_off(client)));
     assert!(senders.into_iter().all(|sender| sender.join().unwrap()));
-    let peak = peak_memory(cluster.nodes[0].pid()) as usize;
-    assert!(peak < 256 * MIB, "took {} MiB", peak / MIB);
+    let peak = peak_anonymous_memory(cluster.nodes[0].pid()) as usize;
+    assert!(peak < 244 * MIB, "took {} MiB", peak / MIB);
     assert!(cluster.nodes[0].log().contains("no memory is left for clients"));
     assert_eq!(cluster.client(0).call("SET k v"), Value::ok());
 }

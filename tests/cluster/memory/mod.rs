@@ -2,6 +2,7 @@
 
 mod backstop;
 pub mod budgets;
+mod bystanders;
 pub mod client_memory;
 mod databases;
 mod defrag;
@@ -14,3 +15,4 @@ mod replication_pool;
 mod room;
 mod shared_usage;
 mod slow_output;
+mod sockets;

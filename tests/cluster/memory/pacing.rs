@@ -89,6 +89,63 @@ fn a_join_over_a_narrow_link_takes_one_snapshot_and_reports_its_progress() {
     crate::cluster::check_digests(&[leader.port, newcomer.port]);
 }
 
+/// In the commands, `#` stands for the number of an element, and `%` for 2,000 bytes.
+fn join_with_one_busy_key(policy: &str, [create, update]: [&str; 2]) {
+    // A document may not exceed 64 MiB with its overhead.
+    let count = if create.starts_with("JSON") { 24_000 } else { 32_000 };
+    let _permit = permit::heavy();
+    let options = format!("--layout split --maxmemory-policy {policy} --memory-limit 160mb");
+    let leader = launch_behind(transmit, &format!("{options} --maxmemory 90mb --init-now"));
+    fill(&leader, 0);
+    let run =
+        |client: &mut Client, command: &str, elements: std::ops::Range<usize>, step: usize| {
+            let expand = |at: usize| {
+                let number = (at * step % count + 1).to_string();
+                command.replace('#', &number).replace('%', &"v".repeat(2000))
+            };
+            let replies = client.pipeline(&Vec::from_iter(elements.map(expand))).unwrap();
+            assert_eq!(replies.iter().find(|it| matches!(it, Value::Error(_))), None);
+        };
+    let (mut client, stop) = (leader.client(), AtomicBool::new(false));
+    if create.starts_with("JSON") {
+        client.call("JSON.SET k $ []");
+    }
+    (0..=count - 500).step_by(500).for_each(|at| run(&mut client, create, at..at + 500, 1));
+    let write = |mut client: Client| {
+        leader.wait_for("raft_snapshot_in_progress", "yes");
+        for at in (0..count / 4).step_by(100).take_while(|_| !stop.load(Relaxed)) {
+            run(&mut client, update, at..at + 100, 7919);
+        }
+    };
+    let newcomer = launch_behind(transmit, &format!("{options} --join 127.0.0.1:{}", leader.port));
+    alongside(&stop, [client], write, || {
+        wait::until_true("a second voter", 3 * LONG, || leader.voters() == 2);
+    });
+    assert!(!leader.log().contains("aborting"), "{update}: {}", leader.log());
+    assert_eq!(leader.number::<u64>("evicted_keys"), 0, "{update}: {}", leader.log());
+    assert!(peak_anonymous_memory(leader.pid()) < 160 << 20, "{update}: {}", leader.log());
+    newcomer.wait_ready();
+    crate::cluster::check_digests(&[leader.port, newcomer.port]);
+}
+
+macro_rules! one_busy_key {
+    ($($name:ident: $policy:literal, $commands:expr;)+) => {
+        mod one_busy_key {
+            $(#[test] fn $name() { super::join_with_one_busy_key($policy, $commands) })+
+        }
+    };
+}
+
+one_busy_key! {
+    hash: "allkeys-lru", ["HSET k # %", "HSET k # #%"];
+    set: "noeviction", ["SADD k #%", "SREM k #%"];
+    sorted_set: "allkeys-lru", ["ZADD k # #%", "ZINCRBY k 9000 #%"];
+    list: "noeviction", ["RPUSH k %", "LSET k -# #%"];
+    stream: "allkeys-lru", ["XADD k # f %", "XDEL k #"];
+    string: "noeviction", ["APPEND k %", "SETBIT k #0000 0"];
+    document: "noeviction", ["JSON.ARRAPPEND k $ \"%\"", "JSON.STRAPPEND k $[-#] \"x\""];
+}
+
 #[test]
 fn a_stuck_receiver_is_dropped_and_joins_later() {
     let _permit = permit::heavy();

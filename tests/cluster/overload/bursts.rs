@@ -10,6 +10,7 @@ use crate::client::{Client, Value, encode, encode_line};
 use crate::cluster::{Layout, Node, on_both_layouts};
 use crate::permit;
 use crate::process::variable;
+use crate::wait::{self, LONG};
 
 on_both_layouts!(only_clients_that_stall_are_disconnected);
 
@@ -120,7 +121,7 @@ fn a_full_store_delivers_every_job(layout: Layout) {
         let (mut client, job) = (node.client(), vec![b'j'; JOB_BYTES]);
         for requests in &ways {
             let mut len = 0;
-            crate::wait::until_true("a full queue", crate::wait::LONG, || {
+            wait::until_true("a full queue", LONG, || {
                 while let Value::Integer(now) = client.call_argv(&[b"RPUSH", b"jobs", &job]) {
                     len = now;
                 }
@@ -147,6 +148,6 @@ fn only_clients_that_stall_are_disconnected(layout: Layout) {
     let _stalled: Vec<_> =
         (0..rig.megabytes / 2).map(|_| [stall(&upload[..100]), stall(&read)]).collect();
     assert_eq!(burst(node, 1, &[upload, read]), MB);
-    assert!(node.number::<u64>("evicted_clients") > 0);
+    wait::until_true("a disconnect", LONG, || node.number::<u64>("evicted_clients") > 0);
     rig.check_peaks();
 }

@@ -35,7 +35,10 @@ pub fn flush_and_restore(fleet: &mut Fleet, _: &mut Rng) {
     run(format!("backup {folder}"));
     let before = keys();
     fleet.call(0, "FLUSHDB").unwrap();
+    // Slow clients may have taken the memory that the flush has freed.
+    fleet.endpoints.flood.begin();
     run(format!("restore {folder} --from-database {BALLAST} --yes"));
+    fleet.endpoints.flood.end();
     // A cache evicts meanwhile. The keys of a store are counted exactly after every event.
     if keys() < before / 2 {
         fleet.deviates(&format!("{} of {before} keys are back", keys()));

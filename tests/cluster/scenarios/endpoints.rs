@@ -56,8 +56,6 @@ pub struct Endpoints {
     pub outages: Vec<Disturbance>,
     /// While a store has more data than it can hold, so that any server would refuse writes.
     pub overflow: Disturbance,
-    /// While a broadcast is being delivered, which other clients may have to wait for.
-    pub broadcast: Disturbance,
     /// While an event writes as much as the cluster takes.
     pub flood: Disturbance,
     /// While all nodes restart, which invalidates scan cursors as a restart of Redis does.
@@ -74,7 +72,6 @@ impl Endpoints {
             is_cache,
             password_version: RwLock::default(),
             overflow: Disturbance::default(),
-            broadcast: Disturbance::default(),
             flood: Disturbance::default(),
             full_stop: Disturbance::default(),
             verdict: Verdict::default(),

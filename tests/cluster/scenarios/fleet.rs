@@ -26,10 +26,27 @@ pub const TIMEOUT: Duration = Duration::from_secs(120);
 /// The ports are free, since each scenario has its own network namespace.
 const PORTS: Range<u16> = 5001..5004;
 
-const LIMIT_MEGABYTES: u64 = 256;
+/// The size of the nodes, and the shape of their ballast.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Shape {
+    Usual,
+    /// The data takes 72 % of the limit instead of 45 %.
+    Gibibyte,
+    /// One hash has most of the data and keeps changing, and nodes take a snapshot every second.
+    DominantKey,
+}
 
-/// What the manual recommends for that limit.
-const DATA_BYTES: u64 = 115 << 20;
+impl Shape {
+    /// The memory limit, and the data that the manual recommends for it.
+    fn megabytes(self) -> (u64, u64) {
+        match self {
+            Self::Usual => (256, 115),
+            Self::Gibibyte => (1024, 742),
+            // A snapshot must fit too.
+            Self::DominantKey => (256, 60),
+        }
+    }
+}
 
 /// What an unoptimised release can copy in a moment.
 const RELEASE_DATA_BYTES: u64 = 8 << 20;
@@ -39,6 +56,7 @@ pub const NO_LEADER_TIMEOUT: &str = "no-leader-timeout 20s";
 
 pub struct Fleet {
     pub setup: Setup,
+    pub shape: Shape,
     pub endpoints: Arc<Endpoints>,
     /// The binary for the next start of a node.
     pub program: String,
@@ -53,17 +71,18 @@ pub struct Fleet {
 }
 
 impl Fleet {
-    pub fn start(setup: Setup, program: String) -> Self {
+    pub fn start(setup: Setup, shape: Shape, program: String) -> Self {
         raise_open_files();
         let folder = Scratch::folder("scenario");
         let tls = (setup.security == Security::Hardened).then(|| create_secrets(&folder));
         let mut fleet = Self {
             setup,
+            shape,
             endpoints: Endpoints::new(PORTS.collect(), tls, setup.memory == Memory::FullCache),
             program,
             backups: None,
             processes: PORTS.map(|_| None).collect(),
-            cgroups: PORTS.map(|_| Cgroup::below_own(LIMIT_MEGABYTES)).collect(),
+            cgroups: PORTS.map(|_| Cgroup::below_own(shape.megabytes().0)).collect(),
             folder,
             ballast_keys: 0,
         };
@@ -92,7 +111,9 @@ impl Fleet {
             self.setup.configuration(port, &self.folder.0),
             self.backups.as_ref().map(|folder| format!("load {folder}")).unwrap_or_default(),
             format!("peers {}", addresses(&endpoints.ports)),
-            format!("memory-limit {LIMIT_MEGABYTES}mb"),
+            format!("memory-limit {}mb", self.shape.megabytes().0),
+            if self.shape == Shape::DominantKey { "raft.snapshot-interval 1s" } else { "" }
+                .to_owned(),
             format!("raft.election-timeout 1000\n{NO_LEADER_TIMEOUT}\nshutdown-timeout 25"),
             // On a busy machine, a leader really can be starved of CPU.
             "raft.slow-leader-handover no".to_owned(),
@@ -236,7 +257,7 @@ impl Fleet {
     /// Adds ballast until a cache evicts, or a store has its recommended size.
     pub fn fill(&mut self) {
         let (is_release, is_cache) = (self.program != binary(), self.is_cache());
-        let size = if is_release { RELEASE_DATA_BYTES } else { DATA_BYTES };
+        let size = if is_release { RELEASE_DATA_BYTES } else { self.shape.megabytes().1 << 20 };
         let mut connection = self.connect(0).unwrap();
         if is_cache {
             let limit = if is_release { size } else { 0 };
@@ -296,7 +317,7 @@ impl Fleet {
 
     fn check_peak(&self, node: usize) {
         let peak = peak_anonymous_memory(self.process(node).pid()) >> 20;
-        if self.cgroups[node].is_none() && peak >= LIMIT_MEGABYTES {
+        if self.cgroups[node].is_none() && peak >= self.shape.megabytes().0 {
             self.deviates(&format!("node {node} has used {peak} MiB"));
         }
     }

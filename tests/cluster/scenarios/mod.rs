@@ -8,6 +8,7 @@
 mod applications;
 mod backups;
 mod connection;
+mod dominant_key;
 mod endpoints;
 mod events;
 mod fleet;
@@ -29,7 +30,7 @@ use support::servers;
 
 use self::endpoints::{Endpoints, User};
 use self::events::{EVENTS, Event, Start};
-use self::fleet::Fleet;
+use self::fleet::{Fleet, Shape};
 use self::setup::{Leases, Memory, Security, Setup, Threads};
 use self::workload::Workload;
 use crate::client::Value;
@@ -62,6 +63,7 @@ covering! {
 
 struct Scenario {
     setup: Setup,
+    shape: Shape,
     events: Vec<&'static Event>,
     seed: u64,
 }
@@ -71,6 +73,7 @@ impl Scenario {
         let at = COVERING.iter().position(|it| it.0 == name).unwrap();
         Self {
             setup: COVERING[at].1,
+            shape: Shape::Usual,
             events: EVENTS.iter().filter(|it| it.is_exclusive == is_exclusive).collect(),
             seed: first_seed() + at as u64,
         }
@@ -81,7 +84,12 @@ impl Scenario {
         let setup = Setup::random(&mut rng);
         let mut events: Vec<_> = EVENTS.iter().filter(|_| !rng.once_in(4)).collect();
         events.sort_by_cached_key(|event| (event.start, rng.next()));
-        Self { setup, events, seed }
+        Self { setup, shape: Shape::Usual, events, seed }
+    }
+
+    fn shaped(shape: Shape, memory: Memory, names: &[&str]) -> Self {
+        let events = EVENTS.iter().filter(|it| names.contains(&it.name)).collect();
+        Self { setup: Setup { memory, ..COVERING[0].1 }, shape, events, seed: first_seed() }
     }
 
     fn run(mut self) {
@@ -100,7 +108,7 @@ impl Scenario {
         let builder = thread::Builder::new().name(thread::current().name().unwrap().to_owned());
         let isolated = builder.spawn(move || {
             network.enter_hub();
-            self.go_through_events(Fleet::start(self.setup, program));
+            self.go_through_events(Fleet::start(self.setup, self.shape, program));
         });
         isolated.unwrap().join().unwrap_or_else(|failure| panic::resume_unwind(failure));
     }
@@ -108,6 +116,9 @@ impl Scenario {
     fn go_through_events(&self, mut fleet: Fleet) {
         let (mut rng, workload) =
             (Rng::new(self.seed), Workload::start(&fleet.endpoints, self.seed));
+        if self.shape == Shape::DominantKey {
+            dominant_key::create(&fleet);
+        }
         for event in &self.events {
             let began = Instant::now();
             fleet.endpoints.verdict.begin(event.name);
@@ -118,7 +129,12 @@ impl Scenario {
                 workload.start_surges();
                 fleet.wait("the surges begin", |_| workload.have_surges_begun());
             }
-            (event.run)(&mut fleet, &mut rng);
+            match self.shape {
+                Shape::DominantKey => {
+                    dominant_key::update_during(&mut fleet, |fleet| (event.run)(fleet, &mut rng))
+                }
+                _ => (event.run)(&mut fleet, &mut rng),
+            }
             workload.end_event();
             let took = began.elapsed();
             fleet.wait("the surges end", |_| workload.have_surges_ended());
@@ -161,6 +177,16 @@ fn chosen(variable: &str, all: impl Iterator<Item = &'static str>) -> Vec<&'stat
 fn random() {
     let _permit = permit::whole_machine();
     Scenario::random(first_seed()).run();
+}
+
+#[test]
+fn a_cache_of_a_gibibyte() {
+    Scenario::shaped(Shape::Gibibyte, Memory::FullCache, &["kill", "overflow"]).run();
+}
+
+#[test]
+fn a_dominant_key_with_frequent_snapshots() {
+    Scenario::shaped(Shape::DominantKey, Memory::FullStore, &["kill", "backup"]).run();
 }
 
 #[test]

@@ -9,8 +9,7 @@ const REPEATS_MAX: usize = 3;
 
 /// The rows of the manual's table of known exceptions that applications refer to.
 pub const POPPED_ELEMENT: &str = "Popped element";
-pub const SLOW_SUBSCRIBERS: &str = "Slow subscribers";
-pub const FLOOD: &str = "Slow clients in a flood";
+pub const SLOW_CROWD: &str = "Crowd of slow clients";
 
 pub type Outcome<T = ()> = Result<T, Failure>;
 
@@ -98,8 +97,7 @@ fn is_listed(row: &str) -> bool {
 fn a_deviation_passes_only_with_a_row_in_the_manual() {
     for (failure, passes) in [
         (Failure::Exception(POPPED_ELEMENT, String::new()), true),
-        (Failure::Exception(SLOW_SUBSCRIBERS, String::new()), true),
-        (Failure::Exception(FLOOD, String::new()), true),
+        (Failure::Exception(SLOW_CROWD, String::new()), true),
         (Failure::Exception("Popped", String::new()), false),
         (Failure::Deviation(POPPED_ELEMENT.to_owned()), false),
     ] {

@@ -29,6 +29,10 @@ const SEGMENTS_MAX: usize = 256;
 /// its best victims are in a small group of new keys.
 const ADAPTIVE_SAMPLES_FACTOR: usize = 4;
 
+/// A snapshot sends evicted keys first. But one with this share of the data, as a divisor, takes so
+/// long that evicting it would free nothing in time.
+const RETAINED_SHARE: usize = 8;
+
 /// No entry is much smaller.
 const VICTIM_BYTES_MIN: usize = 32;
 
@@ -234,10 +238,13 @@ impl Choice<'_> {
             || self.named >= BATCH_BYTES_MAX
     }
 
-    /// Adds a key, unless it is a lock, is being migrated here, or has expired.
+    /// Adds a key, unless it is a lock, is being migrated here, has expired or frees nothing.
     fn add(&mut self, database: u8, entry: EntryRef<'_>) {
         let Self { keyspace, .. } = *self;
+        let is_retained = keyspace.snapshot_iter.is_some()
+            && keyspace.memory_of(entry) > keyspace.memory() / RETAINED_SHARE;
         if keyspace.is_live(entry)
+            && !is_retained
             && !keyspace.is_lock(database, entry.key)
             && !keyspace.is_incoming(database, entry.key)
         {

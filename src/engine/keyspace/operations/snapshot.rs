@@ -145,6 +145,12 @@ impl Keyspace {
         self.snapshot_iter.as_deref().map_or(0, SnapshotIter::bytes_without_largest)
     }
 
+    /// The retained bytes that writers pay for. The largest entry that was preserved whole is left
+    /// out, because no pace would have made it smaller.
+    pub(crate) fn paced_copy_bytes(&self) -> usize {
+        self.snapshot_iter.as_deref().map_or(0, SnapshotIter::paced_bytes)
+    }
+
     /// Visits some entries as they were when the iteration began, including expired ones that had
     /// not been removed. Each entry is visited once across all calls. Returns when the visitor
     /// breaks, or after a bounded amount of work. Without an active iterator, reports completion.

@@ -11,6 +11,7 @@ on_every_driver!(
     peer_that_vanishes_mid_send_closes_the_connection_once,
     close_cuts_a_send_that_no_one_reads,
     frames_and_output_arrive_as_queued,
+    a_lent_value_is_free_until_only_rings_hold_it,
 );
 
 fn slow_reader_gets_all_of_a_large_output_in_order(driver: Interface) {
@@ -213,4 +214,25 @@ fn frames_and_output_arrive_as_queued(driver: Interface) {
     })
     .join()
     .unwrap();
+}
+
+fn a_lent_value_is_free_until_only_rings_hold_it(driver: Interface) {
+    let value = std::sync::Arc::new(vec![0; 1 << 20]);
+    // The link that delivered an attachment keeps a weak reference to it.
+    let _observer = std::sync::Arc::downgrade(&value);
+    let mut rings = [(); 2].map(|()| small_ring(driver));
+    let mut peers = Vec::new();
+    for at in [0, 0, 1] {
+        let (connection, peer) = pair(&mut rings[at]);
+        rings[at].start_metering(connection, 0);
+        rings[at].send_lent(connection, SharedBytes::whole(&value));
+        peers.push(peer);
+    }
+    let mut lent_bytes = || {
+        rings.iter_mut().for_each(|ring| ring.charge_orphans());
+        rings.each_ref().map(|ring| ring.lent_bytes())
+    };
+    assert_eq!(lent_bytes(), [1 << 20; 2]);
+    drop(value);
+    assert_eq!(lent_bytes(), [0; 2]);
 }

@@ -75,7 +75,8 @@ fn every_section_has_its_fields_in_order() {
              mem_aof_buffer mem_allocator active_defrag_running lazyfree_pending_objects \
              mem_limit mem_limit_source \
              mem_usable mem_ceiling mem_is_short mem_refuses_writes \
-             mem_is_stalled mem_bound mem_forced_evictions mem_reserved mem_reach mem_reach_data \
+             mem_is_stalled mem_bound mem_planned_bound mem_forced_evictions mem_reserved \
+             mem_reach mem_reach_data \
              mem_reach_log mem_reach_writes mem_reach_snapshot mem_reach_client mem_reach_program \
              mem_pool_state mem_pool_state_size mem_pool_clients mem_pool_clients_size \
              mem_pool_replication mem_pool_replication_size mem_pool_scratch mem_pool_scratch_size \

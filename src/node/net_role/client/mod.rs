@@ -2,6 +2,7 @@
 
 pub(super) mod arrival;
 pub(super) mod backlog;
+pub(super) mod pace;
 pub(super) mod partial_argument;
 pub(super) mod pending_exec;
 pub(super) mod pipeline;
@@ -20,12 +21,14 @@ use crate::engine::command::batch::Caller;
 use crate::level::Feature;
 use crate::net::resp::{Authentication, ParseState};
 use crate::net::ring::{Connection, Ring};
+use crate::node::memory::sockets::ReceiveBuffer;
 use crate::node::session::Session;
 use crate::numbers::{Millis, Ticket};
 use crate::shared_bytes::SharedBytes;
 
 use self::arrival::Redirected;
 use self::backlog::Backlog;
+use self::pace::PaceRecord;
 use self::partial_argument::{CRLF_BYTES, PartialArgument};
 use self::pending_exec::PendingExec;
 use self::pipeline::PipelineWindow;
@@ -106,6 +109,8 @@ pub(crate) struct Client {
     pub tracker: Tracker,
     pub closing: Closing,
     pub progress: Progress,
+    pub pace: PaceRecord,
+    pub receive_buffer: ReceiveBuffer,
     /// Set once its commands are forwarded.
     pub plain: Option<Box<PlainClient>>,
     pub remote: Option<RemoteSession>,
@@ -267,6 +272,8 @@ impl Client {
             tracker: Tracker::default(),
             closing: Closing::No,
             progress: Progress::default(),
+            pace: PaceRecord::default(),
+            receive_buffer: ReceiveBuffer::default(),
             plain: None,
             remote: None,
             numbering: None,

@@ -18,8 +18,8 @@ use crate::engine::command::{Handler, SessionCommand};
 use crate::limits::{CLIENT_OUTPUT_SOFT_BYTES, COMMANDS_AHEAD_MAX, COMMANDS_UNANSWERED_MAX};
 use crate::net::ring::Connection;
 use crate::node::net_role::env::Env;
+use crate::node::runtime::client_pressure::Grant;
 use crate::node::runtime::mailbox::{Queued, Step, Undone};
-use crate::node::runtime::reply_room::Grant;
 use crate::numbers::Ticket;
 
 use super::Client;

@@ -92,8 +92,6 @@ pub(crate) enum Cause {
     RoomTurn,
     /// There is no memory for the rest of its request.
     Credit,
-    /// The same for a remote session.
-    RemoteCredit,
     /// Too much memory is taken by requests that have been forwarded.
     Forwarding,
     /// There is no memory to merge the replies to the next command.
@@ -160,7 +158,6 @@ impl Cause {
         Self::Room,
         Self::RoomTurn,
         Self::Credit,
-        Self::RemoteCredit,
         Self::Forwarding,
         Self::Gathering,
         Self::Backpressure,
@@ -180,7 +177,6 @@ impl Cause {
             Self::UploadRoom => (AfterMessages, Pace::EveryTick, Timeout::Fixed(TICK_MS)),
             Self::Room | Self::RoomTurn => (AfterMessages, Pace::EveryTick, Timeout::None),
             Self::Credit => (AfterMessages, Pace::EveryTick, Timeout::None),
-            Self::RemoteCredit => (BeforeFlush, Pace::EveryTick, Timeout::None),
             Self::Forwarding => (BeforeFlush, Pace::EveryTick, Timeout::None),
             Self::Gathering => (BeforeFlush, Pace::EveryTick, Timeout::None),
             Self::Backpressure => (OnRelief, Pace::Idle, Timeout::None),

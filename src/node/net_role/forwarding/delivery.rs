@@ -11,7 +11,7 @@ use crate::node::net_role::client::waits::Hold;
 use crate::node::net_role::client::{Client, Clients, Closing};
 use crate::node::net_role::env::Env;
 use crate::node::net_role::features::{pubsub, tracking};
-use crate::node::net_role::memory::credit::Window;
+use crate::node::net_role::memory::window::Window;
 use crate::node::net_role::pass::Pass;
 use crate::node::net_role::upstream::reader::{elements_of, string_of};
 use crate::node::runtime::mailbox::{Queued, ToNet};

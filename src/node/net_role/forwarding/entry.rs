@@ -19,7 +19,7 @@ use crate::node::net_role::client::waits::{Cause, Reason, Waits};
 use crate::node::net_role::env::Env;
 use crate::node::net_role::features::users::Users;
 use crate::node::net_role::features::{pubsub, tracking};
-use crate::node::net_role::memory::credit::Window;
+use crate::node::net_role::memory::window::Window;
 use crate::node::net_role::upstream::protocol::FLUSH;
 use crate::node::net_role::upstream::queue::{Kind, Queue, Target};
 use crate::node::net_role::upstream::topology::Topology;

@@ -12,9 +12,10 @@ use crate::engine::base::pools::Pool;
 use crate::limits::CLIENT_OUTPUT_SOFT_BYTES;
 use crate::net::ring::{Connection, Ring};
 use crate::node::memory::gauge;
+use crate::node::memory::rule::timers::STALL_MS;
+use crate::node::memory::rule::{Ask, Decision, Demand, decide};
 use crate::node::net_role::env::Env;
 use crate::node::net_role::memory::pool::ADMITTED_BYTES_MIN;
-use crate::node::runtime::client_pressure::STALL_MS;
 use crate::numbers::Millis;
 
 /// A client that has gathered no more than this never waits.
@@ -40,7 +41,7 @@ impl Gathering {
     /// Whether another client may [reserve](Self::reserve) memory.
     pub(crate) fn has_room(&self, env: &Env) -> bool {
         let reserved = self.reservations * self.recent_bytes.max(CLIENT_OUTPUT_SOFT_BYTES);
-        2 * env.mailboxes.nets.len() * reserved <= env.shared.ledger.room(Pool::Clients)
+        is_granted(2 * env.mailboxes.nets.len() * reserved, 0, env)
     }
 
     pub(super) fn reserve(&mut self) {
@@ -102,7 +103,7 @@ impl Gathering {
             };
             // A client that does not read is disconnected when the next reply needs its memory.
             if ring.queued_bytes(last.client) > 0
-                && env.shared.ledger.room(Pool::Clients) < last.bytes
+                && !is_granted(last.bytes, 0, env)
                 && env.now.monotonic_ms < ended_ms + STALL_MS
             {
                 return None;
@@ -113,9 +114,14 @@ impl Gathering {
     }
 }
 
+/// Other clients may be receiving too, so all that they hold counts as held.
 pub(super) fn is_tight(bytes: usize, env: &Env) -> bool {
-    let ledger = &env.shared.ledger;
-    ledger.used(Pool::Clients) + bytes > ledger.room(Pool::Clients)
+    !is_granted(bytes, env.shared.ledger.used(Pool::Clients), env)
+}
+
+fn is_granted(bytes: usize, held: usize, env: &Env) -> bool {
+    let demand = Demand::Client(Ask { bytes, held, ..Ask::default() });
+    decide(&env.shared.ledger.usage(0, 0), demand) != Decision::Wait
 }
 
 /// Whether the node has the memory to merge replies of this size, which copies them.

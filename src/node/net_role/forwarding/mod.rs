@@ -50,7 +50,7 @@ use crate::engine::base::pools::Pool;
 use crate::engine::base::slot::Layout;
 use crate::net::ring::channels::{Allowance, LOOPBACK};
 use crate::net::ring::{Connection, Ring};
-use crate::node::runtime::client_pressure::STALL_MS;
+use crate::node::memory::rule::timers::STALL_MS;
 use crate::numbers::Millis;
 use crate::shard::Shard;
 
@@ -63,7 +63,7 @@ use super::client::{Client, Clients};
 use super::env::Env;
 use super::features::drain::Drain;
 use super::features::users::Users;
-use super::memory::credit::Window;
+use super::memory::window::Window;
 use super::upstream::isolation::Awaited;
 use super::upstream::protocol::{COMMAND, UNDELIVERED};
 use super::upstream::topology::Topology;

@@ -20,6 +20,10 @@ use crate::numbers::Millis;
 /// The smallest window. One eviction entry frees several times as much, even with tiny keys.
 const WINDOW_BYTES_MIN: u64 = BATCH_WRITTEN_BYTES_MAX as u64;
 
+/// While a transfer paces writers, their credit is the window, but at least this. The leader cannot
+/// split a batch, and each of its writes may cause a large copy.
+const PACED_WINDOW_BYTES_MIN: u64 = 2 << 10;
+
 /// The quota as a share of the free memory, as a divisor. If eviction frees nothing that the writes
 /// can reuse, they halve the free memory in about two seconds.
 const QUOTA_SHARE: u64 = 256;
@@ -28,7 +32,7 @@ const QUOTA_BYTES_MIN: u64 = 16 << 10;
 
 #[derive(Default)]
 pub(crate) struct Throttle {
-    /// `None` if the data is not a cache that can make room.
+    /// `None` if the data is not a cache that can make room, and writers are not paced.
     window: Option<u64>,
     quota: Option<Quota>,
 }
@@ -46,12 +50,15 @@ impl Throttle {
     pub fn refresh(&mut self, pass: &Pass, env: &Env) {
         let (shared, now_ms) = (&*env.shared, env.now.monotonic_ms);
         let room = shared.apply.write_room.load(Relaxed);
+        let paced = shared.raft.paced_bytes.load(Relaxed);
+        let paced = (paced != usize::MAX).then_some((paced as u64).max(PACED_WINDOW_BYTES_MIN));
         if room == usize::MAX {
-            return (self.window, self.quota) = (None, None);
+            return (self.window, self.quota) = (paced, None);
         }
         // Half of the room is left for other nodes, and for data that outgrows its request.
         let nets = env.mailboxes.nets.len() as u64;
-        self.window = Some((room as u64 / 2 / nets).max(WINDOW_BYTES_MIN));
+        self.window =
+            Some((room as u64 / 2 / nets).max(WINDOW_BYTES_MIN).min(paced.unwrap_or(u64::MAX)));
         if !shared.raft.is_short_of_memory.load(Relaxed)
             && !shared.apply.is_any_voter_short.load(Relaxed)
         {

@@ -1,10 +1,8 @@
 //! Decides when a queued client may try again. Its request then passes all checks from the start.
 
-use crate::node::net_role::client::Clients;
 use crate::node::net_role::client::waits::{Cause, Waiter};
 use crate::node::net_role::env::Env;
 use crate::node::net_role::forwarding::Forwarding;
-use crate::node::net_role::memory::credit::Credits;
 use crate::node::net_role::pass::Pass;
 use crate::node::runtime::long_script::Stall;
 
@@ -13,8 +11,6 @@ use super::Gate;
 /// The parts of the role on which the end of a wait depends.
 pub(crate) struct Wake<'a> {
     pub gate: &'a mut Gate,
-    pub credit: &'a mut Credits,
-    pub clients: &'a Clients,
     pub pass: &'a Pass,
     pub forwarding: Option<&'a Forwarding>,
     pub env: &'a Env,
@@ -23,7 +19,7 @@ pub(crate) struct Wake<'a> {
 impl Wake<'_> {
     /// Whether the first client in a queue resumes now.
     pub fn resumes(self, cause: Cause, first: Waiter) -> bool {
-        let Self { gate, credit, clients, pass, forwarding, env } = self;
+        let Self { gate, pass, forwarding, env } = self;
         let engine = &env.shared.long_script;
         match cause {
             Cause::Yield => true,
@@ -37,9 +33,8 @@ impl Wake<'_> {
                 !gate.throttle.is_exhausted(pass)
             }
             Cause::Room | Cause::RoomTurn => gate.room.is_due(cause, env),
-            Cause::Credit | Cause::RemoteCredit => {
-                credit.of(cause).grant_to_first(first.connection, clients, env)
-            }
+            // `memory::grants` chooses among these.
+            Cause::Credit => false,
             Cause::Forwarding => !forwarding.is_some_and(|it| it.is_congested(env)),
             Cause::Gathering => forwarding.is_none_or(|it| it.gathering.has_room(env)),
             Cause::Backpressure => !pass.is_congested(env) || engine.is_refusing(),

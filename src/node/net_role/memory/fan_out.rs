@@ -1,18 +1,22 @@
 //! Sends the same output to many clients, and stores it once. A delivery stops wherever its
-//! [credit](super::push_credit) ends, and continues there.
+//! [`Credit`] ends, and continues there.
+//!
+//! Meanwhile the net role leaves its mailbox alone, and keeps sending. That delays the replies to
+//! local producers, and then the apply role and the log, which slows down all others.
 
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::engine::base::reply::{Protocol, Reply};
 use crate::engine::state::pubsub::{Message, Published};
 use crate::net::ring::{Connection, Ring};
+use crate::node::memory::gauge;
+use crate::node::memory::rule::{Decision, Demand, decide};
 use crate::node::net_role::features::pubsub;
-use crate::node::runtime::mailbox::{Replies, ToNet};
+use crate::node::runtime::mailbox::{Queued, Replies, ToNet};
 use crate::node::session::Session;
 use crate::shared_bytes::SharedBytes;
 
 use super::pool::ClientMemory;
-use super::push_credit::{PushCredit, usage};
 
 /// Consecutive messages to the same subscribers are encoded together, up to about this size. A
 /// larger payload gets its own buffer, which all protocols and patterns share.
@@ -24,6 +28,77 @@ const SHARED_BYTES_MIN: usize = 512;
 /// For at least this many receivers, even shorter output is shared.
 const CROWD: usize = 256;
 const CROWD_SHARED_BYTES_MIN: usize = 128;
+
+/// The memory that is granted at a time.
+const CREDIT_BYTES: usize = 256 << 10;
+
+/// A delivery costs at least this much, since it may fill capacity that is not resident yet.
+const DELIVERY_BYTES: usize = 64;
+
+/// The output, summed over its receivers, after which the ring gets to send.
+const PASS_BYTES: usize = 4 << 20;
+
+/// What is left of the last grant for output that clients have not asked for.
+#[derive(Default)]
+pub(crate) struct Credit {
+    bytes: usize,
+    /// The output that has been queued since the ring last sent.
+    pass_bytes: usize,
+    pause: Option<Queued<()>>,
+}
+
+impl Credit {
+    #[inline]
+    pub fn begin_pass(&mut self) {
+        self.pass_bytes = 0;
+    }
+
+    #[inline]
+    fn is_pass_full(&self) -> bool {
+        self.pass_bytes >= PASS_BYTES
+    }
+
+    pub fn is_waiting(&self) -> bool {
+        self.pause.is_some()
+    }
+
+    /// Whether a delivery may start, which needs `bytes` as far as that is known.
+    #[inline]
+    fn covers(&mut self, bytes: usize, memory: &mut ClientMemory<'_>, ring: &Ring) -> bool {
+        self.bytes > bytes || self.renew(bytes + CREDIT_BYTES, memory, ring)
+    }
+
+    /// Pays for what the ring has taken since it had this [`usage`].
+    #[inline]
+    pub fn pay(&mut self, (metered, unsent): (usize, usize), ring: &Ring) {
+        let grown = ring.metered_bytes().saturating_sub(metered);
+        self.bytes = self.bytes.saturating_sub(grown + DELIVERY_BYTES);
+        self.pass_bytes += ring.unsent_bytes().saturating_sub(unsent);
+    }
+
+    #[cold]
+    fn renew(&mut self, bytes: usize, memory: &mut ClientMemory<'_>, ring: &Ring) -> bool {
+        memory.update_charge(ring);
+        let (shared, mut backlog) = (&memory.env.shared, 0);
+        if shared.memory_usage(0).room() < bytes {
+            gauge::measure();
+            let receivers = memory.clients.iter().filter(|it| it.gets_pushes());
+            let queued: usize = receivers.map(|it| ring.queued_bytes(it.connection)).sum();
+            let allocated = ring.metered_bytes() - ring.lent_bytes();
+            backlog = queued.min(allocated) * memory.env.mailboxes.nets.len();
+        }
+        let demand = Demand::Committed { bytes, backlog };
+        let waits = decide(&shared.ledger.usage(0, 0), demand) == Decision::Wait;
+        self.pause = waits.then(|| Queued::new((), bytes, &shared.net.pressure.paused_bytes));
+        self.bytes = if waits { 0 } else { bytes };
+        !waits
+    }
+}
+
+#[inline]
+pub(crate) fn usage(ring: &Ring) -> (usize, usize) {
+    (ring.metered_bytes(), ring.unsent_bytes())
+}
 
 fn is_worth_sharing(bytes: usize, receivers: usize) -> bool {
     match receivers {
@@ -55,7 +130,7 @@ impl Encoded {
 
 #[derive(Default)]
 pub(crate) struct FanOut {
-    pub credit: PushCredit,
+    pub credit: Credit,
     /// Where an unfinished delivery continues: the first message of a run, and its next receiver.
     message: usize,
     receiver: usize,

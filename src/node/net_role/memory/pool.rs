@@ -2,15 +2,10 @@
 //!
 //! The client table counts what each client holds, and the ring counts their output, both as it
 //! changes. The sum is charged and checked whenever it has grown by [`STEP_BYTES`], and a large
-//! allocation is [admitted](ClientMemory::admit) first. Input waits for `credit`, fan-out for
-//! `push_credit`, and reads are parked. While any of them waits, clients that make no progress are
-//! disconnected. If there is too much all the same:
-//!
-//! 1. Buffers that are kept for reuse are freed.
-//! 2. Clients that waiting cannot cure are disconnected, largest first. If the node is about to run
-//!    out of memory, so are others. Each net role publishes the size of its largest, and leaves
-//!    this step to a role that has a larger one.
-//! 3. If only small clients are left, new connections are treated as beyond `maxclients`.
+//! allocation is [admitted](ClientMemory::admit) first. Each check applies the remedies that the
+//! [rule](crate::node::memory::rule) calls for. Each net role publishes the size of its largest
+//! client, and leaves disconnecting to a role that has a larger one. If only small clients are
+//! left, new connections are treated as beyond `maxclients`.
 //!
 //! CLIENT NO-EVICT exempts a client from `maxmemory-clients`, but not from the pool. The output of
 //! Redis replicas belongs to the replication pool.
@@ -22,15 +17,19 @@ use crate::engine::base::reply::Reply;
 use crate::limits::BATCH_BYTES_MAX;
 use crate::net::resp::Arguments;
 use crate::net::ring::{Connection, Ring};
-use crate::node::memory::{Charge, Stage, gauge};
+use crate::node::memory::rule::timers::{CHECK_MS, RELEASE_MS, SLOW_MS, STALL_MS, SURVEY_MS};
+use crate::node::memory::rule::{Decision, Demand, FREE_BYTES, Holders, Remedy, decide};
+use crate::node::memory::{Charge, gauge, sockets};
+use crate::node::net_role::client::waits::{Cause, Hold};
 use crate::node::net_role::client::{Client, Clients, Reading};
 use crate::node::net_role::env::Env;
 use crate::node::net_role::features::monitor::Monitor;
 use crate::node::net_role::pass::Pass;
-use crate::node::runtime::client_pressure::STALL_MS;
+use crate::node::runtime::client_pressure::Release;
+use crate::node::runtime::mailbox::Queued;
 use crate::numbers::Millis;
 
-use super::credit::Window;
+use super::window::Window;
 
 /// How much a role's clients may grow between two checks.
 const STEP_BYTES: usize = 64 << 10;
@@ -38,27 +37,12 @@ const STEP_BYTES: usize = 64 << 10;
 /// Smaller allocations are counted afterwards.
 pub(crate) const ADMITTED_BYTES_MIN: usize = 256 << 10;
 
-/// The time between checks without growth, which notice that other pools need their memory back.
-const CHECK_MS: Millis = 10;
-
-/// Clients up to this size are disconnected only if together they take half of the limit.
+/// Clients up to this size are disconnected only if together they take much memory.
 pub(super) const SMALL_CLIENT_BYTES: usize = 64 << 10;
 
-/// How long the memory of a disconnected client may take to return to the system.
-const RELEASE_MS: Millis = 250;
-
-/// Replaces [`STALL_MS`] for silent clients while stalled ones keep turning up. A crowd of them
-/// would otherwise fill the pool many times over, and have everybody wait each time.
-const REPEATED_STALL_MS: Millis = 250;
-
-/// The same for output while a whole role waits. A slow reader's TCP window opens in steps.
-const BLOCKING_STALL_MS: Millis = 1000;
-
-/// A remote session sees progress only when its client has read all that the entry node buffers.
-const REMOTE_STALL_MS: Millis = 4 * STALL_MS;
-
-/// The time between two searches for stalled clients.
-const STALL_CHECK_MS: Millis = 100;
+/// A remote session gets this many times as long, because it sees progress only when its client has
+/// read all that the entry node buffers.
+const REMOTE_TIME_FACTOR: Millis = 4;
 
 /// A larger buffer is not kept for reuse.
 const REUSED_BYTES_MAX: usize = 3 * BATCH_BYTES_MAX;
@@ -75,12 +59,15 @@ pub(crate) struct ClientsPool {
     /// Its part of the node's unsent output.
     unsent_bytes: usize,
     pub window: Window,
-    /// When a client was last disconnected for lack of progress.
-    stall_seen_ms: Option<Millis>,
-    next_check_ms: Millis,
-    next_stall_check_ms: Millis,
-    /// Until then, fan-out does not wait for its receivers, so they may be disconnected.
-    pub sheds_receivers_until_ms: Millis,
+    checked_ms: Millis,
+    /// The time of the last survey, and the lowest `client_bytes` since then.
+    surveyed_ms: Millis,
+    surveyed_bytes: usize,
+    /// The time for which the node has paused for committed output, less the time that it has not.
+    paused_ms: Millis,
+    /// Its parts of the node's totals of these names.
+    draining: Option<Queued<()>>,
+    displacing: Option<Queued<()>>,
     /// The pool has an excess, and no client is worth disconnecting.
     is_full: bool,
 }
@@ -95,10 +82,12 @@ impl ClientsPool {
             reused_bytes: 0,
             unsent_bytes: 0,
             window: Window::default(),
-            stall_seen_ms: None,
-            next_check_ms: 0,
-            next_stall_check_ms: 0,
-            sheds_receivers_until_ms: 0,
+            checked_ms: 0,
+            surveyed_ms: 0,
+            surveyed_bytes: 0,
+            paused_ms: 0,
+            draining: None,
+            displacing: None,
             is_full: false,
         }
     }
@@ -114,29 +103,15 @@ impl ClientsPool {
 
     #[inline]
     pub fn is_check_due(&self, env: &Env) -> bool {
-        env.now.monotonic_ms >= self.next_check_ms
+        env.now.monotonic_ms >= self.checked_ms + CHECK_MS
     }
 
-    /// Whether a client has made no progress for too long.
-    fn is_stalled(&self, ring: &Ring, client: &mut Client, env: &Env) -> bool {
-        let now_ms = env.now.monotonic_ms;
-        let is_repeated = self.stall_seen_ms.is_some_and(|ms| now_ms < ms + STALL_MS);
-        let stalled_ms = client.stalled_ms(ring, now_ms);
-        if ring.queued_bytes(client.connection) == 0 {
-            let silent_ms = stalled_ms.min(now_ms.saturating_sub(client.session.active_at_ms));
-            // A subscriber is idle by nature.
-            return (stalled_ms >= STALL_MS || is_repeated && silent_ms >= REPEATED_STALL_MS)
-                && (!client.gets_pushes()
-                    || client.request_bytes() > 0
-                    || client.size(ring) > SMALL_CLIENT_BYTES);
-        }
-        let timeout_ms = match env.shared.net.pressure.waiting_roles.load(Relaxed) {
-            1.. if is_repeated || client.gets_pushes() => BLOCKING_STALL_MS,
-            0 if client.remote.is_some() => REMOTE_STALL_MS,
-            _ => STALL_MS,
-        };
-        stalled_ms >= timeout_ms
-            && ring.send_idle_ms(client.connection).is_none_or(|ms| ms >= timeout_ms)
+    /// Growth counts too, because a fast sender can cross the whole margin in one interval.
+    fn is_survey_due(&mut self, is_pressed: bool, env: &Env) -> bool {
+        self.surveyed_bytes = self.surveyed_bytes.min(self.client_bytes);
+        let grown = (self.client_bytes - self.surveyed_bytes) as u64;
+        env.now.monotonic_ms >= self.surveyed_ms + if is_pressed { SURVEY_MS } else { SLOW_MS }
+            || is_pressed && grown > env.shared.ledger.pools().step()
     }
 }
 
@@ -148,27 +123,6 @@ pub(crate) fn has_room(bytes: usize, env: &Env) -> bool {
 fn exceeds_setting(added: usize, env: &Env) -> bool {
     let total = || env.shared.clients.buffer_bytes.load(Relaxed) + added as u64;
     env.settings.maxmemory_clients.is_some_and(|max| total() > max)
-}
-
-/// If the pool is too full for `added` more bytes, the most that it may hold.
-fn exceeded_allowance(added: usize, env: &Env) -> Option<usize> {
-    let ledger = &env.shared.ledger;
-    if added > 0 && ledger.admits(Pool::Clients, added) {
-        return None;
-    }
-    let (excess, used) = (ledger.excess(Pool::Clients), ledger.used(Pool::Clients));
-    if let wanted @ 1.. = env.shared.net.pressure.wanted_bytes.load(Relaxed) {
-        return Some(used.saturating_sub(wanted.max(excess)));
-    }
-    if excess + added == 0 {
-        return None;
-    }
-    let mut allowance = used.saturating_sub(excess) + ledger.room(Pool::Clients);
-    let eviction = env.shared.net.pressure.eviction();
-    if eviction.is_releasing(env.now.monotonic_ms, ledger.in_use()) {
-        allowance = allowance.max(eviction.allowance);
-    }
-    (used + added > allowance).then_some(allowance)
 }
 
 /// Publishes the size of this role's largest client. Returns whether another role has a clearly
@@ -215,41 +169,18 @@ impl ClientMemory<'_> {
         }
     }
 
-    /// The periodic check.
-    pub fn check(&mut self, ring: &mut Ring, is_input_stuck: bool) {
-        self.pool.next_check_ms = self.env.now.monotonic_ms + CHECK_MS;
+    /// The periodic check, which notices that other pools need their memory back.
+    pub fn check(&mut self, ring: &mut Ring) {
+        let Self { pool, env, .. } = self;
+        let last_ms = std::mem::replace(&mut pool.checked_ms, env.now.monotonic_ms);
+        pool.paused_ms =
+            match (env.shared.net.pressure.paused_bytes.load(Relaxed), pool.checked_ms - last_ms) {
+                (0, elapsed) => pool.paused_ms.saturating_sub(elapsed),
+                (_, elapsed) => (pool.paused_ms + elapsed.min(SURVEY_MS)).min(STALL_MS + SLOW_MS),
+            };
         self.trim_reused(ring, REUSED_BYTES_MAX);
-        self.env.shared.ledger.track_state(self.env.now.monotonic_ms);
-        let pressure = &self.env.shared.net.pressure;
-        let waiting_output =
-            pressure.parked_bytes.load(Relaxed) + pressure.waiting_roles.load(Relaxed);
-        if (is_input_stuck || waiting_output > 0)
-            && self.env.now.monotonic_ms >= self.pool.next_stall_check_ms
-        {
-            self.evict_stalled(ring);
-        }
+        ring.charge_orphans();
         self.make_room(ring, None, 0);
-    }
-
-    /// Clients wait before the pool has an excess, so [`Self::evict_largest`] would not end that.
-    #[cold]
-    fn evict_stalled(&mut self, ring: &mut Ring) {
-        let Self { pool, clients, env, .. } = self;
-        pool.next_stall_check_ms = env.now.monotonic_ms + STALL_CHECK_MS;
-        ring.drop_spares();
-        for client in clients.iter_mut().filter(|it| is_evictable(it)) {
-            let is_in_the_way = ring.queued_bytes(client.connection) > 0
-                || client.request_bytes() > 0 && client.size(ring) > SMALL_CLIENT_BYTES;
-            if is_in_the_way && pool.is_stalled(ring, client, env) {
-                // Nobody is disconnected for memory that the data may never need.
-                if env.shared.ledger.lend_regrowth() {
-                    return;
-                }
-                let cause = format!("{POOL_IS_FULL}, and it has stopped reading or sending");
-                disconnect(ring, client, client.size(ring), &cause, env);
-                pool.stall_seen_ms = Some(env.now.monotonic_ms);
-            }
-        }
     }
 
     /// Makes room for `bytes` that are about to be allocated for a client that is out of the table.
@@ -262,26 +193,57 @@ impl ClientMemory<'_> {
     }
 
     #[cold]
-    fn make_room(&mut self, ring: &mut Ring, asking: Option<&mut Client>, added: usize) {
+    fn make_room(&mut self, ring: &mut Ring, mut asking: Option<&mut Client>, added: usize) {
         self.update_charge(ring);
         if asking.is_none() {
             self.pool.window.adjust(ring, self.clients, self.env);
         }
-        let mut allowance = exceeded_allowance(added, self.env);
-        if allowance.is_some() {
+        // Whether any client is slow takes a survey to find out, so assume that some are.
+        let worst = self.remedy(added, Conduct::Slow);
+        let is_pressing = worst >= Some(Remedy::Slow) || exceeds_setting(0, self.env);
+        if worst.is_none() && !is_pressing {
+            self.pool.is_full = false;
+            // The sum stands in for the largest client, which would take a survey to find.
+            publish_largest(self.pool.client_bytes, self.env);
+        }
+        if !is_pressing && !self.pool.is_survey_due(worst.is_some(), self.env) {
+            return;
+        }
+        if worst.is_some() {
             ring.drop_spares();
             self.trim_reused(ring, 0);
-            // The gauge takes the unused capacity of new buffers for resident memory.
-            gauge::measure();
             self.update_charge(ring);
-            allowance = exceeded_allowance(added, self.env);
+            // The gauge takes the unused capacity of new buffers for resident memory.
+            if !gauge::purge() {
+                gauge::measure();
+            }
         }
-        if allowance.is_some() || exceeds_setting(0, self.env) {
-            self.evict_largest(ring, asking, added, allowance);
-        } else {
-            self.pool.is_full = false;
-            // The sum stands in for the largest client, which would take a scan to find.
-            publish_largest(self.pool.client_bytes, self.env);
+        let holders = self.survey(ring, asking.as_deref_mut().zip(Some(added)), worst.is_some());
+        if worst.is_some() || is_pressing {
+            self.disconnect_largest(ring, holders, asking, added);
+        }
+    }
+
+    /// What the rule calls for if a client is about to allocate `added` bytes, and this is the
+    /// worst conduct of any.
+    fn remedy(&self, added: usize, conduct: Conduct) -> Option<Remedy> {
+        let (ledger, pressure) = (&self.env.shared.ledger, &self.env.shared.net.pressure);
+        let releasing =
+            release(self.env).map_or(0, |it| in_use(self.env).saturating_sub(it.in_use));
+        let mut usage = ledger.usage(added, releasing + pressure.undelivered_bytes.load(Relaxed));
+        usage.used = usage.used.saturating_sub(releasing);
+        let paused = pressure.paused_bytes.load(Relaxed);
+        let holders = Holders {
+            has_slow: conduct >= Conduct::Slow,
+            has_stalled: conduct == Conduct::Stalled,
+            has_waiting: pressure.claimed_bytes.load(Relaxed) + paused > 0,
+            overdue_bytes: if self.pool.paused_ms >= STALL_MS { paused } else { 0 },
+            deferrable_bytes: ledger.wanted(),
+            is_urgent: pressure.is_urgent.load(Relaxed),
+        };
+        match decide(&usage, Demand::Node(holders)) {
+            Decision::Free(remedy) => Some(remedy),
+            Decision::Grant(_) | Decision::Wait => None,
         }
     }
 
@@ -294,7 +256,8 @@ impl ClientMemory<'_> {
         let before = std::mem::replace(&mut self.pool.client_bytes, bytes);
         let change = (bytes as u64).wrapping_sub(before as u64);
         self.env.shared.clients.buffer_bytes.fetch_add(change, Relaxed);
-        self.pool.charge.set(bytes + self.pool.reused_bytes + self.pass.unanswered_read_bytes());
+        let others = self.pool.reused_bytes + self.pass.unanswered_read_bytes();
+        self.pool.charge.set(bytes - ring.lent_bytes() + others);
     }
 
     /// Frees the reused buffers that are larger than `bytes_max`, and measures the rest.
@@ -315,106 +278,203 @@ impl ClientMemory<'_> {
         self.pool.reused_bytes = bytes + self.pass.trim(bytes_max);
     }
 
-    /// Disconnects clients until `maxmemory-clients` holds, and the pool is within `allowance` even
-    /// after `asking` has allocated `added` bytes.
-    fn evict_largest(
-        &mut self,
-        ring: &mut Ring,
-        mut asking: Option<&mut Client>,
-        mut added: usize,
-        allowance: Option<usize>,
-    ) {
-        let (env, ledger) = (self.env, &self.env.shared.ledger);
-        let (pools, now_ms) = (ledger.pools(), env.now.monotonic_ms);
-        let mut candidates =
-            self.candidates(ring, asking.as_deref_mut().zip(Some(added)), allowance);
-        let mut sum: usize = candidates.iter().map(|it| it.bytes).sum();
-        let limit = env.settings.maxmemory_clients.unwrap_or(u64::MAX);
-        let share = limit.min(pools.size(Pool::Clients)) as usize / env.mailboxes.nets.len();
-        let is_large = |it: &Candidate, sum| it.bytes > SMALL_CLIENT_BYTES || sum > share / 2;
-        let has_large = candidates.iter().any(|it| is_large(it, sum));
-        let is_urgent = env.shared.net.pressure.is_urgent.load(Relaxed)
-            || has_large && gauge::exceeds(pools.disconnect_above().saturating_sub(added as u64));
-        candidates
-            .retain(|it| it.is_stalled || it.is_unbounded || is_urgent || exceeds_setting(0, env));
-        sum = candidates.iter().map(|it| it.bytes).sum();
-        candidates.sort_unstable_by_key(|it| it.bytes);
-        loop {
-            let allowance = allowance.filter(|it| ledger.used(Pool::Clients) + added > *it);
-            let largest = candidates.pop_if(|it| is_large(it, sum));
-            let has_larger = publish_largest(largest.as_ref().map_or(0, |it| it.bytes), env);
-            let may_shrink = has_large || env.shared.net.pressure.output_bytes() > STEP_BYTES;
-            self.pool.is_full = allowance.is_some() && !may_shrink && !has_larger;
-            let Some(Candidate { bytes, connection, is_stalled, .. }) = largest else { return };
-            let can_wait = ledger.stage_with(added as u64) < Stage::Exhausted;
-            if has_larger && can_wait || allowance.is_none() && !exceeds_setting(0, env) {
-                return;
-            }
-            sum -= bytes;
-            let asker = asking.take_if(|it| it.connection == connection).inspect(|_| added = 0);
-            if let Some(client) = asker.or(self.clients.get_mut(connection))
-                && (allowance.is_some() || !client.session.no_evict)
-            {
-                evict(ring, client, bytes, allowance, env);
-                self.pool.stall_seen_ms = is_stalled.then_some(now_ms).or(self.pool.stall_seen_ms);
-                self.update_charge(ring);
-            }
-        }
-    }
-
-    /// The clients that hold any memory. `asking` comes with the bytes that it is about to add.
-    fn candidates(
+    /// Returns the clients that hold any memory, publishes their totals, and takes back the receive
+    /// buffers that they do not use. `asking` comes with the bytes that it is about to add.
+    fn survey(
         &mut self,
         ring: &Ring,
         asking: Option<(&mut Client, usize)>,
-        allowance: Option<usize>,
-    ) -> Vec<Candidate> {
-        let sheds_receivers = self.env.now.monotonic_ms < self.pool.sheds_receivers_until_ms;
-        let usual_max = self.env.shared.ledger.pools().client_input() as usize;
+        is_pressed: bool,
+    ) -> Vec<Holder> {
+        let Self { pool, clients, pass, env, .. } = self;
+        let (usage, pressure) = (env.shared.memory_usage(0), &env.shared.net.pressure);
+        let others = usage.used.saturating_sub(env.shared.ledger.used(Pool::Clients));
         // A cache makes room for a request and its two copies.
-        let usual_max = usual_max.max(3 * self.env.cache_request_bytes());
-        let input_max = allowance.unwrap_or(usize::MAX).max(usual_max);
-        // Messages that wait for a reply cannot drain.
-        let deferred_bytes = |it: &Client| it.queued_bytes(ring) - ring.queued_bytes(it.connection);
-        let judge = |(client, added): (&mut Client, usize)| Candidate {
-            bytes: client.size(ring) + added,
-            connection: client.connection,
-            is_stalled: self.pool.is_stalled(ring, client, self.env),
-            is_unbounded: sheds_receivers && client.gets_pushes() && client.queued_bytes(ring) > 0
-                || deferred_bytes(client) > SMALL_CLIENT_BYTES
+        let usual_max = (usage.pools.client_input() as usize).max(3 * env.cache_request_bytes());
+        let request_max = usage.ceiling().saturating_sub(others).max(usual_max);
+        let (mut holders, mut draining, mut slow) = (Vec::new(), pass.in_flight_bytes(), 0);
+        for (client, added) in clients.iter_mut().map(|it| (it, 0)).chain(asking) {
+            let (connection, size) = (client.connection, client.size(ring) + added);
+            if sockets::is_scarce(&pressure.socket_bytes, usage.pools)
+                && let Some(socket) = ring.socket(connection)
+            {
+                client.receive_buffer.shrink_if_quiet(socket, env.now.monotonic_ms);
+            }
+            if size == 0 || client.is_own_thread || client.session.is_replica() {
+                continue;
+            }
+            let bytes = client.size_without_output() + ring.allocated_bytes(connection) + added;
+            // Messages that wait for a reply cannot drain.
+            let is_unbounded = client.request_bytes() + added > request_max
                 || client.reading == Reading::ToLimit
-                || client.request_bytes() + added > input_max,
-        };
-        let all = self.clients.iter_mut().map(|it| (it, 0)).chain(asking);
-        let others = all.filter(|(it, _)| is_evictable(it));
-        others.map(judge).filter(|it| it.bytes > 0).collect()
+                || client.queued_bytes(ring) - ring.queued_bytes(connection) > SMALL_CLIENT_BYTES;
+            let conduct = match conduct_of(ring, client, pool.paused_ms >= STALL_MS, env) {
+                _ if is_unbounded && usage.used + added > usage.ceiling() => Conduct::Stalled,
+                conduct => conduct,
+            };
+            let waits = *client.hold() == Hold::Queued(Cause::Credit);
+            let is_moving =
+                client.input_bytes() + client.request_bytes() + client.queued_bytes(ring) > 0
+                    || client.outstanding > 0;
+            if bytes > FREE_BYTES && is_moving && !waits && conduct != Conduct::Stalled {
+                draining += bytes;
+            }
+            slow += if conduct >= Conduct::Slow && bytes > FREE_BYTES { bytes } else { 0 };
+            let transfer_ms = client.transfer_ms(env.now.monotonic_ms);
+            holders.push(Holder { connection, size, bytes, conduct, transfer_ms });
+        }
+        let before = pool.displacing.as_ref().map_or(0, Queued::bytes);
+        // Several clients may share a buffer.
+        let displacing = slow.min(if is_pressed { pool.charge.bytes() } else { before });
+        pool.displacing = Some(Queued::new((), displacing, &pressure.displacing_bytes));
+        pool.draining = Some(Queued::new((), draining, &pressure.draining_bytes));
+        (pool.surveyed_ms, pool.surveyed_bytes) = (env.now.monotonic_ms, pool.client_bytes);
+        holders
     }
-}
 
-fn is_evictable(client: &Client) -> bool {
-    !client.is_own_thread && !client.session.is_replica()
-}
-
-struct Candidate {
-    bytes: usize,
-    connection: Connection,
-    is_stalled: bool,
-    /// No backpressure limits its memory, or its request alone is too large.
-    is_unbounded: bool,
-}
-
-fn evict(ring: &mut Ring, client: &mut Client, bytes: usize, allowance: Option<usize>, env: &Env) {
-    let mut cause = "maxmemory-clients is exceeded";
-    if let Some(allowance) = allowance {
-        cause = POOL_IS_FULL;
-        let (mut eviction, now_ms) = (env.shared.net.pressure.eviction(), env.now.monotonic_ms);
-        let (pools, in_use) = (env.shared.ledger.pools(), env.shared.ledger.in_use());
-        if !eviction.is_releasing(now_ms, in_use) {
-            eviction.in_use_max = (in_use + pools.step() / 2).max(pools.short_above(0));
-            (eviction.allowance, eviction.released_at_ms) = (allowance, now_ms + RELEASE_MS);
+    /// Disconnects clients until `maxmemory-clients` holds, and the rule is satisfied even after
+    /// `asking` has allocated `added` bytes.
+    fn disconnect_largest(
+        &mut self,
+        ring: &mut Ring,
+        mut holders: Vec<Holder>,
+        mut asking: Option<&mut Client>,
+        mut added: usize,
+    ) {
+        let (env, nets) = (self.env, self.env.mailboxes.nets.len());
+        let limit = env.settings.maxmemory_clients.unwrap_or(u64::MAX) as usize;
+        let small_sum = (limit / 2).min(env.shared.memory_usage(0).backlog_min() / 2) / nets;
+        let mut is_purged = false;
+        loop {
+            let [any, slow, stalled] =
+                [Conduct::Fast, Conduct::Slow, Conduct::Stalled].map(|least| {
+                    largest(&holders, small_sum, |it| (it.conduct >= least).then_some(it.bytes))
+                });
+            let worst = stalled.map(|_| Conduct::Stalled).or(slow.map(|_| Conduct::Slow));
+            let remedy = self.remedy(added, worst.unwrap_or(Conduct::Fast));
+            let remedy = remedy.filter(|it| *it >= Remedy::Stalled && any.is_some());
+            let victim = match remedy {
+                Some(Remedy::Stalled) => stalled,
+                Some(_) if !std::mem::replace(&mut is_purged, true) => {
+                    gauge::purge_and_measure();
+                    continue;
+                }
+                Some(Remedy::Slow) => slow,
+                Some(_) => stalled.or(slow).or(most_burdensome(&holders)),
+                None if exceeds_setting(0, env) => largest(&holders, small_sum, |it| Some(it.size)),
+                None => None,
+            };
+            let has_larger = publish_largest(victim.or(slow).map_or(0, |at| holders[at].size), env);
+            self.pool.is_full = any.is_none()
+                && !has_larger
+                && env.shared.net.pressure.output_bytes() <= STEP_BYTES
+                && env.shared.ledger.excess(Pool::Clients) > 0;
+            let can_wait = matches!(remedy, None | Some(Remedy::Slow));
+            let Some(at) = victim.filter(|_| !(has_larger && can_wait)) else { return };
+            let Holder { connection, size, .. } = holders.swap_remove(at);
+            let asker = asking.take_if(|it| it.connection == connection).inspect(|_| added = 0);
+            let Some(client) = asker.or(self.clients.get_mut(connection)) else { continue };
+            let cause = match remedy {
+                Some(Remedy::Stalled) => format!("{POOL_IS_FULL}, and it makes no progress"),
+                Some(_) => format!("{POOL_IS_FULL}, and it is the largest"),
+                None if client.session.no_evict => continue,
+                None => "maxmemory-clients is exceeded, and it is the largest".to_owned(),
+            };
+            let (in_use, charged) = (in_use(env), self.pool.charge.bytes());
+            let mut release = release(env).unwrap_or(Release {
+                in_use,
+                until_ms: env.now.monotonic_ms + RELEASE_MS,
+                in_use_max: in_use + release_slack(env),
+            });
+            disconnect(ring, client, size, &cause, env);
+            self.update_charge(ring);
+            let freed = charged.saturating_sub(self.pool.charge.bytes());
+            release.in_use = release.in_use.saturating_sub(freed);
+            env.shared.net.pressure.eviction().release = Some(release);
         }
     }
-    disconnect(ring, client, bytes, &format!("{cause}, and it is the largest"), env);
+}
+
+struct Holder {
+    connection: Connection,
+    /// What counts towards `maxmemory-clients`.
+    size: usize,
+    /// The same without the values that keys have lent it.
+    bytes: usize,
+    conduct: Conduct,
+    transfer_ms: Millis,
+}
+
+impl Holder {
+    /// Those that have held the most for longest go first. A transfer that has only just begun may
+    /// well end by itself.
+    fn burden(&self) -> u64 {
+        self.bytes as u64 * self.transfer_ms.clamp(SURVEY_MS, SLOW_MS)
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Conduct {
+    Fast,
+    Slow,
+    /// Waiting will not free its memory.
+    Stalled,
+}
+
+fn conduct_of(ring: &Ring, client: &mut Client, is_overdue: bool, env: &Env) -> Conduct {
+    let factor = if client.remote.is_some() && !is_overdue { REMOTE_TIME_FACTOR } else { 1 };
+    let (now_ms, timeout_ms) = (env.now.monotonic_ms, factor * STALL_MS);
+    let is_slow = client.check_slow(ring, now_ms, factor * SLOW_MS);
+    let is_idle = client.stalled_ms(ring, now_ms) >= timeout_ms;
+    let is_stalled = match ring.queued_bytes(client.connection) {
+        // Its silence while it waited for a grant counts too.
+        0 if client.input_bytes() + client.session.queued_bytes() > 0 => {
+            is_idle || is_slow && now_ms >= client.session.active_at_ms + timeout_ms
+        }
+        // A subscriber is idle by nature, so only one that takes much of the pool is in the way.
+        0 => is_idle && client.size(ring) as u64 > env.shared.ledger.pools().step(),
+        _ => is_idle && ring.send_idle_ms(client.connection).is_none_or(|ms| ms >= timeout_ms),
+    };
+    match (is_stalled, is_slow) {
+        (true, _) => Conduct::Stalled,
+        (false, true) => Conduct::Slow,
+        (false, false) => Conduct::Fast,
+    }
+}
+
+/// The position of the largest holder that has a size, unless all are small and total little.
+fn largest(
+    holders: &[Holder],
+    small_sum: usize,
+    size_of: impl Fn(&Holder) -> Option<usize>,
+) -> Option<usize> {
+    let (bytes, at) =
+        holders.iter().zip(0..).filter_map(|(it, at)| Some((size_of(it)?, at))).max()?;
+    let sum = || holders.iter().filter_map(&size_of).sum::<usize>();
+    (bytes > SMALL_CLIENT_BYTES || sum() > small_sum).then_some(at)
+}
+
+fn most_burdensome(holders: &[Holder]) -> Option<usize> {
+    let rank = |it: &Holder| (it.bytes > SMALL_CLIENT_BYTES, it.burden());
+    (0..holders.len()).max_by_key(|at| rank(&holders[*at]))
+}
+
+fn in_use(env: &Env) -> usize {
+    env.shared.ledger.in_use() as usize
+}
+
+fn release(env: &Env) -> Option<Release> {
+    let mut eviction = env.shared.net.pressure.eviction();
+    let (release, in_use) = (eviction.release?, in_use(env));
+    // Memory that has returned and is taken again must count again.
+    let in_use_max = release.in_use_max.min(in_use + release_slack(env));
+    eviction.release = (env.now.monotonic_ms < release.until_ms && in_use <= in_use_max)
+        .then_some(Release { in_use_max, ..release });
+    eviction.release
+}
+
+fn release_slack(env: &Env) -> usize {
+    env.shared.ledger.pools().step() as usize / 2
 }
 
 fn disconnect(ring: &mut Ring, client: &mut Client, bytes: usize, cause: &str, env: &Env) {

@@ -15,6 +15,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use crate::limits::CLIENT_OUTPUT_SOFT_BYTES;
 use crate::net::ring::{Connection, Ring};
+use crate::node::memory::rule::timers::{CHECK_MS, STALL_MS, SURVEY_MS};
 use crate::node::net_role::client::waits::{Cause, Hold};
 use crate::node::net_role::client::{Client, Clients, Closing, Progress, Reading};
 use crate::node::net_role::env::Env;
@@ -23,14 +24,6 @@ use crate::numbers::Millis;
 use super::pool;
 
 const WINDOW_BYTES: usize = 16 << 10;
-
-const CHECK_MS: Millis = 20;
-
-/// Reading continues beyond the window after this long without progress.
-const STALL_MS: Millis = 100;
-
-/// After this long without progress, a client that has no room left counts as deadlocked.
-const DEADLOCK_MS: Millis = 2000;
 
 #[derive(Default)]
 pub(crate) struct ReadAhead {
@@ -93,10 +86,10 @@ impl ReadAhead {
             }
             let is_stuck = ring.queued_bytes(connection) > 0 || client.session.is_blocked;
             let reads_on = matches!(client.hold(), Hold::Queued(Cause::Pause | Cause::Redirect));
-            if !is_stopped || stalled_ms < STALL_MS || !is_stuck && !reads_on {
+            if !is_stopped || stalled_ms < SURVEY_MS || !is_stuck && !reads_on {
                 return true;
             }
-            let is_deadlocked = is_stuck && stalled_ms >= DEADLOCK_MS;
+            let is_deadlocked = is_stuck && stalled_ms >= STALL_MS;
             let reading = if is_deadlocked { Reading::ToLimit } else { Reading::ToRoom };
             if !is_at_limit(client, env) && (is_deadlocked || has_room(env)) {
                 ring.pace(connection);

@@ -18,20 +18,14 @@ use crate::engine::base::reservations::{Holder, Readiness, Reservation};
 use crate::engine::command::demand::Demand;
 use crate::limits::{BATCH_WRITTEN_BYTES_MAX, MEMORY_REPORT_MS};
 use crate::net::ring::Connection;
+use crate::node::memory::rule::timers::{EVICTION_MS, STALL_MS};
 use crate::node::memory::{Stage, gauge};
 use crate::node::net_role::client::verdict::{Request, Verdict};
 use crate::node::net_role::client::waits::{Cause, Hold, Reason, Waits};
 use crate::node::net_role::client::{Client, Clients, Progress};
 use crate::node::net_role::env::Env;
 use crate::node::net_role::pass::{Pass, proposals};
-use crate::node::runtime::client_pressure::STALL_MS;
 use crate::numbers::Millis;
-
-/// How long the memory of evicted keys may take to become free.
-const RELEASE_MS: Millis = 2000;
-
-/// The longest wait for eviction, which other writers may outpace, or for one earlier request.
-const EVICTION_MS: Millis = 60_000;
 
 /// An upload loses its room if it sends less than this in [`STALL_MS`].
 const PROGRESS_BYTES: usize = 64 << 10;
@@ -91,7 +85,7 @@ impl Room {
             return Ok(());
         }
         let since_ms = *upload.waiting_since_ms.get_or_insert(env.now.monotonic_ms);
-        let until_ms = self.busy_ms.clamp(since_ms, since_ms + EVICTION_MS) + RELEASE_MS;
+        let until_ms = self.busy_ms.clamp(since_ms, since_ms + EVICTION_MS) + STALL_MS;
         if env.now.monotonic_ms < until_ms { Err(Cause::UploadRoom.into()) } else { Ok(()) }
     }
 
@@ -270,7 +264,7 @@ impl Turn {
                 Readiness::Ready
             }
             Some(Readiness::Ready)
-                if now_ms >= *self.evicted_ms.get_or_insert(now_ms) + RELEASE_MS
+                if now_ms >= *self.evicted_ms.get_or_insert(now_ms) + STALL_MS
                     || is_free(self.size.copies.max(self.reservation.working as usize), env) =>
             {
                 Readiness::Ready

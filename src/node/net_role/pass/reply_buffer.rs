@@ -13,6 +13,7 @@ use crate::node::net_role::client::{Client, redirects};
 use crate::node::net_role::env::Env;
 use crate::node::runtime::profiles::{PortKind, Profiles};
 use crate::shared_bytes::{SHARED_LEN_MIN, SharedBytes};
+use crate::sys;
 
 /// The replies of a pass, consumed one client at a time.
 pub(crate) struct PassReplies<'a> {
@@ -38,6 +39,18 @@ pub(crate) struct ClientReplies<'a> {
 pub(crate) fn share_if_large(bytes: &mut Vec<u8>) -> Option<SharedBytes> {
     let is_large = bytes.len() > CLIENT_OUTPUT_SOFT_BYTES;
     is_large.then(|| SharedBytes::from(std::mem::take(bytes)))
+}
+
+/// A slow client keeps a large buffer for long, and is charged only for the part that was written.
+#[inline]
+pub(crate) fn trim_if_tight(bytes: &mut Vec<u8>, env: &Env) {
+    /// Spare capacity may take this share of the free memory, as a divisor.
+    const SPARE_SHARE: usize = 64;
+    if bytes.len() > CLIENT_OUTPUT_SOFT_BYTES
+        && bytes.capacity() - bytes.len() > env.shared.memory_usage(0).room() / SPARE_SHARE
+    {
+        sys::release_spare_capacity(bytes);
+    }
 }
 
 impl<'a> PassReplies<'a> {
@@ -144,7 +157,7 @@ impl ClientReplies<'_> {
         let [first, end] = [from, to].map(|at| self.lent.partition_point(|lent| lent.at < at));
         for Lent { at, bytes } in &self.lent[first..end] {
             self.send_between(ring, connection, from, *at);
-            ring.send_shared(connection, bytes.clone());
+            ring.send_lent(connection, bytes.clone());
             from = *at;
         }
         self.send_between(ring, connection, from, to);

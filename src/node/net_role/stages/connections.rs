@@ -10,6 +10,7 @@ use crate::engine::state::acl::User;
 use crate::net::ring::{Connection, Ring};
 use crate::net::socket;
 use crate::node::commands::{self, Wait};
+use crate::node::memory::sockets::ReceiveBuffer;
 use crate::node::net_role::NetRole;
 use crate::node::net_role::client::waits::{Cause, Hold};
 use crate::node::net_role::client::{Client, Closing, redirects};
@@ -57,17 +58,16 @@ impl NetRole {
             log::debug!("cannot set TCP keepalive; the client may have disconnected: {error}");
         }
         let pools = env.shared.ledger.pools();
-        // A cgroup charges socket buffers too, so output waits here, where it is counted.
-        if let Some(bytes) = pools.socket_output().filter(|_| local != socket::UNIX_ADDRESS)
-            && let Err(error) = socket.set_tcp_notsent_lowat(bytes)
-        {
-            log::debug!("cannot limit the send buffer of a client: {error}");
-        }
-        if let Some(bytes) = pools.socket_input(connected)
-            && let Err(error) = socket.set_recv_buffer_size(bytes)
-        {
-            log::debug!("cannot limit the receive buffer of a client: {error}");
-        }
+        let receive_buffer = match local {
+            // The kernel charges the sender.
+            socket::UNIX_ADDRESS => ReceiveBuffer::default(),
+            _ => ReceiveBuffer::open(
+                &socket,
+                pools,
+                connected,
+                &env.shared.net.pressure.socket_bytes,
+            ),
+        };
         let gate = access::tls_gate(kind, local, env);
         let (is_plain, fd) = (gate.takes_plain, socket.as_raw_fd());
         let connection = ring.adopt_through(socket, gate);
@@ -94,11 +94,23 @@ impl NetRole {
             let error = if is_over_limit { reserve::MAX_CLIENTS } else { access::PROTECTED_MODE };
             return access::reject(ring, connection, error, env);
         }
-        self.clients.insert(Client { is_over_limit, ..Client::new(connection, session) });
+        self.clients.insert(Client {
+            is_over_limit,
+            receive_buffer,
+            ..Client::new(connection, session)
+        });
         if is_over_limit {
             env.shared.net.refused.note_over_limit(connected <= env.settings.maxclients);
             self.reserve.add(ring, connection, &mut self.clients, env);
         }
+    }
+
+    #[cold]
+    pub(super) fn grow_receive_buffer(&self, ring: &Ring, client: &mut Client) {
+        let Some(socket) = ring.socket(client.connection) else { return };
+        let is_bulk = client.partial_argument.is_some() || client.session.is_direct;
+        let position = (client.session.totals.received_bytes, self.env.now.monotonic_ms);
+        client.receive_buffer.grow(socket, self.env.shared.ledger.pools(), position, is_bulk);
     }
 
     /// Serves a thread of this node. Its user is not in the ACL, so no change there affects it.

@@ -91,6 +91,8 @@ impl NetRole {
         if let Err(error) = refusal.map_or_else(accept, Err) {
             client.abort_transaction();
             self.reply(ring, client, |reply| reply.error(&error));
+        } else if let Some(socket) = ring.socket(client.connection) {
+            client.receive_buffer.exempt(socket);
         }
         Ok(())
     }
@@ -237,7 +239,8 @@ impl NetRole {
                 ChannelEvent::Closed(it) if is_session(it) => self.on_closed(it),
                 ChannelEvent::Closed(it) => self.on_upstream_ended(ring, it, End::Broken),
                 ChannelEvent::Urgent(it, is_urgent) => {
-                    self.parked.set_urgent(self.clients.get_mut(it), is_urgent)
+                    let remote = self.clients.get_mut(it).and_then(|it| it.remote.as_mut());
+                    remote.into_iter().for_each(|it| it.is_urgent = is_urgent);
                 }
                 ChannelEvent::GoAway => self.forwarding().links.retire(link),
                 ChannelEvent::Ping => self.forwarding().links.on_ping(ring, link),

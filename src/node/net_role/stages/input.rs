@@ -7,6 +7,7 @@
 //!
 //! What arrives while the client is on hold goes to its backlog, and takes the same path later.
 
+use std::mem::MaybeUninit;
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::attachment::ATTACHED_LEN_MIN;
@@ -19,7 +20,7 @@ use crate::node::net_role::client::Client;
 use crate::node::net_role::client::partial_argument::CRLF_BYTES;
 use crate::node::net_role::client::waits::{Cause, Hold, Reason, Recheck, Waiter};
 use crate::node::net_role::gate::wake::Wake;
-use crate::node::net_role::memory::credit::cause_for;
+use crate::node::net_role::memory::grants::Need;
 use crate::node::net_role::memory::{attachments, read_ahead};
 use crate::node::session::Subscriptions;
 use crate::numbers::Millis;
@@ -28,7 +29,7 @@ use crate::numbers::Millis;
 const DIRECT_ARGUMENT_BYTES_MIN: usize = 4 << 10;
 
 /// A client must send this much of a request before memory is reserved for the rest, unless
-/// memory is tight and it has been given credit for that.
+/// memory is tight and it has a grant for that.
 const RESERVE_AFTER_BYTES: usize = 8 << 10;
 
 impl NetRole {
@@ -48,9 +49,7 @@ impl NetRole {
     /// Runs the client's input buffer, and then one chunk of its backlog.
     pub(crate) fn continue_input(&mut self, ring: &mut Ring, client: &mut Client) {
         match self.waits.resuming {
-            Some(Cause::Credit | Cause::RemoteCredit) => {
-                self.reserve_for_partial_argument(ring, client)
-            }
+            Some(Cause::Credit) => self.reserve_for_partial_argument(ring, client),
             Some(Cause::UploadRoom) => self.admit_rest(ring, client),
             _ => self.parse_input(ring, client),
         }
@@ -93,10 +92,10 @@ impl NetRole {
     /// Prepares for more of the client's request, or holds it until there is memory for that.
     #[inline]
     fn admit_rest(&mut self, ring: &mut Ring, client: &mut Client) {
-        let Self { gate, credit, express, pool, waits, env, .. } = self;
+        let Self { gate, grants, pool, waits, env, .. } = self;
         let admitted = gate.room.check_upload(client, env).and_then(|()| {
-            let in_turn = credit.of(cause_for(client)).admit(client, &pool.window, waits, env);
-            in_turn.or_else(|reason| express.admit(ring, client, env).then_some(()).ok_or(reason))
+            let is_granted = pool.window.covers(client) || grants.ask_for_input(ring, client, env);
+            is_granted.then_some(()).ok_or(Cause::Credit.into())
         });
         match admitted {
             Ok(()) => self.reserve_for_partial_argument(ring, client),
@@ -118,7 +117,12 @@ impl NetRole {
             && (client.input.len() >= RESERVE_AFTER_BYTES || self.pool.window.bytes().is_some())
         {
             let missing = range.end + CRLF_BYTES - client.input.len();
+            let capacity = client.input.capacity();
             self.reserve_input(ring, client, missing);
+            if self.pool.window.bytes().is_some() && client.input.capacity() > capacity {
+                // Untouched pages would look like free memory, and be granted again.
+                client.input.spare_capacity_mut()[..missing].fill(MaybeUninit::new(0));
+            }
         }
     }
 
@@ -262,8 +266,8 @@ impl NetRole {
     #[inline(never)]
     pub(crate) fn resume_queue(&mut self, ring: &mut Ring, cause: Cause) {
         for _ in 0..self.waits.of(cause).len() {
-            let Self { gate, credit, clients, pass, forwarding, waits, env, .. } = self;
-            let wake = Wake { gate, credit, clients, pass, forwarding: forwarding.as_deref(), env };
+            let Self { gate, pass, forwarding, waits, env, .. } = self;
+            let wake = Wake { gate, pass, forwarding: forwarding.as_deref(), env };
             let first = waits.of(cause).front().copied();
             let Some(first) = first.filter(|it| wake.resumes(cause, *it)) else { return };
             waits.resuming = Some(cause);
@@ -279,9 +283,6 @@ impl NetRole {
             self.check_stalled(ring);
         }
         self.recheck(ring, Recheck::TurnStart);
-        if self.waits.has(Cause::Credit) || self.waits.has(Cause::RemoteCredit) {
-            self.resume_small_requests(ring);
-        }
         if self.env.shared.long_script.is_refusing() {
             self.recheck(ring, Recheck::OnRelief);
         }
@@ -292,13 +293,26 @@ impl NetRole {
         }
     }
 
+    /// Resumes the clients whose requests or replies now fit. Returns whether there were any.
     #[cold]
-    fn resume_small_requests(&mut self, ring: &mut Ring) {
-        for (connection, cause) in self.express.scan(ring, &self.clients, &self.waits, &self.env) {
-            self.waits.resuming = Some(cause);
-            self.release(ring, connection, &Hold::Queued(cause));
+    pub(crate) fn resume_granted(&mut self, ring: &mut Ring) -> bool {
+        self.memory().update_charge(ring);
+        self.grants.begin_scan(ring, &self.clients, &self.env);
+        let mut has_resumed = false;
+        while let Some((connection, need)) =
+            self.grants.grant_next(ring, &mut self.clients, &self.env)
+        {
+            has_resumed = true;
+            match need {
+                Need::Reply => self.resubmit_deferred(connection),
+                Need::Input => {
+                    self.waits.resuming = Some(Cause::Credit);
+                    self.release(ring, connection, &Hold::Queued(Cause::Credit));
+                    self.waits.resuming = None;
+                }
+            }
         }
-        self.waits.resuming = None;
+        has_resumed
     }
 
     #[cold]

@@ -130,6 +130,7 @@ impl NetRole {
         }
         let lent_bytes: usize = lent.iter().map(|lent| lent.bytes.len()).sum();
         self.env.count_output(bytes.len() + lent_bytes);
+        reply_buffer::trim_if_tight(&mut bytes, &self.env);
         let shared = reply_buffer::share_if_large(&mut bytes);
         let mut all = PassReplies::new(&bytes, shared.as_ref(), &lent);
         if let Some(len @ REPLY_UNCHECKED_BYTES..) = shared.as_ref().map(|it| it.len())
@@ -207,18 +208,9 @@ impl NetRole {
     pub(super) fn resubmit_deferred(&mut self, connection: Connection) {
         let Self { clients, gate, pass, env, .. } = self;
         if let Some(client) = clients.get_mut(connection)
-            && !self.parked.enqueue(client, env)
+            && !self.grants.enqueue_reads(client, env)
         {
             gate.script_reads.resubmit_deferred(client, &gate.pause, pass, env);
-        }
-    }
-
-    /// Resubmits the parked reads whose replies now fit.
-    #[cold]
-    pub(crate) fn resume_parked(&mut self, ring: &Ring) {
-        self.memory().update_charge(ring);
-        while let Some(connection) = self.parked.grant_next(&mut self.clients, &self.env) {
-            self.resubmit_deferred(connection);
         }
     }
 

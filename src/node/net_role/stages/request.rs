@@ -20,8 +20,8 @@ use crate::node::net_role::client::verdict::{Halt, Request};
 use crate::node::net_role::client::waits::Reason;
 use crate::node::net_role::client::{Client, Closing};
 use crate::node::net_role::gate::{self, Action};
-use crate::node::net_role::memory::parked_reads;
 use crate::node::net_role::memory::pool::ADMITTED_BYTES_MIN;
+use crate::node::net_role::memory::sealing;
 use crate::node::session::{ListenerKind, ReplyMode};
 
 impl NetRole {
@@ -43,6 +43,9 @@ impl NetRole {
         if client.closing == Closing::No {
             self.receive(ring, &mut client, bytes);
         }
+        if client.receive_buffer.is_due(client.session.totals.received_bytes) {
+            self.grow_receive_buffer(ring, &mut client);
+        }
         self.clients.put_back(client);
         self.check_growth(ring);
     }
@@ -50,7 +53,7 @@ impl NetRole {
     /// Runs the commands at the start of `input`. Returns the number of bytes consumed.
     pub(super) fn parse(&mut self, ring: &mut Ring, client: &mut Client, input: &[u8]) -> usize {
         let mut found = std::mem::take(&mut self.scratch.argv);
-        let (mut consumed, seals) = (0, self.parked.prepare(ring, client));
+        let (mut consumed, seals) = (0, self.sealing.prepare(ring, client));
         while client.may_parse() && consumed < input.len() {
             match self.parse_one(ring, client, &input[consumed..], &mut found) {
                 Ok(Some(bytes)) => consumed += bytes,
@@ -59,7 +62,7 @@ impl NetRole {
             }
         }
         if seals {
-            parked_reads::seal(client, &mut self.pass);
+            sealing::seal(client, &mut self.pass);
         }
         found.drop_long();
         self.scratch.argv = found;

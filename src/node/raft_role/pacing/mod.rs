@@ -31,9 +31,8 @@ const FREE_SHARE: usize = 4;
 /// While writers wait, a full cache evicts until the log has room for this share of the snapshot.
 const LOG_SHARE: usize = 4;
 
-/// It evicts at most this share of its size, in steps of that share. Each takes a log entry.
+/// It evicts at most this share of its size.
 const EVICTED_SHARE_MAX: usize = 8;
-const EVICTION_STEP_SHARE: usize = 256;
 
 #[derive(Default)]
 pub(super) struct Pacing {
@@ -86,6 +85,8 @@ impl Pacing {
         let own = allowances.into_iter().reduce(Allowance::min);
         self.large_writes.allowance = monitor.share_allowance(raft, own);
         raft.limit_appends(self.large_writes.allowance);
+        let paced = self.large_writes.allowance.map(|it| it.bytes.max(it.small_bytes));
+        shared.raft.paced_bytes.store(paced.unwrap_or(usize::MAX), Relaxed);
     }
 
     /// Pre-replicates the large writes that need not wait.
@@ -95,12 +96,9 @@ impl Pacing {
         });
     }
 
-    /// The size to which a cache should shrink to make room for the log.
-    pub fn data_cap(&self, shared: &Shared) -> Option<u64> {
-        let planned = shared.apply.planned_bound.load(Relaxed);
-        let step = planned / EVICTION_STEP_SHARE;
-        let cut = self.evicted_bytes.min(planned / EVICTED_SHARE_MAX).checked_div(step)? * step;
-        (cut > 0 && shared.apply.can_make_room.load(Relaxed)).then_some((planned - cut) as u64)
+    /// By how much a cache should shrink to make room for the log.
+    pub fn evicted_bytes(&self, shared: &Shared) -> usize {
+        self.evicted_bytes.min(shared.apply.planned_bound.load(Relaxed) / EVICTED_SHARE_MAX)
     }
 
     /// Starts, measures and ends joins. Returns the most that one has received since the last tick.
@@ -151,7 +149,10 @@ impl Pacing {
         for Join { transfer, paced_ms, .. } in self.joins.iter_mut().filter(|it| it.is_paced) {
             *paced_ms += step_ms;
             let wanted = (transfer.delivered + transfer.left) / LOG_SHARE;
-            is_cramped |= transfer.left > 0 && transfer.backlog + memory.room < wanted;
+            // Evicting cannot make up for copies, which grow much faster than the log.
+            is_cramped |= transfer.left > 0
+                && transfer.backlog + memory.room < wanted
+                && transfer.copies <= transfer.backlog;
         }
         // Evicted keys stay in memory until they are sent, so evicting faster would free nothing.
         if is_cramped {

@@ -1,7 +1,8 @@
 //! The credit that writers earn from the progress of one transfer. Two rules apply:
 //!
 //! - **Memory.** The room that is left is spread over the rest of the snapshot. Whatever the
-//!   transfer retains is charged, so the room lasts until the end.
+//!   transfer retains is charged, so the room lasts until the end. A small write can copy a large
+//!   chunk, so credit is converted to bytes of writes at the price that they have had so far.
 //! - **Bandwidth.** While changes are being sent, new ones may take half of what the receiver
 //!   reads, so it catches up.
 
@@ -15,6 +16,9 @@ const ADVANCE_SHARE: usize = 4;
 
 /// One tick may spend this share of the memory credit, since copies are only reported afterwards.
 const TICK_SHARE: isize = 4;
+
+/// The price starts as if the first number of bytes had caused copies of the second.
+const PRIOR: (usize, usize) = (8 << 10, 1 << 20);
 
 /// Small batches get this share of the earnings even while there is debt.
 const SMALL_SHARE: usize = 4;
@@ -58,6 +62,9 @@ pub(super) struct Pacer {
     last: Option<Transfer>,
     memory_credit: isize,
     bandwidth_credit: isize,
+    /// How much the backlog and the copies have grown in all.
+    written: usize,
+    copied: usize,
     /// The receiver's position when it last made real progress, and the time since.
     milestone: usize,
     idle_ms: Millis,
@@ -86,7 +93,14 @@ impl Pacer {
         let reserve = memory.headroom.min(RESERVE_BYTES);
         let mut earnings =
             earned(room).max(reserve * delivered / (now.delivered + now.left).max(1));
-        let mut credit = self.memory_credit / TICK_SHARE;
+        self.written += now.backlog.saturating_sub(last.backlog);
+        self.copied += now.copies.saturating_sub(last.copies);
+        let price = match now.left {
+            0 => 1,
+            _ => 1 + (self.copied + PRIOR.1) / (self.written + PRIOR.0),
+        };
+        let mut credit =
+            (self.memory_credit.max(0) / TICK_SHARE + price as isize - 1) / price as isize;
 
         if let Some(changes) = now.changes {
             let added = changes as isize - last.changes.unwrap_or(changes) as isize;
@@ -103,7 +117,7 @@ impl Pacer {
         let are_copies_few = now.copies < room.max(reserve) / SMALL_SHARE;
         Some(Allowance {
             bytes: credit.max(0) as usize,
-            small_bytes: if are_copies_few { earnings / SMALL_SHARE } else { 0 },
+            small_bytes: if are_copies_few { (earnings / SMALL_SHARE).div_ceil(price) } else { 0 },
             bytes_max: (memory.headroom - reserve / SMALL_SHARE).max(room),
         })
     }

@@ -73,8 +73,10 @@ fn a_join_ends_within_its_room_for_any_size_and_rate() {
 
 #[test]
 fn small_writes_that_cause_large_copies_are_paced() {
-    let outcome = join(100 * MB, 100, 10, 16 << 10);
-    assert!(outcome.waits > 0 && outcome.peak <= 100 * MB, "{outcome:?}");
+    for (size, percent, copied) in [(100, 10, 16 << 10), (2000, 5000, 256 << 10)] {
+        let outcome = join(100 * MB, size, percent, copied);
+        assert!(outcome.waits > 0 && outcome.peak <= 100 * MB, "{outcome:?}");
+    }
 }
 
 #[test]

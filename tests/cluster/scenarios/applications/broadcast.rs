@@ -2,7 +2,6 @@
 //! reading, so all get every message.
 
 use std::net::Shutdown;
-use std::sync::Arc;
 use std::thread;
 
 use super::{Clients, Surge, value};
@@ -40,12 +39,10 @@ pub fn run(clients: &mut Clients, surge: &Surge<'_>) -> Outcome {
     }
     let sockets: Vec<_> =
         groups.iter().flatten().map(|it| it.socket().try_clone().unwrap()).collect();
-    let endpoints = Arc::clone(&clients.endpoints);
     // On the subscribers' node, their output alone would slow it down.
     let publisher = clients.at((clients.home + 1) % clients.endpoints.ports.len())?;
     (surge.begin)();
-    endpoints.broadcast.begin();
-    let outcome = thread::scope(|scope| {
+    thread::scope(|scope| {
         let readers =
             Vec::from_iter(groups.iter_mut().map(|it| scope.spawn(|| read(it, &expected))));
         let published =
@@ -55,9 +52,7 @@ pub fn run(clients: &mut Clients, surge: &Surge<'_>) -> Outcome {
             sockets.iter().for_each(|socket| _ = socket.shutdown(Shutdown::Both));
         }
         published.and(worst(readers.into_iter().map(|it| it.join().unwrap())))
-    });
-    endpoints.broadcast.end();
-    outcome
+    })
 }
 
 fn read(group: &mut [Connection], expected: &[u8]) -> Outcome {

@@ -4,7 +4,6 @@
 //! That is checked by order: the links stay slow until a fast client has been served by every node,
 //! which must happen before the first slow transfer ends.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::thread;
 use std::time::Duration;
@@ -12,8 +11,7 @@ use std::time::Duration;
 use super::{Clients, Surge, value};
 use crate::client::{encode, encode_line};
 use crate::scenarios::connection::Connection;
-use crate::scenarios::endpoints::Endpoints;
-use crate::scenarios::verdict::{FLOOD, Failure, Outcome, SLOW_SUBSCRIBERS, promise, worst};
+use crate::scenarios::verdict::{Failure, Outcome, SLOW_CROWD, promise, worst};
 use crate::wait;
 use crate::writers::SetOnDrop;
 
@@ -27,21 +25,14 @@ const STEP: Duration = Duration::from_millis(125);
 /// How long the links stay slow for an event that is still going on.
 const LINGER_STEPS: usize = 32;
 
+#[derive(Default)]
 struct Links {
-    endpoints: Arc<Endpoints>,
-    /// Whether a broadcast has lasted into the second half of a transfer.
-    has_met_long_broadcast: AtomicBool,
     are_fast: AtomicBool,
     /// The transfers that have ended at the slow rate.
     finished: AtomicUsize,
 }
 
 impl Links {
-    fn new(endpoints: &Arc<Endpoints>) -> Self {
-        let (has_met_long_broadcast, are_fast, finished) = Default::default();
-        Self { endpoints: Arc::clone(endpoints), has_met_long_broadcast, are_fast, finished }
-    }
-
     /// Transfers bytes for as long as the links are slow, and returns the rest.
     fn trickle<'a>(
         &self,
@@ -53,9 +44,6 @@ impl Links {
                 self.finished.fetch_add(1, SeqCst);
                 break;
             };
-            if bytes.len() < TRANSFER_BYTES / 2 && self.endpoints.broadcast.is_active() {
-                self.has_met_long_broadcast.store(true, SeqCst);
-            }
             transfer(step)?;
             wait::rest(STEP);
         }
@@ -100,15 +88,15 @@ fn overtake(
     surge: &Surge<'_>,
     transfer: impl Fn(usize, Connection, &Links) -> Outcome + Sync,
 ) -> Outcome {
-    let (slow, links, transfer) =
-        (clients.crowd(CLIENTS, 1)?, &Links::new(&clients.endpoints), &transfer);
-    let mark = links.endpoints.flood.mark();
+    let (slow, links, transfer) = (clients.crowd(CLIENTS, 1)?, &Links::default(), &transfer);
+    let endpoints = clients.endpoints.clone();
+    let mark = endpoints.flood.mark();
     let excuse = |failure| match failure {
         Failure::Deviation(text)
             if text.contains("has dropped the connection")
-                && links.endpoints.flood.was_active_since(mark) =>
+                && endpoints.flood.was_active_since(mark) =>
         {
-            Failure::Exception(FLOOD, text)
+            Failure::Exception(SLOW_CROWD, text)
         }
         other => other,
     };
@@ -128,17 +116,13 @@ fn overtake(
 fn serve_fast_client(clients: &mut Clients, surge: &Surge<'_>, links: &Links) -> Outcome {
     // Some surges outlast the time after which a node disconnects a client that has stalled.
     let steps = if surge.number.is_multiple_of(4) { 18 } else { 6 };
-    // The manual promises that replies of up to 16 KiB never wait.
-    let commands = [format!("SET fast {}", value(0, 30_000)), "GETRANGE fast 0 9999".to_owned()];
+    let commands = [format!("SET fast {}", value(0, 60_000)), "GET fast".to_owned()];
     for _ in 0..2 {
         wait::rest(steps * STEP);
         for node in clients.endpoints.healthy() {
             clients.at(node)?.pipeline(&commands)?;
-            if links.finished.load(SeqCst) > 0 {
-                let text = format!("a fast client of node {node} has waited for the slow ones");
-                promise!(links.has_met_long_broadcast.load(SeqCst), "{text}");
-                return Err(Failure::Exception(SLOW_SUBSCRIBERS, text));
-            }
+            let is_first = links.finished.load(SeqCst) == 0;
+            promise!(is_first, "a fast client of node {node} has waited for the slow ones");
         }
     }
     Ok(())

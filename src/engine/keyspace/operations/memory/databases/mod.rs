@@ -30,7 +30,7 @@ impl Keyspace {
     }
 
     #[inline]
-    pub(in crate::engine) fn protected_bytes(&self) -> usize {
+    pub(crate) fn protected_bytes(&self) -> usize {
         self.database_rules().protected().iter().map(|it| self.memory_in(*it)).sum()
     }
 

@@ -221,7 +221,7 @@ impl Keyspace {
     }
 
     #[inline]
-    pub(in crate::engine) fn maxmemory(&self) -> Option<usize> {
+    pub(crate) fn maxmemory(&self) -> Option<usize> {
         self.account.limit.maxmemory()
     }
 

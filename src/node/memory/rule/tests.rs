@@ -1,0 +1,271 @@
+//! A seeded simulation of a node that follows the rule, among fast, slow and stalled clients.
+
+use std::collections::VecDeque;
+
+use super::timers::{SLOW_MS, STALL_MS, SURVEY_MS};
+use super::*;
+use crate::numbers::Millis;
+use crate::random::Random;
+
+const MIB: usize = 1 << 20;
+const CLIENTS: usize = 2000;
+
+/// Clients start transfers for this long.
+const LOAD_MS: Millis = 8000;
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Link {
+    Fast,
+    Slow,
+    Stalled,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum State {
+    Idle,
+    Waiting,
+    /// No source means committed output.
+    Holding(Option<Source>),
+    Gone,
+}
+
+struct Client {
+    link: Link,
+    bytes: usize,
+    /// It gets broadcasts or replies to writes.
+    is_committed: bool,
+    pace: Pace,
+    state: State,
+    since_ms: Millis,
+}
+
+#[derive(Debug, Default)]
+struct Tally {
+    waits: usize,
+    shares: usize,
+    turns: usize,
+    pauses: usize,
+    stalled: usize,
+    sacrificed: usize,
+}
+
+struct World {
+    pools: Pools,
+    is_cache: bool,
+    /// The process and its data.
+    base: usize,
+    cut: usize,
+    held: usize,
+    share_used: usize,
+    is_turn_taken: bool,
+    paused_ms: Millis,
+    now_ms: Millis,
+    clients: Vec<Client>,
+    queue: VecDeque<usize>,
+    tally: Tally,
+}
+
+impl World {
+    fn new(limit: usize, has_committed: bool, random: &mut Random) -> Self {
+        let is_cache = random.below(2) == 0;
+        let pools = Pools::of(limit as u64).dense(is_cache);
+        let modest = Usage::new(pools, 0, 0, 0).modest_bytes();
+        let client = |_| Client {
+            link: [Link::Fast, Link::Fast, Link::Slow, Link::Stalled][random.below(4)],
+            bytes: FREE_BYTES + (random.below(4 * modest) >> random.below(8)),
+            is_committed: has_committed && random.below(2) == 0,
+            pace: Pace::Unknown,
+            state: State::Idle,
+            since_ms: 0,
+        };
+        Self {
+            pools,
+            is_cache,
+            clients: (0..CLIENTS).map(client).collect(),
+            base: 24 * MIB + pools.cache() as usize / (1 + random.below(2)),
+            cut: 0,
+            held: 0,
+            share_used: 0,
+            is_turn_taken: false,
+            paused_ms: 0,
+            now_ms: 0,
+            queue: VecDeque::new(),
+            tally: Tally::default(),
+        }
+    }
+
+    fn usage(&self, claimed: usize) -> Usage {
+        let usage = Usage::new(self.pools, self.base - self.cut + self.held, self.held, 0);
+        assert!(usage.used as u64 <= self.pools.shed_above(), "{usage:?}");
+        Usage { claimed, share_used: self.share_used, ..usage }
+    }
+
+    fn set(&mut self, at: usize, state: State) {
+        let client = &mut self.clients[at];
+        for (state, sign) in [(client.state, -1), (state, 1)] {
+            let State::Holding(source) = state else { continue };
+            let add = |sum: usize| sum.checked_add_signed(sign * client.bytes as isize).unwrap();
+            self.held = add(self.held);
+            match source {
+                Some(Source::Share) => self.share_used = add(self.share_used),
+                Some(Source::Turn) => self.is_turn_taken = sign > 0,
+                _ => {}
+            }
+        }
+        (client.state, client.since_ms) = (state, self.now_ms);
+    }
+
+    fn transfer(&mut self, random: &mut Random) {
+        for at in 0..CLIENTS {
+            let Client { link, state, since_ms, ref mut pace, .. } = self.clients[at];
+            match (state, link) {
+                (State::Holding(_), Link::Fast) => *pace = Pace::Fast,
+                (State::Holding(_), Link::Slow) if self.now_ms > since_ms + 2 * STALL_MS => {
+                    *pace = Pace::Slow
+                }
+                (State::Idle, _) if self.now_ms < LOAD_MS && random.below(40) == 0 => {
+                    self.set(at, State::Waiting);
+                    self.queue.push_back(at);
+                    continue;
+                }
+                _ => continue,
+            }
+            self.set(at, State::Idle);
+        }
+    }
+
+    /// Returns the committed output that has to wait.
+    fn grant(&mut self) -> usize {
+        let (mut claimed, mut paused) = (0, 0);
+        for at in std::mem::take(&mut self.queue) {
+            let (Client { bytes, pace, is_committed, .. }, usage) =
+                (&self.clients[at], self.usage(claimed));
+            let (bytes, pace, is_committed) = (*bytes, *pace, *is_committed);
+            let turn = if claimed == 0 && !self.is_turn_taken { Turn::Offered } else { Turn::None };
+            let demand = match is_committed {
+                true => Demand::Committed { bytes, backlog: self.held },
+                false => Demand::Client(Ask { bytes, pace, turn, ..Ask::default() }),
+            };
+            if let Decision::Grant(source) = decide(&usage, demand) {
+                assert!(
+                    source != Source::LastResort && (source, pace) != (Source::Share, Pace::Slow)
+                );
+                self.tally.shares += usize::from(source == Source::Share);
+                self.tally.turns += usize::from(source == Source::Turn);
+                self.set(at, State::Holding(Some(source).filter(|_| !is_committed)));
+                continue;
+            }
+            let reserved = claimed + self.pools.size(Pool::Replication) as usize;
+            let needed = (usage.used + reserved + bytes) as u64;
+            assert!(needed > self.pools.lend_below(), "{bytes} wait for free memory: {usage:?}");
+            let first = if is_committed { &mut paused } else { &mut claimed };
+            *first = if *first == 0 { bytes } else { *first };
+            self.tally.waits += 1;
+            self.queue.push_back(at);
+        }
+        paused
+    }
+
+    fn relieve(&mut self, paused: usize) {
+        self.tally.pauses += usize::from(paused > 0);
+        self.paused_ms = if paused > 0 { self.paused_ms + SURVEY_MS } else { 0 };
+        let age = |it: &Client| self.now_ms - it.since_ms;
+        let is_slow = |it: &Client| matches!(it.state, State::Holding(_)) && age(it) >= SLOW_MS;
+        let is_stalled = |it: &Client| it.link == Link::Stalled && age(it) >= STALL_MS;
+        let slow = self.clients.iter().zip(0..).filter(|it| is_slow(it.0));
+        let mut slow = Vec::from_iter(slow.map(|(it, at)| (is_stalled(it), it.bytes, at)));
+        slow.sort_unstable();
+        loop {
+            let holders = Holders {
+                has_slow: !slow.is_empty(),
+                has_stalled: slow.last().is_some_and(|it| it.0),
+                has_waiting: !self.queue.is_empty(),
+                overdue_bytes: if self.paused_ms >= STALL_MS { paused } else { 0 },
+                ..Holders::default()
+            };
+            match decide(&self.usage(0), Demand::Node(holders)) {
+                Decision::Free(Remedy::Stalled) => self.tally.stalled += 1,
+                Decision::Free(Remedy::Slow) => {
+                    assert!(self.paused_ms >= STALL_MS && !holders.has_stalled);
+                    self.tally.sacrificed += 1;
+                }
+                Decision::Free(Remedy::Largest) => panic!("a fast client may be disconnected"),
+                Decision::Free(Remedy::Cache) if self.is_cache => {
+                    let cut_max = self.pools.cache() as usize / CACHE_SHARE;
+                    let wanted = slow.iter().map(|it| it.1).sum::<usize>().min(cut_max);
+                    return self.cut = self.cut.max(wanted);
+                }
+                _ => return,
+            }
+            self.set(slow.pop().unwrap().2, State::Gone);
+        }
+    }
+
+    fn run(mut self, random: &mut Random) -> Tally {
+        while self.now_ms < LOAD_MS || !self.queue.is_empty() {
+            assert!(self.now_ms < 300_000, "{} clients starve", self.queue.len());
+            self.now_ms += SURVEY_MS;
+            self.transfer(random);
+            // Only slow and stalled clients hold memory now.
+            let usage = self.usage(usize::MAX / 2);
+            let ask = Ask { bytes: usage.modest_bytes(), pace: Pace::Fast, ..Ask::default() };
+            assert_ne!(decide(&usage, Demand::Client(ask)), Decision::Wait, "{usage:?}");
+            let paused = self.grant();
+            self.relieve(paused);
+        }
+        self.tally
+    }
+}
+
+#[test]
+fn thousands_of_clients_keep_every_promise_at_every_limit() {
+    for seed in support::rng::simulation_seeds(0..2) {
+        for limit in [128, 256, 1024, 4096, 65_536].map(|it| it * MIB) {
+            for has_committed in [false, true] {
+                let mut random = Random::new(seed ^ limit as u64);
+                let tally = World::new(limit, has_committed, &mut random).run(&mut random);
+                println!("seed {seed}, {} MiB, {has_committed}: {tally:?}", limit / MIB);
+                assert!(tally.waits > 0 && tally.shares > 0 && tally.stalled > 0);
+                assert!(has_committed || tally.turns > 0 && tally.pauses + tally.sacrificed == 0);
+            }
+        }
+    }
+}
+
+#[test]
+fn a_new_client_gets_four_mebibytes_of_a_gibibyte_even_at_the_ceiling() {
+    for is_dense in [false, true] {
+        let mut usage = Usage::new(Pools::of(1 << 30).dense(is_dense), 0, 0, 0);
+        usage.used = usage.ceiling();
+        let decisions =
+            [(4, Pace::Unknown), (4, Pace::Slow), (5, Pace::Fast)].map(|(size, pace)| {
+                decide(
+                    &usage,
+                    Demand::Client(Ask { bytes: size * MIB + 1000, pace, ..Ask::default() }),
+                )
+            });
+        assert_eq!(decisions, [Decision::Grant(Source::Share), Decision::Wait, Decision::Wait]);
+    }
+}
+
+#[test]
+fn remedies_come_in_order_and_spare_clients_that_are_not_the_cause() {
+    let slow = Holders { has_slow: true, ..Holders::default() };
+    let stalled = Holders { has_stalled: true, ..slow };
+    for (used, clients, holders, expected) in [
+        (180, 50, stalled, None),
+        (200, 50, Holders::default(), Some(Remedy::Spare)),
+        (200, 50, stalled, Some(Remedy::Cache)),
+        (200, 50, Holders { has_waiting: true, ..stalled }, Some(Remedy::Stalled)),
+        (238, 50, Holders { has_waiting: true, ..slow }, Some(Remedy::Cache)),
+        (228, 50, Holders { overdue_bytes: 1, ..slow }, Some(Remedy::Slow)),
+        (242, 50, stalled, Some(Remedy::Stalled)),
+        (242, 50, slow, Some(Remedy::Slow)),
+        (242, 50, Holders::default(), Some(Remedy::Spare)),
+        (246, 50, Holders::default(), Some(Remedy::Largest)),
+        (250, 1, stalled, None),
+    ] {
+        let usage = Usage::new(Pools::of(256 << 20), used * MIB, clients * MIB, 0);
+        assert_eq!(usage.remedy_for(holders), expected, "{used}, {holders:?}");
+    }
+}
