@@ -152,6 +152,8 @@ fn a_job_goes_back_if_its_worker_leaves_while_it_is_in_flight() {
         shards.shards[0][0].wait_for("blocked_clients", "1");
         shards.shards[0][0].pause();
         check(other, "RPUSH a job", "1");
+        // Closing is not enough while another test's new process has a copy of the descriptor.
+        worker.finish_sending();
         drop(worker);
         shards.shards[0][0].resume();
         wait::until_true("its return", LONG, || run(other, "LPOP a") == "job");
