@@ -3,7 +3,7 @@
 long_steps=(
     older-releases released older-api mutants controls rare-apps large-dataset lint-tool-docs
     memcheck-ring memcheck-scripts long-simulation rear-guard-simulation large-shard-models
-    eight-cpus kubernetes
+    cgroup-v2 eight-cpus arm64 kubernetes
     fresh-{simulations,properties,histories,hostile,overload,everyday,differential,scenarios}
 )
 
@@ -25,7 +25,9 @@ long_tier() {
     MAYFLY_SIM_STEPS=10000000 step long-simulation run_tests raft_sim all_scenarios
     MAYFLY_SIM_SEEDS=300 step rear-guard-simulation run_tests mayfly raft::rear_guard
     step large-shard-models cargo test --release --test shard_model -- --show-output exhaustive::
+    step cgroup-v2 in_guest 1 cgroup_v2::
     step eight-cpus in_guest 8 eight_cpus::
+    step arm64 on_arm64
     step kubernetes tests/deploy/run kubernetes
     for name in "${long_steps[@]}"; do
         [[ $name != fresh-* ]] || step "$name" with_fresh_seeds "$name"
@@ -39,6 +41,12 @@ in_guest() {
     local program
     install guest && program=$(built machines executable) && has_test "$program" "$2" &&
         tests/machines/guest --cpus "$1" "$program" --test-threads=1 "$2"
+}
+
+on_arm64() {
+    local command
+    install arm64 && command=$(tests/machines/build-arm64) &&
+        MAYFLY_ARM64=$command run_tests machines arm64::
 }
 
 # Runs the suites of the step $1 with one random seed after another, until its time is up.
@@ -61,7 +69,7 @@ seeded_suites() {
     simulations)
         run_tests raft_sim _every_promise queue:: slow:: --skip=reference_ &&
             run_tests raft_adversary && run_tests shard_model --skip=exhaustive:: &&
-            run_tests mayfly raft::rear_guard roles_of_any_relative_speeds
+            run_tests mayfly raft::rear_guard memory::rule roles_of_any_relative_speeds
         ;;
     properties)
         run_tests fuzz_smoke && run_tests mayfly_loadgen && run_tests mayfly --skip=conformance::

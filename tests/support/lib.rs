@@ -17,6 +17,7 @@ pub mod proxy;
 pub mod redis_cluster;
 pub mod resp;
 pub mod rng;
+pub mod samples;
 pub mod scratch;
 pub mod semaphore;
 pub mod servers;

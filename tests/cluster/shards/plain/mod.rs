@@ -16,7 +16,8 @@ mod server;
 mod statistics;
 mod takeover;
 
-use support::client::{Client, Value};
+use support::client::Client;
+use support::samples::show;
 use support::shards::Shards;
 
 fn start(shards: usize, nodes: u16, options: &str) -> Shards {
@@ -29,16 +30,6 @@ fn start(shards: usize, nodes: u16, options: &str) -> Shards {
 
 fn client(shards: &Shards, shard: usize) -> Client {
     shards.shards[shard].client(0)
-}
-
-/// A reply in short. Of an error, it has only the code.
-fn show(reply: &Value) -> String {
-    match reply {
-        Value::Array(all) => format!("[{}]", Vec::from_iter(all.iter().map(show)).join(" ")),
-        Value::Map(all) => format!("{{{}}}", Vec::from_iter(all.iter().map(show)).join(" ")),
-        Value::Error(text) => format!("-{}", text.split(' ').next().unwrap()),
-        other => other.text(),
-    }
 }
 
 /// Sends a pipeline whose commands are separated by semicolons. QUEUED is left out of the result.

@@ -2,13 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use support::client::{Client, Value};
+use support::client::Value;
 use support::cluster::{Cluster, Layout};
+use support::samples::{data_calls, essence, replies};
 
-use super::{client, show, start};
-
-/// The samples of the data commands, in groups that begin with a fixture. `@` marks a key.
-const DATA_CALLS: &str = include_str!("../../../../bench/src/commands/calls.txt");
+use super::{client, start};
 
 /// One call on each line. All have the keys `a` and `b`, which are on different shards.
 const OTHER_CALLS: &str = "\
@@ -46,10 +44,6 @@ REPLICAOF NO ONE | SLAVEOF NO ONE
 WAIT 0 1 | WAITAOF 0 0 1
 CLIENT UNBLOCK 1 | CLIENT KILL ID 1 | CLIENT LIST ID 1";
 
-const LIBRARY: &str = "#!lua name=library\n\
-    redis.register_function{function_name='f', callback=function() return 1 end, \
-    flags={'no-writes'}}";
-
 /// Commands that stop or reconfigure a node, or that the manual lists as different with shards.
 const NOT_CALLED: &[&str] = &[
     "raft.",
@@ -64,56 +58,8 @@ const NOT_CALLED: &[&str] = &[
     "eval redis.call('del'",
 ];
 
-/// Their replies are random, or depend on the time, the node or the order of its tables.
-const VARYING: &str = "acl genpass, client id, client info, dump, hello, lastsave, latency, lock, \
-    lolwut, memory, role, time, scan, randomkey, hrandfield, srandmember, zrandmember, \
-    spop, xadd, xinfo, xpending, ttl, pttl, expiretime, pexpiretime, cl.throttle, xclaim, \
-    xautoclaim, object idletime";
-
-/// Runs commands that are separated by `|`, and returns their names and replies.
-fn replies(client: &mut Client, commands: &str) -> Vec<(String, Value)> {
-    let mut all: Vec<(String, Value)> = Vec::new();
-    for command in commands.split(" | ") {
-        let argv = Vec::from_iter(command.split(' ').map(|word| match (word, all.last()) {
-            ("<last>" | "<dump>", Some((_, Value::Bulk(last)))) => last.clone(),
-            ("<library>", _) => LIBRARY.into(),
-            _ if let Some(key) = word.strip_prefix('@') => format!("{{a}}{key}").into(),
-            _ => word.replace("%20", " ").into(),
-        }));
-        let reply = client.call_argv(&Vec::from_iter(argv.iter().map(Vec::as_slice)));
-        all.push((command.to_lowercase(), reply));
-    }
-    all
-}
-
-/// What must be equal in two replies to a command.
-fn essence((command, reply): &(String, Value)) -> String {
-    match reply {
-        Value::Error(text) => text.clone(),
-        _ if VARYING.split(", ").any(|it| format!("{command} ").starts_with(&format!("{it} "))) => {
-            format!("{:?}", std::mem::discriminant(reply))
-        }
-        Value::Array(all) if command.starts_with("keys") => {
-            format!("{:?}", BTreeSet::from_iter(all.iter().map(show)))
-        }
-        _ => show(reply),
-    }
-}
-
 fn all_calls(table: &Value) -> Vec<String> {
-    let mut calls = Vec::from_iter(OTHER_CALLS.lines().map(String::from));
-    for (fixture, lines) in DATA_CALLS.split("\n\n").filter_map(|it| it.split_once('\n')) {
-        let numbered = |step: &str| match step.contains("{}") && !step.contains(":{}}") {
-            true => ["1", "2", "3"].map(|it| step.replace("{}", it)).join(" | "),
-            false => step.to_owned(),
-        };
-        let fixture = Vec::from_iter(fixture.split(" | ").map(numbered)).join(" | ");
-        calls.extend(
-            lines.lines().map(|line| {
-                format!("{fixture} | {}", line.replace("restore", "DUMP @k | restore"))
-            }),
-        );
-    }
+    let mut calls = Vec::from_iter(OTHER_CALLS.lines().map(String::from).chain(data_calls()));
     // The remaining rows get as many arguments as they need. None is a number, so no node can
     // take it for a port and connect somewhere.
     let called = format!("| {} ", calls.join(" | ").to_lowercase());
