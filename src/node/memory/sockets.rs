@@ -59,6 +59,10 @@ pub(crate) fn is_scarce(total: &AtomicUsize, pools: Pools) -> bool {
     total.load(Relaxed) > pools.limit() as usize / GROWTH_SHARE / 16 * 9
 }
 
+pub(crate) fn has_input(socket: &Socket) -> bool {
+    rustix::io::ioctl_fionread(socket).is_ok_and(|bytes| bytes > 0)
+}
+
 /// One connection's part of the budget.
 pub(crate) struct ReceiveBuffer {
     /// The number of received bytes at which it may grow next.
@@ -132,7 +136,7 @@ impl ReceiveBuffer {
     pub fn shrink_if_quiet(&mut self, socket: &Socket, now_ms: Millis) {
         if self.bytes > self.opened_bytes
             && now_ms >= self.checked_ms + SLOW_MS
-            && rustix::io::ioctl_fionread(socket) == Ok(0)
+            && !has_input(socket)
         {
             self.resize(socket, self.opened_bytes);
             self.due_at = 0;

@@ -429,7 +429,10 @@ fn conduct_of(ring: &Ring, client: &mut Client, is_overdue: bool, env: &Env) -> 
     let is_stalled = match ring.queued_bytes(client.connection) {
         // Its silence while it waited for a grant counts too.
         0 if client.input_bytes() + client.session.queued_bytes() > 0 => {
-            is_idle || is_slow && now_ms >= client.session.active_at_ms + timeout_ms
+            let is_silent = is_slow && now_ms >= client.session.active_at_ms + timeout_ms;
+            // It is not the client's fault if the node is behind with reading.
+            let is_unread = || ring.socket(client.connection).is_some_and(sockets::has_input);
+            (is_idle || is_silent) && !(*client.hold() == Hold::None && is_unread())
         }
         // A subscriber is idle by nature, so only one that takes much of the pool is in the way.
         0 => is_idle && client.size(ring) as u64 > env.shared.ledger.pools().step(),
