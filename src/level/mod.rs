@@ -321,7 +321,7 @@ impl Level {
     pub const FOURTH_RELEASE: Self = Self(4);
 
     /// The highest level of this version.
-    pub const HIGHEST: Self = Self(7);
+    pub const HIGHEST: Self = Self(8);
 
     /// The first version with this level. Level N is version 0.N.0, except that levels 1 to 3 were
     /// all released as 0.1.0.
