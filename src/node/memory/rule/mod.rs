@@ -185,7 +185,7 @@ impl Usage {
         self.pool() / 4 * 3
     }
 
-    fn modest_bytes(&self) -> usize {
+    pub fn modest_bytes(&self) -> usize {
         (self.pools.limit() as usize / MODEST_SHARE).min(self.share() / 6)
     }
 

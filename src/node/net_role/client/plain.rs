@@ -9,6 +9,7 @@ use crate::node::net_role::upstream::prefix::{Prefix, Resumption};
 use crate::node::net_role::upstream::protocol::Mode;
 use crate::node::net_role::upstream::queue::Queue;
 use crate::node::net_role::upstream::{Notices, Upstream};
+use crate::node::runtime::mailbox::Queued;
 use crate::numbers::Millis;
 
 /// The entries of a channel in the tables of the ring and the multiplexer.
@@ -56,6 +57,12 @@ pub(crate) struct PlainClient {
     /// Whether it has a reservation in `Forwarding::gathering`, and whether it waits there.
     pub has_reservation: bool,
     pub awaits_turn: bool,
+    /// A decaying maximum of the sizes of its merged replies.
+    pub merged_bytes: Option<usize>,
+    /// What it has of the share for modest demands.
+    pub loan: Option<Queued<()>>,
+    /// A loan of this size would end its wait. Zero if it waits for none.
+    pub wanted_bytes: usize,
     /// The shards of the command for which it was last put on hold.
     pub needed: ShardSet,
     /// The current read cannot be merged for lack of memory, so its reply is dropped.

@@ -11,6 +11,7 @@ use crate::node::net_role::client::waits::Hold;
 use crate::node::net_role::client::{Client, Clients, Closing};
 use crate::node::net_role::env::Env;
 use crate::node::net_role::features::{pubsub, tracking};
+use crate::node::net_role::memory::pool::SMALL_CLIENT_BYTES;
 use crate::node::net_role::memory::window::Window;
 use crate::node::net_role::pass::Pass;
 use crate::node::net_role::upstream::reader::{elements_of, string_of};
@@ -168,6 +169,13 @@ impl Forwarding {
             ring.flush(connection);
         }
         let (gathering, gathered) = (&mut self.gathering, plain.gathered_bytes(is_exec));
+        if plain.merge.is_active {
+            plain.merged_bytes = plain.merged_bytes.max(Some(gathered.max(written)));
+        }
+        // A small client is not disconnected if it stalls, so nobody may wait for its loan.
+        if plain.is_repaying() && queued <= SMALL_CLIENT_BYTES {
+            plain.loan = None;
+        }
         // A client that does not read must not hold up others.
         let is_behind = queued > limit;
         if is_behind {
@@ -177,8 +185,13 @@ impl Forwarding {
             gathering.end_turn(connection, env);
         }
         if !is_behind && !plain.awaits_turn {
-            plain.awaits_turn = gathering.try_hold(connection, gathered, env);
+            plain.awaits_turn =
+                gathering.try_hold(connection, gathered, plain.borrowed_bytes(), env);
         }
+        if plain.awaits_turn {
+            gathering.skip_queue(ring, client, gathered, env);
+        }
+        let Some(plain) = &mut client.plain else { return };
         // The reply to a write would be lost with its host, so it waits here if there is room.
         let takes_all = || {
             plain.queue.current().is_some_and(|(it, _)| !it.kind.is_repeatable())

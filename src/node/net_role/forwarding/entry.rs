@@ -28,7 +28,7 @@ use crate::numbers::Ticket;
 
 use super::delivery::buffered_bytes_max;
 use super::plan::Plan;
-use super::{Forwarding, keyspace, messages, server, split, transactions};
+use super::{Forwarding, keyspace, loans, messages, server, split, transactions};
 
 /// A client's queue may have this size even while the role is congested.
 const FREE_BYTES: usize = 4 << 10;
@@ -211,7 +211,7 @@ impl Forwarding {
     #[inline]
     pub fn check_start(
         &mut self,
-        client: &mut Client,
+        (ring, client): (&Ring, &mut Client),
         request: Request<'_>,
         plan: Plan,
         waits: &Waits,
@@ -261,24 +261,37 @@ impl Forwarding {
                 || plain.must_wait(self)
                 || gives_data && (window.is_full() || may_pile_up()))
         {
-            Err(Reason::Replies.into())
-        } else if lacks_room && !self.awaited_by_merges.lets_pass(plain.needed) {
-            Err(Cause::Gathering.into())
-        } else if is_congested && !self.awaited_by_large.lets_pass(plain.needed) {
-            Err(Cause::Forwarding.into())
-        } else {
-            plain.large.is_active |= is_large;
-            plain.merge.is_active |= must_reserve;
-            // A request that passes a limit must not take the place of those that it overtakes.
-            if is_large && !is_congested {
-                self.admitted_ms = env.now.monotonic_ms;
-            }
-            if must_reserve && !lacks_room {
-                plain.has_reservation = true;
-                self.gathering.reserve();
-            }
-            Ok(())
+            return Err(Reason::Replies.into());
         }
+        let cause = if lacks_room && !self.awaited_by_merges.lets_pass(plain.needed) {
+            Some(Cause::Gathering)
+        } else {
+            (is_congested && !self.awaited_by_large.lets_pass(plain.needed))
+                .then_some(Cause::Forwarding)
+        };
+        if let Some(cause) = cause {
+            let merged = if must_reserve { plain.expected_merge_bytes(env) } else { 0 };
+            let wanted = if bytes > FREE_BYTES { bytes + merged } else { merged.max(1) };
+            plain.wanted_bytes = wanted;
+            if !loans::borrow(ring, client, wanted, env) {
+                return Err(cause.into());
+            }
+        }
+        let Some(plain) = &mut client.plain else { return Ok(()) };
+        plain.large.is_active |= is_large;
+        // A request that passes a limit must not take the place of those that it overtakes.
+        if is_large && !is_congested {
+            self.admitted_ms = env.now.monotonic_ms;
+        }
+        if must_reserve {
+            plain.merge.is_active = true;
+            plain.merged_bytes = Some(plain.merged_bytes.unwrap_or(0) / 2);
+        }
+        if must_reserve && !lacks_room {
+            plain.has_reservation = true;
+            self.gathering.reserve();
+        }
+        Ok(())
     }
 
     /// Sends a request. The error is the reply to a WATCH that spans slots.

@@ -4,7 +4,8 @@
 //! They may take half of the clients pool. A client reserves their likely size before it sends its
 //! requests. If they turn out larger, one client at a time receives more, and the others leave
 //! their replies with the owners. Those can fill an owner's pool, so the channels of the client
-//! whose turn it is are *urgent*: its reads do not wait for room there.
+//! whose turn it is are *urgent*: its reads do not wait for room there. A modest reply needs neither a
+//! reservation nor the turn if it gets a [loan](loans).
 
 use std::collections::VecDeque;
 
@@ -13,13 +14,13 @@ use crate::limits::CLIENT_OUTPUT_SOFT_BYTES;
 use crate::net::ring::{Connection, Ring};
 use crate::node::memory::gauge;
 use crate::node::memory::rule::timers::STALL_MS;
-use crate::node::memory::rule::{Ask, Decision, Demand, decide};
+use crate::node::memory::rule::{Ask, Decision, Demand, FREE_BYTES, decide};
+use crate::node::net_role::client::Client;
 use crate::node::net_role::env::Env;
 use crate::node::net_role::memory::pool::ADMITTED_BYTES_MIN;
 use crate::numbers::Millis;
 
-/// A client that has gathered no more than this never waits.
-const FREE_BYTES: usize = 16 << 10;
+use super::loans;
 
 #[derive(Default)]
 pub(crate) struct Gathering {
@@ -59,17 +60,38 @@ impl Gathering {
 
     /// Returns whether a client that has gathered `bytes` must now wait for [`Self::pop_next`].
     #[inline]
-    pub(super) fn try_hold(&mut self, client: Connection, bytes: usize, env: &Env) -> bool {
+    pub(super) fn try_hold(
+        &mut self,
+        client: Connection,
+        bytes: usize,
+        borrowed: usize,
+        env: &Env,
+    ) -> bool {
         self.recent_bytes = self.recent_bytes.max(bytes);
         if bytes <= FREE_BYTES {
             self.end_turn(client, env);
         } else if let Some(turn) = self.turn_of(client) {
             turn.bytes = bytes;
-        } else if is_tight(bytes, env) {
+        } else if bytes > borrowed && is_tight(bytes, env) {
             self.waiting.push_back(client);
             return true;
         }
         false
+    }
+
+    /// Ends the wait of a client that has gathered `bytes`, if it can borrow enough for more.
+    #[cold]
+    pub(super) fn skip_queue(&mut self, ring: &Ring, client: &mut Client, bytes: usize, env: &Env) {
+        let (Some(plain), modest) = (&client.plain, loans::modest_bytes(env)) else { return };
+        let is_modest = bytes.max(plain.merged_bytes.unwrap_or(0)) < modest;
+        let wanted = if is_modest { (2 * bytes).clamp(1, modest) } else { 0 };
+        let is_granted = is_modest && loans::borrow(ring, client, wanted, env);
+        if let Some(plain) = &mut client.plain {
+            (plain.wanted_bytes, plain.awaits_turn) = (wanted, !is_granted);
+        }
+        if is_granted {
+            self.waiting.retain(|it| *it != client.connection);
+        }
     }
 
     #[inline]

@@ -27,6 +27,7 @@ pub(super) mod home;
 pub(super) mod hosting;
 mod keyspace;
 mod links;
+mod loans;
 mod lockout;
 mod messages;
 pub(super) mod plain_client;
@@ -50,7 +51,7 @@ use crate::engine::base::pools::Pool;
 use crate::engine::base::slot::Layout;
 use crate::net::ring::channels::{Allowance, LOOPBACK};
 use crate::net::ring::{Connection, Ring};
-use crate::node::memory::rule::timers::STALL_MS;
+use crate::node::memory::rule::timers::{CHECK_MS, STALL_MS};
 use crate::numbers::Millis;
 use crate::shard::Shard;
 
@@ -105,6 +106,7 @@ pub(crate) struct Forwarding {
     invalidation_bytes: Arc<AtomicUsize>,
     next_poll_ms: Millis,
     next_tick_ms: Millis,
+    next_loans_ms: Millis,
     /// Channels may have work that no event announces.
     pub is_due: bool,
     /// Buffers for reuse.
@@ -146,6 +148,7 @@ impl Forwarding {
                 invalidation_bytes: Arc::default(),
                 next_poll_ms: 0,
                 next_tick_ms: 0,
+                next_loans_ms: 0,
                 is_due: false,
                 flushed: Flushed::default(),
             })
@@ -328,15 +331,26 @@ impl Forwarding {
         self.is_due = rounds == LOOPBACK_ROUNDS_MAX || self.next_poll_ms == 0 || may_resume;
     }
 
+    /// Whether it is time to offer loans to the queued clients.
+    pub fn take_loans_due(&mut self, now_ms: Millis) -> bool {
+        let is_due = now_ms >= self.next_loans_ms;
+        if is_due {
+            self.next_loans_ms = now_ms + CHECK_MS;
+        }
+        is_due
+    }
+
     /// Whether a shard has ceased to be awaited under the limit of this queue, since the last call.
     pub fn take_freed_shards(&mut self, cause: Cause) -> bool {
         self.awaited(cause).is_some_and(|it| std::mem::take(&mut it.has_shrunk))
     }
 
-    /// Whether a queued client may pass the limit, because nobody awaits its shards.
-    pub fn lets_pass(&mut self, client: &Client, cause: Cause) -> bool {
-        let both = self.awaited(cause).zip(client.plain.as_ref());
-        both.is_some_and(|(awaited, plain)| awaited.lets_pass(plain.needed))
+    /// Whether a queued client may pass the limit, because nobody awaits its shards, or by a loan.
+    pub fn lets_pass(&mut self, ring: &Ring, client: &Client, cause: Cause, env: &Env) -> bool {
+        self.awaited(cause).zip(client.plain.as_ref()).is_some_and(|(awaited, plain)| {
+            awaited.lets_pass(plain.needed)
+                || loans::offer(ring, client, plain.wanted_bytes, env).is_some()
+        })
     }
 
     fn awaited(&mut self, cause: Cause) -> Option<&mut Awaited> {

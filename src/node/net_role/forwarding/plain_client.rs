@@ -237,6 +237,8 @@ impl PlainClient {
         };
         is_timed
             || self.flush_at_ms.is_some()
+            || self.is_repaying()
+            || self.awaits_turn && self.wanted_bytes > 0
             || self.upstreams.iter().any(Upstream::lacks_successor)
     }
 

@@ -93,7 +93,7 @@ fn check_plan(
         return Ok(Some(Action::Forward { plan: Plan::Queue, added_bytes: 0 }));
     }
     let split = Request { bytes: bytes + added_bytes, ..request };
-    forwarding.check_start(client, split, plan, waits, &pool.window, env)?;
+    forwarding.check_start((ring, client), split, plan, waits, &pool.window, env)?;
     if matches!(plan, Plan::Exec(_)) {
         // An EXEC that waits gives back the memory that it has just reserved.
         super::check_exec(client, env).inspect_err(|_| forwarding.recount(ring, client, env))?;

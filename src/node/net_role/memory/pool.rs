@@ -38,7 +38,7 @@ const STEP_BYTES: usize = 64 << 10;
 pub(crate) const ADMITTED_BYTES_MIN: usize = 256 << 10;
 
 /// Clients up to this size are disconnected only if together they take much memory.
-pub(super) const SMALL_CLIENT_BYTES: usize = 64 << 10;
+pub(crate) const SMALL_CLIENT_BYTES: usize = 64 << 10;
 
 /// A remote session gets this many times as long, because it sees progress only when its client has
 /// read all that the entry node buffers.

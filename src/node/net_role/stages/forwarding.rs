@@ -124,23 +124,25 @@ impl NetRole {
         if let Some(next) = next {
             self.update_plain_client(ring, next, |plain, _| plain.awaits_turn = false);
         }
+        let are_loans_due = self.forwarding().take_loans_due(now_ms);
         Recheck::BeforeFlush.causes().for_each(|cause| {
             self.resume_queue(ring, cause);
-            self.resume_isolated(ring, cause);
+            if self.forwarding().take_freed_shards(cause) || are_loans_due {
+                self.resume_overtaking(ring, cause);
+            }
         });
         let rounds = (0..LOOPBACK_ROUNDS_MAX).take_while(|_| self.flush_channels(ring)).count();
         self.forwarding.iter_mut().for_each(|it| it.end_turn(rounds, &self.waits));
         rounds > 0 || polled.is_some()
     }
 
-    /// Resumes the clients that wait for forwarding memory, but only for shards that nobody awaits.
-    fn resume_isolated(&mut self, ring: &mut Ring, cause: Cause) {
-        if !self.forwarding.as_mut().is_some_and(|it| it.take_freed_shards(cause)) {
-            return;
-        }
+    /// Resumes the clients that may overtake the others that wait for forwarding memory.
+    fn resume_overtaking(&mut self, ring: &mut Ring, cause: Cause) {
         for Waiter { connection, .. } in self.waits.of(cause).clone() {
             let both = self.forwarding.as_mut().zip(self.clients.get(connection));
-            if both.is_some_and(|(forwarding, client)| forwarding.lets_pass(client, cause)) {
+            if both.is_some_and(|(forwarding, client)| {
+                forwarding.lets_pass(ring, client, cause, &self.env)
+            }) {
                 self.release(ring, connection, &Hold::Queued(cause));
             }
         }

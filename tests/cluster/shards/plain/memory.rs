@@ -1,11 +1,17 @@
 //! The memory that splitting and merging take on the client's node.
 
+use std::io::Read;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::thread;
+use std::time::Duration;
 
-use support::client::Value;
+use socket2::SockRef;
+use support::client::{Value, encode};
 use support::permit;
 use support::process::peak_anonymous_memory;
 use support::shards::Shards;
+use support::wait::{self, LONG};
 
 use super::{check, client, next, start};
 
@@ -84,7 +90,7 @@ fn check_burst(layout: &str, values: usize, clients: usize, keys_per_read: usize
         for requests in [&transaction[1..2], &transaction].repeat(clients / 2) {
             let mut it = client(&shards, 0);
             // The last client waits for all the others.
-            it.set_timeout(4 * support::wait::LONG).unwrap();
+            it.set_timeout(4 * LONG).unwrap();
             scope.spawn(move || {
                 let replies = Value::Array(it.pipeline(requests).unwrap());
                 assert_eq!(string_bytes(&replies), keys_per_read * MB / 10);
@@ -96,6 +102,50 @@ fn check_burst(layout: &str, values: usize, clients: usize, keys_per_read: usize
     for log in shards.shards.iter().map(|shard| shard[0].log()) {
         assert!(!log.contains("evicting"), "{log}");
     }
+}
+
+#[test]
+fn modest_requests_overtake_a_crowd_of_slow_readers() {
+    const READERS: usize = 30;
+    let _permit = permit::heavy();
+    let shards = start_small(2, "split");
+    let (it, value) = (&mut client(&shards, 0), "v".repeat(MB / 20));
+    fill(&shards, 12, MB);
+    let mut run_modest = || {
+        check(it, &format!("SET a {value}; SET b {value}"), "OK OK");
+        assert_eq!(string_bytes(&it.call("MGET a b")), MB / 10);
+        check(it, "MGET c d", "[Null Null]");
+    };
+    run_modest();
+    let reply_bytes = encode(&[&[0; MB][..]; 12]).len();
+    let (slow, started) = (Arc::new(()), AtomicUsize::new(0));
+    thread::scope(|scope| {
+        for _ in 0..READERS {
+            let (mut reader, slow, started) = (client(&shards, 0), Arc::downgrade(&slow), &started);
+            SockRef::from(reader.socket()).set_recv_buffer_size(64 << 10).unwrap();
+            reader.set_timeout(4 * LONG).unwrap();
+            reader.send_command(&format!("MGET {}", keys(12)));
+            scope.spawn(move || {
+                let mut buffer = [0; 16_000];
+                for start in (0..reply_bytes).step_by(buffer.len()) {
+                    let length = buffer.len().min(reply_bytes - start);
+                    reader.socket().read_exact(&mut buffer[..length]).unwrap();
+                    started.fetch_add(usize::from(start == 0), Relaxed);
+                    if slow.strong_count() > 0 {
+                        wait::rest(Duration::from_millis(50));
+                    }
+                }
+            });
+        }
+        wait::until_true("the first large replies", LONG, || started.load(Relaxed) >= 3);
+        for _ in 0..40 {
+            run_modest();
+            wait::rest(Duration::from_millis(50));
+        }
+        assert!(started.load(Relaxed) < READERS);
+        drop(slow);
+    });
+    check_peaks(&shards);
 }
 
 #[test]
