@@ -2,7 +2,7 @@ use super::Feeds;
 use crate::config::OutputLimit;
 use crate::engine::Engine;
 use crate::engine::base::reply::Protocol;
-use crate::engine::testing::{advance, engine, run_line};
+use crate::engine::testing::{advance, check, engine, run_line};
 use crate::engine::types::modules::Module;
 use crate::limits::{
     REPLICA_PING_MS, REPLICA_TIMEOUT_MS, REPLICA_WINDOW_BYTES, REPLICAS_MAX, SNAPSHOT_PIECE_BYTES,
@@ -158,7 +158,7 @@ fn a_server_gets_module_data_only_if_it_is_known_to_have_the_module() {
             + &bench.tell(client, FromReplica::Reached(0))
     };
     assert!(sync(&mut bench, 1).contains("REDIS"));
-    bench.run("RAFT.SETTING SET script-max-instructions 10000");
+    check(&mut bench.engine, "RAFT.SETTING SET script-max-instructions 1000000", "+OK\r\n");
     assert_eq!(bench.run("EVAL \"redis.call('BF.ADD', 'k', 1) while true do end\" 0"), "");
     assert_eq!(bench.run("BF.ADD k a"), "Close");
     bench.feeds.modules.insert(Module::Json);

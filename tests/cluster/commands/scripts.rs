@@ -134,7 +134,7 @@ fn a_script_is_one_step_of_its_transaction_and_serves_who_waits(layout: Layout) 
 
 fn a_script_over_its_limits_stops_alike_on_all_nodes(layout: Layout) {
     let _permit = permit::whole_machine();
-    let mut cluster = Cluster::start_with(layout, "--busy-reply-threshold 0");
+    let mut cluster = Cluster::start_with(layout, "--busy-reply-threshold 0 --memory-limit 512mb");
     let endless = "redis.call('INCR', 'n') while true do redis.call('INCR', 'm') end";
     let large = "redis.call('INCR', 'n') local t = {}
                  while true do t[#t + 1] = ('x'):rep(1000000) .. #t end";

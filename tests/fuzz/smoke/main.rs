@@ -38,6 +38,10 @@ const MEMORY_BYTES_MAX: u64 = 400 << 20;
 /// The maximum input size. Only the seed with a long line comes close to it.
 const INPUT_BYTES_MAX: usize = 80_000;
 
+/// Without a seed, every run repeats the same mutations, so it takes only this part of them, as a
+/// divisor. The long tier runs all, with fresh seeds.
+const FIXED_SHARE: u64 = 4;
+
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
@@ -79,7 +83,8 @@ fn smoke(name: &str, executions: u64) {
     let target = targets::find(name).unwrap();
     let executions = match env::var("MAYFLY_FUZZ_EXECUTIONS") {
         Ok(text) => text.parse().expect("MAYFLY_FUZZ_EXECUTIONS is a number"),
-        Err(_) => executions,
+        Err(_) if env::var_os("MAYFLY_FUZZ_SEED").is_some() => executions,
+        Err(_) => executions / FIXED_SHARE,
     };
     let mut inputs = (target.seeds)();
     inputs.extend(corpus(name));
