@@ -280,6 +280,8 @@ pub enum Feature {
     StreamRuns,
     /// Only migrations of its own database interrupt DELMATCH.
     DeletesByDatabase,
+    /// The adaptive policies consider the sizes of keys, and their clock follows evicted bytes.
+    SizedEviction,
 }
 
 /// The announcement channel for the cluster level.
@@ -440,6 +442,7 @@ impl Feature {
             | Self::WiderBudgets
             | Self::StreamRuns
             | Self::DeletesByDatabase => Level(7),
+            Self::SizedEviction => Level(8),
         }
     }
 }

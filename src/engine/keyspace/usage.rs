@@ -41,6 +41,7 @@ pub(super) struct Usage {
     /// The policy is LFU or adaptive.
     pub counts: bool,
     pub adaptive: Option<Box<Adaptive>>,
+    pub evicts_by_size: bool,
     log_factor: u64,
     decay_minutes: u64,
     /// The policy is LRM.
@@ -64,6 +65,7 @@ impl Default for Usage {
             now_bits: Cell::new(0),
             counts: false,
             adaptive: None,
+            evicts_by_size: true,
             log_factor: 10,
             decay_minutes: 1,
             is_lrm: false,
@@ -123,6 +125,7 @@ impl Usage {
         self.counts = policy.is_lfu() || policy.is_adaptive();
         self.is_lrm = policy.is_lrm();
         self.hide(self.is_hidden.get());
+        self.evicts_by_size = settings.number(SettingKey::EvictBySize) != 0;
         self.log_factor = settings.amount(SettingKey::LfuLogFactor);
         self.decay_minutes = settings.amount(SettingKey::LfuDecayTime);
     }
@@ -231,10 +234,10 @@ impl Usage {
 
     /// The eviction score of an entry. Higher scores are evicted first, and all fit in 32 bits.
     #[inline]
-    pub fn eviction_score(&self, stamp: &Stamp) -> u64 {
+    pub fn eviction_score(&self, stamp: &Stamp, bytes: impl FnOnce() -> usize) -> u64 {
         match &self.adaptive {
             _ if !self.counts => self.idle_seconds(stamp),
-            Some(adaptive) => adaptive.eviction_score(stamp.usage()).into(),
+            Some(adaptive) => adaptive.eviction_score(stamp.usage(), bytes).into(),
             None => COUNTER_MAX - self.counter(stamp),
         }
     }

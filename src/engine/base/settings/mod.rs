@@ -18,7 +18,7 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 
 use super::event::EventClasses;
-use crate::level::Level;
+use crate::level::{Feature, Level};
 
 pub use compat::SettingId;
 pub(crate) use databases::{DatabaseRules, DatabaseSetting};
@@ -115,6 +115,9 @@ settings! {
     Databases: "databases", "16", Kind::Number { min: 1, max: DATABASES_MAX as i64 },
         "Set the number of databases. The value of the cluster's first leader applies and cannot \
          be changed later";
+    EvictBySize: "evict-by-size", "yes", Kind::YesNo,
+        "Under an adaptive policy, evict large keys sooner than small ones that are read as often. \
+         Turn it off to minimize the bytes that miss instead of the requests";
 }
 
 const COUNT: usize = SettingKey::ALL.len();
@@ -130,6 +133,7 @@ impl SettingKey {
         match self {
             Self::ScriptMaxInstructions => Level::SECOND_RELEASE,
             Self::Databases => Level::THIRD_RELEASE,
+            Self::EvictBySize => Feature::SizedEviction.level(),
             _ => Level::FIRST,
         }
     }

@@ -7,9 +7,14 @@
 //! back. Unlike W-TinyLFU and S3-FIFO, this needs no queues: a key's rank follows from its usage
 //! bits alone, which nodes can exchange and merge.
 //!
+//! **Size counts by its square root.** Dividing by the full size would save few more misses, and
+//! would miss many more bytes.
+//!
 //! **Time is logical**, so that the policy behaves alike at any request rate. The clock ticks
 //! [`TICKS_PER_TURNOVER`] times while as many keys are inserted or evicted as the cache can hold.
-//! It depends only on the log and is part of snapshots, so it is the same on all nodes.
+//! A large victim counts as several keys, so that new keys cannot fill the cache while they are
+//! protected. The clock depends only on the log and is part of snapshots, so it is the same on all
+//! nodes.
 //!
 //! **The usage bits** hold the tick of the last access (12 bits) and a logarithmic counter (8
 //! bits). They change at most once per tick, and otherwise only when the counter grows.
@@ -60,6 +65,9 @@ const STEPS_PER_DOUBLING: u32 = 4;
 
 /// The counter loses one step in this many ticks, which halves the count in 16 turnovers.
 const DECAY_TICKS: u32 = 128;
+
+/// A larger key ranks as if it had this size, which spares large collections.
+const RANKED_BYTES_MAX: usize = 1 << 20;
 
 /// The usage bits of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -163,10 +171,11 @@ impl Adaptive {
         self.insertions_left == 0
     }
 
-    /// Counts an eviction. If it returns true, the caller must call [`Adaptive::tick`].
+    /// Counts an eviction as this many `keys`. If it returns true, the caller must call
+    /// [`Adaptive::tick`].
     #[must_use]
-    pub fn count_eviction(&mut self) -> bool {
-        self.evictions_left -= 1;
+    pub fn count_eviction(&mut self, keys: usize) -> bool {
+        self.evictions_left = self.evictions_left.saturating_sub(keys as u64);
         self.ghosts.is_needed = true;
         self.evictions_left == 0
     }
@@ -245,14 +254,15 @@ impl Adaptive {
     /// Higher scores are evicted first. The top two bits separate forgotten, ranked and protected
     /// keys.
     #[inline]
-    pub fn eviction_score(&self, bits: u64) -> u32 {
+    pub fn eviction_score(&self, bits: u64, bytes: impl FnOnce() -> usize) -> u32 {
         let bits = Bits(bits as u32);
         let rarity = u32::from(!(bits.counter() as u8));
         match bits.age(self.now) {
             age @ ..PROTECTED_TICKS => rarity * PROTECTED_TICKS + age,
             age @ ..HORIZON_TICKS => {
                 let ranks = self.ranks.get_or_init(|| self.model.borrow().ranks());
-                1 << 30 | (ranks.of(age, bits.counter()) * HORIZON_TICKS + age)
+                let rank = ranks.of(age, bits.counter(), bytes().clamp(1, RANKED_BYTES_MAX));
+                1 << 30 | (rank * HORIZON_TICKS + age)
             }
             age => 2 << 30 | age << COUNTER_BITS | rarity,
         }

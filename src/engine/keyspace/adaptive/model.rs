@@ -209,7 +209,10 @@ impl Ranks {
     /// A number of [`Ranks::BITS`] bits that is higher for less valuable keys. Precondition: the
     /// age is within the horizon.
     #[inline]
-    pub fn of(&self, age: u32, counter: u32) -> u32 {
-        self.0[usize::from(BAND_OF[age as usize])][class_of(counter)]
+    pub fn of(&self, age: u32, counter: u32, bytes: usize) -> u32 {
+        // The bits of a float are close to its logarithm, so this divides by the square root.
+        let of_size = ((bytes as f32).to_bits() - 1f32.to_bits()) >> (32 - Self::BITS);
+        let of_usage = self.0[usize::from(BAND_OF[age as usize])][class_of(counter)];
+        (of_usage + of_size).min((1 << Self::BITS) - 1)
     }
 }

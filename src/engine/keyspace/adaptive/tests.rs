@@ -70,7 +70,7 @@ impl Cache {
             for victim in self.victims.choose(leader, 5, goal, &mut self.random) {
                 for node in &mut self.nodes {
                     assert!(node.keyspace.remove(0, &victim.key));
-                    node.keyspace.count_eviction(0);
+                    node.keyspace.count_eviction(0, VALUE.len());
                 }
             }
         }
@@ -127,6 +127,61 @@ fn scans_do_not_displace_a_skewed_workload() {
         }
     }
     check_hit_ratios(&trace, [52.0, 45.5, 49.5], 0.0);
+}
+
+/// Serves requests for keys of the given sizes from a cache of 1 MiB. Returns whether each hit.
+fn replay(settings: &str, requests: impl Iterator<Item = (usize, usize)>) -> Vec<bool> {
+    let mut cache = Cache::new("allkeys-adaptive", 1);
+    check(&mut cache.nodes[0], &format!("RAFT.SETTING SET maxmemory 1mb {settings}"), "+OK\r\n");
+    let request = |(key, bytes)| {
+        if cache.nodes[0].keyspace.entry(0, &name(key)).is_some() {
+            return true;
+        }
+        cache.next_entry(5);
+        let keyspace = &mut cache.nodes[0].keyspace;
+        keyspace.store_string(0, &name(key), &[b'v'; 100_000][..bytes], Deadline::Clear);
+        while let excess @ 1.. = keyspace.memory().saturating_sub(1 << 20) {
+            let goal = (excess + 4096, usize::MAX);
+            for victim in cache.victims.choose(keyspace, 5, goal, &mut cache.random) {
+                keyspace.evict(0, &victim.key, u64::MAX);
+            }
+        }
+        false
+    };
+    requests.map(request).collect()
+}
+
+/// The share of hits in percent, among those requests of the second half that `counts` selects.
+fn percent(hits: &[bool], counts: impl Fn(usize) -> bool) -> usize {
+    let counted = Vec::from_iter((hits.len() / 2..hits.len()).filter(|time| counts(*time)));
+    100 * counted.iter().filter(|time| hits[**time]).count() / counted.len()
+}
+
+#[test]
+fn large_keys_that_nobody_reads_displace_neither_small_ones_nor_a_large_one_that_is_read_often() {
+    let mut random = Random::new(4);
+    let requests = (0..30_000).map(|time| match time % 50 {
+        0 => (usize::MAX - time, 20_000),
+        25 => (1 << 20, 100_000),
+        _ => (random.below(1500), 300),
+    });
+    let hits = replay("", requests);
+    let (of_small, of_large) =
+        (percent(&hits, |time| time % 25 != 0), percent(&hits, |time| time % 50 == 25));
+    assert!(of_small >= 97 && of_large == 100, "{of_small} and {of_large} %");
+}
+
+#[test]
+fn of_keys_that_are_read_equally_often_the_small_ones_stay_unless_that_is_turned_off() {
+    let ratios = ["yes", "no"].map(|by_size| {
+        let mut random = Random::new(5);
+        let keys = (0..20_000).map(|time| 2 * random.below(1000) + time % 2);
+        let requests = keys.map(|key| (key, [200, 4000][key % 2]));
+        let hits = replay(&format!("evict-by-size {by_size}"), requests);
+        [0, 1].map(|kind| percent(&hits, |time| time % 2 == kind))
+    });
+    let [[small, _], [small_when_off, large_when_off]] = ratios;
+    assert!(small >= 85 && small_when_off.abs_diff(large_when_off) <= 5, "{ratios:?}");
 }
 
 #[test]
@@ -242,7 +297,7 @@ fn any_bits_and_clock_are_accepted() {
     let mut adaptive = Adaptive::from_clock(u64::MAX);
     let population = Population { keys: 1000, evictable: 1000, bytes: 1 << 20, bytes_max: 1 << 20 };
     for _ in 0..2 * HORIZON_TICKS {
-        let _ = adaptive.count_eviction();
+        let _ = adaptive.count_eviction(1);
         adaptive.tick(population);
         let [id, own, theirs] = [(); 3].map(|()| random.next());
         let (own, theirs) = (own >> 44, theirs >> 44);
@@ -260,7 +315,7 @@ fn the_ghost_table_is_small_and_exists_only_after_an_eviction() {
     let population = |keys, bytes| Population { keys, evictable: keys, bytes, bytes_max: bytes };
     adaptive.tick(population(8000, 8 << 20));
     assert_eq!(adaptive.ghosts.bytes(), 0);
-    let _ = adaptive.count_eviction();
+    let _ = adaptive.count_eviction(1);
     for (keys, bytes, expected) in [(8000, 8 << 20, 48_000), (8000, 512_000, 16_000), (0, 0, 0)] {
         adaptive.tick(population(keys, bytes));
         assert_eq!(adaptive.ghosts.bytes(), expected);

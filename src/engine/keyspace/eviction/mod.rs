@@ -4,7 +4,8 @@
 //! of several keys per victim and takes the least useful. The sample consists of whole table
 //! segments, which is cheap because their usage bits are contiguous, and unbiased because a segment
 //! is a range of hashes. Each sample continues where the last one ended, so that every key is
-//! looked at equally often. Only the victims' keys are read.
+//! looked at equally often. Only the victims' keys are read, and for an adaptive policy the sizes of
+//! collections and long strings.
 
 #[cfg(test)]
 mod tests;
@@ -110,8 +111,13 @@ impl Victims {
             _ if policy.is_adaptive() => samples.max(1) * ADAPTIVE_SAMPLES_FACTOR,
             _ => samples.max(1),
         };
-        let expected = bytes.div_ceil(self.victim_bytes.max(VICTIM_BYTES_MIN)).min(count);
-        let mut sample = Sample { keyspace, policy, per_victim, random, candidates: Vec::new() };
+        // Large victims are rare among the keys, so a sample that is sized for them would miss them.
+        let mean_bytes = keyspace.adaptive_key_bytes();
+        let victim_bytes = self.victim_bytes.min(mean_bytes.unwrap_or(usize::MAX));
+        let expected = bytes.div_ceil(victim_bytes.max(VICTIM_BYTES_MIN)).min(count);
+        let is_by_size = mean_bytes.is_some() && keyspace.usage.evicts_by_size;
+        let mut sample =
+            Sample { keyspace, policy, is_by_size, per_victim, random, candidates: Vec::new() };
         if !sample.draw(shortage, expected, &mut self.cursors) {
             // If the victims are smaller than expected, up to twice the usual share is taken.
             choice.count = count.min((2 * sample.candidates.len()).div_ceil(per_victim));
@@ -131,6 +137,7 @@ struct Candidate {
 struct Sample<'a> {
     keyspace: &'a Keyspace,
     policy: Policy,
+    is_by_size: bool,
     per_victim: usize,
     random: &'a mut Random,
     candidates: Vec<Candidate>,
@@ -216,7 +223,8 @@ impl Sample<'_> {
         if self.policy.is_lrm() {
             return age;
         }
-        self.keyspace.usage.eviction_score(stamp) << AGE_BITS | age.min((1 << AGE_BITS) - 1)
+        let bytes = || if self.is_by_size { table.approximate_bytes(position) } else { 1 };
+        self.keyspace.usage.eviction_score(stamp, bytes) << AGE_BITS | age.min((1 << AGE_BITS) - 1)
     }
 }
 

@@ -3,6 +3,7 @@
 use crate::engine::keyspace::adaptive::{Adaptive, Population};
 use crate::engine::keyspace::sharing::{self, Turnover, UsageReport};
 use crate::engine::keyspace::{EntryRef, Keyspace};
+use crate::level::Feature;
 use crate::numbers::Millis;
 
 /// The adaptive clock also ticks with the log clock, so that a cache without insertions still
@@ -20,10 +21,17 @@ impl Keyspace {
         self.usage.of_inserted(database, hash)
     }
 
-    /// Counts the eviction of a key that has just been removed.
-    pub(in crate::engine) fn count_eviction(&mut self, database: u8) {
+    /// Counts the eviction of a key of this size that has just been removed.
+    pub(in crate::engine) fn count_eviction(&mut self, database: u8, bytes: usize) {
         self.counters.count_eviction(database);
-        self.tick_adaptive_if(Adaptive::count_eviction);
+        let keys = self.adaptive_key_bytes().map_or(1, |mean| (bytes / mean).max(1));
+        self.tick_adaptive_if(|adaptive| adaptive.count_eviction(keys));
+    }
+
+    /// The mean size of a key, under an adaptive policy that considers sizes.
+    pub(in crate::engine::keyspace) fn adaptive_key_bytes(&self) -> Option<usize> {
+        (self.usage.adaptive.is_some() && self.level().has(Feature::SizedEviction))
+            .then(|| (self.memory() / self.databases.key_count().max(1)).max(1))
     }
 
     /// Starts log entry `index`. Precondition: the log clock has not been moved to `at_ms` yet.

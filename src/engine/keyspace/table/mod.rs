@@ -269,6 +269,14 @@ impl Table {
         EntryRef { key, value, deadline_ms: segment.deadline(number), stamp }
     }
 
+    /// About the memory of an entry, without reading its record.
+    #[inline]
+    pub fn approximate_bytes(&self, position: Position) -> usize {
+        let &Slot { record, shape, .. } = self.slot(position);
+        let object = self.slabs.object(shape, record);
+        shape.footprint() + object.map_or(0, |it| size_of::<Value>() + it.view().footprint())
+    }
+
     /// Like `at(position).value`, but does not read the record of an object.
     #[inline(always)]
     pub fn value(&self, position: Position) -> ValueRef<'_> {

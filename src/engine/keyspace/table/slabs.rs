@@ -114,6 +114,11 @@ impl Shape {
     }
 
     #[inline(always)]
+    pub fn footprint(self) -> usize {
+        self.geometry().footprint.into()
+    }
+
+    #[inline(always)]
     fn len(self) -> usize {
         usize::from(self.geometry().stride) - usize::from(self.slack)
     }

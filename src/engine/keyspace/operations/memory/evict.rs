@@ -39,8 +39,9 @@ impl Keyspace {
     /// Returns false if the key had expired, in which case it is removed as an expired key.
     fn remove_evicted(&mut self, database: u8, (hash, key): (u64, &[u8]), at: Position) -> bool {
         let Some(position) = self.keep_live(database, hash, at, key) else { return false };
+        let before = self.memory();
         self.remove_at(database, hash, position);
-        self.count_eviction(database);
+        self.count_eviction(database, before.saturating_sub(self.memory()));
         self.notify(EventClasses::EVICTED, "evicted", database, key);
         true
     }
