@@ -282,6 +282,8 @@ pub enum Feature {
     DeletesByDatabase,
     /// The adaptive policies consider the sizes of keys, and their clock follows evicted bytes.
     SizedEviction,
+    /// The cluster records each flush, and backups include those records.
+    FlushRecords,
 }
 
 /// The announcement channel for the cluster level.
@@ -443,6 +445,7 @@ impl Feature {
             | Self::StreamRuns
             | Self::DeletesByDatabase => Level(7),
             Self::SizedEviction => Level(8),
+            Self::FlushRecords => Level(8),
         }
     }
 }

@@ -142,6 +142,8 @@ pub(super) enum Content {
     ShardPositions(Vec<u8>),
     /// Comes after the head and before any records. Since level 7.
     Sessions(super::shard::SessionsSection),
+    /// Comes after the head and before any records. Since level 8.
+    Flushes(crate::engine::state::flushes::Flushes),
 }
 
 #[derive(Archive, Serialize)]

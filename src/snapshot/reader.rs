@@ -125,6 +125,11 @@ fn restore_section(engine: &mut Engine, content: &ArchivedContent) -> Result<(),
             engine.lineage = lineage.map_err(|_| SnapshotError::Kind)?;
             engine.lineage.missing.is_valid().then_some(()).ok_or(SnapshotError::Value)
         }
+        ArchivedContent::Flushes(flushes) => {
+            let flushes = rkyv::deserialize::<_, rkyv::rancor::Error>(flushes);
+            engine.flushes = flushes.map_err(|_| SnapshotError::Kind)?;
+            engine.flushes.is_valid().then_some(()).ok_or(SnapshotError::Value)
+        }
         ArchivedContent::InitialHashSeed(seed) => {
             engine.keyspace.initial_hash_seed = Some(seed.to_native());
             Ok(())

@@ -80,6 +80,7 @@ impl Writer {
             last_script_time,
             history,
             lineage,
+            flushes,
             quarantine,
             directory,
             sharding,
@@ -137,6 +138,7 @@ impl Writer {
             import::upstreams(import).map(Content::Upstreams),
             (!import.fence.nodes().is_empty()).then(|| Content::Fence(import.fence.clone())),
             safety::reservations(keyspace).map(Content::Reservations),
+            (!flushes.is_empty()).then(|| Content::Flushes(flushes.clone())),
         ];
         optional.into_iter().flatten().for_each(|section| drop(output.push(section)));
         shard::sessions(sharding).for_each(|it| drop(output.push(Content::Sessions(it))));

@@ -3,6 +3,7 @@
 use super::{Placement, Starter};
 use crate::engine::export::rdb::backup::{Manifest, Mark};
 use crate::engine::export::rdb::facts::{Database, ShardMap, decode_claims, encode_claims};
+use crate::engine::state::flushes::Flushes;
 use crate::engine::state::history::Lineage;
 use crate::numbers::{ClusterId, Millis};
 use crate::shard::SlotSet;
@@ -77,6 +78,8 @@ pub struct File {
     pub mark: Mark,
     pub lineage: Lineage,
     pub databases: Vec<Database>,
+    /// `None` if its cluster did not record flushes.
+    pub flushes: Option<Flushes>,
     pub shard: String,
     pub sharded_cluster: u128,
     /// Published only as part of the inventory's placement.
@@ -113,6 +116,7 @@ impl File {
             mark: manifest.mark,
             lineage: manifest.lineage,
             databases: manifest.databases,
+            flushes: manifest.flushes,
             shard: manifest.shard,
             sharded_cluster: manifest.sharded_cluster,
             map: manifest.map,
@@ -134,6 +138,12 @@ impl File {
         self.cluster == other.cluster || self.created_ms > 0 && self.created_ms == other.created_ms
     }
 
+    /// Also true for two shards of one cluster.
+    pub(super) fn is_of_same_run(&self, other: &Self) -> bool {
+        self.is_of_same_cluster(other)
+            || self.sharded_cluster != 0 && self.sharded_cluster == other.sharded_cluster
+    }
+
     /// Identifies its history: a cluster that started empty, and those that were loaded from it.
     pub(super) fn origin_ms(&self) -> Millis {
         if self.lineage.origin_ms > 0 { self.lineage.origin_ms } else { self.created_ms }
@@ -144,7 +154,7 @@ impl File {
         self.origin_ms() > 0 && self.origin_ms() == other.origin_ms() && self.shard == other.shard
     }
 
-    pub(super) fn is_parent_of(&self, new: &Self) -> bool {
+    fn is_parent_of(&self, new: &Self) -> bool {
         self.time_ms > 0 && self.time_ms == new.lineage.parent_ms && self.slots.overlaps(&new.slots)
     }
 
@@ -185,6 +195,8 @@ impl File {
             ("mark", self.mark.name().to_owned()),
             ("lineage", self.lineage.encode()),
             ("databases", Database::encode_all(&self.databases)),
+            ("records_flushes", u8::from(self.flushes.is_some()).to_string()),
+            ("flushes", self.flushes.as_ref().map(Flushes::encode).unwrap_or_default()),
             ("shard", self.shard.clone()),
             ("sharded_cluster", format!("{:x}", self.sharded_cluster)),
         ])
@@ -208,6 +220,8 @@ impl File {
             mark: Mark::named(&part(line, "mark")),
             lineage: Lineage::decode(&part(line, "lineage")).unwrap_or_default(),
             databases: Database::decode_all(&part(line, "databases")).unwrap_or_default(),
+            flushes: Flushes::decode(&part(line, "flushes"))
+                .filter(|_| number("records_flushes") != 0),
             shard: part(line, "shard"),
             sharded_cluster: u128::from_str_radix(&part(line, "sharded_cluster"), 16).unwrap_or(0),
             ..Self::default()

@@ -1,4 +1,4 @@
-//! Compares the key counts of two backups, to recognize a mistaken flush.
+//! Compares the key counts of two copies of the data, where no record says what has happened.
 //!
 //! Each database is compared by itself, and all of them together. A cache beside a protected
 //! database is left out: it would hide the loss of that one, and clearing it is routine.
@@ -66,52 +66,16 @@ pub fn changes(old: &[Database], new: &[Database]) -> Vec<Change> {
 impl File {
     /// Leaves out the databases from which keys may have moved to another shard.
     pub(super) fn changes_to(&self, new: &Self) -> Vec<Change> {
-        self.compare(new, self.slots.without(&new.slots).is_empty(), &|keys| keys)
-    }
-
-    /// Assumes that the keys of a spread database are divided evenly among its slots.
-    pub(super) fn estimated_changes_to(&self, new: &Self) -> Vec<Change> {
-        let [before, after] = [self, new].map(|it| it.slots.len().max(1) as u64);
-        self.compare(new, true, &|keys| keys.saturating_mul(before).div_ceil(after))
-    }
-
-    /// `scale` adapts the counts of `new` to this file's slots.
-    fn compare(&self, new: &Self, with_spread: bool, scale: &dyn Fn(u64) -> u64) -> Vec<Change> {
         if !self.is_intact() || !self.slots.overlaps(&new.slots) {
             return Vec::new();
         }
+        let with_spread = self.slots.without(&new.slots).is_empty();
         // Files before version 0.7 have only the total.
         if [self, new].iter().any(|it| it.keys > 0 && it.databases.is_empty()) {
-            let total = Change { before: self.keys, after: scale(new.keys), ..Change::default() };
+            let total = Change { before: self.keys, after: new.keys, ..Change::default() };
             return Vec::from_iter(with_spread.then_some(total));
         }
         let stays = |it: &Database| it.slot.map_or(with_spread, |slot| new.slots.contains(slot));
-        let scaled = |it: &Database| match it.slot {
-            Some(_) => *it,
-            None => Database { keys: scale(it.keys), ..*it },
-        };
-        let old = Vec::from_iter(self.databases.iter().copied().filter(stays));
-        changes(&old, &Vec::from_iter(new.databases.iter().map(scaled)))
-    }
-
-    /// An alarming loss that happened while the cluster of `new` was running.
-    pub(super) fn loss_until(&self, new: &Self) -> Option<Change> {
-        self.loss_in(None, new)
-    }
-
-    /// The same, but if a database is given, the loss of another one does not count.
-    pub(crate) fn loss_in(&self, database: Option<u64>, new: &Self) -> Option<Change> {
-        let is_parent = self.is_parent_of(new);
-        // A database may have moved to another shard before it was flushed.
-        let is_of_same_run = self.is_of_same_cluster(new)
-            || self.sharded_cluster != 0 && self.sharded_cluster == new.sharded_cluster;
-        if self.recency() >= new.recency() || !is_parent && !is_of_same_run {
-            return None;
-        }
-        // Keys also expire while a cluster is stopped.
-        let loaded =
-            |it: Change| if is_parent { Change { before: it.persistent, ..it } } else { it };
-        let counts = |it: &Change| database.zip(it.database).is_none_or(|(a, b)| a == u64::from(b));
-        self.changes_to(new).into_iter().filter(counts).map(loaded).find(Change::is_alarming)
+        changes(&Vec::from_iter(self.databases.iter().copied().filter(stays)), &new.databases)
     }
 }

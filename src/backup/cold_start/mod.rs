@@ -3,10 +3,12 @@
 //! This module is PURE. Each node describes its `--load` in an [`Inventory`], and [`plan()`]
 //! decides from those of all nodes. Startup and RAFT.CLUSTER INIT carry the plan out, the
 //! [`forecast`] compares it with the running cluster, and [`rotation`] keeps the files it needs.
+//! [`mistakes`] finds the flushes between them.
 
 pub mod forecast;
 mod inventory;
 pub mod loss;
+pub mod mistakes;
 mod placement;
 mod plan;
 pub mod rotation;

@@ -2,16 +2,18 @@
 //!
 //! Each slot comes from the newest intact file that has it. If better data may be within an
 //! operator's reach, the plan is to wait. If it is not, the plan has a warning. Within one history,
-//! key counts never make it wait.
+//! only an operator's rescue file makes it wait.
 
 use std::cmp::Reverse;
 use std::fmt;
 
 use super::loss::Change;
+use super::mistakes::{Kind, Mistake, Mistakes, describe};
 use super::{File, Inventory, Source, State};
 use crate::cold_sort::ColdSort;
 use crate::engine::export::rdb::backup::Mark;
 use crate::engine::export::rdb::facts::{Database, ShardMap};
+use crate::engine::state::flushes::Flush;
 use crate::engine::state::history::Lineage;
 use crate::numbers::Millis;
 use crate::shard::SlotSet;
@@ -54,8 +56,8 @@ pub struct Load<'a> {
     pub files: Vec<(&'a File, SlotSet)>,
     /// Newer files that are not loaded.
     pub skipped: Vec<&'a File>,
-    /// Older files that have far more keys, in some database or in total.
-    pub fuller: Vec<&'a File>,
+    /// The recent flushes whose keys these files still lack, and older ones have.
+    pub flushes: Vec<Mistake<'a>>,
     pub missing: SlotSet,
 }
 
@@ -74,7 +76,8 @@ pub enum Obstacle<'a> {
     },
     /// The best folder lacks slots, or newer files that another node has.
     Incomplete(Load<'a>),
-    /// The newest data follows an incomplete restore, or has displaced a far larger history.
+    /// The newest data follows an incomplete restore, has displaced a far larger history, or lacks
+    /// the keys of a rescue file.
     Emptier {
         newest: Load<'a>,
         fuller: Box<Load<'a>>,
@@ -113,7 +116,7 @@ pub fn plan<'a>(sites: &[Site<'a>], choice: &Choice) -> Plan<'a> {
     let loads = with(Source::Folder).map(|it| Load::newest(it, &slots, &[]).compared_with(known));
     let loads: Vec<_> = loads.filter(|it| !it.files.is_empty()).collect();
     let rank = |it: &&Load<'_>| (it.missing.len(), it.lag_ms(), Reverse(it.files[0].0.recency()));
-    let best = loads.iter().min_by_key(rank).cloned();
+    let best = loads.iter().min_by_key(rank).map(|it| it.clone().with_flushes(known));
     let skipped = best.as_ref().map_or(known, |it| &it.skipped);
     let file = skipped.iter().copied().find(|it| it.state == State::Unreadable);
     let holder = file.and_then(|file| with(Source::Folder).find(|it| it.has(file)));
@@ -130,6 +133,9 @@ pub fn plan<'a>(sites: &[Site<'a>], choice: &Choice) -> Plan<'a> {
     };
     if !newest.missing.is_empty() || newest.lag_ms() > OVERTAKEN_MS_MAX {
         return Plan::Wait(Obstacle::Incomplete(newest));
+    }
+    if let Some(rescue) = loads.iter().find(|it| it.rescues_from(&newest, sites)) {
+        return Plan::Wait(Obstacle::Emptier { newest, fuller: Box::new(rescue.clone()) });
     }
     match loads.iter().find_map(|it| it.rival_of(&newest, &slots)) {
         Some(fuller) if !fuller.skipped.is_empty() => Plan::Wait(Obstacle::Incomplete(fuller)),
@@ -161,7 +167,7 @@ impl<'a> Load<'a> {
     /// All files are searched for all slots, since they do not say which ones they have.
     fn whole(site: Site<'a>, slots: &SlotSet) -> Self {
         let files = site.inventory.files.iter().map(|it| (it, slots.clone())).collect();
-        Self { site, files, skipped: Vec::new(), fuller: Vec::new(), missing: SlotSet::default() }
+        Self { site, files, skipped: Vec::new(), flushes: Vec::new(), missing: SlotSet::default() }
     }
 
     fn newest(site: Site<'a>, slots: &SlotSet, preferred: &[String]) -> Self {
@@ -175,17 +181,45 @@ impl<'a> Load<'a> {
                 missing = missing.without(&file.slots);
             }
         }
-        Self { site, files, skipped: Vec::new(), fuller: Vec::new(), missing }
+        Self { site, files, skipped: Vec::new(), flushes: Vec::new(), missing }
     }
 
     fn compared_with(mut self, known: &[&'a File]) -> Self {
         let is_skipped =
             |it: &&File| it.slots.overlaps(&self.missing) || self.older_than(it).next().is_some();
         self.skipped = known.iter().copied().filter(is_skipped).collect();
-        for (new, _) in self.files.iter().filter(|it| !it.1.is_empty()) {
-            self.fuller.extend(known.iter().find(|old| old.loss_until(new).is_some()));
-        }
         self
+    }
+
+    /// Leaves out the flushes of earlier clusters, which an earlier cold start has reported.
+    fn with_flushes(mut self, known: &[&'a File]) -> Self {
+        let is_lacking = |mistake: &&Mistake<'_>| {
+            let mut loaded = self.files.iter().filter(|it| !it.1.is_empty());
+            !mistake.flush.is_refilled && loaded.any(|it| it.0.is_of_same_cluster(mistake.after))
+        };
+        let mistakes = Mistakes::among(known.iter().copied());
+        self.flushes = mistakes.recent_flushes().filter(is_lacking).cloned().collect();
+        self
+    }
+
+    /// Whether an operator has given this node other files than the rest, to bring back keys that
+    /// `newest` has lost. It cannot simply win, since older versions would choose another loader.
+    fn rescues_from(&self, newest: &Self, sites: &[Site<'_>]) -> bool {
+        let is_elsewhere = |site: &Site<'_>| {
+            site.inventory.source == Source::Folder
+                && site.inventory.path != newest.site.inventory.path
+        };
+        let is_rescue = is_elsewhere(&self.site)
+            && self.missing.is_empty()
+            && (self.files.iter().any(|it| it.0.mark == Mark::Snapshot)
+                || sites.iter().filter(|it| is_elsewhere(it)).count() == 1);
+        let has_lost_keys = |old: &File, new: &File| {
+            let mistakes = Mistakes::among([old, new]);
+            let is_emptier = old.changes_to(new).last().is_some_and(Change::is_alarming);
+            old.recency() < new.recency() && (is_emptier || mistakes.recent_flushes().count() > 0)
+        };
+        is_rescue
+            && self.files.iter().any(|old| newest.files.iter().any(|it| has_lost_keys(old.0, it.0)))
     }
 
     /// The loaded files that `other` has newer data for.
@@ -304,17 +338,16 @@ impl<'a> Load<'a> {
             State::Intact => format!("another node has the newer {}", it.name),
             _ => format!("the newer {} is skipped ({})", it.name, it.error),
         });
-        let fuller = self.fuller.iter().filter_map(|old| {
-            let loss = self.files.iter().find_map(|it| old.loss_until(it.0))?;
-            let (place, name, keys) = (loss.place(), &old.name, loss.before);
-            Some(format!("most keys{place} have vanished since {name}, which has {keys}"))
+        let flushes = self.flushes.chunk_by(|a, b| a.before == b.before).map(|group| {
+            let names = Vec::from_iter(group[0].before.iter().map(|it| it.name.as_str())).join(" ");
+            format!("it follows {}, and the last backup before that is {names}", describe(group))
         });
         let last = self.files.iter().filter(|it| it.0.mark == Mark::LastCopy).map(|(it, _)| {
             format!("{} was saved without a majority, and may lack the last writes", it.name)
         });
         let missing = Some(&self.missing).filter(|it| !it.is_empty());
         let missing = missing.map(|slots| format!("there is no intact backup of slots {slots}"));
-        missing.into_iter().chain(skipped).chain(fuller).chain(last).collect()
+        missing.into_iter().chain(skipped).chain(flushes).chain(last).collect()
     }
 }
 
@@ -336,7 +369,8 @@ impl Inventory {
             Plan::Empty | Plan::Wait(_) => Default::default(),
         };
         for load in loads {
-            files.extend(load.files.iter().map(|it| it.0).chain(load.fuller));
+            files.extend(load.files.iter().map(|it| it.0));
+            files.extend(load.flushes.iter().flat_map(Mistake::files));
             files.extend(load.skipped.into_iter().take(SKIPPED_MAX));
         }
         files
@@ -349,7 +383,16 @@ impl Inventory {
         let whole =
             (self.placement.time_ms > 0).then(|| Self { slots: SlotSet::all(), ..self.clone() });
         decisive.extend(whole.iter().flat_map(|it| it.decisive_files(&Choice::Newest)));
-        let brief = |it: &File| File { map: ShardMap::default(), ..it.clone() };
+        // The status command names the backup that undoes a flush.
+        let mistakes = Mistakes::among(&self.files);
+        let flushes = mistakes.pinned().into_iter().filter(|it| it.kind == Kind::Flush);
+        decisive.extend(flushes.flat_map(|it| &it.before));
+        let brief = |file: &File| {
+            let mut flushes = file.flushes.clone();
+            let matters = |it: &Flush| !it.is_cache && it.is_recent(file.time_ms);
+            flushes.iter_mut().for_each(|it| it.retain(matters));
+            File { map: ShardMap::default(), flushes, ..file.clone() }
+        };
         let files = self.files.iter().filter(|it| decisive.contains(it)).map(brief).collect();
         Self { files, ..self.clone() }
     }

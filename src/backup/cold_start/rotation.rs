@@ -2,15 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::loss::Change;
+use super::mistakes::{Mistake, Mistakes};
 use super::{Choice, File, Inventory, State, placement};
 use crate::cold_sort::ColdSort;
+use crate::numbers::Millis;
 use crate::shard::SlotSet;
 
-/// The files whose slots are all in `keep` newer ones, and that are not [`protected`]. Only newer
-/// files count, so two processes cannot delete each other's last. An unreadable file may hold
-/// anything, and stays.
-pub fn expired(inventory: &Inventory, keep: u32) -> Vec<&File> {
+/// The files whose slots are all in `keep` better ones, and that are not [`protected`]. The newest
+/// file of each interval is better than any other, and otherwise the newer one is. So two processes
+/// cannot delete each other's last. An unreadable file may hold anything, and stays.
+pub fn expired(inventory: &Inventory, keep: u32, interval_ms: Option<Millis>) -> Vec<&File> {
     let protected = protected(inventory);
     let (all, mut expired) = (newest_first(inventory), Vec::new());
     // The folder of one shard gets no newer copy of a slot that has moved away.
@@ -24,7 +25,16 @@ pub fn expired(inventory: &Inventory, keep: u32) -> Vec<&File> {
     let ranges = all.iter().map(|it| &it.slots).chain(&covered).flat_map(SlotSet::ranges);
     let mut copies: BTreeMap<u16, u32> =
         ranges.flat_map(|it| [(*it.start(), 0), (it.end() + 1, 0)]).collect();
-    for (position, file) in all.iter().enumerate() {
+    let interval = |file: &File| file.time_ms.checked_div(interval_ms?);
+    let is_last_of_interval = |&position: &usize| {
+        let file = all[position];
+        let newer = (0..position).rev().filter(|at| all[*at].is_intact());
+        let same =
+            newer.take_while(|at| interval(all[*at]).is_some_and(|it| Some(it) == interval(file)));
+        !same.fold(file.slots.clone(), |left, at| left.without(&covered[at])).is_empty()
+    };
+    let (last, others): (Vec<_>, Vec<_>) = (0..all.len()).partition(is_last_of_interval);
+    for (position, file) in last.into_iter().chain(others).map(|at| (at, &all[at])) {
         if file.state != State::Unreadable
             && !protected.contains(file)
             && all[..position].iter().any(|it| it.is_intact() && it.continues(file))
@@ -41,11 +51,10 @@ pub fn expired(inventory: &Inventory, keep: u32) -> Vec<&File> {
 }
 
 /// The files that stay whatever their age: those that decide a cold start, the last one of each
-/// history or abandoned branch, and those from before most keys vanished.
+/// history or abandoned branch, and the last ones before some mistakes.
 pub fn protected(inventory: &Inventory) -> Vec<&File> {
     let mut protected = inventory.decisive_files(&Choice::Newest);
     let all: Vec<_> = newest_first(inventory).into_iter().filter(|it| it.is_intact()).collect();
-    let mut peaks = Vec::new();
     for (position, &file) in all.iter().enumerate() {
         let newer = &all[..position];
         if newer.iter().all(|it| it.cluster != file.cluster) {
@@ -56,46 +65,9 @@ pub fn protected(inventory: &Inventory) -> Vec<&File> {
                 None => protected.push(file),
             }
         }
-        protected.extend(around_losses(file, newer, &mut peaks));
     }
+    protected.extend(Mistakes::among(all).pinned().into_iter().flat_map(Mistake::files));
     protected
-}
-
-/// The files to keep because keys have vanished after `file`. `peaks` are the newer files that are
-/// kept for that reason, each with its database.
-fn around_losses<'a>(
-    file: &'a File,
-    newer: &[&'a File],
-    peaks: &mut Vec<(&'a File, Option<u8>)>,
-) -> Vec<&'a File> {
-    let mut by_database: BTreeMap<_, Vec<(&File, Change)>> = BTreeMap::new();
-    for &new in newer {
-        for change in file.estimated_changes_to(new) {
-            by_database.entry(change.database).or_default().push((new, change));
-        }
-    }
-    let mut kept = Vec::new();
-    for (database, changes) in by_database {
-        let is_whole =
-            file.databases.iter().any(|it| Some(it.number) == database && it.slot.is_some());
-        // A later, smaller loss must not displace a large one. Each peak exceeds the next by half,
-        // so together they have at most three times the keys of the largest.
-        let replaces = |(new, change): &(&File, Change)| {
-            peaks.iter().any(|it| it.0.name == new.name && it.1 == database)
-                && change.before.saturating_mul(2) <= change.after.saturating_mul(3)
-                && (is_whole || file.slots.without(&new.slots).is_empty())
-        };
-        let low = changes.iter().filter(|it| it.1.is_loss()).min_by_key(|it| it.1.after);
-        if let Some(&(low, _)) = low.filter(|_| !changes.iter().any(replaces)) {
-            peaks.push((file, database));
-            // Without this file, the loss would be forgotten once new keys have arrived.
-            kept.extend([file, low]);
-        } else if changes.iter().all(|it| it.1.before > 0 && it.1.after == 0) {
-            // The last copy of a database stays, however small it is.
-            kept.push(file);
-        }
-    }
-    kept
 }
 
 fn newest_first(inventory: &Inventory) -> Vec<&File> {

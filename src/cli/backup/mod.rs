@@ -184,7 +184,7 @@ fn save_from(
     say(&format!("Saved {path} ({keys} keys, {}) from {address}{occasion}", HumanBytes(bytes)));
     if let Some(keep) = command.keep
         && manifest.mark == Mark::Regular
-        && let Err(error) = store::rotate(&command.folder, &backup, keep)
+        && let Err(error) = store::rotate(&command.folder, &backup, keep, command.every)
     {
         warn(&format!("cannot delete old backups in {}: {error}", command.folder.display()));
     }

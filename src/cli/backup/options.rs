@@ -65,8 +65,8 @@ pub fn command() -> clap::Command {
              stops; failures are retried",
         ))
         .arg(option("keep", "number").value_parser(value_parser!(u32).range(1..)).help(format!(
-            "Keep only this many backups, plus the last one of each cluster that was not restored \
-             and the last from before most keys of a database vanished [default: \
+            "Keep only this many backups, with --every one for each interval. The last one of a \
+             cluster that was not restored, or from before a flush, stays too [default: \
              {SCHEDULED_KEEP} with --every, otherwise all]"
         )))
         .arg(

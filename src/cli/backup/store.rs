@@ -4,6 +4,7 @@ use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use super::{Error, Result, say, warn};
 use crate::backup::cold_start::rotation;
@@ -111,13 +112,15 @@ fn check_succession(folder: &Path, new: &Backup, manifest: &Manifest) -> Result 
 }
 
 /// Deletes the [expired](rotation::expired) backups, once those that must stay have proved intact.
-pub fn rotate(folder: &Path, new: &Backup, keep: u32) -> io::Result<()> {
+pub fn rotate(folder: &Path, new: &Backup, keep: u32, every: Option<Duration>) -> io::Result<()> {
+    let interval_ms = every.map(|it| it.as_secs() * 1000);
     let inventory = scan(folder, SlotSet::all());
-    if rotation::expired(&inventory, keep).is_empty() {
+    if rotation::expired(&inventory, keep, interval_ms).is_empty() {
         return Ok(());
     }
     let inventory = verified(inventory, rotation::protected);
-    let paths = rotation::expired(&inventory, keep).into_iter().map(|it| folder.join(&it.name));
+    let expired = rotation::expired(&inventory, keep, interval_ms);
+    let paths = expired.into_iter().map(|it| folder.join(&it.name));
     for path in paths.filter(|path| *path != new.path) {
         match fs::remove_file(&path) {
             Ok(()) => say(&format!("Deleted {}", path.display())),

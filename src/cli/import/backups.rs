@@ -3,14 +3,15 @@
 use std::path::{Path, PathBuf};
 
 use super::files::RdbFile;
-use crate::backup::cold_start::loss::Change;
+use crate::backup::cold_start::mistakes::{Mistakes, Undo};
 use crate::backup::cold_start::{Choice, File, Inventory, Load, Obstacle, Plan, Source, State};
 use crate::backup::folder;
+pub use crate::backup::stamp::{stamp, time};
+use crate::cli::job::console::Console;
 use crate::cli::job::{Error, Result};
 use crate::cold_sort::ColdSort;
 use crate::engine::export::rdb::backup::Manifest;
-use crate::logging::civil;
-use crate::numbers::{ClusterId, Millis};
+use crate::numbers::ClusterId;
 use crate::shard::SlotSet;
 
 pub struct Found {
@@ -80,6 +81,7 @@ fn in_folder(folder: &Path) -> std::io::Result<Vec<Found>> {
 /// Takes each slot from the newest backup up to `until`. Other RDB files are all taken.
 /// `database` is the only one that will be read, if any.
 pub fn choose(
+    console: &Console<'_>,
     paths: &[PathBuf],
     until: Option<u64>,
     database: Option<u64>,
@@ -94,15 +96,11 @@ pub fn choose(
     }
     let all = &all[all.partition_point(|it| until.is_some() && it.stamp > until)..];
     let backups = inventory(all);
-    let (load, loss) = plan(&backups, database)?;
-    if let Some(place) = loss.filter(|_| until.is_none()).map(|it| it.place()) {
-        let before = last_before_loss(all, &load, database);
-        let [before, newest] = [before, 0].map(|at| time(backups.files[at].stamp));
-        return Err(Error::Failed(format!(
-            "the newest backup has less than half the keys of an earlier one{place}; run \
-             'mayfly restore' with --at {before} for the earlier one, or with --at {newest} for \
-             the newest"
-        )));
+    let (load, is_displacing) = plan(&backups)?;
+    if until.is_none() {
+        let mut undos = Mistakes::among(&backups.files).undos(database);
+        undos.extend(is_displacing.then(|| before_empty_start(all)));
+        advise(console, &undos, backups.files[0].stamp)?;
     }
     let open = |(file, slots): (&File, _)| {
         let at = backups.files.iter().position(|it| it == file).expect("invariant: one of them");
@@ -111,23 +109,40 @@ pub fn choose(
     load.files.into_iter().map(open).collect()
 }
 
-/// The position of the newest file that precedes the loss in `newest` on all shards.
-fn last_before_loss(all: &[Found], newest: &Load<'_>, database: Option<u64>) -> usize {
-    let is_full =
-        |at: &usize| plan(&inventory(&all[*at..]), database).is_ok_and(|it| it.1.is_none());
+/// Fails if the newest backup still lacks the keys of an older one.
+fn advise(console: &Console<'_>, undos: &[Undo], newest: u64) -> Result {
+    let advice = |Undo { what, until, .. }: &Undo| {
+        format!(
+            "{what}; run 'mayfly restore' with --at {} for the last one before it",
+            time(*until)
+        )
+    };
+    let open = Vec::from_iter(undos.iter().filter(|it| it.is_open).map(advice));
+    // A database may have been refilled with other keys, which only the operator can know.
+    let refilled = undos.iter().find(|it| !it.is_open).map(advice);
+    if open.is_empty() {
+        if let Some(advice) = refilled {
+            console.say(format!("Note: the newest backup follows {advice}."));
+        }
+        return Ok(());
+    }
+    Err(Error::Failed(format!(
+        "the newest backup follows {}. For the newest one, use --at {}",
+        Vec::from_iter(open.into_iter().chain(refilled)).join(". It also follows "),
+        time(newest)
+    )))
+}
+
+/// The last backup before the newest cluster started without the data of the previous one.
+fn before_empty_start(all: &[Found]) -> Undo {
+    let is_full = |at: &usize| plan(&inventory(&all[*at..])).is_ok_and(|it| !it.1);
     // `--at` cannot separate files of the same millisecond.
     let mut times = (1..all.len()).filter(|at| all[*at].stamp != all[at - 1].stamp);
-    let Some(first) = times.find(is_full) else { return 0 };
-    // A shard that has only a cache shows no loss, although its file may follow the same flush.
-    let files = inventory(&all[first..]).files;
-    let has_lost_keys =
-        |old: &File| newest.files.iter().any(|(new, _)| old.loss_in(database, new).is_some());
-    let has_halved = |at: &usize| {
-        let previous = files[at + 1..].iter().find(|it| it.slots == files[*at].slots);
-        previous.is_some_and(|it| it.keys > files[*at].keys.saturating_mul(2))
-    };
-    let mut uncertain = 0..files.iter().position(has_lost_keys).unwrap_or(0);
-    first + uncertain.rfind(has_halved).map_or(0, |at| at + 1)
+    Undo {
+        what: "a start without most of the earlier keys".to_owned(),
+        until: all[times.find(is_full).unwrap_or(0)].stamp.unwrap_or(0),
+        is_open: true,
+    }
 }
 
 fn inventory(all: &[Found]) -> Inventory {
@@ -135,36 +150,16 @@ fn inventory(all: &[Found]) -> Inventory {
     Inventory { source: Source::Folder, slots: SlotSet::all(), files, ..Inventory::default() }
 }
 
-/// What a cold start would load, and where an earlier backup has far more keys. Missing slots are
-/// left to the preflight, which knows whether they are wanted.
-fn plan(backups: &Inventory, database: Option<u64>) -> Result<(Load<'_>, Option<Change>)> {
+/// What a cold start would load, and whether that has displaced a far larger history. Missing slots
+/// are left to the preflight, which knows whether they are wanted.
+fn plan(backups: &Inventory) -> Result<(Load<'_>, bool)> {
     match backups.plan(&Choice::Newest) {
-        Plan::Load(load) | Plan::Wait(Obstacle::Incomplete(load)) => {
-            let loss_until = |new| backups.files.iter().find_map(|old| old.loss_in(database, new));
-            let mut loaded = load.files.iter().filter(|it| !it.1.is_empty());
-            let loss = loaded.find_map(|it| loss_until(it.0));
-            Ok((load, loss))
-        }
-        Plan::Wait(Obstacle::Emptier { newest, .. }) => Ok((newest, Some(Change::default()))),
+        Plan::Load(load) | Plan::Wait(Obstacle::Incomplete(load)) => Ok((load, false)),
+        Plan::Wait(Obstacle::Emptier { newest, .. }) => Ok((newest, true)),
         Plan::Wait(Obstacle::Unreadable { file: Some(File { error, .. }), .. }) => {
             Err(Error::Failed(format!("{error}; choose another backup with --list and --at")))
         }
         Plan::Wait(_) => Err(Error::Failed("no backup has any slots; see --list".to_owned())),
         Plan::Empty => Err(Error::Failed("no backup is that old; see --list".to_owned())),
     }
-}
-
-pub fn stamp(ms: Millis) -> u64 {
-    let (year, month, day) = civil(ms / 86_400_000);
-    let (hour, minute, rest) = (ms / 3_600_000 % 24, ms / 60_000 % 60, ms % 60_000);
-    format!("{year}{month:02}{day:02}{hour:02}{minute:02}{rest:05}").parse().unwrap_or(0)
-}
-
-/// A stamp, as `--at` takes it.
-pub fn time(stamp: u64) -> String {
-    let mut text = format!("{stamp:017}Z");
-    for (at, separator) in [(14, '.'), (12, ':'), (10, ':'), (8, 'T'), (6, '-'), (4, '-')] {
-        text.insert(at, separator);
-    }
-    text
 }

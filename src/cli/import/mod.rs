@@ -52,7 +52,7 @@ pub fn run(job: &Job, task: &ImportTask) -> Result {
     let address = match &task.source {
         ImportSource::Server(address) => address,
         ImportSource::Files(paths) => {
-            let files = backups::choose(paths, None, None)?;
+            let files = backups::choose(console, paths, None, None)?;
             let target = &mut Cluster::find(console, links)?;
             Fence::recorded(target)?.check_source(|_| false)?;
             return load::import(target, &files, task);

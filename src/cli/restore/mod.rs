@@ -31,7 +31,7 @@ pub fn run(job: &Job, task: &RestoreTask) -> Result {
         RestoreAction::List => return list(console, &find(&task.paths)?),
         RestoreAction::Verify => return verify(console, &find(&task.paths)?),
         RestoreAction::Files => {
-            Some(choose(&task.paths, task.until, task.selection.from_database)?)
+            Some(choose(console, &task.paths, task.until, task.selection.from_database)?)
         }
         RestoreAction::Snapshot => None,
     };

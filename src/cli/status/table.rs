@@ -111,6 +111,7 @@ fn summary(overview: &Overview, has_password: bool) -> String {
         ("Cache:", cache(overview)),
         ("Cluster age:", cluster_age(overview)),
         ("Last backup:", overview.last_backup()),
+        ("Flushed:", overview.recent_flushes()),
         ("Cold start:", overview.cold_start()),
         ("Back up with:", overview.backup_command()),
         ("Send commands with:", call_command(overview)),

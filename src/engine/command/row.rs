@@ -488,6 +488,12 @@ impl CommandSpec {
         self.flags.contains(Flags::NO_MANDATORY_KEYS)
     }
 
+    /// Whether it is FLUSHDB or FLUSHALL, whose record names the user.
+    #[inline]
+    pub(crate) fn is_flush(&self) -> bool {
+        matches!(self.forward, Forward::Flush)
+    }
+
     /// Whether the command may take much longer than the size of its arguments suggests.
     #[inline]
     pub(crate) fn may_be_slow(&self) -> bool {

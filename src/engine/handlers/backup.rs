@@ -1,8 +1,10 @@
-//! Records backups and restores in the replicated history.
+//! Records backups, restores and flushes in the replicated history.
 
 use super::Context;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::unsigned;
+use crate::engine::export::rdb::facts::Database;
+use crate::engine::state::flushes::Flush;
 use crate::engine::state::history::Lineage;
 use crate::level::Feature;
 use crate::shard::SlotSet;
@@ -48,4 +50,25 @@ pub(super) fn record(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(
     context.local.changed.history = true;
     context.reply.ok();
     Ok(())
+}
+
+impl Context<'_> {
+    /// Records that a database is about to be flushed, unless it is empty.
+    pub(super) fn record_flush(&mut self, database: u8) {
+        if !self.level.has(Feature::FlushRecords) {
+            return;
+        }
+        let Some(flushed) = Database::of(self.keyspace, self.settings, database) else { return };
+        let user = self.request.user.as_ref().map(|it| Flush::user_name(&it.name));
+        self.replicated.flushes.add(Flush {
+            database,
+            time_ms: self.replicated.history.backup_time(self.keyspace.clock_ms()),
+            index: self.keyspace.entry_index(),
+            keys: flushed.keys,
+            volatile: flushed.volatile,
+            is_cache: flushed.is_cache,
+            is_refilled: false,
+            user: user.unwrap_or_default(),
+        });
+    }
 }

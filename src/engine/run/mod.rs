@@ -527,6 +527,7 @@ impl Engine {
                 last_script_time: &mut state.last_script_time,
                 history: &mut state.history,
                 lineage: &mut state.lineage,
+                flushes: &mut state.flushes,
                 import: &mut state.import,
                 sharding: &mut state.sharding,
                 quarantine: &mut state.quarantine,

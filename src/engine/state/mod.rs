@@ -2,6 +2,7 @@
 
 pub mod acl;
 pub mod blocked;
+pub(crate) mod flushes;
 pub mod handover;
 pub(crate) mod history;
 pub mod hotkeys;

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use super::acl::Acl;
 use super::blocked::BlockedClients;
+use super::flushes::Flushes;
 use super::history::{History, Lineage};
 use super::hotkeys::Session;
 use super::import::Import;
@@ -20,6 +21,7 @@ use super::sharding::{Deletion, Sharding};
 use crate::engine::base::settings::Settings;
 use crate::engine::keyspace::{Keyspace, digest_of};
 use crate::level::Level;
+use crate::numbers::Millis;
 use crate::shard::Shard;
 
 /// For each database that SWAPDB has affected since level 4, or whose shard has gained or lost
@@ -36,6 +38,7 @@ pub struct Replicated {
     pub(crate) last_script_time: u64,
     pub(crate) history: History,
     pub(crate) lineage: Lineage,
+    pub(crate) flushes: Flushes,
     pub quarantine: Quarantine,
     /// The subscriber counts of all nodes.
     pub directory: Directory,
@@ -71,6 +74,7 @@ impl Replicated {
             last_script_time: 0,
             history: History::default(),
             lineage: Lineage::default(),
+            flushes: Flushes::default(),
             quarantine: Quarantine::default(),
             directory: Directory::default(),
             sharding: Sharding::default(),
@@ -95,6 +99,16 @@ impl Replicated {
         self.keyspace.protect_incoming(self.sharding.shard.as_deref());
     }
 
+    /// Notes which flushed databases have been refilled, before the first entry of each second.
+    #[inline]
+    pub(crate) fn note_refills(&mut self, next_entry_ms: Millis) {
+        let Self { flushes, keyspace, .. } = self;
+        if !flushes.is_empty() && next_entry_ms / 1000 > keyspace.clock_ms() / 1000 {
+            let size = |number| keyspace.has_database(number).then(|| keyspace.visible(number));
+            flushes.note_sizes(|number| size(number).unwrap_or_default());
+        }
+    }
+
     /// The digest of everything except keys and values. State that an older release lacks adds 0
     /// while it is unused, so that nodes of different releases agree.
     pub(in crate::engine) fn digest_without_keys(&self) -> u128 {
@@ -104,6 +118,7 @@ impl Replicated {
             last_script_time,
             history,
             lineage,
+            flushes,
             quarantine,
             directory,
             sharding,
@@ -149,6 +164,7 @@ impl Replicated {
             .wrapping_add(keyspace.initial_hash_seed.as_ref().map_or(0, digest_of))
             .wrapping_add(history.digest())
             .wrapping_add(lineage.digest())
+            .wrapping_add(flushes.digest())
             .wrapping_add(directory.digest())
             .wrapping_add(sharding.digest());
         [of_locks, of_swaps, of_handovers, of_quarantine, digest_of_safety(keyspace, *write_panics)]

@@ -78,6 +78,7 @@ impl StateMachine {
             // Each cluster has its own hash seed, shared by all of its nodes.
             self.replace_state(Engine::new(entry.seed));
         }
+        self.engine.note_refills(entry.at_ms);
         self.engine.begin_entry(entry.index.0, entry.at_ms);
         let started = expiry.map(|stopwatch| ((stopwatch.clock)(), stopwatch));
         self.engine.expire_due(EXPIRE_PER_ENTRY_MAX);

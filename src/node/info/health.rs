@@ -6,7 +6,9 @@ use std::time::Instant;
 
 use super::value::fields;
 use super::{Fields, NodeView, Sources, Value, as_answer};
+use crate::cold_sort::ColdSort;
 use crate::engine::base::pools::Pool;
+use crate::engine::state::flushes::Flush;
 use crate::limits::EVICTION_SLACK_BYTES;
 use crate::node::lifecycle::readiness;
 use crate::node::overview::{Condition, Health, ONLY_VOTER, Overview};
@@ -19,6 +21,9 @@ use crate::raft::types::Member;
 /// The sections that [`conclusions`] are drawn from.
 pub const EVIDENCE: [&str; 7] =
     ["Server", "Memory", "Replication", "Databases", "Raft", "Shards", "Health"];
+
+/// Bounds the fields of flushes, but leaves room for a FLUSHALL of the default 16 databases.
+const FLUSHES_MAX: usize = 32;
 
 pub fn fields(&Sources { raft, engine, view, .. }: &Sources<'_>) -> Fields {
     let obstacle = restart_obstacle(raft, view.shared.state());
@@ -38,6 +43,7 @@ pub fn fields(&Sources { raft, engine, view, .. }: &Sources<'_>) -> Fields {
         ("health_quorum_reads", view.settings.get("raft.quorum-reads")),
     ];
     all.extend(history(engine, view));
+    all.extend(flushes(engine, view));
     all.extend(backups(view));
     if let Some(expiry) = &view.settings.locks().keys().expiry {
         let now = view.unix_ms / 1000;
@@ -97,6 +103,26 @@ fn history(EngineReport { history, .. }: &EngineReport, view: &NodeView<'_>) -> 
         ("health_backup_age_seconds", age(backup_ms)),
         ("health_backup_interval_seconds", history.interval_ms / 1000),
     ]
+}
+
+/// The recent flushes, the likeliest mistakes first.
+fn flushes(EngineReport { history, flushes, .. }: &EngineReport, view: &NodeView<'_>) -> Fields {
+    let now_ms = history.backup_time(view.unix_ms);
+    let mut recent = Vec::from_iter(flushes.all().iter().filter(|it| it.is_recent(now_ms)));
+    recent.cold_sort_by(|a, b| (b.is_open(now_ms), b.index).cmp(&(a.is_open(now_ms), a.index)));
+    let field = |(number, flush): (usize, &Flush)| {
+        let record = fields![
+            ("db", flush.database),
+            ("index", flush.index),
+            ("time", flush.time_ms),
+            ("age_seconds", now_ms.saturating_sub(flush.time_ms) / 1000),
+            ("keys", flush.keys),
+            ("cache", flush.is_cache),
+            ("user", flush.user.as_str()),
+        ];
+        (format!("health_flush{number}"), record.into())
+    };
+    (1..=FLUSHES_MAX).zip(recent).map(field).collect()
 }
 
 /// What this node alone knows about backups and cold starts.

@@ -90,6 +90,7 @@ impl Overview {
             ("voters_gone", Json::array(self.voters_gone().map(|voter| voter.id.into()))),
             ("backup", self.backup_command().as_deref().into()),
             ("last_backup", self.last_backup().as_deref().into()),
+            ("recent_flushes", self.recent_flushes().as_deref().into()),
             ("cold_start", self.cold_start().as_deref().into()),
             ("members", Json::array(self.members.iter().map(|it| member(it, self)))),
             ("warnings", Json::array(self.warnings().iter().map(warning))),

@@ -4,6 +4,7 @@
 //! An [`Overview`] covers one Raft cluster. A sharded cluster has one for each shard.
 
 mod document;
+mod flushes;
 mod health;
 mod info;
 mod joining;

@@ -25,6 +25,7 @@ pub const SECTIONS: &[&str] = &[
     "server",
     "clients",
     "memory",
+    "persistence",
     "stats",
     "replication",
     "keyspace",

@@ -330,3 +330,34 @@ fn a_schedule_on_only_one_of_several_machines_is_a_warning() {
         assert_eq!(overview.health(), expected, "{first} on {host}");
     }
 }
+
+#[test]
+fn a_flush_is_shown_with_the_command_that_brings_back_the_newest_data() {
+    let flushes = "health_flush1:db=0,index=8,time=61001,age_seconds=9,keys=90,cache=no,user=ann\n\
+                   health_flush2:db=1,index=8,time=61001,age_seconds=9,keys=10,cache=yes,user=ann";
+    let folder = |time_ms| {
+        format!(
+            "slot_name:c\nhealth_load:source=folder,path=backups,slots=0-16383\n\
+             health_load_file1:name=f,state=intact,slots=0-16383,time_ms={time_ms},keys=7"
+        )
+    };
+    let kept = |db, index| format!("flushed_data0:db={db},index={index},time=61001\n");
+    let from_backup = "; to undo it from the backup of 60s earlier, run on c:\nmayfly restore -h \
+                       ::1 -p 2 backups --at 1970-01-01T00:01:01.000Z --keep-existing";
+    let from_node = "; to undo it:\nmayfly restore -h ::1 -p 2 --snapshot --keep-existing";
+    for (third, expected) in [
+        (kept(0, 8) + &folder(1000), from_node),
+        (
+            kept(1, 9) + &kept(0, 8),
+            &from_node.replace("--keep", "--at 1970-01-01T00:01:01.001Z --keep"),
+        ),
+        (kept(1, 8) + &folder(1000), from_backup),
+        (kept(0, 7) + &folder(1000), from_backup),
+        (folder(62_000), "; no node has a copy"),
+    ] {
+        let overview = overview(flushes, Ok(info(3, &third)));
+        let fact = "databases 0, 1, 9s ago (100 keys, by user ann)";
+        assert_eq!(overview.recent_flushes().unwrap(), format!("{fact}{expected}"));
+    }
+    assert_eq!(overview("", Ok(info(3, ""))).recent_flushes(), None);
+}

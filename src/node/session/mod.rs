@@ -251,7 +251,9 @@ impl Session {
     #[inline]
     pub fn sender(&self, spec: &CommandSpec) -> Sender<'_> {
         let user = self.script_user.as_deref().or(self.is_restricted.then_some(&self.user.name));
-        Sender { hides_usage: self.no_touch, user: user.filter(|_| spec.runs_script()) }
+        let user = user.filter(|_| spec.runs_script());
+        let user = if spec.is_flush() { Some(&*self.user.name) } else { user };
+        Sender { hides_usage: self.no_touch, user }
     }
 }
 

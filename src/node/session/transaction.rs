@@ -196,7 +196,8 @@ impl Transaction {
             }
             _ => {
                 let is_checked = spec.runs_script() && !self.user.is_unrestricted();
-                let user = self.script_user.as_deref().or(is_checked.then_some(&self.user.name));
+                let own = (is_checked || spec.is_flush()).then_some(&*self.user.name);
+                let user = self.script_user.as_deref().or(own);
                 let sender = Sender { hides_usage: self.is_unnoticed, user };
                 let called = Called::by(argv[0], id);
                 self.commands.push_of(sender, called, self.database, &argv[1..]);

@@ -2,6 +2,7 @@
 //! client's net role formats the reply.
 
 use crate::engine::keyspace::{DatabaseStats, KeyCounts, KeyspaceStats};
+use crate::engine::state::flushes::Flushes;
 use crate::engine::state::history::History;
 use crate::engine::state::quarantine::Quarantine;
 use crate::engine::state::timing::Histograms;
@@ -165,6 +166,7 @@ pub struct EngineReport {
     pub scripts: ScriptReport,
     pub quarantine: Quarantine,
     pub(crate) history: History,
+    pub(crate) flushes: Flushes,
     /// One INFO line for each Redis replica of this node.
     pub replicas: Vec<String>,
     pub total_commands: u64,
@@ -274,6 +276,7 @@ impl EngineReport {
             },
             quarantine: engine.quarantine.clone(),
             history: engine.history,
+            flushes: engine.flushes.clone(),
             total_commands: stats.total_commands,
             total_errors: stats.total_errors,
             ..self

@@ -141,10 +141,10 @@ fn history(seed: u64) {
                 (0..2).for_each(|_| _ = folders[(machine + 1) % 3].save(port, "--keep 1"));
                 assert!(fs::exists(older_file).unwrap());
                 cut_power(&mut nodes);
-                await_status(port, &["have vanished since", file.rsplit('/').next().unwrap()]);
+                await_status(port, &["follows a flush", file.rsplit('/').next().unwrap()]);
                 nodes.wait_until_ready();
                 mayfly(&format!("restore {file} --keep-existing --yes -t 30 -p {port}"));
-                follow_advice(port, "have vanished since");
+                follow_advice(port, "follows a flush");
             }
             _ => {
                 let _schedule = schedule(&nodes, &folders[machine], "1h");
@@ -311,6 +311,42 @@ fn a_flush_is_noticed_beside_a_cache_but_not_in_it() {
         assert_eq!(fs::exists(full).unwrap(), !is_routine);
         assert_eq!(run_tool(&binary(), &restore).0, is_routine);
     }
+}
+
+#[test]
+fn a_flush_that_the_application_has_hidden_is_undone_as_the_status_says() {
+    let (nodes, folders) = start(1, "--raft.snapshot-interval 0");
+    let (port, mut client) = (nodes[0].port, nodes.client(0));
+    for value in ["old", "new"] {
+        send(&mut client, &[&format!("SET order {value}")]);
+        folders[0].save(port, "--keep 1");
+    }
+    send(&mut client, &["ACL SETUSER ann on >pw ~* +@all", "AUTH ann pw", "MULTI"]);
+    client.pipeline(&["FLUSHALL", "MSET a 1 b 2", "EXEC"].map(str::to_owned)).unwrap();
+    (0..2).for_each(|_| _ = folders[0].save(port, "--keep 1"));
+    let restore = mayfly(&format!("restore {} --dry-run -p {port}", folders[0].0));
+    assert!(restore.contains("Note: the newest backup follows a flush of database 0"), "{restore}");
+    let status = await_status(port, &["OK: ", "(1 key, by user ann); to undo it from the backup"]);
+    let command = status.lines().find_map(|it| it.trim().strip_prefix("mayfly restore ")).unwrap();
+    mayfly(&format!("restore {command} --yes"));
+    assert_eq!(client.call("GET order"), Value::bulk("new"));
+}
+
+#[test]
+fn a_rescue_file_on_one_node_is_not_overruled_by_a_newer_empty_backup() {
+    let (folder, rescue) = (Folder::new(), Folder::new());
+    let mut nodes = Cluster::listed(3, &format!("--load {}", folder.0)).started();
+    let port = nodes[0].port;
+    await_status(port, &["OK: ", "Cluster age"]);
+    send(&mut nodes.client(0), &["SET counter 7"]);
+    rescue.save(port, "");
+    send(&mut nodes.client(0), &["FLUSHALL"]);
+    folder.save(port, "");
+    nodes[2].options = nodes[2].options.replace(&folder.0.0, &rescue.0.0);
+    cut_power(&mut nodes);
+    await_status(port, &["waiting for a cold start: the newest backup has 0 keys"]);
+    follow_advice(port, "waiting for a cold start");
+    assert_eq!(counter(&nodes), 7);
 }
 
 #[test]

@@ -239,7 +239,7 @@ fn a_restore_asks_before_it_changes_a_cluster_that_has_keys() {
 
     send(client, "FLUSHALL");
     let saved = run(&cluster, &backup, true, "Saved ");
-    let advice = restore("-y", false, "less than half");
+    let advice = restore("-y", false, "(13 keys, by user default)");
     let time = advice.split("--at ").nth(1).unwrap().split(' ').next().unwrap();
     assert!(restore("--list", true, "KEYS").lines().nth(2).unwrap().contains(time));
     restore("--verify", true, "13 keys");
@@ -260,8 +260,8 @@ fn a_flushed_database_is_named_and_does_not_stop_the_restore_of_another() {
     run(&cluster, &format!("backup {folder}"), true, "Saved ");
     send(client, "FLUSHDB");
     run(&cluster, &format!("backup {folder}"), true, "Saved ");
-    run(&cluster, &format!("restore {folder} -y"), false, "earlier one in database 0");
-    run(&cluster, &format!("restore {folder} -y --from-database 0"), false, "in database 0");
+    run(&cluster, &format!("restore {folder} -y"), false, "follows a flush of database 0");
+    run(&cluster, &format!("restore {folder} -y --from-database 0"), false, "of database 0");
     run(&cluster, &format!("restore {folder} -y --from-database 1"), true, "Restored 30 keys");
 }
 

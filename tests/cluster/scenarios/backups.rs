@@ -4,7 +4,7 @@ use rustix::process::Signal;
 use support::rng::Rng;
 use support::scratch::Scratch;
 
-use super::applications::{BALLAST, CACHED, STORED};
+use super::applications::{BALLAST, STORED};
 use super::connection::{Connection, number};
 use super::endpoints::User;
 use super::fleet::Fleet;
@@ -60,11 +60,7 @@ pub fn stop_and_cold_start(fleet: &mut Fleet, _: &mut Rng) {
     fleet.endpoints.full_stop.end();
     fleet.call(0, "REPLCONF backup-every 0").unwrap();
     if let Some(warning) = fleet.nodes().find_map(|it| fleet.info(it, "health_restore_warning")) {
-        println!("scenario: {warning}");
-        // The bulk load may delete its keys between the first backup and the final one.
-        if !warning.contains(&format!("most keys in database {CACHED} have vanished")) {
-            fleet.deviates(&warning);
-        }
+        fleet.deviates(&warning);
         fleet.tool("cold-start --accept");
     }
 }

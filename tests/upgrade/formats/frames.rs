@@ -247,6 +247,7 @@ fn samples() -> Samples {
     raised(&mut samples);
     samples_of_level_4(&mut samples);
     samples_of_level_5(&mut samples);
+    samples_of_flushes(&mut samples);
     samples
 }
 
@@ -424,6 +425,18 @@ fn samples_of_level_5(samples: &mut Samples) {
     samples.payload("level 5: snapshot: the last time of a script", &chunks[1]);
     samples.payload("level 5: snapshot: the initial hash seed", &chunks[2]);
     samples.0.extend(super::shards::samples_of_level_5());
+}
+
+fn samples_of_flushes(samples: &mut Samples) {
+    let (mut engine, mut batch) = (Engine::new(7), Batch::default());
+    engine.set_level(Level::from_hello(8));
+    run(&mut engine, 1, None, "MSET a 1 b 2");
+    run(&mut engine, 2, None, "EXPIRE a 100");
+    let sender = Sender { hides_usage: false, user: Some(b"alice") };
+    batch.push_of(sender, lookup(b"flushall").unwrap(), 0, &[]);
+    let now_ms = engine.keyspace.clock_ms();
+    engine.run_next(&mut batch.commands(), &mut Reply::default(), now_ms, &mut Random::new(1));
+    samples.payload("level 8: snapshot: flushes", &write(&mut engine, Index(2))[1]);
 }
 
 fn text(samples: &Samples) -> String {

@@ -5,11 +5,14 @@ use std::collections::BTreeMap;
 
 use super::{published, sites};
 use crate::backup::cold_start::forecast::{Cluster, Risk, overdue_ms, risk};
+use crate::backup::cold_start::mistakes::{Mistakes, Undo};
 use crate::backup::cold_start::{
     Choice, File, Inventory, Obstacle, Placement, Plan, Source, Starter, State, plan, rotation,
 };
 use crate::engine::export::rdb::backup::Mark;
 use crate::engine::export::rdb::facts::{Database, ShardMap};
+use crate::engine::keyspace::KeyCounts;
+use crate::engine::state::flushes::{Flush, Flushes};
 use crate::engine::state::history::Lineage;
 use crate::numbers::Millis;
 use crate::shard::{Claim, SLOT_COUNT, SlotSet};
@@ -18,15 +21,24 @@ use crate::shard::{Claim, SLOT_COUNT, SlotSet};
 pub const RANGES: usize = 4;
 pub const INTERVAL_MS: Millis = 900_000;
 
-/// The spread databases. Each range also has a whole one, numbered from `WHOLE` on.
-pub const SESSIONS: usize = 0;
+/// The kinds of keys, and their databases. Each range also has a whole database, numbered from
+/// `WHOLE` on. The others are spread.
+pub const ORDERS: usize = 0;
+/// It may be evicted, unlike the others.
 pub const CACHE: usize = 1;
-pub const WHOLE: usize = 2;
+/// These have a TTL.
+pub const SESSIONS: usize = 2;
+pub const QUEUE: usize = 3;
+pub const WHOLE: usize = 4;
+/// Cached values with a TTL in the database of the orders.
+pub const FRAGMENTS: usize = 5;
+
+pub type Keys = [u64; 6];
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Range {
     changed_ms: Millis,
-    keys: [u64; 3],
+    keys: Keys,
 }
 
 #[derive(Clone, Default)]
@@ -36,6 +48,7 @@ struct Shard {
     was_restored: bool,
     lineage: Lineage,
     saved_ms: Option<Millis>,
+    flushes: Flushes,
 }
 
 #[derive(Default)]
@@ -48,6 +61,8 @@ pub struct World {
     epochs: [u64; RANGES],
     data: [Range; RANGES],
     has_shard_folders: bool,
+    /// The cluster is below level 8.
+    pub lacks_records: bool,
     pub folders: [Vec<File>; 3 * RANGES],
     /// The shard whose backups fail.
     pub full_disk: Option<usize>,
@@ -84,19 +99,48 @@ impl World {
         self.shards =
             (0..count).map(|_| Shard { created_ms: self.tick(), ..Shard::default() }).collect();
         (self.owners, self.epochs) = (self.initial_owners(), [1; RANGES]);
-        self.write(|keys| *keys = [0; 3]);
+        self.write(|keys| *keys = Keys::default());
     }
 
     pub fn shard_count(&self) -> usize {
         self.shards.len()
     }
 
-    pub fn write(&mut self, mut change: impl FnMut(&mut [u64; 3])) {
+    pub fn write(&mut self, mut change: impl FnMut(&mut Keys)) {
         let now_ms = self.tick();
         for range in &mut self.data {
             range.changed_ms = now_ms;
             change(&mut range.keys);
         }
+        for shard in 0..self.shards.len() {
+            let databases = self.databases(shard);
+            self.shards[shard].flushes.note_sizes(|number| {
+                let it = databases.iter().find(|it| it.number == number).copied();
+                let Database { keys, volatile, .. } = it.unwrap_or_default();
+                KeyCounts { keys: keys as usize, volatile: volatile as usize }
+            });
+        }
+    }
+
+    /// FLUSHDB of the database with this kind of keys, or else FLUSHALL.
+    pub fn flush(&mut self, kind: Option<usize>) {
+        let is_flushed = |other: usize| kind.is_none_or(|it| it == other);
+        for shard in 0..self.shards.len() {
+            let time_ms = self.tick();
+            for Database { number, keys, volatile, is_cache, .. } in self.databases(shard) {
+                let (database, index, rest) = (number, time_ms, Flush::default());
+                if is_flushed(usize::from(number).min(WHOLE)) {
+                    let flush =
+                        Flush { database, time_ms, index, keys, volatile, is_cache, ..rest };
+                    self.shards[shard].flushes.add(flush);
+                }
+            }
+        }
+        self.write(|keys| {
+            for (kind, count) in keys.iter_mut().enumerate() {
+                *count *= u64::from(!is_flushed(if kind == FRAGMENTS { ORDERS } else { kind }));
+            }
+        });
     }
 
     pub fn add_shard(&mut self) {
@@ -174,17 +218,21 @@ impl World {
     }
 
     fn databases(&self, shard: usize) -> Vec<Database> {
-        let database = |number: usize, keys, slot| {
-            let is_cache = number == CACHE;
-            Database { number: number as u8, keys, slot, is_cache, ..Database::default() }
-        };
         let ranges = self.ranges(shard);
-        let spread = [SESSIONS, CACHE].map(|number| {
-            database(number, ranges.iter().map(|it| self.data[*it].keys[number]).sum::<u64>(), None)
-        });
+        let sum = |kind: usize| ranges.iter().map(|it| self.data[*it].keys[kind]).sum::<u64>();
+        let database = |number: usize, keys, volatile, slot| {
+            let is_cache = number == CACHE;
+            Database { number: number as u8, keys, volatile, slot, is_cache, bytes: 0 }
+        };
+        let spread = [
+            database(ORDERS, sum(ORDERS) + sum(FRAGMENTS), sum(FRAGMENTS), None),
+            database(CACHE, sum(CACHE), 0, None),
+            database(SESSIONS, sum(SESSIONS), sum(SESSIONS), None),
+            database(QUEUE, sum(QUEUE), 0, None),
+        ];
         let whole = ranges
             .iter()
-            .map(|&it| database(WHOLE + it, self.data[it].keys[WHOLE], slots(it).iter().next()));
+            .map(|&it| database(WHOLE + it, self.data[it].keys[WHOLE], 0, slots(it).iter().next()));
         spread.into_iter().chain(whole).filter(|it| it.keys > 0).collect()
     }
 
@@ -193,19 +241,21 @@ impl World {
             if self.full_disk == Some(shard) || self.ranges(shard).is_empty() {
                 continue;
             }
-            let (stamp, Shard { created_ms, was_restored, lineage, .. }) =
+            let (stamp, Shard { created_ms, was_restored, lineage, flushes, .. }) =
                 (self.tick(), self.shards[shard].clone());
             let claim = |range: usize| {
                 let owner = self.owners[range].to_string();
                 Claim { epoch: self.epochs[range], owner, slots: slots(range) }
             };
+            let databases = self.databases(shard);
             let file = File {
                 stamp,
                 time_ms: stamp,
                 cluster: created_ms.into(),
                 slots: self.slots(shard),
-                keys: self.databases(shard).iter().map(|it| it.keys).sum(),
-                databases: self.databases(shard),
+                keys: databases.iter().map(|it| it.keys).sum(),
+                databases,
+                flushes: (!self.lacks_records).then_some(flushes),
                 shard: shard.to_string(),
                 sharded_cluster: self.started_ms.into(),
                 map: ShardMap { shards: self.names(), claims: (0..RANGES).map(claim).collect() },
@@ -224,21 +274,58 @@ impl World {
     }
 
     fn rotate(&mut self, folder: usize, keep: u32) {
-        let (before, inventory) =
-            (self.folders[folder].clone(), self.inventory(folder, SlotSet::all()));
-        let expired = rotation::expired(&inventory, keep);
-        self.folders[folder].retain(|it| expired.iter().all(|old| old.name != it.name));
+        let inventory = self.inventory(folder, SlotSet::all());
+        // The last machine has a schedule, and the others take single backups.
+        let expired = rotation::expired(&inventory, keep, (keep == 3).then_some(INTERVAL_MS));
+        let is_expired = |file: &File| expired.iter().any(|it| it.name == file.name);
         for range in 0..RANGES {
-            let [old, new] =
-                [&before, &self.folders[folder]].map(|it| Vec::from_iter(copies(it, range)));
-            assert_eq!(old.last(), new.last(), "{}", self.story);
-            for database in [SESSIONS, WHOLE + range] {
-                let has_keys = |it: &File| keys_in(it, database) > 0;
-                let is_flushed = new.last().is_some_and(|it| it.is_intact() && !has_keys(it));
-                let [old, new] = [&old, &new].map(|all| all.iter().rfind(|it| has_keys(it)));
-                assert!(!is_flushed || old == new, "deleted the last data: {}", self.story);
+            let newest = copies(&self.folders[folder], range).last();
+            assert!(!newest.is_some_and(is_expired), "deleted the last copy: {}", self.story);
+        }
+        self.folders[folder].retain(|it| !is_expired(it));
+    }
+
+    /// The files on a machine, up to a time.
+    fn files_on(&self, machine: usize, until: u64) -> Inventory {
+        let folders = self.folders.iter().skip(machine).step_by(3).flatten();
+        let files = folders.filter(|it| it.stamp <= until).cloned().collect();
+        Inventory { source: Source::Folder, slots: SlotSet::all(), files, ..Inventory::default() }
+    }
+
+    /// What `mayfly restore` without `--at` prints on a machine.
+    pub fn restore_advice(&self, machine: usize) -> Vec<Undo> {
+        Mistakes::among(&self.files_on(machine, u64::MAX).files).undos(None)
+    }
+
+    /// What `mayfly restore --at` brings back.
+    pub fn restored(&self, machine: usize, until: u64) -> [Option<Range>; RANGES] {
+        let inventory = self.files_on(machine, until);
+        let files = match inventory.plan(&Choice::Newest) {
+            Plan::Load(load) | Plan::Wait(Obstacle::Incomplete(load)) => load.files,
+            _ => Vec::new(),
+        };
+        std::array::from_fn(|range| {
+            let (file, _) = files.iter().find(|it| it.1.overlaps(&slots(range)))?;
+            Some(self.contents[&file.stamp][range])
+        })
+    }
+
+    /// What the files that a cold start's warnings name bring back, in the printed order.
+    pub fn named_by_warnings(&self) -> [Vec<Range>; RANGES] {
+        let mut named = <[Vec<Range>; RANGES]>::default();
+        for published in (0..self.shards.len()).map(|it| self.published(it)) {
+            let Plan::Load(load) = plan(&sites(&published), &Choice::Newest) else { continue };
+            for warning in load.warnings() {
+                let names = warning.split_once("before that is ").map_or("", |it| it.1);
+                for file in self.folders.iter().flatten() {
+                    let is_named = names.split(' ').any(|it| it == file.name);
+                    let ranges =
+                        (0..RANGES).filter(|it| is_named && file.slots.overlaps(&slots(*it)));
+                    ranges.for_each(|it| named[it].push(self.contents[&file.stamp][it]));
+                }
             }
         }
+        named
     }
 
     fn facts(&self, shard: usize) -> Cluster {
@@ -400,8 +487,12 @@ impl World {
             assert!(promised_ms.is_none_or(is_recent), "OK, but outdated: {}", self.story);
             self.data[range] = Range { changed_ms: now_ms, keys: got.unwrap_or_default().keys };
         }
-        self.shards[shard] =
-            Shard { created_ms: now_ms, was_restored: !files.is_empty(), lineage, saved_ms: None };
+        self.shards[shard] = Shard {
+            created_ms: now_ms,
+            was_restored: !files.is_empty(),
+            lineage,
+            ..Shard::default()
+        };
         warns
     }
 }

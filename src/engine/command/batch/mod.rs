@@ -13,8 +13,8 @@
 //! carries the session number (2 words, low word first). EXEC carries the number of following
 //! commands that form its transaction (1 word); they are in the same batch and thus in the same
 //! entry. Three marks need no extra words: the command must not update LRU/LFU data; the last
-//! argument names the user whose ACL applies to a script or a blocking command; and the command
-//! name was sent in upper case, which only affects how it is displayed.
+//! argument names the user of a script, a blocking command or a flush; and the command name was
+//! sent in upper case, which only affects how it is displayed.
 //!
 //! An argument may be an [`Attachment`]. In that case the command is marked, the length has the
 //! `ATTACHED` bit set, and `blob` holds the attachment's id instead of its bytes.
@@ -101,7 +101,7 @@ impl Caller {
 pub struct Sender<'a> {
     /// CLIENT NO-TOUCH is on: the client's commands do not update LRU/LFU data.
     pub hides_usage: bool,
-    /// The ACL user name, if the command may block, or is a script and the user is restricted.
+    /// The ACL user name, if the command may block, is a flush, or is a restricted user's script.
     pub user: Option<&'a [u8]>,
 }
 

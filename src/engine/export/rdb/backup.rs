@@ -5,8 +5,10 @@
 //! release may append to the manifest.
 
 use super::facts::{Database, ShardMap, encode_claims};
+use crate::engine::state::flushes::Flushes;
 use crate::engine::state::history::Lineage;
 use crate::engine::state::replicated::Replicated;
+use crate::level::Feature;
 use crate::numbers::Millis;
 use crate::shard::SlotSet;
 
@@ -48,6 +50,8 @@ pub struct Manifest {
     pub lineage: Lineage,
     pub databases: Vec<Database>,
     pub map: ShardMap,
+    /// `None` below level 8, at which flushes leave no record.
+    pub flushes: Option<Flushes>,
     /// The memory that loading takes besides the data, or 0 if that is little. It is known only
     /// after the last key, and is therefore stored in a [`trailer`].
     pub largest_element: u64,
@@ -123,6 +127,7 @@ impl Manifest {
             lineage: state.lineage.clone(),
             databases: Database::all(state),
             map: shard.map(|it| ShardMap::of(it.view())).unwrap_or_default(),
+            flushes: state.level.has(Feature::FlushRecords).then(|| state.flushes.clone()),
             largest_element: 0,
         }
     }
@@ -144,7 +149,8 @@ impl Manifest {
             self.map.shards.join(" "),
             encode_claims(&self.map.claims),
         ];
-        join(numbers.iter().map(u64::to_string).chain(rest))
+        let flushes = self.flushes.as_ref().map(Flushes::encode);
+        join(numbers.iter().map(u64::to_string).chain(rest).chain(flushes))
     }
 
     pub fn decode(value: &[u8]) -> Option<Self> {
@@ -170,6 +176,7 @@ impl Manifest {
             lineage: text(12).map_or(Some(Lineage::default()), Lineage::decode)?,
             databases: Database::decode_all(text(13).unwrap_or_default())?,
             map: ShardMap::decode(text(14).unwrap_or_default(), text(15).unwrap_or_default())?,
+            flushes: text(16).and_then(Flushes::decode),
             largest_element: 0,
         })
     }

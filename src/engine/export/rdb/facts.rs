@@ -1,8 +1,8 @@
 //! The databases and the slot map in a backup's manifest. Their text forms have no comma or equals
 //! sign, so INFO carries them unchanged.
 
-use crate::engine::base::settings::Policy;
-use crate::engine::keyspace::KeyCounts;
+use crate::engine::base::settings::{Policy, Settings};
+use crate::engine::keyspace::{KeyCounts, Keyspace};
 use crate::engine::state::replicated::Replicated;
 use crate::shard::{Claim, View};
 
@@ -23,24 +23,25 @@ pub struct Database {
 
 impl Database {
     pub fn all(state: &Replicated) -> Vec<Self> {
-        let (keyspace, rules) = (&state.keyspace, &state.settings.database_rules);
-        let policy = state.settings.policy();
+        let describe = |number| Self::of(&state.keyspace, &state.settings, number);
+        state.keyspace.numbers().filter_map(describe).collect()
+    }
+
+    pub fn of(keyspace: &Keyspace, settings: &Settings, number: u8) -> Option<Self> {
+        let (policy, rules) = (settings.policy(), &settings.database_rules);
         let has_caches = policy != Policy::Noeviction && !rules.protected().is_empty();
-        let describe = |number| {
-            let KeyCounts { keys, volatile } = keyspace.visible(number);
-            // The keys of slots that are moving in or out are not saved.
-            let bytes = keyspace.memory_in(number) as u128 * keys as u128;
-            let is_evictable = !policy.is_volatile() || volatile == keys;
-            (keys > 0).then(|| Self {
-                number,
-                keys: keys as u64,
-                volatile: volatile as u64,
-                bytes: (bytes / keyspace.len(number) as u128) as u64,
-                is_cache: has_caches && is_evictable && !rules.protects(number),
-                slot: rules.layout().whole_slot(number),
-            })
-        };
-        keyspace.numbers().filter_map(describe).collect()
+        let KeyCounts { keys, volatile } = keyspace.visible(number);
+        // The keys of slots that are moving in or out are not saved.
+        let bytes = keyspace.memory_in(number) as u128 * keys as u128;
+        let is_evictable = !policy.is_volatile() || volatile == keys;
+        (keys > 0).then(|| Self {
+            number,
+            keys: keys as u64,
+            volatile: volatile as u64,
+            bytes: (bytes / keyspace.len(number) as u128) as u64,
+            is_cache: has_caches && is_evictable && !rules.protects(number),
+            slot: rules.layout().whole_slot(number),
+        })
     }
 
     pub fn encode_all(all: &[Self]) -> String {

@@ -21,6 +21,7 @@ use crate::engine::keyspace::{Keyspace, SessionId};
 use crate::engine::script::Runtime;
 use crate::engine::state::acl::{Acl, AddedPasswords, CallSite, User};
 use crate::engine::state::blocked::BlockedClients;
+use crate::engine::state::flushes::Flushes;
 use crate::engine::state::handover::Taken;
 use crate::engine::state::history::{History, Lineage};
 use crate::engine::state::hotkeys;
@@ -90,6 +91,7 @@ pub(in crate::engine) struct ReplicatedParts<'a> {
     pub last_script_time: &'a mut u64,
     pub history: &'a mut History,
     pub lineage: &'a mut Lineage,
+    pub flushes: &'a mut Flushes,
     /// Call `follow_import` after changing it.
     pub import: &'a mut Import,
     /// Change it with `change_shard`.

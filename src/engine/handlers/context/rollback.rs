@@ -16,6 +16,7 @@ use crate::engine::handlers::Context;
 use crate::engine::keyspace::Place;
 use crate::engine::keyspace::effects::EffectsMark;
 use crate::engine::state::acl::Acl;
+use crate::engine::state::flushes::Flushes;
 use crate::engine::state::handover::Handovers;
 use crate::engine::state::hotkeys::Session;
 use crate::engine::state::locks::Grant;
@@ -55,6 +56,7 @@ struct Saved {
     grants: BTreeMap<Place, Option<Grant>>,
     handovers: Option<Handovers>,
     swaps: Option<Swaps>,
+    flushes: Option<Flushes>,
     register: Option<Vec<u8>>,
     /// Only transactions can change the following.
     scripts: Option<Scripts>,
@@ -108,6 +110,7 @@ impl Saved {
         }
         self.handovers = self.handovers.take().or(later.handovers);
         self.swaps = self.swaps.take().or(later.swaps);
+        self.flushes = self.flushes.take().or(later.flushes);
         self.register = self.register.take().or(later.register);
     }
 }
@@ -184,8 +187,9 @@ impl Context<'_> {
                 grants.entry((database, (*key).into())).or_insert_with_key(grant);
             }
             (State::Databases, _) => {
-                let Saved { handovers, swaps, .. } = &mut **saved.get_or_insert_default();
+                let Saved { handovers, swaps, flushes, .. } = &mut **saved.get_or_insert_default();
                 swaps.get_or_insert_with(|| self.replicated.swaps.clone());
+                flushes.get_or_insert_with(|| self.replicated.flushes.clone());
                 handovers.get_or_insert_with(|| self.replicated.waiting.handovers.clone());
             }
             (State::Register, _) => {
@@ -224,7 +228,7 @@ impl Context<'_> {
     pub(in crate::engine) fn roll_back(&mut self) {
         let Checkpoint { published, effects: mark, last_token, saved } =
             self.entry.checkpoints.pop();
-        let Saved { grants, handovers, swaps, register, scripts, administered } =
+        let Saved { grants, handovers, swaps, flushes, register, scripts, administered } =
             *saved.unwrap_or_default();
         let (keyspace, locks) = (&mut *self.keyspace, &mut *self.replicated.locks);
         keyspace.undo_changes();
@@ -241,6 +245,9 @@ impl Context<'_> {
         }
         if let Some(swaps) = swaps {
             *self.replicated.swaps = swaps;
+        }
+        if let Some(flushes) = flushes {
+            *self.replicated.flushes = flushes;
         }
         if let Some(register) = register {
             *self.register = register;

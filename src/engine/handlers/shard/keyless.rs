@@ -56,6 +56,7 @@ impl Context<'_> {
     /// Flushes a database, and aborts those of its migrations that can be aborted. A sealed copy
     /// cannot, since its source may have handed the slots over. Below level 5 it keeps its keys.
     pub(in crate::engine) fn flush(&mut self, database: u8) -> Result<(), CommandError> {
+        self.record_flush(database);
         let layout = self.replicated.sharding.layout;
         let shard = self.replicated.sharding.shard().filter(|_| layout.has(database));
         let Some(shard) = shard.cloned() else {
