@@ -233,7 +233,13 @@ pub fn describe<'m, 'a: 'm>(mistakes: impl IntoIterator<Item = &'m Mistake<'a>>)
     let all = Vec::from_iter(mistakes);
     let numbers = BTreeSet::from_iter(all.iter().filter_map(|it| it.database));
     let place = if numbers.is_empty() { String::new() } else { format!(" of {}", name(&numbers)) };
-    let keys = all.iter().map(|it| it.flush.keys).fold(0, u64::saturating_add);
+    // Repeated flushes of a database have mostly deleted the same keys.
+    let mut sizes = BTreeMap::new();
+    for it in &all {
+        let size = sizes.entry((it.database, &it.after.shard)).or_insert(0);
+        *size = it.flush.keys.max(*size);
+    }
+    let keys = sizes.into_values().fold(0, u64::saturating_add);
     let size = size_and_user(keys, all.first().map_or("", |it| &it.flush.user));
     let is_certain = all.iter().any(|it| it.kind == Kind::Flush);
     format!("{}a flush{place} ({size})", if is_certain { "" } else { "what looks like " })

@@ -239,7 +239,7 @@ fn a_restore_asks_before_it_changes_a_cluster_that_has_keys() {
 
     send(client, "FLUSHALL");
     let saved = run(&cluster, &backup, true, "Saved ");
-    let advice = restore("-y", false, "(13 keys, by user default)");
+    let advice = restore("-y", false, "databases 0, 5 (14 keys, by user default)");
     let time = advice.split("--at ").nth(1).unwrap().split(' ').next().unwrap();
     assert!(restore("--list", true, "KEYS").lines().nth(2).unwrap().contains(time));
     restore("--verify", true, "13 keys");
