@@ -206,10 +206,9 @@ pub(super) static GENERAL: &[D] = &[
         "no",
         Kind::YesNo,
         "Present this node to every client as a Redis Cluster node (yes) or as a standalone server \
-         (no). With no, PUBLISH, PUBSUB and CLIENT LIST count the clients of all nodes. If unset, \
-         they count only this node's, cluster clients see a cluster, other clients see a \
-         standalone server, and CONFIG GET shows no. A shard ignores this, and behaves as with \
-         yes",
+         (no). If unset, cluster clients see a cluster, other clients see a standalone server, and \
+         CONFIG GET shows no. For a standalone client, PUBSUB and CLIENT LIST cover all nodes. A \
+         shard ignores this, and behaves as with yes",
     ),
     D::at_start(
         Network,

@@ -284,6 +284,8 @@ pub enum Feature {
     SizedEviction,
     /// The cluster records each flush, and backups include those records.
     FlushRecords,
+    /// Nodes tell each other where Redis Cluster clients connect from.
+    ClientSources,
 }
 
 /// The announcement channel for the cluster level.
@@ -446,6 +448,7 @@ impl Feature {
             | Self::DeletesByDatabase => Level(7),
             Self::SizedEviction => Level(8),
             Self::FlushRecords => Level(8),
+            Self::ClientSources => Level(8),
         }
     }
 }

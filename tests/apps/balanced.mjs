@@ -1,6 +1,6 @@
 // Socket.IO's fetchSockets and BullMQ's getWorkers through a round-robin load balancer, before and
-// after the leader dies. They find their peers with PUBSUB NUMSUB and CLIENT LIST, which cover all
-// nodes with `cluster-enabled no`.
+// after the leader dies. They find their peers with PUBSUB NUMSUB and CLIENT LIST, which must cover
+// all nodes with default settings.
 
 import { once } from "node:events";
 import { createServer } from "node:http";

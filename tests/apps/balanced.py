@@ -1,8 +1,9 @@
-"""redis-py's client-side cache and valkey-glide through a round-robin load balancer, with default
-server settings, before and after the leader dies."""
+"""portalocker, redis-py's client-side cache and valkey-glide through a round-robin load balancer,
+with default server settings, before and after the leader dies."""
 
 import os
 
+import portalocker
 import redis
 from common import PORTS, expect, kill_the_leader, say, wait_until
 from glide_sync import GlideClient, GlideClientConfiguration, NodeAddress, NodeDiscoveryMode
@@ -39,6 +40,30 @@ def check_glide(clients, key):
         client.close()
 
 
+def check_lock(name):
+    """portalocker grants its lock to a client that PUBSUB NUMSUB shows as the only subscriber."""
+    locks = [portalocker.RedisLock(name, connection=connect(), fail_when_locked=True)
+             for _ in range(2 * len(PORTS))]
+    with locks[0]:
+        for rival in locks[1:]:
+            try:
+                rival.acquire()
+            except portalocker.AlreadyLocked:
+                continue
+            raise AssertionError(f"{name} has two holders")
+    locks[-1].acquire(timeout=60, fail_when_locked=False)
+    locks[-1].release()
+
+
+def check_sum():
+    """A cluster client asks every node, and must not count a subscriber three times."""
+    with connect().pubsub() as subscriber:
+        subscriber.subscribe("room")
+        assert subscriber.get_message(timeout=60)
+        client = redis.RedisCluster("127.0.0.1", PORTS[1], decode_responses=True)
+        expect(client.pubsub_numsub("room", target_nodes="all"), [("room", 1)])
+
+
 def main():
     readers = [connect(cache_config=CacheConfig()) for _ in PORTS]
     expect(len({reader.info("server")["tcp_port"] for reader in readers}), 3)
@@ -47,10 +72,13 @@ def main():
     # Every node is a primary, which glide accepts from several addresses only if it does not ask.
     of_all_nodes = glide(PORTS, node_discovery_mode=NodeDiscoveryMode.STATIC)
     check_glide([of_all_nodes] + [glide([BALANCER]) for _ in PORTS], "before")
+    check_lock("first")
     kill_the_leader()()
+    check_lock("second")
     for value in "def":
         check_caches(readers, value)
     check_glide([glide([BALANCER]) for _ in PORTS], "after")
+    check_sum()
     say("all passed")
 
 

@@ -204,11 +204,11 @@ fn node_redis_reads_from_replicas_while_one_is_dead() {
 
 #[test]
 fn socket_io_and_bullmq_find_all_their_peers_through_a_balancer() {
-    node_with("balanced.mjs", "--layout split --cluster-enabled no");
+    node("balanced.mjs", Layout::Split);
 }
 
 #[test]
-fn valkey_glide_and_a_client_side_cache_work_through_a_balancer() {
+fn portalocker_valkey_glide_and_a_client_side_cache_work_through_a_balancer() {
     python("balanced.py", Layout::Folded);
 }
 

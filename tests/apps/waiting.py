@@ -88,7 +88,7 @@ class Kind:
         assert self.process.poll() is None, f"{self.name} has ended"
         if len(self.heard["acknowledged"]) < len(self.pushed):
             return False
-        waiting = [client for client in nodes[0].client_list()
+        waiting = [client for client in nodes[0].execute_command("CLIENT LIST", "SCOPE", "NODE")
                    if "b" in client["flags"] and int(client["db"]) == self.database]
         return len(waiting) >= WORKERS
 

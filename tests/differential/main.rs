@@ -25,6 +25,7 @@ mod blocked;
 mod docs;
 mod forwarded;
 mod keyspace;
+mod observed;
 mod pair;
 mod replica;
 mod shrink;

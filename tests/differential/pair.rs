@@ -241,6 +241,13 @@ impl Pair {
         for line in FRESH {
             twins[0].call(&line.split(' ').collect::<Vec<_>>())?;
         }
+        // The other nodes learn through the log that the last sequence's subscribers have left.
+        wait::until_true("no subscribers are left", wait::LONG, || {
+            ["CHANNELS", "SHARDCHANNELS", "NUMPAT"].iter().all(|question| {
+                let (_, mayfly) = twins[0].call(&["PUBSUB", question]).unwrap();
+                mayfly.scalars().iter().all(|it| *it == b"0") && mayfly.elements().is_empty()
+            })
+        });
         // Invalid commands can create users with any name.
         let (redis, mayfly) = twins[0].call(&["ACL", "USERS"])?;
         for user in redis.scalars().into_iter().chain(mayfly.scalars()) {

@@ -100,7 +100,10 @@ impl Topology {
 }
 
 fn fetch(address: SocketAddr, login: &Login, timeout: Duration) -> Result<Map, RoutingError> {
-    let reply = server::log_in(address, login, timeout)?.call(&["CLUSTER", "SLOTS"]);
+    let mut client = server::log_in(address, login, timeout)?;
+    // Otherwise Mayfly takes all unnamed clients on this machine for cluster clients.
+    let named = client.call(&["CLIENT", "SETINFO", "LIB-NAME", "mayfly-loadgen"]);
+    let reply = named.and_then(|_| client.call(&["CLUSTER", "SLOTS"]));
     match reply.map_err(|source| ServerError::Connect { address, source })? {
         Reply::Error(text) => {
             Err(ServerError::Refused { address, command: "CLUSTER SLOTS", text }.into())

@@ -533,6 +533,15 @@ impl Reply {
         self.fill(deferred, header);
     }
 
+    /// Like [`Reply::fill_array`], for the reply to a scan that has found `len` elements.
+    pub(crate) fn fill_scan(&mut self, deferred: Deferred, cursor: u64, len: usize) {
+        let mut header = Reply::default();
+        header.array(2);
+        header.bulk(itoa::Buffer::new().format(cursor).as_bytes());
+        header.array(len);
+        self.fill(deferred, header);
+    }
+
     fn fill(&mut self, deferred: Deferred, header: Self) {
         if self.admits(0) {
             self.buffer.splice(deferred.0..deferred.0, header.buffer);

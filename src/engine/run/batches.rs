@@ -114,11 +114,13 @@ impl Engine {
         random: &mut Random,
     ) -> Result<Option<Progress>, usize> {
         let (commands, published) = (reads.commands.clone(), self.subscribers.mark());
+        let scripts = self.witness.script_count();
         let ran = reply.attempt(room, |it| self.run_some(reads, quota, it, now_ms, random));
         if ran.is_err() {
             *reads = Prefetched::new(commands);
             // A read that misses may have published a `keymiss` event.
             self.subscribers.rewind(&published);
+            self.witness.rewind(scripts);
         }
         ran
     }

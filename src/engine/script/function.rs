@@ -20,6 +20,7 @@ const NO_NAME: CommandError = CommandError::text(
 /// FCALL and FCALL_RO. A library's local variables do not persist between calls: a snapshot
 /// could not include them, nor a rollback restore them.
 pub fn fcall(context: &mut Context<'_>, words: Arguments<'_, '_>, is_ro: bool) -> Outcome {
+    context.local.script_log.note_script();
     let found = context.replicated.scripts.libraries.function(words[0]);
     let (library, function) = found.ok_or(CommandError::text("ERR Function not found"))?;
     let (sha, source, flags) = (library.sha, library.code.clone(), function.flags);

@@ -384,6 +384,7 @@ pub fn eval(
     arguments: &[&[u8]],
     read_only: bool,
 ) -> Result<(), CommandError> {
+    context.local.script_log.note_script();
     let source = arguments[0];
     let (keys, rest) = keys_and_arguments(&arguments[1..])?;
     let sha = Sha::of(source);
@@ -407,6 +408,7 @@ pub fn evalsha(
     arguments: &[&[u8]],
     read_only: bool,
 ) -> Result<(), CommandError> {
+    context.local.script_log.note_script();
     let sha = arguments[0];
     if sha.len() != Sha::DIGITS {
         return Err(NO_SCRIPT);

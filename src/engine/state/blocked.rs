@@ -329,6 +329,16 @@ impl BlockedClients {
         number.is_some_and(|number| self.end(keyspace, number, how))
     }
 
+    /// Unblocks a session whose client has left. It gets no reply, so the statistics show none.
+    pub(in crate::engine) fn cancel(
+        &mut self,
+        keyspace: &mut Keyspace,
+        session: SessionId,
+    ) -> bool {
+        let was_blocked = self.end_session(keyspace, session, Unserved::Unblocked);
+        self.unserved.pop_if(|_| was_blocked).is_some()
+    }
+
     /// Skips all blocked clients of a member and returns their number. If the member is in fact
     /// alive, they block again with their full timeout.
     pub fn pass_over(&mut self, keyspace: &mut Keyspace, member: MemberId) -> usize {

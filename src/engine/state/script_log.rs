@@ -3,6 +3,8 @@
 //! Only scripts sent by this node's clients are recorded. The log is node-local and never affects
 //! the result of an entry.
 
+use rapidhash::v3::rapidhash_v3;
+
 use super::acl::Denied;
 use crate::engine::command::CommandId;
 use crate::limits::{SCRIPT_DENIALS_MAX, SCRIPT_LINES_BYTES_MAX};
@@ -48,7 +50,11 @@ pub struct ScriptLog {
     /// Whether a client is running MONITOR on this node.
     notes_calls: bool,
     calls: ScriptCalls,
+    /// For each script command, whether or not it made any: the position of its first call.
+    starts: Vec<usize>,
     denials: Vec<ScriptDenial>,
+    /// The length and hash of the last error that a call of the current script has got.
+    call_error: Option<(usize, u64)>,
 }
 
 impl ScriptLog {
@@ -63,6 +69,32 @@ impl ScriptLog {
     pub fn end(&mut self) {
         self.is_own = false;
         self.notes_calls = false;
+    }
+
+    /// Records that a command such as EVAL begins.
+    #[inline]
+    pub(in crate::engine) fn note_script(&mut self) {
+        self.call_error = None;
+        if self.notes_calls {
+            self.starts.push(self.calls.calls.len());
+        }
+    }
+
+    pub(in crate::engine) fn note_call_error(&mut self, text: &str) {
+        self.call_error = Some((text.len(), rapidhash_v3(text.as_bytes())));
+    }
+
+    /// Whether a script fails with the error of its last failed call, to which it adds a location.
+    pub(in crate::engine) fn repeats_call_error(&mut self, text: &str) -> bool {
+        let last = self.call_error.take();
+        last.is_some_and(|(len, hash)| text.as_bytes().get(..len).map(rapidhash_v3) == Some(hash))
+    }
+
+    /// Forgets the scripts after the first `count`, because they will run again.
+    pub(in crate::engine) fn rewind(&mut self, count: usize) {
+        if let Some(start) = self.starts.drain(count..).next() {
+            self.calls.calls.truncate(start);
+        }
     }
 
     /// Records a command that a script has run.
@@ -99,18 +131,23 @@ impl ScriptLog {
         }
     }
 
-    /// Whether any calls or denials are buffered.
+    /// Whether any scripts or denials are buffered.
     #[inline]
     pub fn has_news(&self) -> bool {
-        !self.denials.is_empty() || !self.calls.calls.is_empty() || self.calls.are_lost
+        !self.denials.is_empty() || !self.starts.is_empty() || self.calls.are_lost
     }
 
-    pub(crate) fn call_count(&self) -> usize {
-        self.calls.calls.len()
+    pub(crate) fn script_count(&self) -> usize {
+        self.starts.len()
     }
 
     pub fn take_calls(&mut self) -> ScriptCalls {
-        std::mem::take(&mut self.calls)
+        self.take_scripts().0
+    }
+
+    /// The calls, and the position at which those of each script start.
+    pub(crate) fn take_scripts(&mut self) -> (ScriptCalls, Vec<usize>) {
+        (std::mem::take(&mut self.calls), std::mem::take(&mut self.starts))
     }
 
     pub fn take_denials(&mut self) -> Vec<ScriptDenial> {
@@ -143,6 +180,19 @@ mod tests {
         witness.end();
         assert_eq!(call(&mut witness), (0, 0));
         assert!(!witness.has_news());
+    }
+
+    #[test]
+    fn calls_belong_to_their_script_and_a_repeated_one_is_recorded_once() {
+        let mut witness = ScriptLog::default();
+        witness.begin(true);
+        for calls in [2, 0, 1, 3] {
+            witness.note_script();
+            (0..calls).for_each(|_| witness.note_call(0, &[b"ping"]));
+        }
+        witness.rewind(3);
+        let (all, starts) = witness.take_scripts();
+        assert_eq!((all.calls.len(), starts), (3, vec![0, 2, 2]));
     }
 
     #[test]

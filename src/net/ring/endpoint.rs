@@ -110,6 +110,11 @@ pub(super) struct Endpoint {
     pub(super) flow: Flow,
     /// The last receive may have left input in the socket, or receiving was paused since.
     pub(super) is_behind: bool,
+    /// See [`Ring::outlive_reset`](super::Ring::outlive_reset).
+    pub(super) outlives_reset: bool,
+    pub(super) is_reset: bool,
+    /// The end of its input has been reported.
+    pub(super) has_ended: bool,
     pub(super) sent_bytes: u64,
     pub(super) layer: Layer,
     /// Whether this connection is in the ring's dirty list.
@@ -167,6 +172,9 @@ impl Endpoint {
             address: None,
             flow: Flow::Open,
             is_behind: false,
+            outlives_reset: false,
+            is_reset: false,
+            has_ended: false,
             sent_bytes: 0,
             layer: Layer::Plain,
             dirty: false,
@@ -407,6 +415,23 @@ impl Endpoint {
         gather.header.msg_iov = gather.vector.as_mut_ptr();
         gather.header.msg_iovlen = gather.vector.len() as _;
         ptr::from_ref(&gather.header)
+    }
+
+    /// Whether the connection stays open after this error.
+    pub(super) fn survives(&self, error: &io::Error) -> bool {
+        use io::ErrorKind::{BrokenPipe, ConnectionReset};
+        self.outlives_reset
+            && self.is_open()
+            && matches!(error.kind(), BrokenPipe | ConnectionReset)
+            && !matches!(&self.layer, Layer::Tls(tls) if tls.is_handshaking())
+    }
+
+    /// The bytes that are ready for the socket, after encryption.
+    pub(super) fn sendable_bytes(&self) -> usize {
+        match &self.layer {
+            Layer::Tls(tls) => tls.unsent_record_bytes(),
+            Layer::Undecided(_) | Layer::Plain => self.queue_bytes,
+        }
     }
 
     pub(super) fn on_send_failed(&mut self) {

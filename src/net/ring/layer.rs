@@ -137,6 +137,10 @@ impl Tls {
         &self.records[self.records_sent..]
     }
 
+    pub(super) fn unsent_record_bytes(&self) -> usize {
+        self.records.len() - self.records_sent
+    }
+
     /// Handles a completed send and returns the number of plaintext bytes that are now fully sent.
     pub(super) fn on_sent(&mut self, sent: usize) -> usize {
         self.records_sent += sent;
@@ -362,6 +366,7 @@ impl Ring {
             }
         }
         if self.is_open(connection) {
+            self.endpoint(connection.index).has_ended = true;
             handle(self, Event::Ended { connection });
         }
     }

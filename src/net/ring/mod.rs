@@ -369,6 +369,17 @@ impl Ring {
         endpoint.is_none_or(|it| it.socket.as_ref().is_some_and(|it| has_hung_up(it.as_fd())))
     }
 
+    /// Makes a reset by the peer end a connection's input, like a close, instead of closing the
+    /// connection. What has arrived is still delivered, and output is discarded. If
+    /// [`Event::Ended`] has preceded the reset, it is repeated.
+    pub(crate) fn outlive_reset(&mut self, connection: Connection) {
+        self.live(connection).into_iter().for_each(|it| it.outlives_reset = true);
+    }
+
+    pub(crate) fn is_reset(&self, connection: Connection) -> bool {
+        self.get(connection).is_some_and(|it| it.is_reset)
+    }
+
     /// False once the connection has been closed, even before that is reported.
     pub fn is_live(&mut self, connection: Connection) -> bool {
         self.live(connection).is_some()
@@ -560,9 +571,31 @@ impl Ring {
         }
     }
 
+    /// Handles the error of a send.
+    #[cold]
+    fn fail_send(
+        &mut self,
+        index: u32,
+        error: io::Error,
+        handle: &mut impl FnMut(&mut Self, Event<'_>),
+    ) {
+        let (connection, endpoint) = (self.connection(index), self.endpoint(index));
+        if !endpoint.survives(&error) {
+            return self.fail(index, error);
+        }
+        let ends_again = !mem::replace(&mut endpoint.is_reset, true) && endpoint.has_ended;
+        let discarded = endpoint.sendable_bytes();
+        self.on_sent(index, discarded, handle);
+        if ends_again && self.endpoint(index).is_open() {
+            handle(self, Event::Ended { connection });
+        }
+    }
+
     /// Handles a socket error.
     fn fail(&mut self, index: u32, error: io::Error) {
         match self.endpoint(index) {
+            // The socket reports a reset once, and then the end of its input.
+            endpoint if endpoint.survives(&error) => endpoint.is_reset = true,
             Endpoint { layer: Layer::Tls(tls), stage: Stage::Open, .. } if tls.is_handshaking() => {
                 self.refuse(self.connection(index), Refusal::Io(error));
             }

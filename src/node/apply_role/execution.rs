@@ -52,8 +52,8 @@ pub(super) struct Execution<'a> {
     pub notable: Vec<(Connection, Notable)>,
     /// Commands that scripts were denied.
     pub denials: Vec<(Connection, ScriptDenial)>,
-    /// The number of commands that scripts had run by the end of each step, if any.
-    pub script_calls: Vec<(Connection, usize)>,
+    /// For MONITOR: the client of each script in the engine's log.
+    pub script_clients: Vec<Connection>,
     pub client_nanos: Vec<(Connection, u64)>,
     /// Deferred reads.
     pub undone: Vec<Undone>,
@@ -120,7 +120,7 @@ impl<'a> Execution<'a> {
             blocked: Vec::new(),
             notable: Vec::new(),
             denials: Vec::new(),
-            script_calls: Vec::new(),
+            script_clients: Vec::new(),
             undone: Vec::new(),
             parked: Vec::new(),
             owed: HashMap::new(),
@@ -232,7 +232,7 @@ impl<'a> Execution<'a> {
             }
         }
         if self.engine.witness.has_news() {
-            self.script_calls.push((step.connection, self.engine.witness.call_count()));
+            self.script_clients.resize(self.engine.witness.script_count(), step.connection);
             let denials = self.engine.witness.take_denials().into_iter();
             self.denials.extend(denials.map(|denial| (step.connection, denial)));
         }

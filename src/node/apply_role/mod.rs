@@ -154,7 +154,7 @@ impl ApplyRole {
         engine.shared_replies = Some(SharedReplies::default());
         engine.subscribers.bytes_max = Some(shared.ledger.pools().pushes());
         engine.tracking.set_bytes_max(shared.ledger.pools().tracked_keys(false));
-        engine.subscribers.counts_cluster = settings.cluster_enabled() == Some(false);
+        engine.subscribers.counts_cluster = settings.cluster_enabled() != Some(true);
         engine.runtime.show_scripts_to(long_script::look);
         engine.set_busy_hook(long_script::between_commands);
         Self {

@@ -242,7 +242,7 @@ impl Responder {
         if !pass.subscriptions.is_empty() {
             change_subscriptions(engine, &mut pass);
         }
-        engine.witness.begin(outbox.shared.observed.monitoring.has_monitors());
+        engine.witness.begin(pass.is_monitored | outbox.shared.observed.monitoring.has_monitors());
         let mut execution = Execution::new(engine, &mut pass, Random::new(seed), now_ms);
         let mut remaining = Remaining::all(&pass, writes);
         let undelivered = loop {
@@ -262,9 +262,6 @@ impl Responder {
         // Before the replies, or a client could be refused because of its own finished request.
         outbox.shared.long_script.end_batch();
         execution.engine.witness.end();
-        if execution.engine.witness.has_news() {
-            send_script_calls(&mut execution, outbox, net);
-        }
         pass.undelivered = undelivered;
         if !execution.parked.is_empty() {
             pass.parking.get_or_insert_default().parked.append(&mut execution.parked);
@@ -290,6 +287,9 @@ impl Responder {
         }
         execution.engine.begin_timing(true, shared.observed.thresholds());
         let forced_bytes = execution.run_part(pass, remaining, shared, &mut self.read_random);
+        if !execution.script_clients.is_empty() {
+            send_script_calls(execution, outbox, net);
+        }
         let Execution { engine, reply, blocked, notable, denials, .. } = execution;
         if !notable.is_empty() {
             send_notable(outbox, net, std::mem::take(notable));
@@ -320,15 +320,22 @@ fn change_subscriptions(engine: &mut Engine, pass: &mut Pending) {
 /// Sends MONITOR lines for the commands that scripts have called.
 #[cold]
 fn send_script_calls(execution: &mut Execution<'_>, outbox: &Outbox, net: usize) {
-    let (all, mut start) = (execution.engine.witness.take_calls(), 0);
-    for &(connection, end) in &execution.script_calls {
+    let (all, starts) = execution.engine.witness.take_scripts();
+    let mut clients = std::mem::take(&mut execution.script_clients);
+    if all.are_lost {
+        clients.dedup();
+        let report_loss = |it| outbox.nets[net].send(ToNet::ScriptLinesOf(it, Vec::new()));
+        return clients.into_iter().for_each(report_loss);
+    }
+    let lines_of = |script: usize| {
+        let end = starts.get(script + 1).copied().unwrap_or(all.calls.len());
         let mut lines = Vec::new();
-        for ScriptCall { database, words } in all.calls.get(start..end).unwrap_or_default() {
+        for ScriptCall { database, words } in &all.calls[starts[script]..end] {
             let arguments: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
             write_line(&arguments, *database, &SCRIPT, &mut lines);
         }
-        if std::mem::replace(&mut start, end) < end || all.are_lost {
-            outbox.nets[net].send(ToNet::ScriptLinesOf(connection, lines));
-        }
-    }
+        lines
+    };
+    let scripts = clients.into_iter().zip((0..starts.len()).map(lines_of));
+    outbox.nets[net].send(ToNet::ScriptsRan(scripts.collect()));
 }

@@ -178,7 +178,7 @@ fn list(
 ) -> Result<Outcome, CommandError> {
     let filter = client_filter::parse(Purpose::List, arguments, session, view)?;
     let scope = scope.or(filter.ids().map(|ids| scope::of_ids(ids, view)));
-    Ok(survey(Survey::List(filter), scope.unwrap_or_else(|| scope::of_listings(view))))
+    Ok(survey(Survey::List(filter), scope.unwrap_or_else(|| scope::of_listings(session, view))))
 }
 
 fn kill(
@@ -359,7 +359,7 @@ const HELP: &[&str] = &[
     "    * SKIPME (YES|NO): whether to skip this connection (default: yes)",
     "LIST [<filter> <value> ...] [SCOPE (NODE|CLUSTER)]",
     "    Lists the clients that match the filters of KILL, one per line. By default it covers",
-    "    all nodes if 'cluster-enabled' is set to 'no' or ID is given, and otherwise this node.",
+    "    all nodes, but only this node for a Redis Cluster client, unless ID is given.",
     "MAINT_NOTIFICATIONS (ON|OFF) [MOVING-ENDPOINT-TYPE <type>]",
     "    Asks for a MOVING push message before this node stops. Requires RESP3.",
     "NO-EVICT (ON|OFF)",

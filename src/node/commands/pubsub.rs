@@ -97,9 +97,10 @@ fn check_memory(
 ) -> Result<(), CommandError> {
     let added: usize = names.iter().map(|name| Subscriptions::bytes_of(name)).sum();
     let bytes_max = view.shared.ledger.pools().subscriptions();
-    if session.subscriptions.bytes() + added > bytes_max / 2
-        || view.shared.net.subscription_bytes.load(Relaxed) + added > bytes_max
-    {
+    let total = view.shared.net.subscription_bytes.load(Relaxed);
+    let others = total.saturating_sub(session.subscriptions.counted_bytes);
+    let own = session.subscriptions.bytes() + added;
+    if own > bytes_max / 2 || others + own > bytes_max {
         return Err(CommandError::text("OOM too many subscriptions for this node's memory"));
     }
     Ok(())
@@ -186,7 +187,7 @@ pub fn run(
     if matches!(question, Question::Channels { .. }) {
         check_patterns(arguments)?;
     }
-    Ok(Outcome::Wait(match scope::of_listings(view) {
+    Ok(Outcome::Wait(match scope::of_listings(session, view) {
         // A node without a cluster has no subscribers, and cannot read the directory.
         Scope::Cluster if view.shared.state().refusal().is_none() => {
             Wait::ClusterPubsub(argv[1..].iter().map(|argument| argument.to_vec()).collect())
@@ -207,6 +208,6 @@ const HELP: &[&str] = &[
     "SHARDNUMSUB [<channel> ...]",
     "    Like NUMSUB, for shard channels.",
     "HELP",
-    "    Prints this help. The other subcommands cover all nodes if 'cluster-enabled' is set to",
-    "    'no', and otherwise only this node.",
+    "    Prints this help. The other subcommands cover all nodes, but only this node for a",
+    "    Redis Cluster client.",
 ];

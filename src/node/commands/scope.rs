@@ -3,19 +3,17 @@
 //! | command | scope |
 //! |---|---|
 //! | any that names client ids | cluster |
-//! | CLIENT LIST, PUBSUB, PUBLISH's count | cluster with `cluster-enabled no`, otherwise node |
+//! | CLIENT LIST, PUBSUB | node for Redis Cluster clients, and cluster for all others |
 //! | CLIENT KILL, PAUSE and UNPAUSE, MONITOR | node |
 //!
-//! Cluster clients ask every node and add up the replies to CLIENT LIST and PUBSUB. They do so on
-//! connections that look like any other, so only the operator can say that there are none. A
-//! shard always has some, and its widest scope is the shard.
+//! Cluster clients ask every node and add up the replies to CLIENT LIST and PUBSUB. With
+//! `cluster-enabled`, all clients are of one kind. Otherwise, cluster clients are recognized by
+//! their [source](crate::node::runtime::client_sources). A shard's widest scope is the shard.
 //!
 //! `SCOPE CLUSTER` or `SCOPE NODE` at the end of a CLIENT command or MONITOR overrides the default.
 //! These two arguments do not count toward the arity, which stays that of Redis.
 
-use std::sync::Once;
-
-use super::{Arguments, NodeView, failure, is_keyword};
+use super::{Arguments, NodeView, Session, failure, is_keyword};
 use crate::engine::base::error::CommandError;
 use crate::level::{Feature, Level};
 use crate::node::info::mode;
@@ -51,20 +49,23 @@ pub fn of_ids(ids: &[u64], view: &NodeView<'_>) -> Scope {
 }
 
 /// The default scope of CLIENT LIST and PUBSUB.
-pub fn of_listings(view: &NodeView<'_>) -> Scope {
-    static HINT: Once = Once::new();
+pub fn of_listings(session: &Session, view: &NodeView<'_>) -> Scope {
+    let known = &view.shared.net.cluster_clients;
     match mode::cluster_enabled(view) {
-        Some(false) => return widest(view),
-        _ if mode::forwards(view) => return widest(view),
-        None if !view.shared.other_members.get().is_empty() => HINT.call_once(|| {
-            log::info!(
-                "PUBSUB, PUBLISH and CLIENT LIST count only this node's clients; unless you use \
-                 Redis Cluster clients, set 'cluster-enabled no' so that they count all"
-            );
-        }),
-        _ => {}
+        Some(false) => widest(view),
+        _ if mode::forwards(view) => widest(view),
+        Some(true) => Scope::Node,
+        // Older nodes do not announce their cluster clients.
+        None if !view.shared.level().has(Feature::ClientSources) => Scope::Node,
+        None if session.knows_nodes || session.is_direct => Scope::Node,
+        None if known.contains(session.source()) => {
+            if !view.shared.other_members.get().is_empty() {
+                known.note_guess(session.peer.ip(), view.now_ms);
+            }
+            Scope::Node
+        }
+        None => Scope::Cluster,
     }
-    Scope::Node
 }
 
 fn widest(view: &NodeView<'_>) -> Scope {

@@ -58,11 +58,14 @@ pub fn fields(&Sources { raft, engine, view, .. }: &Sources<'_>) -> Fields {
 }
 
 /// The fields that a healthy member omits.
-fn occasional(NodeView { shared, settings, .. }: &NodeView<'_>) -> Fields {
+fn occasional(NodeView { shared, settings, now_ms, .. }: &NodeView<'_>) -> Fields {
     let mut all = Fields::new();
     let limits = shared.net.refused.recent_limits(Instant::now());
     if !limits.is_empty() {
         all.extend(fields![("health_clients_refused", limits.join(","))]);
+    }
+    if let Some(address) = shared.net.cluster_clients.recent_guess(*now_ms) {
+        all.extend(fields![("health_ambiguous_client", address.to_string())]);
     }
     if let Some(load) = *shared.apply.snapshot_load() {
         let record =

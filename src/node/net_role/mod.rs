@@ -61,7 +61,7 @@ use self::features::node_messages::{self, Resender};
 use self::features::reserve::Reserve;
 use self::features::surveys::{self, Surveys};
 use self::features::users::Users;
-use self::features::{pubsub, replicas, sentinel, tracking};
+use self::features::{cluster_clients, pubsub, replicas, sentinel, tracking};
 use self::forwarding::Forwarding;
 use self::gate::Gate;
 use self::memory::attachments::Attachments;
@@ -160,7 +160,9 @@ impl NetRole {
 
     /// Runs after the ring's events have filled the pass. Returns whether there was any work.
     pub fn turn(&mut self, ring: &mut Ring) -> bool {
-        self.buffers.sweep_if_due(ring, &mut self.clients, self.stats.counts(), &self.env);
+        if self.buffers.sweep_if_due(ring, &mut self.clients, self.stats.counts(), &self.env) {
+            cluster_clients::renew(&self.clients, &mut self.pass, &self.env);
+        }
         if !self.reserve.is_empty() {
             self.reserve.sweep(ring, &mut self.clients, &self.env);
         }
@@ -190,7 +192,7 @@ impl NetRole {
         self.recheck(ring, Recheck::AfterMessages);
         worked |= self.forwarding.is_some() && self.forward(ring);
         self.monitor.renew_if_due(&self.clients, &mut self.surveys, &mut self.pass, &self.env);
-        self.monitor.broadcast(&mut self.pass, &self.env);
+        self.monitor.broadcast(&self.clients, &mut self.pass, &self.env);
         self.cleanup.propose(&mut self.pass, &self.env);
         self.blocked.return_undelivered(&mut self.pass, &self.env);
         // Clients that the messages resumed may have started a new pass.
@@ -307,6 +309,7 @@ impl NetRole {
             ToNet::Notable(notable) => self.stats.log_notable(notable, clients, env),
             ToNet::ScriptLines(lines) => self.on_script_lines(ring, Connection::NONE, &lines),
             ToNet::ScriptLinesOf(client, lines) => self.on_script_lines(ring, client, &lines),
+            ToNet::ScriptsRan(scripts) => self.on_scripts_ran(ring, scripts),
             ToNet::ScriptDenials(denials) => self.users.log_script_denials(denials, clients, env),
             ToNet::Users(acl) => self.users.replace(ring, acl, clients, env),
             ToNet::Shard(shard) => self.on_shard_changed(ring, shard),
@@ -359,6 +362,9 @@ impl NetRole {
     #[cold]
     fn on_node_message(&mut self, ring: &mut Ring, from: MemberId, bytes: &[u8]) {
         let Self { env, clients, pass, .. } = self;
+        if cluster_clients::on_message(bytes, env) {
+            return;
+        }
         match NodeMessage::decode(bytes) {
             Some(NodeMessage::Survey(id, survey)) => {
                 if survey == Survey::Monitor {
@@ -400,7 +406,18 @@ impl NetRole {
     #[cold]
     fn on_script_lines(&mut self, ring: &mut Ring, connection: Connection, lines: &[u8]) {
         forwarding::hosting::send_script_lines(ring, self.clients.get(connection), lines);
-        self.monitor.record_script_lines(lines);
+        self.monitor.record_script_lines(connection, lines);
+    }
+
+    #[cold]
+    fn on_scripts_ran(&mut self, ring: &mut Ring, scripts: Vec<(Connection, Vec<u8>)>) {
+        for (connection, lines) in scripts {
+            let client = self.clients.get(connection);
+            if !lines.is_empty() {
+                forwarding::hosting::send_script_lines(ring, client, &lines);
+            }
+            self.monitor.record_script(connection, client, &lines);
+        }
     }
 
     fn deliver_monitored(&mut self, ring: &mut Ring, lines: &[u8], wants: fn(&Session) -> bool) {

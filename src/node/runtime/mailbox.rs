@@ -369,6 +369,8 @@ pub struct Pending {
     pub(crate) subscriptions: Vec<Change>,
     /// Some of its commands may be slow, so the apply role fills `client_nanos`.
     pub(crate) may_be_slow: bool,
+    /// A node that has forwarded some of its scripts wants their MONITOR lines.
+    pub(crate) is_monitored: bool,
     /// The engine time that the steps have taken.
     pub(crate) client_nanos: Vec<(Connection, u64)>,
     /// It only stands in for its pass, more of whose replies follow.
@@ -460,7 +462,7 @@ impl Pending {
         self.returned.clear();
         self.session_events.clear();
         self.is_independent = false;
-        self.may_be_slow = false;
+        (self.may_be_slow, self.is_monitored) = (false, false);
         self.evicts = false;
         self.imports = false;
         self.has_client_news = false;
@@ -690,6 +692,8 @@ pub enum ToNet {
     Stop,
     /// Like [`ToNet::ScriptLines`], for one client.
     ScriptLinesOf(Connection, Vec<u8>),
+    /// Each script that has run, with its client and the MONITOR lines of its calls, if any.
+    ScriptsRan(Vec<(Connection, Vec<u8>)>),
 }
 
 /// The replies to one [`Pending`], which comes back to have its buffers reused.

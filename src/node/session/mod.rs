@@ -21,6 +21,7 @@ use crate::engine::command::{CommandId, CommandSpec, NodeCommand};
 use crate::engine::state::acl::User;
 use crate::hashing::SecretState;
 use crate::limits::WATCHED_KEYS_MAX;
+use crate::node::runtime::client_sources::Source;
 use crate::node::runtime::profiles::PortKind;
 use crate::numbers::Millis;
 
@@ -112,6 +113,8 @@ pub struct Session {
     pub redirects: bool,
     /// The client has sent `CONFIG GET databases`, so it does not expect a Redis Cluster.
     pub(crate) asks_for_databases: bool,
+    /// It has sent CLUSTER SLOTS, SHARDS or NODES, so it may add up the replies of all nodes.
+    pub(crate) knows_nodes: bool,
     /// Set by CLIENT MAINT_NOTIFICATIONS ON.
     pub(crate) maintenance: Option<Box<Maintenance>>,
     /// The mode that CLIENT TRACKING has set.
@@ -195,6 +198,7 @@ impl Session {
             replies: ReplyMode::On,
             redirects: false,
             asks_for_databases: false,
+            knows_nodes: false,
             maintenance: None,
             tracking: None,
             tracking_changed: false,
@@ -204,6 +208,10 @@ impl Session {
     /// Formats the peer or local address as Redis does.
     pub fn shown(&self, end: SocketAddr) -> String {
         self.unix_path.as_ref().map_or_else(|| end.to_string(), |path| format!("{path}:0"))
+    }
+
+    pub(crate) fn source(&self) -> Source {
+        Source::new(self.peer.ip(), &self.library_name)
     }
 
     /// The memory that the client's commands have added to the session.

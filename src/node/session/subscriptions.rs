@@ -17,6 +17,8 @@ pub struct Subscriptions {
     /// Changes that have not been reported to the apply role yet, oldest first.
     changes: Vec<SubscriptionChange>,
     bytes: usize,
+    /// Their size as included in the node's total, which a transaction updates only at its end.
+    pub(crate) counted_bytes: usize,
     /// When the client last went from no subscriptions to some.
     pub(crate) since_ms: Millis,
     /// The client's commands and received bytes when its node last caught up for an UNSUBSCRIBE.

@@ -53,6 +53,8 @@ pub struct Transaction {
     /// The kinds of queued commands that may be slow, for the net role's time slices.
     pub(crate) slow_kinds: u128,
     pub asides: Vec<LocalCommand>,
+    /// MONITOR needs to know how it has run.
+    pub(crate) is_monitored: bool,
     local_bytes: usize,
     bytes_max: usize,
     /// A command was rejected while queuing, so EXEC fails.
@@ -101,6 +103,7 @@ impl Transaction {
             route: Route::NoKeys,
             slow_kinds: 0,
             asides: Vec::new(),
+            is_monitored: false,
             local_bytes: 0,
             bytes_max: TRANSACTION_BYTES_MAX,
             aborted: false,
@@ -113,6 +116,11 @@ impl Transaction {
             user,
             script_user: None,
         }
+    }
+
+    /// Whether the net role has work to do when the engine has replied, for which the client waits.
+    pub(crate) fn ends_locally(&self) -> bool {
+        self.is_monitored || !self.asides.is_empty()
     }
 
     /// The database of the next command to be queued.

@@ -58,14 +58,26 @@ pub const SCRIPT: &str = "lua";
 /// Writes a command's MONITOR line as a simple string reply. `client` is the client's address, or
 /// [`SCRIPT`].
 pub fn write_line(arguments: &[&[u8]], database: u8, client: &dyn Display, out: &mut Vec<u8>) {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let (seconds, micros) = (now.as_secs(), now.subsec_micros());
-    out.extend_from_slice(format!("+{seconds}.{micros:06} [{database} {client}]").as_bytes());
+    out.extend_from_slice(format!("{} [{database} {client}]", line_start()).as_bytes());
     for argument in shown(arguments) {
         out.push(b' ');
         quote(&argument, out);
     }
     out.extend_from_slice(b"\r\n");
+}
+
+/// Appends lines from [`write_line`], with the current time in place of theirs.
+pub(crate) fn write_redated(lines: &[u8], out: &mut Vec<u8>) {
+    let start = line_start();
+    for line in lines.split_inclusive(|it| *it == b'\n') {
+        out.extend_from_slice(start.as_bytes());
+        out.extend_from_slice(&line[memchr::memchr(b' ', line).unwrap_or(0)..]);
+    }
+}
+
+fn line_start() -> String {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    format!("+{}.{:06}", now.as_secs(), now.subsec_micros())
 }
 
 #[cfg(test)]

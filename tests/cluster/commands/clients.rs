@@ -16,6 +16,7 @@ on_both_layouts!(
 );
 on_one_layout!(
     cluster_clients_can_add_up_the_nodes,
+    a_new_member_learns_of_the_cluster_clients,
     the_clients_of_an_unreachable_node_are_not_counted_meanwhile,
     subscriptions_that_change_without_a_majority_are_counted_afterwards,
     existing_subscribers_are_counted_when_the_level_rises,
@@ -120,7 +121,7 @@ fn invalidations_reach_a_target_on_another_node(layout: Layout) {
 }
 
 fn subscribers_are_counted_on_all_nodes_once_confirmed(layout: Layout) {
-    let mut cluster = start(layout, STANDALONE);
+    let mut cluster = start(layout, "");
     let mut subscribers = Vec::new();
     for count in 1..=12 {
         let position = count as usize % 3;
@@ -224,21 +225,55 @@ fn cluster_clients_can_add_up_the_nodes(layout: Layout) {
     for options in ["", "--cluster-enabled yes"] {
         let cluster = start(layout, options);
         let _subscribers = [0, 1, 1].map(|it| subscriber(&cluster, it, "SUBSCRIBE room"));
-        for (position, count) in [1, 2, 0].into_iter().enumerate() {
+        let connect = |position: usize, library: &str| {
             let mut client = cluster.client(position);
-            assert_eq!(client.call("PUBSUB NUMSUB room"), counted("room", count));
-            assert_eq!(listed(&mut client, "TYPE pubsub") as i64, count);
-            assert_eq!(listed(&mut client, "TYPE pubsub SCOPE CLUSTER"), 3);
-            let script = b"return redis.call('PUBLISH', 'room', 'x')";
-            assert_eq!(client.call_argv(&[b"EVAL", script, b"0"]), 3.into());
+            if !library.is_empty() {
+                assert_eq!(client.call(&format!("CLIENT SETINFO LIB-NAME {library}")), Value::ok());
+            }
+            client
+        };
+        let check = |library: &str, counts: [i64; 3]| {
+            for position in (0..3).rev() {
+                let (mut client, count) = (connect(position, library), counts[position]);
+                assert_eq!(client.call("PUBSUB NUMSUB room"), counted("room", count), "{library}");
+                assert_eq!(listed(&mut client, "TYPE pubsub") as i64, count, "{library}");
+                assert_eq!(listed(&mut client, "TYPE pubsub SCOPE CLUSTER"), 3);
+            }
+        };
+        let warns = || cluster.client(1).info("health_conditions").unwrap().contains("ambiguous");
+        let is_detected = options.is_empty();
+        let of_ordinary = if is_detected { [3; 3] } else { [1, 2, 0] };
+        // An operator's command changes only the operator's own counts.
+        let mut operator = connect(1, "");
+        assert!(operator.call("CLUSTER NODES").text().contains("myself"));
+        assert_eq!(operator.call("PUBSUB NUMSUB room"), counted("room", 2));
+        check("", of_ordinary);
+        for (library, command) in [("a", "CLUSTER SLOTS"), ("b", "CLUSTER NODES")] {
+            assert!(!matches!(connect(0, library).call(command), Value::Error(_)));
+            check("other", of_ordinary);
+            assert_eq!(warns(), is_detected && library != "a");
+            check(library, [1, 2, 0]);
         }
-        let has_hint = || cluster.nodes[0].log().contains("set 'cluster-enabled no'");
-        wait::until_true("a hint only if it is unset", LONG, || has_hint() == options.is_empty());
+        assert_eq!(connect(0, "a").call("PUBLISH room x"), of_ordinary[0].into());
+        let script = b"return redis.call('PUBLISH', 'room', 'x')";
+        assert_eq!(operator.call_argv(&[b"EVAL", script, b"0"]), 3.into());
     }
 }
 
+fn a_new_member_learns_of_the_cluster_clients(layout: Layout) {
+    let mut cluster = Cluster::start_many(1, layout, "");
+    let _subscriber = subscriber(&cluster, 0, "SUBSCRIBE room");
+    assert_eq!(cluster.client(0).call("CLUSTER SLOTS").elements().len(), 1);
+    cluster.add(layout.option());
+    cluster.nodes[1].wait_ready();
+    let mut ordinary = cluster.client(1);
+    ordinary.call("CLIENT SETINFO LIB-NAME other");
+    ordinary.wait_for_reply("PUBSUB NUMSUB room", &counted("room", 1));
+    cluster.client(1).wait_for_reply("PUBSUB NUMSUB room", &counted("room", 0));
+}
+
 fn the_clients_of_an_unreachable_node_are_not_counted_meanwhile(layout: Layout) {
-    let mut cluster = start(layout, STANDALONE);
+    let mut cluster = start(layout, "");
     let leader = cluster.leader();
     let [paused, other] = cluster.followers()[..] else { panic!("two followers") };
     let _subscribers = [leader, paused, other].map(|it| subscriber(&cluster, it, "SUBSCRIBE room"));
@@ -264,7 +299,7 @@ fn the_clients_of_an_unreachable_node_are_not_counted_meanwhile(layout: Layout) 
 }
 
 fn subscriptions_that_change_without_a_majority_are_counted_afterwards(layout: Layout) {
-    let cluster = start(layout, STANDALONE);
+    let cluster = start(layout, "");
     let [alone, other] = cluster.followers()[..] else { panic!("two followers") };
     let majority = [&cluster.nodes[cluster.leader()], &cluster.nodes[other]];
     let mut leaving = subscriber(&cluster, alone, "SUBSCRIBE old");

@@ -158,8 +158,6 @@ fn lines_of_scripts() -> [(&'static str, String); 10] {
     ]
 }
 
-/// The order of these lines within the transaction differs from Redis, which shows the commands of
-/// a script right after its own line.
 fn scripts_of_a_transaction_are_shown(monitor: &mut Client, client: &mut Client) {
     for line in ["MULTI", "FCALL f 0", "SET k 1", "EXEC"] {
         client.call(line);
@@ -168,9 +166,8 @@ fn scripts_of_a_transaction_are_shown(monitor: &mut Client, client: &mut Client)
     for line in &mut shown {
         *line = line.split_once("] ").unwrap().1.to_owned();
     }
-    shown.sort();
     let all =
-        ["\"EXEC\"", "\"FCALL\" \"f\" \"0\"", "\"MULTI\"", "\"SET\" \"k\" \"1\"", "\"incr\" \"n\""];
+        ["\"MULTI\"", "\"FCALL\" \"f\" \"0\"", "\"incr\" \"n\"", "\"SET\" \"k\" \"1\"", "\"EXEC\""];
     assert_eq!(shown, all);
 }
 

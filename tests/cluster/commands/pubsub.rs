@@ -44,7 +44,7 @@ fn subscriber(cluster: &Cluster, position: usize, channel: &str) -> Client {
 }
 
 fn a_message_goes_from_any_node_to_any_other(layout: Layout) {
-    let cluster = Cluster::start(layout);
+    let cluster = Cluster::start_with(layout, "--cluster-enabled yes");
     let mut listening: Vec<Client> = (0..3).map(|at| subscriber(&cluster, at, "news")).collect();
     for (client, count) in listening.iter_mut().zip([2, 2, 2]) {
         assert_eq!(client.call("PSUBSCRIBE n?ws"), confirmation("psubscribe", "n?ws", count));
@@ -229,7 +229,7 @@ fn messages_of_a_transaction_come_together_or_not_at_all(layout: Layout) {
     for line in ["MULTI", "PUBLISH a 1", "SET k 2", "PUBLISH a 2"] {
         assert!(matches!(client.call(line), Value::Simple(_)), "{line}");
     }
-    let expected = Value::Array(vec![Value::Integer(0), Value::ok(), Value::Integer(0)]);
+    let expected = Value::Array(vec![Value::Integer(1), Value::ok(), Value::Integer(1)]);
     assert_eq!(client.call("EXEC"), expected);
     assert_eq!(listening.receive().unwrap(), array(&["message", "a", "1"]));
     assert_eq!(listening.receive().unwrap(), array(&["message", "a", "2"]));

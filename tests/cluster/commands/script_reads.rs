@@ -124,7 +124,9 @@ fn a_call_that_turns_into_a_write_waits_for_a_pause_to_end() {
     replace(&mut client, false);
     cluster[0].pause();
     client.send(&[replacement(true), encode_line("FCALL f 0")].concat()).unwrap();
-    wait::until_true("the call", LONG, || admin.call("CLIENT LIST").text().contains("cmd=fcall"));
+    wait::until_true("the call", LONG, || {
+        admin.call("CLIENT LIST SCOPE NODE").text().contains("cmd=fcall")
+    });
     send(&mut admin, &["CLIENT PAUSE 600000 WRITE"]);
     cluster[0].resume();
     assert_eq!(client.receive().unwrap().text(), "l");

@@ -162,7 +162,7 @@ fn invalidations_can_be_redirected_to_another_client(layout: Layout) {
 }
 
 fn writer_list(cluster: &Cluster) -> String {
-    cluster.client(1).call("CLIENT LIST").text()
+    cluster.client(1).call("CLIENT LIST SCOPE NODE").text()
 }
 
 /// Once any node acknowledges a change, a tracking client gets the invalidation before the reply to

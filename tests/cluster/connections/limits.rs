@@ -69,7 +69,7 @@ fn a_client_that_never_reads_cannot_grow_memory(layout: Layout) {
 /// How many bytes a client still receives if it reads only after being disconnected.
 fn greedy_share(greedy: &mut Client, admin: &mut Client) -> usize {
     wait::until_true("the node closes the client that does not read", LONG, || {
-        let clients = admin.call("CLIENT LIST").text();
+        let clients = admin.call("CLIENT LIST SCOPE NODE").text();
         clients.lines().count() == 1
     });
     greedy.read_to_end().len()

@@ -14,6 +14,7 @@ use crate::wait::{self, LONG};
 on_both_layouts!(
     a_pipeline_completes_if_it_is_sent_before_any_reply_is_read,
     a_disconnect_is_noticed_in_every_wait,
+    a_pipeline_that_has_arrived_runs_after_its_client_closes,
     nothing_runs_behind_a_refused_command,
 );
 
@@ -57,6 +58,22 @@ fn a_pipeline_completes_if_it_is_sent_before_any_reply_is_read(layout: Layout) {
     }
     assert_eq!(client.receive().unwrap(), Value::Integer(large.len() as i64));
     assert_eq!(client.read_to_end(), b"");
+}
+
+fn a_pipeline_that_has_arrived_runs_after_its_client_closes(layout: Layout) {
+    let cluster = Cluster::start_many(1, layout, "");
+    let mut admin = cluster.client(0);
+    // Scripts run in several rounds, so replies meet the closed socket in between.
+    let script = encode(&[b"EVAL", b"return redis.call('INCR', 'n')", b"0"]);
+    for close in [drop as fn(Client), reset] {
+        admin.call("DEL n");
+        let mut client = cluster.client(0);
+        assert_eq!(client.call("SELECT 0"), Value::ok());
+        client.send(&[b"PING\r\n", &script.repeat(100)[..]].concat()).unwrap();
+        close(client);
+        admin.wait_for_reply("GET n", &Value::bulk("100"));
+        admin.wait_for("connected_clients", "1");
+    }
 }
 
 /// Sends up to 300 MB without reading. Returns whether the node has closed the connection.

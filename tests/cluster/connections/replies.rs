@@ -116,7 +116,7 @@ fn clients_that_never_read_hold_little(layout: Layout) {
         }
     }
     let held = |client: &mut Client| {
-        let list = client.call("CLIENT LIST").text();
+        let list = client.call("CLIENT LIST SCOPE NODE").text();
         let omem = |line: &str| {
             let field = line.split(' ').find_map(|field| field.strip_prefix("omem="));
             field.unwrap().parse::<usize>().unwrap()

@@ -88,7 +88,7 @@ fn the_reserve_is_bounded_and_closed_to_ordinary_clients() {
     let mut tools: Vec<_> = (0..100).map(|_| reserved(port)).collect();
     assert!(tool.read_to_end().is_empty(), "the oldest is displaced");
     assert_eq!(tools[99].call("ECHO newest").text(), "newest");
-    let mut count = || admin.call("CLIENT LIST").text().lines().count();
+    let mut count = || admin.call("CLIENT LIST SCOPE NODE").text().lines().count();
     wait::until_true("at most 32 reserved connections", LONG, || count() <= 1 + 32);
     wait::until_true("idle connections are closed", LONG, || count() == 1);
     assert_eq!(admin.info("connected_clients").as_deref(), Some("1"));

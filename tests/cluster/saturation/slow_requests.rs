@@ -61,7 +61,8 @@ fn a_write_that_commits_behind_a_slow_read_gets_its_reply(layout: Layout) {
     let mut cluster = start(layout, &options);
     let (leader, followers) = (&cluster[cluster.leader()], cluster.followers());
     let mut writers = [connect(leader.port), connect(leader.port)];
-    let is_submitted = |command: &str| leader.client().call("CLIENT LIST").text().contains(command);
+    let is_submitted =
+        |command: &str| leader.client().call("CLIENT LIST SCOPE NODE").text().contains(command);
     followers.iter().for_each(|it| cluster[*it].pause());
     let reader = start_endless_read(leader);
     wait::until_true("the read", LONG, || is_submitted("cmd=eval_ro"));

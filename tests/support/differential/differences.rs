@@ -243,20 +243,6 @@ pub const DIFFERENCES: &[Difference] = &[
         applies: |_, redis, mayfly| mayfly.is_text("listpack") && redis.is_text("skiplist"),
     },
     Difference {
-        commands: "publish spublish pubsub|numpat pubsub|numsub pubsub|shardnumsub",
-        reason: "Without `cluster-enabled no`, counts only this node's subscribers, as in Redis \
-                 Cluster",
-        only: BOTH,
-        applies: at_most,
-    },
-    Difference {
-        commands: "pubsub|channels pubsub|shardchannels",
-        reason: "Without `cluster-enabled no`, lists only this node's channels, as in Redis \
-                 Cluster",
-        only: BOTH,
-        applies: some_of,
-    },
-    Difference {
         commands: "role",
         reason: "Reports the Raft log index and the cluster's members",
         only: BOTH,
@@ -525,25 +511,6 @@ fn both_fail(_: &[Vec<u8>], redis: &Value, mayfly: &Value) -> bool {
 fn same_without(fields: &[&str], redis: &Value, mayfly: &Value) -> bool {
     let (redis, mayfly) = (without(redis, fields), without(mayfly, fields));
     redis == mayfly || compare::keeps(compare::Promise::Clock(1), &redis, &mayfly)
-}
-
-/// Whether the replies are equal except that our numbers may be smaller.
-fn at_most(_: &[Vec<u8>], redis: &Value, mayfly: &Value) -> bool {
-    match (redis, mayfly) {
-        (Value::Line(b':', _), Value::Line(b':', _)) => mayfly.integer() <= redis.integer(),
-        (Value::Many(left, redis), Value::Many(right, mayfly)) => {
-            let fits = |(redis, mayfly)| at_most(&[], redis, mayfly);
-            left == right && redis.len() == mayfly.len() && redis.iter().zip(mayfly).all(fits)
-        }
-        _ => redis == mayfly,
-    }
-}
-
-fn some_of(_: &[Vec<u8>], redis: &Value, mayfly: &Value) -> bool {
-    let is_array = |value: &Value| matches!(value, Value::Many(b'*', _));
-    is_array(redis)
-        && is_array(mayfly)
-        && mayfly.elements().iter().all(|element| redis.elements().contains(element))
 }
 
 /// The value with unsigned zeros.

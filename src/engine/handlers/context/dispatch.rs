@@ -231,7 +231,15 @@ impl Context<'_> {
             self.entry.checkpoints.fail(Failure::OverBudget);
         }
         self.local.stats.commands[slot_of(command)].failed += 1;
-        self.reply_error(error);
+        let (text, is_script) = (error.to_string(), spec(command.id).runs_script());
+        // As in Redis, an error counts once, even if it also ends the script that has caused it.
+        if !is_script || !self.local.script_log.repeats_call_error(&text) {
+            self.local.stats.count_error(&text);
+        }
+        if !is_script && self.request.work.scope == Scope::Script {
+            self.local.script_log.note_call_error(&text);
+        }
+        self.reply.unbounded(|reply| reply.error_text(&text));
     }
 
     #[cold]

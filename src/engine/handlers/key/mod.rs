@@ -1,7 +1,7 @@
 //! Generic key commands: existence, renaming, expiry and scanning.
 
 use super::Context;
-use super::collection::{parse_cursor, unknown_scan_option, write_scan};
+use super::collection::{parse_cursor, unknown_scan_option};
 use super::cost;
 use super::cursor::CursorTag;
 use super::options::{TimeForm, database};
@@ -370,14 +370,16 @@ fn scan(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
             _ => return Err(unknown_scan_option(option[0], context.level)),
         }
     }
-    let mut found: Vec<&[u8]> = Vec::with_capacity(SCAN_COUNT_DEFAULT);
+    // The keys go straight into the reply, whose memory is bounded.
+    let (header, mut found) = (context.reply.defer(), 0);
     let mut matcher = context.matcher(pattern);
     let next = context.keyspace.scan_for_client(context.database, cursor, count, |entry| {
         let name = entry.value.type_name();
         let is_wanted = matcher.matches(entry.key)
             && type_name.is_none_or(|wanted| wanted.eq_ignore_ascii_case(name.as_bytes()));
         if is_wanted {
-            found.push(entry.key);
+            context.reply.bulk(entry.key);
+            found += 1;
         }
     });
     // Outside a script, the keys visited differ between nodes, so a transaction must not be charged
@@ -388,7 +390,7 @@ fn scan(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     } else {
         &uncounted
     })?;
-    write_scan(context.reply, tag.attach(next), &found);
+    context.reply.fill_scan(header, tag.attach(next), found);
     Ok(())
 }
 

@@ -150,6 +150,18 @@ fn scan_and_keys_return_the_matching_keys() {
     assert!(!reply.starts_with(b"*2\r\n$1\r\n0\r\n"));
 }
 
+#[test]
+fn one_scan_covers_a_count_beyond_the_size_of_the_database() {
+    let mut engine = engine();
+    for batch in 0..30 {
+        let pairs: String = (0..1000).map(|it| format!(" {batch}:{it} 1")).collect();
+        run_line(&mut engine, Protocol::Resp2, &format!("MSET{pairs}"));
+    }
+    assert!(engine.keyspace.table_stats(0).segments > 16);
+    let reply = run_line(&mut engine, Protocol::Resp2, "SCAN 0 MATCH *:7 COUNT 1000000");
+    assert!(reply.starts_with(b"*2\r\n$1\r\n0\r\n*30\r\n"));
+}
+
 /// Asserts the reply to a command whose arguments are separated by single spaces.
 #[track_caller]
 fn check_in(engine: &mut Engine, database: u8, line: &str, expected: &str) {

@@ -6,7 +6,6 @@ use super::Context;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::pools::Kind;
 use crate::engine::command::{CommandSpec, Docs, Flags, Forward, Keys, SessionCommand, access};
-use crate::engine::state::blocked::Unserved;
 
 impl Context<'_> {
     /// Runs the replicated part of a session command.
@@ -38,7 +37,7 @@ impl Context<'_> {
                     // A remote session may continue elsewhere, so its client must get no error.
                     match self.replicated.sharding.sessions.contains(session) {
                         true => waiting.recall(self.keyspace, session),
-                        false => waiting.end_session(self.keyspace, session, Unserved::Unblocked),
+                        false => waiting.cancel(self.keyspace, session),
                     };
                 }
                 self.reply.simple("RESET");

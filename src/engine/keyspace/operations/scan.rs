@@ -39,7 +39,8 @@ impl CursorFormat {
     }
 }
 
-/// The maximum number of segments per scan step. Segments can be empty after mass deletions.
+/// The maximum number of segments per scan step, unless a client asks for more keys than that.
+/// Segments can be empty after mass deletions.
 const SEGMENTS_PER_SCAN_MAX: usize = 16;
 
 /// A random pick chooses among this many neighbours in hash order. Otherwise a key that follows a
@@ -101,9 +102,10 @@ impl Keyspace {
         visit: impl FnMut(EntryRef<'a>),
     ) -> u64 {
         let format = CursorFormat::LONG;
+        let limits = (count, SEGMENTS_PER_SCAN_MAX);
         format
             .hash_at(cursor)
-            .map_or(0, |from| self.scan_from(database, from, count, format, visit))
+            .map_or(0, |from| self.scan_from(database, from, limits, format, visit))
     }
 
     /// Like [`Keyspace::scan`], for one database after the other.
@@ -122,7 +124,8 @@ impl Keyspace {
         }
     }
 
-    /// Like [`Keyspace::scan`], with the cursors that clients get at the cluster's level.
+    /// Like [`Keyspace::scan`], with the cursors that clients get at the cluster's level. It
+    /// honours any `count`, because applications use a huge one in place of KEYS.
     pub(in crate::engine) fn scan_for_client<'a>(
         &'a self,
         database: u8,
@@ -130,8 +133,11 @@ impl Keyspace {
         count: usize,
         visit: impl FnMut(EntryRef<'a>),
     ) -> u64 {
+        let limits = (count, count.max(SEGMENTS_PER_SCAN_MAX));
         if !self.level().has(Feature::ScriptResults) {
-            return self.scan(database, cursor, count, visit);
+            let from = CursorFormat::LONG.hash_at(cursor);
+            return from
+                .map_or(0, |it| self.scan_from(database, it, limits, CursorFormat::LONG, visit));
         }
         let format = CursorFormat::SHORT;
         // A long cursor predates a change of the hash seed, so its scan has to start over.
@@ -139,21 +145,21 @@ impl Keyspace {
         let of_long =
             CursorFormat::LONG.hash_at(cursor).map(|from| if is_reseeded { 0 } else { from });
         let from = format.hash_at(cursor).or(of_long);
-        from.map_or(0, |from| self.scan_from(database, from, count, format, visit))
+        from.map_or(0, |from| self.scan_from(database, from, limits, format, visit))
     }
 
     fn scan_from<'a>(
         &'a self,
         database: u8,
         mut from: u64,
-        count: usize,
+        (count, segments_max): (usize, usize),
         format: CursorFormat,
         mut visit: impl FnMut(EntryRef<'a>),
     ) -> u64 {
         let table = &self.databases[database].table;
         let mut visited = 0;
         let is_exact = self.must_read_alike();
-        for _ in 0..if is_exact { usize::MAX } else { SEGMENTS_PER_SCAN_MAX } {
+        for _ in 0..if is_exact { usize::MAX } else { segments_max } {
             let (entries, end) = table.range_of(from);
             let wanted = count.max(1) - visited;
             let mut found = Vec::with_capacity(wanted.min(entries.len()));

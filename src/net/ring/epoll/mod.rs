@@ -395,7 +395,7 @@ fn send(ring: &mut Ring, index: u32, handle: &mut impl FnMut(&mut Ring, Event<'_
                 // Epoll will report when the socket is writable again.
                 io::ErrorKind::WouldBlock => endpoint.epoll.is_writable = false,
                 io::ErrorKind::Interrupted => ring.mark_dirty(index),
-                _ => ring.fail(index, error),
+                _ => ring.fail_send(index, error, handle),
             }
         }
     }

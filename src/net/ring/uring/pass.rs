@@ -177,7 +177,7 @@ impl Uring {
             ..=0 | libc::EINTR | libc::EAGAIN => ring.on_sent(index, sent, handle),
             errno => {
                 ring.endpoint(index).on_send_failed();
-                ring.fail(index, io::Error::from_raw_os_error(errno));
+                ring.fail_send(index, io::Error::from_raw_os_error(errno), handle);
             }
         }
     }

@@ -28,6 +28,18 @@ fn each_name_is_confirmed_with_the_count_of_its_kind() {
 }
 
 #[test]
+fn the_quota_includes_subscriptions_that_a_transaction_has_not_reported_yet() {
+    let mut fixture = Fixture::new();
+    let room = 3 * crate::node::session::Subscriptions::bytes_of(b"a") / 2;
+    let of_others = fixture.shared.ledger.pools().subscriptions() - room;
+    fixture.shared.net.subscription_bytes.store(of_others, std::sync::atomic::Ordering::Relaxed);
+    fixture.check(&[
+        ("SUBSCRIBE a", "*3|$9|subscribe|$1|a|:1|"),
+        ("SUBSCRIBE b", "-OOM too many subscriptions for this node's memory|"),
+    ]);
+}
+
+#[test]
 fn each_subscription_change_is_reported_once() {
     let mut fixture = Fixture::new();
     fixture.check(&[("SUBSCRIBE a a", "*3|$9|subscribe|$1|a|:1|*3|$9|subscribe|$1|a|:1|")]);

@@ -100,8 +100,6 @@ pub(crate) struct Client {
     pub redirected: Option<Box<Redirected>>,
     /// Its most recent blocking command, if that was a LOCK.
     pub lock: Option<SubmittedLock>,
-    /// The size of its subscriptions, as included in the node's total.
-    pub subscription_bytes: usize,
     pub exec: Option<Box<PendingExec>>,
     pub deferred_pushes: Option<Box<DeferredPushes>>,
     /// When its queued output went above the soft limit, on the monotonic clock.
@@ -265,7 +263,6 @@ impl Client {
             awaited_slot: None,
             redirected: None,
             lock: None,
-            subscription_bytes: 0,
             exec: None,
             deferred_pushes: None,
             over_soft_since_ms: None,
@@ -322,6 +319,12 @@ impl Client {
         self.numbering
             .as_ref()
             .is_some_and(|it| it.mode.logs_reads && self.window.expects_small_reply())
+    }
+
+    /// Whether it is a remote session whose entry node wants the MONITOR lines of its scripts.
+    #[inline]
+    pub fn is_monitored_remotely(&self) -> bool {
+        self.numbering.as_ref().is_some_and(|it| it.mode.is_monitored)
     }
 
     /// A remote session does not count in `blocked_clients`, since its client does.

@@ -153,6 +153,7 @@ pub(crate) fn check(
     }
     client.window.slice.add(kinds);
     pass.may_be_slow = true;
+    pass.is_monitored |= client.is_monitored_remotely();
     Ok(())
 }
 

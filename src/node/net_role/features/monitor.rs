@@ -1,6 +1,10 @@
 //! MONITOR. Each net role formats the commands of its own clients and broadcasts the lines to all
 //! net roles, which deliver them to their monitoring clients.
 //!
+//! A line is formatted when its command arrives, but [held](super::held_lines) until the command is
+//! answered. That gives the order of execution, at no cost while nobody monitors. Forwarded
+//! commands have no steps here, so their lines are held only for an EXEC that its client waits for.
+//!
 //! The net role of a client that monitors the whole cluster keeps asking the other nodes for their
 //! lines. They send them through the log for as long as it does.
 //!
@@ -9,23 +13,28 @@
 //!
 //! The same hook feeds the [activity sample](crate::node::stats::activity).
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
-use crate::engine::command::{CommandSpec, Flags, resolve, spec};
+use crate::engine::base::number::parse_integer;
+use crate::engine::command::{CommandSpec, Flags, Handler, resolve, spec};
 use crate::limits::MONITOR_LEASE_MS;
+use crate::net::ring::Connection;
 use crate::node::info::activity;
-use crate::node::net_role::client::Clients;
+use crate::node::net_role::client::waits::Hold;
+use crate::node::net_role::client::{Client, Clients};
 use crate::node::net_role::env::Env;
 use crate::node::net_role::pass::Pass;
 use crate::node::net_role::pass::proposals::command_id;
-use crate::node::runtime::mailbox::ToNet;
+use crate::node::runtime::mailbox::{Segment, ToNet};
 use crate::node::runtime::node_message::NodeMessage;
 use crate::node::runtime::survey::Survey;
 use crate::node::session::{LocalWork, Session, Transaction};
 use crate::node::stats::activity::Sampler;
-use crate::node::stats::monitor::write_line;
+use crate::node::stats::monitor::{write_line, write_redated};
 use crate::numbers::{MemberId, Millis};
 
+use super::held_lines::{HeldLines, LineKind};
 use super::node_messages;
 use super::surveys::Surveys;
 
@@ -40,7 +49,12 @@ pub(crate) struct Monitor {
     /// Lines recorded since the last broadcast.
     lines: Vec<u8>,
     has_lost_lines: bool,
-    /// The bound on those lines, and on the lines in flight.
+    /// With the id of their client.
+    held: HashMap<Connection, (u64, HeldLines)>,
+    held_bytes: usize,
+    /// The database at the end of the transaction whose EXEC is recorded next.
+    exec_database: Option<u8>,
+    /// The bound on all those lines, and on the lines in flight.
     bytes_max: usize,
     /// The members that want this role's lines, and until when.
     watchers: Vec<(MemberId, Millis)>,
@@ -69,42 +83,134 @@ impl Monitor {
         self.is_active
     }
 
-    /// Records a command, unless it is an administrative one.
+    #[inline]
+    pub fn has_monitors(&self) -> bool {
+        self.has_monitors
+    }
+
+    #[inline]
+    pub fn is_holding(&self) -> bool {
+        !self.held.is_empty()
+    }
+
+    /// Records a command that has just been run or submitted, unless it is an administrative one.
     #[cold]
     pub fn record(
         &mut self,
-        session: &Session,
+        client: &Client,
         spec: &'static CommandSpec,
         argv: &[&[u8]],
         env: &Env,
     ) {
-        self.record_in(session.database, session, spec, argv, env);
+        let database = self.exec_database.take().unwrap_or(client.session.database);
+        self.hold(client, (database, spec, argv), false, env);
+        let Some((_, held)) = self.held.get_mut(&client.connection) else { return };
+        match client.hold() {
+            Hold::Exec => {}
+            _ if client.outstanding > 0 && !client.is_plain() => {
+                held.await_steps(client.outstanding)
+            }
+            _ => self.release(client.connection, |it| it.take_all(true)),
+        }
     }
 
-    /// Records the commands that a transaction is about to run.
+    /// Records the commands that a transaction is about to run. Its EXEC must be recorded next.
     #[cold]
-    pub fn record_transaction(&mut self, session: &Session, transaction: &Transaction, env: &Env) {
+    pub fn record_transaction(&mut self, client: &Client, transaction: &Transaction, env: &Env) {
         let mut locals = transaction.asides.iter().peekable();
         let mut commands = transaction.commands.commands();
+        let mut database = client.session.database;
         for position in 0..transaction.queued_count() as u32 {
             if let Some(local) = locals.next_if(|local| local.place == position) {
                 // Denied commands do not run.
                 let LocalWork::Run { words, .. } = &local.work else { continue };
                 let argv: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
-                self.record(session, spec(command_id(argv[0])), &argv, env);
+                let spec = spec(command_id(argv[0]));
+                if let ("select", [_, number]) = (spec.name, &argv[..]) {
+                    let number = parse_integer(number).and_then(|it| u8::try_from(it).ok());
+                    let selected = number.filter(|it| usize::from(*it) < transaction.databases);
+                    database = selected.unwrap_or(database);
+                }
+                self.hold(client, (database, spec, &argv), true, env);
             } else if let Some(command) = commands.next() {
                 let name = command.name();
                 let name = std::iter::once(&*name);
                 let argv: Vec<&[u8]> = name.chain(command.arguments.iter().copied()).collect();
-                self.record_in(command.database, session, spec(command.id), &argv, env);
+                self.hold(client, (command.database, spec(command.id), &argv), true, env);
             }
+        }
+        self.exec_database = Some(database);
+    }
+
+    /// Shows the commands that a segment answers. `has_run` is false if its pass was never sent.
+    #[cold]
+    pub fn on_answered(&mut self, segment: &Segment, has_run: bool) {
+        let Segment { connection, steps, waits: has_blocked, .. } = *segment;
+        // The step of a blocked command lasts until it is unblocked.
+        self.release(connection, |it| it.take_steps(steps + u32::from(has_blocked), has_run));
+    }
+
+    /// Shows an EXEC that its client has waited for, and its commands if they have run.
+    pub fn on_exec_reply(&mut self, connection: Connection, is_committed: bool) {
+        self.release(connection, |it| it.take_all(is_committed));
+    }
+
+    /// Records the calls of one script that this node has run for `client`.
+    pub fn record_script(&mut self, connection: Connection, client: Option<&Client>, lines: &[u8]) {
+        let is_local = |it: &&Client| it.remote.is_some_and(|it| it.is_local);
+        let held = match client.filter(is_local).and_then(|it| it.session.forwarded_for) {
+            Some(id) => self.held.values_mut().find(|it| it.0 == id),
+            None => self.held.get_mut(&connection),
+        };
+        let is_held = held.is_some_and(|it| it.1.add_script(lines));
+        self.count_calls(lines, is_held);
+    }
+
+    /// Records calls of scripts that another node has run for a client. Empty if some were lost.
+    pub fn record_script_lines(&mut self, connection: Connection, lines: &[u8]) {
+        self.has_lost_lines |= lines.is_empty();
+        let is_held = self.held.get_mut(&connection).is_some_and(|it| it.1.add_calls(lines));
+        self.count_calls(lines, is_held);
+    }
+
+    fn count_calls(&mut self, lines: &[u8], is_held: bool) {
+        match is_held {
+            true => self.held_bytes += lines.len(),
+            false if self.has_monitors => write_redated(lines, &mut self.lines),
+            false => {}
+        }
+        self.has_lost_lines |= self.held_bytes > self.bytes_max;
+    }
+
+    fn release(
+        &mut self,
+        connection: Connection,
+        take: impl FnOnce(&mut HeldLines) -> Vec<(Vec<u8>, bool)>,
+    ) {
+        let Some((_, held)) = self.held.get_mut(&connection) else { return };
+        for (text, has_run) in take(held) {
+            self.held_bytes -= text.len() + HeldLines::LINE_BYTES;
+            if has_run {
+                write_redated(&text, &mut self.lines);
+            }
+        }
+        if held.is_empty() {
+            self.held.remove(&connection);
         }
     }
 
-    /// Records the commands that scripts of this role's clients have run.
-    pub fn record_script_lines(&mut self, lines: &[u8]) {
-        self.has_lost_lines |= lines.is_empty();
-        self.lines.extend_from_slice(lines);
+    /// Shows the lines whose steps will never be answered: their client is gone, or its deferred
+    /// reads have been merged into fewer steps.
+    #[cold]
+    fn release_stranded(&mut self, clients: &Clients) {
+        let is_busy = |it: &Client| it.outstanding > 0 || *it.hold() == Hold::Exec;
+        let stranded = self.held.keys().filter(|it| !clients.get(**it).is_some_and(is_busy));
+        for connection in Vec::from_iter(stranded.copied()) {
+            self.release(connection, |it| it.take_all(true));
+        }
+        if self.has_lost_lines || !self.has_monitors {
+            (self.held, self.held_bytes) = (HashMap::new(), 0);
+        }
     }
 
     /// Starts or extends the time during which `member` gets this role's lines.
@@ -151,7 +257,10 @@ impl Monitor {
 
     /// Sends the recorded lines to all net roles, and to the members that want them.
     #[inline]
-    pub fn broadcast(&mut self, pass: &mut Pass, env: &Env) {
+    pub fn broadcast(&mut self, clients: &Clients, pass: &mut Pass, env: &Env) {
+        if self.is_holding() {
+            self.release_stranded(clients);
+        }
         let has_lost_lines = std::mem::take(&mut self.has_lost_lines);
         if self.lines.is_empty() && !has_lost_lines {
             return;
@@ -180,12 +289,11 @@ impl Monitor {
         to.is_empty() || !pass.is_congested(env) && node_messages::send(&message(), &to, pass, env)
     }
 
-    fn record_in(
+    fn hold(
         &mut self,
-        database: u8,
-        session: &Session,
-        spec: &'static CommandSpec,
-        argv: &[&[u8]],
+        Client { connection, session, .. }: &Client,
+        (database, spec, argv): (u8, &'static CommandSpec, &[&[u8]]),
+        is_queued: bool,
         env: &Env,
     ) {
         if self.is_sampling
@@ -199,14 +307,29 @@ impl Monitor {
         let resolved = resolve(spec, &argv[1..]).map_or(spec, |(resolved, _)| resolved);
         let is_hidden = resolved.flags.intersects(Flags::SKIP_MONITOR.union(Flags::ADMIN));
         // Redis flags EVAL and FCALL as `skip_monitor`, but still shows them when they start.
-        if !is_hidden || resolved.runs_script() {
-            // A byte that is not printable takes up to four.
-            let width = |byte: &u8| if (b' '..=b'~').contains(byte) { 1 } else { 4 };
-            let bytes: usize = argv.iter().copied().flatten().map(width).sum();
-            self.has_lost_lines |= self.lines.len() + bytes > self.bytes_max;
-            if !self.has_lost_lines {
-                write_line(argv, database, &session.peer, &mut self.lines);
-            }
+        if is_hidden && !resolved.runs_script() {
+            return;
         }
+        // A byte that is not printable takes up to four.
+        let width = |byte: &u8| if (b' '..=b'~').contains(byte) { 1 } else { 4 };
+        let bytes: usize = argv.iter().copied().flatten().map(width).sum();
+        self.has_lost_lines |= self.lines.len() + self.held_bytes + bytes > self.bytes_max;
+        if self.has_lost_lines {
+            return;
+        }
+        let mut text = Vec::new();
+        write_line(argv, database, &shown_address(session), &mut text);
+        self.held_bytes += text.len() + HeldLines::LINE_BYTES;
+        let kind = match resolved.handler {
+            _ if resolved.runs_script() => LineKind::Script,
+            Handler::Engine(_) => LineKind::Engine,
+            Handler::Node(_) | Handler::Session(_) => LineKind::Local,
+        };
+        let new = || (session.id, HeldLines::default());
+        self.held.entry(*connection).or_insert_with(new).1.push(text, kind, is_queued);
     }
+}
+
+fn shown_address(session: &Session) -> String {
+    session.unix_path.as_ref().map_or_else(|| session.peer.to_string(), |it| format!("unix:{it}"))
 }

@@ -18,13 +18,16 @@ use super::{pubsub, tracking};
 
 /// Proposes a message for these members. Returns false if it is too large.
 pub(crate) fn send(message: &NodeMessage, to: &[MemberId], pass: &mut Pass, env: &Env) -> bool {
-    let message = message.encode();
+    send_bytes(&message.encode(), to, pass, env)
+}
+
+pub(super) fn send_bytes(message: &[u8], to: &[MemberId], pass: &mut Pass, env: &Env) -> bool {
     if message.len() > NODE_MESSAGE_BYTES_MAX {
         return false;
     }
     let to: Vec<String> = to.iter().map(MemberId::to_string).collect();
     let arguments: Vec<&[u8]> =
-        std::iter::once(&message[..]).chain(to.iter().map(String::as_bytes)).collect();
+        std::iter::once(message).chain(to.iter().map(String::as_bytes)).collect();
     pass.add_client_news(command_id(b"raft.send"), &arguments, env);
     true
 }

@@ -65,7 +65,7 @@ pub(crate) fn collect_changes(client: &mut Client, pass: &mut Pass, env: &Env) -
         return false;
     }
     let bytes = client.session.subscriptions.bytes();
-    let before = std::mem::replace(&mut client.subscription_bytes, bytes);
+    let before = std::mem::replace(&mut client.session.subscriptions.counted_bytes, bytes);
     env.shared.net.subscription_bytes.fetch_add(bytes.wrapping_sub(before), Relaxed);
     client.recount();
     let subscribed = &env.shared.clients.subscribed;

@@ -37,12 +37,7 @@ pub(crate) struct Withheld {
 
 impl Forwarding {
     /// Runs [`NAME`](crate::node::net_role::upstream::protocol::NAME). Fails if it is invalid.
-    pub(super) fn name_session(
-        &self,
-        client: &mut Client,
-        arguments: &[&[u8]],
-        env: &Env,
-    ) -> Option<()> {
+    pub(super) fn name_session(&self, client: &mut Client, arguments: &[&[u8]]) -> Option<()> {
         let [name, number, logs_reads, is_monitored] = arguments else { return None };
         let link = self.links.multiplexer.link_of(client.connection)?;
         let address = Address {
@@ -64,12 +59,7 @@ impl Forwarding {
                 resumed,
             })
         };
-        let old = std::mem::replace(&mut client.numbering.get_or_insert_with(new).mode, wanted);
-        match (old.is_monitored, wanted.is_monitored) {
-            (false, true) => env.shared.observed.monitoring.begin(),
-            (true, false) => env.shared.observed.monitoring.end(),
-            _ => {}
-        }
+        client.numbering.get_or_insert_with(new).mode = wanted;
         Some(())
     }
 

@@ -197,9 +197,6 @@ impl Forwarding {
         if client.remote.is_some() {
             env.shared.net.remote_sessions.fetch_sub(1, Relaxed);
         }
-        if client.numbering.as_ref().is_some_and(|it| it.mode.is_monitored) {
-            env.shared.observed.monitoring.end();
-        }
         if let Some(plain) = &mut client.plain {
             self.queued_bytes -= plain.counted_bytes;
             self.gathering.remove(client.connection, env);

@@ -148,8 +148,7 @@ impl Forwarding {
                 client.session.transaction.iter_mut().for_each(|it| it.database = database);
             }
             [UNWATCH] => proposals::unwatch(&mut client.session, host.pass, env),
-            [NAME, ref arguments @ ..]
-                if let Some(()) = self.name_session(client, arguments, env) => {}
+            [NAME, ref arguments @ ..] if let Some(()) = self.name_session(client, arguments) => {}
             [ADOPT, ..] if !can_serve(env) => return Ok(NOT_RUN.to_vec()),
             [ADOPT, ref arguments @ ..]
                 if let Some(()) = hosting::adopt(client, arguments, host.pass) => {}

@@ -106,7 +106,7 @@ impl Forwarding {
             Route::CrossSlot => plain.queue.push_reply(build(|it| it.error(&cross_slot(layout)))),
             Route::NoKeys | Route::Slot(_) => plain.queue.push_reply(watch_failed(session)),
         }
-        if !transaction.asides.is_empty() {
+        if transaction.ends_locally() {
             client.exec = Some(Box::new(PendingExec::new(transaction)));
             client.await_exec();
         } else if has_steps {

@@ -324,8 +324,8 @@ fn decide_by_handler(
 }
 
 fn check_exec(client: &mut Client, env: &Env) -> Verdict {
-    let has_local = client.session.transaction.as_ref().is_some_and(|it| !it.asides.is_empty());
-    if has_local && client.outstanding > 0 {
+    let ends_locally = client.session.transaction.as_ref().is_some_and(|it| it.ends_locally());
+    if ends_locally && client.outstanding > 0 {
         return Err(Reason::Replies.into());
     }
     attachments::pre_replicate_transaction(client, env)

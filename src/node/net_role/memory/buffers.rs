@@ -61,11 +61,13 @@ impl BufferLimits {
         clients: &mut Clients,
         counts: &NetCounts,
         env: &Env,
-    ) {
-        if env.now.monotonic_ms >= self.next_sweep_ms {
+    ) -> bool {
+        let is_due = env.now.monotonic_ms >= self.next_sweep_ms;
+        if is_due {
             self.next_sweep_ms = env.now.monotonic_ms + SWEEP_MS;
             counts.set_buffers(sweep(ring, clients, env));
         }
+        is_due
     }
 
     fn limit_output(&mut self, ring: &mut Ring, client: &mut Client, queued: usize, env: &Env) {

@@ -349,6 +349,7 @@ impl Pass {
         let Some(deferred) = pipeline::take_deferred(client, self.ticket) else { return };
         let pending = &mut self.pending;
         pending.may_be_slow |= client.window.slice.has_requests();
+        pending.is_monitored |= client.is_monitored_remotely();
         if let Some(grant) = client.window.take_grant() {
             pending.parking.get_or_insert_default().grants.push(grant);
         }
@@ -442,6 +443,7 @@ impl Pass {
             (pending.ticket, pending.is_independent) = (Ticket(self.ticket.0 - 1), true);
             (pending.bytes, pending.write_bytes) = (pending.own_bytes(), 0);
             pending.may_be_slow = self.pending.may_be_slow;
+            pending.is_monitored = self.pending.is_monitored;
             self.pending.may_be_slow &= has_others;
             self.send(pending, false, env);
         }

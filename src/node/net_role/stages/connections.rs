@@ -71,6 +71,7 @@ impl NetRole {
         let gate = access::tls_gate(kind, local, env);
         let (is_plain, fd) = (gate.takes_plain, socket.as_raw_fd());
         let connection = ring.adopt_through(socket, gate);
+        ring.outlive_reset(connection);
         ring.start_metering(connection, pools.encrypted_output());
         ring.limit_receives(connection, self.pool.window.bytes());
         let mut session = Session::new(
@@ -150,8 +151,8 @@ impl NetRole {
         }
     }
 
-    /// The client has closed its side. It still gets the replies to everything it has sent, up to a
-    /// command that blocks or is paused.
+    /// The client has closed its side, or reset the connection. Everything that it has sent still
+    /// runs, up to a command that blocks or is paused.
     pub fn on_ended(&mut self, ring: &mut Ring, connection: Connection) {
         let Some(mut client) = self.clients.take(connection) else { return ring.close(connection) };
         if client.is_over_limit && !client.has_sent {
@@ -165,6 +166,7 @@ impl NetRole {
     /// Ends the wait of a client that sends no more. Some of its input may be unread.
     pub(crate) fn on_hang_up(&mut self, ring: &mut Ring, client: &mut Client) {
         let waited_ms = self.env.now.monotonic_ms.saturating_sub(client.session.active_at_ms);
+        let is_reset = ring.is_reset(client.connection);
         match client.hold() {
             _ if client.session.is_blocked => {
                 // A blocked client that has disconnected must not be given an element, so the end
@@ -173,7 +175,15 @@ impl NetRole {
                 self.cleanup.end_session(client);
                 self.cleanup.propose(&mut self.pass, &self.env);
             }
-            _ if waited_ms < TIMED_OUT_MS => {}
+            // The cleanup returns what a blocking command has taken, and ends a DELMATCH.
+            Hold::Blocking if is_reset => ring.close(client.connection),
+            Hold::Suspended(_)
+                if is_reset && client.input_bytes() == 0 && client.exec.is_none() =>
+            {
+                ring.close(client.connection);
+            }
+            _ if is_reset && self.env.leaderless_ms.is_some() => ring.close(client.connection),
+            _ if waited_ms < TIMED_OUT_MS && !is_reset => {}
             Hold::Suspended(Wait::Admin(
                 AdminCommand::AwaitReplicas { .. } | AdminCommand::WaitReady { .. },
             )) => ring.close(client.connection),

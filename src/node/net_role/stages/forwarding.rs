@@ -341,7 +341,7 @@ impl NetRole {
             for line in
                 std::mem::take(&mut plain.notices.script_lines).split_inclusive(|it| *it == b'\n')
             {
-                self.monitor.record_script_lines(line.trim_ascii_start());
+                self.monitor.record_script_lines(connection, line.trim_ascii_start());
             }
         }
         let settled = forwarding.settle(ring, &mut client, env);

@@ -138,14 +138,11 @@ impl NetRole {
         {
             all.share_with_all();
         }
+        let is_unusual = is_aborted | self.monitor.is_holding();
         for segment in &segments {
             let replies = all.next(segment.len);
-            if is_aborted && let Some(client) = self.clients.get_mut(segment.connection) {
-                pubsub::on_aborted(ring, client);
-                if *client.hold() == Hold::Blocking {
-                    // The aborted command may still commit. It must not take an element then.
-                    self.cleanup.cancel_blocking(client.session.id);
-                }
+            if is_unusual {
+                self.prepare_delivery(ring, segment, is_aborted);
             }
             self.deliver_to(ring, pending.ticket, segment, &replies);
         }
@@ -173,6 +170,19 @@ impl NetRole {
         let has_room = self.pass.in_flight_bytes() <= self.env.settings.uncommitted_bytes_max / 2;
         if has_room {
             self.recheck(ring, Recheck::OnRelief);
+        }
+    }
+
+    #[cold]
+    fn prepare_delivery(&mut self, ring: &mut Ring, segment: &Segment, is_aborted: bool) {
+        if !is_aborted {
+            self.monitor.on_answered(segment, true);
+        } else if let Some(client) = self.clients.get_mut(segment.connection) {
+            pubsub::on_aborted(ring, client);
+            if *client.hold() == Hold::Blocking {
+                // The aborted command may still commit. It must not take an element then.
+                self.cleanup.cancel_blocking(client.session.id);
+            }
         }
     }
 
@@ -290,6 +300,8 @@ impl NetRole {
         hosting::hand_off(ring, &pending, clients, env);
         let refuse_input = |client: &mut Client| gate.outage.refuse(client, waits, env);
         let replies = aborted::replies(pending, reason, clients, refuse_input, stats, env);
+        let may_run = reason != GiveUpReason::NeverSent;
+        replies.segments.iter().for_each(|it| self.monitor.on_answered(it, may_run));
         self.deliver(ring, replies);
     }
 

@@ -224,7 +224,7 @@ impl NetRole {
         is_queued: bool,
     ) {
         if self.monitor.is_active() && !is_queued && client.remote.is_none() {
-            self.monitor.record(&client.session, request.spec, request.argv, &self.env);
+            self.monitor.record(client, request.spec, request.argv, &self.env);
         }
         client.session.last_command = Some(request.id);
         client.session.commands += 1;

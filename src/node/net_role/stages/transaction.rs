@@ -48,8 +48,11 @@ impl NetRole {
         // client, the shard that runs the transaction decides.
         let is_full =
             self.env.shared.apply.denies_growth.load(Ordering::Acquire) && !client.is_plain();
+        let is_monitored =
+            self.monitor.has_monitors() && client.is_plain() && request.spec.runs_script();
         // A client that was disconnected has no transaction.
         let Some(transaction) = &mut client.session.transaction else { return };
+        transaction.is_monitored |= is_monitored;
         let queued =
             if is_full { Err(CommandError::OutOfMemory) } else { transaction.queue(id, argv) };
         match queued {
@@ -79,6 +82,9 @@ impl NetRole {
                 let mut transaction = Transaction::new(*database, Arc::clone(user));
                 transaction.databases = self.gate.sharding.databases(&self.env);
                 transaction.is_unnoticed = client.session.no_touch;
+                transaction.is_monitored = self.monitor.has_monitors()
+                    && client.session.watches
+                    && client.remote.is_none();
                 client.session.transaction = Some(Box::new(transaction));
                 self.reply(ring, client, Reply::ok);
             }
@@ -155,7 +161,7 @@ impl NetRole {
         let queued = *queued.expect("invariant: the caller found an open transaction");
         let transaction = self.users.recheck(&client.session, queued, &self.env);
         if self.monitor.is_active() && !transaction.aborted && client.remote.is_none() {
-            self.monitor.record_transaction(&client.session, &transaction, &self.env);
+            self.monitor.record_transaction(client, &transaction, &self.env);
         }
         if transaction.aborted {
             let text = "EXECABORT Transaction discarded because of previous errors.";
@@ -187,8 +193,8 @@ impl NetRole {
     ) {
         let watches = std::mem::take(&mut client.session.watches);
         let caller = watches.then(|| client.register_caller());
-        let has_local = !transaction.asides.is_empty();
-        if has_local {
+        let ends_locally = transaction.ends_locally();
+        if ends_locally {
             client.session.note_queued_caching(&transaction.asides);
             client.exec = Some(Box::new(PendingExec::new(&transaction)));
         }
@@ -200,7 +206,7 @@ impl NetRole {
         if caller.is_none() && transaction.count == 0 && !catches_up {
             // There is nothing for the engine to run or check.
             self.stats.count_call(exec);
-            match has_local {
+            match ends_locally {
                 true => self.continue_exec(ring, client),
                 false => self.reply(ring, client, |reply| reply.array(0)),
             }
@@ -229,7 +235,7 @@ impl NetRole {
             self.pass.pending.reads.push_transaction(None, exec, &commands, count);
             self.pass.assign(client, Source::Reads, &self.env);
         }
-        if has_local {
+        if ends_locally {
             client.await_exec();
         } else if changes_users {
             // Later commands must be checked against the changed users.
@@ -251,10 +257,12 @@ impl NetRole {
             }
             ([b'*', b'0'..=b'9', ..], Some(exec)) => {
                 exec.set_engine_replies(reply);
+                self.monitor.on_exec_reply(connection, true);
                 self.continue_exec(ring, &mut client);
             }
             // EXEC failed or its outcome is unknown, so the local commands do not run.
             _ => {
+                self.monitor.on_exec_reply(connection, false);
                 let exec = client.exec.take();
                 self.write(ring, &mut client, reply);
                 if let Some(exec) = exec {

@@ -9,7 +9,9 @@ use crate::node::overview::{Info, Overview, part};
 pub(super) fn warnings(overview: &Overview) -> impl Iterator<Item = Warning> {
     let limits = grouped(overview, |it| it.text("health_clients_refused").split_terminator(','));
     let conflicts = grouped(overview, |it| it.numbered("health_setting_conflict"));
-    limits.map(clients_refused).chain(conflicts.map(setting_conflict))
+    let guesses = grouped(overview, |it| it.text("health_ambiguous_client").split_terminator(','));
+    let of_clients = limits.map(clients_refused).chain(guesses.map(clients_ambiguous));
+    of_clients.chain(conflicts.map(setting_conflict))
 }
 
 /// Each distinct finding, with the names of the members that report it.
@@ -42,6 +44,18 @@ fn clients_refused((limit, nodes): (&str, String)) -> Warning {
     Condition::CLIENTS_REFUSED.warning(
         format!("{nodes} could not accept clients in the last minute: {cause}."),
         format!("Check the applications for leaked connections, or {fix}."),
+    )
+}
+
+fn clients_ambiguous((address, nodes): (&str, String)) -> Warning {
+    Condition::CLIENTS_AMBIGUOUS.warning(
+        format!(
+            "{nodes} cannot tell whether a client at {address} is a Redis Cluster client, since \
+             one has the same address and library. PUBSUB and CLIENT LIST cover only one node for \
+             it, which is wrong for an ordinary client."
+        ),
+        "Set cluster-enabled to yes if you use only Redis Cluster clients, or to no if you use \
+         none. If you use both kinds, give them different names with CLIENT SETINFO LIB-NAME.",
     )
 }
 

@@ -34,6 +34,15 @@ fn logs_and_monitors_show_what_has_run_on_another_shard() {
     check(&mut app, "EVAL return(redis.call('incr','a')) 1 a", "2");
     assert!(next(&mut monitor).contains("\"EVAL\""));
     assert!(next(&mut monitor).ends_with("[0 lua] \"incr\" \"a\""));
+    for key in ["a", "b"] {
+        let script = format!("EVAL return(redis.call('incr','{key}')) 1 {key}");
+        run(&mut it, &format!("MULTI; {script}; DEL {key}; EXEC"));
+        run(&mut it, &format!("WATCH {key}; SET {key} 2; MULTI; DECR {key}; EXEC"));
+        for name in "MULTI EVAL incr DEL EXEC WATCH SET MULTI EXEC".split(' ') {
+            let line = next(&mut monitor);
+            assert_eq!(line.split('"').nth(1), Some(name), "{key}: {line}");
+        }
+    }
     app.call("EVAL return(redis.call('get','{a}secret')) 1 a");
     for (show, reset, entry) in [
         ("SLOWLOG GET -1", "SLOWLOG RESET", "[SET a 1]"),
