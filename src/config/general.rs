@@ -559,9 +559,9 @@ pub(super) static GENERAL: &[D] = &[
         "raft.snapshot-interval",
         "-1",
         seconds(-1),
-        "Take a snapshot every this many seconds and keep it in memory, to undo a flush and for \
+        "Take a snapshot every this many seconds and keep it in memory, to undo deletions and for \
          joining nodes. It needs about as much memory as the data. -1 takes one every few minutes \
-         while the data is small and memory is ample; 0 keeps none",
+         while the data is small and memory is ample; 0 keeps none, and no flushed data either",
     ),
     D::at_run_time(
         Consensus,

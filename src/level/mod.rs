@@ -286,6 +286,8 @@ pub enum Feature {
     FlushRecords,
     /// Nodes tell each other where Redis Cluster clients connect from.
     ClientSources,
+    /// RESTORE has the option KEEPLOCK, with which a restore leaves held locks alone.
+    KeptLocks,
 }
 
 /// The announcement channel for the cluster level.
@@ -449,6 +451,7 @@ impl Feature {
             Self::SizedEviction => Level(8),
             Self::FlushRecords => Level(8),
             Self::ClientSources => Level(8),
+            Self::KeptLocks => Level(8),
         }
     }
 }

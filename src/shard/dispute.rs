@@ -45,6 +45,11 @@ impl Shard {
         self.disputes().iter().flat_map(|it| it.yielded.ranges()).collect()
     }
 
+    /// The slots whose keys are all in a backup of this shard.
+    pub(crate) fn saved_slots(&self) -> SlotSet {
+        self.served().union(&self.held()).without(&self.hidden()).union(&self.yielded())
+    }
+
     /// The request that confronts `rival` with this shard's claims.
     pub fn challenge(&self, rival: &View) -> Request {
         let to = rival.own().incarnation.cluster;

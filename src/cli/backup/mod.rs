@@ -7,6 +7,7 @@
 //! Shards are saved one after the other. A slot that moves meanwhile can be in neither file, so
 //! its new owner is saved again until every slot is in some file.
 
+pub(crate) mod flushed;
 pub mod options;
 mod schedule;
 pub(crate) mod snapshot;
@@ -166,9 +167,11 @@ fn save_from(
 ) -> Result<SlotSet> {
     let mut partial = Partial::create(&command.folder)?;
     let expected_bytes = store::last_size(&command.folder, cluster.id).unwrap_or(cluster.bytes);
-    let bytes = match command.snapshot {
-        true => snapshot::download(cluster.connect(address)?, &mut partial.file, signals)?,
-        false => cluster.download(address, &mut partial.file, expected_bytes, signals)?,
+    let (flush, file) = (cluster.flush.iter().find(|it| it.address == address), &mut partial.file);
+    let bytes = match flush {
+        Some(flush) => flush.download(cluster.connect(address)?, true, file, signals)?,
+        None if command.snapshot => snapshot::download(cluster.connect(address)?, file, signals)?,
+        None => cluster.download(address, file, expected_bytes, signals)?,
     };
     let manifest = partial.verify()?;
     if !manifest.slots.overlaps(wanted) {
@@ -179,8 +182,11 @@ fn save_from(
     let occasion = match manifest.mark {
         Mark::Final => " as the final backup",
         Mark::LastCopy => " as a last copy, which may lack the latest writes",
-        Mark::Regular | Mark::Snapshot => "",
+        Mark::Regular | Mark::Snapshot => {
+            &flush.map(|it| format!(" as it was just before {}", it.name())).unwrap_or_default()
+        }
     };
+    flush.and_then(flushed::KeptFlush::omission).iter().for_each(|why| warn(why));
     say(&format!("Saved {path} ({keys} keys, {}) from {address}{occasion}", HumanBytes(bytes)));
     if let Some(keep) = command.keep
         && manifest.mark == Mark::Regular

@@ -21,6 +21,7 @@ pub struct BackupCommand {
     /// `None` deletes nothing.
     pub(crate) keep: Option<u32>,
     pub(crate) snapshot: bool,
+    pub(crate) periodic: bool,
     pub(crate) last_copy: bool,
     own_shard: bool,
     matches: ArgMatches,
@@ -75,9 +76,14 @@ pub fn command() -> clap::Command {
                 .action(ArgAction::SetTrue)
                 .conflicts_with_all(["every", "keep"])
                 .help(
-                    "Save the given node's periodic snapshot (raft.snapshot-interval) instead of \
-                     the current data. This process then needs memory for all the data",
+                    "Save the data from just before the last flush, or else the given node's \
+                     periodic snapshot, for which this process needs memory for all the data",
                 ),
+        )
+        .arg(
+            flag("periodic")
+                .requires("snapshot")
+                .help("Use the periodic snapshot even after a flush"),
         )
         .arg(
             flag("last-copy").conflicts_with_all(["every", "keep", "snapshot"]).help(
@@ -116,6 +122,7 @@ pub fn config(matches: &ArgMatches) -> Result<BackupCommand, Invalid> {
         every,
         keep: matches.get_one("keep").copied().or(every.map(|_| SCHEDULED_KEEP)),
         snapshot: matches.get_flag("snapshot"),
+        periodic: matches.get_flag("periodic"),
         last_copy: matches.get_flag("last-copy"),
         own_shard: matches.get_flag("own-shard"),
         matches: matches.clone(),

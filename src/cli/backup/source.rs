@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 
+use super::flushed::{KeptFlush, survey};
 use super::options::BackupCommand;
 use super::snapshot::FLUSHED;
 use super::{Error, Result, warn};
@@ -37,6 +38,8 @@ pub struct Cluster {
     pub id: ClusterId,
     /// Client addresses, best first. Invariant: not empty.
     pub sources: Vec<String>,
+    /// With `--snapshot`: the copies of the newest flush, which are then the only sources.
+    pub flush: Vec<KeptFlush>,
     /// The size of the data in memory.
     pub bytes: u64,
     /// Whether it has a leader, and a level that keeps track of backups.
@@ -139,6 +142,7 @@ impl Entry {
         Ok(Cluster {
             id: id_of(&info).ok_or_else(has_left)?,
             sources: vec![address.to_owned()],
+            flush: Vec::new(),
             bytes: info.number("used_memory").unwrap_or(0),
             can_record: false,
             mark,
@@ -188,10 +192,20 @@ impl Entry {
                 "this saves only shard {shard}; repeat it with a node of each other one"
             ));
         }
+        let mut flush = Vec::new();
+        if command.snapshot && !command.periodic {
+            let nodes = Vec::from_iter([address.clone()].into_iter().chain(member_addresses(view)));
+            for (address, info) in survey(&nodes, &|it| dial(it).ok()) {
+                flush.extend(KeptFlush::all_in(&address, &info));
+            }
+            KeptFlush::sort(&mut flush);
+            flush.truncate(flush.partition_point(|it| it.index == flush[0].index));
+        }
         let holds_flush = |it: &&Member| it.text(FLUSHED).is_some_and(|it| !it.is_empty());
         if let Some(other) = overview.members.iter().find(holds_flush)
             && command.snapshot
             && !has_flush
+            && flush.is_empty()
         {
             warn(&format!("{} has a snapshot from before a flush, unlike {address}", other.name()));
         }
@@ -203,8 +217,13 @@ impl Entry {
         Ok(Cluster {
             id,
             mark: Mark::Regular,
-            // Each node's snapshot is of another time, so only the operator can choose one.
-            sources: if command.snapshot { addresses } else { sources(&overview, &address) },
+            sources: match command.snapshot {
+                // Each node's snapshot is of another time, so only the operator can choose one.
+                true if flush.is_empty() => addresses,
+                true => flush.iter().map(|it| it.address.clone()).collect(),
+                false => sources(&overview, &address),
+            },
+            flush,
             bytes: view.number("used_memory").unwrap_or(0),
             can_record: overview.leader().is_some()
                 && view.number("health_cluster_age_seconds").is_some(),
@@ -259,29 +278,39 @@ impl Cluster {
         let mut client = self.connect(address)?;
         let kind = if self.mark == Mark::Regular { "full" } else { self.mark.name() };
         call(&mut client, &["REPLCONF", "capa", "eof", "rdb-only", "1", "backup", kind])?;
-        client.send(&[b"SYNC"]).map_err(lost)?;
-        let mut input = client.into_reader();
-        let mark = read_mark(&mut input, signals)?;
-        let bar = progress_bar(expected_bytes);
-        // The last bytes are held back, since they may be the mark.
-        let (mut buffer, mut held, mut written) = (vec![0; READ_BYTES], 0, 0);
-        while buffer[..held] != mark {
-            check(signals)?;
-            let filled = match input.read(&mut buffer[held..]) {
-                Ok(0) => return Err(broken(&ErrorKind::UnexpectedEof.into())),
-                Ok(count) => held + count,
-                Err(error) if error.kind() == ErrorKind::Interrupted => continue,
-                Err(error) => return Err(broken(&error)),
-            };
-            held = filled.min(MARK_BYTES);
-            out.write_all(&buffer[..filled - held])?;
-            buffer.copy_within(filled - held..filled, 0);
-            written += (filled - held) as u64;
-            bar.set_length(expected_bytes.max(written));
-            bar.set_position(written);
-        }
-        Ok(written)
+        receive(client, out, expected_bytes, signals)
     }
+}
+
+/// Sends SYNC, writes the RDB file to `out`, and returns its size.
+pub fn receive(
+    mut client: Client,
+    out: &mut impl Write,
+    expected_bytes: u64,
+    signals: &Signals,
+) -> Result<u64> {
+    client.send(&[b"SYNC"]).map_err(lost)?;
+    let mut input = client.into_reader();
+    let mark = read_mark(&mut input, signals)?;
+    let bar = progress_bar(expected_bytes);
+    // The last bytes are held back, since they may be the mark.
+    let (mut buffer, mut held, mut written) = (vec![0; READ_BYTES], 0, 0);
+    while buffer[..held] != mark {
+        check(signals)?;
+        let filled = match input.read(&mut buffer[held..]) {
+            Ok(0) => return Err(broken(&ErrorKind::UnexpectedEof.into())),
+            Ok(count) => held + count,
+            Err(error) if error.kind() == ErrorKind::Interrupted => continue,
+            Err(error) => return Err(broken(&error)),
+        };
+        held = filled.min(MARK_BYTES);
+        out.write_all(&buffer[..filled - held])?;
+        buffer.copy_within(filled - held..filled, 0);
+        written += (filled - held) as u64;
+        bar.set_length(expected_bytes.max(written));
+        bar.set_position(written);
+    }
+    Ok(written)
 }
 
 pub fn progress_bar(bytes: u64) -> ProgressBar {

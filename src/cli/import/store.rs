@@ -52,6 +52,12 @@ impl Request {
         Self::new("RESTORE", key, &rest)
     }
 
+    /// Makes a RESTORE fail with BUSYKEY rather than replace a held lock.
+    pub fn keeping_lock(mut self, level: Level) -> Self {
+        self.arguments.extend(level.has(Feature::KeptLocks).then(|| b"KEEPLOCK".to_vec()));
+        self
+    }
+
     /// Lets a RESTORE that was refused for lack of memory go slightly beyond the limit. Returns
     /// whether that has changed it.
     pub fn allow_overshoot(&mut self, why: &str, level: Level) -> bool {

@@ -16,6 +16,7 @@ use crate::cli::job::{Error, Result, count, random_id};
 use crate::client::{self, Reply};
 use crate::engine::base::slot::key_slot;
 use crate::engine::export::rdb::file::{PART_BYTES, Part};
+use crate::level::Feature;
 use crate::limits::ATTACHMENT_KEPT_MS;
 use crate::numbers::Millis;
 use crate::shard::SLOT_COUNT;
@@ -57,7 +58,7 @@ pub struct Writer<'t, 'a> {
     swept: BTreeSet<u64>,
     expected: u64,
     pub written: u64,
-    /// The keys that were left alone because they exist.
+    /// The keys that were left alone because they exist, or are held locks.
     pub kept: KeySet,
 }
 
@@ -145,9 +146,8 @@ impl<'t, 'a> Writer<'t, 'a> {
             return self.prepare(&part.key).and_then(|()| self.build(part, false));
         }
         let deadline_ms = part.deadline_ms.unwrap_or(0);
-        self.batch.push(
-            Request::store(part, &part.key, deadline_ms, self.replaces).sized(self.target.level),
-        );
+        let request = Request::store(part, &part.key, deadline_ms, self.replaces);
+        self.batch.push(request.keeping_lock(self.target.level).sized(self.target.level));
         self.batch_bytes += part.key.len() + part.payload.len();
         Ok(())
     }
@@ -208,8 +208,9 @@ impl<'t, 'a> Writer<'t, 'a> {
     /// Chooses a temporary name, unless the key is to be left alone.
     fn prepare(&mut self, key: &[u8]) -> Result {
         self.sweep()?;
+        let is_lock = self.replaces && self.is_lock(key)?;
         let mut call = |command| self.target.each(self.database, command, &[key.to_vec()]);
-        if !self.replaces && call("EXISTS")? == [Reply::Integer(1)] {
+        if is_lock || !self.replaces && call("EXISTS")? == [Reply::Integer(1)] {
             self.kept.insert(self.database, key);
             return Ok(());
         }
@@ -220,6 +221,16 @@ impl<'t, 'a> Writer<'t, 'a> {
         let name = format!("{TEMPORARY_PREFIX}{id:032x}{{{tag}}}").into_bytes();
         self.temporary = Some(Temporary { name, deadline: MISSING });
         Ok(())
+    }
+
+    /// RENAME has no KEEPLOCK. RESTORE checks that before it rejects this empty payload.
+    fn is_lock(&mut self, key: &[u8]) -> Result<bool> {
+        if !self.target.level.has(Feature::KeptLocks) {
+            return Ok(false);
+        }
+        let probe = Request::new("RAFT.RESTORE", key, &[b"0", b"", b"REPLACE", b"KEEPLOCK"]);
+        let replies = self.target.run(self.database, &[probe])?;
+        Ok(matches!(&replies[..], [Reply::Error(why)] if why.starts_with("BUSYKEY")))
     }
 
     /// Deletes what a killed run has left behind, if DELMATCH is allowed.

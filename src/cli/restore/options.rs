@@ -16,10 +16,11 @@ pub struct RestoreTask {
     pub action: RestoreAction,
     /// Files and folders.
     pub paths: Vec<PathBuf>,
-    /// The latest time of a backup, as its digits down to the millisecond.
+    /// The latest time of a backup or flush, as its digits down to the millisecond.
     pub until: Option<u64>,
     pub selection: Selection,
     pub existing: Existing,
+    pub is_periodic: bool,
     pub is_partial: bool,
     pub ignores_size: bool,
 }
@@ -66,13 +67,17 @@ pub fn command() -> clap::Command {
             flag("verify")
                 .conflicts_with_all(of_restoring)
                 .help("Only check that each file is intact, and that all its values can be loaded"),
-            flag("snapshot").conflicts_with_all(["path", "at"]).help(
-                "Restore the periodic snapshot (raft.snapshot-interval) instead of a file. This \
-                 process then needs memory for twice the data",
+            flag("snapshot").conflicts_with("path").help(
+                "Undo the last flush from the nodes' memory, or else restore their periodic \
+                 snapshot. This process then needs memory for up to twice the data",
             ),
-            option("at", "time")
-                .value_parser(time)
-                .help("Use the newest backup up to this UTC time, such as 2026-05-17T09:30"),
+            flag("periodic")
+                .requires("snapshot")
+                .conflicts_with_all(["path", "at"])
+                .help("Use the periodic snapshot even after a flush"),
+            option("at", "time").value_parser(time).help(
+                "Use the newest backup or flush up to this UTC time, such as 2026-05-17T09:30",
+            ),
             option("match", "pattern")
                 .action(ArgAction::Append)
                 .value_parser(value_parser!(OsString))
@@ -153,6 +158,7 @@ pub fn task(matches: &ArgMatches) -> RestoreTask {
             () if is("keep-existing") => Existing::Keep,
             () => Existing::Replace,
         },
+        is_periodic: is("periodic"),
         // Adding the missing keys of one shard is a common repair, and overwrites nothing.
         is_partial: is("partial") || is("keep-existing"),
         ignores_size: is("ignore-size"),

@@ -61,7 +61,7 @@ fn swapdb(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Ok(())
 }
 
-/// SYNC and ASYNC behave the same: the data disappears immediately, and its memory is freed lazily.
+/// SYNC and ASYNC behave the same: the data disappears immediately, and its memory is freed later.
 fn check_flush_option(arguments: &[&[u8]]) -> Result {
     match arguments {
         [] => Ok(()),

@@ -13,6 +13,7 @@ pub(crate) mod effects;
 mod entry;
 mod events;
 mod eviction;
+mod flushed;
 mod interest;
 mod migration;
 mod operations;
@@ -41,6 +42,7 @@ pub use entry::{Entry, EntryRef};
 use entry::{Size, Stamp};
 pub use events::Changed;
 use events::Events;
+pub(crate) use flushed::{FlushFacts, FlushedReader, FlushedTable, ReleasedTable};
 use interest::Interest;
 pub use interest::{Place, SessionId, WatchError, Watching};
 use migration::Migration;
@@ -83,8 +85,7 @@ pub struct Keyspace {
     /// whether the iterator still needs it.
     snapshot_iter: Option<Box<SnapshotIter>>,
     lazy_free: LazyFreeQueue,
-    /// The last entry that flushed each database, until the node has taken note of it.
-    pub(crate) flushes: std::collections::BTreeMap<u8, u64>,
+    flush_sink: Option<flushed::Sink>,
     /// Clients that watch, track or are blocked on keys, to be notified when an entry changes or is
     /// removed.
     interest: Interest,
@@ -179,6 +180,7 @@ impl Keyspace {
         self.counters.set(std::mem::take(&mut previous.counters));
         self.usage.move_to(previous.usage.now_ms());
         self.set_event_classes(previous.event_classes());
+        self.flush_sink = previous.flush_sink.take();
         previous.end_walk();
         previous.interest = Interest::default();
         previous.flush_all();

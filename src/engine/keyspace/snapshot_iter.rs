@@ -10,8 +10,8 @@
 //! so the iterator remembers the hashes of the keys that it has preserved for that reason.
 //!
 //! Hash order does not depend on how segments split, so table growth has no effect. A flush hands
-//! whole tables to the iterator. SWAPDB renumbers tables, so the iterator uses the database numbers
-//! as of the mark.
+//! whole tables to the iterator, which reads them in place for as long as the node keeps them too.
+//! SWAPDB renumbers tables, so the iterator uses the database numbers as of the mark.
 //!
 //! A visitor may consume a large entry in parts. It then gets that entry again before any other,
 //! even if the key is modified in the meantime.
@@ -27,7 +27,7 @@ use std::sync::Arc;
 
 use super::removed_value::RemovedValue;
 use super::table::{Detached, Position};
-use super::{Databases, Entry, EntryRef, Hasher, Stamp, Table};
+use super::{Databases, Entry, EntryRef, FlushedTable, Hasher, Stamp, Table};
 use crate::engine::base::defrag::Defrag;
 use crate::engine::base::settings::DATABASES_MAX;
 use crate::engine::base::slot::{Layout, SlotFilter};
@@ -100,6 +100,8 @@ pub(super) struct SnapshotIter {
     largest_shared_bytes: usize,
     shared_keys: Vec<SharedKey>,
     flushed: Vec<Flushed>,
+    /// The flushed tables that the node keeps. Each stands in for its database.
+    kept: Vec<(u8, FlushedTable)>,
     /// Whether each database has been flushed, in which case all its current entries are newer than
     /// the mark.
     flushed_databases: [bool; DATABASES_MAX],
@@ -160,6 +162,7 @@ impl SnapshotIter {
             shared_keys: Vec::new(),
             largest_bytes: 0,
             flushed: Vec::new(),
+            kept: Vec::new(),
             flushed_databases: [false; DATABASES_MAX],
             numbers: std::array::from_fn(|database| database as u8),
             slots: None,
@@ -235,15 +238,29 @@ impl SnapshotIter {
 
     /// Takes the table of a flushed database, or returns it if it is not needed.
     pub fn flush(&mut self, database: u8, table: Detached) -> Option<Detached> {
+        let Some(database) = self.note_flush(database) else { return Some(table) };
+        self.add_flushed(database, table);
+        None
+    }
+
+    /// Like [`Self::flush`], for a table that the node keeps.
+    pub fn share_flushed(&mut self, database: u8, table: &FlushedTable) {
+        if let Some(database) = self.note_flush(database) {
+            self.kept.push((database, table.clone()));
+        }
+    }
+
+    /// Returns the database's number at the mark, if its table is still needed.
+    fn note_flush(&mut self, database: u8) -> Option<u8> {
         let database = self.number(database);
         let number = usize::from(database);
-        if self.flushed_databases[number] || number < self.next.0 {
-            return Some(table);
-        }
-        let from = if number == self.next.0 { self.next.1 } else { 0 };
-        self.flushed_databases[number] = true;
+        (number >= self.next.0 && !mem::replace(&mut self.flushed_databases[number], true))
+            .then_some(database)
+    }
+
+    fn add_flushed(&mut self, database: u8, table: Detached) {
+        let from = if usize::from(database) == self.next.0 { self.next.1 } else { 0 };
         self.flushed.push(Flushed { database, from, table });
-        None
     }
 
     /// Moves one segment of a flushed table into `preserved`. Returns false if no flushed tables
@@ -389,6 +406,18 @@ impl SnapshotIter {
     pub fn keep_unvisited(&mut self, databases: &mut Databases, hasher: &Hasher) {
         let hash_of = |key: &[u8]| hasher.hash(key);
         while self.take_flushed(hash_of) {}
+        for (database, kept) in mem::take(&mut self.kept) {
+            for entry in kept.table().iter().filter(|it| it.version() <= self.mark) {
+                let hash = hash_of(entry.key);
+                if (usize::from(database), hash) >= self.next
+                    && !self.skipped.contains(&(database, hash))
+                    && self.covers(database, entry.key)
+                {
+                    let (method, entry) = (Method::Moved, entry.to_entry());
+                    self.preserved.push_back(Preserved { database, bytes: 0, method, entry });
+                }
+            }
+        }
         for (home, database) in databases.iter_mut().zip(0..=u8::MAX) {
             let table = &mut home.table;
             let segments: Vec<_> = table.segments().map(|it| it.positions()).collect();
@@ -452,6 +481,11 @@ impl SnapshotIter {
             return WalkProgress::Walking;
         }
         let hash_of = |key: &[u8]| hasher.hash(key);
+        // The node needs the memory of those that it has released, so they are taken apart first.
+        while let Some(position) = self.kept.iter().position(|(_, it)| !it.is_shared()) {
+            let (database, kept) = self.kept.swap_remove(position);
+            kept.detach().into_iter().for_each(|table| self.add_flushed(database, table));
+        }
         for _ in 0..SEGMENTS_PER_CALL {
             if self.unfinished == Unfinished::Preserved {
                 if self.take_flushed(hash_of) {
@@ -473,8 +507,13 @@ impl SnapshotIter {
             }
             let place = self.numbers.iter().position(|number| usize::from(*number) == database);
             let place = place.expect("invariant: a swap keeps all numbers");
-            let table = &databases[place as u8].table;
-            if self.visit_segment(table, hash_of, &mut visit).is_break() {
+            let kept = self.kept.iter().find(|(number, _)| usize::from(*number) == database);
+            let flow = match kept.map(|(_, it)| it.clone()) {
+                Some(kept) => self.visit_segment(&kept.table(), hash_of, &mut visit),
+                None => self.visit_segment(&databases[place as u8].table, hash_of, &mut visit),
+            };
+            self.kept.retain(|(number, _)| usize::from(*number) >= self.next.0);
+            if flow.is_break() {
                 return WalkProgress::Walking;
             }
         }
@@ -538,6 +577,7 @@ impl LazyFreeQueue {
 
     pub fn end(&mut self, snapshot_iter: SnapshotIter) {
         self.tables.extend(snapshot_iter.flushed.into_iter().map(|flushed| flushed.table));
+        self.tables.extend(snapshot_iter.kept.into_iter().filter_map(|(_, it)| it.detach()));
         self.entries.extend(snapshot_iter.preserved);
         self.shared_keys.extend(snapshot_iter.shared_keys);
     }

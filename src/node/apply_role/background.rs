@@ -45,10 +45,12 @@ pub(super) struct Background {
 }
 
 impl Background {
-    pub fn new(settings: Arc<SharedSettings>, ledger: &Arc<Ledger>) -> Self {
+    pub fn new(settings: Arc<SharedSettings>, shared: &Shared) -> Self {
+        let ledger = &shared.ledger;
         let settings = Live::new(settings);
         let mut replicas = Feeds::new(settings.client_output_buffer_limit.replica);
         replicas.modules = settings.replica_modules;
+        replicas.flushed = Arc::clone(&shared.flushed);
         replicas.window_bytes = ledger.pools().replica_window();
         Self {
             snapshot: None,

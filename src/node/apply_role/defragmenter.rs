@@ -19,7 +19,7 @@ use super::state_machine::StateMachine;
 use crate::config::DefragSettings;
 use crate::engine::base::defrag::Defrag;
 use crate::engine::keyspace::{DefragCursor, Keyspace};
-use crate::node::memory::{HUGE_PAGE_BYTES, ResidentMemory, Sizes, Stage, Trimmer};
+use crate::node::memory::{HUGE_PAGE_BYTES, ResidentMemory, Sizes, Stage, Trimmer, gauge};
 use crate::node::runtime::defrag_status::DefragStatus;
 use crate::node::runtime::shared::Shared;
 use crate::numbers::{Index, Millis};
@@ -135,7 +135,8 @@ impl Defragmenter {
     ) {
         let keyspace = &machine.engine.keyspace;
         let Some(resident) = self.resident.bytes() else { return };
-        let (resident, data) = (resident as usize, keyspace.memory());
+        let (resident, data) =
+            (resident.saturating_sub(gauge::spare_bytes()) as usize, keyspace.memory());
         let sizes = Sizes { resident, data, maxmemory: keyspace.bound() };
         if shared.apply.has_cluster_settings.load(Relaxed) {
             let limit = shared.ledger.pools().limit() as usize;

@@ -157,6 +157,11 @@ impl ApplyRole {
         engine.subscribers.counts_cluster = settings.cluster_enabled() != Some(true);
         engine.runtime.show_scripts_to(long_script::look);
         engine.set_busy_hook(long_script::between_commands);
+        let node = Arc::clone(&shared);
+        engine.keyspace.set_flush_sink(move |keyspace, database, table| {
+            let table = table.map(|it| (it, node.sharding.get().map(|it| it.saved_slots())));
+            node.flushed.add((keyspace, &node.ledger), database, table);
+        });
         Self {
             inbox,
             unfinished: None,
@@ -165,7 +170,7 @@ impl ApplyRole {
             work_nanos: 0,
             responder: Responder::new(nets.len(), shared.boot as u64, &shared.ledger),
             lease_check: LeaseCheck::default(),
-            background: Background::new(Arc::clone(&settings), &shared.ledger),
+            background: Background::new(Arc::clone(&settings), &shared),
             loader: SnapshotLoader::Idle,
             defragmenter: Defragmenter::new(),
             gate: MemoryGate::default(),
@@ -209,11 +214,9 @@ impl ApplyRole {
                 false => SnapshotInterval::Never,
             };
             self.background.periodic.set_now(interval, &self.shared, now.monotonic_ms);
-            let keyspace = &mut self.machine.engine.keyspace;
-            if !keyspace.flushes.is_empty() {
-                let store = &mut self.shared.kept_snapshot.lock();
-                self.background.periodic.note_flushes(keyspace, store);
-            }
+            let (keyspace, keeps) =
+                (&self.machine.engine.keyspace, interval != SnapshotInterval::Never);
+            self.shared.flushed.tick(keyspace, &self.shared.ledger, keeps, now.monotonic_ms);
         }
         self.usage.now_ms = now.monotonic_ms;
         self.hotkeys.set_now(now, log_ms);
@@ -345,7 +348,7 @@ impl ApplyRole {
         if has_freed {
             self.shared.apply.is_freeing.store(keyspace.has_condemned(), Relaxed);
         }
-        has_freed
+        has_freed | self.shared.flushed.free_some()
     }
 
     #[inline]
@@ -679,7 +682,8 @@ impl ApplyRole {
         self.background.interrupt(keyspace);
         self.background.periodic.is_due = false;
         keyspace.flush_all();
-        while keyspace.free_some() {}
+        self.shared.flushed.release_all();
+        while self.free_some() {}
         crate::sys::give_memory_back();
     }
 

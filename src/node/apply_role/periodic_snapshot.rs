@@ -11,6 +11,7 @@ use crate::engine::base::pools::Pool::Replication;
 use crate::engine::export::rdb::facts::Database;
 use crate::engine::keyspace::Keyspace;
 use crate::limits::SNAPSHOT_PIECE_BYTES;
+use crate::node::memory::flushed::unplanned_bytes_max;
 use crate::node::runtime::kept_snapshot::{Snapshot, Store};
 use crate::node::runtime::shared::Shared;
 use crate::numbers::Millis;
@@ -21,16 +22,11 @@ const FREE_SHARE: usize = 3;
 
 const AUTOMATIC_INTERVAL_MS: Millis = 180_000;
 
-/// Automatic snapshots take at most these shares of the time and of the memory limit, as divisors.
+/// Automatic snapshots take at most this share of the time, as a divisor.
 const TIME_SHARE: u32 = 100;
-const MEMORY_SHARE: u64 = 8;
-const AUTOMATIC_BYTES_MAX: u64 = 1 << 30;
 
 /// An automatic snapshot is dropped after this many failures to replace it.
 const ATTEMPTS_MAX: u32 = 3;
-
-/// How long an automatic snapshot outlasts a flush, so that a person can react.
-const FLUSH_HOLD_MS: Millis = 3_600_000;
 
 #[derive(Default)]
 pub(super) struct PeriodicSnapshot {
@@ -139,12 +135,9 @@ impl PeriodicSnapshot {
         let databases = Database::all(&machine.engine);
         let changes = store.complete.as_ref().map(|old| changes(&old.databases, &databases));
         let keyspace = &mut machine.engine.keyspace;
-        self.note_flushes(keyspace, store);
-        let is_held = store.complete.as_ref().is_some_and(|it| self.now_ms < it.held_until_ms);
         match changes.into_iter().flatten().rfind(Change::is_loss) {
             _ if store.complete.as_ref().is_some_and(|old| old.index == index) => {}
-            _ if store.is_automatic && is_held => {}
-            // Otherwise a mistaken flush could reach the snapshot a moment later.
+            // Otherwise a mistaken deletion could reach the snapshot a moment later.
             Some(loss @ Change { before, after, .. }) if !self.is_postponed => {
                 self.is_postponed = true;
                 log::log!(
@@ -158,8 +151,8 @@ impl PeriodicSnapshot {
                 store.complete = None;
                 if !std::mem::replace(&mut self.is_too_large, true) {
                     log::info!(
-                        "taking no periodic snapshots while this much memory is in use; to undo a \
-                         flush, schedule backups or set raft.snapshot-interval"
+                        "taking no periodic snapshots while this much memory is in use; to undo \
+                         deletions, schedule backups or set raft.snapshot-interval"
                     );
                 }
             }
@@ -173,17 +166,8 @@ impl PeriodicSnapshot {
                 self.attempts = self.attempts.saturating_add(1);
                 let unix_ms = shared.raft.log_ms.load(Relaxed);
                 let (level, charge) = (machine.engine.level(), shared.ledger.charge(Replication));
-                let (flushed, held_until_ms, chunks) = Default::default();
-                store.draft = Some(Snapshot {
-                    index,
-                    level,
-                    unix_ms,
-                    databases,
-                    flushed,
-                    held_until_ms,
-                    chunks,
-                    charge,
-                });
+                let chunks = Vec::new();
+                store.draft = Some(Snapshot { index, level, unix_ms, databases, chunks, charge });
                 self.writer = Some(Box::new(Writer::begin(&mut machine.engine, index)));
                 machine.engine.keyspace.limit_walk(spare_bytes);
                 return true;
@@ -191,25 +175,6 @@ impl PeriodicSnapshot {
         }
         self.end(keyspace, store);
         false
-    }
-
-    /// Holds the automatic snapshots that can undo a flush. Key counts would not show it once the
-    /// application has refilled its databases.
-    #[cold]
-    pub fn note_flushes(&self, keyspace: &mut Keyspace, store: &mut Store) {
-        let flushes = std::mem::take(&mut keyspace.flushes);
-        for kept in store.complete.iter_mut().chain(&mut store.draft).filter(|_| store.is_automatic)
-        {
-            let guarded = kept.databases.iter().filter(|it| !it.is_cache).map(|it| it.number);
-            kept.flushed.extend(guarded.filter(|it| flushes.get(it) > Some(&kept.index.0)));
-            if kept.held_until_ms == 0 && !kept.flushed.is_empty() {
-                kept.held_until_ms = self.now_ms + FLUSH_HOLD_MS;
-                log::info!(
-                    "keeping the periodic snapshot from before a flush for an hour; 'mayfly \
-                     restore --snapshot --keep-existing' brings its keys back"
-                );
-            }
-        }
     }
 
     /// Waits for the next interval. A remaining draft counts as skipped.
@@ -228,8 +193,7 @@ fn fits(shared: &Shared, bytes: usize) -> bool {
 }
 
 fn is_small(shared: &Shared, bytes: usize) -> bool {
-    bytes as u64 <= (shared.ledger.limits().usable / MEMORY_SHARE).min(AUTOMATIC_BYTES_MAX)
-        && bytes <= shared.ledger.unused_maxmemory()
+    bytes <= unplanned_bytes_max(&shared.ledger) && bytes <= shared.ledger.unused_maxmemory()
 }
 
 /// A snapshot is seldom larger than its data.

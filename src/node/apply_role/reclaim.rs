@@ -62,6 +62,7 @@ pub(super) fn before_allocation(bytes: usize) {
     thread_local!(static FAILED: Cell<Option<Instant>> = const { Cell::new(None) });
     with_overseer(|core| {
         let ledger = &core.shared.ledger;
+        core.shared.flushed.make_room(ledger, bytes as u64);
         core.shared.kept_snapshot.make_room(ledger, bytes as u64);
         let pools = ledger.pools();
         let lent: u64 = TRANSIENT_POOLS.into_iter().map(|it| ledger.borrowed(it)).sum();
@@ -81,6 +82,7 @@ pub(super) fn before_allocation(bytes: usize) {
 
 impl Reclaimer {
     fn check(&mut self, core: &mut Overseer, keyspace: &mut Keyspace, expected_bytes: u64) {
+        core.shared.flushed.make_room(&core.shared.ledger, expected_bytes);
         core.shared.kept_snapshot.make_room(&core.shared.ledger, expected_bytes);
         let (pools, in_use) = (core.shared.ledger.pools(), gauge::measure());
         // This starts early, because a cache refuses writes once its memory is exhausted.

@@ -9,6 +9,7 @@ use crate::engine::base::error::CommandError;
 use crate::engine::base::reply::Reply;
 use crate::engine::command::NodeCommand;
 use crate::node::info::Usage;
+use crate::node::memory::gauge;
 use crate::node::runtime::shared::Shared;
 use crate::node::stats::report::{EngineReport, RaftReport};
 use crate::sys;
@@ -26,6 +27,7 @@ pub fn run(
         // Redis's reply for an allocator that has no statistics.
         "malloc-stats" => reply.bulk(b"Stats not supported for the current allocator"),
         "purge" => {
+            view.shared.flushed.release_all();
             sys::give_memory_back();
             // The other cores purge their own heaps in their next pass.
             view.shared.raft.memory_returns.fetch_add(1, Relaxed);
@@ -87,7 +89,7 @@ fn diagnosis(usage: Usage, log_bytes: u64, defragments: bool, findings: &[&'stat
                 memory.resident_peak, memory.resident
             ));
         }
-        if memory.resident > used + used / 4 + log_bytes + SMALL_BYTES {
+        if memory.resident > used + used / 4 + log_bytes + gauge::spare_bytes() + SMALL_BYTES {
             let advice = match defragments {
                 true => "If that lasts, check client buffers, replicas and snapshot transfers.",
                 false => "Set activedefrag to yes to return fragmented memory.",
@@ -122,7 +124,7 @@ const HELP: &[&str] = &[
     "MALLOC-STATS",
     "    Returns a fixed message: allocator statistics are not available.",
     "PURGE",
-    "    Returns freed memory to the system.",
+    "    Frees flushed data, and returns freed memory to the system.",
     "STATS",
     "    Shows this node's memory usage.",
     "USAGE <key> [SAMPLES <count>]",

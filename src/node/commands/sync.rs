@@ -170,6 +170,11 @@ fn set(request: &mut Request, option: &[u8], value: &[u8]) -> Result<(), Command
         b"backup" if is_keyword(value, "full") => request.backup = Some(Mark::Regular),
         b"backup" if is_keyword(value, "final") => request.backup = Some(Mark::Final),
         b"backup" if is_keyword(value, "last-copy") => request.backup = Some(Mark::LastCopy),
+        name @ (b"before-flush" | b"flushed-only") => {
+            let index = u64::try_from(integer(value)?).map_err(|_| CommandError::NotInteger)?;
+            (request.flush, request.only_flushed) = (Some(index), name == b"flushed-only");
+            request.backup = Some(Mark::Snapshot);
+        }
         b"rdb-only" => match integer(value)? {
             flag @ 0..=1 => request.only_snapshot = flag == 1,
             _ => {
@@ -199,6 +204,7 @@ pub fn sync(
     if request.backup.is_some() {
         check_backup_permission(session)?;
     }
+    request.only_snapshot |= request.flush.is_some();
     request.position = match arguments {
         [_, _, argument, ..] if is_keyword(argument, "FAILOVER") => {
             return Err(CommandError::text("ERR PSYNC FAILOVER can't be sent to a master."));

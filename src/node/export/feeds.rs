@@ -1,6 +1,7 @@
 //! The Redis replicas of this node: admits them and schedules their snapshots.
 
 use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
 
 use sha1::{Digest, Sha1};
 
@@ -10,6 +11,7 @@ use crate::engine::Engine;
 use crate::engine::keyspace::Keyspace;
 use crate::engine::types::modules::Modules;
 use crate::limits::{REPLICA_WINDOW_BYTES, REPLICAS_MAX};
+use crate::node::memory::flushed::FlushedData;
 use crate::node::runtime::mailbox::{ClientHandle, Mailbox, ToNet};
 use crate::node::runtime::payloads::transfer::{FromReplica, Request};
 use crate::node::runtime::transfers::Transfer;
@@ -35,6 +37,7 @@ pub struct Feeds {
     pub(crate) window_bytes: usize,
     /// The modules that the replicas have. Redis does not announce them, so the operator does.
     pub(crate) modules: Modules,
+    pub(crate) flushed: Arc<FlushedData>,
     /// The monotonic clock.
     pub now_ms: Millis,
     /// The last value of [`Keyspace::visibility_changes`].
@@ -49,6 +52,7 @@ impl Feeds {
             spare_bytes: usize::MAX,
             window_bytes: REPLICA_WINDOW_BYTES,
             modules: Modules::default(),
+            flushed: Arc::default(),
             now_ms: 0,
             visibility_changes: 0,
         }
@@ -147,7 +151,7 @@ impl Feeds {
         if replica.phase == Phase::Ended {
             return true;
         }
-        replica.begin_snapshot(engine);
+        replica.begin_snapshot(engine, &self.flushed);
         engine.keyspace.limit_walk(self.spare_bytes);
         self.set_recording(&mut engine.keyspace);
         if let Some(effects) = engine.keyspace.effects() {

@@ -13,6 +13,7 @@ use crate::engine::types::modules::Modules;
 use crate::limits::{
     REPLICA_KEPT_BYTES, REPLICA_PING_MS, REPLICA_TIMEOUT_MS, SNAPSHOT_PIECE_BYTES,
 };
+use crate::node::memory::flushed::FlushedData;
 use crate::node::runtime::mailbox::{ClientHandle, Mailbox, ToNet};
 use crate::node::runtime::payloads::transfer::{Request, ToReplica};
 use crate::node::runtime::transfers::Transfer;
@@ -26,6 +27,11 @@ pub(super) const OVER_LIMIT: &str =
 
 const CHANGED: &str = "this node has no memory to buffer its snapshot, and the data has changed \
      since it was measured; pause writes, or use a client that sends REPLCONF capa eof";
+
+const FREED: &str = "this node no longer keeps the data of that flush";
+
+const MOVED: &str = "slots have moved since that flush, so its data cannot be combined with the \
+     other databases; use 'mayfly restore --snapshot' without --flush";
 
 /// A replica's connection, which its net role owns.
 pub(super) struct Link {
@@ -185,7 +191,16 @@ impl Replica {
         }
     }
 
-    pub fn begin_snapshot(&mut self, engine: &mut Engine) {
+    pub fn begin_snapshot(&mut self, engine: &mut Engine, flushed: &FlushedData) {
+        let mut flush = self.request.flush.and_then(|index| flushed.open(index));
+        flush.iter_mut().for_each(|it| it.includes_others &= !self.request.only_flushed);
+        match &flush {
+            None if self.request.flush.is_some() => return self.end(&mut engine.keyspace, FREED),
+            Some(it) if !it.is_consistent_with(engine) => {
+                return self.end(&mut engine.keyspace, MOVED);
+            }
+            _ => {}
+        }
         log::info!("starting a snapshot for replica {}", self.name());
         let Request { field_deadlines, only_functions, takes_mark, .. } = self.request;
         let link = self.link.as_mut().expect("invariant: a queued replica is connected");
@@ -197,10 +212,16 @@ impl Replica {
         if takes_mark {
             link.say(&format!("$EOF:{}\r\n", self.mark));
         }
-        let mut writer = FileWriter::new(engine, field_deadlines, !only_functions);
-        if let Some(mark) = self.request.backup {
-            writer.include_state(engine, mark);
-        }
+        let writer = match flush {
+            Some(flush) => FileWriter::of_flush(engine, flush),
+            None => {
+                let mut writer = FileWriter::new(engine, field_deadlines, !only_functions);
+                if let Some(mark) = self.request.backup {
+                    writer.include_state(engine, mark);
+                }
+                writer
+            }
+        };
         self.writer = Some(writer.with_member_deadlines(self.request.takes_member_deadlines));
         (self.phase, self.footprint, self.drained) =
             (Phase::Writing, engine.keyspace.footprint(), 0);
@@ -227,6 +248,10 @@ impl Replica {
     pub fn write_piece(&mut self, keyspace: &mut Keyspace) -> bool {
         let link = self.link.as_mut().filter(|link| link.has_room());
         let (Some(writer), Some(link)) = (&mut self.writer, link) else { return false };
+        if writer.is_aborted() {
+            self.end(keyspace, FREED);
+            return true;
+        }
         // The last call writes no key, so no set is missed.
         let has_member_deadlines = writer.has_dropped_member_deadlines();
         match (writer.next_piece(keyspace, SNAPSHOT_PIECE_BYTES), &mut self.framing) {

@@ -6,7 +6,7 @@ use super::value::fields;
 use super::{Fields, NodeView, Sources, Value};
 use crate::engine::base::pools::Pool;
 use crate::node::host::process;
-use crate::node::memory::{Ledger, Limits};
+use crate::node::memory::{Ledger, Limits, gauge};
 use crate::node::stats::report::EngineReport;
 use crate::sys::allocator::live_bytes;
 
@@ -104,7 +104,11 @@ fn pools(ledger: &Ledger) -> Fields {
         let field = |suffix, value: Value| (["mem_pool_", pool.name(), suffix].concat(), value);
         [field("", ledger.used(pool).into()), field("_size", ledger.pools().size(pool).into())]
     };
-    let totals = fields![("mem_live", live_bytes()), ("mem_unaccounted", ledger.unaccounted())];
+    let totals = fields![
+        ("mem_live", live_bytes()),
+        ("mem_unaccounted", ledger.unaccounted()),
+        ("mem_flushed", gauge::spare_bytes())
+    ];
     Pool::ALL.into_iter().flat_map(pool).chain(totals).collect()
 }
 

@@ -86,7 +86,7 @@ pub fn persistence(sources: &Sources<'_>) -> Fields {
     let is_overdue =
         history.interval_ms > 0 && has_slots && age_ms > overdue_ms(history.interval_ms);
     let is_failing = sources.view.shared.backups.lock().failure().is_some();
-    fields![
+    let mut all = fields![
         ("loading", u8::from(is_joining)),
         ("async_loading", 0),
         ("current_cow_peak", 0),
@@ -117,7 +117,21 @@ pub fn persistence(sources: &Sources<'_>) -> Fields {
         ("aof_rewrites_consecutive_failures", 0),
         ("module_fork_in_progress", 0),
         ("module_fork_last_cow_size", 0),
-    ]
+    ];
+    for (number, listing) in sources.view.shared.flushed.list().into_iter().enumerate() {
+        let facts = listing.facts;
+        let record = fields![
+            ("db", facts.database),
+            ("index", facts.index),
+            ("time", history.backup_time(facts.clock_ms)),
+            ("keys", facts.counts.keys),
+            ("bytes", facts.bytes),
+            ("tables", listing.tables),
+            ("flushall", u8::from(listing.is_flushall)),
+        ];
+        all.push((format!("flushed_data{number}"), record.into()));
+    }
+    all
 }
 
 pub fn cpu(sources: &Sources<'_>) -> Fields {

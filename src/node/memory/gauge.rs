@@ -3,6 +3,7 @@
 //! The kernel limits resident memory, which takes a system call to read. The allocator knows its
 //! live bytes at all times, but not the stacks, the fragmentation or the freed memory that it
 //! keeps. The gauge therefore adds the growth in live bytes to the latest resident size.
+//! It leaves out [`Spare`] memory.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{LazyLock, Mutex};
@@ -37,9 +38,45 @@ impl Drop for Unfilled {
     }
 }
 
+/// The sum of all [`Spare`].
+static SPARE: AtomicU64 = AtomicU64::new(0);
+
+/// Memory that counts as free, because its owner frees it before the process runs short.
+#[derive(Default)]
+pub(crate) struct Spare(u64);
+
+impl Spare {
+    pub fn bytes(&self) -> u64 {
+        self.0
+    }
+
+    pub fn set(&mut self, bytes: usize) {
+        let before = std::mem::replace(&mut self.0, bytes as u64);
+        SPARE.fetch_add(self.0.wrapping_sub(before), Relaxed);
+    }
+}
+
+impl Drop for Spare {
+    fn drop(&mut self) {
+        self.set(0);
+    }
+}
+
+#[inline]
+pub(crate) fn spare_bytes() -> u64 {
+    SPARE.load(Relaxed)
+}
+
+/// The live bytes that are not spare.
+#[inline]
+pub(super) fn needed_bytes() -> u64 {
+    live_bytes().saturating_sub(spare_bytes())
+}
+
 #[inline]
 pub(crate) fn in_use() -> u64 {
-    (live_bytes().wrapping_add(OVERHEAD.load(Relaxed)) as i64).max(0) as u64
+    let with_spare = live_bytes().wrapping_add(OVERHEAD.load(Relaxed));
+    (with_spare.wrapping_sub(spare_bytes()) as i64).max(0) as u64
 }
 
 /// Without `/proc`, the live bytes stand in for it.
@@ -52,7 +89,7 @@ pub(super) fn resident() -> u64 {
 pub(crate) fn measure() -> u64 {
     let (live, in_use) = (live_bytes(), resident() + UNFILLED.load(Relaxed));
     OVERHEAD.store(in_use.wrapping_sub(live), Relaxed);
-    in_use
+    in_use.saturating_sub(spare_bytes())
 }
 
 /// Returns freed memory to the system, and then measures. This can take milliseconds.

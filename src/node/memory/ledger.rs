@@ -12,7 +12,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use super::rule::{KEPT_SHARE, Usage};
 use super::{Limits, MemoryLimit, Source, Stage, gauge};
 use crate::engine::base::pools::{Pool, Pools};
-use crate::sys::allocator::live_bytes;
 
 /// The pools that borrow free memory, and give it back when it is needed.
 pub(crate) const TRANSIENT_POOLS: [Pool; 2] = [Pool::Clients, Pool::Replication];
@@ -37,7 +36,7 @@ pub(crate) struct Ledger {
 
 impl Ledger {
     pub fn new(limit: u64) -> Arc<Self> {
-        Self::with_gauges(limit, gauge::in_use, live_bytes)
+        Self::with_gauges(limit, gauge::in_use, gauge::needed_bytes)
     }
 
     /// `in_use` returns the memory that the process uses.

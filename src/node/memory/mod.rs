@@ -12,8 +12,10 @@
 //! 4. Clients get memory by one `rule`, and their `sockets` share one budget.
 //! 5. An idle node keeps its log no larger than its data, and returns freed memory to the system.
 //! 6. Defragmentation and purging keep the resident size close to the size of the data.
+//! 7. The tables of `flushed` databases count as free memory, and are freed as soon as it is used.
 
 mod data_cap;
+pub(crate) mod flushed;
 pub(super) mod gauge;
 mod headroom;
 mod ledger;
@@ -35,9 +37,9 @@ pub(crate) use ledger::{Charge, Ledger, TRANSIENT_POOLS};
 pub use limit::{MemoryLimit, Source};
 pub(crate) use limit_watch::Limits;
 pub use pressure::Pressure;
-pub(super) use process::unchecked_reply_bytes;
 pub use process::{ALLOCATOR, Allocator};
 pub(super) use process::{REPLY_BOUND, with_bounded_reply};
+pub(super) use process::{free_on_demand, unchecked_reply_bytes};
 pub(super) use resident::ResidentMemory;
 pub(crate) use stage::{Stage, is_read_or_deletion};
 pub(super) use trimmer::{HUGE_PAGE_BYTES, Sizes, Trimmer};

@@ -4,6 +4,7 @@
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
+use super::flushed::FlushedData;
 use super::{Ledger, gauge};
 use crate::engine::base::error::CommandError;
 use crate::engine::base::pools::Pools;
@@ -25,6 +26,13 @@ const UNCHECKED_REPLY_BYTES_MIN: usize = 4 << 10;
 
 /// Static, because the allocator's hook has no other way to the limit.
 static LEDGER: OnceLock<Arc<Ledger>> = OnceLock::new();
+
+static FLUSHED: OnceLock<Arc<FlushedData>> = OnceLock::new();
+
+/// Has these tables make room for each large block, on whichever thread allocates it.
+pub(crate) fn free_on_demand(flushed: &Arc<FlushedData>) {
+    FLUSHED.get_or_init(|| Arc::clone(flushed));
+}
 
 pub(super) fn follow(ledger: &Arc<Ledger>) {
     LEDGER.get_or_init(|| Arc::clone(ledger));
@@ -48,6 +56,9 @@ fn purge_if_tight(event: LargeBlock) {
         LargeBlock::WillAllocate(bytes) => (bytes as u64, bytes as u64),
         LargeBlock::Freed(bytes) => (bytes as u64, 0),
     };
+    if let Some((flushed, ledger)) = FLUSHED.get().zip(LEDGER.get()).filter(|_| added > 0) {
+        flushed.make_room(ledger, added);
+    }
     let block_bytes = limit / PURGED_BLOCK_SHARE;
     let tight_above = if bytes >= block_bytes {
         limit / 2
@@ -57,7 +68,8 @@ fn purge_if_tight(event: LargeBlock) {
     } else {
         return;
     };
-    if gauge::measure().saturating_add(added) > tight_above {
+    // Spare memory is resident too.
+    if (gauge::measure() + gauge::spare_bytes()).saturating_add(added) > tight_above {
         gauge::purge_and_measure();
     }
 }

@@ -37,6 +37,8 @@ struct Round {
 
 impl MemberState {
     pub(super) fn tick_kept_snapshot(&mut self, shared: &Shared, interval: SnapshotInterval) {
+        // The apply role may be asleep, or busy with a long entry.
+        shared.flushed.make_room(&shared.ledger, 0);
         let (ledger, store) = (&shared.ledger, &mut *shared.kept_snapshot.lock());
         if interval == SnapshotInterval::Never {
             (store.complete, store.draft) = (None, None);

@@ -7,7 +7,6 @@
 //! Without a configured interval, snapshots are *automatic*. Nobody has planned memory for those,
 //! so they give way early and without a warning, and neither hold back the log nor serve joins.
 
-use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crate::engine::export::rdb::facts::Database;
@@ -40,9 +39,6 @@ pub(crate) struct Snapshot {
     /// When it was taken, on the cluster clock.
     pub unix_ms: Millis,
     pub databases: Vec<Database>,
-    /// If it is automatic: those that have been flushed since, and how long that keeps it.
-    pub flushed: BTreeSet<u8>,
-    pub held_until_ms: Millis,
     /// The engine's chunks, without the consensus state.
     pub chunks: Vec<Payload>,
     /// Their size.

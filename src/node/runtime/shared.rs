@@ -16,6 +16,7 @@ use super::status::{ApplyStatus, ClientCounters, ExitRequest, NetStatus, RaftSta
 use crate::level::Level;
 use crate::net::ring::Interface;
 use crate::node::host::stalls::CoreLoads;
+use crate::node::memory::flushed::FlushedData;
 use crate::node::memory::{Ledger, Limits, Memory};
 use crate::node::stats::Observed;
 use crate::numbers::{Boot, Millis};
@@ -92,6 +93,7 @@ pub struct Shared {
     pub keepalive: Keepalive,
     pub(crate) core_loads: CoreLoads,
     pub(crate) kept_snapshot: KeptSnapshot,
+    pub(crate) flushed: Arc<FlushedData>,
     pub(crate) backups: Backups,
     pub long_script: LongScript,
     pub refusals: Refusals,
@@ -157,6 +159,7 @@ impl Shared {
             sentinels: Sentinels::default(),
             profiles: Profiles::default(),
             kept_snapshot: KeptSnapshot::default(),
+            flushed: Arc::default(),
             backups: Backups::default(),
             long_script: LongScript::default(),
             core_loads: CoreLoads::default(),

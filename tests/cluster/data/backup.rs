@@ -226,7 +226,7 @@ fn mistakes_in_the_options_are_explained() {
 }
 
 #[test]
-fn a_periodic_snapshot_undoes_a_flushall() {
+fn a_periodic_snapshot_and_flushed_data_are_saved_as_backups() {
     let folder = Folder::new();
     let mut nodes = Cluster::listed(3, &format!("--requirepass s3cret --load {}", folder.0));
     (0..3).for_each(|position| nodes[position].start());
@@ -251,7 +251,12 @@ fn a_periodic_snapshot_undoes_a_flushall() {
     for bad in ["0 0 0", "-1 0 0", "x", &format!("{index} 999 0"), &format!("{index} 0 9999999")] {
         assert!(client.call(&format!("REPLCONF snapshot {bad}")).text().starts_with("ERR"));
     }
-    assert!(folder.run(port, "--snapshot -a s3cret", true).contains("(2 keys"));
+    let other = Folder::new();
+    assert!(other.run(port, "--snapshot --periodic -a s3cret", true).contains("(2 keys"));
+    assert!(refusal("--user bob -a word").contains("needs ACL LIST"));
+    assert!(refusal("--user ann -a word").contains("NOPERM"));
+    let saved = folder.run(port, "--snapshot -a s3cret", true);
+    assert!(saved.contains("(2 keys") && saved.contains("before the FLUSHALL"), "{saved}");
 
     // The snapshot outlives the flush by an interval.
     send(&mut client, &["CONFIG SET raft.snapshot-interval 1"]);

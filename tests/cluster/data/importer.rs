@@ -301,26 +301,34 @@ fn a_restore_names_the_kept_keys_that_differ_and_can_put_them_elsewhere() {
 }
 
 #[test]
-fn a_flush_is_undone_from_the_member_whose_snapshot_precedes_it() {
+fn a_flush_is_undone_up_to_its_last_write_from_whichever_member_has_it() {
     let (cluster, folder) = (Cluster::listed(2, "").started(), Scratch::folder("backups"));
-    let take_snapshot = |node: usize, keys| {
-        send(&mut cluster.client(node), "CONFIG SET raft.snapshot-interval 1s");
-        cluster[node].wait_for("raft_kept_snapshot_keys", keys);
-        send(&mut cluster.client(node), "CONFIG SET raft.snapshot-interval -1");
-    };
-    send(&mut cluster.client(0), "SET job v;SELECT 1;SET cached v");
-    take_snapshot(1, "2");
-    wait::until_true("a held snapshot", LONG, || {
-        send(&mut cluster.client(0), "SELECT 1;FLUSHDB");
-        cluster[1].info("raft_kept_snapshot_flushed").unwrap() == "db1"
-    });
-    send(&mut cluster.client(0), "RENAME job done");
-    take_snapshot(0, "1");
-    run(&cluster, &format!("backup {folder} --snapshot"), true, "from before a flush");
-    let undo = "restore --snapshot --keep-existing -y";
-    run(&cluster, &format!("{undo} --dry-run"), true, "kept for a flush of db1");
-    let printed = run(&cluster, &format!("{undo} --from-database 1"), true, "Restored 1 key.");
-    assert!(!printed.contains("kept for a flush"), "{printed}");
+    cluster[0].wait_for("raft_level", &mayfly::level::Level::HIGHEST.to_string());
+    let client = &mut cluster.client(0);
+    send(client, "SET job old;CONFIG SET raft.snapshot-interval 1s");
+    cluster[0].wait_for("raft_kept_snapshot_keys", "1");
+    send(client, "CONFIG SET raft.snapshot-interval 1h;SELECT 1;SET cached v;FLUSHDB;SELECT 0");
+    let saved = run(&cluster, &format!("backup {folder} --snapshot"), true, "flush of database 1");
+    assert!(saved.contains("(2 keys"), "it has the other databases too: {saved}");
+    // The first key is restored in parts.
+    send(client, "SETRANGE large 9000000 v;SET job new;LOCK lock ann 99000;HSET h f v");
+    send(client, "HEXPIRE h 999 FIELDS 1 f;SELECT 2;SET other v;FLUSHALL;FLUSHALL;SELECT 0");
+    assert_eq!(cluster[0].info("raft_kept_snapshot_flushed").unwrap(), "db0");
+    send(&mut cluster.client(1), "DBSIZE");
+    send(client, "MEMORY PURGE;LOCK lock bob 99000;LOCK large bob 99000");
+
+    let undo = "restore --snapshot -y";
+    let printed = run(&cluster, undo, true, "Restored 3 keys, and kept 2 held locks.");
+    assert!(printed.contains("before the FLUSHALL"), "{printed}");
+    assert_eq!(send(client, "GET job;GET lock;GET large;HGET h f"), "new;bob;bob;v");
+    let at = printed.split("--at ").nth(1).and_then(|it| it.split(' ').next()).unwrap();
+    run(&cluster, &format!("{undo} --at {at}"), true, "Restored 1 key.");
+    run(&cluster, &format!("{undo} --at 2001-01-01"), false, "no node keeps such a flush");
+    run(&cluster, &format!("{undo} --periodic"), true, "the periodic snapshot of");
+    assert_eq!(send(client, "GET job;SELECT 1;GET cached"), "old;v");
+
+    send(client, "REPLCONF flushed-only 1");
+    assert!(client.call("SYNC").text().contains("no longer keeps"));
 }
 
 #[test]
@@ -337,6 +345,7 @@ fn shards_are_restored_from_their_snapshots_or_into_another_layout() {
     }
     let rescue = Scratch::folder("rescue");
     run(first, &format!("backup {rescue} --snapshot"), true, "this saves only shard");
+    run(first, "restore --snapshot --periodic --dry-run", true, "To copy: 2 keys");
     run(first, "restore --snapshot", true, "Restored 2 keys.");
     assert_eq!(["GET a", "GET b"].map(|it| client.call(it).text()), ["v", "v"]);
 

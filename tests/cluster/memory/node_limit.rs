@@ -7,7 +7,7 @@ use crate::permit;
 use mayfly::limits::RING_BYTES;
 
 use crate::data::snapshot::check_same_digests;
-use crate::process::{anonymous_memory, free_ports};
+use crate::process::{anonymous_memory, binary, free_ports, run_tool};
 use crate::wait::{self, LONG};
 
 on_both_layouts!(
@@ -50,6 +50,14 @@ fn a_full_node_rejects_commands_that_allocate(layout: Layout) {
     assert_eq!(client.call("STRLEN k0"), Value::Integer(VALUE_BYTES as i64));
     assert_eq!(client.call("FLUSHALL"), Value::ok());
     client.wait_for_reply("SET k v", &Value::ok());
+
+    // The nodes have no room for both the flushed data and the restored keys.
+    let undo = format!("restore --snapshot --keep-existing -y --match k?? -p {}", cluster[0].port);
+    let (is_done, text) = run_tool(&binary(), &undo);
+    assert!(is_done && text.contains("Restored 90 keys"), "{text}");
+    assert_eq!(fill(&mut client, "new", (140 * MB) as usize / VALUE_BYTES), None);
+    assert_eq!(cluster[0].info("flushed_data0"), None);
+    cluster.check_alive();
 }
 
 /// Several writers outrun eviction, first with the derived bound and then with a much lower one.
@@ -103,6 +111,10 @@ fn flushed_memory_is_returned_to_the_system(layout: Layout) {
     assert!(cluster[1].number::<u64>("used_memory_rss") > before + 90 * MB);
     assert_eq!(client.call("FLUSHALL"), Value::ok());
     for position in 0..3 {
+        let mut client = cluster.client(position);
+        assert_eq!(client.call("DBSIZE"), Value::Integer(0));
+        assert!(client.number::<u64>("mem_flushed") > 90 * MB);
+        assert_eq!(client.call("MEMORY PURGE"), Value::ok());
         wait::until_true("memory that comes down", LONG, || {
             cluster[position].number::<u64>("used_memory_rss") < before + buffers + 15 * MB
         });

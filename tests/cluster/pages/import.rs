@@ -51,8 +51,9 @@ fn the_pages_on_imports_and_restores_can_be_typed() {
     assert!(shells.run(0, page.command("mayfly backup rescue")).starts_with("Saved "));
     shells.run_until(0, periodic, "OK");
     shells.run_until(0, &periodic.replace("15m", "-1"), "OK");
+    check(page.command("mayfly restore --snapshot --periodic"), "the periodic snapshot");
     shells.run_until(0, &here("FLUSHALL"), "OK");
-    check(page.command("mayfly restore --snapshot"), "Restored 2 keys");
+    check(page.command("mayfly restore --snapshot --keep-existing"), "Restored 2 keys");
     shells.run_until(0, &here("GET cart:1"), "full");
     shells.run_until(0, &here("FLUSHALL"), "OK");
     check(page.command("mayfly restore backups --keep-existing"), "Restored 1 key");

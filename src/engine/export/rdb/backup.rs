@@ -103,7 +103,7 @@ impl Mark {
 
 /// The slots that a shard's RDB file has. `None` if the cluster is not sharded.
 pub(super) fn saved_slots(state: &Replicated) -> Option<SlotSet> {
-    state.sharding.shard().map(|it| state.sharding.slots().owned().union(&it.yielded()))
+    state.sharding.shard().map(|it| it.saved_slots())
 }
 
 impl Manifest {

@@ -15,6 +15,7 @@ use crate::engine::export::rdb::backup::{self, Manifest};
 use crate::engine::export::rdb::file::{
     MEMBER_TTLS, PART_BYTES, SHARD_SLOTS, SPREAD_DATABASES, opcode,
 };
+use crate::engine::export::rdb::flush::SavedFlush;
 use crate::engine::keyspace::{EntryRef, Keyspace, Visit, WalkProgress};
 use crate::engine::state::acl::Acl;
 use crate::engine::state::replicated::Replicated;
@@ -22,6 +23,7 @@ use crate::engine::state::scripts::portable::for_redis;
 use crate::engine::types::resume::{self, Position};
 use crate::engine::types::set::Set;
 use crate::engine::types::value::ValueRef;
+use crate::shard::SlotSet;
 use crate::shared_bytes::SharedBytes;
 
 /// Uses the keyspace's snapshot iterator. The caller must not start or end another iteration before
@@ -46,15 +48,40 @@ pub struct FileWriter {
     progress: WalkProgress,
     /// The users of a backup and how many are written, until all are.
     users: Option<(Arc<Acl>, usize)>,
+    /// The flushed tables that precede the current keys, and how many are written.
+    flush: Option<(SavedFlush, usize)>,
+    /// The node has freed one of them.
+    is_aborted: bool,
 }
 
 impl FileWriter {
     /// Starts a file with the function libraries and, if requested, the keys. It uses the oldest
     /// RDB version that can represent them. Precondition: `state` is between two log entries.
     pub(crate) fn new(state: &mut Replicated, form: FieldDeadlines, with_keys: bool) -> Self {
-        let (slots, layout) = (backup::saved_slots(state), state.settings.database_rules.layout());
+        let slots = backup::saved_slots(state).filter(|_| with_keys);
+        let expires = with_keys && state.keyspace.has_field_deadlines();
+        Self::with_header(state, (form, expires), slots, with_keys)
+    }
+
+    /// Starts a [`backup`] of the data before a flush.
+    pub(crate) fn of_flush(state: &mut Replicated, flush: SavedFlush) -> Self {
+        let expires = flush.tables.iter().any(|it| it.facts.has_field_deadlines)
+            || flush.includes_others && state.keyspace.has_field_deadlines();
+        let (form, slots) = ((FieldDeadlines::Redis, expires), flush.slots.clone());
+        let mut writer = Self::with_header(state, form, slots, flush.includes_others);
+        writer.write_state(state, &flush.manifest(state));
+        Self { flush: Some((flush, 0)), ..writer }
+    }
+
+    /// `expires` says whether the file may get fields with TTLs.
+    fn with_header(
+        state: &mut Replicated,
+        (form, expires): (FieldDeadlines, bool),
+        slots: Option<SlotSet>,
+        with_keys: bool,
+    ) -> Self {
+        let layout = state.settings.database_rules.layout();
         let Replicated { keyspace, scripts, .. } = state;
-        let expires = with_keys && keyspace.has_field_deadlines();
         let magic = match form {
             FieldDeadlines::Redis if expires => format!("REDIS{VERSION_EXPIRING:04}"),
             FieldDeadlines::Valkey if expires => format!("VALKEY{VERSION_VALKEY:03}"),
@@ -65,7 +92,7 @@ impl FileWriter {
         out.byte(opcode::AUX);
         out.string(b"ctime");
         out.string((keyspace.clock_ms() / 1000).to_string().as_bytes());
-        if let Some(slots) = slots.filter(|slots| with_keys && !slots.is_empty()) {
+        if let Some(slots) = slots.filter(|slots| !slots.is_empty()) {
             out.byte(opcode::AUX);
             out.string(SHARD_SLOTS);
             out.string(slots.to_string().as_bytes());
@@ -97,6 +124,8 @@ impl FileWriter {
             crc: Some(0),
             progress,
             users: None,
+            flush: None,
+            is_aborted: false,
         }
     }
 
@@ -109,7 +138,11 @@ impl FileWriter {
     /// Makes the file a [`backup`]. Precondition: `state` is unchanged since [`Self::new`], and
     /// no piece has been taken.
     pub(crate) fn include_state(&mut self, state: &Replicated, mark: backup::Mark) {
-        self.field(backup::MANIFEST, &Manifest::of(state, mark).encode());
+        self.write_state(state, &Manifest::of(state, mark));
+    }
+
+    fn write_state(&mut self, state: &Replicated, manifest: &Manifest) {
+        self.field(backup::MANIFEST, &manifest.encode());
         self.largest_element = Some(0);
         let defaults = Settings::default();
         for value in state.settings.all_values().filter(|it| *it != defaults.value_of(it.key())) {
@@ -147,6 +180,11 @@ impl FileWriter {
         self.has_dropped_member_deadlines
     }
 
+    /// Whether the file cannot be completed. All further pieces are empty.
+    pub(crate) fn is_aborted(&self) -> bool {
+        self.is_aborted
+    }
+
     /// The next piece, which is at most `bytes` long and may be empty. Returns `None` after the
     /// last one.
     pub fn next_piece(&mut self, keyspace: &mut Keyspace, bytes: usize) -> Option<SharedBytes> {
@@ -169,20 +207,21 @@ impl FileWriter {
 
     fn walk(&mut self, keyspace: &mut Keyspace, bytes: usize) {
         let goal = keyspace.walk_piece_bytes(bytes);
-        self.progress = keyspace.walk_in_parts(|database, entry| {
-            let next = self.unfinished.take().or_else(|| self.begin_entry(database, entry));
-            if let Some(mut next) = next
-                && !self.write_step(entry.value, &mut next, goal)
-            {
-                self.unfinished = Some(next);
-                return Visit::Again;
-            }
-            match self.ready.is_empty() && self.out.bytes.len() < goal {
-                true => Visit::Next,
-                false => Visit::Pause,
-            }
-        });
-        keyspace.release_consumed(self.unfinished);
+        let mut flush = self.flush.take();
+        if let Some((flush, written)) = &mut flush
+            && let Some(table) = flush.tables.get_mut(*written)
+        {
+            let progress = table.read_some(|database, entry| self.visit(database, entry, goal));
+            *written += usize::from(progress == Some(WalkProgress::Complete));
+            self.is_aborted = progress.is_none();
+        } else {
+            self.progress = keyspace.walk_in_parts(|database, entry| match &flush {
+                Some((flush, _)) if !flush.includes_current(database) => Visit::Next,
+                _ => self.visit(database, entry, goal),
+            });
+            keyspace.release_consumed(self.unfinished);
+        }
+        self.flush = flush;
         if self.progress == WalkProgress::Complete {
             if let Some(bytes) = self.largest_element.filter(|it| *it >= OVERSIZED_BYTES) {
                 self.out.raw(&backup::trailer(bytes as u64));
@@ -190,6 +229,21 @@ impl FileWriter {
             self.out.byte(opcode::END);
         }
         self.cut();
+    }
+
+    #[inline]
+    fn visit(&mut self, database: u8, entry: EntryRef<'_>, goal: usize) -> Visit {
+        let next = self.unfinished.take().or_else(|| self.begin_entry(database, entry));
+        if let Some(mut next) = next
+            && !self.write_step(entry.value, &mut next, goal)
+        {
+            self.unfinished = Some(next);
+            return Visit::Again;
+        }
+        match self.ready.is_empty() && self.out.bytes.len() < goal {
+            true => Visit::Next,
+            false => Visit::Pause,
+        }
     }
 
     /// Like [`Self::write_items`], but may stop within a huge item. The next step starts at the

@@ -15,6 +15,7 @@ pub(crate) mod backup;
 pub(crate) mod facts;
 pub mod file;
 mod file_writer;
+pub(crate) mod flush;
 mod library;
 
 pub use crate::engine::base::rdb::{FOOTER_BYTES, FieldDeadlines, RdbError};

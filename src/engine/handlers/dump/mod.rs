@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use super::Context;
 use super::cost;
-use crate::engine::base::bytes::is_word;
+use crate::engine::base::bytes::{SmallBytes, is_word};
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
 use crate::engine::base::number::integer;
@@ -19,7 +19,7 @@ use crate::engine::types::stream;
 use crate::engine::types::string::Digits;
 use crate::engine::types::string::StringValue;
 use crate::engine::types::value::{Value, ValueRef};
-use crate::level::Feature;
+use crate::level::{Feature, Level};
 use crate::numbers::Millis;
 use crate::shared_bytes::SHARED_LEN_MIN;
 
@@ -68,18 +68,21 @@ fn remove_due(value: &mut Value, clock_ms: Millis) -> bool {
 #[derive(Default)]
 struct Options {
     replaces: bool,
+    keeps_lock: bool,
     is_absolute: bool,
     idle_seconds: Option<u64>,
     use_counter: Option<u8>,
 }
 
 impl Options {
-    fn parse(mut args: &[&[u8]]) -> Result<Self> {
+    fn parse(mut args: &[&[u8]], level: Level) -> Result<Self> {
         let mut options = Self::default();
         while let [arg, rest @ ..] = args {
             args = rest;
             if is_word(arg, "REPLACE") {
                 options.replaces = true;
+            } else if is_word(arg, "KEEPLOCK") && level.has(Feature::KeptLocks) {
+                options.keeps_lock = true;
             } else if is_word(arg, "ABSTTL") {
                 options.is_absolute = true;
             } else if is_word(arg, "IDLETIME")
@@ -116,8 +119,12 @@ pub(super) fn restore_within(
     allowance: Allowance,
 ) -> Result {
     let (key, payload) = (arguments[0], arguments[2]);
-    let options = Options::parse(&arguments[3..])?;
-    if !options.replaces && context.keyspace.peek(context.database, key).is_some() {
+    let options = Options::parse(&arguments[3..], context.level)?;
+    let is_lock = || {
+        context.replicated.locks.grants().contains_key(&(context.database, SmallBytes::new(key)))
+    };
+    let replaces = options.replaces && !(options.keeps_lock && is_lock());
+    if !replaces && context.keyspace.peek(context.database, key).is_some() {
         return Err(CommandError::text("BUSYKEY Target key name already exists."));
     }
     let Ok(ttl_ms) = u64::try_from(integer(arguments[1])?) else {

@@ -7,7 +7,8 @@ use crate::engine::command::lookup;
 use crate::engine::handlers::blocking::tests::{say, say_in, served};
 use crate::engine::keyspace::SessionId;
 use crate::engine::state::locks::{Grant, Holder};
-use crate::engine::testing::{START_MS, advance, check_all, check3, engine};
+use crate::engine::testing::{START_MS, advance, check_all, check3, engine, run_words};
+use crate::engine::types::value::Value;
 use crate::level::Level;
 use crate::limits::LOCKS_BYTES_MAX;
 use crate::numbers::MemberId;
@@ -33,6 +34,24 @@ fn token(number: u64) -> String {
 fn pass(engine: &mut Engine, millis: u64) {
     advance(engine, millis);
     engine.expire_due(100);
+}
+
+#[test]
+fn restore_with_keeplock_replaces_every_key_but_a_held_lock() {
+    let mut engine = engine();
+    let payload = crate::engine::export::rdb::dump(Value::string(b"ann").view());
+    let restore = |engine: &mut Engine, key: &[u8]| {
+        let argv: [&[u8]; 6] = [b"RESTORE", key, b"0", &payload, b"REPLACE", b"KEEPLOCK"];
+        String::from_utf8(run_words(engine, Protocol::Resp2, &argv)).unwrap()
+    };
+    check(&mut engine, &[(1, "LOCK l bob 1000", &token(0)), (1, "SET s bob PX 1000", "+OK|")]);
+    assert!(restore(&mut engine, b"l").starts_with("-BUSYKEY"));
+    assert_eq!(restore(&mut engine, b"s"), "+OK\r\n");
+    check(&mut engine, &[(2, "LOCK l cat 1000", "$-1|"), (2, "PTTL l", ":1000|")]);
+    advance(&mut engine, 1000);
+    assert_eq!(restore(&mut engine, b"l"), "+OK\r\n", "its lease has ended");
+    engine.set_level(Level::from_hello(7));
+    assert!(restore(&mut engine, b"l").starts_with("-ERR syntax"));
 }
 
 #[test]

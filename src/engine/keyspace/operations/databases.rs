@@ -60,7 +60,7 @@ impl Keyspace {
         self.account.forget(flushed.size);
         match self.undo.is_on {
             true => self.save_flushed(database, flushed),
-            false => self.free_lazily(database, flushed),
+            false => self.free_lazily(database, database, flushed),
         }
         self.databases.find_fields_due();
     }
@@ -77,9 +77,9 @@ impl Keyspace {
     }
 
     /// Queues the keys of a flushed database for lazy freeing, once the snapshot iterator no longer
-    /// needs them.
-    pub(super) fn free_lazily(&mut self, database: u8, flushed: Database) {
-        self.flushes.insert(database, self.version);
+    /// needs them, unless the node [keeps them](Self::offer_flushed).
+    pub(super) fn free_lazily(&mut self, database: u8, flushed_as: u8, flushed: Database) {
+        let Some(flushed) = self.offer_flushed(database, flushed_as, flushed) else { return };
         let mut table = Some(flushed.table.into());
         if let Some(snapshot_iter) = &mut self.snapshot_iter {
             table = table.and_then(|table| snapshot_iter.flush(database, table));
@@ -90,8 +90,11 @@ impl Keyspace {
         }
     }
 
+    /// Discards all keys. Unlike FLUSHALL, it leaves the node nothing to keep.
     pub fn flush_all(&mut self) {
+        let sink = self.flush_sink.take();
         self.numbers().for_each(|database| self.flush(database));
+        self.flush_sink = sink;
     }
 
     /// Continues a sweep until the budget is spent. At the end of the sweep, resets the cursor and

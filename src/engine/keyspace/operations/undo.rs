@@ -119,7 +119,7 @@ enum Step {
     Was(u8, Entry),
     Changed { place: Place, deadline_ms: Millis, undo_log: UndoLog<Value> },
     Moved { from: Place, to: Place, deadline_ms: Millis },
-    Flushed(u8, Box<Database>),
+    Flushed { origin: u8, flushed_as: u8, keys: Box<Database> },
 }
 
 impl Undo {
@@ -406,7 +406,8 @@ impl Keyspace {
         let origin = self.undo.origin(database);
         if !self.undo.flushed.contains(&origin) {
             self.undo.flushed.push(origin);
-            self.undo.steps.push(Step::Flushed(origin, Box::new(flushed)));
+            let keys = Box::new(flushed);
+            self.undo.steps.push(Step::Flushed { origin, flushed_as: database, keys });
         }
     }
 
@@ -440,19 +441,21 @@ impl Keyspace {
         for mut section in mem::take(&mut self.sealed).sections {
             flushed.extend(mem::take(&mut section.steps).into_iter().filter_map(
                 |step| match step {
-                    Step::Flushed(origin, database) => Some((origin, database)),
+                    Step::Flushed { origin, flushed_as, keys } => Some((origin, flushed_as, keys)),
                     _ => None,
                 },
             ));
             if !section.origins.is_empty() {
-                for (number, _) in &mut flushed {
+                for (number, ..) in &mut flushed {
                     let swapped = self.numbers().find(|it| section.origin(*it) == *number);
                     *number = swapped.expect("invariant: a swap keeps all numbers");
                 }
             }
         }
         // Oldest first, because it holds the entries that the snapshot iterator needs.
-        flushed.into_iter().for_each(|(number, database)| self.free_lazily(number, *database));
+        for (number, flushed_as, keys) in flushed {
+            self.free_lazily(number, flushed_as, *keys);
+        }
     }
 
     /// Rolls back the changes since the last [`Keyspace::begin_undo`], without events or effects.
@@ -501,7 +504,7 @@ impl Keyspace {
                 let entry = self.take_held(to.0, &to.1).expect(THERE);
                 self.put_back(from.0, Entry { key: from.1, deadline_ms, ..entry });
             }
-            Step::Flushed(database, previous) => {
+            Step::Flushed { origin: database, keys: previous, .. } => {
                 self.settle();
                 self.account.add(previous.size);
                 let later = mem::replace(&mut self.databases[database], *previous);

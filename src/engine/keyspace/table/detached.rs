@@ -24,6 +24,10 @@ impl Detached {
         self.segments.iter().map(Segment::len).sum()
     }
 
+    pub fn segment_count(&self) -> usize {
+        self.segments.len()
+    }
+
     /// Removes the entries of one segment.
     pub fn pop_entries(&mut self) -> Option<impl Iterator<Item = Entry>> {
         let slots = self.segments.pop()?.into_slots();

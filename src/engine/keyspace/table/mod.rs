@@ -334,6 +334,10 @@ impl Table {
         (0..self.segments.len() as u32).map(|segment| Entries { table: self, segment })
     }
 
+    pub fn segment(&self, number: usize) -> Option<Entries<'_>> {
+        (number < self.segments.len()).then_some(Entries { table: self, segment: number as u32 })
+    }
+
     /// The entries of the segment whose range holds `hash`, and the first hash after its range.
     pub fn range_of(&self, hash: u64) -> (Entries<'_>, Option<u64>) {
         let entries = Entries { table: self, segment: self.segment_of(hash) };

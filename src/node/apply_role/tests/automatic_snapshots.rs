@@ -33,13 +33,12 @@ impl Bench {
 }
 
 #[test]
-fn it_outlasts_a_flush_for_an_hour_even_if_the_keys_are_written_again() {
+fn a_flush_does_not_stop_it() {
     let mut bench = start();
-    bench.send(flush(2, 1));
-    assert_eq!(bench.kept_at(20), Some(2), "that database was empty");
-    bench.send(flush(3, 0));
-    bench.send(writes(4, 20, b"new"));
-    assert_eq!([40, 60, 97, 100].map(|minute| bench.kept_at(minute).unwrap()), [2, 2, 2, 4]);
+    bench.send(flush(2, 0));
+    bench.send(writes(3, 20, b"new"));
+    assert!(bench.role.shared.flushed.is_flushed_after(0, 1));
+    assert_eq!(bench.kept_at(20), Some(3));
 }
 
 #[test]

@@ -23,6 +23,7 @@ use super::*;
 
 mod automatic_snapshots;
 mod blocked_clients;
+mod flushed_data;
 
 struct Bench {
     role: ApplyRole,

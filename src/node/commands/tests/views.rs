@@ -80,7 +80,8 @@ fn every_section_has_its_fields_in_order() {
              mem_reach_log mem_reach_writes mem_reach_snapshot mem_reach_client mem_reach_program \
              mem_pool_state mem_pool_state_size mem_pool_clients mem_pool_clients_size \
              mem_pool_replication mem_pool_replication_size mem_pool_scratch mem_pool_scratch_size \
-             mem_pool_reserve mem_pool_reserve_size mem_live mem_unaccounted mem_parked_replies",
+             mem_pool_reserve mem_pool_reserve_size mem_live mem_unaccounted mem_flushed \
+             mem_parked_replies",
         ),
         (
             "persistence",

@@ -90,7 +90,7 @@ fn no_snapshot(overview: &Overview) -> Option<Warning> {
     (!names.is_empty()).then(|| {
         Condition::SNAPSHOT_SKIPPED.warning(
             format!("The periodic snapshot does not fit into the free memory of {names}."),
-            "It cannot undo a FLUSHALL. Raise the memory limit, lower maxmemory, or set \
+            "It cannot undo deletions. Raise the memory limit, lower maxmemory, or set \
              raft.snapshot-interval to 0 and schedule backups.",
         )
     })

@@ -27,6 +27,10 @@ pub struct Request {
     pub only_functions: bool,
     /// Set if the snapshot includes the users and settings.
     pub(crate) backup: Option<Mark>,
+    /// The log index of a flush, if the snapshot is to have the data from just before it.
+    pub(crate) flush: Option<u64>,
+    /// That snapshot leaves out the databases that were not flushed.
+    pub(crate) only_flushed: bool,
     /// The arguments of PSYNC: the replication id, and the 1-based offset of the next byte.
     pub position: Option<(Vec<u8>, i64)>,
 }

@@ -1,0 +1,103 @@
+//! Finds and downloads the data that nodes keep after a flush.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+
+use super::Result;
+use super::source::{call, receive};
+use crate::client::{Client, Reply};
+use crate::cold_sort::ColdSort;
+use crate::node::overview::{Info, part};
+use crate::numbers::Millis;
+use crate::signals::Signals;
+
+/// What one node has kept of the databases that one log entry has flushed.
+#[derive(Clone, Debug, Default)]
+pub struct KeptFlush {
+    pub address: String,
+    pub index: u64,
+    pub time_ms: Millis,
+    /// The number of keys in each database.
+    pub keys: BTreeMap<u64, u64>,
+    bytes: u64,
+    /// The databases that had keys, including those that the node has freed.
+    tables: u64,
+    pub is_flushall: bool,
+}
+
+impl KeptFlush {
+    pub fn all_in(address: &str, info: &Info) -> Vec<Self> {
+        let mut all: BTreeMap<u64, Self> = BTreeMap::new();
+        for line in info.numbered("flushed_data") {
+            let number = |name| part(line, name).parse::<u64>().unwrap_or(0);
+            let flush = all.entry(number("index")).or_insert_with(|| Self {
+                address: address.to_owned(),
+                index: number("index"),
+                time_ms: number("time"),
+                tables: number("tables"),
+                is_flushall: number("flushall") == 1,
+                ..Self::default()
+            });
+            flush.keys.insert(number("db"), number("keys"));
+            flush.bytes = flush.bytes.saturating_add(number("bytes"));
+        }
+        all.into_values().collect()
+    }
+
+    /// Newest first. Among the copies of one flush, the most complete comes first.
+    pub fn sort(all: &mut [Self]) {
+        all.cold_sort_by(|a, b| (b.index, b.key_count()).cmp(&(a.index, a.key_count())));
+    }
+
+    pub fn key_count(&self) -> u64 {
+        self.keys.values().fold(0, |sum, keys| sum.saturating_add(*keys))
+    }
+
+    pub fn name(&self) -> String {
+        let numbers = Vec::from_iter(self.keys.keys().map(u64::to_string)).join(", ");
+        match self.keys.len() {
+            _ if self.is_flushall => "the FLUSHALL".to_owned(),
+            1 => format!("the flush of database {numbers}"),
+            _ => format!("the flush of databases {numbers}"),
+        }
+    }
+
+    /// A warning, if the node has freed some of the databases.
+    pub fn omission(&self) -> Option<String> {
+        let numbers = Vec::from_iter(self.keys.keys().map(|it| format!("db{it}"))).join(", ");
+        (self.tables > self.keys.len() as u64).then(|| {
+            let name = self.name();
+            format!("only {numbers} of {name} is left; restore the other databases from a backup")
+        })
+    }
+
+    /// Writes an RDB file to `out`, and returns its size. With `includes_others`, it also has the
+    /// current keys of the databases that were not flushed.
+    pub fn download(
+        &self,
+        mut client: Client,
+        includes_others: bool,
+        out: &mut impl Write,
+        signals: &Signals,
+    ) -> Result<u64> {
+        let option = if includes_others { "before-flush" } else { "flushed-only" };
+        call(&mut client, &["REPLCONF", "capa", "eof", option, &self.index.to_string()])?;
+        receive(client, out, self.bytes, signals)
+    }
+}
+
+/// The INFO of each node that answers, unless it is in another cluster than the first.
+pub fn survey(
+    addresses: &[String],
+    connect: &dyn Fn(&str) -> Option<Client>,
+) -> Vec<(String, Info)> {
+    let ask = |address: &String| {
+        let reply = call(&mut connect(address)?, &["INFO", "persistence", "raft"]);
+        let Ok(Reply::Bulk(text)) = reply else { return None };
+        Some((address.clone(), Info::parse(&String::from_utf8_lossy(&text))))
+    };
+    let mut all = Vec::from_iter(addresses.iter().filter_map(ask));
+    let id = all.first().map(|(_, info)| info.text("raft_dbid").to_owned());
+    all.retain(|(_, info)| info.get("raft_dbid") == id.as_deref());
+    all
+}
