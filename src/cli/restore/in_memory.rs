@@ -210,7 +210,7 @@ fn each_shard_contributes_its_part_of_the_newest_flush() {
             format!("flushed_data{number}:db={db},index={index},time={index}000,flushall={all}\r\n")
         };
         let text = String::from_iter(flushes.iter().enumerate().map(line));
-        let mut all = KeptFlush::all_in("node", &Info::parse(&text));
+        let mut all = KeptFlush::all_in("node", &Info::parse(&format!("# Persistence\r\n{text}")));
         KeptFlush::sort(&mut all);
         all
     };

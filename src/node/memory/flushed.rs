@@ -143,7 +143,8 @@ impl FlushedData {
         }
         while store.has_outgrown(keyspace, ledger) && store.release_least_valuable() {}
         // Memory that another thread frees returns to the system only through its owner.
-        if store.unpurged as u64 >= ledger.pools().step() {
+        let is_most = store.released.is_empty() && store.unpurged > keyspace.footprint();
+        if is_most || store.unpurged as u64 >= ledger.pools().step() {
             gauge::purge_and_measure();
             store.unpurged = 0;
         } else if store.released.is_empty() {

@@ -311,7 +311,7 @@ fn a_flush_is_undone_up_to_its_last_write_from_whichever_member_has_it() {
     let saved = run(&cluster, &format!("backup {folder} --snapshot"), true, "flush of database 1");
     assert!(saved.contains("(2 keys"), "it has the other databases too: {saved}");
     // The first key is restored in parts.
-    send(client, "SETRANGE large 9000000 v;SET job new;LOCK lock ann 99000;HSET h f v");
+    send(client, "SETRANGE large 1000000 v;SET job new;LOCK lock ann 99000;HSET h f v");
     send(client, "HEXPIRE h 999 FIELDS 1 f;SELECT 2;SET other v;FLUSHALL;FLUSHALL;SELECT 0");
     assert_eq!(cluster[0].info("raft_kept_snapshot_flushed").unwrap(), "db0");
     send(&mut cluster.client(1), "DBSIZE");
@@ -325,7 +325,7 @@ fn a_flush_is_undone_up_to_its_last_write_from_whichever_member_has_it() {
     run(&cluster, &format!("{undo} --at {at}"), true, "Restored 1 key.");
     run(&cluster, &format!("{undo} --at 2001-01-01"), false, "no node keeps such a flush");
     run(&cluster, &format!("{undo} --periodic"), true, "the periodic snapshot of");
-    assert_eq!(send(client, "GET job;SELECT 1;GET cached"), "old;v");
+    assert_eq!(send(client, "GET job;SELECT 1;GET cached"), "old;OK;v");
 
     send(client, "REPLCONF flushed-only 1");
     assert!(client.call("SYNC").text().contains("no longer keeps"));

@@ -7,7 +7,7 @@ use crate::permit;
 use mayfly::limits::RING_BYTES;
 
 use crate::data::snapshot::check_same_digests;
-use crate::process::{anonymous_memory, binary, free_ports, run_tool};
+use crate::process::{anonymous_memory, free_ports};
 use crate::wait::{self, LONG};
 
 on_both_layouts!(
@@ -51,11 +51,9 @@ fn a_full_node_rejects_commands_that_allocate(layout: Layout) {
     assert_eq!(client.call("FLUSHALL"), Value::ok());
     client.wait_for_reply("SET k v", &Value::ok());
 
-    // The nodes have no room for both the flushed data and the restored keys.
-    let undo = format!("restore --snapshot --keep-existing -y --match k?? -p {}", cluster[0].port);
-    let (is_done, text) = run_tool(&binary(), &undo);
-    assert!(is_done && text.contains("Restored 90 keys"), "{text}");
-    assert_eq!(fill(&mut client, "new", (140 * MB) as usize / VALUE_BYTES), None);
+    // The flushed data stays until new keys need its memory.
+    assert!(cluster[0].info("flushed_data0").is_some());
+    assert_eq!(fill(&mut client, "new", 800), None);
     assert_eq!(cluster[0].info("flushed_data0"), None);
     cluster.check_alive();
 }

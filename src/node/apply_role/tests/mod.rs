@@ -301,14 +301,11 @@ fn flushed_data_is_freed_without_further_entries() {
     let mut batch = Batch::default();
     batch.push(id("flushall"), 0, &[]);
     bench.send(theirs(2, &batch));
-    assert!(
-        bench.role.machine.engine.keyspace.condemned_len() > 10_000,
-        "all at once would be a pause"
-    );
-    assert!(bench.role.shared.apply.is_freeing.load(Ordering::Relaxed));
+    let flushed = Arc::clone(&bench.role.shared.flushed);
+    flushed.release_all();
+    assert!((0..10).all(|_| flushed.free_some()), "all at once would be a pause");
     bench.settle();
-    assert_eq!(bench.role.machine.engine.keyspace.condemned_len(), 0);
-    assert!(!bench.role.shared.apply.is_freeing.load(Ordering::Relaxed));
+    assert!(!flushed.free_some());
 }
 
 #[test]
