@@ -13,7 +13,6 @@ pub(crate) mod effects;
 mod entry;
 mod events;
 mod eviction;
-mod flushed;
 mod interest;
 mod migration;
 mod operations;
@@ -42,11 +41,11 @@ pub use entry::{Entry, EntryRef};
 use entry::{Size, Stamp};
 pub use events::Changed;
 use events::Events;
-pub(crate) use flushed::{FlushFacts, FlushedReader, FlushedTable, ReleasedTable};
 use interest::Interest;
 pub use interest::{Place, SessionId, WatchError, Watching};
 use migration::Migration;
 pub use operations::databases::DefragCursor;
+pub(crate) use operations::flushed::{FlushFacts, FlushedReader, FlushedTable, ReleasedTable};
 pub(super) use operations::journal::{Change, Journal, Note, Removed};
 use operations::memory::Account;
 pub(super) use operations::prefetch::Hint;
@@ -85,7 +84,7 @@ pub struct Keyspace {
     /// whether the iterator still needs it.
     snapshot_iter: Option<Box<SnapshotIter>>,
     lazy_free: LazyFreeQueue,
-    flush_sink: Option<flushed::Sink>,
+    flush_sink: Option<operations::flushed::Sink>,
     /// Clients that watch, track or are blocked on keys, to be notified when an entry changes or is
     /// removed.
     interest: Interest,

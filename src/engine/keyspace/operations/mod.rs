@@ -5,6 +5,7 @@ pub(super) mod clients;
 pub(super) mod databases;
 pub(super) mod expiry;
 pub(super) mod fields;
+pub(super) mod flushed;
 pub(super) mod journal;
 pub(super) mod memory;
 pub(super) mod prefetch;

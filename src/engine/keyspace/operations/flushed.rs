@@ -4,14 +4,17 @@
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-use super::table::Detached;
-use super::{Database, EntryRef, KeyCounts, Keyspace, Table, Visit, WalkProgress};
 use crate::engine::base::settings::Policy;
 use crate::engine::base::slot::SlotFilter;
+use crate::engine::keyspace::table::Detached;
+use crate::engine::keyspace::{
+    Database, EntryRef, KeyCounts, Keyspace, Table, Visit, WalkProgress,
+};
 use crate::numbers::Millis;
 use crate::shard::{Layout, SlotSet};
 
-pub(super) type Sink = AssertUnwindSafe<Box<dyn Fn(&Keyspace, u8, Option<FlushedTable>) + Send>>;
+pub(in crate::engine::keyspace) type Sink =
+    AssertUnwindSafe<Box<dyn Fn(&Keyspace, u8, Option<FlushedTable>) + Send>>;
 
 /// What a database held when it was flushed.
 #[derive(Clone, Copy, Debug)]
@@ -35,7 +38,8 @@ pub(crate) struct FlushedTable {
 }
 
 struct Contents {
-    /// It never changes. The lock is needed because a table is not `Sync`.
+    /// It never changes, and only the engine locks it. Without the lock, which stands in for a
+    /// `RefCell`, another thread could not free it.
     table: Mutex<Table>,
     hidden: Option<Box<SlotFilter>>,
 }
@@ -110,11 +114,11 @@ impl FlushedTable {
         Some(ReleasedTable { table, bytes })
     }
 
-    pub(super) fn table(&self) -> MutexGuard<'_, Table> {
+    pub(in crate::engine::keyspace) fn table(&self) -> MutexGuard<'_, Table> {
         self.contents.table()
     }
 
-    pub(super) fn detach(self) -> Option<Detached> {
+    pub(in crate::engine::keyspace) fn detach(self) -> Option<Detached> {
         let table = Arc::into_inner(self.contents)?.table;
         Some(table.into_inner().unwrap_or_else(PoisonError::into_inner).into())
     }
