@@ -342,6 +342,11 @@ impl Settings {
         Ok(settings)
     }
 
+    /// The users of the file or its ACL file. Empty if a tool cannot read those.
+    pub(crate) fn initial_users(&self) -> UserLines {
+        users(self, &PathBuf::from(self.text("aclfile"))).unwrap_or_default()
+    }
+
     /// Where a tool reaches the node that has these settings.
     pub(crate) fn client_address(&self) -> Result<HostPort, ConfigError> {
         let port = narrow(self, if self.announces_tls() { "tls-port" } else { "port" });

@@ -93,6 +93,15 @@ groups:
           description: >-
             "mayfly status" and the log of "mayfly backup" give the reason.
 
+      - alert: MayflyBackupMissing
+        expr: mayfly_health_condition{condition="backup_missing"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has data and --load, but no backup"
+          description: >-
+            Start "mayfly backup --every". If it is running, check its address and login.
+
       - alert: MayflySnapshotSkipped
         expr: mayfly_health_condition{condition="snapshot_skipped"} == 1
         for: 5m

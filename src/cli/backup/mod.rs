@@ -40,6 +40,9 @@ pub(crate) enum Error {
     /// Another node may succeed.
     #[error("{0}")]
     Node(String),
+    /// A server answers, but does not accept the login or the TLS setup.
+    #[error("{0}")]
+    Rejected(String),
     #[error("{0}")]
     Failed(String),
     #[error("cannot write to the folder: {0}")]

@@ -51,8 +51,8 @@ pub fn command() -> clap::Command {
             "Examples:\n  mayfly backup backups -p 5001\n  mayfly backup /var/lib/mayfly --every \
              15m --config /etc/mayfly/mayfly.conf\n\nTo restore, start the nodes with --load \
              FOLDER. A backup covers all shards, and fits any number of them.\nExit status: 0 \
-             saved, or the schedule was stopped by a signal; 1 failed, or the schedule could not \
-             save the final backup.",
+             saved, or the schedule was stopped by a signal; 1 failed, or the schedule has ended \
+             without a current backup.",
         )
         .arg(
             Arg::new("folder")

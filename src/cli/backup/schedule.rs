@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use super::options::BackupCommand;
 use super::source::{Entry, call, id_of};
 use super::watch::{POLL_INTERVAL, Watch, poll};
-use super::{Result, back_up, report, save_node, store, warn};
+use super::{Error, Result, back_up, report, save_node, store, warn};
 use crate::client::Client;
 use crate::engine::export::rdb::backup::Mark;
 use crate::node::overview::Info;
@@ -53,6 +53,7 @@ struct Schedule<'a> {
     nodes_up: usize,
     survivors_due: Instant,
     final_due: Instant,
+    saved: Saved,
     /// The clusters whose final backup has failed, since the last complete backup.
     unsaved: BTreeSet<ClusterId>,
     /// The clusters that have had a final backup with a quorum since all nodes were last up.
@@ -61,13 +62,22 @@ struct Schedule<'a> {
     rescued: BTreeMap<ClusterId, u64>,
 }
 
+/// What this process has saved last.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Saved {
+    Nothing,
+    Regular,
+    /// A final backup or a last copy. The attempts that fail after it have nothing to add.
+    Last,
+}
+
 struct Node {
     address: String,
     client: Client,
     info: Info,
 }
 
-/// Returns false if a cluster has stopped without its final backup.
+/// Returns false unless the folder is left with a current backup.
 pub fn run(command: &BackupCommand, interval: Duration, signals: &Signals) -> io::Result<bool> {
     let mut schedule = Schedule {
         command,
@@ -81,6 +91,7 @@ pub fn run(command: &BackupCommand, interval: Duration, signals: &Signals) -> io
         nodes_up: 0,
         survivors_due: Instant::now(),
         final_due: Instant::now(),
+        saved: Saved::Nothing,
         unsaved: BTreeSet::new(),
         stopped: BTreeSet::new(),
         rescued: BTreeMap::new(),
@@ -94,11 +105,9 @@ pub fn run(command: &BackupCommand, interval: Duration, signals: &Signals) -> io
         signals.wait(TICK)?;
     }
     signals.rearm();
-    schedule.finish()?;
-    if !schedule.unsaved.is_empty() {
-        warn("the final backup has failed, so this folder lacks the last writes");
-    }
-    Ok(schedule.unsaved.is_empty())
+    let shortfall = schedule.finish()?;
+    shortfall.inspect(|why| warn(&format!("{}: {why}", command.folder.display())));
+    Ok(shortfall.is_none())
 }
 
 impl Schedule<'_> {
@@ -106,7 +115,8 @@ impl Schedule<'_> {
     fn find(&self) -> Result<Entry> {
         Entry::find(self.command).or_else(|error| {
             let others = self.watch.nodes_in(&[phase::UP]);
-            Entry::find_among(self.command, Some(others)).map_err(|_| error)
+            Entry::find_among(self.command, Some(others))
+                .map_err(|it| if matches!(it, Error::Rejected(_)) { it } else { error })
         })
     }
 
@@ -119,15 +129,36 @@ impl Schedule<'_> {
         if are_all_up {
             self.stopped.clear();
             self.rescued.clear();
+            self.saved = self.saved.min(Saved::Regular);
         }
-        if let Ok(entry) = self.find() {
+        let found = self.find();
+        self.note_lockout(&found);
+        if let Ok(entry) = found {
             // A new cluster has no backup yet, and does not know of the schedule.
             if self.watch.entry().is_none_or(|old| !old.is_of_same_cluster(&entry)) {
                 (self.due, self.backoff) = (Instant::now(), BACKOFF);
+                self.saved = self.saved.min(Saved::Regular);
             }
             self.watch.follow(entry, !self.command.is_of_one_shard());
         }
         self.discovered = Some(Instant::now());
+    }
+
+    /// Reports a changed password at once, since the next backup may be a day away.
+    fn note_lockout(&mut self, found: &Result<Entry>) {
+        let was_locked_out = self.watch.is_locked_out();
+        let lockout = match found {
+            Err(Error::Rejected(why)) => Some(format!("the schedule cannot log in ({why})")),
+            _ => None,
+        };
+        match &lockout {
+            Some(why) if !was_locked_out => warn(why),
+            None if was_locked_out && self.retry.is_some() => {
+                (self.retry, self.backoff) = (Some(Instant::now()), BACKOFF);
+            }
+            _ => {}
+        }
+        self.watch.set_lockout(lockout);
     }
 
     fn save_if_due(&mut self, interval: Duration) {
@@ -152,6 +183,7 @@ impl Schedule<'_> {
         }
         (self.retry, self.backoff) = match self.save() {
             true => (None, BACKOFF),
+            false if self.signals.stop_requested() => return,
             false => (Some(Instant::now() + self.backoff), (self.backoff * 2).min(BACKOFF_MAX)),
         };
     }
@@ -165,6 +197,7 @@ impl Schedule<'_> {
         self.publish(if is_alarming { &outcome } else { &Ok(()) });
         if outcome.is_ok() {
             self.unsaved.clear();
+            self.saved = Saved::Regular;
         }
         report(self.command, outcome)
     }
@@ -184,18 +217,38 @@ impl Schedule<'_> {
     }
 
     /// Outlasts the nodes that are stopping, and saves the data of any that stay. SIGINT or a
-    /// second signal skips that.
-    fn finish(&mut self) -> io::Result<()> {
+    /// second signal skips that. Returns why the folder is not current, if it is not.
+    fn finish(&mut self) -> io::Result<Option<&'static str>> {
         let began = Instant::now();
         while !self.signals.is_urgent() && (began.elapsed() < LINGER || self.is_any_stopping()) {
             self.save_final();
             self.signals.wait(TICK)?;
         }
-        if !self.signals.is_urgent() && !self.watch.nodes_in(&[phase::UP]).is_empty() {
+        let mut is_failing = self.retry.is_some();
+        let is_needed = self.saved != Saved::Last || !self.watch.nodes_in(&[phase::UP]).is_empty();
+        if !self.signals.is_urgent() && is_needed {
             self.missing = SlotSet::all();
-            self.save();
+            if self.save() {
+                return Ok(None);
+            }
+            is_failing |= !self.signals.is_urgent();
         }
-        Ok(())
+        Ok(match self.saved {
+            _ if !self.unsaved.is_empty() => {
+                Some("the final backup has failed, so this folder lacks the last writes")
+            }
+            _ if self.watch.is_locked_out() => {
+                Some("the schedule cannot log in, so this folder may lack the last writes")
+            }
+            Saved::Nothing => Some(
+                "the schedule has saved no backup; see the errors above, and check -h, -p or \
+                 --config against the nodes' --bind and --port",
+            ),
+            Saved::Regular if is_failing => {
+                Some("the last backup has failed, so this folder may lack the last writes")
+            }
+            Saved::Regular | Saved::Last => None,
+        })
     }
 
     /// Connects to the nodes in these phases, and groups them by cluster or shard.
@@ -241,6 +294,7 @@ impl Schedule<'_> {
                     self.final_due = Instant::now() + FINAL_PAUSE;
                     continue;
                 }
+                self.saved = Saved::Last;
                 for (mut client, _) in group.iter().filter_map(|it| entry.visit(&it.address).ok()) {
                     // If this fails, the node asks again or times out.
                     let _ =
@@ -263,6 +317,7 @@ impl Schedule<'_> {
                 && report(self.command, self.save_from(&entry, best, self.mark(id)))
             {
                 self.rescued.insert(id, index(best));
+                self.saved = Saved::Last;
             }
         }
         self.survivors_due = Instant::now() + SURVIVOR_INTERVAL;

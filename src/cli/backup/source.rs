@@ -71,7 +71,7 @@ impl Entry {
 
     /// `addresses` replace those of the command line.
     pub fn find_among(command: &BackupCommand, addresses: Option<Vec<String>>) -> Result<Self> {
-        let target = command.target().map_err(|it| Error::Failed(it.to_string()))?;
+        let target = command.target().map_err(|it| Error::Rejected(it.to_string()))?;
         let target = if command.may_use_peers() { target.or_peers() } else { target };
         let addresses = addresses.unwrap_or_else(|| target.addresses.clone());
         Self::among(addresses, (target.dial(), target.timeout), !command.is_of_one_shard())
@@ -87,7 +87,10 @@ impl Entry {
         let Some((address, info)) = infos().min_by_key(|(_, info)| info.ignorance()) else {
             let failed = answers.iter().filter_map(|(at, it)| Some((at, it.as_ref().err()?)));
             let failed = failed.map(|(at, why)| format!("{at}: {why}{}", Mismatch::advice(why)));
-            return Err(Error::Failed(failed.collect::<Vec<_>>().join("; ")));
+            let why = failed.collect::<Vec<_>>().join("; ");
+            let is_down =
+                answers.values().filter_map(|it| it.as_ref().err()).all(|it| is_outage(it));
+            return Err(if is_down { Error::Failed(why) } else { Error::Rejected(why) });
         };
         let id = id_of(info).ok_or(Error::Failed(format!("{address} is not in a cluster yet")))?;
         let is_foreign = |other: &Info| {
@@ -230,6 +233,13 @@ impl Entry {
             dial,
         })
     }
+}
+
+/// Whether a survey's reason, which is only a text, means that no server has answered.
+fn is_outage(why: &str) -> bool {
+    use Unreachable::{Absent, Closed, Name, Silent};
+    let all = [Absent, Silent, Closed, Name(io::Error::other(""))];
+    all.iter().any(|it| why.starts_with(&it.to_string())) || why.contains("(os error ")
 }
 
 /// Whether both nodes may be in shards of one cluster. A shard that is starting has no id yet.

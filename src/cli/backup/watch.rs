@@ -34,12 +34,19 @@ struct Known {
     entry: Option<Arc<Entry>>,
     /// The addresses that the cluster last listed.
     listed: BTreeSet<String>,
+    /// Why the last backup has failed.
     failure: String,
+    /// Why new connections are rejected. Open ones outlive a password, and can still report that.
+    lockout: Option<String>,
     /// The last reply at each address that has a thread: `None` at first, empty after a failure.
     phases: BTreeMap<String, Option<String>>,
 }
 
 impl Known {
+    fn failure(&self) -> String {
+        self.lockout.as_ref().unwrap_or(&self.failure).clone()
+    }
+
     /// Lists these nodes, and starts a thread for each new one. `shared` holds `self`.
     fn add(&mut self, addresses: Vec<String>, shared: &Arc<Mutex<Self>>, id: &str) {
         for address in addresses {
@@ -83,7 +90,15 @@ impl Watch {
     }
 
     pub fn failure(&self) -> String {
-        lock(&self.known).failure.clone()
+        lock(&self.known).failure()
+    }
+
+    pub fn is_locked_out(&self) -> bool {
+        lock(&self.known).lockout.is_some()
+    }
+
+    pub fn set_lockout(&self, lockout: Option<String>) {
+        lock(&self.known).lockout = lockout;
     }
 
     pub fn set_failure(&self, failure: String) {
@@ -111,7 +126,7 @@ fn run(known: &Weak<Mutex<Known>>, id: &str, address: &str) {
     let (mut connection, mut lists_members) = (None, false);
     while let Some(known) = known.upgrade() {
         let entry = lock(&known).entry.clone().expect("invariant: it is set before threads start");
-        let failure = lock(&known).failure.clone();
+        let failure = lock(&known).failure();
         let is_new = connection.is_none();
         connection = connection.or_else(|| connect(&entry, address));
         let phase = connection.as_mut().and_then(|(it, _)| poll(it, id, &failure).ok());

@@ -53,7 +53,7 @@ pub fn run(target: &Target, Output { json, watch }: Output) -> ExitCode {
         true => ("", "\n"),
         false => ("", ""),
     };
-    let has_password = !target.password.is_empty() && target.node_settings.is_none();
+    let has_password = !target.password.is_empty();
     loop {
         let overview = poller.overview();
         let text = match (&overview, json) {

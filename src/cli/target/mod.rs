@@ -1,5 +1,6 @@
 //! The options with which every tool names its cluster, and the connections that they describe.
 
+mod login;
 #[cfg(test)]
 mod tests;
 pub mod url;
@@ -35,7 +36,7 @@ pub struct Target {
     pub peers: Vec<String>,
     /// Empty for the default user.
     pub user: String,
-    /// Empty if none is needed.
+    /// Empty if none is needed, or `--config` supplies it.
     pub password: String,
     pub tls: Option<Dialler>,
     /// The settings from `--config`, which replace the login and `tls`.
@@ -58,11 +59,11 @@ pub fn with_options(tool: clap::Command, commands: &str) -> clap::Command {
             .help("Connect to this redis:// or rediss:// URL, with its user and password"),
         option("config", "file")
             .value_parser(value_parser!(PathBuf))
-            .conflicts_with_all(["user", "pass", "tls", "insecure"])
+            .conflicts_with_all(["tls", "insecure"])
             .conflicts_with_all(TLS_VALUES)
             .help(
                 "Connect with the address, login, cluster secret and TLS of this node \
-                 configuration",
+                 configuration; --user and --pass replace its login",
             ),
     ];
     let general = [
@@ -153,14 +154,22 @@ impl Target {
         for (name, value) in [("--user", user.clone()), ("--config", path)] {
             cli_options.extend(value.into_iter().flat_map(|it| [name.to_owned(), it]));
         }
-        let password = text("pass").or(url.password);
+        let (given, fallback) =
+            (text("pass").or(url.password), std::env::var("REDISCLI_AUTH").ok());
+        let (node_settings, password) = match &settings {
+            Some(file) => {
+                let (tunables, password) = login::choose(file, user.as_deref(), given, fallback);
+                (Some(tunables), password)
+            }
+            None => (None, given.or(fallback).unwrap_or_default()),
+        };
         Ok(Self {
             addresses,
             peers,
             user: user.unwrap_or_default(),
-            password: password.or_else(|| std::env::var("REDISCLI_AUTH").ok()).unwrap_or_default(),
+            password,
             tls,
-            node_settings: settings.map(|it| it.tunables()),
+            node_settings,
             database: url.database,
             timeout: *matches.get_one("timeout").expect("invariant: it has a default"),
             cli_options,

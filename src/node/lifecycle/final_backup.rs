@@ -10,6 +10,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
+use crate::backup::cold_start::{Inventory, Source};
 use crate::node::runtime::backups::Known;
 use crate::node::runtime::shared::Shared;
 use crate::node::runtime::state::NodeState;
@@ -49,6 +50,10 @@ pub(super) fn wait(shared: &Shared, timeout: Duration, is_urgent: &dyn Fn() -> b
         thread::sleep(PAUSE);
     }
     if shared.backups.lock().schedules().next().is_none() {
+        let Inventory { source, path, files, .. } = shared.backups.lock().inventory();
+        if source == Source::Folder && files.is_empty() {
+            log::warn!("{path} has no backup, and no schedule has reached this node to save one");
+        }
         return if expects_schedule(shared) && !is_skipped() {
             fail(NO_SCHEDULE)
         } else {

@@ -109,6 +109,27 @@ fn a_restore_is_doubtful_only_once_the_cluster_exists() {
     assert!(!warns(Overview::of_node("[::1]:1", fresh)));
 }
 
+#[test]
+fn load_without_a_backup_warns_unless_there_is_nothing_to_lose() {
+    let unsaved = "health_load:source=folder,path=saved\nhealth_backups:0\n\
+                   health_backup_interval_seconds:0\nmem_logical:9";
+    for (changes, warns) in [
+        ("", true),
+        ("health_load:source=missing,path=saved", true),
+        ("health_restored_from_time:5", true),
+        ("health_load:source=missing,path=saved\nhealth_restored_from_time:5", false),
+        ("health_load:source=none", false),
+        ("health_load:source=folder\nhealth_load_file1:name=a,state=intact", false),
+        ("health_backup_interval_seconds:60", false),
+        ("mem_logical:0", false),
+    ] {
+        let warnings = overview(&format!("{changes}\n{unsaved}"), Ok(info(3, ""))).warnings();
+        let command = warnings.first().and_then(|it| it.command.as_deref());
+        let expected = warns.then_some("mayfly backup -h ::1 -p 1 saved --every 15m");
+        assert_eq!(command, expected, "{changes}");
+    }
+}
+
 fn certificate(seconds_left: i64, due: &str) -> String {
     format!(
         "health_certificate_file:a.crt\nhealth_certificate_seconds_left:{seconds_left}\n\

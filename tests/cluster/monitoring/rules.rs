@@ -43,6 +43,7 @@ const FAULTS: [(&str, &str, &str, &str); 23] = [
 const CONDITIONS: &[(&str, &str)] = &[
     ("backup_stale", "BackupStale"),
     ("backup_failing", "BackupFailing"),
+    ("backup_missing", "BackupMissing"),
     ("snapshot_skipped", "SnapshotSkipped"),
     ("restore_doubtful", "RestoreDoubtful"),
     ("no_cluster", "NodeNotServing"),

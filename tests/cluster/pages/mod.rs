@@ -5,6 +5,7 @@
 mod examples;
 mod import;
 mod page;
+mod power_cut;
 mod sharding;
 mod shell;
 
@@ -134,16 +135,13 @@ fn the_page_on_backups_can_be_typed() {
     assert!(shells.run(0, page.command("mayfly backup backups -p")).starts_with("Saved "));
     shells.run(0, "sh -c 'cp backups/*.rdb dump.rdb'");
     assert!(shells.run(0, page.command("mayfly status")).contains("would start empty"));
-    let (schedule, lines) = shells.start(0, page.command("mayfly backup backups --every"));
-    assert!(lines.recv_timeout(LONG).unwrap().starts_with("Saved "));
-    stop(schedule);
-    shells.run_until(0, page.command("mayfly call REPLCONF"), "OK");
     stop(original);
     let (restored, _lines) = shells.start(0, page.command("mayfly node --init --load"));
     shells.run_until(0, &node("GET kept"), "safe");
     shells.run_until(0, page.command("mayfly call REPLCONF"), "OK");
     stop(restored);
     restore_and_stop_three(&shells, &page);
+    power_cut::come_back(&shells, &page);
     page.check_complete(&[("mayfly cold-start", "tests/cluster/data/cold_start.rs runs it")]);
 }
 
@@ -186,7 +184,7 @@ fn the_page_on_replicas_can_be_typed() {
 
 /// Covers "Restore from a file" with a peer list, and "Stop the whole cluster".
 fn restore_and_stop_three(shells: &Shells, page: &Page) {
-    let mut nodes = start_three(shells, page.command("mayfly node --bind"));
+    let mut nodes = start_three(shells, page.command_with("mayfly node --bind", "dump.rdb"));
     let at = |place, command: &str| ask(&format!("{}:5001", shells.places.address(place)), command);
     (0..3).for_each(|place| shells.run_until(place, &at(place, "GET kept"), "safe"));
     shells.run_until(2, &at(2, page.command("CONFIG SET shutdown-timeout")), "OK");

@@ -72,6 +72,12 @@ impl Page {
         command
     }
 
+    /// Like [`Self::command`], among commands that differ only at their ends.
+    pub fn command_with(&self, start: &str, end: &str) -> &str {
+        let found = self.commands.iter().find(|it| it.starts_with(start) && it.ends_with(end));
+        self.command(found.unwrap_or_else(|| panic!("{}: no '{start} ... {end}'", self.name)))
+    }
+
     /// Fails unless every command was run or is in `left_out`, which pairs the start of a command
     /// with the reason for not running it.
     pub fn check_complete(&self, left_out: &[(&str, &str)]) {

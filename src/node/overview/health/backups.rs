@@ -2,6 +2,7 @@
 
 use super::{Condition, Health, Warning};
 use crate::address::host_and_port;
+use crate::backup::cold_start::Source;
 use crate::backup::cold_start::forecast::overdue_ms;
 use crate::node::overview::{Info, Member, Overview, age, part};
 
@@ -14,10 +15,8 @@ const FINAL_AT_RISK: Condition =
 
 pub(super) fn warnings(overview: &Overview) -> impl Iterator<Item = Warning> {
     let restores = overview.members.iter().filter_map(|it| doubtful_restore(it, overview));
-    [failing(overview), stale(overview), on_one_machine(overview), no_snapshot(overview)]
-        .into_iter()
-        .flatten()
-        .chain(restores)
+    let checks = [failing, stale, missing, on_one_machine, no_snapshot];
+    checks.map(|check| check(overview)).into_iter().flatten().chain(restores)
 }
 
 impl Overview {
@@ -36,7 +35,8 @@ fn failing(overview: &Overview) -> Option<Warning> {
     let why = overview.members.iter().find_map(|it| it.text("health_backup_error"))?;
     Some(Condition::BACKUP_FAILING.warning(
         format!("Scheduled backups are failing: {why}."),
-        "Remove the cause. The schedule keeps trying, and deletes nothing meanwhile.",
+        "Remove the cause. The schedule keeps trying, and deletes nothing meanwhile. For a new \
+         password, update its --config file or restart it.",
     ))
 }
 
@@ -55,10 +55,43 @@ fn stale(overview: &Overview) -> Option<Warning> {
     Some(Condition::BACKUP_STALE.warning(
         format!("Backups are scheduled every {}, but {fact}.", age(interval)),
         format!(
-            "Check that 'mayfly backup --every' is running and is as new as the nodes, and read \
-             its log. If you have ended the schedule for good, run: {end}"
+            "Check that 'mayfly backup --every' is running, can log in and is as new as the \
+             nodes, and read its log. If you have ended the schedule for good, run: {end}"
         ),
     ))
+}
+
+/// A schedule that has never reached the cluster cannot report that, so `--load` shows the intent.
+fn missing(overview: &Overview) -> Option<Warning> {
+    let view = &overview.view;
+    let is_unsaved = view.number("health_backups") == Some(0)
+        && view.number("health_backup_interval_seconds") == Some(0)
+        && view.number("mem_logical") > Some(0);
+    let members = overview.members.iter().filter(|_| is_unsaved);
+    let loads = members.filter_map(|it| Some((it, it.info()?.inventory()?)));
+    let loads: Vec<_> = loads.filter(|it| it.1.source != Source::None).collect();
+    let (member, inventory) = loads.first()?;
+    // The file of a migration is often deleted, and another node may have the one that was loaded.
+    let is_restored = view.number("health_restored_from_time").is_some();
+    let is_empty = loads.iter().all(|(_, it)| match it.source {
+        Source::Folder => it.files.is_empty(),
+        source => source == Source::Missing && !is_restored,
+    });
+    let is_certain = !is_restored || overview.members.iter().all(|it| it.info().is_some());
+    (is_empty && is_certain).then(|| {
+        let warning = Condition::BACKUP_MISSING.warning(
+            format!(
+                "The nodes have --load, but {} has no backup, and no schedule has reached them.",
+                inventory.path
+            ),
+            "A full stop would lose all data. If a schedule is running, read its log, and check \
+             its address and login. Otherwise keep this running on each node's machine, with that \
+             node's address:",
+        );
+        let arguments = [&inventory.path, "--every", "15m"];
+        let command = overview.tool("backup", overview.address_of(member), &arguments);
+        Warning { command: Some(command), ..warning }
+    })
 }
 
 /// A schedule on a voter's machine stops with that voter, while the others still accept writes.

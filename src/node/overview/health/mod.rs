@@ -112,6 +112,7 @@ conditions! {
     SHARD_OPTION_WRONG "shard_option_wrong" Warning None;
     BACKUP_STALE "backup_stale" Warning None;
     BACKUP_FAILING "backup_failing" Warning None;
+    BACKUP_MISSING "backup_missing" Warning None;
     SNAPSHOT_SKIPPED "snapshot_skipped" Warning None;
     RESTORE_DOUBTFUL "restore_doubtful" Warning None;
 }

@@ -58,9 +58,9 @@ impl Overview {
 
 /// The start of a shell command that sends a request to the node at `address`.
 pub(crate) fn redis_cli(address: &str, options: &[String]) -> String {
-    // redis-cli has no `--config`, which excludes all other options.
-    let has_config = options.first().is_some_and(|it| it == "--config");
-    command_line("redis-cli", address, if has_config { &[] } else { options })
+    // redis-cli has no `--config`, which comes last.
+    let known = options.split(|it| it == "--config").next().unwrap_or_default();
+    command_line("redis-cli", address, known)
 }
 
 fn command_line(program: &str, address: &str, options: &[String]) -> String {
