@@ -288,6 +288,8 @@ pub enum Feature {
     ClientSources,
     /// RESTORE has the option KEEPLOCK, with which a restore leaves held locks alone.
     KeptLocks,
+    /// An import follows its source through a Sentinel failover.
+    SourceFailover,
 }
 
 /// The announcement channel for the cluster level.
@@ -452,6 +454,7 @@ impl Feature {
             Self::FlushRecords => Level(8),
             Self::ClientSources => Level(8),
             Self::KeptLocks => Level(8),
+            Self::SourceFailover => Level(8),
         }
     }
 }

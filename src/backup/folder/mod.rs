@@ -3,6 +3,7 @@
 //! A backup is named `mayfly-TIME-CLUSTER[-SHARD].rdb`, so two clusters never use the same name. A
 //! file with any other name is never deleted, and is ignored if the folder has backups.
 
+pub mod omissions;
 mod scan;
 
 use std::fs::{self, File};

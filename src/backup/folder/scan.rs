@@ -10,7 +10,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use super::{list, names, read_manifest, verify};
+use super::{list, names, omissions, read_manifest, verify};
 use crate::backup::cold_start::{File, Inventory, Placement, Source, State};
 use crate::cold_sort::ColdSort;
 use crate::shard::SlotSet;
@@ -145,6 +145,9 @@ fn export(folder: &Path) -> io::Result<Vec<String>> {
     names.cold_sort_by(Ord::cmp);
     if lists_its_files(folder) {
         return listed_by_redis(folder, &names);
+    }
+    if let Some(why) = names.is_empty().then(|| omissions::unreadable_data(folder)).flatten() {
+        return Err(io::Error::other(why));
     }
     if names.len() == 1 || names.iter().any(|it| inspect_foreign(&folder.join(it)).time_ms > 0) {
         return Err(io::Error::other(

@@ -75,7 +75,8 @@ fn in_folder(folder: &Path) -> std::io::Result<Vec<Found>> {
             }
         }
     }
-    if all.is_empty() { Err(std::io::Error::other("it has no .rdb file")) } else { Ok(all) }
+    let why = || folder::omissions::unreadable_data(folder).unwrap_or("it has no .rdb file".into());
+    if all.is_empty() { Err(std::io::Error::other(why())) } else { Ok(all) }
 }
 
 /// Takes each slot from the newest backup up to `until`. Other RDB files are all taken.

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use indicatif::HumanBytes;
 
-use super::cluster::{Cluster, check_empty, followed, importing};
+use super::cluster::{Cluster, check_empty, followed};
 use super::compare::Comparison;
 use super::fence::{self, FENCED, Fence};
 use super::options::ImportTask;
@@ -59,24 +59,32 @@ pub fn run(
         true => (0..shards.len()).collect(),
         false => shards_to_start(&shards, primaries, &source.members)?,
     };
+    let is_stranded = |at: &usize| {
+        !to_start.contains(at) && is_stranded(&shards[*at].1, primaries, &source.members)
+    };
+    let to_move = Vec::from_iter((0..shards.len()).filter(is_stranded));
     if !to_start.is_empty() || console.is_dry_run() {
+        preflight::check_followable(target, primaries)?;
         let inventory = preflight::sample(target, source, primaries)?;
         preflight::check(target, &inventory, Way::Follow, task.ignores_size)?;
     }
     // Shards find their primaries by themselves.
     let address =
         if target.is_sharded() { &source.given } else { &primaries[0].group.primary }.clone();
-    for &shard in &to_start {
+    for &shard in to_start.iter().chain(&to_move) {
         let own = primaries.iter().filter(|it| it.group.slots.overlaps(&target.shards()[shard].1));
         let addresses = BTreeSet::from_iter(own.map(|it| &*it.group.primary).chain([&*address]));
         access::check(target, shard, &Vec::from_iter(addresses), task)?;
     }
+    if !to_move.is_empty() {
+        console.say(format!("Plan: continue the import from {address}, which has taken over."));
+    }
     show_plan(target, task, &to_start);
-    let changes_something = task.cuts_over || !to_start.is_empty();
+    let changes_something = task.cuts_over || !to_start.is_empty() || !to_move.is_empty();
     if (changes_something || console.is_dry_run()) && !console.confirm("Continue?")? {
         return Ok(());
     }
-    let outcome = start(target, &address, task, &to_start)
+    let outcome = start(target, &address, task, &to_start, &to_move)
         .and_then(|()| catch_up(target, |_| source.primaries()));
     if let Err(Error::Failed(_)) = outcome {
         cancel_if_unchanged(target, &shards).unwrap_or_else(|why| {
@@ -135,6 +143,21 @@ fn streams(shard: &Info) -> Vec<(SlotSet, &str, u64)> {
     shard.numbered("import_primary").map(stream).collect()
 }
 
+/// Whether one of a shard's streams has one of these replication ids.
+fn follows<const N: usize>(shard: &Info, replids: [&str; N]) -> bool {
+    streams(shard).iter().any(|(_, id, _)| !id.is_empty() && replids.contains(id))
+}
+
+/// Whether a running import still names a server that the source's only primary has replaced.
+/// Shards follow the failovers of a Redis Cluster by themselves.
+fn is_stranded(shard: &Info, primaries: &[Primary], members: &BTreeSet<String>) -> bool {
+    let [primary] = primaries else { return false };
+    let is_current = shard.text("import_state") == "following" && follows(shard, [&primary.replid]);
+    let was_promoted = shard.get("import_replid") == Some(primary.histories()[1])
+        && followed(shard) != primary.group.primary;
+    was_promoted || !is_current && !members.contains(&followed(shard))
+}
+
 /// Fails if an import would replace data that it has not brought itself.
 fn shards_to_start(
     shards: &Shards,
@@ -143,14 +166,20 @@ fn shards_to_start(
 ) -> Result<Vec<usize>> {
     let mut to_start = Vec::new();
     for (at, (label, shard)) in shards.iter().enumerate() {
-        let is_followed = |it: &Primary| streams(shard).iter().any(|(_, id, _)| *id == it.replid);
+        let is_followed = |it: &Primary| follows(shard, it.histories());
         match shard.get("import_state") {
             None => check_empty(label, shard)?,
             Some("failed") => {}
             _ if members.contains(&followed(shard)) || primaries.iter().any(is_followed) => {
                 continue;
             }
-            _ => return Err(importing(label, shard)),
+            _ => {
+                return Err(Error::Failed(format!(
+                    "{label} is importing from {}, whose history this source does not continue; \
+                     add --flush to start over from this one",
+                    followed(shard)
+                )));
+            }
         }
         to_start.push(at);
     }
@@ -178,8 +207,14 @@ fn show_plan(target: &Cluster<'_>, task: &ImportTask, to_start: &[usize]) {
     }
 }
 
-/// An import that is running gets only the login, which may have changed.
-fn start(target: &mut Cluster<'_>, address: &str, task: &ImportTask, to_start: &[usize]) -> Result {
+/// An import that is running, and is not to move, gets only the login, which may have changed.
+fn start(
+    target: &mut Cluster<'_>,
+    address: &str,
+    task: &ImportTask,
+    to_start: &[usize],
+    to_move: &[usize],
+) -> Result {
     let source =
         HostPort::parse(address).map_err(|it| Error::Failed(format!("{address}: {it}")))?;
     let port = source.port.to_string();
@@ -193,7 +228,7 @@ fn start(target: &mut Cluster<'_>, address: &str, task: &ImportTask, to_start: &
         if empties {
             target.call(shard, &[b"FLUSHALL"])?;
         }
-        let subcommand: &[&str] = if to_start.contains(&shard) {
+        let subcommand: &[&str] = if to_start.contains(&shard) || to_move.contains(&shard) {
             &["FOLLOW", &source.host, &port]
         } else {
             &["CREDENTIALS"]
@@ -337,6 +372,28 @@ mod tests {
         ] {
             let found = format!("{:?}", distance(&shard(&fields), &primaries));
             assert!(found.starts_with(expected), "{fields}: {found}");
+        }
+    }
+
+    #[test]
+    fn an_import_moves_only_to_a_server_that_has_taken_over() {
+        let info = Info::parse("# Replication\nmaster_replid2:old");
+        let (primaries, members) =
+            ([Primary { info, ..primary("0-16383", "x", 0) }], ["x:1".into()].into());
+        for (state, host, replid, expected) in [
+            ("connecting", "dead", "old", Some(true)),
+            ("following", "deposed", "old", Some(true)),
+            ("connecting", "replica", "x", Some(true)),
+            ("following", "replica", "x", Some(false)),
+            ("connecting", "x", "old", Some(false)),
+            ("connecting", "dead", "other", None),
+        ] {
+            let shards = shard(&format!(
+                "import_state:{state}\nmaster_host:{host}\nmaster_port:1\nimport_replid:{replid}"
+            ));
+            let continues = shards_to_start(&shards, &primaries, &members).ok();
+            let moves = continues.map(|_| is_stranded(&shards[0].1, &primaries, &members));
+            assert_eq!(moves, expected, "{state} from {host}, in history {replid}");
         }
     }
 

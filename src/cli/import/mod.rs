@@ -10,6 +10,7 @@
 //! | `load` | Importing or restoring RDB files |
 //! | `backups` | Finding and choosing backups |
 //! | `preflight`, `access` | Checking the data and the nodes' connection beforehand |
+//! | `settings` | Listing the settings in which the cluster differs from a server |
 //! | `verify`, `compare` | Checking that a server has not changed, and that the copy is complete |
 //! | `census`, `age` | Which databases a server has, and whether a file is current |
 //! | `fence` | Making the source refuse writes during a cut-over |
@@ -30,6 +31,7 @@ pub mod load;
 pub mod options;
 pub mod preflight;
 mod scan;
+mod settings;
 mod source;
 pub mod store;
 mod verify;
@@ -83,6 +85,7 @@ fn from_server(
     census::complete(console, source, &mut primaries)?;
     show_source(console, &primaries);
     check_role(&primaries, task)?;
+    settings::show(target, source, &primaries[0])?;
     if task.fences {
         console.persist(|| fence::check_access(source, &primaries))?;
     }

@@ -16,6 +16,8 @@ use crate::cli::job::{Error, Result, count};
 use crate::engine::base::pools::Pools;
 use crate::engine::base::rdb::OVERSIZED_BYTES;
 use crate::engine::export::rdb::file::Part;
+use crate::level::Feature;
+use crate::node::import::preflight as rules;
 use crate::node::import::sample::{Sample, SampleSize, Sizes, check_types};
 use crate::node::overview::Info;
 use crate::shard::{Layout, SLOT_COUNT, SlotSet};
@@ -271,13 +273,20 @@ fn limits(shard: &Info) -> (u64, u64) {
 }
 
 pub fn check_database(database: u64, databases: u64) -> Result {
-    match database < databases {
-        true => Ok(()),
-        false => Err(Error::Failed(format!(
-            "the source has keys in database {database}, but the cluster has only {}",
-            count(databases, "database")
-        ))),
+    rules::check_database(database, databases as usize).map(drop).map_err(Error::Failed)
+}
+
+/// Fails if the shards would refuse to follow these primaries.
+pub fn check_followable(target: &Cluster<'_>, primaries: &[Primary]) -> Result {
+    if target.is_sharded() && !target.level.has(Feature::ShardImports) {
+        return Err(Error::Failed(format!(
+            "shards at level {} cannot follow a source; upgrade them, or add --scan",
+            target.level
+        )));
     }
+    let divided = primaries.iter().filter(|_| primaries.len() > 1);
+    let mut databases = divided.flat_map(|it| it.counts().into_keys());
+    databases.try_for_each(|it| rules::check_spread(it, target.layout)).map_err(Error::Failed)
 }
 
 /// Measures a sample of a running source. A dry run also checks the type of every other key.

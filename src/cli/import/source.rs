@@ -50,6 +50,11 @@ impl Primary {
         sum(self.listed.iter().chain([&self.unlisted]))
     }
 
+    /// Its replication id, and the one that it had before its last promotion.
+    pub fn histories(&self) -> [&str; 2] {
+        [&self.replid, self.info.text("master_replid2")]
+    }
+
     pub fn is_kvrocks(&self) -> bool {
         self.info.get("kvrocks_version").is_some()
     }

@@ -178,6 +178,17 @@ impl<'a> Links<'a> {
         Ok(Node { address: address.to_owned(), client })
     }
 
+    /// Connects to a shard with `plain-clients` as an application does.
+    pub fn connect_to_all_shards(&self, address: &str) -> Result<Node> {
+        let connect = || {
+            let mut client = self.job.target.open(address)?;
+            client.ask_for_all_shards()?;
+            self.job.target.log_in(&mut client).map(|_| client)
+        };
+        let client = connect().map_err(|why| unreachable(address, &why))?;
+        Ok(Node { address: address.to_owned(), client })
+    }
+
     /// Runs `ask` on one node after another, until it succeeds.
     pub fn first<T>(
         &self,

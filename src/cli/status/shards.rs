@@ -95,6 +95,7 @@ fn summary(listed: &[Listed<'_>], has_password: bool) -> String {
     };
     let spread = listed.iter().find_map(|it| it.overview.ok()?.view.get("shard_databases_spread"));
     let facts = [
+        ("Import:", of_each(Overview::import)),
         ("Spread databases:", spread.map(str::to_owned)),
         ("Whole databases:", of_each(|it| it.view.get("shard_databases_whole").map(str::to_owned))),
         ("May restart a node:", lines(restart)),

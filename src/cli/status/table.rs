@@ -105,6 +105,7 @@ fn summary(overview: &Overview, has_password: bool) -> String {
         overview.voters_gone().map(|it| format!("{} ({})", it.id, it.address)).collect();
     let gone = if gone.is_empty() { "none".to_owned() } else { gone.join(", ") };
     let lines = [
+        ("Import:", overview.import()),
         ("May restart a node:", Some(restart)),
         ("Voters gone:", Some(gone)),
         ("Memory needed:", memory_needed(overview)),

@@ -23,10 +23,11 @@ use super::propose::{Idle, Periodic, Proposer, tell};
 use super::session::SessionError;
 use super::state::Restorer;
 use crate::backup::cold_start::{self, Choice, Obstacle, Source};
-use crate::backup::folder::{self, path_of, scan, verified};
+use crate::backup::folder::{self, omissions, path_of, scan, verified};
 use crate::engine::base::pools::Pools;
 use crate::engine::base::settings::DatabaseSetting;
 use crate::engine::base::slot::{Layout, key_slot};
+use crate::engine::export::rdb::backup::MANIFEST;
 use crate::engine::export::rdb::file::{Feed, Item, PART_BYTES};
 use crate::engine::keyspace::digest_of;
 use crate::engine::state::history::Lineage;
@@ -198,10 +199,12 @@ fn read_files(
         let mut file = OpenFile { reader, read_bytes: &mut read_bytes, size, shared };
         let taken = if *must_be_disjoint { contents.used_slots() } else { SlotSet::default() };
         let scope = Scope { slots, has_functions: is_first, ..Scope::EVERYTHING };
+        let mut origin = Origin::default();
         let read = loader.read(&mut file, &scope, |item, it| {
+            origin.note(item);
             placement.note(item).map_err(SessionError::Failed)?;
             it.layout = placement.layout();
-            check_item(item, it.layout, &taken, shared)?;
+            check_item(item, it.layout, &taken)?;
             contents.note(item, it.layout);
             if matches!(item, Item::Library(code) if libraries.insert(digest_of(code)) && !is_first)
             {
@@ -215,6 +218,7 @@ fn read_files(
             }
             error => error,
         })?;
+        origin.omission(path).into_iter().for_each(|why| shared.backups.lock().warn(why));
     }
     if !lineage.is_empty() && shared.level().has(Feature::Lineage) {
         loader
@@ -238,29 +242,47 @@ fn authority(shard: Option<(&Share, &Local)>) -> Authority {
 }
 
 /// `taken` are the slots in which the file must have no keys.
-fn check_item(
-    item: &Item,
-    layout: Layout,
-    taken: &SlotSet,
-    shared: &Shared,
-) -> Result<(), SessionError> {
-    match item {
-        Item::Part(part)
-            if !taken.is_empty()
-                && layout.imported_whole_slot(part.database).is_none()
-                && taken.contains(key_slot(&part.key)) =>
-        {
-            let why = "another file has keys in the same hash slots, so the folder is not one \
-                       export of a cluster; name a file, or move the others away";
-            return Err(SessionError::Failed(why.to_owned()));
-        }
-        Item::Aux { name, value } if name == b"aof-base" && value == b"1" => {
-            let why = "--load is the base of an append-only file, and lacks the later commands";
-            shared.backups.lock().warn(why.to_owned());
-        }
-        _ => {}
+fn check_item(item: &Item, layout: Layout, taken: &SlotSet) -> Result<(), SessionError> {
+    if let Item::Part(part) = item
+        && !taken.is_empty()
+        && layout.imported_whole_slot(part.database).is_none()
+        && taken.contains(key_slot(&part.key))
+    {
+        let why = "another file has keys in the same hash slots, so the folder is not one export \
+                   of a cluster; name a file, or move the others away";
+        return Err(SessionError::Failed(why.to_owned()));
     }
     Ok(())
+}
+
+/// What a file's fields say about how it was written.
+#[derive(Default)]
+struct Origin {
+    created: Option<u32>,
+    is_backup: bool,
+    is_aof: bool,
+}
+
+impl Origin {
+    fn note(&mut self, item: &Item) {
+        let Item::Aux { name, value } = item else { return };
+        match &name[..] {
+            MANIFEST => self.is_backup = true,
+            b"ctime" => self.created = String::from_utf8_lossy(value).parse().ok(),
+            b"aof-base" => self.is_aof = value == b"1",
+            _ => {}
+        }
+    }
+
+    /// Why the file may lack writes. A node has no `--partial`, so it loads the file and warns.
+    fn omission(&self, path: &Path) -> Option<String> {
+        if self.is_aof {
+            let why = "--load is the base of an append-only file, and lacks the later commands";
+            return Some(why.to_owned());
+        }
+        let modified = omissions::modified(path).filter(|_| !self.is_backup)?;
+        omissions::newer_append_only_file(path, omissions::saved_at(self.created, modified))
+    }
 }
 
 /// Proposes a change of the import state and waits until it is applied.

@@ -9,7 +9,7 @@ use rkyv::util::AlignedVec;
 
 use super::POLL_INTERVAL;
 use super::link::Link;
-use super::preflight::check_database;
+use super::preflight::{check_database, check_spread};
 use super::propose::{Commands, Periodic, Proposer, id_of};
 use super::session::SessionError;
 use crate::attachment::{Attachment, AttachmentId};
@@ -62,13 +62,10 @@ impl Scope {
 
     /// Fails if the shard that needs the keys of this database may not be following their primary.
     pub fn check_database(&self, database: u64) -> Result<(), SessionError> {
-        if self.is_divided && self.layout.imported_whole_slot(database).is_some() {
-            return Err(SessionError::Failed(format!(
-                "database {database} is spread at the source, but whole here; add it to \
-                 spread-databases, or import the source's RDB files"
-            )));
+        match self.is_divided {
+            true => check_spread(database, self.layout).map_err(SessionError::Failed),
+            false => Ok(()),
         }
-        Ok(())
     }
 
     fn check(&self, item: &Item) -> Result<(), SessionError> {
@@ -288,7 +285,8 @@ impl<'a> Loader<'a> {
     }
 
     fn put(&mut self, part: &Part) -> Result<(), SessionError> {
-        let database = check_database(part.database, self.databases)?;
+        let database =
+            check_database(part.database, self.databases).map_err(SessionError::Failed)?;
         let at_ms = part.deadline_ms.unwrap_or(0).to_string();
         let attached = self.attach(&part.payload);
         let payload = attached.as_ref().map_or(&part.payload[..], |it| &it.buffer[..]);

@@ -25,16 +25,17 @@
 //! evicted, and neither `maxmemory` nor the TTL limits apply to imported data.
 //!
 //! A shard follows every primary that has some of its slots (`supervisor`, `topology`), and skips
-//! the keys of other slots.
+//! the keys of other slots. `failover` finds a standalone source's successor under Sentinel.
 //!
 //! `--load` imports a file the same way, before the node serves clients or admits members.
 
+mod failover;
 mod file;
 mod json_module;
 mod link;
 mod load;
 mod placement;
-mod preflight;
+pub(crate) mod preflight;
 pub(super) mod probe;
 mod propose;
 mod rewrite;
@@ -102,7 +103,9 @@ pub fn adopt(shared: &Arc<Shared>, settings: &Arc<SharedSettings>, import: &Impo
     if is_other || import.progress().is_linked && !known.import.progress().is_linked {
         known.link_error.clear();
     }
-    known.is_partial &= !is_other;
+    if is_other {
+        (known.is_partial, known.standbys) = Default::default();
+    }
     known.import.clone_from(import);
     known.databases = settings.databases();
     let is_unattended =

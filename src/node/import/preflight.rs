@@ -1,4 +1,5 @@
-//! Checks a source before its snapshot replaces the cluster's data.
+//! Checks a source before its snapshot replaces the cluster's data. The rules for databases also
+//! serve `mayfly import`, its dry run and `--load`, so that they cannot disagree.
 //!
 //! Sizes and types come from a sample, which is taken only if there are keys to lose. An empty
 //! cluster just tries, so an operator can overrule a wrong estimate.
@@ -19,13 +20,27 @@ use crate::shard::{Layout, SlotSet};
 /// A node may have little memory to spare, so it fetches no value of unknown size.
 const SAMPLE: SampleSize = SampleSize { keys: 100, value_bytes: 1..=32 << 10 };
 
-pub(super) fn check_database(database: u64, count: usize) -> Result<u8, SessionError> {
+/// The number of a source's database in a cluster that has `count`.
+pub(crate) fn check_database(database: u64, count: usize) -> Result<u8, String> {
     database_among(database, count).ok_or_else(|| {
-        SessionError::Failed(format!(
-            "the source has keys in database {database}, but this cluster has only {count} \
-             databases"
-        ))
+        let plural = if count == 1 { "" } else { "s" };
+        format!(
+            "the source has keys in database {database}, but the cluster has only {count} \
+             database{plural}"
+        )
     })
+}
+
+/// For a source with several primaries. A shard follows only those that have its slots, so it
+/// would miss most keys of a whole database.
+pub(crate) fn check_spread(database: u64, layout: Layout) -> Result<(), String> {
+    match layout.imported_whole_slot(database) {
+        None => Ok(()),
+        Some(_) => Err(format!(
+            "database {database} is spread at the source, but whole here; add it to \
+             spread-databases, or run 'mayfly import' with --scan"
+        )),
+    }
 }
 
 /// Checks the keys in these slots, given the address and INFO of each primary. Whatever a source
@@ -35,13 +50,19 @@ pub(super) fn check(
     access: &Access,
     primaries: &[(String, Info)],
     slots: &SlotSet,
+    is_divided: bool,
 ) -> Result<(), SessionError> {
     let (apply, mut bytes) = (&proposer.shared.apply, 0u64);
     let layout = proposer.shared.sharding.get().map_or(Layout::CLUSTER, |it| it.layout());
     for (address, info) in primaries {
         let count = |(number, line)| (number, part(line, "keys").parse::<u64>().unwrap_or(0));
         let counts: Vec<_> = info.databases().map(count).filter(|it| it.1 > 0).collect();
-        counts.iter().try_for_each(|it| check_database(it.0, proposer.databases()).map(drop))?;
+        for (database, _) in &counts {
+            check_database(*database, proposer.databases()).map_err(SessionError::Failed)?;
+            if is_divided {
+                check_spread(*database, layout).map_err(SessionError::Failed)?;
+            }
+        }
         if counts.is_empty() || apply.footprint.load(Relaxed) == 0 {
             continue;
         }

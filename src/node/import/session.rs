@@ -9,7 +9,7 @@ use super::link::Link;
 use super::load::Scope;
 use super::propose::{Commands, Idle, Proposer, TOO_LARGE};
 use super::topology::Topology;
-use super::{load, preflight, stream, supervisor};
+use super::{failover, load, preflight, stream, supervisor};
 use crate::client::Reply;
 use crate::config::HostPort;
 use crate::engine::state::import::{Phase, Reached, Source};
@@ -57,7 +57,13 @@ pub fn run(shared: &Arc<Shared>, settings: &Arc<SharedSettings>) -> Result<(), S
             return supervisor::run(proposer, settings);
         }
         let (host, port) = (String::from_utf8_lossy(&source.host).into_owned(), source.port);
-        follow(proposer, settings, (source, &HostPort { host, port }), &Scope::EVERYTHING)
+        let ended =
+            follow(proposer, settings, (source, &HostPort { host, port }), &Scope::EVERYTHING);
+        if let Err(SessionError::Lost(why)) = &ended {
+            shared.importing.note_link_error(why.clone());
+            failover::follow(proposer, settings);
+        }
+        ended
     })
 }
 
@@ -126,7 +132,7 @@ fn follow(
             // A shard has checked all of its primaries together.
             if reached.phase != Phase::Loading && proposer.shared.sharding.get().is_none() {
                 let (address, access) = supervisor::contact(&proposer.import()?, settings)?;
-                preflight::check(proposer, &access, &[(address, info)], &SlotSet::all())?;
+                preflight::check(proposer, &access, &[(address, info)], &SlotSet::all(), false)?;
             }
             log::info!("import: reading the snapshot of {address} ({reply})");
             let replid = replid.as_bytes().to_vec();
@@ -189,7 +195,9 @@ fn examine(
     let is_partial = is_cluster
         && scope.slots.is_none()
         && !has_one_primary(&ask(&[b"CLUSTER", b"NODES"])?, address);
-    proposer.shared.importing.lock().is_partial = is_partial;
+    let mut known = proposer.shared.importing.lock();
+    (known.is_partial, known.standbys) = (is_partial, failover::standbys(&info));
+    drop(known);
     if is_partial {
         log::warn!("import: {address} has only its own slots; 'mayfly import' copies all of them");
     }

@@ -9,11 +9,10 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use super::load::Scope;
-use super::preflight;
 use super::propose::Proposer;
 use super::session::{self, SessionError};
 use super::topology::{Access, Group, SourceNode, Topology};
-use super::{Backoff, POLL_INTERVAL};
+use super::{Backoff, POLL_INTERVAL, failover, preflight};
 use crate::config::HostPort;
 use crate::engine::state::import::{Import, Origin, Source};
 use crate::limits::{SHARD_NODES_MAX, SHARDS_MAX};
@@ -92,7 +91,13 @@ fn divide(
         let info = access.connect(&it.primary).and_then(|mut node| node.text(&[b"INFO"])).ok()?;
         Some((it.primary.clone(), Info::parse(&info)))
     });
-    preflight::check(proposer, &access, &Vec::from_iter(primaries), &own)?;
+    preflight::check(
+        proposer,
+        &access,
+        &Vec::from_iter(primaries),
+        &own,
+        topology.groups.len() > 1,
+    )?;
     proposer.tell_own(b"DIVIDE", &[&shard::encode(&origins)]);
     loop {
         let import = proposer.import()?;
@@ -149,6 +154,9 @@ impl Follower {
         let import = supervisor.import()?;
         let (seed, access) = contact(&import, settings)?;
         let primary = self.find_primary(&seed, &access);
+        if let Err(SessionError::Lost(_)) = primary {
+            failover::follow(supervisor, settings);
+        }
         self.due = Instant::now() + CHECK_INTERVAL;
         match (primary?, &self.running) {
             (primary, None) => self.start(supervisor, settings, primary)?,

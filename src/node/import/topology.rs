@@ -137,6 +137,11 @@ impl SourceNode {
         self.client.pipeline(database, requests).map_err(|error| self.broken(error))
     }
 
+    /// The next message of a subscription.
+    pub(super) fn receive(&mut self) -> Result<Reply, SourceError> {
+        self.client.receive().map_err(|error| self.broken(error))
+    }
+
     fn broken(&self, error: ClientError) -> SourceError {
         SourceError::of_connection(&self.address, &error.into(), self.uses_tls)
     }

@@ -21,17 +21,19 @@ const EVENTS_MAX: usize = 50;
 
 impl Shards {
     pub fn to_json(&self) -> Json {
-        Json::object(self.pairs())
+        Json::object(self.pairs().into_iter().chain([self.imports()]))
+    }
+
+    fn imports(&self) -> (&'static str, Json) {
+        ("imports", Json::array(self.overviews().filter_map(|it| import(&it.view))))
     }
 
     /// Like [`Self::to_json`], plus the recent history of each member of the first shard, and the
-    /// imports and the oldest last backup of all shards.
+    /// oldest last backup of all shards.
     pub fn to_page_json(&self) -> Json {
         let ages = self.overviews().map(|it| it.view.number("health_backup_age_seconds"));
         let oldest = ages.collect::<Option<Vec<_>>>().and_then(|ages| ages.into_iter().max());
-        let imports = Json::array(self.overviews().filter_map(|it| import(&it.view)));
-        let more =
-            [("backup_age_seconds", oldest.into()), ("imports", imports), self.own.history()];
+        let more = [("backup_age_seconds", oldest.into()), self.imports(), self.own.history()];
         Json::object(self.pairs().into_iter().chain(more))
     }
 

@@ -36,11 +36,20 @@ pub(in crate::node) struct Known {
     pub(in crate::node) link_error: String,
     /// This node has found that the source has only some of its cluster's slots.
     pub(in crate::node) is_partial: bool,
+    pub(in crate::node) standbys: Standbys,
     /// The import thread exists.
     pub(in crate::node) is_running: bool,
     pub(in crate::node) loading: Loading,
     /// How many databases the cluster has.
     pub(in crate::node) databases: usize,
+}
+
+/// The servers that may replace a standalone source, as of this node's last connection to it.
+#[derive(Clone, Default)]
+pub(in crate::node) struct Standbys {
+    /// The source's replication id.
+    pub(in crate::node) replid: String,
+    pub(in crate::node) addresses: Vec<String>,
 }
 
 /// The progress of `--load`.

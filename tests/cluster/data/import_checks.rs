@@ -11,6 +11,7 @@ use rustix::process::Signal;
 use support::client::encode;
 use support::node::Node;
 use support::process::{Process, binary, free_ports, run_tool};
+use support::redis_cluster::RedisCluster;
 use support::resp;
 use support::scratch::Scratch;
 use support::shards::Shards;
@@ -237,4 +238,75 @@ fn the_fence_of_a_killed_cut_over_is_shown_and_then_lifted_or_finished() {
 
     send(&mut source.client(), "CONFIG SET min-replicas-to-write 0 min-replicas-max-lag 7");
     assert_eq!(interrupt("ignore", "--cut-over --flush", Signal::HUP), Some(0));
+}
+
+#[test]
+fn the_dry_run_refuses_a_database_that_the_shards_could_not_follow() {
+    let source = RedisCluster::start(&support::servers::redis(), 0);
+    let shards = Shards::start_with(2, 1, "--plain-clients yes --cluster-enabled no");
+    let (first, import) = (&shards.shards[0], format!("import {} -y", source.address(0)));
+    assert_eq!(source.client().call("SET k v").text(), "OK");
+    for line in [format!("{import} --dry-run"), import.clone()] {
+        assert!(run(first, &line, false, "but whole here").contains("--cluster-enabled yes"));
+        assert_eq!(first.nodes[0].info("import_state"), None);
+    }
+    run(first, &format!("{import} --scan"), true, "has 1 key");
+}
+
+#[test]
+fn the_options_that_the_dry_run_lists_remove_the_differences() {
+    let settings = "--maxmemory-policy allkeys-lru --notify-keyspace-events Ex";
+    let (source, import) = redis(&format!("{settings} --user app on >pw ~app:* +@read"));
+    let dry_run = format!("{import} --dry-run");
+    let text = run(&single(""), &dry_run, true, "These settings differ");
+    let users = source.client().call("ACL LIST");
+    let users = Vec::from_iter(users.elements().iter().map(|it| it.text())).join("\n");
+    let file = Scratch::file("users.acl", &users);
+    let options = text.lines().filter_map(|it| it.split_once("  --")?.1.split(',').next());
+    let options = Vec::from_iter(options.map(|it| format!("--{it}").replace("FILE", &file.0)));
+    assert_eq!(options.len(), 4, "{text}");
+    let text = run(&single(&options.join(" ")), &dry_run, true, "nothing was changed");
+    assert!(!text.contains("differ") && !text.contains("Not compared"), "{text}");
+}
+
+#[test]
+fn an_import_follows_a_promotion_that_a_sentinel_or_the_operator_confirms() {
+    let (mut old, import) = redis("--repl-ping-replica-period 3600 --repl-diskless-sync-delay 0");
+    let folder = Scratch::folder("replica");
+    let (new, from_new) = redis(&format!("--dir {folder} --replicaof 127.0.0.1 {}", old.port));
+    new.client().wait_for("master_link_status", "up");
+    let (by_hand, cluster, shards) = (single(""), single(""), Shards::start(1, 1));
+    let all = [&by_hand, &cluster, &shards.shards[0]];
+    shards.shards[0].nodes[0].wait_for_level();
+    send(&mut old.client(), "SET early 1;WAIT 1 30000");
+    all.iter().for_each(|it| _ = run(it, &import, true, "have caught up"));
+    let status = run(&cluster, "status", true, "read-only until the cut-over");
+    assert!(status.contains(&format!("following 127.0.0.1:{}", old.port)), "{status}");
+    assert!(run(&shards.shards[0], "status --json", true, "imports").contains("following"));
+
+    old.kill();
+    let there = &mut new.client();
+    send(there, "REPLICAOF NO ONE;SET late 1");
+    let hello = |port| format!("PUBLISH __sentinel__:hello ::1,1,id,1,name,127.0.0.1,{port},1");
+    // One of the three has listened in vain to a Sentinel that has not failed over.
+    wait::until_true("a second search", LONG, || {
+        send(there, &hello(old.port));
+        let calls = there.call("INFO commandstats").text();
+        let calls = calls.split("cmdstat_subscribe:calls=").nth(1).unwrap_or("0");
+        calls.split(',').next().unwrap().parse::<u32>().unwrap() > 3
+    });
+    run(&by_hand, &format!("{from_new} --cut-over --writers-stopped"), true, "have 2 keys");
+    for waiting in &all[1..] {
+        assert_eq!(waiting.nodes[0].info("master_port"), Some(old.port.to_string()));
+    }
+    for follower in &all[1..] {
+        wait::until_true("the late write", LONG, || {
+            send(there, &hello(new.port));
+            send(&mut follower.client(0), "GET late") == "1"
+        });
+        assert_eq!(follower.nodes[0].info("master_port"), Some(new.port.to_string()));
+    }
+    assert_eq!(there.info("sync_full").unwrap(), "0");
+    let (_unrelated, import) = redis("");
+    run(&cluster, &import, false, "add --flush to start over");
 }

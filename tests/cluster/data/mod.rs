@@ -11,4 +11,5 @@ mod periodic_snapshots;
 mod redis_migration;
 mod replication;
 mod restore;
+mod schedule;
 pub mod snapshot;

@@ -80,6 +80,13 @@ fn import(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
             let session = unsigned(session).ok_or(CommandError::Syntax)?;
             context.replicated.import.fail(session, why, now_ms);
         }
+        [session, host, port]
+            if context.level.has(Feature::SourceFailover) && is_word(arg, "REDIRECT") =>
+        {
+            let session = unsigned(session).ok_or(CommandError::Syntax)?;
+            let new = source(&[host, port, b"", b""]).ok_or(CommandError::Syntax)?;
+            context.replicated.import.redirect(session, new, now_ms);
+        }
         [session, origins] if is_shard_import && is_word(arg, "DIVIDE") => {
             divide(context, session, origins)?;
         }

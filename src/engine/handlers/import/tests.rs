@@ -316,3 +316,23 @@ fn an_item_that_a_full_bloom_filter_has_refused_at_the_source_is_no_error() {
     assert_eq!(engine.import().divergence(), None);
     check(&mut engine, "BF.CARD k", ":1\r\n");
 }
+
+#[test]
+fn only_the_current_session_can_redirect_an_import() {
+    let mut engine = following();
+    unit(&mut engine, 7, 0, &["SET k v"]);
+    for (line, expected) in [
+        ("REDIRECT 6 stale 1", Some(6379)),
+        ("REDIRECT 7 new 2", Some(2)),
+        ("REDIRECT 7 again 3", Some(2)),
+        ("ATTACH 8", Some(2)),
+        ("STOP", None),
+        ("REDIRECT 8 late 4", None),
+    ] {
+        check_all(&mut engine, &[(&format!("RAFT.IMPORT {line}"), "+OK\r\n")]);
+        let import = engine.import();
+        assert_eq!(import.source().map(|it| it.port), expected, "{line}");
+        assert!(import.source().is_none_or(|it| it.password == b"secret"));
+        assert!(!import.is_active() || *import.reached() == reached(1));
+    }
+}

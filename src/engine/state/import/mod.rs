@@ -208,6 +208,17 @@ impl Import {
         true
     }
 
+    /// Replaces the source's address after a failover, and keeps the position. Unlike
+    /// [`Self::follow`], it cannot restart an import that an operator has ended meanwhile.
+    pub(in crate::engine) fn redirect(&mut self, session: u64, new: Source, now_ms: Millis) {
+        let is_current = self.is_of(session);
+        let Some(source) = self.source.as_mut().filter(|_| is_current) else { return };
+        (source.host, source.port) = (new.host, new.port);
+        // A shard asks these before the source's address.
+        self.upstreams.iter_mut().for_each(|it| it.origin.nodes.clear());
+        self.end_sessions(now_ms);
+    }
+
     pub(in crate::engine) fn set_credentials(&mut self, user: &[u8], password: &[u8]) {
         if let Some(source) = &mut self.source {
             (source.user, source.password) = (user.to_vec(), password.to_vec());

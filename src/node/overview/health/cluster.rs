@@ -15,6 +15,26 @@ pub(super) fn warnings(overview: &Overview) -> impl Iterator<Item = Warning> {
     of_all.into_iter().chain(of_view).flatten().chain(quarantined)
 }
 
+impl Overview {
+    /// A running import is no warning, but it explains why writes fail.
+    pub(crate) fn import(&self) -> Option<String> {
+        let view = &self.view;
+        // `--load` imports from port 0.
+        let port = view.get("master_port").filter(|it| *it != "0")?;
+        let (state, source) =
+            (view.get("import_state")?, address::join(view.text("master_host"), port));
+        let effect = match view.text("slave_read_only") {
+            "1" => "; the cluster is read-only until the cut-over",
+            _ => "",
+        };
+        let cut_over = self.tool("import", &self.asked_at, &[&source, "--cut-over"]);
+        Some(match state {
+            "following" => format!("following {source}{effect}:\n{cut_over}"),
+            _ => format!("from {source} ({state}){effect}"),
+        })
+    }
+}
+
 fn leaderless(overview: &Overview) -> Option<Warning> {
     let view = &overview.view;
     if overview.leader().is_some() {
@@ -185,7 +205,8 @@ fn import(view: &Info) -> Option<Warning> {
             "is not connected",
             view.get("import_link_error"),
             "Check that the leader can reach the source, and its masteruser, masterauth and \
-             tls-replication.",
+             tls-replication. If the source has failed over, run 'mayfly import' with its new \
+             primary.",
         ),
         "complete" => (
             Condition::IMPORT_DISCONNECTED,
