@@ -84,7 +84,7 @@ fn wrong_shard_commands_are_refused() {
         ("remove --all-except", "<NAME>"),
         ("rebalance --wait soon", "expected seconds"),
         ("rebalance --dryrun", "did you mean '--dry-run'?"),
-        ("rebalance --config a.conf --pass x", "cannot be used with"),
+        ("rebalance --config a.conf --tls", "cannot be used with"),
         ("rebalance --config /nonexistent/a.conf", "/nonexistent/a.conf"),
         ("rebalance --wait 1ms", "connection refused"),
         ("grow", "unrecognized subcommand 'grow'; see 'mayfly shard --help'"),
