@@ -290,6 +290,9 @@ pub enum Feature {
     KeptLocks,
     /// An import follows its source through a Sentinel failover.
     SourceFailover,
+    /// Forwarding links: the host checks logins, logs the reads that it is asked to, and sends
+    /// keepalives while it is busy.
+    CheckedForwarding,
 }
 
 /// The announcement channel for the cluster level.
@@ -455,6 +458,7 @@ impl Feature {
             Self::ClientSources => Level(8),
             Self::KeptLocks => Level(8),
             Self::SourceFailover => Level(8),
+            Self::CheckedForwarding => Level(8),
         }
     }
 }

@@ -6,11 +6,8 @@
 //! The link carries only [`Body::Busy`], so frames from two writers never interleave. It closes
 //! together with the Raft link, and its messages count as activity on the Raft link.
 
-use std::io::IoSlice;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-
-use socket2::Socket;
 
 use super::error::{Address, LinkError};
 use super::link::Link;
@@ -19,8 +16,8 @@ use super::{LinkEvent, Links};
 use crate::level::Feature;
 use crate::limits::{BUSY_MS_MAX, OLDER_DIALS_MS};
 use crate::net::frame::encode_message;
-use crate::net::ring::{Connection, Ring, SharedSession};
-use crate::net::socket::{extend_peer_timeout, send_at_once};
+use crate::net::ring::{Connection, LentSocket, Ring};
+use crate::net::socket::extend_peer_timeout;
 use crate::numbers::{ClusterId, MemberId, Millis, Term};
 use crate::raft::message::{Body, Message};
 
@@ -38,8 +35,7 @@ struct SharedState {
 struct SharedSocket {
     to: MemberId,
     connection: Connection,
-    socket: Socket,
-    session: Option<SharedSession>,
+    socket: LentSocket,
 }
 
 impl KeepaliveSockets {
@@ -49,19 +45,9 @@ impl KeepaliveSockets {
     /// Precondition: `busy` is a [`Body::Busy`].
     pub fn say(&self, term: Term, busy: &Body) {
         let lent = self.lent();
-        for SharedSocket { to, socket, session, .. } in &lent.sockets {
+        for SharedSocket { to, socket, .. } in &lent.sockets {
             let message = Message { from: lent.from, to: *to, term, body: busy.clone() };
-            let mut frame = encode_message(lent.cluster, message).head;
-            if let Some(mut session) = session.as_ref().map(SharedSession::lock) {
-                session.seal(&[IoSlice::new(&std::mem::take(&mut frame))]);
-                session.take_records(&mut frame);
-            }
-            // TLS records have sequence numbers, so a record cannot be skipped.
-            if send_at_once(socket, &frame).map_or(session.is_some(), |sent| sent < frame.len()) {
-                // The rest of this frame would have to precede the next one. Close the link
-                // instead; its owner will reconnect.
-                let _ = socket.shutdown(std::net::Shutdown::Both);
-            }
+            socket.send(encode_message(lent.cluster, message).head);
         }
     }
 
@@ -98,12 +84,7 @@ impl Links {
         let open: Vec<_> = open.collect();
         (lent.cluster, lent.from) = (self.identity.cluster, self.identity.member);
         let line = |(to, connection)| {
-            Some(SharedSocket {
-                to,
-                connection,
-                socket: ring.lend(connection)?,
-                session: ring.session(connection),
-            })
+            Some(SharedSocket { to, connection, socket: LentSocket::new(ring, connection)? })
         };
         lent.sockets = open.into_iter().filter_map(line).collect();
     }

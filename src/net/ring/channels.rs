@@ -130,6 +130,13 @@ impl Header {
     }
 }
 
+/// What [`Multiplexer::ping`] sends.
+pub(crate) fn ping_frame() -> Vec<u8> {
+    let mut frame = Vec::new();
+    Header { kind: PING, ..Header::default() }.write(&mut frame);
+    frame
+}
+
 impl Multiplexer {
     /// Opens a channel. Output can be appended at once.
     pub fn open(&mut self, ring: &mut Ring, link: Connection) -> Connection {

@@ -41,6 +41,7 @@ mod epoll;
 mod handshake_workers;
 mod interface;
 mod layer;
+mod lent;
 mod meter;
 mod owned;
 #[cfg(test)]
@@ -56,6 +57,7 @@ use std::time::Duration;
 
 use socket2::Socket;
 
+pub(crate) use self::lent::LentSocket;
 pub use super::compat::Shakers;
 pub use bell::Doorbell;
 pub use direct::{AHEAD_BYTES_MAX, Appendable};

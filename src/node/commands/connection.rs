@@ -14,11 +14,12 @@ use crate::engine::base::reply::{Protocol, Reply};
 use crate::engine::command::describe;
 use crate::engine::handlers::context::time::write_time;
 use crate::engine::keyspace::database_among;
-use crate::engine::state::acl::DEFAULT_USER;
+use crate::engine::state::acl::{DEFAULT_USER, hash_of};
 use crate::node::host::clock::distinct_unix_micros;
 use crate::node::info::mode;
 use crate::node::runtime::shared::Shared;
 use crate::node::runtime::state::NodeState;
+use crate::node::session::Credential;
 use crate::node::session::{ListenerKind, ReplyMode};
 
 const WRONG_PASSWORD: CommandError =
@@ -84,7 +85,8 @@ fn authenticate(
     session: &mut Session,
     view: &NodeView<'_>,
 ) -> Result<(), CommandError> {
-    let Some(user) = view.users.get(name).filter(|user| user.admits(password)) else {
+    let credential = Credential::Password(hash_of(password));
+    let Some(user) = view.users.get(name).filter(|user| credential.is_valid_for(user)) else {
         // A node sends its password only for the sake of older releases.
         if !session.is_node {
             deny_login(command, name, session, view);
@@ -92,6 +94,7 @@ fn authenticate(
         return Err(WRONG_PASSWORD);
     };
     session.authenticated = true;
+    (session.credential, session.logged_in_at_ms) = (credential, view.now_ms);
     session.become_user(user);
     Ok(())
 }
@@ -207,6 +210,7 @@ pub fn reset(session: &mut Session, view: &NodeView<'_>, reply: &mut Reply) {
     let default_user = view.users.default_user();
     session.become_user(default_user);
     session.authenticated = default_user.admits_anyone();
+    (session.credential, session.logged_in_at_ms) = (Credential::None, view.now_ms);
     session.name.clear();
     session.no_evict = false;
     session.no_touch = false;

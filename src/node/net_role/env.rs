@@ -48,6 +48,12 @@ impl Env {
         self.shared.state().refusal().is_none()
     }
 
+    /// Whether its copy of the replicated state may be outdated by more than a moment.
+    #[inline]
+    pub fn is_isolated(&self) -> bool {
+        self.leaderless_ms.is_some() || self.shared.raft.is_stale.load(Relaxed)
+    }
+
     /// The largest request for which the data can make room: a quarter of a cache, with framing.
     pub fn cache_request_bytes(&self) -> usize {
         let status = &self.shared.apply;

@@ -1,5 +1,6 @@
 //! The keepalive thread, which tells the other members when the raft role's core is busy, so that a
-//! long command does not trigger an election.
+//! long command does not trigger an election. It also tells the nodes that forward requests here,
+//! which would otherwise take this one for lost.
 //!
 //! At the heartbeat interval it checks when that core last started a pass, and sends nothing if
 //! that was recently. This costs the core a few stores per pass.
@@ -11,12 +12,14 @@
 use std::io;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::thread;
 use std::time::Duration;
 
 use crate::limits::BUSY_MS_MAX;
 use crate::net::peer::KeepaliveSockets;
+use crate::net::ring::LentSocket;
+use crate::net::ring::channels::ping_frame;
 use crate::node::host::clock::Clock;
 use crate::node::runtime::shared::Shared;
 use crate::numbers::{Index, Millis, Term};
@@ -32,6 +35,8 @@ const IDLE_WORK: Duration = Duration::from_millis(1);
 #[derive(Default)]
 pub struct Keepalive {
     pub lines: KeepaliveSockets,
+    /// One for each net role of another shard that forwards to this node.
+    entry_nodes: Mutex<Vec<Weak<LentSocket>>>,
     core: OnceLock<CpuClock>,
     /// When that core last started a pass, on the node's monotonic clock.
     passed_ms: AtomicU64,
@@ -55,6 +60,17 @@ impl Keepalive {
                  {error}"
             ),
         }
+    }
+
+    /// Pings on this socket while the core is busy, until the caller drops it.
+    pub(crate) fn add_entry_node(&self, socket: &Arc<LentSocket>) {
+        let mut all = self.entry_nodes();
+        all.retain(|it| it.strong_count() > 0);
+        all.push(Arc::downgrade(socket));
+    }
+
+    fn entry_nodes(&self) -> MutexGuard<'_, Vec<Weak<LentSocket>>> {
+        self.entry_nodes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub fn passed(&self, now_ms: Millis) {
@@ -139,6 +155,8 @@ fn watch(shared: &Weak<Shared>, clock: Clock) {
             keepalive.is_busy.store(is_busy, Relaxed);
             if is_busy && let Some((term, busy)) = keepalive.message() {
                 keepalive.lines.say(term, &busy);
+                let entry_nodes = keepalive.entry_nodes();
+                entry_nodes.iter().filter_map(Weak::upgrade).for_each(|it| it.send(ping_frame()));
             }
         }
         drop(shared);

@@ -3,6 +3,7 @@
 //!
 //! This module does no I/O. The net role owns each [`Session`], and `commands` changes it.
 
+mod credential;
 pub(crate) mod maintenance;
 pub(crate) mod replica;
 pub(crate) mod subscriptions;
@@ -25,6 +26,7 @@ use crate::node::runtime::client_sources::Source;
 use crate::node::runtime::profiles::PortKind;
 use crate::numbers::Millis;
 
+pub(crate) use credential::Credential;
 use maintenance::Maintenance;
 use replica::Replica;
 pub use subscriptions::Subscriptions;
@@ -61,6 +63,9 @@ pub struct Session {
     pub database: u8,
     pub protocol: Protocol,
     pub authenticated: bool,
+    /// How and when it has last logged in.
+    pub(crate) credential: Credential,
+    pub(crate) logged_in_at_ms: Millis,
     /// The client has authenticated as a node of this cluster, so the ACL does not apply to it.
     pub is_node: bool,
     /// It deals with this shard alone, even under `plain-clients`.
@@ -168,6 +173,8 @@ impl Session {
             database: 0,
             protocol: Protocol::Resp2,
             authenticated: default_user.admits_anyone(),
+            credential: Credential::None,
+            logged_in_at_ms: now_ms,
             is_node: false,
             is_direct: false,
             forwarded_for: None,

@@ -52,6 +52,7 @@ pub use commands::{category, full_name, names_of_category};
 pub use compat::CATEGORIES;
 pub(crate) use foreign::{is_foreign_category, is_foreign_rule};
 pub use selector::Selector;
+pub(crate) use user::{PasswordHash, hash_of};
 pub use user::{User, is_name};
 
 use databases::Databases;

@@ -10,7 +10,7 @@ use crate::engine::base::heap::allocated;
 use crate::engine::command::{CommandId, lookup, spec};
 
 /// A password hash, as 64 lower-case hexadecimal digits.
-type PasswordHash = [u8; HASH_DIGITS];
+pub(crate) type PasswordHash = [u8; HASH_DIGITS];
 
 const HASH_DIGITS: usize = 64;
 
@@ -115,7 +115,15 @@ impl User {
     /// Whether a client may authenticate as this user with this password.
     pub fn admits(&self, password: &[u8]) -> bool {
         // Comparing hashes means that timing reveals nothing about the password.
-        self.is_on && (self.needs_no_password || self.passwords.contains(&hash_of(password)))
+        self.admits_hash(&hash_of(password))
+    }
+
+    pub(crate) fn admits_hash(&self, hash: &PasswordHash) -> bool {
+        self.is_on && (self.needs_no_password || self.passwords.contains(hash))
+    }
+
+    pub(crate) fn is_on(&self) -> bool {
+        self.is_on
     }
 
     /// For the default user: whether clients can skip authentication.
@@ -292,7 +300,7 @@ pub fn is_name(name: &[u8]) -> bool {
     !has_space(name)
 }
 
-fn hash_of(password: &[u8]) -> PasswordHash {
+pub(crate) fn hash_of(password: &[u8]) -> PasswordHash {
     const DIGITS: &[u8; 16] = b"0123456789abcdef";
     let mut hash = [0; HASH_DIGITS];
     for (pair, byte) in hash.chunks_exact_mut(2).zip(Sha256::digest(password)) {

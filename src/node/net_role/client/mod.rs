@@ -316,9 +316,9 @@ impl Client {
     /// Whether its next read goes through the log, so that other nodes keep the reply.
     #[inline]
     pub fn logs_reads(&self) -> bool {
-        self.numbering
-            .as_ref()
-            .is_some_and(|it| it.mode.logs_reads && self.window.expects_small_reply())
+        self.numbering.as_ref().is_some_and(|it| {
+            it.mode.logs_reads && (it.is_checked || self.window.expects_small_reply())
+        })
     }
 
     /// Whether it is a remote session whose entry node wants the MONITOR lines of its scripts.

@@ -209,6 +209,12 @@ impl PipelineWindow {
         }
     }
 
+    /// The likely size of the replies in flight and the next one, or 0 if they are small.
+    #[inline]
+    pub fn expected_with_next(&self) -> usize {
+        self.expected_bytes() + self.mean_reply_bytes()
+    }
+
     /// Whether the next reply is likely to be small, and no read so far is deferrable.
     pub fn expects_small_reply(&self) -> bool {
         self.mean_reply_bytes() == 0
@@ -279,6 +285,7 @@ pub(crate) fn check_full(
     let is_read = matches!(spec.handler, Handler::Engine(_))
         && !spec.changes(argv)
         && !spec.may_block(argv)
+        && !client.logs_reads()
         && !is_queued;
     let is_exec = matches!(spec.handler, Handler::Session(SessionCommand::Exec));
     let is_unbounded = is_exec || spec.gives_data() && !is_queued;

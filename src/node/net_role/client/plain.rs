@@ -8,6 +8,7 @@ use crate::node::net_role::upstream::isolation::{ShardSet, Share};
 use crate::node::net_role::upstream::prefix::{Prefix, Resumption};
 use crate::node::net_role::upstream::protocol::Mode;
 use crate::node::net_role::upstream::queue::Queue;
+use crate::node::net_role::upstream::reads::Reads;
 use crate::node::net_role::upstream::{Notices, Upstream};
 use crate::node::runtime::mailbox::Queued;
 use crate::numbers::Millis;
@@ -32,10 +33,7 @@ pub(crate) struct PlainClient {
     pub waited_ms: Millis,
     /// Since when the timeout in its blocking command has been running.
     pub blocked_at_ms: Option<Millis>,
-    /// It has sent a read to another shard since its queue was last empty.
-    pub has_remote_read: bool,
-    /// In how many more pipelines its reads are logged, because writes have followed them.
-    pub mixed_pipelines: u8,
+    pub reads: Reads,
     pub optional_until_ms: Millis,
     /// The slot of the watched keys, and whether a remote session with some of them is gone.
     pub watch: Option<Route>,
@@ -113,6 +111,8 @@ pub(crate) struct Numbering {
     pub link: Connection,
     pub address: Address,
     pub mode: Mode,
+    /// The entry node relies on [`Mode::logs_reads`], whatever the size of the replies.
+    pub is_checked: bool,
     /// The entry node has the replies to all requests that have been logged.
     pub is_acknowledged: bool,
     /// The shard may have a record of it.

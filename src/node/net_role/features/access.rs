@@ -10,6 +10,7 @@ use crate::net::ring::{Connection, Ring};
 use crate::node::commands;
 use crate::node::net_role::client::{Client, Closing};
 use crate::node::net_role::env::Env;
+use crate::node::session::Credential;
 use crate::node::session::{ListenerKind, Session};
 use crate::numbers::Millis;
 use crate::tls::{Gate, Port};
@@ -76,8 +77,8 @@ pub(crate) fn check_tls_client(ring: &mut Ring, client: &mut Client, users: &Use
     };
     let names = tls.names(field);
     let mut named = names.iter().filter_map(|name| users.for_listener(session.face).get(name));
-    if let Some(user) = named.find(|user| user.flags().contains(&"on")) {
-        session.authenticated = true;
+    if let Some(user) = named.find(|user| user.is_on()) {
+        (session.authenticated, session.credential) = (true, Credential::Certificate);
         session.become_user(user);
     } else if let Some(name) = names.first() {
         commands::deny_login(b"AUTH", name, session, &users.view(env));

@@ -3,6 +3,7 @@
 //! Until the cluster has users, a node uses those from its own configuration and proposes them as
 //! the cluster's initial users ("seeding").
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use crate::config::raw;
@@ -34,6 +35,8 @@ pub(crate) struct Users {
     next_seed_ms: Millis,
     /// The cluster's level at the last proposal, which may have been too low for some rules.
     seed_level: Level,
+    /// When this node was last without a leader. It may have accepted revoked logins then.
+    leaderless: Range<Millis>,
 }
 
 impl Users {
@@ -45,6 +48,7 @@ impl Users {
             is_seeding: should_seed(env),
             next_seed_ms: 0,
             seed_level: Level::FIRST,
+            leaderless: 0..0,
         }
     }
 
@@ -63,6 +67,16 @@ impl Users {
         if !self.replicated.is_seeded() {
             self.current = configured_users(env);
             self.is_seeding = should_seed(env);
+        }
+    }
+
+    /// Call when [`Env::leaderless_ms`] may have changed.
+    pub fn on_leader_news(&mut self, env: &Env) {
+        let now_ms = env.now.monotonic_ms;
+        match (self.leaderless.end == Millis::MAX, env.leaderless_ms.is_some()) {
+            (false, true) if env.is_serving() => self.leaderless = now_ms..Millis::MAX,
+            (true, false) => self.leaderless.end = now_ms,
+            _ => {}
         }
     }
 
@@ -174,7 +188,8 @@ impl Users {
         }
     }
 
-    /// Closes the client if its user was deleted or has lost access to a subscribed channel.
+    /// Closes the client if its user was deleted or has lost access to a subscribed channel, or if
+    /// its login may have been revoked before it was accepted.
     fn update_client(&self, ring: &mut Ring, client: &mut Client) {
         let session = &mut client.session;
         let user = self.for_listener(session.face).get(&session.user.name);
@@ -184,6 +199,18 @@ impl Users {
         };
         if Arc::ptr_eq(user, &session.user) {
             return;
+        }
+        if self.leaderless.contains(&session.logged_in_at_ms)
+            && session.forwarded_for.is_none()
+            && session.credential.is_valid_for(&session.user)
+            && !session.credential.is_valid_for(user)
+        {
+            log::info!(
+                "closing client {}: it logged in while this node had no leader, and that login \
+                 has been revoked",
+                session.id
+            );
+            return close(ring, client);
         }
         session.become_user(user);
         session.authenticated |= self.current.default_user().admits_anyone();

@@ -90,8 +90,8 @@ impl Forwarding {
         let lacks_messages = std::mem::take(&mut plain.queue.lacks_messages);
         if is_done {
             (plain.is_busy, plain.blocked_at_ms) = (false, None);
-            (plain.has_remote_read, plain.notices.ids) = (false, Vec::new());
-            plain.mixed_pipelines = plain.mixed_pipelines.saturating_sub(1);
+            plain.notices.ids = Vec::new();
+            plain.reads.end_pipeline();
             plain.queue.reset();
         }
         let exec_reply = (is_done && is_exec).then(|| {

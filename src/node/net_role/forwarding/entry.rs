@@ -5,6 +5,7 @@
 
 use crate::engine::base::error::CommandError;
 use crate::engine::command::batch::Batch;
+use crate::engine::command::table::is_light;
 use crate::engine::command::{
     CommandSpec, Flags, Handler, NodeCommand, SessionCommand, lookup, spec,
 };
@@ -52,7 +53,7 @@ fn kind_of(spec: &CommandSpec, argv: &[&[u8]]) -> Kind {
     }
 }
 
-/// Whether the request is a write that [waits for earlier reads](PlainClient::awaits_reads).
+/// Whether the request is a write that [waits for earlier reads](crate::node::net_role::upstream::reads).
 #[inline]
 fn follows_reads(
     plain: &mut PlainClient,
@@ -68,9 +69,9 @@ fn follows_reads(
         (Kind::Read, _) => false,
         (Kind::Stepwise, _) => true,
         (_, Plan::Slot(slot) | Plan::Publish(slot) | Plan::Exec(Route::Slot(slot))) => {
-            plain.awaits_reads(Some(Target::Slot(slot)))
+            plain.reads.holds_write(|| plain.queue.may_read(Target::Slot(slot)))
         }
-        _ => plain.awaits_reads(None),
+        _ => plain.reads.holds_write(|| true),
     }
 }
 
@@ -230,7 +231,7 @@ impl Forwarding {
             Plan::Exec(_) => (None, session.watches, true),
             _ => (None, true, true),
         };
-        if plain.has_remote_read && follows_reads(plain, request, plan, session) {
+        if plain.reads.has_any() && follows_reads(plain, request, plan, session) {
             return Err(Reason::Replies.into());
         }
         let bytes = plain.queue.used_bytes() + bytes + session.queued_bytes();
@@ -300,7 +301,7 @@ impl Forwarding {
         &mut self,
         ring: &mut Ring,
         client: &mut Client,
-        Request { spec, argv, .. }: Request<'_>,
+        Request { id, spec, argv, .. }: Request<'_>,
         plan: Plan,
         ticket: Ticket,
         env: &Env,
@@ -321,6 +322,9 @@ impl Forwarding {
         if client.parse.has_long() {
             queue.encoded.offered.extend(client.parse.long().iter().map(|it| it.bytes()));
         }
+        queue.logs_reads = plain.reads.logs_next(|| client.window.expected_with_next())
+            && is_light(id)
+            && !client.parse.has_long();
         let caching = client.session.tracking.as_ref().and_then(|tracking| tracking.caching);
         let mut count = 0;
         let mut push = |slot, argv: &[&[u8]]| {
@@ -344,6 +348,7 @@ impl Forwarding {
             }
         }
         queue.encoded.offered.clear();
+        queue.logs_reads = false;
         if may_block(spec, argv) {
             plain.blocked_at_ms = Some(env.now.monotonic_ms);
         }

@@ -53,6 +53,7 @@ impl Forwarding {
                 link,
                 address,
                 mode,
+                is_checked: self.links.is_checked(link),
                 is_acknowledged,
                 is_logged,
                 is_ended,

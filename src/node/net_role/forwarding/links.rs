@@ -4,6 +4,10 @@
 //! A task connects and logs in like any other link between shards, and then hands the socket over.
 //! A node that cannot serve *retires* its links: the other side opens no new channels there, and
 //! closes the link after the last. So a clean stop leaves no request with an unknown outcome.
+//!
+//! A host whose roles share a core sends nothing during a long command. So each link comes with a
+//! second connection, on which the host's [keepalive thread](crate::node::runtime::keepalive)
+//! pings meanwhile. It cannot use the link itself, where a frame may be half sent.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -11,14 +15,15 @@ use std::time::Duration;
 
 use ahash::RandomState;
 
+use crate::client::Reply;
 use crate::engine::base::error::CommandError;
 use crate::engine::state::acl::{Acl, User};
-use crate::level::Feature;
+use crate::level::{Feature, Level};
 use crate::net::ring::channels::{LOOPBACK, Multiplexer};
-use crate::net::ring::{Connection, Ring};
+use crate::net::ring::{Connection, LentSocket, Ring};
 use crate::node::net_role::env::Env;
 use crate::node::net_role::upstream::Names;
-use crate::node::net_role::upstream::protocol::{COMMAND, LINK};
+use crate::node::net_role::upstream::protocol::{COMMAND, KEEPALIVE, LINK};
 use crate::node::net_role::upstream::topology::{ShardId, Topology};
 use crate::node::runtime::login::may_link;
 use crate::node::runtime::shared::random_id;
@@ -38,8 +43,29 @@ pub(super) const REPORTED_SILENCE_MS: Millis = 1000;
 const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 const REDIAL_MS: Millis = 50;
 
-/// The address of the node that has accepted, the connection to it, and the link's name.
-type Dialed = (ShardId, Result<(String, Detached, Option<u64>), String>);
+type Dialed = (ShardId, Result<Accepted, String>);
+
+/// A link that a host has accepted.
+struct Accepted {
+    address: String,
+    terms: Terms,
+    connection: Detached,
+    keepalive: Option<Detached>,
+}
+
+/// What the two sides of a link have agreed on.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Terms {
+    pub name: Option<u64>,
+    /// The highest level that both support, if they have stated theirs.
+    pub level: Option<Level>,
+}
+
+impl Terms {
+    fn is_checked(self) -> bool {
+        self.level.is_some_and(|it| it.has(Feature::CheckedForwarding))
+    }
+}
 
 pub(crate) struct Links {
     pub multiplexer: Multiplexer,
@@ -53,7 +79,7 @@ pub(crate) struct Links {
     pub closed: Vec<(Connection, Option<u64>)>,
     /// The last name of a link or session. Each role counts up from a random number.
     last_name: u64,
-    /// Counts the changes of `current`.
+    /// Counts the changes of `current`, and the other reasons to start new rounds.
     pub version: u64,
 }
 
@@ -66,13 +92,13 @@ struct Link {
     reported_ms: Millis,
     heard_at_ms: Millis,
     is_retired: bool,
-    name: Option<u64>,
+    terms: Terms,
     /// It was accepted below level 7, and is replaced by one with a name when that is reached.
     is_provisional: bool,
 }
 
 impl Link {
-    fn new(peer: Peer, address: String, name: Option<u64>) -> Self {
+    fn new(peer: Peer, address: String, terms: Terms) -> Self {
         let (silent_ms, reported_ms, heard_at_ms, is_retired, is_provisional) = Default::default();
         Self {
             peer,
@@ -81,7 +107,7 @@ impl Link {
             reported_ms,
             heard_at_ms,
             is_retired,
-            name,
+            terms,
             is_provisional,
         }
     }
@@ -92,6 +118,10 @@ enum Peer {
     Owner(ShardId),
     /// The other side has dialed, and logged in as this user, or else as a node.
     Entry(Option<Arc<User>>),
+    /// This side gets the keepalives for that link.
+    KeepaliveOf(Connection),
+    /// This side sends keepalives. The socket is lent once the handshake has been sent.
+    KeepaliveTo(Option<Arc<LentSocket>>),
 }
 
 /// A shard that is needed, but has no link.
@@ -136,7 +166,12 @@ impl Links {
     }
 
     pub fn name_of(&self, link: Connection) -> Option<u64> {
-        self.all.get(&link)?.name
+        self.all.get(&link)?.terms.name
+    }
+
+    /// Whether the link has [`Feature::CheckedForwarding`].
+    pub fn is_checked(&self, link: Connection) -> bool {
+        self.all.get(&link).is_some_and(|it| it.terms.is_checked())
     }
 
     /// Names a new session, if its link has a name.
@@ -145,17 +180,22 @@ impl Links {
         Some(Names { link: self.name_of(link)?, session: self.last_name })
     }
 
-    pub fn accept(
+    pub(super) fn accept(
         &mut self,
         connection: Connection,
         session: &Session,
-        name: Option<u64>,
+        terms: Terms,
         env: &Env,
     ) {
         let user = (!session.is_node).then(|| Arc::clone(&session.user));
-        let mut link = Link::new(Peer::Entry(user), session.shown(session.peer), name);
+        let mut link = Link::new(Peer::Entry(user), session.shown(session.peer), terms);
         link.is_provisional = !env.shared.level().has(Feature::RemoteSessions);
         self.all.insert(connection, link);
+    }
+
+    pub fn accept_keepalive(&mut self, connection: Connection, session: &Session) {
+        let address = session.shown(session.peer);
+        self.all.insert(connection, Link::new(Peer::KeepaliveTo(None), address, Terms::default()));
     }
 
     /// Starts the attempts that are due. Returns a new link, and the input that it already has.
@@ -182,10 +222,16 @@ impl Links {
         for (shard, outcome) in self.dialed.1.try_iter() {
             let mut missing = self.missing.remove(&shard)?;
             match outcome {
-                Ok((address, Detached { socket, tls, input }, name)) => {
+                Ok(Accepted { address, terms, connection, keepalive }) => {
+                    let Detached { socket, tls, input } = connection;
                     let connection = ring.adopt_established(socket, tls);
                     ring.start_metering(connection, usize::MAX);
-                    self.all.insert(connection, Link::new(Peer::Owner(shard), address, name));
+                    if let Some(Detached { socket, tls, .. }) = keepalive {
+                        let peer = Peer::KeepaliveOf(connection);
+                        let link = Link::new(peer, address.clone(), Terms::default());
+                        self.all.insert(ring.adopt_established(socket, tls), link);
+                    }
+                    self.all.insert(connection, Link::new(Peer::Owner(shard), address, terms));
                     self.current.insert(shard, connection);
                     self.version += 1;
                     return Some((connection, input));
@@ -205,7 +251,11 @@ impl Links {
     }
 
     pub fn note_input(&mut self, link: Connection, now_ms: Millis) {
-        self.all.entry(link).and_modify(|link| (link.silent_ms, link.heard_at_ms) = (0, now_ms));
+        let Some(link) = self.all.get_mut(&link) else { return };
+        (link.silent_ms, link.heard_at_ms) = (0, now_ms);
+        if let Peer::KeepaliveOf(main) = link.peer {
+            self.all.entry(main).and_modify(|main| main.silent_ms = 0);
+        }
     }
 
     /// `None` if the link is closed.
@@ -252,9 +302,9 @@ impl Links {
     }
 
     pub fn on_closed(&mut self, link: Connection) {
-        if let Some(Link { peer, name, .. }) = self.all.remove(&link) {
+        if let Some(Link { peer, terms, .. }) = self.all.remove(&link) {
             self.retire(link);
-            self.closed.push((link, name.filter(|_| matches!(peer, Peer::Entry(_)))));
+            self.closed.push((link, terms.name.filter(|_| matches!(peer, Peer::Entry(_)))));
         }
     }
 
@@ -265,7 +315,23 @@ impl Links {
         for connection in Vec::from_iter(self.all.keys().copied()) {
             let Some(link) = self.all.get_mut(&connection) else { continue };
             link.silent_ms += TICK_MS;
-            let (is_reported, is_allowed) = match &link.peer {
+            let (is_reported, is_allowed) = match &mut link.peer {
+                &mut Peer::KeepaliveOf(main) => {
+                    match self.contains(main) {
+                        true => self.multiplexer.ping(ring, connection),
+                        false => ring.close(connection),
+                    }
+                    continue;
+                }
+                Peer::KeepaliveTo(lent) => {
+                    if link.silent_ms > timeout_ms {
+                        ring.close(connection);
+                    } else if lent.is_none() && ring.queued_bytes(connection) == 0 {
+                        *lent = LentSocket::new(ring, connection).map(Arc::new);
+                        lent.iter().for_each(|it| env.shared.keepalive.add_entry_node(it));
+                    }
+                    continue;
+                }
                 Peer::Owner(shard) => {
                     let nodes = topology.record(*shard).map_or(&[][..], |it| &it.details.nodes);
                     let mut alive = nodes.iter().filter(|node| node.health != Health::Failed);
@@ -282,7 +348,7 @@ impl Links {
             let why = match () {
                 () if !is_allowed => Some("its user was revoked"),
                 () if link.silent_ms > limit_ms => Some("it does not respond"),
-                () => (link.reported_ms > REPORTED_SILENCE_MS && link.name.is_some())
+                () => (link.reported_ms > REPORTED_SILENCE_MS && link.terms.name.is_some())
                     .then_some("its shard has lost contact with it"),
             };
             if let Some(why) = why {
@@ -317,21 +383,49 @@ fn dial(
     let (name, id) = (record.name.clone(), cluster_id(record));
     let (sender, bell) = (results.clone(), ring.doorbell());
     let started = tasks::submit(Queue::Control, async move || {
-        let link = ShardLink::new(&shared, &settings, Target::Shard(name.clone()));
-        let (mut link, digits) = (link.with_timeout(DIAL_TIMEOUT), link_name.to_string());
-        let argv = [COMMAND, LINK, name.as_bytes(), id.as_bytes(), digits.as_bytes()];
-        let accepted = match link.call(&argv).await {
-            Err(LinkError::Refused(error)) if error == CommandError::Syntax.to_string() => {
-                link.call(&argv[..4]).await.map(|_| None)
+        let link = |target| ShardLink::new(&shared, &settings, target).with_timeout(DIAL_TIMEOUT);
+        let outcome = async {
+            let mut main = link(Target::Shard(name.clone()));
+            let terms = negotiate(&mut main, (&name, &id), link_name).await?;
+            let ((address, connection), mut keepalive) = (main.detach()?, None);
+            if terms.is_checked() {
+                let mut second = link(Target::Address(address.clone()));
+                second.call(&[COMMAND, KEEPALIVE]).await?;
+                keepalive = Some(second.detach()?.1);
             }
-            reply => reply.map(|_| Some(link_name)),
+            Ok(Accepted { address, terms, connection, keepalive })
         };
-        let outcome =
-            accepted.and_then(|name| link.detach().map(|(address, it)| (address, it, name)));
-        drop(sender.send((shard, outcome.map_err(|error| error.to_string()))));
+        drop(sender.send((shard, outcome.await.map_err(|error: LinkError| error.to_string()))));
         bell.ring();
     });
     if let Err(error) = started {
         drop(results.send((shard, Err(error.to_string()))));
     }
+}
+
+/// Sends [`LINK`], and again without each argument that the host does not know.
+async fn negotiate(
+    link: &mut ShardLink,
+    (shard, id): (&str, &str),
+    name: u64,
+) -> Result<Terms, LinkError> {
+    let (digits, level) = (name.to_string(), Level::HIGHEST.to_string());
+    let all = [COMMAND, LINK, shard.as_bytes(), id.as_bytes(), digits.as_bytes(), level.as_bytes()];
+    let (mut argv, unknown) = (&all[..], CommandError::Syntax.to_string());
+    loop {
+        let is_named = argv.len() > 4;
+        let level = match link.call(argv).await {
+            Err(LinkError::Refused(error)) if is_named && error == unknown => {
+                argv = &argv[..argv.len() - 1];
+                continue;
+            }
+            Ok(Reply::Integer(level)) => u32::try_from(level).ok().map(link_level),
+            reply => reply.map(|_| None)?,
+        };
+        return Ok(Terms { name: is_named.then_some(name), level });
+    }
+}
+
+pub(super) fn link_level(theirs: u32) -> Level {
+    Level::from_hello(theirs).min(Level::HIGHEST)
 }

@@ -8,7 +8,7 @@ use crate::node::net_role::client::plain::PlainClient;
 use crate::node::net_role::env::Env;
 use crate::node::net_role::upstream::isolation::ShardSet;
 use crate::node::net_role::upstream::prefix::Resumption;
-use crate::node::net_role::upstream::protocol::{FLUSH, INVALIDATE, Mode, UNWATCH};
+use crate::node::net_role::upstream::protocol::{FLUSH, INVALIDATE, LOGIN, UNWATCH};
 use crate::node::net_role::upstream::queue::{Kind, Queue, Target};
 use crate::node::net_role::upstream::reader::{build, elements_of, error, string_of};
 use crate::node::net_role::upstream::topology::{ShardId, Topology};
@@ -27,9 +27,6 @@ const RETRY_PAUSE_MS_MAX: Millis = 50;
 
 /// Replacing a reply of up to this size with an error would save no memory.
 const SHORT_REPLY_BYTES: usize = 128;
-
-/// After a write has followed a read, reads are logged in this many pipelines.
-const MIXED_PIPELINES: u8 = 16;
 
 /// Everything outside a [`PlainClient`] that it works with.
 pub(crate) struct Context<'a> {
@@ -55,14 +52,6 @@ impl PlainClient {
     #[inline]
     pub(super) fn must_wait(&self, forwarding: &Forwarding) -> bool {
         self.queue.is_stalled || self.version != forwarding.version()
-    }
-
-    /// Whether a write must wait for earlier reads. Once it has run, another host could not
-    /// repeat them. Later reads are logged instead, so only the first such write waits.
-    pub(super) fn awaits_reads(&mut self, target: Option<Target>) -> bool {
-        self.mixed_pipelines < MIXED_PIPELINES
-            && target.is_none_or(|target| self.queue.may_read(target))
-            && std::mem::replace(&mut self.mixed_pipelines, MIXED_PIPELINES) == 0
     }
 
     /// The upstream that runs its blocking pop.
@@ -113,15 +102,12 @@ impl PlainClient {
     #[inline]
     pub(super) fn send(&mut self, context: &mut Context<'_>) {
         let Self { queue, upstreams, waited_ms, optional_until_ms, whole_slot, .. } = self;
-        let (logs_reads, has_remote_read) = (self.mixed_pipelines > 0, &mut self.has_remote_read);
+        let reads = &mut self.reads;
         queue.send_each(|request, encoded| {
-            let mode = Mode {
-                logs_reads,
-                is_monitored: context.env.shared.observed.monitoring.has_monitors(),
-            };
+            let is_monitored = context.env.shared.observed.monitoring.has_monitors();
             let shard = context.forwarding.topology.resolve(request.target);
             if *waited_ms > 0 && *waited_ms >= context.timeout_ms(request.kind) {
-                return Some(unavailable(shard, &context.forwarding.topology));
+                return Some(context.timed_out(shard));
             }
             if *waited_ms > 0
                 && *whole_slot != context.whole_slot()
@@ -134,13 +120,13 @@ impl PlainClient {
                 Ok(_) => return Some(watch_failed(context.session)),
                 Err(reply) => return reply,
             };
-            upstream.send(context.ring, request, encoded, mode);
+            upstream.send(context.ring, request, encoded, is_monitored);
             match request.kind {
                 Kind::Watch => upstream.watches = true,
                 Kind::Lock => upstream.has_locks = true,
                 Kind::Optional => *optional_until_ms = context.env.now.monotonic_ms + OPTIONAL_MS,
-                Kind::Read => *has_remote_read |= upstream.names.is_some(),
-                Kind::Write | Kind::Stepwise | Kind::Blocking | Kind::Watched => {}
+                Kind::Read if upstream.names.is_some() => reads.note_sent(request.is_logged),
+                Kind::Read | Kind::Write | Kind::Stepwise | Kind::Blocking | Kind::Watched => {}
             }
             None
         });
@@ -387,7 +373,7 @@ impl PlainClient {
             match upstream.takeover.and_then(|it| it.successor) {
                 Some(mut successor) => {
                     // CLIENT LIST must identify an idle lock holder too.
-                    successor.sync(context.ring, context.session, &context.forwarding.topology);
+                    context.sync(&mut successor);
                     successor.is_synced = false;
                     self.upstreams.push(successor);
                 }
@@ -466,9 +452,38 @@ impl Context<'_> {
             return Err(None);
         }
         if !all[at].is_synced {
-            all[at].sync(self.ring, self.session, &self.forwarding.topology);
+            self.sync(&mut all[at]);
         }
         Ok(&mut all[at])
+    }
+
+    /// Copies the client's state to its remote session.
+    #[cold]
+    fn sync(&mut self, upstream: &mut Upstream) {
+        upstream.sync(self.ring, self.session, &self.forwarding.topology);
+        if self.doubts_login() && self.forwarding.links.is_checked(upstream.link) {
+            upstream.tell(self.ring, &[LOGIN, self.session.credential.encode()]);
+        }
+    }
+
+    /// Whether the client's login may have been revoked before this node accepted it. As in Redis,
+    /// it outlasts a revocation that this node has seen since.
+    fn doubts_login(&self) -> bool {
+        self.env.is_isolated() && self.session.credential.is_valid_for(&self.session.user)
+    }
+
+    /// The error for a request that has not run in any round.
+    #[cold]
+    fn timed_out(&self, shard: Option<ShardId>) -> Vec<u8> {
+        let topology = &self.forwarding.topology;
+        match shard.filter(|it| *it != topology.own && self.doubts_login()) {
+            None => unavailable(shard, topology),
+            Some(shard) => shard_down(&format!(
+                "shard '{}' is unavailable, or has revoked this login since this node lost its \
+                 leader; see 'mayfly status'",
+                topology.name(shard)
+            )),
+        }
     }
 
     #[cold]

@@ -12,7 +12,7 @@ use crate::engine::base::reply::{Protocol, Reply};
 use crate::engine::command::NodeCommand;
 use crate::engine::state::sessions::notes::Event;
 use crate::engine::state::sharding::Route;
-use crate::level::Feature;
+use crate::level::{Feature, Level};
 use crate::net::ring::Ring;
 use crate::node::commands::{self, Outcome};
 use crate::node::net_role::client::Client;
@@ -25,18 +25,18 @@ use crate::node::net_role::features::tracking;
 use crate::node::net_role::features::users::Users;
 use crate::node::net_role::pass::{Pass, proposals};
 use crate::node::net_role::upstream::protocol::{
-    ADOPT, BLOCKED, CATCH_UP, DATABASE, FLUSH, INVALIDATE, LINK, NAME, NOT_RUN, PING, RESOLVE,
-    RESUME, SESSION, STAMP, Stamp, UNDELIVERED, UNWATCH,
+    ADOPT, BLOCKED, CATCH_UP, DATABASE, FLUSH, INVALIDATE, KEEPALIVE, LINK, LOGIN, NAME, NOT_RUN,
+    PING, RESOLVE, RESUME, SESSION, STAMP, Stamp, UNDELIVERED, UNWATCH,
 };
 use crate::node::net_role::upstream::queue::Target;
 use crate::node::net_role::upstream::reader::{build, error};
 use crate::node::net_role::upstream::topology::Topology;
 use crate::node::runtime::mailbox::{Source, Undelivered};
 use crate::node::runtime::state::NodeState;
-use crate::node::session::is_keyword;
+use crate::node::session::{Credential, is_keyword};
 use crate::shard::Refusal;
 
-use super::links::{REPORTED_SILENCE_MS, cluster_id};
+use super::links::{REPORTED_SILENCE_MS, Terms, cluster_id, link_level};
 use super::{Forwarding, hosting};
 
 /// Whether other nodes should forward to this one.
@@ -144,6 +144,11 @@ impl Forwarding {
                 client.remote =
                     Some(self.copy_session(client, arguments, &host).unwrap_or(refused));
             }
+            [LOGIN, credential] => {
+                if !Credential::decode(credential).is_valid_for(&client.session.user) {
+                    refuse_round(client);
+                }
+            }
             [DATABASE, number] if let Some(database) = host.database(number) => {
                 client.session.transaction.iter_mut().for_each(|it| it.database = database);
             }
@@ -224,36 +229,48 @@ pub(crate) fn accept_link(
     pass: &mut Pass,
     env: &Env,
 ) -> Result<(), CommandError> {
-    let (&[LINK, name, id, ref link @ ..], 0) = (arguments, client.outstanding) else {
+    if client.outstanding > 0 || !matches!(arguments, [LINK, _, _, ..] | [KEEPALIVE]) {
         return Err(CommandError::Syntax);
-    };
+    }
     let forwarding = forwarding.filter(|_| can_serve(env));
     let forwarding =
         forwarding.ok_or(CommandError::text("LOADING this node takes no forwarded requests"))?;
-    let own = forwarding.topology.shard.view().own();
-    if name != own.name.as_bytes() || id != cluster_id(own).as_bytes() {
-        return Err(Refusal::WrongCluster.into());
-    }
-    let link = match link {
-        [] => None,
-        [link]
-            if let Some(link) = parse(link)
-                && env.shared.level().has(Feature::RemoteSessions) =>
-        {
+    let mut reply = build(Reply::ok);
+    if let [LINK, name, id, ref terms @ ..] = *arguments {
+        let own = forwarding.topology.shard.view().own();
+        if name != own.name.as_bytes() || id != cluster_id(own).as_bytes() {
+            return Err(Refusal::WrongCluster.into());
+        }
+        let terms = parse_terms(terms, env).ok_or(CommandError::Syntax)?;
+        if let Some(link) = terms.name {
             // The entry node may take one timeout to notice a loss, and another to find a node.
             let timeout_ms = env.settings.no_leader_timeout.as_millis() as u64;
             let grace_ms = 2 * timeout_ms.max(REPORTED_SILENCE_MS);
             pass.add_event(Event::Open { link, grace_ms }, env);
-            Some(link)
         }
-        _ => return Err(CommandError::Syntax),
-    };
-    forwarding.links.accept(client.connection, &client.session, link, env);
+        if terms.level.is_some() {
+            reply = build(|it| it.integer(Level::HIGHEST.number().into()));
+        }
+        forwarding.links.accept(client.connection, &client.session, terms, env);
+    } else {
+        forwarding.links.accept_keepalive(client.connection, &client.session);
+    }
     forwarding.upgraded.push(client.connection);
-    ring.send_copy(client.connection, b"+OK\r\n");
+    ring.send_copy(client.connection, &reply);
     forwarding.is_due = true;
     client.await_replies();
     Ok(())
+}
+
+fn parse_terms(arguments: &[&[u8]], env: &Env) -> Option<Terms> {
+    let (name, level) = match *arguments {
+        [] => return Some(Terms::default()),
+        [name] => (name, None),
+        [name, level] => (name, Some(link_level(parse(level)?))),
+        _ => return None,
+    };
+    let name = parse(name).filter(|_| env.shared.level().has(Feature::RemoteSessions))?;
+    Some(Terms { name: Some(name), level })
 }
 
 pub(super) fn parse<T: FromStr>(argument: &[u8]) -> Option<T> {

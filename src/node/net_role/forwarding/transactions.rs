@@ -6,6 +6,7 @@ use crate::attachment::ATTACHED_LEN_MIN;
 use crate::engine::base::slot::Layout;
 use crate::engine::command::batch::{Arguments, Batch, Command};
 use crate::engine::command::spec;
+use crate::engine::command::table::is_light;
 use crate::engine::state::sharding::Route;
 use crate::engine::state::sharding::routing::{cross_slot, route_in};
 use crate::net::ring::Ring;
@@ -76,6 +77,7 @@ impl Forwarding {
         env: &Env,
     ) -> bool {
         client.session.note_queued_caching(&transaction.asides);
+        let expected_bytes = client.window.expected_with_next();
         let (plain, context) = self.context(ring, client, env);
         let (session, topology) = (context.session, &context.forwarding.topology);
         let kind = match plain.watch {
@@ -91,9 +93,14 @@ impl Forwarding {
             && kind != Kind::Watched
             && context.env.settings.split_transactions
             && commands.commands().all(|command| is_divisible(&command, layout));
+        plain.queue.logs_reads = kind == Kind::Read
+            && plain.reads.logs_next(|| expected_bytes)
+            && commands.attached().is_empty()
+            && commands.commands().all(|it| is_light(it.id));
         let mut has_steps = false;
         match route {
             Route::NoKeys if kind != Kind::Watched => {
+                plain.queue.logs_reads = false;
                 let Some(slot) = home::slot_of_all(commands, layout) else { return false };
                 envelope.push(Target::Slot(slot), commands, &mut plain.queue);
             }
@@ -106,6 +113,7 @@ impl Forwarding {
             Route::CrossSlot => plain.queue.push_reply(build(|it| it.error(&cross_slot(layout)))),
             Route::NoKeys | Route::Slot(_) => plain.queue.push_reply(watch_failed(session)),
         }
+        plain.queue.logs_reads = false;
         if transaction.ends_locally() {
             client.exec = Some(Box::new(PendingExec::new(transaction)));
             client.await_exec();

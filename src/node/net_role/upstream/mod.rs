@@ -7,6 +7,7 @@ pub(super) mod prefix;
 pub(super) mod protocol;
 pub(super) mod queue;
 pub(super) mod reader;
+pub(super) mod reads;
 pub(super) mod topology;
 
 use crate::client::encode;
@@ -199,8 +200,20 @@ impl Upstream {
     }
 
     #[inline]
-    pub fn send(&mut self, ring: &mut Ring, request: &mut Request, all: &Encoded, mode: Mode) {
+    pub fn send(
+        &mut self,
+        ring: &mut Ring,
+        request: &mut Request,
+        all: &Encoded,
+        is_monitored: bool,
+    ) {
         if let Some(names) = self.names {
+            // Only a read needs a change, since all else is logged anyway, or never.
+            let logs_reads = match request.kind {
+                Kind::Read | Kind::Optional => request.is_logged,
+                _ => self.mode.is_some_and(|it| it.logs_reads),
+            };
+            let mode = Mode { logs_reads, is_monitored };
             if self.mode != Some(mode) {
                 self.send_name(ring, names, mode);
             }

@@ -12,13 +12,22 @@ use super::reader::{string_of, text_of};
 
 pub(crate) const COMMAND: &[u8] = b"RAFT.FORWARD";
 
-/// `LINK shard cluster-id [name]`: turns the connection into a link, after the reply. A name needs
-/// level 7. Only on a link that has one, and within a node, are the parts of that level used.
+/// `LINK shard cluster-id [name [level]]`: turns the connection into a link, after the reply. A
+/// name needs level 7. Only on a link that has one, and within a node, are the parts of that level
+/// used. From level 8, each side states its highest level, the host in its reply.
 pub(crate) const LINK: &[u8] = b"LINK";
+
+/// Turns the connection into a link without channels, on which the host pings only while its core
+/// is busy. From level 8.
+pub(crate) const KEEPALIVE: &[u8] = b"KEEPALIVE";
 
 /// `SESSION user name fingerprint id address database is-resp3 no-touch [ON tracking-option ...]`:
 /// copies the client's state, and ends a run of [`NOT_RUN`]. It has no reply.
 pub(crate) const SESSION: &[u8] = b"SESSION";
+
+/// `LOGIN credential`: follows [`SESSION`] if the entry node's users may be outdated. Unless the
+/// host's users accept it too, the run of [`NOT_RUN`] goes on. It has no reply. From level 8.
+pub(crate) const LOGIN: &[u8] = b"LOGIN";
 
 /// `NAME session number logs-reads is-monitored`: lets another node take the session over. `number`
 /// is that of this command, and both sides count on from there. It has no reply. From level 7.
@@ -74,7 +83,8 @@ pub(crate) const SCRIPT_LINE: &[u8] = b"&m";
 /// What [`NAME`] asks of the host.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Mode {
-    /// Reads go through the log, so that other nodes keep their replies.
+    /// Reads go through the log, so that other nodes keep their replies. Below level 8, the host
+    /// logs only those for which it expects a small reply.
     pub logs_reads: bool,
     pub is_monitored: bool,
 }

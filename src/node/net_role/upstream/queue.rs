@@ -48,6 +48,8 @@ pub(crate) enum Kind {
 pub(crate) struct Request {
     pub target: Target,
     pub kind: Kind,
+    /// It is a read that its host [must log](super::reads).
+    pub is_logged: bool,
     pub bytes: Range<usize>,
     pub commands: u32,
     pub replies: u32,
@@ -75,6 +77,8 @@ pub(crate) struct Queue {
     /// The commands that have been encoded for the next request: their start and their replies.
     start: usize,
     replies: u32,
+    /// The reads that are being added are to be logged.
+    pub logs_reads: bool,
     /// The numbers of entries that this round has tried to send, and that the cursor has passed.
     sent: usize,
     cursor: usize,
@@ -196,7 +200,9 @@ impl Queue {
         let bytes = std::mem::replace(&mut self.start, end)..end;
         let replies = std::mem::take(&mut self.replies);
         let commands = std::mem::take(&mut self.encoded.commands);
-        let request = Request { target, kind, bytes, commands, replies, sent_to: None, number: 0 };
+        let (is_logged, sent_to) = (self.logs_reads && kind == Kind::Read, None);
+        let request =
+            Request { target, kind, is_logged, bytes, commands, replies, sent_to, number: 0 };
         self.entries.push_back(Entry::Request(request));
     }
 

@@ -52,3 +52,25 @@ fn a_client_needs_permission_only_for_its_own_commands() {
     wait::until_true("a blocked worker", LONG, || run(it, &unblock) == "1");
     assert_eq!(next(worker), "-UNBLOCKED");
 }
+
+#[test]
+fn a_node_without_a_leader_gives_no_access_to_a_revoked_password() {
+    let shards = start(2, 3, "--no-leader-timeout 1500");
+    let (mut admin, mut old) = (client(&shards, 1), client(&shards, 0));
+    check(&mut admin, "ACL SETUSER app on >old >kept ~* +@all; SET a secret", "OK OK");
+    check(&mut old, "AUTH app old; GET a", "OK secret");
+    let entry = &shards.shards[0];
+    [1, 2].into_iter().for_each(|node| entry[node].pause());
+    check(&mut shards.direct(shards.ports(1)[0]), "ACL SETUSER app <old", "OK");
+    entry[0].wait_for("raft_state", "quorum_lost");
+    let [mut revoked, mut kept] = [0; 2].map(|_| client(&shards, 0));
+    check(&mut revoked, "AUTH app old; GET a; SET a stolen", "OK -SHARDDOWN -SHARDDOWN");
+    check(&mut kept, "AUTH app kept; GET a", "OK secret");
+
+    // Once the node has the change, only the login that it could not check ends.
+    [1, 2].into_iter().for_each(|node| entry[node].resume());
+    let direct = &mut shards.direct(shards.ports(0)[0]);
+    wait::until_true("a leader", LONG, || run(direct, "ACL SETUSER app <old") == "OK");
+    assert!(revoked.read_to_end().is_empty());
+    [&mut old, &mut kept].into_iter().for_each(|it| check(it, "GET a", "secret"));
+}

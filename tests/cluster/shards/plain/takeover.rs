@@ -4,7 +4,7 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::thread;
 
-use support::client::{Client, Value};
+use support::client::{Client, Value, encode, encode_line};
 use support::cluster::check_digests;
 use support::shards::Shards;
 use support::wait::{self, LONG};
@@ -248,4 +248,49 @@ fn a_blocked_consumer_gets_an_entry_of_megabytes_although_its_host_freezes() {
     check(other, &format!("XADD a 1 f {job}"), "1-0");
     shards.shards[0][0].resume();
     assert!(next(worker) == format!("[[a [[1-0 [f {job}]]]]]"));
+}
+
+#[test]
+fn a_read_ahead_of_a_write_gets_its_reply_although_that_is_lost_with_its_host() {
+    let mut shards = start(2, 3, "--no-leader-timeout 60000");
+    let (large, mut clients) = ("x".repeat(40_000), [0; 3].map(|_| client(&shards, 0)));
+    check(&mut clients[0], &format!("MSET a {large} {{a}}2 1; XADD {{a}}3 1 f {large}"), "OK 1-0");
+    // The first is logged, and the writes after the others wait.
+    let reads = ["GET a", "EVAL_RO return(redis.call('get',KEYS[1])) 1 a", "XREAD STREAMS {a}3 0"];
+    let mut expected = Vec::new();
+    for (it, read) in clients.iter_mut().zip(reads) {
+        run(it, &format!("{read}; DEL a{{a}}"));
+        expected.push(run(it, read));
+    }
+    let node = host(&shards);
+    shards.shards[1][node].pause();
+    for (at, (it, read)) in clients.iter_mut().zip(reads).enumerate() {
+        it.send(&[encode_line(read), encode_line(&format!("INCR {{a}}n{at}"))].concat()).unwrap();
+    }
+    // Without further credit from the entry node, the host cannot send replies of this size.
+    check(&mut client(&shards, 0), "SET b 1", "OK");
+    shards.shards[0][0].pause();
+    shards.shards[1][node].resume();
+    check(&mut shards.direct(shards.ports(1)[node]), "INCR {a}2; INCR {a}2", "2 3");
+    shards.shards[1][node].kill();
+    shards.shards[0][0].resume();
+    for (it, expected) in clients.iter_mut().zip(expected) {
+        assert!([next(it), next(it)] == [expected, "1".to_owned()]);
+    }
+}
+
+#[test]
+fn a_host_that_is_busy_for_longer_than_the_timeout_keeps_its_sessions() {
+    let options = "--layout folded --no-leader-timeout 1000 --busy-reply-threshold 2500";
+    let shards = start(2, 1, options);
+    let [mut worker, mut slow] = [0; 2].map(|_| client(&shards, 0));
+    let host = &mut shards.direct(shards.ports(1)[0]);
+    worker.send_command("BLPOP a 0");
+    shards.shards[0][0].wait_for("blocked_clients", "1");
+    // Until the threshold, the host's only core does nothing else.
+    slow.send(&encode(&[b"EVAL_RO", b"while true do redis.call('ping') end", b"1", b"a"])).unwrap();
+    wait::until_true("the script's end", LONG, || run(host, "SCRIPT KILL") == "OK");
+    assert!(slow.receive().unwrap().text().contains("killed"));
+    wait::until_true("the host", LONG, || run(host, "RPUSH a job") == "1");
+    assert_eq!(next(&mut worker), "[a job]");
 }
