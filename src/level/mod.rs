@@ -293,6 +293,8 @@ pub enum Feature {
     /// Forwarding links: the host checks logins, logs the reads that it is asked to, and sends
     /// keepalives while it is busy.
     CheckedForwarding,
+    /// A shard lists its scripts, so that they follow its last slots.
+    MovingScripts,
 }
 
 /// The announcement channel for the cluster level.
@@ -459,6 +461,7 @@ impl Feature {
             Self::KeptLocks => Level(8),
             Self::SourceFailover => Level(8),
             Self::CheckedForwarding => Level(8),
+            Self::CheckedForwarding | Self::MovingScripts => Level(8),
         }
     }
 }

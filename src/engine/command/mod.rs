@@ -53,7 +53,7 @@ pub(crate) use forward::{Forward, Split};
 pub use keys::{Begin, Find, KeyAccess, KeySpec, key_accesses, keys_of, used_keys};
 pub(in crate::engine) use keys::{KeyLayout, access};
 pub use reach::{Reach, reach};
-pub(in crate::engine) use row::{Awaited, Channels, Members, State};
+pub(in crate::engine) use row::{Awaited, Channels, Members, State, Timeout};
 pub use row::{CommandSpec, Docs, Superseded};
 pub(in crate::engine) use table::{Traits, cost, resolve_at, traits};
 pub use table::{

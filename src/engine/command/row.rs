@@ -58,6 +58,7 @@ pub struct CommandSpec {
     /// The ACL categories, or `None` to use those of the command's group.
     pub(super) own_categories: Option<Categories>,
     pub(in crate::engine) awaits: Option<Awaited>,
+    timeout: Option<Timeout>,
     /// Which arguments are channel names, for ACL checks.
     pub(in crate::engine) channels: Channels,
     /// The first argument is a glob pattern, and the command may write any key that matches it.
@@ -103,6 +104,17 @@ pub(crate) enum State {
     Administration,
     /// Only messages and subscriptions, which no command on keys can observe. Not saved.
     Clients,
+}
+
+/// Which argument is the timeout of a blocking command.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Timeout {
+    /// The last one, in seconds.
+    Last,
+    /// The one at this position after the name, counted from 1, in seconds.
+    At(u8),
+    /// The value of an option, in milliseconds, as the command's own parser finds it.
+    Option(for<'a> fn(&[&'a [u8]]) -> Option<&'a [u8]>),
 }
 
 /// What a command can block on.
@@ -202,6 +214,7 @@ impl CommandSpec {
             key_finder: None,
             own_categories: None,
             awaits: None,
+            timeout: None,
             channels: Channels::None,
             writes_by_pattern: false,
             arguments: "",
@@ -370,9 +383,9 @@ impl CommandSpec {
         self
     }
 
-    /// Sets what the command can block on.
-    pub(crate) const fn awaits(mut self, awaited: Awaited) -> Self {
-        self.awaits = Some(awaited);
+    /// Sets what the command can block on, and for how long.
+    pub(crate) const fn awaits(mut self, awaited: Awaited, timeout: Timeout) -> Self {
+        (self.awaits, self.timeout) = (Some(awaited), Some(timeout));
         self.flags = self.flags.union(Flags::BLOCKING);
         self
     }
@@ -570,6 +583,18 @@ impl CommandSpec {
             // Like blocking, ONCLOSE needs the client's session.
             Some(Awaited::Lock) => says("WAIT") || says("ONCLOSE"),
             Some(Awaited::Stream | Awaited::Group) => says_block(),
+        }
+    }
+
+    /// The position of a blocking command's timeout in `argv`, and its unit in milliseconds.
+    pub(crate) fn timeout_in(&self, argv: &[&[u8]]) -> Option<(usize, u32)> {
+        match self.timeout? {
+            Timeout::Last => Some((argv.len() - 1, 1000)),
+            Timeout::At(at) => Some((at.into(), 1000)),
+            Timeout::Option(find) => {
+                let found = find(&argv[1..])?;
+                Some((argv.iter().position(|it| std::ptr::eq(*it, found))?, 1))
+            }
         }
     }
 

@@ -22,9 +22,6 @@ const BYTES_MAX: usize = 64 << 20;
 /// No further request of a span is recorded together with replies of this size.
 const RECORD_BYTES: usize = 16 << 10;
 
-/// The longest stream id.
-const ID_BYTES_MAX: usize = 41;
-
 const ONE_REQUEST: Progress = Progress { requests: 1, last: Ran::Replied };
 
 /// The notes of the current batch that are still to come, in reverse order.
@@ -142,18 +139,13 @@ impl Engine {
         progress
     }
 
-    /// Writes a line with the last arguments of a blocked XREAD, which include all its ids.
+    /// Writes a line with the resolved ids of a blocked XREAD.
     fn report_ids(&self, session: SessionId, reply: &mut Reply) {
         let Some(waiter) = self.waiting.waiter_of(session).filter(|_| !reply.is_discarded()) else {
             return;
         };
-        let may_be_id = |argument: &[u8]| {
-            (1..=ID_BYTES_MAX).contains(&argument.len())
-                && argument.iter().all(|it| it.is_ascii_digit() || b"+-".contains(it))
-        };
-        let count = waiter.arguments.iter().rev().take_while(|it| may_be_id(it)).count();
-        let ids = waiter.arguments[waiter.arguments.len() - count..].iter().map(|it| &**it);
-        let line = [b"&", &Vec::from_iter(ids).join(&b' ')[..], b"\r\n"].concat();
+        let (arguments, ids) = waiter.resolved();
+        let line = [b"&", &arguments[arguments.len() - ids..].join(&b' ')[..], b"\r\n"].concat();
         reply.unbounded(|reply| reply.put(&line));
     }
 

@@ -23,7 +23,7 @@ use crate::engine::base::bytes::SmallBytes;
 use crate::engine::base::pools::Kind;
 use crate::engine::base::reply::{Protocol, Reply};
 use crate::engine::command::batch::{Batch, Caller};
-use crate::engine::command::{Awaited, CommandId, spec};
+use crate::engine::command::{Awaited, CommandId, keys_of, spec};
 use crate::engine::keyspace::{Keyspace, Place, SessionId};
 use crate::limits::WAITING_BYTES_MAX;
 use crate::numbers::{MemberId, Millis};
@@ -149,6 +149,17 @@ impl Waiter {
             }
             said => (self.deadline_ms, said),
         }
+    }
+
+    /// The arguments that mean the same at any later time, and how many of the last ones are the
+    /// ids of an XREAD. `$` is already resolved. A stream had no entries if `+` has blocked on it.
+    pub(in crate::engine) fn resolved(&self) -> (Vec<&[u8]>, usize) {
+        let (spec, (_, arguments)) = (spec(self.command), self.end_and_arguments());
+        let mut argv = vec![spec.name.as_bytes()];
+        argv.extend(arguments.iter().map(|it| &**it));
+        let ids = if spec.awaits == Some(Awaited::Stream) { keys_of(spec, &argv).len() } else { 0 };
+        argv.iter_mut().rev().take(ids).filter(|it| **it == b"+").for_each(|it| *it = b"0-0");
+        (argv.split_off(1), ids)
     }
 
     pub fn bytes(&self) -> usize {
@@ -368,8 +379,7 @@ impl BlockedClients {
 
     /// Asks the client's node to block it again with its full timeout, if it is still connected.
     pub fn let_wait_again(&mut self, waiter: &Waiter) {
-        let (_, arguments) = waiter.end_and_arguments();
-        let arguments: Vec<&[u8]> = arguments.iter().map(|argument| &**argument).collect();
+        let (arguments, _) = waiter.resolved();
         let Waiter { session, protocol, database, command, .. } = *waiter;
         let mut batch = Batch::default();
         let caller = Caller { session: session.number, protocol };

@@ -10,7 +10,9 @@ use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
 use crate::engine::command::Cost::Plain;
 use crate::engine::command::Effect::Journaled;
-use crate::engine::command::{Awaited, CommandSpec, Docs, Flags, Forward, Keys, State, access};
+use crate::engine::command::{
+    Awaited, CommandSpec, Docs, Flags, Forward, Keys, State, Timeout, access,
+};
 use crate::engine::keyspace::Deadline;
 use crate::engine::state::handover::{Elements, Taken};
 use crate::engine::state::locks::{Holder, is_owned};
@@ -48,6 +50,10 @@ impl<'a> Options<'a> {
         }
         Ok(options)
     }
+}
+
+fn timeout<'a>(arguments: &[&'a [u8]]) -> Option<&'a [u8]> {
+    Options::parse(arguments.get(3..)?).ok()?.wait
 }
 
 fn lock(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
@@ -146,7 +152,8 @@ pub static COMMANDS: &[CommandSpec] = &[
         docs("Acquires or renews a leased lock, and returns its fencing token."))
         .takes("key:key#0 owner:string milliseconds:integer timeout:integer?='WAIT' \
             onclose:token?='ONCLOSE'")
-        .awaits(Awaited::Lock).notifies(&["set", "expire"]).brief()
+        .awaits(Awaited::Lock, Timeout::Option(timeout))
+        .notifies(&["set", "expire"]).brief()
         .since(Level::SECOND_RELEASE).touches(State::Lock).costs(Plain).sends(Journaled)
         .samples(&["l owner 9999", "l{} owner 9999 ONCLOSE", "k owner 9999 WAIT 9999"]),
     CommandSpec::engine("raft.unlock", -1, Flags::of(&[Flags::ADMIN, Flags::LOGGED]), Keys::NONE,

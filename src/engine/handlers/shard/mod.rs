@@ -124,6 +124,13 @@ fn state(context: &mut Context<'_>, _: &[&[u8]]) -> Result {
     Ok(())
 }
 
+/// RAFT.SHARD SCRIPTS: replies with the concatenated binary digests.
+fn scripts(context: &mut Context<'_>, _: &[&[u8]]) -> Result {
+    let digests = Vec::from_iter(context.replicated.scripts.iter().flat_map(|(sha, _)| sha.0));
+    context.reply.bulk(&digests);
+    Ok(())
+}
+
 /// The container never runs, since its arity requires a subcommand.
 fn container(_: &mut Context<'_>, _: &[&[u8]]) -> Result {
     Err(CommandError::Syntax)
@@ -204,6 +211,8 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .takes("cluster-id:string revision:string content:string \
                 login:block?*(user:string rule:string)")
         .sends(Nothing).samples(&["1 1 1 !"]),
+    sub("scripts", 2, READ, scripts, "Internal: returns the SHA1 of each cached script.")
+        .since(Feature::MovingScripts.level()).samples(&[""]),
     sub("sizes", 3, READ, sizes::sizes, "Internal: scans the sizes of the shard's slots.")
         .since(Feature::RoomForSlots.level()).takes("cursor:integer").samples(&["0 !"]),
     sub("skip", 6, LOGGED, bus::skip, "Internal: says where another shard's messages continue.")

@@ -18,7 +18,7 @@ pub(crate) struct Note {
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug)]
 pub(crate) enum Subject {
     Span(Span),
-    /// If this XREAD blocks, its host reports the ids that stand for `$`.
+    /// If this XREAD blocks, its host reports the ids that stand for `$` and `+`.
     Resolve,
     /// This runs instead of the request, which is a placeholder.
     Event(Event),

@@ -1,46 +1,18 @@
 //! Blocking commands are sent again when their slot moves, their host fails, or the owner *recalls*
 //! them because the entry node is silent. They must then mean the same as the first time.
+//!
+//! The owner reports what depends on its data, the ids of an XREAD. The command's row says where
+//! its timeout is.
 
 use crate::engine::base::number::parse_float;
-use crate::engine::command::spec;
+use crate::engine::command::{lookup, spec};
 use crate::node::net_role::client::Client;
-use crate::node::session::is_keyword;
 use crate::numbers::Millis;
-
-/// The positions of the options of XREAD or XREADGROUP.
-fn stream_options(argv: &[&[u8]]) -> Option<Vec<usize>> {
-    let (mut options, mut at) = (Vec::new(), 1);
-    while !is_keyword(argv.get(at)?, "STREAMS") {
-        options.push(at);
-        at += match argv[at] {
-            name if is_keyword(name, "NOACK") => 1,
-            name if is_keyword(name, "GROUP") => 3,
-            _ => 2,
-        };
-    }
-    Some(options)
-}
-
-/// The position of a blocking command's timeout, and its unit in milliseconds.
-fn timeout_in(argv: &[&[u8]]) -> Option<(usize, f64)> {
-    let after = |at: usize, name| is_keyword(argv[at], name).then_some((at + 1, 1.0));
-    let at = match &argv[0].to_ascii_lowercase()[..] {
-        b"xread" | b"xreadgroup" => {
-            return stream_options(argv)?.iter().rev().find_map(|at| after(*at, "BLOCK"));
-        }
-        b"lock" => return (4..argv.len()).rev().find_map(|at| after(at, "WAIT")),
-        b"blpop" | b"brpop" | b"brpoplpush" | b"bzpopmin" | b"bzpopmax" => argv.len() - 1,
-        b"blmpop" | b"bzmpop" => 1,
-        b"bzmove" => 4,
-        b"blmove" | b"blmovem" => 5,
-        _ => return None,
-    };
-    Some((at, 1000.0))
-}
 
 /// The position of the timeout, and what is left of it, unless the command waits forever.
 fn time_left(argv: &[&[u8]], waited_ms: Millis) -> Option<(usize, String)> {
-    let (at, unit_ms) = timeout_in(argv)?;
+    let (at, unit_ms) = spec(lookup(argv[0])?).timeout_in(argv)?;
+    let unit_ms = f64::from(unit_ms);
     let timeout_ms = parse_float(argv.get(at)?).filter(|it| *it > 0.0)? * unit_ms;
     Some((at, ((timeout_ms.ceil() - waited_ms as f64).max(1.0) / unit_ms).to_string()))
 }

@@ -53,7 +53,7 @@ fn kind_of(spec: &CommandSpec, argv: &[&[u8]]) -> Kind {
     }
 }
 
-/// Whether the request is a write that [waits for earlier reads](crate::node::net_role::upstream::reads).
+/// Whether the request is a write that must wait for earlier reads.
 #[inline]
 fn follows_reads(
     plain: &mut PlainClient,

@@ -377,6 +377,8 @@ impl PlainClient {
                     successor.is_synced = false;
                     self.upstreams.push(successor);
                 }
+                // The locks of slots that have moved no longer depend on their session.
+                None if context.forwarding.topology.fingerprint(upstream.shard) == 0 => {}
                 None => self.must_close |= upstream.has_locks,
             }
             if context.session.tracking.is_some() {

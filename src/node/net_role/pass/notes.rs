@@ -87,12 +87,12 @@ impl Pass {
         }));
     }
 
-    /// If the blocking command that is assigned next is an XREAD with `$`, asks for its ids.
+    /// If the blocking command that is assigned next is an XREAD with `$` or `+`, asks for its ids.
     #[cold]
     pub(super) fn resolve_ids(&mut self, client: &Client, argv: &[&[u8]], env: &Env) {
         if (client.numbering.is_some() || client.remote.is_some_and(|it| it.is_local))
             && argv[0].eq_ignore_ascii_case(b"xread")
-            && argv.contains(&&b"$"[..])
+            && argv.iter().any(|it| matches!(*it, b"$" | b"+"))
             && env.shared.level().has(Feature::RemoteSessions)
         {
             self.add_note(Subject::Resolve);

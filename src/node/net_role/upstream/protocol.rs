@@ -74,7 +74,8 @@ pub(crate) const STAMP: &[u8] = b"STAMP";
 pub(crate) const NOT_RUN: &[u8] = receipts::NOT_RUN;
 
 /// Precedes the reply to a command that has blocked. From level 7, an XREAD with `$` first gets
-/// such a line with its last arguments, resolved and separated by spaces.
+/// such a line with its last arguments, resolved and separated by spaces. So does one with `+`,
+/// from version 0.8.
 pub(crate) const BLOCKED: &[u8] = b"&\r\n";
 
 /// Precedes the MONITOR line of a command that a script has run. An empty one reports a loss.

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use futures_lite::future::zip;
 
+use super::scripts::Scripts;
 use super::units::Units;
 use super::{LEADER_CHANGED, Node, POLL_INTERVAL, STOPPING};
 use crate::level::Feature;
@@ -23,7 +24,7 @@ use crate::shard::{self, Health, JobId, Outgoing, Refusal, Request, View};
 /// slots. Together with [`MIGRATION_FROZEN_MS`], it is below [`SLOT_HOLD_MS_MAX`].
 const MIGRATION_DRAIN_MS: u64 = 500;
 
-/// How long frozen slots wait for the source's messages to reach the other shards.
+/// How long frozen slots wait for the source's messages and last scripts to reach other shards.
 const MESSAGES_TIME: Duration = Duration::from_millis(500);
 
 /// The slots are frozen once the target is at most this far behind, which takes it about a
@@ -50,7 +51,7 @@ pub(super) type Result<T = ()> = std::result::Result<T, String>;
 
 pub(super) const ENDED: &str = "the migration was cancelled or aborted";
 
-fn at_source(error: LinkError) -> String {
+pub(super) fn at_source(error: LinkError) -> String {
     match error {
         LinkError::Refused(text) if text == Refusal::NoSuchMigration.to_string() => {
             ENDED.to_owned()
@@ -95,6 +96,11 @@ pub(super) async fn run(node: &Node, own: &mut ShardLink, queued: &Outgoing) -> 
 
     let mut units = Units::begin(node, &mut target, id).await?;
     copy(node, own, &mut units, id).await?;
+    let mut scripts = Scripts::of(node, &job, link());
+    if let Some(scripts) = &mut scripts {
+        while_copying(&mut units, scripts.copy(own)).await?;
+        copy(node, own, &mut units, id).await?;
+    }
     if bounds.is_some() && began.elapsed() > DRIFT_TIME {
         let bounds = while_copying(&mut units, compare_clocks(node, own, &mut link())).await?;
         if bounds.is_some_and(|it| it.start().saturating_sub(skew.0) > DRIFT_MS_MAX) {
@@ -113,6 +119,10 @@ pub(super) async fn run(node: &Node, own: &mut ShardLink, queued: &Outgoing) -> 
     let sealed = units.seal(frozen + Duration::from_millis(MIGRATION_FROZEN_MS)).await?;
     let progress = units.progress();
     drop(units);
+    if let Some(scripts) = &mut scripts {
+        // An application that generates its scripts must not prolong the pause.
+        timeout_at(frozen + MESSAGES_TIME, scripts.copy(&mut node.link(Target::Own))).await;
+    }
     timeout_at(frozen + MESSAGES_TIME, deliver_messages(node, published)).await;
     let view = own.apply(&Request::Learn { view: sealed, to: None }).await.map_err(at_source)?;
     if view.map.slots_of(&view.name).overlaps(&job.slots) {

@@ -9,6 +9,7 @@
 //! for one therefore ends all jobs that can still be ended, whether or not it leads.
 
 mod job;
+mod scripts;
 mod units;
 
 use std::sync::Arc;

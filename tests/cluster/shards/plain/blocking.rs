@@ -24,11 +24,15 @@ fn a_reader_gets_the_entry_that_was_added_before_it_blocked_on_the_new_owner() {
     check(other, "XREAD BLOCK 1 STREAMS {a}string $; XREAD BLOCK 1 STREAMS a $", "-WRONGTYPE Null");
     readers[1].call("HELLO 3");
     readers.iter_mut().for_each(|it| it.send_command("XREAD BLOCK 0 STREAMS {a}x {a}y a $ 9 $"));
-    await_sessions(&shards, 2, 2);
+    let mut last = client(&shards, 0);
+    last.send_command("XREAD BLOCK 0 STREAMS {a}z +");
+    await_sessions(&shards, 2, 3);
     shards.shards[0][0].pause();
     shards.migrate("a", 2, 1);
     check(other, "XADD a 6 f new; XADD {a}x 1 f first; XADD {a}y 8 f early", "6-0 1-0 8-0");
+    check(other, "XADD {a}z 1 f one; XADD {a}z 2 f two", "1-0 2-0");
     shards.shards[0][0].resume();
+    assert_eq!(next(&mut last), "[[{a}z [[1-0 [f one]] [2-0 [f two]]]]]");
     assert_eq!(next(&mut readers[0]), "[[{a}x [[1-0 [f first]]]] [a [[6-0 [f new]]]]]");
     assert_eq!(next(&mut readers[1]), "{{a}x [[1-0 [f first]]] a [[6-0 [f new]]]}");
 }

@@ -64,3 +64,19 @@ fn a_script_waits_only_for_a_slow_shard_that_it_needs() {
     shards.shards[2][0].resume();
     assert_eq!([next(&mut of_source), next(&mut of_target)], [hash.text(), hash.text()]);
 }
+
+#[test]
+fn a_shard_without_slots_takes_neither_scripts_nor_clients_along() {
+    let mut shards = start(2, 1, "--no-leader-timeout 1000");
+    let (it, script) = (&mut client(&shards, 0), "return(redis.sha1hex(ARGV[1]))");
+    let sha = it.call(&format!("EVAL {script} 1 a {script}")).text();
+    it.call("LOCK a me 1000 ONCLOSE");
+    let [mut target, mut source] = [0, 1].map(|shard| shards.direct(shards.ports(shard)[0]));
+    let id = target.call("CLUSTER MYID").text();
+    check(&mut source, &format!("CLUSTER MIGRATESLOTS SLOTSRANGE 8192 16383 NODE {id}"), "OK");
+    target.wait_for_reply("EXISTS {a}x", &Value::Integer(0));
+    check(&mut target, &format!("SCRIPT EXISTS {sha}"), "[1]");
+    shards.kill_shard(1);
+    shards.shards[0][0].wait_for_log("shard '2' is unreachable");
+    check(it, &format!("MULTI; EVALSHA {sha} 1 a {script}; EXEC"), &format!("OK [{sha}]"));
+}

@@ -12,7 +12,9 @@ use crate::engine::base::number::{integer, parse_integer};
 use crate::engine::base::work::Work;
 use crate::engine::command::Cost::{Linear, Metered, Plain};
 use crate::engine::command::Effect::{Parts, Verbatim};
-use crate::engine::command::{Awaited, CommandSpec, Docs, Family, Flags, KeySpec, Keys, access};
+use crate::engine::command::{
+    Awaited, CommandSpec, Docs, Family, Flags, KeySpec, Keys, Timeout, access,
+};
 use crate::engine::handlers::Context;
 use crate::engine::handlers::blocking::deadline_of_seconds;
 use crate::engine::handlers::context::budget::Room;
@@ -592,32 +594,35 @@ static COMMANDS: &[CommandSpec] = &[
             right:token='RIGHT') whereto:oneof(left:token='LEFT' right:token='RIGHT') \
             timeout:double")
         .keys_at(&[KeySpec::at(1, access::TAKE), KeySpec::at(2, access::INSERT)])
-        .awaits(Awaited::List).notifies(&["lpush", "rpush", "lpop", "rpop", "del"])
+        .awaits(Awaited::List, Timeout::Last)
+        .notifies(&["lpush", "rpush", "lpop", "rpop", "del"])
         .costs(Plain).sends(Parts(effects::lmove)).samples(&["k new RIGHT RIGHT 1"]),
     CommandSpec::engine("blmpop", -5, WRITE_MOVABLE, Keys::NONE, blmpop,
         docs("7.0.0", "O(N+M) where N is the number of keys and M the number of elements returned.",
             "Pops from the first non-empty list, blocking until there is one."))
         .takes("timeout:double numkeys:integer key:key#0* where:oneof(left:token='LEFT' \
             right:token='RIGHT') count:integer?='COUNT'")
-        .keys_at(&[KeySpec::counted(2, access::TAKE)]).awaits(Awaited::List)
+        .keys_at(&[KeySpec::counted(2, access::TAKE)]).awaits(Awaited::List, Timeout::At(1))
         .notifies(&["lpop", "rpop", "del"])
         .costs(Plain).sends(Parts(effects::pop_after_keys::<1>)).samples(&["1 1 k LEFT"]),
     CommandSpec::engine("blpop", -3, Flags::WRITE, KEYS_THEN_TIMEOUT, blpop,
         docs("2.0.0", PER_KEY, "Pops the first element of a list, blocking until there is one."))
         .takes("key:key#0* timeout:double")
-        .uses(access::TAKE).awaits(Awaited::List).notifies(&["lpop", "del"])
+        .uses(access::TAKE).awaits(Awaited::List, Timeout::Last)
+        .notifies(&["lpop", "del"])
         .costs(Plain).sends(Parts(effects::lpop)).samples(&["k 1"]),
     CommandSpec::engine("brpop", -3, Flags::WRITE, KEYS_THEN_TIMEOUT, brpop,
         docs("2.0.0", PER_KEY, "Pops the last element of a list, blocking until there is one."))
         .takes("key:key#0* timeout:double")
-        .uses(access::TAKE).awaits(Awaited::List).notifies(&["rpop", "del"])
+        .uses(access::TAKE).awaits(Awaited::List, Timeout::Last)
+        .notifies(&["rpop", "del"])
         .costs(Plain).sends(Parts(effects::rpop)).samples(&["k 1"]),
     CommandSpec::engine("brpoplpush", 4, GROW, TWO_KEYS, brpoplpush,
         docs("2.2.0", "O(1)",
             "Moves a list's tail to the head of another, blocking until there is one."))
         .takes("source:key#0 destination:key#1 timeout:double")
         .keys_at(&[KeySpec::at(1, access::TAKE), KeySpec::at(2, access::INSERT)])
-        .awaits(Awaited::List)
+        .awaits(Awaited::List, Timeout::Last)
         .superseded("6.2.0", "`BLMOVE` with the `RIGHT` and `LEFT` arguments")
         .notifies(&["lpush", "rpop", "del"])
         .costs(Plain).sends(Parts(effects::rpoplpush)).samples(&["k k 1"]),

@@ -12,7 +12,7 @@ use super::{zadd, zcard, zincrby, zmscore, zrank, zrem, zrevrank, zscore};
 use crate::engine::command::Cost::{Bounded, Linear, Metered, Plain, Product};
 use crate::engine::command::Effect::{Parts, Verbatim, Whole};
 use crate::engine::command::{
-    Awaited, CommandSpec, Docs, Family, Flags, KeySpec, Keys, Members, access,
+    Awaited, CommandSpec, Docs, Family, Flags, KeySpec, Keys, Members, Timeout, access,
 };
 use crate::engine::handlers::cost;
 use crate::level::Feature;
@@ -67,7 +67,8 @@ static COMMANDS: &[CommandSpec] = &[
             "Moves members between sorted sets, blocking until there is one."))
         .takes("source:key#0 destination:key#1 where:oneof(min:token='MIN' max:token='MAX') \
             timeout:double count:integer?='COUNT'")
-        .keys_at(MOVE_KEYS).awaits(Awaited::SortedSet).since(Feature::Redis812.level())
+        .keys_at(MOVE_KEYS).awaits(Awaited::SortedSet, Timeout::At(4))
+        .since(Feature::Redis812.level())
         .notifies(&["zpopmin", "zpopmax", "zadd", "del"])
         .amplifies().costs(Metered).sends(Parts(effects::moved)).samples(&["k new MIN 1"]),
     CommandSpec::engine("bzmpop", -5, WRITE_MOVABLE, Keys::NONE, bzmpop,
@@ -75,20 +76,22 @@ static COMMANDS: &[CommandSpec] = &[
             "Pops from the first non-empty sorted set, blocking until there is one."))
         .takes("timeout:double numkeys:integer key:key#0* where:oneof(min:token='MIN' \
             max:token='MAX') count:integer?='COUNT'")
-        .keys_at(&[KeySpec::counted(2, access::TAKE)]).awaits(Awaited::SortedSet)
+        .keys_at(&[KeySpec::counted(2, access::TAKE)]).awaits(Awaited::SortedSet, Timeout::At(1))
         .notifies(&["zpopmin", "zpopmax", "del"])
         .costs(Plain).sends(Parts(effects::pop_after_keys::<1>)).samples(&["1 1 k MIN"]),
     CommandSpec::engine("bzpopmax", -3, WRITE_FAST, KEYS_THEN_TIMEOUT, bzpopmax,
         docs("5.0.0", PER_SEARCH,
             "Pops the highest-scoring member, blocking until there is one."))
         .takes("key:key#0* timeout:double")
-        .uses(access::TAKE).awaits(Awaited::SortedSet).notifies(&["zpopmax", "del"])
+        .uses(access::TAKE).awaits(Awaited::SortedSet, Timeout::Last)
+        .notifies(&["zpopmax", "del"])
         .costs(Plain).sends(Parts(effects::pop_max)).samples(&["k 1"]),
     CommandSpec::engine("bzpopmin", -3, WRITE_FAST, KEYS_THEN_TIMEOUT, bzpopmin,
         docs("5.0.0", PER_SEARCH,
             "Pops the lowest-scoring member, blocking until there is one."))
         .takes("key:key#0* timeout:double")
-        .uses(access::TAKE).awaits(Awaited::SortedSet).notifies(&["zpopmin", "del"])
+        .uses(access::TAKE).awaits(Awaited::SortedSet, Timeout::Last)
+        .notifies(&["zpopmin", "del"])
         .costs(Plain).sends(Parts(effects::pop_min)).samples(&["k 1"]),
     CommandSpec::engine("zadd", -4, GROW_FAST, Keys::FIRST, zadd,
         docs("1.2.0", PER_ADDED, "Adds members with scores, or changes the scores of members."))

@@ -266,6 +266,14 @@ pub(super) fn group_and_keys<'a, 'b>(
     Some((request.reader?.0, request.keys))
 }
 
+pub(super) fn timeout<'a>(args: &[&'a [u8]]) -> Option<&'a [u8]> {
+    Request::parse(args, false, Level::HIGHEST).ok()?.block
+}
+
+pub(super) fn group_timeout<'a>(args: &[&'a [u8]]) -> Option<&'a [u8]> {
+    Request::parse(args, true, Level::HIGHEST).ok()?.block
+}
+
 fn require_group(option: &str, of_group: bool) -> Result {
     if of_group {
         return Ok(());

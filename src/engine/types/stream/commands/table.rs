@@ -7,7 +7,7 @@ use super::{xadd, xdel, xlen, xrange, xrevrange, xsetid, xtrim};
 use crate::engine::command::Cost::{Bounded, Linear, Metered, Plain, Product};
 use crate::engine::command::Effect::{Builds, Parts, Verbatim};
 use crate::engine::command::{
-    Awaited, CommandSpec, Docs, Family, Flags, Forward, Handler, KeySpec, Keys, access,
+    Awaited, CommandSpec, Docs, Family, Flags, Forward, Handler, KeySpec, Keys, Timeout, access,
 };
 use crate::level::Level;
 
@@ -142,7 +142,7 @@ static COMMANDS: &[CommandSpec] = &[
         .takes("count:integer?='COUNT' \
             maxcount:integer?^8.10.0='MAXCOUNT' maxsize:integer?^8.10.0='MAXSIZE' \
             milliseconds:integer?='BLOCK' streams:block='STREAMS'(key:key#0* id:string*)")
-        .keys_at(&[KeySpec::streams(1)]).awaits(Awaited::Stream)
+        .keys_at(&[KeySpec::streams(1)]).awaits(Awaited::Stream, Timeout::Option(read::timeout))
         .costs(Plain).samples(&["BLOCK 0 STREAMS k $"]),
     CommandSpec::engine("xreadgroup", -7, WRITE_MOVABLE, Keys::NONE, read::xreadgroup,
         docs("5.0.0", PER_READ, "Reads entries from streams as a consumer in a group."))
@@ -151,7 +151,8 @@ static COMMANDS: &[CommandSpec] = &[
             maxcount:integer?^8.10.0='MAXCOUNT' maxsize:integer?^8.10.0='MAXSIZE' \
             milliseconds:integer?='BLOCK' min-idle-time:integer?^8.4.0='CLAIM' \
             noack:token?='NOACK' streams:block='STREAMS'(key:key#0* id:string*)")
-        .keys_at(&[KeySpec::streams(4)]).awaits(Awaited::Group)
+        .keys_at(&[KeySpec::streams(4)])
+        .awaits(Awaited::Group, Timeout::Option(read::group_timeout))
         .notifies(&["xgroup-createconsumer"])
         .amplifies().replayed().costs(Bounded(cost::claim)).sends(Parts(effects::read))
         .samples(&["GROUP 1 worker COUNT 1 STREAMS k > | XADD k {} f v", "GROUP 1 1 STREAMS k 0",

@@ -9,7 +9,7 @@ use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
 use crate::engine::command::Cost::Metered;
 use crate::engine::command::Effect::Parts;
-use crate::engine::command::{Awaited, CommandSpec, KeySpec, access};
+use crate::engine::command::{Awaited, CommandSpec, KeySpec, Timeout, access};
 use crate::engine::handlers::Context;
 use crate::engine::handlers::blocking::deadline_of_seconds;
 use crate::engine::types::list::{End, List};
@@ -106,7 +106,8 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
             right:token='RIGHT') whereto:oneof(left:token='LEFT' right:token='RIGHT') \
             timeout:double how-many:block?(selector:oneof(count:integer='COUNT' \
             exactly:integer='EXACTLY') ordering:oneof(obo:token='OBO' bulk:token='BULK'))")
-        .keys_at(KEYS).awaits(Awaited::List).notifies(EVENTS).since(Feature::Redis812.level())
+        .keys_at(KEYS).awaits(Awaited::List, Timeout::At(5))
+        .notifies(EVENTS).since(Feature::Redis812.level())
         .amplifies().costs(Metered).sends(Parts(effects::lmovem))
         .samples(&["k new RIGHT RIGHT 1 EXACTLY 2 BULK"]),
     CommandSpec::engine("lmovem", -5, GROW, TWO_KEYS, lmovem,
