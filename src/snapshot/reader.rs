@@ -282,7 +282,8 @@ impl Loading {
 
     fn read_records(&mut self, records: &ArchivedRecords) -> Result<(), SnapshotError> {
         let mut joined = std::mem::take(&mut self.blob);
-        let mut words = Words { shape: &records.shape, blob: &records.blob };
+        // Only this node reads it, and the level is not known before the end.
+        let mut words = Words { shape: &records.shape, blob: &records.blob, has_stream_runs: true };
         if !joined.is_empty() {
             joined.extend_from_slice(&records.blob);
             words.blob = &joined;

@@ -53,6 +53,8 @@ pub fn require(is_valid: bool) -> Result<(), Malformed> {
 pub struct Words<'a> {
     pub shape: &'a [u32_le],
     pub blob: &'a [u8],
+    /// Whether all their readers have [`Feature::StreamRuns`](crate::level::Feature::StreamRuns).
+    pub has_stream_runs: bool,
 }
 
 impl<'a> Words<'a> {

@@ -269,7 +269,8 @@ fn store_records(keyspace: &mut Keyspace, shape: &[u8], blob: &[u8]) -> Result<b
         return Err(Failure::Memory);
     }
     let shape: Vec<u32_le> = shape.iter().map(|arg| u32::from_le_bytes(*arg).into()).collect();
-    let (mut args, mut is_open) = (Words { shape: &shape, blob }, false);
+    let has_stream_runs = keyspace.level().has(Feature::StreamRuns);
+    let (mut args, mut is_open) = (Words { shape: &shape, blob, has_stream_runs }, false);
     while !args.shape.is_empty() {
         let head = Head::read(&mut args)?;
         is_open = head.flags & CONTINUES != 0;

@@ -204,6 +204,7 @@ impl Reader<'_> {
         match StreamItem::from_word(words.word()?).ok_or(Malformed::Value)? {
             StreamItem::Entry => self.read_entries(words).map(|()| true),
             StreamItem::Run => {
+                require(words.has_stream_runs)?;
                 let (base, common, entries) = (read_id(words)?, words.bytes()?, words.bytes()?);
                 Ok(self.stream.log.append_run(Run { base, common, entries }))
             }
@@ -275,4 +276,14 @@ fn known(number: u64) -> Option<u64> {
 #[inline]
 fn read_id(words: &mut Words<'_>) -> Result<StreamId, Malformed> {
     Ok(StreamId { ms: words.number()?, seq: words.number()? })
+}
+
+#[test]
+fn a_run_is_refused_below_its_level() {
+    let shape = [StreamItem::Run as u32].map(Into::into);
+    let read = |has_stream_runs| {
+        read(&mut Stream::default(), 1, &mut Words { shape: &shape, blob: &[], has_stream_runs })
+    };
+    // With the level, the reader goes on, and finds the item incomplete.
+    assert_eq!([false, true].map(read), [Err(Malformed::Value), Err(Malformed::Shape)]);
 }
