@@ -295,6 +295,10 @@ pub enum Feature {
     CheckedForwarding,
     /// A shard lists its scripts, so that they follow its last slots.
     MovingScripts,
+    /// A shard logs how far the others have its messages, and its publishers wait for that.
+    MessageBackpressure,
+    /// With `plain-clients`, PUBSUB in a script includes the subscribers of other shards.
+    CopiesInScripts,
 }
 
 /// The announcement channel for the cluster level.
@@ -462,6 +466,7 @@ impl Feature {
             Self::SourceFailover => Level(8),
             Self::CheckedForwarding => Level(8),
             Self::CheckedForwarding | Self::MovingScripts => Level(8),
+            Self::MessageBackpressure | Self::CopiesInScripts => Level(8),
         }
     }
 }

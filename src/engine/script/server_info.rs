@@ -12,6 +12,7 @@ use crate::engine::command::{Flags, NodeCommand, describe, key_accesses, resolve
 use crate::engine::handlers::{Context, wait};
 use crate::engine::keyspace::KeyCounts;
 use crate::engine::state::pubsub::Question;
+use crate::engine::state::pubsub::directory::Directory;
 use crate::level::Feature;
 
 type Result = std::result::Result<(), CommandError>;
@@ -109,7 +110,12 @@ fn pubsub(context: &Context<'_>, name: &str, arguments: &[&[u8]], reply: &mut Re
         if name.ends_with("channels") { &arguments[..arguments.len().min(1)] } else { arguments };
     let question = Question::parse(name, arguments).ok_or(NOT_ALLOWED)?;
     let mut matcher = context.matcher(None);
-    context.replicated.directory.answer(&question, matcher.budget(), reply);
+    let directory: &Directory = context.replicated.directory;
+    let shard = context.replicated.sharding.shard();
+    let shard = shard.filter(|_| context.level.has(Feature::CopiesInScripts));
+    let mut all = vec![directory];
+    all.extend(shard.into_iter().flat_map(|it| directory.reachable_copies(it)));
+    Directory::answer_for(&all, &question, matcher.budget(), reply);
     matcher.finish(&context.request.work)
 }
 

@@ -584,6 +584,9 @@ impl ApplyRole {
             let index = self.machine.applied_index();
             self.outbox.forward_published(&mut self.machine.engine, index);
         }
+        if let Some(index) = self.machine.engine.subscribers.forwarding.confirmed.take() {
+            self.outbox.shared.bus.backlog.confirm(index);
+        }
         let Self { machine: StateMachine { engine, .. }, outbox, responder, .. } = self;
         if engine.has_news_for_node() {
             outbox.publish_settings(engine);

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering::{Acquire, Relaxed, Release, SeqCst};
 
 use super::state_machine::{LevelChange, StateMachine};
 use crate::engine::Engine;
+use crate::engine::base::event::EventClasses;
 use crate::engine::base::pools::Pools;
 use crate::engine::base::reply::Reply;
 use crate::engine::state::acl::Acl;
@@ -124,6 +125,9 @@ impl Outbox {
             let shard = engine.sharding.shard().cloned();
             engine.subscribers.forwarding.covers_all =
                 shard.as_ref().is_some_and(|it| it.layout().is_plain() && it.view().knows_others());
+            let view = shard.as_ref().map(|it| it.view()).filter(|it| it.knows_others());
+            let nodes = view.map_or(0, |it| it.own().details.nodes.len().max(1));
+            self.shared.bus.publishing_nodes.store(nodes, Relaxed);
             self.shared.sharding.publish(shard.clone());
             self.migrations.iter().for_each(Duties::start_if_needed);
             if let Some(shard) = shard {
@@ -131,6 +135,9 @@ impl Outbox {
             }
             self.shared.bus.wake();
         }
+        let notifies = engine.keyspace.event_classes() != EventClasses::default();
+        let is_forwarded = notifies && engine.subscribers.forwarding.covers_all;
+        self.shared.bus.forwards_notifications.store(is_forwarded, Relaxed);
     }
 
     /// Queues the messages that the entry at `index` has published for the other shards.
@@ -141,6 +148,9 @@ impl Outbox {
         let bytes_max = ledger.pools().shard_backlog();
         engine.subscribers.forwarding.positions.published = index.0;
         bus.backlog.push_entry(index.0, bytes.into(), (count.max(1), dropped > 0), bytes_max);
+        if !engine.level().has(Feature::MessageBackpressure) {
+            bus.backlog.confirm(index.0);
+        }
         if dropped > 0 && raft.leads.load(Acquire) {
             let shards = engine.sharding.shard().map_or(0, |it| it.view().others().count());
             bus.dropped_messages.fetch_add(dropped * shards as u64, Relaxed);

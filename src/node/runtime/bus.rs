@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread::Thread;
 
@@ -31,6 +31,10 @@ pub struct Bus {
     /// Published messages that did not reach a shard, counted for each such shard.
     pub dropped_messages: AtomicU64,
     pub backlog: Backlog,
+    /// How many nodes fill the backlog: those of this shard, or 0 if there is no other shard.
+    pub(crate) publishing_nodes: AtomicUsize,
+    /// Keyspace notifications go to the other shards, so any write may publish.
+    pub(crate) forwards_notifications: AtomicBool,
     /// The digest of the function libraries, as of the last applied entry.
     pub functions: AtomicU64,
     /// Until this time on the monotonic clock, other shards may miscount this node's subscribers.

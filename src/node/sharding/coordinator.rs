@@ -5,11 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::{Acquire, Relaxed};
 use std::time::Duration;
 
-use super::Local;
+use futures_lite::FutureExt;
+
 use super::enrollment::Enroller;
 use super::link::LinkError;
 use super::peer::Peer;
 use super::seeds::Search;
+use super::{Local, messages};
 use crate::engine::base::settings::{DatabaseSetting, SettingKey};
 use crate::engine::keyspace::digest_of;
 use crate::engine::state::acl::Acl;
@@ -44,22 +46,26 @@ struct Coordinator<'a> {
 pub(super) async fn run(local: &Local) {
     let bus = &local.shared.bus;
     loop {
-        let mut coordinator = Coordinator::new(local);
-        while let Some(leadership) = bus.leadership() {
-            let pause = coordinator.step(&leadership).await.unwrap_or_else(|error| {
-                // A failure usually means that this node is about to lose its leadership.
-                let (level, pause) = match error {
-                    LinkError::Failed(_) => (log::Level::Info, 10 * SHORT_PAUSE),
-                    LinkError::Refused(_) => (log::Level::Warn, INTERVAL),
-                };
-                local.report("", level, &format!("cannot enroll or describe this shard: {error}"));
-                pause
-            });
-            timeout(pause, bus.woken.notified()).await;
-        }
-        drop(coordinator);
+        lead(local).or(messages::confirm(local)).await;
         bus.retain_problems(|_| false);
         bus.woken.notified().await;
+    }
+}
+
+/// Returns once this node does not lead.
+async fn lead(local: &Local) {
+    let (bus, mut coordinator) = (&local.shared.bus, Coordinator::new(local));
+    while let Some(leadership) = bus.leadership() {
+        let pause = coordinator.step(&leadership).await.unwrap_or_else(|error| {
+            // A failure usually means that this node is about to lose its leadership.
+            let (level, pause) = match error {
+                LinkError::Failed(_) => (log::Level::Info, 10 * SHORT_PAUSE),
+                LinkError::Refused(_) => (log::Level::Warn, INTERVAL),
+            };
+            local.report("", level, &format!("cannot enroll or describe this shard: {error}"));
+            pause
+        });
+        timeout(pause, bus.woken.notified()).await;
     }
 }
 

@@ -6,11 +6,35 @@
 //! receiver has not come that far, it disconnects its subscribers.
 
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 use super::link::{LinkError, ShardLink};
 use super::{Local, hex};
+use crate::level::Feature;
 use crate::node::runtime::shard_backlog::Cursor;
+use crate::node::tasks::{sleep, timeout};
 use crate::numbers::ClusterId;
+
+/// How long a new leader waits for its senders to start. A shard that is joining has none.
+const START_TIMEOUT: Duration = Duration::from_secs(1);
+
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+/// Tells all nodes how far the other shards have come, so that their publishers can go on.
+pub(super) async fn confirm(local: &Local) {
+    let backlog = &local.shared.bus.backlog;
+    timeout(START_TIMEOUT, backlog.until_any_destination()).await;
+    loop {
+        backlog.until_confirmable().await;
+        let Some(index) = backlog.confirmable().map(|it| it.to_string()) else { continue };
+        let request = ["RAFT.SHARD", "DELIVERED", &index].map(str::as_bytes);
+        if !local.shared.level().has(Feature::MessageBackpressure)
+            || local.own().call(&request).await.is_err()
+        {
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+}
 
 pub(super) struct Sender {
     local: Local,

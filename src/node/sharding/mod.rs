@@ -7,6 +7,7 @@
 //! - One `peer` task for each other shard gossips with it and sends it `messages`, so a shard that
 //!   is down delays no other. A change is pushed at once by the shard that made it. Otherwise each
 //!   pair compares a digest every second, and an idle cluster appends no entries.
+//! - `fetch` gets the messages of a shard whose leader cannot reach this one.
 //! - `content` copies users, functions and settings to a shard that is new or has missed a change.
 //! - `subscribers` copies the other shards' subscriber counts.
 //! - `seeds` looks for shards that are unknown or unreachable.
@@ -21,6 +22,7 @@ mod compat;
 mod content;
 mod coordinator;
 mod enrollment;
+mod fetch;
 pub mod link;
 mod messages;
 pub mod migration;

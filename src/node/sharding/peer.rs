@@ -1,5 +1,5 @@
 //! The task for one other shard. It keeps both views in step, notes whether the shard is
-//! reachable, and forwards published messages to it.
+//! reachable, and exchanges published messages with it.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::content::Repairer;
+use super::fetch::Fetcher;
 use super::link::{LinkError, ShardLink, Target};
 use super::messages::Sender;
 use super::{Local, hex, rivals, subscribers, survey};
@@ -51,6 +52,7 @@ struct Worker {
     control: Rc<Control>,
     link: ShardLink,
     messages: Sender,
+    fetcher: Fetcher,
     /// The consecutive failures, and the time of the first.
     failures: Option<(u32, Instant)>,
     /// The digests before the last exchange, and its outcome. Views can differ for good, so the
@@ -71,7 +73,9 @@ impl Peer {
         tasks::spawn(Queue::Control, Rc::clone(&control).count_subscribers(local.clone()));
         tasks::spawn(Queue::Control, Rc::clone(&control).repair(local.clone()));
         let (messages, local) = (Sender::new(local, cluster, cursor), local.clone());
-        let worker = Worker { local, control, link, messages, failures: None, compared: None };
+        let fetcher = Fetcher::new(&local, &control.name, cluster);
+        let worker =
+            Worker { local, control, link, messages, fetcher, failures: None, compared: None };
         tasks::spawn(Queue::Control, worker.run());
         peer
     }
@@ -114,7 +118,9 @@ impl Worker {
     async fn run(mut self) {
         let (shared, control) = (Arc::clone(&self.local.shared), Rc::clone(&self.control));
         let (mut seen, mut probe_at) = (0, Instant::now());
-        let mut may_forward = false;
+        let (mut may_forward, mut fetch_at) = (false, Instant::now());
+        // Publishers do not wait for a shard that refuses its view or its messages.
+        let (mut refuses_view, mut refuses_messages) = (false, false);
         while !control.is_stopped.get() {
             let news = control.news.get();
             if std::mem::replace(&mut seen, news) != news || probe_at <= Instant::now() {
@@ -130,23 +136,42 @@ impl Worker {
                 {
                     rivals::confront(&self.local, other.view()).await;
                 }
+                refuses_view = matches!(outcome, Err(LinkError::Refused(_)));
                 let pause = self.note(&outcome).await;
                 probe_at = Instant::now() + pause;
             }
+            if may_forward && fetch_at <= Instant::now() {
+                // Gossip reports a shard that fails, and an older one refuses.
+                self.link.count_in(|bus| &bus.gossip);
+                let _ = self.fetcher.step(&mut self.link).await;
+                let pause = self.fetcher.pause.filter(|it| *it < PROBE_INTERVAL);
+                fetch_at = pause.map_or(probe_at, |it| Instant::now() + it);
+            }
             self.messages.drop_before(shared.bus.backlog.start());
-            if may_forward && self.messages.send(&mut self.link).await.is_err() {
-                (may_forward, probe_at) = (false, Instant::now() + RETRY_PAUSE);
+            if may_forward {
+                let outcome = self.messages.send(&mut self.link).await;
+                refuses_messages = matches!(outcome, Err(LinkError::Refused(_)));
+                if outcome.is_err() {
+                    (may_forward, probe_at) = (false, Instant::now() + RETRY_PAUSE);
+                }
             }
             if control.is_stopped.get() {
                 return;
             }
             shared.bus.backlog.note_sent(&control.name, self.messages.cursor);
+            let is_reachable = self.local.shard().is_ok_and(|it| it.is_reachable(&control.name));
+            let is_skipped = !is_reachable || refuses_view || refuses_messages;
+            shared.bus.backlog.set_skipped(&control.name, is_skipped);
             let has_work = shared.bus.backlog.until(|end| {
                 control.is_stopped.get()
                     || control.news.get() != seen
                     || may_forward && end > self.messages.cursor
             });
-            tasks::timeout_at(probe_at, has_work).await;
+            tasks::timeout_at(
+                if may_forward { probe_at.min(fetch_at) } else { probe_at },
+                has_work,
+            )
+            .await;
         }
     }
 

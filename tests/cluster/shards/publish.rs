@@ -68,6 +68,46 @@ fn only_the_subscribers_that_have_missed_messages_are_disconnected() {
 }
 
 #[test]
+fn a_burst_on_a_follower_waits_for_a_slow_shard_instead_of_dropping_messages() {
+    let mut shards = Shards::start_with(1, 3, "--memory-limit 128mb");
+    shards.add(1);
+    let mut subscriber = shards.shards[1].client(0);
+    subscriber.call("SUBSCRIBE quiet");
+    let follower = shards.shards[0].followers()[0];
+    let [mut publisher, mut other] = [0; 2].map(|_| shards.shards[0].client(follower));
+    other.call("PUBLISH quiet first");
+    assert_eq!(next(&mut subscriber), "first");
+    shards.shards[1].nodes[0].pause();
+    std::thread::scope(|scope| {
+        // That is several times the backlog.
+        let burst = scope.spawn(|| {
+            publisher.pipeline(&vec![format!("PUBLISH busy {}", "x".repeat(50_000)); 400]).unwrap()
+        });
+        wait::rest(Duration::from_secs(1));
+        assert!(!burst.is_finished());
+        assert!(!matches!(other.call(&format!("SET {} v", shards.key_in(0))), Value::Error(_)));
+        shards.shards[1].nodes[0].resume();
+    });
+    other.call("PUBLISH quiet last");
+    assert_eq!(next(&mut subscriber), "last");
+}
+
+#[test]
+fn a_shard_fetches_the_messages_of_one_that_cannot_send_them() {
+    let shards = Shards::start(2, 1);
+    let mut publisher = shards.shards[0].client(0);
+    let [mut subscriber, mut admin] = [0; 2].map(|_| shards.shards[1].client(0));
+    subscriber.call("SUBSCRIBE news");
+    for (round, rule) in ["+@all", "-raft.shard|publish", "+@all"].into_iter().enumerate() {
+        assert_eq!(admin.call(&format!("ACL SETUSER default {rule}")), Value::ok());
+        for number in 3 * round..3 * round + 3 {
+            publisher.call(&format!("PUBLISH news {number}"));
+            assert_eq!(next(&mut subscriber), number.to_string());
+        }
+    }
+}
+
+#[test]
 fn a_failover_on_either_side_neither_loses_nor_repeats_messages() {
     let mut shards = Shards::start(2, 3);
     let leaders = [0, 1].map(|shard| shards.shards[shard].leader());

@@ -82,6 +82,17 @@ pub(super) fn skip(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     Ok(())
 }
 
+/// RAFT.SHARD DELIVERED index: the reachable shards have this one's messages up to that entry.
+pub(super) fn delivered(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
+    check_level(context, Feature::MessageBackpressure)?;
+    let index = unsigned(arguments[0]).ok_or(Refusal::Malformed)?;
+    context.replicated.sharding.shard().ok_or(Refusal::NotSharded)?;
+    let forwarding = &mut context.local.subscribers.forwarding;
+    forwarding.confirmed = Some(index.min(forwarding.positions.published));
+    context.reply.ok();
+    Ok(())
+}
+
 /// RAFT.SHARD STANDING: replies with nil below level 7.
 pub(super) fn standing(context: &mut Context<'_>, _: &[&[u8]]) -> Result {
     let standing = context.replicated.sharding.standing(&context.local.subscribers.forwarding);

@@ -185,6 +185,9 @@ static SUBCOMMANDS: &[CommandSpec] = &[
     sub("counts", 4, READ, bus::counts, "Internal: returns a page of the subscriber counts.")
         .since(Feature::ShardDatabases.level()).takes("cluster-id:string request:string")
         .touches(State::Clients).samples(&["1 1 !"]),
+    sub("delivered", 3, LOGGED, bus::delivered, "Internal: lets publishers continue.")
+        .since(Feature::MessageBackpressure.level()).takes("index:integer")
+        .touches(State::Clients).sends(Nothing).samples(&["1 !"]),
     sub("digest", 3, READ, bus::digest, "Internal: returns a digest of the shard's view.")
         .takes("cluster-id:string").samples(&["1 !"]),
     sub("drain", 3, LOGGED, unit::drain, "Internal: holds new commands for the migrating slots.")

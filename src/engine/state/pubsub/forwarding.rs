@@ -17,6 +17,8 @@ pub struct Forwarding {
     /// The messages that the current entry has published.
     pub(super) outgoing: Outgoing,
     pub(crate) positions: Positions,
+    /// The current entry has said that the reachable shards have all messages up to this index.
+    pub(crate) confirmed: Option<u64>,
 }
 
 /// How far a shard has come with the messages between shards. They are numbered by the index of the

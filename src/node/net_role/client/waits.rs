@@ -84,6 +84,8 @@ pub(crate) enum Cause {
     Redirect,
     /// The next command is a write, and must wait for eviction.
     Eviction,
+    /// The next command may publish, and other shards have yet to get the earlier messages.
+    Messages,
     /// The cache is evicting for the rest of its request.
     UploadRoom,
     /// The cache is evicting so that its complete request can run.
@@ -154,6 +156,7 @@ impl Cause {
         Self::SlotMoving,
         Self::Redirect,
         Self::Eviction,
+        Self::Messages,
         Self::UploadRoom,
         Self::Room,
         Self::RoomTurn,
@@ -174,6 +177,7 @@ impl Cause {
             Self::SlotMoving => (TurnStart, Pace::Idle, Timeout::Fixed(SLOT_HOLD_MS_MAX)),
             Self::Redirect => (TurnStart, Pace::Idle, Timeout::Fixed(QUIET_MS)),
             Self::Eviction => (AfterMessages, Pace::EveryPass, Timeout::None),
+            Self::Messages => (AfterMessages, Pace::EveryTick, Timeout::None),
             Self::UploadRoom => (AfterMessages, Pace::EveryTick, Timeout::Fixed(TICK_MS)),
             Self::Room | Self::RoomTurn => (AfterMessages, Pace::EveryTick, Timeout::None),
             Self::Credit => (AfterMessages, Pace::EveryTick, Timeout::None),

@@ -28,7 +28,7 @@ use crate::node::net_role::pass::proposals::command_id;
 use crate::node::runtime::mailbox::{Source, ToApply};
 use crate::node::runtime::state::NodeState;
 use crate::node::session::subscriptions::SubscriptionChange;
-use crate::node::session::{LocalWork, Transaction};
+use crate::node::session::{ListenerKind, LocalWork, Transaction};
 use crate::numbers::{MemberId, Millis};
 
 /// How long other shards usually take, at most, to copy a changed subscriber count.
@@ -238,8 +238,28 @@ pub(crate) fn query(client: &Client, question: &Question, pass: &mut Pass, env: 
 /// Disconnects all subscribers. Missed messages cannot be resent, and a disconnect is the only way
 /// to signal the gap.
 pub(crate) fn close_subscribers(ring: &mut Ring, clients: &Clients, reason: &str) {
+    close_listening(ring, clients.iter(), reason);
+}
+
+/// Disconnects the subscribers of a node that gets no messages, so that they try another. A new one
+/// waits as long as a command would, since its library may reconnect at once. The discovery port's
+/// messages do not come from the log.
+pub(crate) fn close_if_cut_off(ring: &mut Ring, clients: &Clients, env: &Env) {
+    if !env.is_serving() {
+        close_subscribers(ring, clients, "this node is not serving a cluster");
+    } else if env.shared.state() == NodeState::QuorumLost {
+        let timeout_ms = env.settings.no_leader_timeout.as_millis() as u64;
+        let overdue = clients.iter().filter(|Client { session, .. }| {
+            session.face == ListenerKind::Data
+                && session.subscriptions.since_ms + timeout_ms <= env.now.monotonic_ms
+        });
+        close_listening(ring, overdue, "this node cannot reach a majority, and gets no messages");
+    }
+}
+
+fn close_listening<'a>(ring: &mut Ring, clients: impl Iterator<Item = &'a Client>, reason: &str) {
     let mut count = 0;
-    for client in clients.iter().filter(|client| client.session.subscriptions.is_listening()) {
+    for client in clients.filter(|client| client.session.subscriptions.is_listening()) {
         ring.close(client.connection);
         count += 1;
     }

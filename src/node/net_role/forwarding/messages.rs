@@ -4,11 +4,48 @@
 use std::ops::Range;
 use std::sync::atomic::Ordering::Relaxed;
 
+use crate::engine::base::error::CommandError;
 use crate::node::net_role::env::Env;
 use crate::node::net_role::upstream::protocol::{CATCH_UP, COMMAND, standing_in};
 use crate::node::net_role::upstream::queue::{Kind, Queue, Target};
-use crate::node::net_role::upstream::reader::is_error;
+use crate::node::net_role::upstream::reader::{build, is_error};
 use crate::node::net_role::upstream::topology::{ShardId, Topology};
+use crate::shard::Refusal;
+
+use super::links::cluster_id;
+use super::remote::{can_serve, parse};
+
+/// Runs [`MESSAGES`](crate::node::net_role::upstream::protocol::MESSAGES). Precondition: the client
+/// has the permission and the proof of a node.
+pub(crate) fn serve(arguments: &[&[u8]], env: &Env) -> Result<Vec<u8>, CommandError> {
+    let (id, after) = match *arguments {
+        [id] => (id, None),
+        [id, index] => (id, Some(parse(index).ok_or(CommandError::Syntax)?)),
+        _ => return Err(CommandError::Syntax),
+    };
+    let shard = env.shared.sharding.get().ok_or(Refusal::NotSharded)?;
+    if id != cluster_id(shard.view().own()).as_bytes() {
+        return Err(Refusal::WrongCluster.into());
+    }
+    if !can_serve(env) || env.is_isolated() {
+        return Err(CommandError::text("LOADING this node may lack the latest messages"));
+    }
+    let backlog = &env.shared.bus.backlog;
+    Ok(build(|reply| {
+        let Some((gap, entries)) = after.map(|index| backlog.read_after(index)) else {
+            return reply.integer(backlog.index_before(backlog.end()) as i64);
+        };
+        reply.array(1 + 2 * entries.len());
+        match gap {
+            Some(index) => reply.bulk(index.to_string().as_bytes()),
+            None => reply.null(),
+        }
+        for entry in entries {
+            reply.bulk(entry.index.to_string().as_bytes());
+            reply.bulk(&entry.messages);
+        }
+    }))
+}
 
 /// Sends PUBLISH or SPUBLISH to the owner of `slot`.
 ///

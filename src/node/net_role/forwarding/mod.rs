@@ -29,7 +29,7 @@ mod keyspace;
 mod links;
 mod loans;
 mod lockout;
-mod messages;
+pub(super) mod messages;
 pub(super) mod plain_client;
 pub(super) mod plan;
 pub(super) mod remote;

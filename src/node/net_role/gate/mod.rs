@@ -7,6 +7,7 @@ pub(super) mod admission;
 mod forwarded;
 mod outage;
 pub(super) mod pause;
+mod publishers;
 mod script_reads;
 mod sharding;
 mod throttle;
@@ -20,6 +21,7 @@ use crate::node::session::{ReplyMode, Transaction, is_never_queued};
 
 use self::outage::Outage;
 use self::pause::ClientPause;
+use self::publishers::Publishers;
 use self::script_reads::ScriptReads;
 use self::sharding::Sharding;
 use self::throttle::Throttle;
@@ -43,6 +45,7 @@ pub(crate) struct Gate {
     pub pause: ClientPause,
     pub sharding: Sharding,
     pub throttle: Throttle,
+    pub publishers: Publishers,
     pub outage: Outage,
     pub room: Room,
     pub script_reads: ScriptReads,
@@ -156,6 +159,9 @@ impl Gate {
         }
         if let Some(action) = self.admit(client, request, context.users, env)? {
             return Ok(action);
+        }
+        if self.publishers.is_active {
+            self.publishers.check(client, request, (context.pass, context.waits), env)?;
         }
         if self.outage.is_active(env) {
             outage::check(client, request, env)?;

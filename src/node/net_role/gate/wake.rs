@@ -32,6 +32,7 @@ impl Wake<'_> {
                 gate.throttle.refresh(pass, env);
                 !gate.throttle.is_exhausted(pass)
             }
+            Cause::Messages => gate.publishers.has_room(pass, env),
             Cause::Room | Cause::RoomTurn => gate.room.is_due(cause, env),
             // `memory::grants` chooses among these.
             Cause::Credit => false,

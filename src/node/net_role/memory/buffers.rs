@@ -86,9 +86,7 @@ fn sweep(ring: &mut Ring, clients: &mut Clients, env: &Env) -> BufferSizes {
     let now_ms = env.now.monotonic_ms;
     let idle_ms_max = env.settings.timeout.map(|timeout| timeout.as_millis() as u64);
     let limits = env.settings.client_output_buffer_limit;
-    if !env.is_serving() {
-        pubsub::close_subscribers(ring, clients, "this node is not serving a cluster");
-    }
+    pubsub::close_if_cut_off(ring, clients, env);
     let mut sizes = BufferSizes::default();
     for client in clients.iter_mut() {
         let (id, queued) = (client.session.id, ring.queued_bytes(client.connection));

@@ -20,10 +20,11 @@ use crate::node::net_role::forwarding::hosting::Withheld;
 use crate::node::net_role::forwarding::plain_client::Context;
 use crate::node::net_role::forwarding::plan::Plan;
 use crate::node::net_role::forwarding::remote::{self, Host};
-use crate::node::net_role::forwarding::{Forwarding, LOOPBACK_ROUNDS_MAX, delivery};
+use crate::node::net_role::forwarding::{Forwarding, LOOPBACK_ROUNDS_MAX, delivery, messages};
 use crate::node::net_role::gate::admission;
 use crate::node::net_role::pass::proposals;
 use crate::node::net_role::upstream::End;
+use crate::node::net_role::upstream::protocol::MESSAGES;
 use crate::node::net_role::upstream::reader::replies_in;
 use crate::node::runtime::login::LINK_PERMISSION;
 use crate::node::runtime::mailbox::Undelivered;
@@ -86,6 +87,13 @@ impl NetRole {
         // A link can act as any user, so it needs the permission and the proof of a node.
         let permission = spec(proposals::command_id(LINK_PERMISSION[0]));
         let refusal = admission::refusal(&client.session, permission, &LINK_PERMISSION, users, env);
+        if let ([MESSAGES, arguments @ ..], None) = (arguments, &refusal) {
+            match messages::serve(arguments, env) {
+                Ok(reply) => self.write(ring, client, &reply),
+                Err(error) => self.reply(ring, client, |reply| reply.error(&error)),
+            }
+            return Ok(());
+        }
         let accept =
             || remote::accept_link(forwarding.as_deref_mut(), ring, client, arguments, pass, env);
         if let Err(error) = refusal.map_or_else(accept, Err) {

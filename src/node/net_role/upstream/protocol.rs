@@ -21,6 +21,11 @@ pub(crate) const LINK: &[u8] = b"LINK";
 /// is busy. From level 8.
 pub(crate) const KEEPALIVE: &[u8] = b"KEEPALIVE";
 
+/// `MESSAGES cluster-id [index]`: replies with the index of the shard's last entry that has
+/// messages. Given an index, it replies with the last entry after it whose messages are lost, or
+/// nil, and then the index and messages of the next entries. It needs no link. From level 8.
+pub(crate) const MESSAGES: &[u8] = b"MESSAGES";
+
 /// `SESSION user name fingerprint id address database is-resp3 no-touch [ON tracking-option ...]`:
 /// copies the client's state, and ends a run of [`NOT_RUN`]. It has no reply.
 pub(crate) const SESSION: &[u8] = b"SESSION";

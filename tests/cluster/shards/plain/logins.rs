@@ -59,10 +59,12 @@ fn a_node_without_a_leader_gives_no_access_to_a_revoked_password() {
     let (mut admin, mut old) = (client(&shards, 1), client(&shards, 0));
     check(&mut admin, "ACL SETUSER app on >old >kept ~* +@all; SET a secret", "OK OK");
     check(&mut old, "AUTH app old; GET a", "OK secret");
-    let entry = &shards.shards[0];
+    let (entry, subscriber) = (&shards.shards[0], &mut client(&shards, 0));
+    check(subscriber, "SUBSCRIBE news", "[subscribe news 1]");
     [1, 2].into_iter().for_each(|node| entry[node].pause());
     check(&mut shards.direct(shards.ports(1)[0]), "ACL SETUSER app <old", "OK");
     entry[0].wait_for("raft_state", "quorum_lost");
+    assert!(subscriber.read_to_end().is_empty(), "it would get no messages");
     let [mut revoked, mut kept] = [0; 2].map(|_| client(&shards, 0));
     check(&mut revoked, "AUTH app old; GET a; SET a stolen", "OK -SHARDDOWN -SHARDDOWN");
     check(&mut kept, "AUTH app kept; GET a", "OK secret");

@@ -103,3 +103,14 @@ fn unsubscribing_waits_for_the_failover_of_either_shard() {
         assert_eq!(next(subscriber), "[unsubscribe news 0]");
     }
 }
+
+#[test]
+fn a_script_counts_the_subscribers_of_all_shards() {
+    let shards = start(2, 1, "");
+    let mut subscribers = [0, 1].map(|shard| client(&shards, shard));
+    subscribers.iter_mut().for_each(|it| check(it, "SUBSCRIBE news", "[subscribe news 1]"));
+    let script =
+        "EVAL return{redis.call('pubsub','numsub','news'),redis.call('pubsub','channels')} 0";
+    let it = &mut client(&shards, 0);
+    wait::until_true("the counts", LONG, || run(it, script) == "[[news 2] [news]]");
+}

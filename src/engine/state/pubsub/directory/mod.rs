@@ -9,7 +9,7 @@
 
 pub(crate) mod copies;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use smallvec::SmallVec;
 
@@ -133,12 +133,22 @@ impl Directory {
 
     /// Answers PUBSUB. The reply is incomplete if it uses up `budget`.
     pub fn answer(&self, question: &Question, budget: &mut u64, reply: &mut Reply) {
+        Self::answer_for(&[self], question, budget, reply);
+    }
+
+    /// The same for the directories of several shards. A pattern counts once for each.
+    pub(crate) fn answer_for(
+        all: &[&Self],
+        question: &Question,
+        budget: &mut u64,
+        reply: &mut Reply,
+    ) {
         match question {
             Question::Channels { topic, pattern } => {
                 let pattern = pattern.as_deref();
-                let names = self.names[*topic as usize].keys().map(|name| &**name);
+                let names = all.iter().flat_map(|it| it.names[*topic as usize].keys());
                 let fits = |name: &&[u8]| pattern.is_none_or(|it| matches(it, name, budget));
-                let found: Vec<_> = names.filter(fits).collect();
+                let found: BTreeSet<_> = names.map(|name| &**name).filter(fits).collect();
                 reply.array(found.len());
                 found.iter().for_each(|name| reply.bulk(name));
             }
@@ -146,10 +156,12 @@ impl Directory {
                 reply.array(channels.len() * 2);
                 for channel in channels {
                     reply.bulk(channel);
-                    reply.count(self.subscribers(*topic, channel));
+                    reply.count(all.iter().map(|it| it.subscribers(*topic, channel)).sum());
                 }
             }
-            Question::Patterns => reply.count(self.names[Topic::Pattern as usize].len()),
+            Question::Patterns => {
+                reply.count(all.iter().map(|it| it.names[Topic::Pattern as usize].len()).sum())
+            }
         }
     }
 
