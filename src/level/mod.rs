@@ -459,14 +459,15 @@ impl Feature {
             | Self::WiderBudgets
             | Self::StreamRuns
             | Self::DeletesByDatabase => Level(7),
-            Self::SizedEviction => Level(8),
-            Self::FlushRecords => Level(8),
-            Self::ClientSources => Level(8),
-            Self::KeptLocks => Level(8),
-            Self::SourceFailover => Level(8),
-            Self::CheckedForwarding => Level(8),
-            Self::CheckedForwarding | Self::MovingScripts => Level(8),
-            Self::MessageBackpressure | Self::CopiesInScripts => Level(8),
+            Self::SizedEviction
+            | Self::FlushRecords
+            | Self::ClientSources
+            | Self::KeptLocks
+            | Self::SourceFailover
+            | Self::CheckedForwarding
+            | Self::MovingScripts
+            | Self::MessageBackpressure
+            | Self::CopiesInScripts => Level(8),
         }
     }
 }

@@ -71,9 +71,12 @@ const IMPURE: [&str; 26] = [
 /// Exceptions for the tests of pure modules, since no result depends on the order of these.
 const PURE_ENOUGH_FOR_TESTS: [&str; 4] = ["RandomState", "DefaultHasher", "HashMap", "HashSet"];
 
-/// A lock that belongs to one engine and is never contended. It stands in for a `RefCell`, with
-/// which an engine could not move between threads.
-const PURE_LOCK: (&str, &str) = ("src/engine/types/containers/chunk.rs", "Mutex");
+/// Locks that only one engine takes, so they are never contended. Each stands in for a `RefCell`,
+/// whose content could not move between threads.
+const PURE_LOCKS: [(&str, &str); 2] = [
+    ("src/engine/types/containers/chunk.rs", "Mutex"),
+    ("src/engine/keyspace/operations/flushed.rs", "Mutex"),
+];
 
 /// The places that may have `unsafe` code.
 pub const UNSAFE_ALLOWED: [&str; 5] = [
@@ -266,7 +269,8 @@ fn check_purity(file: &File<'_>, source: &Source, add: &mut impl FnMut(usize, St
         if is_pure {
             let is_test = file.is_test(number);
             let is_allowed = |name: &str| {
-                is_test && PURE_ENOUGH_FOR_TESTS.contains(&name) || (file.path, name) == PURE_LOCK
+                is_test && PURE_ENOUGH_FOR_TESTS.contains(&name)
+                    || PURE_LOCKS.contains(&(file.path, name))
             };
             for name in IMPURE.iter().filter(|name| !is_allowed(name)) {
                 if has_word(line, name) {

@@ -4,8 +4,8 @@
 //! They may take half of the clients pool. A client reserves their likely size before it sends its
 //! requests. If they turn out larger, one client at a time receives more, and the others leave
 //! their replies with the owners. Those can fill an owner's pool, so the channels of the client
-//! whose turn it is are *urgent*: its reads do not wait for room there. A modest reply needs neither a
-//! reservation nor the turn if it gets a [loan](loans).
+//! whose turn it is are *urgent*: its reads do not wait for room there. A modest reply needs
+//! neither a reservation nor the turn if it gets a [loan](loans).
 
 use std::collections::VecDeque;
 
