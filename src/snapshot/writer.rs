@@ -121,8 +121,7 @@ impl Writer {
         for section in handovers::sections(&waiting.handovers) {
             output.push(Content::Handovers(section));
         }
-        let quarantined = quarantine::section(quarantine).map(Content::Quarantine);
-        quarantined.into_iter().for_each(|section| drop(output.push(section)));
+        _ = quarantine::section(quarantine).map(|it| output.push(Content::Quarantine(it)));
         locks::sections(locks).into_iter().for_each(|it| drop(output.push(Content::Locks(it))));
         let optional = [
             safety::section(keyspace.ceiling(), *write_panics).map(Content::Safety),

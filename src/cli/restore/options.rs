@@ -33,17 +33,11 @@ pub enum RestoreAction {
     Snapshot,
 }
 
+/// The options that restore only a part of the data, which `--flush` rules out.
+const PARTIAL: [&str; 5] = ["match", "from-database", "to-database", "prefix", "keep-existing"];
+
 pub fn command() -> clap::Command {
-    let of_restoring = [
-        "snapshot",
-        "at",
-        "match",
-        "from-database",
-        "to-database",
-        "prefix",
-        "keep-existing",
-        "flush",
-    ];
+    let of_restoring = || ["snapshot", "at", "flush"].into_iter().chain(PARTIAL);
     let command = clap::Command::new("restore")
         .about("List or verify backups, or restore keys and functions into a running cluster")
         .after_help(
@@ -63,9 +57,9 @@ pub fn command() -> clap::Command {
                 .help("Restore these files, or the newest backup in this folder"),
         )
         .args([
-            flag("list").conflicts_with_all(of_restoring).help("Only list the backups"),
+            flag("list").conflicts_with_all(of_restoring()).help("Only list the backups"),
             flag("verify")
-                .conflicts_with_all(of_restoring)
+                .conflicts_with_all(of_restoring())
                 .help("Only check that each file is intact, and that all its values can be loaded"),
             flag("snapshot").conflicts_with("path").help(
                 "Undo the last flush from the nodes' memory, or else restore their periodic \
@@ -95,15 +89,7 @@ pub fn command() -> clap::Command {
             flag("keep-existing").help("Restore only the keys that the cluster does not have"),
         ])
         .args(data_options())
-        .mut_arg("flush", |it| {
-            it.conflicts_with_all([
-                "match",
-                "from-database",
-                "to-database",
-                "prefix",
-                "keep-existing",
-            ])
-        });
+        .mut_arg("flush", |it| it.conflicts_with_all(PARTIAL));
     job::with_options(command)
 }
 

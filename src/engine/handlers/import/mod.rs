@@ -51,6 +51,8 @@ fn import(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let is_shard = context.replicated.sharding.shard().is_some();
     let is_shard_import = is_shard && context.level.has(Feature::ShardImports);
     let is_checked = context.level.has(Feature::CheckedImports);
+    let can_redirect = context.level.has(Feature::SourceFailover);
+    let number = |text: &[u8]| unsigned(text).ok_or(CommandError::Syntax);
     match rest {
         _ if is_word(arg, "FOLLOW") => {
             if is_shard {
@@ -69,30 +71,24 @@ fn import(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         }
         [] if is_word(arg, "STOP") => context.replicated.import.stop(),
         [session] if is_word(arg, "ATTACH") => {
-            let session = unsigned(session).ok_or(CommandError::Syntax)?;
-            context.replicated.import.attach(session, now_ms);
+            context.replicated.import.attach(number(session)?, now_ms);
         }
         [session] if is_word(arg, "DETACH") => {
-            let session = unsigned(session).ok_or(CommandError::Syntax)?;
-            context.replicated.import.detach(session, now_ms);
+            context.replicated.import.detach(number(session)?, now_ms);
         }
         [session, why] if is_word(arg, "FAIL") => {
-            let session = unsigned(session).ok_or(CommandError::Syntax)?;
-            context.replicated.import.fail(session, why, now_ms);
+            context.replicated.import.fail(number(session)?, why, now_ms);
         }
-        [session, host, port]
-            if context.level.has(Feature::SourceFailover) && is_word(arg, "REDIRECT") =>
-        {
-            let session = unsigned(session).ok_or(CommandError::Syntax)?;
+        [session, host, port] if can_redirect && is_word(arg, "REDIRECT") => {
             let new = source(&[host, port, b"", b""]).ok_or(CommandError::Syntax)?;
-            context.replicated.import.redirect(session, new, now_ms);
+            context.replicated.import.redirect(number(session)?, new, now_ms);
         }
         [session, origins] if is_shard_import && is_word(arg, "DIVIDE") => {
             divide(context, session, origins)?;
         }
         [session, supervisor, position] if is_shard_import && is_word(arg, "ATTACH") => {
             let [session, supervisor, position] =
-                [session, supervisor, position].map(|it| unsigned(it).ok_or(CommandError::Syntax));
+                [session, supervisor, position].map(|it| number(it));
             let (sessions, position) = ((session?, supervisor?), position? as usize);
             context.replicated.import.attach_upstream(sessions, position, now_ms);
         }

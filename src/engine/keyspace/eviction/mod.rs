@@ -4,8 +4,8 @@
 //! of several keys per victim and takes the least useful. The sample consists of whole table
 //! segments, which is cheap because their usage bits are contiguous, and unbiased because a segment
 //! is a range of hashes. Each sample continues where the last one ended, so that every key is
-//! looked at equally often. Only the victims' keys are read, and for an adaptive policy the sizes of
-//! collections and long strings.
+//! looked at equally often. Only the victims' keys are read, and for an adaptive policy the sizes
+//! of collections and long strings.
 
 #[cfg(test)]
 mod tests;
@@ -111,7 +111,7 @@ impl Victims {
             _ if policy.is_adaptive() => samples.max(1) * ADAPTIVE_SAMPLES_FACTOR,
             _ => samples.max(1),
         };
-        // Large victims are rare among the keys, so a sample that is sized for them would miss them.
+        // Large victims are rare, so a sample that is sized for them would miss them.
         let mean_bytes = keyspace.adaptive_key_bytes();
         let victim_bytes = self.victim_bytes.min(mean_bytes.unwrap_or(usize::MAX));
         let expected = bytes.div_ceil(victim_bytes.max(VICTIM_BYTES_MIN)).min(count);

@@ -11,7 +11,6 @@ use crate::node::net_role::client::waits::Hold;
 use crate::node::net_role::client::{Client, Clients, Closing};
 use crate::node::net_role::env::Env;
 use crate::node::net_role::features::{pubsub, tracking};
-use crate::node::net_role::memory::pool::SMALL_CLIENT_BYTES;
 use crate::node::net_role::memory::window::Window;
 use crate::node::net_role::pass::Pass;
 use crate::node::net_role::upstream::reader::{elements_of, string_of};
@@ -19,7 +18,7 @@ use crate::node::runtime::mailbox::{Queued, ToNet};
 use crate::numbers::{Millis, Ticket};
 
 use super::Forwarding;
-use super::gathering::{can_merge, is_tight};
+use super::gathering::{Progress, can_merge, is_tight};
 
 /// The replies to a pipeline come from several shards, and each send costs a system call. So they
 /// wait for each other, up to this time and size.
@@ -169,28 +168,8 @@ impl Forwarding {
             ring.flush(connection);
         }
         let (gathering, gathered) = (&mut self.gathering, plain.gathered_bytes(is_exec));
-        if plain.merge.is_active {
-            plain.merged_bytes = plain.merged_bytes.max(Some(gathered.max(written)));
-        }
-        // A small client is not disconnected if it stalls, so nobody may wait for its loan.
-        if plain.is_repaying() && queued <= SMALL_CLIENT_BYTES {
-            plain.loan = None;
-        }
-        // A client that does not read must not hold up others.
         let is_behind = queued > limit;
-        if is_behind {
-            plain.stop_gathering(gathering);
-        }
-        if is_behind || written > 0 {
-            gathering.end_turn(connection, env);
-        }
-        if !is_behind && !plain.awaits_turn {
-            plain.awaits_turn =
-                gathering.try_hold(connection, gathered, plain.borrowed_bytes(), env);
-        }
-        if plain.awaits_turn {
-            gathering.skip_queue(ring, client, gathered, env);
-        }
+        gathering.update(ring, client, Progress { gathered, written, queued, is_behind }, env);
         let Some(plain) = &mut client.plain else { return };
         // The reply to a write would be lost with its host, so it waits here if there is room.
         let takes_all = || {

@@ -274,9 +274,7 @@ impl Forwarding {
             let merged = if must_reserve { plain.expected_merge_bytes(env) } else { 0 };
             let wanted = if bytes > FREE_BYTES { bytes + merged } else { merged.max(1) };
             plain.wanted_bytes = wanted;
-            if !loans::borrow(ring, client, wanted, env) {
-                return Err(cause.into());
-            }
+            loans::borrow(ring, client, wanted, env).then_some(()).ok_or(cause)?;
         }
         let Some(plain) = &mut client.plain else { return Ok(()) };
         plain.large.is_active |= is_large;

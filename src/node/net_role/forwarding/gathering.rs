@@ -17,7 +17,7 @@ use crate::node::memory::rule::timers::STALL_MS;
 use crate::node::memory::rule::{Ask, Decision, Demand, FREE_BYTES, decide};
 use crate::node::net_role::client::Client;
 use crate::node::net_role::env::Env;
-use crate::node::net_role::memory::pool::ADMITTED_BYTES_MIN;
+use crate::node::net_role::memory::pool::{ADMITTED_BYTES_MIN, SMALL_CLIENT_BYTES};
 use crate::numbers::Millis;
 
 use super::loans;
@@ -36,6 +36,15 @@ struct Turn {
     client: Connection,
     bytes: usize,
     ended_ms: Option<Millis>,
+}
+
+/// The bytes of a client's replies, after some have been written to its output.
+pub(super) struct Progress {
+    pub gathered: usize,
+    pub written: usize,
+    pub queued: usize,
+    /// It has too much output left to read.
+    pub is_behind: bool,
 }
 
 impl Gathering {
@@ -58,15 +67,36 @@ impl Gathering {
         !self.waiting.is_empty()
     }
 
+    /// Updates a client's reservation, loan and turn.
+    #[inline]
+    pub(super) fn update(&mut self, ring: &Ring, client: &mut Client, now: Progress, env: &Env) {
+        let (Some(plain), connection) = (&mut client.plain, client.connection) else { return };
+        if plain.merge.is_active {
+            plain.merged_bytes = plain.merged_bytes.max(Some(now.gathered.max(now.written)));
+        }
+        // A small client is not disconnected if it stalls, so nobody may wait for its loan.
+        if plain.is_repaying() && now.queued <= SMALL_CLIENT_BYTES {
+            plain.loan = None;
+        }
+        // A client that does not read must not hold up others.
+        if now.is_behind {
+            plain.stop_gathering(self);
+        }
+        if now.is_behind || now.written > 0 {
+            self.end_turn(connection, env);
+        }
+        if !now.is_behind && !plain.awaits_turn {
+            plain.awaits_turn =
+                self.try_hold(connection, now.gathered, plain.borrowed_bytes(), env);
+        }
+        if plain.awaits_turn {
+            self.skip_queue(ring, client, now.gathered, env);
+        }
+    }
+
     /// Returns whether a client that has gathered `bytes` must now wait for [`Self::pop_next`].
     #[inline]
-    pub(super) fn try_hold(
-        &mut self,
-        client: Connection,
-        bytes: usize,
-        borrowed: usize,
-        env: &Env,
-    ) -> bool {
+    fn try_hold(&mut self, client: Connection, bytes: usize, borrowed: usize, env: &Env) -> bool {
         self.recent_bytes = self.recent_bytes.max(bytes);
         if bytes <= FREE_BYTES {
             self.end_turn(client, env);
@@ -81,7 +111,7 @@ impl Gathering {
 
     /// Ends the wait of a client that has gathered `bytes`, if it can borrow enough for more.
     #[cold]
-    pub(super) fn skip_queue(&mut self, ring: &Ring, client: &mut Client, bytes: usize, env: &Env) {
+    fn skip_queue(&mut self, ring: &Ring, client: &mut Client, bytes: usize, env: &Env) {
         let (Some(plain), modest) = (&client.plain, loans::modest_bytes(env)) else { return };
         let is_modest = bytes.max(plain.merged_bytes.unwrap_or(0)) < modest;
         let wanted = if is_modest { (2 * bytes).clamp(1, modest) } else { 0 };
@@ -95,7 +125,7 @@ impl Gathering {
     }
 
     #[inline]
-    pub(super) fn end_turn(&mut self, client: Connection, env: &Env) {
+    fn end_turn(&mut self, client: Connection, env: &Env) {
         if let Some(turn) = self.turn_of(client) {
             turn.ended_ms = Some(env.now.monotonic_ms);
         }
