@@ -185,6 +185,7 @@ fn save_from(
     let occasion = match manifest.mark {
         Mark::Final => " as the final backup",
         Mark::LastCopy => " as a last copy, which may lack the latest writes",
+        Mark::Snapshot if flush.is_none() => " as of its periodic snapshot",
         Mark::Regular | Mark::Snapshot => {
             &flush.map(|it| format!(" as it was just before {}", it.name())).unwrap_or_default()
         }

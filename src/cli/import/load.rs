@@ -316,7 +316,10 @@ impl Plan {
         for file in keys.files {
             writer.write(&|visit| keys.read(file, visit).map(drop))?;
         }
-        let is_recorded = self.omissions.is_empty() && keys.level.has(Feature::Backups);
+        // Data from a node's memory is no backup, so it must not count as the last one.
+        let is_recorded = self.omissions.is_empty()
+            && keys.level.has(Feature::Backups)
+            && keys.files.iter().all(|it| it.on_disk().is_some());
         if let Some((time_ms, token)) = self.backup.filter(|_| is_recorded) {
             for (shard, info) in writer.target.infos()?.iter().enumerate() {
                 let time_ms = recorded_time(time_ms, info);

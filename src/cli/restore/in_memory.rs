@@ -16,15 +16,16 @@ use crate::client::{self, Client};
 use crate::cold_sort::ColdSort;
 use crate::engine::export::rdb::backup::Manifest;
 use crate::node::overview::Info;
+use crate::numbers::Millis;
 use crate::shard::SlotSet;
 
 const OTHERS_SHOWN_MAX: usize = 8;
 
-/// Also returns the database to restore, if only one was flushed.
-pub fn download(
-    target: &mut Cluster<'_>,
-    task: &RestoreTask,
-) -> Result<(Vec<RdbFile>, Option<u64>)> {
+/// The shards' parts of one flush are at most this far apart, even if one had a failover.
+const SAME_FLUSH_MS: Millis = 60_000;
+
+/// Narrows the task down to the chosen flush: its time, and its database if it had only one.
+pub fn download(target: &mut Cluster<'_>, task: &mut RestoreTask) -> Result<Vec<RdbFile>> {
     let mut shards = Vec::new();
     for shard in 0..target.shards().len() {
         let nodes = target.nodes(shard)?;
@@ -68,7 +69,9 @@ pub fn download(
     let first = chosen.iter().flatten().find_map(|it| it.keys.keys().next().copied());
     let is_only = |it: &&KeptFlush| !it.is_flushall && it.keys.keys().eq(first.as_ref());
     let is_single = task.existing != Existing::Flush && chosen.iter().flatten().all(is_only);
-    Ok((files, first.filter(|_| is_single)))
+    task.selection.from_database = task.selection.from_database.or(first.filter(|_| is_single));
+    task.until = chosen.iter().flatten().map(|it| stamp(it.time_ms)).max();
+    Ok(files)
 }
 
 /// The copies of a shard's flushes that have the wanted database, best first.
@@ -82,18 +85,25 @@ fn flushes_of(nodes: &[(String, Info)], task: &RestoreTask) -> Vec<KeptFlush> {
 }
 
 /// Each shard's part of the newest flush up to `until`. Shards have separate logs, so that is
-/// its newest flush of the same kind.
+/// its flush of the same kind that is nearest in time, unless that is nearer to yet another.
 fn choose(shards: &[Vec<KeptFlush>], until: Option<u64>) -> Vec<Option<&KeptFlush>> {
     let is_in_time = |it: &&KeptFlush| until.is_none_or(|until| stamp(it.time_ms) <= until);
-    let newest = shards.iter().filter_map(|all| all.iter().find(is_in_time));
-    let newest = newest.max_by_key(|it| it.time_ms);
+    let newest = shards.iter().filter_map(|all| Some((all, all.iter().find(is_in_time)?)));
+    let newest = newest.max_by_key(|it| it.1.time_ms);
+    let parts = shards.iter().map(|all| {
+        let (own, newest) = newest?;
+        let part = nearest(all, newest)?;
+        (nearest(own, part)?.time_ms == newest.time_ms).then_some(part)
+    });
+    parts.collect()
+}
+
+fn nearest<'k>(all: &'k [KeptFlush], to: &KeptFlush) -> Option<&'k KeptFlush> {
     let is_alike = |it: &&KeptFlush| {
-        newest.is_some_and(|newest| {
-            newest.is_flushall && it.is_flushall
-                || it.keys.keys().any(|database| newest.keys.contains_key(database))
-        })
+        to.is_flushall && it.is_flushall || it.keys.keys().any(|db| to.keys.contains_key(db))
     };
-    shards.iter().map(|all| all.iter().filter(is_in_time).find(is_alike)).collect()
+    let distance = |it: &&KeptFlush| it.time_ms.abs_diff(to.time_ms);
+    all.iter().filter(is_alike).min_by_key(distance).filter(|it| distance(it) <= SAME_FLUSH_MS)
 }
 
 fn list_others(target: &Cluster<'_>, kept: &[Vec<KeptFlush>], chosen: &[Option<&KeptFlush>]) {
@@ -172,6 +182,13 @@ fn download_snapshot(
     file.name += &format!(", as of {}", time(stamp(time_ms)));
     let flushed = Vec::from_iter(info.text(FLUSHED).split_whitespace());
     let has_others = databases.iter().any(|it| !flushed.contains(&&*format!("db{}", it.number)));
+    if flushed.is_empty() && !task.is_periodic {
+        console.say(format!(
+            "Warning: no node keeps flushed data, so this uses {}. Check that it precedes the \
+             mistake.",
+            file.name
+        ));
+    }
     if !flushed.is_empty() && task.selection.from_database.is_none() && has_others {
         console.say(format!(
             "Warning: the snapshot precedes a flush of {}. Without --from-database, keys that \
@@ -214,10 +231,16 @@ fn each_shard_contributes_its_part_of_the_newest_flush() {
         KeptFlush::sort(&mut all);
         all
     };
-    let shards = [shard(&[(10, 1, 0), (20, 0, 1), (30, 2, 0)]), shard(&[(5, 3, 0), (21, 3, 1)])];
+    let shards = [
+        shard(&[(10, 1, 0), (14, 0, 1), (20, 0, 1), (24, 0, 1), (30, 2, 0), (200, 4, 0)]),
+        shard(&[(5, 3, 0), (15, 3, 1), (21, 3, 1), (100, 4, 0)]),
+    ];
     for (until, expected) in [
-        (None, [Some(30), None]),
-        (Some(25), [Some(20), Some(21)]),
+        (None, [Some(200), None]),
+        (Some(30), [Some(30), None]),
+        (Some(24), [Some(24), None]),
+        (Some(21), [Some(20), Some(21)]),
+        (Some(20), [Some(20), Some(21)]),
         (Some(10), [Some(10), None]),
         (Some(1), [None, None]),
     ] {

@@ -8,7 +8,7 @@ pub mod options;
 
 use self::inspect::{list, verify};
 use self::options::{RestoreAction, RestoreTask};
-use super::import::backups::{choose, find};
+use super::import::backups::{choose, find, time};
 use super::import::cluster::Cluster;
 use super::import::files::RdbFile;
 use super::import::load::{Keys, Plan};
@@ -35,8 +35,8 @@ pub fn run(job: &Job, task: &RestoreTask) -> Result {
     if let Some(files) = files {
         return restore(target, &files, task);
     }
-    let ((files, database), mut task) = (in_memory::download(target, task)?, task.clone());
-    task.selection.from_database = task.selection.from_database.or(database);
+    let mut task = task.clone();
+    let files = in_memory::download(target, &mut task)?;
     restore(target, &files, &task)
 }
 
@@ -50,19 +50,29 @@ fn restore(target: &mut Cluster<'_>, files: &[RdbFile], task: &RestoreTask) -> R
         )));
     }
     let keys = Keys::new(target, files, selection.clone());
+    let is_in_memory = matches!(task.action, RestoreAction::Snapshot);
     let (plan, flushes) =
         (Plan::make(target, &keys, task.existing)?, task.existing == Existing::Flush);
     plan.check_complete(target, task.is_partial)?;
     if plan.inventory.keys.is_empty() && plan.existing == 0 && plan.libraries.is_empty() {
         let why = match selection.from_database {
             _ if !selection.patterns.is_empty() => "no key matches".to_owned(),
+            Some(number) if is_in_memory => format!("there are no keys in database {number}"),
             Some(number) => format!("there are no keys in database {number}; see --list and --at"),
             None => "there are no keys".to_owned(),
         };
         return Err(Error::Failed(format!("nothing to restore: {why}")));
     }
     let way = if flushes { Way::Replace } else { Way::Merge };
-    let has_spare_room = preflight::check(target, &plan.inventory, way, task.ignores_size)?;
+    let flushed_at = task.until.filter(|_| is_in_memory).map(time);
+    let has_spare_room = preflight::check(target, &plan.inventory, way, task.ignores_size)
+        .map_err(|error| match error {
+            Error::Failed(why) if flushed_at.is_some() => Error::Failed(format!(
+                "{why}. New writes can free the flushed data, so first save it with 'mayfly \
+                 backup rescue --snapshot'"
+            )),
+            error => error,
+        })?;
     let present = total(&key_counts(&target.infos()?));
     let [all, existing] = [present, plan.existing].map(|it| count(it, "existing key"));
     console.say(match task.existing {
@@ -89,7 +99,11 @@ fn restore(target: &mut Cluster<'_>, files: &[RdbFile], task: &RestoreTask) -> R
     }
     // Nobody has agreed to overwrite the keys that clients write meanwhile.
     let existing = if asks { task.existing } else { Existing::Keep };
-    let (written, kept) = plan.run(target, &keys, existing, !has_spare_room)?;
+    let outcome = plan.run(target, &keys, existing, !has_spare_room);
+    let (written, kept) = outcome.map_err(|error| match flushed_at.filter(|_| flushes) {
+        Some(at) => advise_repeat(error, &at),
+        None => error,
+    })?;
     let noun = if existing == Existing::Keep { "existing key" } else { "held lock" };
     if existing == Existing::Keep {
         kept::report(target, &keys, selection, &kept)?;
@@ -98,4 +112,12 @@ fn restore(target: &mut Cluster<'_>, files: &[RdbFile], task: &RestoreTask) -> R
     let kept = if kept > 0 { format!(", and kept {}", count(kept, noun)) } else { "".into() };
     console.say(format!("Done. Restored {}{kept}.", count(written, "key")));
     Ok(())
+}
+
+/// The restore's own flush is now the newest, so the same command would undo that one.
+fn advise_repeat(error: Error, at: &str) -> Error {
+    match error {
+        Error::Interrupted => Error::InterruptedAt(format!("--at {at}")),
+        error => Error::Failed(format!("{error}; to try again, add --at {at}")),
+    }
 }

@@ -62,7 +62,7 @@ impl Context<'_> {
         let user = self.request.user.as_ref().map(|it| Flush::user_name(&it.name));
         self.replicated.flushes.add(Flush {
             database,
-            time_ms: self.replicated.history.backup_time(self.keyspace.clock_ms()),
+            time_ms: self.replicated.history.backup_time(self.keyspace.entry_clock_ms()),
             index: self.keyspace.entry_index(),
             keys: flushed.keys,
             volatile: flushed.volatile,

@@ -79,6 +79,8 @@ pub struct Keyspace {
     /// The seed that the cluster started with, if it has been replaced.
     pub(crate) initial_hash_seed: Option<u64>,
     clock_ms: Millis,
+    /// The same, except that it is not zero during an import's unit.
+    entry_clock_ms: Millis,
     version: u64,
     /// The active snapshot iterator. Code that modifies or removes an entry must first check
     /// whether the iterator still needs it.
@@ -145,6 +147,7 @@ impl Keyspace {
         self.version = index;
         self.begin_usage(index, at_ms);
         self.clock_ms = self.clock_ms.max(at_ms);
+        self.entry_clock_ms = self.clock_ms;
         self.free_some();
     }
 
@@ -156,6 +159,11 @@ impl Keyspace {
     /// The log clock, which determines expiry and advances with each applied entry.
     pub fn clock_ms(&self) -> Millis {
         self.clock_ms
+    }
+
+    /// The time for records of what the current entry does.
+    pub(in crate::engine) fn entry_clock_ms(&self) -> Millis {
+        self.entry_clock_ms
     }
 
     #[inline(always)]

@@ -215,6 +215,16 @@ mod tests {
     }
 
     #[test]
+    fn a_flush_by_an_import_has_the_time_of_its_entry() {
+        let mut engine = engine();
+        flat(&mut engine, "SET a 1");
+        let for_clients = engine.keyspace.begin_unit();
+        flat(&mut engine, "FLUSHALL");
+        engine.keyspace.end_unit(for_clients);
+        assert_eq!(engine.flushes.all()[0].time_ms, engine.history.backup_time(START_MS));
+    }
+
+    #[test]
     fn repeated_flushes_displace_neither_a_mistake_nor_another_database() {
         let mut engine = engine();
         for line in ["MSET a 1 b 1 c 1", "COPY a a DB 1", "FLUSHALL"] {

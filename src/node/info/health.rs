@@ -121,6 +121,7 @@ fn flushes(EngineReport { history, flushes, .. }: &EngineReport, view: &NodeView
             ("age_seconds", now_ms.saturating_sub(flush.time_ms) / 1000),
             ("keys", flush.keys),
             ("cache", flush.is_cache),
+            ("refilled", flush.is_refilled),
             ("user", flush.user.as_str()),
         ];
         (format!("health_flush{number}"), record.into())

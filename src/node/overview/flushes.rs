@@ -8,6 +8,7 @@ use crate::backup::cold_start::{File, Source};
 use crate::backup::stamp::{stamp, time};
 use crate::cold_sort::ColdSort;
 use crate::engine::state::flushes::Flush;
+use crate::numbers::Millis;
 use crate::shard::SlotSet;
 
 const SHOWN_MAX: usize = 3;
@@ -33,6 +34,7 @@ impl Overview {
                 index: number("index")?,
                 keys: number("keys")?,
                 is_cache: part(line, "cache") == "yes",
+                is_refilled: part(line, "refilled") == "yes",
                 user: part(line, "user").to_owned(),
                 ..Flush::default()
             };
@@ -52,7 +54,8 @@ impl Overview {
         let databases = BTreeSet::from_iter(flushes.iter().map(|it| it.database));
         let keys = flushes.iter().map(|it| it.keys).fold(0, u64::saturating_add);
         let (size, ago) = (size_and_user(keys, &flushes[0].user), age(*age_seconds));
-        let fact = format!("{}, {ago} ago ({size})", name(&databases));
+        let since = if flushes.iter().all(|it| it.is_refilled) { ", since refilled" } else { "" };
+        let fact = format!("{ago} ago, {} ({size}){since}", name(&databases));
         let Some((remark, mut arguments)) = self.source_of_undo(flushes) else {
             return format!("{fact}; no node has a copy");
         };
@@ -69,21 +72,16 @@ impl Overview {
         let tables = || infos().flat_map(|it| it.1.numbered("flushed_data"));
         let number = |line: &str, name: &str| part(line, name).parse::<u64>().ok();
         let own = || tables().filter(|it| number(it, "index") == Some(flushes[0].index));
-        let from_nodes = own().find_map(|it| number(it, "time")).map(|time_ms| {
-            let mut arguments = vec!["--snapshot".to_owned()];
-            if tables().any(|it| number(it, "index") > Some(flushes[0].index)) {
-                arguments.extend(["--at".to_owned(), time(stamp(time_ms))]);
-            }
-            arguments
-        });
+        let from = |source: &str, time_ms| vec![source.into(), "--at".into(), time(stamp(time_ms))];
+        // Even the newest flush needs its time, since another may follow before the command runs.
+        let from_nodes = own().find_map(|it| number(it, "time")).map(|it| from("--snapshot", it));
         let is_kept =
             |flush: &Flush| own().any(|it| number(it, "db") == Some(flush.database.into()));
         // The table of a cache is freed first, and nobody should go back to a backup for that.
         if from_nodes.is_some() && flushes.iter().all(|it| is_kept(it) || it.is_cache) {
             return Some((String::new(), from_nodes?));
         }
-        let until = time(stamp(flushes[0].time_ms.saturating_sub(1)));
-        let from = |folder: &str| vec![folder.to_owned(), "--at".to_owned(), until.clone()];
+        let before_ms = flushes[0].time_ms.saturating_sub(1);
         let has_keys = |file: &&File| {
             let has =
                 |it: &Flush| file.precedes(it) && file.has_keys_in(it.database, &SlotSet::all());
@@ -94,16 +92,34 @@ impl Overview {
             let time_ms = inventory.files.iter().filter(has_keys).map(|it| it.time_ms).max()?;
             Some((time_ms, member.name(), inventory.path))
         });
-        match folders.max() {
-            Some((time_ms, node, folder)) => {
-                let old = age(flushes[0].time_ms.saturating_sub(time_ms) / 1000);
-                Some((format!(" from the backup of {old} earlier, run on {node}"), from(&folder)))
-            }
+        let (backup, old) =
+            (folders.max(), |time_ms| age(flushes[0].time_ms.saturating_sub(time_ms) / 1000));
+        let backup_ms = backup.as_ref().map(|it| it.0);
+        if let Some(time_ms) = self.snapshot_before(flushes).filter(|it| Some(*it) > backup_ms) {
+            let arguments = ["--snapshot", "--periodic"].map(String::from).into();
+            return Some((format!(" from the snapshot of {} earlier", old(time_ms)), arguments));
+        }
+        match backup {
+            // A file that was made from the flushed data has the time of the flush.
+            Some((time_ms, node, folder)) => Some((
+                format!(" from the backup of {} earlier, run on {node}", old(time_ms)),
+                from(&folder, time_ms.max(before_ms)),
+            )),
             None if from_nodes.is_some() => Some((" in part".to_owned(), from_nodes?)),
-            None if self.view.number("health_backups") > Some(0) => {
-                Some((" from an earlier backup, if FOLDER has one".to_owned(), from("FOLDER")))
-            }
+            None if self.view.number("health_backups") > Some(0) => Some((
+                " from an earlier backup, if FOLDER has one".to_owned(),
+                from("FOLDER", before_ms),
+            )),
             None => None,
         }
+    }
+
+    /// The time of the asked node's periodic snapshot, if it has keys that these flushes deleted.
+    fn snapshot_before(&self, flushes: &[Flush]) -> Option<Millis> {
+        let field = |name| self.view.number(&format!("raft_kept_snapshot_{name}"));
+        let mut flushed = self.view.text("raft_kept_snapshot_flushed").split_whitespace();
+        let has_keys =
+            flushed.any(|db| flushes.iter().any(|it| db == format!("db{}", it.database)));
+        (has_keys && field("index")? < flushes[0].index).then_some(field("time")? * 1000)
     }
 }

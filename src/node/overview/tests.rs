@@ -365,20 +365,28 @@ fn a_flush_is_shown_with_the_command_that_brings_back_the_newest_data() {
     let kept = |db, index| format!("flushed_data0:db={db},index={index},time=61001\n");
     let from_backup = "; to undo it from the backup of 60s earlier, run on c:\nmayfly restore -h \
                        ::1 -p 2 backups --at 1970-01-01T00:01:01.000Z --keep-existing";
-    let from_node = "; to undo it:\nmayfly restore -h ::1 -p 2 --snapshot --keep-existing";
+    let from_node = "; to undo it:\nmayfly restore -h ::1 -p 2 --snapshot --at \
+                     1970-01-01T00:01:01.001Z --keep-existing";
+    let from_rescue = from_backup.replace("60s", "0s").replace("01.000Z", "01.001Z");
     for (third, expected) in [
         (kept(0, 8) + &folder(1000), from_node),
-        (
-            kept(1, 9) + &kept(0, 8),
-            &from_node.replace("--keep", "--at 1970-01-01T00:01:01.001Z --keep"),
-        ),
+        (kept(1, 9) + &kept(0, 8), from_node),
+        (folder(61_001) + ",mark=snapshot", &from_rescue),
         (kept(1, 8) + &folder(1000), from_backup),
         (kept(0, 7) + &folder(1000), from_backup),
         (folder(62_000), "; no node has a copy"),
     ] {
         let overview = overview(flushes, Ok(info(3, &third)));
-        let fact = "databases 0, 1, 9s ago (100 keys, by user ann)";
+        let fact = "9s ago, databases 0, 1 (100 keys, by user ann)";
         assert_eq!(overview.recent_flushes().unwrap(), format!("{fact}{expected}"));
     }
     assert_eq!(overview("", Ok(info(3, ""))).recent_flushes(), None);
+    for (index, is_offered) in [(7, true), (8, false)] {
+        let own = format!(
+            "{flushes}\nraft_kept_snapshot_index:{index}\nraft_kept_snapshot_time:31\n\
+             raft_kept_snapshot_flushed:db0"
+        );
+        let shown = overview(&own, Ok(info(3, &folder(1000)))).recent_flushes().unwrap();
+        assert_eq!(shown.ends_with("--snapshot --periodic --keep-existing"), is_offered, "{shown}");
+    }
 }
