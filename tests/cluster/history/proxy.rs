@@ -8,7 +8,8 @@
 //!
 //! The source is identified by the node name in the connection's first bytes: a peer's HELLO, or a
 //! joining node's RAFT.NODE ADD. RAFT.NODE ENDS has no name, and always gets through. Neither have
-//! RAFT.SHARD and RAFT.FORWARD, so all [other shards](Network::other_shards) count as one node.
+//! RAFT.SHARD, RAFT.FORWARD and SCRIPT, so all [other shards](Network::other_shards) count as one
+//! node.
 
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
@@ -357,7 +358,8 @@ fn read_request(near: &mut TcpStream) -> Option<(Option<String>, Vec<u8>)> {
         if text.contains("\r\nENDS\r\n") && text.ends_with("\r\n") {
             return Some((None, greeting));
         }
-        if text.contains("\r\nRAFT.SHARD\r\n") || text.contains("\r\nRAFT.FORWARD\r\n") {
+        let has = |name| text.contains(&format!("\r\n{name}\r\n"));
+        if ["RAFT.SHARD", "RAFT.FORWARD", "SCRIPT"].into_iter().any(has) {
             return Some((Some(OTHER_SHARDS.to_owned()), greeting));
         }
         let mut words = text.split("\r\n").skip_while(|word| *word != "SLOT").skip(2);

@@ -77,6 +77,8 @@ pub(crate) struct Links {
     dialed: (flume::Sender<Dialed>, flume::Receiver<Dialed>),
     /// The closed links that still have their channels, with the names of inbound ones.
     pub closed: Vec<(Connection, Option<u64>)>,
+    /// The keepalive connections whose handshake has yet to be sent.
+    unlent: Vec<Connection>,
     /// The last name of a link or session. Each role counts up from a random number.
     last_name: u64,
     /// Counts the changes of `current`, and the other reasons to start new rounds.
@@ -135,9 +137,9 @@ pub(crate) struct Missing {
 
 impl Links {
     pub fn new() -> Self {
-        let (multiplexer, all, current, missing, closed) = Default::default();
+        let (multiplexer, all, current, missing, closed, unlent) = Default::default();
         let (dialed, last_name) = (flume::unbounded(), random_id() as u64 >> 1);
-        Self { multiplexer, all, current, missing, dialed, closed, last_name, version: 0 }
+        Self { multiplexer, all, current, missing, dialed, closed, unlent, last_name, version: 0 }
     }
 
     #[inline]
@@ -196,6 +198,24 @@ impl Links {
     pub fn accept_keepalive(&mut self, connection: Connection, session: &Session) {
         let address = session.shown(session.peer);
         self.all.insert(connection, Link::new(Peer::KeepaliveTo(None), address, Terms::default()));
+        self.unlent.push(connection);
+    }
+
+    /// Hands new connections to the keepalive thread. This cannot wait for a tick, because a link's
+    /// first request may be the slow one.
+    #[inline]
+    pub fn lend_keepalives(&mut self, ring: &mut Ring, env: &Env) {
+        self.unlent.retain(|connection| {
+            match self.all.get_mut(connection).map(|it| &mut it.peer) {
+                Some(_) if ring.queued_bytes(*connection) > 0 => true,
+                Some(Peer::KeepaliveTo(lent)) => {
+                    *lent = LentSocket::new(ring, *connection).map(Arc::new);
+                    lent.iter().for_each(|it| env.shared.keepalive.add_entry_node(it));
+                    false
+                }
+                _ => false,
+            }
+        });
     }
 
     /// Starts the attempts that are due. Returns a new link, and the input that it already has.
@@ -315,20 +335,17 @@ impl Links {
         for connection in Vec::from_iter(self.all.keys().copied()) {
             let Some(link) = self.all.get_mut(&connection) else { continue };
             link.silent_ms += TICK_MS;
-            let (is_reported, is_allowed) = match &mut link.peer {
-                &mut Peer::KeepaliveOf(main) => {
+            let (is_reported, is_allowed) = match &link.peer {
+                &Peer::KeepaliveOf(main) => {
                     match self.contains(main) {
                         true => self.multiplexer.ping(ring, connection),
                         false => ring.close(connection),
                     }
                     continue;
                 }
-                Peer::KeepaliveTo(lent) => {
+                Peer::KeepaliveTo(_) => {
                     if link.silent_ms > timeout_ms {
                         ring.close(connection);
-                    } else if lent.is_none() && ring.queued_bytes(connection) == 0 {
-                        *lent = LentSocket::new(ring, connection).map(Arc::new);
-                        lent.iter().for_each(|it| env.shared.keepalive.add_entry_node(it));
                     }
                     continue;
                 }

@@ -175,6 +175,7 @@ impl NetRole {
             self.on_link_received(ring, link, &input);
         }
         let Self { forwarding: Some(forwarding), users, drain, env, .. } = self else { return };
+        forwarding.links.lend_keepalives(ring, env);
         if !forwarding.tick(ring, users, drain, env) {
             return;
         }
