@@ -4,6 +4,8 @@
 
 use std::ops::Deref;
 
+use smallvec::SmallVec;
+
 use super::error::CommandError;
 use super::number::format_double;
 use crate::limits::{REPLY_UNCHECKED_BYTES, SHORT_REPLY_BYTES};
@@ -523,28 +525,35 @@ impl Reply {
     pub fn fill_array(&mut self, deferred: Deferred, len: usize) {
         let mut header = Reply::default();
         header.array(len);
-        self.fill(deferred, header);
+        self.fill(deferred, &header.buffer);
     }
 
     /// Like [`Reply::fill_array`], for a map of `pairs` pairs.
     pub fn fill_map(&mut self, deferred: Deferred, pairs: usize) {
         let mut header = Reply::new(self.protocol);
         header.map(pairs);
-        self.fill(deferred, header);
+        self.fill(deferred, &header.buffer);
     }
 
     /// Like [`Reply::fill_array`], for the reply to a scan that has found `len` elements.
     pub(crate) fn fill_scan(&mut self, deferred: Deferred, cursor: u64, len: usize) {
-        let mut header = Reply::default();
-        header.array(2);
-        header.bulk(itoa::Buffer::new().format(cursor).as_bytes());
-        header.array(len);
-        self.fill(deferred, header);
+        let mut digits = [itoa::Buffer::new(); 3];
+        let [of_cursor, of_width, of_len] = &mut digits;
+        let cursor = of_cursor.format(cursor);
+        let (width, len) = (of_width.format(cursor.len()), of_len.format(len));
+        let mut header = SmallVec::<[u8; 64]>::new();
+        for part in ["*2\r\n$", width, "\r\n", cursor, "\r\n*", len, "\r\n"] {
+            header.extend_from_slice(part.as_bytes());
+        }
+        self.fill(deferred, &header);
     }
 
-    fn fill(&mut self, deferred: Deferred, header: Self) {
+    fn fill(&mut self, deferred: Deferred, header: &[u8]) {
         if self.admits(0) {
-            self.buffer.splice(deferred.0..deferred.0, header.buffer);
+            let end = self.buffer.len();
+            self.buffer.extend_from_slice(header);
+            self.buffer.copy_within(deferred.0..end, deferred.0 + header.len());
+            self.buffer[deferred.0..][..header.len()].copy_from_slice(header);
         }
     }
 }
