@@ -91,6 +91,9 @@ impl Gathering {
         }
         if plain.awaits_turn {
             self.skip_queue(ring, client, now.gathered, env);
+        } else if plain.loan.is_some() && plain.merged_bytes > Some(loans::modest_bytes(env)) {
+            // The guess was wrong, and the reply has got free memory or the turn instead.
+            plain.loan = None;
         }
     }
 
