@@ -5,7 +5,8 @@
 //! *source*: its IP address and the name of its library.
 //!
 //! Nodes announce sources to each other through the log, for as long as those have a connection.
-//! That also informs new members, and makes up for lost announcements.
+//! That also informs new members, and makes up for lost announcements. A node that stops announces
+//! all that it knows.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
@@ -75,6 +76,10 @@ impl ClientSources {
             let oldest = all.iter().min_by_key(|it| it.1).map(|it| *it.0);
             oldest.and_then(|it| all.remove(&it));
         }
+    }
+
+    pub fn all(&self) -> Vec<Source> {
+        lock(&self.announced).keys().copied().collect()
     }
 
     pub fn contains(&self, source: Source) -> bool {

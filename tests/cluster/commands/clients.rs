@@ -17,6 +17,7 @@ on_both_layouts!(
 on_one_layout!(
     cluster_clients_can_add_up_the_nodes,
     a_new_member_learns_of_the_cluster_clients,
+    a_node_that_stops_passes_on_the_cluster_clients,
     the_clients_of_an_unreachable_node_are_not_counted_meanwhile,
     subscriptions_that_change_without_a_majority_are_counted_afterwards,
     existing_subscribers_are_counted_when_the_level_rises,
@@ -248,7 +249,8 @@ fn cluster_clients_can_add_up_the_nodes(layout: Layout) {
         assert!(operator.call("CLUSTER NODES").text().contains("myself"));
         assert_eq!(operator.call("PUBSUB NUMSUB room"), counted("room", 2));
         check("", of_ordinary);
-        for (library, command) in [("a", "CLUSTER SLOTS"), ("b", "CLUSTER NODES")] {
+        assert!(connect(1, "other").call("CLUSTER NODES").text().contains("myself"));
+        for (library, command) in [("a", "CLUSTER SLOTS"), ("Lettuce", "CLUSTER NODES")] {
             assert!(!matches!(connect(0, library).call(command), Value::Error(_)));
             check("other", of_ordinary);
             assert_eq!(warns(), is_detected && library != "a");
@@ -270,6 +272,25 @@ fn a_new_member_learns_of_the_cluster_clients(layout: Layout) {
     ordinary.call("CLIENT SETINFO LIB-NAME other");
     ordinary.wait_for_reply("PUBSUB NUMSUB room", &counted("room", 1));
     cluster.client(1).wait_for_reply("PUBSUB NUMSUB room", &counted("room", 0));
+}
+
+fn a_node_that_stops_passes_on_the_cluster_clients(layout: Layout) {
+    let mut cluster = start(layout, "");
+    let connect = |cluster: &Cluster, position| {
+        let mut client = cluster.client(position);
+        assert_eq!(client.call("CLIENT SETINFO LIB-NAME idle"), Value::ok());
+        client
+    };
+    let _subscriber = subscriber(&cluster, 1, "SUBSCRIBE room");
+    assert_eq!(connect(&cluster, 0).call("CLUSTER SLOTS").elements().len(), 1);
+    cluster.add(layout.option());
+    cluster.nodes[3].wait_ready();
+    cluster.client(0).send_command("SHUTDOWN");
+    // Without a connection, nobody announces the source again.
+    wait::until_true("the new member to know the source", LONG, || {
+        connect(&cluster, 3).call("PUBSUB NUMSUB room") == counted("room", 0)
+    });
+    assert_eq!(cluster.client(3).call("PUBSUB NUMSUB room"), counted("room", 1));
 }
 
 fn the_clients_of_an_unreachable_node_are_not_counted_meanwhile(layout: Layout) {

@@ -65,14 +65,17 @@ fn a_pipeline_that_has_arrived_runs_after_its_client_closes(layout: Layout) {
     let mut admin = cluster.client(0);
     // Scripts run in several rounds, so replies meet the closed socket in between.
     let script = encode(&[b"EVAL", b"return redis.call('INCR', 'n')", b"0"]);
-    for close in [drop as fn(Client), reset] {
-        admin.call("DEL n");
-        let mut client = cluster.client(0);
-        assert_eq!(client.call("SELECT 0"), Value::ok());
-        client.send(&[b"PING\r\n", &script.repeat(100)[..]].concat()).unwrap();
-        close(client);
-        admin.wait_for_reply("GET n", &Value::bulk("100"));
-        admin.wait_for("connected_clients", "1");
+    // So do commands that could block, but find an element.
+    for step in [&script[..], b"BRPOPLPUSH l l 0\r\nINCR n\r\n"] {
+        for close in [drop as fn(Client), reset] {
+            admin.call("DEL n");
+            let mut client = cluster.client(0);
+            assert!(matches!(client.call("RPUSH l e"), Value::Integer(_)));
+            client.send(&[b"PING\r\n", &step.repeat(100)[..]].concat()).unwrap();
+            close(client);
+            admin.wait_for_reply("GET n", &Value::bulk("100"));
+            admin.wait_for("connected_clients", "1");
+        }
     }
 }
 

@@ -11,6 +11,9 @@ use crate::node::session::Session;
 
 use super::node_messages;
 
+/// The libraries that fetch the map with CLUSTER NODES. From others, an operator has sent it.
+const NODES_LIBRARIES: [&[u8]; 3] = [b"Lettuce", b"Redisson", b"SE.Redis"];
+
 /// Starts the name of Lettuce's connection for fetching the map. Old versions send no `lib-name`.
 const LETTUCE: &[u8] = b"lettuce#";
 
@@ -24,9 +27,9 @@ pub(crate) fn on_report(
 ) -> bool {
     let is_cluster_client = match kind {
         ReportKind::ClusterSlots | ReportKind::ClusterShards => true,
-        // Operators send this too, but redis-cli names no library.
         ReportKind::ClusterNodes => {
-            !session.library_name.is_empty() || session.name.starts_with(LETTUCE)
+            NODES_LIBRARIES.iter().any(|it| session.library_name.starts_with(it))
+                || session.name.starts_with(LETTUCE)
         }
         _ => return false,
     };
@@ -47,6 +50,14 @@ pub(crate) fn renew(clients: &Clients, pass: &mut Pass, env: &Env) {
     let due = env.shared.net.cluster_clients.renew(connected, env.now.monotonic_ms);
     if !due.is_empty() && is_needed(env) {
         announce(&due, pass, env);
+    }
+}
+
+/// Announces all sources before this node stops. Otherwise a quick rolling restart would lose them.
+pub(crate) fn hand_over(pass: &mut Pass, env: &Env) {
+    let all = env.shared.net.cluster_clients.all();
+    if env.is_first() && !all.is_empty() && env.leaderless_ms.is_none() && is_needed(env) {
+        announce(&all, pass, env);
     }
 }
 

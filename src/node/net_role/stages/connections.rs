@@ -14,7 +14,9 @@ use crate::node::memory::sockets::ReceiveBuffer;
 use crate::node::net_role::NetRole;
 use crate::node::net_role::client::waits::{Cause, Hold};
 use crate::node::net_role::client::{Client, Closing, redirects};
-use crate::node::net_role::features::{access, pubsub, replicas, reserve, tracking};
+use crate::node::net_role::features::{
+    access, cluster_clients, pubsub, replicas, reserve, tracking,
+};
 use crate::node::runtime::mailbox::{AdminCommand, ToNet};
 use crate::node::session::{ListenerKind, Session};
 use crate::numbers::Millis;
@@ -176,8 +178,7 @@ impl NetRole {
                 self.cleanup.propose(&mut self.pass, &self.env);
             }
             // The cleanup returns what a blocking command has taken, and ends a DELMATCH.
-            Hold::Blocking if is_reset => ring.close(client.connection),
-            Hold::Suspended(_)
+            Hold::Blocking | Hold::Suspended(_)
                 if is_reset && client.input_bytes() == 0 && client.exec.is_none() =>
             {
                 ring.close(client.connection);
@@ -249,6 +250,7 @@ impl NetRole {
     /// is closed after its last reply.
     pub(crate) fn stop(&mut self, ring: &mut Ring) {
         self.drain.begin();
+        cluster_clients::hand_over(&mut self.pass, &self.env);
         self.maintenance.end();
         self.gate.pause.lift(&self.env);
         self.resume_queue(ring, Cause::Pause);
