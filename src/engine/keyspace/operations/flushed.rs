@@ -191,7 +191,7 @@ impl FlushedReader {
 mod tests {
     use super::*;
     use crate::engine::Engine;
-    use crate::engine::testing::{advance, engine, exec, flat, walked};
+    use crate::engine::testing::{advance, check, engine, exec, flat, walked};
 
     type Tables = Arc<Mutex<Vec<FlushedTable>>>;
 
@@ -221,7 +221,7 @@ mod tests {
     #[test]
     fn only_committed_flushes_of_keys_reach_the_node_under_their_number_at_the_time() {
         let (mut engine, tables) = keeping();
-        flat(&mut engine, "RAFT.SETTING SET script-max-instructions 100000");
+        check(&mut engine, "RAFT.SETTING SET script-max-instructions 1000000", "+OK\r\n");
         let endless = "EVAL \"redis.call('FLUSHALL') while true do end\" 0";
         for (lines, expected) in [
             (&["MSET a 1 b 1", "COPY a c DB 3", "FLUSHALL SYNC"][..], &["0:ab", "3:c"][..]),
