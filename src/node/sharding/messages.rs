@@ -20,7 +20,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(1);
 
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// Tells all nodes how far the other shards have come, so that their publishers can go on.
+/// Logs which messages the other shards have received, so that publishers on all nodes can resume.
 pub(super) async fn confirm(local: &Local) {
     let backlog = &local.shared.bus.backlog;
     timeout(START_TIMEOUT, backlog.until_any_destination()).await;

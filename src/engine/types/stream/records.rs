@@ -284,6 +284,6 @@ fn a_run_is_refused_below_its_level() {
     let read = |has_stream_runs| {
         read(&mut Stream::default(), 1, &mut Words { shape: &shape, blob: &[], has_stream_runs })
     };
-    // With the level, the reader goes on, and finds the item incomplete.
+    // With the level, the reader continues, and finds the item incomplete.
     assert_eq!([false, true].map(read), [Err(Malformed::Value), Err(Malformed::Shape)]);
 }

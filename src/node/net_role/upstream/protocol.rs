@@ -31,7 +31,7 @@ pub(crate) const MESSAGES: &[u8] = b"MESSAGES";
 pub(crate) const SESSION: &[u8] = b"SESSION";
 
 /// `LOGIN credential`: follows [`SESSION`] if the entry node's users may be outdated. Unless the
-/// host's users accept it too, the run of [`NOT_RUN`] goes on. It has no reply. From level 8.
+/// host's users accept it too, requests still get [`NOT_RUN`]. It has no reply. From level 8.
 pub(crate) const LOGIN: &[u8] = b"LOGIN";
 
 /// `NAME session number logs-reads is-monitored`: lets another node take the session over. `number`
