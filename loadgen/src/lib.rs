@@ -10,26 +10,18 @@
 //!
 //! # Code map
 //!
-//! - [`worker`]: a worker thread, which runs an event loop over `mayfly::net::ring`, and its
-//!   connections ([`client`]). It uses [`template`] (pre-encoded requests), [`keys`], [`schedule`]
-//!   (when requests are due), [`reply`] (reply framing) and [`record`] (per-bucket measurements).
-//! - [`routing`]: the slot map of `--cluster`, and the keys of a request.
-//! - [`run`]: manages a run's threads, events and interrupts. [`collect`] aggregates the results.
-//! - [`cache`]: the look-aside cache workload, with its patterns ([`zipf`]) and traces.
-//! - `replay`: sends the commands that MONITOR has recorded, with an event loop of its own.
-//! - [`verify`]: detects lost writes, duplicated writes and stale reads.
-//! - [`history`]: records requests and replies for a linearizability checker.
-//! - [`subscribers`]: counts the messages that subscribers get, and measures their latency.
-//! - [`outage`]: finds outages and the events that may have caused them.
-//! - [`environment`], [`server`]: describe the machine and the servers, and warn about unreliable
-//!   results.
-//! - [`report`]: text, CSV, JSON, HdrHistogram and HTML output. [`compare`]: two reports side by
-//!   side. [`terminal`]: printing that survives a closed pipe.
-//! - [`tls`]: the transport, TCP or TLS.
-//! - [`sweep`]: several rates in one run.
-//! - `program`: [`main()`], and the options that [`cli`] lacks, such as `url` and `content`.
-//! - [`cli`], [`suite`], [`workloads`], [`values`], [`load`], [`mod@bench`]: turn the command line
-//!   into a load. [`failover`] does the same for a cluster that it starts ([`cluster`]).
+//! Each folder imports only those above it, which `tests/tidy` enforces. Its `mod.rs` lists its
+//! modules.
+//!
+//! | Folder | Responsibility |
+//! |---|---|
+//! | `base` | Parsing and printing |
+//! | `protocol` | How to talk to a server |
+//! | `workload` | What to send, and when |
+//! | `measure` | What the replies show |
+//! | `driver` | The threads that send a load |
+//! | [`report`] | Text, CSV, JSON, HdrHistogram and HTML output |
+//! | `program` | [`main()`], the options, and a module for each mode |
 //!
 //! # Invariants
 //!
@@ -41,42 +33,18 @@
 //! - Queues are bounded: at most connections times pipeline depth requests are in flight, and the
 //!   backlog is counted, not stored. A replay stores a limited part of it.
 
-pub mod bench;
-pub mod cache;
-pub mod cli;
-pub mod client;
-pub mod cluster;
-pub mod collect;
-pub mod compare;
-mod content;
-pub mod environment;
-pub mod failover;
-pub mod history;
-pub mod keys;
-mod lines;
-pub mod load;
-pub mod outage;
+mod base;
+mod driver;
+mod measure;
 mod program;
-pub mod record;
-mod replay;
-pub mod reply;
+mod protocol;
 pub mod report;
-pub mod routing;
-pub mod run;
-pub mod schedule;
-pub mod server;
-pub mod subscribers;
-pub mod suite;
-pub mod sweep;
-pub mod template;
-pub mod terminal;
-pub mod tls;
-mod units;
-mod url;
-pub mod values;
-pub mod verify;
-pub mod worker;
-pub mod workloads;
-pub mod zipf;
+mod workload;
 
-pub use self::program::{command, main};
+// The public paths, which do not follow the folders. Code in this crate does not use them.
+pub use self::base::{terminal, zipf};
+pub use self::driver::{client, environment, run, subscribers, worker};
+pub use self::measure::{collect, history, outage, record, sweep, verify};
+pub use self::program::{bench, cluster, command, compare, failover, main, options as cli};
+pub use self::protocol::{reply, routing, server, tls};
+pub use self::workload::{cache, keys, load, mix as workloads, schedule, suite, template, values};

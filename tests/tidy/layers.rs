@@ -1,5 +1,5 @@
 //! Imports point one way: between the top-level modules, and between the folders of `engine`, of
-//! `node` and of the net role.
+//! `node`, of the net role and of the load generator.
 
 use std::collections::BTreeSet;
 
@@ -29,6 +29,10 @@ const LAYERS: [(&str, &[&str]); 3] = [
         ],
     ),
 ];
+
+/// The folders of the load generator, lowest first. None has an import cycle inside.
+const LOADGEN: [&str; 7] =
+    ["base", "protocol", "workload", "measure", "driver", "report", "program"];
 
 /// The children of these modules have no import cycles.
 const ACYCLIC: [&str; 3] = ["", "cli::", "node::"];
@@ -103,10 +107,16 @@ fn cycles<'a>(parent: &str, imports: &'a [Import]) -> BTreeSet<(&'a str, &'a str
     }
 }
 
-/// The path below `src` and the text of each source file.
-fn sources() -> Vec<(String, String)> {
+/// A path in no layer is forbidden too, since the crate's root re-exports the modules of all.
+fn is_forbidden_in_loadgen(import: &Import) -> bool {
+    let layer = |name| LOADGEN.iter().position(|it| *it == name);
+    edge("", import).is_some_and(|(from, to)| layer(to).is_none() || layer(from) < layer(to))
+}
+
+/// The path below `folder` and the text of each source file.
+fn sources(folder: &str) -> Vec<(String, String)> {
     let read = |path: &String| {
-        let name = path.strip_prefix("src/").filter(|it| it.ends_with(".rs"))?;
+        let name = path.strip_prefix(folder).filter(|it| it.ends_with(".rs"))?;
         Some((name.to_owned(), std::fs::read_to_string(root().join(path)).unwrap()))
     };
     tracked(&root()).iter().filter_map(read).collect()
@@ -114,7 +124,7 @@ fn sources() -> Vec<(String, String)> {
 
 #[test]
 fn imports_follow_the_layers() {
-    let all: Vec<_> = sources().iter().flat_map(|(path, text)| imports(path, text)).collect();
+    let all: Vec<_> = sources("src/").iter().flat_map(|(path, text)| imports(path, text)).collect();
     assert!(all.len() > 1000, "only {} imports found", all.len());
     let forbidden: Vec<_> = all.iter().filter(|it| is_forbidden(it)).collect();
     assert!(forbidden.is_empty(), "{forbidden:#?}");
@@ -128,8 +138,27 @@ fn imports_follow_the_layers() {
 }
 
 #[test]
+fn the_load_generator_follows_its_layers() {
+    let files = sources("loadgen/src/");
+    for (path, _) in &files {
+        let top = path.split('/').next().unwrap();
+        assert!(LOADGEN.contains(&top) || ["lib.rs", "main.rs"].contains(&top), "{path}: no layer");
+    }
+    let all: Vec<_> = files.iter().flat_map(|(path, text)| imports(path, text)).collect();
+    assert!(all.len() > 200, "only {} imports found", all.len());
+    let forbidden: Vec<_> = all.iter().filter(|it| is_forbidden_in_loadgen(it)).collect();
+    assert!(forbidden.is_empty(), "{forbidden:#?}");
+    for layer in LOADGEN {
+        assert_eq!(cycles(&format!("{layer}::"), &all), BTreeSet::new(), "cycles in {layer}");
+    }
+    let text = "use crate::{base::A, measure::B, driver::C, keys::D};";
+    let sample = imports("measure/record.rs", text);
+    assert_eq!(sample.into_iter().filter(is_forbidden_in_loadgen).count(), 2);
+}
+
+#[test]
 fn the_methods_of_large_types_stay_in_their_folder() {
-    for (path, text) in sources() {
+    for (path, text) in sources("src/") {
         for (name, home) in [
             ("Keyspace", "engine/keyspace/operations/"),
             ("Engine", "engine/run/"),
@@ -144,7 +173,7 @@ fn the_methods_of_large_types_stay_in_their_folder() {
 
 #[test]
 fn the_net_role_has_its_methods_in_few_files() {
-    let files = sources().into_iter().filter(|(_, text)| text.contains("impl NetRole {"));
+    let files = sources("src/").into_iter().filter(|(_, text)| text.contains("impl NetRole {"));
     let paths = Vec::from_iter(files.map(|(path, _)| path));
     assert!((1..=8).contains(&paths.len()), "give new state a component of its own: {paths:?}");
 }

@@ -1,10 +1,10 @@
 //! The hit rate of a command mix, which must leave out the commands that cannot miss.
 
 use super::Outcome;
-use crate::cache::Lookups;
-use crate::load::Work;
-use crate::routing::request;
-use crate::template::Template;
+use crate::protocol::routing::request;
+use crate::workload::cache::Lookups;
+use crate::workload::load::Work;
+use crate::workload::template::Template;
 
 /// Commands that fetch one value, and reply nil if there is none.
 const LOOKUPS: [&str; 8] =

@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 use hdrhistogram::serialization::V2DeflateSerializer;
 use hdrhistogram::serialization::interval_log::{IntervalLogWriterBuilder, Tag};
 
-use crate::collect::Interval;
+use crate::measure::collect::Interval;
 
 /// Appends intervals to a log.
 pub struct HistogramLog<W> {

@@ -53,7 +53,7 @@ fn escape(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::environment::Environment;
+    use crate::driver::environment::Environment;
 
     #[test]
     fn no_result_can_break_out_of_its_place() {

@@ -4,12 +4,12 @@ use hdrhistogram::Histogram;
 use serde_json::{Value, json};
 
 use super::{Outcome, Run, ms, replay};
-use crate::cache::Lookups;
-use crate::collect::Bucket;
-use crate::load::Pace;
-use crate::subscribers::Deliveries;
-use crate::sweep::Searched;
-use crate::verify::Verified;
+use crate::driver::subscribers::Deliveries;
+use crate::measure::collect::Bucket;
+use crate::measure::sweep::Searched;
+use crate::measure::verify::Verified;
+use crate::workload::cache::Lookups;
+use crate::workload::load::Pace;
 
 const QUANTILES: [(&str, f64); 8] = [
     ("p50", 0.5),

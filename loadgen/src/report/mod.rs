@@ -13,15 +13,17 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::environment::{Cost, Environment};
-use crate::load::Load;
-use crate::outage::{Blame, Mark, MarkKind, Outage, outage_after, outage_ns_min, outages, series};
-use crate::record::OperationTotals;
-use crate::run::Measured;
-use crate::subscribers::Deliveries;
-use crate::sweep::Searched;
-use crate::verify::Verified;
-use crate::worker::Redirections;
+use crate::driver::environment::{Cost, Environment};
+use crate::driver::run::Measured;
+use crate::driver::subscribers::Deliveries;
+use crate::measure::finish::Redirections;
+use crate::measure::outage::{
+    Blame, Mark, MarkKind, Outage, outage_after, outage_ns_min, outages, series,
+};
+use crate::measure::record::OperationTotals;
+use crate::measure::sweep::Searched;
+use crate::measure::verify::Verified;
+use crate::workload::load::Load;
 
 /// An outage that starts more than this long after a fault is not attributed to it. Most faults
 /// take effect at once, but a shell command may be slow on a busy machine.

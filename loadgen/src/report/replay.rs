@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 
 use super::Outcome;
-use crate::collect::{Bucket, Totals};
-use crate::outage::Outage;
+use crate::measure::collect::{Bucket, Totals};
+use crate::measure::outage::Outage;
 
 /// Lines about the commands that have failed, or that were not replayed as recorded.
 pub(crate) fn notes(outcome: &Outcome) -> Vec<String> {

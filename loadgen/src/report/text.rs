@@ -6,16 +6,16 @@ use hdrhistogram::Histogram;
 
 use super::hit_rate::hit_rate;
 use super::{Outcome, json, ms, replay};
-use crate::cache::Lookups;
-use crate::collect::Interval;
-use crate::environment::Environment;
-use crate::load::{Connections, Pace};
-use crate::outage::MarkKind;
-use crate::subscribers::Deliveries;
-use crate::sweep::Searched;
-use crate::units::format_bandwidth;
-use crate::verify::{Faults, Verified};
-use crate::worker::Redirections;
+use crate::base::units::format_bandwidth;
+use crate::driver::environment::Environment;
+use crate::driver::subscribers::Deliveries;
+use crate::measure::collect::Interval;
+use crate::measure::finish::Redirections;
+use crate::measure::outage::MarkKind;
+use crate::measure::sweep::Searched;
+use crate::measure::verify::{Faults, Verified};
+use crate::workload::cache::Lookups;
+use crate::workload::load::{Connections, Pace};
 
 /// Width of the longest bar, in columns.
 const BAR_COLUMNS: f64 = 50.0;
@@ -439,7 +439,7 @@ pub fn environment(environment: &Environment) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::record::new_histogram;
+    use crate::measure::record::new_histogram;
 
     #[test]
     fn rows_cover_all_that_was_recorded() {

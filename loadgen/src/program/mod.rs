@@ -1,0 +1,85 @@
+//! The whole command line, and the choice of what to run.
+//!
+//! | Module | Responsibility |
+//! |---|---|
+//! | `options`, `more_options`, `url` | The options of a benchmark |
+//! | `bench` | Turns them into loads, and runs and reports each |
+//! | `failover`, `cluster` | The same for a local cluster, whose leader it kills |
+//! | `compare` | Two reports side by side |
+
+pub mod bench;
+pub mod cluster;
+pub mod compare;
+pub mod failover;
+mod more_options;
+pub mod options;
+mod url;
+
+use std::process::ExitCode;
+
+use clap::error::ErrorKind;
+use clap::{Args, CommandFactory, FromArgMatches, Parser};
+
+use self::compare::CompareOptions;
+use self::failover::FailoverOptions;
+use self::more_options::MoreOptions;
+use self::options::{BenchOptions, with_advice};
+use crate::base::terminal;
+
+/// The command line without a subcommand, for man pages and shell completions.
+pub fn command() -> clap::Command {
+    MoreOptions::augment_args(BenchOptions::command())
+}
+
+/// Runs the `mayfly-loadgen` program with the arguments of this process. It may exit the process.
+pub fn main() -> ExitCode {
+    let mut arguments = std::env::args_os();
+    let first = arguments.nth(1).unwrap_or_default().to_string_lossy().into_owned();
+    let words = std::iter::once(format!("mayfly-loadgen {first}").into()).chain(arguments);
+    // These are not clap subcommands, because any other first argument starts a custom command, as
+    // in redis-benchmark.
+    let outcome = match &first[..] {
+        "failover" => {
+            failover::run(&FailoverOptions::parse_from(words)).map_err(|error| error.to_string())
+        }
+        "compare" => {
+            compare::run(&CompareOptions::parse_from(words)).map_err(|error| error.to_string())
+        }
+        _ => {
+            let (options, more) = parse().unwrap_or_else(|error| with_advice(error).exit());
+            run_tests(&options, &more)
+        }
+    };
+    match outcome {
+        Ok(()) if terminal::has_failed() => ExitCode::FAILURE,
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            terminal::tell(&format!("mayfly-loadgen: {error}"));
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn parse() -> Result<(BenchOptions, MoreOptions), clap::Error> {
+    let matches = command().try_get_matches()?;
+    let mut options = BenchOptions::from_arg_matches(&matches)?;
+    let more = MoreOptions::from_arg_matches(&matches)?;
+    // clap's own errors would quote the URL with its password.
+    let invalid = |message| command().error(ErrorKind::InvalidValue, message);
+    if options.hosts.iter().chain(options.command.first()).any(|it| it.contains("://")) {
+        return Err(invalid("give the server's URL with -u"));
+    }
+    if let Some(text) = &more.uri {
+        url::apply(text, &mut options).map_err(invalid)?;
+    }
+    Ok((options, more))
+}
+
+fn run_tests(options: &BenchOptions, more: &MoreOptions) -> Result<(), String> {
+    let replay = more.replay.open(options)?;
+    let outcome = bench::run_with(options, more, replay.as_ref());
+    match replay.and_then(|it| it.summary()?.failure.clone()) {
+        Some(failure) => Err(failure),
+        None => outcome.map_err(|error| error.to_string()),
+    }
+}
