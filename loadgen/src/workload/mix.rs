@@ -3,6 +3,7 @@
 
 use std::path::Path;
 use std::str::FromStr;
+use std::time::Duration;
 
 use serde::Deserialize;
 use toml::Spanned;
@@ -39,6 +40,13 @@ pub struct Share {
 /// The mix of `--ratio SET:GET`; never empty.
 #[derive(Clone, Debug)]
 pub struct Ratio(pub(crate) Vec<Share>);
+
+/// `--key-prefix` and `--ttl`, for the SET and GET of `--ratio` and `--fill`.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct KeyOptions<'a> {
+    pub prefix: Option<&'a str>,
+    pub ttl: Option<Duration>,
+}
 
 #[derive(Debug, thiserror::Error)]
 pub enum MixError {
@@ -429,13 +437,7 @@ impl Preset {
 ///
 /// Precondition: there is a share, and a value.
 pub fn workload(shares: &[Share], values: &[Vec<u8>], keys: Placeholders) -> Workload {
-    let operation = |share: &Share| Operation {
-        weight: share.weight,
-        variants: values.iter().map(|value| vec![template(&share.command, value, keys)]).collect(),
-        next: Next::Always,
-    };
-    let names = shares.iter().map(|share| share.command.clone()).collect();
-    Workload::new(shares.iter().map(operation).collect()).named(names)
+    KeyOptions::default().workload(shares, values, keys)
 }
 
 /// A workload that picks uniformly among variants of one request.
@@ -452,12 +454,52 @@ pub fn of_variants(variants: impl Iterator<Item = Template>, pipeline: usize) ->
 
 /// Writes the data that a test works on: one request for each key.
 pub fn fill(values: &[Vec<u8>]) -> Workload {
-    of_variants(values.iter().map(|value| template(FILL, value, Placeholders::Patched)), 1)
+    KeyOptions::default().fill(values)
 }
 
-fn template(command: &str, data: &[u8], keys: Placeholders) -> Template {
-    let words = command.split_whitespace().map(|word| word.as_bytes().to_vec()).collect();
-    Template::new(&suite::fill(words, data, keys), keys)
+impl KeyOptions<'_> {
+    /// Precondition: unless the options are the default, the shares are those of a [`Ratio`].
+    pub fn workload(self, shares: &[Share], values: &[Vec<u8>], keys: Placeholders) -> Workload {
+        let operation = |share: &Share| Operation {
+            weight: share.weight,
+            variants: values
+                .iter()
+                .map(|it| vec![self.template(&share.command, it, keys)])
+                .collect(),
+            next: Next::Always,
+        };
+        let names = shares.iter().map(|share| self.name(share)).collect();
+        Workload::new(shares.iter().map(operation).collect()).named(names)
+    }
+
+    pub fn fill(self, values: &[Vec<u8>]) -> Workload {
+        of_variants(values.iter().map(|it| self.template(FILL, it, Placeholders::Patched)), 1)
+    }
+
+    /// The command as reports show it.
+    pub fn name(self, share: &Share) -> String {
+        match (self.prefix, self.ttl) {
+            (None, None) => share.command.clone(),
+            _ => self.arguments(&share.command).join(" "),
+        }
+    }
+
+    fn template(self, command: &str, data: &[u8], keys: Placeholders) -> Template {
+        let arguments = self.arguments(command).into_iter().map(String::into_bytes).collect();
+        Template::new(&suite::fill(arguments, data, keys), keys)
+    }
+
+    /// The prefix is added after splitting, because it may contain spaces.
+    fn arguments(self, command: &str) -> Vec<String> {
+        let mut arguments = Vec::from_iter(command.split_whitespace().map(str::to_owned));
+        if let Some(prefix) = self.prefix {
+            arguments[1] = format!("{prefix}__rand_int__");
+        }
+        if let Some(ttl) = self.ttl.filter(|_| command == FILL) {
+            arguments.extend(["PX".to_owned(), ttl.as_millis().to_string()]);
+        }
+        arguments
+    }
 }
 
 #[cfg(test)]
@@ -491,6 +533,18 @@ mod tests {
         assert_eq!(get + set("xyz") + set("uvw"), 40_000);
         assert!((29_400..30_600).contains(&get), "{get}");
         assert!((4_600..5_400).contains(&set("xyz")), "{}", set("xyz"));
+    }
+
+    #[test]
+    fn the_prefix_of_a_ratio_may_be_empty_or_contain_spaces() {
+        let Ratio(shares) = "0:1".parse().unwrap();
+        for (prefix, key) in [("", "$12\r\n000000000000\r\n"), ("a b", "\na b000000000000\r\n")] {
+            let options = KeyOptions { prefix: Some(prefix), ttl: Some(Duration::from_secs(1)) };
+            let workload = options.workload(&shares, &[b"v".to_vec()], Placeholders::Patched);
+            let mut out = Vec::new();
+            workload.begin(&mut out, &mut picker(Distribution::Uniform, 1));
+            assert!(out.starts_with(b"*2\r\n") && out.ends_with(key.as_bytes()), "{prefix}");
+        }
     }
 
     #[test]

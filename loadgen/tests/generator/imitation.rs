@@ -1,4 +1,4 @@
-//! Values that differ, plain numbers, URLs and loops.
+//! Values that differ, plain numbers, prefixes and TTLs, URLs and loops.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -59,6 +59,22 @@ fn plain_numbers_cover_their_ranges_and_stay_the_same_in_an_operation() {
     fs::write(folder.0.join("w.toml"), file).unwrap();
     folder.run(&format!("{server} -n 20 --workload w.toml"), 0);
     assert_eq!([client.call("SCARD a").text(), client.call("SCARD b").text()], ["0", "20"]);
+}
+
+#[test]
+fn a_ratio_takes_a_key_prefix_and_a_ttl() {
+    let (folder, redis, server) = start("ratio");
+    let client = &mut Client::connect(redis.address.port());
+    for line in ["--ratio 1:1", "--ratio 0:1 --fill"] {
+        client.call("FLUSHALL");
+        let options = "-r 1 -n 200 --key-prefix app: --ttl 1h";
+        let said = folder.run(&format!("{server} {options} {line}"), 0);
+        assert!(said.contains("1:GET app:__rand_int__"), "{said}");
+        assert_eq!(client.call("DBSIZE").text(), "1");
+        let ttl: i64 = client.call("TTL app:000000000000").text().parse().unwrap();
+        assert!((3000..=3600).contains(&ttl), "{line}: {ttl}");
+    }
+    assert!(folder.run(&format!("{server} -t set --ttl 1h"), 2).contains("--ratio"));
 }
 
 #[test]

@@ -34,7 +34,7 @@ use crate::workload::cache::{self, Cache};
 use crate::workload::content::Content;
 use crate::workload::keys::Distribution;
 use crate::workload::load::{Connections, Greeting, Keys, Load, Pace, Redirects, Work, Workload};
-use crate::workload::mix::{self, MixError, Share, WorkloadFile};
+use crate::workload::mix::{self, KeyOptions, MixError, Share, WorkloadFile};
 use crate::workload::replay::Replay;
 use crate::workload::suite::{self, Test, UnknownTest};
 use crate::workload::template::Placeholders;
@@ -460,9 +460,10 @@ fn tests(
     }
     let mix = options.ratio.as_ref().map_or(&options.mix, |ratio| &ratio.0);
     if !mix.is_empty() {
-        let part = |share: &Share| format!("{}:{}", share.weight, share.command);
+        let key_options = key_options(options);
+        let part = |share: &Share| format!("{}:{}", share.weight, key_options.name(share));
         let title = mix.iter().map(part).collect::<Vec<_>>().join(" ");
-        return Ok(vec![(title, Work::Mix(mix::workload(mix, &values, keys)))]);
+        return Ok(vec![(title, Work::Mix(key_options.workload(mix, &values, keys)))]);
     }
     let mut last = None;
     if options.stdin {
@@ -485,6 +486,12 @@ fn tests(
     Ok(variants[0].iter().enumerate().map(|(n, test)| (test.title.clone(), work(n))).collect())
 }
 
+/// They apply only to `--ratio`, since the other mixes name their own keys.
+fn key_options(options: &BenchOptions) -> KeyOptions<'_> {
+    let given = KeyOptions { prefix: options.cache.key_prefix.as_deref(), ttl: options.cache.ttl };
+    options.ratio.as_ref().map_or_else(KeyOptions::default, |_| given)
+}
+
 /// One value of each size.
 fn values(options: &BenchOptions, content: Content) -> Vec<Vec<u8>> {
     options.data_bytes().all().into_iter().map(|len| content.prototype(len)).collect()
@@ -501,7 +508,7 @@ fn fill(
     let values = values(options, content);
     let mut workload = match file {
         Some(file) => file.fill(&values).ok_or(BenchError::NoFill)?,
-        None => mix::fill(&values),
+        None => key_options(options).fill(&values),
     };
     let is_grouped = options.cluster && workload.confine_to_slots()?;
     if names == KeyNames::Grouped && !is_grouped {

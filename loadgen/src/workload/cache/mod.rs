@@ -52,6 +52,7 @@ pub(crate) const OTHER_WORKLOADS: [&str; 13] = [
 
 #[derive(Clone, Debug, clap::Args)]
 #[command(group = clap::ArgGroup::new("look_aside").conflicts_with_all(OTHER_WORKLOADS))]
+#[command(group = clap::ArgGroup::new("set_and_get").args(["pattern", "trace", "ratio"]))]
 pub struct CacheOptions {
     /// Measure a cache's hit ratio: GET, then SET on a miss. PATTERN is zipf[:EXPONENT] over the -r
     /// keys (default 300000); scan[:EXPONENT[:PERIOD]], where the last quarter of every PERIOD
@@ -73,11 +74,11 @@ pub struct CacheOptions {
     #[arg(long, value_name = "REQUESTS", requires = "look_aside")]
     #[arg(value_parser = parse_count::<u64>)]
     pub warmup_requests: Option<u64>,
-    /// Prefix for the keys of --cache or --trace [default: cache:]
-    #[arg(long, value_name = "PREFIX", requires = "look_aside")]
+    /// Prefix for the keys of --cache, --trace or --ratio [default: cache:, or key: with --ratio]
+    #[arg(long, value_name = "PREFIX", requires = "set_and_get")]
     pub key_prefix: Option<String>,
-    /// TTL of the keys that --cache or --trace writes, e.g. 10m [default: none]
-    #[arg(long, value_parser = parse_time, requires = "look_aside")]
+    /// TTL of the keys that --cache, --trace or --ratio writes, e.g. 10m [default: none]
+    #[arg(long, value_parser = parse_time, requires = "set_and_get")]
     pub ttl: Option<Duration>,
 }
 
