@@ -6,9 +6,12 @@ use std::sync::Arc;
 use clap::Args;
 
 use crate::program::options::BenchOptions;
+use crate::protocol::server::Login;
+use crate::protocol::tls::Transport;
 use crate::workload::cache::OTHER_WORKLOADS;
 use crate::workload::content::Content;
 use crate::workload::replay::Replay;
+use crate::workload::replay::scripts::Scripts;
 
 const CONNECTIONS_DEFAULT: usize = 500;
 
@@ -67,9 +70,13 @@ impl ReplayOptions {
         if options.dbnum != 0 {
             return Err("--replay uses the recorded databases, so it cannot select one".into());
         }
+        let servers = options.addresses().map_err(|it| it.to_string())?;
+        let transport = Transport::load(&options.tls, &options.hosts, &servers);
+        let login = Login { transport: transport.map_err(|it| it.to_string())?, ..options.login() };
+        let scripts = Scripts::new(servers, login);
         let speed = self.speed.unwrap_or(1.0);
         let connections = options.clients.unwrap_or(CONNECTIONS_DEFAULT);
         let pipeline = options.pipeline.unwrap_or(PIPELINE_DEFAULT);
-        Ok(Some(Arc::new(Replay::open(path, speed, connections, pipeline)?)))
+        Ok(Some(Arc::new(Replay::open(path, scripts, speed, connections, pipeline)?)))
     }
 }

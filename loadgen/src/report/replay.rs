@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use super::Outcome;
 use crate::measure::collect::{Bucket, Totals};
 use crate::measure::outage::Outage;
+use crate::workload::replay::filter::UNKNOWN_SCRIPTS;
 
 /// Lines about the commands that have failed, or that were not replayed as recorded.
 pub(crate) fn notes(outcome: &Outcome) -> Vec<String> {
@@ -16,6 +17,14 @@ pub(crate) fn notes(outcome: &Outcome) -> Vec<String> {
     if !summary.skipped.is_empty() {
         let counts = summary.skipped.iter().map(|(name, count)| format!("{count} {name}"));
         notes.push(format!("skipped: {}", Vec::from_iter(counts).join(", ")));
+    }
+    if summary.skipped.contains_key(UNKNOWN_SCRIPTS) {
+        let note = "unknown scripts were replaced by the commands that they issued; to measure the \
+                    scripts themselves, load them first";
+        notes.push(note.to_owned());
+    }
+    if summary.shifted_deadlines > 0 {
+        notes.push(format!("absolute deadlines shifted: {}", summary.shifted_deadlines));
     }
     if summary.cancelled > 0 {
         notes.push(format!("blocking commands cancelled: {}", summary.cancelled));
@@ -32,6 +41,7 @@ pub(super) fn add_to_json(mut test: Value, outcome: &Outcome) -> Value {
             "speed": replay.speed,
             "skipped": summary.skipped,
             "cancelled": summary.cancelled,
+            "shifted_deadlines": summary.shifted_deadlines,
             "first_errors": summary.first_errors,
         });
     }

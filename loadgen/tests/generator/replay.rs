@@ -93,6 +93,50 @@ fn errors_are_reported_by_command_and_administration_is_skipped() {
 }
 
 #[test]
+fn what_the_recording_lacks_causes_no_errors() {
+    let (folder, redis, server) = start("replay-lacking");
+    let client = &mut Client::connect(redis.address.port());
+    let source = |key| format!("return(redis.call('INCR','{key}'))");
+    let mut load = |key| client.call(&format!("SCRIPT LOAD {}", source(key))).text();
+    let [unknown, recorded] = ["unknown", "recorded"].map(&mut load);
+    client.call("SCRIPT FLUSH");
+    let loaded = client.call(&format!("SCRIPT LOAD {}", source("loaded"))).text();
+    let file = recording(&format!(
+        "0 0 lua INCR orphan; 0 0 a INCR visits; 0 0 a EXEC; \
+         0 0 a MULTI; 0 0 a EVALSHA {unknown} 0; 0 0 lua INCR unknown; 0 0 a EXEC; \
+         0 0 b EVALSHA {unknown} 0; 0 0 lua INCR unknown; 0 0 lua PEXPIREAT unknown 1700000600000; \
+         0 0 b EVALSHA {loaded} 0; 0 0 lua INCR loaded; \
+         0 0 a SCRIPT LOAD {}; 0 0 c EVALSHA {recorded} 0; 0 0 lua INCR recorded; \
+         3000 0 a SET session v EXAT 1700003600; 3000 0 a SET expired v PXAT 1700000001000",
+        source("recorded")
+    ));
+    let test = replay(&folder, file, &format!("{server} --speed max"));
+    assert_eq!(test["errors"], json!({}));
+    assert_eq!(
+        test["replay"]["skipped"],
+        json!({"EXEC without MULTI": 1, "calls of unknown scripts": 2, "issued by scripts": 3})
+    );
+    assert_eq!(test["replay"]["shifted_deadlines"], 2);
+    for (key, value) in [("visits", "1"), ("unknown", "2"), ("loaded", "1"), ("recorded", "1")] {
+        assert_eq!(client.call(&format!("GET {key}")).text(), value, "{key}");
+    }
+    for key in ["session", "unknown"] {
+        let ttl: i64 = client.call(&format!("TTL {key}")).text().parse().unwrap();
+        assert!((300..=601).contains(&ttl), "{key}: {ttl}");
+    }
+    assert_eq!(client.call("EXISTS orphan expired").text(), "0");
+}
+
+#[test]
+fn a_server_that_refuses_scripts_has_its_error_reported() {
+    let (folder, redis, server) = start("replay-no-scripts");
+    Client::connect(redis.address.port()).call("ACL SETUSER default -@scripting");
+    let file = format!("0 0 a EVALSHA {} 0; 0 0 lua INCR n; 0 0 a PING", "a".repeat(40));
+    let test = replay(&folder, recording(&file), &server);
+    assert_eq!(json!([test["ok"], test["errors"]]), json!([1, {"NOPERM": 1}]));
+}
+
+#[test]
 fn pauses_are_scaled_and_limits_end_a_replay() {
     let (folder, _redis, server) = start("replay-pace");
     let file = recording(&("0 0 a PING;".repeat(200) + "3600 0 a PING; 0 0 a PING; 3600 0 a PING"));

@@ -16,6 +16,10 @@ const SKIPPED: &[&str] = &[
     "PSUBSCRIBE", "PUNSUBSCRIBE", "SSUBSCRIBE", "SUBSCRIBE", "SUNSUBSCRIBE", "UNSUBSCRIBE",
 ];
 
+/// The names under which skipped scripts are reported.
+pub const SCRIPT_COMMANDS: &str = "issued by scripts";
+pub const UNKNOWN_SCRIPTS: &str = "calls of unknown scripts";
+
 const NAME_BYTES_MAX: usize = 40;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,10 +35,7 @@ pub enum Kind {
 
 /// The name under which a command is reported, and its kind. An unknown command is sent, so that
 /// the report shows whether the server has it. Precondition: `arguments` has the name.
-pub fn classify(client: &[u8], arguments: &[&[u8]]) -> (String, Kind) {
-    if client == b"lua" {
-        return ("issued by scripts".to_owned(), Kind::Skipped);
-    }
+pub fn classify(arguments: &[&[u8]]) -> (String, Kind) {
     let printable = |byte: &u8| if byte.is_ascii_graphic() { char::from(*byte) } else { '?' };
     let mut name: String = arguments[0].iter().take(NAME_BYTES_MAX).map(printable).collect();
     name.make_ascii_uppercase();

@@ -1,17 +1,21 @@
 //! `--replay`: sends the commands in a file saved from `redis-cli monitor`.
 //!
 //! A thread reads ahead (`reader`), parses each line (`line`) and decides whether to send it
-//! (`filter`). The driver's `player` sends the requests.
+//! (`filter`). It also makes up for the later time (`deadline`), and for scripts that were loaded
+//! before the recording began (`scripts`). The driver's `player` sends the requests.
 
+mod deadline;
 pub mod filter;
 mod line;
 pub mod reader;
+pub mod scripts;
 
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::OnceLock;
 
 use self::reader::Reader;
+use self::scripts::Scripts;
 
 #[derive(Debug)]
 pub struct Replay {
@@ -20,8 +24,8 @@ pub struct Replay {
     pub speed: Option<f64>,
     pub connections: usize,
     pub pipeline: usize,
-    reader: Reader,
-    summary: OnceLock<Summary>,
+    pub reader: Reader,
+    pub summary: OnceLock<Summary>,
 }
 
 /// The results that only a replay has.
@@ -33,6 +37,8 @@ pub struct Summary {
     pub skipped: BTreeMap<String, u64>,
     /// Blocking commands that were ended by closing their connection.
     pub cancelled: u64,
+    /// Requests that were sent with a later absolute deadline than recorded.
+    pub shifted_deadlines: u64,
     pub connections_max: usize,
     /// Why the replay ended early.
     pub failure: Option<String>,
@@ -42,6 +48,7 @@ impl Replay {
     /// Reads the first command of the recording.
     pub fn open(
         path: &Path,
+        scripts: Scripts,
         speed: f64,
         connections: usize,
         pipeline: usize,
@@ -51,7 +58,7 @@ impl Replay {
             _ => format!("replay of {}", path.display()),
         };
         Ok(Self {
-            reader: Reader::open(path, &title)?,
+            reader: Reader::open(path, &title, scripts)?,
             title,
             speed: Some(speed).filter(|speed| speed.is_finite()),
             connections,

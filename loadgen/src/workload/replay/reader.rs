@@ -7,9 +7,12 @@ use std::io::{self, Read};
 use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread;
+use std::time::{SystemTime, UNIX_EPOCH};
 
-use super::filter::{Kind, classify};
-use super::line;
+use super::deadline::Deadline;
+use super::filter::{Kind, SCRIPT_COMMANDS, UNKNOWN_SCRIPTS, classify};
+use super::line::{self, Line};
+use super::scripts::Scripts;
 use crate::base::lines::Lines;
 use crate::workload::keys::fnv1a;
 
@@ -32,10 +35,18 @@ pub struct Request {
     pub database: u32,
     pub name: String,
     pub kind: Kind,
-    pub encoded: Vec<u8>,
+    pub deadline: Option<Deadline>,
+    encoded: Vec<u8>,
 }
 
 impl Request {
+    /// Call it when the request is sent, since its deadline counts from now.
+    pub fn append_to(&self, out: &mut Vec<u8>) {
+        let Some(deadline) = &self.deadline else { return out.extend_from_slice(&self.encoded) };
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        deadline.append_shifted(out, &self.encoded, now.as_millis() as u64);
+    }
+
     pub fn footprint(&self) -> usize {
         2 * size_of::<Self>() + self.name.capacity() + self.encoded.capacity()
     }
@@ -54,14 +65,21 @@ pub struct Reader(Arc<(Mutex<Chunk>, Condvar)>);
 
 impl Reader {
     /// Errors start with `title`.
-    pub fn open(path: &Path, title: &str) -> Result<Self, String> {
+    pub fn open(path: &Path, title: &str, scripts: Scripts) -> Result<Self, String> {
         let failed = |why: &dyn Display| format!("{title}: {why}");
         let input: Box<dyn Read + Send> = match path.to_str() {
             Some("-") => Box::new(io::stdin()),
             _ => Box::new(File::open(path).map_err(|it| failed(&it))?),
         };
         let lines = Lines::new(input, LINE_BYTES_MAX).map_err(|it| failed(&it))?;
-        let mut source = Source { title: title.to_owned(), lines, latest_us: None, offset_us: 0 };
+        let mut source = Source {
+            title: title.to_owned(),
+            lines,
+            scripts,
+            caller: None,
+            latest_us: None,
+            offset_us: 0,
+        };
         let first = source.read()?.ok_or_else(|| failed(&"it contains no commands"))?;
         let chunk = Chunk { requests: [first].into(), ..Chunk::default() };
         let shared = Arc::new((Mutex::new(chunk), Condvar::new()));
@@ -85,6 +103,9 @@ impl Reader {
 struct Source {
     title: String,
     lines: Lines,
+    scripts: Scripts,
+    /// The client whose unknown script is running. MONITOR shows its commands right after the call.
+    caller: Option<u64>,
     /// The recorded time that `offset_us` stands for.
     latest_us: Option<u64>,
     offset_us: u64,
@@ -107,20 +128,35 @@ impl Source {
 
     fn read(&mut self) -> Result<Option<Request>, String> {
         while let Some(line) = self.lines.next_line().map_err(|it| self.error(it))? {
-            let Some(line) = line::parse(&line.text).map_err(|it| self.error(it))? else {
-                continue;
-            };
-            let arguments: Vec<_> = line.arguments.iter().map(Vec::as_slice).collect();
-            let (name, kind) = classify(line.client, &arguments);
-            let mut encoded = Vec::new();
-            if kind != Kind::Skipped {
-                self.advance(line.time_us);
-                encoded = mayfly::client::encode(&arguments);
+            if let Some(line) = line::parse(&line.text).map_err(|it| self.error(it))? {
+                return Ok(Some(self.request(&line)));
             }
-            let (offset_us, client, database) = (self.offset_us, fnv1a(line.client), line.database);
-            return Ok(Some(Request { offset_us, client, database, name, kind, encoded }));
         }
         Ok(None)
+    }
+
+    fn request(&mut self, line: &Line<'_>) -> Request {
+        let arguments: Vec<_> = line.arguments.iter().map(Vec::as_slice).collect();
+        let (mut name, mut kind) = classify(&arguments);
+        let mut client = fnv1a(line.client);
+        if line.client != b"lua" {
+            self.caller = self.scripts.calls_unknown(&name, &arguments).then_some(client);
+            if self.caller.is_some() {
+                (name, kind) = (UNKNOWN_SCRIPTS.to_owned(), Kind::Skipped);
+            }
+        } else if let Some(caller) = self.caller {
+            client = caller;
+        } else {
+            (name, kind) = (SCRIPT_COMMANDS.to_owned(), Kind::Skipped);
+        }
+        let mut encoded = Vec::new();
+        if kind != Kind::Skipped {
+            self.advance(line.time_us);
+            encoded = mayfly::client::encode(&arguments);
+        }
+        let deadline = Deadline::find(&name, &arguments, line.time_us / 1000);
+        let (offset_us, database) = (self.offset_us, line.database);
+        Request { offset_us, client, database, name, kind, deadline, encoded }
     }
 
     fn advance(&mut self, time_us: u64) {

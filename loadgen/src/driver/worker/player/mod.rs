@@ -142,6 +142,9 @@ impl<'a> Player<'a> {
             let due_ns = self.replay.speed.map_or(now, |it| (offset_us as f64 * 1e3 / it) as u64);
             if kind == Kind::Skipped {
                 self.tally.on_skipped(self.input.requests.pop_front()?.name);
+            } else if kind == Kind::End && !self.expects_exec(client) {
+                // The recording began inside this transaction.
+                self.tally.on_skipped(self.input.requests.pop_front()?.name + " without MULTI");
             } else if due_ns > until_ns {
                 return Some(due_ns);
             } else if self.sessions.contains_key(&client) || self.add_session(ring, client) {
@@ -154,9 +157,16 @@ impl<'a> Player<'a> {
         Some(now)
     }
 
+    fn expects_exec(&self, client: u64) -> bool {
+        self.sessions.get(&client).is_some_and(|it| it.expects_exec)
+    }
+
     fn enqueue(&mut self, ring: &mut Ring, pending: Pending, now: u64) {
         let session = self.sessions.entry(pending.request.client).or_default();
         self.tally.on_due(&pending.request);
+        if matches!(pending.request.kind, Kind::Multi | Kind::End) {
+            session.expects_exec = pending.request.kind == Kind::Multi;
+        }
         session.queued.push_back(pending);
         session.send(ring, self.load, &mut self.tally, now);
         self.left -= u64::from(self.tally.recorder.measures(now));

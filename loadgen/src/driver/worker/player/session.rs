@@ -38,6 +38,8 @@ pub struct Session {
     pub active_ns: u64,
     /// From when it is connected until either side closes.
     pub is_open: bool,
+    /// The recording is between its MULTI and EXEC. `transaction` follows what has been sent.
+    pub expects_exec: bool,
     scanner: Scanner,
     /// Replies to the greeting or to SELECT. Requests wait for them, or a refusal would let them
     /// run as another user or in another database.
@@ -85,7 +87,8 @@ impl Session {
                 self.setup_replies = 1;
                 self.has_queued_select |= self.transaction == Transaction::Open;
             } else if let Some(mut next) = self.take_next(tally) {
-                tally.recorder.count_sent(now, output, |it| it.extend(&next.request.encoded));
+                tally.recorder.count_sent(now, output, |it| next.request.append_to(it));
+                tally.summary.shifted_deadlines += u64::from(next.request.deadline.is_some());
                 next.due_ns = match load.model() {
                     Model::Open => next.due_ns.max(self.unblocked_ns),
                     Model::Closed => now,
