@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use crate::resp::{self, Header};
 use crate::tls::{Dialler, Mismatch, Stream, is_alert};
+pub use crate::url::{Url, UrlError};
 
 /// The longest line and the longest bulk string that are accepted.
 const REPLY_BYTES_MAX: usize = 16 << 20;

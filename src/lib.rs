@@ -24,14 +24,14 @@
 //!
 //! Later releases keep everything in these modules:
 //!
-//! - [`client`]: the client above.
+//! - [`client`]: the client above, and a parser of `redis://` URLs.
 //! - [`raft`]: Raft for nodes without a disk, as a state machine that does no I/O.
 //! - [`numbers`]: the ids, log positions and times that it uses.
 //!
 //! They also keep [`main()`], which is the whole `mayfly` program.
 //!
 //! The other modules are public only for the binaries and tests of this repository. They are hidden
-//! from the documentation and may change.
+//! from the documentation. Their released items keep compiling, but their behavior may change.
 
 #![deny(clippy::print_stderr, clippy::print_stdout)]
 // A long table of cases is no harder to read than a short one.
@@ -87,6 +87,7 @@ mod sys;
 pub mod text_file;
 #[doc(hidden)]
 pub mod tls;
+mod url;
 mod wire;
 
 #[doc(hidden)]

@@ -67,7 +67,7 @@ fn parse() -> Result<(BenchOptions, MoreOptions), clap::Error> {
     // clap's own errors would quote the URL with its password.
     let invalid = |message| command().error(ErrorKind::InvalidValue, message);
     if options.hosts.iter().chain(options.command.first()).any(|it| it.contains("://")) {
-        return Err(invalid("give the server's URL with -u"));
+        return Err(invalid("give the server's URL with -u".to_owned()));
     }
     if let Some(text) = &more.uri {
         url::apply(text, &mut options).map_err(invalid)?;

@@ -100,7 +100,8 @@ fn a_url_logs_in_and_its_password_is_never_shown() {
         (format!("-u {url}/3"), 0, "redis://***@"),
         (format!("-u {url} -a other"), 1, "WRONGPASS"),
         (format!("-u {url}/x"), 2, "database number"),
-        (format!("-u {url}?db=1"), 2, "parameters"),
+        (format!("-u {url}?db=3"), 0, "redis://***@"),
+        (format!("-u {url}?ssl=1"), 2, "parameters"),
         (format!("-u {url} --insecure"), 2, "rediss://"),
         (format!("-u x{url}"), 2, "redis://"),
         (format!("-h {url}"), 2, "with -u"),
@@ -110,7 +111,7 @@ fn a_url_logs_in_and_its_password_is_never_shown() {
         assert!(!(said + &folder.read("a.json")).contains("sesame"), "{line}");
     }
     client.call("SELECT 3");
-    assert_eq!(client.call("GET n").text(), "5");
+    assert_eq!(client.call("GET n").text(), "10");
 }
 
 #[test]

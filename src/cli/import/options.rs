@@ -179,7 +179,9 @@ fn source(matches: &ArgMatches) -> Result<(ImportSource, UrlOptions), &'static s
         };
         return match (paths.len(), options.database) {
             (1, 0) => Ok((ImportSource::Server(address), options)),
-            (1, _) => Err("an import copies all databases; remove the path from the source's URL"),
+            (1, _) => {
+                Err("an import copies all databases; remove the database from the source's URL")
+            }
             _ => Err("expected one source; give the cluster's address with --address"),
         };
     }

@@ -64,6 +64,9 @@ fn a_url_has_an_address_a_login_and_a_database() {
         ("REDIS://:pw@:7/", "127.0.0.1:7  pw 0"),
         ("valkey://me:p:@/?w@[::1]/3", "[::1]:6379 me p:@/?w 3"),
         ("redis://m%3Ae:%25%c3%a9+@[::1]:7", "[::1]:7 m:e %é+ 0"),
+        ("redis://a?db=2", "a:6379   2"),
+        ("redis://:pw@a:7/1?db=2", "a:7  pw 2"),
+        ("redis://:p?db=2@a/1", "a:6379  p?db=2 1"),
         ("redis://me:pw@a:7 --user you -a other", "a:7 you other 0"),
     ] {
         let Target { addresses, user, password, database, tls, .. } =
@@ -87,6 +90,10 @@ fn a_wrong_or_misplaced_url_is_refused_without_its_password() {
         ("status redis://:secret%@a", "%25"),
         ("status redis://:secret@a/x", "database number"),
         ("status redis://:secret@a?ssl=true", "parameters"),
+        ("status redis://a?db=1&password=secret", "parameters"),
+        ("status redis://:secret@a?db=", "database number"),
+        ("status redis://:secret@[]:7", "host or port"),
+        ("import redis://:secret@a?db=1", "all databases"),
         ("status redis://a?password=secret", "parameters"),
         ("status redis://:secret@a,rediss://:secret@b", "same scheme"),
         ("status redis://:secret@a --config a.conf", "cannot be used with"),
