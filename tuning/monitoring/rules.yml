@@ -306,8 +306,8 @@ groups:
             {{ $labels.job }}{{ with $labels.shard }}/{{ . }}{{ end }} is running below the level
             of its newest binary
           description: >-
-            New commands remain disabled. raft_level_held_by in INFO names the node that is older or
-            has "raft.upgrade hold".
+            New commands remain disabled. raft_level_held_by in INFO names the node that is older, is
+            unreachable, or has "raft.upgrade hold".
 
       - alert: MayflyCertificateExpires
         # The second half is for nodes of older releases.

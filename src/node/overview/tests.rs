@@ -101,6 +101,23 @@ fn each_fault_has_its_warning() {
 }
 
 #[test]
+fn only_an_older_binary_or_a_held_level_calls_for_finishing_the_upgrade() {
+    use crate::level::{Level, Obstacle};
+    let (id, level) = (crate::numbers::MemberId(3), Level::FIRST);
+    for (why, advice) in [
+        (Obstacle::Silent(id), "Start that member"),
+        (Obstacle::Former { slot: "memory-1".to_owned(), level }, "Wait for that node"),
+        (Obstacle::Memory { data_megabytes: 9, fitting_megabytes: None }, "The upgrade finishes"),
+        (Obstacle::Older(id, level), "Finish the upgrade"),
+        (Obstacle::Setting, "Finish the upgrade"),
+    ] {
+        let changes = format!("raft_level:1\nraft_level_max:2\nraft_level_held_by:{why}");
+        let warnings = overview(&changes, Ok(info(3, ""))).warnings();
+        assert!(warnings[0].advice.starts_with(advice), "{why}: {}", warnings[0].advice);
+    }
+}
+
+#[test]
 fn a_restore_is_doubtful_only_once_the_cluster_exists() {
     let field = "health_restore_warning:a newer backup is corrupt";
     let warns = |it: Overview| it.warnings().iter().any(|it| it.text.contains("may be incomplete"));

@@ -179,16 +179,24 @@ fn protected_data(view: &Info) -> Option<Warning> {
 fn upgrade_unfinished(view: &Info) -> Option<Warning> {
     let (level, why) = (view.number("raft_level")?, view.get("raft_level_held_by")?);
     (level < view.number("raft_level_max")?).then(|| {
-        Condition::UPGRADE_UNFINISHED.warning(
-            format!("The cluster is still at level {level}: {why}."),
-            match why.contains("memory") {
-                true => "The upgrade finishes by itself as soon as the data fits.",
-                false => {
-                    "Finish the upgrade: run the new binary with raft.upgrade auto on every node."
-                }
-            },
-        )
+        Condition::UPGRADE_UNFINISHED
+            .warning(format!("The cluster is still at level {level}: {why}."), level_advice(why))
     })
+}
+
+/// `why` is the text of a [`crate::level::Obstacle`]. A new cluster starts at the first level, so
+/// it can be held there without any upgrade.
+fn level_advice(why: &str) -> &'static str {
+    if why.ends_with("is not connected") {
+        "Start that member, check the network to its cluster port, or remove it. The level can \
+         rise only when the leader knows every member's version."
+    } else if why.ends_with("may return") {
+        "Wait for that node to return, or for a minute to pass."
+    } else if why.contains("memory") {
+        "The upgrade finishes by itself as soon as the data fits."
+    } else {
+        "Finish the upgrade: run the new binary with raft.upgrade auto on every node."
+    }
 }
 
 /// An import that makes progress is what the operator asked for, although it blocks writes too.
