@@ -440,7 +440,7 @@ pub(super) static GENERAL: &[D] = &[
         Kind::OneOf(LAYOUTS),
         "Assign the net, raft and apply roles to threads: all on one thread (folded), or one \
          thread each (split), pinned unless CPUs are too few or shared under a quota. auto splits \
-         if the CPU quota covers at least three CPUs and they wake up quickly",
+         if the CPU quota covers at least three CPUs",
     ),
     D::at_start(
         Cores,

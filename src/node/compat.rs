@@ -159,7 +159,7 @@ pub mod placement {
     use crate::node::host::{placement::place, topology::Topology};
 
     pub fn plan(available: &[usize], request: &PlacementRequest) -> Result<Layout, PlacementError> {
-        place(&Topology::new(&[], available, None), request, |_| false)
+        place(&Topology::new(&[], available, None), request)
     }
 }
 

@@ -128,6 +128,9 @@ fn log_startup(config: &NodeConfig, layout: &Layout) {
         crate::VERSION
     );
     log::info!("layout: {layout}");
+    if let Some(reason) = layout.fold_reason(&host::cpu::topology(), &config.placement) {
+        log::info!("all roles share one thread: {reason}");
+    }
     for (level, remark) in config.settings.remarks() {
         log::log!(level, "{remark}");
     }

@@ -53,7 +53,14 @@ fn physical_cores_come_first_and_the_siblings_of_raft_and_apply_last() {
 
 #[test]
 fn io_threads_limits_the_net_roles() {
-    check("--layout split --io-threads 2", &[0, 2, 4, 6]);
+    check("--layout auto --io-threads 2", &[0, 2, 4, 6]);
+}
+
+#[test]
+fn a_folded_node_says_why() {
+    let cluster = Cluster::start_each(1, |_| "--layout auto --cores 2".to_owned());
+    let reason = cluster[0].info("health_folded").unwrap();
+    assert!(reason.starts_with("cores is below 3; "), "{reason}");
 }
 
 #[test]

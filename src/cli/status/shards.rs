@@ -99,6 +99,7 @@ fn summary(listed: &[Listed<'_>], has_password: bool) -> String {
         ("Spread databases:", spread.map(str::to_owned)),
         ("Whole databases:", of_each(|it| it.view.get("shard_databases_whole").map(str::to_owned))),
         ("May restart a node:", lines(restart)),
+        ("Single-threaded:", of_each(Overview::folded)),
         ("Last backup:", of_each(Overview::last_backup)),
         ("Flushed:", of_each(Overview::recent_flushes)),
         ("Cold start:", of_each(Overview::cold_start)),

@@ -109,6 +109,7 @@ fn summary(overview: &Overview, has_password: bool) -> String {
         ("May restart a node:", Some(restart)),
         ("Voters gone:", Some(gone)),
         ("Memory needed:", memory_needed(overview)),
+        ("Single-threaded:", overview.folded()),
         ("Cache:", cache(overview)),
         ("Cluster age:", cluster_age(overview)),
         ("Last backup:", overview.last_backup()),

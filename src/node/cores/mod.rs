@@ -16,7 +16,8 @@ use crate::limits::{CORE_STACK_BYTES, RING_DEPTH};
 use crate::net::ring::{BufferShape, Doorbell, HandshakeWorkers, Interface, Ring};
 use crate::node::bootstrap::Startup;
 use crate::node::host::clock::Clock;
-use crate::node::host::placement::{CorePlan, Layout};
+use crate::node::host::cpu;
+use crate::node::host::placement::{CorePlan, FoldReason, Layout};
 use crate::node::lifecycle::error::NodeError;
 use crate::node::lifecycle::preflight::Listeners;
 use crate::node::lifecycle::restart::{self, is_restarted};
@@ -63,6 +64,9 @@ impl Plan {
         let shared = shared.with_seeds(config.seeds.iter().map(ToString::to_string).collect());
         let memory = Memory::find(&config.settings, &layout);
         let mut shared = shared.succeeding(may_succeed).on_machine(findings, memory);
+        let reason = layout.fold_reason(&cpu::topology(), &config.placement);
+        shared.fold_reason =
+            reason.filter(|it| *it != FoldReason::FewCpus).map(|it| it.to_string());
         shared.bus.options.clone_from(&config.shard);
         // Clients may connect before the raft role has started looking for a cluster.
         if !matches!(config.start, Start::Uninitialised) {

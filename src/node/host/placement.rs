@@ -5,6 +5,8 @@
 //! one or more of them. With three or more CPUs, each role gets its own core. With fewer, all roles
 //! share one, because waking another core costs more than the work that it would take over. Cores
 //! are pinned if the options name their CPUs, or if no quota shows that those are shared.
+//!
+//! No timing is measured, because a node often starts on a busy machine, and keeps its layout.
 
 use std::fmt;
 
@@ -65,24 +67,27 @@ pub enum PlacementError {
     NoCpu,
 }
 
+/// Why all roles share one thread. Its text also says how to change that.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FoldReason {
+    FewCpus,
+    SameCpu,
+    Setting,
+    Cores,
+    Quota,
+}
+
 /// Displays CPU numbers in the syntax of the options.
 struct Cpus<'a>(&'a [usize]);
 
-/// `is_slow` tells whether one CPU is slow to wake another. It is called at most once, and only if
-/// the options leave the layout open.
-pub fn place(
-    topology: &Topology,
-    request: &PlacementRequest,
-    is_slow: impl FnOnce([usize; 2]) -> bool,
-) -> Result<Layout, PlacementError> {
+pub fn place(topology: &Topology, request: &PlacementRequest) -> Result<Layout, PlacementError> {
     if topology.cpus().is_empty() {
         return Err(PlacementError::NoCpu);
     }
     let by_name = request.raft_core.is_some()
         || request.apply_core.is_some()
         || !request.net_cores.is_empty();
-    let layout =
-        if by_name { named(topology, request)? } else { counted(topology, request, is_slow)? };
+    let layout = if by_name { named(topology, request)? } else { counted(topology, request)? };
     layout.check();
     Ok(layout)
 }
@@ -118,11 +123,7 @@ fn named(topology: &Topology, request: &PlacementRequest) -> Result<Layout, Plac
 }
 
 /// Uses as many cores as are useful, allowed and available.
-fn counted(
-    topology: &Topology,
-    request: &PlacementRequest,
-    is_slow: impl FnOnce([usize; 2]) -> bool,
-) -> Result<Layout, PlacementError> {
+fn counted(topology: &Topology, request: &PlacementRequest) -> Result<Layout, PlacementError> {
     let cpus = topology.by_preference(&[]);
     let count = match request.cores_max {
         Some(asked) if asked > cpus.len() => {
@@ -135,8 +136,7 @@ fn counted(
     let is_enough = count >= SPLIT_CORES_MIN;
     let is_split = match (request.style, request.cores_max) {
         (LayoutStyle::Folded, _) => false,
-        (LayoutStyle::Auto, Some(_)) => is_enough,
-        (LayoutStyle::Auto, None) => is_enough && !is_slow([cpus[0], cpus[1]]),
+        (LayoutStyle::Auto, _) => is_enough,
         (LayoutStyle::Split, Some(asked)) if !is_enough => {
             return Err(PlacementError::SplitNeedsThree(asked));
         }
@@ -209,6 +209,21 @@ impl Layout {
         self.cores.iter_mut().for_each(|core| core.cpu = None);
     }
 
+    /// `None` if the roles have several threads. The arguments are those of [`place`].
+    pub(crate) fn fold_reason(
+        &self,
+        topology: &Topology,
+        request: &PlacementRequest,
+    ) -> Option<FoldReason> {
+        (self.cores.len() == 1).then(|| match (request.cores_max, topology.quota()) {
+            _ if topology.cpus().len() < SPLIT_CORES_MIN => FoldReason::FewCpus,
+            _ if request.style == LayoutStyle::Folded => FoldReason::Setting,
+            (Some(_), _) => FoldReason::Cores,
+            (None, Some(_)) if request.net_cores.is_empty() => FoldReason::Quota,
+            (None, _) => FoldReason::SameCpu,
+        })
+    }
+
     fn check(&self) {
         let count =
             |has: fn(&Roles) -> bool| self.cores.iter().filter(|core| has(&core.roles)).count();
@@ -228,6 +243,19 @@ impl fmt::Display for Layout {
             core.fmt(f)?;
         }
         Ok(())
+    }
+}
+
+impl fmt::Display for FoldReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (cause, fix) = match self {
+            Self::FewCpus => ("fewer than three CPUs are available", "more CPUs"),
+            Self::SameCpu => ("raft-core, apply-core and net-cores are the same", "different CPUs"),
+            Self::Setting => ("layout is folded", "layout auto and three CPUs for each node"),
+            Self::Cores => ("cores is below 3", "a higher value"),
+            Self::Quota => ("the CPU quota is below three CPUs", "a higher quota"),
+        };
+        write!(f, "{cause}; for a thread per role, restart with {fix}")
     }
 }
 
@@ -274,12 +302,12 @@ mod tests {
     use super::*;
 
     fn plan(available: &[usize], request: &PlacementRequest) -> Result<Layout, PlacementError> {
-        place(&Topology::new(&[], available, None), request, |_| false)
+        place(&Topology::new(&[], available, None), request)
     }
 
     /// The CPUs of the raft, apply and net roles.
     fn chosen(topology: &Topology, request: &PlacementRequest) -> Vec<Option<usize>> {
-        place(topology, request, |_| false).unwrap().cores.iter().map(|core| core.cpu).collect()
+        place(topology, request).unwrap().cores.iter().map(|core| core.cpu).collect()
     }
 
     fn cpus(count: usize) -> Vec<usize> {
@@ -437,12 +465,20 @@ mod tests {
     }
 
     #[test]
-    fn slow_wake_ups_fold_the_roles_unless_the_layout_is_chosen() {
-        let topology = machine(8, adjacent);
-        let layout = place(&topology, &PlacementRequest::default(), |cpus| cpus == [0, 2]);
-        assert_eq!(layout, Ok(folded(None)));
-        for request in [by_count(Some(3), LayoutStyle::Auto), by_count(None, LayoutStyle::Split)] {
-            assert!(place(&topology, &request, |_| true).unwrap().cores.len() >= 3);
+    fn only_a_folded_layout_has_a_reason() {
+        let (auto, folded) = (LayoutStyle::Auto, LayoutStyle::Folded);
+        for (topology, request, expected) in [
+            (flat(8, None), by_count(None, auto), None),
+            (flat(8, Some(3)), by_count(None, auto), None),
+            (flat(2, None), by_count(None, LayoutStyle::Split), None),
+            (flat(2, None), by_count(None, folded), Some(FoldReason::FewCpus)),
+            (flat(8, None), by_count(None, folded), Some(FoldReason::Setting)),
+            (flat(8, Some(4)), by_count(Some(2), auto), Some(FoldReason::Cores)),
+            (flat(8, Some(2)), by_count(None, auto), Some(FoldReason::Quota)),
+            (flat(8, Some(2)), by_name(Some(1), Some(1), &[1]), Some(FoldReason::SameCpu)),
+        ] {
+            let layout = place(&topology, &request).unwrap();
+            assert_eq!(layout.fold_reason(&topology, &request), expected, "{request:?}");
         }
     }
 

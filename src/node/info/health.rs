@@ -67,6 +67,9 @@ fn occasional(NodeView { shared, settings, now_ms, .. }: &NodeView<'_>) -> Field
     if let Some(address) = shared.net.cluster_clients.recent_guess(*now_ms) {
         all.extend(fields![("health_ambiguous_client", address.to_string())]);
     }
+    if let Some(reason) = &shared.fold_reason {
+        all.extend(fields![("health_folded", reason.as_str())]);
+    }
     if let Some(load) = *shared.apply.snapshot_load() {
         let record =
             fields![("bytes", load.bytes), ("ms", load.started.elapsed().as_millis() as u64)];

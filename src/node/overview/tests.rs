@@ -127,6 +127,15 @@ fn a_restore_is_doubtful_only_once_the_cluster_exists() {
 }
 
 #[test]
+fn folded_members_are_listed_without_a_warning() {
+    assert_eq!(overview("", Ok(info(3, ""))).folded(), None);
+    let field = "health_folded:cores is 2";
+    let overview = overview(field, Ok(info(3, field)));
+    assert_eq!(overview.folded().as_deref(), Some("[::1]:1, [::1]:3: cores is 2"));
+    assert_eq!(overview.health(), Health::Ok);
+}
+
+#[test]
 fn load_without_a_backup_warns_unless_there_is_nothing_to_lose() {
     let unsaved = "health_load:source=folder,path=saved\nhealth_backups:0\n\
                    health_backup_interval_seconds:0\nmem_logical:9";

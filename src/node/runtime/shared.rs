@@ -53,6 +53,8 @@ pub struct Shared {
     pub seeds: Vec<String>,
     /// One line that says which CPU runs which role.
     pub layout: String,
+    /// Why all roles share one thread, although there are enough CPUs for more.
+    pub(crate) fold_reason: Option<String>,
     /// Whether the cores use io_uring or epoll.
     pub interface: Interface,
     /// Names of the machine's settings that are not as recommended.
@@ -129,6 +131,7 @@ impl Shared {
             port,
             seeds: Vec::new(),
             layout,
+            fold_reason: None,
             interface: Interface::Uring,
             findings: Vec::new(),
             voters_configured: AtomicUsize::new(0),

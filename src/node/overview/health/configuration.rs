@@ -14,6 +14,16 @@ pub(super) fn warnings(overview: &Overview) -> impl Iterator<Item = Warning> {
     of_clients.chain(conflicts.map(setting_conflict))
 }
 
+impl Overview {
+    /// The members that have CPUs for a thread per role, but use one. That is no warning, since it
+    /// may be intended.
+    pub(crate) fn folded(&self) -> Option<String> {
+        let reasons = grouped(self, |it| it.get("health_folded").into_iter());
+        let lines = Vec::from_iter(reasons.map(|(reason, nodes)| format!("{nodes}: {reason}")));
+        (!lines.is_empty()).then(|| lines.join("\n"))
+    }
+}
+
 /// Each distinct finding, with the names of the members that report it.
 fn grouped<'a, I: Iterator<Item = &'a str>>(
     overview: &'a Overview,
