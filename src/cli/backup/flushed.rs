@@ -7,11 +7,13 @@ use super::Result;
 use super::source::{call, receive};
 use crate::client::{Client, Reply};
 use crate::cold_sort::ColdSort;
+use crate::engine::state::flushes::FlushKind;
 use crate::node::overview::{Info, part};
 use crate::numbers::Millis;
 use crate::signals::Signals;
 
-/// What one node has kept of the databases that one log entry has flushed.
+/// What one node has kept of the databases that one log entry has flushed. That may be only the
+/// record.
 #[derive(Clone, Debug, Default)]
 pub struct KeptFlush {
     pub address: String,
@@ -22,20 +24,23 @@ pub struct KeptFlush {
     bytes: u64,
     /// The databases that had keys, including those that the node has freed.
     tables: u64,
-    pub is_flushall: bool,
+    pub kind: FlushKind,
+    pub has_data: bool,
 }
 
 impl KeptFlush {
     pub fn all_in(address: &str, info: &Info) -> Vec<Self> {
-        let mut all: BTreeMap<u64, Self> = BTreeMap::new();
-        for line in info.numbered("flushed_data") {
+        let mut all: BTreeMap<(u64, bool), Self> = BTreeMap::new();
+        let tables = info.numbered("flushed_data").map(|line| (line, true));
+        for (line, has_data) in tables.chain(info.numbered("health_flush").map(|it| (it, false))) {
             let number = |name| part(line, name).parse::<u64>().unwrap_or(0);
-            let flush = all.entry(number("index")).or_insert_with(|| Self {
+            let flush = all.entry((number("index"), has_data)).or_insert_with(|| Self {
                 address: address.to_owned(),
                 index: number("index"),
                 time_ms: number("time"),
                 tables: number("tables"),
-                is_flushall: number("flushall") == 1,
+                kind: FlushKind::parse(part(line, "kind")).unwrap_or_default(),
+                has_data,
                 ..Self::default()
             });
             flush.keys.insert(number("db"), number("keys"));
@@ -46,7 +51,8 @@ impl KeptFlush {
 
     /// Newest first. Among the copies of one flush, the most complete comes first.
     pub fn sort(all: &mut [Self]) {
-        all.cold_sort_by(|a, b| (b.index, b.key_count()).cmp(&(a.index, a.key_count())));
+        let rank = |it: &Self| (it.index, it.has_data, it.key_count());
+        all.cold_sort_by(|a, b| rank(b).cmp(&rank(a)));
     }
 
     pub fn key_count(&self) -> u64 {
@@ -55,10 +61,11 @@ impl KeptFlush {
 
     pub fn name(&self) -> String {
         let numbers = Vec::from_iter(self.keys.keys().map(u64::to_string)).join(", ");
-        match self.keys.len() {
-            _ if self.is_flushall => "the FLUSHALL".to_owned(),
-            1 => format!("the flush of database {numbers}"),
-            _ => format!("the flush of databases {numbers}"),
+        match (self.kind, self.keys.len()) {
+            (FlushKind::Restoring, _) => "the FLUSHALL of a restore".to_owned(),
+            (FlushKind::All, _) => "the FLUSHALL".to_owned(),
+            (FlushKind::Database, 1) => format!("the flush of database {numbers}"),
+            (FlushKind::Database, _) => format!("the flush of databases {numbers}"),
         }
     }
 
@@ -92,7 +99,7 @@ pub fn survey(
     connect: &dyn Fn(&str) -> Option<Client>,
 ) -> Vec<(String, Info)> {
     let ask = |address: &String| {
-        let reply = call(&mut connect(address)?, &["INFO", "persistence", "raft"]);
+        let reply = call(&mut connect(address)?, &["INFO", "persistence", "raft", "health"]);
         let Ok(Reply::Bulk(text)) = reply else { return None };
         Some((address.clone(), Info::parse(&String::from_utf8_lossy(&text))))
     };

@@ -13,6 +13,7 @@ use super::{Error, Result, warn};
 use crate::client::{Client, ClientError, Reply};
 use crate::cold_sort::ColdSort;
 use crate::engine::export::rdb::backup::Mark;
+use crate::engine::state::flushes::FlushKind;
 use crate::limits::REPLICA_TIMEOUT_MS;
 use crate::node::overview::{
     Dial, Info, Member, Overview, Role, SECTIONS, Survey, member_addresses, part,
@@ -201,8 +202,9 @@ impl Entry {
             for (address, info) in survey(&nodes, &|it| dial(it).ok()) {
                 flush.extend(KeptFlush::all_in(&address, &info));
             }
+            flush.retain(|it| it.kind != FlushKind::Restoring);
             KeptFlush::sort(&mut flush);
-            flush.truncate(flush.partition_point(|it| it.index == flush[0].index));
+            flush.truncate(flush.partition_point(|it| it.index == flush[0].index && it.has_data));
         }
         let holds_flush = |it: &&Member| it.text(FLUSHED).is_some_and(|it| !it.is_empty());
         if let Some(other) = overview.members.iter().find(holds_flush)

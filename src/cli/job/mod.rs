@@ -25,14 +25,12 @@ pub enum Error {
     Failed(String),
     #[error("interrupted; run the same command again to continue")]
     Interrupted,
-    #[error("interrupted; run the command again with {0} to continue")]
-    InterruptedAt(String),
 }
 
 impl Error {
     pub fn exit_code(&self) -> ExitCode {
         match self {
-            Self::Interrupted | Self::InterruptedAt(_) => ExitCode::from(INTERRUPTED),
+            Self::Interrupted => ExitCode::from(INTERRUPTED),
             Self::Pending(_) | Self::Failed(_) => ExitCode::FAILURE,
         }
     }

@@ -15,6 +15,7 @@ use crate::cli::job::{Error, Result, count};
 use crate::client::{self, Client};
 use crate::cold_sort::ColdSort;
 use crate::engine::export::rdb::backup::Manifest;
+use crate::engine::state::flushes::FlushKind;
 use crate::node::overview::Info;
 use crate::numbers::Millis;
 use crate::shard::SlotSet;
@@ -32,16 +33,24 @@ pub fn download(target: &mut Cluster<'_>, task: &mut RestoreTask) -> Result<Vec<
         shards.push(survey(&nodes, &|it| target.links.connect(it).ok().map(Node::into_client)));
     }
     let kept = Vec::from_iter(shards.iter().map(|nodes| flushes_of(nodes, task)));
-    let chosen = choose(&kept, task.until);
+    let wanted = choose(&kept, task.until);
+    let chosen = Vec::from_iter(wanted.iter().map(|part| part.filter(|it| it.has_data)));
     let has_flush = chosen.iter().any(Option::is_some);
-    if !has_flush && task.until.is_some() {
-        list_others(target, &kept, &chosen);
-        return Err(Error::Failed("no node keeps such a flush; restore a backup".to_owned()));
+    if !has_flush {
+        let freed = wanted.iter().flatten().next().map(|it| {
+            format!("no node keeps the data of {} at {}", it.name(), time(stamp(it.time_ms)))
+        });
+        if task.until.is_some() {
+            list_others(target, &kept, &chosen);
+            let why = freed.as_deref().unwrap_or("no node keeps such a flush");
+            return Err(Error::Failed(format!("{why}; restore a backup")));
+        }
+        freed.iter().for_each(|why| target.console.say(format!("Warning: {why}.")));
     }
     let (mut files, mut snapshots) = (Vec::new(), Vec::new());
     for (shard, nodes) in shards.iter().enumerate() {
         if let Some(index) = chosen[shard].map(|it| it.index) {
-            let copies = kept[shard].iter().filter(|it| it.index == index);
+            let copies = kept[shard].iter().filter(|it| it.index == index && it.has_data);
             files.push(download_flush(target, copies, task)?);
         } else if !has_flush || nodes.iter().any(|(_, info)| !info.text(FLUSHED).is_empty()) {
             snapshots.extend(download_snapshot(target, nodes, task)?);
@@ -67,7 +76,8 @@ pub fn download(target: &mut Cluster<'_>, task: &mut RestoreTask) -> Result<Vec<
         return Err(Error::Failed(why.to_owned()));
     }
     let first = chosen.iter().flatten().find_map(|it| it.keys.keys().next().copied());
-    let is_only = |it: &&KeptFlush| !it.is_flushall && it.keys.keys().eq(first.as_ref());
+    let is_only =
+        |it: &&KeptFlush| it.kind == FlushKind::Database && it.keys.keys().eq(first.as_ref());
     let is_single = task.existing != Existing::Flush && chosen.iter().flatten().all(is_only);
     task.selection.from_database = task.selection.from_database.or(first.filter(|_| is_single));
     task.until = chosen.iter().flatten().map(|it| stamp(it.time_ms)).max();
@@ -84,10 +94,14 @@ fn flushes_of(nodes: &[(String, Info)], task: &RestoreTask) -> Vec<KeptFlush> {
     all
 }
 
-/// Each shard's part of the newest flush up to `until`. Shards have separate logs, so that is
-/// its flush of the same kind that is nearest in time, unless that is nearer to yet another.
+/// Each shard's part of the newest flush up to `until`, whether or not its data is left. Shards have
+/// separate logs, so that is its flush of the same kind that is nearest in time, unless that is
+/// nearer to yet another. The flush of an earlier undo is chosen only by its exact time.
 fn choose(shards: &[Vec<KeptFlush>], until: Option<u64>) -> Vec<Option<&KeptFlush>> {
-    let is_in_time = |it: &&KeptFlush| until.is_none_or(|until| stamp(it.time_ms) <= until);
+    let is_in_time = |it: &&KeptFlush| match it.kind {
+        FlushKind::Restoring => until == Some(stamp(it.time_ms)),
+        _ => until.is_none_or(|until| stamp(it.time_ms) <= until),
+    };
     let newest = shards.iter().filter_map(|all| Some((all, all.iter().find(is_in_time)?)));
     let newest = newest.max_by_key(|it| it.1.time_ms);
     let parts = shards.iter().map(|all| {
@@ -99,8 +113,10 @@ fn choose(shards: &[Vec<KeptFlush>], until: Option<u64>) -> Vec<Option<&KeptFlus
 }
 
 fn nearest<'k>(all: &'k [KeptFlush], to: &KeptFlush) -> Option<&'k KeptFlush> {
-    let is_alike = |it: &&KeptFlush| {
-        to.is_flushall && it.is_flushall || it.keys.keys().any(|db| to.keys.contains_key(db))
+    let is_alike = |it: &&KeptFlush| match (it.kind, to.kind) {
+        (FlushKind::All, FlushKind::All) | (FlushKind::Restoring, FlushKind::Restoring) => true,
+        (FlushKind::Restoring, _) | (_, FlushKind::Restoring) => false,
+        _ => it.keys.keys().any(|db| to.keys.contains_key(db)),
     };
     let distance = |it: &&KeptFlush| it.time_ms.abs_diff(to.time_ms);
     all.iter().filter(is_alike).min_by_key(distance).filter(|it| distance(it) <= SAME_FLUSH_MS)
@@ -110,6 +126,7 @@ fn list_others(target: &Cluster<'_>, kept: &[Vec<KeptFlush>], chosen: &[Option<&
     let mut others = Vec::new();
     for (shard, all) in kept.iter().enumerate() {
         let best = all.chunk_by(|a, b| a.index == b.index).map(|copies| &copies[0]);
+        let best = best.filter(|it| it.has_data);
         let unused = best.filter(|it| chosen[shard].is_none_or(|used| used.index != it.index));
         others.extend(unused.map(|it| (shard, it)));
     }
@@ -183,11 +200,8 @@ fn download_snapshot(
     let flushed = Vec::from_iter(info.text(FLUSHED).split_whitespace());
     let has_others = databases.iter().any(|it| !flushed.contains(&&*format!("db{}", it.number)));
     if flushed.is_empty() && !task.is_periodic {
-        console.say(format!(
-            "Warning: no node keeps flushed data, so this uses {}. Check that it precedes the \
-             mistake.",
-            file.name
-        ));
+        let name = &file.name;
+        console.say(format!("Warning: this uses {name}. Check that it precedes the mistake."));
     }
     if !flushed.is_empty() && task.selection.from_database.is_none() && has_others {
         console.say(format!(
@@ -221,10 +235,13 @@ fn fetch(
 
 #[test]
 fn each_shard_contributes_its_part_of_the_newest_flush() {
-    // Index, database and whether it was a FLUSHALL. The index is also the time, in seconds.
-    let shard = |flushes: &[(u64, u64, u8)]| {
-        let line = |(number, (index, db, all)): (usize, &(u64, u64, u8))| {
-            format!("flushed_data{number}:db={db},index={index},time={index}000,flushall={all}\r\n")
+    // Index, database and kind. The index is also the time, in seconds. Of those from 300 on, only
+    // the record is left.
+    let shard = |flushes: &[(u64, u64, usize)]| {
+        let line = |(number, (index, db, kind)): (usize, &(u64, u64, usize))| {
+            let field = if *index < 300 { "flushed_data" } else { "health_flush" };
+            let kind = ["flushdb", "flushall", "restoring"][*kind];
+            format!("{field}{number}:db={db},index={index},time={index}000,kind={kind}\r\n")
         };
         let text = String::from_iter(flushes.iter().enumerate().map(line));
         let mut all = KeptFlush::all_in("node", &Info::parse(&format!("# Persistence\r\n{text}")));
@@ -232,11 +249,21 @@ fn each_shard_contributes_its_part_of_the_newest_flush() {
         all
     };
     let shards = [
-        shard(&[(10, 1, 0), (14, 0, 1), (20, 0, 1), (24, 0, 1), (30, 2, 0), (200, 4, 0)]),
-        shard(&[(5, 3, 0), (15, 3, 1), (21, 3, 1), (100, 4, 0)]),
+        shard(&[
+            (10, 1, 0),
+            (14, 0, 1),
+            (20, 0, 1),
+            (24, 0, 1),
+            (30, 2, 0),
+            (200, 4, 0),
+            (210, 4, 2),
+        ]),
+        shard(&[(5, 3, 0), (15, 3, 1), (21, 3, 1), (100, 4, 0), (211, 4, 2), (300, 4, 0)]),
     ];
     for (until, expected) in [
-        (None, [Some(200), None]),
+        (None, [None, Some(300)]),
+        (Some(299), [Some(200), None]),
+        (Some(210), [Some(210), Some(211)]),
         (Some(30), [Some(30), None]),
         (Some(24), [Some(24), None]),
         (Some(21), [Some(20), Some(21)]),

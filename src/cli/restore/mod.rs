@@ -8,7 +8,7 @@ pub mod options;
 
 use self::inspect::{list, verify};
 use self::options::{RestoreAction, RestoreTask};
-use super::import::backups::{choose, find, time};
+use super::import::backups::{choose, find};
 use super::import::cluster::Cluster;
 use super::import::files::RdbFile;
 use super::import::load::{Keys, Plan};
@@ -64,10 +64,9 @@ fn restore(target: &mut Cluster<'_>, files: &[RdbFile], task: &RestoreTask) -> R
         return Err(Error::Failed(format!("nothing to restore: {why}")));
     }
     let way = if flushes { Way::Replace } else { Way::Merge };
-    let flushed_at = task.until.filter(|_| is_in_memory).map(time);
     let has_spare_room = preflight::check(target, &plan.inventory, way, task.ignores_size)
         .map_err(|error| match error {
-            Error::Failed(why) if flushed_at.is_some() => Error::Failed(format!(
+            Error::Failed(why) if is_in_memory && task.until.is_some() => Error::Failed(format!(
                 "{why}. New writes can free the flushed data, so first save it with 'mayfly \
                  backup rescue --snapshot'"
             )),
@@ -98,12 +97,12 @@ fn restore(target: &mut Cluster<'_>, files: &[RdbFile], task: &RestoreTask) -> R
         return Ok(());
     }
     // Nobody has agreed to overwrite the keys that clients write meanwhile.
-    let existing = if asks { task.existing } else { Existing::Keep };
-    let outcome = plan.run(target, &keys, existing, !has_spare_room);
-    let (written, kept) = outcome.map_err(|error| match flushed_at.filter(|_| flushes) {
-        Some(at) => advise_repeat(error, &at),
-        None => error,
-    })?;
+    let mut existing = if asks { task.existing } else { Existing::Keep };
+    if existing == Existing::Flush && is_in_memory && target.level.has(Feature::FlushRecords) {
+        target.call_all(&[b"FLUSHALL", b"RESTORING"])?;
+        existing = Existing::Replace;
+    }
+    let (written, kept) = plan.run(target, &keys, existing, !has_spare_room)?;
     let noun = if existing == Existing::Keep { "existing key" } else { "held lock" };
     if existing == Existing::Keep {
         kept::report(target, &keys, selection, &kept)?;
@@ -112,12 +111,4 @@ fn restore(target: &mut Cluster<'_>, files: &[RdbFile], task: &RestoreTask) -> R
     let kept = if kept > 0 { format!(", and kept {}", count(kept, noun)) } else { "".into() };
     console.say(format!("Done. Restored {}{kept}.", count(written, "key")));
     Ok(())
-}
-
-/// The restore's own flush is now the newest, so the same command would undo that one.
-fn advise_repeat(error: Error, at: &str) -> Error {
-    match error {
-        Error::Interrupted => Error::InterruptedAt(format!("--at {at}")),
-        error => Error::Failed(format!("{error}; to try again, add --at {at}")),
-    }
 }

@@ -4,7 +4,7 @@ use super::Context;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::unsigned;
 use crate::engine::export::rdb::facts::Database;
-use crate::engine::state::flushes::Flush;
+use crate::engine::state::flushes::{Flush, FlushKind};
 use crate::engine::state::history::Lineage;
 use crate::level::Feature;
 use crate::shard::SlotSet;
@@ -54,7 +54,7 @@ pub(super) fn record(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(
 
 impl Context<'_> {
     /// Records that a database is about to be flushed, unless it is empty.
-    pub(super) fn record_flush(&mut self, database: u8) {
+    pub(super) fn record_flush(&mut self, database: u8, kind: FlushKind) {
         if !self.level.has(Feature::FlushRecords) {
             return;
         }
@@ -62,6 +62,7 @@ impl Context<'_> {
         let user = self.request.user.as_ref().map(|it| Flush::user_name(&it.name));
         self.replicated.flushes.add(Flush {
             database,
+            kind,
             time_ms: self.replicated.history.backup_time(self.keyspace.entry_clock_ms()),
             index: self.keyspace.entry_index(),
             keys: flushed.keys,

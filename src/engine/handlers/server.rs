@@ -12,6 +12,7 @@ use crate::engine::command::Effect::Journaled;
 use crate::engine::command::{
     Categories, CommandSpec, Docs, Flags, Forward, Handler, Keys, NodeCommand, State,
 };
+use crate::engine::state::flushes::FlushKind;
 use crate::level::Feature;
 
 type Result = std::result::Result<(), CommandError>;
@@ -23,15 +24,21 @@ fn dbsize(context: &mut Context<'_>, _: &[&[u8]]) -> Result {
 
 fn flushdb(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     check_flush_option(arguments)?;
-    context.flush(context.database)?;
+    context.flush(context.database, FlushKind::Database)?;
     context.replicated.waiting.handovers.forget_database(context.database);
     context.reply.ok();
     Ok(())
 }
 
 fn flushall(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    check_flush_option(arguments)?;
-    context.keyspace.numbers().try_for_each(|database| context.flush(database))?;
+    let kind = match arguments {
+        [option] if is_word(option, "RESTORING") && context.level.has(Feature::FlushRecords) => {
+            context.keyspace.mark_entry_as_restoring();
+            FlushKind::Restoring
+        }
+        _ => check_flush_option(arguments).map(|()| FlushKind::All)?,
+    };
+    context.keyspace.numbers().try_for_each(|database| context.flush(database, kind))?;
     context.replicated.waiting.handovers.forget_all();
     context.reply.ok();
     Ok(())

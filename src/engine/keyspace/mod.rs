@@ -87,6 +87,8 @@ pub struct Keyspace {
     snapshot_iter: Option<Box<SnapshotIter>>,
     lazy_free: LazyFreeQueue,
     flush_sink: Option<operations::flushed::Sink>,
+    /// The last entry with FLUSHALL RESTORING. Only the tables for the sink depend on it.
+    restoring_index: Option<u64>,
     /// Clients that watch, track or are blocked on keys, to be notified when an entry changes or is
     /// removed.
     interest: Interest,

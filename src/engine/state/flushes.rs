@@ -14,11 +14,37 @@ const USER_BYTES_MAX: usize = 64;
 /// A flush that nobody has undone for this long is taken to be intended.
 const RECENT_MS: Millis = 7 * 86_400_000;
 
+/// The command that has flushed.
+#[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) enum FlushKind {
+    #[default]
+    Database,
+    All,
+    /// The FLUSHALL with which `restore --snapshot --flush` begins. Repeating that command must
+    /// undo the same mistake again, not this flush.
+    Restoring,
+}
+
+impl FlushKind {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Database => "flushdb",
+            Self::All => "flushall",
+            Self::Restoring => "restoring",
+        }
+    }
+
+    pub fn parse(name: &str) -> Option<Self> {
+        [Self::Database, Self::All, Self::Restoring].into_iter().find(|it| it.name() == name)
+    }
+}
+
 /// The flush of a database that had keys. Snapshots hold this type, so changing its layout needs a
 /// level.
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Flush {
     pub database: u8,
+    pub kind: FlushKind,
     /// Comparable with the times of backups.
     pub time_ms: Millis,
     pub index: u64,
@@ -68,7 +94,8 @@ impl Flush {
         [false, true].map(|is_of_persistent| {
             let weight = |(_, it): &(usize, &Self)| {
                 let keys = if is_of_persistent { it.persistent() } else { it.keys };
-                (it.is_open(now_ms), it.is_recent(now_ms), keys, it.keys, it.time_ms)
+                let is_mistake = it.kind != FlushKind::Restoring;
+                (it.is_open(now_ms), it.is_recent(now_ms), is_mistake, keys, it.keys, it.time_ms)
             };
             all.clone().max_by_key(weight).map(|it| it.0)
         })
@@ -79,15 +106,17 @@ impl Flush {
     }
 
     fn encode(&self) -> String {
-        let Self { database, time_ms, index, keys, volatile, is_cache, is_refilled, user } = self;
-        let [is_cache, is_refilled] = [*is_cache, *is_refilled].map(u8::from);
-        format!("{database}/{time_ms}/{index}/{keys}/{volatile}/{is_cache}/{is_refilled}/{user}")
+        let Self { database, time_ms, index, keys, volatile, user, .. } = self;
+        let [cache, refilled] = [self.is_cache, self.is_refilled].map(u8::from);
+        let kind = self.kind.name();
+        format!("{database}/{kind}/{time_ms}/{index}/{keys}/{volatile}/{cache}/{refilled}/{user}")
     }
 
     fn decode(text: &str) -> Option<Self> {
         let mut parts = text.split('/');
         Some(Self {
             database: parts.next()?.parse().ok()?,
+            kind: FlushKind::parse(parts.next()?)?,
             time_ms: parts.next()?.parse().ok()?,
             index: parts.next()?.parse().ok()?,
             keys: parts.next()?.parse().ok()?,
@@ -188,7 +217,8 @@ mod tests {
         batch.push_of(sender, lookup(b"flushall").unwrap(), 0, &[]);
         assert_eq!(run_batch(&mut engine, &batch, ReplyBound::None), "+OK\r\n");
         let time = engine.history.backup_time(START_MS);
-        let text = format!("0/{time}/1/2/1/0/0/ann?x?? 3/{time}/1/1/0/0/0/ann?x??");
+        let text =
+            format!("0/flushall/{time}/1/2/1/0/0/ann?x?? 3/flushall/{time}/1/1/0/0/0/ann?x??");
         assert_eq!(engine.flushes.encode(), text);
         assert_eq!(Flushes::decode(&text).as_ref(), Some(&engine.flushes));
 
@@ -210,6 +240,7 @@ mod tests {
         flat(&mut engine, "EVAL \"redis.call('FLUSHDB') while true do end\" 0");
         check(&mut engine, "DBSIZE", ":1\r\n");
         engine.set_level(Level::from_hello(7));
+        check(&mut engine, "FLUSHALL RESTORING", "-ERR syntax error\r\n");
         check(&mut engine, "FLUSHDB", "+OK\r\n");
         assert_eq!(sizes(&engine), []);
     }

@@ -119,6 +119,7 @@ fn flushes(EngineReport { history, flushes, .. }: &EngineReport, view: &NodeView
     let field = |(number, flush): (usize, &Flush)| {
         let record = fields![
             ("db", flush.database),
+            ("kind", flush.kind.name()),
             ("index", flush.index),
             ("time", flush.time_ms),
             ("age_seconds", now_ms.saturating_sub(flush.time_ms) / 1000),

@@ -127,7 +127,7 @@ pub fn persistence(sources: &Sources<'_>) -> Fields {
             ("keys", facts.counts.keys),
             ("bytes", facts.bytes),
             ("tables", listing.tables),
-            ("flushall", u8::from(listing.is_flushall)),
+            ("kind", listing.kind().name()),
         ];
         all.push((format!("flushed_data{number}"), record.into()));
     }

@@ -11,6 +11,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use super::{Ledger, gauge};
 use crate::engine::export::rdb::flush::SavedFlush;
 use crate::engine::keyspace::{FlushFacts, FlushedTable, Keyspace, ReleasedTable};
+use crate::engine::state::flushes::FlushKind;
 use crate::numbers::Millis;
 use crate::shard::SlotSet;
 
@@ -74,7 +75,17 @@ pub(crate) struct Listing {
     /// The tables of its log entry, including those that have been freed.
     pub tables: usize,
     /// Whether that entry has flushed all databases.
-    pub is_flushall: bool,
+    is_flushall: bool,
+}
+
+impl Listing {
+    pub fn kind(&self) -> FlushKind {
+        match (self.facts.is_restoring, self.is_flushall) {
+            (true, _) => FlushKind::Restoring,
+            (false, true) => FlushKind::All,
+            (false, false) => FlushKind::Database,
+        }
+    }
 }
 
 impl FlushedData {
@@ -233,7 +244,8 @@ impl Store {
             [earlier @ .., _] if earlier.len() >= KEPT_PER_DATABASE_MAX => earlier,
             _ => return,
         };
-        if let Some((position, _)) = candidates.iter().min_by_key(|(_, it)| it.counts.keys) {
+        let least = candidates.iter().min_by_key(|(_, it)| (!it.is_restoring, it.counts.keys));
+        if let Some((position, _)) = least {
             self.release(*position);
         }
     }
@@ -247,13 +259,12 @@ impl Store {
         kept + keyspace.footprint() > limit
     }
 
-    /// A cache's table goes first, and then the oldest. Returns false if none is kept.
+    /// What an undo has flushed goes first, since that undo may have to be repeated. Next is a
+    /// cache's table, and then the oldest. Returns false if none is kept.
     fn release_least_valuable(&mut self) -> bool {
-        let has_any = !self.kept.is_empty();
-        if has_any {
-            self.release(self.kept.iter().position(|it| it.table.facts.is_evictable).unwrap_or(0));
-        }
-        has_any
+        let facts = self.kept.iter().map(|it| it.table.facts).enumerate();
+        let least = facts.min_by_key(|(_, it)| (!it.is_restoring, !it.is_evictable));
+        least.map(|(position, _)| self.release(position)).is_some()
     }
 
     fn release(&mut self, position: usize) {

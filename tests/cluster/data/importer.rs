@@ -332,6 +332,35 @@ fn a_flush_is_undone_up_to_its_last_write_from_whichever_member_has_it() {
 }
 
 #[test]
+fn an_undo_can_be_repeated_and_never_takes_an_older_flush() {
+    let cluster = single("");
+    let (client, undo) = (&mut cluster.client(0), "restore --snapshot -y");
+    send(client, "SET key saved;FLUSHALL");
+    let mut printed = String::new();
+    for round in 0..6 {
+        send(client, &format!("SET key new;SET other {round}"));
+        printed = run(&cluster, &format!("{undo} --flush"), true, "Restored 1 key.");
+        assert_eq!(send(client, "GET key;DBSIZE"), "saved;1", "{printed}");
+    }
+    let at = printed.split("--at ").nth(1).and_then(|it| it.split(' ').next()).unwrap();
+    run(&cluster, &format!("{undo} --at {at}"), true, "before the FLUSHALL of a restore");
+    assert_eq!(send(client, "GET other"), "4");
+
+    // The node frees the table of a cache first.
+    send(client, "MEMORY PURGE;FLUSHALL;CONFIG SET maxmemory 8mb maxmemory-policy allkeys-lru");
+    repeat(client, 6000, 1, "SETRANGE a# 1000 x");
+    send(client, "FLUSHALL");
+    repeat(client, 6000, 1, "SETRANGE b# 1000 x");
+    wait::until_true("the table is freed", LONG, || cluster[0].info("flushed_data1").is_none());
+    assert!(cluster[0].info("flushed_data0").unwrap().contains("keys=2,"));
+    let refusal = "no node keeps the data of the FLUSHALL";
+    let printed = run(&cluster, &format!("{undo} --at 2999-01-01"), false, refusal);
+    assert!(printed.contains("(2 keys)"), "the older flush is offered: {printed}");
+    run(&cluster, undo, false, refusal);
+    assert_eq!(send(client, "EXISTS key"), "0");
+}
+
+#[test]
 fn shards_are_restored_from_their_snapshots_or_into_another_layout() {
     let (shards, folder) = (Shards::start(2, 1), Scratch::folder("backups"));
     let (first, mut client) = (&shards.shards[0], shards.client());

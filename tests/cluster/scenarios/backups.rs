@@ -45,6 +45,18 @@ pub fn flush_and_restore(fleet: &mut Fleet, _: &mut Rng) {
     }
 }
 
+/// Flushes a small database, and brings back its last write from the memory of a node.
+pub fn flush_and_undo(fleet: &mut Fleet, rng: &mut Rng) {
+    const SPARE: u8 = 9;
+    let marker = format!("m{:016x}", rng.next());
+    let mut operator = Connection::open(&fleet.endpoints, 0, User::Operator, SPARE).unwrap();
+    operator.pipeline(&[format!("SET last {marker}"), "FLUSHDB".to_owned()]).unwrap();
+    let (is_done, text) = fleet.tool("restore --snapshot --keep-existing --yes");
+    if !is_done || operator.call("GETDEL last").unwrap().text() != marker {
+        fleet.deviates(&format!("the undo has lost a write: {text}"));
+    }
+}
+
 /// Stops all nodes, and starts them from the final backup. The applications lose nothing.
 pub fn stop_and_cold_start(fleet: &mut Fleet, _: &mut Rng) {
     let folder = Scratch::new("backups");

@@ -6,7 +6,7 @@ use rustix::process::Signal;
 use support::rng::Rng;
 
 use super::applications::CACHED;
-use super::backups::{back_up, flush_and_restore, stop_and_cold_start};
+use super::backups::{back_up, flush_and_restore, flush_and_undo, stop_and_cold_start};
 use super::connection::Connection;
 use super::endpoints::User;
 use super::fleet::{Fleet, NO_LEADER_TIMEOUT};
@@ -62,6 +62,8 @@ pub const EVENTS: &[Event] = &[
     event("overflow", overflow),
     Event { may_change_leader: true, ..event("rolling_restart", restart_all) },
     event("restore", flush_and_restore),
+    // Slow clients may need the memory of the flushed data.
+    Event { has_surges: false, ..event("undo", flush_and_undo) },
     Event {
         start: Start::Last,
         may_change_leader: true,

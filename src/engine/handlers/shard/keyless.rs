@@ -3,6 +3,7 @@
 use crate::engine::base::error::CommandError;
 use crate::engine::base::work::Scope;
 use crate::engine::handlers::Context;
+use crate::engine::state::flushes::FlushKind;
 use crate::engine::state::handover::{Elements, Taken};
 use crate::engine::state::sharding::Route;
 use crate::level::Feature;
@@ -55,8 +56,12 @@ impl Context<'_> {
 
     /// Flushes a database, and aborts those of its migrations that can be aborted. A sealed copy
     /// cannot, since its source may have handed the slots over. Below level 5 it keeps its keys.
-    pub(in crate::engine) fn flush(&mut self, database: u8) -> Result<(), CommandError> {
-        self.record_flush(database);
+    pub(in crate::engine) fn flush(
+        &mut self,
+        database: u8,
+        kind: FlushKind,
+    ) -> Result<(), CommandError> {
+        self.record_flush(database, kind);
         let layout = self.replicated.sharding.layout;
         let shard = self.replicated.sharding.shard().filter(|_| layout.has(database));
         let Some(shard) = shard.cloned() else {

@@ -28,6 +28,8 @@ pub(crate) struct FlushFacts {
     /// Any of its keys could have been evicted.
     pub is_evictable: bool,
     pub has_field_deadlines: bool,
+    /// An undo has flushed it, to make way for the data of an earlier flush.
+    pub is_restoring: bool,
 }
 
 /// The node owns it, and shares it only with a snapshot iterator that has yet to visit it.
@@ -59,6 +61,10 @@ impl Keyspace {
         self.flush_sink = Some(AssertUnwindSafe(Box::new(sink)));
     }
 
+    pub(in crate::engine) fn mark_entry_as_restoring(&mut self) {
+        self.restoring_index = Some(self.version);
+    }
+
     /// Returns the database unless the node has taken it. `number` is its number now, and
     /// `flushed_as` the one that it had at the flush: a transaction may have swapped it since.
     pub(super) fn offer_flushed(
@@ -85,6 +91,7 @@ impl Keyspace {
             is_evictable: self.eviction_policy().is_some_and(covers_all)
                 && !self.database_rules().protects(flushed_as),
             has_field_deadlines: !flushed.field_deadlines.is_empty(),
+            is_restoring: self.restoring_index == Some(self.version),
         };
         let hidden = (hidden.keys > 0).then(|| SlotFilter::new(slots, layout));
         let contents = Arc::new(Contents { table: Mutex::new(flushed.table), hidden });

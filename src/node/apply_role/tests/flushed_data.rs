@@ -46,8 +46,8 @@ fn each_flush_is_kept_for_its_own_hour_unless_snapshots_are_off() {
     bench.run_in(0, &["MSET a 1 b 1", "FLUSHALL", "SET c 1", "FLUSHALL"]);
     bench.run_in(0, &["FLUSHALL"]);
     assert_eq!(bench.tables_after(0), [(0, 2), (1, 1)]);
-    let kinds = Vec::from_iter(bench.role.shared.flushed.list().iter().map(|it| it.is_flushall));
-    assert_eq!(kinds, [true, false]);
+    let kinds = Vec::from_iter(bench.role.shared.flushed.list().iter().map(|it| it.kind().name()));
+    assert_eq!(kinds, ["flushall", "flushdb"]);
     assert_eq!(bench.tables_after(59), [(0, 2)]);
     assert_eq!(bench.tables_after(1), []);
 

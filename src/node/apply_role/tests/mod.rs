@@ -295,6 +295,24 @@ impl Bench {
 }
 
 #[test]
+fn a_deleted_collection_is_freed_without_further_entries() {
+    let (mut bench, mut batch) = (Bench::new(), Batch::default());
+    (0..200).for_each(|_| _ = batch.push(id("rpush"), 0, &[&b"list"[..]; 1000]));
+    bench.send(theirs(1, &batch));
+    bench.settle();
+    let mut batch = Batch::default();
+    batch.push(id("unlink"), 0, &[b"list"]);
+    bench.send(theirs(2, &batch));
+    let state = |Bench { role, .. }: &Bench| {
+        let is_freeing = role.shared.apply.is_freeing.load(Ordering::Relaxed);
+        (role.machine.engine.keyspace.condemned_len() > 0, is_freeing)
+    };
+    assert_eq!(state(&bench), (true, true), "all at once would be a pause");
+    bench.settle();
+    assert_eq!(state(&bench), (false, false));
+}
+
+#[test]
 fn flushed_data_is_freed_without_further_entries() {
     let mut bench = Bench::new();
     bench.send(writes(1, 50_000, b"v"));
