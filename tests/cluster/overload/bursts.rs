@@ -37,10 +37,20 @@ fn repeat(rig: &Rig, layout: Layout, round: impl Fn(&Node)) {
 /// Each client sends the requests, and then reads their replies. Returns the bytes of all strings
 /// in those.
 fn burst(node: &Node, clients: usize, requests: &[Vec<u8>]) -> usize {
+    paced_burst(node, clients, requests, usize::MAX)
+}
+
+/// The clients send `step` bytes four times a second.
+fn paced_burst(node: &Node, clients: usize, requests: &[Vec<u8>], step: usize) -> usize {
     let (start, bytes, began) = (Barrier::new(clients), requests.concat(), Instant::now());
     let run = |mut client: Client| {
         start.wait();
-        client.send(&bytes).unwrap();
+        for (number, piece) in bytes.chunks(step).enumerate() {
+            if number > 0 {
+                wait::rest(Duration::from_millis(250));
+            }
+            client.send(piece).unwrap();
+        }
         requests.iter().map(|_| string_bytes(&client.receive().unwrap())).sum::<usize>()
     };
     let connections: Vec<_> = (0..clients).map(|_| node.client()).collect();
@@ -71,6 +81,8 @@ fn a_full_cache_serves_every_burst(layout: Layout) {
         |count, len| Vec::from_iter((0..count).map(|at| write("SET", &format!("{at}"), len)));
     repeat(&rig, layout, |node| {
         rig.fill_cache();
+        // A node with too little CPU reads no faster than this.
+        paced_burst(node, 3000, &sets(1, 50_000), 2500);
         for (clients, count, len) in
             [(3000, 50, 100), (3000, 1, 50_000), (500, 100, 4000), (200, 1, MB)]
         {

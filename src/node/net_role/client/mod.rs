@@ -145,6 +145,9 @@ pub(crate) enum Reading {
     ToEnd,
 }
 
+/// An upload makes progress if it sends this much.
+pub(crate) const PROGRESS_BYTES: usize = 64 << 10;
+
 /// Tracks when a client last ran a command or read output.
 #[derive(Default)]
 pub(crate) struct Progress(Option<((u64, u64), Millis)>);
@@ -467,7 +470,8 @@ impl Client {
     }
 
     /// For how long the node has waited for it to read or send, as far as these calls have seen. A
-    /// trickle of input is no progress.
+    /// trickle of input is no progress, but a full receive window is: a busy node reads no more
+    /// than that in a pass, however fast the client sends.
     pub fn stalled_ms(&mut self, ring: &Ring, now_ms: Millis) -> Millis {
         let has_output = ring.queued_bytes(self.connection) > 0;
         let is_awaited = has_output
@@ -478,7 +482,8 @@ impl Client {
             return 0;
         }
         let (commands, sent_bytes) = self.position(ring);
-        let input = commands + (self.session.totals.received_bytes >> 16);
+        let step = ring.receive_limit(self.connection).unwrap_or(PROGRESS_BYTES);
+        let input = commands + self.session.totals.received_bytes / step as u64;
         // The time that it was idle before the output came does not count.
         self.progress.stalled_ms((input, 2 * sent_bytes + u64::from(has_output)), now_ms)
     }

@@ -22,13 +22,10 @@ use crate::node::memory::rule::timers::{EVICTION_MS, STALL_MS};
 use crate::node::memory::{Stage, gauge};
 use crate::node::net_role::client::verdict::{Request, Verdict};
 use crate::node::net_role::client::waits::{Cause, Hold, Reason, Waits};
-use crate::node::net_role::client::{Client, Clients, Progress};
+use crate::node::net_role::client::{Client, Clients, PROGRESS_BYTES, Progress};
 use crate::node::net_role::env::Env;
 use crate::node::net_role::pass::{Pass, proposals};
 use crate::numbers::Millis;
-
-/// An upload loses its room if it sends less than this in [`STALL_MS`].
-const PROGRESS_BYTES: usize = 64 << 10;
 
 #[derive(Default)]
 pub(crate) struct Room {
