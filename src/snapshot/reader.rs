@@ -14,6 +14,7 @@ use crate::engine::export::records::{
 use crate::engine::keyspace::{Entry, Keyspace, SessionId, Watching};
 use crate::engine::state::blocked::Waiter;
 use crate::engine::types::value::Value;
+use crate::level::{Feature, Level};
 use crate::numbers::{Index, MemberId, Millis};
 
 use super::format::{
@@ -51,6 +52,7 @@ pub enum Progress {
 pub struct Reader {
     state: State,
     next_sequence: u64,
+    level: Level,
 }
 
 enum State {
@@ -83,7 +85,7 @@ struct Open {
 
 impl Default for Reader {
     fn default() -> Self {
-        Self { state: State::Empty, next_sequence: ENGINE_SEQUENCE }
+        Self { state: State::Empty, next_sequence: ENGINE_SEQUENCE, level: Level::HIGHEST }
     }
 }
 
@@ -143,6 +145,11 @@ fn restore_section(engine: &mut Engine, content: &ArchivedContent) -> Result<(),
 }
 
 impl Reader {
+    /// Refuses the records that a writer at this level cannot have produced.
+    pub(crate) fn set_level(&mut self, level: Level) {
+        self.level = level;
+    }
+
     /// Reads the next chunk. The reader cannot be used after an error.
     pub fn read(&mut self, bytes: &[u8]) -> Result<Progress, SnapshotError> {
         let content = access(bytes, self.next_sequence)?;
@@ -171,7 +178,7 @@ impl Reader {
                 })
             }
             (State::Loading(mut loading), ArchivedContent::Records(records)) => {
-                loading.read_records(records)?;
+                loading.read_records(records, self.level)?;
                 State::Loading(loading)
             }
             (State::Loading(mut loading), ArchivedContent::Blob(bytes)) => {
@@ -280,10 +287,14 @@ impl Loading {
         Ok(Loaded { engine: self.engine, applied_index: self.applied_index })
     }
 
-    fn read_records(&mut self, records: &ArchivedRecords) -> Result<(), SnapshotError> {
+    fn read_records(
+        &mut self,
+        records: &ArchivedRecords,
+        level: Level,
+    ) -> Result<(), SnapshotError> {
         let mut joined = std::mem::take(&mut self.blob);
-        // Only this node reads it, and the level is not known before the end.
-        let mut words = Words { shape: &records.shape, blob: &records.blob, has_stream_runs: true };
+        let has_stream_runs = level.has(Feature::StreamRuns);
+        let mut words = Words { shape: &records.shape, blob: &records.blob, has_stream_runs };
         if !joined.is_empty() {
             joined.extend_from_slice(&records.blob);
             words.blob = &joined;

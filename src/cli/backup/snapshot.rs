@@ -49,6 +49,7 @@ fn load(client: &mut Client, signals: &Signals) -> Result<Engine> {
         return Err(Error::Failed(format!("this snapshot needs mayfly {version} or later")));
     }
     let (mut reader, bar) = (Reader::default(), progress_bar(bytes.unsigned_abs()));
+    reader.set_level(level);
     for number in 0.. {
         check(signals)?;
         let chunk = read_chunk(client, index, number)?;

@@ -403,6 +403,7 @@ impl ApplyRole {
             ToApply::Migration(Order::Begin(it)) => background.migration.begin(engine, *it, outbox),
             ToApply::Migration(Order::Wake) | ToApply::LeaderStalled { .. } => {}
             ToApply::BeginSnapshot { transfer } => loader.begin(transfer, &self.shared.ledger),
+            ToApply::SnapshotLevel(level) => loader.set_level(level),
             ToApply::ReadSnapshot { transfer, payload } => self.read_snapshot(transfer, &payload),
             ToApply::InstallSnapshot { transfer, level } => self.install_snapshot(transfer, level),
             ToApply::DiscardState => self.discard_state(),

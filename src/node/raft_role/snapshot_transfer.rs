@@ -158,6 +158,9 @@ impl MemberState {
                     log::info!("receiving a snapshot at index {last_index} from member {from}");
                 }
                 apply.send(ToApply::BeginSnapshot { transfer });
+                if let Some(state) = self.incoming.state() {
+                    apply.send(ToApply::SnapshotLevel(Level::announced(state.announced(LEVELS))));
+                }
                 if let Some(message) = self.incoming.acknowledgement(self.id()) {
                     self.links.send_snapshot(ring, message);
                 }

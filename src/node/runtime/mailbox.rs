@@ -290,10 +290,11 @@ pub enum ToApply {
     Migration(super::payloads::migration::Order),
     /// A snapshot from another member starts. It replaces any that is partly read.
     BeginSnapshot { transfer: u64 },
+    /// The cluster's level at that snapshot's last entry.
+    SnapshotLevel(Level),
     /// The next chunk of that snapshot.
     ReadSnapshot { transfer: u64, payload: Payload },
-    /// Consensus has accepted the snapshot, so the engine must install it too. `level` is the
-    /// cluster's level at the snapshot's last entry.
+    /// Consensus has accepted the snapshot, so the engine must install it too.
     InstallSnapshot { transfer: u64, level: Level },
     /// The snapshot being received is dropped.
     DropSnapshot,

@@ -106,6 +106,11 @@ impl IncomingSnapshot {
         })
     }
 
+    /// The state for consensus of the snapshot that is being received.
+    pub(crate) fn state(&self) -> Option<&SnapshotState> {
+        self.receiving.as_ref().map(|it| &it.state)
+    }
+
     /// Ends the transfer; returns its sender and the state for consensus.
     pub fn take(&mut self, transfer: u64) -> Option<(MemberId, SnapshotState)> {
         if transfer != self.number {
