@@ -14,7 +14,7 @@ use crate::level::{Feature, Level};
 use crate::random::Random;
 
 /// Redis's default COUNT for a scan.
-const SCAN_COUNT: usize = 10;
+pub(crate) const SCAN_COUNT: usize = 10;
 
 /// The maximum number of elements that a negative count may request. Redis has no limit, and can be
 /// crashed this way.

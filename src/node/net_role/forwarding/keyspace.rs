@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::engine::handlers::collection::parse_cursor;
+use crate::engine::handlers::collection::{SCAN_COUNT, parse_cursor};
 use crate::engine::keyspace::{SHORT_CURSOR_BASE, digest_of};
 use crate::node::net_role::upstream::no_owner;
 use crate::node::net_role::upstream::protocol::{COMMAND, STAMP, Stamp};
@@ -15,8 +15,10 @@ use crate::node::net_role::upstream::reader::{
     build, elements_of, is_error, split_header, string_of,
 };
 use crate::node::net_role::upstream::topology::{ShardId, Topology};
+use crate::node::session::is_keyword;
 
 use super::deletion::Deletion;
+use super::remote::parse;
 use super::split::{Combine, failure};
 
 /// A cursor has a shard's own position in its low 32 bits. The next 20 bits identify that shard and
@@ -47,7 +49,7 @@ struct Cover {
 pub(super) fn start(operation: Operation, argv: &[&[u8]], queue: &mut Queue, topology: &Topology) {
     let argv = argv.iter().map(|argument| argument.to_vec()).collect();
     let reply = match operation {
-        Operation::Scan => scan(argv, queue, topology),
+        Operation::Scan => Scan::start(argv, queue, topology),
         Operation::Flush => Deletion::new(argv, false, None).step(queue, topology),
         Operation::Delmatch(slot) => Deletion::new(argv, true, slot).step(queue, topology),
         _ => Cover { operation, argv, replies: BTreeMap::new() }.step(queue, topology),
@@ -112,10 +114,7 @@ impl Cover {
         match self.operation {
             Operation::Keys => {
                 let count = replies.iter().map(|keys| elements_of(keys).count()).sum();
-                let mut all = build(|reply| reply.array(count));
-                all.reserve_exact(replies.iter().map(Vec::len).sum());
-                replies.into_iter().for_each(|keys| all.extend_from_slice(split_header(&keys).1));
-                all
+                concatenate(build(|reply| reply.array(count)), replies)
             }
             Operation::Size => Combine::Sum.apply(&replies, false),
             Operation::RandomKey(random) => {
@@ -145,39 +144,88 @@ fn locate(cursor: u64, owners: &[ShardId], topology: &Topology) -> (u64, u64) {
     first.map_or((firsts[0], 0), |first| (first, cursor - first))
 }
 
-/// Scans one shard after the other, and starts over if slots have moved since the last step.
-fn scan(mut argv: Vec<Vec<u8>>, queue: &mut Queue, topology: &Topology) -> Vec<u8> {
-    let cursor = match parse_cursor(&argv[1]) {
-        Ok(cursor) => cursor,
-        Err(error) => return build(|reply| reply.error(&error)),
-    };
-    let owners = topology.owners();
-    let count @ 1.. = owners.len() as u64 else { return no_owner() };
-    let (first, offset) = locate(cursor, &owners, topology);
-    let (place, position) = (offset >> 32, offset % (1 << 32));
-    let shard = owners[place as usize];
-    let own_cursor = if position == 0 { 0 } else { SHORT_CURSOR_BASE + position };
-    argv[1] = own_cursor.to_string().into_bytes();
-    push_stamped(shard, &argv, queue);
-    let slots = topology.fingerprint(shard);
-    queue.merge_last(3, move |mut replies, _, topology| {
-        if is_error(&replies[1]) && topology.record(shard).is_some() {
-            return replies.swap_remove(1);
+/// A SCAN in progress. It visits one shard after the other, until one has more keys than the rest
+/// of its COUNT. It starts over if slots have moved since its last step.
+struct Scan {
+    argv: Vec<Vec<u8>>,
+    cursor: u64,
+    /// The array of keys from each shard so far, and the number of those keys.
+    pages: Vec<Vec<u8>>,
+    found: usize,
+}
+
+impl Scan {
+    fn start(argv: Vec<Vec<u8>>, queue: &mut Queue, topology: &Topology) -> Vec<u8> {
+        match parse_cursor(&argv[1]) {
+            Ok(cursor) => Self { argv, cursor, pages: Vec::new(), found: 0 }.step(queue, topology),
+            Err(error) => build(|reply| reply.error(&error)),
         }
-        let is_covered = Stamp::steady(&replies[0], &replies[2]) == Some(slots);
-        let mut page = elements_of(&replies[1]).filter(|_| is_covered);
-        let next = match page.next().and_then(string_of).map(parse_cursor) {
-            Some(Ok(0)) if place + 1 == count => 0,
-            Some(Ok(0)) => first + ((place + 1) << 32),
-            Some(Ok(next)) => first + (place << 32) + next % (1 << 32),
-            // The client repeats this step.
-            _ => first + offset,
-        };
-        build(|reply| {
+    }
+
+    /// The rest of its COUNT. Precondition: a shard has accepted its options.
+    fn remaining(&self) -> usize {
+        let option = self.argv[2..].as_chunks().0.iter().rfind(|[it, _]| is_keyword(it, "COUNT"));
+        option.and_then(|[_, count]| parse(count)).unwrap_or(SCAN_COUNT).saturating_sub(self.found)
+    }
+
+    fn step(mut self, queue: &mut Queue, topology: &Topology) -> Vec<u8> {
+        let owners = topology.owners();
+        let count @ 1.. = owners.len() as u64 else { return no_owner() };
+        let (first, offset) = locate(self.cursor, &owners, topology);
+        if offset == 0 {
+            (self.pages, self.found) = (Vec::new(), 0);
+        }
+        let (place, position) = (offset >> 32, offset % (1 << 32));
+        let (shard, mut argv) = (owners[place as usize], self.argv.clone());
+        let own_cursor = if position == 0 { 0 } else { SHORT_CURSOR_BASE + position };
+        argv[1] = own_cursor.to_string().into_bytes();
+        if self.found > 0 {
+            argv.extend([b"COUNT".to_vec(), self.remaining().to_string().into_bytes()]);
+        }
+        queue.forget_answered();
+        queue.retained_bytes = self.pages.iter().map(Vec::len).sum();
+        push_stamped(shard, &argv, queue);
+        let slots = topology.fingerprint(shard);
+        queue.merge_last(3, move |mut replies, queue, topology| {
+            if is_error(&replies[1]) && topology.record(shard).is_some() {
+                return replies.swap_remove(1);
+            }
+            let is_covered = Stamp::steady(&replies[0], &replies[2]) == Some(slots);
+            let mut page = elements_of(&replies[1]).filter(|_| is_covered);
+            let next = page.next().and_then(string_of).map(parse_cursor);
+            let (Some(Ok(next)), Some(keys)) = (next, page.next()) else {
+                let reply = self.step(queue, topology);
+                queue.postpone();
+                return reply;
+            };
+            self.found += elements_of(keys).count();
+            self.pages.push(keys.to_vec());
+            drop(page);
+            drop(replies);
+            self.cursor = match next {
+                0 if place + 1 == count => 0,
+                0 => first + ((place + 1) << 32),
+                _ => first + (place << 32) + next % (1 << 32),
+            };
+            let continues = next == 0 && self.cursor != 0 && self.remaining() > 0;
+            if continues { self.step(queue, topology) } else { self.finish() }
+        });
+        Vec::new()
+    }
+
+    fn finish(self) -> Vec<u8> {
+        let header = build(|reply| {
             reply.array(2);
-            reply.bulk(next.to_string().as_bytes());
-            reply.buffer.extend_from_slice(page.next().unwrap_or(b"*0\r\n"));
-        })
-    });
-    Vec::new()
+            reply.bulk(self.cursor.to_string().as_bytes());
+            reply.array(self.found);
+        });
+        concatenate(header, self.pages)
+    }
+}
+
+/// Appends the elements of these arrays to a header.
+fn concatenate(mut all: Vec<u8>, arrays: Vec<Vec<u8>>) -> Vec<u8> {
+    all.reserve_exact(arrays.iter().map(Vec::len).sum());
+    arrays.into_iter().for_each(|keys| all.extend_from_slice(split_header(&keys).1));
+    all
 }

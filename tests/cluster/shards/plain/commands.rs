@@ -135,6 +135,12 @@ fn no_key_is_missed_and_no_pipeline_reordered_while_slots_move() {
     let pairs: String = (0..50).map(|it| format!(" {{a}}{it} 0 {{b}}{it} 0 {{c}}{it} 0")).collect();
     check(it, &format!("MSET{pairs}"), "OK");
     assert_eq!(scan(it, || {}).len(), 150, "without a move, no key is repeated");
+    for (options, expected) in [("COUNT 100000", 150), ("MATCH {?}7 COUNT 100000", 3)] {
+        let page = it.call(&format!("SCAN 0 {options}"));
+        let [cursor, keys] = page.elements() else { panic!("{page:?}") };
+        assert_eq!((&*cursor.text(), keys.elements().len()), ("0", expected), "{options}");
+    }
+    assert_ne!(it.call("SCAN 0 COUNT 60").elements()[0].text(), "0", "one COUNT for all shards");
     let mut steps = 0;
     let move_behind_the_cursor = || {
         steps += 1;
@@ -157,6 +163,7 @@ fn no_key_is_missed_and_no_pipeline_reordered_while_slots_move() {
                     check(&mut it, &[&*step; 20].join("; "), &Vec::from_iter(counts).join(" "));
                     check(&mut it, "DBSIZE", "150");
                     assert_eq!(it.call("KEYS *").elements().len(), 150);
+                    assert_eq!(it.call("SCAN 0 COUNT 100000").elements()[1].elements().len(), 150);
                     if shard == 0 {
                         // A flush may abort the migration, so flushes must become rare.
                         let clear =
