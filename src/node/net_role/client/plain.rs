@@ -115,10 +115,22 @@ pub(crate) struct Numbering {
     pub is_checked: bool,
     /// The entry node has the replies to all requests that have been logged.
     pub is_acknowledged: bool,
+    /// Since the last acknowledgement, a script has run as a read, which leaves no receipt.
+    pub has_script_read: bool,
+    /// For how many more acknowledgements such scripts are logged instead.
+    pub mixed_pipelines: u8,
     /// The shard may have a record of it.
     pub is_logged: bool,
     /// The entry node has ended it.
     pub is_ended: bool,
     /// The number of a DELMATCH that continues that of another host, and where it does.
     pub resumed: Option<(u64, Progress)>,
+}
+
+impl Numbering {
+    /// Notes that the entry node has the replies to all requests so far.
+    pub fn acknowledge(&mut self) {
+        (self.is_acknowledged, self.has_script_read) = (true, false);
+        self.mixed_pipelines = self.mixed_pipelines.saturating_sub(1);
+    }
 }

@@ -55,6 +55,8 @@ impl Forwarding {
                 mode,
                 is_checked: self.links.is_checked(link),
                 is_acknowledged,
+                has_script_read: false,
+                mixed_pipelines: 0,
                 is_logged,
                 is_ended,
                 resumed,

@@ -27,7 +27,11 @@ impl Gate {
         if let Some(remote) = client.remote {
             let session = &client.session;
             let route = || home::remote_route(route(session), spec, session, forwarding.layout());
-            return forwarding.check_remote(remote, route, env).map(|()| None);
+            forwarding.check_remote(remote, route, env)?;
+            if client.numbering.as_ref().is_some_and(|it| it.has_script_read) {
+                self.script_reads.check_successor(client, request, env)?;
+            }
+            return Ok(None);
         }
         if !forwarding.adopt(client, env) {
             return Ok(None);

@@ -3,6 +3,9 @@
 //! A function may be replaced by one that writes before its call runs. Such an FCALL is therefore
 //! always [deferrable](pipeline): only reads follow it, and the apply role can return it
 //! together with those. It is then resubmitted as a write.
+//!
+//! An entry node takes every EVALSHA and FCALL for a write, and assumes that it leaves a receipt.
+//! Its host therefore logs nothing after such a read until the entry node has the reply.
 
 use std::sync::atomic::Ordering::Acquire;
 
@@ -11,9 +14,11 @@ use crate::engine::command::batch::Batch;
 use crate::engine::script::next_function;
 use crate::engine::state::scripts::read_only::ReadOnlyScripts;
 use crate::net::ring::Connection;
+use crate::node::net_role::client::verdict::{Halt, Refusal, Request, Verdict};
 use crate::node::net_role::client::{Client, pipeline};
 use crate::node::net_role::env::Env;
 use crate::node::net_role::pass::Pass;
+use crate::node::net_role::upstream::reads::MIXED_PIPELINES;
 use crate::node::runtime::mailbox::{Source, Step};
 
 use super::pause::{ClientPause, SHUTTING_DOWN};
@@ -52,6 +57,20 @@ impl ScriptReads {
             && env.settings.quorum_reads
             && client.session.transaction.is_none()
             && !client.parse.has_long()
+            && client.numbering.as_ref().is_none_or(|it| it.mixed_pipelines == 0)
+    }
+
+    /// Decides on a remote session's request that follows an unacknowledged script read. If it may
+    /// be logged, the entry node has to send it again, and the next scripts are logged too.
+    #[inline(never)]
+    pub fn check_successor(&self, client: &mut Client, request: Request<'_>, env: &Env) -> Verdict {
+        let Request { spec, argv, .. } = request;
+        let is_read = spec.only_reads(argv.get(1)) && !spec.changes(argv) && !client.logs_reads();
+        if is_read || self.covers(client, spec, argv, env) {
+            return Ok(());
+        }
+        client.numbering.iter_mut().for_each(|it| it.mixed_pipelines = MIXED_PIPELINES);
+        Err(Halt::Refuse(Refusal::Round))
     }
 
     /// Adds a client's deferred commands to the pass, the first as a write if it needs the log.

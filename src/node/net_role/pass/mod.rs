@@ -171,6 +171,7 @@ impl Pass {
         if request.spec.name == "fcall" {
             client.window.add_function_read(self.ticket);
         }
+        client.numbering.iter_mut().for_each(|it| it.has_script_read = true);
         self.add_as(client, request, false, env);
     }
 

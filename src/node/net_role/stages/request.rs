@@ -83,7 +83,7 @@ impl NetRole {
         let bytes = match parse(input, &limits, &mut client.parse, found) {
             Ok(Parsed::Request { consumed }) => consumed,
             Ok(Parsed::Empty { consumed }) => {
-                client.numbering.iter_mut().for_each(|it| it.is_acknowledged = true);
+                client.numbering.iter_mut().for_each(|it| it.acknowledge());
                 return Ok(Some(consumed));
             }
             Ok(Parsed::Incomplete) => return Ok(None),

@@ -5,7 +5,7 @@
 //! chooses, and tells the host. Reads are logged only for clients that follow them with writes.
 
 /// After a write has followed a read, reads are logged in this many pipelines.
-const MIXED_PIPELINES: u8 = 16;
+pub(crate) const MIXED_PIPELINES: u8 = 16;
 
 /// Beyond this size of the expected replies, a round trip costs less than their copies on all
 /// nodes, which would also displace the receipts of other sessions.

@@ -280,6 +280,38 @@ fn a_read_ahead_of_a_write_gets_its_reply_although_that_is_lost_with_its_host() 
 }
 
 #[test]
+fn a_no_writes_script_ahead_of_a_write_gets_its_reply_although_that_is_lost_with_its_host() {
+    let mut shards = start(2, 3, "--no-leader-timeout 60000");
+    let (large, [mut first, mut mixed]) = ("x".repeat(40_000), [0; 2].map(|_| client(&shards, 0)));
+    let script = b"#!lua flags=no-writes\nreturn redis.call('get', KEYS[1])";
+    let read = format!("EVALSHA {} 1 a", first.call_argv(&[b"SCRIPT", b"LOAD", script]).text());
+    check(&mut first, &format!("SET a x; {read}; {read}"), "OK x x");
+    let node = host(&shards);
+    let other = &mut shards.direct(shards.ports(1)[(node + 1) % 3]);
+    let mut calls = || (run(other, "GET a"), other.info("cmdstat_evalsha"));
+    let before = calls();
+    check(&mut first, &format!("{read}; {read}; GET a"), "x x x");
+    assert_eq!(calls(), before, "without a write, scripts bypass the log");
+    check(&mut mixed, &format!("{read}; SET a y; {read}; DEL {{a}}n; GET a"), "x OK y 0 y");
+    check(&mut first, &format!("SET a {large}"), "OK");
+    shards.shards[1][node].pause();
+    for (at, it) in [&mut first, &mut mixed].into_iter().enumerate() {
+        it.send(&[encode_line(&read), encode_line(&format!("INCR {{a}}n{at}"))].concat()).unwrap();
+    }
+    // Without further credit from the entry node, the host cannot send replies of this size.
+    check(&mut client(&shards, 0), "SET b 1", "OK");
+    shards.shards[0][0].pause();
+    shards.shards[1][node].resume();
+    let direct = &mut shards.direct(shards.ports(1)[node]);
+    wait::until_true("the write after a logged script", LONG, || run(direct, "GET {a}n1") == "1");
+    shards.shards[1][node].kill();
+    shards.shards[0][0].resume();
+    for it in [&mut first, &mut mixed] {
+        assert!([next(it), next(it)] == [&*large, "1"]);
+    }
+}
+
+#[test]
 fn a_host_that_is_busy_for_longer_than_the_timeout_keeps_its_sessions() {
     let options = "--layout folded --no-leader-timeout 1000 --busy-reply-threshold 2500";
     let shards = start(2, 1, options);
