@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use super::link::{LinkError, ShardLink};
+use super::peer::RETRY_PAUSE;
 use super::{Local, hex};
 use crate::level::Feature;
 use crate::node::runtime::shard_backlog::Cursor;
@@ -17,8 +18,6 @@ use crate::numbers::ClusterId;
 
 /// How long a new leader waits for its senders to start. A shard that is joining has none.
 const START_TIMEOUT: Duration = Duration::from_secs(1);
-
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Logs which messages the other shards have received, so that publishers on all nodes can resume.
 pub(super) async fn confirm(local: &Local) {

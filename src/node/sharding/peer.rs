@@ -27,7 +27,7 @@ const LOST_PROBE_INTERVAL: Duration = Duration::from_millis(250);
 /// The timeout for each request. It leaves time for an election at the other shard.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
+pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// A shard is unreachable after this many failures in a row, which have lasted this long.
 const FAILURES_MAX: u32 = 3;

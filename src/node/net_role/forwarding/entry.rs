@@ -320,7 +320,8 @@ impl Forwarding {
         if client.parse.has_long() {
             queue.encoded.offered.extend(client.parse.long().iter().map(|it| it.bytes()));
         }
-        queue.logs_reads = plain.reads.logs_next(|| client.window.expected_with_next())
+        let first = queue.len();
+        let logs_reads = plain.reads.logs_next(|| client.window.expected_with_next())
             && is_light(id)
             && !client.parse.has_long();
         let caching = client.session.tracking.as_ref().and_then(|tracking| tracking.caching);
@@ -346,7 +347,9 @@ impl Forwarding {
             }
         }
         queue.encoded.offered.clear();
-        queue.logs_reads = false;
+        if logs_reads {
+            queue.log_reads_from(first);
+        }
         if may_block(spec, argv) {
             plain.blocked_at_ms = Some(env.now.monotonic_ms);
         }

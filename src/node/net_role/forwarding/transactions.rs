@@ -93,14 +93,15 @@ impl Forwarding {
             && kind != Kind::Watched
             && context.env.settings.split_transactions
             && commands.commands().all(|command| is_divisible(&command, layout));
-        plain.queue.logs_reads = kind == Kind::Read
+        let first = plain.queue.len();
+        let logs_reads = kind == Kind::Read
+            && route != Route::NoKeys
             && plain.reads.logs_next(|| expected_bytes)
             && commands.attached().is_empty()
             && commands.commands().all(|it| is_light(it.id));
         let mut has_steps = false;
         match route {
             Route::NoKeys if kind != Kind::Watched => {
-                plain.queue.logs_reads = false;
                 let Some(slot) = home::slot_of_all(commands, layout) else { return false };
                 envelope.push(Target::Slot(slot), commands, &mut plain.queue);
             }
@@ -113,7 +114,9 @@ impl Forwarding {
             Route::CrossSlot => plain.queue.push_reply(build(|it| it.error(&cross_slot(layout)))),
             Route::NoKeys | Route::Slot(_) => plain.queue.push_reply(watch_failed(session)),
         }
-        plain.queue.logs_reads = false;
+        if logs_reads {
+            plain.queue.log_reads_from(first);
+        }
         if transaction.ends_locally() {
             client.exec = Some(Box::new(PendingExec::new(transaction)));
             client.await_exec();

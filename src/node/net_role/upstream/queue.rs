@@ -77,8 +77,6 @@ pub(crate) struct Queue {
     /// The commands that have been encoded for the next request: their start and their replies.
     start: usize,
     replies: u32,
-    /// The reads that are being added are to be logged.
-    pub logs_reads: bool,
     /// The numbers of entries that this round has tried to send, and that the cursor has passed.
     sent: usize,
     cursor: usize,
@@ -200,10 +198,20 @@ impl Queue {
         let bytes = std::mem::replace(&mut self.start, end)..end;
         let replies = std::mem::take(&mut self.replies);
         let commands = std::mem::take(&mut self.encoded.commands);
-        let (is_logged, sent_to) = (self.logs_reads && kind == Kind::Read, None);
+        let (is_logged, sent_to) = (false, None);
         let request =
             Request { target, kind, is_logged, bytes, commands, replies, sent_to, number: 0 };
         self.entries.push_back(Entry::Request(request));
+    }
+
+    /// Has the reads among the entries from `first` on [logged](super::reads).
+    #[inline]
+    pub fn log_reads_from(&mut self, first: usize) {
+        for entry in self.entries.range_mut(first..) {
+            if let Entry::Request(request) = entry {
+                request.is_logged = request.kind == Kind::Read;
+            }
+        }
     }
 
     pub fn push_reply(&mut self, reply: Vec<u8>) {
@@ -243,6 +251,11 @@ impl Queue {
 
 /// Sending and answering them.
 impl Queue {
+    #[inline]
+    pub fn len(&self) -> usize {
+        self.entries.len()
+    }
+
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
