@@ -7,6 +7,8 @@
 //! The monitor of slow members stops the clock altogether while requests wait only because of load.
 
 use super::Raft;
+use super::quorum::reached_by_quorum;
+use super::role::Role;
 use crate::numbers::Millis;
 
 /// A link slower than 10 MB/s is treated as broken.
@@ -42,6 +44,21 @@ impl Raft {
     /// Whether a batch that is submitted now would stay on this node until a leader responds.
     pub(crate) fn awaits_leader(&self) -> bool {
         self.leader_id().is_none() || self.is_leader_stalled()
+    }
+
+    /// When this member last heard from its leader or, as the leader, from a majority.
+    pub(crate) fn last_contact_ms(&self) -> Millis {
+        let Role::Leader(leader) = &self.role else { return self.leader_contact_ms };
+        reached_by_quorum(self.configuration(), |id| {
+            let heard_ms =
+                leader.peers.iter().find(|it| it.id == id).and_then(|it| it.last_heard_ms);
+            // A peer that has not responded yet has been silent since the election at most.
+            if id == self.id {
+                self.now.monotonic_ms
+            } else {
+                heard_ms.unwrap_or(self.leader_contact_ms)
+            }
+        })
     }
 
     /// The time on the clock by which requests time out.

@@ -88,3 +88,10 @@ impl LeaderWatch {
         }
     }
 }
+
+/// Runs on every tick. A node notices an outage only after a timeout, and this is when it began.
+pub(super) fn publish_contact(raft: &Raft, shared: &Shared) {
+    if raft.leader_id().is_some() {
+        shared.raft.contact_ms.store(raft.last_contact_ms(), Ordering::Relaxed);
+    }
+}

@@ -490,6 +490,7 @@ impl RaftRole {
         compaction::drop_replicated(raft, outgoing, applied_index(shared), shares_usage);
         self.failover.tick(raft, now_ms);
         self.leader_watch.announce_leader(raft, &self.answers, shared);
+        leadership::publish_contact(raft, shared);
         reporting::publish_other_members(raft, links, shared);
 
         member.abort_stalled_snapshots(ring, &self.apply, now_ms);

@@ -5,6 +5,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use crate::config::raw;
 use crate::engine::base::error::CommandError;
@@ -35,7 +36,7 @@ pub(crate) struct Users {
     next_seed_ms: Millis,
     /// The cluster's level at the last proposal, which may have been too low for some rules.
     seed_level: Level,
-    /// When this node was last without a leader. It may have accepted revoked logins then.
+    /// When this node was last cut off from a leader. It may have accepted revoked logins then.
     leaderless: Range<Millis>,
 }
 
@@ -74,7 +75,10 @@ impl Users {
     pub fn on_leader_news(&mut self, env: &Env) {
         let now_ms = env.now.monotonic_ms;
         match (self.leaderless.end == Millis::MAX, env.leaderless_ms.is_some()) {
-            (false, true) if env.is_serving() => self.leaderless = now_ms..Millis::MAX,
+            (false, true) if env.is_serving() => {
+                let contact_ms = env.shared.raft.contact_ms.load(Relaxed);
+                self.leaderless = now_ms.min(contact_ms)..Millis::MAX;
+            }
             (true, false) => self.leaderless.end = now_ms,
             _ => {}
         }
@@ -206,8 +210,8 @@ impl Users {
             && !session.credential.is_valid_for(user)
         {
             log::info!(
-                "closing client {}: it logged in while this node had no leader, and that login \
-                 has been revoked",
+                "closing client {}: it logged in while this node was cut off from a leader, and \
+                 that login has been revoked",
                 session.id
             );
             return close(ring, client);

@@ -59,20 +59,25 @@ fn a_node_without_a_leader_gives_no_access_to_a_revoked_password() {
     let (mut admin, mut old) = (client(&shards, 1), client(&shards, 0));
     check(&mut admin, "ACL SETUSER app on >old >kept ~* +@all; SET a secret", "OK OK");
     check(&mut old, "AUTH app old; GET a", "OK secret");
+    // SUBSCRIBE is then a contact with the leader in a later millisecond than that login.
+    wait::rest(std::time::Duration::from_millis(5));
     let (entry, subscriber) = (&shards.shards[0], &mut client(&shards, 0));
     check(subscriber, "SUBSCRIBE news", "[subscribe news 1]");
     [1, 2].into_iter().for_each(|node| entry[node].pause());
     check(&mut shards.direct(shards.ports(1)[0]), "ACL SETUSER app <old", "OK");
+    // The node has usually not noticed the outage yet.
+    let mut early = client(&shards, 0);
+    check(&mut early, "AUTH app old", "OK");
     entry[0].wait_for("raft_state", "quorum_lost");
     assert!(subscriber.read_to_end().is_empty(), "it would get no messages");
     let [mut revoked, mut kept] = [0; 2].map(|_| client(&shards, 0));
     check(&mut revoked, "AUTH app old; GET a; SET a stolen", "OK -SHARDDOWN -SHARDDOWN");
     check(&mut kept, "AUTH app kept; GET a", "OK secret");
 
-    // Once the node has the change, only the login that it could not check ends.
+    // Once the node has the change, only the logins that it could not check end.
     [1, 2].into_iter().for_each(|node| entry[node].resume());
     let direct = &mut shards.direct(shards.ports(0)[0]);
     wait::until_true("a leader", LONG, || run(direct, "ACL SETUSER app <old") == "OK");
-    assert!(revoked.read_to_end().is_empty());
+    assert!(revoked.read_to_end().is_empty() && early.read_to_end().is_empty());
     [&mut old, &mut kept].into_iter().for_each(|it| check(it, "GET a", "secret"));
 }
