@@ -1,10 +1,11 @@
 //! Runs real client libraries and applications against a cluster that loses its leader.
 //!
-//! Each scenario is a program in the client's language. It gets the ports of three nodes, the
-//! leader's first, and does a bounded amount of work. Partway through, it asks the test to kill the
-//! leader with SIGKILL and restart it as a new member at the same address. Some programs ask for a
-//! rolling restart instead. `MAYFLY_BALANCER` is the port of a load balancer for all three nodes. A
-//! program passes only if it completes all its work.
+//! Each scenario is a program in the client's language. It gets three ports, and does a bounded
+//! amount of work. The first port is the leader's, and the others usually belong to a round-robin
+//! load balancer for the followers. Partway through, the program asks the test to kill the leader
+//! with SIGKILL and restart it as a new member at the same address. Some programs ask for a rolling
+//! restart instead. `MAYFLY_BALANCER` is the port of a load balancer for all three nodes. A program
+//! passes only if it completes all its work.
 //!
 //! `tests/run install` installs the clients pinned in `requirements.txt` and `package-lock.json`
 //! into `target/python` and `target/node`, and the rest as Debian packages.
@@ -51,7 +52,7 @@ fn a_sliding_window_limiter_admits_exactly_its_limit() {
 
 #[test]
 fn the_example_of_the_page_of_uses_works() {
-    python("uses.py", Layout::Folded);
+    python_with("uses.py", Layout::Folded.option());
 }
 
 #[test]
@@ -146,7 +147,7 @@ fn sidekiq_does_every_job() {
 
 #[test]
 fn jobs_survive_the_node_of_their_blocked_workers() {
-    python("waiting.py", Layout::Folded);
+    python_with("waiting.py", Layout::Folded.option());
 }
 
 #[test]
@@ -156,17 +157,17 @@ fn phpredis_takes_its_tour() {
 
 #[test]
 fn clients_of_sentinel_follow_the_leader() {
-    node("sentinel.mjs", Layout::Folded);
+    node_with("sentinel.mjs", Layout::Folded.option());
 }
 
 #[test]
 fn requests_outlast_a_rolling_restart() {
-    python("rolling.py", Layout::Folded);
+    python_with("rolling.py", Layout::Folded.option());
 }
 
 #[test]
 fn requests_in_javascript_outlast_a_rolling_restart() {
-    node("rolling.mjs", Layout::Split);
+    node_with("rolling.mjs", Layout::Split.option());
 }
 
 #[test]
@@ -199,17 +200,17 @@ fn node_redis_still_reconnects_after_a_rolling_restart() {
 
 #[test]
 fn node_redis_reads_from_replicas_while_one_is_dead() {
-    node("dead_replica.mjs", Layout::Folded);
+    node_with("dead_replica.mjs", Layout::Folded.option());
 }
 
 #[test]
 fn socket_io_and_bullmq_find_all_their_peers_through_a_balancer() {
-    node("balanced.mjs", Layout::Split);
+    node_with("balanced.mjs", Layout::Split.option());
 }
 
 #[test]
 fn portalocker_valkey_glide_and_a_client_side_cache_work_through_a_balancer() {
-    python("balanced.py", Layout::Folded);
+    python_with("balanced.py", Layout::Folded.option());
 }
 
 #[test]

@@ -126,12 +126,13 @@ def main():
     checker.flushall()
     checker.xgroup_create("stream", "group", mkstream=True)
     clients = [connect(0), connect(1, protocol=2), connect(2, protocol=3)]
-    clients.append(connect_to_all())
     progress, heard, done, popped = Progress(), [[], []], set(), []
     listeners = Threads(lambda which: hear(connect(which), heard[which]), range(2))
     wait_until("both listeners", lambda: all(
-        connect(which).pubsub_numsub("news")[0][1] == 1
-        for which in range(2)))
+        connect(which).pubsub_numsub("news")[0][1] == 2
+        for which in range(3)))
+    # From here on, this address and library are those of a cluster client.
+    clients.append(connect_to_all())
     consumers = Threads(lambda name: work_on_stream(connect(name), name, done), (1, 2))
     blocked = Threads(lambda _: block(connect(2), popped), [0])
     steps = [lambda writer=writer: write(clients[writer], writer, progress)

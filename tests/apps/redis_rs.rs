@@ -31,7 +31,7 @@ fn connect(port: u16) -> RedisResult<Connection> {
 
 pub fn tour(layout: Layout) {
     let mut stage = Stage::start(layout);
-    let ports = stage.ports();
+    let ports = stage.balanced_ports();
     for port in &ports {
         let mut connection = connect(*port).unwrap();
         redis::cmd("FLUSHALL").exec(&mut connection).unwrap();

@@ -39,11 +39,23 @@ const SILENCE: Duration = Duration::from_secs(120);
 /// In a node's options, this stands for the address of the load balancer.
 pub const BALANCER: &str = "BALANCER";
 
-/// A cluster whose nodes also have a Sentinel port, and a load balancer in front of it.
+/// What the three ports of a program lead to. The first is always the leader, which it has killed.
+#[derive(Clone, Copy)]
+enum Access {
+    /// The other two are a round-robin load balancer for the surviving nodes, so clients there must
+    /// see no error. The nodes have no option that concerns clients.
+    Balanced,
+    /// One node each, for programs that discover nodes, inspect them or restart all of them.
+    Direct,
+}
+
+/// A cluster whose nodes also have a Sentinel port, and load balancers in front of it.
 pub struct Stage {
     cluster: Cluster,
     options: String,
+    /// The load balancers for all nodes, and for all but the victim.
     balancer_port: u16,
+    survivors_port: u16,
     first_sentinel: u16,
     /// The initial leader, which the scenario kills.
     victim: usize,
@@ -58,19 +70,28 @@ impl Stage {
         // The cluster keeps the permit.
         let _permit = support::permit::heavy();
         let first_sentinel = free_ports(NODES);
-        let port = free_ports(1);
+        let port = free_ports(2);
         let options = options.replace(BALANCER, &format!("127.0.0.1:{port}"));
         let cluster = Cluster::start_each(NODES, |position| {
             format!("{options} --sentinel-port {}", first_sentinel + position)
         });
         balancer::start(port, cluster.ports());
         let victim = cluster.leader();
-        Self { cluster, options, balancer_port: port, first_sentinel, victim }
+        let (balancer_port, survivors_port) = (port, port + 1);
+        let stage =
+            Self { cluster, options, balancer_port, survivors_port, first_sentinel, victim };
+        balancer::start(survivors_port, stage.ports()[1..].to_vec());
+        stage
     }
 
     /// The ports of all nodes, the leader's first.
     pub fn ports(&self) -> Vec<u16> {
         self.leader_first(self.cluster.ports())
+    }
+
+    /// The ports for [`Access::Balanced`].
+    pub fn balanced_ports(&self) -> Vec<u16> {
+        vec![self.ports()[0], self.survivors_port, self.survivors_port]
     }
 
     /// The Sentinel ports of all nodes, in the order of [`Stage::ports`].
@@ -122,12 +143,12 @@ impl Stage {
 
 /// Runs a program in Python.
 pub fn python(script: &str, layout: Layout) {
-    python_with(script, layout.option());
+    run_line(&python_line(script), layout.option(), Access::Balanced, false);
 }
 
-/// Runs a program in Python, against nodes with these options.
+/// Runs a program in Python, directly against nodes with these options.
 pub fn python_with(script: &str, options: &str) {
-    run_line(&python_line(script), options, false);
+    run_line(&python_line(script), options, Access::Direct, false);
 }
 
 /// The command line of a program in Python.
@@ -139,12 +160,12 @@ pub fn python_line(script: &str) -> String {
 
 /// Runs a program in JavaScript.
 pub fn node(script: &str, layout: Layout) {
-    node_with(script, layout.option());
+    run_line(&node_line(script), layout.option(), Access::Balanced, false);
 }
 
-/// Runs a program in JavaScript, against nodes with these options.
+/// Runs a program in JavaScript, directly against nodes with these options.
 pub fn node_with(script: &str, options: &str) {
-    run_line(&node_line(script), options, false);
+    run_line(&node_line(script), options, Access::Direct, false);
 }
 
 /// The command line of a program in JavaScript.
@@ -169,7 +190,12 @@ pub fn ruby(script: &str, layout: Layout) {
 
 /// Uses `interpreter` to run a program that works until it finds [`REPLACED`].
 pub fn steady(interpreter: &str, script: &str, layout: Layout) {
-    run_line(&format!("env {interpreter} {FOLDER}/{script}"), layout.option(), true);
+    run_line(
+        &format!("env {interpreter} {FOLDER}/{script}"),
+        layout.option(),
+        Access::Balanced,
+        true,
+    );
 }
 
 /// Compiles and runs such a program in C.
@@ -177,7 +203,7 @@ pub fn c(source: &str, layout: Layout) {
     let program = format!("{}/{source}.out", env!("CARGO_TARGET_TMPDIR"));
     let (success, printed) = run_tool("cc", &format!("-o {program} {FOLDER}/{source} -lhiredis"));
     assert!(success, "{printed}");
-    run_line(&format!("env {program}"), layout.option(), true);
+    run_line(&format!("env {program}"), layout.option(), Access::Balanced, true);
 }
 
 /// Compiles and runs such a program in Go, with the libraries of Debian.
@@ -187,7 +213,7 @@ pub fn go(source: &str, layout: Layout) {
     let build = format!("{settings} /usr/bin/go build -o {folder}/{source}.out {FOLDER}/{source}");
     let (success, printed) = run_tool("env", &build);
     assert!(success, "{printed}");
-    run_line(&format!("env {folder}/{source}.out"), layout.option(), true);
+    run_line(&format!("env {folder}/{source}.out"), layout.option(), Access::Balanced, true);
 }
 
 pub fn existing(path: &str) -> &str {
@@ -196,14 +222,18 @@ pub fn existing(path: &str) -> &str {
 }
 
 fn run(program: &str, script: &str, layout: Layout) {
-    run_line(&format!("{program} {FOLDER}/{script}"), layout.option(), false);
+    run_line(&format!("{program} {FOLDER}/{script}"), layout.option(), Access::Balanced, false);
 }
 
-fn run_line(line: &str, options: &str, announces_replacement: bool) {
+fn run_line(line: &str, options: &str, access: Access, announces_replacement: bool) {
     let mut stage = Stage::start_with(options);
     let line = line.replacen("env ", &format!("env MAYFLY_BALANCER={} ", stage.balancer_port), 1);
     let (program, first) = line.split_once(' ').unwrap();
-    let ports = [stage.ports(), stage.sentinels()].concat();
+    let ports = match access {
+        Access::Balanced => stage.balanced_ports(),
+        Access::Direct => stage.ports(),
+    };
+    let ports = [ports, stage.sentinels()].concat();
     let ports: Vec<String> = ports.iter().map(u16::to_string).collect();
     let arguments = format!("{first} {}", ports.join(" "));
     let (mut process, lines) = Process::start_with_lines(program, &arguments);
