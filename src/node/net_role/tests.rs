@@ -4,6 +4,7 @@ use std::net::{TcpListener, TcpStream};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use crate::config::Settings;
+use crate::engine::state::sessions::notes::Address;
 use crate::level::Level;
 use crate::limits::TICK_MS;
 use crate::net::ring::OwnedRing;
@@ -15,7 +16,9 @@ use crate::node::runtime::state::NodeState;
 use crate::node::session::ReplyMode;
 use crate::node::stats::commandlog::LogKind;
 
+use super::client::plain::Numbering;
 use super::client::waits::Hold;
+use super::upstream::protocol::Mode;
 
 use super::*;
 
@@ -92,6 +95,27 @@ fn a_skipped_reply_stays_skipped_while_its_command_is_held_back() {
     fixture.role.on_pre_replicated(&mut fixture.ring, fixture.connection);
     assert_eq!((fixture.client().outstanding, *fixture.client().hold() == Hold::None), (1, true));
     assert_eq!(fixture.client().session.replies, ReplyMode::Skipping);
+}
+
+#[test]
+fn a_remote_session_is_monitored_only_in_the_passes_that_have_its_scripts() {
+    let mut fixture = Fixture::new();
+    fixture.client().numbering = Some(Box::new(Numbering {
+        link: fixture.connection,
+        address: Address { link: 1, name: 1, client: 1 },
+        mode: Mode { logs_reads: false, is_monitored: true },
+        is_checked: true,
+        is_acknowledged: false,
+        has_script_read: false,
+        mixed_pipelines: 0,
+        is_logged: false,
+        is_ended: false,
+        resumed: None,
+    }));
+    fixture.receive(b"EVAL return 0\r\n");
+    let role = &mut fixture.role;
+    assert!(role.pass.pending.is_monitored && role.pass.submit(&role.env));
+    assert!(!role.pass.pending.is_monitored && !role.env.shared.observed.monitoring.has_monitors());
 }
 
 #[test]
