@@ -227,7 +227,8 @@ fn try_run(
         NodeCommand::RaftTransferLeader => return raft::transfer_leader(arguments),
         NodeCommand::RaftWaitReady => return raft::wait_ready(arguments),
         // Every node serves reads and writes, so there is no mode to switch.
-        NodeCommand::Readonly | NodeCommand::Readwrite => reply.ok(),
+        NodeCommand::Readonly => scope::readonly(session, view, reply),
+        NodeCommand::Readwrite => reply.ok(),
         NodeCommand::Replconf => return sync::replconf(arguments, session, view, reply),
         NodeCommand::Replicaof => return replicaof::replica_of(arguments, view),
         NodeCommand::Role => return Ok(report(ReportKind::Role)),

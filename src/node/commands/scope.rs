@@ -15,8 +15,10 @@
 
 use super::{Arguments, NodeView, Session, failure, is_keyword};
 use crate::engine::base::error::CommandError;
+use crate::engine::base::reply::Reply;
 use crate::level::{Feature, Level};
 use crate::node::info::mode;
+use crate::node::runtime::client_sources::{Evidence, Kind};
 use crate::node::runtime::survey::Scope;
 
 /// Splits the SCOPE option off a command that accepts it.
@@ -56,16 +58,37 @@ pub fn of_listings(session: &Session, view: &NodeView<'_>) -> Scope {
         _ if mode::forwards(view) => widest(view),
         Some(true) => Scope::Node,
         // Older nodes do not announce their cluster clients.
-        None if !view.shared.level().has(Feature::ClientSources) => Scope::Node,
-        None if session.knows_nodes || session.is_direct => Scope::Node,
-        None if known.contains(session.source()) => {
-            if !view.shared.other_members.get().is_empty() {
-                known.note_guess(session.peer.ip(), view.now_ms);
+        None if !view.shared.level().has(Feature::ClientSources) => {
+            // Only this tells an upgrade from the first level apart from a new cluster.
+            if view.shared.state().refusal().is_none() && !session.is_direct {
+                known.note_upgrade();
             }
             Scope::Node
         }
-        None => Scope::Cluster,
+        None if session.knows_nodes || session.is_direct => Scope::Node,
+        None => {
+            let (address, is_alone) =
+                (session.peer.ip(), view.shared.other_members.get().is_empty());
+            let kind = known.kind_of(session.source(), session.connected_at_ms);
+            match kind {
+                Kind::Cluster if !is_alone => known.note_guess(address, view.now_ms),
+                Kind::Doubtful if !session.is_interactive => known.note_doubt(address, view.now_ms),
+                _ => {}
+            }
+            if kind == Kind::Cluster { Scope::Node } else { Scope::Cluster }
+        }
     }
+}
+
+/// READONLY. Cluster clients send it on each connection to a replica, so it reveals those that got
+/// their slot map before an upgrade. Otherwise it is ignored, since Valkey's ordinary clients may
+/// send it too.
+pub(super) fn readonly(session: &Session, view: &NodeView<'_>, reply: &mut Reply) {
+    let known = &view.shared.net.cluster_clients;
+    if known.is_upgraded() && !session.is_interactive && !session.redirects {
+        known.observe(session.source(), Evidence::Certain, view.now_ms);
+    }
+    reply.ok();
 }
 
 fn widest(view: &NodeView<'_>) -> Scope {

@@ -70,6 +70,11 @@ fn occasional(NodeView { shared, settings, now_ms, .. }: &NodeView<'_>) -> Field
     if let Some(reason) = &shared.fold_reason {
         all.extend(fields![("health_folded", reason.as_str())]);
     }
+    let doubts = shared.net.cluster_clients.recent_doubts(*now_ms);
+    if !doubts.is_empty() {
+        let addresses = Vec::from_iter(doubts.iter().map(ToString::to_string));
+        all.extend(fields![("health_doubtful_clients", addresses.join(","))]);
+    }
     if let Some(load) = *shared.apply.snapshot_load() {
         let record =
             fields![("bytes", load.bytes), ("ms", load.started.elapsed().as_millis() as u64)];

@@ -120,12 +120,22 @@ pub struct Session {
     pub(crate) asks_for_databases: bool,
     /// It has sent CLUSTER SLOTS, SHARDS or NODES, so it may add up the replies of all nodes.
     pub(crate) knows_nodes: bool,
+    /// It has sent COMMAND DOCS, as redis-cli does before its first prompt.
+    pub(crate) is_interactive: bool,
+    pub(crate) map_fetch: Option<MapFetch>,
     /// Set by CLIENT MAINT_NOTIFICATIONS ON.
     pub(crate) maintenance: Option<Box<Maintenance>>,
     /// The mode that CLIENT TRACKING has set.
     pub tracking: Option<Box<Tracking>>,
     /// `tracking` has changed, and the apply role has not been notified yet.
     pub(crate) tracking_changed: bool,
+}
+
+/// When a connection without any name first fetched the slot map, and its commands up to then.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct MapFetch {
+    pub at_ms: Millis,
+    pub commands: u64,
 }
 
 /// The traffic of a connection, for CLIENT LIST.
@@ -206,6 +216,8 @@ impl Session {
             redirects: false,
             asks_for_databases: false,
             knows_nodes: false,
+            is_interactive: false,
+            map_fetch: None,
             maintenance: None,
             tracking: None,
             tracking_changed: false,

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout, check_same_digests, on_both_layouts, on_one_layout};
+use crate::process::{binary, run_tool};
 use crate::wait::{self, LONG};
 
 on_both_layouts!(
@@ -17,6 +18,8 @@ on_both_layouts!(
 on_one_layout!(
     cluster_clients_can_add_up_the_nodes,
     a_new_member_learns_of_the_cluster_clients,
+    an_operators_slot_map_changes_no_count_of_an_application,
+    cluster_clients_from_before_an_upgrade_are_recognized_or_reported,
     a_node_that_stops_passes_on_the_cluster_clients,
     the_clients_of_an_unreachable_node_are_not_counted_meanwhile,
     subscriptions_that_change_without_a_majority_are_counted_afterwards,
@@ -250,12 +253,14 @@ fn cluster_clients_can_add_up_the_nodes(layout: Layout) {
         assert_eq!(operator.call("PUBSUB NUMSUB room"), counted("room", 2));
         check("", of_ordinary);
         assert!(connect(1, "other").call("CLUSTER NODES").text().contains("myself"));
+        assert_eq!(connect(1, "other").call("READONLY"), Value::ok());
         for (library, command) in [("a", "CLUSTER SLOTS"), ("Lettuce", "CLUSTER NODES")] {
             assert!(!matches!(connect(0, library).call(command), Value::Error(_)));
             check("other", of_ordinary);
             assert_eq!(warns(), is_detected && library != "a");
             check(library, [1, 2, 0]);
         }
+        assert_eq!(cluster.client(1).info("health_doubtful_clients"), None);
         assert_eq!(connect(0, "a").call("PUBLISH room x"), of_ordinary[0].into());
         let script = b"return redis.call('PUBLISH', 'room', 'x')";
         assert_eq!(operator.call_argv(&[b"EVAL", script, b"0"]), 3.into());
@@ -265,7 +270,10 @@ fn cluster_clients_can_add_up_the_nodes(layout: Layout) {
 fn a_new_member_learns_of_the_cluster_clients(layout: Layout) {
     let mut cluster = Cluster::start_many(1, layout, "");
     let _subscriber = subscriber(&cluster, 0, "SUBSCRIBE room");
-    assert_eq!(cluster.client(0).call("CLUSTER SLOTS").elements().len(), 1);
+    let mut nameless = cluster.client(0);
+    assert_eq!(nameless.call("CLUSTER SLOTS").elements().len(), 1);
+    // Unlike redis-cli, it goes on using that connection.
+    nameless.call("PING");
     cluster.add(layout.option());
     cluster.nodes[1].wait_ready();
     let mut ordinary = cluster.client(1);
@@ -274,13 +282,66 @@ fn a_new_member_learns_of_the_cluster_clients(layout: Layout) {
     cluster.client(1).wait_for_reply("PUBSUB NUMSUB room", &counted("room", 0));
 }
 
+fn with_library(cluster: &Cluster, position: usize, library: &str) -> Client {
+    let mut client = cluster.client(position);
+    assert_eq!(client.call(&format!("CLIENT SETINFO LIB-NAME {library}")), Value::ok());
+    client
+}
+
+/// Whether the status command warns that some client's sums may be too high.
+fn warns_of_sums(cluster: &Cluster) -> bool {
+    let (_, text) = run_tool(&binary(), &format!("status 127.0.0.1:{}", cluster[0].port));
+    text.contains("sums") && text.contains("cluster-enabled")
+}
+
+fn an_operators_slot_map_changes_no_count_of_an_application(layout: Layout) {
+    let cluster = start(layout, "");
+    let _subscriber = subscriber(&cluster, 0, "SUBSCRIBE room");
+    let count = |client: &mut Client| client.call("PUBSUB NUMSUB room").elements()[1].text();
+    let mut interactive = cluster.client(0);
+    ["COMMAND DOCS", "CLUSTER SLOTS", "PING"].into_iter().for_each(|it| drop(interactive.call(it)));
+    let mut apps = [1, 2].map(|it| cluster.client(it));
+    assert_eq!(apps.each_mut().map(count), ["1", "1"]);
+    // Connection times have a resolution of a millisecond.
+    wait::rest(std::time::Duration::from_millis(5));
+
+    // While this connection is open, it may be that of a library without a name.
+    let mut one_shot = cluster.client(0);
+    one_shot.call("CLUSTER SLOTS");
+    assert_eq!(count(&mut cluster.client(1)), "0");
+    assert_eq!(apps.each_mut().map(count), ["1", "1"]);
+    drop(one_shot);
+    cluster.client(1).wait_for_reply("PUBSUB NUMSUB room", &counted("room", 1));
+    assert!(!warns_of_sums(&cluster), "only one node has been asked since");
+    cluster.client(2).wait_for_reply("PUBSUB NUMSUB room", &counted("room", 1));
+    assert!(warns_of_sums(&cluster));
+}
+
+fn cluster_clients_from_before_an_upgrade_are_recognized_or_reported(layout: Layout) {
+    let cluster = Cluster::start_with(layout, "--raft.upgrade hold");
+    let _subscriber = subscriber(&cluster, 0, "SUBSCRIBE room");
+    let counts = |library: &str| {
+        let ask = |position| with_library(&cluster, position, library).call("PUBSUB NUMSUB room");
+        [0, 1, 2].map(|position| ask(position).elements()[1].text())
+    };
+    assert_eq!(counts("silent"), ["1", "0", "0"]);
+    // Neither stays connected to the node that has recognized it.
+    with_library(&cluster, 0, "fetches").call("CLUSTER SLOTS");
+    assert_eq!(with_library(&cluster, 1, "reads").call("READONLY"), Value::ok());
+    for node in &cluster.nodes {
+        assert_eq!(node.client().call("CONFIG SET raft.upgrade auto"), Value::ok());
+    }
+    cluster.iter().for_each(|node| node.wait_for_level());
+    for library in ["fetches", "reads"] {
+        wait::until_true(library, LONG, || counts(library) == ["1", "0", "0"]);
+    }
+    assert_eq!(counts("silent"), ["1"; 3], "it may be an ordinary client that holds a lock");
+    assert!(warns_of_sums(&cluster));
+}
+
 fn a_node_that_stops_passes_on_the_cluster_clients(layout: Layout) {
     let mut cluster = start(layout, "");
-    let connect = |cluster: &Cluster, position| {
-        let mut client = cluster.client(position);
-        assert_eq!(client.call("CLIENT SETINFO LIB-NAME idle"), Value::ok());
-        client
-    };
+    let connect = |cluster: &Cluster, position| with_library(cluster, position, "idle");
     let _subscriber = subscriber(&cluster, 1, "SUBSCRIBE room");
     assert_eq!(connect(&cluster, 0).call("CLUSTER SLOTS").elements().len(), 1);
     cluster.add(layout.option());

@@ -6,8 +6,8 @@ use crate::node::commands::ReportKind;
 use crate::node::net_role::client::Clients;
 use crate::node::net_role::env::Env;
 use crate::node::net_role::pass::Pass;
-use crate::node::runtime::client_sources::{self, Source};
-use crate::node::session::Session;
+use crate::node::runtime::client_sources::{self, Evidence, RENEWAL_MS};
+use crate::node::session::{MapFetch, Session};
 
 use super::node_messages;
 
@@ -34,37 +34,63 @@ pub(crate) fn on_report(
         _ => return false,
     };
     session.knows_nodes = true;
-    let (known, source) = (&env.shared.net.cluster_clients, session.source());
-    if !is_cluster_client || session.is_direct || known.contains(source) || !is_needed(env) {
+    if !is_cluster_client || session.is_direct || session.is_interactive || !is_needed(env) {
         return false;
     }
-    known.add(source, env.now.monotonic_ms);
+    let (known, now_ms) = (&env.shared.net.cluster_clients, env.now.monotonic_ms);
+    let evidence = if session.library_name.is_empty() && session.name.is_empty() {
+        session.map_fetch.get_or_insert(MapFetch { at_ms: now_ms, commands: session.commands + 1 });
+        Evidence::Provisional
+    } else {
+        Evidence::Certain
+    };
     // Clients need the map most during an election.
-    announce(&[source], pass, env) && env.leaderless_ms.is_none()
+    known.observe(session.source(), evidence, now_ms)
+        && announce(pass, env)
+        && env.leaderless_ms.is_none()
 }
 
-/// Announces the sources of this role's clients again when that is due.
+/// Withdraws the mark of a connection that has closed right after fetching the map.
+#[inline]
+pub(crate) fn on_closed(session: &Session, pass: &mut Pass, env: &Env) {
+    let Some(fetch) = session.map_fetch else { return };
+    let evidence =
+        if is_library(session, fetch, env) { Evidence::Certain } else { Evidence::Doubtful };
+    if env.shared.net.cluster_clients.observe(session.source(), evidence, env.now.monotonic_ms) {
+        announce(pass, env);
+    }
+}
+
+/// Whether a connection without any name has outlasted its fetch, unlike that of redis-cli.
+fn is_library(session: &Session, fetch: MapFetch, env: &Env) -> bool {
+    session.commands > fetch.commands || fetch.at_ms + RENEWAL_MS <= env.now.monotonic_ms
+}
+
+/// Announces the sources of this role's clients again when that is due, and those that could not be
+/// announced before.
 #[cold]
 pub(crate) fn renew(clients: &Clients, pass: &mut Pass, env: &Env) {
-    let connected = clients.iter().map(|client| client.session.source());
-    let due = env.shared.net.cluster_clients.renew(connected, env.now.monotonic_ms);
-    if !due.is_empty() && is_needed(env) {
-        announce(&due, pass, env);
+    let (known, now_ms) = (&env.shared.net.cluster_clients, env.now.monotonic_ms);
+    let sessions = || clients.iter().map(|client| &client.session);
+    for session in sessions().filter(|it| it.map_fetch.is_some_and(|at| is_library(it, at, env))) {
+        known.observe(session.source(), Evidence::Certain, now_ms);
     }
+    known.renew(sessions().map(|it| (it.source(), it.connected_at_ms)), now_ms);
+    announce(pass, env);
 }
 
 /// Announces all sources before this node stops. Otherwise a quick rolling restart would lose them.
 pub(crate) fn hand_over(pass: &mut Pass, env: &Env) {
-    let all = env.shared.net.cluster_clients.all();
-    if env.is_first() && !all.is_empty() && env.leaderless_ms.is_none() && is_needed(env) {
-        announce(&all, pass, env);
+    if env.is_first() && env.leaderless_ms.is_none() {
+        env.shared.net.cluster_clients.renew_all();
+        announce(pass, env);
     }
 }
 
 /// Returns false if the message is not an announcement.
 pub(crate) fn on_message(message: &[u8], env: &Env) -> bool {
-    let Some(sources) = client_sources::decode(message) else { return false };
-    sources.for_each(|it| env.shared.net.cluster_clients.add(it, env.now.monotonic_ms));
+    let Some(all) = client_sources::decode(message) else { return false };
+    all.into_iter().for_each(|it| env.shared.net.cluster_clients.receive(it, env.now.monotonic_ms));
     true
 }
 
@@ -73,11 +99,15 @@ fn is_needed(env: &Env) -> bool {
     env.settings.shared().cluster_enabled().is_none() && env.shared.sharding.get().is_none()
 }
 
-/// Returns whether it has proposed a message.
-fn announce(sources: &[Source], pass: &mut Pass, env: &Env) -> bool {
+/// Proposes the pending sources, and returns whether it has. During an upgrade, they wait for the
+/// level.
+fn announce(pass: &mut Pass, env: &Env) -> bool {
     let to = Vec::from_iter(env.shared.other_members.get().iter().map(|member| member.id));
-    !to.is_empty()
-        && env.is_serving()
-        && env.shared.level().has(Feature::ClientSources)
-        && node_messages::send_bytes(&client_sources::encode(sources), &to, pass, env)
+    let has_level = env.shared.level().has(Feature::ClientSources);
+    if to.is_empty() || !has_level || !env.is_serving() || !is_needed(env) {
+        return false;
+    }
+    let pending = env.shared.net.cluster_clients.take_pending();
+    !pending.is_empty()
+        && node_messages::send_bytes(&client_sources::encode(&pending), &to, pass, env)
 }

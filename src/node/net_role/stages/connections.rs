@@ -220,6 +220,7 @@ impl NetRole {
         let env = &self.env;
         client.session.subscriptions.clear();
         replicas::on_closed(&client, env);
+        cluster_clients::on_closed(&client.session, &mut self.pass, env);
         commands::end_monitor(&mut client.session, &env.shared);
         client.session.stop_tracking();
         pubsub::collect_changes(&mut client, &mut self.pass, env);

@@ -11,7 +11,10 @@ pub(super) fn warnings(overview: &Overview) -> impl Iterator<Item = Warning> {
     let conflicts = grouped(overview, |it| it.numbered("health_setting_conflict"));
     let guesses = grouped(overview, |it| it.text("health_ambiguous_client").split_terminator(','));
     let of_clients = limits.map(clients_refused).chain(guesses.map(clients_ambiguous));
-    of_clients.chain(conflicts.map(setting_conflict))
+    // A client that asks only one node adds nothing up.
+    let doubts = reporters(overview, |it| it.text("health_doubtful_clients").split_terminator(','));
+    let doubts = doubts.into_iter().filter(|(_, nodes)| nodes.len() > 1).map(clients_doubtful);
+    of_clients.chain(doubts).chain(conflicts.map(setting_conflict))
 }
 
 impl Overview {
@@ -24,18 +27,25 @@ impl Overview {
     }
 }
 
-/// Each distinct finding, with the names of the members that report it.
 fn grouped<'a, I: Iterator<Item = &'a str>>(
     overview: &'a Overview,
     findings: impl Fn(&'a Info) -> I,
 ) -> impl Iterator<Item = (&'a str, String)> {
+    reporters(overview, findings).into_iter().map(|(finding, names)| (finding, names.join(", ")))
+}
+
+/// Each distinct finding, with the names of the members that report it.
+fn reporters<'a, I: Iterator<Item = &'a str>>(
+    overview: &'a Overview,
+    findings: impl Fn(&'a Info) -> I,
+) -> BTreeMap<&'a str, Vec<&'a str>> {
     let mut names: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for member in &overview.members {
         for finding in member.info().into_iter().flat_map(&findings) {
             names.entry(finding).or_default().push(member.name());
         }
     }
-    names.into_iter().map(|(finding, names)| (finding, names.join(", ")))
+    names
 }
 
 fn clients_refused((limit, nodes): (&str, String)) -> Warning {
@@ -66,6 +76,20 @@ fn clients_ambiguous((address, nodes): (&str, String)) -> Warning {
         ),
         "Set cluster-enabled to yes if you use only Redis Cluster clients, or to no if you use \
          none. If you use both kinds, give them different names with CLIENT SETINFO LIB-NAME.",
+    )
+}
+
+fn clients_doubtful((address, nodes): (&str, Vec<&str>)) -> Warning {
+    Condition::CLIENTS_AMBIGUOUS.warning(
+        format!(
+            "{} cannot tell whether a client at {address} is a Redis Cluster client, since it may \
+             have fetched the slot map before an upgrade or without a library name. PUBSUB and \
+             CLIENT LIST cover all nodes for it, so if it adds them up, its sums are too high.",
+            nodes.join(", ")
+        ),
+        "Set cluster-enabled to yes if you use only Redis Cluster clients, or to no if you use \
+         none. If you use both kinds, restart the cluster clients, with a name from CLIENT SETINFO \
+         LIB-NAME.",
     )
 }
 
