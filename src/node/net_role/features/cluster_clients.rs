@@ -81,7 +81,8 @@ pub(crate) fn renew(clients: &Clients, pass: &mut Pass, env: &Env) {
 
 /// Announces all sources before this node stops. Otherwise a quick rolling restart would lose them.
 pub(crate) fn hand_over(pass: &mut Pass, env: &Env) {
-    if env.is_first() && env.leaderless_ms.is_none() {
+    // Even without a leader, because a leader stops while its successor is being elected.
+    if env.is_first() {
         env.shared.net.cluster_clients.renew_all();
         announce(pass, env);
     }
