@@ -299,6 +299,8 @@ pub enum Feature {
     MessageBackpressure,
     /// With `plain-clients`, PUBSUB in a script includes the subscribers of other shards.
     CopiesInScripts,
+    /// Strings can be stored compressed.
+    CompressedValues,
 }
 
 /// The announcement channel for the cluster level.
@@ -467,6 +469,7 @@ impl Feature {
             | Self::CheckedForwarding
             | Self::MovingScripts
             | Self::MessageBackpressure
+            | Self::CompressedValues
             | Self::CopiesInScripts => Level(8),
         }
     }

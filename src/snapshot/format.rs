@@ -144,6 +144,10 @@ pub(super) enum Content {
     Sessions(super::shard::SessionsSection),
     /// Comes after the head and before any records. Since level 8.
     Flushes(crate::engine::state::flushes::Flushes),
+    /// Comes after the head and before any records. Since level 8.
+    Dictionaries(Box<super::compression::DictionariesSection>),
+    /// Comes after the head and before any records. Since level 8.
+    CompressionIsBehind,
 }
 
 #[derive(Archive, Serialize)]

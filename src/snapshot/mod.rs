@@ -8,7 +8,8 @@
 //! state ([`crate::raft::SnapshotState`]) is sent first, in its own chunk ([`write_consensus`],
 //! [`read_consensus`]).
 //!
-//! Since level 4, the chunks also contain each key's LRU/LFU data (`usage`).
+//! Since level 4, the chunks also contain each key's LRU/LFU data (`usage`). Since level 8, they
+//! contain compressed strings as they are stored, and their dictionaries (`compression`).
 //!
 //! # Chunks
 //! A chunk is one rkyv archive in a [`crate::raft::types::Payload`], so it has a checksum and is
@@ -44,6 +45,7 @@
 //!   only has to drop the [`Reader`].
 //! - The loaded keyspace has the same digest as the one that was written.
 
+mod compression;
 mod format;
 mod handovers;
 mod hotkeys;

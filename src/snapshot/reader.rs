@@ -13,10 +13,12 @@ use crate::engine::export::records::{
 };
 use crate::engine::keyspace::{Entry, Keyspace, SessionId, Watching};
 use crate::engine::state::blocked::Waiter;
+use crate::engine::types::string::Digits;
 use crate::engine::types::value::Value;
 use crate::level::{Feature, Level};
 use crate::numbers::{Index, MemberId, Millis};
 
+use super::compression;
 use super::format::{
     ArchivedContent, ArchivedWaitRecord, ArchivedWatchRecord, ENGINE_SEQUENCE, SnapshotError,
     access,
@@ -131,6 +133,11 @@ fn restore_section(engine: &mut Engine, content: &ArchivedContent) -> Result<(),
             let flushes = rkyv::deserialize::<_, rkyv::rancor::Error>(flushes);
             engine.flushes = flushes.map_err(|_| SnapshotError::Kind)?;
             engine.flushes.is_valid().then_some(()).ok_or(SnapshotError::Value)
+        }
+        ArchivedContent::Dictionaries(it) => compression::restore(&mut engine.keyspace, it),
+        ArchivedContent::CompressionIsBehind => {
+            engine.keyspace.set_compression_behind(true);
+            Ok(())
         }
         ArchivedContent::InitialHashSeed(seed) => {
             engine.keyspace.initial_hash_seed = Some(seed.to_native());
@@ -318,7 +325,10 @@ impl Loading {
                 key: SmallBytes::new(key),
                 deadline_ms: words.number()?,
                 stamp: read_stamp(words, head.flags)?,
-                value: Partial::begin(head.kind, words)?,
+                value: match head.kind {
+                    Kind::COMPRESSED => Partial::begin(Kind::STRING, words)?,
+                    kind => Partial::begin(kind, words)?,
+                },
             },
             (Some(open), false)
                 if open.kind == head.kind
@@ -341,8 +351,16 @@ impl Loading {
             self.open = Some(open);
             return Ok(());
         }
-        let Open { database, key, deadline_ms, stamp, value, .. } = open;
-        self.restore(database, key, value.end(true)?, deadline_ms, stamp)
+        let Open { kind, database, key, deadline_ms, stamp, value } = open;
+        let value = match value.end(true)? {
+            Value::String(stored) if kind == Kind::COMPRESSED => {
+                let (keyspace, mut digits) = (&self.engine.keyspace, Digits::default());
+                let value = keyspace.restore_compressed(database, stored.as_bytes(&mut digits));
+                value.ok_or(SnapshotError::Value)?
+            }
+            value => value,
+        };
+        self.restore(database, key, value, deadline_ms, stamp)
     }
 
     fn restore(

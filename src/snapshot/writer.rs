@@ -5,13 +5,14 @@ use std::mem;
 use crate::engine::base::bytes::SmallBytes;
 use crate::engine::base::reply::Protocol;
 use crate::engine::export::records::{self, Bookmark, Layout, Records, Sink};
-use crate::engine::keyspace::{SessionId, Visit, WalkProgress, Watching};
+use crate::engine::keyspace::{Keyspace, SessionId, Visit, WalkProgress, Watching};
 use crate::engine::state::blocked::Waiter;
 use crate::engine::{Engine, Replicated};
 use crate::level::{Feature, Level};
 use crate::numbers::Index;
 use crate::raft::types::Payload;
 
+use super::compression;
 use super::format::{Content, ENGINE_SEQUENCE, EngineHead, WaitRecord, WatchRecord, archive};
 use super::handovers;
 use super::hotkeys;
@@ -67,6 +68,7 @@ fn layout_at(level: Level) -> Layout {
         has_stream_runs: level.has(Feature::StreamRuns),
         has_usage: level.has(Feature::SharedUsage),
         is_resumable: false,
+        has_dictionaries: true,
     }
 }
 
@@ -142,16 +144,20 @@ impl Writer {
         optional.into_iter().flatten().for_each(|section| drop(output.push(section)));
         shard::sessions(sharding).for_each(|it| drop(output.push(Content::Sessions(it))));
         subscribers::write(directory, |section| drop(output.push(Content::Subscribers(section))));
-        Self::after_head(output, keyspace.footprint())
+        Self::after_head(output, keyspace)
     }
 
-    fn after_head(output: Output, footprint: usize) -> Self {
+    fn after_head(mut output: Output, keyspace: &Keyspace) -> Self {
+        compression::sections(keyspace).for_each(|it| drop(output.push(Content::Dictionaries(it))));
+        if keyspace.is_compression_behind() {
+            output.push(Content::CompressionIsBehind);
+        }
         let head_bytes = output.written();
         Self {
             output,
             unfinished: None,
             keys: 0,
-            footprint,
+            footprint: keyspace.footprint(),
             finished_footprint: 0,
             head_bytes,
             finished_bytes: head_bytes,

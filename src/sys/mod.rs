@@ -1,4 +1,4 @@
-//! System calls that std lacks, the allocator, and the interface to Lua's C code.
+//! System calls that std lacks, the allocator, and the interfaces to Lua's and zstd's C code.
 //!
 //! System calls go through rustix where possible. Clocks and randomness go through libc, because
 //! the tests and the instruction guard replace them with `LD_PRELOAD`, which rustix bypasses.
@@ -6,6 +6,7 @@
 pub mod allocator;
 #[cfg(test)]
 pub(crate) mod alone;
+pub(crate) mod codec;
 #[cfg(test)]
 pub(crate) mod counting;
 pub mod lua;

@@ -38,7 +38,10 @@ pub fn compare_key(twin: &mut Twin, key: &[u8]) -> Result<u64> {
     let kind = twin.call(&[b"TYPE", key])?.0.text();
     let mut explained = exact(twin, &[b"TYPE", key])?;
     explained += exact(twin, &[b"PEXPIRETIME", key])?;
-    explained += exact(twin, &[b"OBJECT", b"ENCODING", key])?;
+    let encoding = [&b"OBJECT"[..], b"ENCODING", key];
+    if !twin.mayfly.call(&encoding)?.is_text("compressed") {
+        explained += exact(twin, &encoding)?;
+    }
     explained += match kind.as_str() {
         "string" => exact(twin, &[b"GET", key])?,
         "list" => exact(twin, &[b"LRANGE", key, b"0", b"-1"])?,

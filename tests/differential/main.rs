@@ -50,6 +50,9 @@ use wire::Connection;
 const REDIS_COMMANDS: u64 = 150_000;
 const VALKEY_COMMANDS: u64 = 100_000;
 
+/// Without pipelines, and with four more round trips for each.
+const COMPRESSED_COMMANDS: u64 = 8_000;
+
 /// Commands of one sequence: enough that the few keys are used often, and few enough to shrink.
 const SEQUENCE: usize = 2_000;
 
@@ -79,7 +82,12 @@ impl Sides {
         let redis =
             support::servers::start(&reference.program(), port, &reference.module_options());
         let mayfly = entry.as_ref().unwrap_or(&cluster).ports();
-        Self { cluster, entry, _redis: redis, ports: Ports { reference, redis: port, mayfly } }
+        Self {
+            cluster,
+            entry,
+            _redis: redis,
+            ports: Ports { reference, redis: port, mayfly, compresses: false },
+        }
     }
 
     /// The commands for a seed, without those that cannot be compared.
@@ -88,6 +96,9 @@ impl Sides {
         steps.retain(|step| !avoided::is_avoided(self.ports.reference, step));
         if steps.iter().any(|step| differences::is_among("hello reset", &step.words)) {
             steps.retain(|step| !avoided::needs_resp3(step));
+        }
+        if self.ports.compresses {
+            steps.retain(|step| !differences::is_among("object|encoding", &step.words));
         }
         if self.entry.is_some() {
             forwarded::keep_comparable(&mut steps);
@@ -120,6 +131,7 @@ impl Sides {
         };
         let mut pair = Pair::open(&self.ports)?;
         pair.run(steps)?;
+        assert!(!self.ports.compresses || steps.len() < SEQUENCE / 2 || pair.compressed > 0);
         let mut probe = pair.probe()?;
         let explained = keyspace::compare_all(&mut probe).map_err(at_end)?;
         let digests = self.digests();
@@ -198,6 +210,13 @@ fn a_cluster_answers_as_redis_does_and_its_nodes_agree() {
 #[test]
 fn a_cluster_answers_as_valkey_does_and_its_nodes_agree() {
     compare_with(Sides::start(Reference::Valkey), VALKEY_COMMANDS);
+}
+
+#[test]
+fn a_cluster_answers_as_redis_does_with_its_strings_compressed() {
+    let mut sides = Sides::start(Reference::Redis);
+    sides.ports.compresses = true;
+    compare_with(sides, COMPRESSED_COMMANDS);
 }
 
 fn compare_with(mut sides: Sides, commands: u64) {

@@ -36,6 +36,8 @@ pub struct Ports {
     pub redis: u16,
     /// The port of each node.
     pub mayfly: Vec<u16>,
+    /// The strings of database 0 are compressed after each command.
+    pub compresses: bool,
 }
 
 /// The first difference between the two sides.
@@ -228,6 +230,9 @@ pub struct Pair {
     waiting: Vec<Option<Waiting>>,
     /// Number of blocked commands that were unblocked by a write.
     pub served: u64,
+    /// With [`Ports::compresses`]: a connection for that, and how many values it has compressed.
+    compressor: Option<Connection>,
+    pub compressed: i64,
 }
 
 impl Pair {
@@ -257,7 +262,12 @@ impl Pair {
             twins[0].call(&["SCRIPT", "LOAD", script.text])?;
         }
         let readers = ports.mayfly.iter().map(|port| Connection::open(*port));
+        let mut compressor =
+            ports.compresses.then(|| Connection::open(ports.mayfly[0])).transpose()?;
+        compressor.as_mut().map(|it| it.call(&["CLIENT", "NO-TOUCH", "ON"])).transpose()?;
         Ok(Self {
+            compressor,
+            compressed: 0,
             twins,
             ports: ports.clone(),
             explained: 0,
@@ -286,7 +296,7 @@ impl Pair {
             };
             let together = |step: &&Step| step.connection == connection && !alone(step);
             let is_subscriber = SUBSCRIBERS.contains(&connection);
-            let len = match alone(&steps[at]) || is_subscriber {
+            let len = match alone(&steps[at]) || is_subscriber || self.ports.compresses {
                 true => 1,
                 false => steps[at..].iter().take(BATCH_MAX).take_while(together).count(),
             };
@@ -303,11 +313,27 @@ impl Pair {
             };
             let result = result.and_then(|()| self.served());
             let result = result.and_then(|()| self.messages(at + len == steps.len()));
+            let result = result.and_then(|()| self.compress());
             at += len;
             result.map_err(|failure| within(failure, at))?;
         }
         let mut all = 0..CONNECTIONS;
         all.try_for_each(|at| self.free(at)).map_err(|failure| within(failure, at))
+    }
+
+    fn compress(&mut self) -> Result<(), Failure> {
+        let Some(connection) = &mut self.compressor else { return Ok(()) };
+        let keys = connection.call(&["SCAN", "0", "COUNT", "100000", "TYPE", "string"])?;
+        let keys = Vec::from_iter(keys.elements()[1].elements().iter().map(Value::bytes));
+        if keys.is_empty() {
+            return Ok(());
+        }
+        let values = connection.call(&[&[&b"MGET"[..]], &keys[..]].concat())?;
+        let pairs = keys.into_iter().zip(values.elements().iter().map(Value::bytes));
+        let [dictionary, values] = support::frames::commands(pairs);
+        connection.call(&dictionary)?;
+        self.compressed += connection.call(&values)?.integer().unwrap();
+        Ok(())
     }
 
     fn block(&mut self, step: &Step) -> Result<(), Failure> {

@@ -7,6 +7,7 @@ pub mod builds;
 pub mod cgroup;
 pub mod client;
 pub mod cluster;
+pub mod frames;
 pub mod generated;
 pub mod hostile;
 pub mod lines;

@@ -179,6 +179,6 @@ fn only_known_packages_build_native_code() {
     let names: Vec<_> = native.filter_map(|package| package.split('"').nth(1)).collect();
     assert_eq!(
         names,
-        ["libdeflate-sys", "libmimalloc-sys", "lua-src", "mayfly", "mlua-sys", "ring"]
+        ["libdeflate-sys", "libmimalloc-sys", "lua-src", "mayfly", "mlua-sys", "ring", "zstd-sys"]
     );
 }

@@ -186,6 +186,7 @@ impl Plan {
                 check_database(part.database, databases)?;
                 let (database, bytes) = (part.database, scratch.load(&part)?);
                 plan.inventory.parts.add(&part, bytes);
+                plan.inventory.add_part(&part, is_last, bytes);
                 if !is_last {
                     return Ok(());
                 }

@@ -19,6 +19,7 @@ use crate::engine::export::rdb::file::Part;
 use crate::level::Feature;
 use crate::node::import::preflight as rules;
 use crate::node::import::sample::{Sample, SampleSize, Sizes, check_types};
+use crate::node::import::savings::{Key, Savings};
 use crate::node::overview::Info;
 use crate::shard::{Layout, SLOT_COUNT, SlotSet};
 
@@ -37,6 +38,7 @@ pub struct Inventory {
     pub largest_key: u64,
     pub parts: Parts,
     pub is_estimate: bool,
+    savings: Savings,
 }
 
 /// The memory that the huge parts take while they are decoded.
@@ -76,6 +78,8 @@ struct Demand {
     staying: u64,
     pinned: u64,
     bound: u64,
+    /// `added` is an estimate of the size after compression.
+    is_compressed: bool,
 }
 
 impl Inventory {
@@ -88,6 +92,51 @@ impl Inventory {
         measured.keys += 1;
         measured.bytes += bytes;
         measured.replaced += replaced;
+    }
+
+    /// Samples a key for the estimate of compression. `bytes` is its memory so far.
+    pub fn add_part(&mut self, part: &Part, is_last: bool, bytes: u64) {
+        if is_last && !part.goes_on {
+            let (database, has_ttl) = (part.database, part.deadline_ms.is_some());
+            self.savings.add(Key {
+                database,
+                name: &part.key,
+                payload: &part.payload,
+                has_ttl,
+                bytes,
+            });
+        }
+    }
+
+    /// The share of a database's memory that a shard saves by compression.
+    fn saved_share(&self, database: u64, shard: &Info) -> f64 {
+        let policy = shard.text("maxmemory_policy");
+        let applies = shard.number("compression_enabled") == Some(1)
+            && policy != "noeviction"
+            && !shard.database_stats().any(|(number, it)| number == database && it.is_protected);
+        let Some(measured) = self.databases.get(&database).filter(|_| applies) else { return 0.0 };
+        let saved = self.savings.of(database, policy.starts_with("volatile"));
+        (saved as f64 / measured.bytes.max(1) as f64).min(1.0)
+    }
+
+    /// About the plain size of a database's keys in these slots.
+    fn bytes_in(&self, database: u64, slots: &SlotSet) -> f64 {
+        let measured = self.databases.get(&database).copied().unwrap_or_default();
+        let keys = self.keys.get(&database).map_or(0, |it| it.all);
+        // A shard gets all of a whole database or nothing, and its part of a spread one.
+        let share = match self.layout.imported_whole_slot(database) {
+            Some(slot) => f64::from(slots.contains(slot)),
+            None if self.layout.is_plain() => slots.len() as f64 / f64::from(SLOT_COUNT),
+            None => 1.0,
+        };
+        measured.bytes as f64 * keys as f64 / measured.keys.max(1) as f64 * share
+    }
+
+    /// Like [`Self::saved_share`], for all databases.
+    fn overall_saved_share(&self, shard: &Info, slots: &SlotSet) -> f64 {
+        let sizes = self.databases.keys().map(|it| (*it, self.bytes_in(*it, slots)));
+        let saved: f64 = sizes.clone().map(|(it, bytes)| bytes * self.saved_share(it, shard)).sum();
+        saved / sizes.map(|(_, bytes)| bytes).sum::<f64>().max(1.0)
     }
 
     /// Divides these bytes among the databases of a primary, by their numbers of keys.
@@ -109,35 +158,31 @@ impl Inventory {
     fn demands(&self, shard: &Info, slots: &SlotSet, way: Way) -> Vec<Demand> {
         let evicts = shard.text("maxmemory_policy").starts_with("allkeys");
         let kept = |bytes| if way == Way::Merge { bytes } else { 0 };
+        let less = |bytes: u64, share: f64| (bytes - (bytes as f64 * share) as u64, share > 0.0);
         let (added, replaced) = (self.bytes.of(slots), self.replaced.of(slots));
         let (mut all, mut protected) = (Vec::new(), 0);
         for (database, stats) in shard.database_stats() {
             let measured = self.databases.get(&database).copied().unwrap_or_default();
-            let keys = self.keys.get(&database).map_or(0, |it| it.all);
-            let estimate = measured.bytes as f64 * keys as f64 / measured.keys.max(1) as f64;
-            // A shard gets all of a whole database or nothing, and its part of a spread one.
-            let share = match self.layout.imported_whole_slot(database) {
-                Some(slot) => f64::from(slots.contains(slot)),
-                None if self.layout.is_plain() => slots.len() as f64 / f64::from(SLOT_COUNT),
-                None => 1.0,
-            };
-            let estimate = estimate * share;
+            let estimate = self.bytes_in(database, slots);
             let (added, replaced) = (added.min(estimate as u64), replaced.min(measured.replaced));
             let used = kept(stats.bytes as u64);
             let staying = used.saturating_sub(replaced);
             let pinned = if evicts && !stats.is_protected { 0 } else { staying };
             protected += pinned;
             if let Some(limit) = stats.limit.filter(|_| added > 0) {
+                let (added, is_compressed) = less(added, self.saved_share(database, shard));
                 let (database, bound) = (Some(database), limit as u64);
-                all.push(Demand { database, used, added, staying, pinned, bound });
+                all.push(Demand { database, used, added, staying, pinned, bound, is_compressed });
             }
         }
         let used = kept(shard.number("used_memory").unwrap_or(0));
         let staying = used.saturating_sub(replaced);
         let pinned = if evicts { protected } else { staying };
+        let (added, is_compressed) = less(added, self.overall_saved_share(shard, slots));
+        let bound = limits(shard).1;
         all.insert(
             0,
-            Demand { database: None, used, added, staying, pinned, bound: limits(shard).1 },
+            Demand { database: None, used, added, staying, pinned, bound, is_compressed },
         );
         all
     }
@@ -167,6 +212,7 @@ impl Default for Inventory {
             largest_key: 0,
             parts: Parts::default(),
             is_estimate: false,
+            savings: Savings::default(),
         }
     }
 }
@@ -205,7 +251,7 @@ pub fn check(
             return Err(importing(&label, info));
         }
         for demand in inventory.demands(info, slots, way) {
-            let Demand { database, used, added, staying, pinned, bound } = demand;
+            let Demand { database, used, added, staying, pinned, bound, is_compressed } = demand;
             let (label, setting) = match database {
                 Some(number) => (format!("database {number} of {label}"), "maxmemory-databases"),
                 None => (label.to_string(), "the memory limit or maxmemory, add shards"),
@@ -219,11 +265,14 @@ pub fn check(
             };
             let problem = |room| {
                 let [needed, room] = [added + staying, room].map(HumanBytes);
-                format!("{label} would hold {about}{needed}, but has room for {room}")
+                let (about, form) =
+                    if is_compressed { ("about ", " compressed") } else { (about, "") };
+                format!("{label} would hold {about}{needed}{form}, but has room for {room}")
             };
             // A full cluster is slightly over its limit, and so is its backup.
             let tolerance = match inventory.is_estimate {
                 true => needed / 5,
+                false if is_compressed => needed / 10,
                 false => inventory.largest_key.clamp(needed / 100, needed / 17),
             };
             if needed - tolerance > room && !ignores_size {
@@ -304,7 +353,7 @@ pub fn sample(target: &Cluster<'_>, source: &mut Source, all: &[Primary]) -> Res
         if server.allows_reads()? {
             for database in primary.counts().into_keys() {
                 let sizes = sample.take(&mut server, database, &mut |server, keys| {
-                    decode(target, server, database, keys, &mut scratch)
+                    decode(target, server, database, keys, (&mut scratch, &mut inventory))
                 })?;
                 sizes.iter().for_each(|(key, bytes)| inventory.add(database, key, *bytes, 0));
             }
@@ -327,13 +376,14 @@ fn decode(
     server: &mut Server<'_>,
     database: u64,
     mut keys: &[Vec<u8>],
-    scratch: &mut Scratch,
+    (scratch, inventory): (&mut Scratch, &mut Inventory),
 ) -> Result<Sizes> {
     let mut sizes = Sizes::new();
     while !keys.is_empty() {
         for whole in dump(server, database, &mut keys, target.now_ms())? {
-            split(&whole, target.level, &mut |part, _| {
+            split(&whole, target.level, &mut |part, is_last| {
                 let bytes = scratch.load(&part)?;
+                inventory.add_part(&part, is_last, bytes);
                 sizes.insert(part.key, bytes);
                 Ok(())
             })?;

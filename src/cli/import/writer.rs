@@ -16,8 +16,10 @@ use crate::cli::job::{Error, Result, count, random_id};
 use crate::client::{self, Reply};
 use crate::engine::base::slot::key_slot;
 use crate::engine::export::rdb::file::{PART_BYTES, Part};
+use crate::engine::types::string::compression::LOAD_WAIT;
 use crate::level::Feature;
 use crate::limits::ATTACHMENT_KEPT_MS;
+use crate::node::overview::Info;
 use crate::numbers::Millis;
 use crate::shard::SLOT_COUNT;
 
@@ -29,6 +31,8 @@ const ATTEMPTS: usize = 5;
 /// How long OOM errors are retried. Deleted keys are freed in the background, and followers keep
 /// a huge part for a while.
 const OOM_TIMEOUT: Duration = Duration::from_millis(2 * ATTACHMENT_KEPT_MS);
+
+const COMPRESSION_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// RAFT.EXTEND applies its deadline only to a key that it has to create. This one, in the year
 /// 3084, therefore shows that the earlier parts were evicted or flushed.
@@ -56,6 +60,8 @@ pub struct Writer<'t, 'a> {
     temporary: Option<Temporary>,
     /// The databases that have no temporary keys of earlier runs.
     swept: BTreeSet<u64>,
+    /// The shards that compress values.
+    compressing: Vec<String>,
     expected: u64,
     pub written: u64,
     /// The keys that were left alone because they exist, or are held locks.
@@ -73,7 +79,12 @@ impl<'t, 'a> Writer<'t, 'a> {
         if existing == Existing::Flush {
             target.call_all(&[b"FLUSHALL"])?;
         }
+        let infos = target.infos()?;
+        let shards = target.shards().iter().zip(infos);
+        let compressing = shards.filter(|(_, info)| info.number("compression_enabled") == Some(1));
+        let compressing = compressing.map(|((name, _), _)| name.clone()).collect();
         Ok(Self {
+            compressing,
             target,
             replaces: existing != Existing::Keep,
             deletes_first: false,
@@ -153,6 +164,7 @@ impl<'t, 'a> Writer<'t, 'a> {
     }
 
     fn flush(&mut self) -> Result {
+        self.wait_for_compression()?;
         let since = Instant::now();
         while !self.batch.is_empty() {
             let replies = self.target.run(self.database, &self.batch)?;
@@ -175,6 +187,22 @@ impl<'t, 'a> Writer<'t, 'a> {
         }
         self.batch_bytes = 0;
         self.show_progress();
+        Ok(())
+    }
+
+    /// Values arrive plain, so a cache would otherwise evict keys for which it has room.
+    fn wait_for_compression(&mut self) -> Result {
+        let (since, target) = (Instant::now(), &mut *self.target);
+        for name in self.compressing.iter().filter(|_| !self.batch.is_empty()) {
+            let Some(shard) = target.shards().iter().position(|it| it.0 == *name) else { continue };
+            // The write that follows deals with a node that does not answer.
+            while let Ok(text) = target.at(shard, |node| node.text(&[b"INFO", b"memory"]))
+                && Info::parse(&text).number("compression_is_behind") == Some(1)
+                && since.elapsed() < LOAD_WAIT
+            {
+                target.console.pause_for(COMPRESSION_POLL_INTERVAL)?;
+            }
+        }
         Ok(())
     }
 

@@ -115,7 +115,11 @@ impl<'a> Console<'a> {
     }
 
     pub fn pause(&self) -> Result {
-        self.signals.wait(POLL_INTERVAL).map_err(system_error)?;
+        self.pause_for(POLL_INTERVAL)
+    }
+
+    pub fn pause_for(&self, time: Duration) -> Result {
+        self.signals.wait(time).map_err(system_error)?;
         self.check_signals()
     }
 

@@ -34,6 +34,11 @@ pub fn reach<'a>(command: &Command<'a>, mut list: impl FnMut(&'a [u8])) -> Reach
         arguments.iter().skip(2).step_by(2).for_each(|key| list(key));
         return Reach::Listed;
     }
+    if spec.name == "raft.compress" && arguments.first().is_some_and(|it| *it == b"VALUES") {
+        // A database and a dictionary, then pairs of key and frame.
+        arguments.iter().skip(3).step_by(2).for_each(|key| list(key));
+        return Reach::Listed;
+    }
     let argv: Arguments<'a> = [spec.name.as_bytes()].iter().chain(arguments).copied().collect();
     let positions = keys_of(spec, &argv);
     if positions.is_empty() || exceeds_its_keys(subcommand.unwrap_or(spec)) {

@@ -44,6 +44,8 @@ use events::Events;
 use interest::Interest;
 pub use interest::{Place, SessionId, WatchError, Watching};
 use migration::Migration;
+use operations::compression::Compression;
+pub(crate) use operations::compression::{Gathered, SavedDictionaries, Selection};
 pub use operations::databases::DefragCursor;
 pub(crate) use operations::flushed::{FlushFacts, FlushedReader, FlushedTable, ReleasedTable};
 pub(super) use operations::journal::{Change, Journal, Note, Removed};
@@ -61,6 +63,7 @@ pub use snapshot_iter::{Visit, WalkProgress};
 use stats::Counters;
 pub(crate) use stats::DatabaseStats;
 pub use stats::KeyspaceStats;
+pub(crate) use table::CompressionStats;
 pub use table::KeyCounts;
 use table::{Hasher, Orders, Position, Table};
 pub(crate) use usage::USAGE_BITS;
@@ -100,6 +103,7 @@ pub struct Keyspace {
     undo: Undo,
     sealed: Sealed,
     account: Account,
+    compression: Compression,
     encoding_limits: EncodingLimits,
     usage: Usage,
     sharing: Sharing,

@@ -78,7 +78,9 @@ fn describe(database: u8, entry: EntryRef<'_>, text: &mut Beginning) {
     let items = value.digest_items();
     text.0.clear();
     (database, key, deadline_ms, entry.version(), items).hash(text);
-    if items <= PART_ITEMS_MAX || matches!(value, ValueRef::String(_)) {
+    if let Some(stored) = value.compressed() {
+        stored.hash(text);
+    } else if items <= PART_ITEMS_MAX || matches!(value, ValueRef::String(_)) {
         value.hash(text);
     }
 }

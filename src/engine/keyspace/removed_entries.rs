@@ -41,6 +41,7 @@ impl RemovedEntries {
         }
         let (Entry { key, value, deadline_ms, stamp }, mut digits) = (entry, Digits::default());
         let string = match &value {
+            Value::String(it) if it.view().is_compressed() => None,
             Value::String(it) if !it.is_growing() && key.len() + it.len() <= PACKED_BYTES_MAX => {
                 Some(it.as_bytes(&mut digits))
             }

@@ -6,8 +6,9 @@
 //! modified or removed before the iterator reaches it, its old entry is preserved (copy-on-write),
 //! and preserved entries are visited first. An entry's version shows whether it predates the mark,
 //! and the first write moves it past the mark. Each entry is therefore preserved at most once, and
-//! newer entries are skipped. The expiry of a field is not a write and leaves the version as it is,
-//! so the iterator remembers the hashes of the keys that it has preserved for that reason.
+//! newer entries are skipped. Compression and the expiry of a field are not writes and leave the
+//! version as it is, so the iterator remembers the hashes of the keys that it has preserved for
+//! those reasons.
 //!
 //! Hash order does not depend on how segments split, so table growth has no effect. A flush hands
 //! whole tables to the iterator, which reads them in place for as long as the node keeps them too.
@@ -49,6 +50,9 @@ const HASHED_PER_BYTE_MAX: usize = 16;
 
 /// Smaller values are copied whole. They have only a few chunks.
 const SHARED_BYTES_MIN: usize = 32 << 10;
+
+/// An item of `skipped`, whose B-tree nodes are a little over half full.
+const SKIPPED_BYTES: usize = 28;
 
 /// Whether there is more to visit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -233,7 +237,7 @@ impl SnapshotIter {
     }
 
     pub fn displaced_bytes(&self) -> usize {
-        self.moved_bytes + self.retained.bytes()
+        self.moved_bytes + self.retained.bytes() + SKIPPED_BYTES * self.skipped.len()
     }
 
     /// Takes the table of a flushed database, or returns it if it is not needed.

@@ -15,6 +15,7 @@ impl Engine {
             of_rest.wrapping_add(self.last_script_time).wrapping_add(self.history.digest() as u64);
         let of_rest = of_rest.wrapping_add(self.lineage.digest() as u64);
         let of_rest = of_rest.wrapping_add(self.flushes.digest() as u64);
+        let of_rest = of_rest.wrapping_add(self.keyspace.digest_of_compression() as u64);
         let of_shard = self.sharding.digest() as u64;
         self.keyspace.digest_of_part(part).wrapping_add(of_rest).wrapping_add(of_shard)
     }

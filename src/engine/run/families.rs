@@ -37,6 +37,7 @@ static OTHERS: &[&[CommandSpec]] = &[
     handlers::administration::COMMANDS,
     handlers::clients::COMMANDS,
     handlers::cluster::COMMANDS,
+    handlers::compress::COMMANDS,
     handlers::connection::COMMANDS,
     handlers::debug::COMMANDS,
     handlers::diagnostics::COMMANDS,

@@ -58,6 +58,7 @@ use crate::engine::state::tracking::{self, Tracking};
 use crate::level::Level;
 use crate::numbers::{MemberId, Millis};
 use crate::random::Random;
+use crate::sys::codec;
 
 /// The state machine of one node: the [`Replicated`] state, to which it dereferences, and the
 /// node-local state around it.
@@ -303,13 +304,14 @@ impl Engine {
 
     /// The memory that node-local caches keep between requests.
     pub(crate) fn scratch_bytes(&self) -> usize {
-        self.runtime.footprint() + self.replicated.keyspace.cached_bytes()
+        self.runtime.footprint() + self.replicated.keyspace.cached_bytes() + codec::context_bytes()
     }
 
     /// Frees [`Engine::scratch_bytes`]. This changes no result.
     pub(crate) fn shed_scratch(&mut self) {
         self.replicated.keyspace.clear_caches();
         self.runtime.clear();
+        codec::free_context();
     }
 
     pub fn stats(&self) -> &EngineStats {

@@ -7,6 +7,7 @@ use crate::engine::command::batch::{Caller, Command};
 use crate::engine::command::demand::Demand;
 use crate::engine::command::{spec, traits};
 use crate::engine::handlers::Context;
+use crate::engine::handlers::compress::may_decompress;
 use crate::engine::handlers::context::budget::{Budget, growth_bound};
 use crate::engine::handlers::context::dispatch::propagate;
 use crate::engine::handlers::context::rollback::Failure;
@@ -63,8 +64,10 @@ impl Context<'_> {
             return true;
         }
         let has_part_budgets = self.level.has(Feature::ValuesInParts);
+        let has_compressed = self.keyspace.has_compressed_values();
         let growth = commands.clone().try_fold(0, |sum, command| match spec(command.id) {
             spec if spec.may_amplify() && (has_part_budgets || spec.name != "raft.extend") => None,
+            spec if has_compressed && may_decompress(spec) => None,
             // SCAN counts towards the work limit, and visits the same keys on all nodes only under
             // an undo log.
             spec if spec.name == "scan" => None,

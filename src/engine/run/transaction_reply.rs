@@ -86,6 +86,10 @@ impl Context<'_> {
             return estimate;
         }
         reach(command, |key| match self.keyspace.peek(command.database, key) {
+            // It is copied, however long it is.
+            Some(entry) if entry.value.compressed().is_some() => {
+                estimate.string_bytes += entry.bytes();
+            }
             Some(entry) if matches!(entry.value, ValueRef::String(_)) => {
                 estimate.string_bytes += entry.bytes().min(SHARED_LEN_MIN);
             }

@@ -386,7 +386,10 @@ impl<'a, 'b> Caller<'a, 'b> {
 
     fn estimate(&mut self, id: CommandId, arguments: &[&[u8]]) -> u64 {
         let outer = std::mem::replace(&mut self.context.database, self.database);
-        let steps = cost(id).due_before(self.context, arguments);
+        let mut steps = cost(id).due_before(self.context, arguments);
+        if self.context.keyspace.may_use_compression() {
+            steps = steps.saturating_add(self.context.decoding_steps(id, arguments));
+        }
         self.context.database = outer;
         steps
     }

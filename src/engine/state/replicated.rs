@@ -165,6 +165,7 @@ impl Replicated {
             .wrapping_add(history.digest())
             .wrapping_add(lineage.digest())
             .wrapping_add(flushes.digest())
+            .wrapping_add(keyspace.digest_of_compression())
             .wrapping_add(directory.digest())
             .wrapping_add(sharding.digest());
         [of_locks, of_swaps, of_handovers, of_quarantine, digest_of_safety(keyspace, *write_panics)]

@@ -11,6 +11,7 @@ use super::encoding_limits::EncodingLimits;
 use super::hash::Hash as HashValue;
 use super::modules::Module;
 use super::resume::Position;
+use super::string::compression::CompressedRef;
 use super::string::{Digits, StringValue};
 use super::*;
 use crate::engine::base::defrag::Defrag;
@@ -268,6 +269,11 @@ impl<'a> ValueRef<'a> {
             Self::Set(set) => set.as_fields(),
             _ => None,
         }
+    }
+
+    #[inline]
+    pub(in crate::engine) fn compressed(self) -> Option<CompressedRef<'a>> {
+        if let Self::String(string) = self { string.compressed() } else { None }
     }
 
     /// The earliest deadline of a hash field or set member, or 0 if there is none.

@@ -11,6 +11,7 @@
 //!   the `periodic_snapshot` between entries.
 //! - `snapshot_loader` reads an incoming snapshot.
 //! - `eviction` chooses keys to evict on the leader.
+//! - `compression` compresses values on the leader.
 //! - `usage` reports this node's reads to the other members, for eviction.
 //! - `hotkeys` gathers the counts of all nodes for HOTKEYS GET.
 //! - `defragmenter` keeps the resident memory close to the size of the data.
@@ -22,6 +23,7 @@
 
 mod background;
 mod blocked_clients;
+mod compression;
 mod defragmenter;
 mod digests;
 mod dry_run;
@@ -51,6 +53,7 @@ use std::sync::atomic::Ordering::{Relaxed, Release};
 use std::time::Instant;
 
 use self::background::Background;
+use self::compression::Compression;
 use self::defragmenter::Defragmenter;
 use self::eviction::Eviction;
 use self::hotkeys::Hotkeys;
@@ -121,6 +124,7 @@ pub struct ApplyRole {
     background: Background,
     loader: SnapshotLoader,
     eviction: Eviction,
+    compression: Compression,
     hotkeys: Hotkeys,
     usage: UsageSender,
     defragmenter: Defragmenter,
@@ -178,6 +182,7 @@ impl ApplyRole {
             scratch_charge: shared.ledger.charge(Pool::Scratch),
             strays: Strays::default(),
             eviction: Eviction::new(shared.boot as u64),
+            compression: Compression::new(&shared.ledger),
             usage: UsageSender::default(),
             hotkeys: Hotkeys::default(),
             settings: Live::new(Arc::clone(&settings)),
@@ -188,9 +193,10 @@ impl ApplyRole {
         }
     }
 
-    /// Enables slot migrations, whose tasks send to `mailbox`.
+    /// Enables slot migrations and the compression worker, which send to `mailbox`.
     pub(in crate::node) fn set_own_mailbox(&mut self, mailbox: Mailbox<ToApply>) {
         let (shared, settings) = (Arc::clone(&self.shared), Arc::clone(&self.outbox.settings));
+        self.compression.set_mailbox(mailbox.clone());
         self.outbox.migrations = Some(Duties::new(shared, settings, mailbox));
     }
 
@@ -245,6 +251,7 @@ impl ApplyRole {
             || self.background.has_work()
             || !self.background.replicas.is_empty()
             || self.gate.is_closed()
+            || self.compression.is_scanning()
     }
 
     #[inline]
@@ -258,7 +265,7 @@ impl ApplyRole {
         self.settings.refresh();
         self.machine.engine.runtime.set_evaluator(self.settings.script_evaluator);
         let start = self.background.has_work().then(Instant::now);
-        let worked = self.handle_messages() | self.send_usage();
+        let worked = self.handle_messages() | self.send_usage() | self.compress();
         let Self { machine, outbox, background, hotkeys, shared, .. } = self;
         hotkeys.turn(machine, outbox);
         shared.observed.sampling.offer_engine(&machine.engine, machine.applied_index());
@@ -327,6 +334,17 @@ impl ApplyRole {
     #[inline]
     fn send_usage(&mut self) -> bool {
         self.usage.send_if_due(&mut self.machine.engine.keyspace, &self.outbox.raft)
+    }
+
+    #[inline]
+    fn compress(&mut self) -> bool {
+        let Self { machine, outbox, responder, compression, gate, .. } = self;
+        compression.is_needed(&machine.engine, &outbox.shared) && {
+            if std::mem::take(&mut responder.compression_ended) {
+                compression.on_proposal_ended();
+            }
+            compression.turn(&machine.engine, outbox, !gate.is_closed(), gate.now_ms)
+        }
     }
 
     /// Does a slice of defragmentation if one is due. Returns whether it did.
@@ -402,6 +420,7 @@ impl ApplyRole {
             }
             ToApply::Migration(Order::Begin(it)) => background.migration.begin(engine, *it, outbox),
             ToApply::Migration(Order::Wake) | ToApply::LeaderStalled { .. } => {}
+            ToApply::Compressed => {}
             ToApply::BeginSnapshot { transfer } => loader.begin(transfer, &self.shared.ledger),
             ToApply::SnapshotLevel(level) => loader.set_level(level),
             ToApply::ReadSnapshot { transfer, payload } => self.read_snapshot(transfer, &payload),
@@ -532,6 +551,9 @@ impl ApplyRole {
         }
         if !machine.engine.keyspace.reservations().is_empty() {
             reclaim::before_reserved(&mut machine.engine.keyspace, &entry.body);
+        }
+        if let EntryBody::Batch { payload, .. } = &entry.body {
+            self.compression.note_logged(payload.weight());
         }
         let observed = &shared.observed;
         let expiry = observed.watches_spikes().then_some(Stopwatch {

@@ -101,6 +101,7 @@ impl Outbox {
         if let Some(settings) = engine.take_settings_change() {
             self.shared.apply.has_cluster_settings.store(settings.is_founded(), Release);
             self.settings.adopt(settings, level);
+            self.shared.importing.lock().settings.clone_from(settings);
             self.shared.bus.set_revision(engine.sharding.revision);
         }
         if engine.take_history_change() {

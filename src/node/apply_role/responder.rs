@@ -36,6 +36,8 @@ pub(super) struct Responder {
     read_random: Random,
     /// Cleared by [`Responder::take_eviction_ended`].
     eviction_ended: bool,
+    /// A RAFT.COMPRESS of this node was applied or aborted. Its proposer clears this.
+    pub compression_ended: bool,
     pacer: ReplyPacer,
 }
 
@@ -48,6 +50,7 @@ impl Responder {
             has_state: true,
             read_random: Random::new(seed),
             eviction_ended: false,
+            compression_ended: false,
             pacer: ReplyPacer::default(),
         }
     }
@@ -133,6 +136,7 @@ impl Responder {
     ) {
         let pass = self.queues[usize::from(stream)].pop_committed(ticket);
         self.eviction_ended |= pass.evicts;
+        self.compression_ended |= pass.compresses;
         engine.begin_own_batch();
         self.run_pass(engine, outbox, pass, Some(commands), (entry.seed, entry.at_ms));
     }
@@ -218,6 +222,7 @@ impl Responder {
             }
             Action::Abort(reason) => {
                 self.eviction_ended |= pass.evicts;
+                self.compression_ended |= pass.compresses;
                 self.pushes.send_published_to(engine, outbox, pass.stream.into());
                 change_subscriptions(engine, &mut pass);
                 let net = &outbox.nets[usize::from(pass.stream)];

@@ -142,6 +142,7 @@ fn run(
         match attempt(shared, &plan, local.map(|(local, _)| local)) {
             Ok(()) => {
                 log::info!("{} is loaded", path.display());
+                shared.importing.needs_compression.store(false, Ordering::Relaxed);
                 shared.importing.lock().loading = Loading::Done;
                 break;
             }
@@ -166,6 +167,7 @@ fn attempt(shared: &Arc<Shared>, plan: &Plan, local: Option<&Local>) -> Result<(
     let (mut proposer, _) = Proposer::begin(shared, None)?;
     let mut contents = read_files(&mut proposer, plan, local)?;
     proposer.settle(&mut Idle)?;
+    finish_compression(shared);
     if let (Some(local), Some(share)) = (local, &plan.share) {
         contents.note_others(&plan.other_keys);
         contents.check(local, share, plan.source != Source::File).map_err(SessionError::Failed)?;
@@ -175,6 +177,15 @@ fn attempt(shared: &Arc<Shared>, plan: &Plan, local: Option<&Local>) -> Result<(
         shared.backups.lock().warn(format!("--load has only {slots} of a sharded cluster"));
     }
     change(shared, &[b"STOP"], |import| !import.is_active())
+}
+
+/// Eviction begins when the load ends, and would otherwise make room for the last plain values.
+fn finish_compression(shared: &Shared) {
+    let mut is_behind = shared.importing.needs_compression.load(Ordering::Relaxed);
+    while is_behind && shared.state() == NodeState::Joining {
+        thread::sleep(POLL_INTERVAL);
+        is_behind = shared.apply.is_compression_behind.load(Ordering::Relaxed);
+    }
 }
 
 fn read_files(

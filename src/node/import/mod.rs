@@ -40,6 +40,7 @@ pub(super) mod probe;
 mod propose;
 mod rewrite;
 pub(crate) mod sample;
+pub(crate) mod savings;
 mod session;
 mod state;
 mod stream;

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Instant;
 
 use super::session::SessionError;
 use super::{POLL_INTERVAL, Shared};
@@ -11,6 +12,7 @@ use crate::engine::command::batch::Batch;
 use crate::engine::command::{CommandId, lookup};
 use crate::engine::export::rdb::file::PART_BYTES;
 use crate::engine::state::import::{Import, Position, Reached, Unit};
+use crate::engine::types::string::compression::LOAD_WAIT;
 use crate::level::Level;
 use crate::limits::{
     IMPORT_UNIT_BYTES, IMPORT_UNIT_COMMANDS, IMPORT_WINDOW_BYTES, IMPORT_WINDOW_COMMANDS,
@@ -236,6 +238,7 @@ impl Proposer {
             let why = format!("a transaction of {bytes} bytes exceeds the limit of {max}");
             return Err(SessionError::Failed(why));
         }
+        self.wait_for_compression(periodic)?;
         let sessions = self.sessions;
         let in_use_max = self.shared.ledger.pools().load_below().saturating_sub(growth);
         self.wait_until(periodic, |it| {
@@ -258,6 +261,15 @@ impl Proposer {
         }
         self.send(reached, commands);
         Ok(())
+    }
+
+    /// Values arrive plain, and an import evicts nothing to make room for them.
+    fn wait_for_compression(&mut self, periodic: &mut impl Periodic) -> Result<(), SessionError> {
+        let deadline = Instant::now() + LOAD_WAIT;
+        self.wait_until(periodic, |it| {
+            !it.shared.apply.is_compression_behind.load(Ordering::Relaxed)
+                || Instant::now() >= deadline
+        })
     }
 
     /// Whether this much more data is too much for the smallest voter. Otherwise that node could

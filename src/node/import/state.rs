@@ -3,6 +3,8 @@
 //! The node's configuration takes precedence. The other nodes log in with its password to join, and
 //! its limits may be those of a smaller machine.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use super::load::Loader;
 use super::session::SessionError;
 use crate::engine::base::number::parse_integer;
@@ -86,7 +88,11 @@ impl<'a> Restorer<'a> {
                 let seconds = parse_integer(value).and_then(|it| u32::try_from(it).ok());
                 self.manifest.time_ms = u64::from(seconds.unwrap_or(0)) * 1000;
             }
-            MANIFEST => self.manifest = Manifest::decode(value)?,
+            MANIFEST => {
+                self.manifest = Manifest::decode(value)?;
+                let needs_compression = &loader.proposer.shared.importing.needs_compression;
+                needs_compression.fetch_or(self.manifest.saved_bytes > 0, Relaxed);
+            }
             _ if self.has_first => {}
             SETTING => {
                 let [name, value] = split(value)?[..] else { return None };

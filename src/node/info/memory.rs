@@ -93,9 +93,23 @@ pub fn fields(sources: &Sources<'_>) -> Fields {
     ];
     let shared = sources.view.shared;
     all.extend(limits(sources));
+    all.extend(compression(sources));
     all.extend(pools(&shared.ledger));
     all.extend(fields![("mem_parked_replies", shared.net.pressure.parked_bytes.load(Relaxed))]);
     all
+}
+
+fn compression(sources: &Sources<'_>) -> Fields {
+    let stats = sources.engine.compression;
+    let is_enabled = sources.view.settings.get("compress-values") == "yes";
+    fields![
+        ("compression_enabled", u64::from(is_enabled)),
+        ("compression_is_behind", u64::from(sources.engine.is_compression_behind)),
+        ("compression_dictionary_bytes", stats.dictionary_bytes),
+        ("compressed_values", stats.values),
+        ("compressed_plain_bytes", stats.plain_bytes),
+        ("compressed_stored_bytes", stats.stored_bytes),
+    ]
 }
 
 /// The use and size of each pool, and the live bytes that belong to none.

@@ -6,6 +6,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use super::mailbox::{Mailbox, ToNet};
+use crate::engine::base::settings::Settings;
 use crate::engine::state::import::Import;
 
 #[derive(Default)]
@@ -15,6 +16,8 @@ pub struct Importing {
     pub(in crate::node) news: Condvar,
     /// Client writes are refused. Checked on every write.
     pub(in crate::node) refuses_writes: AtomicBool,
+    /// The file of `--load` fits only if its strings are compressed, whatever the settings are.
+    pub(in crate::node) needs_compression: AtomicBool,
     /// Client addresses of the members: a node must not follow its own cluster.
     members: Mutex<Vec<String>>,
     /// The net role that proposes the imported units.
@@ -42,6 +45,8 @@ pub(in crate::node) struct Known {
     pub(in crate::node) loading: Loading,
     /// How many databases the cluster has.
     pub(in crate::node) databases: usize,
+    /// The cluster's settings, which say what it would compress.
+    pub(in crate::node) settings: Settings,
 }
 
 /// The servers that may replace a standalone source, as of this node's last connection to it.

@@ -7,7 +7,6 @@
 
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 pub use super::payloads::moving::Move;
 pub use super::sender::Mailbox;
@@ -44,6 +43,7 @@ use crate::node::runtime::payloads::membership::Standing;
 use crate::node::runtime::payloads::transfer::Sent;
 use crate::node::runtime::payloads::transfer::Units;
 use crate::node::runtime::payloads::transfer::{FromReplica, ToReplica};
+pub use crate::node::runtime::queued::Queued;
 use crate::node::runtime::survey::{Response, Survey};
 use crate::node::stats::monitor::Lines;
 use crate::node::stats::report::{EngineReport, RaftReport};
@@ -282,6 +282,8 @@ pub enum ToApply {
     /// earlier message of this term listed. `valid_ms` is on the lease clock, and starts when the
     /// log clock was estimated.
     Lease { lease: Lease, valid_ms: Range<Millis>, pending: Vec<Entry>, is_new_term: bool },
+    /// The compression worker has finished its job.
+    Compressed,
     /// Reads need a read index again.
     LeaseEnded,
     /// An instruction for building a snapshot for other members.
@@ -382,6 +384,8 @@ pub struct Pending {
     pub(crate) parking: Option<Box<Parking>>,
     /// The pass proposes keys to evict.
     pub evicts: bool,
+    /// The pass has a RAFT.COMPRESS of this node.
+    pub(crate) compresses: bool,
     /// The pass proposes imported commands.
     pub imports: bool,
     /// The pass proposes subscription reports or messages to other nodes.
@@ -464,7 +468,7 @@ impl Pending {
         self.session_events.clear();
         self.is_independent = false;
         (self.may_be_slow, self.is_monitored) = (false, false);
-        self.evicts = false;
+        (self.evicts, self.compresses) = (false, false);
         self.imports = false;
         self.has_client_news = false;
         self.defers_pushes = false;
@@ -639,6 +643,8 @@ pub enum ToNet {
         index: Index,
         victims: Vec<Victim>,
     },
+    /// A RAFT.COMPRESS.
+    Compress(Box<Units>),
     /// Commands read from the source that the cluster follows.
     Import(Box<Units>),
     /// Propose this leader's settings, since the cluster does not seem to have any yet.
@@ -771,29 +777,3 @@ impl Segment {
 
 /// Invalidations, each with its tracking client.
 pub type Invalidations = Vec<(Subscriber, Invalidation)>;
-
-/// An item that counts towards the size of its queue until it is dropped, such as Pub/Sub messages
-/// in flight to another role.
-pub struct Queued<T> {
-    pub content: T,
-    bytes: usize,
-    /// The size of the queue, in bytes.
-    queued: Arc<AtomicUsize>,
-}
-
-impl<T> Queued<T> {
-    pub fn new(content: T, bytes: usize, queued: &Arc<AtomicUsize>) -> Self {
-        queued.fetch_add(bytes, Ordering::Relaxed);
-        Self { content, bytes, queued: Arc::clone(queued) }
-    }
-
-    pub(crate) fn bytes(&self) -> usize {
-        self.bytes
-    }
-}
-
-impl<T> Drop for Queued<T> {
-    fn drop(&mut self) {
-        self.queued.fetch_sub(self.bytes, Ordering::Relaxed);
-    }
-}

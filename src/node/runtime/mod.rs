@@ -22,6 +22,7 @@ pub mod panics;
 pub mod pause;
 pub mod payloads;
 pub(crate) mod profiles;
+mod queued;
 pub mod refusal;
 pub(crate) mod refused_clients;
 pub mod rejection_log;

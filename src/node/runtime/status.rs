@@ -152,6 +152,8 @@ pub struct ApplyStatus {
     pub write_room: AtomicUsize,
     /// The bound of a cache while no voter is under memory pressure; 0 if there is none.
     pub planned_bound: AtomicUsize,
+    /// Bulk loads should wait until the leader has compressed what they have sent.
+    pub(crate) is_compression_behind: AtomicBool,
     /// The size of the databases that a cache never evicts from.
     pub(crate) protected_bytes: AtomicUsize,
     pub is_any_voter_short: AtomicBool,
@@ -213,6 +215,7 @@ impl Default for ApplyStatus {
             write_room: AtomicUsize::new(usize::MAX),
             planned_bound: AtomicUsize::new(0),
             protected_bytes: AtomicUsize::new(0),
+            is_compression_behind: AtomicBool::new(false),
             is_any_voter_short: AtomicBool::new(false),
             is_any_voter_leaking: AtomicBool::new(false),
             only_deletes: AtomicBool::new(false),

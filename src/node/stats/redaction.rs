@@ -45,7 +45,9 @@ pub fn shown<'a>(arguments: &[&'a [u8]]) -> Vec<Cow<'a, [u8]>> {
         }
         [name, ..] if is(name, "raft.probe") => redact(2..4),
         // Binary data, which may hold users and values.
-        [name, ..] if is(name, "raft.shard") => redact(2..arguments.len()),
+        [name, ..] if is(name, "raft.shard") || is(name, "raft.compress") => {
+            redact(2..arguments.len())
+        }
         [name, ..] if is(name, "migrate") => {
             for (at, argument) in arguments.iter().enumerate().skip(6) {
                 match argument {
@@ -100,6 +102,7 @@ mod tests {
             ("raft.probe 7 u pw h:1", "raft.probe 7 # # h:1"),
             ("raft.import stop", "raft.import stop"),
             ("RAFT.SHARD APPLY request", "RAFT.SHARD APPLY #"),
+            ("raft.compress DICTIONARY 0 7 bytes", "raft.compress DICTIONARY # # #"),
             ("set auth pw", "set auth pw"),
             ("auth", "auth"),
             ("hello 3 auth", "hello 3 auth"),

@@ -1,7 +1,7 @@
 //! The data behind INFO and similar replies. The raft and apply roles each supply a report, and the
 //! client's net role formats the reply.
 
-use crate::engine::keyspace::{DatabaseStats, KeyCounts, KeyspaceStats};
+use crate::engine::keyspace::{CompressionStats, DatabaseStats, KeyCounts, KeyspaceStats};
 use crate::engine::state::flushes::Flushes;
 use crate::engine::state::history::History;
 use crate::engine::state::quarantine::Quarantine;
@@ -167,6 +167,8 @@ pub struct EngineReport {
     pub quarantine: Quarantine,
     pub(crate) history: History,
     pub(crate) flushes: Flushes,
+    pub(crate) compression: CompressionStats,
+    pub(crate) is_compression_behind: bool,
     /// One INFO line for each Redis replica of this node.
     pub replicas: Vec<String>,
     pub total_commands: u64,
@@ -277,6 +279,8 @@ impl EngineReport {
             quarantine: engine.quarantine.clone(),
             history: engine.history,
             flushes: engine.flushes.clone(),
+            compression: keyspace.compression_stats(),
+            is_compression_behind: keyspace.is_compression_behind(),
             total_commands: stats.total_commands,
             total_errors: stats.total_errors,
             ..self

@@ -30,6 +30,7 @@ mod workload;
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering::Relaxed;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -74,8 +75,9 @@ fn five_split_nodes_are_linearizable_under_faults() {
     run("five-split", Fleet::start(5, Layout::Split, OPTIONS, &this_build()), &FAULTS, 3);
 }
 
-/// Runs and checks a history of several windows, starting at the given quarter of `faults`.
-/// Returns how many read batches each node has served from a lease, at least, during the faults.
+/// Runs and checks a history of several windows, starting at the given quarter of `faults`. In
+/// odd quarters, the strings are compressed. Returns how many read batches each node has served
+/// from a lease, at least, during the faults.
 fn run(name: &str, mut fleet: Fleet, faults: &[Fault], quarter: usize) -> Vec<u64> {
     let seed = variable::<u64>("MAYFLY_HISTORY_SEED").unwrap_or(1);
     let seconds = variable::<u64>("MAYFLY_HISTORY_SECONDS").unwrap_or(15);
@@ -90,7 +92,8 @@ fn run(name: &str, mut fleet: Fleet, faults: &[Fault], quarter: usize) -> Vec<u6
     // Together the four quarters cover every fault, even on a slow machine.
     while plan.next - first < faults.len() / 4 || Instant::now() < end {
         let number = windows.len();
-        let window = Window::new(&format!("{name}-{seed}"), number, 5, fleet.ports(), &names);
+        let mut window = Window::new(&format!("{name}-{seed}"), number, 5, fleet.ports(), &names);
+        window.compresses = quarter % 2 == 1;
         let before: Vec<u64> = (0..fleet.len()).map(|node| fleet.lease_reads(node)).collect();
         disturb(&window, &mut fleet, &mut random, &mut plan, end);
         for (node, total) in lease_reads.iter_mut().enumerate() {
@@ -104,6 +107,8 @@ fn run(name: &str, mut fleet: Fleet, faults: &[Fault], quarter: usize) -> Vec<u6
         check_digests(&fleet.ports());
         windows.push((window, history));
     }
+    let has_compressed = windows.iter().any(|it| it.0.compressed.load(Relaxed) > 0);
+    assert_eq!(has_compressed, quarter % 2 == 1);
     read_again(&mut windows);
     check_digests(&fleet.ports());
     let operations: usize = windows.iter().map(|(_, history)| history.len()).sum();
@@ -138,6 +143,10 @@ fn disturb(
             let random = Random::new(random.below(1 << 30) as u64);
             scope.spawn(move || window.run_transactions(client / 2, client % 2 == 1, random))
         }));
+        if window.compresses {
+            let random = Random::new(random.below(1 << 30) as u64);
+            clients.push(scope.spawn(move || window.run_compressor(random)));
+        }
         let seed = random.below(1 << 30) as u64;
         let mut nemesis = Nemesis { fleet, window, random: Random::new(seed) };
         for fault in 0..FAULTS_A_WINDOW {

@@ -1,6 +1,7 @@
 //! Clients that run random operations on a window of keys and record them.
 
 use std::collections::HashMap;
+use std::io;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::thread;
@@ -9,7 +10,7 @@ use std::time::Duration;
 use super::edn::Model;
 use super::record::{History, Names, Op, Operation, Outcome, Reply, perform};
 use super::transactions::workload::Workload;
-use crate::client::Client;
+use crate::client::{Client, Value, encode};
 use crate::random::Random;
 use crate::wait;
 
@@ -52,6 +53,9 @@ pub struct Window<'a> {
     /// The history across keys, which has keys and clients of its own.
     pub transactions: Workload,
     pub stop: AtomicBool,
+    /// Whether a client compresses the keys, and about how often it has succeeded.
+    pub compresses: bool,
+    pub compressed: AtomicUsize,
     /// For each node, whether its clients are currently read-only. Reads queue behind writes that
     /// cannot commit, so a node without writes exposes different bugs.
     quiet: Vec<AtomicBool>,
@@ -82,6 +86,8 @@ impl<'a> Window<'a> {
             names,
             transactions: Workload::new(number),
             stop,
+            compresses: false,
+            compressed: AtomicUsize::new(0),
             quiet,
             complaints: Mutex::default(),
             journal: Mutex::default(),
@@ -146,6 +152,34 @@ impl<'a> Window<'a> {
         if let Err(complaint) = self.transactions.run_client(target, random, quiet, &self.stop) {
             self.complaints.lock().unwrap().push(complaint);
         }
+    }
+
+    /// Keeps storing the strings in the compressed form, which no client may notice. They are too
+    /// short for the leader's sweep.
+    pub fn run_compressor(&self, mut random: Random) {
+        while !self.stop.load(Ordering::SeqCst) {
+            wait::rest(RETRY);
+            // The faults make some rounds fail.
+            let _ = self.compress(self.ports[random.below(self.ports.len())]);
+        }
+    }
+
+    fn compress(&self, port: u16) -> io::Result<()> {
+        let mut client = Client::try_connect(port)?;
+        client.set_timeout(ANSWER_TIME)?;
+        let gets = Vec::from_iter(self.keys.iter().map(|key| format!("GET {}", key.name)));
+        let values = client.pipeline(&gets)?;
+        let pairs = self.keys.iter().zip(&values).filter_map(|(key, value)| match value {
+            Value::Bulk(bytes) => Some((key.name.as_bytes(), &bytes[..])),
+            _ => None,
+        });
+        for command in support::frames::commands(pairs) {
+            client.send(&encode(&Vec::from_iter(command.iter().map(Vec::as_slice))))?;
+            if let Value::Integer(count @ 2..) = client.receive()? {
+                self.compressed.fetch_add(count as usize, Ordering::Relaxed);
+            }
+        }
+        Ok(())
     }
 
     /// Reads every key once at every node, one after the other. No other clients may run.

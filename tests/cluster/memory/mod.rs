@@ -4,6 +4,7 @@ mod backstop;
 pub mod budgets;
 mod bystanders;
 pub mod client_memory;
+mod compression;
 mod databases;
 mod defrag;
 mod eviction;

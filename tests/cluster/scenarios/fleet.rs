@@ -8,12 +8,13 @@ use mayfly::tls::{ClientOptions, Dialler};
 use rustix::process::Signal;
 use support::cgroup::Cgroup;
 use support::resp::Value;
+use support::rng::Rng;
 use support::scratch::Scratch;
 
 use super::applications::BALLAST;
 use super::connection::Connection;
 use super::endpoints::{Endpoints, User};
-use super::setup::{Memory, Security, Setup};
+use super::setup::{Memory, Security, Setup, Values};
 use super::verdict::{Failure, Outcome};
 use crate::process::{
     Process, addresses, binary, is_free, peak_anonymous_memory, raise_open_files, run_tool,
@@ -68,6 +69,12 @@ pub struct Fleet {
     cgroups: Vec<Option<Cgroup>>,
     folder: Scratch,
     ballast_keys: u64,
+}
+
+/// 4 kB that compress by half, so that a cache does not take much longer to fill.
+fn digits(seed: u64) -> String {
+    let mut rng = Rng::new(seed);
+    (0..250).map(|_| format!("{:016x}", rng.next())).collect()
 }
 
 impl Fleet {
@@ -263,6 +270,10 @@ impl Fleet {
             let limit = if is_release { size } else { 0 };
             connection.call(&format!("CONFIG SET maxmemory {limit}")).unwrap();
         }
+        let compresses = is_cache && !is_release && self.setup.values == Values::Compressed;
+        if compresses {
+            connection.call("CONFIG SET compress-values yes").unwrap();
+        }
         let evicted = self.number(0, "evicted_keys");
         while match is_cache {
             true => self.number(0, "evicted_keys") == evicted,
@@ -270,8 +281,14 @@ impl Fleet {
         } {
             let keys = self.ballast_keys..self.ballast_keys + 500;
             self.ballast_keys = keys.end;
-            let commands: Vec<_> = keys.map(|key| format!("SETRANGE {key} 4000 {key}")).collect();
-            connection.pipeline(&commands).unwrap();
+            let command = |key: u64| match compresses && key.is_multiple_of(4) {
+                true => format!("SET {key} {}", digits(key)),
+                false => format!("SETRANGE {key} 4000 {key}"),
+            };
+            connection.pipeline(&Vec::from_iter(keys.map(command))).unwrap();
+        }
+        if compresses {
+            self.wait("compressed values", |fleet| fleet.number(0, "compressed_values") > 0);
         }
     }
 

@@ -31,7 +31,7 @@ use support::servers;
 use self::endpoints::{Endpoints, User};
 use self::events::{EVENTS, Event, Start};
 use self::fleet::{Fleet, Shape};
-use self::setup::{Leases, Memory, Security, Setup, Threads};
+use self::setup::{Leases, Memory, Security, Setup, Threads, Values};
 use self::workload::Workload;
 use crate::client::Value;
 use crate::namespaces::Namespaces;
@@ -40,11 +40,13 @@ use crate::{permit, wait};
 
 /// Lists the setups in `COVERING`. Each gets a test of the exclusive events, and one of the others.
 macro_rules! covering {
-    ($($name:ident: $threads:ident, $leases:ident, $memory:ident, $security:ident;)+) => {
+    ($($name:ident:
+        $threads:ident, $leases:ident, $memory:ident, $values:ident, $security:ident;)+) => {
         const COVERING: &[(&str, Setup)] = &[$((stringify!($name), Setup {
             threads: Threads::$threads,
             leases: Leases::$leases,
             memory: Memory::$memory,
+            values: Values::$values,
             security: Security::$security,
         })),+];
         $(fn $name() { Scenario::covering(stringify!($name), true).run() })+
@@ -56,9 +58,9 @@ macro_rules! covering {
 }
 
 covering! {
-    split_cache: Split, No, FullCache, Open;
-    folded_store_with_leases: Folded, Yes, FullStore, Open;
-    hardened_cache_with_several_net_roles: SeveralNetRoles, Auto, FullCache, Hardened;
+    split_cache: Split, No, FullCache, Plain, Open;
+    folded_store_with_leases: Folded, Yes, FullStore, Plain, Open;
+    hardened_cache_with_several_net_roles: SeveralNetRoles, Auto, FullCache, Compressed, Hardened;
 }
 
 struct Scenario {
@@ -195,8 +197,8 @@ fn every_event_meets_every_setup_value() {
         .iter()
         .flat_map(|it| [false, true].map(|part| Scenario::covering(it.0, part)))
         .collect();
-    for value in Setup::all_values() {
-        let with_value = scenarios.iter().filter(|it| it.setup.values().contains(&value));
+    for value in Setup::all_names() {
+        let with_value = scenarios.iter().filter(|it| it.setup.names().contains(&value));
         let met: Vec<_> = with_value.flat_map(|it| &it.events).map(|event| event.name).collect();
         for event in EVENTS {
             assert!(met.contains(&event.name), "{} never happens with {value}", event.name);

@@ -22,11 +22,11 @@ macro_rules! dimensions {
                 Self { $($field: *rng.pick(&[$($kind::$value),+]).unwrap()),+ }
             }
 
-            pub fn values(self) -> Vec<String> {
+            pub fn names(self) -> Vec<String> {
                 vec![$(format!("{} {:?}", stringify!($field), self.$field)),+]
             }
 
-            pub fn all_values() -> Vec<String> {
+            pub fn all_names() -> Vec<String> {
                 vec![$($(format!("{} {:?}", stringify!($field), $kind::$value)),+),+]
             }
         }
@@ -49,6 +49,11 @@ dimensions! {
         FullCache,
         /// Never evicts, and holds as much as the manual recommends for its memory limit.
         FullStore,
+    }
+    values: Values {
+        Plain,
+        /// A cache compresses them, once it has the level for that.
+        Compressed,
     }
     security: Security {
         Open,

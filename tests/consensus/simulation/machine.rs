@@ -51,7 +51,8 @@ pub use engine::EngineMachine;
 
 #[cfg(not(core_only))]
 mod engine {
-    use mayfly::engine::batch::{ArchivedBatch, Batch};
+    use mayfly::engine::Engine;
+    use mayfly::engine::batch::{ArchivedBatch, Batch, Commands};
     use mayfly::engine::command::lookup;
     use mayfly::engine::random::Random;
     use mayfly::engine::reply::Reply;
@@ -103,6 +104,20 @@ mod engine {
         batch
     }
 
+    /// Compresses the strings that these commands have set. Reads must not notice, and
+    /// snapshots must keep the form.
+    fn compress(engine: &mut Engine, commands: Commands<'_>) {
+        let sets = Vec::from_iter(commands.filter(|it| Some(it.id) == lookup(b"set")));
+        let pairs = sets.iter().map(|it| (it.arguments[0], it.arguments[1]));
+        let (mut batch, mut reply) = (Batch::default(), Reply::default());
+        for argv in support::frames::commands(pairs) {
+            let arguments = Vec::from_iter(argv[1..].iter().map(Vec::as_slice));
+            batch.push(lookup(&argv[0]).expect("an internal command"), 0, &arguments);
+        }
+        batch.commands().for_each(|it| engine.run(&it, &mut reply, 0, &mut Random::new(1)));
+        assert!(!reply.buffer.contains(&b'-') && !reply.buffer.ends_with(b":0\r\n"));
+    }
+
     impl Machine for EngineMachine {
         type Chunk = Payload;
         type Writing = Writer;
@@ -126,7 +141,9 @@ mod engine {
             self.reply.buffer.clear();
             self.machine.apply(entry, |engine, mut commands| {
                 let (reply, random) = (&mut self.reply, &mut Random::new(entry.seed));
+                let compressed = entry.seed.is_multiple_of(8).then(|| commands.clone());
                 while engine.run_next(&mut commands, reply, entry.at_ms, random).is_some() {}
+                compressed.into_iter().for_each(|commands| compress(engine, commands));
             });
             replies.extend_from_slice(&self.reply.buffer);
         }

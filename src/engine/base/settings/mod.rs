@@ -118,6 +118,9 @@ settings! {
     EvictBySize: "evict-by-size", "yes", Kind::YesNo,
         "Under an adaptive policy, evict large keys sooner than small ones that are read as often. \
          Turn it off to minimize the bytes that miss instead of the requests";
+    CompressValues: "compress-values", "no", Kind::YesNo,
+        "Compress evictable strings of 128 bytes to 256 KiB in the background once a cache is \
+         three quarters full. It then holds more keys, and reads take more CPU time";
 }
 
 const COUNT: usize = SettingKey::ALL.len();
@@ -134,6 +137,7 @@ impl SettingKey {
             Self::ScriptMaxInstructions => Level::SECOND_RELEASE,
             Self::Databases => Level::THIRD_RELEASE,
             Self::EvictBySize => Feature::SizedEviction.level(),
+            Self::CompressValues => Feature::CompressedValues.level(),
             _ => Level::FIRST,
         }
     }

@@ -52,6 +52,9 @@ pub struct Manifest {
     pub map: ShardMap,
     /// `None` below level 8, at which flushes leave no record.
     pub flushes: Option<Flushes>,
+    /// What compression has saved. The file has plain values, so `bytes` holds only if the loader
+    /// compresses them again.
+    pub saved_bytes: u64,
     /// The memory that loading takes besides the data, or 0 if that is little. It is known only
     /// after the last key, and is therefore stored in a [`trailer`].
     pub largest_element: u64,
@@ -128,6 +131,7 @@ impl Manifest {
             databases: Database::all(state),
             map: shard.map(|it| ShardMap::of(it.view())).unwrap_or_default(),
             flushes: state.level.has(Feature::FlushRecords).then(|| state.flushes.clone()),
+            saved_bytes: keyspace.saved_bytes() as u64,
             largest_element: 0,
         }
     }
@@ -150,7 +154,9 @@ impl Manifest {
             encode_claims(&self.map.claims),
         ];
         let flushes = self.flushes.as_ref().map(Flushes::encode);
-        join(numbers.iter().map(u64::to_string).chain(rest).chain(flushes))
+        let saved =
+            (flushes.is_some() && self.saved_bytes > 0).then(|| self.saved_bytes.to_string());
+        join(numbers.iter().map(u64::to_string).chain(rest).chain(flushes).chain(saved))
     }
 
     pub fn decode(value: &[u8]) -> Option<Self> {
@@ -177,6 +183,7 @@ impl Manifest {
             databases: Database::decode_all(text(13).unwrap_or_default())?,
             map: ShardMap::decode(text(14).unwrap_or_default(), text(15).unwrap_or_default())?,
             flushes: text(16).and_then(Flushes::decode),
+            saved_bytes: number(17).unwrap_or(0),
             largest_element: 0,
         })
     }

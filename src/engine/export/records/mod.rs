@@ -73,6 +73,9 @@ pub struct Kind {
 impl Kind {
     /// A string that has not been changed in place.
     pub const STRING: Self = Self { code: StringValue::CODE, encoding: 0 };
+
+    /// The stored bytes of a compressed string. Only snapshots have it, since level 8.
+    pub(crate) const COMPRESSED: Self = Self { code: StringValue::CODE, encoding: 2 };
 }
 
 /// The first word of a record.

@@ -10,6 +10,8 @@ use crate::engine::base::records::{CHUNK_BYTES, Flow, ItemSink, word};
 use crate::engine::base::skew::Skew;
 use crate::engine::keyspace::EntryRef;
 use crate::engine::types::resume::Position;
+use crate::engine::types::string::StringRef;
+use crate::engine::types::value::ValueRef;
 
 /// An item larger than this, including any key before it, is split across chunks. A string piece
 /// with a normal key is always smaller.
@@ -34,6 +36,8 @@ pub struct Layout {
     pub has_stream_runs: bool,
     /// Each record of a key has the whole header, so a reader needs nothing but the value so far.
     pub is_resumable: bool,
+    /// The reader has the dictionaries, so compressed strings are not decoded.
+    pub has_dictionaries: bool,
 }
 
 /// Collects records into chunks.
@@ -85,13 +89,18 @@ struct Written {
 pub fn write(
     output: &mut impl Sink,
     database: u8,
-    entry: EntryRef<'_>,
+    mut entry: EntryRef<'_>,
     bookmark: Option<Bookmark>,
     goal: usize,
 ) -> Option<Bookmark> {
     let Bookmark { written, mut next } = bookmark.unwrap_or_default();
     let layout = output.layout();
-    let mut encoder = Encoder { output, layout, database, entry, goal, written, open: None };
+    let mut kind = Kind { code: entry.value.code(), encoding: entry.value.record_encoding() };
+    if let Some(compressed) = entry.value.compressed().filter(|_| layout.has_dictionaries) {
+        kind = Kind::COMPRESSED;
+        entry.value = ValueRef::String(StringRef::from_bytes(compressed.stored));
+    }
+    let mut encoder = Encoder { output, layout, database, entry, kind, goal, written, open: None };
     match encoder.write_key(&mut next) {
         Continue(()) => None,
         Break(()) => Some(Bookmark { written: encoder.written, next }),
@@ -103,6 +112,7 @@ struct Encoder<'a, S> {
     layout: Layout,
     database: u8,
     entry: EntryRef<'a>,
+    kind: Kind,
     goal: usize,
     written: Written,
     open: Option<Open>,
@@ -158,8 +168,7 @@ impl<S: Sink> Encoder<'_, S> {
         self.written.has_first_record = true;
         let (used, bits) = if self.layout.has_usage { (USED, entry.usage()) } else { (0, 0) };
         let flags = if is_first { FIRST | used } else { 0 };
-        let kind = Kind { code: entry.value.code(), encoding: entry.value.record_encoding() };
-        let head = Head { kind, database: self.database, flags };
+        let head = Head { kind: self.kind, database: self.database, flags };
         // The head and the item count are filled in when the record is closed.
         let head_at = self.output.records().shape.len();
         self.word(0);

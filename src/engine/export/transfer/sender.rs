@@ -80,9 +80,11 @@ pub struct Sender {
 impl Sender {
     /// `room` is the free memory of the target.
     pub fn new(state: &Replicated, slots: &SlotSet, room: usize) -> Self {
+        let keyspace = &state.keyspace;
+        let growth = if keyspace.compresses_values() { 0 } else { keyspace.saved_bytes() };
         Self {
             slots: slots.clone(),
-            phase: match state.keyspace.memory() <= room {
+            phase: match keyspace.memory() + growth <= room {
                 true => Phase::Ready,
                 false => Phase::Measuring { cursor: 0, bytes: 0, room },
             },
@@ -136,7 +138,8 @@ impl Sender {
     pub(crate) fn bytes_left(&self, keyspace: &Keyspace) -> usize {
         let keys: usize = keyspace.numbers().map(|database| keyspace.len(database)).sum();
         let left = self.progress.keys_total.saturating_sub(self.progress.keys) as usize;
-        if self.is_copying() { keyspace.footprint() / keys.max(left).max(1) * left } else { 0 }
+        let bytes = keyspace.footprint() + keyspace.saved_bytes();
+        if self.is_copying() { bytes / keys.max(left).max(1) * left } else { 0 }
     }
 
     pub fn take_pieces(&mut self) -> Vec<Vec<u8>> {
@@ -181,6 +184,9 @@ impl Sender {
         let cursor = keyspace.scan_all(cursor, MEASURED_PER_CALL, |database, entry| {
             if self.slots.contains(keyspace.layout().slot(database, entry.key)) {
                 bytes += keyspace.memory_of(entry);
+                // Values arrive plain, and shards share the setting.
+                let plain = entry.value.compressed().filter(|_| !keyspace.compresses_values());
+                bytes += plain.map_or(0, |it| it.len().saturating_sub(it.stored.len()));
             }
         });
         self.phase = match cursor {

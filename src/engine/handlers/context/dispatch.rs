@@ -222,6 +222,9 @@ impl Context<'_> {
         if self.keyspace.has_condemned() && spec(command.id).may_amplify() {
             self.keyspace.free_flushed_if_large();
         }
+        if self.keyspace.may_use_compression() {
+            self.admit_decoding(command)?;
+        }
         self.admit_work(cost(command.id), &command.arguments)
     }
 

@@ -2,6 +2,7 @@
 //! example the table, the snapshot iterator and the undo log for a write.
 
 pub(super) mod clients;
+pub(super) mod compression;
 pub(super) mod databases;
 pub(super) mod expiry;
 pub(super) mod fields;

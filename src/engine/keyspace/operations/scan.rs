@@ -262,7 +262,10 @@ impl Keyspace {
     /// these.
     pub fn digest_of(database: u8, entry: EntryRef<'_>) -> u128 {
         let EntryRef { key, value, deadline_ms, .. } = entry;
-        digest_of(&(database, key, value, deadline_ms, entry.version()))
+        match value.compressed() {
+            Some(stored) => digest_of(&(database, key, stored, deadline_ms, entry.version())),
+            None => digest_of(&(database, key, value, deadline_ms, entry.version())),
+        }
     }
 
     /// The entries whose hash is at least `from`, with their hashes, sorted by hash and key.

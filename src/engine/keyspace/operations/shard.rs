@@ -225,7 +225,7 @@ impl Keyspace {
     }
 
     /// The most data that the shard holds without rejecting writes or evicting keys.
-    pub(in crate::engine) fn capacity(&self) -> usize {
+    pub(crate) fn capacity(&self) -> usize {
         let of_only_database = self.database_rules().limit(0).filter(|_| !self.layout().is_plain());
         self.bound().into_iter().chain(of_only_database).fold(self.full_bytes(), usize::min)
     }

@@ -45,6 +45,10 @@ const REMOVED_KEY_BYTES: usize = 32;
 const REMOVALS_UNPACKED: usize = 256;
 const PACKED_KEY_BYTES: usize = 4;
 
+/// What a removed string takes in addition if it is compressed, since it cannot be packed. The
+/// rounding of its allocation is charged too.
+const COMPRESSED_KEY_BYTES: usize = 64;
+
 /// Bytes charged each time that a command changes a large value.
 const LOGGED_CHANGE_BYTES: usize = 256;
 
@@ -358,6 +362,9 @@ impl Keyspace {
         let undo = &mut self.undo;
         undo.charge.removals += 1;
         undo.charge.removal_bytes += if is_cheap { PACKED_KEY_BYTES } else { REMOVED_KEY_BYTES };
+        if let Some(compressed) = entry.value.view().compressed() {
+            undo.charge.removal_bytes += COMPRESSED_KEY_BYTES + compressed.stored.len() / 4;
+        }
         let place = undo.place(database, &entry.key);
         match undo.spent(&place) {
             SAVED => {}
@@ -375,12 +382,15 @@ impl Keyspace {
         let undo = &mut self.undo;
         let (from, to) = (undo.place(database, entry.key), undo.place(to.0, to.1));
         undo.charge.step_bytes += CHANGED_KEY_BYTES + 2 * (from.1.len() + to.1.len());
+        // Moving it back would not restore its form.
+        let is_decoded = from.0 != to.0 && entry.value.compressed().is_some();
+        undo.charge.step_bytes += if is_decoded { entry.footprint() } else { 0 };
         let spent = undo.spent(&from);
         if spent == SAVED {
             return false;
         }
         // Changes in a flushed database are not logged, so the entry must be copied.
-        if undo.is_worth_a_copy(&from, entry) || undo.flushed.contains(&to.0) {
+        if is_decoded || undo.is_worth_a_copy(&from, entry) || undo.flushed.contains(&to.0) {
             undo.copy(from, entry);
             return false;
         }

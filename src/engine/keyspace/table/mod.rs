@@ -10,6 +10,7 @@
 
 mod deadlines;
 mod detached;
+mod dictionaries;
 mod index;
 mod orders;
 mod probe;
@@ -32,6 +33,8 @@ use crate::engine::types::value::{Value, ValueRef};
 use crate::numbers::Millis;
 use deadlines::Schedule;
 pub(super) use detached::Detached;
+pub(crate) use dictionaries::CompressionStats;
+pub(super) use dictionaries::Dictionaries;
 use index::{Home, Index};
 pub(super) use orders::Orders;
 pub(super) use probe::Probe;
@@ -105,6 +108,19 @@ impl Content<'_> {
         }
     }
 
+    /// Returns whether the content is compressed. If it needs another table's dictionary, it is
+    /// made plain instead.
+    #[inline(always)]
+    fn adapt(&mut self, dictionaries: &Dictionaries) -> bool {
+        let Self::Value(Value::String(string)) = self else { return false };
+        let Some(compressed) = string.view().compressed() else { return false };
+        let is_own = dictionaries.own(compressed);
+        if !is_own {
+            string.decompress();
+        }
+        is_own
+    }
+
     /// Splits the content into the string of its record, or else its object.
     #[inline(always)]
     fn place<T>(self, key: &[u8], store: impl FnOnce(Shape, &[u8], Option<Value>) -> T) -> T {
@@ -112,7 +128,8 @@ impl Content<'_> {
         let string = match &self {
             Self::String(string) => Some(*string),
             Self::Value(Value::String(string)) if !string.is_growing() => {
-                Some(string.as_bytes(&mut digits))
+                let stored = string.view().compressed().map(|it| it.stored);
+                Some(stored.unwrap_or_else(|| string.as_bytes(&mut digits)))
             }
             Self::Value(_) => None,
         };
@@ -356,7 +373,7 @@ impl Table {
         &mut self,
         hasher: &Hasher,
         (hash, key): (u64, &[u8]),
-        content: Content<'_>,
+        mut content: Content<'_>,
         stamp: Stamp,
     ) -> Position {
         let mut segment = self.segment_of(hash);
@@ -366,9 +383,10 @@ impl Table {
             self.split(hasher, segment);
             segment = self.segment_of(hash);
         }
+        let is_compressed = content.adapt(&self.slabs.dictionaries);
         let slot = content.place(key, |shape, string, object| {
             let record = self.slabs.insert(shape, key, string);
-            self.set_object(shape, record, object);
+            self.complete(shape, record, object, is_compressed);
             Slot { stamp, record, shape, home: Home::of(hash) }
         });
         if let Some(counts) = &mut self.slot_counts {
@@ -379,11 +397,22 @@ impl Table {
         Position { segment, number: self.segments[segment as usize].push(hash, slot) }
     }
 
+    /// Gives a record that has just been written its object or its flag.
     #[inline(always)]
-    fn set_object(&mut self, shape: Shape, record: u32, object: Option<Value>) {
+    fn complete(&mut self, shape: Shape, record: u32, object: Option<Value>, is_compressed: bool) {
         if let Some(object) = object {
             self.slabs.replace_object(shape, record, object);
+        } else if is_compressed {
+            self.slabs.flag(shape, record);
         }
+    }
+
+    pub fn dictionaries(&self) -> &Dictionaries {
+        &self.slabs.dictionaries
+    }
+
+    pub fn dictionaries_mut(&mut self) -> &mut Dictionaries {
+        &mut self.slabs.dictionaries
     }
 
     /// Whether any key has the type of this module.
@@ -396,7 +425,7 @@ impl Table {
     #[inline(always)]
     pub fn overwrite(&mut self, position: Position, key: &[u8], string: &[u8]) -> Option<&Stamp> {
         let slot = self.segments[position.segment as usize].slot(position.number);
-        if slot.shape.holds(key, string) {
+        if slot.shape.holds(key, string) && !self.slabs.is_flagged(slot.shape, slot.record) {
             self.slabs.set_string(slot.shape, slot.record, string);
             return Some(&slot.stamp);
         }
@@ -408,10 +437,17 @@ impl Table {
 
     /// Replaces an entry's value. Precondition: `key` is the entry's key.
     #[inline]
-    pub fn set(&mut self, hasher: &Hasher, position: Position, key: &[u8], content: Content<'_>) {
+    pub fn set(
+        &mut self,
+        hasher: &Hasher,
+        position: Position,
+        key: &[u8],
+        mut content: Content<'_>,
+    ) {
+        let is_compressed = content.adapt(&self.slabs.dictionaries);
         content.place(key, |shape, string, object| {
             self.reshape(hasher, position, shape, (key, string));
-            self.set_object(shape, self.slot(position).record, object);
+            self.complete(shape, self.slot(position).record, object, is_compressed);
         });
     }
 
@@ -428,6 +464,7 @@ impl Table {
         let (old_shape, old_record) = (slot.shape, slot.record);
         if shape.class() == old_shape.class() {
             slot.shape = shape;
+            self.slabs.unflag(old_shape, old_record);
             return self.slabs.set_string(shape, old_record, string);
         }
         (slot.record, slot.shape) = (self.slabs.insert(shape, key, string), shape);
@@ -449,10 +486,12 @@ impl Table {
         self.slabs.object_mut(slot.shape, slot.record)
     }
 
-    /// An entry's value. A string is first moved out of its record.
+    /// An entry's value. A string is first made plain, and moved out of its record.
     #[inline(always)]
     pub fn value_mut(&mut self, hasher: &Hasher, position: Position) -> &mut Value {
-        if !self.slot(position).shape.has_object() {
+        if !self.slot(position).shape.has_object()
+            || self.slabs.dictionaries.are_used() && self.value(position).compressed().is_some()
+        {
             self.make_object(hasher, position);
         }
         self.object_mut(position).expect("invariant: it has just become an object")
@@ -460,10 +499,13 @@ impl Table {
 
     #[cold]
     fn make_object(&mut self, hasher: &Hasher, position: Position) {
-        let Entry { key, value, .. } = self.take_entry(position);
+        let Entry { key, mut value, .. } = self.take_entry(position);
+        if let Value::String(string) = &mut value {
+            string.decompress();
+        }
         let shape = Shape::of_object(&key);
         self.reshape(hasher, position, shape, (&key, &[]));
-        self.set_object(shape, self.slot(position).record, Some(value));
+        self.slabs.replace_object(shape, self.slot(position).record, value);
     }
 
     pub fn remove(&mut self, hasher: &Hasher, position: Position) {

@@ -4,6 +4,8 @@
 //! stored next to a record with the key alone. Records of about the same length form a class, and
 //! are packed into equal pages. Classes are four times as fine as the allocator's.
 //!
+//! A compressed string is placed by its stored length, and its record has a flag.
+//!
 //! A removed record leaves a hole, which the next record of its class fills. When a class has too
 //! many holes, its last records move into them and its last pages are freed. So the slabs do not
 //! fragment, and any class can reuse the pages that another has freed.
@@ -11,6 +13,7 @@
 use std::mem;
 use std::num::NonZeroU32;
 
+use super::dictionaries::{Counted, Dictionaries};
 use crate::engine::base::defrag::Defrag;
 use crate::engine::base::heap::allocated;
 use crate::engine::types::modules::Module;
@@ -25,6 +28,9 @@ pub const RECORD_BYTES_MAX: usize = 8 << 10;
 
 /// A record starts with the length of its key.
 const HEADER_BYTES: usize = 2;
+
+/// Set in the header if the string is compressed. It exceeds the length of any record.
+const COMPRESSED: u16 = 1 << 15;
 
 /// 48 KiB, which is one of the allocator's size classes.
 pub const OBJECTS_PER_PAGE: usize = 2048;
@@ -146,7 +152,7 @@ impl Shape {
 pub(super) fn footprint(key: &[u8], value: ValueRef<'_>) -> usize {
     if let ValueRef::String(string) = value
         && !string.is_growing()
-        && let len @ ..=RECORD_BYTES_MAX = HEADER_BYTES + key.len() + string.len()
+        && let len @ ..=RECORD_BYTES_MAX = HEADER_BYTES + key.len() + string.stored_len()
     {
         return GEOMETRY[size_of_record(len)].footprint.into();
     }
@@ -248,6 +254,11 @@ fn shorten<T>(pages: &mut Vec<Vec<T>>, page: usize, offset: usize) {
     }
 }
 
+#[inline(always)]
+fn split_compressed(header: usize, rest: &[u8]) -> (&[u8], &[u8]) {
+    rest.split_at(header - usize::from(COMPRESSED))
+}
+
 /// A record is identified by its shape and its number. All methods require that it exists.
 #[derive(Debug, Default)]
 pub(super) struct Slabs {
@@ -255,23 +266,37 @@ pub(super) struct Slabs {
     classes: Vec<Class>,
     /// The number of objects that have the type of each module.
     module_objects: [usize; Module::ALL.len()],
+    pub dictionaries: Dictionaries,
 }
 
 impl Slabs {
-    /// The key and the string of a record. The string is empty if the record has an object.
+    /// The key and the string of a record. The string is empty if the record has an object, and
+    /// in its stored form if it is compressed.
     #[inline(always)]
     pub fn record(&self, shape: Shape, number: u32) -> (&[u8], &[u8]) {
+        let (header, rest) = self.header_and_rest(shape, number);
+        rest.split_at_checked(header).unwrap_or_else(|| split_compressed(header, rest))
+    }
+
+    #[inline(always)]
+    fn header_and_rest(&self, shape: Shape, number: u32) -> (usize, &[u8]) {
         let (page, offset) = shape.locate(number);
         let page = &self.classes[shape.class()].pages[page];
         match page[offset..offset + shape.len()].split_first_chunk() {
-            Some((header, rest)) => rest.split_at(u16::from_ne_bytes(*header).into()),
-            None => (page, &[]),
+            Some((header, rest)) => (u16::from_ne_bytes(*header).into(), rest),
+            None => (page.len(), page),
         }
     }
 
     #[inline(always)]
     pub fn get(&self, shape: Shape, number: u32) -> (&[u8], ValueRef<'_>) {
-        let (key, string) = self.record(shape, number);
+        let (header, rest) = self.header_and_rest(shape, number);
+        // The bounds check doubles as the test of the flag, so plain strings pay nothing for it.
+        let Some((key, string)) = rest.split_at_checked(header) else {
+            let (key, stored) = split_compressed(header, rest);
+            let string = StringRef::from_compressed(self.dictionaries.view(stored));
+            return (key, ValueRef::String(string));
+        };
         match self.object(shape, number) {
             Some(object) => (key, object.view()),
             None => (key, ValueRef::String(StringRef::from_bytes(string))),
@@ -302,7 +327,41 @@ impl Slabs {
         shape.has_object().then(|| self.classes[shape.class()].object_mut(number))
     }
 
-    /// Replaces the string of a record. `shape` is the new one, and must be of the same class.
+    /// Whether a record holds a compressed string.
+    #[inline(always)]
+    pub fn is_flagged(&self, shape: Shape, number: u32) -> bool {
+        self.dictionaries.are_used() && {
+            let (header, rest) = self.header_and_rest(shape, number);
+            header > rest.len()
+        }
+    }
+
+    /// Declares the string of a record to be the stored form of a compressed one.
+    #[cold]
+    pub fn flag(&mut self, shape: Shape, number: u32) {
+        self.toggle_flag(shape, number, 1);
+    }
+
+    /// Must precede the replacement of a record's string.
+    #[inline(always)]
+    pub fn unflag(&mut self, shape: Shape, number: u32) {
+        if self.is_flagged(shape, number) {
+            self.toggle_flag(shape, number, -1);
+        }
+    }
+
+    #[inline(never)]
+    fn toggle_flag(&mut self, shape: Shape, number: u32, sign: isize) {
+        let counted = Counted::from(self.dictionaries.view(self.record(shape, number).1));
+        self.dictionaries.count(counted, sign);
+        let header = self.header_and_rest(shape, number).0 as u16 ^ COMPRESSED;
+        let (page, offset) = shape.locate(number);
+        let record = &mut self.classes[shape.class()].pages[page][offset..];
+        record[..HEADER_BYTES].copy_from_slice(&header.to_ne_bytes());
+    }
+
+    /// Replaces the string of a record, which must not be flagged. `shape` is the new one, and must
+    /// be of the same class.
     #[inline(always)]
     pub fn set_string(&mut self, shape: Shape, number: u32, string: &[u8]) {
         let (page, offset) = shape.locate(number);
@@ -336,17 +395,25 @@ impl Slabs {
     pub fn take_value(&mut self, shape: Shape, number: u32) -> Value {
         match shape.has_object() {
             true => self.replace_object(shape, number, Value::PLACEHOLDER),
+            false if self.is_flagged(shape, number) => self.get(shape, number).1.to_value(),
             false => Value::string(self.record(shape, number).1),
         }
     }
 
-    /// The only way to change the type of an object. Precondition: the record has one.
+    /// The only way to change the type of an object, or whether it is compressed. Precondition: the
+    /// record has one.
     #[inline]
     pub fn replace_object(&mut self, shape: Shape, number: u32, new: Value) -> Value {
         if let Some(module) = new.view().module() {
             self.module_objects[module as usize] += 1;
         }
+        if let Some(compressed) = new.view().compressed() {
+            self.dictionaries.count(compressed.into(), 1);
+        }
         let old = mem::replace(self.classes[shape.class()].object_mut(number), new);
+        if let Some(compressed) = old.view().compressed() {
+            self.dictionaries.count(compressed.into(), -1);
+        }
         if let Some(module) = old.view().module() {
             self.module_objects[module as usize] -= 1;
         }
@@ -364,6 +431,7 @@ impl Slabs {
         if shape.has_object() {
             self.replace_object(shape, number, Value::PLACEHOLDER);
         }
+        self.unflag(shape, number);
         let class = &mut self.classes[shape.class()];
         class.holes.push(number);
         let holes = class.holes.len();

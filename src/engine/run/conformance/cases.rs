@@ -1,4 +1,5 @@
-//! Combines each sample with each of its fixtures, in a compact and a large form.
+//! Combines each sample with each of its fixtures, in a compact and a large form. A string is
+//! also tried compressed.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -7,11 +8,15 @@ use super::samples::{self, COMPACT, LARGE, Sample, filled};
 use crate::engine::Engine;
 use crate::engine::keyspace::Deadline;
 use crate::engine::testing::{advance, engine, send};
+use crate::engine::types::string::compression::tests::compress_all;
+use crate::engine::types::value::ValueRef;
 
 pub struct Case<'a> {
     pub sample: &'a Sample,
     /// Holds the fixture. Copying it is much faster than running its commands again.
     template: &'a Engine,
+    /// All strings are compressed, after the setup.
+    is_compressed: bool,
 }
 
 impl Case<'_> {
@@ -26,9 +31,17 @@ impl Case<'_> {
         engine.keyspace.store(0, b"k", entry.value.to_value(), deadline);
         // Only the first fixture has to suit the setup. Failing calls must conform too.
         samples::run_lines(&mut engine, self.sample.setup, 1).ok();
+        if self.is_compressed {
+            compress_all(&mut engine, 0);
+        }
         advance(&mut engine, 0);
         engine.keyspace.settle();
         engine
+    }
+
+    /// The same case without compression, if it has any.
+    pub fn plain(&self) -> Option<Self> {
+        self.is_compressed.then_some(Self { is_compressed: false, ..*self })
     }
 
     pub fn command(&self) -> Vec<Vec<u8>> {
@@ -50,12 +63,17 @@ pub fn check(is_wanted: fn(&Sample) -> bool, mut check: impl FnMut(&Case<'_>)) {
             for len in [COMPACT].into_iter().chain(fixture.contains("{}").then_some(LARGE)) {
                 let template =
                     &*templates.entry((fixture, len)).or_insert_with(|| filled(fixture, len));
-                if let Err(panic) =
-                    catch_unwind(AssertUnwindSafe(|| check(&Case { sample, template })))
-                {
+                let value = template.keyspace.peek(0, b"k").map(|it| it.value);
+                let is_plain = matches!(value, Some(ValueRef::String(it)) if !it.is_growing());
+                for is_compressed in [false].into_iter().chain(is_plain.then_some(true)) {
+                    let case = Case { sample, template, is_compressed };
+                    let Err(panic) = catch_unwind(AssertUnwindSafe(|| check(&case))) else {
+                        continue;
+                    };
+                    let form = if is_compressed { ", compressed" } else { "" };
                     let why = panic.downcast_ref::<String>().and_then(|it| it.lines().next());
                     let why = why.or(panic.downcast_ref::<&str>().copied()).unwrap_or_default();
-                    failures.push(format!("`{}` on {len} x `{fixture}`: {why}", sample.line));
+                    failures.push(format!("`{}` on {len} x `{fixture}`{form}: {why}", sample.line));
                 }
             }
         }

@@ -186,6 +186,25 @@ fn a_read_changes_nothing_and_has_the_same_reply_after_restore() {
 }
 
 #[test]
+fn compression_changes_no_reply_and_no_result() {
+    let shows_form = |it: &Sample| {
+        let lines = ["object encoding", "debug object", "memory usage", "raft.shard sizes"];
+        lines.iter().any(|line| it.line.starts_with(line))
+    };
+    check(
+        |_| true,
+        |case| {
+            let Some(plain) = case.plain().filter(|_| !shows_form(case.sample)) else { return };
+            let [expected, result] = [&plain, case].map(|case| {
+                let mut engine = case.engine();
+                (case.run(&mut engine), keys(&engine))
+            });
+            assert!(result == expected, "{} instead of {}", result.0, expected.0);
+        },
+    );
+}
+
+#[test]
 fn a_rollback_restores_the_state_and_sends_nothing() {
     // A script stays cached, and most internal commands are never part of a transaction.
     let is_undoable = |it: &Sample| {

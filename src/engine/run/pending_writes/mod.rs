@@ -10,6 +10,8 @@ use hashbrown::HashTable;
 use crate::engine::Engine;
 use crate::engine::command::batch::{Command, Commands};
 use crate::engine::command::{Flags, Reach, reach, spec};
+use crate::engine::handlers::compress::may_decompress;
+use crate::engine::types::string::compression::LENGTHS;
 use crate::numbers::{Index, Millis};
 
 /// How much a write that does not [amplify](crate::engine::command::CommandSpec::may_amplify) is
@@ -73,6 +75,9 @@ impl PendingWrites {
                 self.may_block = index;
             }
             growth = growth.saturating_add(growth_of(&command));
+            if keyspace.may_use_compression() && may_decompress(spec(command.id)) {
+                growth = growth.saturating_add(2 * LENGTHS.end());
+            }
         }
         self.growth.push_back((index, growth));
     }

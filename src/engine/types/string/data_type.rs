@@ -39,6 +39,10 @@ impl DataType for StringValue {
     }
 
     fn digest(string: StringRef<'_>, state: &mut impl Hasher) {
+        if string.is_compressed() {
+            let plain = StringValue::from_bytes(string.as_bytes(&mut Digits::default()));
+            return Self::digest(plain.view(), state);
+        }
         (string, string.encoding()).hash(state);
     }
 
@@ -146,6 +150,7 @@ impl DataType for StringValue {
                 defrag.boxed_with(bytes, || Vec::new().into());
             }
             Repr::Growing(bytes) => bytes.defragment(defrag),
+            Repr::Compressed(compressed) => defrag.slice(&mut compressed.stored),
             Repr::Chunked(chunks) => return chunks.defragment(cursor, defrag),
         }
         true

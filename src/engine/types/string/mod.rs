@@ -5,16 +5,21 @@
 //! flight. One that is changed in place is copied on write while shared: as a whole up to 1 MiB,
 //! and otherwise by the chunk.
 //!
+//! A string may be [compressed](compression). Reading it decodes a copy, and changing it in place
+//! makes it plain.
+//!
 //! The representation is observable only through [`StringValue::encoding`]. Two values with the
 //! same bytes are equal.
 
 pub(crate) mod commands;
+pub(crate) mod compression;
 mod data_type;
 mod ranges;
 
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
+use self::compression::{Compressed, CompressedRef};
 use crate::engine::base::bytes::INLINE_MAX;
 use crate::engine::base::heap::allocated;
 use crate::engine::base::number::parse_integer;
@@ -30,6 +35,8 @@ const INTEGER_LEN_MAX: usize = 20;
 
 /// Redis embeds strings up to this length in the object header, and calls that "embstr".
 const EMBSTR_LEN_MAX: usize = 44;
+
+const COMPRESSED_ENCODING: &str = "compressed";
 
 /// Up to this length, a string is copied if its buffer takes more memory than a copy would.
 const COPIED_LEN_MAX: usize = 512 << 10;
@@ -47,7 +54,10 @@ enum Repr {
     /// A string that is a canonical decimal integer, stored parsed so that INCR is fast.
     Integer(i64),
     /// Invariant: `len <= INLINE_MAX`.
-    Inline { len: u8, bytes: [u8; INLINE_MAX] },
+    Inline {
+        len: u8,
+        bytes: [u8; INLINE_MAX],
+    },
     /// A longer string without spare capacity, since most values are only ever replaced. Invariant:
     /// not empty.
     Heap(Box<[u8]>),
@@ -59,6 +69,7 @@ enum Repr {
     Growing(Arc<Vec<u8>>),
     /// Accounted and reported like `Growing`. Invariant: at least [`CHUNKED_LEN_MIN`] bytes.
     Chunked(Box<Chunks>),
+    Compressed(Box<Compressed>),
 }
 
 /// A buffer for a value that is not stored as one slice. See [`StringValue::as_bytes`].
@@ -141,8 +152,8 @@ impl StringValue {
         true
     }
 
-    /// The string's bytes. An integer is formatted into `digits`, and a chunked string is copied
-    /// there, so commands must read a string of unknown length by ranges instead.
+    /// The string's bytes. An integer is formatted into `digits`, and a chunked or compressed
+    /// string is copied there, so commands must read a string of unknown length by ranges instead.
     #[inline]
     pub fn as_bytes<'a>(&'a self, digits: &'a mut Digits) -> &'a [u8] {
         match &self.0 {
@@ -152,6 +163,7 @@ impl StringValue {
             Repr::Shared(bytes) => bytes,
             Repr::Growing(bytes) => bytes,
             Repr::Chunked(_) => self.view().range(0..usize::MAX, digits),
+            Repr::Compressed(it) => it.view().decode(&mut digits.1),
         }
     }
 
@@ -167,6 +179,7 @@ impl StringValue {
             Repr::Shared(bytes) => bytes.len(),
             Repr::Growing(bytes) => bytes.len(),
             Repr::Chunked(chunks) => chunks.len(),
+            Repr::Compressed(it) => it.view().len(),
         }
     }
 
@@ -179,6 +192,7 @@ impl StringValue {
         match &self.0 {
             Repr::Integer(integer) => Some(*integer),
             Repr::Chunked(_) => None,
+            Repr::Compressed(it) if it.view().len() > INTEGER_LEN_MAX => None,
             _ => parse_integer(self.as_bytes(&mut Digits::default())),
         }
     }
@@ -219,10 +233,11 @@ impl StringValue {
             Repr::Inline { .. } => "embstr",
             Repr::Heap(bytes) if bytes.len() <= EMBSTR_LEN_MAX => "embstr",
             Repr::Heap(_) | Repr::Shared(_) | Repr::Growing(_) | Repr::Chunked(_) => "raw",
+            Repr::Compressed(_) => COMPRESSED_ENCODING,
         }
     }
 
-    /// The size of the heap allocation, excluding spare capacity.
+    /// The size of the heap allocation, excluding spare capacity, if the string were plain.
     #[inline]
     pub fn heap_bytes(&self) -> usize {
         match &self.0 {
@@ -230,6 +245,7 @@ impl StringValue {
             Repr::Heap(bytes) => bytes.len(),
             Repr::Shared(bytes) => bytes.len(),
             Repr::Growing(_) | Repr::Chunked(_) => size_of::<Vec<u8>>() + self.len(),
+            Repr::Compressed(it) => heap_bytes_of(it.view().len()),
         }
     }
 
@@ -252,6 +268,15 @@ impl StringValue {
             Repr::Shared(bytes) if bytes.len() < SHARED_LEN_MIN => allocated(bytes.len()),
             Repr::Shared(bytes) => size_of::<SharedBytes>() + ARC_BYTES + allocated(bytes.len()),
             Repr::Growing(_) | Repr::Chunked(_) => ARC_BYTES + allocated(self.len()),
+            Repr::Compressed(it) => it.view().footprint(),
+        }
+    }
+
+    /// Makes a compressed string plain.
+    #[cold]
+    pub(in crate::engine) fn decompress(&mut self) {
+        if let Repr::Compressed(it) = &self.0 {
+            *self = Self::from_bytes(it.view().decode(&mut Vec::new()));
         }
     }
 
@@ -274,6 +299,11 @@ impl StringValue {
     }
 }
 
+#[inline]
+fn heap_bytes_of(len: usize) -> usize {
+    if len <= INLINE_MAX { 0 } else { len }
+}
+
 /// Makes room for `len` bytes. Doubling would leave up to half of the memory unused and uncounted,
 /// so this grows by one size class, and by at least a sixteenth.
 fn reserve(bytes: &mut Vec<u8>, len: usize) {
@@ -289,9 +319,11 @@ pub struct StringRef<'a>(Borrowed<'a>);
 
 #[derive(Clone, Copy, Debug)]
 enum Borrowed<'a> {
-    /// Behaves like [`StringValue::from_bytes`]. Invariant: shorter than [`SHARED_LEN_MIN`].
+    /// Behaves like [`StringValue::from_bytes`]. It is never shared, so only records are written
+    /// from one of [`SHARED_LEN_MIN`] bytes or more.
     Bytes(&'a [u8]),
     Value(&'a StringValue),
+    Compressed(CompressedRef<'a>),
 }
 
 impl<'a> StringRef<'a> {
@@ -300,10 +332,37 @@ impl<'a> StringRef<'a> {
         Self(Borrowed::Bytes(bytes))
     }
 
+    #[inline]
+    pub(in crate::engine) fn from_compressed(compressed: CompressedRef<'a>) -> Self {
+        Self(Borrowed::Compressed(compressed))
+    }
+
+    #[inline]
+    pub(in crate::engine) fn compressed(self) -> Option<CompressedRef<'a>> {
+        match self.0 {
+            Borrowed::Compressed(compressed) => Some(compressed),
+            Borrowed::Value(StringValue(Repr::Compressed(it))) => Some(it.view()),
+            _ => None,
+        }
+    }
+
+    #[inline]
+    pub(crate) fn is_compressed(self) -> bool {
+        self.compressed().is_some()
+    }
+
+    /// The length after compression, if any.
+    #[inline]
+    pub(crate) fn stored_len(self) -> usize {
+        self.compressed().map_or_else(|| self.len(), |it| it.stored.len())
+    }
+
+    /// A copy in the same form.
     pub fn to_value(self) -> StringValue {
         match self.0 {
             Borrowed::Bytes(bytes) => StringValue::from_bytes(bytes),
             Borrowed::Value(value) => value.clone(),
+            Borrowed::Compressed(it) => it.to_owned().into(),
         }
     }
 
@@ -315,6 +374,7 @@ impl<'a> StringRef<'a> {
         match self.0 {
             Borrowed::Bytes(bytes) => bytes,
             Borrowed::Value(value) => value.as_bytes(digits),
+            Borrowed::Compressed(it) => it.decode(&mut digits.1),
         }
     }
 
@@ -330,6 +390,7 @@ impl<'a> StringRef<'a> {
         match self.0 {
             Borrowed::Bytes(bytes) => bytes.len(),
             Borrowed::Value(value) => value.len(),
+            Borrowed::Compressed(it) => it.len(),
         }
     }
 
@@ -342,13 +403,15 @@ impl<'a> StringRef<'a> {
         match self.0 {
             Borrowed::Bytes(bytes) => maybe_integer(bytes),
             Borrowed::Value(value) => value.integer(),
+            Borrowed::Compressed(it) if it.len() > INTEGER_LEN_MAX => None,
+            Borrowed::Compressed(it) => parse_integer(it.decode(&mut Vec::new())),
         }
     }
 
     #[inline]
     pub fn shared(self) -> Option<SharedBytes> {
         match self.0 {
-            Borrowed::Bytes(_) => None,
+            Borrowed::Bytes(_) | Borrowed::Compressed(_) => None,
             Borrowed::Value(value) => value.shared(),
         }
     }
@@ -364,14 +427,15 @@ impl<'a> StringRef<'a> {
             Borrowed::Bytes(bytes) if bytes.len() <= EMBSTR_LEN_MAX => "embstr",
             Borrowed::Bytes(_) => "raw",
             Borrowed::Value(value) => value.encoding(),
+            Borrowed::Compressed(_) => COMPRESSED_ENCODING,
         }
     }
 
     #[inline]
     pub fn heap_bytes(self) -> usize {
         match self.0 {
-            Borrowed::Bytes(bytes) if bytes.len() <= INLINE_MAX => 0,
-            Borrowed::Bytes(bytes) => bytes.len(),
+            Borrowed::Bytes(bytes) => heap_bytes_of(bytes.len()),
+            Borrowed::Compressed(it) => heap_bytes_of(it.len()),
             Borrowed::Value(value) => value.heap_bytes(),
         }
     }
@@ -381,6 +445,7 @@ impl<'a> StringRef<'a> {
         match self.0 {
             Borrowed::Bytes(_) => allocated(self.heap_bytes()),
             Borrowed::Value(value) => value.footprint(),
+            Borrowed::Compressed(it) => it.footprint(),
         }
     }
 }
@@ -398,6 +463,12 @@ impl From<StringRef<'_>> for StringValue {
     }
 }
 
+impl From<Compressed> for StringValue {
+    fn from(compressed: Compressed) -> Self {
+        Self(Repr::Compressed(Box::new(compressed)))
+    }
+}
+
 impl Default for StringValue {
     fn default() -> Self {
         Self::from_bytes(b"")
@@ -412,6 +483,7 @@ impl Reply {
         let mut digits = Digits::default();
         match value.0 {
             Borrowed::Bytes(bytes) => self.bulk(bytes),
+            _ if value.is_compressed() => self.decoded_string((&[], &[]), value),
             _ if value.len() < SHARED_LEN_MIN => self.bulk(value.as_bytes(&mut digits)),
             _ => self.long_string(&[], value, &[]),
         }

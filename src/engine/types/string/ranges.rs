@@ -39,6 +39,9 @@ impl<'a> StringRef<'a> {
     /// A short range as one slice, which may be a copy in `digits`.
     pub(in crate::engine) fn range(self, range: Range<usize>, digits: &'a mut Digits) -> &'a [u8] {
         let range = clamp(range, self.len());
+        if range.is_empty() {
+            return &[];
+        }
         let Some(chunks) = self.chunks() else { return &self.as_bytes(digits)[range] };
         digits.1 = match chunks.pieces(range.clone()).next().filter(|it| it.len() == range.len()) {
             Some(Cow::Borrowed(piece)) => return piece,
@@ -137,6 +140,14 @@ impl StringValue {
 }
 
 impl Reply {
+    /// Decodes a compressed string only if the reply has room for it.
+    #[inline(never)]
+    pub(super) fn decoded_string(&mut self, around: (&[u8], &[u8]), value: StringRef<'_>) {
+        let mut digits = Digits::default();
+        let decoded = std::iter::once(&mut digits).map(|digits| value.as_bytes(digits));
+        self.bulk_of_pieces(around, value.len(), decoded);
+    }
+
     /// Like [`Reply::bulk_around`]. Precondition: the string is long enough to be shared.
     #[cold]
     pub(in crate::engine) fn long_string(
@@ -145,6 +156,9 @@ impl Reply {
         value: StringRef<'_>,
         tail: &[u8],
     ) {
+        if value.is_compressed() {
+            return self.decoded_string((head, tail), value);
+        }
         let Some((buffers, copied_bytes)) = value.chunks().map(Chunks::buffers) else {
             return self.bulk_around(head, value.shared().expect("invariant: it is long"), tail);
         };

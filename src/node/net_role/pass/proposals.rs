@@ -85,6 +85,16 @@ pub(crate) fn evict(index: Index, victims: &[Victim], pass: &mut Pass, env: &Env
     pass.submit_if_full(env);
 }
 
+/// Like an eviction, it frees memory, so writers must not wait for its bytes.
+pub(crate) fn compress(units: &Units, pass: &mut Pass, env: &Env) {
+    pass.pending.compresses = true;
+    let before = pass.writes.bytes();
+    pass.writes.append(&units.batch);
+    pass.exempt_from_throttle(pass.writes.bytes() - before);
+    pass.assign_to_node(units.count);
+    pass.submit_if_full(env);
+}
+
 /// Proposes commands that were read from the source of an import.
 pub(crate) fn import(units: &Units, pass: &mut Pass, env: &Env) {
     if !env.is_serving() && !env.shared.importing.is_loading() {

@@ -112,6 +112,7 @@ impl Keyspace {
             default_ms: settings.amount(SettingKey::DefaultTtl),
             max_ms: settings.amount(SettingKey::MaxTtl),
         };
+        self.compression.is_enabled = settings.number(SettingKey::CompressValues) != 0;
         self.sharing.is_enabled = policy != Policy::Noeviction && !policy.is_lrm();
         self.usage.follow_settings(settings, self.clock_ms);
     }
@@ -169,8 +170,19 @@ impl Keyspace {
     #[cfg(test)]
     pub fn recount_memory(&self) -> usize {
         let recount = |database: u8| {
-            let bytes: usize =
-                self.databases[database].table.iter().map(|it| self.memory_of(it)).sum();
+            let table = &self.databases[database].table;
+            let compressed = || table.iter().filter_map(|it| it.value.compressed());
+            let mut stats = crate::engine::keyspace::CompressionStats::default();
+            table.dictionaries().add_to(&mut stats);
+            if stats != Default::default() {
+                let stored_bytes: usize = compressed().map(|it| it.stored.len()).sum();
+                assert_eq!(
+                    (stats.values, stats.stored_bytes),
+                    (compressed().count(), stored_bytes)
+                );
+            }
+            let bytes =
+                stats.dictionary_bytes + table.iter().map(|it| self.memory_of(it)).sum::<usize>();
             assert_eq!(self.memory_in(database), bytes, "database {database}");
             bytes
         };

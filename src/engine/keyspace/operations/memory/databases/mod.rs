@@ -10,7 +10,7 @@ use crate::engine::keyspace::{DatabaseStats, Keyspace, Shortage};
 
 impl Keyspace {
     #[inline]
-    pub(in crate::engine) fn database_rules(&self) -> &DatabaseRules {
+    pub(crate) fn database_rules(&self) -> &DatabaseRules {
         &self.account.limit.rules
     }
 
@@ -20,7 +20,7 @@ impl Keyspace {
     }
 
     /// A database's share of [`Keyspace::memory`]; 0 if it does not exist.
-    pub(in crate::engine) fn memory_in(&self, database: u8) -> usize {
+    pub(crate) fn memory_in(&self, database: u8) -> usize {
         let Some(home) = self.databases.get(usize::from(database)) else { return 0 };
         let mut size = home.size;
         if let Some((_, position)) = self.account.open.filter(|open| open.0 == database) {

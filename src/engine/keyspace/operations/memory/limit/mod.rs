@@ -282,7 +282,7 @@ impl Keyspace {
     }
 
     /// The number of keys in a database that the policy covers, including locks.
-    pub(in crate::engine::keyspace) fn candidates(&self, database: u8) -> usize {
+    pub(crate) fn candidates(&self, database: u8) -> usize {
         match self.account.limit.policy {
             Policy::Noeviction => 0,
             _ if self.database_rules().protects(database) => 0,

@@ -1,0 +1,148 @@
+//! Drives the sweep and its jobs against an engine.
+
+use super::job::{Task, command};
+use super::sweep::{Circumstances, Step, Sweeper};
+use crate::engine::Engine;
+use crate::engine::base::reply::Protocol::Resp2;
+use crate::engine::testing::{advance, apply, engine, flat, run_words_in, send, words};
+use crate::engine::types::string::compression::tests::{noise, session};
+
+struct Leader {
+    engine: Engine,
+    sweeper: Sweeper,
+    node: Circumstances,
+    /// The values that have been given to the encoder, and the dictionaries trained.
+    tried: usize,
+    trainings: usize,
+    was_behind: bool,
+}
+
+impl Leader {
+    fn new(settings: &str) -> Self {
+        let mut engine = engine();
+        let line = format!("RAFT.SETTING SET compress-values yes {settings}");
+        assert_eq!(flat(&mut engine, &line), "+OK");
+        let (data_bytes_max, has_memory_to_train) = (usize::MAX, true);
+        let node =
+            Circumstances { now_ms: 0, data_bytes_max, is_forced: false, has_memory_to_train };
+        Self {
+            engine,
+            sweeper: Sweeper::default(),
+            node,
+            tried: 0,
+            trainings: 0,
+            was_behind: false,
+        }
+    }
+
+    /// Keys whose names start with `ttl` get one.
+    fn write(&mut self, database: u8, prefix: &str, count: usize, value: fn(usize) -> Vec<u8>) {
+        advance(&mut self.engine, 1);
+        for number in 0..count {
+            let (key, value) = (format!("{prefix}{number}"), value(number));
+            let argv = [b"SET", key.as_bytes(), &value, b"EX", b"9999"];
+            let argv = &argv[..if prefix.starts_with("ttl") { 5 } else { 3 }];
+            assert_eq!(run_words_in(&mut self.engine, database, Resp2, argv), b"+OK\r\n");
+            self.sweeper.note_written(value.len());
+        }
+    }
+
+    /// Lets time pass for a sweep, and returns the number of compressed values after it.
+    fn sweep(&mut self) -> usize {
+        self.node.now_ms += 2000;
+        self.sweeper.note_written(1);
+        self.sweeper.begin_if_due(&self.engine, self.node);
+        self.was_behind = self.sweeper.is_behind(&self.engine.keyspace, self.node);
+        loop {
+            match self.sweeper.step(&self.engine.keyspace, self.node) {
+                Step::Idle => return self.engine.keyspace.compression_stats().values,
+                Step::Scanned => {}
+                Step::Run(job) => {
+                    assert!(job.values.bytes <= 1300 << 10);
+                    self.trainings += usize::from(matches!(job.task, Task::Train { .. }));
+                    let outcome = job.run();
+                    self.tried += outcome.tried.values;
+                    self.sweeper.on_tried(outcome.tried);
+                    outcome
+                        .command
+                        .inspect(|it| assert!(apply(&mut self.engine, it).starts_with(':')));
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn a_sweep_starts_at_three_quarters_and_takes_each_evictable_string_once() {
+    let mut leader =
+        Leader::new("maxmemory 3mb maxmemory-policy volatile-lru noeviction-databases 1");
+    leader.write(0, "ttl", 5000, session);
+    assert_eq!((leader.sweep(), leader.trainings, leader.was_behind), (0, 0, false));
+    leader.write(0, "persistent", 1500, session);
+    leader.write(1, "ttl", 1500, session);
+    leader.write(0, "ttl-short", 100, |_| vec![b'x'; 127]);
+    leader.write(0, "ttl-long", 1, |_| vec![b'x'; (256 << 10) + 1]);
+    flat(&mut leader.engine, "APPEND ttl0 x");
+    send(&mut leader.engine, 1, &words(&format!("LOCK lock {} 99999", "o".repeat(200))));
+    assert_eq!((leader.sweep(), leader.tried, leader.was_behind), (4999, 4999, true));
+    let stats = leader.engine.keyspace.compression_stats();
+    assert!(stats.stored_bytes < stats.plain_bytes / 4, "{stats:?}");
+
+    leader.write(0, "ttl-new", 2000, session);
+    assert_eq!((leader.sweep(), leader.tried, leader.trainings), (6999, 6999, 1));
+    flat(&mut leader.engine, "RAFT.SETTING SET maxmemory 2mb maxmemory-policy allkeys-lru");
+    assert_eq!((leader.sweep(), leader.was_behind), (8499, false));
+}
+
+#[test]
+fn incompressible_values_are_only_probed() {
+    let mut leader = Leader::new("maxmemory 4mb maxmemory-policy allkeys-lru");
+    for _ in 0..3 {
+        leader.write(0, "k", 3500, |number| noise(number, 1000));
+        assert_eq!(leader.sweep(), 0);
+    }
+    assert_eq!((leader.tried, leader.trainings), (3 * 64, 1));
+    assert!(leader.engine.keyspace.compression_stats().dictionary_bytes < 100);
+    leader.write(0, "text", 500, |_| vec![b'x'; 1000]);
+    assert_eq!(leader.sweep(), 500);
+}
+
+#[test]
+fn new_kinds_of_values_get_new_dictionaries_and_old_ones_are_retired() {
+    let mut leader = Leader::new("maxmemory 100kb maxmemory-policy allkeys-lru");
+    let kinds: [fn(usize) -> Vec<u8>; 3] = [
+        session,
+        |number| [noise(1, 400), noise(number, 20)].concat(),
+        |number| [noise(2, 400), noise(number, 20)].concat(),
+    ];
+    leader.write(0, "kept", 10, session);
+    for kind in kinds {
+        leader.write(0, "k", 2000, kind);
+        // The first sweep may have to free a slot.
+        leader.sweeper.note_written(16 << 20);
+        leader.sweep();
+        assert_eq!(leader.sweep(), 2010);
+        let stats = leader.engine.keyspace.compression_stats();
+        assert!(stats.stored_bytes < stats.plain_bytes / 4, "{stats:?}");
+    }
+    assert_eq!(leader.trainings, 3);
+    let kept = run_words_in(&mut leader.engine, 0, Resp2, &[b"GETRANGE", b"kept3", b"0", b"-1"]);
+    assert!(kept[..kept.len() - 2].ends_with(&session(3)));
+    assert!(!leader.engine.keyspace.has_unused_dictionary());
+    leader.write(0, "kept", 10, |_| Vec::new());
+    assert!(leader.engine.keyspace.has_unused_dictionary());
+    apply(&mut leader.engine, &command(&[b"PRUNE"]));
+    assert!(!leader.engine.keyspace.has_unused_dictionary());
+}
+
+#[test]
+fn a_backup_of_compressed_data_is_compressed_even_if_it_is_protected_now() {
+    let mut leader = Leader::new("maxmemory-policy noeviction");
+    leader.write(0, "k", 3000, session);
+    for (data_bytes_max, is_forced, count) in
+        [(1 << 19, false, 0), (1 << 21, true, 0), (1 << 19, true, 3000)]
+    {
+        leader.node = Circumstances { data_bytes_max, is_forced, ..leader.node };
+        assert_eq!(leader.sweep(), count);
+    }
+}

@@ -1,0 +1,103 @@
+//! The interface to zstd. Its contexts live in C's heap, which the allocator does not count.
+
+use std::cell::RefCell;
+use std::fmt;
+
+use zstd::zstd_safe::{self, CCtx, CParameter, DCtx, DDict};
+
+/// Higher levels take twice the time for a few percent.
+const LEVEL: i32 = 1;
+
+thread_local! {
+    /// Holds no state between frames, but is too large to create for each.
+    static DECODER: RefCell<Option<DCtx<'static>>> = const { RefCell::new(None) };
+}
+
+/// A dictionary that is prepared for decoding.
+pub(crate) struct Decoder(Option<DDict<'static>>);
+
+impl fmt::Debug for Decoder {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("Decoder")
+    }
+}
+
+impl Decoder {
+    /// Returns `None` if the dictionary is damaged. It may be empty.
+    pub fn new(dictionary: &[u8]) -> Option<Self> {
+        match dictionary {
+            [] => Some(Self(None)),
+            _ => DDict::try_create(dictionary).map(Some).map(Self),
+        }
+    }
+
+    /// Replaces the content of `out`. Returns whether the frame is intact and has `len` bytes.
+    /// Whatever the frame claims, this allocates no more than that.
+    pub fn decode(&self, frame: &[u8], len: usize, out: &mut Vec<u8>) -> bool {
+        out.clear();
+        out.reserve_exact(len);
+        DECODER.with_borrow_mut(|kept| {
+            let context = kept.get_or_insert_with(DCtx::create);
+            let result = match &self.0 {
+                Some(dictionary) => context.decompress_using_ddict(out, frame, dictionary),
+                None => context.decompress(out, frame),
+            };
+            if result.is_err() {
+                *kept = None;
+            }
+            result == Ok(len)
+        })
+    }
+
+    #[cfg(test)]
+    pub fn heap_bytes(&self) -> usize {
+        self.0.as_ref().map_or(0, DDict::sizeof)
+    }
+}
+
+/// The memory that this thread keeps for decoding.
+pub(crate) fn context_bytes() -> usize {
+    DECODER.with_borrow(|kept| kept.as_ref().map_or(0, DCtx::sizeof))
+}
+
+pub(crate) fn free_context() {
+    DECODER.take();
+}
+
+/// The length of the frame at the start of `bytes`.
+pub(crate) fn frame_len(bytes: &[u8]) -> Option<usize> {
+    zstd_safe::find_frame_compressed_size(bytes).ok()
+}
+
+/// Writes frames that state neither their length nor their dictionary.
+pub(crate) struct Encoder {
+    context: CCtx<'static>,
+    frame: Vec<u8>,
+}
+
+impl Encoder {
+    pub fn new(dictionary: &[u8]) -> Option<Self> {
+        let mut context = CCtx::try_create()?;
+        context.set_parameter(CParameter::CompressionLevel(LEVEL)).ok()?;
+        context.set_parameter(CParameter::ContentSizeFlag(false)).ok()?;
+        context.set_parameter(CParameter::DictIdFlag(false)).ok()?;
+        context.load_dictionary(dictionary).ok()?;
+        Some(Self { context, frame: Vec::new() })
+    }
+
+    pub fn encode(&mut self, bytes: &[u8]) -> Option<&[u8]> {
+        self.frame.clear();
+        self.frame.reserve_exact(zstd_safe::compress_bound(bytes.len()));
+        self.context.compress2(&mut self.frame, bytes).ok()?;
+        Some(&self.frame)
+    }
+}
+
+/// A dictionary of up to `bytes_max` bytes, unless there are too few samples.
+pub(crate) fn train(samples: &[&[u8]], bytes_max: usize) -> Option<Vec<u8>> {
+    let lens = Vec::from_iter(samples.iter().map(|sample| sample.len()));
+    let mut dictionary = vec![0; bytes_max];
+    let len = zstd_safe::train_from_buffer(&mut dictionary[..], &samples.concat(), &lens).ok()?;
+    dictionary.truncate(len);
+    Some(dictionary)
+}

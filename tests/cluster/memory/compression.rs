@@ -1,0 +1,190 @@
+//! A full compressed cache through everything that moves its data. Its plain values would need more
+//! than twice its size.
+
+use std::ops::Range;
+
+use support::client::{Client, Value};
+use support::cluster::{Cluster, Layout, check_digests, wait_until_applied};
+use support::node::Node;
+use support::process::{binary, run_tool};
+use support::rng::Rng;
+use support::scratch::Scratch;
+use support::shards::Shards;
+use support::wait::{self, LONG};
+
+const CACHE: &str = "--maxmemory 4mb --maxmemory-policy allkeys-lru --noeviction-databases 1";
+const BOUND: u64 = 4 << 20;
+
+const PROTECTED_KEYS: u64 = 100;
+
+/// 2 kB, of which a dictionary has most. Without one, it shrinks only by half.
+fn value(number: u64) -> String {
+    let digits = |seed, words| {
+        let mut rng = Rng::new(seed);
+        String::from_iter((0..words).map(|_| format!("{:016x}", rng.next())))
+    };
+    digits(number % 3, 85) + &digits(number + 3, 40)
+}
+
+fn start(count: u16, layout: Layout, options: &str) -> Cluster {
+    let cluster = Cluster::start_many(count, layout, &format!("{CACHE} {options}"));
+    cluster.iter().for_each(Node::wait_for_level);
+    cluster
+}
+
+fn enable(client: &mut Client) {
+    assert_eq!(client.call("CONFIG SET compress-values yes"), Value::ok());
+}
+
+/// Writes as a bulk load does, so that no key is evicted while compression could make room.
+fn write(client: &mut Client, keys: Range<u64>) {
+    for keys in Vec::from_iter(keys).chunks(100) {
+        let sets = Vec::from_iter(keys.iter().map(|key| format!("SET k{key} {}", value(*key))));
+        assert!(client.pipeline(&sets).unwrap().iter().all(|reply| *reply == Value::ok()));
+        client.wait_for("compression_is_behind", "0");
+    }
+}
+
+fn protected_client(node: &Node) -> Client {
+    let mut client = node.client();
+    assert_eq!(client.call("SELECT 1"), Value::ok());
+    client
+}
+
+/// Writes until the cache is about full. Returns the range of its keys, and how many it holds.
+fn fill(node: &Node) -> (Range<u64>, u64) {
+    let (mut client, mut end) = (node.client(), 0);
+    write(&mut protected_client(node), 0..PROTECTED_KEYS);
+    while client.number::<u64>("compressed_stored_bytes") < BOUND * 11 / 16 {
+        write(&mut client, end..end + 200);
+        end += 200;
+    }
+    wait_until_swept(&mut client);
+    let count = intact_keys(&mut client, 0..end);
+    assert!(count * 2000 > 2 * BOUND, "only {count} keys");
+    (0..end, count)
+}
+
+fn wait_until_swept(client: &mut Client) {
+    wait::until_true("all values are compressed", LONG, || {
+        client.call("DBSIZE") == Value::Integer(client.number("compressed_values"))
+    });
+}
+
+/// How many of the keys exist. Fails if one has a wrong value.
+fn intact_keys(client: &mut Client, keys: Range<u64>) -> u64 {
+    let mut count = 0;
+    for keys in Vec::from_iter(keys).chunks(500) {
+        let gets = Vec::from_iter(keys.iter().map(|key| format!("GET k{key}")));
+        for (key, reply) in keys.iter().zip(client.pipeline(&gets).unwrap()) {
+            assert!(
+                reply == Value::Null || reply == Value::bulk(&value(*key)),
+                "k{key}: {reply:?}"
+            );
+            count += u64::from(reply != Value::Null);
+        }
+    }
+    count
+}
+
+#[track_caller]
+fn check_brought_back(node: &Node, (keys, count): &(Range<u64>, u64)) {
+    let mut client = node.client();
+    wait::until_true("the bound", LONG, || client.number::<u64>("used_memory") <= BOUND);
+    let found = intact_keys(&mut client, keys.clone());
+    assert!(found >= count * 95 / 100, "{found} of {count} keys");
+    assert_eq!(intact_keys(&mut protected_client(node), 0..PROTECTED_KEYS), PROTECTED_KEYS);
+}
+
+#[track_caller]
+fn tool(line: &str, node: &Node) -> String {
+    let (succeeded, output) = run_tool(&binary(), &format!("{line} -t 30 -p {}", node.port));
+    assert!(succeeded, "{line}: {output}");
+    output
+}
+
+#[test]
+fn it_survives_a_new_leader_a_replacement_a_flush_and_being_turned_off() {
+    let mut cluster = start(3, Layout::Split, "--compress-values yes");
+    let (leader, follower) = (cluster.leader(), cluster.followers()[0]);
+    let mut client = cluster.client(follower);
+    client.wait_for("compression_enabled", "1");
+    let (keys, _) = fill(&cluster[follower]);
+    assert_eq!(protected_client(&cluster[follower]).call("OBJECT ENCODING k0"), Value::bulk("raw"));
+
+    cluster[leader].kill();
+    write(&mut client, keys.end..keys.end + 300);
+    wait_until_swept(&mut client);
+    cluster.iter().filter(|it| it.port != cluster[leader].port).for_each(|node| {
+        assert_eq!(node.client().call("RAFT.DEBUG COMPACT"), Value::ok());
+    });
+    cluster.restart(leader, "");
+    cluster.wait_until_complete();
+    check_digests(&cluster.ports());
+    wait_until_applied(cluster.iter());
+    let sizes = Vec::from_iter(cluster.iter().map(|node| node.number::<u64>("used_memory")));
+    assert_eq!(sizes, [sizes[0]; 3]);
+    let held = (0..keys.end + 300, intact_keys(&mut cluster.client(leader), 0..keys.end + 300));
+
+    assert_eq!(client.call("FLUSHALL"), Value::ok());
+    assert_eq!(client.number::<u64>("compression_dictionary_bytes"), 0);
+    tool("restore --snapshot --keep-existing --yes", &cluster[follower]);
+    check_brought_back(&cluster[follower], &held);
+
+    assert_eq!(client.call("CONFIG SET compress-values no"), Value::ok());
+    check_brought_back(&cluster[leader], &held);
+    write(&mut client, 0..3000);
+    assert_eq!(client.call("OBJECT ENCODING k2999"), Value::bulk("raw"));
+    client.call("DELMATCH *");
+    client.wait_for("compression_dictionary_bytes", "0");
+    check_digests(&cluster.ports());
+}
+
+#[test]
+fn a_cold_start_a_restore_and_an_import_bring_it_back() {
+    let (source, folder) = (start(1, Layout::Folded, ""), Scratch::folder("backups"));
+    enable(&mut source.client(0));
+    let held = fill(&source[0]);
+    // A cold start compresses what was compressed, whatever the setting has become.
+    assert_eq!(source.client(0).call("CONFIG SET compress-values no"), Value::ok());
+    tool(&format!("backup {folder}"), &source[0]);
+    let restarted = start(1, Layout::Folded, &format!("--load {folder}"));
+    check_brought_back(&restarted[0], &held);
+    drop(restarted);
+
+    let target = start(1, Layout::Folded, "");
+    let restore = format!("restore {folder} --yes -p {}", target[0].port);
+    let (succeeded, output) = run_tool(&binary(), &restore);
+    assert!(!succeeded && output.contains("does not fit into memory"), "{output}");
+    enable(&mut target.client(0));
+    tool(&format!("restore {folder} --yes"), &target[0]);
+    check_brought_back(&target[0], &held);
+
+    let mut client = target.client(0);
+    assert_eq!(client.call("FLUSHALL"), Value::ok());
+    client.call(&format!("REPLICAOF 127.0.0.1 {}", source[0].port));
+    client.wait_for("master_link_status", "up");
+    wait::until_true("the bound", LONG, || client.number::<u64>("used_memory") <= BOUND);
+    assert_eq!(client.call("REPLICAOF NO ONE"), Value::ok());
+    check_brought_back(&target[0], &held);
+}
+
+#[test]
+fn its_slots_move_to_a_shard_that_could_not_hold_them_plain() {
+    let options = "--maxmemory 8mb --maxmemory-policy allkeys-lru --compress-values yes";
+    let mut shards = Shards::start_with(1, 1, options);
+    let added = shards.add(1);
+    let [mut source, mut target] = [0, added].map(|at| shards.shards[at].client(0));
+    let gets = Vec::from_iter((0..9000).map(|key| format!("GET {{tag}}{key}")));
+    for keys in Vec::from_iter(0..9000).chunks(100) {
+        let sets =
+            Vec::from_iter(keys.iter().map(|key| format!("SET {{tag}}{key} {}", value(*key))));
+        source.pipeline(&sets).unwrap();
+        source.wait_for("compression_is_behind", "0");
+    }
+    let before = source.pipeline(&gets).unwrap();
+    assert!(before.iter().filter(|it| **it != Value::Null).count() > 8000);
+    shards.migrate("{tag}", 0, added);
+    assert!(target.pipeline(&gets).unwrap() == before);
+    assert!(!shards.shards[0][0].log().contains("lacks the memory"), "it needed several attempts");
+}
