@@ -67,6 +67,7 @@ pub struct Contender {
     pub server: Subject,
     pub lookups: Lookups,
     pub refused: u64,
+    pub missed_bytes: u64,
     /// They take turns; the first has the current batch.
     clients: Vec<Client>,
     sets_in_flight: u64,
@@ -83,11 +84,12 @@ impl Contender {
             Placement::Spread => ports.push(leader.port),
         }
         let clients = ports.into_iter().map(Client::connect).collect::<Result<_, _>>()?;
-        Ok(Self { server, lookups: Lookups::default(), refused: 0, clients, sets_in_flight: 0 })
+        let lookups = Lookups::default();
+        Ok(Self { server, lookups, refused: 0, missed_bytes: 0, clients, sets_in_flight: 0 })
     }
 
     pub fn reset_counts(&mut self) {
-        (self.lookups, self.refused) = (Lookups::default(), 0);
+        (self.lookups, self.refused, self.missed_bytes) = (Lookups::default(), 0, 0);
     }
 
     pub fn send_gets(&mut self, encoded: &[u8]) -> Result<(), ClientError> {
@@ -95,12 +97,18 @@ impl Contender {
         self.clients[0].send_encoded(encoded)
     }
 
-    /// Reads the replies to the GETs of `keys`, and sends a SET for each miss.
-    pub fn set_misses(&mut self, keys: &[String], value: &str) -> Result<(), ClientError> {
+    /// Reads the replies to the GETs of `keys`, and sends a SET for each miss. `value` takes the
+    /// position of a key.
+    pub fn set_misses<'a>(
+        &mut self,
+        keys: &[String],
+        value: impl Fn(usize) -> &'a str,
+    ) -> Result<(), ClientError> {
         let client = &mut self.clients[0];
-        for key in keys {
+        for (at, key) in keys.iter().enumerate() {
             if client.receive()?.is_empty() {
-                client.queue(&["SET", key, value]);
+                client.queue(&["SET", key, value(at)]);
+                self.missed_bytes += value(at).len() as u64;
                 self.lookups.misses += 1;
                 self.sets_in_flight += 1;
             } else {

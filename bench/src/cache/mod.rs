@@ -5,7 +5,9 @@
 //! at random.
 
 mod contender;
+mod mixed;
 pub mod soak;
+mod values;
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -64,7 +66,10 @@ pub struct Options {
     /// Maximum requests per second for each server
     #[arg(long, default_value_t = 20_000, value_parser = between(BATCH, 100_000_000))]
     rate: u64,
-    /// Measure only the hit ratios, or only the CPU time per SET
+    /// Memory for data in the part with values of mixed sizes, in MiB
+    #[arg(long, default_value_t = 16, value_parser = between(1, 65_536))]
+    mixed_megabytes: u64,
+    /// Measure only the hit ratios, the CPU time per SET, or capacity and misses with mixed sizes
     #[arg(long)]
     only: Option<Part>,
     #[command(flatten)]
@@ -83,9 +88,14 @@ enum Equal {
 enum Part {
     Hits,
     Cpu,
+    Mixed,
 }
 
 impl Options {
+    fn measures(&self, part: Part) -> bool {
+        self.only.is_none_or(|it| it == part)
+    }
+
     fn value(&self) -> String {
         "v".repeat(self.value_bytes as usize)
     }
@@ -97,16 +107,19 @@ pub fn run(options: &Options) -> Result<()> {
     println!("cache, {}, {}", machine::describe(), machine::date());
     println!("keys of 30 to 60 bytes, values of {}; Mayfly has three nodes", options.value_bytes);
     let mut selected = setups.clone();
-    for pattern in options.patterns.iter().filter(|_| options.only != Some(Part::Cpu)) {
+    for pattern in options.patterns.iter().filter(|_| options.measures(Part::Hits)) {
         compare_hits(options, &selected, *pattern)?;
         if options.clients_at.is_empty() {
             selected.retain(|it| it.peer.is_some() || it.placement == Placement::Spread);
         }
     }
-    if options.only != Some(Part::Hits) {
+    if options.measures(Part::Cpu) {
         compare_cpu(options, &setups)?;
     }
-    Ok(())
+    match options.patterns.first().filter(|_| options.measures(Part::Mixed)) {
+        Some(pattern) => mixed::compare(options, &peers, *pattern),
+        None => Ok(()),
+    }
 }
 
 /// Every combination of server, policy and client placement, Redis first.
@@ -179,7 +192,7 @@ fn drive(
         let keys: Vec<String> = (0..count).map(|_| long_key(sequence.next_key())).collect();
         let gets: Vec<u8> = keys.iter().flat_map(|it| encode(&[b"GET", it.as_bytes()])).collect();
         contenders.iter_mut().try_for_each(|it| it.send_gets(&gets))?;
-        contenders.iter_mut().try_for_each(|it| it.set_misses(&keys, &value))?;
+        contenders.iter_mut().try_for_each(|it| it.set_misses(&keys, |_| &value))?;
         contenders.iter_mut().try_for_each(Contender::await_sets)?;
     }
     Ok(requests as f64 / start.elapsed().as_secs_f64())
