@@ -48,7 +48,7 @@ pub struct ShardCommand {
 
 impl StatusConfig {
     fn new(target: Target, tool: Tool) -> Self {
-        let Output { json, watch } =
+        let Output { json, watch, .. } =
             if let Tool::Status(_, it) = tool { it } else { Output::default() };
         let Target { addresses, user, password, tls, timeout, .. } = target.clone();
         let parsed = Box::new((target, tool));
@@ -149,7 +149,10 @@ pub mod status {
         let tool = match config.parsed.1.clone() {
             Tool::Call(_, request) => Tool::Call(target, request),
             Tool::ColdStart(_, action) => Tool::ColdStart(target, action),
-            _ => Tool::Status(target, Output { json: config.json, watch: config.watch }),
+            tool => {
+                let keys = matches!(tool, Tool::Status(_, Output { keys: true, .. }));
+                Tool::Status(target, Output { json: config.json, watch: config.watch, keys })
+            }
         };
         tool.run()
     }

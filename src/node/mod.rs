@@ -97,6 +97,11 @@ pub(crate) fn serve(prepared: Prepared, signals: &Signals) -> Result<Stop, NodeE
     }
     sentinels::begin(&shared, &settings).map_err(NodeError::Thread)?;
     systemd::begin(&shared, &settings).map_err(NodeError::Thread)?;
+    shared
+        .observed
+        .sampling
+        .keys
+        .attach(channels.reporting_doorbells(), Arc::clone(&shared.ledger));
     let source = http::Source {
         shared: Arc::clone(&shared),
         settings: Arc::clone(&settings),

@@ -32,7 +32,7 @@ fn reported() -> Vec<(String, String)> {
     // These fill the sections on keys, commands and errors.
     client.call("SET key value");
     client.call("INCR key");
-    let text = client.call("INFO everything timeline activity").text();
+    let text = client.call("INFO everything timeline activity prefixes").text();
     let mut section = "";
     let mut fields = Vec::new();
     for line in text.lines() {

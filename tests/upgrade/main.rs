@@ -115,12 +115,29 @@ from_releases!(first, [1] =>
     an_upgrade_is_taken_back_as_a_whole_while_the_level_is_held,
 );
 
+from_releases!(seventh, [7] => key_prefixes_come_from_an_upgraded_node);
+
 from_releases!(older_third, [3] =>
     the_level_is_held_until_the_data_fits,
     an_upgraded_cluster_becomes_the_first_shard,
 );
 
 from_releases!(older_fourth, [4] => an_upgraded_shard_shares_its_cluster_id_through_a_released_one);
+
+fn key_prefixes_come_from_an_upgraded_node(program: &str) {
+    let mut fleet = Fleet::start(program, 3);
+    fleet.cluster.client(0).call("MSET user:1:cart v user:2:cart v");
+    let arguments = format!("status 127.0.0.1:{} --keys", fleet.cluster[0].port);
+    let await_output = |phrase: &str| {
+        wait::until_true(phrase, wait::LONG, || {
+            process::run_tool(&process::binary(), &arguments).1.contains(phrase)
+        });
+    };
+    await_output("key prefixes need Mayfly 0.8 or later");
+    fleet.end_and_start(2, Signal::TERM, &process::binary());
+    fleet.cluster.nodes[2].wait_ready();
+    await_output("user:*:cart");
+}
 
 /// The leader is replaced first, so a new node leads released ones.
 fn three_nodes_are_upgraded_leader_first(program: &str) {

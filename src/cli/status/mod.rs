@@ -1,5 +1,6 @@
 //! `mayfly status`: queries the nodes of a cluster on their client ports and prints an overview.
 
+mod keys;
 mod shards;
 mod table;
 
@@ -11,6 +12,7 @@ use std::time::Duration;
 
 use clap::ArgMatches;
 
+use self::keys::KeyPoller;
 use super::arguments::flag;
 use super::target::{self, Target};
 use crate::node::overview::{Json, Overview, Shards, Survey};
@@ -27,6 +29,7 @@ const CLEAR_SCREEN: &str = "\x1b[H\x1b[2J";
 pub struct Output {
     pub json: bool,
     pub watch: bool,
+    pub keys: bool,
 }
 
 pub fn command() -> clap::Command {
@@ -38,16 +41,21 @@ pub fn command() -> clap::Command {
         )
         .arg(target::positional())
         .arg(flag("json").help("Print one line of JSON"))
+        .arg(flag("keys").help(
+            "Also show how full the cluster is, its p99 latency, and its keys by prefix; the user \
+             must be allowed to run SCAN and SELECT and read all keys",
+        ))
         .arg(flag("watch").help("Refresh every second until interrupted"));
     target::with_options(command, "INFO")
 }
 
 pub fn output(matches: &ArgMatches) -> Output {
-    Output { json: matches.get_flag("json"), watch: matches.get_flag("watch") }
+    let [json, watch, keys] = ["json", "watch", "keys"].map(|name| matches.get_flag(name));
+    Output { json, watch, keys }
 }
 
-pub fn run(target: &Target, Output { json, watch }: Output) -> ExitCode {
-    let mut poller = Poller::new(target);
+pub fn run(target: &Target, Output { json, watch, keys }: Output) -> ExitCode {
+    let (mut poller, mut key_poller) = (Poller::new(target), KeyPoller::new(target));
     let (before, after) = match watch && !json {
         true if io::stdout().is_terminal() => (CLEAR_SCREEN, ""),
         true => ("", "\n"),
@@ -56,10 +64,19 @@ pub fn run(target: &Target, Output { json, watch }: Output) -> ExitCode {
     let has_password = !target.password.is_empty();
     loop {
         let overview = poller.overview();
+        let prefixes = overview.as_ref().ok().filter(|_| keys).map(|all| match watch {
+            true => key_poller.current(all),
+            false => key_poller.complete(all),
+        });
         let text = match (&overview, json) {
-            (Ok(all), false) if all.own_name().is_some() => shards::text(all, has_password),
-            (Ok(all), false) => table::text(&all.own, has_password),
-            (Ok(all), true) => all.to_json().line(),
+            (Ok(all), false) => {
+                let status = match all.own_name() {
+                    Some(_) => shards::text(all, has_password),
+                    None => table::text(&all.own, has_password),
+                };
+                status + &prefixes.map(|it| keys::text(all, &it)).unwrap_or_default()
+            }
+            (Ok(all), true) => all.to_json(prefixes.as_ref()).line(),
             (Err(why), false) => format!("UNKNOWN: {why}\n"),
             (Err(why), true) => {
                 Json::object([("health", "unknown".into()), ("error", why.as_str().into())]).line()

@@ -14,6 +14,7 @@ mod entry;
 mod events;
 mod eviction;
 mod interest;
+pub(crate) mod key_sample;
 mod migration;
 mod operations;
 mod parts;

@@ -1,9 +1,10 @@
-//! Finds the hottest and the biggest keys of all databases, in small steps.
+//! Finds the hottest and the biggest keys of all databases in small steps, and samples the others.
 //!
 //! The search only reads, so each node can run its own. It is not a snapshot: a key that is created
 //! or changed during the search may be missed. Heat is the access counter of the LFU and adaptive
 //! policies, which includes the reads on other nodes. Other policies have no such counter.
 
+use super::key_sample::KeySample;
 use super::{EntryRef, Keyspace};
 
 /// The length of each list.
@@ -34,6 +35,7 @@ pub struct Ranking(Vec<(u64, TopKey)>);
 pub struct KeySearch {
     pub hottest: Ranking,
     pub biggest: Ranking,
+    pub sample: KeySample,
     /// The database and the hash at which to continue.
     next: (usize, u64),
     is_complete: bool,
@@ -65,6 +67,7 @@ impl KeySearch {
     }
 
     pub fn step(&mut self, keyspace: &Keyspace) {
+        let mean_bytes = (keyspace.memory() / keyspace.databases.key_count().max(1)) as u64;
         let mut visited = 0;
         while visited < KEYS_PER_STEP {
             let Some(database) = keyspace.numbers().nth(self.next.0) else {
@@ -72,7 +75,7 @@ impl KeySearch {
                 return;
             };
             let (len, end) = keyspace.visit_segment_at(database, self.next.1, |entry| {
-                self.consider(keyspace, database, entry);
+                self.consider(keyspace, database, entry, mean_bytes);
             });
             // Empty segments are not free either.
             visited += 1 + len;
@@ -81,7 +84,7 @@ impl KeySearch {
     }
 
     #[inline]
-    fn consider(&mut self, keyspace: &Keyspace, database: u8, entry: EntryRef<'_>) {
+    fn consider(&mut self, keyspace: &Keyspace, database: u8, entry: EntryRef<'_>, mean: u64) {
         let (bytes, counter) = (keyspace.memory_of(entry) as u64, keyspace.use_counter(entry));
         let describe = || TopKey {
             database,
@@ -91,6 +94,7 @@ impl KeySearch {
             bytes,
             counter,
         };
+        self.sample.offer(keyspace, (database, entry), (bytes, mean));
         self.biggest.offer(bytes, describe);
         if let Some(counter) = counter {
             self.hottest.offer(counter, describe);

@@ -32,6 +32,11 @@ const MINUTES_MASK: u64 = USAGE_MASK >> COUNTER_BITS;
 /// evicted.
 const COUNTER_NEW: u64 = 5;
 
+/// The table by key prefix counts a key as idle after an hour without an access. The adaptive clock
+/// ticks every ten minutes, and more often while keys are being replaced.
+const IDLE_SECONDS: u64 = 3600;
+const IDLE_TICKS: u32 = 6;
+
 /// The LRU clock, the LFU settings and the state of an adaptive policy.
 pub(super) struct Usage {
     /// Seconds since the Unix epoch. Never decreases.
@@ -204,10 +209,13 @@ impl Usage {
 
     /// An entry's LFU counter, after applying the decay since its last update.
     fn counter(&self, stamp: &Stamp) -> u64 {
-        let (minute, counter) = (stamp.usage() >> COUNTER_BITS, stamp.usage() & COUNTER_MAX);
-        let minutes = (self.seconds.get() / 60).wrapping_sub(minute) & MINUTES_MASK;
-        let periods = minutes.checked_div(self.decay_minutes).unwrap_or(0);
-        counter.saturating_sub(periods)
+        let periods = self.idle_minutes(stamp).checked_div(self.decay_minutes).unwrap_or(0);
+        (stamp.usage() & COUNTER_MAX).saturating_sub(periods)
+    }
+
+    /// Under an LFU policy, how many minutes ago an entry was last used.
+    fn idle_minutes(&self, stamp: &Stamp) -> u64 {
+        (self.seconds.get() / 60).wrapping_sub(stamp.usage() >> COUNTER_BITS) & MINUTES_MASK
     }
 
     /// The bits after one more access. The higher the counter, the less likely it is to be
@@ -230,6 +238,16 @@ impl Usage {
     /// How many seconds ago an entry was last used.
     pub fn idle_seconds(&self, stamp: &Stamp) -> u64 {
         self.seconds.get().wrapping_sub(stamp.usage()) & USAGE_MASK
+    }
+
+    /// Whether an entry has not been used lately; `None` if reads are not recorded.
+    pub fn is_idle(&self, stamp: &Stamp) -> Option<bool> {
+        Some(match &self.adaptive {
+            _ if self.is_lrm => return None,
+            _ if !self.counts => self.idle_seconds(stamp) >= IDLE_SECONDS,
+            Some(adaptive) => adaptive.age(stamp.usage()) >= IDLE_TICKS,
+            None => self.idle_minutes(stamp) >= IDLE_SECONDS / 60,
+        })
     }
 
     /// The eviction score of an entry. Higher scores are evicted first, and all fit in 32 bits.

@@ -360,6 +360,10 @@ pub fn finish_report(
                 lists.retain(|list| list.is_visible_to(&session.user, view));
                 built.0.push(info::activity::section(&lists, view));
             }
+            if sections.iter().any(|name| name == "prefixes") {
+                let is_visible = info::activity::List::Keys.is_visible_to(&session.user, view);
+                built.0.push(info::prefixes::section(is_visible, view));
+            }
             reply.verbatim(&built.to_text());
         }
         ReportKind::LatencyHistogram { names } => latency::histogram(names, engine, view, reply),

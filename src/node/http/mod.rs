@@ -10,6 +10,7 @@ mod events;
 mod json;
 mod keys;
 mod metrics;
+mod prefixes;
 mod probes;
 mod routes;
 mod source;

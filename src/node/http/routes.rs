@@ -10,11 +10,11 @@ use tokio::sync::Mutex;
 
 use super::access::{AccessControl, Refusal, check_client_port, needs_certificate};
 use super::activity::ClusterActivity;
-use super::keys::TopKeys;
+use super::prefixes::ClusterPrefixes;
 use super::source::{Reports, Source};
-use super::{json, metrics, probes};
+use super::{json, keys, metrics, probes};
 use crate::node::info::as_answer;
-use crate::node::overview::{NodeSurvey, Overview, SECTIONS, Shards};
+use crate::node::overview::{NodeSurvey, Overview, PrefixSources, SECTIONS, Shards};
 use crate::node::runtime::payloads::membership::Ready;
 use crate::node::runtime::settings::Live;
 
@@ -25,6 +25,7 @@ const PAGE: &str = concat!(
     "</style>\n<script>\n",
     include_str!("page/charts.js"),
     include_str!("page/cache.js"),
+    include_str!("page/prefixes.js"),
     include_str!("page/activity.js"),
     include_str!("page/shards.js"),
     include_str!("page/page.js"),
@@ -35,8 +36,8 @@ const PAGE: &str = concat!(
 const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; connect-src 'self'; img-src data:; \
     style-src 'unsafe-inline'; script-src 'unsafe-inline'; frame-ancestors 'none'";
 
-const PATHS: &str = "not found; available paths: /, /status, /keys, /activity, /info, /metrics, \
-    /livez, /readyz and /rollz";
+const PATHS: &str = "not found; available paths: /, /status, /keys, /prefixes, /activity, /info, \
+    /metrics, /livez, /readyz and /rollz";
 
 /// How long the answers of other nodes are cached, so that more pages do not mean more queries.
 pub(super) const CACHE_AGE_MAX: Duration = Duration::from_millis(500);
@@ -48,7 +49,7 @@ pub struct Routes {
     source: Source,
     access: AccessControl,
     status: Mutex<Status>,
-    keys: Arc<TopKeys>,
+    prefixes: Mutex<ClusterPrefixes>,
     activity: Mutex<ClusterActivity>,
 }
 
@@ -56,12 +57,15 @@ struct Status {
     members: NodeSurvey,
     other_shards: NodeSurvey,
     last: Option<(Instant, String)>,
+    /// From the same overview as `last`.
+    prefix_sources: PrefixSources,
 }
 
 enum Content {
     Page,
     Status,
     Keys,
+    Prefixes,
     Activity,
     Info,
     Metrics,
@@ -71,10 +75,15 @@ impl Routes {
     /// Precondition: called by a task.
     pub fn new(source: Source, password: Option<&str>) -> Self {
         let survey = || NodeSurvey::new(Arc::clone(&source.settings), MEMBER_TIMEOUT);
-        let status = Status { members: survey(), other_shards: survey(), last: None };
-        let (status, keys) = (Mutex::new(status), TopKeys::start(source.clone()));
+        let status = Status {
+            members: survey(),
+            other_shards: survey(),
+            last: None,
+            prefix_sources: PrefixSources::default(),
+        };
+        let (status, prefixes) = (Mutex::new(status), Mutex::new(ClusterPrefixes::new(survey())));
         let activity = Mutex::new(ClusterActivity::new(survey()));
-        Self { source, access: AccessControl::new(password), status, keys, activity }
+        Self { source, access: AccessControl::new(password), status, prefixes, activity }
     }
 
     pub async fn answer(&self, request: &Parts, peer: IpAddr) -> Response<String> {
@@ -88,6 +97,7 @@ impl Routes {
             "/" => Content::Page,
             "/status" => Content::Status,
             "/keys" => Content::Keys,
+            "/prefixes" => Content::Prefixes,
             "/activity" => Content::Activity,
             "/info" => Content::Info,
             "/metrics" => Content::Metrics,
@@ -112,7 +122,7 @@ impl Routes {
         let reports = self.source.reports().await;
         self.access.check_user(&request.headers, &reports.users)?;
         let settings = || Live::new(Arc::clone(&self.source.settings));
-        if matches!(content, Content::Keys) {
+        if matches!(content, Content::Keys | Content::Prefixes) {
             self.access.check_keys(&request.headers, &reports.users)?;
             check_client_port(&settings())?;
         } else if matches!(content, Content::Activity) && needs_certificate(&settings()) {
@@ -134,7 +144,12 @@ impl Routes {
             }
             _ if !reports.is_fresh => return verdict(Err("the node is busy".to_owned())),
             Content::Info => ("application/json", json::sections(&reports.info(&["all"])).line()),
-            Content::Keys => ("application/json", self.keys.request(&self.source).await.line()),
+            Content::Keys => ("application/json", keys::request(&self.source).line()),
+            Content::Prefixes => {
+                self.status(reports).await;
+                let sources = self.status.lock().await.prefix_sources.clone();
+                ("application/json", self.prefixes.lock().await.request(&sources, reports).await)
+            }
             Content::Activity => {
                 let visible = self.access.visible_lists(&request.headers, &reports.view());
                 let mut activity = self.activity.lock().await;
@@ -156,6 +171,7 @@ impl Routes {
         let overview = Overview::gather_with(&address, own, &mut status.members).await;
         let overview = overview.with_cli_options(cli_options);
         let all = Shards::gather(overview, &mut status.other_shards).await;
+        status.prefix_sources = all.prefix_sources();
         status.last.insert((Instant::now(), all.to_page_json().line())).1.clone()
     }
 }

@@ -51,13 +51,6 @@ impl Source {
         self.sampling().raft.last().clone()
     }
 
-    /// Has the apply role run one step of the key search, and waits for it without a timeout.
-    pub(super) async fn step_key_search(&self) {
-        let filled = self.sampling().keys.ask();
-        self.doorbells.iter().for_each(Doorbell::ring);
-        filled.await;
-    }
-
     /// Requests new reports from both roles. Returns whether they arrived in time.
     pub(super) async fn refresh(&self) -> bool {
         let (raft, engine) = (self.sampling().raft.ask(), self.sampling().engine.ask());

@@ -11,6 +11,7 @@ mod health;
 mod members;
 mod memory;
 pub(crate) mod mode;
+pub(crate) mod prefixes;
 mod raft;
 mod recovery;
 mod replication;

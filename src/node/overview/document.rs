@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::json::Json;
-use super::{Info, Listed, Member, Migration, Overview, Shards, Warning};
+use super::{Info, Listed, Member, Migration, Overview, Prefixes, Shards, Warning};
 use crate::address;
 use crate::cold_sort::ColdSort;
 use crate::engine::base::pools::Pool;
@@ -20,8 +20,9 @@ pub(crate) const CACHE_COLUMNS: [&str; 3] = ["hits", "misses", "evictions"];
 const EVENTS_MAX: usize = 50;
 
 impl Shards {
-    pub fn to_json(&self) -> Json {
-        Json::object(self.pairs().into_iter().chain([self.imports()]))
+    pub fn to_json(&self, prefixes: Option<&Prefixes>) -> Json {
+        let prefixes = prefixes.map(|it| ("prefixes", it.to_json()));
+        Json::object(self.pairs().into_iter().chain([self.imports()]).chain(prefixes))
     }
 
     fn imports(&self) -> (&'static str, Json) {
@@ -75,6 +76,7 @@ impl Overview {
         let (view, obstacle) = (&self.view, self.restart_obstacle());
         let needed =
             ["total", "data", "log", "buffers"].map(|name| (name, self.memory_needed(name).into()));
+        let [write_p99, read_p99] = self.recent_p99().unwrap_or_default();
         vec![
             ("health", self.health().name().into()),
             ("cluster", view.get("raft_dbid").into()),
@@ -84,6 +86,8 @@ impl Overview {
             ("level", view.number("raft_level").into()),
             ("keys", self.keys().into()),
             ("data_bytes", view.number("mem_logical").into()),
+            ("write_p99_micros", write_p99.into()),
+            ("read_p99_micros", read_p99.into()),
             ("cache", self.cache()),
             ("databases", self.databases()),
             ("memory_needed_bytes", Json::object(needed)),
@@ -108,6 +112,7 @@ impl Overview {
             ("evicted_keys", self.evicted_keys().into()),
             ("policy", self.view.get("maxmemory_policy").into()),
             ("maxmemory_bytes", self.view.number("maxmemory").into()),
+            ("bound_bytes", self.data_bound().into()),
         ])
     }
 

@@ -9,6 +9,7 @@ mod health;
 mod info;
 mod joining;
 mod json;
+mod prefixes;
 mod shards;
 mod survey;
 #[cfg(test)]
@@ -18,6 +19,7 @@ use std::collections::BTreeMap;
 
 use crate::address;
 use crate::cold_sort::ColdSort;
+use crate::engine::base::pools::Pools;
 
 pub(crate) use self::document::CACHE_COLUMNS;
 pub use self::document::COLUMNS;
@@ -27,12 +29,16 @@ pub(crate) use self::health::{UNDECIDED, restart_blocker};
 pub(crate) use self::info::FIELD_BYTES;
 pub use self::info::{Info, part};
 pub use self::json::Json;
+pub(crate) use self::prefixes::{PREFIX_SECTIONS, PrefixPoll, PrefixSources, Prefixes};
 pub(crate) use self::shards::{Listed, Migration, Shards};
 pub use self::survey::{Answer, Dial, SECTIONS, Survey};
 pub(crate) use self::survey::{Ask, NodeSurvey};
 
 /// Maximum members to query, because each one needs a connection.
 const MEMBERS_MAX: usize = 128;
+
+/// The period of [`Overview::recent_p99`].
+pub(crate) const LATENCY_WINDOW_MS: u64 = 10_000;
 
 /// Why the node of a single-voter cluster must not be restarted.
 pub(crate) const ONLY_VOTER: &str = "stopping the only voter would lose all data";
@@ -199,6 +205,35 @@ impl Overview {
     /// Every member applies every eviction, so the one that has run longest has the full count.
     pub(crate) fn evicted_keys(&self) -> u64 {
         self.members.iter().filter_map(|it| it.number("evicted_keys")).max().unwrap_or(0)
+    }
+
+    /// The size of the data at which a cache evicts, and a store refuses to grow.
+    pub(crate) fn data_bound(&self) -> Option<u64> {
+        let limit = |field| self.view.number(field).filter(|bytes| *bytes > 0);
+        let is_cache = self.view.get("maxmemory_policy").is_some_and(|it| it != "noeviction");
+        let of_ceiling = limit("mem_ceiling").map(|bytes| Pools::of(bytes).data_max());
+        match limit("mem_bound") {
+            Some(bound) if is_cache => Some(bound),
+            bound => bound.into_iter().chain(of_ceiling).min(),
+        }
+    }
+
+    /// The highest p99 that any member has had in a recent second, in microseconds: of writes, and
+    /// of reads. `None` if no member records a timeline.
+    pub(crate) fn recent_p99(&self) -> Option<[Option<u64>; 2]> {
+        let of_member = |member: &Member| {
+            let (now_ms, mut worst) = (member.number("timeline_now_ms")?, [None; 2]);
+            for point in member.text("timeline_points")?.split(';') {
+                let numbers = Vec::from_iter(point.split(' ').map(|it| it.parse::<u64>().ok()));
+                if let [Some(at_ms), _, writes, reads, ..] = numbers[..]
+                    && now_ms.saturating_sub(at_ms) < LATENCY_WINDOW_MS
+                {
+                    worst = [worst[0].max(writes), worst[1].max(reads)];
+                }
+            }
+            Some(worst)
+        };
+        self.members.iter().filter_map(of_member).reduce(|a, b| [a[0].max(b[0]), a[1].max(b[1])])
     }
 
     /// A part of `health_memory_needed`.

@@ -85,20 +85,26 @@ impl Workers {
 pub struct Survey {
     dial: Dial,
     timeout: Duration,
+    sections: &'static [&'static str],
     threads: Workers,
 }
 
 impl Survey {
     pub fn new(dial: Dial, timeout: Duration) -> Self {
-        Self { dial, timeout, threads: Workers::default() }
+        Self { dial, timeout, sections: SECTIONS, threads: Workers::default() }
+    }
+
+    /// Precondition: `raft` is among them.
+    pub(crate) fn of_sections(self, sections: &'static [&'static str]) -> Self {
+        Self { sections, ..self }
     }
 
     /// Returns an answer for each address. Threads for addresses that are no longer listed exit.
     pub fn ask(&mut self, addresses: &[String]) -> BTreeMap<String, Answer> {
         let asked = self.threads.query(addresses, |address, queries| {
-            let dial = Arc::clone(&self.dial);
+            let (dial, sections) = (Arc::clone(&self.dial), self.sections);
             let next = async move || queries.recv_timeout(IDLE_TIMEOUT);
-            let run = move || block_on(serve(SECTIONS, next, async || dial(&address)));
+            let run = move || block_on(serve(sections, next, async || dial(&address)));
             if let Err(error) = sys::spawn("survey", run) {
                 log::debug!("cannot start a thread to query another node for INFO: {error}");
             }

@@ -416,3 +416,50 @@ fn a_flush_is_shown_with_the_command_that_brings_back_the_newest_data() {
         assert_eq!(shown.ends_with("--snapshot --periodic --keep-existing"), is_offered, "{shown}");
     }
 }
+
+#[test]
+fn the_bound_is_the_one_that_applies_to_the_policy() {
+    let bound = |fields: &str| overview(fields, Ok(info(3, ""))).data_bound();
+    let ceiling = format!("mem_ceiling:{}\nmaxmemory:0", 256 << 20);
+    assert_eq!(bound(&format!("{ceiling}\nmem_bound:9\nmaxmemory_policy:allkeys-lru")), Some(9));
+    let store = bound(&format!("{ceiling}\nmem_bound:0\nmaxmemory_policy:noeviction"));
+    assert!(store.is_some_and(|bytes| (128 << 20..256 << 20).contains(&bytes)));
+    assert_eq!(bound(""), None);
+}
+
+#[test]
+fn the_p99_is_the_worst_of_any_member_in_the_last_seconds() {
+    let points = |text| format!("timeline_now_ms:20000\ntimeline_points:{text}");
+    let leader = points("9000 1 7000000 9 5;19000 1 300 - 5 0 0 0");
+    let third = info(3, &points("15000 1 5000000 - 5;19000 1 200 - 5"));
+    assert_eq!(overview(&leader, Ok(third)).recent_p99(), Some([Some(5_000_000), None]));
+    assert_eq!(overview("", Ok(info(3, ""))).recent_p99(), None);
+}
+
+#[test]
+fn prefixes_come_from_the_first_member_that_can_report_them() {
+    let sources = Shards::of(overview("", Ok(info(3, ""))), &BTreeMap::new()).prefix_sources();
+    let mut poll = PrefixPoll::default();
+    let mut ask = |id: u64, fields: &str| {
+        let address = format!("[::1]:{id}");
+        assert_eq!(poll.addresses(&sources), [address.as_str()]);
+        let found = poll.read(&sources, &[(address, Ok(info(id, fields)))].into());
+        (found.is_searching, found.problems.concat(), found.table.rows)
+    };
+    let (searching, none) = ((true, String::new(), Vec::new()), Vec::new());
+    let too_old = (false, "[::1]:3: key prefixes need Mayfly 0.8 or later".to_owned(), none);
+    assert_eq!(
+        [ask(2, ""), ask(1, "prefixes_state:hidden")],
+        [searching.clone(), searching.clone()]
+    );
+    assert_eq!(ask(3, ""), too_old);
+    assert_eq!(ask(2, "raft_state:loading\nprefixes_state:searching"), too_old);
+    assert_eq!(ask(1, "prefixes_state:searching"), searching);
+    let complete = "prefixes_state:complete\nprefixes_age_ms:1\n\
+                    prefix0:pattern=keys=:*,database=3,keys=2,bytes=9,no_ttl_bytes=0";
+    let (is_searching, _, rows) = ask(1, complete);
+    assert_eq!(
+        (is_searching, rows[0].pattern.as_str(), rows[0].totals.keys),
+        (false, "keys=:*", 2)
+    );
+}

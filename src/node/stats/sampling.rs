@@ -12,9 +12,9 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 use super::durations::Durations;
+use super::key_search::KeySearcher;
 use super::lock;
 use crate::engine::Engine;
-use crate::engine::keyspace::top_keys::KeySearch;
 use crate::engine::state::acl::Acl;
 use crate::node::host::clock::nanoseconds;
 use crate::node::host::process;
@@ -28,8 +28,7 @@ pub struct Sampling {
     is_on: AtomicBool,
     pub raft: Slot<RaftReport>,
     pub engine: Slot<EngineSample>,
-    /// The search for the hottest and biggest keys, which advances by one step per request.
-    pub(crate) keys: Slot<KeySearch>,
+    pub(crate) keys: Arc<KeySearcher>,
     /// For batches with writes: the time from when a net role submits the batch until it has the
     /// replies.
     pub commits: Durations,
@@ -84,7 +83,7 @@ impl Sampling {
             sample.users = Some(Arc::clone(engine.acl()));
             sample.thread_stat.get_or_insert_with(process::thread_stat);
         });
-        self.keys.offer(|search| search.step(&engine.keyspace));
+        self.keys.offer(&engine.keyspace);
     }
 
     pub fn timeline(&self) -> Arc<Vec<(String, String)>> {

@@ -12,6 +12,7 @@ mod http;
 mod metrics;
 mod page;
 mod port;
+mod prefixes;
 mod prometheus;
 mod recovery;
 mod rules;

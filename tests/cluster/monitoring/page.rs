@@ -83,11 +83,13 @@ fn the_page_shows_the_cache_and_hides_key_names_from_other_users() {
     await_text(browser, "#cache", "75%");
     await_text(browser, "#databases", "75%");
     await_text(browser, "#biggest", "key names are hidden");
+    await_text(browser, "#prefixes", "key names are hidden");
 
     client.call("ACL SETUSER ann on >word +scan +select %R~*");
     await_text(browser, "#hottest tr:nth-child(2)", hot);
     await_text(browser, "#biggest tr:nth-child(2)", "big\\x01ggg");
     await_text(browser, "#biggest tr:nth-child(2)", "g…g");
+    await_text(browser, "#prefixes", hot);
     await_true(browser, "document.documentElement.scrollWidth <= 360");
     client.call("ACL DELUSER ann");
     await_text(browser, "#hottest", "key names are hidden");

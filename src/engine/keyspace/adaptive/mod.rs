@@ -246,6 +246,11 @@ impl Adaptive {
         new.0.into()
     }
 
+    /// Ticks since the last access.
+    pub fn age(&self, bits: u64) -> u32 {
+        Bits(bits as u32).age(self.now)
+    }
+
     /// The counter that OBJECT FREQ reports.
     pub fn counter(&self, bits: u64) -> u64 {
         Bits(bits as u32).decayed(self.now, 0).into()

@@ -4,8 +4,11 @@ const RECENT_MS = 60000;
 
 const hitPercent = (hits, misses) => (hits + misses ? (100 * hits) / (hits + misses) : null);
 
+const fullPercent = ({ data_bytes, cache }) =>
+  (cache.bound_bytes ? (100 * data_bytes) / cache.bound_bytes : null);
+
 // Each member counts the reads of its own clients, but every member applies every eviction.
-function showCache({ cache, databases, history }) {
+function showCache({ cache, data_bytes, databases, history }) {
   const recent = (column) => history.map((columns) => columns[column]
     .filter((_, at) => columns.age_ms[at] < RECENT_MS).reduce((sum, value) => sum + value, 0));
   const total = (column) => recent(column).reduce((sum, value) => sum + value, 0);
@@ -15,6 +18,7 @@ function showCache({ cache, databases, history }) {
     fact("Hit ratio since start", percent(hitPercent(cache.hits, cache.misses))),
     fact("Evicted, last minute", count(Math.max(0, ...recent("evictions")))),
     fact("Evicted since start", count(cache.evicted_keys)),
+    fact("Data", bytes(data_bytes), cache.bound_bytes ? ` of ${bytes(cache.bound_bytes)}` : ""),
   ]);
   show("policy", [html("span", {}, `${cache.policy ?? ""}${limit}`)]);
   showDatabases(databases);

@@ -45,6 +45,20 @@ const notice = (tone, text, ...advice) =>
   html("div", { class: `card notice ${tone}` }, sign(tone), html("b", {}, text),
     html("p", {}, ...advice));
 
+// With shards, the worst one counts: it evicts or is slow whatever the others do.
+function loadFacts(state) {
+  const all = state.shards?.flatMap((shard) => shard.status ?? []) ?? [state];
+  const worst = (figure) => {
+    const known = all.map(figure).filter((value) => value !== null);
+    return known.length ? Math.max(...known) : null;
+  };
+  return [
+    fact(state.shards ? "Fullest shard" : "Full", percent(worst(fullPercent))),
+    fact("Write p99", micros(worst((it) => it.write_p99_micros))),
+    fact("Read p99", micros(worst((it) => it.read_p99_micros))),
+  ];
+}
+
 function showSummary(state) {
   const named = (id) => state.members.find((member) => member.id === id)?.name;
   // Of a shard that does not answer, only the addresses are known.
@@ -69,6 +83,7 @@ function showSummary(state) {
     fact("Requests/s", count(sumOf(members, "requests_per_second"))),
     fact("Keys", count(state.keys)),
     fact("Data", bytes(state.data_bytes)),
+    ...loadFacts(state),
     fact("Last backup", backupAge === null ? "None" : `${age(backupAge)} ago`),
   ]);
   show("warnings", state.warnings.map((it) =>
@@ -95,7 +110,7 @@ function memberCard(member) {
       fact("Clients", count(member.clients)),
       fact("Lag", count(member.lag_entries)),
       fact("Unapplied", count(member.apply_lag_entries))),
-    row(small("Memory"), small(limit ? `${bytes(used)} of ${bytes(limit)}` : bytes(used))),
+    row(small("Process memory"), small(limit ? `${bytes(used)} of ${bytes(limit)}` : bytes(used))),
     html("div", { class: "bar" }, ...share),
     html("div", { class: "pools" }, ...pools));
 }
@@ -215,4 +230,5 @@ show("charts", CHARTS.map(({ column, title, note }) =>
 addEventListener("resize", showCharts);
 poll();
 pollGuarded("keys", showKeys, hideKeys);
+pollGuarded("prefixes", showPrefixes, hidePrefixes);
 pollGuarded("activity", showActivity, hideActivity);

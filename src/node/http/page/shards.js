@@ -35,7 +35,8 @@ function shardCard(shard, own) {
   const figures = status && html("dl", {},
     fact("Requests/s", count(sumOf(status.members, "requests_per_second"))),
     fact("Keys", count(status.keys)),
-    fact("Data", bytes(status.data_bytes)));
+    fact("Data", bytes(status.data_bytes)),
+    fact("Full", percent(fullPercent(status))));
   const nodes = status ? status.members.map(nodeLine) : shard.addresses.map((it) => row(small(it)));
   return html("article", { class: `card shard ${status ? "" : "gone"}` },
     row(html("h3", {}, `Shard ${shard.name} `, small(shard.name === own ? "this node" : "")),

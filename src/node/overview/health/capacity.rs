@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 
 use super::{Condition, Health, Warning};
-use crate::engine::base::pools::Pools;
 use crate::node::overview::{Listed, Member, Shards};
 
 const SHARDS_SKEWED: Condition =
@@ -61,9 +60,6 @@ fn skewed(shards: &Shards) -> Option<Warning> {
 }
 
 fn percent_used(shard: &Listed<'_>) -> Option<u64> {
-    let view = &shard.overview.ok()?.view;
-    let limit = |field| view.number(field).filter(|bytes| *bytes > 0);
-    let of_ceiling = limit("mem_ceiling").map(|bytes| Pools::of(bytes).data_max());
-    let capacity = limit("mem_bound").into_iter().chain(of_ceiling).min()?;
-    view.number("mem_logical")?.saturating_mul(100).checked_div(capacity)
+    let overview = shard.overview.ok()?;
+    overview.view.number("mem_logical")?.saturating_mul(100).checked_div(overview.data_bound()?)
 }

@@ -1,0 +1,140 @@
+//! `mayfly status --keys`: how full the cluster is, its latency, and the table by key prefix.
+
+use std::io::{self, IsTerminal};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use super::table;
+use crate::cli::target::Target;
+use crate::node::info::human;
+use crate::node::overview::{
+    LATENCY_WINDOW_MS, Overview, PREFIX_SECTIONS, PrefixPoll, Prefixes, Shards, Survey, age,
+};
+use crate::node::stats::key_search::RESULT_FRESH;
+use crate::node::stats::prefixes::Totals;
+
+const POLL_PAUSE: Duration = Duration::from_millis(200);
+
+/// After this long, a user at a terminal is told what the command is waiting for.
+const SILENCE_MAX: Duration = Duration::from_secs(2);
+
+const HEADINGS: [&str; 7] = ["DB", "KEYS", "BYTES", "SHARE", "NO TTL", "IDLE", "PREFIX"];
+
+pub struct KeyPoller {
+    survey: Survey,
+    poll: PrefixPoll,
+}
+
+impl KeyPoller {
+    pub fn new(target: &Target) -> Self {
+        let survey = Survey::new(target.dial(), target.timeout).of_sections(PREFIX_SECTIONS);
+        Self { survey, poll: PrefixPoll::default() }
+    }
+
+    /// What the nodes have found by now.
+    pub fn current(&mut self, shards: &Shards) -> Prefixes {
+        let sources = shards.prefix_sources();
+        let answers = self.survey.ask(&self.poll.addresses(&sources));
+        self.poll.read(&sources, &answers)
+    }
+
+    /// Waits until each shard has a recent result, or none of its nodes can answer.
+    pub fn complete(&mut self, shards: &Shards) -> Prefixes {
+        let (began, mut may_speak) = (Instant::now(), io::stderr().is_terminal());
+        loop {
+            let prefixes = self.current(shards);
+            let age = Duration::from_millis(prefixes.age_ms.unwrap_or(0));
+            if !prefixes.is_searching && age <= RESULT_FRESH + began.elapsed() {
+                return prefixes;
+            }
+            if began.elapsed() > SILENCE_MAX && std::mem::take(&mut may_speak) {
+                eprintln!("Searching the keys, which takes a second or two per million...");
+            }
+            thread::sleep(POLL_PAUSE);
+        }
+    }
+}
+
+pub fn text(shards: &Shards, prefixes: &Prefixes) -> String {
+    let of_each = |lines: fn(&Overview) -> Vec<String>| {
+        let all = match shards.own_name() {
+            None => lines(&shards.own),
+            Some(_) => Vec::from_iter(shards.listed().into_iter().flat_map(|shard| {
+                let lines = shard.overview.map(lines).unwrap_or_default();
+                lines.into_iter().map(move |line| format!("shard {}: {line}", shard.name))
+            })),
+        };
+        Some(all.join("\n"))
+    };
+    let facts = [
+        ("Data:", of_each(fullness)),
+        ("Latency (p99):", of_each(latency)),
+        ("Key prefixes:", Some(state(prefixes))),
+    ];
+    format!("\n{}{}", table::facts(&facts, false), rows(prefixes))
+}
+
+/// A database with its own limit evicts however empty the cluster is, so it gets a line too.
+fn fullness(overview: &Overview) -> Vec<String> {
+    let of =
+        |bytes, bound| format!("{} of {} ({})", human(bytes), human(bound), share(bytes, bound));
+    let view = &overview.view;
+    let all = view.number("mem_logical").map(|bytes| {
+        let used = overview.data_bound().map_or_else(|| human(bytes), |bound| of(bytes, bound));
+        format!("{used}, {}", view.text("maxmemory_policy"))
+    });
+    let limited = view.database_stats().filter_map(|(number, it)| {
+        Some(format!("database {number}: {}", of(it.bytes as u64, it.limit? as u64)))
+    });
+    all.into_iter().chain(limited).collect()
+}
+
+fn latency(overview: &Overview) -> Vec<String> {
+    let Some(p99) = overview.recent_p99() else {
+        return vec!["not measured; only nodes with --http-port record it".to_owned()];
+    };
+    let [writes, reads] = p99.map(|micros| match micros {
+        None => "-".to_owned(),
+        Some(micros @ ..1_000_000) => format!("{:.2} ms", micros as f64 / 1e3),
+        Some(micros) => format!("{:.1} s", micros as f64 / 1e6),
+    });
+    let seconds = LATENCY_WINDOW_MS / 1000;
+    vec![format!("writes {writes}, reads {reads} (the worst of the last {seconds} seconds)")]
+}
+
+fn state(prefixes: &Prefixes) -> String {
+    let found = prefixes.age_ms.map(|age_ms| match prefixes.table.total() {
+        None => "there are no keys".to_owned(),
+        Some(_) => {
+            let how = if prefixes.table.is_estimate { "estimated" } else { "counted" };
+            format!("{how} {} ago; percentages are of bytes", age(age_ms / 1000))
+        }
+    });
+    let searching = prefixes.is_searching.then(|| "still searching".to_owned());
+    let problems = prefixes.problems.iter().map(|why| format!("unavailable: {why}"));
+    Vec::from_iter(found.into_iter().chain(searching).chain(problems)).join("\n")
+}
+
+/// The prefix comes last, so that a long one does not push the numbers off the screen.
+fn rows(Prefixes { table, .. }: &Prefixes) -> String {
+    let Some(total) = table.total() else { return String::new() };
+    let cells = |database: Option<u8>, name: &str, it: Totals| {
+        vec![
+            database.map(|number| number.to_string()),
+            Some(it.keys.to_string()),
+            Some(human(it.bytes)),
+            Some(share(it.bytes, total.bytes)),
+            Some(share(it.no_ttl_bytes, it.bytes)),
+            it.idle_bytes.map(|bytes| share(bytes, it.bytes)),
+            Some(if name.is_empty() { "(empty name)" } else { name }.to_owned()),
+        ]
+    };
+    let rows = table.rows.iter().map(|it| cells(Some(it.database), &it.pattern, it.totals));
+    let other = table.other.map(|it| cells(None, "(other prefixes)", it));
+    let rows = rows.chain(other).chain([cells(None, "(all keys)", total)]);
+    format!("\n{}", table::columns(&HEADINGS, 0..HEADINGS.len() - 1, rows))
+}
+
+fn share(part: u64, whole: u64) -> String {
+    format!("{:.0}%", 100.0 * part as f64 / whole.max(1) as f64)
+}

@@ -1,0 +1,154 @@
+//! The table of what fills the memory, by key prefix. It is estimated from a [`KeySample`].
+
+mod patterns;
+#[cfg(test)]
+mod tests;
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use self::patterns::Name;
+use crate::cold_sort::ColdSort;
+use crate::engine::keyspace::key_sample::{Estimate, KeySample};
+
+/// Further prefixes are added up in [`PrefixTable::other`].
+const ROWS_MAX: usize = 20;
+
+/// The share of all bytes that a prefix needs. The second applies if the first gives too many rows.
+const SHARES_MIN: [f64; 2] = [0.001, 0.01];
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PrefixTable {
+    /// The largest first.
+    pub rows: Vec<Row>,
+    pub other: Option<Totals>,
+    /// Whether the figures come from a sample rather than from all keys.
+    pub is_estimate: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Row {
+    pub database: u8,
+    /// See [`patterns::Groups`].
+    pub pattern: String,
+    pub totals: Totals,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Totals {
+    pub keys: u64,
+    pub bytes: u64,
+    pub no_ttl_bytes: u64,
+    /// `None` if the policy does not record reads.
+    pub idle_bytes: Option<u64>,
+}
+
+impl PrefixTable {
+    /// Takes tens of milliseconds for a full sample.
+    pub fn of(sample: &KeySample) -> Self {
+        let estimates = sample.estimates();
+        let bytes: f64 = estimates.iter().map(|it| it.bytes).sum();
+        let mut by_database = BTreeMap::<u8, Vec<&Estimate<'_>>>::new();
+        for estimate in &estimates {
+            by_database.entry(estimate.key.database).or_default().push(estimate);
+        }
+        let mut rows = Vec::new();
+        for share in SHARES_MIN {
+            let of_each =
+                by_database.iter().map(|(number, it)| rows_of(*number, it, share * bytes));
+            rows = of_each.flatten().collect();
+            if rows.len() <= ROWS_MAX {
+                break;
+            }
+        }
+        Self::largest(rows, None, !sample.is_exact())
+    }
+
+    /// Adds up the tables of several shards.
+    pub fn merged(tables: &[&Self]) -> Self {
+        let mut sums = BTreeMap::<(u8, &str), Totals>::new();
+        for Row { database, pattern, totals } in tables.iter().flat_map(|it| &it.rows) {
+            let sum = sums.entry((*database, pattern));
+            sum.and_modify(|it| *it = it.plus(*totals)).or_insert(*totals);
+        }
+        let row = |((database, pattern), totals): ((u8, &str), Totals)| Row {
+            database,
+            pattern: pattern.to_owned(),
+            totals,
+        };
+        let other = tables.iter().filter_map(|it| it.other).reduce(Totals::plus);
+        let is_estimate = tables.iter().any(|it| it.is_estimate);
+        Self::largest(sums.into_iter().map(row).collect(), other, is_estimate)
+    }
+
+    fn largest(mut rows: Vec<Row>, other: Option<Totals>, is_estimate: bool) -> Self {
+        rows.cold_sort_by_key(|it| Reverse(it.totals.bytes));
+        let rest = rows.split_off(rows.len().min(ROWS_MAX));
+        let other = rest.iter().map(|it| it.totals).chain(other).reduce(Totals::plus);
+        Self { rows, other, is_estimate }
+    }
+
+    /// `None` if there are no keys.
+    pub fn total(&self) -> Option<Totals> {
+        self.rows.iter().map(|it| it.totals).chain(self.other).reduce(Totals::plus)
+    }
+}
+
+fn rows_of(database: u8, estimates: &[&Estimate<'_>], bytes_min: f64) -> Vec<Row> {
+    let names = estimates.iter().map(|it| Name {
+        bytes: &it.key.head,
+        is_cut: it.key.is_cut,
+        weight: it.bytes,
+    });
+    let groups = patterns::group(&Vec::from_iter(names), bytes_min);
+    let row = |(pattern, positions): (String, Vec<usize>)| {
+        let members = Vec::from_iter(positions.into_iter().map(|at| estimates[at]));
+        Row { database, pattern, totals: Totals::of(&members) }
+    };
+    groups.into_iter().map(row).collect()
+}
+
+impl Totals {
+    fn of(estimates: &[&Estimate<'_>]) -> Self {
+        let sum = |part: fn(&Estimate<'_>) -> Option<f64>| {
+            estimates.iter().filter_map(|it| part(it)).sum::<f64>().round() as u64
+        };
+        let knows_idle = estimates.iter().all(|it| it.key.is_idle.is_some());
+        Self {
+            keys: sum(|it| Some(it.keys)),
+            bytes: sum(|it| Some(it.bytes)),
+            no_ttl_bytes: sum(|it| (!it.key.has_ttl).then_some(it.bytes)),
+            idle_bytes: knows_idle.then(|| sum(|it| it.key.is_idle?.then_some(it.bytes))),
+        }
+    }
+
+    fn plus(self, other: Self) -> Self {
+        let add = |a: Option<u64>, b: Option<u64>| Some(a?.saturating_add(b?));
+        Self {
+            keys: self.keys.saturating_add(other.keys),
+            bytes: self.bytes.saturating_add(other.bytes),
+            no_ttl_bytes: self.no_ttl_bytes.saturating_add(other.no_ttl_bytes),
+            idle_bytes: add(self.idle_bytes, other.idle_bytes),
+        }
+    }
+
+    /// The names are those of INFO and of the JSON.
+    pub fn parts(self) -> [(&'static str, Option<u64>); 4] {
+        [
+            ("keys", Some(self.keys)),
+            ("bytes", Some(self.bytes)),
+            ("no_ttl_bytes", Some(self.no_ttl_bytes)),
+            ("idle_bytes", self.idle_bytes),
+        ]
+    }
+
+    /// The inverse of [`Self::parts`].
+    pub fn from_parts(part: impl Fn(&str) -> Option<u64>) -> Option<Self> {
+        Some(Self {
+            keys: part("keys")?,
+            bytes: part("bytes")?,
+            no_ttl_bytes: part("no_ttl_bytes")?,
+            idle_bytes: part("idle_bytes"),
+        })
+    }
+}
