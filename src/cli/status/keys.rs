@@ -18,7 +18,8 @@ const POLL_PAUSE: Duration = Duration::from_millis(200);
 /// After this long, a user at a terminal is told what the command is waiting for.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
 
-const HEADINGS: [&str; 7] = ["DB", "KEYS", "BYTES", "SHARE", "NO TTL", "IDLE", "PREFIX"];
+const HEADINGS: [&str; 9] =
+    ["DB", "KEYS", "BYTES", "SHARE", "NO TTL", "IDLE", "SAVED", "SAVABLE", "PREFIX"];
 
 pub struct KeyPoller {
     survey: Survey,
@@ -126,13 +127,16 @@ fn rows(Prefixes { table, .. }: &Prefixes) -> String {
             Some(share(it.bytes, total.bytes)),
             Some(share(it.no_ttl_bytes, it.bytes)),
             it.idle_bytes.map(|bytes| share(bytes, it.bytes)),
+            Some(human(it.saved_bytes)),
+            it.savable_bytes.map(human),
             Some(if name.is_empty() { "(empty name)" } else { name }.to_owned()),
         ]
     };
     let rows = table.rows.iter().map(|it| cells(Some(it.database), &it.pattern, it.totals));
     let other = table.other.map(|it| cells(None, "(other prefixes)", it));
     let rows = rows.chain(other).chain([cells(None, "(all keys)", total)]);
-    format!("\n{}", table::columns(&HEADINGS, 0..HEADINGS.len() - 1, rows))
+    let table = table::columns(&HEADINGS, 0..HEADINGS.len() - 1, rows);
+    format!("\n{table}\nSAVED is what compress-values saves now, and SAVABLE what more it could.\n")
 }
 
 fn share(part: u64, whole: u64) -> String {

@@ -3,14 +3,20 @@
 //! This is priority sampling (Duffield, Lund and Thorup, 2007). A key's priority is its weight
 //! divided by a random fraction, and the highest priorities stay. The weight is its size plus the
 //! mean size, so that both a few large keys and many small ones are represented.
+//!
+//! The keys with the smallest fractions also keep their values, to try compression on. Each prefix
+//! thus gets a part of [`SAMPLE_BYTES`] that matches its share of the data.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use super::{EntryRef, Keyspace};
+use crate::engine::types::string::Digits;
+use crate::engine::types::string::compression::{SAMPLE_BYTES, estimate};
+use crate::engine::types::value::ValueRef;
 use crate::random::Random;
 
-/// With the names, a full sample takes less than 2 MiB. It estimates a tenth of the data with a
+/// With the names, a full sample takes about 2 MiB. It estimates a tenth of the data with a
 /// standard error of about 4 %.
 pub const SAMPLE_LEN: usize = 8192;
 
@@ -27,6 +33,11 @@ pub struct SampledKey {
     pub has_ttl: bool,
     /// `None` if the policy does not record reads.
     pub is_idle: Option<bool>,
+    /// What compression has saved.
+    pub saved_bytes: u64,
+    /// The length of a plain value that could be compressed; otherwise 0.
+    pub compressible_bytes: u64,
+    value: Option<Box<[u8]>>,
     weight: f64,
 }
 
@@ -41,6 +52,8 @@ pub struct KeySample {
     /// The totals of all keys that were offered.
     seen_keys: u64,
     seen_bytes: u64,
+    /// The length of all values that were copied. At most [`SAMPLE_BYTES`].
+    copied_bytes: usize,
 }
 
 /// A sampled key, and how many keys and bytes it stands for.
@@ -48,6 +61,8 @@ pub struct Estimate<'a> {
     pub key: &'a SampledKey,
     pub keys: f64,
     pub bytes: f64,
+    /// The length that its value would have, if compression was tried on it.
+    pub compressed_len: Option<usize>,
 }
 
 impl Default for KeySample {
@@ -59,6 +74,7 @@ impl Default for KeySample {
             random: Random::new(1),
             seen_keys: 0,
             seen_bytes: 0,
+            copied_bytes: 0,
         }
     }
 }
@@ -77,9 +93,9 @@ impl KeySample {
         let weight = (bytes + mean_bytes) as f64;
         let fraction = ((self.random.next() >> 32) + 1) as f64 / (1u64 << 32) as f64;
         if weight > self.threshold * fraction
-            && let Some(place) = self.make_room(weight / fraction)
+            && let Some(at) = self.make_room(weight / fraction)
         {
-            *place = SampledKey {
+            self.keys[at] = SampledKey {
                 database,
                 head: entry.key[..entry.key.len().min(HEAD_BYTES_MAX)].into(),
                 is_cut: entry.key.len() > HEAD_BYTES_MAX,
@@ -87,29 +103,52 @@ impl KeySample {
                 has_ttl: entry.deadline_ms != 0,
                 is_idle: keyspace.usage.is_idle(entry.stamp),
                 weight,
+                ..SampledKey::default()
             };
+            self.note_value(keyspace, (database, entry), at, fraction);
         }
     }
 
-    /// The place for a key with this priority, unless the sample is full of higher ones.
-    fn make_room(&mut self, priority: f64) -> Option<&mut SampledKey> {
+    fn note_value(
+        &mut self,
+        keyspace: &Keyspace,
+        (database, entry): (u8, EntryRef<'_>),
+        at: usize,
+        fraction: f64,
+    ) {
+        let (ValueRef::String(string), key) = (entry.value, &mut self.keys[at]) else { return };
+        if string.is_compressed() {
+            key.saved_bytes = string.len().saturating_sub(string.stored_len()) as u64;
+        } else if keyspace.is_compressible(database, entry) {
+            key.compressible_bytes = string.len() as u64;
+            let is_chosen = fraction * keyspace.memory() as f64 <= SAMPLE_BYTES as f64;
+            if is_chosen && self.copied_bytes + string.len() <= SAMPLE_BYTES {
+                self.copied_bytes += string.len();
+                key.value = Some(string.as_bytes(&mut Digits::default()).into());
+            }
+        }
+    }
+
+    /// The position for a key with this priority, unless the sample is full of higher ones.
+    fn make_room(&mut self, priority: f64) -> Option<usize> {
         if self.keys.len() < SAMPLE_LEN {
             self.priorities.push(Reverse((priority.to_bits(), self.keys.len())));
             self.keys.push(SampledKey::default());
-            return self.keys.last_mut();
+            return Some(self.keys.len() - 1);
         }
         let mut lowest = self.priorities.peek_mut()?;
         let Reverse((bits, at)) = *lowest;
         self.threshold = priority.min(f64::from_bits(bits));
         (priority.to_bits() > bits).then(|| {
             *lowest = Reverse((priority.to_bits(), at));
-            &mut self.keys[at]
+            at
         })
     }
 
     /// An upper bound on its memory.
     pub fn bytes(&self) -> usize {
         self.keys.capacity() * (size_of::<(SampledKey, u64, usize)>() + HEAD_BYTES_MAX)
+            + self.copied_bytes
     }
 
     /// Whether it has every key.
@@ -118,8 +157,8 @@ impl KeySample {
     }
 
     /// The estimates add up to the real totals. A key that is so large that it was sure to be
-    /// sampled stands only for itself.
-    pub fn estimates(&self) -> Vec<Estimate<'_>> {
+    /// sampled stands only for itself. Trying compression takes up to 150 ms.
+    pub fn estimates(&self, tries_compression: bool) -> Vec<Estimate<'_>> {
         let is_sure = |key: &SampledKey| key.weight >= self.threshold;
         let (mut keys_left, mut bytes_left) = (self.seen_keys, self.seen_bytes);
         let (mut raw_keys, mut raw_bytes) = (0.0, 0.0);
@@ -132,13 +171,19 @@ impl KeySample {
                 raw_bytes += key.bytes as f64 / key.weight;
             }
         }
-        let estimates = self.keys.iter().map(|key| match is_sure(key) {
-            true => Estimate { key, keys: 1.0, bytes: key.bytes as f64 },
-            false => Estimate {
-                key,
-                keys: keys_left as f64 / raw_keys / key.weight,
-                bytes: bytes_left as f64 / raw_bytes * key.bytes as f64 / key.weight,
-            },
+        let values = self.keys.iter().filter_map(|it| it.value.as_deref());
+        let values = Vec::from_iter(values.filter(|_| tries_compression));
+        let mut lens = if values.is_empty() { Vec::new() } else { estimate(&values) }.into_iter();
+        let estimates = self.keys.iter().map(|key| {
+            let (keys, sizes) = match is_sure(key) {
+                true => (1.0, 1.0),
+                false => (
+                    keys_left as f64 / raw_keys / key.weight,
+                    bytes_left as f64 / raw_bytes / key.weight,
+                ),
+            };
+            let compressed_len = key.value.as_ref().and_then(|_| lens.next());
+            Estimate { key, keys, bytes: sizes * key.bytes as f64, compressed_len }
         });
         estimates.collect()
     }

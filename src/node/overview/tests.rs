@@ -456,7 +456,7 @@ fn prefixes_come_from_the_first_member_that_can_report_them() {
     assert_eq!(ask(2, "raft_state:loading\nprefixes_state:searching"), too_old);
     assert_eq!(ask(1, "prefixes_state:searching"), searching);
     let complete = "prefixes_state:complete\nprefixes_age_ms:1\n\
-                    prefix0:pattern=keys=:*,database=3,keys=2,bytes=9,no_ttl_bytes=0";
+                    prefix0:pattern=keys=:*,database=3,keys=2,bytes=9,no_ttl_bytes=0,saved_bytes=0";
     let (is_searching, _, rows) = ask(1, complete);
     assert_eq!(
         (is_searching, rows[0].pattern.as_str(), rows[0].totals.keys),

@@ -15,6 +15,7 @@ use super::sampling::Slot;
 use crate::engine::base::pools::Pool;
 use crate::engine::keyspace::Keyspace;
 use crate::engine::keyspace::top_keys::{KeySearch, Ranking};
+use crate::engine::types::string::compression::TRAINING_BYTES;
 use crate::net::ring::Doorbell;
 use crate::node::memory::{Charge, Ledger};
 use crate::node::tasks::{self, Queue};
@@ -130,7 +131,12 @@ impl KeySearcher {
             return;
         }
         let sample = std::mem::take(&mut self.current.last().sample);
-        let prefixes = tasks::unblock("prefixes", move || PrefixTable::of(&sample)).await;
+        // A node that is short of memory does without the estimate of compression.
+        let has_memory = node.ledger.room(Pool::Scratch) >= TRAINING_BYTES
+            || node.ledger.headroom() >= 2 * TRAINING_BYTES;
+        charge.set(sample.bytes() + if has_memory { TRAINING_BYTES } else { 0 });
+        let prefixes =
+            tasks::unblock("prefixes", move || PrefixTable::of(&sample, has_memory)).await;
         let KeySearch { hottest, biggest, .. } = std::mem::take(&mut *self.current.last());
         charge.set(0);
         match prefixes {

@@ -84,3 +84,27 @@ fn both_views_add_up_the_shards_and_name_one_that_is_missing() {
     await_text(browser, "#prefixes", "key names are hidden");
     assert!(browser.exceptions.is_empty(), "{:?}", browser.exceptions);
 }
+
+#[test]
+fn compression_saves_about_what_was_estimated() {
+    let options = "--maxmemory 2mb --maxmemory-policy allkeys-adaptive";
+    let cluster = Cluster::start_many(1, Layout::Folded, options);
+    let mut client = cluster.client(0);
+    for number in 0..450 {
+        let items =
+            (0..200).map(|item| format!("<li>item-{}</li>", number * item * 7919 % 100_003));
+        client.call(&format!("SET page:{number} {}", String::from_iter(items)));
+    }
+    let arguments = format!("127.0.0.1:{} --keys --json", cluster[0].port);
+    let ask = || {
+        let state: Value = serde_json::from_str(&await_status(&arguments, 0, &[])).unwrap();
+        ["bytes", "saved_bytes", "savable_bytes"].map(|it| state["prefixes"]["total"][it].as_u64())
+    };
+    let [Some(before), Some(0), Some(promised)] = ask() else { panic!("{:?}", ask()) };
+    assert!(promised > before / 2, "{promised} of {before}");
+    client.call("CONFIG SET compress-values yes");
+    let [after, saved, _] = poll_until("compression", || Some(ask()).filter(|it| it[2] == Some(0)));
+    for gain in [saved.unwrap(), before - after.unwrap()] {
+        assert!(gain.abs_diff(promised) < promised / 5, "{gain} instead of {promised}");
+    }
+}

@@ -41,12 +41,16 @@ pub struct Totals {
     pub no_ttl_bytes: u64,
     /// `None` if the policy does not record reads.
     pub idle_bytes: Option<u64>,
+    /// What compression saves; `bytes` is what remains.
+    pub saved_bytes: u64,
+    /// What it would save of the plain values; `None` if it was tried on none of them.
+    pub savable_bytes: Option<u64>,
 }
 
 impl PrefixTable {
-    /// Takes tens of milliseconds for a full sample.
-    pub fn of(sample: &KeySample) -> Self {
-        let estimates = sample.estimates();
+    /// Takes up to a few tenths of a second, so it must not run on a core.
+    pub fn of(sample: &KeySample, tries_compression: bool) -> Self {
+        let estimates = sample.estimates(tries_compression);
         let bytes: f64 = estimates.iter().map(|it| it.bytes).sum();
         let mut by_database = BTreeMap::<u8, Vec<&Estimate<'_>>>::new();
         for estimate in &estimates {
@@ -108,17 +112,28 @@ fn rows_of(database: u8, estimates: &[&Estimate<'_>], bytes_min: f64) -> Vec<Row
     groups.into_iter().map(row).collect()
 }
 
+/// What some bytes of a sampled key stand for.
+fn scaled(estimate: &Estimate<'_>, bytes: u64) -> f64 {
+    estimate.bytes * bytes as f64 / estimate.key.bytes as f64
+}
+
 impl Totals {
     fn of(estimates: &[&Estimate<'_>]) -> Self {
         let sum = |part: fn(&Estimate<'_>) -> Option<f64>| {
             estimates.iter().filter_map(|it| part(it)).sum::<f64>().round() as u64
         };
+        let compressible = sum(|it| Some(scaled(it, it.key.compressible_bytes)));
+        let tried = sum(|it| it.compressed_len.map(|_| it.key.compressible_bytes as f64));
+        let gain = tried.saturating_sub(sum(|it| Some(it.compressed_len? as f64)));
+        let savable = (compressible as f64 * gain as f64 / tried.max(1) as f64) as u64;
         let knows_idle = estimates.iter().all(|it| it.key.is_idle.is_some());
         Self {
             keys: sum(|it| Some(it.keys)),
             bytes: sum(|it| Some(it.bytes)),
             no_ttl_bytes: sum(|it| (!it.key.has_ttl).then_some(it.bytes)),
             idle_bytes: knows_idle.then(|| sum(|it| it.key.is_idle?.then_some(it.bytes))),
+            saved_bytes: sum(|it| Some(scaled(it, it.key.saved_bytes))),
+            savable_bytes: (tried > 0 || compressible == 0).then_some(savable),
         }
     }
 
@@ -129,16 +144,22 @@ impl Totals {
             bytes: self.bytes.saturating_add(other.bytes),
             no_ttl_bytes: self.no_ttl_bytes.saturating_add(other.no_ttl_bytes),
             idle_bytes: add(self.idle_bytes, other.idle_bytes),
+            saved_bytes: self.saved_bytes.saturating_add(other.saved_bytes),
+            // A small row without a tried value must not hide the gain of the others.
+            savable_bytes: add(self.savable_bytes, other.savable_bytes)
+                .or(self.savable_bytes.or(other.savable_bytes).filter(|bytes| *bytes > 0)),
         }
     }
 
     /// The names are those of INFO and of the JSON.
-    pub fn parts(self) -> [(&'static str, Option<u64>); 4] {
+    pub fn parts(self) -> [(&'static str, Option<u64>); 6] {
         [
             ("keys", Some(self.keys)),
             ("bytes", Some(self.bytes)),
             ("no_ttl_bytes", Some(self.no_ttl_bytes)),
             ("idle_bytes", self.idle_bytes),
+            ("saved_bytes", Some(self.saved_bytes)),
+            ("savable_bytes", self.savable_bytes),
         ]
     }
 
@@ -149,6 +170,8 @@ impl Totals {
             bytes: part("bytes")?,
             no_ttl_bytes: part("no_ttl_bytes")?,
             idle_bytes: part("idle_bytes"),
+            saved_bytes: part("saved_bytes")?,
+            savable_bytes: part("savable_bytes"),
         })
     }
 }

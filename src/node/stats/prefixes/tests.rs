@@ -79,12 +79,16 @@ fn a_pattern_has_no_control_characters_or_delimiters() {
     assert_eq!(patterns(&["\x1b[2J\r\na*, \\:%n"], 50), [expected]);
 }
 
-fn table(engine: &Engine) -> PrefixTable {
+fn sample(engine: &Engine) -> KeySample {
     let mut search = KeySearch::default();
     while !search.is_complete() {
         search.step(&engine.keyspace);
     }
-    PrefixTable::of(&search.sample)
+    search.sample
+}
+
+fn table(engine: &Engine) -> PrefixTable {
+    PrefixTable::of(&sample(engine), true)
 }
 
 fn row(table: &PrefixTable, database: u8, pattern: &str) -> Totals {
@@ -163,4 +167,28 @@ fn keys_are_idle_after_an_hour_under_each_policy_that_records_reads() {
         assert_eq!(idle_after(45), known([false, false]), "{policy}");
         assert_eq!(idle_after(16), known([true, false]), "{policy}");
     }
+}
+
+#[test]
+fn compression_is_estimated_only_for_values_that_it_would_take() {
+    let (mut engine, random) = (engine(), &mut Random::new(1));
+    check(&mut engine, "RAFT.SETTING SET maxmemory-policy volatile-lru", "+OK\r\n");
+    for number in 0..100 {
+        let (text, noise) =
+            (name(&"<li>item %n</li>".repeat(60), random), name(&"%b".repeat(60), random));
+        for (prefix, value, ttl) in
+            [("text", &text, true), ("noise", &noise, true), ("kept", &text, false)]
+        {
+            let key = format!("{prefix}:{number}");
+            let words = [b"SET", key.as_bytes(), value, b"EX", b"100"];
+            run_words_in(&mut engine, 0, Protocol::Resp2, &words[..if ttl { 5 } else { 3 }]);
+        }
+    }
+    let table = table(&engine);
+    let text = row(&table, 0, "text:*");
+    assert!((text.bytes / 2..text.bytes).contains(&text.savable_bytes.unwrap()), "{text:?}");
+    assert_eq!(["noise:*", "kept:*"].map(|it| row(&table, 0, it).savable_bytes), [Some(0); 2]);
+    assert_eq!(table.total().unwrap().savable_bytes, text.savable_bytes);
+    let untried = PrefixTable::of(&sample(&engine), false).total().unwrap();
+    assert_eq!((untried.saved_bytes, untried.savable_bytes), (0, None));
 }
