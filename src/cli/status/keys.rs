@@ -1,6 +1,6 @@
 //! `mayfly status --keys`: how full the cluster is, its latency, and the table by key prefix.
 
-use std::io::{self, IsTerminal};
+use std::io::{self, IsTerminal, Write};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -49,7 +49,8 @@ impl KeyPoller {
                 return prefixes;
             }
             if began.elapsed() > SILENCE_MAX && std::mem::take(&mut may_speak) {
-                eprintln!("Searching the keys, which takes a second or two per million...");
+                let notice = "Searching the keys, which takes a second or two per million...";
+                _ = writeln!(io::stderr(), "{notice}");
             }
             thread::sleep(POLL_PAUSE);
         }

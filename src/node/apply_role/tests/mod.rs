@@ -297,7 +297,7 @@ impl Bench {
 #[test]
 fn a_deleted_collection_is_freed_without_further_entries() {
     let (mut bench, mut batch) = (Bench::new(), Batch::default());
-    (0..200).for_each(|_| _ = batch.push(id("rpush"), 0, &[&b"list"[..]; 1000]));
+    (0..200).for_each(|_| batch.push(id("rpush"), 0, &[&b"list"[..]; 1000]));
     bench.send(theirs(1, &batch));
     bench.settle();
     let mut batch = Batch::default();

@@ -142,5 +142,5 @@ fn an_estimate_uses_a_dictionary_but_gains_nothing_from_noise() {
         let stays = number % 3 == 0 || sample.len() == 100;
         assert!(if stays { stored == sample.len() } else { stored < sample.len() / 3 }, "{number}");
     }
-    assert_eq!(estimate(&[b"".to_vec(); 0]), [0; 0]);
+    assert_eq!(estimate(&[b""; 0]), [0; 0]);
 }
