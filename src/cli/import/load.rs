@@ -1,7 +1,7 @@
 //! Imports or restores RDB files. They are read completely before the first write, so a file that
 //! is corrupt or too large changes nothing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::age::Age;
 use super::cluster::Cluster;
@@ -73,11 +73,19 @@ pub struct Keys<'a> {
     level: Level,
     /// Keys that have expired by then are left out.
     now_ms: Millis,
+    /// The other databases are left out.
+    pub only_databases: Option<BTreeSet<u64>>,
 }
 
 impl<'a> Keys<'a> {
     pub fn new(target: &Cluster<'_>, files: &'a [RdbFile], selection: Selection) -> Self {
-        Self { files, selection, level: target.level, now_ms: target.now_ms() }
+        Self {
+            files,
+            selection,
+            level: target.level,
+            now_ms: target.now_ms(),
+            only_databases: None,
+        }
     }
 
     /// The slots in which the backups may have selected keys. A whole database has only one.
@@ -100,6 +108,7 @@ impl<'a> Keys<'a> {
             let is_wanted = part.deadline_ms.is_none_or(|it| it > self.now_ms)
                 && !part.key.starts_with(TEMPORARY_PREFIX.as_bytes())
                 && from_database.is_none_or(|it| it == part.database)
+                && self.only_databases.as_ref().is_none_or(|it| it.contains(&part.database))
                 && (patterns.is_empty() || patterns.iter().any(|it| glob_match(it, &part.key)));
             if !is_wanted {
                 return Ok(());

@@ -16,6 +16,8 @@ use crate::client::{self, Client};
 use crate::cold_sort::ColdSort;
 use crate::engine::export::rdb::backup::Manifest;
 use crate::engine::state::flushes::FlushKind;
+use crate::level::Feature;
+use crate::node::memory::flushed::KEPT_MS;
 use crate::node::overview::Info;
 use crate::numbers::Millis;
 use crate::shard::SlotSet;
@@ -40,10 +42,14 @@ pub fn download(target: &mut Cluster<'_>, task: &mut RestoreTask) -> Result<Vec<
         let freed = wanted.iter().flatten().next().map(|it| {
             format!("no node keeps the data of {} at {}", it.name(), time(stamp(it.time_ms)))
         });
-        if task.until.is_some() {
+        let is_lost = |(flush, nodes): (&Option<&KeptFlush>, &Vec<_>)| {
+            flush.is_some_and(|it| is_too_late(nodes, it, target.now_ms()))
+        };
+        if task.until.is_some() || wanted.iter().zip(&shards).any(is_lost) {
             list_others(target, &kept, &chosen);
             let why = freed.as_deref().unwrap_or("no node keeps such a flush");
-            return Err(Error::Failed(format!("{why}; restore a backup")));
+            let advice = "restore a backup, or use --periodic for the latest snapshot";
+            return Err(Error::Failed(format!("{why}; {advice}")));
         }
         freed.iter().for_each(|why| target.console.say(format!("Warning: {why}.")));
     }
@@ -63,6 +69,10 @@ pub fn download(target: &mut Cluster<'_>, task: &mut RestoreTask) -> Result<Vec<
         }
     }
     list_others(target, &kept, &chosen);
+    if has_flush && snapshots.is_empty() && target.level.has(Feature::FlushRecords) {
+        task.undone =
+            Some(chosen.iter().flatten().flat_map(|it| it.keys.keys()).copied().collect());
+    }
     // A slot that has moved can be in two snapshots.
     snapshots.cold_sort_by(|a, b| b.0.cmp(&a.0));
     let mut taken = files.iter().fold(SlotSet::default(), |all, it| all.union(&it.slots));
@@ -84,6 +94,12 @@ pub fn download(target: &mut Cluster<'_>, task: &mut RestoreTask) -> Result<Vec<
     Ok(files)
 }
 
+/// Whether the flush is recent enough to be the mistake, and no periodic snapshot precedes it.
+fn is_too_late(nodes: &[(String, Info)], flush: &KeptFlush, now_ms: Millis) -> bool {
+    let mut snapshots = nodes.iter().filter_map(|it| it.1.number("raft_kept_snapshot_index"));
+    now_ms < flush.time_ms + KEPT_MS && snapshots.all(|index| index >= flush.index)
+}
+
 /// The copies of a shard's flushes that have the wanted database, best first.
 fn flushes_of(nodes: &[(String, Info)], task: &RestoreTask) -> Vec<KeptFlush> {
     let has_database =
@@ -94,9 +110,9 @@ fn flushes_of(nodes: &[(String, Info)], task: &RestoreTask) -> Vec<KeptFlush> {
     all
 }
 
-/// Each shard's part of the newest flush up to `until`, whether or not its data is left. Shards have
-/// separate logs, so that is its flush of the same kind that is nearest in time, unless that is
-/// nearer to yet another. The flush of an earlier undo is chosen only by its exact time.
+/// Each shard's part of the newest flush up to `until`, whether or not its data is left. Shards
+/// have separate logs, so that is its flush of the same kind that is nearest in time, unless that
+/// is nearer to yet another. The flush of an earlier undo is chosen only by its exact time.
 fn choose(shards: &[Vec<KeptFlush>], until: Option<u64>) -> Vec<Option<&KeptFlush>> {
     let is_in_time = |it: &&KeptFlush| match it.kind {
         FlushKind::Restoring => until == Some(stamp(it.time_ms)),
@@ -148,7 +164,7 @@ fn download_flush<'k>(
     task: &RestoreTask,
 ) -> Result<RdbFile> {
     let (console, mut failures) = (target.console, Vec::new());
-    // With --flush, the databases that are not in the file would be lost.
+    // The size check of --flush takes the files for all the data that remains.
     let includes_others = task.existing == Existing::Flush;
     for flush in copies {
         let name = format!(

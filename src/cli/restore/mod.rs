@@ -49,7 +49,7 @@ fn restore(target: &mut Cluster<'_>, files: &[RdbFile], task: &RestoreTask) -> R
             count(databases, "database")
         )));
     }
-    let keys = Keys::new(target, files, selection.clone());
+    let mut keys = Keys::new(target, files, selection.clone());
     let is_in_memory = matches!(task.action, RestoreAction::Snapshot);
     let (plan, flushes) =
         (Plan::make(target, &keys, task.existing)?, task.existing == Existing::Flush);
@@ -72,9 +72,16 @@ fn restore(target: &mut Cluster<'_>, files: &[RdbFile], task: &RestoreTask) -> R
             )),
             error => error,
         })?;
-    let present = total(&key_counts(&target.infos()?));
+    // The other databases were read only so that the size check counts them.
+    keys.only_databases = task.undone.clone().filter(|_| flushes);
+    let mut counts = key_counts(&target.infos()?);
+    counts.retain(|number, _| keys.only_databases.as_ref().is_none_or(|it| it.contains(number)));
+    let present = total(&counts);
     let [all, existing] = [present, plan.existing].map(|it| count(it, "existing key"));
     console.say(match task.existing {
+        Existing::Flush if keys.only_databases.is_some() => {
+            format!("Plan: delete {all}, and then restore. Databases that were not flushed stay.")
+        }
         Existing::Flush => format!("Plan: delete {all}, and then restore."),
         Existing::Replace => format!("Plan: restore, and overwrite {existing}. Other keys stay."),
         Existing::Keep => format!("Plan: restore, except for {existing}. Other keys stay."),
@@ -99,7 +106,9 @@ fn restore(target: &mut Cluster<'_>, files: &[RdbFile], task: &RestoreTask) -> R
     // Nobody has agreed to overwrite the keys that clients write meanwhile.
     let mut existing = if asks { task.existing } else { Existing::Keep };
     if existing == Existing::Flush && is_in_memory && target.level.has(Feature::FlushRecords) {
-        target.call_all(&[b"FLUSHALL", b"RESTORING"])?;
+        let numbers = Vec::from_iter(keys.only_databases.iter().flatten().map(u64::to_string));
+        let command = ["FLUSHALL", "RESTORING"].into_iter().chain(numbers.iter().map(|it| &**it));
+        target.call_all(&Vec::from_iter(command.map(str::as_bytes)))?;
         existing = Existing::Replace;
     }
     let (written, kept) = plan.run(target, &keys, existing, !has_spare_room)?;

@@ -1,5 +1,6 @@
 //! The command line of `mayfly restore`.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
@@ -20,6 +21,8 @@ pub struct RestoreTask {
     pub until: Option<u64>,
     pub selection: Selection,
     pub existing: Existing,
+    /// The databases of the flush that is being undone. `--flush` leaves the others alone.
+    pub undone: Option<BTreeSet<u64>>,
     pub is_periodic: bool,
     pub is_partial: bool,
     pub ignores_size: bool,
@@ -144,6 +147,7 @@ pub fn task(matches: &ArgMatches) -> RestoreTask {
             () if is("keep-existing") => Existing::Keep,
             () => Existing::Replace,
         },
+        undone: None,
         is_periodic: is("periodic"),
         // Adding the missing keys of one shard is a common repair, and overwrites nothing.
         is_partial: is("partial") || is("keep-existing"),

@@ -7,6 +7,7 @@ use super::options::check_database;
 use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::parse_integer;
+use crate::engine::base::number::unsigned;
 use crate::engine::command::Cost::{Linear, Plain};
 use crate::engine::command::Effect::Journaled;
 use crate::engine::command::{
@@ -31,15 +32,31 @@ fn flushdb(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 }
 
 fn flushall(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    let kind = match arguments {
-        [option] if is_word(option, "RESTORING") && context.level.has(Feature::FlushRecords) => {
-            context.keyspace.mark_entry_as_restoring();
-            FlushKind::Restoring
-        }
-        _ => check_flush_option(arguments).map(|()| FlushKind::All)?,
-    };
-    context.keyspace.numbers().try_for_each(|database| context.flush(database, kind))?;
+    if let [option, numbers @ ..] = arguments
+        && is_word(option, "RESTORING")
+        && context.level.has(Feature::FlushRecords)
+    {
+        return flush_for_restore(context, numbers);
+    }
+    check_flush_option(arguments)?;
+    context.keyspace.numbers().try_for_each(|database| context.flush(database, FlushKind::All))?;
     context.replicated.waiting.handovers.forget_all();
+    context.reply.ok();
+    Ok(())
+}
+
+/// FLUSHALL RESTORING [database ...]. Without any, it flushes all of them.
+fn flush_for_restore(context: &mut Context<'_>, numbers: &[&[u8]]) -> Result {
+    let mut is_listed = vec![numbers.is_empty(); context.keyspace.numbers().count()];
+    for digits in numbers {
+        let number = unsigned(digits).and_then(|it| usize::try_from(it).ok());
+        *number.and_then(|it| is_listed.get_mut(it)).ok_or(CommandError::Syntax)? = true;
+    }
+    context.keyspace.mark_entry_as_restoring();
+    for database in context.keyspace.numbers().filter(|it| is_listed[usize::from(*it)]) {
+        context.flush(database, FlushKind::Restoring)?;
+        context.replicated.waiting.handovers.forget_database(database);
+    }
     context.reply.ok();
     Ok(())
 }

@@ -95,7 +95,7 @@ impl Flush {
             let weight = |(_, it): &(usize, &Self)| {
                 let keys = if is_of_persistent { it.persistent() } else { it.keys };
                 let is_mistake = it.kind != FlushKind::Restoring;
-                (it.is_open(now_ms), it.is_recent(now_ms), is_mistake, keys, it.keys, it.time_ms)
+                (it.is_recent(now_ms), is_mistake, it.is_open(now_ms), keys, it.keys, it.time_ms)
             };
             all.clone().max_by_key(weight).map(|it| it.0)
         })

@@ -16,7 +16,7 @@ use crate::numbers::Millis;
 use crate::shard::SlotSet;
 
 /// Long enough for a person to react.
-const KEPT_MS: Millis = 3_600_000;
+pub(crate) const KEPT_MS: Millis = 3_600_000;
 
 const KEPT_PER_DATABASE_MAX: usize = 4;
 

@@ -7,7 +7,7 @@ use crate::backup::cold_start::mistakes::{name, size_and_user};
 use crate::backup::cold_start::{File, Source};
 use crate::backup::stamp::{stamp, time};
 use crate::cold_sort::ColdSort;
-use crate::engine::state::flushes::Flush;
+use crate::engine::state::flushes::{Flush, FlushKind};
 use crate::numbers::Millis;
 use crate::shard::SlotSet;
 
@@ -30,6 +30,7 @@ impl Overview {
             let number = |name| part(line, name).parse::<u64>().ok();
             let flush = Flush {
                 database: part(line, "db").parse().ok()?,
+                kind: FlushKind::parse(part(line, "kind")).unwrap_or_default(),
                 time_ms: number("time")?,
                 index: number("index")?,
                 keys: number("keys")?,
@@ -42,6 +43,11 @@ impl Overview {
             events.entry(flush.index).or_insert(event).flushes.push(flush);
         }
         let mut events = Vec::from_iter(events.into_values());
+        // What an undo has deleted is often only a part of the data that it restores.
+        let is_mistake = |it: &Event| it.flushes[0].kind != FlushKind::Restoring;
+        if events.iter().any(is_mistake) {
+            events.retain(is_mistake);
+        }
         // The last flush is always shown, even if it looks routine.
         events.last_mut()?.rank = 0;
         events.cold_sort_by_key(|it| it.rank);

@@ -346,16 +346,23 @@ fn an_undo_can_be_repeated_and_never_takes_an_older_flush() {
     run(&cluster, &format!("{undo} --at {at}"), true, "before the FLUSHALL of a restore");
     assert_eq!(send(client, "GET other"), "4");
 
+    // An interrupted undo must not put at risk the databases that were never flushed.
+    send(client, "FLUSHALL;SET lease 1;WATCH lease;SELECT 1;SET key saved;FLUSHDB;SET new 1");
+    run(&cluster, &format!("{undo} --flush"), true, "Restored 1 key.");
+    assert_eq!(send(client, "DBSIZE;SELECT 0;MULTI;GET lease"), "1;OK;OK;QUEUED");
+    assert_ne!(client.call("EXEC"), Value::Null, "the other database has been rewritten");
+
     // The node frees the table of a cache first.
-    send(client, "MEMORY PURGE;FLUSHALL;CONFIG SET maxmemory 8mb maxmemory-policy allkeys-lru");
+    send(client, "SELECT 1;DEL key;SELECT 0;MEMORY PURGE;FLUSHALL");
+    send(client, "CONFIG SET maxmemory 8mb maxmemory-policy allkeys-lru");
     repeat(client, 6000, 1, "SETRANGE a# 1000 x");
     send(client, "FLUSHALL");
     repeat(client, 6000, 1, "SETRANGE b# 1000 x");
     wait::until_true("the table is freed", LONG, || cluster[0].info("flushed_data1").is_none());
-    assert!(cluster[0].info("flushed_data0").unwrap().contains("keys=2,"));
+    assert!(cluster[0].info("flushed_data0").unwrap().contains("keys=1,"));
     let refusal = "no node keeps the data of the FLUSHALL";
     let printed = run(&cluster, &format!("{undo} --at 2999-01-01"), false, refusal);
-    assert!(printed.contains("(2 keys)"), "the older flush is offered: {printed}");
+    assert!(printed.contains("(1 key)"), "the older flush is offered: {printed}");
     run(&cluster, undo, false, refusal);
     assert_eq!(send(client, "EXISTS key"), "0");
 }

@@ -248,6 +248,7 @@ fn samples() -> Samples {
     samples_of_level_4(&mut samples);
     samples_of_level_5(&mut samples);
     samples_of_flushes(&mut samples);
+    samples_of_compression(&mut samples);
     samples
 }
 
@@ -437,6 +438,23 @@ fn samples_of_flushes(samples: &mut Samples) {
     let now_ms = engine.keyspace.clock_ms();
     engine.run_next(&mut batch.commands(), &mut Reply::default(), now_ms, &mut Random::new(1));
     samples.payload("level 8: snapshot: flushes", &write(&mut engine, Index(2))[1]);
+}
+
+fn samples_of_compression(samples: &mut Samples) {
+    let (mut engine, mut batch) = (Engine::new(7), Batch::default());
+    engine.set_level(Level::from_hello(8));
+    run(&mut engine, 1, None, "SET k abc");
+    for command in support::frames::commands([(&b"k"[..], &b"abc"[..])]) {
+        let arguments = Vec::from_iter(command[1..].iter().map(Vec::as_slice));
+        batch.push(lookup(b"raft.compress").unwrap(), 0, &arguments);
+    }
+    let (now_ms, mut commands) = (engine.keyspace.clock_ms(), batch.commands());
+    for _ in 0..2 {
+        engine.run_next(&mut commands, &mut Reply::default(), now_ms, &mut Random::new(1));
+    }
+    let chunks = write(&mut engine, Index(1));
+    samples.payload("level 8: snapshot: dictionaries", &chunks[1]);
+    samples.payload("level 8: snapshot: a compressed string", &chunks[2]);
 }
 
 fn text(samples: &Samples) -> String {
