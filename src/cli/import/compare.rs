@@ -18,6 +18,9 @@ use super::store::{
 use crate::cli::job::{Error, Result, count};
 use crate::client::Reply;
 
+/// How a key differs if the cluster does not have it.
+pub const MISSING: &str = "is missing";
+
 /// A sample has about this many keys of each database and primary, and this many pages of each key.
 /// Writers wait for it during a cut-over.
 pub const SAMPLE_KEYS: usize = 1000;
@@ -194,7 +197,7 @@ impl Comparison {
             let mut note = |how| different.push((key.clone(), how));
             match () {
                 () if expected[1] == Reply::Integer(-2) || ttls[0] < tolerance => {}
-                () if bytes(&found[0]) == b"none" => note("is missing"),
+                () if bytes(&found[0]) == b"none" => note(MISSING),
                 () if expected[0] != found[0] => note("has another type"),
                 () if self.has_same_ttls && ttls[0].abs_diff(ttls[1]) > tolerance => {
                     note("has another TTL");

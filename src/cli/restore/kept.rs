@@ -2,7 +2,7 @@
 //! those are the queues and counters that applications have created again.
 
 use crate::cli::import::cluster::Cluster;
-use crate::cli::import::compare::Comparison;
+use crate::cli::import::compare::{Comparison, MISSING};
 use crate::cli::import::load::Keys;
 use crate::cli::import::options::Selection;
 use crate::cli::import::store::{KeySet, quote};
@@ -23,7 +23,11 @@ pub fn report(
         target,
         &mut |part| kept.contains(part.database, &part.key),
         &mut |saved, target, database, keys| {
-            comparison.find(saved, target, database, keys, &mut |key, _| {
+            comparison.find(saved, target, database, keys, &mut |key, how| {
+                // A full cache has evicted it meanwhile.
+                if how == MISSING {
+                    return Ok(());
+                }
                 if example.is_none() {
                     console.say("These keys are kept, but differ from the backup:");
                     example = Some(options_for(selection, database, key));
