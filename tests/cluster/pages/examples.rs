@@ -74,7 +74,7 @@ fn the_page_on_caching_can_be_typed() {
             && bound.is_some_and(|bytes| bytes.trim().parse::<u64>().unwrap() >> 20 == 268)
     });
     assert_eq!(shells.run(0, page.command("redis-cli -p 5001 SET")), "OK");
-    for setting in ["noeviction", "maxmemory"] {
+    for setting in ["compress", "noeviction", "maxmemory"] {
         assert_eq!(
             shells.run(0, page.command(&format!("redis-cli -p 5001 CONFIG SET {setting}"))),
             "OK"
@@ -85,6 +85,8 @@ fn the_page_on_caching_can_be_typed() {
     assert_eq!(shells.run(0, page.command("redis-cli -p 5001 SADDEX")), "1");
     let ttl = shells.run(0, page.command("redis-cli -p 5001 STTL"));
     assert!((1..=300).contains(&ttl.parse::<i64>().unwrap()), "{ttl}");
+    let keys = shells.run(0, page.command("mayfly status"));
+    assert!(keys.contains("SAVABLE") && keys.contains("(all keys)"), "{keys}");
     assert_eq!(shells.run(0, page.command("redis-cli -p 5001 DELMATCH")), "1");
     stop(local);
     page.check_complete(&[]);
