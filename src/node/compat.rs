@@ -156,10 +156,10 @@ pub mod placement {
     use crate::config::PlacementRequest;
     pub use crate::limits::NET_CORES_MAX;
     pub use crate::node::host::placement::{CorePlan, Layout, PlacementError, Roles};
-    use crate::node::host::{placement::place, topology::Topology};
+    use crate::node::host::{placement::choose, topology::Topology};
 
     pub fn plan(available: &[usize], request: &PlacementRequest) -> Result<Layout, PlacementError> {
-        place(&Topology::new(&[], available, None), request)
+        choose(&Topology::new(&[], available, None), request)
     }
 }
 

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `keys`, `values`, `content` | Which key, and the size and content of its value |
 //! | `template` | Pre-encoded requests |
-//! | `schedule` | When requests are due |
+//! | `schedule`, `model` | When requests are due |
 //! | `suite` | redis-benchmark's tests |
 //! | `mix`, `subscription` | Command mixes, workload files and presets |
 //! | `cache` | The look-aside cache, with its patterns and traces |
@@ -16,6 +16,7 @@ pub mod content;
 pub mod keys;
 pub mod load;
 pub mod mix;
+pub mod model;
 pub mod replay;
 pub mod schedule;
 pub mod subscription;

@@ -145,13 +145,6 @@ impl Backlog {
     }
 }
 
-/// Whether requests are sent on a schedule (open loop) or after the previous reply (closed loop).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Model {
-    Open,
-    Closed,
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -40,6 +40,28 @@ pub fn run(job: &Job, task: &RestoreTask) -> Result {
     restore(target, &files, &task)
 }
 
+/// `overlap` of the `present` keys are also in the backup.
+fn describe_plan(target: &Cluster<'_>, task: &RestoreTask, present: u64, overlap: u64) {
+    let console = target.console;
+    let [all, existing] = [present, overlap].map(|it| count(it, "existing key"));
+    console.say(match task.existing {
+        Existing::Flush if task.undone.is_some() => {
+            format!("Plan: delete {all}, and then restore. Databases that were not flushed stay.")
+        }
+        Existing::Flush => format!("Plan: delete {all}, and then restore."),
+        Existing::Replace => format!("Plan: restore, and overwrite {existing}. Other keys stay."),
+        Existing::Keep => format!("Plan: restore, except for {existing}. Other keys stay."),
+    });
+    if task.existing == Existing::Replace && overlap > 0 {
+        console.say(match target.level.has(Feature::KeptLocks) {
+            true => "Locks that are held are not overwritten.",
+            false => "Warning: until the cluster runs 0.8, held locks are overwritten too.",
+        });
+    } else if task.existing == Existing::Flush && present > 0 {
+        console.say("Warning: like FLUSHALL, this releases all locks that are held.");
+    }
+}
+
 fn restore(target: &mut Cluster<'_>, files: &[RdbFile], task: &RestoreTask) -> Result {
     let (console, selection, databases) = (target.console, &task.selection, target.databases());
     if let Some(number) = selection.to_database.filter(|it| *it >= databases) {
@@ -77,23 +99,7 @@ fn restore(target: &mut Cluster<'_>, files: &[RdbFile], task: &RestoreTask) -> R
     let mut counts = key_counts(&target.infos()?);
     counts.retain(|number, _| keys.only_databases.as_ref().is_none_or(|it| it.contains(number)));
     let present = total(&counts);
-    let [all, existing] = [present, plan.existing].map(|it| count(it, "existing key"));
-    console.say(match task.existing {
-        Existing::Flush if keys.only_databases.is_some() => {
-            format!("Plan: delete {all}, and then restore. Databases that were not flushed stay.")
-        }
-        Existing::Flush => format!("Plan: delete {all}, and then restore."),
-        Existing::Replace => format!("Plan: restore, and overwrite {existing}. Other keys stay."),
-        Existing::Keep => format!("Plan: restore, except for {existing}. Other keys stay."),
-    });
-    if task.existing == Existing::Replace && plan.existing > 0 {
-        console.say(match target.level.has(Feature::KeptLocks) {
-            true => "Locks that are held are not overwritten.",
-            false => "Warning: until the cluster runs 0.8, held locks are overwritten too.",
-        });
-    } else if flushes && present > 0 {
-        console.say("Warning: like FLUSHALL, this releases all locks that are held.");
-    }
+    describe_plan(target, task, present, plan.existing);
     let changes_libraries = task.existing != Existing::Keep && plan.changes_libraries(target)?;
     if changes_libraries {
         console.say("Plan: overwrite the function libraries that have changed since.");

@@ -10,6 +10,7 @@
 
 use std::fmt;
 
+pub use super::compat::place;
 use super::topology::Topology;
 use crate::config::{LayoutStyle, PlacementRequest};
 use crate::numbers::Stream;
@@ -80,7 +81,10 @@ pub(crate) enum FoldReason {
 /// Displays CPU numbers in the syntax of the options.
 struct Cpus<'a>(&'a [usize]);
 
-pub fn place(topology: &Topology, request: &PlacementRequest) -> Result<Layout, PlacementError> {
+pub(crate) fn choose(
+    topology: &Topology,
+    request: &PlacementRequest,
+) -> Result<Layout, PlacementError> {
     if topology.cpus().is_empty() {
         return Err(PlacementError::NoCpu);
     }
@@ -209,7 +213,7 @@ impl Layout {
         self.cores.iter_mut().for_each(|core| core.cpu = None);
     }
 
-    /// `None` if the roles have several threads. The arguments are those of [`place`].
+    /// `None` if the roles have several threads. The arguments are those of [`choose`].
     pub(crate) fn fold_reason(
         &self,
         topology: &Topology,
@@ -302,12 +306,12 @@ mod tests {
     use super::*;
 
     fn plan(available: &[usize], request: &PlacementRequest) -> Result<Layout, PlacementError> {
-        place(&Topology::new(&[], available, None), request)
+        choose(&Topology::new(&[], available, None), request)
     }
 
     /// The CPUs of the raft, apply and net roles.
     fn chosen(topology: &Topology, request: &PlacementRequest) -> Vec<Option<usize>> {
-        place(topology, request).unwrap().cores.iter().map(|core| core.cpu).collect()
+        choose(topology, request).unwrap().cores.iter().map(|core| core.cpu).collect()
     }
 
     fn cpus(count: usize) -> Vec<usize> {
@@ -477,7 +481,7 @@ mod tests {
             (flat(8, Some(2)), by_count(None, auto), Some(FoldReason::Quota)),
             (flat(8, Some(2)), by_name(Some(1), Some(1), &[1]), Some(FoldReason::SameCpu)),
         ] {
-            let layout = place(&topology, &request).unwrap();
+            let layout = choose(&topology, &request).unwrap();
             assert_eq!(layout.fold_reason(&topology, &request), expected, "{request:?}");
         }
     }

@@ -226,7 +226,7 @@ fn listen_http(config: &mut NodeConfig) -> Result<Vec<Socket>, PreflightError> {
 /// Places the roles on the CPUs that this process may use. Cores are not pinned where the machine
 /// does not permit it.
 fn plan_layout(config: &NodeConfig) -> Result<Layout, PreflightError> {
-    let mut layout = placement::place(&cpu::topology(), &config.placement)?;
+    let mut layout = placement::choose(&cpu::topology(), &config.placement)?;
     if layout.cores.iter().all(|core| core.cpu.is_none()) {
         return Ok(layout);
     }
