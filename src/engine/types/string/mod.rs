@@ -5,7 +5,7 @@
 //! flight. One that is changed in place is copied on write while shared: as a whole up to 1 MiB,
 //! and otherwise by the chunk.
 //!
-//! A string may be [compressed](compression). Reading it decodes a copy, and changing it in place
+//! A string may be compressed. Reading it decodes a copy, and changing it in place
 //! makes it plain.
 //!
 //! The representation is observable only through [`StringValue::encoding`]. Two values with the

@@ -78,6 +78,8 @@ fn every_section_has_its_fields_in_order() {
              mem_is_stalled mem_bound mem_planned_bound mem_forced_evictions mem_reserved \
              mem_reach mem_reach_data \
              mem_reach_log mem_reach_writes mem_reach_snapshot mem_reach_client mem_reach_program \
+             compression_enabled compression_is_behind compression_dictionary_bytes \
+             compressed_values compressed_plain_bytes compressed_stored_bytes \
              mem_pool_state mem_pool_state_size mem_pool_clients mem_pool_clients_size \
              mem_pool_replication mem_pool_replication_size mem_pool_scratch mem_pool_scratch_size \
              mem_pool_reserve mem_pool_reserve_size mem_live mem_unaccounted mem_flushed \
