@@ -170,6 +170,7 @@ impl NetRole {
         self.resume_due(ring);
         self.cleanup.propose(&mut self.pass, &self.env);
         self.users.propose_seed(&mut self.pass, &self.env);
+        self.users.confirm_logins(&self.env);
         let mut worked = self.forwarding.is_some() && self.forward(ring);
         worked |= self.pass.submit(&self.env);
         worked |= self.handle_messages(ring);

@@ -62,12 +62,21 @@ impl LeaderWatch {
 
     /// Tells the net roles whether to hold their clients' writes. Returns whether there was news.
     #[inline]
-    pub fn report_leaderless(&mut self, raft: &Raft, answers: &Answers, shared: &Shared) -> bool {
+    pub fn report_leaderless(
+        &mut self,
+        member: &MemberState,
+        answers: &Answers,
+        shared: &Shared,
+    ) -> bool {
+        let raft = &member.raft;
         // Such a leader would append writes, and leave their outcome unknown.
         let is_stalled = shared.raft.is_leader_out_of_memory.load(Ordering::Relaxed);
         let clock_ms = (raft.awaits_leader() || is_stalled).then(|| raft.request_clock_ms());
         let has_changed = std::mem::replace(&mut self.reported_ms, clock_ms) != clock_ms;
         if has_changed {
+            let missed =
+                if raft.is_leader() { raft.last_index() } else { member.told_commit_index };
+            shared.raft.missed_index.store(missed.0, Ordering::Relaxed);
             answers.report_leaderless(clock_ms);
         }
         has_changed

@@ -285,8 +285,7 @@ impl RaftRole {
         if let Some(member) = &mut self.member {
             self.leases.publish(&mut member.raft, &self.apply, &self.shared);
             self.commit_notifier.poll(&mut member.raft, now_ms);
-            worked |=
-                self.leader_watch.report_leaderless(&member.raft, &self.answers, &self.shared);
+            worked |= self.leader_watch.report_leaderless(member, &self.answers, &self.shared);
             self.usage.flush(ring, &mut member.links, &self.apply);
             self.replica_waits.poll(&member.raft, &self.answers, &self.live, now_ms);
             let timeout_ms = self.settings.raft.election_timeout_ms;

@@ -38,6 +38,8 @@ pub struct RaftStatus {
     pub(crate) log_level: AtomicU32,
     /// When this node last heard from its leader or, as the leader, from a majority.
     pub(crate) contact_ms: AtomicU64,
+    /// The last entry that may have been committed while this node was last without a leader.
+    pub(crate) missed_index: AtomicU64,
     /// The log clock; 0 while the log is empty.
     pub log_ms: AtomicU64,
     /// How far the log clock is ahead of this machine's wall clock.
@@ -84,6 +86,7 @@ impl Default for RaftStatus {
             is_survival_awaited: AtomicBool::new(false),
             log_level: AtomicU32::new(0),
             contact_ms: AtomicU64::new(0),
+            missed_index: AtomicU64::new(0),
             log_ms: AtomicU64::new(0),
             clock_offset_ms: AtomicI64::new(0),
             clock_jumps: AtomicU64::new(0),

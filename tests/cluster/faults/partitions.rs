@@ -255,3 +255,27 @@ fn an_isolated_node_replies_within_its_timeout() {
     assert_eq!(write, Value::Error("TIMEOUT not committed yet".into()));
     assert!(waited < Duration::from_secs(8), "{waited:?}");
 }
+
+#[test]
+fn a_login_on_an_isolated_node_ends_only_if_its_password_was_revoked_meanwhile() {
+    let Some(net) = Net::start(3) else { return };
+    let leader = net.leader();
+    let (follower, mut admin) = ((leader + 1) % 3, net.client(leader));
+    assert_eq!(admin.call("ACL SETUSER app on >revoked >rotated ~* +@all"), Value::ok());
+    assert_eq!(net.client(follower).call("SET k v"), Value::ok());
+    (0..3).filter(|node| *node != follower).for_each(|node| net.cut(follower, node));
+    assert_eq!(admin.call("ACL SETUSER app <revoked"), Value::ok());
+    let is_isolated = || net.info(follower, "raft_leader_id") != net.info(leader, "raft_node_id");
+    wait::until_true("the follower notices", LONG, is_isolated);
+    let [mut revoked, mut rotated] = ["revoked", "rotated"].map(|password| {
+        let mut client = net.client(follower);
+        assert_eq!(client.call(&format!("AUTH app {password}")), Value::ok());
+        client
+    });
+    net.heal();
+    assert!(revoked.read_to_end().is_empty());
+    wait::until_true("it has caught up", LONG, || rotated.call("SET k v") == Value::ok());
+    assert_eq!(rotated.call("PING"), Value::Simple("PONG".into()));
+    assert_eq!(admin.call("ACL SETUSER app resetpass >new"), Value::ok());
+    assert_eq!(rotated.call("GET k"), Value::bulk("v"));
+}

@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::Ordering::{Acquire, Relaxed};
 
 use crate::config::raw;
 use crate::engine::base::error::CommandError;
@@ -36,8 +36,9 @@ pub(crate) struct Users {
     next_seed_ms: Millis,
     /// The cluster's level at the last proposal, which may have been too low for some rules.
     seed_level: Level,
-    /// When this node was last cut off from a leader. It may have accepted revoked logins then.
-    leaderless: Range<Millis>,
+    /// When this node was cut off from a leader, until it has the changes that it has missed. It may
+    /// have accepted revoked logins then.
+    leaderless: Option<Range<Millis>>,
 }
 
 impl Users {
@@ -49,7 +50,7 @@ impl Users {
             is_seeding: should_seed(env),
             next_seed_ms: 0,
             seed_level: Level::FIRST,
-            leaderless: 0..0,
+            leaderless: None,
         }
     }
 
@@ -74,14 +75,22 @@ impl Users {
     /// Call when [`Env::leaderless_ms`] may have changed.
     pub fn on_leader_news(&mut self, env: &Env) {
         let now_ms = env.now.monotonic_ms;
-        match (self.leaderless.end == Millis::MAX, env.leaderless_ms.is_some()) {
-            (false, true) if env.is_serving() => {
+        match (&mut self.leaderless, env.leaderless_ms) {
+            (None, Some(_)) if env.is_serving() => {
                 let contact_ms = env.shared.raft.contact_ms.load(Relaxed);
-                self.leaderless = now_ms.min(contact_ms)..Millis::MAX;
+                self.leaderless = Some(now_ms.min(contact_ms)..Millis::MAX);
             }
-            (true, false) => self.leaderless.end = now_ms,
-            _ => {}
+            (Some(time), Some(_)) => time.end = Millis::MAX,
+            (Some(time), None) => time.end = time.end.min(now_ms),
+            (None, _) => {}
         }
+    }
+
+    /// Confirms the logins during an outage once this role has all changes from before its end. As
+    /// in Redis, a later change of password does not affect them.
+    #[inline]
+    pub fn confirm_logins(&mut self, env: &Env) {
+        self.leaderless.take_if(|time| has_caught_up(&self.replicated, time.end, env));
     }
 
     /// Installs the cluster's changed users and applies them to all clients.
@@ -204,7 +213,7 @@ impl Users {
         if Arc::ptr_eq(user, &session.user) {
             return;
         }
-        if self.leaderless.contains(&session.logged_in_at_ms)
+        if self.leaderless.as_ref().is_some_and(|it| it.contains(&session.logged_in_at_ms))
             && session.forwarded_for.is_none()
             && session.credential.is_valid_for(&session.user)
             && !session.credential.is_valid_for(user)
@@ -224,6 +233,17 @@ impl Users {
             close(ring, client);
         }
     }
+}
+
+/// Whether `users` has every change that was made before an outage ended at `end_ms`.
+#[cold]
+fn has_caught_up(users: &Arc<Acl>, end_ms: Millis, env: &Env) -> bool {
+    let shared = &env.shared;
+    // Another shard passes on its changes only once it has noticed that this one is back.
+    let delay = shared.sharding.get().map(|_| env.settings.no_leader_timeout).unwrap_or_default();
+    env.now.monotonic_ms >= end_ms.saturating_add(delay.as_millis() as Millis)
+        && shared.apply.applied_index.load(Acquire) >= shared.raft.missed_index.load(Relaxed)
+        && shared.bus.users() == *users
 }
 
 fn seed(env: &Env) -> Seed {

@@ -75,8 +75,9 @@ fn a_node_without_a_leader_gives_no_access_to_a_revoked_password() {
     check(&mut kept, "AUTH app kept; GET a", "OK secret");
 
     // Once the node has the change, only the logins that it could not check end.
-    [1, 2].into_iter().for_each(|node| entry[node].resume());
     let direct = &mut shards.direct(shards.ports(0)[0]);
+    check(direct, "CONFIG SET no-leader-timeout 60s", "OK");
+    [1, 2].into_iter().for_each(|node| entry[node].resume());
     wait::until_true("a leader", LONG, || run(direct, "ACL SETUSER app <old") == "OK");
     assert!(revoked.read_to_end().is_empty() && early.read_to_end().is_empty());
     [&mut old, &mut kept].into_iter().for_each(|it| check(it, "GET a", "secret"));
