@@ -264,7 +264,10 @@ fn run_line(line: &str, options: &str, access: Access, announces_replacement: bo
         }
         is_disturbed = true;
     }
-    panic!("it ended before all had passed");
+    // The summary of a run repeats only the first lines of a panic.
+    let complaints = process.complaints();
+    let last = Vec::from_iter(complaints.lines().rev().take(7));
+    panic!("it ended before all had passed; its output, last line first:\n{}", last.join("\n"));
 }
 
 /// The next line; `None` when the program has closed its output.

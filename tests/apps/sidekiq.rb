@@ -73,7 +73,7 @@ def settle
   raise "lost: #{lost}" if lost.size > THREADS
   lost.each do |number|
     say "#{number} was lost and is sent again"
-    Count.perform_async(number)
+    (number < JOBS + DELAYED ? Count : FailAtFirst).perform_async(number)
   end
   wait_until("all jobs") { runs.size == all }
 end
