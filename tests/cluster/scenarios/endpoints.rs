@@ -58,6 +58,8 @@ pub struct Endpoints {
     pub overflow: Disturbance,
     /// While an event writes as much as the cluster takes.
     pub flood: Disturbance,
+    /// While writers are paced by a join that takes about as long as a slow client's transfer.
+    pub narrow_join: Disturbance,
     /// While all nodes restart, which invalidates scan cursors as a restart of Redis does.
     pub full_stop: Disturbance,
     pub verdict: Verdict,
@@ -73,6 +75,7 @@ impl Endpoints {
             password_version: RwLock::default(),
             overflow: Disturbance::default(),
             flood: Disturbance::default(),
+            narrow_join: Disturbance::default(),
             full_stop: Disturbance::default(),
             verdict: Verdict::default(),
         })

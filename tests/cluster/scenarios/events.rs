@@ -141,7 +141,9 @@ fn join_over_a_narrow_link(fleet: &mut Fleet, rng: &mut Rng) {
     tc("class add dev lo parent 7: classid 7:1 htb rate 120mbit burst 1m cburst 1m");
     tc(&format!("filter add dev lo parent 7: u32 match ip dport {port} 0xffff classid 7:1"));
     let writers = fleet.others(node);
+    fleet.endpoints.narrow_join.begin();
     Load::large_values().during(&fleet.endpoints.clone(), &writers, || replace(fleet, node));
+    fleet.endpoints.narrow_join.end();
     tc("qdisc del dev lo root");
 }
 

@@ -6,7 +6,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::{Clients, Surge, value};
 use crate::client::{encode, encode_line};
@@ -116,13 +116,29 @@ fn overtake(
 fn serve_fast_client(clients: &mut Clients, surge: &Surge<'_>, links: &Links) -> Outcome {
     // Some surges outlast the time after which a node disconnects a client that has stalled.
     let steps = if surge.number.is_multiple_of(4) { 18 } else { 6 };
-    let commands = [format!("SET fast {}", value(0, 60_000)), "GET fast".to_owned()];
+    let content = value(0, 60_000);
+    let (echo, data) =
+        ([format!("ECHO {content}")], [format!("SET fast {content}"), "GET fast".into()]);
+    let (endpoints, began) = (clients.endpoints.clone(), Instant::now());
+    let mark = endpoints.narrow_join.mark();
     for _ in 0..2 {
         wait::rest(steps * STEP);
-        for node in clients.endpoints.healthy() {
-            clients.at(node)?.pipeline(&commands)?;
-            let is_first = links.finished.load(SeqCst) == 0;
-            promise!(is_first, "a fast client of node {node} has waited for the slow ones");
+        for node in endpoints.healthy() {
+            for commands in [&echo[..], &data] {
+                let sent = began.elapsed();
+                clients.at(node)?.pipeline(commands)?;
+                let is_first = links.finished.load(SeqCst) == 0;
+                // A paced bulk load delays its node's data commands, if necessary until the join
+                // ends. ECHO needs as much memory, but never waits for the log.
+                if !is_first && commands == data && endpoints.narrow_join.was_active_since(mark) {
+                    return Ok(());
+                }
+                let name = &commands[0][..4];
+                promise!(
+                    is_first,
+                    "{name} on node {node} has waited for slow clients since {sent:.1?}"
+                );
+            }
         }
     }
     Ok(())
