@@ -37,8 +37,8 @@
 //!   three times as fast. In a cluster with first-release nodes, a fresh state matches their
 //!   instruction and byte counts exactly. Where a script could observe the difference (stack depth,
 //!   or host functions as coroutine bodies), the kept state defers to a fresh one.
-//! - **Short scripts** run in a bytecode evaluator (`evaluator`) instead of Lua, whenever that
-//!   gives the same result. `script-evaluator no` turns it off on one node.
+//! - **Short scripts and functions** run in a bytecode evaluator (`evaluator`) instead of Lua,
+//!   whenever that gives the same result. `script-evaluator no` turns it off on one node.
 //! - **ACLs** are checked as of the log entry. If the client's user is restricted, its name is sent
 //!   with the script and every command is checked against it. A deleted user can run no commands.
 //! - **Math** uses a bundled library instead of the system's, and Lua's `^` is patched to call its
@@ -72,6 +72,7 @@ mod indirect;
 mod lib;
 mod server_info;
 mod slots;
+mod sources;
 mod vm;
 
 use std::ops::RangeInclusive;

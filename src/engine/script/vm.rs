@@ -18,7 +18,7 @@ use super::evaluator::{Program, Scratch};
 use super::host::{Host, Running, Stop};
 use super::host_api::host_api;
 use super::indirect::answer;
-use super::{Job, LibraryFunction, Limits, ScriptFlags, Sha, lib};
+use super::{Job, LibraryFunction, Limits, ScriptFlags, Sha, lib, sources};
 use crate::engine::base::settings::SettingKey;
 use crate::engine::state::scripts::shebang;
 use crate::level::{Feature, Level};
@@ -27,50 +27,6 @@ use crate::limits::{
     SHORTCUT_ALLOTMENT_MIN, SHORTCUT_SOURCE_BYTES_MAX,
 };
 use crate::sys::{self, lua::Meter};
-
-const PRELUDE: &str =
-    concat!(include_str!("prelude.lua"), include_str!("direct.lua"), include_str!("exports.lua"));
-
-const PRELUDE_METERED: &str = concat!(
-    include_str!("prelude.lua"),
-    include_str!("metered.lua"),
-    include_str!("direct.lua"),
-    include_str!("redis8.lua"),
-    include_str!("exports.lua")
-);
-
-const PRELUDE_NATIVE: &str = concat!(
-    include_str!("prelude.lua"),
-    include_str!("direct.lua"),
-    include_str!("redis8.lua"),
-    include_str!("builtins.lua"),
-    include_str!("exports.lua")
-);
-
-/// Runs after the prelude, and implements loading and calling function libraries.
-const LIBRARY: &str = concat!(include_str!("library.lua"), include_str!("direct_library.lua"));
-
-const LIBRARY_METERED: &str = concat!(
-    include_str!("library.lua"),
-    include_str!("redis8_library.lua"),
-    include_str!("direct_library.lua")
-);
-
-const LIBRARY_NATIVE: &str = concat!(
-    include_str!("library.lua"),
-    include_str!("redis8_library.lua"),
-    include_str!("frozen_library.lua")
-);
-
-/// The prelude and library code for [`Kind::FreshAtFirst`].
-const PRELUDE_AT_FIRST: &str = concat!(include_str!("prelude.lua"), include_str!("exports.lua"));
-const LIBRARY_AT_FIRST: &str = concat!(
-    include_str!("library.lua"),
-    "return { environment = environment, load = load, call = call }"
-);
-
-/// Runs after the prelude below level 5, and charges for pattern matching in advance.
-const PATTERN: &str = include_str!("pattern.lua");
 
 /// Script errors are never attributed to chunks with this name.
 pub const PRELUDE_NAME: &str = "=prelude";
@@ -165,6 +121,8 @@ struct Frozen {
     /// What the main function has used of the allotments.
     steps: u64,
     bytes: usize,
+    /// The evaluator's program for each function that has been called, if it is short enough.
+    programs: BTreeMap<Box<str>, Option<Program>>,
 }
 
 /// The outcome of one run.
@@ -217,7 +175,7 @@ impl Vm {
             host.defer_to_fresh();
             direct::prepare(&lua, &host)?;
         }
-        let (prelude, library) = prepare_sources(&lua, &api, kind, level)?;
+        let (prelude, library) = sources::prepare(&lua, &api, kind, level)?;
         let prelude: Table = lua.load(prelude).set_name(PRELUDE_NAME).call(&api)?;
         lua.set_app_data(Environment(prelude.get("environment")?));
         if host.is_redis8() {
@@ -226,7 +184,7 @@ impl Vm {
         let keys_of = prelude.get("keys_of")?;
         lua.set_app_data(Collector::new(&prelude, &limits, &meter, level)?);
         if !level.has(Feature::NativeBuiltins) {
-            lua.load(PATTERN).set_name(PRELUDE_NAME).call::<()>((&api, &prelude))?;
+            lua.load(sources::PATTERN).set_name(PRELUDE_NAME).call::<()>((&api, &prelude))?;
         }
         let library = lua.load(library).set_name(PRELUDE_NAME);
         let library: Table = library.call((&api, &prelude))?;
@@ -348,12 +306,15 @@ impl Vm {
         if self.host.take_logged() {
             self.log(matches!(attempt, Attempt::Done(_)));
         }
-        if let (Job::Function { sha, .. }, Attempt::Done(_)) = (job, &attempt)
+        if let (Job::Function { sha, name, .. }, Attempt::Done(outcome)) = (job, &attempt)
             && self.freeze.is_some()
-            && !self.frozen.contains_key(sha)
         {
-            let frozen = self.freeze(sha, instructions);
-            self.frozen.insert(*sha, frozen);
+            if !self.frozen.contains_key(sha) {
+                let frozen = self.freeze(sha, instructions);
+                self.frozen.insert(*sha, frozen);
+            } else if matches!(outcome, Outcome::Replied) && self.limits.uses_evaluator {
+                self.decode_last_called(sha, name, instructions);
+            }
         }
         if self.kind == Kind::Kept {
             self.collect_if_due();
@@ -381,7 +342,25 @@ impl Vm {
             enter: enter.ok()??,
             steps: instructions - self.host.left() + u64::from(self.kind.check_every()),
             bytes: self.bytes().saturating_sub(before),
+            programs: BTreeMap::new(),
         })
+    }
+
+    /// Prepares the function that has just returned for the evaluator, if its library is frozen.
+    fn decode_last_called(&mut self, sha: &Sha, name: &str, instructions: u64) {
+        let frozen = self.frozen.get_mut(sha).and_then(Option::as_mut);
+        let Some(frozen) = frozen.filter(|it| !it.programs.contains_key(name)) else { return };
+        self.host.begin(instructions, 0, 0);
+        self.meter.begin();
+        let called = self.direct.as_ref().and_then(|it| it.last_called().ok()?);
+        // A library can also register a built-in function, which has other globals.
+        let called =
+            called.filter(|it| it.environment().as_ref() == Some(&self.library_environment));
+        let program = called.and_then(|it| Program::of_callback(&it));
+        self.meter.end(&self.lua);
+        self.program_bytes +=
+            COMPILED_BYTES + name.len() + program.as_ref().map_or(0, Program::footprint);
+        frozen.programs.insert(name.into(), program);
     }
 
     fn collect_if_due(&mut self) {
@@ -399,11 +378,25 @@ impl Vm {
 
     /// Returns whether the evaluator ran the script and wrote its reply.
     fn try_evaluator(&mut self, job: &Job<'_>, caller: &mut Caller<'_, '_>) -> bool {
-        let Job::Script { sha, keys, arguments, .. } = job else { return false };
-        let Some(program) = self.programs.get_mut(sha) else { return false };
-        let allotment = self.host.left().min(self.current.allotted_memory as u64);
+        let (program, [keys, arguments], (steps, bytes)) = match *job {
+            Job::Script { sha, keys, arguments, .. } => {
+                (self.programs.get_mut(&sha), [keys, arguments], (0, 0))
+            }
+            Job::Function { sha, name, keys, arguments, .. } => {
+                let Some(Some(frozen)) = self.frozen.get_mut(&sha) else { return false };
+                let program = frozen.programs.get_mut(name).and_then(Option::as_mut);
+                (program, [keys, arguments], (frozen.steps, frozen.bytes))
+            }
+            Job::Compile { .. } | Job::Library { .. } => return false,
+        };
+        let Some(program) = program else { return false };
+        // A fresh state also pays for a library's main function.
+        let memory = self.current.allotted_memory.saturating_sub(bytes);
+        let allotment = self.host.left().saturating_sub(steps).min(memory as u64);
         // Below this level, a restarted script is charged less.
-        if allotment < SHORTCUT_ALLOTMENT_MIN || !caller.context().level.has(Feature::WholeScripts)
+        if allotment < SHORTCUT_ALLOTMENT_MIN
+            || !caller.context().level.has(Feature::WholeScripts)
+            || steps > 0 && self.host.charge(steps).is_err()
         {
             return false;
         }
@@ -419,6 +412,11 @@ impl Vm {
     #[cfg(test)]
     pub fn program(&self, sha: &Sha) -> Option<&Program> {
         self.programs.get(sha)
+    }
+
+    #[cfg(test)]
+    pub fn program_of_function(&self, sha: &Sha, name: &str) -> Option<&Program> {
+        self.frozen.get(sha)?.as_ref()?.programs.get(name)?.as_ref()
     }
 
     /// Writes the script's log lines to the server log, unless this run is being discarded.
@@ -668,27 +666,6 @@ impl Vm {
         };
         Ok(Outcome::Failed(String::from_utf8_lossy(&text).into_owned()))
     }
-}
-
-/// Returns the source of the prelude and of the library environment, and adds the C functions that
-/// they need to `api`.
-fn prepare_sources(
-    lua: &Lua,
-    api: &Table,
-    kind: Kind,
-    level: Level,
-) -> mlua::Result<(&'static str, &'static str)> {
-    Ok(if kind == Kind::FreshAtFirst {
-        (PRELUDE_AT_FIRST, LIBRARY_AT_FIRST)
-    } else if level.has(Feature::NativeBuiltins) {
-        api.set("builtins", sys::lua::builtins(lua)?)?;
-        (PRELUDE_NATIVE, LIBRARY_NATIVE)
-    } else if level.has(Feature::MeteredLua) {
-        api.set("next", sys::lua::next_function(lua)?)?;
-        (PRELUDE_METERED, LIBRARY_METERED)
-    } else {
-        (PRELUDE, LIBRARY)
-    })
 }
 
 /// Whether the script completed, its result or error, and the function that was called.

@@ -1,4 +1,4 @@
-//! Decodes the main function of a script from Lua 5.1 bytecode.
+//! Decodes the main function of a script, or a callback of a library, from Lua 5.1 bytecode.
 
 use super::values::{Global, Value};
 
@@ -56,6 +56,16 @@ pub struct Code {
     /// The string constants.
     pub literals: Vec<Literal>,
     pub registers: usize,
+    pub parameters: usize,
+}
+
+/// How a function gets its keys and arguments.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Entry {
+    /// As the globals KEYS and ARGV.
+    Script,
+    /// As its first two parameters.
+    Callback,
 }
 
 #[derive(Debug)]
@@ -70,12 +80,17 @@ const HEADER: &[u8] = b"\x1bLua\x51\x00\x01\x04\x08\x04\x08\x00";
 
 impl Code {
     /// Returns `None` for any other format.
-    pub fn read(dump: &[u8]) -> Option<Self> {
+    pub fn read(dump: &[u8], entry: Entry) -> Option<Self> {
         let mut reader = Reader(dump.strip_prefix(HEADER)?);
         let _source = reader.text()?;
-        // The first and last line, and the numbers of upvalues, parameters and registers.
-        let [.., registers] = reader.bytes::<12>()?;
-        let mut code = Self { registers: registers.into(), ..Self::default() };
+        // These follow the first and last line, and the number of upvalues.
+        let [.., parameters, is_variadic, registers] = reader.bytes::<12>()?;
+        // Lua would give it the local variable `arg`.
+        if entry == Entry::Callback && is_variadic != 0 {
+            return None;
+        }
+        let (registers, parameters) = (registers.into(), parameters.into());
+        let mut code = Self { registers, parameters, ..Self::default() };
         for at in 0..reader.word()? {
             code.instructions.push(decode(reader.word()?, at)?);
         }
@@ -86,7 +101,10 @@ impl Code {
                 [3] => Value::from(f64::from_le_bytes(reader.bytes()?)),
                 [4] => {
                     let text = reader.text()?;
-                    code.literals.push(Literal { text: text.into(), names: Global::named(text) });
+                    let names = Global::named(text).filter(|(_, it)| {
+                        entry == Entry::Script || !matches!(it, Global::Keys | Global::Arguments)
+                    });
+                    code.literals.push(Literal { text: text.into(), names });
                     Value::Literal(code.literals.len() - 1)
                 }
                 _ => return None,

@@ -3,7 +3,8 @@
 //!
 //! Every node runs every script. For a short one, entering Lua and creating and collecting KEYS and
 //! ARGV takes longer than its commands. So Lua only compiles the script, and this module interprets
-//! the bytecode. It supports commands, conditions, arithmetic, string concatenation and lists.
+//! the bytecode. It supports commands, conditions, arithmetic, string concatenation and lists. The
+//! same goes for a function of a frozen library, unless it uses that library's variables.
 //!
 //! The evaluator either produces the same result as Lua or bails out: on any error, on any
 //! unsupported instruction or function, and at its own small limits. The script then restarts in
@@ -24,9 +25,9 @@ use smallvec::SmallVec;
 
 use super::direct::CALL;
 use crate::engine::base::heap::allocated;
-use crate::limits::SHORTCUT_INSTRUCTIONS_MAX;
+use crate::limits::{SHORTCUT_INSTRUCTIONS_MAX, SHORTCUT_SOURCE_BYTES_MAX};
 use crate::sys::lua::{Service, Token};
-use code::{Code, Instruction, Operation, REGISTERS};
+use code::{Code, Entry, Instruction, Operation, REGISTERS};
 use values::{Global, Heap, Span, Value, Values};
 
 /// After the evaluator bails out of a script, this many runs go straight to Lua.
@@ -52,7 +53,14 @@ impl Default for Scratch {
 
 impl Program {
     pub fn of(script: &mlua::Function) -> Option<Self> {
-        Code::read(&script.dump(true)).map(|code| Self { code, backoff: 0 })
+        Code::read(&script.dump(true), Entry::Script).map(|code| Self { code, backoff: 0 })
+    }
+
+    /// For a function that a library has registered. Its bytecode stands in for the size of its
+    /// source.
+    pub fn of_callback(callback: &mlua::Function) -> Option<Self> {
+        let dump = Some(callback.dump(true)).filter(|it| it.len() <= SHORTCUT_SOURCE_BYTES_MAX)?;
+        Code::read(&dump, Entry::Callback).map(|code| Self { code, backoff: 0 })
     }
 
     /// The memory of the program as an item of a half-full map.
@@ -78,6 +86,8 @@ impl Program {
         let code = &self.code;
         // Lua's compiler assumes that registers start as nil.
         registers[..code.registers].fill(Value::Nil);
+        let lists = [Global::Keys, Global::Arguments].into_iter().take(code.parameters);
+        registers.iter_mut().zip(lists).for_each(|(register, it)| *register = Value::Global(it));
         heap.clear();
         let values = Values { literals: &code.literals, keys, arguments, heap };
         let mut machine = Machine { code, registers, values, next: 0, top: 0 };

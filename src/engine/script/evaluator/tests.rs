@@ -25,14 +25,38 @@ impl Twins {
     /// Like [`Twins::run`], with `last` as `ARGV[3]`.
     #[track_caller]
     fn run_with(&mut self, script: &str, protocol: Protocol, last: &[u8]) -> bool {
-        let words: [&[u8]; 8] = [b"EVAL", script.as_bytes(), b"2", b"a", b"b", b"3", b"-1.5", last];
-        let [short, long] = self.0.each_mut().map(|engine| {
-            let reply = run_words(engine, protocol, &words).escape_ascii().to_string();
-            (reply, engine.keyspace.digest(), engine.stats().total_commands)
-        });
-        assert_eq!(short, long, "{script}");
+        self.compare(
+            protocol,
+            &[b"EVAL", script.as_bytes(), b"2", b"a", b"b", b"3", b"-1.5", last],
+        );
         let program = self.0[0].runtime.warm.as_ref().unwrap().program(&Sha::of(script.as_bytes()));
         program.is_some_and(|it| it.backoff == 0)
+    }
+
+    /// Like [`Twins::run`], for a library that registers `callback` after running `setup`.
+    #[track_caller]
+    fn call(&mut self, setup: &str, callback: &str) -> bool {
+        let library = format!("#!lua name=l\n{setup} redis.register_function('Name', {callback})");
+        self.compare(Protocol::Resp2, &[b"FUNCTION", b"LOAD", b"REPLACE", library.as_bytes()]);
+        // The first call freezes the library, and the second decodes the function.
+        for _ in 0..3 {
+            self.compare(
+                Protocol::Resp2,
+                &[b"FCALL", b"name", b"2", b"a", b"b", b"3", b"-1.5", b"x"],
+            );
+        }
+        let vm = self.0[0].runtime.warm.as_ref().unwrap();
+        let program = vm.program_of_function(&Sha::of(library.as_bytes()), "Name");
+        program.is_some_and(|it| it.backoff == 0)
+    }
+
+    #[track_caller]
+    fn compare(&mut self, protocol: Protocol, words: &[&[u8]]) {
+        let [short, long] = self.0.each_mut().map(|engine| {
+            let reply = run_words(engine, protocol, words).escape_ascii().to_string();
+            (reply, engine.keyspace.digest(), engine.stats().total_commands)
+        });
+        assert_eq!(short, long, "{}", words.join(&b' ').escape_ascii());
     }
 }
 
@@ -56,7 +80,28 @@ fn typical_limiters_and_locks_run_in_the_evaluator() {
     for script in scripts {
         let mut twins = Twins::new();
         assert!((0..6).all(|_| twins.run(script, Protocol::Resp2)), "{script}");
+        assert!(twins.call("", &format!("function(KEYS, ARGV) {script} end")), "{script}");
     }
+}
+
+#[test]
+fn a_function_sees_its_parameters_and_the_variables_of_its_library() {
+    let mut twins = Twins::new();
+    for (setup, callback, is_evaluated) in [
+        ("", "function() return redis.call('INCR', 'n') end", true),
+        ("", "function(k) local a return {k[2], a or 7} end", true),
+        ("", "function(k, a, none) return {#k, a[3], none or 7} end", true),
+        ("", "function(k, a) k = a return k[1] end", true),
+        ("", "function(...) return arg[1][1] end", false),
+        ("local n = 0", "function() n = n + 1 return n end", false),
+        ("local tonumber = function() return 7 end", "function() return tonumber(1) end", false),
+        ("", "('').len", false),
+        ("", &format!("function() return '{}' end", "x".repeat(5000)), false),
+    ] {
+        assert_eq!(twins.call(setup, callback), is_evaluated, "{callback}");
+    }
+    // Only the third call reaches the global, which a function lacks.
+    assert!(!twins.call("", "function() return redis.call('INCR', 'm') < 3 or ARGV[1] end"));
 }
 
 #[test]
@@ -163,4 +208,13 @@ fn random_scripts_end_as_in_lua() {
     });
     let taken = taken.count();
     assert!((COUNT / 4..COUNT).contains(&taken), "{taken} scripts took the shortcut");
+}
+
+#[test]
+fn random_functions_end_as_in_lua() {
+    const COUNT: usize = 500;
+    let (mut twins, mut random) = (Twins::new(), Random::new(2));
+    let form = "function(KEYS, ARGV) local y, z local x = 2 @S return @V end";
+    let taken = (0..COUNT).filter(|_| twins.call("", &expand(form, 0, &mut random))).count();
+    assert!((COUNT / 4..COUNT).contains(&taken), "{taken} functions took the shortcut");
 }
