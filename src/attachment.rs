@@ -5,7 +5,8 @@
 //! and the stored value.
 //!
 //! # Life of a large argument
-//! 1. An argument of 256 KiB or more is received into its own buffer, and becomes an attachment.
+//! 1. An argument of 256 KiB or more is received into its own buffer, and becomes an attachment. So
+//!    does a shorter one of a round size, such as 64 KiB.
 //! 2. If a command has megabytes of attachments, they are pre-replicated
 //!    (`net::peer::attachments`). Only that command's client waits; other entries commit in the
 //!    meantime.

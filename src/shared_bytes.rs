@@ -9,7 +9,7 @@
 //! | Below 33 KiB | batch, archive, keyspace | keyspace |
 //! | 33 to 256 KiB | batch, archive | none |
 //! | The same, if it cannot be shared | batch, archive, keyspace | keyspace |
-//! | From 256 KiB ([attachments](crate::attachment)) | none | attachment |
+//! | From 256 KiB, and round sizes ([attachments](crate::attachment)) | none | attachment |
 //!
 //! Requests are parsed where the kernel has put them, and payloads are sent from the log. A long
 //! argument, and a frame of 32 KiB or more, is received directly into its buffer (`net::ring`), so
@@ -24,7 +24,7 @@
 //! - **Keyspace.** A stored value would keep its whole entry alive, while only its own bytes are
 //!   accounted. So it shares the entry's buffer only if it takes 7/8 of that, and if the rest does
 //!   not push the buffer into the allocator's next size class. A value of exactly 64 or 128 KiB
-//!   would take a quarter more memory, and is copied.
+//!   would take a quarter more memory, so it is attached instead.
 
 use std::ops::{Deref, Range};
 use std::panic::RefUnwindSafe;

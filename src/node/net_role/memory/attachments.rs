@@ -6,7 +6,8 @@
 
 use std::ops::Range;
 
-use crate::attachment::{Attachment, AttachmentId};
+use crate::attachment::{ATTACHED_LEN_MIN, Attachment, AttachmentId};
+use crate::engine::base::heap::allocated;
 use crate::level::Feature;
 use crate::limits::{FRAME_BYTES_MAX, PRE_REPLICATION_BYTES_MIN};
 use crate::node::net_role::client::Client;
@@ -16,6 +17,19 @@ use crate::node::net_role::client::waits::Reason;
 use crate::node::net_role::env::Env;
 use crate::node::net_role::pass::Pass;
 use crate::node::runtime::mailbox::ToRaft;
+use crate::shared_bytes::STORED_IN_PLACE_LEN_MIN;
+
+/// What the entry of a single SET adds to its value, with a key of ordinary length.
+const ENTRY_OVERHEAD_BYTES: usize = 384;
+
+/// Whether an argument of this length becomes an attachment. A shorter one can be stored in the
+/// buffer of its entry, unless it has a round size: that buffer would then be in the allocator's
+/// next size class, so every node would copy the value.
+#[inline]
+pub(crate) fn is_attached(len: usize) -> bool {
+    len >= STORED_IN_PLACE_LEN_MIN
+        && (len >= ATTACHED_LEN_MIN || len + ENTRY_OVERHEAD_BYTES > allocated(len))
+}
 
 /// Turns large arguments into attachments with unique ids.
 #[derive(Default)]
@@ -105,4 +119,12 @@ pub(crate) fn pre_replicate_transaction(client: &mut Client, env: &Env) -> Verdi
 fn pre_replicate(client: &Client, attachments: Vec<Attachment>, env: &Env) -> Reason {
     env.mailboxes.raft.send(ToRaft::HandOut { client: env.handle(client.connection), attachments });
     Reason::PreReplication
+}
+
+#[test]
+fn large_arguments_and_those_of_a_round_size_are_attached() {
+    assert!(
+        [48 << 10, 64 << 10, (64 << 10) - 100, 128 << 10, 300_000].into_iter().all(is_attached)
+    );
+    assert!(![32 << 10, 50_000, 65_000, (64 << 10) + 1, 200_000].into_iter().any(is_attached));
 }

@@ -10,7 +10,6 @@
 use std::mem::MaybeUninit;
 use std::sync::atomic::Ordering::Relaxed;
 
-use crate::attachment::ATTACHED_LEN_MIN;
 use crate::engine::command::{Handler, NodeCommand, lookup, spec};
 use crate::limits::CLIENT_INPUT_KEPT_BYTES;
 use crate::net::ring::{AHEAD_BYTES_MAX, Connection, Ring};
@@ -108,7 +107,7 @@ impl NetRole {
     #[inline]
     fn reserve_for_partial_argument(&mut self, ring: &mut Ring, client: &mut Client) {
         let Some(range) = client.parse.cut() else { return };
-        if range.len() >= ATTACHED_LEN_MIN {
+        if attachments::is_attached(range.len()) {
             let len = attachments::separable_len(client, &self.env);
             if len.is_some_and(|len| self.admit_bytes(ring, client, len)) {
                 attachments::separate(client);
