@@ -1,7 +1,8 @@
 //! Decides when each command of a plain client may start, and starts it.
 //!
-//! Requests for hash slots are pipelined. Nearly all other commands wait for the earlier replies,
-//! so a client's state never changes while it has requests that may have to be repeated.
+//! Requests for hash slots are pipelined, and so are messages between them. Nearly all other
+//! commands wait for the earlier replies, so a client's state never changes while it has requests
+//! that may have to be repeated.
 
 use crate::engine::base::error::CommandError;
 use crate::engine::command::batch::Batch;
@@ -21,9 +22,10 @@ use crate::node::net_role::env::Env;
 use crate::node::net_role::features::users::Users;
 use crate::node::net_role::features::{pubsub, tracking};
 use crate::node::net_role::memory::window::Window;
+use crate::node::net_role::upstream::Upstream;
 use crate::node::net_role::upstream::protocol::FLUSH;
 use crate::node::net_role::upstream::queue::{Kind, Queue, Target};
-use crate::node::net_role::upstream::topology::Topology;
+use crate::node::net_role::upstream::topology::{ShardId, Topology};
 use crate::node::session::{Session, is_keyword};
 use crate::numbers::Ticket;
 
@@ -72,6 +74,24 @@ fn follows_reads(
             plain.reads.holds_write(|| plain.queue.may_read(Target::Slot(slot)))
         }
         _ => plain.reads.holds_write(|| true),
+    }
+}
+
+/// Whether the reply to a request for `shard` could wait behind others, and be too much to keep.
+/// Replies that wait for another shard must fit here. Left with their owners, they could make two
+/// shards that are short of memory wait for each other.
+#[inline]
+fn may_pile_up(
+    plain: &PlainClient,
+    spec: &CommandSpec,
+    is_much: bool,
+    shard: impl Fn() -> Option<ShardId>,
+) -> bool {
+    let is_other = |it: &Upstream| it.in_flight > 0 && Some(it.shard) != shard();
+    match plain.queue.has_held_message {
+        // A large reply to a read could be dropped if it had to be kept.
+        true => is_much || !spec.is_write(),
+        false => is_much && plain.upstreams.iter().any(is_other),
     }
 }
 
@@ -226,6 +246,7 @@ impl Forwarding {
             Plan::Slot(slot) | Plan::Publish(slot) => {
                 (Some(Target::Slot(slot)), may_block(spec, argv), spec.gives_data())
             }
+            Plan::PublishLater => (Some(Target::Shard(self.topology.own)), false, false),
             Plan::Split => (None, false, spec.gives_data()),
             Plan::Multi => return Ok(()),
             Plan::Exec(_) => (None, session.watches, true),
@@ -246,12 +267,10 @@ impl Forwarding {
         if (is_congested || lacks_room) && client.outstanding == 0 {
             plain.needed = plan.shards(request, session, &self.topology);
         }
-        // Replies that wait for those of another shard must fit here. Left with their owners, they
-        // could make two shards that are short of memory wait for each other.
         let may_pile_up = || {
-            let shard = || target.and_then(|target| self.topology.resolve(target));
-            window.expected_bytes() + window.mean_reply_bytes() > buffered_bytes_max(input_window)
-                && plain.upstreams.iter().any(|it| it.in_flight > 0 && Some(it.shard) != shard())
+            let bytes = window.expected_bytes() + window.mean_reply_bytes();
+            let is_much = bytes > buffered_bytes_max(input_window);
+            may_pile_up(plain, spec, is_much, || self.topology.resolve(target?))
         };
         if client.outstanding > 0
             && (!plain.is_busy
@@ -334,6 +353,7 @@ impl Forwarding {
         match plan {
             Plan::Slot(slot) => push(slot, argv),
             Plan::Publish(slot) => messages::publish(slot, argv, queue, topology, env),
+            Plan::PublishLater => queue.push(Target::Shard(topology.own), Kind::Message, argv),
             Plan::Split => {
                 let combine = split::split(spec, argv, push);
                 queue.merge_last(count, move |replies, _, _| {

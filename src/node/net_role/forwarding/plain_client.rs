@@ -126,7 +126,8 @@ impl PlainClient {
                 Kind::Lock => upstream.has_locks = true,
                 Kind::Optional => *optional_until_ms = context.env.now.monotonic_ms + OPTIONAL_MS,
                 Kind::Read if upstream.names.is_some() => reads.note_sent(request.is_logged),
-                Kind::Read | Kind::Write | Kind::Stepwise | Kind::Blocking | Kind::Watched => {}
+                Kind::Read | Kind::Write | Kind::Message => {}
+                Kind::Stepwise | Kind::Blocking | Kind::Watched => {}
             }
             None
         });

@@ -22,6 +22,9 @@ pub(crate) enum Plan {
     Slot(u16),
     /// A message, and the slot of its database.
     Publish(u16),
+    /// A message on a spread database that follows forwarded requests. This node's shard publishes
+    /// it once they are answered, and later requests need not wait for that.
+    PublishLater,
     Split,
     CrossSlot,
     Keyspace(keyspace::Operation),
@@ -57,6 +60,17 @@ impl Plan {
             // The diagnostics of a node that is cut off must not depend on other shards.
             Self::Server(it) if !it.needs_all_shards() && !env.is_serving() => Self::Local,
             _ => plan,
+        }
+    }
+
+    /// The plan for a client whose forwarded requests are still in flight.
+    #[inline]
+    pub fn while_busy(self, spec: &CommandSpec, session: &Session) -> Self {
+        match self {
+            Self::Local if spec.forward == Forward::Message && session.transaction.is_none() => {
+                Self::PublishLater
+            }
+            plan => plan,
         }
     }
 

@@ -42,6 +42,8 @@ impl Gate {
         entry::end_stale_watches(context.ring, client);
         let plan =
             Plan::of(request, route(&client.session), &client.session, forwarding.layout(), env);
+        let is_busy = client.plain.as_ref().is_some_and(|it| it.is_busy);
+        let plan = if is_busy { plan.while_busy(spec, &client.session) } else { plan };
         if self.pause.is_active() && self.pause.applies_to(client, spec, argv) {
             self.check_disruptions(client, request, context.reborrow())?;
         }

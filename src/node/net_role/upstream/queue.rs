@@ -33,6 +33,8 @@ pub(crate) enum Kind {
     /// A read that fails rather than wait long for its shard.
     Optional,
     Write,
+    /// A PUBLISH. It is sent in the first round in which only other messages precede it.
+    Message,
     /// A write that its host runs in several steps, which no other node can continue.
     Stepwise,
     /// A write that may block. It is the only request in its queue.
@@ -50,6 +52,8 @@ pub(crate) struct Request {
     pub kind: Kind,
     /// It is a read that its host [must log](super::reads).
     pub is_logged: bool,
+    /// It is a message that the last round has skipped.
+    is_held: bool,
     pub bytes: Range<usize>,
     pub commands: u32,
     pub replies: u32,
@@ -85,6 +89,10 @@ pub(crate) struct Queue {
     pub retained_bytes: usize,
     /// This round may not be the last, so a new request could overtake an earlier one.
     pub is_stalled: bool,
+    /// This round has offered a request that later messages must wait for.
+    holds_messages: bool,
+    /// One is waiting, so the replies after it are kept.
+    pub has_held_message: bool,
     /// What it waits for has advanced, so the next round restarts its timeout.
     pub has_progressed: bool,
     /// The client is about to unsubscribe, and some of its messages may not have arrived.
@@ -101,6 +109,12 @@ pub(crate) struct Encoded {
     pub offered: Vec<SharedBytes>,
     /// The number of commands that belong to no request yet.
     commands: u32,
+}
+
+impl Entry {
+    fn request(&self) -> Option<&Request> {
+        if let Self::Request(request) = self { Some(request) } else { None }
+    }
 }
 
 impl Kind {
@@ -198,9 +212,9 @@ impl Queue {
         let bytes = std::mem::replace(&mut self.start, end)..end;
         let replies = std::mem::take(&mut self.replies);
         let commands = std::mem::take(&mut self.encoded.commands);
-        let (is_logged, sent_to) = (false, None);
+        let (is_logged, is_held, sent_to, number) = (false, false, None, 0);
         let request =
-            Request { target, kind, is_logged, bytes, commands, replies, sent_to, number: 0 };
+            Request { target, kind, is_logged, is_held, bytes, commands, replies, sent_to, number };
         self.entries.push_back(Entry::Request(request));
     }
 
@@ -294,8 +308,19 @@ impl Queue {
         while let Some(entry) = self.entries.get_mut(self.sent) {
             self.sent += 1;
             let Entry::Request(request) = entry else { continue };
+            let is_message = request.kind == Kind::Message;
+            request.is_held = is_message && self.holds_messages;
+            if request.is_held {
+                self.has_held_message = true;
+                continue;
+            }
+            // The queue must drain now, since each further round would follow a longer pause.
+            self.is_stalled |= is_message;
             match send(request, &self.encoded) {
-                None => self.is_stalled |= request.sent_to.is_none(),
+                None => {
+                    self.is_stalled |= request.sent_to.is_none();
+                    self.holds_messages |= !is_message || request.sent_to.is_none();
+                }
                 Some(reply) => {
                     self.reply_bytes += reply.len();
                     *entry = Entry::Reply(reply);
@@ -358,7 +383,7 @@ impl Queue {
     /// The request that the cursor waits for, or else the first that is unanswered.
     pub fn awaited(&self) -> Option<&Request> {
         let mut entries = self.entries.get(self.cursor).into_iter().chain(&self.entries);
-        entries.find_map(|entry| if let Entry::Request(it) = entry { Some(it) } else { None })
+        entries.find_map(Entry::request)
     }
 
     /// Whether the reply to the current request is the next that the client gets.
@@ -422,6 +447,10 @@ impl Queue {
     /// Precondition: no request is in flight.
     pub fn begin_round(&mut self) {
         (self.sent, self.cursor, self.is_stalled) = (0, 0, false);
+        // The time that a message has waited for other requests does not count towards its timeout.
+        let first = self.entries.iter().find_map(Entry::request);
+        self.has_progressed |= first.is_some_and(|it| it.is_held);
+        (self.holds_messages, self.has_held_message) = (false, false);
     }
 
     /// Precondition: it is empty.
@@ -429,6 +458,7 @@ impl Queue {
         self.encoded.bytes.clear();
         self.encoded.shared.clear();
         (self.start, self.retained_bytes, self.is_stalled) = (0, 0, false);
+        self.holds_messages = false;
         if self.spare_bytes() > KEPT_BYTES_MAX {
             *self = Self::default();
         }

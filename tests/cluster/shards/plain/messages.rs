@@ -1,4 +1,4 @@
-//! Messages on a whole database take the same path as its writes.
+//! Messages on a whole database take the same path as its writes. On a spread one, they follow them.
 
 use support::shards::slot_of;
 use support::wait::{self, LONG};
@@ -28,6 +28,49 @@ fn messages_keep_their_order_and_are_pipelined_with_writes() {
     run(&mut far, &Vec::from_iter(pairs).join("; "));
     assert!(entries() - before < 100);
     (0..250).for_each(|it| assert_eq!(next(&mut subscriber), format!("[message news {it}]")));
+}
+
+#[test]
+fn a_message_on_a_spread_database_follows_the_writes_before_it() {
+    let shards = start(3, 1, "");
+    let [mut subscriber, mut publisher] = [0, 0].map(|shard| client(&shards, shard));
+    check(&mut subscriber, "SUBSCRIBE news", "[subscribe news 1]");
+    let entries = || shards.shards[0].nodes[0].number::<u64>("raft_commit_index");
+    let before = entries();
+    let pairs = (0..200).map(|number| format!("SET key:{number} v; PUBLISH news {number}"));
+    check(&mut publisher, &Vec::from_iter(pairs).join("; "), &["OK 1"; 200].join(" "));
+    assert!(entries() - before < 100);
+    (0..200).for_each(|it| assert_eq!(next(&mut subscriber), format!("[message news {it}]")));
+    let mixed = "SET a 1; PUBLISH news x; PING; GET a; PUBLISH news y; MULTI; PUBLISH news z; EXEC";
+    check(&mut publisher, mixed, "OK 1 PONG 1 1 OK [1]");
+    for word in ["x", "y", "z"] {
+        assert_eq!(next(&mut subscriber), format!("[message news {word}]"));
+    }
+}
+
+#[test]
+fn a_message_on_a_spread_database_waits_for_a_slow_shard_and_outlasts_a_dead_one() {
+    let mut shards = start(3, 1, "--no-leader-timeout 60s");
+    let [mut subscriber, mut publisher, mut other] = [0, 0, 0].map(|shard| client(&shards, shard));
+    check(&mut subscriber, "SUBSCRIBE news", "[subscribe news 1]");
+    // This opens the link. Without one, later requests would wait too.
+    check(&mut publisher, "SET a 0", "OK");
+    let pipeline = "SET a 1; PUBLISH news second; SET b 1; PUBLISH news third";
+    shards.shards[2].nodes[0].pause();
+    std::thread::scope(|scope| {
+        scope.spawn(|| check(&mut publisher, pipeline, "OK 1 OK 1"));
+        wait::until_true("the later write", LONG, || run(&mut other, "GET b") == "1");
+        check(&mut other, "PUBLISH news first", "1");
+        shards.shards[2].nodes[0].resume();
+    });
+    shards.shards[2].nodes[0].kill();
+    shards.direct(shards.ports(0)[0]).call("CONFIG SET no-leader-timeout 1s");
+    // The first write fails, which takes none of the time that the messages have.
+    let replies = run(&mut publisher, pipeline);
+    assert!(replies.ends_with(" 1 OK 1") && !replies.starts_with("OK"), "{replies}");
+    for word in ["first", "second", "third", "second", "third"] {
+        assert_eq!(next(&mut subscriber), format!("[message news {word}]"));
+    }
 }
 
 #[test]
