@@ -78,8 +78,8 @@ struct Demand {
     staying: u64,
     pinned: u64,
     bound: u64,
-    /// `added` is an estimate of the size after compression.
-    is_compressed: bool,
+    /// About how much of `added` compression saves, or would save if it were on.
+    saved: u64,
 }
 
 impl Inventory {
@@ -108,10 +108,10 @@ impl Inventory {
         }
     }
 
-    /// The share of a database's memory that a shard saves by compression.
+    /// The share of a database's memory that a shard can save by compression.
     fn saved_share(&self, database: u64, shard: &Info) -> f64 {
         let policy = shard.text("maxmemory_policy");
-        let applies = shard.number("compression_enabled") == Some(1)
+        let applies = shard.number("compression_enabled").is_some()
             && policy != "noeviction"
             && !shard.database_stats().any(|(number, it)| number == database && it.is_protected);
         let Some(measured) = self.databases.get(&database).filter(|_| applies) else { return 0.0 };
@@ -158,7 +158,6 @@ impl Inventory {
     fn demands(&self, shard: &Info, slots: &SlotSet, way: Way) -> Vec<Demand> {
         let evicts = shard.text("maxmemory_policy").starts_with("allkeys");
         let kept = |bytes| if way == Way::Merge { bytes } else { 0 };
-        let less = |bytes: u64, share: f64| (bytes - (bytes as f64 * share) as u64, share > 0.0);
         let (added, replaced) = (self.bytes.of(slots), self.replaced.of(slots));
         let (mut all, mut protected) = (Vec::new(), 0);
         for (database, stats) in shard.database_stats() {
@@ -170,20 +169,17 @@ impl Inventory {
             let pinned = if evicts && !stats.is_protected { 0 } else { staying };
             protected += pinned;
             if let Some(limit) = stats.limit.filter(|_| added > 0) {
-                let (added, is_compressed) = less(added, self.saved_share(database, shard));
+                let saved = (added as f64 * self.saved_share(database, shard)) as u64;
                 let (database, bound) = (Some(database), limit as u64);
-                all.push(Demand { database, used, added, staying, pinned, bound, is_compressed });
+                all.push(Demand { database, used, added, staying, pinned, bound, saved });
             }
         }
         let used = kept(shard.number("used_memory").unwrap_or(0));
         let staying = used.saturating_sub(replaced);
         let pinned = if evicts { protected } else { staying };
-        let (added, is_compressed) = less(added, self.overall_saved_share(shard, slots));
+        let saved = (added as f64 * self.overall_saved_share(shard, slots)) as u64;
         let bound = limits(shard).1;
-        all.insert(
-            0,
-            Demand { database: None, used, added, staying, pinned, bound, is_compressed },
-        );
+        all.insert(0, Demand { database: None, used, added, staying, pinned, bound, saved });
         all
     }
 }
@@ -251,45 +247,19 @@ pub fn check(
             return Err(importing(&label, info));
         }
         for demand in inventory.demands(info, slots, way) {
-            let Demand { database, used, added, staying, pinned, bound, is_compressed } = demand;
-            let (label, setting) = match database {
-                Some(number) => (format!("database {number} of {label}"), "maxmemory-databases"),
-                None => (label.to_string(), "the memory limit or maxmemory, add shards"),
-            };
-            let needed = added + pinned;
-            let room = match (way, database, info.number("mem_planned_bound")) {
-                (Way::Follow, ..) => limits(info).0,
-                // A cache that has shrunk for slow clients or a join will grow back.
-                (_, None, Some(planned)) => planned.clamp(bound, limits(info).0),
-                _ => bound,
-            };
-            let problem = |room| {
-                let [needed, room] = [added + staying, room].map(HumanBytes);
-                let (about, form) =
-                    if is_compressed { ("about ", " compressed") } else { (about, "") };
-                format!("{label} would hold {about}{needed}{form}, but has room for {room}")
-            };
-            // A full cluster is slightly over its limit, and so is its backup.
-            let tolerance = match inventory.is_estimate {
-                true => needed / 5,
-                false if is_compressed => needed / 10,
-                false => inventory.largest_key.clamp(needed / 100, needed / 17),
-            };
-            if needed - tolerance > room && !ignores_size {
-                return Err(Error::Failed(format!(
-                    "the data does not fit into memory: {}; raise {setting}, or try anyway with \
-                     --ignore-size",
-                    problem(room)
-                )));
-            }
+            let limit = Limit { shard: info, label: &label, way };
+            let added = limit.check(&demand, inventory, ignores_size)?;
+            let Demand { used, staying, pinned, bound, .. } = demand;
             if !ignores_size {
                 let Parts { largest, excess, .. } = inventory.parts;
                 let is_exact = used == staying && target.shards().len() == 1;
-                check_element(if is_exact { excess } else { largest }, needed, info)?;
+                check_element(if is_exact { excess } else { largest }, added + pinned, info)?;
             }
             if added + staying > bound {
-                let effect = "It may evict keys or refuse writes";
-                target.console.say(format!("Warning: {}. {effect}.", problem(bound)));
+                let problem = limit.describe(&demand, inventory, bound);
+                target
+                    .console
+                    .say(format!("Warning: {problem}. It may evict keys or refuse writes."));
             }
             has_spare_room &= used.max(added + staying) + inventory.largest_key <= bound;
         }
@@ -298,6 +268,71 @@ pub fn check(
         target.console.say("Warning: default-ttl and max-ttl also apply to the copied keys.");
     }
     Ok(has_spare_room)
+}
+
+/// The memory limits of the shard that a [`Demand`] is made on.
+struct Limit<'a> {
+    shard: &'a Info,
+    label: &'a str,
+    way: Way,
+}
+
+impl Limit<'_> {
+    fn compresses(&self, demand: &Demand) -> bool {
+        demand.saved > 0 && self.shard.number("compression_enabled") == Some(1)
+    }
+
+    /// Returns the memory that the new keys will take.
+    fn check(&self, demand: &Demand, inventory: &Inventory, ignores_size: bool) -> Result<u64> {
+        let room = match (self.way, demand.database, self.shard.number("mem_planned_bound")) {
+            (Way::Follow, ..) => limits(self.shard).0,
+            // A cache that has shrunk for slow clients or a join will grow back.
+            (_, None, Some(planned)) => planned.clamp(demand.bound, limits(self.shard).0),
+            _ => demand.bound,
+        };
+        let added = |is_compressed| demand.added - if is_compressed { demand.saved } else { 0 };
+        let fits = |is_compressed| {
+            let needed = added(is_compressed) + demand.pinned;
+            // A full cluster is slightly over its limit, and so is its backup.
+            let tolerance = match inventory.is_estimate {
+                true => needed / 5,
+                false if is_compressed => needed / 10,
+                false => inventory.largest_key.clamp(needed / 100, needed / 17),
+            };
+            needed - tolerance <= room
+        };
+        if ignores_size || fits(self.compresses(demand)) {
+            return Ok(added(self.compresses(demand)));
+        }
+        let compress = match demand.saved > 0 && fits(true) {
+            true => format!("turn on compress-values (about {}), ", HumanBytes(added(true))),
+            false => String::new(),
+        };
+        let setting = match demand.database {
+            Some(_) => "maxmemory-databases",
+            None => "the memory limit or maxmemory, add shards",
+        };
+        Err(Error::Failed(format!(
+            "the data does not fit into memory: {}; {compress}raise {setting}, or try anyway with \
+             --ignore-size",
+            self.describe(demand, inventory, room)
+        )))
+    }
+
+    fn describe(&self, demand: &Demand, inventory: &Inventory, room: u64) -> String {
+        let Demand { database, added, staying, saved, .. } = *demand;
+        let place = database.map(|it| format!("database {it} of ")).unwrap_or_default();
+        let about = if inventory.is_estimate { "about " } else { "" };
+        let held = match (self.compresses(demand), HumanBytes(added - saved)) {
+            (false, _) => format!("{about}{}", HumanBytes(added + staying)),
+            (true, new) if staying == 0 => format!("about {new} compressed"),
+            // Its keys were not sampled, and may shrink too once it is full.
+            (true, new) => {
+                format!("about {new} compressed, and {} that it has", HumanBytes(staying))
+            }
+        };
+        format!("{place}{} would hold {held}, but has room for {}", self.label, HumanBytes(room))
+    }
 }
 
 /// A node holds an element twice while it decodes it.

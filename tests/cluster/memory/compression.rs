@@ -156,6 +156,7 @@ fn a_cold_start_a_restore_and_an_import_bring_it_back() {
     let restore = format!("restore {folder} --yes -p {}", target[0].port);
     let (succeeded, output) = run_tool(&binary(), &restore);
     assert!(!succeeded && output.contains("does not fit into memory"), "{output}");
+    assert!(output.contains("turn on compress-values (about "), "{output}");
     enable(&mut target.client(0));
     tool(&format!("restore {folder} --yes"), &target[0]);
     check_brought_back(&target[0], &held);
