@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use super::value::fields;
 use super::{Fields, NodeView, Sources, Value};
 use crate::engine::base::pools::Pool;
+use crate::level::Feature;
 use crate::node::host::process;
 use crate::node::memory::{Ledger, Limits, gauge};
 use crate::node::stats::report::EngineReport;
@@ -101,7 +102,9 @@ pub fn fields(sources: &Sources<'_>) -> Fields {
 
 fn compression(sources: &Sources<'_>) -> Fields {
     let stats = sources.engine.compression;
-    let is_enabled = sources.view.settings.get("compress-values") == "yes";
+    // Below that level, a node keeps its own value, which has no effect yet.
+    let is_enabled = sources.view.settings.get("compress-values") == "yes"
+        && sources.view.shared.level().has(Feature::CompressedValues);
     fields![
         ("compression_enabled", u64::from(is_enabled)),
         ("compression_is_behind", u64::from(sources.engine.is_compression_behind)),

@@ -170,7 +170,7 @@ impl SharedSettings {
                      reaches that level or CONFIG SET changes it",
                     own.level()
                 );
-            } else if is_first {
+            } else if is_first && self.configured(name).is_some() {
                 // In a new cluster, the values of later levels follow a moment after the others.
                 let may_follow = own.level() > Level::FIRST && new == own.at_first_level();
                 log::log!(
