@@ -9,6 +9,7 @@ pub(crate) mod alone;
 pub(crate) mod codec;
 #[cfg(test)]
 pub(crate) mod counting;
+pub(crate) mod decoded;
 pub mod lua;
 pub(crate) mod page_limit;
 mod prefetch;

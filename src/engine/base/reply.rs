@@ -189,7 +189,7 @@ impl Reply {
 
     /// Whether `bytes` and their framing may be written.
     #[inline(always)]
-    fn admits(&mut self, bytes: usize) -> bool {
+    pub(in crate::engine) fn admits(&mut self, bytes: usize) -> bool {
         self.buffer.len() + bytes < self.limit || (self.limit != 0 && self.extend_limit(bytes))
     }
 

@@ -58,7 +58,7 @@ use crate::engine::state::tracking::{self, Tracking};
 use crate::level::Level;
 use crate::numbers::{MemberId, Millis};
 use crate::random::Random;
-use crate::sys::codec;
+use crate::sys::{codec, decoded};
 
 /// The state machine of one node: the [`Replicated`] state, to which it dereferences, and the
 /// node-local state around it.
@@ -304,7 +304,8 @@ impl Engine {
 
     /// The memory that node-local caches keep between requests.
     pub(crate) fn scratch_bytes(&self) -> usize {
-        self.runtime.footprint() + self.replicated.keyspace.cached_bytes() + codec::context_bytes()
+        let of_compression = codec::context_bytes() + decoded::bytes();
+        self.runtime.footprint() + self.replicated.keyspace.cached_bytes() + of_compression
     }
 
     /// Frees [`Engine::scratch_bytes`]. This changes no result.
@@ -312,6 +313,7 @@ impl Engine {
         self.replicated.keyspace.clear_caches();
         self.runtime.clear();
         codec::free_context();
+        decoded::clear();
     }
 
     pub fn stats(&self) -> &EngineStats {

@@ -185,6 +185,11 @@ impl Ledger {
         pools.shed_above().saturating_sub((self.in_use)() + 2 * pools.step()) as usize
     }
 
+    /// Whether background work may take `bytes` of working memory for a moment.
+    pub fn can_spare(&self, bytes: usize) -> bool {
+        self.room(Pool::Scratch) >= bytes || self.headroom() >= 2 * bytes
+    }
+
     /// Whether `pool` must free its excess even at the cost of work in progress, because memory is
     /// about to be exhausted.
     pub fn must_shed(&self, pool: Pool) -> bool {

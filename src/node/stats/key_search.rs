@@ -132,8 +132,7 @@ impl KeySearcher {
         }
         let sample = std::mem::take(&mut self.current.last().sample);
         // A node that is short of memory does without the estimate of compression.
-        let has_memory = node.ledger.room(Pool::Scratch) >= TRAINING_BYTES
-            || node.ledger.headroom() >= 2 * TRAINING_BYTES;
+        let has_memory = node.ledger.can_spare(TRAINING_BYTES);
         charge.set(sample.bytes() + if has_memory { TRAINING_BYTES } else { 0 });
         let prefixes =
             tasks::unblock("prefixes", move || PrefixTable::of(&sample, has_memory)).await;

@@ -73,7 +73,7 @@ impl Keyspace {
     }
 
     #[inline]
-    pub(in crate::engine) fn has_compressed_values(&self) -> bool {
+    pub(crate) fn has_compressed_values(&self) -> bool {
         self.compression.has_begun && self.numbers().any(|it| self.dictionaries(it).are_used())
     }
 

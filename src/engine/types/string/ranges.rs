@@ -143,9 +143,10 @@ impl Reply {
     /// Decodes a compressed string only if the reply has room for it.
     #[inline(never)]
     pub(super) fn decoded_string(&mut self, around: (&[u8], &[u8]), value: StringRef<'_>) {
-        let mut digits = Digits::default();
-        let decoded = std::iter::once(&mut digits).map(|digits| value.as_bytes(digits));
-        self.bulk_of_pieces(around, value.len(), decoded);
+        let compressed = value.compressed().expect("invariant: it is compressed");
+        if self.admits(compressed.len()) {
+            compressed.read(|bytes| self.bulk_of_pieces(around, bytes.len(), [bytes].into_iter()));
+        }
     }
 
     /// Like [`Reply::bulk_around`]. Precondition: the string is long enough to be shared.

@@ -20,6 +20,7 @@ use super::outbox::Outbox;
 use crate::engine::Engine;
 use crate::engine::base::pools::Pool;
 use crate::engine::command::batch::Batch;
+use crate::engine::keyspace::Keyspace;
 use crate::engine::types::string::compression::TRAINING_BYTES;
 use crate::level::Feature;
 use crate::node::memory::{Charge, Ledger};
@@ -27,10 +28,15 @@ use crate::node::runtime::mailbox::{Mailbox, ToApply, ToNet};
 use crate::node::runtime::payloads::transfer::Units;
 use crate::node::runtime::shared::Shared;
 use crate::numbers::Millis;
-use crate::sys::{self, codec};
+use crate::sys::{self, codec, decoded};
 
 /// How often the leader looks for dictionaries that no value needs.
 const PRUNE_INTERVAL_MS: Millis = 1000;
+
+/// Decoded copies of hot strings may take this share of the cache's size, as a divisor, but no more
+/// than a quarter of the scratch pool, or than what a node can free in a moment.
+const DECODED_SHARE: usize = 16;
+const DECODED_BYTES_MAX: usize = 64 << 20;
 
 pub(super) struct Compression {
     sweeper: Sweeper,
@@ -145,6 +151,9 @@ impl Compression {
             self.worker.take_if(|_| self.job_bytes == 0);
         }
         let is_new_tick = mem::replace(&mut self.checked_ms, now_ms) != now_ms;
+        if is_new_tick {
+            limit_decoded(keyspace, &shared.ledger);
+        }
         let has_work =
             is_new_tick || self.sweeper.is_sweeping() || keyspace.is_compression_behind();
         self.is_scanning = false;
@@ -153,8 +162,7 @@ impl Compression {
                 now_ms,
                 data_bytes_max: shared.ledger.pools().data_max() as usize,
                 is_forced,
-                has_memory_to_train: shared.ledger.room(Pool::Scratch) >= TRAINING_BYTES
-                    || shared.ledger.headroom() >= 2 * TRAINING_BYTES,
+                has_memory_to_train: shared.ledger.can_spare(TRAINING_BYTES),
             };
             if let Some(batch) = self.next_command(engine, shared, is_enabled, node) {
                 self.is_proposing = true;
@@ -219,6 +227,12 @@ impl Compression {
             self.sweeper.abandon(self.checked_ms);
         }
     }
+}
+
+fn limit_decoded(keyspace: &Keyspace, ledger: &Ledger) {
+    let affordable = (ledger.pools().size(Pool::Scratch) as usize / 4).min(DECODED_BYTES_MAX);
+    let wanted = if keyspace.has_compressed_values() { keyspace.capacity() } else { 0 };
+    decoded::limit((wanted / DECODED_SHARE).min(affordable));
 }
 
 /// Tells the import thread whether it must wait.

@@ -16,6 +16,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::engine::base::heap::allocated;
 use crate::sys::codec::{self, Decoder, Encoder};
+use crate::sys::decoded;
 
 /// The strings that the leader compresses. Shorter ones gain a few bytes, and longer ones would
 /// take the apply role a millisecond to decode.
@@ -159,6 +160,17 @@ impl CompressedRef<'_> {
     pub fn decode(self, out: &mut Vec<u8>) -> &[u8] {
         assert!(self.try_decode(out), "invariant: a frame is decoded before it is stored");
         out
+    }
+
+    /// Like [`Self::decode`], for a client's read, which may soon be repeated.
+    #[inline]
+    pub fn read(self, read: impl FnOnce(&[u8])) {
+        let decode = || {
+            let mut plain = Vec::new();
+            self.decode(&mut plain);
+            plain
+        };
+        decoded::read((self.dictionary.id, self.stored), decode, read);
     }
 
     fn try_decode(self, out: &mut Vec<u8>) -> bool {
