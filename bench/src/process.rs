@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 pub use mayfly_loadgen::server::cpu_time;
 use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, setrlimit};
 
+use crate::error::Error;
 use crate::interrupt;
 
 /// How long a server may take to stop by itself before it is killed.
@@ -195,6 +196,14 @@ pub fn children_cpu_time() -> Option<Duration> {
     let mut fields = after_name.split_whitespace().skip(13);
     let ticks: u32 = fields.next()?.parse::<u32>().ok()? + fields.next()?.parse::<u32>().ok()?;
     Some(CLOCK_TICK * ticks)
+}
+
+/// Sums the scheduler's statistics of all threads, for times that clock ticks are too coarse for.
+pub fn cpu_nanos(pid: u32) -> Result<u64, Error> {
+    let threads = fs::read_dir(format!("/proc/{pid}/task")).map_err(|_| Error::Gone)?.flatten();
+    let stats = threads.filter_map(|it| fs::read_to_string(it.path().join("schedstat")).ok());
+    let nanos = stats.filter_map(|it| it.split(' ').next()?.parse::<u64>().ok());
+    Some(nanos.sum()).filter(|sum| *sum > 0).ok_or(Error::NoCpuTime)
 }
 
 /// Whether a node can listen at `port` and at its peer port.

@@ -29,6 +29,13 @@ impl Subject {
         }
     }
 
+    pub fn pids(&self) -> Vec<u32> {
+        match self {
+            Self::Mayfly(cluster) => cluster.endpoints().iter().map(|it| it.pid).collect(),
+            Self::Peer(server) => vec![server.endpoint.pid],
+        }
+    }
+
     /// Connects to the leader.
     pub fn connect(&self) -> Result<Client> {
         Ok(Client::connect(self.roles()?.0.port)?)

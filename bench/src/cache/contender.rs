@@ -8,6 +8,7 @@ use mayfly_loadgen::cache::Lookups;
 
 use super::BATCH;
 use crate::client::{Client, ClientError};
+use crate::cluster::await_highest_level;
 use crate::error::Result;
 use crate::fill::long_key;
 use crate::interrupt;
@@ -88,6 +89,15 @@ impl Contender {
         Ok(Self { server, lookups, refused: 0, missed_bytes: 0, clients, sets_in_flight: 0 })
     }
 
+    /// Like [`Contender::start`], for a cluster that compresses its values.
+    pub fn start_compressing(setup: &Setup<'_>) -> Result<Self> {
+        let contender = Self::start(setup)?;
+        let (leader, followers) = contender.server.roles()?;
+        await_highest_level(&[&followers[..], &[leader.port]].concat())?;
+        contender.server.connect()?.call(&["CONFIG", "SET", "compress-values", "yes"])?;
+        Ok(contender)
+    }
+
     pub fn reset_counts(&mut self) {
         (self.lookups, self.refused, self.missed_bytes) = (Lookups::default(), 0, 0);
     }
@@ -97,18 +107,13 @@ impl Contender {
         self.clients[0].send_encoded(encoded)
     }
 
-    /// Reads the replies to the GETs of `keys`, and sends a SET for each miss. `value` takes the
-    /// position of a key.
-    pub fn set_misses<'a>(
-        &mut self,
-        keys: &[String],
-        value: impl Fn(usize) -> &'a str,
-    ) -> Result<(), ClientError> {
+    /// Reads the replies to the GETs of `keys`, and sends a SET for each miss.
+    pub fn set_misses(&mut self, keys: &[String], values: &[String]) -> Result<(), ClientError> {
         let client = &mut self.clients[0];
-        for (at, key) in keys.iter().enumerate() {
+        for (key, value) in keys.iter().zip(values) {
             if client.receive()?.is_empty() {
-                client.queue(&["SET", key, value(at)]);
-                self.missed_bytes += value(at).len() as u64;
+                client.queue(&["SET", key, value]);
+                self.missed_bytes += value.len() as u64;
                 self.lookups.misses += 1;
                 self.sets_in_flight += 1;
             } else {

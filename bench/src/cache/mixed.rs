@@ -1,15 +1,10 @@
 //! Compares how many keys a cache holds, and how often it misses, with values of mixed sizes.
 
-use std::time::Instant;
-
-use mayfly::client::encode;
-use mayfly_loadgen::cache::pattern::{Pattern, Sequence};
+use mayfly_loadgen::cache::pattern::Pattern;
 
 use super::contender::{Contender, Placement, Setup};
-use super::{BATCH, Options, calibrate, mebibytes, pace, values};
-use crate::cluster::await_highest_level;
+use super::{Options, calibrate, look_up, mebibytes, values};
 use crate::error::Result;
-use crate::fill::long_key;
 use crate::peers::Peer;
 use crate::table::Table;
 
@@ -24,19 +19,12 @@ pub fn compare(options: &Options, peers: &[Peer; 2], pattern: Pattern) -> Result
             names.push(setup.to_string());
             contenders.push(Contender::start(&setup)?);
             if peer.is_none() {
-                let contender = Contender::start(&setup)?;
-                let (leader, followers) = contender.server.roles()?;
-                await_highest_level(&[&followers[..], &[leader.port]].concat())?;
-                contender.server.connect()?.call(&["CONFIG", "SET", "compress-values", "yes"])?;
                 names.push(format!("{setup}, compressed"));
-                contenders.push(contender);
+                contenders.push(Contender::start_compressing(&setup)?);
             }
         }
     }
-    let mut sequence = Sequence::new(pattern, options.keys, 1);
-    drive(options, &mut contenders, &mut sequence, options.warmup)?;
-    contenders.iter_mut().for_each(Contender::reset_counts);
-    let bytes = drive(options, &mut contenders, &mut sequence, options.requests)?;
+    let (_, bytes) = look_up(options, &mut contenders, pattern, values::value)?;
 
     let head = ["server", "keys per GiB", "ratio to the first", "misses %", "missed bytes %"];
     let (mut table, mut first) = (Table::new(&[&head[..], &["refused SETs"]].concat()), None);
@@ -55,26 +43,4 @@ pub fn compare(options: &Options, peers: &[Peer; 2], pattern: Pattern) -> Result
     println!("{}; a mean of {} bytes per request", values::DESCRIPTION, bytes / options.requests);
     print!("{}", table.to_text());
     Ok(())
-}
-
-/// Sends the next `requests` of a sequence to all servers. Returns the length of their values.
-fn drive(
-    options: &Options,
-    contenders: &mut [Contender],
-    sequence: &mut Sequence,
-    requests: u64,
-) -> Result<u64> {
-    let (start, mut bytes) = (Instant::now(), 0);
-    for sent in (0..requests).step_by(BATCH as usize) {
-        pace(start, sent, options.rate as f64)?;
-        let numbers = Vec::from_iter((0..BATCH.min(requests - sent)).map(|_| sequence.next_key()));
-        let keys = Vec::from_iter(numbers.iter().copied().map(long_key));
-        let values = Vec::from_iter(numbers.into_iter().map(values::value));
-        bytes += values.iter().map(|it| it.len() as u64).sum::<u64>();
-        let gets: Vec<u8> = keys.iter().flat_map(|it| encode(&[b"GET", it.as_bytes()])).collect();
-        contenders.iter_mut().try_for_each(|it| it.send_gets(&gets))?;
-        contenders.iter_mut().try_for_each(|it| it.set_misses(&keys, |at| &values[at]))?;
-        contenders.iter_mut().try_for_each(Contender::await_sets)?;
-    }
-    Ok(bytes)
 }

@@ -4,6 +4,7 @@
 //! well as on order: Redis's LRU clock ticks once a second, so at full speed it would evict almost
 //! at random.
 
+mod compression;
 mod contender;
 mod mixed;
 pub mod soak;
@@ -69,7 +70,8 @@ pub struct Options {
     /// Memory for data in the part with values of mixed sizes, in MiB
     #[arg(long, default_value_t = 16, value_parser = between(1, 65_536))]
     mixed_megabytes: u64,
-    /// Measure only the hit ratios, the CPU time per SET, or capacity and misses with mixed sizes
+    /// Measure only the hit ratios, the CPU time per SET, capacity and misses with mixed sizes, or
+    /// the CPU time that compression adds
     #[arg(long)]
     only: Option<Part>,
     #[command(flatten)]
@@ -89,6 +91,7 @@ enum Part {
     Hits,
     Cpu,
     Mixed,
+    Compression,
 }
 
 impl Options {
@@ -116,10 +119,14 @@ pub fn run(options: &Options) -> Result<()> {
     if options.measures(Part::Cpu) {
         compare_cpu(options, &setups)?;
     }
-    match options.patterns.first().filter(|_| options.measures(Part::Mixed)) {
-        Some(pattern) => mixed::compare(options, &peers, *pattern),
-        None => Ok(()),
+    let Some(&pattern) = options.patterns.first() else { return Ok(()) };
+    if options.measures(Part::Mixed) {
+        mixed::compare(options, &peers, pattern)?;
     }
+    if options.measures(Part::Compression) {
+        compression::compare(options, pattern)?;
+    }
+    Ok(())
 }
 
 /// Every combination of server, policy and client placement, Redis first.
@@ -157,10 +164,8 @@ fn calibrate(options: &Options, peer: Option<&Peer>) -> Result<(u64, u64)> {
 
 fn compare_hits(options: &Options, setups: &[Setup<'_>], pattern: Pattern) -> Result<()> {
     let mut contenders = setups.iter().map(Contender::start).collect::<Result<Vec<_>, _>>()?;
-    let mut sequence = Sequence::new(pattern, options.keys, 1);
-    drive(options, &mut contenders, &mut sequence, options.warmup)?;
-    contenders.iter_mut().for_each(Contender::reset_counts);
-    let rate = drive(options, &mut contenders, &mut sequence, options.requests)?;
+    let value = options.value();
+    let (rate, _) = look_up(options, &mut contenders, pattern, |_| value.clone())?;
     let head = ["server", "hit ratio %", "entries", "maxmemory MiB", "RSS MiB", "refused SETs"];
     let mut table = Table::new(&head);
     for (setup, contender) in setups.iter().zip(&contenders) {
@@ -178,24 +183,32 @@ fn compare_hits(options: &Options, setups: &[Setup<'_>], pattern: Pattern) -> Re
     Ok(())
 }
 
-/// Sends the next `requests` of a sequence to all servers. Returns the rate that it reached.
-fn drive(
+/// Sends the warm-up and then the measured requests to all servers. Returns the rate that those
+/// reached, and the length of their values.
+fn look_up(
     options: &Options,
     contenders: &mut [Contender],
-    sequence: &mut Sequence,
-    requests: u64,
-) -> Result<f64> {
-    let (start, value) = (Instant::now(), options.value());
-    for sent in (0..requests).step_by(BATCH as usize) {
-        pace(start, sent, options.rate as f64)?;
-        let count = BATCH.min(requests - sent);
-        let keys: Vec<String> = (0..count).map(|_| long_key(sequence.next_key())).collect();
-        let gets: Vec<u8> = keys.iter().flat_map(|it| encode(&[b"GET", it.as_bytes()])).collect();
-        contenders.iter_mut().try_for_each(|it| it.send_gets(&gets))?;
-        contenders.iter_mut().try_for_each(|it| it.set_misses(&keys, |_| &value))?;
-        contenders.iter_mut().try_for_each(Contender::await_sets)?;
+    pattern: Pattern,
+    value: impl Fn(u64) -> String,
+) -> Result<(f64, u64)> {
+    let (mut sequence, mut measured) = (Sequence::new(pattern, options.keys, 1), (0.0, 0));
+    for requests in [options.warmup, options.requests] {
+        contenders.iter_mut().for_each(Contender::reset_counts);
+        let (start, mut bytes) = (Instant::now(), 0);
+        for sent in (0..requests).step_by(BATCH as usize) {
+            pace(start, sent, options.rate as f64)?;
+            let numbers = (0..BATCH.min(requests - sent)).map(|_| sequence.next_key());
+            let (keys, values): (Vec<_>, Vec<_>) =
+                numbers.map(|it| (long_key(it), value(it))).unzip();
+            bytes += values.iter().map(|it| it.len() as u64).sum::<u64>();
+            let gets = Vec::from_iter(keys.iter().flat_map(|it| encode(&[b"GET", it.as_bytes()])));
+            contenders.iter_mut().try_for_each(|it| it.send_gets(&gets))?;
+            contenders.iter_mut().try_for_each(|it| it.set_misses(&keys, &values))?;
+            contenders.iter_mut().try_for_each(Contender::await_sets)?;
+        }
+        measured = (requests as f64 / start.elapsed().as_secs_f64(), bytes);
     }
-    Ok(requests as f64 / start.elapsed().as_secs_f64())
+    Ok(measured)
 }
 
 /// Sleeps until request number `sent` is due.

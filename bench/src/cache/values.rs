@@ -75,6 +75,22 @@ impl Generator {
     }
 }
 
+/// A JSON record of about 700 bytes.
+pub fn record(number: u64) -> Vec<u8> {
+    Generator(Generator(number).next()).record().into_bytes()
+}
+
+/// As many random bytes, like a value that its client has compressed.
+pub fn noise(number: u64) -> Vec<u8> {
+    let mut generator = Generator(Generator(number).next());
+    (0..700 / 8).flat_map(|_| generator.next().to_le_bytes()).collect()
+}
+
+/// A value that is too short to be compressed.
+pub fn short(number: u64) -> Vec<u8> {
+    record(number)[..100].to_vec()
+}
+
 pub fn value(number: u64) -> String {
     let mut generator = Generator(Generator(number).next());
     match generator.below(200) {

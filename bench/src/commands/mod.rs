@@ -2,20 +2,20 @@
 
 mod rows;
 
+use std::thread;
 use std::time::Duration;
-use std::{fs, thread};
 
 use clap::{Args, value_parser};
 
 use crate::client::{Client, ClientError};
 use crate::cluster::Cluster;
 use crate::error::{Error, Result};
-use crate::interrupt;
 use crate::peers::PeerOptions;
 use crate::pipeline::Pipeline;
 use crate::server::Endpoint;
 use crate::stats::Summary;
 use crate::table::Table;
+use crate::{interrupt, process};
 use rows::{DUMP, Row, request};
 
 /// The ratio to the cheaper peer above which a row is listed.
@@ -144,13 +144,9 @@ fn sample(server: Endpoint, setup: &[Vec<Vec<u8>>], call: &str, count: u32) -> R
     Ok(cpu_nanos(server.pid)?.saturating_sub(before) as f64 / 1000.0 / f64::from(count))
 }
 
-/// Sums the scheduler's statistics of all threads, because clock ticks are too coarse.
 fn cpu_nanos(pid: u32) -> Result<u64> {
     thread::sleep(SETTLING_TIME);
-    let threads = fs::read_dir(format!("/proc/{pid}/task")).map_err(|_| Error::Gone)?.flatten();
-    let stats = threads.filter_map(|it| fs::read_to_string(it.path().join("schedstat")).ok());
-    let nanos = stats.filter_map(|it| it.split(' ').next()?.parse::<u64>().ok());
-    Some(nanos.sum()).filter(|sum| *sum > 0).ok_or(Error::NoCpuTime)
+    process::cpu_nanos(pid)
 }
 
 fn report(mut all: Vec<Measured>, [redis, valkey]: [&str; 2], lists_all: bool) {
