@@ -1,8 +1,8 @@
 //! Keeps the decoded form of the compressed strings that this thread reads often, so that a hot key
 //! costs about as much as a plain one.
 //!
-//! A copy is found by the bytes that it was decoded from, so it can never be outdated. A string gets
-//! one at its second read in a row among those that share its slot. A scan therefore displaces none.
+//! A copy is found by the bytes that it was decoded from, so it can never be outdated. A string
+//! gets one at its second read in a row among those that share its slot, so a scan displaces none.
 
 use std::cell::RefCell;
 use std::mem;

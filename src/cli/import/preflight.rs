@@ -257,9 +257,8 @@ pub fn check(
             }
             if added + staying > bound {
                 let problem = limit.describe(&demand, inventory, bound);
-                target
-                    .console
-                    .say(format!("Warning: {problem}. It may evict keys or refuse writes."));
+                let effect = "It may evict keys or refuse writes";
+                target.console.say(format!("Warning: {problem}. {effect}."));
             }
             has_spare_room &= used.max(added + staying) + inventory.largest_key <= bound;
         }

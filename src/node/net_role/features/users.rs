@@ -36,8 +36,8 @@ pub(crate) struct Users {
     next_seed_ms: Millis,
     /// The cluster's level at the last proposal, which may have been too low for some rules.
     seed_level: Level,
-    /// When this node was cut off from a leader, until it has the changes that it has missed. It may
-    /// have accepted revoked logins then.
+    /// When this node was cut off from a leader, until it has the changes that it has missed. It
+    /// may have accepted revoked logins then.
     leaderless: Option<Range<Millis>>,
 }
 

@@ -252,7 +252,9 @@ impl Forwarding {
             Plan::Exec(_) => (None, session.watches, true),
             _ => (None, true, true),
         };
-        if plain.reads.has_any() && follows_reads(plain, request, plan, session) {
+        if plain.reads.has_any() && follows_reads(plain, request, plan, session)
+            || plain.queue.has_held_message && plan.is_sharded_message(spec)
+        {
             return Err(Reason::Replies.into());
         }
         let bytes = plain.queue.used_bytes() + bytes + session.queued_bytes();

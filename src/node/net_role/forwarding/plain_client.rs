@@ -111,7 +111,7 @@ impl PlainClient {
             }
             if *waited_ms > 0
                 && *whole_slot != context.whole_slot()
-                && matches!(request.target, Target::Slot(_))
+                && (matches!(request.target, Target::Slot(_)) || request.kind == Kind::Message)
             {
                 return Some(build(|reply| reply.error(&LAYOUT_CHANGING)));
             }

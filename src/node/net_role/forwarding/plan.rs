@@ -74,6 +74,11 @@ impl Plan {
         }
     }
 
+    /// Whether it is an SPUBLISH, which must not overtake an earlier PUBLISH.
+    pub(super) fn is_sharded_message(self, spec: &CommandSpec) -> bool {
+        matches!(self, Self::Slot(_)) && spec.forward == Forward::Message
+    }
+
     fn of_keyless(
         spec: &'static CommandSpec,
         argv: &[&[u8]],

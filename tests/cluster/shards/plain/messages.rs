@@ -1,4 +1,4 @@
-//! Messages on a whole database take the same path as its writes. On a spread one, they follow them.
+//! Messages on a whole database take the same path as its writes. On a spread one, they wait.
 
 use support::shards::slot_of;
 use support::wait::{self, LONG};
@@ -46,6 +46,10 @@ fn a_message_on_a_spread_database_follows_the_writes_before_it() {
     for word in ["x", "y", "z"] {
         assert_eq!(next(&mut subscriber), format!("[message news {word}]"));
     }
+    check(&mut subscriber, "SSUBSCRIBE b", "[ssubscribe b 1]");
+    check(&mut publisher, "SET a 2; PUBLISH news first; SPUBLISH b second", "OK 1 1");
+    assert_eq!(next(&mut subscriber), "[message news first]");
+    assert_eq!(next(&mut subscriber), "[smessage b second]");
 }
 
 #[test]
