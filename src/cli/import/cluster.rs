@@ -136,6 +136,10 @@ impl<'a> Cluster<'a> {
         self.console.persist(|| (0..self.shards.len()).map(|shard| self.info(shard)).collect())
     }
 
+    pub fn evicted_keys(&mut self) -> Result<u64> {
+        Ok(self.infos()?.iter().filter_map(|it| it.number("evicted_keys")).sum())
+    }
+
     fn info(&mut self, shard: usize) -> Result<Info> {
         // INFO is answered locally, so a read must first bring the node up to date.
         // In a whole database, DBSIZE would work on only one shard.

@@ -53,7 +53,14 @@ pub struct Comparison {
 impl Comparison {
     pub fn new(target: &mut Cluster<'_>, depth: Compare, way: Way) -> Result<Self> {
         let has_same_ttls = way == Way::Follow || !target.limits_ttls();
-        Ok(Self { depth, way, has_same_ttls, evicted: evicted(target)?, compared: 0, too_large: 0 })
+        Ok(Self {
+            depth,
+            way,
+            has_same_ttls,
+            evicted: target.evicted_keys()?,
+            compared: 0,
+            too_large: 0,
+        })
     }
 
     /// Compares whole values, but no TTLs.
@@ -109,7 +116,7 @@ impl Comparison {
         found: &KeyCounts,
         [before, after]: [&KeyCounts; 2],
     ) -> Result {
-        if evicted(target)? > self.evicted {
+        if target.evicted_keys()? > self.evicted {
             return Err(differs("it has evicted keys for lack of memory"));
         }
         for database in [found, before, after].into_iter().flat_map(KeyCounts::keys) {
@@ -229,10 +236,6 @@ impl Comparison {
         }
         Ok(different)
     }
-}
-
-fn evicted(target: &mut Cluster<'_>) -> Result<u64> {
-    Ok(target.infos()?.iter().filter_map(|it| it.number("evicted_keys")).sum())
 }
 
 fn differs(how: &str) -> Error {

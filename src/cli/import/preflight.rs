@@ -304,7 +304,10 @@ impl Limit<'_> {
             return Ok(added(self.compresses(demand)));
         }
         let compress = match demand.saved > 0 && fits(true) {
-            true => format!("turn on compress-values (about {}), ", HumanBytes(added(true))),
+            true => {
+                let bytes = HumanBytes(added(true));
+                format!("turn on compress-values (the new keys then take about {bytes}), ")
+            }
             false => String::new(),
         };
         let setting = match demand.database {
@@ -327,7 +330,10 @@ impl Limit<'_> {
             (true, new) if staying == 0 => format!("about {new} compressed"),
             // Its keys were not sampled, and may shrink too once it is full.
             (true, new) => {
-                format!("about {new} compressed, and {} that it has", HumanBytes(staying))
+                format!(
+                    "its present {} and about {new} of compressed new keys",
+                    HumanBytes(staying)
+                )
             }
         };
         format!("{place}{} would hold {held}, but has room for {}", self.label, HumanBytes(room))

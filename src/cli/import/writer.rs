@@ -32,6 +32,9 @@ const ATTEMPTS: usize = 5;
 /// a huge part for a while.
 const OOM_TIMEOUT: Duration = Duration::from_millis(2 * ATTACHMENT_KEPT_MS);
 
+/// A batch takes at most this share of a compressing cache, as a divisor, since it arrives plain.
+const CACHE_SHARE: u64 = 64;
+
 const COMPRESSION_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// RAFT.EXTEND applies its deadline only to a key that it has to create. This one, in the year
@@ -57,6 +60,7 @@ pub struct Writer<'t, 'a> {
     database: u64,
     batch: Vec<Request>,
     batch_bytes: usize,
+    batch_bytes_max: usize,
     temporary: Option<Temporary>,
     /// The databases that have no temporary keys of earlier runs.
     swept: BTreeSet<u64>,
@@ -80,11 +84,13 @@ impl<'t, 'a> Writer<'t, 'a> {
             target.call_all(&[b"FLUSHALL"])?;
         }
         let infos = target.infos()?;
-        let shards = target.shards().iter().zip(infos);
+        let shards = target.shards().iter().zip(&infos);
         let compressing = shards.filter(|(_, info)| info.number("compression_enabled") == Some(1));
-        let compressing = compressing.map(|((name, _), _)| name.clone()).collect();
+        let bounds = compressing.clone().filter_map(|(_, info)| info.number("mem_bound"));
+        let shares = bounds.filter(|it| *it > 0).map(|it| (it / CACHE_SHARE) as usize);
         Ok(Self {
-            compressing,
+            batch_bytes_max: shares.fold(PART_BYTES, usize::min),
+            compressing: compressing.map(|((name, _), _)| name.clone()).collect(),
             target,
             replaces: existing != Existing::Keep,
             deletes_first: false,
@@ -148,7 +154,7 @@ impl<'t, 'a> Writer<'t, 'a> {
         if part.deadline_ms.is_some_and(|it| it <= self.target.now_ms()) {
             return Ok(());
         }
-        let is_full = self.batch.len() >= BATCH_KEYS || self.batch_bytes >= PART_BYTES;
+        let is_full = self.batch.len() >= BATCH_KEYS || self.batch_bytes >= self.batch_bytes_max;
         if is_full || part.database != self.database {
             self.flush()?;
             self.database = part.database;

@@ -117,6 +117,7 @@ fn restore(target: &mut Cluster<'_>, files: &[RdbFile], task: &RestoreTask) -> R
         target.call_all(&Vec::from_iter(command.map(str::as_bytes)))?;
         existing = Existing::Replace;
     }
+    let evicted = target.evicted_keys()?;
     let (written, kept) = plan.run(target, &keys, existing, !has_spare_room)?;
     let noun = if existing == Existing::Keep { "existing key" } else { "held lock" };
     if existing == Existing::Keep {
@@ -124,6 +125,10 @@ fn restore(target: &mut Cluster<'_>, files: &[RdbFile], task: &RestoreTask) -> R
     }
     let kept = kept.count();
     let kept = if kept > 0 { format!(", and kept {}", count(kept, noun)) } else { "".into() };
+    // The keys are written, so a node that does not answer now is no reason to fail.
+    if let Ok(evicted @ 1..) = target.evicted_keys().map(|now| now.saturating_sub(evicted)) {
+        console.say(format!("Warning: the cache evicted {} meanwhile.", count(evicted, "key")));
+    }
     console.say(format!("Done. Restored {}{kept}.", count(written, "key")));
     Ok(())
 }

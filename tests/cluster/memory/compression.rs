@@ -156,9 +156,10 @@ fn a_cold_start_a_restore_and_an_import_bring_it_back() {
     let restore = format!("restore {folder} --yes -p {}", target[0].port);
     let (succeeded, output) = run_tool(&binary(), &restore);
     assert!(!succeeded && output.contains("does not fit into memory"), "{output}");
-    assert!(output.contains("turn on compress-values (about "), "{output}");
+    assert!(output.contains("turn on compress-values"), "{output}");
     enable(&mut target.client(0));
-    tool(&format!("restore {folder} --yes"), &target[0]);
+    let output = tool(&format!("restore {folder} --yes"), &target[0]);
+    assert_eq!(output.contains("evicted"), target[0].number::<u64>("evicted_keys") > 0, "{output}");
     check_brought_back(&target[0], &held);
 
     let mut client = target.client(0);
@@ -168,6 +169,10 @@ fn a_cold_start_a_restore_and_an_import_bring_it_back() {
     wait::until_true("the bound", LONG, || client.number::<u64>("used_memory") <= BOUND);
     assert_eq!(client.call("REPLICAOF NO ONE"), Value::ok());
     check_brought_back(&target[0], &held);
+
+    assert_eq!(client.call("CONFIG SET maxmemory 2mb"), Value::ok());
+    let output = tool(&format!("restore {folder} --yes --flush --ignore-size"), &target[0]);
+    assert!(output.contains("Warning: the cache evicted "), "{output}");
 }
 
 #[test]
