@@ -17,7 +17,7 @@ use crate::stats::Summary;
 use crate::table::Table;
 
 const PIPELINE: usize = 16;
-const CONNECTIONS: usize = 8;
+const CONNECTIONS: usize = 50;
 
 /// The two clusters take turns, so that both meet the same noise.
 const ROUNDS: u64 = 15;
