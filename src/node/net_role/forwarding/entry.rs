@@ -55,6 +55,18 @@ fn kind_of(spec: &CommandSpec, argv: &[&[u8]]) -> Kind {
     }
 }
 
+/// Whether the request could run ahead of an earlier read or message that it must follow.
+#[inline]
+fn may_overtake(
+    plain: &mut PlainClient,
+    request: Request<'_>,
+    plan: Plan,
+    session: &Session,
+) -> bool {
+    plain.reads.has_any() && follows_reads(plain, request, plan, session)
+        || plain.queue.has_held_message && plan.is_sharded_message(request.spec)
+}
+
 /// Whether the request is a write that must wait for earlier reads.
 #[inline]
 fn follows_reads(
@@ -252,9 +264,7 @@ impl Forwarding {
             Plan::Exec(_) => (None, session.watches, true),
             _ => (None, true, true),
         };
-        if plain.reads.has_any() && follows_reads(plain, request, plan, session)
-            || plain.queue.has_held_message && plan.is_sharded_message(spec)
-        {
+        if may_overtake(plain, request, plan, session) {
             return Err(Reason::Replies.into());
         }
         let bytes = plain.queue.used_bytes() + bytes + session.queued_bytes();
