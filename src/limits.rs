@@ -673,6 +673,10 @@ pub const SHORTCUT_INSTRUCTIONS_MAX: usize = 256;
 pub const SHORTCUT_TEXT_BYTES_MAX: usize = 8 << 10;
 pub const SHORTCUT_VALUES_MAX: usize = 256;
 
+/// The functions of a longer library run in Lua. The evaluator needs a dump of their bytecode,
+/// which can be a hundred times the size of the source: nested functions repeat variable names.
+pub(crate) const SHORTCUT_LIBRARY_BYTES_MAX: usize = 16 << 10;
+
 /// An upper bound on the instructions and bytes that Lua needs for a run within those limits. With
 /// a lower allotment, the evaluator is not used.
 pub const SHORTCUT_ALLOTMENT_MIN: u64 = 200_000;

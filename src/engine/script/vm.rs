@@ -24,7 +24,7 @@ use crate::engine::state::scripts::shebang;
 use crate::level::{Feature, Level};
 use crate::limits::{
     LIBRARY_WORK_PER_STEP, SCRIPT_COMPILE_WORK_MAX, SCRIPT_WORK_PER_STEP, SCRIPTS_COMPILED_MAX,
-    SHORTCUT_ALLOTMENT_MIN, SHORTCUT_SOURCE_BYTES_MAX,
+    SHORTCUT_ALLOTMENT_MIN, SHORTCUT_LIBRARY_BYTES_MAX, SHORTCUT_SOURCE_BYTES_MAX,
 };
 use crate::sys::{self, lua::Meter};
 
@@ -306,13 +306,16 @@ impl Vm {
         if self.host.take_logged() {
             self.log(matches!(attempt, Attempt::Done(_)));
         }
-        if let (Job::Function { sha, name, .. }, Attempt::Done(outcome)) = (job, &attempt)
+        if let (Job::Function { sha, name, source, .. }, Attempt::Done(outcome)) = (job, &attempt)
             && self.freeze.is_some()
         {
             if !self.frozen.contains_key(sha) {
                 let frozen = self.freeze(sha, instructions);
                 self.frozen.insert(*sha, frozen);
-            } else if matches!(outcome, Outcome::Replied) && self.limits.uses_evaluator {
+            } else if matches!(outcome, Outcome::Replied)
+                && self.limits.uses_evaluator
+                && source.len() <= SHORTCUT_LIBRARY_BYTES_MAX
+            {
                 self.decode_last_called(sha, name, instructions);
             }
         }

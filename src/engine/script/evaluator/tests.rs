@@ -96,6 +96,8 @@ fn a_function_sees_its_parameters_and_the_variables_of_its_library() {
         ("local n = 0", "function() n = n + 1 return n end", false),
         ("local tonumber = function() return 7 end", "function() return tonumber(1) end", false),
         ("", "('').len", false),
+        (&format!("local {}", "x".repeat(10_000)), "function() return 1 end", true),
+        (&format!("local {}", "x".repeat(20_000)), "function() return 1 end", false),
         ("", &format!("function() return '{}' end", "x".repeat(5000)), false),
     ] {
         assert_eq!(twins.call(setup, callback), is_evaluated, "{callback}");
