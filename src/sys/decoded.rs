@@ -29,8 +29,9 @@ struct Cache {
 
 #[derive(Clone, Default)]
 struct Slot {
-    /// The encoded bytes followed by the decoded ones, and the hash of the former.
+    /// The encoded bytes, followed by the decoded ones.
     copy: Box<[u8]>,
+    /// The hash of the encoded bytes.
     hash: u64,
     /// Part of the hash of the last string that has missed here.
     missed: u32,
