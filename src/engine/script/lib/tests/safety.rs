@@ -68,6 +68,14 @@ fn wide_and_deep_tables_need_few_handles() {
 }
 
 #[test]
+fn one_byte_is_repeated_exactly_around_the_size_of_a_buffer() {
+    for count in [-1, 0, 1, 8191, 8192, 8193, 16_384, 50_001] {
+        let by_pairs = format!("('\\200\\200'):rep(30000):sub(1, {})", count.max(0));
+        check(&[(&format!("('\\200'):rep({count}) == {by_pairs}"), "true")]);
+    }
+}
+
+#[test]
 fn results_are_bounded() {
     let cases = [
         (
