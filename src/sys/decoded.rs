@@ -9,6 +9,8 @@ use std::mem;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::allocator::class_of;
+
 /// There is a slot for this many bytes of the limit. Most strings are longer, so few collide.
 const BYTES_PER_SLOT: usize = 512;
 
@@ -59,7 +61,7 @@ pub(crate) fn read(
         let (decoded, mark) = (decode(), (hash >> 32) as u32);
         read(&decoded);
         if mem::replace(&mut slot.missed, mark) == mark {
-            cache.insert(hash, [encoded, &decoded].concat().into());
+            cache.insert(hash, encoded, &decoded);
         }
     });
 }
@@ -96,8 +98,8 @@ impl Cache {
 
     /// Evicts other copies to make room, unless this one would take too many.
     #[cold]
-    fn insert(&mut self, hash: u64, copy: Box<[u8]>) {
-        let added = footprint(&copy);
+    fn insert(&mut self, hash: u64, encoded: &[u8], decoded: &[u8]) {
+        let added = footprint(encoded.len() + decoded.len());
         if added > self.bytes_max / 2 {
             return;
         }
@@ -105,18 +107,17 @@ impl Cache {
             self.hand = (self.hand + 1) % self.slots.len();
             let slot = &mut self.slots[self.hand];
             if !mem::take(&mut slot.is_used) {
-                self.bytes -= footprint(&mem::take(&mut slot.copy));
+                self.bytes -= footprint(mem::take(&mut slot.copy).len());
             }
         }
-        let at = hash as usize % self.slots.len();
+        let (at, copy) = (hash as usize % self.slots.len(), [encoded, decoded].concat().into());
         let old = mem::replace(&mut self.slots[at], Slot { copy, hash, missed: 0, is_used: true });
-        self.bytes = self.bytes + added - footprint(&old.copy);
+        self.bytes = self.bytes + added - footprint(old.copy.len());
     }
 }
 
-/// The allocator's rounding adds about an eighth.
-fn footprint(copy: &[u8]) -> usize {
-    copy.len() + copy.len() / 8
+fn footprint(len: usize) -> usize {
+    if len == 0 { 0 } else { class_of(len) }
 }
 
 #[cfg(test)]
