@@ -7,9 +7,9 @@
 //!
 //! Values are written in the plain encodings, which Redis 7.0 and later can read and then compact
 //! according to their own settings. The reader also accepts the compact encodings, whatever the
-//! version. It rejects unknown types, and encodings that only release candidates wrote. [`file`]
-//! splits whole RDB files into such values. For any input, reading ends with a value or an error,
-//! and uses no more memory than the input and its decoded form need.
+//! version. It rejects unknown types, and encodings that only release candidates wrote.
+//! [`mod@file`] splits whole RDB files into such values. For any input, reading ends with a value
+//! or an error, and uses no more memory than the input and its decoded form need.
 
 pub(crate) mod backup;
 pub(crate) mod facts;

@@ -316,7 +316,7 @@ impl Group {
         Some((*first, *last))
     }
 
-    /// All consumers, including [`NOBODY`], sorted by name.
+    /// All consumers, including `NOBODY`, sorted by name.
     pub fn all_consumers(
         &self,
     ) -> impl ExactSizeIterator<Item = (&Name, &Consumer)> + DoubleEndedIterator {
@@ -438,7 +438,7 @@ impl Group {
         consumer.expect("invariant: delivered to a consumer of the group").pending.insert(id);
     }
 
-    /// Makes an entry pending for [`NOBODY`], so that the next claim gets it.
+    /// Makes an entry pending for `NOBODY`, so that the next claim gets it.
     pub fn release(&mut self, id: StreamId, count: u64) {
         self.deliver_to_nobody(id, 0, count);
     }
