@@ -8,27 +8,33 @@ use super::allocator::{CLASS_BYTES_MAX, class_of};
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
 
+struct Counts {
+    bytes: Cell<usize>,
+    /// How far `bytes` is below its highest value.
+    below_peak: Cell<usize>,
+    largest: Cell<usize>,
+}
+
 thread_local! {
-    static BYTES: Cell<usize> = const { Cell::new(0) };
-    /// How far `BYTES` is below its highest value.
-    static BELOW_PEAK: Cell<usize> = const { Cell::new(0) };
-    static LARGEST: Cell<usize> = const { Cell::new(0) };
+    // One variable, because each access is slow without optimisation.
+    static COUNTS: Counts =
+        const { Counts { bytes: Cell::new(0), below_peak: Cell::new(0), largest: Cell::new(0) } };
 }
 
 /// The bytes that this thread has allocated minus those that it has freed, in the size classes of
 /// the server's allocator. The count wraps around, so only differences are meaningful.
 pub fn heap_bytes() -> usize {
-    BYTES.get()
+    COUNTS.with(|it| it.bytes.get())
 }
 
 /// The size of this thread's largest allocation since the last call.
 pub fn take_largest() -> usize {
-    LARGEST.take()
+    COUNTS.with(|it| it.largest.take())
 }
 
 /// How much more this thread has held at any time since the last call than it holds now.
 pub fn take_transient() -> usize {
-    BELOW_PEAK.take()
+    COUNTS.with(|it| it.below_peak.take())
 }
 
 struct Counting;
@@ -40,9 +46,12 @@ fn count(old_size: usize, new_size: usize) {
         // As in the memory account, whatever this machine's page size is.
         _ => size.next_multiple_of(4 << 10),
     };
-    LARGEST.set(LARGEST.get().max(new_size));
-    BELOW_PEAK.set((BELOW_PEAK.get() + allocated(old_size)).saturating_sub(allocated(new_size)));
-    BYTES.set(BYTES.get().wrapping_add(allocated(new_size)).wrapping_sub(allocated(old_size)));
+    let (old, new) = (allocated(old_size), allocated(new_size));
+    COUNTS.with(|Counts { bytes, below_peak, largest }| {
+        largest.set(largest.get().max(new_size));
+        below_peak.set((below_peak.get() + old).saturating_sub(new));
+        bytes.set(bytes.get().wrapping_add(new).wrapping_sub(old));
+    });
 }
 
 // SAFETY: each method passes its arguments on to the system allocator, and returns its result.

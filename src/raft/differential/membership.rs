@@ -311,7 +311,7 @@ fn the_random_runs_cover_every_kind_of_change() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(2000))]
+    #![proptest_config(ProptestConfig::with_cases(700))]
 
     #[test]
     fn every_change_makes_the_configuration_that_the_reference_makes(

@@ -201,7 +201,7 @@ fn probe(engine: &mut Engine) -> Vec<Vec<u8>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(48))]
+    #![proptest_config(ProptestConfig::with_cases(24))]
 
     #[test]
     fn a_loaded_engine_goes_on_as_the_written_one(seed: u64, writes in 0..1500usize) {

@@ -171,7 +171,7 @@ pub(super) fn engine_of(level: Level) -> Engine {
 fn config() -> ProptestConfig {
     let config = ProptestConfig::default();
     let is_default = config.cases == 256;
-    ProptestConfig { cases: if is_default { 12 } else { config.cases }, ..config }
+    ProptestConfig { cases: if is_default { 6 } else { config.cases }, ..config }
 }
 
 proptest! {

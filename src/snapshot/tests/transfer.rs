@@ -16,7 +16,7 @@ fn reload(engine: &mut Engine) {
 
 #[test]
 fn the_target_ends_up_with_the_contents_of_the_source_whatever_clients_do() {
-    transfer::run_random_commands(30, reload);
+    transfer::run_random_commands(reload);
 }
 
 #[test]

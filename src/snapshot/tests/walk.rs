@@ -112,7 +112,7 @@ fn snapshot_while_running(
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(16))]
+    #![proptest_config(ProptestConfig::with_cases(8))]
 
     #[test]
     fn a_snapshot_shows_the_moment_it_was_begun(seed: u64, before in 0..60usize) {

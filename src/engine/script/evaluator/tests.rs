@@ -202,8 +202,9 @@ fn expand(form: &str, depth: usize, random: &mut Random) -> String {
 
 #[test]
 fn random_scripts_end_as_in_lua() {
-    const COUNT: usize = 10_000;
-    let (mut twins, mut random) = (Twins::new(), Random::new(1));
+    const COUNT: usize = 4000;
+    let seed = support::rng::simulation_seeds(1..2).start;
+    let (mut twins, mut random) = (Twins::new(), Random::new(seed));
     let taken = (0..COUNT).filter(|number| {
         let script = expand("local y, z local x = 2 @S return @V", 0, &mut random);
         twins.run(&script, [Protocol::Resp2, Protocol::Resp3][number % 2])

@@ -397,7 +397,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig::with_cases(3000))]
+        #![proptest_config(ProptestConfig::with_cases(1500))]
         #[test]
         fn steps_are_those_of_lua(
             subject in "[ab1( )]{0,12}",

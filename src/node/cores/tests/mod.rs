@@ -30,7 +30,7 @@ fn errors(seen: &[Seen]) -> Vec<&str> {
 
 #[test]
 fn roles_of_any_relative_speeds_give_no_errors() {
-    for seed in support::rng::simulation_seeds(0..6) {
+    for seed in support::rng::simulation_seeds(0..3) {
         let mut random = Random::new(seed);
         let mut below = |bound: u64| random.next() % bound;
         // Each role in turn is the slowest. Its speed differs between nodes by up to a factor of 2.

@@ -111,7 +111,7 @@ fn no_later_command_can_tell_that_a_stopped_script_has_run() {
     families.retain(|family| !of_sessions.contains(&family.name.as_str()));
     let none = [b"none".to_vec()];
     let generator = Generator { families: &families, payloads: &none, libraries: &none };
-    for seed in 0..24 {
+    for seed in support::rng::simulation_seeds(0..8) {
         let steps = generator.sequence(seed, 900).into_iter();
         // LRU/LFU data is not part of the state.
         let commands: Vec<_> =

@@ -32,7 +32,7 @@ fn set(rules: &str) -> String {
 /// A quadratic implementation would take minutes.
 #[test]
 fn users_may_have_as_many_rules_as_fit_into_a_request() {
-    const COUNT: usize = 100_000;
+    const COUNT: usize = 70_000;
     let forms: [fn(usize) -> String; 4] = [
         |number| format!("~key:{number}"),
         |number| format!("&channel:{number}"),

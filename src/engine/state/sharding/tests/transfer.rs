@@ -243,13 +243,13 @@ fn run_for(engine: &mut Engine, session: u64, args: &[Vec<u8>]) {
     engine.apply_batch(batch.commands(), session, now_ms, &mut Reply::default());
 }
 
-pub(crate) fn run_random_commands(seeds: u64, reload: Reload) {
+pub(crate) fn run_random_commands(reload: Reload) {
     let mut families = grammar::read(&format!("{}{FURTHER}", grammar::TEXT)).unwrap();
     let of_sessions = ["scripts", "functions", "transactions", "users", "connections", "server"];
     families.retain(|family| !of_sessions.contains(&family.name.as_str()));
     let none = [b"none".to_vec()];
     let generator = Generator { families: &families, payloads: &none, libraries: &none };
-    for seed in 0..seeds {
+    for seed in support::rng::simulation_seeds(0..12) {
         let (mut shards, mut random) = (Shards::new(), Random::new(seed));
         let (len, width) = [("5", "1"), ("140", "4"), ("140", "500")][seed as usize % 3];
         let fill = ["EVAL", FILL, "1", "b", len, width].map(str::as_bytes);

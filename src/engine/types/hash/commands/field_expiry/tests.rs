@@ -505,7 +505,7 @@ fn step(model: &mut Model, random: &mut Random, clock_ms: u64) -> String {
 
 #[test]
 fn a_field_is_there_until_its_deadline_on_every_node() {
-    for seed in 0..60 {
+    for seed in support::rng::simulation_seeds(0..20) {
         let mut random = Random::new(seed);
         let (mut model, mut index) = (Model::new(), 1);
         let mut engines = [Engine::new(seed), Engine::new(seed)];
