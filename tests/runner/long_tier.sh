@@ -1,9 +1,9 @@
 # Part of tests/run: the steps outside CI. They run only if they are chosen.
 
 long_steps=(
-    older-releases released older-api mutants controls rare-apps large-dataset lint-tool-docs
-    memcheck-ring memcheck-scripts long-simulation rear-guard-simulation large-shard-models
-    cgroup-v2 eight-cpus arm64 kubernetes
+    older-releases released older-api mutants controls rare-apps large-dataset lint-docs
+    memcheck-ring memcheck-scripts long-simulation rear-guard-simulation deep-model
+    large-shard-models cgroup-v2 eight-cpus arm64 kubernetes
     fresh-{simulations,properties,histories,hostile,overload,everyday,differential,scenarios}
 )
 
@@ -19,11 +19,12 @@ long_tier() {
     clusters controls controls::patched::
     step rare-apps run_tests apps "${rare_apps[@]}"
     clusters large-dataset large_dataset::
-    lint tool-docs
+    lint docs
     step memcheck-ring memcheck ring
     step memcheck-scripts memcheck scripts
     MAYFLY_SIM_STEPS=10000000 step long-simulation run_tests raft_sim all_scenarios
     MAYFLY_SIM_SEEDS=300 step rear-guard-simulation run_tests mayfly raft::rear_guard
+    MAYFLY_MODEL_STATES=2000000 step deep-model run_tests raft_model
     step large-shard-models cargo test --release --test shard_model -- --show-output exhaustive::
     step cgroup-v2 in_guest 1 cgroup_v2::
     step eight-cpus in_guest 8 eight_cpus::

@@ -68,7 +68,7 @@ build() { cargo test --no-run --message-format json-render-diagnostics "$@"; }
 build_tests() { build "$@" >>$logs/build.json; }
 
 # The first command omits the suites with `test = false`.
-build_all_tests() { build_tests --workspace && build_tests --workspace --test '*'; }
+build_all_tests() { build_tests --workspace --all-targets && build_tests --workspace --test '*'; }
 
 # Prints the field $2 of what cargo reported about the test program of the target $1. It builds that
 # program unless the run has built all of them.

@@ -6,6 +6,8 @@ use std::process::{Command, Stdio};
 
 use crate::process::built;
 
+const MANIFEST: &str = include_str!("../../Cargo.toml");
+
 /// The cargo and the toolchain that have built the tests. Without its name, rustup would follow the
 /// `rust-toolchain` file of a dependency.
 pub fn plain_cargo() -> Command {
@@ -22,9 +24,17 @@ pub fn plain_cargo() -> Command {
 /// overwrite the real library.
 pub fn cargo(source: &Path, target: &Path, setting: &str) -> Command {
     let mut command = plain_cargo();
+    // The copy's own profile may differ, and would have all dependencies compiled again.
+    let (_, profile) = MANIFEST.split_once("[profile.dev]").expect("the manifest has that profile");
+    let lines = profile.lines().take_while(|line| !line.starts_with('['));
+    for line in lines.filter(|line| line.starts_with("package.")) {
+        command.args(["--config", &format!("profile.dev.{line}")]);
+    }
     command.args(["--config", &format!("profile.dev.package.mayfly.{setting}")]);
     command.env("CARGO_BUILD_BUILD_DIR", built().parent().expect("it is in the target folder"));
     command.env("CARGO_TARGET_DIR", target).current_dir(source).stdin(Stdio::null());
+    // CI compiles with clippy, whose lints are not for these copies.
+    command.env_remove("RUSTC_WORKSPACE_WRAPPER");
     // `cargo test` sets these, and ring's build script reruns whenever they change.
     let prefixes = ["CARGO_MANIFEST_", "CARGO_PKG_", "OUT_DIR"];
     for (name, _) in env::vars_os() {

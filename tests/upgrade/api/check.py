@@ -5,6 +5,8 @@ and fails on any break, except those that earlier releases made and `breaks.txt`
 fails on a new public item outside the documented API, since that could never be changed again.
 Lifetimes, the bounds of `impl` blocks, and the values of constants are not compared.
 
+Any warning of rustdoc about today's libraries, such as a broken link, also fails the check.
+
 It compares with the last release, which was compared with its predecessors. `--all` repeats that.
 """
 
@@ -50,7 +52,8 @@ def dependencies() -> dict[str, Path]:
 
     They serve for the releases too, because rustdoc does not check the bodies of functions.
     """
-    messages = output("cargo build --workspace --lib --message-format=json").splitlines()
+    # --examples selects the features of the tests, so that their build serves.
+    messages = output("cargo build --workspace --lib --examples --message-format=json").splitlines()
     built = [it for it in map(json.loads, messages) if it["reason"] == "compiler-artifact"]
     # Build scripts have their own copies of some crates, with fewer features.
     built.sort(key=lambda it: (len(it["features"]), bool(it["profile"]["debuginfo"])))
@@ -69,6 +72,7 @@ def find_breaks(releases: list[str]) -> dict[Entry, str]:
     def read(workspace: Path, library: str) -> Json:
         options = [f"--extern={name}={file}" for name, file in built.items() if name != library]
         options += {f"-Ldependency={file.parent}" for file in built.values()}
+        options.append("-Dwarnings" if workspace == ROOT else "--cap-lints=allow")
         return document(workspace / LIBRARIES[library], library, options)
 
     def released(commit: str, library: str) -> Crate:

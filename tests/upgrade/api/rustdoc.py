@@ -28,7 +28,7 @@ def document(source: Path, name: str, options: list[str]) -> Json:
     with tempfile.TemporaryDirectory() as output:
         command = ["rustdoc", str(source), f"--crate-name={name}", "--edition=2024", "-o", output]
         command += ["-Zunstable-options", "--output-format=json", "--document-hidden-items"]
-        command += ["--cap-lints=allow", *options]
+        command += options
         subprocess.run(command, env=os.environ | variables, check=True)
         documentation: Json = json.loads(Path(output, f"{name}.json").read_bytes())
     if documentation["format_version"] != FORMAT:

@@ -60,7 +60,7 @@ def crate(column: int, cases: list[tuple[str, str, str]] = CASES) -> Crate:
     with tempfile.TemporaryDirectory() as folder:
         source = Path(folder, "lib.rs")
         source.write_text("\n".join(modules).replace("^", "pub "))
-        return Crate(document(source, "it", []))
+        return Crate(document(source, "it", ["--cap-lints=allow"]))
 
 
 class CheckTest(unittest.TestCase):
