@@ -50,8 +50,8 @@ pub struct Guard {
     child: Child,
 }
 
-/// When our main thread exits for any reason, the kernel sends this command's process SIGKILL, the
-/// only signal that a stopped process acts on. It must be spawned on the main thread.
+/// When the thread that spawns this command exits for any reason, the kernel sends the process
+/// SIGKILL, the only signal that a stopped process acts on.
 pub fn tethered(program: &str) -> Command {
     let mut command = Command::new("setpriv");
     command.args(["--pdeathsig", "KILL", "--", program]);

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::client::{Client, Info};
 use crate::error::{Error, Result, file_error};
-use crate::process::{Guard, free_ports, run_tool, wait_for};
+use crate::process::{Guard, run_tool, wait_for};
 use crate::scratch::Scratch;
 use crate::server::words;
 
@@ -33,13 +33,20 @@ const VALGRIND: &str = "valgrind --tool=callgrind --quiet --vgdb=no --instr-atst
 const NODE: &str = "node --bind 127.0.0.1 --layout folded --io epoll \
     --memory-limit 4gb --loglevel warning";
 
-pub struct Callgrind(Scratch);
+/// The size of the largest workload's cluster.
+pub const NODES_MAX: u16 = 3;
+
+pub struct Callgrind {
+    folder: Scratch,
+    /// The first of [`NODES_MAX`] ports.
+    first_port: u16,
+}
 
 impl Callgrind {
     /// Compiles `lockstep.c`.
-    pub fn new() -> Result<Self> {
+    pub fn new(first_port: u16) -> Result<Self> {
         run_tool("valgrind", &words("--version"))?;
-        let this = Self(Scratch::new().map_err(Error::Scratch)?);
+        let this = Self { folder: Scratch::new().map_err(Error::Scratch)?, first_port };
         let source = this.file("lockstep.c");
         fs::write(&source, include_str!("lockstep.c")).map_err(file_error(&source))?;
         let files = vec![this.file("lockstep.so"), source];
@@ -48,7 +55,7 @@ impl Callgrind {
     }
 
     fn file(&self, name: &str) -> String {
-        self.0.path().join(name).display().to_string()
+        self.folder.path().join(name).display().to_string()
     }
 
     /// Returns a named cost for a lone node, or else for the leader and for the busier follower.
@@ -59,7 +66,8 @@ impl Callgrind {
         workload: &Workload,
         profiles: Option<&Path>,
     ) -> Result<Vec<(String, Cost)>> {
-        let first = free_ports(workload.nodes)?;
+        assert!(workload.nodes <= NODES_MAX);
+        let first = self.first_port;
         let ports = first..first + workload.nodes;
         // The lockstep is dropped first, which ends the nodes. A graceful shutdown would wait for
         // the simulated clock.

@@ -9,18 +9,19 @@ mod lockstep;
 mod workloads;
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::{fs, thread};
 
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 
 use crate::error::{Error, Result, file_error};
-use crate::process::run_tool;
+use crate::process::{free_ports, run_tool};
 use crate::server::words;
 use crate::table::Table;
 
-use callgrind::Callgrind;
+use callgrind::{Callgrind, NODES_MAX};
 
 const BASELINE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/instructions.txt");
 
@@ -34,6 +35,9 @@ const MEAN_SHARE: f64 = 0.3;
 /// Inlining does not affect allocations. The slack is for the many rows that are near zero.
 const ALLOCATIONS_FACTOR: f64 = 1.01;
 const ALLOCATIONS_SLACK: f64 = 0.01;
+
+/// Workloads that run at the same time. Each keeps one CPU busy.
+const WORKERS_MAX: usize = 4;
 
 #[derive(Args)]
 pub struct Options {
@@ -98,12 +102,27 @@ pub fn run(options: &Options) -> Result<()> {
 }
 
 fn measure(Options { server, rows, profiles, .. }: &Options) -> Result<Vec<(String, Cost)>> {
-    let (callgrind, mut costs) = (Callgrind::new()?, Vec::new());
     let is_selected = |name| rows.is_empty() || rows.iter().any(|row| row == name);
-    for workload in workloads::ALL.iter().filter(|it| is_selected(it.name)) {
-        costs.extend(callgrind.measure(server, workload, profiles.as_deref())?);
-    }
-    Ok(costs)
+    let selected = Vec::from_iter(workloads::ALL.iter().filter(|it| is_selected(it.name)));
+    let workers = thread::available_parallelism().map_or(1, usize::from).min(WORKERS_MAX) as u16;
+    let (first_port, next) = (free_ports(workers * NODES_MAX)?, AtomicUsize::new(0));
+    let work = |worker: u16| {
+        let (callgrind, mut costs) = (Callgrind::new(first_port + worker * NODES_MAX)?, Vec::new());
+        while let at = next.fetch_add(1, Relaxed)
+            && let Some(workload) = selected.get(at)
+        {
+            costs.push((at, callgrind.measure(server, workload, profiles.as_deref())?));
+        }
+        Ok(costs)
+    };
+    let mut costs = thread::scope(|scope| {
+        let threads = Vec::from_iter((0..workers).map(|it| scope.spawn(move || work(it))));
+        let results = threads.into_iter().map(|it| it.join().expect("a worker does not panic"));
+        results.collect::<Result<Vec<_>>>()
+    })?
+    .concat();
+    costs.sort_by_key(|(at, _)| *at);
+    Ok(costs.into_iter().flat_map(|(_, rows)| rows).collect())
 }
 
 fn rewrite(options: &Options, platform: &str) -> Result<()> {
