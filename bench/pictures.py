@@ -2,12 +2,11 @@
 """Regenerates the throughput chart and the screenshot of the live page in src/manual/images.
 
 The chart is drawn from the first table of bench/README.md. The screenshot needs Chromium, and shows
-a local cluster under a fixed request rate. --commands draws the histogram of all commands instead.
+a local cluster under a fixed request rate.
 """
 
 import argparse
 import html
-import math
 import os
 import random
 import re
@@ -15,7 +14,6 @@ import socket
 import subprocess
 import tempfile
 import time
-from collections import Counter
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -23,15 +21,13 @@ from signal import SIGINT
 
 ROOT = Path(__file__).resolve().parent.parent
 IMAGES = ROOT / "src/manual/images"
-# The table's column, the legend and the color of each bar.
+# The end of the column's heading, the legend and the color of each bar.
 SERIES = [
-    ("Mayfly", "Mayfly, three nodes: keeps acknowledged writes", "#0969da"),
-    ("RedisRaft", "RedisRaft, three nodes: keeps acknowledged writes", "#1a7f37"),
-    ("Redis, WAIT 1", "Redis, two replicas, WAIT 1: a failover can still lose them", "#afb8c1"),
+    ("leader", "Mayfly, three nodes: keeps acknowledged writes", "#0969da"),
+    ("redisraft", "RedisRaft, three nodes: keeps acknowledged writes", "#1a7f37"),
+    ("WAIT 1", "Redis, two replicas, WAIT 1: a failover can still lose them", "#afb8c1"),
 ]
 CLUSTER_PORT_OFFSET, HTTP_PORT_OFFSET = 10_000, 20_000
-# `bench commands` lists the rows above this ratio.
-RATIO_MAX = 1.3
 
 
 def frame(height: int, title: str) -> list[str]:
@@ -46,7 +42,10 @@ def frame(height: int, title: str) -> list[str]:
 def chart(page: str) -> str:
     table = re.findall(r"(?:^\|.*\n)+", page, re.MULTILINE)[0].splitlines()
     headings, _, *rows = ([cell.strip() for cell in line.split("|")[1:-1]] for line in table)
-    largest = max(float(row[headings.index(it[0])] or 0) for row in rows for it in SERIES)
+    columns = [[it.endswith(name) for it in headings].index(True) for name, _, _ in SERIES]
+    # A cell has a rate, and its ratio in parentheses.
+    ratios = [[row[column].partition("(")[2].rstrip(")") for column in columns] for row in rows]
+    largest = max(float(ratio or 0) for row in ratios for ratio in row)
     left, unit, top, step = 170, round(580 / max(largest, 1)), 114, 53
     bottom = top + step * len(rows)
     parts = [
@@ -63,43 +62,13 @@ def chart(page: str) -> str:
     for number, row in enumerate(rows):
         y = top + step * number
         line = f'<text x="{left - 8}" y="{y + 26}" text-anchor="end">{html.escape(row[0])}</text>'
-        for column, _, color in SERIES:
-            if ratio := row[headings.index(column)]:
+        for ratio, (_, _, color) in zip(ratios[number], SERIES, strict=True):
+            if ratio:
                 width = round(float(ratio) * unit)
                 line += (f'<rect x="{left}" y="{y}" width="{width}" height="14" fill="{color}"/>'
                          f'<text x="{left + width + 4}" y="{y + 12}">{ratio}</text>')
             y += 15
         parts.append(line)
-    return "\n".join([*parts, "</svg>\n"])
-
-
-def histogram(report: str) -> str:
-    """Counts the rows of `bench commands --all` by ratio, in bins of a third of a doubling."""
-    ratios = [float(it) for it in re.findall(r"\(after .* (\d+\.\d+)$", report, re.MULTILINE)]
-    if not ratios or f"The median of {len(ratios)} ratios" not in report:
-        raise SystemExit("expected the complete output of `bench commands --all`")
-    first, last, width, bottom = -13, 10, 30, 250
-
-    def position(ratio: float) -> float:
-        return 3 * math.log2(max(ratio, 0.01) / RATIO_MAX)
-
-    bins = Counter(min(max(math.ceil(position(it)), first), last) for it in ratios)
-    left = 40 + width * (1 - first)
-    parts = [
-        *frame(bottom + 52, "Calls by CPU time, relative to the cheaper of Redis and Valkey"),
-        f'<text x="400" y="{bottom + 42}" text-anchor="middle">Lower is better. The scale is'
-        " logarithmic, and the outermost bins include all beyond them.</text>",
-    ]
-    for index, count in sorted(bins.items()):
-        x, height = left + width * (index - 1), math.ceil(190 * count / max(bins.values()))
-        y, color = bottom - height, "#bc4c00" if index > 0 else "#0969da"
-        parts.append(
-            f'<rect x="{x + 1}" y="{y}" width="{width - 2}" height="{height}" fill="{color}"/>'
-            f'<text x="{x + width // 2}" y="{y - 4}" text-anchor="middle">{count}</text>')
-    for ratio in (0.1, 0.25, 0.5, 1, RATIO_MAX, 2, 4, 8):
-        x = round(left + width * position(ratio))
-        parts.append(f'<path d="M{x} {bottom}v6" stroke="#1f2328"/>'
-                     f'<text x="{x}" y="{bottom + 20}" text-anchor="middle">{ratio}</text>')
     return "\n".join([*parts, "</svg>\n"])
 
 
@@ -161,12 +130,7 @@ def main() -> None:
                         help="use mayfly and mayfly-loadgen from this folder instead of building")
     parser.add_argument("--chromium", default="chromium", help="run this browser")
     parser.add_argument("--seconds", type=int, default=50, help="record this much history")
-    parser.add_argument("--commands", type=Path, metavar="FILE",
-                        help="draw only the histogram, from this output of `bench commands --all`")
     options = parser.parse_args()
-    if options.commands:
-        (IMAGES / "commands.svg").write_text(histogram(options.commands.read_text("utf-8")))
-        return
     (IMAGES / "throughput.svg").write_text(chart((ROOT / "bench/README.md").read_text("utf-8")))
     if options.chart_only:
         return

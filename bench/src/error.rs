@@ -102,6 +102,12 @@ pub enum Error {
     NoRow(String),
     #[error("the cost grows faster than the size: {}", .0.join("; "))]
     Superlinear(Vec<String>),
+    #[error("no command on the page contains '{0}'")]
+    NoFigures(String),
+    #[error("the section of 'bench {0}' has no line <!-- end -->")]
+    Unclosed(String),
+    #[error("these commands failed, so their sections are unchanged: {}", .0.join("; "))]
+    Figures(Vec<String>),
     #[error("no client has done any work")]
     Nothing,
 }

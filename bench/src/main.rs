@@ -12,6 +12,7 @@ mod compare;
 mod consensus;
 mod error;
 mod failover;
+mod figures;
 mod fill;
 mod floor;
 mod footprint;
@@ -61,6 +62,12 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
+    /// Measure the tables of bench/README.md, and write them into that page
+    ///
+    /// It runs the command of each section in turn, and stamps the result with the version and the
+    /// machine. That takes about 40 minutes on an otherwise idle machine. If a command fails, its
+    /// section stays unchanged, the others still run, and the exit status is 1.
+    Figures(figures::Options),
     /// Compare a local cluster with Redis and Valkey: throughput, CPU time, and latency over slow
     /// links
     ///
@@ -152,6 +159,7 @@ fn main() -> ExitCode {
     }
     process::allow_all_files();
     let outcome = match command {
+        Command::Figures(options) => figures::run(&options),
         Command::Compare(options) => compare::run(&options),
         Command::Commands(options) => commands::run(&options),
         Command::Floor(options) => floor::run(&options).map_err(error::Error::Floor),

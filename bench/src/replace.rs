@@ -115,7 +115,7 @@ pub fn run(options: &Options) -> Result<()> {
         Ok::<_, Error>((seconds?, attempts, written.into_iter().collect::<Result<Vec<_>>>()?))
     };
     let (idle_seconds, ..) = replace("idle", &[])?;
-    println!("{} MiB over {mbit} Mbit/s take {idle_seconds:.1} s without writes", bound >> 20);
+    println!("Without writes, {} MiB take {idle_seconds:.1} s at {mbit} Mbit/s.", bound >> 20);
     println!("goal: one attempt, join/idle <= {TIME_RATIO_MAX}, rate kept >= {RATE_RATIO_MIN}");
     let mut table = Table::new(&[
         "value bytes",
@@ -144,7 +144,7 @@ pub fn run(options: &Options) -> Result<()> {
         ]);
         Ok(())
     });
-    print!("\n{}", table.to_text());
+    print!("\n{}", table.to_markdown());
     outcome
 }
 

@@ -1,5 +1,7 @@
 //! Formats tables as aligned text, Markdown and CSV.
 
+use std::slice;
+
 /// A header and rows of equal width. The first column is text, and the others are numbers.
 pub struct Table {
     head: Vec<String>,
@@ -17,30 +19,33 @@ impl Table {
     }
 
     pub fn to_text(&self) -> String {
-        let all = || std::iter::once(&self.head).chain(&self.rows);
-        let width =
-            |column: usize| all().map(|row| row[column].chars().count()).max().unwrap_or_default();
-        let widths: Vec<usize> = (0..self.head.len()).map(width).collect();
-        let mut text = String::new();
-        for row in all() {
-            let mut line = String::new();
-            for (column, (cell, width)) in row.iter().zip(&widths).enumerate() {
-                match column {
-                    0 => line.push_str(&format!("{cell:<width$}")),
-                    _ => line.push_str(&format!("  {cell:>width$}")),
-                }
-            }
-            text.push_str(line.trim_end());
-            text.push('\n');
-        }
-        text
+        let rows = padded(&[slice::from_ref(&self.head), &self.rows].concat());
+        rows.iter().map(|cells| cells.join("  ").trim_end().to_owned() + "\n").collect()
     }
 
+    /// The columns are aligned, so that it is readable in a terminal too.
     pub fn to_markdown(&self) -> String {
-        let mut lines = vec![markdown_line(&self.head), "|---".repeat(self.head.len()) + "|"];
-        lines.extend(self.rows.iter().map(|row| markdown_line(row)));
-        lines.join("\n") + "\n"
+        let mut rows =
+            [&[self.head.clone(), vec!["---".into(); self.head.len()]], &self.rows[..]].concat();
+        rows.iter_mut().flatten().for_each(|cell| *cell = cell.replace('|', "\\|"));
+        padded(&rows).iter().map(|cells| markdown_line(cells) + "\n").collect()
     }
+}
+
+fn padded(rows: &[Vec<String>]) -> Vec<Vec<String>> {
+    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max();
+    let widths = Vec::from_iter((0..rows[0].len()).filter_map(width));
+    let pad = |(column, cell): (usize, &String)| match column {
+        0 => format!("{cell:<0$}", widths[0]),
+        _ => format!("{cell:>0$}", widths[column]),
+    };
+    rows.iter().map(|row| row.iter().enumerate().map(pad).collect()).collect()
+}
+
+/// The cells of a row of [`Table::to_markdown`], without their padding.
+pub fn markdown_cells(line: &str) -> Vec<String> {
+    let inner = line.strip_prefix("| ").and_then(|it| it.strip_suffix(" |")).unwrap_or(line);
+    inner.split(" | ").map(|cell| cell.trim().to_owned()).collect()
 }
 
 /// One row of a Markdown table.
@@ -98,5 +103,5 @@ fn columns_are_as_wide_as_their_widest_cell() {
     let mut table = Table::new(&["work", "µs"]);
     table.push(vec!["a".into(), "12345".into()]);
     assert_eq!(table.to_text(), "work     µs\na     12345\n");
-    assert_eq!(table.to_markdown(), "| work | µs |\n|---|---|\n| a | 12345 |\n");
+    assert_eq!(table.to_markdown(), "| work |    µs |\n| ---  |   --- |\n| a    | 12345 |\n");
 }

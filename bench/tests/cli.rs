@@ -63,6 +63,7 @@ fn bad_arguments_are_refused_by_name() {
         ("soak --seconds 0", "--seconds"),
         ("shards --only speed", "scaling"),
         ("shards --shards 1", "--shards"),
+        ("commands --all --worst 3", "--worst"),
         ("fly", "fly"),
     ];
     for (line, named) in cases {
@@ -114,4 +115,25 @@ fn a_node_that_does_not_start_ends_the_run() {
     let said = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(1), "{said}");
     assert!(said.contains("exited unexpectedly"), "{said}");
+}
+
+#[test]
+fn figures_replace_their_section_unless_the_benchmark_fails() {
+    let page = format!("{}/figures-{}.md", env!("CARGO_TARGET_TMPDIR"), std::process::id());
+    let failing = "<!-- bench failover --kills 0 -->\nkept\n<!-- end -->\n";
+    let before = format!("{failing}text\n<!-- bench --version -->\nold\n<!-- end -->\n");
+    std::fs::write(&page, before).unwrap();
+    let program = env!("CARGO_BIN_EXE_bench");
+    let mut command = Command::new(program);
+    let output = command.args(["figures", "--page", &page]).env("MAYFLY_BIN", program).output();
+    let (output, after) = (output.unwrap(), std::fs::read_to_string(&page).unwrap());
+    std::fs::remove_file(page).unwrap();
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(1), "{said}");
+    assert!(said.contains("unchanged: failover --kills 0\n"), "{said}");
+    let version = concat!("bench ", env!("CARGO_PKG_VERSION"));
+    let start =
+        format!("{failing}text\n<!-- bench --version -->\n`bench --version`, with {version}");
+    assert!(after.starts_with(&start) && after.contains(" cores, Linux "), "{after}");
+    assert!(after.ends_with(&format!("UTC:\n\n{version}\n\n<!-- end -->\n")), "{after}");
 }

@@ -65,10 +65,10 @@ pub fn compare(options: &Options, pattern: Pattern) -> Result<()> {
         }
     }
     println!(
-        "\nCPU time of all nodes per request to a cache of {} MiB, P={PIPELINE}",
+        "\nCPU time of all nodes per request to a cache of {} MiB, at P={PIPELINE}:\n",
         options.mixed_megabytes
     );
-    print!("{}", table.to_text());
+    print!("{}", table.to_markdown());
     Ok(())
 }
 

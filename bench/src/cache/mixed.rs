@@ -39,8 +39,12 @@ pub fn compare(options: &Options, peers: &[Peer; 2], pattern: Pattern) -> Result
             contender.refused.to_string(),
         ]);
     }
-    println!("\n{pattern} over {} keys, in {} MiB", options.keys, mebibytes(data_bytes));
-    println!("{}; a mean of {} bytes per request", values::DESCRIPTION, bytes / options.requests);
-    print!("{}", table.to_text());
+    let (keys, size, mean) = (options.keys, mebibytes(data_bytes), bytes / options.requests);
+    println!(
+        "\nThe pattern {pattern} over {keys} keys, in {size} MiB. The values are {}, with a mean \
+         of {mean} bytes per request:\n",
+        values::DESCRIPTION
+    );
+    print!("{}", table.to_markdown());
     Ok(())
 }

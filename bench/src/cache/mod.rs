@@ -108,13 +108,8 @@ pub fn run(options: &Options) -> Result<()> {
     let peers = options.peers.find()?;
     let setups = setups(options, &peers)?;
     println!("cache, {}, {}", machine::describe(), machine::date());
-    println!("keys of 30 to 60 bytes, values of {}; Mayfly has three nodes", options.value_bytes);
-    let mut selected = setups.clone();
-    for pattern in options.patterns.iter().filter(|_| options.measures(Part::Hits)) {
-        compare_hits(options, &selected, *pattern)?;
-        if options.clients_at.is_empty() {
-            selected.retain(|it| it.peer.is_some() || it.placement == Placement::Spread);
-        }
+    if options.measures(Part::Hits) {
+        compare_hits(options, &setups)?;
     }
     if options.measures(Part::Cpu) {
         compare_cpu(options, &setups)?;
@@ -162,25 +157,51 @@ fn calibrate(options: &Options, peer: Option<&Peer>) -> Result<(u64, u64)> {
     Ok((empty, server.accounted()?.saturating_sub(empty)))
 }
 
-fn compare_hits(options: &Options, setups: &[Setup<'_>], pattern: Pattern) -> Result<()> {
-    let mut contenders = setups.iter().map(Contender::start).collect::<Result<Vec<_>, _>>()?;
-    let value = options.value();
-    let (rate, _) = look_up(options, &mut contenders, pattern, |_| value.clone())?;
-    let head = ["server", "hit ratio %", "entries", "maxmemory MiB", "RSS MiB", "refused SETs"];
-    let mut table = Table::new(&head);
-    for (setup, contender) in setups.iter().zip(&contenders) {
-        table.push(vec![
-            setup.to_string(),
-            format!("{:.2}", contender.lookups.hit_ratio().unwrap_or_default() * 100.0),
-            contender.server.connect()?.call(&["DBSIZE"])?,
-            mebibytes(setup.maxmemory),
-            mebibytes(contender.server.resident()?),
-            contender.refused.to_string(),
-        ]);
+/// Prints a column of hit ratios for each pattern, and the state of each server after the first.
+fn compare_hits(options: &Options, setups: &[Setup<'_>]) -> Result<()> {
+    let mut rows = Vec::from_iter(setups.iter().map(|setup| vec![setup.to_string()]));
+    let (mut states, mut slowest, value) = (Vec::new(), f64::INFINITY, options.value());
+    for (number, pattern) in options.patterns.iter().enumerate() {
+        eprintln!("{pattern}");
+        let has_all_placements = number == 0 || !options.clients_at.is_empty();
+        let runs = |it: &&Setup<'_>| {
+            has_all_placements || it.peer.is_some() || it.placement == Placement::Spread
+        };
+        let contenders = setups.iter().filter(runs).map(Contender::start);
+        let mut contenders = contenders.collect::<Result<Vec<_>, _>>()?;
+        slowest = slowest.min(look_up(options, &mut contenders, *pattern, |_| value.clone())?.0);
+        let mut ratios = contenders.iter().map(|it| it.lookups.hit_ratio().unwrap_or_default());
+        for (setup, row) in setups.iter().zip(&mut rows) {
+            let ratio = runs(&setup).then(|| ratios.next()).flatten();
+            row.push(ratio.map_or(String::new(), |it| format!("{:.1}", it * 100.0)));
+        }
+        if number == 0 {
+            states = setups.iter().zip(&contenders).map(state).collect::<Result<_>>()?;
+        }
     }
-    println!("\n{pattern} over {} keys, at {rate:.0} requests per second", options.keys);
-    print!("{}", table.to_text());
+    let patterns = Vec::from_iter(options.patterns.iter().map(Pattern::to_string));
+    let head = ["server"].into_iter().chain(patterns.iter().map(String::as_str));
+    let mut table = Table::new(&Vec::from_iter(head.chain(STATE)));
+    rows.into_iter().zip(states).for_each(|(row, state)| table.push([row, state].concat()));
+    println!(
+        "\nHit ratios in %, over {} keys with values of {} bytes, at {slowest:.0} requests per \
+         second or more:\n",
+        options.keys, options.value_bytes
+    );
+    print!("{}", table.to_markdown());
     Ok(())
+}
+
+/// The headings for [`state`].
+const STATE: [&str; 4] = ["entries", "maxmemory MiB", "RSS MiB", "refused SETs"];
+
+fn state((setup, contender): (&Setup<'_>, &Contender)) -> Result<Vec<String>> {
+    Ok(vec![
+        contender.server.connect()?.call(&["DBSIZE"])?,
+        mebibytes(setup.maxmemory),
+        mebibytes(contender.server.resident()?),
+        contender.refused.to_string(),
+    ])
 }
 
 /// Sends the warm-up and then the measured requests to all servers. Returns the rate that those
@@ -242,8 +263,8 @@ fn compare_cpu(options: &Options, setups: &[Setup<'_>]) -> Result<()> {
         let ratio = reference.map_or("–".to_owned(), |redis| format!("{:.2}", us / redis));
         table.push(vec![setup.to_string(), format!("{us:.2}"), ratio, refused.to_string()]);
     }
-    println!("\nCPU time of the leader per SET of a new key into a full cache, P={BATCH}");
-    print!("{}", table.to_text());
+    println!("\nCPU time of the leader per SET of a new key into a full cache, at P={BATCH}:\n");
+    print!("{}", table.to_markdown());
     Ok(())
 }
 

@@ -21,6 +21,9 @@ use rows::{DUMP, Row, request};
 /// The ratio to the cheaper peer above which a row is listed.
 const RATIO_MAX: f64 = 1.3;
 
+/// The upper bounds of the histogram's bins. The last bin has none.
+const BINS: [f64; 6] = [0.25, 0.5, 0.75, 1.0, RATIO_MAX, 2.0];
+
 /// How much faster than the size the cost may grow, to allow for noise and cache misses.
 const GROWTH_SLACK: f64 = 3.0;
 
@@ -45,6 +48,9 @@ pub struct Options {
     /// Also list the rows that take at most 1.3 times the CPU time of the cheaper peer
     #[arg(long)]
     all: bool,
+    /// List only this many rows, those with the highest ratios
+    #[arg(long, value_name = "ROWS", conflicts_with = "all")]
+    worst: Option<usize>,
     #[command(flatten)]
     peers: PeerOptions,
 }
@@ -89,7 +95,7 @@ pub fn run(options: &Options) -> Result<()> {
             match measure(servers, &row, size, options) {
                 // Some commands have a size limit, such as LCS.
                 Err(Error::Client(why @ ClientError::Refused { .. })) if !measured.is_empty() => {
-                    println!("Skipping {} at size {size}: {why}", row.name());
+                    eprintln!("Skipping {} at size {size}: {why}", row.name());
                 }
                 result => measured.push(result.map_err(|it| Error::Load(row.name(), it.into()))?),
             }
@@ -100,7 +106,7 @@ pub fn run(options: &Options) -> Result<()> {
         }
         all.extend(measured);
     }
-    report(all, [&redis.name, &valkey.name], options.all);
+    report(all, [&redis.name, &valkey.name], options);
     if superlinear.is_empty() { Ok(()) } else { Err(Error::Superlinear(superlinear)) }
 }
 
@@ -149,22 +155,39 @@ fn cpu_nanos(pid: u32) -> Result<u64> {
     process::cpu_nanos(pid)
 }
 
-fn report(mut all: Vec<Measured>, [redis, valkey]: [&str; 2], lists_all: bool) {
+fn report(mut all: Vec<Measured>, [redis, valkey]: [&str; 2], options: &Options) {
     all.sort_by(|a, b| b.ratio().unwrap_or(0.0).total_cmp(&a.ratio().unwrap_or(0.0)));
     let slow = all.partition_point(|it| it.ratio() > Some(RATIO_MAX));
     let mut table = Table::new(&["CPU µs per call", "size", redis, valkey, "mayfly", "ratio"]);
-    for it in if lists_all { &all[..] } else { &all[..slow] } {
+    for it in all.iter().take(options.worst.unwrap_or(if options.all { all.len() } else { slow })) {
         let numbers = [it.peers[0], it.peers[1], Some(it.own), it.ratio()];
         let cells = numbers.map(|number| number.map_or("-".to_owned(), |it| format!("{it:.2}")));
         table.push([it.name.clone(), it.size.to_string()].into_iter().chain(cells).collect());
     }
-    print!("{}", table.to_text());
     let ratios = all.iter().filter_map(Measured::ratio);
+    println!("{}\n{}", histogram(ratios.clone()).to_markdown(), table.to_markdown());
     let count = ratios.clone().count();
     if let Some(Summary { median, .. }) = Summary::of(ratios) {
-        println!("The median of {count} ratios is {median:.2}, and {slow} are above {RATIO_MAX}.");
+        print!("The median of {count} ratios is {median:.2}, and {slow} are above {RATIO_MAX}. ");
     }
     println!("Neither peer accepts the other {} rows.", all.len() - count);
+}
+
+fn histogram(ratios: impl Iterator<Item = f64>) -> Table {
+    let mut counts = [0; BINS.len() + 1];
+    ratios.for_each(|ratio| counts[BINS.partition_point(|bound| *bound < ratio)] += 1);
+    let bounds = BINS.map(|bound| format!("up to {bound}"));
+    let head = [&["ratio"][..], &bounds.each_ref().map(String::as_str), &["above"]].concat();
+    let mut table = Table::new(&head);
+    table.push(["calls".to_owned()].into_iter().chain(counts.map(|it| it.to_string())).collect());
+    table
+}
+
+#[test]
+fn a_bin_includes_its_upper_bound() {
+    let text = histogram([0.1, 0.25, 1.3, 1.31, 9.0].into_iter()).to_text();
+    let counts = Vec::from_iter(text.lines().nth(1).unwrap().split_whitespace());
+    assert_eq!(counts, ["calls", "2", "0", "0", "0", "1", "1", "1"]);
 }
 
 #[test]

@@ -214,7 +214,7 @@ pub fn run(options: &Options) -> Result<()> {
     };
     print!("{}", report::head(&servers.versions()?, servers.layout()?.as_deref()));
     let (generator, rounds) = (generator_version.trim(), run.rounds);
-    println!("{generator}, 50 clients unless noted, medians of {rounds} rounds");
+    println!("Load: {generator}, with 50 clients unless noted. Medians of {rounds} rounds.");
     let mut samples = Vec::new();
     let mut filled = None;
     // If a long run fails, the rows measured so far are still printed.
@@ -227,6 +227,10 @@ pub fn run(options: &Options) -> Result<()> {
     });
     if !samples.is_empty() {
         print!("\n{}", report::tables(&samples));
+        // redis-benchmark's latencies are too coarse to compare.
+        if needs_loadgen {
+            print!("\n{}", report::latencies(&samples));
+        }
     }
     outcome
 }

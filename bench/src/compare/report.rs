@@ -6,12 +6,11 @@ use crate::table::{Table, csv_line};
 
 use super::measure::{CpuTime, Sample};
 
-/// The machine, the date, the versions of the servers, and the layout of the cluster.
+/// A line with the machine and the date, and one with the versions and the cluster's layout.
 pub fn head(versions: &[String], layout: Option<&str>) -> String {
-    let mut lines = vec![format!("{}, {}", machine::describe(), machine::date())];
-    lines.push(versions.join(", "));
-    lines.extend(layout.map(str::to_owned));
-    lines.join("\n") + "\n"
+    let (machine, date, versions) = (machine::describe(), machine::date(), versions.join(", "));
+    let layout = layout.map(|line| format!(", with `{line}`")).unwrap_or_default();
+    format!("{machine}, {date}\nServers: {versions}{layout}.\n")
 }
 
 /// The samples of one target under one workload.
@@ -88,6 +87,15 @@ pub fn tables(samples: &[Sample]) -> String {
         });
     }
     text
+}
+
+/// A table of the median latencies, with one column per target.
+pub fn latencies(samples: &[Sample]) -> String {
+    let table = overview(&cells(samples), |cell| {
+        let (p50, p99) = (cell.summary(|it| it.row.p50_ms), cell.summary(|it| it.row.p99_ms));
+        format!("{:.2} ({:.2})", p50.median, p99.median)
+    });
+    format!("Latency in ms, p50 (p99):\n\n{table}")
 }
 
 fn details(cells: &[Cell]) -> Table {
@@ -168,6 +176,7 @@ pub fn csv(samples: &[Sample]) -> String {
 mod tests {
     use super::*;
     use crate::redis_benchmark::Row;
+    use crate::table::markdown_cells;
 
     fn sample(target: &str, round: u32, requests_per_second: f64) -> Sample {
         let row = Row { test: "SET".into(), requests_per_second, p50_ms: 0.5, p99_ms: 1.0 };
@@ -196,8 +205,8 @@ mod tests {
             rows[2],
             ["SET", "P=1", "b", "25.0", "20-30", "0.25", "0.500", "1.000", "-", "-"]
         );
-        let expected = "|---|---|---|\n| SET P=1 | 100.0 (1.00) | 25.0 (0.25) |\n";
-        assert!(tables(&samples).ends_with(expected));
+        assert!(tables(&samples).ends_with("| SET P=1  | 100.0 (1.00) | 25.0 (0.25) |\n"));
+        assert!(latencies(&samples).ends_with("| SET P=1  | 0.50 (1.00) | 0.50 (1.00) |\n"));
         assert_eq!(csv(&samples).lines().count(), 7);
     }
 
@@ -223,7 +232,8 @@ mod tests {
             "| GET | 80.0 (1.00) | 40.0 (0.50) |  | 20.0 (0.25) |",
             "| GET | 4.00 | 4.00 |  | 4.00 (2.00) |",
         ] {
-            assert!(text.lines().any(|it| it == line), "{line} is missing from {text}");
+            let is_line = |it| markdown_cells(it) == markdown_cells(line);
+            assert!(text.lines().any(is_line), "{line} is missing from {text}");
         }
     }
 }

@@ -82,10 +82,6 @@ struct Round {
 
 pub fn run(options: &Options) -> Result<()> {
     println!("failover, {} nodes, {}, {}", options.nodes, machine::describe(), machine::date());
-    println!(
-        "a client increments a counter on each surviving node\npause: the longest gap between two \
-         replies; undisturbed: the same before the event"
-    );
     let mut table = Table::new(&[
         "event",
         "times",
@@ -110,7 +106,11 @@ pub fn run(options: &Options) -> Result<()> {
     });
     // Results from before an error are valid, so they are printed.
     if !lost.is_empty() {
-        print!("{}", table.to_text());
+        println!(
+            "The pause is a client's longest gap between two replies. Undisturbed is the same \
+                  before the event."
+        );
+        print!("\n{}", table.to_markdown());
     }
     outcome?;
     if !slow.is_empty() {

@@ -103,7 +103,7 @@ pub fn run(events: &[Event], options: &Options) -> Result<usize> {
         table.push(row(*event, &rounds));
         Ok(())
     });
-    print!("\n{}", table.to_text());
+    print!("\n{}", table.to_markdown());
     outcome.map(|()| wrong)
 }
 

@@ -65,8 +65,8 @@ pub fn run(options: &Options) -> Result<()> {
     let count = |shape: &Shape| options.count.unwrap_or(shape.count);
     println!("memory, {}, {}", machine::describe(), machine::date());
     println!(
-        "resident bytes per item; ratio: Mayfly to the better peer; account: mem_logical per \
-         item, and its share of the resident bytes\n"
+        "Resident bytes per item. The ratio is to the better peer. The account is `mem_logical` \
+         per item, followed by its share of the resident bytes.\n"
     );
     let [redis, valkey] = [&peers[0].name[..], &peers[1].name];
     let head = ["data", "items", "mayfly", redis, valkey, "ratio", "account", "share"];
@@ -84,9 +84,9 @@ pub fn run(options: &Options) -> Result<()> {
             baseline = empty.resident.map(|bytes| bytes >> 20);
         }
     }
-    print!("{}", table.to_text());
+    print!("{}", table.to_markdown());
     let [own, first, second] = baseline;
-    println!("\nwithout data: mayfly {own} MiB, {redis} {first} MiB, {valkey} {second} MiB");
+    println!("\nWithout data: mayfly {own} MiB, {redis} {first} MiB, {valkey} {second} MiB.");
     Ok(())
 }
 
