@@ -157,9 +157,10 @@ fn calibrate(options: &Options, peer: Option<&Peer>) -> Result<(u64, u64)> {
     Ok((empty, server.accounted()?.saturating_sub(empty)))
 }
 
-/// Prints a column of hit ratios for each pattern, and the state of each server after the first.
+/// Prints a column of hit ratios for each pattern, the state of each server after the first, and
+/// its refused SETs in all of them.
 fn compare_hits(options: &Options, setups: &[Setup<'_>]) -> Result<()> {
-    let mut rows = Vec::from_iter(setups.iter().map(|setup| vec![setup.to_string()]));
+    let mut rows = Vec::from_iter(setups.iter().map(|setup| (vec![setup.to_string()], 0)));
     let (mut states, mut slowest, value) = (Vec::new(), f64::INFINITY, options.value());
     for (number, pattern) in options.patterns.iter().enumerate() {
         eprintln!("{pattern}");
@@ -170,10 +171,12 @@ fn compare_hits(options: &Options, setups: &[Setup<'_>]) -> Result<()> {
         let contenders = setups.iter().filter(runs).map(Contender::start);
         let mut contenders = contenders.collect::<Result<Vec<_>, _>>()?;
         slowest = slowest.min(look_up(options, &mut contenders, *pattern, |_| value.clone())?.0);
-        let mut ratios = contenders.iter().map(|it| it.lookups.hit_ratio().unwrap_or_default());
-        for (setup, row) in setups.iter().zip(&mut rows) {
-            let ratio = runs(&setup).then(|| ratios.next()).flatten();
+        let mut results = contenders.iter();
+        for (setup, (row, refused)) in setups.iter().zip(&mut rows) {
+            let result = runs(&setup).then(|| results.next()).flatten();
+            let ratio = result.map(|it| it.lookups.hit_ratio().unwrap_or_default());
             row.push(ratio.map_or(String::new(), |it| format!("{:.1}", it * 100.0)));
+            *refused += result.map_or(0, |it| it.refused);
         }
         if number == 0 {
             states = setups.iter().zip(&contenders).map(state).collect::<Result<_>>()?;
@@ -181,8 +184,10 @@ fn compare_hits(options: &Options, setups: &[Setup<'_>]) -> Result<()> {
     }
     let patterns = Vec::from_iter(options.patterns.iter().map(Pattern::to_string));
     let head = ["server"].into_iter().chain(patterns.iter().map(String::as_str));
-    let mut table = Table::new(&Vec::from_iter(head.chain(STATE)));
-    rows.into_iter().zip(states).for_each(|(row, state)| table.push([row, state].concat()));
+    let mut table = Table::new(&Vec::from_iter(head.chain(STATE).chain(["refused SETs"])));
+    for ((row, refused), state) in rows.into_iter().zip(states) {
+        table.push([row, state, vec![refused.to_string()]].concat());
+    }
     println!(
         "\nHit ratios in %, over {} keys with values of {} bytes, at {slowest:.0} requests per \
          second or more:\n",
@@ -193,14 +198,13 @@ fn compare_hits(options: &Options, setups: &[Setup<'_>]) -> Result<()> {
 }
 
 /// The headings for [`state`].
-const STATE: [&str; 4] = ["entries", "maxmemory MiB", "RSS MiB", "refused SETs"];
+const STATE: [&str; 3] = ["entries", "maxmemory MiB", "RSS MiB"];
 
 fn state((setup, contender): (&Setup<'_>, &Contender)) -> Result<Vec<String>> {
     Ok(vec![
         contender.server.connect()?.call(&["DBSIZE"])?,
         mebibytes(setup.maxmemory),
         mebibytes(contender.server.resident()?),
-        contender.refused.to_string(),
     ])
 }
 
