@@ -185,10 +185,6 @@ pub fn advance(engine: &mut Engine, millis: u64) {
 
 /// Splits a command line into arguments, as [`run_line`] does.
 pub fn words(line: &str) -> Vec<Vec<u8>> {
-    // Unoptimised, the loop is too slow for the long lines that fill an engine.
-    if !line.contains('"') {
-        return line.split(' ').filter(|word| !word.is_empty()).map(Vec::from).collect();
-    }
     let mut words = Vec::new();
     let mut bytes = line.bytes().peekable();
     loop {
