@@ -1,7 +1,7 @@
 # Part of tests/run: the steps outside CI. They run only if they are chosen.
 
 long_steps=(
-    older-releases released older-api mutants controls rare-apps large-dataset lint-docs
+    older-binaries older-releases released older-api mutants controls rare-apps large-dataset lint-docs
     memcheck-ring memcheck-scripts long-simulation rear-guard-simulation deep-model
     large-shard-models cgroup-v2 eight-cpus arm64 kubernetes
     fresh-{simulations,properties,histories,hostile,overload,everyday,differential,scenarios}
@@ -11,28 +11,39 @@ long_steps=(
 rare_apps=(anyevent_ dramatiq_ eredis_ huey_ perl_ redigo_ redis_lua_ tcl_ twemproxy_)
 
 long_tier() {
-    local name
-    step older-releases run_tests upgrade older
-    suite released
-    step older-api python3 -B tests/upgrade/api/check.py --all
-    suite mutants
-    clusters controls controls::patched::
-    step rare-apps run_tests apps "${rare_apps[@]}"
-    clusters large-dataset large_dataset::
-    lint docs
-    step memcheck-ring memcheck ring
-    step memcheck-scripts memcheck scripts
-    MAYFLY_SIM_STEPS=10000000 step long-simulation run_tests raft_sim all_scenarios
-    MAYFLY_SIM_SEEDS=300 step rear-guard-simulation run_tests mayfly raft::rear_guard
-    MAYFLY_MODEL_STATES=2000000 step deep-model run_tests raft_model
-    step large-shard-models cargo test --release --test shard_model -- --show-output exhaustive::
+    when_idle long_computations
+    fresh histories hostile everyday differential scenarios
+    step kubernetes tests/deploy/run kubernetes
     step cgroup-v2 in_guest 1 cgroup_v2::
     step eight-cpus in_guest 8 eight_cpus::
     step arm64 on_arm64
-    step kubernetes tests/deploy/run kubernetes
-    for name in "${long_steps[@]}"; do
-        [[ $name != fresh-* ]] || step "$name" with_fresh_seeds "$name"
-    done
+    clusters controls controls::patched::
+    step rare-apps run_tests apps "${rare_apps[@]}"
+    clusters large-dataset large_dataset::
+    suite released
+    step memcheck-ring memcheck ring
+    step memcheck-scripts memcheck scripts
+    fresh simulations properties
+    wait
+    # These forbid reactions to slowness, so nothing else may run.
+    step older-releases run_tests upgrade older
+    fresh overload
+}
+
+long_computations() {
+    step older-binaries run_tests upgrade older_binaries
+    suite mutants
+    step large-shard-models cargo test --release --test shard_model -- --show-output exhaustive::
+    MAYFLY_SIM_STEPS=10000000 step long-simulation run_tests raft_sim all_scenarios
+    MAYFLY_SIM_SEEDS=300 step rear-guard-simulation run_tests mayfly raft::rear_guard
+    MAYFLY_MODEL_STATES=2000000 step deep-model run_tests raft_model
+    step older-api python3 -B tests/upgrade/api/check.py --all
+    lint docs
+}
+
+fresh() {
+    local name
+    for name in "${@/#/fresh-}"; do step "$name" with_fresh_seeds "$name"; done
 }
 
 memcheck() { install valgrind && with_program mayfly tests/memcheck "$1"; }

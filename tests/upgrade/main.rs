@@ -71,13 +71,22 @@ fn check_that_the_previous_version_is_refused(fleet: &mut Fleet, program: &str) 
     fleet.cluster.nodes[2].wait_ready();
 }
 
-/// `tests/run` runs this on its own first, so that the builds overlap with other suites.
-#[test]
-fn the_first_and_the_last_release_build_and_run() {
-    for program in [releases::last(), releases::of_level(1)].iter().flatten() {
-        let (success, version) = process::run_tool(program, "--version");
+fn check_binaries(levels: impl IntoIterator<Item = usize>) {
+    for program in levels.into_iter().filter_map(releases::of_level) {
+        let (success, version) = process::run_tool(&program, "--version");
         assert!(success && version.starts_with("mayfly "), "{program}: {version}");
     }
+}
+
+/// `tests/run` runs this and the next test first, so that the builds overlap with other suites.
+#[test]
+fn the_first_and_the_last_release_build_and_run() {
+    check_binaries([releases::last_level(), 1]);
+}
+
+#[test]
+fn older_binaries_start() {
+    check_binaries(1..releases::last_level());
 }
 
 /// Defines a module that runs each of the upgrades from the releases of these levels.
