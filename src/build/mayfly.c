@@ -17,6 +17,37 @@ void mayfly_interrupt(lua_State *L) {
 
 void mayfly_check(lua_State *L) { CHECK(L); }
 
+/* The state of mlua's allocator, whose version Cargo.toml fixes. */
+struct allocator {
+  ptrdiff_t used, limit;
+  _Bool ignores_limit;
+};
+
+/* Raises a memory error if the thread can handle one. Otherwise the allocation may exceed the
+ * limit, so that the script's next one fails instead. The largest of these is the stack on which
+ * mlua keeps its references, which has at most 8,000 in use. */
+__attribute__((cold)) void *mayfly_at_memory_limit(lua_State *L, void *block, size_t old_size,
+                                                   size_t size) {
+  if (L->errorJmp) luaD_throw(L, LUA_ERRMEM);
+  struct allocator *allocator = G(L)->ud;
+  allocator->ignores_limit = 1;
+  block = G(L)->frealloc(allocator, block, old_size, size);
+  allocator->ignores_limit = 0;
+  return block;
+}
+
+static void check_stack(lua_State *L, void *slots) {
+  *(int *)slots = lua_checkstack(L, *(int *)slots);
+}
+
+/* Like `lua_checkstack`, but raises a memory error in the thread `L`. A coroutine's stack can be of
+ * any size, and so must not grow beyond the limit. */
+int mayfly_check_stack_of(lua_State *L, lua_State *coroutine, int slots) {
+  int status = luaD_rawrunprotected(coroutine, check_stack, &slots);
+  if (status != 0) luaD_throw(L, status);
+  return slots;
+}
+
 /* Called before a C function runs. An mlua callback is the only kind whose sole upvalue is a
  * userdata, and it takes several times as long to enter. */
 void mayfly_count_call(lua_State *L) {

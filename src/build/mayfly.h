@@ -71,6 +71,8 @@ static inline double mayfly_canonical(double n) {
 }
 
 void mayfly_interrupt(struct lua_State *L);
+void *mayfly_at_memory_limit(struct lua_State *L, void *block, size_t old_size, size_t size);
+int mayfly_check_stack_of(struct lua_State *L, struct lua_State *coroutine, int slots);
 void mayfly_touch(const void *object, uint32_t line);
 void mayfly_count_call(struct lua_State *L);
 int mayfly_digits_cost(double n);

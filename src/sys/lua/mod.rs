@@ -304,6 +304,18 @@ mod tests {
     }
 
     #[test]
+    fn references_can_be_taken_at_the_memory_limit() {
+        let lua = Lua::new();
+        lua.gc_stop();
+        let holder = lua.create_sequence_from([lua.globals()]).unwrap();
+        let limit = lua.used_memory();
+        lua.set_memory_limit(limit).unwrap();
+        let _held = Vec::from_iter((0..7000).map(|_| holder.raw_get::<mlua::Table>(1).unwrap()));
+        assert!((limit + 1..limit + (1 << 20)).contains(&lua.used_memory()));
+        assert!(matches!(lua.create_table(), Err(mlua::Error::MemoryError(_))));
+    }
+
+    #[test]
     fn a_panic_ends_the_script_and_resumes_outside_of_lua() {
         let cases = [
             ("call", "pcall(command) command()"),

@@ -46,7 +46,7 @@ fn hostile_requests_harm_no_node() {
         }
         outcome.unwrap_or_else(|error| panic!("{}: {error}", what()));
         for node in &mut cluster.nodes {
-            assert!(node.is_running(), "a node exited at {}", what());
+            assert!(node.is_running(), "a node exited ({}) at {}", node.wait("its exit"), what());
             let peak = peak_memory(node.pid()) >> 20;
             assert!(peak <= megabytes, "a node took {peak} MB at {}", what());
         }

@@ -12,6 +12,7 @@
 //! | CVE-2015-4335: bytecode | only text is loaded | `sandbox_*` |
 //! | CVE-2014-5461: varargs with many parameters | fixed in `lua-src` | `stacks_*` |
 //! | CVE-2021-32626: stack overflow in replies | depth limits, checked pushes | `stacks_*` |
+//! | exit when a coroutine's stack cannot grow | the caller gets the error | `stacks_*` |
 //! | recursion of the pattern matcher | depth limit | `stacks_*` |
 //! | CVE-2024-31449: `bit.tohex` | written in safe Rust | `libraries_*` |
 //! | CVE-2022-24834, CVE-2018-11218: cjson, cmsgpack | safe Rust, bounded results | `libraries_*` |
@@ -92,6 +93,28 @@ fn stacks_are_bounded() {
             ":7\\r",
         ),
     ]);
+}
+
+#[test]
+fn stacks_of_coroutines_grow_only_within_the_memory_limit() {
+    let script = |count: u32| {
+        format!(
+            "local all = {{}}
+             for at = 1, {count} do
+                 all[at] = coroutine.create(function() coroutine.yield() end)
+                 coroutine.resume(all[at], unpack({{}}, 1, 7000))
+             end
+             return #all"
+        )
+    };
+    for level in Level::all() {
+        let mut engine = testing::engine();
+        engine.set_level(level);
+        (engine.runtime.limits.memory, engine.runtime.limits.allotted_memory) = (4 << 20, 1 << 20);
+        assert_eq!(eval(&mut engine, &script(3)), ":3\\r\\n", "level {level}");
+        let reply = eval(&mut engine, &script(1000));
+        assert!(reply.starts_with('-') && reply.contains("memory"), "level {level}: {reply}");
+    }
 }
 
 #[test]
