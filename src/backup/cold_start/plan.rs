@@ -205,8 +205,10 @@ impl<'a> Load<'a> {
     /// Whether an operator has given this node other files than the rest, to bring back keys that
     /// `newest` has lost. It cannot simply win, since older versions would choose another loader.
     fn rescues_from(&self, newest: &Self, sites: &[Site<'_>]) -> bool {
+        // Fresh nodes do not tell each other of an empty folder, so no plan may depend on its path.
         let is_elsewhere = |site: &Site<'_>| {
             site.inventory.source == Source::Folder
+                && !site.inventory.files.is_empty()
                 && site.inventory.path != newest.site.inventory.path
         };
         let is_rescue = is_elsewhere(&self.site)

@@ -141,10 +141,15 @@ fn history(seed: u64) {
                 (0..2).for_each(|_| _ = folders[(machine + 1) % 3].save(port, "--keep 1"));
                 assert!(fs::exists(older_file).unwrap());
                 cut_power(&mut nodes);
-                await_status(port, &["follows a flush", file.rsplit('/').next().unwrap()]);
-                nodes.wait_until_ready();
-                mayfly(&format!("restore {file} --keep-existing --yes -t 30 -p {port}"));
-                follow_advice(port, "follows a flush");
+                // Without a third folder of backups, that of `file` counts as a rescue folder.
+                if folders[(machine + 2) % 3].files().is_empty() {
+                    follow_advice(port, "but an older one has 1");
+                } else {
+                    await_status(port, &["follows a flush", file.rsplit('/').next().unwrap()]);
+                    nodes.wait_until_ready();
+                    mayfly(&format!("restore {file} --keep-existing --yes -t 30 -p {port}"));
+                    follow_advice(port, "follows a flush");
+                }
             }
             _ => {
                 let _schedule = schedule(&nodes, &folders[machine], "1h");

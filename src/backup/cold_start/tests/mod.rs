@@ -25,7 +25,7 @@ fn folder(files: &str) -> Inventory {
             "missing" => folder.source = Source::Missing,
             "locked" => folder.source = Source::Unreadable,
             "named" => folder.source = Source::File,
-            "rescue" => folder.path = word.to_owned(),
+            "rescue" | "third" => folder.path = word.to_owned(),
             _ => {
                 let new = file(word);
                 let previous = folder.files.iter().rfind(|it| it.cluster == new.cluster);
@@ -135,6 +135,8 @@ fn older_emptier_or_partial_data_is_never_loaded_silently() {
         ("rescue 1:9 | 2:9:flush=9 | 2:9:flush=9", "Emptier"),
         ("rescue 1:9:snapshot | rescue 1:9:snapshot | 2:0:flush=9", "Emptier"),
         ("rescue 1:9 | rescue 1:9 | 2:0:flush=9", "2 on 2 with a warning"),
+        ("rescue 1:9 | 2:0:flush=9 | third", "Emptier"),
+        ("rescue 1:9 | 2:0:flush=9 | third 1:9", "2 on 1 with a warning"),
         ("1:5 2:9:flush=9:undo", "2 on 0"),
         ("rescue 1:5:snapshot | 2:2", "2 on 1"),
         ("rescue 1:900:ttl=200 | 2:900", "2 on 1"),
