@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::Outcome;
 use crate::measure::collect::{Bucket, Totals};
 use crate::measure::outage::Outage;
-use crate::workload::replay::filter::UNKNOWN_SCRIPTS;
+use crate::workload::replay::filter::{UNKNOWN_SCRIPTS, WITHOUT_SETUP};
 
 /// Lines about the commands that have failed, or that were not replayed as recorded.
 pub(crate) fn notes(outcome: &Outcome) -> Vec<String> {
@@ -22,6 +22,14 @@ pub(crate) fn notes(outcome: &Outcome) -> Vec<String> {
         let note = "unknown scripts were replaced by the commands that they issued; to measure the \
                     scripts themselves, load them first";
         notes.push(note.to_owned());
+    }
+    if summary.skipped.keys().any(|name| name.ends_with(WITHOUT_SETUP)) {
+        let note = "some keys, groups or functions are older than the recording; to measure their \
+                    commands, import the data first";
+        notes.push(note.to_owned());
+    }
+    if summary.first_errors.values().any(|error| error.starts_with("MOVED ")) {
+        notes.push("a replay follows no redirects; on shards, set plain-clients yes".to_owned());
     }
     if summary.shifted_deadlines > 0 {
         notes.push(format!("absolute deadlines shifted: {}", summary.shifted_deadlines));

@@ -128,6 +128,37 @@ fn what_the_recording_lacks_causes_no_errors() {
 }
 
 #[test]
+fn an_unknown_script_gets_its_own_commands_and_none_of_them_blocks() {
+    let (folder, redis, server) = start("replay-substitutes");
+    let unknown = "a".repeat(40);
+    let file = recording(&format!(
+        "0 0 a EVALSHA {unknown} 0; 0 0 a GET n; 0 0 lua INCR n; 0 0 lua BLPOP jobs 0; \
+         0 0 b EVAL return(redis.call('INCR','n')) 0; 0 0 b GET n; 0 0 lua INCR n; \
+         0 0 b RPUSH jobs job"
+    ));
+    let test = replay(&folder, file, &server);
+    assert_eq!(json!([test["errors"], test["replay"]["cancelled"]]), json!([{}, 0]));
+    let client = &mut Client::connect(redis.address.port());
+    assert_eq!([client.call("GET n").text(), client.call("LLEN jobs").text()], ["2", "1"]);
+}
+
+#[test]
+fn requests_for_what_is_older_than_the_recording_are_set_apart() {
+    let (folder, _redis, server) = start("replay-older");
+    let file = recording(
+        "0 0 a XREADGROUP GROUP g c STREAMS s >; 0 0 a XGROUP CREATECONSUMER s g c; \
+         0 0 a FCALL f 0; 0 0 a RENAME old new; 0 0 a RPUSH l x; 0 0 a LSET l 5 y; 0 0 a INCR l",
+    );
+    let test = replay(&folder, file, &server);
+    assert_eq!(json!([test["ok"], test["errors"]]), json!([1, {"WRONGTYPE": 1}]));
+    assert_eq!(test["replay"]["skipped"].as_object().unwrap().len(), 5, "{test}");
+    let said = folder.run(&format!("{server} --replay m.txt"), 0);
+    for part in ["1 FCALL for missing keys, groups or functions", "import the data first"] {
+        assert!(said.contains(part), "{said}");
+    }
+}
+
+#[test]
 fn a_server_that_refuses_scripts_has_its_error_reported() {
     let (folder, redis, server) = start("replay-no-scripts");
     Client::connect(redis.address.port()).call("ACL SETUSER default -@scripting");

@@ -20,6 +20,18 @@ const SKIPPED: &[&str] = &[
 pub const SCRIPT_COMMANDS: &str = "issued by scripts";
 pub const UNKNOWN_SCRIPTS: &str = "calls of unknown scripts";
 
+/// The name under which requests are reported that fail because the recording lacks their setup.
+pub const WITHOUT_SETUP: &str = "for missing keys, groups or functions";
+
+/// How the errors of those requests start.
+const MISSING: [&str; 5] = [
+    "ERR Function not found",
+    "ERR index out of range",
+    "ERR no such key",
+    "ERR The XGROUP subcommand requires the key to exist",
+    "NOGROUP ",
+];
+
 const NAME_BYTES_MAX: usize = 40;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,4 +69,13 @@ pub fn classify(arguments: &[&[u8]]) -> (String, Kind) {
         _ => Kind::Ordinary,
     };
     (name, kind)
+}
+
+/// `name` is from [`classify`].
+pub fn calls_script(name: &str) -> bool {
+    name.starts_with("EVAL") || name.starts_with("FCALL")
+}
+
+pub fn is_about_missing_setup(error: &[u8]) -> bool {
+    MISSING.iter().any(|start| error.starts_with(start.as_bytes()))
 }

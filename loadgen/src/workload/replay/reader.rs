@@ -10,7 +10,7 @@ use std::thread;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::deadline::Deadline;
-use super::filter::{Kind, SCRIPT_COMMANDS, UNKNOWN_SCRIPTS, classify};
+use super::filter::{Kind, SCRIPT_COMMANDS, UNKNOWN_SCRIPTS, calls_script, classify};
 use super::line::{self, Line};
 use super::scripts::Scripts;
 use crate::base::lines::Lines;
@@ -104,7 +104,8 @@ struct Source {
     title: String,
     lines: Lines,
     scripts: Scripts,
-    /// The client whose unknown script is running. MONITOR shows its commands right after the call.
+    /// The client that has called the last script, if that is unknown. MONITOR shows its commands
+    /// after the call, though on shards other commands can come between.
     caller: Option<u64>,
     /// The recorded time that `offset_us` stands for.
     latest_us: Option<u64>,
@@ -140,11 +141,15 @@ impl Source {
         let (mut name, mut kind) = classify(&arguments);
         let mut client = fnv1a(line.client);
         if line.client != b"lua" {
-            self.caller = self.scripts.calls_unknown(&name, &arguments).then_some(client);
-            if self.caller.is_some() {
+            let is_unknown = self.scripts.calls_unknown(&name, &arguments);
+            if calls_script(&name) {
+                self.caller = is_unknown.then_some(client);
+            }
+            if is_unknown {
                 (name, kind) = (UNKNOWN_SCRIPTS.to_owned(), Kind::Skipped);
             }
-        } else if let Some(caller) = self.caller {
+        // Outside its script, a blocking command would wait, and take what a later one pushes.
+        } else if let Some(caller) = self.caller.filter(|_| kind != Kind::Blocking) {
             client = caller;
         } else {
             (name, kind) = (SCRIPT_COMMANDS.to_owned(), Kind::Skipped);

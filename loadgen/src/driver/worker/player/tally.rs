@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use crate::driver::worker::{Finish, text_of};
 use crate::measure::record::{self, OperationTotals, Recorder, error_code};
 use crate::workload::replay::Summary;
-use crate::workload::replay::filter::Kind;
+use crate::workload::replay::filter::{Kind, WITHOUT_SETUP, is_about_missing_setup};
 use crate::workload::replay::reader::Request;
 
 /// The commands that are reported separately, each with a histogram of 140 KB.
@@ -65,6 +65,12 @@ impl Tally {
 
     /// Without a `reply`, the connection was lost.
     pub fn on_error(&mut self, pending: Pending, reply: Option<&[u8]>, now: u64) {
+        if reply.is_some_and(is_about_missing_setup) {
+            if let Some(name) = self.end(pending.request, now) {
+                self.on_skipped(format!("{name} {WITHOUT_SETUP}"));
+            }
+            return;
+        }
         self.recorder.on_error(now, reply.map_or(record::CODE_LOST, error_code), 1);
         let Some(name) = self.end(pending.request, now) else { return };
         if let Some(text) = reply.filter(|_| !self.summary.first_errors.contains_key(&name)) {
