@@ -18,6 +18,10 @@ use crate::table::Table;
 use crate::{interrupt, process};
 use rows::{DUMP, Row, request};
 
+/// If the node kept flushed data for an undo, each measurement would take fresh pages from the
+/// kernel, while the peers reuse those of the last one.
+const NODE: &str = "--bind 127.0.0.1 --layout folded --raft.snapshot-interval 0";
+
 /// The ratio to the cheaper peer above which a row is listed.
 const RATIO_MAX: f64 = 1.3;
 
@@ -85,7 +89,7 @@ pub fn run(options: &Options) -> Result<()> {
     }
     let [redis, valkey] = options.peers.find()?;
     let peers = [redis.start()?, valkey.start()?];
-    let cluster = Cluster::start_with(1, "--bind 127.0.0.1 --layout folded")?;
+    let cluster = Cluster::start_with(1, NODE)?;
     let servers = [cluster.roles()?.0, peers[0].endpoint, peers[1].endpoint];
     let (mut all, mut superlinear) = (Vec::new(), Vec::new());
     for row in rows {
