@@ -165,6 +165,20 @@ pub const AVOIDED: &[Avoided] = &[
         drops: None,
     },
     Avoided {
+        commands: "config|set",
+        reason: "`availability-zone` must be UTF-8",
+        only: VALKEY,
+        drops: Some(|words| {
+            has(words, "availability-zone") && words.iter().any(|it| str::from_utf8(it).is_err())
+        }),
+    },
+    Avoided {
+        commands: "geosearchstore",
+        reason: "A stored distance from a polygon's center can differ in its last digits",
+        only: VALKEY,
+        drops: Some(|words| has(words, "BYPOLYGON") && has(words, "STOREDIST")),
+    },
+    Avoided {
         commands: "function|load",
         reason: "A library can write to the log while it is loaded; Valkey crashes",
         only: VALKEY,

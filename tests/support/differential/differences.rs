@@ -286,7 +286,7 @@ pub const DIFFERENCES: &[Difference] = &[
         applies: both_fail,
     },
     Difference {
-        commands: "acl|dryrun client|kill client|list config|set georadiusbymember \
+        commands: "acl|dryrun bitcount client|kill client|list config|set georadiusbymember \
                    georadiusbymember_ro geosearch geosearchstore msetex multi watch",
         reason: "Arguments are checked in the order of Redis, and with its errors",
         only: VALKEY,
@@ -346,6 +346,17 @@ pub const DIFFERENCES: &[Difference] = &[
         only: VALKEY,
         applies: |_, valkey, mayfly| {
             valkey.is_text("hashtable") && mayfly.text().starts_with("listpack")
+        },
+    },
+    Difference {
+        commands: "restore",
+        reason: "Accepts field TTLs in the format of Redis, which DUMP writes and Valkey rejects",
+        only: VALKEY,
+        applies: |words, valkey, mayfly| {
+            const HASH_WITH_TTLS: u8 = 24;
+            words.get(3).is_some_and(|payload| payload.first() == Some(&HASH_WITH_TTLS))
+                && valkey.is_error_of("ERR DUMP payload version or checksum are wrong")
+                && mayfly.is("OK")
         },
     },
     Difference {
