@@ -38,7 +38,10 @@ impl Url {
         let (login, rest) = rest.rsplit_once('@').unwrap_or(("", rest));
         let (rest, parameter) =
             rest.split_once("?db=").map_or((rest, None), |it| (it.0, Some(it.1)));
-        if rest.contains(['?', '#']) || parameter.is_some_and(|it| it.contains(['&', '#'])) {
+        if has_password_parameter(login)
+            || rest.contains(['?', '#'])
+            || parameter.is_some_and(|it| it.contains(['&', '#']))
+        {
             return Err(UrlError(
                 "a URL cannot have parameters other than db; use options instead",
             ));
@@ -85,6 +88,11 @@ pub(crate) fn split_scheme(text: &str) -> Option<(bool, &str)> {
         "rediss" | "valkeys" => Some((true, rest)),
         _ => None,
     }
+}
+
+/// Some clients take the password as a parameter. If that has an `@`, its end looks like the host.
+pub(crate) fn has_password_parameter(text: &str) -> bool {
+    text.contains("?password=") || text.contains("&password=")
 }
 
 /// Undoes percent-encoding. Returns `None` for an empty text.

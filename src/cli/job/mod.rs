@@ -75,9 +75,7 @@ impl Job {
     pub fn without_database(self) -> std::result::Result<Self, Invalid> {
         match self.target.database {
             0 => Ok(self),
-            _ => {
-                Err(Invalid::Usage("a URL cannot choose the database to write to; remove its path"))
-            }
+            _ => Err(Invalid::Usage("a URL cannot choose the database to write to; leave it out")),
         }
     }
 }

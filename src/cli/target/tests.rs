@@ -95,6 +95,8 @@ fn a_wrong_or_misplaced_url_is_refused_without_its_password() {
         ("status redis://:secret@[]:7", "host or port"),
         ("import redis://:secret@a?db=1", "all databases"),
         ("status redis://a?password=secret", "parameters"),
+        ("status redis://a?password=x@secret", "parameters"),
+        ("status redis://a?db=1&password=x@secret", "parameters"),
         ("status redis://:secret@a,rediss://:secret@b", "same scheme"),
         ("status redis://:secret@a --config a.conf", "cannot be used with"),
         ("status -u redis://:secret@a -p 7", "cannot be used with"),
