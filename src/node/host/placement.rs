@@ -253,7 +253,7 @@ impl fmt::Display for Layout {
 impl fmt::Display for FoldReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (cause, fix) = match self {
-            Self::FewCpus => ("fewer than three CPUs are available", "more CPUs"),
+            Self::FewCpus => ("fewer than three CPUs are available", "layout auto and more CPUs"),
             Self::SameCpu => ("raft-core, apply-core and net-cores are the same", "different CPUs"),
             Self::Setting => ("layout is folded", "layout auto and three CPUs for each node"),
             Self::Cores => ("cores is below 3", "a higher value"),
