@@ -1,8 +1,8 @@
 # Part of tests/run: the steps outside CI. They run only if they are chosen.
 
 long_steps=(
-    older-binaries older-releases released older-api mutants controls rare-apps large-dataset lint-docs
-    memcheck-ring memcheck-scripts long-simulation rear-guard-simulation deep-model
+    older-binaries older-releases released older-api mutants controls rare-apps large-dataset
+    lint-docs memcheck-ring memcheck-scripts long-simulation rear-guard-simulation deep-model
     large-shard-models cgroup-v2 eight-cpus arm64 kubernetes
     fresh-{simulations,properties,histories,hostile,overload,everyday,differential,scenarios}
 )
@@ -31,9 +31,10 @@ long_tier() {
 }
 
 long_computations() {
-    step older-binaries run_tests upgrade older_binaries
+    step older-binaries compile run_tests upgrade older_binaries
     suite mutants
-    step large-shard-models cargo test --release --test shard_model -- --show-output exhaustive::
+    step large-shard-models compile cargo test --release --test shard_model -- \
+        --show-output exhaustive::
     MAYFLY_SIM_STEPS=10000000 step long-simulation run_tests raft_sim all_scenarios
     MAYFLY_SIM_SEEDS=300 step rear-guard-simulation run_tests mayfly raft::rear_guard
     MAYFLY_MODEL_STATES=2000000 step deep-model run_tests raft_model

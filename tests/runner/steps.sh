@@ -63,7 +63,13 @@ in_parallel() {
     wait $first
 }
 
-build() { cargo test --no-run --message-format json-render-diagnostics "$@"; }
+in_own_network() { unshare --map-root-user --net sh -c 'ip link set lo up && exec "$@"' sh "$@"; }
+
+# Runs a command that starts rustc, which takes about a tenth less CPU time with huge pages.
+# Debian's Redis reads the same variable, so it is not set for the whole run.
+compile() { MALLOC_CONF=thp:always,metadata_thp:always "$@"; }
+
+build() { compile cargo test --no-run --message-format json-render-diagnostics "$@"; }
 
 build_tests() { build "$@" >>$logs/build.json; }
 
