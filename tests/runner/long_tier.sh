@@ -31,10 +31,9 @@ long_tier() {
 }
 
 long_computations() {
-    step older-binaries compile run_tests upgrade older_binaries
+    step older-binaries run_tests upgrade older_binaries
     suite mutants
-    step large-shard-models compile cargo test --release --test shard_model -- \
-        --show-output exhaustive::
+    step large-shard-models cargo test --release --test shard_model -- --show-output exhaustive::
     MAYFLY_SIM_STEPS=10000000 step long-simulation run_tests raft_sim all_scenarios
     MAYFLY_SIM_SEEDS=300 step rear-guard-simulation run_tests mayfly raft::rear_guard
     MAYFLY_MODEL_STATES=2000000 step deep-model run_tests raft_model

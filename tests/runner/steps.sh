@@ -65,11 +65,7 @@ in_parallel() {
 
 in_own_network() { unshare --map-root-user --net sh -c 'ip link set lo up && exec "$@"' sh "$@"; }
 
-# Runs a command that starts rustc, which takes about a tenth less CPU time with huge pages.
-# Debian's Redis reads the same variable, so it is not set for the whole run.
-compile() { MALLOC_CONF=thp:always,metadata_thp:always "$@"; }
-
-build() { compile cargo test --no-run --message-format json-render-diagnostics "$@"; }
+build() { cargo test --no-run --message-format json-render-diagnostics "$@"; }
 
 build_tests() { build "$@" >>$logs/build.json; }
 
