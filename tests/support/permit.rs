@@ -72,7 +72,7 @@ pub fn heavy() -> Permit {
 }
 
 /// For a test that keeps all cores busy. If it also forbids a reaction to slowness, define it with
-/// [`exclusive`](crate::exclusive) instead.
+/// [`exclusive`] instead.
 pub fn whole_machine() -> Permit {
     acquire(capacity())
 }
