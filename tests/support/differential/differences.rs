@@ -302,6 +302,19 @@ pub const DIFFERENCES: &[Difference] = &[
         },
     },
     Difference {
+        commands: "client|kill client|list",
+        reason: "The filters ID and NOT-ID need at least one id",
+        only: VALKEY,
+        applies: |words, valkey, mayfly| {
+            let is_filter = |word: &[u8]| {
+                word.eq_ignore_ascii_case(b"ID") || word.eq_ignore_ascii_case(b"NOT-ID")
+            };
+            words.last().is_some_and(|word| is_filter(word))
+                && !valkey.is_error()
+                && mayfly.is_error_of("ERR syntax error")
+        },
+    },
+    Difference {
         commands: "acl|getuser",
         reason: "Shows `databases` only if they are restricted",
         only: VALKEY,
