@@ -86,6 +86,19 @@ fn random_histories_lose_no_recoverable_data() {
     });
 }
 
+/// Gets the data of `file` back in a cold start whose newest backup follows a flush.
+fn undo_flush(nodes: &Cluster, file: &str, third: &Folder) {
+    let port = nodes[0].port;
+    // Unless a third folder has backups, that of `file` counts as a rescue folder.
+    if third.files().is_empty() {
+        return follow_advice(port, "but an older one has 1");
+    }
+    await_status(port, &["follows a flush", file.rsplit('/').next().unwrap()]);
+    nodes.wait_until_ready();
+    mayfly(&format!("restore {file} --keep-existing --yes -t 30 -p {port}"));
+    follow_advice(port, "follows a flush");
+}
+
 fn history(seed: u64) {
     let ((mut nodes, folders), mut random) = (start(3, ""), Random::new(seed));
     let (port, mut steps) =
@@ -141,15 +154,7 @@ fn history(seed: u64) {
                 (0..2).for_each(|_| _ = folders[(machine + 1) % 3].save(port, "--keep 1"));
                 assert!(fs::exists(older_file).unwrap());
                 cut_power(&mut nodes);
-                // Without a third folder of backups, that of `file` counts as a rescue folder.
-                if folders[(machine + 2) % 3].files().is_empty() {
-                    follow_advice(port, "but an older one has 1");
-                } else {
-                    await_status(port, &["follows a flush", file.rsplit('/').next().unwrap()]);
-                    nodes.wait_until_ready();
-                    mayfly(&format!("restore {file} --keep-existing --yes -t 30 -p {port}"));
-                    follow_advice(port, "follows a flush");
-                }
+                undo_flush(&nodes, &file, &folders[(machine + 2) % 3]);
             }
             _ => {
                 let _schedule = schedule(&nodes, &folders[machine], "1h");
