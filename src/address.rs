@@ -31,8 +31,23 @@ pub fn unbracketed(host: &str) -> &str {
 }
 
 /// The part of a text with URLs that may hold a password. It ends at the last `@`, so that it also
-/// covers a password whose special characters are not percent-encoded.
+/// covers a password whose special characters are not percent-encoded. If the password is a
+/// parameter, it ends with the text.
 pub fn userinfo(text: &[u8]) -> Option<Range<usize>> {
     let start = text.windows(3).position(|it| it == b"://")? + 3;
+    if has_password_parameter(&String::from_utf8_lossy(&text[start..])) {
+        return Some(start..text.len());
+    }
     Some(start..text.iter().rposition(|it| *it == b'@')?).filter(|it| !it.is_empty())
+}
+
+/// Whether a URL, without its scheme, has the password as a parameter, as some clients allow. If
+/// such a password has an `@`, its end looks like the host. A `?` that does not follow an address
+/// is part of a login instead.
+pub(crate) fn has_password_parameter(url: &str) -> bool {
+    let Some((before, parameters)) = url.split_once('?') else { return false };
+    let location = before.rsplit_once('@').map_or(before, |it| it.1);
+    let address = location.split_once('/').map_or(location, |it| it.0);
+    let is_address = !address.contains(':') || address.ends_with(']') || split(address).is_some();
+    is_address && parameters.split('&').any(|it| it.starts_with("password="))
 }

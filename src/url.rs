@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use crate::address::has_password_parameter;
+
 /// A URL without a port means this one to every Redis client.
 const DEFAULT_PORT: u16 = 6379;
 
@@ -88,11 +90,6 @@ pub(crate) fn split_scheme(text: &str) -> Option<(bool, &str)> {
         "rediss" | "valkeys" => Some((true, rest)),
         _ => None,
     }
-}
-
-/// Some clients take the password as a parameter. If that has an `@`, its end looks like the host.
-pub(crate) fn has_password_parameter(text: &str) -> bool {
-    text.contains("?password=") || text.contains("&password=")
 }
 
 /// Undoes percent-encoding. Returns `None` for an empty text.

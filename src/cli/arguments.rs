@@ -10,7 +10,6 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use crate::address::userinfo;
 use crate::config::units::Unit;
 use crate::config::{ConfigError, HostPort};
-use crate::url::has_password_parameter;
 
 #[derive(Debug, thiserror::Error)]
 pub enum CliError {
@@ -57,15 +56,13 @@ pub fn seconds(text: &str) -> Result<Duration, &'static str> {
 pub fn redacted(mut message: String, arguments: &[OsString]) -> String {
     for url in arguments.iter().map(|it| it.to_string_lossy()).filter(|it| it.contains("://")) {
         let login = userinfo(url.as_bytes()).unwrap_or_default();
-        if has_password_parameter(&url[login.clone()]) {
-            message = message.replace(&url[login.start..], "***");
-        }
         // Any parameter may be a secret.
         if let Some((_, parameters)) = url[login.end..].split_once('?') {
             message = message.replace(&format!("?{parameters}"), "?***");
         }
         if !login.is_empty() {
-            message = message.replace(&format!("{}@", &url[login]), "***@");
+            let end = if login.end < url.len() { "@" } else { "" };
+            message = message.replace(&format!("{}{end}", &url[login]), &format!("***{end}"));
         }
     }
     message

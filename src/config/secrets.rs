@@ -80,6 +80,7 @@ fn only_secrets_are_concealed() {
         ("--loadmodule a.so k v --name n", "--loadmodule **** * * --name n"),
         ("-u redis://a:b@c --address=rediss://:@/@h", "-u redis://***@c --address=rediss://***@h"),
         ("-a b --pass c --source-pass=d redis://e", "-a * --pass * --source-pass=* redis://e"),
+        ("-u redis://a?password=b@c", "-u redis://**************"),
         ("--cluster-secret-file path -- x", "--cluster-secret-file path -- x"),
     ] {
         let words: Vec<&[u8]> = given.split(' ').map(str::as_bytes).collect();

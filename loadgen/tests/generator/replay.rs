@@ -168,6 +168,23 @@ fn a_server_that_refuses_scripts_has_its_error_reported() {
 }
 
 #[test]
+fn only_a_redirect_gets_the_hint_about_plain_clients() {
+    let answer = |command: &[String]| match &command[0][..] {
+        "GET" => Some("-MOVED 7 127.0.0.1:1\r\n".to_owned()),
+        "INCR" => Some("-ERR no\r\n".to_owned()),
+        _ => Some("+OK\r\n".to_owned()),
+    };
+    let address = serve_commands(TcpListener::bind("127.0.0.1:0").unwrap(), || true, answer);
+    let folder = Folder::new("replay-redirect");
+    for (command, has_hint) in [("GET", true), ("INCR", false)] {
+        let file = recording(&format!("0 0 a PING; 0 0 a {command} k"));
+        fs::write(folder.0.join("m.txt"), file).unwrap();
+        let said = folder.run(&format!("-h {address} --replay m.txt"), 0);
+        assert_eq!(said.contains("set plain-clients yes"), has_hint, "{said}");
+    }
+}
+
+#[test]
 fn pauses_are_scaled_and_limits_end_a_replay() {
     let (folder, _redis, server) = start("replay-pace");
     let file = recording(&("0 0 a PING;".repeat(200) + "3600 0 a PING; 0 0 a PING; 3600 0 a PING"));

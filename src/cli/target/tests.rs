@@ -67,6 +67,9 @@ fn a_url_has_an_address_a_login_and_a_database() {
         ("redis://a?db=2", "a:6379   2"),
         ("redis://:pw@a:7/1?db=2", "a:7  pw 2"),
         ("redis://:p?db=2@a/1", "a:6379  p?db=2 1"),
+        ("redis://:p?password=w@a", "a:6379  p?password=w 0"),
+        ("redis://me:p?x&password=w@a", "a:6379 me p?x&password=w 0"),
+        ("redis://p&password=w@a", "a:6379  p&password=w 0"),
         ("redis://me:pw@a:7 --user you -a other", "a:7 you other 0"),
     ] {
         let Target { addresses, user, password, database, tls, .. } =
@@ -97,6 +100,7 @@ fn a_wrong_or_misplaced_url_is_refused_without_its_password() {
         ("status redis://a?password=secret", "parameters"),
         ("status redis://a?password=x@secret", "parameters"),
         ("status redis://a?db=1&password=x@secret", "parameters"),
+        ("status redis://me@[::1]:7/2?password=x@secret", "parameters"),
         ("status redis://:secret@a,rediss://:secret@b", "same scheme"),
         ("status redis://:secret@a --config a.conf", "cannot be used with"),
         ("status -u redis://:secret@a -p 7", "cannot be used with"),

@@ -20,7 +20,7 @@ const SKIPPED: &[&str] = &[
 pub const SCRIPT_COMMANDS: &str = "issued by scripts";
 pub const UNKNOWN_SCRIPTS: &str = "calls of unknown scripts";
 
-/// The name under which requests are reported that fail because the recording lacks their setup.
+/// Follows the name of a command whose requests fail because the recording lacks their setup.
 pub const WITHOUT_SETUP: &str = "for missing keys, groups or functions";
 
 /// How the errors of those requests start.
