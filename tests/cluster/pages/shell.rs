@@ -65,8 +65,10 @@ impl Shells {
     /// Runs a command to completion, and returns its output.
     pub fn run(&self, place: usize, line: &str) -> String {
         let mut shell = Command::new("ip");
-        shell.args(["netns", "exec", &self.places.name(place), "sh", "-c", line]);
-        shell.current_dir(&self.folder).env("PATH", self.path()).stdin(Stdio::null());
+        // With a PATH of its own, `Command` would fork this large process instead of spawning.
+        let path = format!("PATH={}", self.path());
+        shell.args(["netns", "exec", &self.places.name(place), "env", &path, "sh", "-c", line]);
+        shell.current_dir(&self.folder).stdin(Stdio::null());
         let output = shell.output().unwrap();
         let text = [output.stdout, output.stderr].concat();
         String::from_utf8_lossy(&text).trim_end().to_owned()
