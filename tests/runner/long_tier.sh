@@ -2,7 +2,7 @@
 
 long_steps=(
     older-binaries older-releases released older-api mutants controls rare-apps large-dataset
-    lint-docs memcheck-ring memcheck-scripts long-simulation rear-guard-simulation deep-model
+    lint-docs memcheck-ring memcheck-scripts long-simulation rear-guard-simulation
     large-shard-models cgroup-v2 eight-cpus arm64 kubernetes
     fresh-{simulations,properties,histories,hostile,overload,everyday,differential,scenarios}
 )
@@ -33,10 +33,9 @@ long_tier() {
 long_computations() {
     step older-binaries run_tests upgrade older_binaries
     suite mutants
-    step large-shard-models cargo test --release --test shard_model -- --show-output exhaustive::
-    MAYFLY_SIM_STEPS=10000000 step long-simulation run_tests raft_sim all_scenarios
+    step large-shard-models run_tests optimised-shard_model exhaustive::
+    MAYFLY_SIM_STEPS=10000000 step long-simulation run_tests optimised-raft_sim all_scenarios
     MAYFLY_SIM_SEEDS=300 step rear-guard-simulation run_tests mayfly raft::rear_guard
-    MAYFLY_MODEL_STATES=2000000 step deep-model run_tests raft_model
     step older-api python3 -B tests/upgrade/api/check.py --all
     lint docs
 }

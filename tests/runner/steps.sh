@@ -73,18 +73,21 @@ build_tests() { build "$@" >>$logs/build.json; }
 build_all_tests() { build_tests --workspace --all-targets && build_tests --workspace --test '*'; }
 
 # Prints the field $2 of what cargo reported about the test program of the target $1. It builds that
-# program unless the run has built all of them.
-built() {
-    local report=$logs/build.json selection=(--workspace --test "$1") part=$logs/$BASHPID.json
+# program unless the run has. The prefix `optimised-` selects the release profile.
+built() (
+    local name=${1#optimised-} report=$logs/build.json part=$logs/$BASHPID.json
+    local selection=(--workspace --test "$name")
+    local pattern="\"kind\":\[\"(test|lib)\"\][^}]*\"name\":\"$name\".*\"executable\":\""
     case $1 in
     mayfly*) selection=(--package "${1/_/-}" --lib) ;;
     tidy) selection=(--package tidy) ;;
+    # With a wrapper, cargo would not reuse the release build's library.
+    optimised-*) selection+=(--release) && unset RUSTC_WORKSPACE_WRAPPER ;;
     esac
-    [ -s $report ] || report=$logs/build-$1.json
+    [ "$name" = "$1" ] && grep -qsE "$pattern" $report || report=$logs/build-$1.json
     [ -s "$report" ] || { build "${selection[@]}" >$part && mv $part "$report"; } || return
-    grep -E "\"kind\":\[\"(test|lib)\"\][^}]*\"name\":\"$1\".*\"executable\":\"" "$report" |
-        tail -1 | sed -E "s/.*\"$2\":\"([^\"]*)\".*/\1/"
-}
+    grep -E "$pattern" "$report" | tail -1 | sed -E "s/.*\"$2\":\"([^\"]*)\".*/\1/"
+)
 
 # Runs a command with the test program of the target $1 as its last argument.
 with_program() {

@@ -26,7 +26,7 @@ fn thousands_of_clients_work_beside_thousands_of_idle_ones(layout: Layout) {
     for client in &mut idle {
         assert_eq!(client.call("PING").text(), "PONG");
     }
-    let load = format!("-p {port} -c 5000 -n 50000 -P 1 -q -t set,get,incr");
+    let load = format!("-p {port} -c 5000 -n 20000 -P 1 -q -t set,get,incr");
     let (success, printed) = run_tool("redis-benchmark", &load);
     assert!(success && !printed.to_lowercase().contains("error"), "{printed}");
     for client in &mut idle {

@@ -28,7 +28,6 @@ const SEED: u64 = 1;
 
 /// Maximum states generated per run. A third of them are distinct, which takes about 250 MiB.
 const GENERATED: usize = 2_000_000;
-const GENERATED_BOUNDED: usize = 600_000;
 const GENERATED_SHALLOW: usize = 150_000;
 
 const NONE: Budget = Budget {
@@ -48,7 +47,7 @@ const NONE: Budget = Budget {
 enum Extent {
     /// Every state that can be reached within the budget.
     All,
-    /// Every behavior up to the depth that [`GENERATED_BOUNDED`] allows.
+    /// Every behavior up to the depth that [`GENERATED`] allows.
     Bounded,
     /// The same with [`GENERATED_SHALLOW`], for runs that start close to what they check.
     Shallow,
@@ -60,11 +59,7 @@ fn explore(name: &str, extent: Extent, budget: Budget, before: &[Deed]) {
 
 fn explore_with(features: Features, name: &str, extent: Extent, budget: Budget, before: &[Deed]) {
     let bound = env::var("MAYFLY_MODEL_STATES").ok();
-    let default = match extent {
-        Extent::All => GENERATED,
-        Extent::Bounded => GENERATED_BOUNDED,
-        Extent::Shallow => GENERATED_SHALLOW,
-    };
+    let default = if extent == Extent::Shallow { GENERATED_SHALLOW } else { GENERATED };
     let bound = bound.map_or(default, |number| number.parse().expect("a number"));
     let start = Instant::now();
     let checker = Cluster::new(features, budget, before).checker().target_state_count(bound);

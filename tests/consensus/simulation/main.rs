@@ -61,7 +61,7 @@ type SimMachine = light::LightMachine;
 #[cfg(not(core_only))]
 type SimMachine = machine::EngineMachine;
 
-const REFERENCE_SEEDS: u64 = 4;
+const REFERENCE_SEEDS: u64 = 20;
 
 fn number(name: &str) -> Option<u64> {
     env::var(name).ok().map(|value| value.parse().expect("a number"))
@@ -96,7 +96,7 @@ fn three_keep_every_promise() {
 
 #[test]
 fn five_keep_every_promise() {
-    check(&scenario::FIVE, 2);
+    check(&scenario::FIVE, 4);
 }
 
 #[test]
@@ -112,12 +112,12 @@ fn swap_upon_swap_keeps_every_promise() {
 
 #[test]
 fn links_that_fail_in_part_keep_every_promise() {
-    check(&scenario::LINKS, 2);
+    check(&scenario::LINKS, 4);
 }
 
 #[test]
 fn relaying_keeps_every_promise() {
-    let total = check(&scenario::RELAY, 3);
+    let total = check(&scenario::RELAY, 6);
     assert!(number("MAYFLY_SIM_SEED").is_some() || total.relayed > 0);
 }
 
@@ -160,7 +160,7 @@ fn survivor_of_a_lost_quorum_prevents_a_bootstrap() {
 
 #[test]
 fn fixed_members_keep_every_promise() {
-    check(&scenario::FIXED, 2);
+    check(&scenario::FIXED, 4);
 }
 
 /// The simulator and its checker accept an independent implementation of Raft.

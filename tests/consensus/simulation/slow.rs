@@ -182,7 +182,7 @@ impl World {
 }
 
 fn seeds() -> impl Iterator<Item = u64> {
-    crate::rng::simulation_seeds(0..2).inspect(|seed| println!("seed {seed}"))
+    crate::rng::simulation_seeds(0..4).inspect(|seed| println!("seed {seed}"))
 }
 
 #[test]
