@@ -50,6 +50,8 @@ pub(super) struct Defragmenter {
     resident: ResidentMemory,
     trimmer: Trimmer,
     next_check_ms: Millis,
+    /// Whether memory was short at the last check.
+    was_short: bool,
     sweep: Option<Sweep>,
     /// Set while the latest sweep was one that gained little.
     setback: Option<Setback>,
@@ -92,6 +94,7 @@ impl Defragmenter {
             resident: ResidentMemory::of_this_process(),
             trimmer: Trimmer::default(),
             next_check_ms: 0,
+            was_short: false,
             sweep: None,
             setback: None,
         }
@@ -106,11 +109,14 @@ impl Defragmenter {
         shared: &Shared,
         now_ms: Millis,
     ) -> bool {
-        if now_ms >= self.next_check_ms {
+        // A cache waits for this check before it shrinks.
+        let is_short = shared.raft.is_short_of_memory.load(Relaxed);
+        if now_ms >= self.next_check_ms || is_short != self.was_short {
+            self.was_short = is_short;
             let start = Instant::now();
             self.check(machine, settings, shared, now_ms);
             let bytes = self.sweep.as_ref().and_then(|it| it.urgent_bytes).unwrap_or(0);
-            shared.apply.reclaiming_bytes.store(bytes as u64, Relaxed);
+            shared.apply.set_reclaiming_bytes(is_short.then_some(bytes as u64));
             self.next_check_ms = now_ms + CHECK_MS.max(millis(start.elapsed() * CHECK_TIME_FACTOR));
         }
         let Some(sweep) = self.sweep.as_mut().filter(|it| Instant::now() >= it.next_slice_at)

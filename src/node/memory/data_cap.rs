@@ -5,7 +5,8 @@
 //! has nothing to do with the data. So the cap is cut once by the excess, and again only if memory
 //! keeps growing or has had time to fall. It never takes a cache below half of its planned bound. A
 //! cache that is smaller than that only stops growing. Nothing is cut for holes that are being
-//! defragmented, since evicting would only make more.
+//! defragmented, since evicting would only make more. Holes show only in the measurement that finds
+//! memory short, so the first cut waits for the defragmenter's survey, unless memory is exhausted.
 
 use super::Pressure;
 use super::rule::timers::{SETTLE_MS, SLOW_MS};
@@ -13,8 +14,8 @@ use crate::numbers::Millis;
 
 #[derive(Debug, Default)]
 pub struct DataCap {
-    /// The memory that defragmentation is about to free.
-    pub reclaiming_bytes: u64,
+    /// The memory that defragmentation is about to free, if it has been surveyed in this shortage.
+    pub reclaiming_bytes: Option<u64>,
     bytes: Option<u64>,
     /// While memory is short: when the cap was last cut, and the resident memory at that time.
     last_cut: Option<(Millis, u64)>,
@@ -41,6 +42,10 @@ impl DataCap {
         let target = pressure.enough_below().saturating_sub(step);
         if pressure.is_short() {
             let cap = self.bytes.unwrap_or(u64::MAX);
+            let Some(reclaiming) = self.reclaiming_bytes.or(pressure.is_exhausted().then_some(0))
+            else {
+                return self.bytes = Some(cap.min(data).max(step));
+            };
             let (size, excess) = match self.last_cut {
                 None => (cap.min(data), taken.saturating_sub(target)),
                 Some((at_ms, _)) if now_ms >= at_ms + SETTLE_MS => {
@@ -49,7 +54,7 @@ impl DataCap {
                 Some((_, before)) if taken > before + step => (cap, taken - before),
                 Some(_) => return,
             };
-            let excess = excess.min(taken.saturating_sub(target + self.reclaiming_bytes));
+            let excess = excess.min(taken.saturating_sub(target + reclaiming));
             self.bytes = Some(size.saturating_sub(excess).max(size.min(planned / 2)).max(step));
             self.last_cut = Some((now_ms, taken));
         } else if let Some(cap) = self.bytes {
@@ -72,6 +77,7 @@ mod tests {
     /// seconds, resident MB and data MB. It is short above 896 MB, and aims for 848 MB.
     fn caps<const N: usize>(observations: [(u64, u64, u64); N]) -> [Option<u64>; N] {
         let (mut pressure, mut cap) = (Pressure::new(1 << 30, 0), DataCap::default());
+        cap.reclaiming_bytes = Some(0);
         observations.map(|(seconds, taken, data)| {
             pressure.judge(taken << 20);
             cap.adjust(&pressure, data << 20, 600 << 20, seconds * 1000);
@@ -101,9 +107,24 @@ mod tests {
             [(0, 900, 60, 600), (1, 940, 100, 600), (11, 900, 0, 548)]
         {
             pressure.judge(taken << 20);
-            cap.reclaiming_bytes = holes << 20;
+            cap.reclaiming_bytes = Some(holes << 20);
             cap.adjust(&pressure, 600 << 20, 600 << 20, seconds * 1000);
             assert_eq!(cap.bytes(), Some(expected << 20));
+        }
+    }
+
+    #[test]
+    fn the_first_cut_waits_for_the_survey_unless_memory_is_exhausted() {
+        for (taken, holes, before, after) in
+            [(900, 60, 600, 600), (900, 0, 600, 548), (1000, 0, 448, 448)]
+        {
+            let (mut pressure, mut cap) = (Pressure::new(1 << 30, 0), DataCap::default());
+            pressure.judge(taken << 20);
+            for (reclaiming_bytes, expected) in [(None, before), (Some(holes << 20), after)] {
+                cap.reclaiming_bytes = reclaiming_bytes;
+                cap.adjust(&pressure, 600 << 20, 600 << 20, 0);
+                assert_eq!(cap.bytes(), Some(expected << 20), "{taken}, {reclaiming_bytes:?}");
+            }
         }
     }
 

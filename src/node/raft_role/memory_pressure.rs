@@ -168,7 +168,7 @@ impl MemoryWatch {
         }
         let [data, planned] = [&shared.apply.data_bytes, &shared.apply.planned_bound]
             .map(|bytes| bytes.load(Ordering::Relaxed) as u64);
-        self.data_cap.reclaiming_bytes = shared.apply.reclaiming_bytes.load(Ordering::Relaxed);
+        self.data_cap.reclaiming_bytes = shared.apply.reclaiming_bytes();
         self.data_cap.adjust(&self.pressure, data, planned, now_ms);
         shared.raft.memory_headroom.store(self.pressure.headroom(), Ordering::Relaxed);
         if self.pressure.is_short() && now_ms >= self.next_return_ms {

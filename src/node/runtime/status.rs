@@ -139,8 +139,8 @@ pub struct ApplyStatus {
     /// The highest value that `data_bytes` has had.
     pub data_bytes_peak: AtomicUsize,
     pub defrag: DefragStatus,
-    /// The memory that an urgent defragmentation is about to free.
-    pub(crate) reclaiming_bytes: AtomicU64,
+    /// `u64::MAX` stands for `None`.
+    reclaiming_bytes: AtomicU64,
     pub(crate) room: RoomStatus,
     /// Flushed keys are still being freed.
     pub is_freeing: AtomicBool,
@@ -208,7 +208,7 @@ impl Default for ApplyStatus {
             metadata_bytes: AtomicUsize::new(0),
             exceeds_quotas: AtomicBool::new(false),
             data_bytes_peak: AtomicUsize::new(0),
-            reclaiming_bytes: AtomicU64::new(0),
+            reclaiming_bytes: AtomicU64::new(u64::MAX),
             room: RoomStatus::default(),
             defrag: DefragStatus::default(),
             is_freeing: AtomicBool::new(false),
@@ -247,6 +247,16 @@ impl ApplyStatus {
 
     pub(crate) fn snapshot_load(&self) -> MutexGuard<'_, Option<SnapshotLoad>> {
         self.snapshot_load.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The memory that an urgent defragmentation is about to free. `None` unless memory was short
+    /// at the defragmenter's last check.
+    pub(crate) fn reclaiming_bytes(&self) -> Option<u64> {
+        Some(self.reclaiming_bytes.load(Ordering::Relaxed)).filter(|bytes| *bytes != u64::MAX)
+    }
+
+    pub(crate) fn set_reclaiming_bytes(&self, bytes: Option<u64>) {
+        self.reclaiming_bytes.store(bytes.unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 
     /// The level of the cluster at the last applied entry.

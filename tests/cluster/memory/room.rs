@@ -6,7 +6,7 @@ use std::thread;
 use std::time::Duration;
 
 use crate::client::{Client, Value, encode, encode_line};
-use crate::cluster::{Cluster, Layout, Node, check_same_digests, on_one_layout};
+use crate::cluster::{Cluster, Layout, Node, check_same_digests, on_both_layouts, on_one_layout};
 use crate::memory::pacing::launch_behind;
 use crate::permit;
 use crate::process::peak_anonymous_memory;
@@ -14,12 +14,13 @@ use crate::wait::{self, LONG};
 
 permit::exclusive!(on_both_layouts: a_full_cache_takes_requests_of_a_quarter_of_its_size);
 
+on_both_layouts!(a_cache_keeps_its_size_when_its_values_get_smaller);
+
 on_one_layout!(
     a_low_maxmemory_costs_only_the_keys_that_must_go,
     the_room_of_a_dead_leader_goes_to_the_next_request,
     a_small_request_passes_unfinished_uploads,
     a_slow_upload_outlasts_the_stalled_ones,
-    a_cache_keeps_its_size_when_its_values_get_smaller,
 );
 
 const MB: usize = 1 << 20;
