@@ -85,8 +85,9 @@ repeat_tests() {
 recall_failures() {
     local name
     [ -f $results ] || fail "there is no earlier run"
+    [ ! -f $logs/passed ] || { say "nothing failed in the last run"; exit 0; }
     chosen=$(awk '$1 == "FAILED" { printf "%s ", $NF }' $results)
-    [ -n "$chosen" ] || { say "nothing failed in the last run"; exit 0; }
+    [ -n "$chosen" ] || fail "the last run did not pass, but names no failed step; run it again"
     for name in $chosen; do
         [ -f "$logs/$name.log" ] || fail "the last run ended at its $name; run it again"
         [[ $name != fresh-* ]] || fail "the end of $logs/$name.log says how to repeat its seed"

@@ -86,6 +86,8 @@ finish() {
         status=1
         say "tests were skipped, which is an error when CI is set"
     fi
+    rm -f $logs/pid
     [ $status -eq 0 ] || { say "FAILED after $(minutes $SECONDS)"; exit $status; }
+    : >$logs/passed
     say "PASSED in $(minutes $SECONDS)"
 }
