@@ -44,7 +44,7 @@ run_quickly() {
     for filter in "${@:2}"; do ! has_test "$program" "$filter" || matching+=("$filter"); done
     [[ $# -eq 1 || ${#matching[@]} -gt 0 ]] || return 0
     if [[ $target != @(mayfly*|raft_*|shard_model|formats|coverage|cli|tidy) ]]; then
-        [ -n "${MAYFLY_BIN:-}" ] || cargo build --quiet --profile quick --bins || return
+        [ -n "${MAYFLY_BIN:-}" ] || cargo build --profile quick --bins || return
         export MAYFLY_BIN=${MAYFLY_BIN:-$PWD/target/quick/mayfly}
         export MAYFLY_PYTHON=$PWD/target/python/bin/python3
     fi

@@ -43,7 +43,11 @@ print_gaps() {
     reports SKIPPED | sort -u
     say "optional checks that did not run: $(reports 'NOT RUN' | sort -u | wc -l)"
     reports 'NOT RUN' | sort -u
-    [ -z "$1" ] || say "steps of the long tier that did not run: ${#long_steps[@]} (${long_steps[*]})"
+    if [ -n "$1" ]; then
+        say "steps of the long tier that did not run: ${#long_steps[@]} (${long_steps[*]})"
+    else
+        say "only the steps above ran; \`tests/run full\` and \`tests/run long\` have all tests"
+    fi
 }
 
 # The failures may be far up in the output.

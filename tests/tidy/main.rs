@@ -4,7 +4,7 @@
 //! splits a Rust file into code and comments. [`samples`] shows that each rule can fail.
 //! [`mutants`] checks the patches of the mutants, since changes of the sources can break them.
 //! [`links`] and [`specification`] check documents, and [`builds`] the manifests. [`permits`] tests
-//! how suites share the machine, and [`summary`] the verdict of `tests/run`.
+//! how suites share the machine, and [`refusals`] and [`summary`] the start and end of `tests/run`.
 //!
 //! A violation is printed as `file:line: rule`.
 
@@ -16,6 +16,7 @@ mod layers;
 mod links;
 mod mutants;
 mod permits;
+mod refusals;
 mod rules;
 mod samples;
 mod source;
