@@ -509,7 +509,14 @@ fn exact_trim(words: &[Vec<u8>]) -> Vec<Vec<u8>> {
     let name = words.first().map(|name| name.to_ascii_uppercase()).unwrap_or_default();
     let trims = [&b"XADD"[..], b"XTRIM"].contains(&name.as_slice());
     let mut words = words.to_vec();
-    let Some(at) = words.iter().position(|word| trims && word == b"~") else { return words };
+    if !trims {
+        return words;
+    }
+    // A `~` after the options is a field or a value.
+    let options = 2..special::id_of_new(&words).min(words.len());
+    let signs = Vec::from_iter(options.filter(|&at| words[at] == b"~"));
+    let Some(&at) = signs.first() else { return words };
+    signs.iter().for_each(|&at| words[at] = b"=".to_vec());
     let is_count = |word: &[u8]| {
         let text = String::from_utf8_lossy(word);
         text.parse::<i64>().is_ok_and(|count| count >= 0 && count.to_string() == text)
@@ -520,7 +527,7 @@ fn exact_trim(words: &[Vec<u8>]) -> Vec<Vec<u8>> {
     {
         words.drain(at + 2..at + 4);
     }
-    words.into_iter().map(|word| if word == b"~" { b"=".to_vec() } else { word }).collect()
+    words
 }
 
 /// Sorts the names of channels. The numbers that count down stay in place.

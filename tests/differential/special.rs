@@ -231,7 +231,7 @@ fn walk(twin: &mut Twin, words: &Words, cursor: usize) -> Result<u64> {
 }
 
 /// The position of the new entry's id in XADD: after the options.
-fn id_of_new(words: &Words) -> usize {
+pub fn id_of_new(words: &Words) -> usize {
     let is = |at: usize, option: &str| {
         words.get(at).is_some_and(|word| word.eq_ignore_ascii_case(option.as_bytes()))
     };
