@@ -23,6 +23,18 @@ pub enum Failure {
     Exception(&'static str, String),
 }
 
+impl Failure {
+    /// Excuses a disconnect if new data may have needed the client's memory.
+    pub fn displaced_if(self, is_flooded: bool) -> Self {
+        match self {
+            Self::Deviation(text) if is_flooded && text.contains("has dropped the connection") => {
+                Self::Exception(SLOW_CROWD, text)
+            }
+            other => other,
+        }
+    }
+}
+
 /// Returns a deviation unless the condition holds.
 macro_rules! promise {
     ($holds:expr, $($message:tt)+) => {

@@ -13,10 +13,14 @@ pub fn run(clients: &mut Clients, surge: &Surge<'_>) -> Outcome {
     let delete = format!("DEL {}", keys.join(" "));
     // An interrupted load may have left its keys behind.
     clients.home()?.call(&delete)?;
+    let endpoints = clients.endpoints.clone();
+    let mark = endpoints.overflow.mark();
     (surge.begin)();
     let replies = match count {
         1 => clients.home()?.pipeline(&commands)?,
-        _ => clients.home()?.transaction(&commands)?,
+        // A store that a runaway client has filled has no room for this load.
+        _ => (clients.home()?.transaction(&commands))
+            .map_err(|it| it.displaced_if(endpoints.overflow.was_active_since(mark)))?,
     };
     promise!(replies.iter().all(|it| it.is("OK")), "the load replies {replies:?}");
     for key in keys.iter().step_by(1999) {

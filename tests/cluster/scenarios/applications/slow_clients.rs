@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use super::{Clients, Surge, value};
 use crate::client::{encode, encode_line};
 use crate::scenarios::connection::Connection;
-use crate::scenarios::verdict::{Failure, Outcome, SLOW_CROWD, promise, worst};
+use crate::scenarios::verdict::{Failure, Outcome, promise, worst};
 use crate::wait;
 use crate::writers::SetOnDrop;
 
@@ -91,15 +91,7 @@ fn overtake(
     let (slow, links, transfer) = (clients.crowd(CLIENTS, 1)?, &Links::default(), &transfer);
     let endpoints = clients.endpoints.clone();
     let mark = endpoints.flood.mark();
-    let excuse = |failure| match failure {
-        Failure::Deviation(text)
-            if text.contains("has dropped the connection")
-                && endpoints.flood.was_active_since(mark) =>
-        {
-            Failure::Exception(SLOW_CROWD, text)
-        }
-        other => other,
-    };
+    let excuse = |failure: Failure| failure.displaced_if(endpoints.flood.was_active_since(mark));
     thread::scope(|scope| {
         let speed_up = SetOnDrop(&links.are_fast);
         let start = |(position, it)| scope.spawn(move || transfer(position, it, links));
