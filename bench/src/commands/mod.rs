@@ -6,6 +6,7 @@ use std::thread;
 use std::time::Duration;
 
 use clap::{Args, value_parser};
+use mayfly::client::encode;
 
 use crate::client::{Client, ClientError};
 use crate::cluster::Cluster;
@@ -18,9 +19,10 @@ use crate::table::Table;
 use crate::{interrupt, process};
 use rows::{DUMP, Row, request};
 
-/// If the node kept flushed data for an undo, each measurement would take fresh pages from the
-/// kernel, while the peers reuse those of the last one.
-const NODE: &str = "--bind 127.0.0.1 --layout folded --raft.snapshot-interval 0";
+/// Empties the databases that calls use. A node keeps flushed memory for an undo, or else returns it
+/// to the kernel. After FLUSHALL, it alone would therefore pay for fresh pages.
+const DELETE_ALL: &[u8] = b"for db = 1, 0, -1 do redis.call('SELECT', db) \
+    for _, key in ipairs(redis.call('KEYS', '*')) do redis.call('DEL', key) end end return 0";
 
 /// The ratio to the cheaper peer above which a row is listed.
 const RATIO_MAX: f64 = 1.3;
@@ -89,7 +91,7 @@ pub fn run(options: &Options) -> Result<()> {
     }
     let [redis, valkey] = options.peers.find()?;
     let peers = [redis.start()?, valkey.start()?];
-    let cluster = Cluster::start_with(1, NODE)?;
+    let cluster = Cluster::start_with(1, "--bind 127.0.0.1 --layout folded")?;
     let servers = [cluster.roles()?.0, peers[0].endpoint, peers[1].endpoint];
     let (mut all, mut superlinear) = (Vec::new(), Vec::new());
     for row in rows {
@@ -116,7 +118,7 @@ pub fn run(options: &Options) -> Result<()> {
 
 fn measure(servers: [Endpoint; 3], row: &Row, size: u32, options: &Options) -> Result<Measured> {
     let mut samples = <[Vec<f64>; 3]>::default();
-    let mut setup = vec![vec![request("FLUSHALL", 0, b"")], row.fill(size)];
+    let mut setup = vec![vec![encode(&[b"EVAL", DELETE_ALL, b"0"])], row.fill(size)];
     Pipeline::connect(servers[0].port)?.run(&setup.concat())?;
     let mut client = Client::connect(servers[0].port)?;
     let bytes = client.call(&["MEMORY", "USAGE", "0:k"])?.parse().map_err(|_| Error::Nothing)?;
