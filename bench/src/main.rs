@@ -65,7 +65,7 @@ enum Command {
     /// Measure the tables of bench/README.md, and write them into that page
     ///
     /// It runs the command of each section in turn, and stamps the result with the version and the
-    /// machine. That takes about 40 minutes on an otherwise idle machine. If a command fails, its
+    /// machine. That takes 30 to 40 minutes on an otherwise idle machine. If a command fails, its
     /// section stays unchanged, the others still run, and the exit status is 1.
     Figures(figures::Options),
     /// Compare a local cluster with Redis and Valkey: throughput, CPU time, and latency over slow
