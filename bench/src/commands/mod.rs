@@ -19,8 +19,8 @@ use crate::table::Table;
 use crate::{interrupt, process};
 use rows::{DUMP, Row, request};
 
-/// Empties the databases that calls use. A node keeps flushed memory for an undo, or else returns it
-/// to the kernel. After FLUSHALL, it alone would therefore pay for fresh pages.
+/// Empties the databases that calls use. A node keeps flushed memory for an undo, or else returns
+/// it to the kernel. After FLUSHALL, it alone would therefore pay for fresh pages.
 const DELETE_ALL: &[u8] = b"for db = 1, 0, -1 do redis.call('SELECT', db) \
     for _, key in ipairs(redis.call('KEYS', '*')) do redis.call('DEL', key) end end return 0";
 
