@@ -8,6 +8,9 @@ use super::reference::{BOTH, REDIS, Reference, VALKEY};
 
 type Matches = fn(&[Vec<u8>]) -> bool;
 
+const SCORE_RANGES: &str =
+    "zcount zrange zrangebyscore zrangestore zremrangebyscore zrevrangebyscore";
+
 pub struct Avoided {
     /// Names as in [`super::differences::Difference`], separated by spaces.
     pub commands: &'static str,
@@ -194,10 +197,54 @@ pub const AVOIDED: &[Avoided] = &[
         }),
     },
     Avoided {
-        commands: "zcount zrange zrangebyscore zrangestore zremrangebyscore zrevrangebyscore",
+        commands: "hexpire hexpireat hgetex hpexpire hpexpireat hsetex",
+        reason: "A deadline must be below 2^46 milliseconds, as in Redis",
+        only: VALKEY,
+        drops: Some(|words| {
+            let in_seconds = ["HEXPIRE", "HEXPIREAT", "EX", "EXAT"].iter().any(|it| has(words, it));
+            // A relative time reaches the limit earlier.
+            let limit = if in_seconds { 1 << 35 } else { 1 << 45 };
+            let mut numbers = words.iter().filter_map(|it| str::from_utf8(it).ok()?.parse().ok());
+            numbers.any(|number: i64| (limit..i64::MAX).contains(&number))
+        }),
+    },
+    Avoided {
+        commands: "hgetex hsetex",
+        reason: "An option cannot be repeated",
+        only: VALKEY,
+        drops: Some(|words| {
+            let options = ["FNX", "FXX", "EX", "PX", "EXAT", "PXAT", "KEEPTTL", "PERSIST"];
+            options.iter().any(|option| {
+                words.iter().filter(|it| it.eq_ignore_ascii_case(option.as_bytes())).count() > 1
+            })
+        }),
+    },
+    Avoided {
+        commands: "zrange zrangebylex zrangebyscore zrangestore zrevrangebylex zrevrangebyscore",
+        reason: "A negative offset selects nothing, even in a large sorted set",
+        only: VALKEY,
+        drops: Some(|words| {
+            let is_limit = |word: &[u8]| word.eq_ignore_ascii_case(b"LIMIT");
+            words.windows(2).any(|pair| is_limit(&pair[0]) && pair[1].starts_with(b"-"))
+        }),
+    },
+    Avoided {
+        commands: SCORE_RANGES,
         reason: "A score bound can have a leading space",
         only: VALKEY,
         drops: Some(|words| has(words, " 1")),
+    },
+    Avoided {
+        commands: SCORE_RANGES,
+        reason: "A score bound is not cut off at a zero byte",
+        only: BOTH,
+        drops: Some(|words| {
+            words.iter().skip(2).any(|word| {
+                let text = String::from_utf8_lossy(word.strip_prefix(b"(").unwrap_or(word));
+                text.split_once('\0')
+                    .is_some_and(|(it, _)| it.is_empty() || it.parse::<f64>().is_ok())
+            })
+        }),
     },
     Avoided {
         commands: "*",

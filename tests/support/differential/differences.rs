@@ -362,6 +362,12 @@ pub const DIFFERENCES: &[Difference] = &[
         },
     },
     Difference {
+        commands: "object|refcount",
+        reason: "Is 1 even for a value that the same transaction has set",
+        only: VALKEY,
+        applies: |_, valkey, mayfly| valkey.integer() > Some(1) && mayfly.integer() == Some(1),
+    },
+    Difference {
         commands: "restore",
         reason: "Accepts field TTLs in the format of Redis, which DUMP writes and Valkey rejects",
         only: VALKEY,
