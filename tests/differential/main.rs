@@ -27,6 +27,7 @@ mod forwarded;
 mod keyspace;
 mod observed;
 mod pair;
+mod rare;
 mod replica;
 mod shrink;
 mod special;
@@ -122,6 +123,10 @@ impl Sides {
     /// Runs a sequence on empty servers and compares the resulting data. Returns the number of
     /// known differences and of unblocked commands.
     fn run(&self, steps: &[Step]) -> Result<(u64, u64), Failure> {
+        self.run_against(&self.ports, steps)
+    }
+
+    fn run_against(&self, ports: &Ports, steps: &[Step]) -> Result<(u64, u64), Failure> {
         let at_end = |failure: Failure| match failure {
             Failure::Differs(mut difference) => {
                 difference.step = steps.len();
@@ -129,9 +134,9 @@ impl Sides {
             }
             broken => broken,
         };
-        let mut pair = Pair::open(&self.ports)?;
+        let mut pair = Pair::open(ports)?;
         pair.run(steps)?;
-        assert!(!self.ports.compresses || steps.len() < SEQUENCE / 2 || pair.compressed > 0);
+        assert!(!ports.compresses || steps.len() < SEQUENCE / 2 || pair.compressed > 0);
         let mut probe = pair.probe()?;
         let explained = keyspace::compare_all(&mut probe).map_err(at_end)?;
         let digests = self.digests();
@@ -260,9 +265,13 @@ fn compare_with(mut sides: Sides, commands: u64) {
             Err(Failure::Broken(error)) => panic!("seed {seed}: {error}"),
             Err(Failure::Differs(difference)) if found.contains(&difference.kind()) => {}
             Err(Failure::Differs(difference)) => {
-                found.push(difference.kind());
+                let kind = difference.kind();
                 let (short, difference) = sides.shrink(steps, *difference);
                 println!("seed {seed}:\n{}{difference}\n", shrink::script(&short));
+                match (first != 1).then(|| rare::excuse(&sides, &short, &difference)).flatten() {
+                    Some(why) => support::skip::report_excused(why, &format!("seed {seed}")),
+                    None => found.push(kind),
+                }
             }
         }
     }

@@ -182,6 +182,28 @@ pub const AVOIDED: &[Avoided] = &[
         drops: Some(|words| has(words, "BYPOLYGON") && has(words, "STOREDIST")),
     },
     Avoided {
+        commands: "georadius georadiusbymember geosearchstore",
+        reason: "A stored distance can differ in its last digit, because it must not depend on the \
+                 C library",
+        only: BOTH,
+        drops: None,
+    },
+    Avoided {
+        commands: "hscan scan sscan zscan",
+        reason: "A cursor below -2^63 is invalid, like any negative one",
+        only: BOTH,
+        drops: Some(|words| has(words, "-9223372036854775809")),
+    },
+    Avoided {
+        commands: "hsetex",
+        reason: "NX and XX can follow the fields",
+        only: VALKEY,
+        drops: Some(|words| {
+            let fields = words.iter().position(|it| it.eq_ignore_ascii_case(b"FIELDS"));
+            fields.is_some_and(|at| has(&words[at..], "NX") || has(&words[at..], "XX"))
+        }),
+    },
+    Avoided {
         commands: "function|load",
         reason: "A library can write to the log while it is loaded; Valkey crashes",
         only: VALKEY,
