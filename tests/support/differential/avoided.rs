@@ -189,12 +189,6 @@ pub const AVOIDED: &[Avoided] = &[
         drops: None,
     },
     Avoided {
-        commands: "hscan scan sscan zscan",
-        reason: "A cursor below -2^63 is invalid, like any negative one",
-        only: BOTH,
-        drops: Some(|words| has(words, "-9223372036854775809")),
-    },
-    Avoided {
         commands: "hsetex",
         reason: "NX and XX can follow the fields",
         only: VALKEY,
@@ -222,33 +216,19 @@ pub const AVOIDED: &[Avoided] = &[
         commands: "hexpire hexpireat hgetex hpexpire hpexpireat hsetex",
         reason: "A deadline must be below 2^46 milliseconds, as in Redis",
         only: VALKEY,
-        drops: Some(|words| {
-            let in_seconds = ["HEXPIRE", "HEXPIREAT", "EX", "EXAT"].iter().any(|it| has(words, it));
-            // A relative time reaches the limit earlier.
-            let limit = if in_seconds { 1 << 35 } else { 1 << 45 };
-            let mut numbers = words.iter().filter_map(|it| str::from_utf8(it).ok()?.parse().ok());
-            numbers.any(|number: i64| (limit..i64::MAX).contains(&number))
-        }),
+        drops: None,
     },
     Avoided {
         commands: "hgetex hsetex",
         reason: "An option cannot be repeated",
         only: VALKEY,
-        drops: Some(|words| {
-            let options = ["FNX", "FXX", "EX", "PX", "EXAT", "PXAT", "KEEPTTL", "PERSIST"];
-            options.iter().any(|option| {
-                words.iter().filter(|it| it.eq_ignore_ascii_case(option.as_bytes())).count() > 1
-            })
-        }),
+        drops: None,
     },
     Avoided {
         commands: "zrange zrangebylex zrangebyscore zrangestore zrevrangebylex zrevrangebyscore",
         reason: "A negative offset selects nothing, even in a large sorted set",
         only: VALKEY,
-        drops: Some(|words| {
-            let is_limit = |word: &[u8]| word.eq_ignore_ascii_case(b"LIMIT");
-            words.windows(2).any(|pair| is_limit(&pair[0]) && pair[1].starts_with(b"-"))
-        }),
+        drops: None,
     },
     Avoided {
         commands: SCORE_RANGES,

@@ -209,10 +209,13 @@ pub const DIFFERENCES: &[Difference] = &[
     },
     Difference {
         commands: "hscan scan sscan zscan",
-        reason: "A cursor must consist of digits; Redis also lets a leading space or `-0` pass",
+        reason: "A cursor must consist of digits; Redis also lets a leading space, `-0` or a \
+                 number below -2^63 pass",
         only: BOTH,
         applies: |words, redis, mayfly| {
-            let is_odd = |word: &Vec<u8>| word.starts_with(b" ") || word == b"-0";
+            let is_odd = |word: &Vec<u8>| {
+                word.starts_with(b" ") || word == b"-0" || word == b"-9223372036854775809"
+            };
             words.iter().skip(1).take(2).any(is_odd)
                 && mayfly.is_error_of("ERR invalid cursor")
                 && !redis.is_error_of("ERR invalid cursor")
