@@ -317,6 +317,8 @@ fn a_host_that_is_busy_for_longer_than_the_timeout_keeps_its_sessions() {
     let shards = start(2, 1, options);
     let [mut worker, mut slow] = [0; 2].map(|_| client(&shards, 0));
     let host = &mut shards.direct(shards.ports(1)[0]);
+    // A fast machine reaches the default limit before the threshold.
+    host.wait_for_reply("CONFIG SET script-max-instructions 1000000000000", &Value::ok());
     worker.send_command("BLPOP a 0");
     shards.shards[0][0].wait_for("blocked_clients", "1");
     // Until the threshold, the host's only core does nothing else.
