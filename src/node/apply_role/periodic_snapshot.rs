@@ -118,9 +118,9 @@ impl PeriodicSnapshot {
             self.end(keyspace, store);
         } else if !fits(shared, 0) {
             // A node with room for only one snapshot would otherwise keep its first forever.
-            match missing < store.complete_bytes() && !is_in_use {
-                true => store.complete = None,
-                false => self.end(keyspace, store),
+            match store.complete.take_if(|old| missing < old.charge.bytes() && !is_in_use) {
+                Some(old) => old.release(),
+                None => self.end(keyspace, store),
             }
         }
         true
@@ -183,6 +183,7 @@ impl PeriodicSnapshot {
         (self.is_due, self.ended_ms) = (false, self.now_ms);
         if let Some(draft) = store.draft.take() {
             store.warn("skipping", draft.index);
+            draft.release();
         }
     }
 }

@@ -51,6 +51,7 @@ impl MemberState {
             && let Some(dropped) = store.draft.take().or_else(|| store.complete.take())
         {
             store.warn("dropping", dropped.index);
+            dropped.release();
         }
         let first = self.raft.first_index();
         let mut indexes = store.complete.iter().chain(&store.draft).map(|it| it.index);

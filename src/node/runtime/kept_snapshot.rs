@@ -11,7 +11,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crate::engine::export::rdb::facts::Database;
 use crate::level::Level;
-use crate::node::memory::{Charge, Ledger};
+use crate::node::memory::{Charge, Ledger, gauge};
 use crate::numbers::{Index, Millis};
 use crate::raft::types::Payload;
 
@@ -43,6 +43,15 @@ pub(crate) struct Snapshot {
     pub chunks: Vec<Payload>,
     /// Their size.
     pub charge: Charge,
+}
+
+impl Snapshot {
+    /// Returns its memory to the system at once. The ledger's own purges are rate-limited, and one
+    /// has just run, so the next check would count this memory and drop the other snapshot too.
+    pub fn release(self) {
+        drop(self);
+        gauge::purge_and_measure();
+    }
 }
 
 impl KeptSnapshot {

@@ -109,3 +109,17 @@ fn a_snapshot_gives_way_to_the_data_and_is_skipped_if_it_does_not_fit() {
     assert_eq!(node.client().call("FLUSHALL"), Value::ok());
     await_snapshot(node, 0);
 }
+
+#[test]
+fn a_node_with_room_for_one_snapshot_replaces_it_at_every_interval() {
+    let _permit = permit::heavy();
+    let cluster = Cluster::start_many(1, Layout::Folded, "--memory-limit 256mb");
+    let node = &cluster.nodes[0];
+    fill(node, 0..64);
+    set_interval(node, "1");
+    for megabytes in 64..68 {
+        await_snapshot(node, megabytes as i64 * 64);
+        fill(node, megabytes..megabytes + 1);
+    }
+    assert_eq!(node.number::<i64>("raft_kept_snapshots_skipped"), 0, "{}", node.log());
+}

@@ -13,7 +13,7 @@ use super::verdict::{Outcome, promise};
 use crate::wait;
 use crate::writers::alongside;
 
-const FIELDS: u64 = 25_000;
+const FIELDS: u64 = 22_000;
 
 fn write(connection: &mut Connection, fields: impl Iterator<Item = u64>) -> Outcome<bool> {
     let commands = fields.map(|it| format!("HSET records {it} {}", "v".repeat(2000)));

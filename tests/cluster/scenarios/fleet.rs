@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use mayfly::tls::{ClientOptions, Dialler};
 use rustix::process::Signal;
@@ -19,7 +19,7 @@ use super::verdict::{Failure, Outcome};
 use crate::process::{
     Process, addresses, binary, is_free, peak_anonymous_memory, raise_open_files, run_tool,
 };
-use crate::wait;
+use crate::wait::{self, LONG};
 
 /// Anything that takes longer than this hangs.
 pub const TIMEOUT: Duration = Duration::from_secs(120);
@@ -43,8 +43,8 @@ impl Shape {
         match self {
             Self::Usual => (256, 115),
             Self::Gibibyte => (1024, 742),
-            // A snapshot must fit too.
-            Self::DominantKey => (256, 60),
+            // A snapshot must fit too, also with the 17 MB that the applications add.
+            Self::DominantKey => (256, 52),
         }
     }
 }
@@ -313,13 +313,11 @@ impl Fleet {
 
     pub fn check_status(&mut self) {
         self.nodes().for_each(|node| self.check_peak(node));
-        let mut attempts = 0;
+        let start = Instant::now();
         self.wait("a clean status", |fleet| {
             let (is_clean, text) = fleet.tool("status");
-            attempts += 1;
-            if attempts % 200 == 20 {
-                println!("scenario: waiting for a clean status:\n{text}");
-            }
+            // This fails before the wait does, to show the status.
+            assert!(is_clean || start.elapsed() < TIMEOUT - LONG, "the status stays:\n{text}");
             is_clean
         });
     }
