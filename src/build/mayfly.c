@@ -29,12 +29,19 @@ struct allocator {
 __attribute__((cold)) void *mayfly_at_memory_limit(lua_State *L, void *block, size_t old_size,
                                                    size_t size) {
   if (L->errorJmp) luaD_throw(L, LUA_ERRMEM);
-  struct allocator *allocator = G(L)->ud;
+  struct allocator *allocator;
+  lua_getallocf(L, (void **)&allocator);
   allocator->ignores_limit = 1;
-  block = G(L)->frealloc(allocator, block, old_size, size);
+  block = G(L)->frealloc(G(L)->ud, block, old_size, size);
   allocator->ignores_limit = 0;
   return block;
 }
+
+struct mayfly_arena *mayfly_arena_of(lua_State *L) {
+  return G(L)->frealloc == mayfly_arena_allocate ? G(L)->ud : NULL;
+}
+
+lua_State *mayfly_main_state(lua_State *L) { return G(L)->mainthread; }
 
 static void check_stack(lua_State *L, void *slots) {
   *(int *)slots = lua_checkstack(L, *(int *)slots);

@@ -29,6 +29,12 @@ struct mayfly_context {
   uint8_t sorts_lazily;
 };
 
+/* The first fields of `Arena` in src/sys/lua/arena: mlua's allocator, and its state. */
+struct mayfly_arena {
+  void *(*outer)(void *account, void *block, size_t old_size, size_t size);
+  void *account;
+};
+
 extern __thread struct mayfly_context mayfly __attribute__((tls_model("initial-exec")));
 
 #define EXHAUSTED __builtin_expect(mayfly.left < 0, 0)
@@ -72,6 +78,7 @@ static inline double mayfly_canonical(double n) {
 
 void mayfly_interrupt(struct lua_State *L);
 void *mayfly_at_memory_limit(struct lua_State *L, void *block, size_t old_size, size_t size);
+struct mayfly_arena *mayfly_arena_of(struct lua_State *L);
 int mayfly_check_stack_of(struct lua_State *L, struct lua_State *coroutine, int slots);
 void mayfly_touch(const void *object, uint32_t line);
 void mayfly_count_call(struct lua_State *L);
@@ -90,6 +97,7 @@ void mayfly_note_string(uint32_t secret_hash);
 void mayfly_thaw(struct lua_State *L, void *frozen);
 
 /* In src/sys/lua. */
+void *mayfly_arena_allocate(void *arena, void *block, size_t old_size, size_t size);
 uint32_t mayfly_secret_hash(const char *text, size_t len);
 uint32_t mayfly_stable_hash(const char *text, size_t len);
 double mayfly_pow(double base, double exponent);

@@ -301,6 +301,8 @@ pub enum Feature {
     CopiesInScripts,
     /// Strings can be stored compressed.
     CompressedValues,
+    /// The holes between a script's objects count towards its memory limit.
+    ScriptArenas,
 }
 
 /// The announcement channel for the cluster level.
@@ -470,6 +472,7 @@ impl Feature {
             | Self::MovingScripts
             | Self::MessageBackpressure
             | Self::CompressedValues
+            | Self::ScriptArenas
             | Self::CopiesInScripts => Level(8),
         }
     }

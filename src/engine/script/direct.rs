@@ -12,7 +12,7 @@ use crate::engine::base::number::parse_integer;
 use crate::engine::base::reply::{Protocol, Reply};
 use crate::level::Feature;
 use crate::resp::{self, Header};
-use crate::sys::lua::{Bridge, End, Service, Token};
+use crate::sys::lua::{Bridge, End, Service, Token, arena};
 
 /// The functions of the `redis` table that use the bridge, indexed by their bridge number.
 const FUNCTIONS: [&str; 3] = ["call", "pcall", "acl_check_cmd"];
@@ -299,7 +299,7 @@ struct CleanupExchange<'e, 'r, 'a, 'b> {
 
 impl Service for CleanupExchange<'_, '_, '_, '_> {
     fn call(&mut self, function: u8, arguments: &[Token<'_>], is_deep: bool) -> bool {
-        let lua_bytes = self.lua.used_memory();
+        let lua_bytes = arena::charged_bytes(self.lua);
         self.inner.caller.limit_command(arguments.len(), lua_bytes);
         let raises = self.inner.call(function, arguments, is_deep);
         collector::set_limit(self.lua, self.inner.caller.lua_bytes_max(lua_bytes));

@@ -30,6 +30,7 @@
 //!   are several times the allotments, so a script that fits the allotments also fits the limits.
 //!   From level 5, both shrink with the cluster's free memory. So does the size of the kept state,
 //!   since a script does not pay there for code and strings that the state already holds.
+//!   From level 8, a fresh state also limits the holes that its garbage leaves (`sys::lua::arena`).
 //! - **Cleanups.** From level 6, a script that runs out of memory without having added data is
 //!   rolled back, and runs once more in a fresh state with all of the voters' free memory.
 //!   It must then shrink the data. All nodes fail the first run alike, so all make the second.
@@ -138,6 +139,8 @@ pub(crate) struct Limits {
     /// `script-max-instructions` is lower.
     pub long_instructions: u64,
     pub memory: usize,
+    /// Extra room for the holes between the objects of a fresh state; see `sys::lua::arena`.
+    pub leeway: usize,
     /// The allotments for the kept state.
     pub allotted_instructions: u64,
     pub allotted_memory: usize,
@@ -156,6 +159,7 @@ impl Default for Limits {
             instructions: SCRIPT_INSTRUCTIONS_MAX_AT_FIRST,
             long_instructions: u64::MAX,
             memory: SCRIPT_MEMORY_MAX,
+            leeway: usize::MAX,
             allotted_instructions: SCRIPT_INSTRUCTIONS_ALLOTTED,
             allotted_memory: SCRIPT_MEMORY_ALLOTTED,
             spare_memory: None,
@@ -182,8 +186,12 @@ impl Limits {
         let is_raised = spare < least && !context.keyspace.ceiling().is_any_voter_leaking();
         let spare = if is_raised { spare.max(pools.lua_min()).min(least) } else { spare };
         let borrowed = unused_bytes(context.keyspace, context.keyspace.memory()) / 2;
+        let available = spare.max(borrowed);
+        let memory = self.memory.min(available);
         Self {
-            memory: self.memory.min(spare.max(borrowed)),
+            memory,
+            // An ordinary script's garbage leaves holes, which its large objects cannot fill.
+            leeway: (available - memory).saturating_add(memory / 4),
             allotted_memory: self.allotted_memory.min(spare / ALLOTMENTS_PER_LIMIT),
             spare_memory: Some(spare),
             ..self
@@ -614,12 +622,13 @@ fn run_cleanup(
     *context.random = Random::new(seed);
     let (kind, mut limits) = limits.of_fresh_state(context, job);
     limits.memory = budget.lua_bytes_max(context.keyspace, 0);
+    limits.leeway = 0;
     // The budget does not see what the libraries allocate outside Lua.
     limits.spare_memory = Some(budget.bytes / 16);
     (context.local.allocation_hook)(budget.bytes);
     let mut vm = Vm::new(kind, limits, context.level);
     match (vm.attempt(job, caller, seed), caller.abort()) {
         (_, Some(stop)) | (Attempt::Exceeded(stop), _) => Some(Attempt::Exceeded(stop)),
-        (done, None) => caller.has_cleaned_up(vm.bytes()).then_some(done),
+        (done, None) => caller.has_cleaned_up(vm.charged_bytes()).then_some(done),
     }
 }

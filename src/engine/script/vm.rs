@@ -26,7 +26,7 @@ use crate::limits::{
     LIBRARY_WORK_PER_STEP, SCRIPT_COMPILE_WORK_MAX, SCRIPT_WORK_PER_STEP, SCRIPTS_COMPILED_MAX,
     SHORTCUT_ALLOTMENT_MIN, SHORTCUT_LIBRARY_BYTES_MAX, SHORTCUT_SOURCE_BYTES_MAX,
 };
-use crate::sys::{self, lua::Meter};
+use crate::sys::{self, lua::Meter, lua::arena};
 
 /// Script errors are never attributed to chunks with this name.
 pub const PRELUDE_NAME: &str = "=prelude";
@@ -225,11 +225,18 @@ impl Vm {
         if vm.kind != Kind::FreshAtFirst {
             vm.watch()?;
         }
+        if kind == Kind::Fresh && level.has(Feature::ScriptArenas) {
+            arena::install(&vm.lua, limits.leeway);
+        }
         Ok(vm)
     }
 
     pub fn bytes(&self) -> usize {
         self.lua.used_memory()
+    }
+
+    pub fn charged_bytes(&self) -> usize {
+        arena::charged_bytes(&self.lua)
     }
 
     /// The real memory between runs. The allocator's rounding adds about an eighth.
@@ -329,8 +336,12 @@ impl Vm {
     /// this succeeds.
     fn freeze(&mut self, sha: &Sha, instructions: u64) -> Option<Frozen> {
         let (freeze, main) = (self.freeze.as_ref()?, self.compiled.get(sha)?);
-        // A state that holds too much is dropped, which costs more than running a library.
-        let room = (self.limits.kept_memory() / 2).checked_sub(self.kept)?;
+        // A state that holds too much is dropped, which costs more than running a library. The
+        // garbage of earlier libraries counts too, since their objects can keep its pages in use.
+        let pinned = self.frozen.values().flatten().map(|it| it.bytes).sum();
+        let room = (self.limits.kept_memory() / 2).checked_sub(self.kept.max(pinned))?;
+        // Otherwise this run would find the strings of the last one, and seem to allocate none.
+        sys::lua::collect_young(&self.lua);
         let before = self.bytes();
         self.host.begin(instructions, 0, 0);
         self.host.set_running(Running { is_of_library: true, may_write: true });

@@ -1,8 +1,10 @@
 //! The Rust side of our additions to Lua's C code (`src/build`): metering of work other than VM
-//! instructions, object ids that replace addresses, string hashes, and panic handling in callbacks.
+//! instructions, object ids that replace addresses, string hashes, panic handling in callbacks, and
+//! the allocator of fresh states.
 //!
 //! The C code keeps its context in a thread-local variable, so a thread runs one script at a time.
 
+pub(crate) mod arena;
 mod bridge;
 pub(crate) mod frame;
 

@@ -1,9 +1,9 @@
 //! No request takes a node beyond its memory limit, and large requests that fit still work.
 
 use crate::client::Value;
-use crate::cluster::{Cluster, Layout, check_same_digests};
+use crate::cluster::{Cluster, Layout, Node, check_same_digests};
 use crate::permit;
-use crate::process::{cap_address_space, peak_memory};
+use crate::process::{anonymous_memory, cap_address_space, peak_memory};
 use crate::wait::{self, LONG};
 
 const MB: u64 = 1 << 20;
@@ -89,6 +89,62 @@ fn a_transaction_delivers_what_it_deletes_or_keeps_it() {
     }
     assert_eq!(client.call("ZCARD jobs"), Value::Integer(380));
     check_unharmed(&mut cluster, 128);
+}
+
+#[test]
+fn a_script_is_stopped_before_the_holes_between_its_values_fill_the_memory() {
+    let _permit = permit::whole_machine();
+    let mut cluster = start([256; 3], "");
+    cluster.iter().for_each(Node::wait_for_level);
+    let mut client = cluster.client(1);
+    // Each round creates 22 MB of larger strings, and keeps one in every `spacing` bytes.
+    let mut run = |spacing: &str| {
+        let script = "local kept, size = {}, 100
+            redis.call('INCR', 'runs')
+            while size < 1e6 do
+                local all, text, count = {}, ('x'):rep(size), math.floor(22e6 / (size + 60))
+                for i = 1, count do all[i] = i .. text end
+                for i = 1, count, math.max(2, math.floor(ARGV[1] / size)) do
+                    kept[#kept + 1] = all[i]
+                end
+                size = math.floor(size * 1.3)
+            end
+            return 'done'";
+        client.call_argv(&[b"EVAL", script.as_bytes(), b"0", spacing.as_bytes()]).text()
+    };
+    let reply = run("30000");
+    assert!(reply.contains("it needs too much memory"), "{reply}");
+    assert_eq!(run("3e7"), "done");
+    assert_eq!(client.call("GET runs"), Value::bulk("1"));
+    check_unharmed(&mut cluster, 256);
+}
+
+#[test]
+fn libraries_do_not_keep_the_pages_of_their_garbage() {
+    let _permit = permit::heavy();
+    let mut cluster = start([256; 3], "");
+    cluster.iter().for_each(Node::wait_for_level);
+    let mut client = cluster.client(0);
+    for size in (0..45).map(|at| (100.0 * 1.2_f64.powi(at)) as usize) {
+        let (count, every) = (3_000_000 / (size + 40), (60_000 / size).max(6));
+        let library = format!(
+            "#!lua name=l{size}
+            local kept, text = {{}}, ('x'):rep({size})
+            for i = 1, {count} do
+                local value = i .. text
+                if i % {every} == 1 then kept[#kept + 1] = value end
+            end
+            redis.register_function('f{size}', function() return #kept end)"
+        );
+        client.call_argv(&[b"FUNCTION", b"LOAD", library.as_bytes()]);
+        let expected = Value::Integer(count.div_ceil(every) as i64);
+        (0..2).for_each(|_| assert_eq!(client.call(&format!("FCALL f{size} 0")), expected));
+    }
+    wait::until_true("free memory", LONG, || {
+        assert_eq!(client.call("MEMORY PURGE"), Value::ok());
+        anonymous_memory(cluster.nodes[0].pid()) < 90 * MB
+    });
+    check_unharmed(&mut cluster, 256);
 }
 
 #[test]

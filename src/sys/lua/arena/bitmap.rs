@@ -1,0 +1,62 @@
+//! Records which units of a segment are in use.
+
+use std::ops::Range;
+
+pub const WORD: usize = u64::BITS as usize;
+
+pub struct Bitmap(Box<[u64]>);
+
+impl Bitmap {
+    /// Precondition: `units` is a multiple of [`WORD`].
+    pub fn new(units: usize) -> Self {
+        Self(vec![0; units / WORD].into())
+    }
+
+    /// Marks free units as used, or used ones as free.
+    #[inline]
+    pub fn flip(&mut self, units: Range<usize>) {
+        let mut at = units.start;
+        while at < units.end {
+            let count = (WORD - at % WORD).min(units.end - at);
+            self.0[at / WORD] ^= u64::MAX >> (WORD - count) << (at % WORD);
+            at += count;
+        }
+    }
+
+    /// The start of the first `count` consecutive free units at or after `from`.
+    #[inline]
+    pub fn find(&self, mut from: usize, count: usize) -> Option<usize> {
+        while from + count <= self.0.len() * WORD {
+            match self.last_used(from..from + count) {
+                Some(used) => from = self.first_free(used)?,
+                None => return Some(from),
+            }
+        }
+        None
+    }
+
+    #[inline]
+    fn last_used(&self, units: Range<usize>) -> Option<usize> {
+        let mut end = units.end;
+        while end > units.start {
+            let last = end - 1;
+            let word = self.0[last / WORD] << (WORD - 1 - last % WORD);
+            if word != 0 {
+                return Some(last - word.leading_zeros() as usize).filter(|it| *it >= units.start);
+            }
+            end = last - last % WORD;
+        }
+        None
+    }
+
+    #[inline]
+    fn first_free(&self, mut from: usize) -> Option<usize> {
+        loop {
+            let word = !self.0.get(from / WORD)? >> (from % WORD);
+            if word != 0 {
+                return Some(from + word.trailing_zeros() as usize);
+            }
+            from += WORD - from % WORD;
+        }
+    }
+}

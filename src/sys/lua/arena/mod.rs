@@ -1,0 +1,166 @@
+//! The allocator of a fresh Lua state, which also limits the holes between a script's objects.
+//!
+//! A few surviving objects can keep many times their size in use. All nodes must stop such a script
+//! at the same allocation, and the global allocator's layout differs between them. So this one
+//! places the objects itself. Its sizes and its search are part of level 8.
+
+mod bitmap;
+mod segments;
+#[cfg(test)]
+mod tests;
+
+use std::ffi::c_void;
+use std::ptr;
+
+use mlua::Lua;
+use mlua::ffi::{self, lua_Alloc, lua_State};
+
+use self::segments::{BLOCK_BYTES_MAX, Segments};
+
+/// `struct allocator` in `mayfly.c`: mlua's count of the requested bytes.
+#[repr(C)]
+struct Account {
+    used: usize,
+    /// 0 for none.
+    limit: usize,
+    ignores_limit: bool,
+}
+
+/// Starts with `struct mayfly_arena` of `mayfly.h`.
+#[repr(C)]
+struct Arena {
+    /// mlua's allocator, which has the large blocks and those of the state's setup.
+    outer: lua_Alloc,
+    account: *mut Account,
+    /// The last block that Lua frees.
+    main_state: *mut lua_State,
+    leeway: usize,
+    segments: Segments,
+}
+
+// SAFETY: the signatures are those in `src/build`.
+unsafe extern "C" {
+    fn mayfly_arena_of(state: *mut lua_State) -> *mut c_void;
+    fn mayfly_main_state(state: *mut lua_State) -> *mut lua_State;
+}
+
+/// Gives the state an arena for the rest of its life. Objects and holes together may then exceed
+/// its memory limit by a quarter, plus `leeway` bytes. Precondition: it has none yet.
+pub(crate) fn install(lua: &Lua, leeway: usize) {
+    // SAFETY: the state is locked and alive, and has mlua's allocator. That remains in charge of
+    // the existing blocks, and our `lua_getallocf` still returns it.
+    lua.exec_raw_lua(|raw| unsafe {
+        let (main_state, mut account) = (mayfly_main_state(raw.state()), ptr::null_mut());
+        let outer = ffi::lua_getallocf(main_state, &raw mut account);
+        let (account, segments) = (account.cast(), Segments::default());
+        let arena = Box::new(Arena { outer, account, main_state, leeway, segments });
+        ffi::lua_setallocf(main_state, mayfly_arena_allocate, Box::into_raw(arena).cast());
+    });
+}
+
+/// The state's size, or more if its holes exceed the quarter that a limit of that size allows.
+pub(crate) fn charged_bytes(lua: &Lua) -> usize {
+    // SAFETY: the state is locked and alive, and is not inside its allocator.
+    let holes = lua.exec_raw_lua(|raw| unsafe {
+        mayfly_arena_of(raw.state()).cast::<Arena>().as_mut().map_or(0, |arena| {
+            arena.segments.tidy();
+            arena.segments.holes()
+        })
+    });
+    let used = lua.used_memory();
+    used.max((used + holes) / 5 * 4)
+}
+
+impl Arena {
+    /// Returns null at a limit.
+    ///
+    /// # Safety
+    ///
+    /// As for `lua_Alloc`, with a `new_size` above 0.
+    #[inline]
+    unsafe fn resize(&mut self, block: *mut c_void, size: usize, new_size: usize) -> *mut c_void {
+        // SAFETY: mlua frees the account after the state. The blocks have the stated sizes.
+        unsafe {
+            let Account { used, limit, ignores_limit } = self.account.read();
+            // Lua assumes that shrinking a block cannot fail.
+            let is_unlimited = limit == 0 || ignores_limit || new_size <= size;
+            let limit = if is_unlimited { usize::MAX / 2 } else { limit };
+            let Some(room) = limit.checked_sub((used - size).saturating_add(new_size)) else {
+                return ptr::null_mut();
+            };
+            let holes_max = (room + limit / 4).saturating_add(self.leeway);
+            let position = if size > 0 { self.segments.position_of(block.addr()) } else { None };
+            if let Some(position) = position.filter(|_| new_size <= size) {
+                self.segments.shrink(position, size, new_size);
+                (*self.account).used -= size - new_size;
+                return block;
+            }
+            let moved = if new_size <= BLOCK_BYTES_MAX {
+                let Some(placed) = self.segments.allocate(new_size, holes_max) else {
+                    return ptr::null_mut();
+                };
+                placed.as_ptr().cast()
+            } else {
+                self.segments.tidy();
+                if self.segments.holes() > holes_max {
+                    return ptr::null_mut();
+                }
+                if position.is_none() {
+                    return (self.outer)(self.account.cast(), block, size, new_size);
+                }
+                // The limit has been checked, and does not count a block twice while it moves.
+                let unlimited = &mut Account { used: 0, limit: 0, ignores_limit: true };
+                (self.outer)(ptr::from_mut(unlimited).cast(), ptr::null_mut(), 0, new_size)
+            };
+            (*self.account).used += new_size;
+            if size > 0 {
+                ptr::copy_nonoverlapping(block.cast::<u8>(), moved.cast(), size.min(new_size));
+                self.free(block, size);
+            }
+            moved
+        }
+    }
+
+    /// # Safety
+    ///
+    /// The block must be null or belong to the state, and have this size.
+    #[inline]
+    unsafe fn free(&mut self, block: *mut c_void, size: usize) {
+        // SAFETY: mlua frees the account after the state, and has allocated all other blocks.
+        unsafe {
+            match self.segments.position_of(block.addr()) {
+                Some(position) => {
+                    self.segments.shrink(position, size, 0);
+                    (*self.account).used -= size;
+                }
+                None => _ = (self.outer)(self.account.cast(), block, size, 0),
+            }
+        }
+    }
+}
+
+/// # Safety
+///
+/// Only Lua may call this, as the allocator that [`install`] has set.
+#[unsafe(no_mangle)]
+unsafe extern "C" fn mayfly_arena_allocate(
+    arena: *mut c_void,
+    block: *mut c_void,
+    size: usize,
+    new_size: usize,
+) -> *mut c_void {
+    let arena = arena.cast::<Arena>();
+    // SAFETY: the arena lives until Lua frees the main state, which ends `lua_close`.
+    unsafe {
+        if new_size > 0 {
+            return (*arena).resize(block, size, new_size);
+        }
+        if size > 0 {
+            (*arena).free(block, size);
+        }
+        if block == (*arena).main_state.cast() {
+            drop(Box::from_raw(arena));
+        }
+    }
+    ptr::null_mut()
+}

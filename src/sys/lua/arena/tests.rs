@@ -1,0 +1,125 @@
+use std::slice;
+
+use mlua::Error;
+
+use super::bitmap::Bitmap;
+use super::*;
+use crate::random::Random;
+
+fn below(random: &mut Random, end: usize) -> usize {
+    (random.next() % end as u64) as usize
+}
+
+#[test]
+fn a_bitmap_finds_the_first_hole_that_is_large_enough() {
+    let (mut bitmap, mut model, random) = (Bitmap::new(512), [false; 512], &mut Random::new(1));
+    for _ in 0..3000 {
+        let start = below(random, 512);
+        let alike = model[start..].iter().take_while(|it| **it == model[start]).count();
+        let flipped = start..start + alike.min(below(random, 300));
+        bitmap.flip(flipped.clone());
+        model[flipped].iter_mut().for_each(|it| *it = !*it);
+        let (from, count) = (below(random, 513), 1 + (below(random, 200) >> below(random, 6)));
+        let hole = (from..=512 - count).find(|at| !model[*at..*at + count].contains(&true));
+        assert_eq!(bitmap.find(from, count), hole);
+    }
+}
+
+/// Allocates blocks and frees most of them, in an order that the seed decides. Returns their
+/// positions, and the unused bytes after each round.
+fn history(order_seed: u64) -> (Vec<segments::Position>, Vec<usize>) {
+    let (sizes, order) = (&mut Random::new(1), &mut Random::new(order_seed));
+    let (mut segments, mut live) = (Segments::default(), Vec::new());
+    let (mut positions, mut unused) = (Vec::new(), Vec::new());
+    for _ in 0..8 {
+        for tag in (0..=u8::MAX).cycle().take(400) {
+            let bytes = 1 + (below(sizes, BLOCK_BYTES_MAX) >> below(sizes, 16));
+            let block = segments.allocate(bytes, usize::MAX).unwrap();
+            // SAFETY: the block has this size.
+            unsafe { block.write_bytes(tag, bytes) };
+            positions.push(segments.position_of(block.addr().get()).unwrap());
+            live.push((block, bytes, tag));
+        }
+        let mut garbage = Vec::from_iter(live.extract_if(.., |_| below(sizes, 20) > 0));
+        garbage.sort_by_cached_key(|_| order.next());
+        for (block, bytes, tag) in garbage {
+            // SAFETY: the block is live and initialised.
+            let content = unsafe { slice::from_raw_parts(block.as_ptr(), bytes) };
+            assert!(content == vec![tag; bytes], "blocks overlap");
+            let position = segments.position_of(block.addr().get()).unwrap();
+            segments.shrink(position, bytes, 0);
+        }
+        segments.tidy();
+        unused.push(segments.holes());
+    }
+    (positions, unused)
+}
+
+/// Lua frees strings in the order of a hash that differs between nodes.
+#[test]
+fn the_order_of_frees_changes_no_position() {
+    assert!(history(2) == history(3));
+}
+
+const LIMIT: usize = 16 << 20;
+
+fn state(leeway: Option<usize>) -> Lua {
+    let lua = Lua::new();
+    lua.gc_stop();
+    leeway.inspect(|bytes| install(&lua, *bytes));
+    lua.set_memory_limit(LIMIT).unwrap();
+    lua
+}
+
+#[test]
+fn without_holes_a_script_gets_as_far_as_without_an_arena() {
+    let values = ["{}", "{i, i, i}", "'key:' .. i", "function() return i end"];
+    let strings = [100, 3000, 70_000, 420_000, 600_000].map(|it| format!("i .. ('x'):rep({it})"));
+    for value in values.into_iter().chain(strings.iter().map(String::as_str)) {
+        let [plain, with_arena] = [None, Some(0)].map(|leeway| {
+            let lua = state(leeway);
+            let source = format!("t = {{}} for i = 1, 1e9 do t[i] = {value} end");
+            assert!(matches!(lua.load(source).exec(), Err(Error::MemoryError(_))));
+            lua.used_memory()
+        });
+        assert_eq!(plain, with_arena, "{value}");
+    }
+}
+
+/// Fills three quarters of the limit, keeps one value in `every`, and fills half of it again with
+/// values of `then` bytes.
+fn refill(lua: &Lua, every: usize, then: usize) -> mlua::Result<()> {
+    let source = "local every, size = ...
+        local function fill(t, total, size)
+            local text = ('x'):rep(size)
+            for i = 1, total / size do t[i] = i .. text end
+            return t
+        end
+        local all = fill({}, 12e6, 1000)
+        kept = {}
+        for i = 1, #all, every do kept[#kept + 1] = all[i] end
+        all = nil
+        collectgarbage()
+        collectgarbage('stop')
+        fill({}, 11e6, size)";
+    lua.load(source).call((every, then))
+}
+
+#[test]
+fn holes_count_only_if_they_cannot_be_reused() {
+    for then in [50_000, 600_000] {
+        assert!(matches!(refill(&state(Some(0)), 20, then), Err(Error::MemoryError(_))), "{then}");
+        refill(&state(Some(LIMIT)), 20, then).unwrap();
+        refill(&state(Some(0)), 1_000_000, then).unwrap();
+    }
+    refill(&state(Some(0)), 20, 3000).unwrap();
+}
+
+#[test]
+fn a_state_is_charged_for_its_holes() {
+    let (dense, sparse) = (state(Some(0)), state(Some(LIMIT)));
+    refill(&dense, 1_000_000, 50_000).unwrap();
+    refill(&sparse, 20, 50_000).unwrap();
+    assert_eq!(charged_bytes(&dense), dense.used_memory());
+    assert!(charged_bytes(&sparse) > sparse.used_memory() + (3 << 20));
+}
