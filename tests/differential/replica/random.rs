@@ -121,6 +121,10 @@ fn import_from(kind: Kind, reference: Reference) {
     let generator = Generator { families: &families, payloads: &payloads, libraries: &libraries };
     replica.follow(source.port);
     assert_eq!(source.feed(&node), None);
+    run(&mut Client::connect(source.port), &["PFADD counted a b", "PFCOUNT counted"]);
+    assert_eq!(source.await_import(&node), None);
+    replica.check_same(node.port);
+    run(&mut Client::connect(source.port), &["FLUSHALL"]);
     let (first, count) = (
         variable::<u64>("MAYFLY_DIFF_SEED").unwrap_or(1),
         variable::<u64>("MAYFLY_IMPORT_SEQUENCES").unwrap_or(20),
@@ -130,6 +134,8 @@ fn import_from(kind: Kind, reference: Reference) {
         println!("{kind:?}: seed {seed}");
         let mut steps = generator.sequence(seed, SEQUENCE);
         steps.retain(|step| !is_avoided(reference, step));
+        // Only the source caches the count in the value, where other commands could expose it.
+        steps.retain(|step| step.name() != "PFCOUNT");
         // Valkey blocks with timeouts that the others reject as too large.
         for step in &mut steps {
             step.blocks |= ["BL", "BR", "BZ"].iter().any(|start| step.name().starts_with(start));
