@@ -277,7 +277,8 @@ fn priority_does_not_return_the_leadership_to_a_narrow_uplink() {
         }
         assert_eq!(world.run(healthy, 80 * T).elections, 1);
         world.cure();
-        world.run(healthy, 30 * T);
+        // A failed probe is retried after 12 units, so the return can take well over 30.
+        assert_eq!(world.run(healthy, 60 * T).elections, 1);
         assert_eq!(world.roles()[0], leader);
     }
 }
