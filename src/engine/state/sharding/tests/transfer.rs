@@ -229,6 +229,13 @@ fn tagged(mut args: Vec<Vec<u8>>, tag: &str) -> Option<Vec<Vec<u8>>> {
     (!keys.is_empty()).then_some(args)
 }
 
+/// Whether a hash command sets a field twice, first to a value that ends the compact encoding. The
+/// target gets only the second value, so its hash stays compact.
+fn overwrites_long_value(words: &[Vec<u8>]) -> bool {
+    let is_overwritten = |at: usize| words[at].len() > 64 && words[at..].contains(&words[at - 1]);
+    words[0][0].eq_ignore_ascii_case(&b'H') && (3..words.len()).any(is_overwritten)
+}
+
 /// Runs a command for a session of its own, so that it can block.
 fn run_for(engine: &mut Engine, session: u64, args: &[Vec<u8>]) {
     let arguments: Vec<&[u8]> = args[1..].iter().map(Vec::as_slice).collect();
@@ -258,7 +265,7 @@ pub(crate) fn run_random_commands(reload: Reload) {
         let mut transfer = Transfer::new(shards);
         for (number, step) in generator.sequence(seed, 1200).into_iter().enumerate() {
             let tag = if random.below(10) == 0 { "{c}" } else { "{b}" };
-            if let Some(words) = tagged(step.words, tag) {
+            if let Some(words) = tagged(step.words, tag).filter(|it| !overwrites_long_value(it)) {
                 run_for(&mut transfer.shards.a, number as u64, &words);
             }
             match random.below(60) {
