@@ -114,7 +114,8 @@ pub const AVOIDED: &[Avoided] = &[
     Avoided {
         commands: "object|encoding",
         reason: "Near the size limit of the compact encoding, a list or set can be compact where \
-                 it is not in Redis",
+                 it is not in Redis. So can a hash after a slot migration, if one command replaced \
+                 a long value that it had just set",
         only: BOTH,
         drops: None,
     },
