@@ -6,20 +6,16 @@ use super::bitmap::Bitmap;
 use super::*;
 use crate::random::Random;
 
-fn below(random: &mut Random, end: usize) -> usize {
-    (random.next() % end as u64) as usize
-}
-
 #[test]
 fn a_bitmap_finds_the_first_hole_that_is_large_enough() {
     let (mut bitmap, mut model, random) = (Bitmap::new(512), [false; 512], &mut Random::new(1));
     for _ in 0..3000 {
-        let start = below(random, 512);
+        let start = random.below(512);
         let alike = model[start..].iter().take_while(|it| **it == model[start]).count();
-        let flipped = start..start + alike.min(below(random, 300));
+        let flipped = start..start + alike.min(random.below(300));
         bitmap.flip(flipped.clone());
         model[flipped].iter_mut().for_each(|it| *it = !*it);
-        let (from, count) = (below(random, 513), 1 + (below(random, 200) >> below(random, 6)));
+        let (from, count) = (random.below(513), 1 + (random.below(200) >> random.below(6)));
         let hole = (from..=512 - count).find(|at| !model[*at..*at + count].contains(&true));
         assert_eq!(bitmap.find(from, count), hole);
     }
@@ -33,14 +29,14 @@ fn history(order_seed: u64) -> (Vec<segments::Position>, Vec<usize>) {
     let (mut positions, mut unused) = (Vec::new(), Vec::new());
     for _ in 0..8 {
         for tag in (0..=u8::MAX).cycle().take(400) {
-            let bytes = 1 + (below(sizes, BLOCK_BYTES_MAX) >> below(sizes, 16));
+            let bytes = 1 + (sizes.below(BLOCK_BYTES_MAX) >> sizes.below(16));
             let block = segments.allocate(bytes, usize::MAX).unwrap();
             // SAFETY: the block has this size.
             unsafe { block.write_bytes(tag, bytes) };
             positions.push(segments.position_of(block.addr().get()).unwrap());
             live.push((block, bytes, tag));
         }
-        let mut garbage = Vec::from_iter(live.extract_if(.., |_| below(sizes, 20) > 0));
+        let mut garbage = Vec::from_iter(live.extract_if(.., |_| sizes.below(20) > 0));
         garbage.sort_by_cached_key(|_| order.next());
         for (block, bytes, tag) in garbage {
             // SAFETY: the block is live and initialised.
