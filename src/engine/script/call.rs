@@ -25,7 +25,8 @@ use crate::engine::handlers::context::time::write_time;
 use crate::engine::keyspace::database_among;
 use crate::engine::state::acl::Denied;
 use crate::level::{Feature, Level};
-use crate::limits::SCRIPT_MEMORY_MAX;
+use crate::limits::{COMMAND_GROWTH_BYTES, SCRIPT_MEMORY_MAX};
+use crate::sys::lua::arena::Footprint;
 
 /// Instructions charged per command, in addition to its work in the VM. This is deliberately below
 /// its real cost, because scripts that delete by pattern run millions of commands.
@@ -86,6 +87,8 @@ pub struct Caller<'a, 'b> {
     has_checkpoint: bool,
     /// The script's share of the headroom, as of its start.
     share_bytes: usize,
+    /// The longest reply in a fresh state so far, whose buffer is still allocated.
+    longest_reply: usize,
     /// Why a command has aborted the script permanently.
     abort: Option<Stop>,
     /// Whether the script has received a reply that differs between nodes.
@@ -131,6 +134,7 @@ impl<'a, 'b> Caller<'a, 'b> {
             pays_for_work: context.level.has(Feature::WorkLimits),
             has_checkpoint,
             share_bytes,
+            longest_reply: 0,
             slot_rule: None,
             abort: None,
             has_own_reply: false,
@@ -169,8 +173,12 @@ impl<'a, 'b> Caller<'a, 'b> {
     /// Whether the script may keep its writes, given that its client must get the result.
     #[inline]
     pub fn can_reply(&mut self) -> bool {
-        let matters = self.has_written || self.outer_work.scope == Scope::Transaction;
-        !(self.has_checkpoint && matters) || self.context.charge_result(self.result_bytes)
+        !self.must_reply() || self.context.charge_result(self.result_bytes)
+    }
+
+    #[inline]
+    fn must_reply(&self) -> bool {
+        self.has_checkpoint && (self.has_written || self.outer_work.scope == Scope::Transaction)
     }
 
     /// The budget for a second run, if the script may get one after this stop.
@@ -205,6 +213,41 @@ impl<'a, 'b> Caller<'a, 'b> {
         let may_commit =
             |it: CleanupBudget| it.may_commit(self.context.keyspace, lua_bytes, self.result_bytes);
         !self.has_checkpoint || self.cleanup.is_some_and(may_commit)
+    }
+
+    /// Limits the next command to the memory that Lua has left, in equal parts for its arguments,
+    /// changes and reply. Returns the usual limits.
+    #[cold]
+    pub fn narrow_command(&mut self, left: usize) -> (usize, ReplyBound) {
+        let (room, usual) = ((left / 3).max(COMMAND_GROWTH_BYTES), self.share_bytes);
+        (self.context.request.room_max, self.share_bytes) = (Some(room), usual.min(room));
+        let bound = self.reply.set_bound(ReplyBound::None);
+        let usual_reply = if let ReplyBound::Bytes(bytes) = bound { bytes } else { usize::MAX };
+        self.reply.set_bound(ReplyBound::Bytes(usual_reply.min(room)));
+        (usual, bound)
+    }
+
+    pub fn restore_command_limits(&mut self, (share_bytes, bound): (usize, ReplyBound)) {
+        (self.context.request.room_max, self.share_bytes) = (None, share_bytes);
+        self.reply.set_bound(bound);
+    }
+
+    /// Lets Lua borrow the memory that the commands so far and a reply of this size have left.
+    /// Aborts the script if it has borrowed more already.
+    pub fn lend_to(&mut self, footprint: &Footprint, reply_bytes: usize) {
+        self.longest_reply = self.longest_reply.max(reply_bytes);
+        footprint.set_available(match self.cleanup {
+            Some(budget) => budget.footprint_max(self.context.keyspace, reply_bytes),
+            None => self.context.unspent_bytes().saturating_sub(self.longest_reply),
+        });
+        if footprint.bytes() > footprint.bytes_max() {
+            self.abort.get_or_insert(Stop::Memory);
+        }
+    }
+
+    /// Like [`Self::can_reply`], for the memory that Lua has left.
+    pub fn can_reply_in(&self, left: usize) -> bool {
+        !self.must_reply() || self.result_bytes <= (left / 2).max(COMMAND_GROWTH_BYTES)
     }
 
     /// Makes the next script see a later TIME. A script that is rolled back leaves no trace.

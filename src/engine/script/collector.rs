@@ -7,7 +7,7 @@ use mlua::{Function, Lua, Table};
 use super::Limits;
 use super::host::Host;
 use crate::level::{Feature, Level};
-use crate::sys::lua::Meter;
+use crate::sys::lua::{Meter, arena};
 
 /// A fresh state collects garbage once it reaches both its memory limit divided by this, and twice
 /// its size after the last collection.
@@ -88,6 +88,7 @@ pub fn check_memory(lua: &Lua, host: &Host) -> mlua::Result<()> {
         lua.gc_stop();
         collector.weaken.call::<()>(())?;
         lua.set_memory_limit(limit)?;
+        arena::tidy(lua);
         let held = lua.used_memory();
         collector.held.store(held, Ordering::Relaxed);
         collector.live.store(held, Ordering::Relaxed);

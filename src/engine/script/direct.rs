@@ -5,14 +5,14 @@ use mlua::{Function, Lua, Table};
 use smallvec::SmallVec;
 
 use super::call::{Caller, value_bytes};
-use super::collector;
 use super::convert::{format_argument, truncate};
+use super::fresh::FreshExchange;
 use super::host::{Host, Stop};
 use crate::engine::base::number::parse_integer;
 use crate::engine::base::reply::{Protocol, Reply};
 use crate::level::Feature;
 use crate::resp::{self, Header};
-use crate::sys::lua::{Bridge, End, Service, Token, arena};
+use crate::sys::lua::{Bridge, End, Service, Token};
 
 /// The functions of the `redis` table that use the bridge, indexed by their bridge number.
 const FUNCTIONS: [&str; 3] = ["call", "pcall", "acl_check_cmd"];
@@ -90,9 +90,10 @@ impl Direct {
             _ => (frozen.unwrap_or(&self.enter_library), &[keys, arguments, name]),
         };
         let functions = (enter, chunk, &self.failure);
-        let service: &mut dyn Service = match exchange.caller.cleanup {
-            None => &mut exchange,
-            Some(_) => &mut CleanupExchange { inner: &mut exchange, lua },
+        let shares_memory = host.footprint().is_some() || exchange.caller.cleanup.is_some();
+        let service: &mut dyn Service = match shares_memory {
+            false => &mut exchange,
+            true => &mut FreshExchange { inner: &mut exchange, lua },
         };
         let end = self.bridge.run(lua, service, functions, lists, allotment)?;
         match end {
@@ -110,8 +111,8 @@ impl Direct {
 
 /// One script's traffic over the bridge.
 pub struct Exchange<'r, 'a, 'b> {
-    caller: &'r mut Caller<'a, 'b>,
-    host: &'r Host,
+    pub caller: &'r mut Caller<'a, 'b>,
+    pub host: &'r Host,
     /// Read offset into the last command's reply.
     at: usize,
     step: Step,
@@ -288,34 +289,6 @@ impl Service for Exchange<'_, '_, '_> {
             (Token::Pairs(_) | Token::Set(_) | Token::Other, _) => return false,
         }
         true
-    }
-}
-
-/// The exchange of a script's second run, in which Lua and the commands share one budget.
-struct CleanupExchange<'e, 'r, 'a, 'b> {
-    inner: &'e mut Exchange<'r, 'a, 'b>,
-    lua: &'e Lua,
-}
-
-impl Service for CleanupExchange<'_, '_, '_, '_> {
-    fn call(&mut self, function: u8, arguments: &[Token<'_>], is_deep: bool) -> bool {
-        let lua_bytes = arena::charged_bytes(self.lua);
-        self.inner.caller.limit_command(arguments.len(), lua_bytes);
-        let raises = self.inner.call(function, arguments, is_deep);
-        collector::set_limit(self.lua, self.inner.caller.lua_bytes_max(lua_bytes));
-        raises
-    }
-
-    fn next(&mut self) -> Token<'_> {
-        self.inner.next()
-    }
-
-    fn take(&mut self, token: Token<'_>) -> bool {
-        self.inner.take(token)
-    }
-
-    fn takes_status(&self) -> bool {
-        self.inner.takes_status()
     }
 }
 

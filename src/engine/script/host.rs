@@ -1,13 +1,13 @@
 //! The state shared between Lua and the host for the running script: its limits, random numbers and
 //! clock.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use crate::engine::base::reply::Protocol;
 use crate::level::{Feature, Level};
 use crate::numbers::Millis;
-use crate::sys;
+use crate::sys::{self, lua::arena::Footprint};
 
 /// Why a script was stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -68,6 +68,8 @@ struct State {
     error_bytes: AtomicUsize,
     /// See [`Host::spare_memory`].
     spare_memory: AtomicUsize,
+    /// Set if the Lua state has an arena.
+    footprint: OnceLock<Arc<Footprint>>,
 }
 
 /// At this rate, the default limit allows 200 MB of errors.
@@ -89,9 +91,20 @@ impl Host {
     }
 
     /// The amount from which the limits on allocations outside Lua are derived. It is the same in
-    /// the kept state and in a fresh one.
+    /// the kept state and in a fresh one, until that begins to borrow.
     pub fn spare_memory(&self) -> usize {
-        self.0.spare_memory.load(Ordering::Relaxed)
+        let left = self.footprint().and_then(Footprint::left);
+        self.0.spare_memory.load(Ordering::Relaxed).min(left.unwrap_or(usize::MAX))
+    }
+
+    #[inline]
+    pub fn footprint(&self) -> Option<&Footprint> {
+        self.0.footprint.get().map(Arc::as_ref)
+    }
+
+    /// Starts to track the footprint of a state that may take `own` bytes without borrowing.
+    pub fn add_footprint(&self, own: usize) -> Arc<Footprint> {
+        Arc::clone(self.0.footprint.get_or_init(|| Arc::new(Footprint::new(own))))
     }
 
     pub fn set_spare_memory(&self, bytes: Option<usize>) {

@@ -30,7 +30,7 @@
 //!   are several times the allotments, so a script that fits the allotments also fits the limits.
 //!   From level 5, both shrink with the cluster's free memory. So does the size of the kept state,
 //!   since a script does not pay there for code and strings that the state already holds.
-//!   From level 8, a fresh state also limits the holes that its garbage leaves (`sys::lua::arena`).
+//!   From level 8, a fresh state also limits the holes that its garbage leaves (`fresh`).
 //! - **Cleanups.** From level 6, a script that runs out of memory without having added data is
 //!   rolled back, and runs once more in a fresh state with all of the voters' free memory.
 //!   It must then shrink the data. All nodes fail the first run alike, so all make the second.
@@ -66,6 +66,7 @@ mod convert;
 mod direct;
 mod errors;
 mod evaluator;
+mod fresh;
 mod function;
 mod host;
 mod host_api;
@@ -98,7 +99,7 @@ use crate::engine::base::pools;
 use crate::engine::base::settings::SettingKey;
 use crate::engine::handlers::Context;
 use crate::engine::handlers::context::budget::cleanup::CleanupBudget;
-use crate::engine::handlers::context::budget::{request_share, unused_bytes};
+use crate::engine::handlers::context::budget::{AllocationHook, request_share, unused_bytes};
 use crate::engine::handlers::context::database_limit;
 use crate::engine::state::scripts::shebang;
 use crate::level::{Feature, Level};
@@ -139,8 +140,8 @@ pub(crate) struct Limits {
     /// `script-max-instructions` is lower.
     pub long_instructions: u64,
     pub memory: usize,
-    /// Extra room for the holes between the objects of a fresh state; see `sys::lua::arena`.
-    pub leeway: usize,
+    /// What the objects and holes of a fresh state may take without borrowing; see `fresh`.
+    pub footprint: usize,
     /// The allotments for the kept state.
     pub allotted_instructions: u64,
     pub allotted_memory: usize,
@@ -149,6 +150,8 @@ pub(crate) struct Limits {
     /// The number of VM instructions charged as one.
     pub instructions_per_step: u32,
     pub look: Look,
+    /// Tells the node about a fresh state's growth beyond `memory`.
+    pub allocation_hook: AllocationHook,
     /// The `script-evaluator` setting. It may differ between nodes: see `evaluator`.
     pub uses_evaluator: bool,
 }
@@ -159,12 +162,13 @@ impl Default for Limits {
             instructions: SCRIPT_INSTRUCTIONS_MAX_AT_FIRST,
             long_instructions: u64::MAX,
             memory: SCRIPT_MEMORY_MAX,
-            leeway: usize::MAX,
+            footprint: usize::MAX,
             allotted_instructions: SCRIPT_INSTRUCTIONS_ALLOTTED,
             allotted_memory: SCRIPT_MEMORY_ALLOTTED,
             spare_memory: None,
             instructions_per_step: 1,
             look: |_| false,
+            allocation_hook: |_| {},
             uses_evaluator: true,
         }
     }
@@ -186,12 +190,11 @@ impl Limits {
         let is_raised = spare < least && !context.keyspace.ceiling().is_any_voter_leaking();
         let spare = if is_raised { spare.max(pools.lua_min()).min(least) } else { spare };
         let borrowed = unused_bytes(context.keyspace, context.keyspace.memory()) / 2;
-        let available = spare.max(borrowed);
-        let memory = self.memory.min(available);
+        let memory = self.memory.min(spare.max(borrowed));
         Self {
             memory,
             // An ordinary script's garbage leaves holes, which its large objects cannot fill.
-            leeway: (available - memory).saturating_add(memory / 4),
+            footprint: memory + memory / 2,
             allotted_memory: self.allotted_memory.min(spare / ALLOTMENTS_PER_LIMIT),
             spare_memory: Some(spare),
             ..self
@@ -200,6 +203,7 @@ impl Limits {
 
     /// The kind of fresh state for the cluster's level, and its limits.
     fn of_fresh_state(mut self, context: &Context<'_>, job: &Job<'_>) -> (Kind, Self) {
+        self.allocation_hook = context.local.allocation_hook;
         if context.level.has(Feature::WholeScripts) && !matches!(job, Job::Library { .. }) {
             self.instructions_per_step = SCRIPT_INSTRUCTIONS_PER_STEP;
         }
@@ -549,7 +553,7 @@ fn run(
         caller.restart(start);
         caller.stop_recording();
         let (kind, limits) = limits.of_fresh_state(caller.context(), job);
-        (caller.context().local.allocation_hook)(limits.memory);
+        (limits.allocation_hook)(limits.memory);
         attempt = Vm::new(kind, limits, level).attempt(job, &mut caller, seed);
     }
     if let Some(stop) = caller.abort() {
@@ -622,13 +626,13 @@ fn run_cleanup(
     *context.random = Random::new(seed);
     let (kind, mut limits) = limits.of_fresh_state(context, job);
     limits.memory = budget.lua_bytes_max(context.keyspace, 0);
-    limits.leeway = 0;
+    limits.footprint = 0;
     // The budget does not see what the libraries allocate outside Lua.
     limits.spare_memory = Some(budget.bytes / 16);
-    (context.local.allocation_hook)(budget.bytes);
+    (limits.allocation_hook)(budget.bytes);
     let mut vm = Vm::new(kind, limits, context.level);
     match (vm.attempt(job, caller, seed), caller.abort()) {
         (_, Some(stop)) | (Attempt::Exceeded(stop), _) => Some(Attempt::Exceeded(stop)),
-        (done, None) => caller.has_cleaned_up(vm.charged_bytes()).then_some(done),
+        (done, None) => caller.has_cleaned_up(vm.bytes()).then_some(done),
     }
 }

@@ -15,6 +15,7 @@ use super::convert::Writer;
 use super::direct::{self, Direct, Exchange};
 use super::errors::{cause_of, is_about_depth, is_memory};
 use super::evaluator::{Program, Scratch};
+use super::fresh::Announcer;
 use super::host::{Host, Running, Stop};
 use super::host_api::host_api;
 use super::indirect::answer;
@@ -26,7 +27,8 @@ use crate::limits::{
     LIBRARY_WORK_PER_STEP, SCRIPT_COMPILE_WORK_MAX, SCRIPT_WORK_PER_STEP, SCRIPTS_COMPILED_MAX,
     SHORTCUT_ALLOTMENT_MIN, SHORTCUT_LIBRARY_BYTES_MAX, SHORTCUT_SOURCE_BYTES_MAX,
 };
-use crate::sys::{self, lua::Meter, lua::arena};
+use crate::sys::lua::arena::{self, Footprint};
+use crate::sys::{self, lua::Meter};
 
 /// Script errors are never attributed to chunks with this name.
 pub const PRELUDE_NAME: &str = "=prelude";
@@ -226,17 +228,13 @@ impl Vm {
             vm.watch()?;
         }
         if kind == Kind::Fresh && level.has(Feature::ScriptArenas) {
-            arena::install(&vm.lua, limits.leeway);
+            arena::install(&vm.lua, vm.host.add_footprint(limits.footprint));
         }
         Ok(vm)
     }
 
     pub fn bytes(&self) -> usize {
         self.lua.used_memory()
-    }
-
-    pub fn charged_bytes(&self) -> usize {
-        arena::charged_bytes(&self.lua)
     }
 
     /// The real memory between runs. The allocator's rounding adds about an eighth.
@@ -292,6 +290,7 @@ impl Vm {
         let may_write = loads || caller.may_write();
         self.host.set_running(Running { is_of_library: job.is_of_library(), may_write });
         self.host.set_spare_memory(self.current.spare_memory);
+        self.host.footprint().inspect(|it| caller.lend_to(it, 0));
         self.settings.reset();
         self.meter.begin();
         let result = self.run(job, caller);
@@ -300,8 +299,12 @@ impl Vm {
             self.host.stop(Stop::Instructions);
         }
         self.meter.end(&self.lua);
+        let left = self.host.footprint().and_then(Footprint::left);
         let attempt = match (self.host.stopped(), result) {
             (Some(stop), _) => Attempt::Exceeded(stop),
+            (None, Ok(Outcome::Replied)) if left.is_some_and(|it| !caller.can_reply_in(it)) => {
+                Attempt::Exceeded(Stop::Budget)
+            }
             (None, Ok(outcome)) => Attempt::Done(outcome),
             (None, Err(error)) if is_memory(&error) => Attempt::Exceeded(Stop::Memory),
             (None, Err(error)) => {
@@ -630,7 +633,7 @@ impl Vm {
         let triggers = HookTriggers::new().every_nth_instruction(every);
         let (host, is_fresh) = (self.host.clone(), self.kind != Kind::Kept);
         let Limits { instructions_per_step, look, allotted_instructions, .. } = self.limits;
-        let progress = AtomicU64::new(0);
+        let (progress, announcer) = (AtomicU64::new(0), Announcer::new(&self.limits));
         self.lua.set_global_hook(triggers, move |lua, _| {
             host.charge((every / instructions_per_step).into())?;
             let work = sys::lua::spent();
@@ -646,6 +649,7 @@ impl Vm {
                     sys::lua::model_cache();
                 }
                 check_memory(lua, &host)?;
+                host.footprint().inspect(|it| announcer.check(it));
             } else if lua.inspect_stack(DEPTH_SURE, |_| ()).is_some() {
                 return Err(host.stop(Stop::Memory));
             }

@@ -132,6 +132,8 @@ pub(in crate::engine) struct Request {
     pub user: Option<Arc<User>>,
     /// The steps that the request has taken.
     pub work: Work,
+    /// A lower limit for a script's command, while Lua has borrowed the usual room.
+    pub room_max: Option<usize>,
     /// The command comes from an import source, which has already run it.
     pub is_imported: bool,
     /// The rules of the server that has sent the command, if it does not come from a client.

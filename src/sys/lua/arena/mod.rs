@@ -5,16 +5,19 @@
 //! places the objects itself. Its sizes and its search are part of level 8.
 
 mod bitmap;
+mod footprint;
 mod segments;
 #[cfg(test)]
 mod tests;
 
 use std::ffi::c_void;
 use std::ptr;
+use std::sync::Arc;
 
 use mlua::Lua;
 use mlua::ffi::{self, lua_Alloc, lua_State};
 
+pub(crate) use self::footprint::Footprint;
 use self::segments::{BLOCK_BYTES_MAX, Segments};
 
 /// `struct allocator` in `mayfly.c`: mlua's count of the requested bytes.
@@ -34,7 +37,7 @@ struct Arena {
     account: *mut Account,
     /// The last block that Lua frees.
     main_state: *mut lua_State,
-    leeway: usize,
+    footprint: Arc<Footprint>,
     segments: Segments,
 }
 
@@ -44,31 +47,28 @@ unsafe extern "C" {
     fn mayfly_main_state(state: *mut lua_State) -> *mut lua_State;
 }
 
-/// Gives the state an arena for the rest of its life. Objects and holes together may then exceed
-/// its memory limit by a quarter, plus `leeway` bytes. Precondition: it has none yet.
-pub(crate) fn install(lua: &Lua, leeway: usize) {
+/// Gives the state an arena for the rest of its life. Precondition: it has none yet.
+pub(crate) fn install(lua: &Lua, footprint: Arc<Footprint>) {
     // SAFETY: the state is locked and alive, and has mlua's allocator. That remains in charge of
     // the existing blocks, and our `lua_getallocf` still returns it.
     lua.exec_raw_lua(|raw| unsafe {
         let (main_state, mut account) = (mayfly_main_state(raw.state()), ptr::null_mut());
         let outer = ffi::lua_getallocf(main_state, &raw mut account);
         let (account, segments) = (account.cast(), Segments::default());
-        let arena = Box::new(Arena { outer, account, main_state, leeway, segments });
+        let arena = Box::new(Arena { outer, account, main_state, footprint, segments });
         ffi::lua_setallocf(main_state, mayfly_arena_allocate, Box::into_raw(arena).cast());
     });
 }
 
-/// The state's size, or more if its holes exceed the quarter that a limit of that size allows.
-pub(crate) fn charged_bytes(lua: &Lua) -> usize {
+/// Releases the segments that a collection has emptied, if the state has an arena.
+pub(crate) fn tidy(lua: &Lua) {
     // SAFETY: the state is locked and alive, and is not inside its allocator.
-    let holes = lua.exec_raw_lua(|raw| unsafe {
-        mayfly_arena_of(raw.state()).cast::<Arena>().as_mut().map_or(0, |arena| {
+    lua.exec_raw_lua(|raw| unsafe {
+        if let Some(arena) = mayfly_arena_of(raw.state()).cast::<Arena>().as_mut() {
             arena.segments.tidy();
-            arena.segments.holes()
-        })
+            arena.measure();
+        }
     });
-    let used = lua.used_memory();
-    used.max((used + holes) / 5 * 4)
 }
 
 impl Arena {
@@ -84,17 +84,42 @@ impl Arena {
             let Account { used, limit, ignores_limit } = self.account.read();
             // Lua assumes that shrinking a block cannot fail.
             let is_unlimited = limit == 0 || ignores_limit || new_size <= size;
-            let limit = if is_unlimited { usize::MAX / 2 } else { limit };
-            let Some(room) = limit.checked_sub((used - size).saturating_add(new_size)) else {
+            let new_used = (used - size).saturating_add(new_size);
+            if new_used > if is_unlimited { usize::MAX / 2 } else { limit } {
                 return ptr::null_mut();
-            };
-            let holes_max = (room + limit / 4).saturating_add(self.leeway);
+            }
             let position = if size > 0 { self.segments.position_of(block.addr()) } else { None };
             if let Some(position) = position.filter(|_| new_size <= size) {
                 self.segments.shrink(position, size, new_size);
                 (*self.account).used -= size - new_size;
                 return block;
             }
+            let Some(moved) = self.segments.place(new_size) else {
+                let bytes_max = if is_unlimited { usize::MAX } else { self.footprint.bytes_max() };
+                let holes_max = bytes_max.checked_sub(new_used);
+                let moved = holes_max.map(|max| self.grow(block, size, new_size, max));
+                self.measure();
+                return moved.unwrap_or(ptr::null_mut());
+            };
+            self.relocate(block, size, moved.as_ptr().cast(), new_size)
+        }
+    }
+
+    /// Resizes a block that fits into no hole. Returns null if the holes would exceed `holes_max`.
+    ///
+    /// # Safety
+    ///
+    /// As for [`Self::resize`], which has checked the memory limit.
+    #[cold]
+    unsafe fn grow(
+        &mut self,
+        block: *mut c_void,
+        size: usize,
+        new_size: usize,
+        holes_max: usize,
+    ) -> *mut c_void {
+        // SAFETY: mlua frees the account after the state. The blocks have the stated sizes.
+        unsafe {
             let moved = if new_size <= BLOCK_BYTES_MAX {
                 let Some(placed) = self.segments.allocate(new_size, holes_max) else {
                     return ptr::null_mut();
@@ -105,20 +130,44 @@ impl Arena {
                 if self.segments.holes() > holes_max {
                     return ptr::null_mut();
                 }
-                if position.is_none() {
+                if self.segments.position_of(block.addr()).is_none() {
                     return (self.outer)(self.account.cast(), block, size, new_size);
                 }
-                // The limit has been checked, and does not count a block twice while it moves.
+                // The limit does not count a block twice while it moves.
                 let unlimited = &mut Account { used: 0, limit: 0, ignores_limit: true };
                 (self.outer)(ptr::from_mut(unlimited).cast(), ptr::null_mut(), 0, new_size)
             };
+            self.relocate(block, size, moved, new_size)
+        }
+    }
+
+    /// # Safety
+    ///
+    /// As for [`Self::free`]. `moved` must be a new block of `new_size` bytes, not yet counted.
+    #[inline]
+    unsafe fn relocate(
+        &mut self,
+        block: *mut c_void,
+        size: usize,
+        moved: *mut c_void,
+        new_size: usize,
+    ) -> *mut c_void {
+        // SAFETY: mlua frees the account after the state. The blocks have the stated sizes.
+        unsafe {
             (*self.account).used += new_size;
             if size > 0 {
                 ptr::copy_nonoverlapping(block.cast::<u8>(), moved.cast(), size.min(new_size));
                 self.free(block, size);
             }
-            moved
         }
+        moved
+    }
+
+    /// Updates the footprint. Blocks that are placed or freed within a segment do not change it.
+    fn measure(&self) {
+        // SAFETY: mlua frees the account after the state.
+        let used = unsafe { (*self.account).used };
+        self.footprint.set_bytes(used + self.segments.holes());
     }
 
     /// # Safety
@@ -133,7 +182,10 @@ impl Arena {
                     self.segments.shrink(position, size, 0);
                     (*self.account).used -= size;
                 }
-                None => _ = (self.outer)(self.account.cast(), block, size, 0),
+                None => {
+                    (self.outer)(self.account.cast(), block, size, 0);
+                    self.measure();
+                }
             }
         }
     }

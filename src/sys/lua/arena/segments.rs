@@ -73,13 +73,7 @@ impl Segments {
 
     /// Returns `None` if that needs a new segment, and the holes would then exceed `holes_max`.
     /// Precondition: `bytes` is between 1 and [`BLOCK_BYTES_MAX`].
-    #[inline]
     pub fn allocate(&mut self, bytes: usize, holes_max: usize) -> Option<NonNull<u8>> {
-        self.place(bytes).or_else(|| self.make_room_and_place(bytes, holes_max))
-    }
-
-    #[cold]
-    fn make_room_and_place(&mut self, bytes: usize, holes_max: usize) -> Option<NonNull<u8>> {
         self.tidy();
         self.place(bytes).or_else(|| {
             let block = bytes.next_multiple_of(UNIT);
@@ -90,9 +84,10 @@ impl Segments {
         })
     }
 
+    /// Returns `None` if the search reaches its end, or the block is too large for a segment.
     #[inline]
-    fn place(&mut self, bytes: usize) -> Option<NonNull<u8>> {
-        let units = bytes.div_ceil(UNIT);
+    pub fn place(&mut self, bytes: usize) -> Option<NonNull<u8>> {
+        let units = (bytes <= BLOCK_BYTES_MAX).then(|| bytes.div_ceil(UNIT))?;
         let cursor = &mut self.cursors[units.ilog2() as usize];
         loop {
             let segment = self.all.get_mut(cursor.segment)?;

@@ -59,12 +59,18 @@ fn the_order_of_frees_changes_no_position() {
 
 const LIMIT: usize = 16 << 20;
 
-fn state(leeway: Option<usize>) -> Lua {
+fn plain_state() -> Lua {
     let lua = Lua::new();
     lua.gc_stop();
-    leeway.inspect(|bytes| install(&lua, *bytes));
     lua.set_memory_limit(LIMIT).unwrap();
     lua
+}
+
+fn state(available: usize) -> (Lua, Arc<Footprint>) {
+    let (lua, footprint) = (plain_state(), Arc::new(Footprint::new(LIMIT / 4 * 5)));
+    footprint.set_available(available);
+    install(&lua, Arc::clone(&footprint));
+    (lua, footprint)
 }
 
 #[test]
@@ -72,8 +78,7 @@ fn without_holes_a_script_gets_as_far_as_without_an_arena() {
     let values = ["{}", "{i, i, i}", "'key:' .. i", "function() return i end"];
     let strings = [100, 3000, 70_000, 420_000, 600_000].map(|it| format!("i .. ('x'):rep({it})"));
     for value in values.into_iter().chain(strings.iter().map(String::as_str)) {
-        let [plain, with_arena] = [None, Some(0)].map(|leeway| {
-            let lua = state(leeway);
+        let [plain, with_arena] = [plain_state(), state(0).0].map(|lua| {
             let source = format!("t = {{}} for i = 1, 1e9 do t[i] = {value} end");
             assert!(matches!(lua.load(source).exec(), Err(Error::MemoryError(_))));
             lua.used_memory()
@@ -104,18 +109,21 @@ fn refill(lua: &Lua, every: usize, then: usize) -> mlua::Result<()> {
 #[test]
 fn holes_count_only_if_they_cannot_be_reused() {
     for then in [50_000, 600_000] {
-        assert!(matches!(refill(&state(Some(0)), 20, then), Err(Error::MemoryError(_))), "{then}");
-        refill(&state(Some(LIMIT)), 20, then).unwrap();
-        refill(&state(Some(0)), 1_000_000, then).unwrap();
+        assert!(matches!(refill(&state(0).0, 20, then), Err(Error::MemoryError(_))), "{then}");
+        refill(&state(2 * LIMIT).0, 20, then).unwrap();
+        refill(&state(0).0, 1_000_000, then).unwrap();
     }
-    refill(&state(Some(0)), 20, 3000).unwrap();
+    refill(&state(0).0, 20, 3000).unwrap();
 }
 
 #[test]
-fn a_state_is_charged_for_its_holes() {
-    let (dense, sparse) = (state(Some(0)), state(Some(LIMIT)));
-    refill(&dense, 1_000_000, 50_000).unwrap();
-    refill(&sparse, 20, 50_000).unwrap();
-    assert_eq!(charged_bytes(&dense), dense.used_memory());
-    assert!(charged_bytes(&sparse) > sparse.used_memory() + (3 << 20));
+fn a_state_borrows_only_for_its_holes_and_until_they_are_gone() {
+    let (dense, sparse) = (state(2 * LIMIT), state(2 * LIMIT));
+    refill(&dense.0, 1_000_000, 50_000).unwrap();
+    refill(&sparse.0, 20, 50_000).unwrap();
+    assert_eq!(dense.1.left(), None);
+    assert!(sparse.1.left().is_some_and(|it| it < 2 * LIMIT - 23_000_000));
+    sparse.0.load("kept = nil collectgarbage()").exec().unwrap();
+    tidy(&sparse.0);
+    assert_eq!(sparse.1.left(), None);
 }

@@ -4,8 +4,8 @@
 //! of it they run in the kept Lua state. The second runs in a fresh state from its start, so all
 //! three can draw on one account, and a script that only deletes can spend it all on its keys.
 
+use super::free::free_bytes;
 use super::{COMMAND_GROWTH_BYTES, SHORT_REPLY_BYTES};
-use crate::engine::base::pools::Pools;
 use crate::engine::handlers::Context;
 use crate::engine::keyspace::Keyspace;
 use crate::level::Feature;
@@ -23,6 +23,8 @@ const BYTES_PER_ARGUMENT: usize = 256;
 #[derive(Clone, Copy, Debug)]
 pub(in crate::engine) struct CleanupBudget {
     pub bytes: usize,
+    /// The rest of the free memory, which only the holes between Lua's objects may take.
+    leeway: usize,
     start_bytes: usize,
     /// The arguments of long commands, each of which may have left an undo step.
     arguments: usize,
@@ -40,11 +42,13 @@ impl CleanupBudget {
             && checkpoints.depth() == 1
             && keyspace.memory() < start_bytes + growth_max
             && !keyspace.ceiling().is_any_voter_leaking();
+        let free = free_bytes(keyspace, pools, start_bytes);
         // Listing the smallest keys takes about three times their size.
-        let bytes = free_bytes(keyspace, pools, start_bytes).min(3 * start_bytes).min(BYTES_MAX);
+        let bytes = free.min(3 * start_bytes).min(BYTES_MAX);
+        let leeway = free - bytes;
         // A key is charged for only its first change in a log entry, even if that is rolled back.
         let bytes = bytes.saturating_sub(2 * keyspace.changed_key_bytes());
-        applies.then_some(Self { bytes, start_bytes, arguments: 0 })
+        applies.then_some(Self { bytes, leeway, start_bytes, arguments: 0 })
     }
 
     /// What is left beside the script's changes and a Lua state of this size.
@@ -75,26 +79,16 @@ impl CleanupBudget {
         self.left(keyspace, 0).unwrap_or(0).saturating_sub(reply_bytes) / 5 * 4
     }
 
+    /// What Lua's objects and holes may take together, beside a command's reply.
+    pub fn footprint_max(&self, keyspace: &Keyspace, reply_bytes: usize) -> usize {
+        self.lua_bytes_max(keyspace, reply_bytes) / 4 * 5 + self.leeway
+    }
+
     /// Whether the script has shrunk the data, and left its node ample room to build the result.
     pub fn may_commit(&self, keyspace: &Keyspace, lua_bytes: usize, result_bytes: usize) -> bool {
         let reserve = keyspace.pools().map_or(0, |it| it.margin() as usize).min(self.bytes) / 2;
         keyspace.memory() < self.start_bytes
             && (result_bytes <= SHORT_REPLY_BYTES
                 || self.left(keyspace, lua_bytes) >= Some(reserve + 2 * result_bytes))
-    }
-}
-
-/// The memory that every voter should have free with this much data.
-fn free_bytes(keyspace: &Keyspace, pools: Pools, data_bytes: usize) -> usize {
-    let (ceiling, margin) =
-        (keyspace.ceiling(), pools.dense(keyspace.is_dense()).margin() as usize);
-    // A store stops growing when one margin is left, except for the writes in flight.
-    let when_full = margin / 4 * 3;
-    let usable = ceiling.store_bytes() + margin / 2;
-    match ceiling.is_any_voter_short() {
-        false => usable.saturating_sub(data_bytes + data_bytes / 16).max(when_full),
-        true if data_bytes + when_full >= ceiling.store_bytes() => when_full,
-        // Something other than the data has taken the memory, and may not have stopped there.
-        true => margin / 2,
     }
 }

@@ -21,6 +21,7 @@
 //! bring back what it contained: pops are checked beforehand, and other requests are rolled back.
 
 pub(in crate::engine) mod cleanup;
+mod free;
 
 use super::database_limit;
 use super::rollback::Failure;
@@ -340,7 +341,7 @@ impl Context<'_> {
             None => headroom(self.keyspace)
                 .max(self.entry.reserved_end.saturating_sub(self.keyspace.memory())),
         };
-        Room(bytes, self.local.allocation_hook)
+        Room(bytes.min(self.request.room_max.unwrap_or(usize::MAX)), self.local.allocation_hook)
     }
 
     /// The memory for decoding a part of a backup. Outside a transaction, this exceeds the headroom

@@ -16,14 +16,14 @@ const ID: &str = "i .. ('x'):rep(200)";
 
 const DELETE: &str = "for _, id in ipairs(ids) do redis.call('DEL', 'job:' .. id) end";
 
-fn eval(engine: &mut Engine, script: &str) -> String {
+pub(super) fn eval(engine: &mut Engine, script: &str) -> String {
     advance(engine, 1);
     String::from_utf8(run_words(engine, Resp2, &[b"EVAL", script.as_bytes(), b"0"])).unwrap()
 }
 
 /// Runs a script, and checks its peak memory.
 #[track_caller]
-fn eval_within(engine: &mut Engine, bytes_max: usize, script: &str) -> String {
+pub(super) fn eval_within(engine: &mut Engine, bytes_max: usize, script: &str) -> String {
     let (before, _) = (heap_bytes(), take_transient());
     let reply = eval(engine, script);
     let peak = heap_bytes().wrapping_add(take_transient()).wrapping_sub(before);
@@ -31,7 +31,7 @@ fn eval_within(engine: &mut Engine, bytes_max: usize, script: &str) -> String {
     reply
 }
 
-fn report(engine: &mut Engine, pressure: u8) {
+pub(super) fn report(engine: &mut Engine, pressure: u8) {
     check(engine, &format!("RAFT.SETTING MEMORY {} {pressure}", 128 << 20), "+OK\r\n");
 }
 

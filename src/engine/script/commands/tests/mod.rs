@@ -2,6 +2,7 @@ mod builtins;
 mod cleanup;
 mod defects;
 mod determinism;
+mod holes;
 mod metering;
 mod redis8;
 mod replies;

@@ -1,0 +1,35 @@
+//! Estimates of the real memory that is free, which are the same on all nodes.
+
+use crate::engine::base::pools::Pools;
+use crate::engine::handlers::Context;
+use crate::engine::keyspace::Keyspace;
+
+/// The memory that every voter should have free with this much data.
+pub(super) fn free_bytes(keyspace: &Keyspace, pools: Pools, data_bytes: usize) -> usize {
+    let (ceiling, margin) =
+        (keyspace.ceiling(), pools.dense(keyspace.is_dense()).margin() as usize);
+    // A store stops growing when one margin is left, except for the writes in flight.
+    let when_full = margin / 4 * 3;
+    let usable = ceiling.store_bytes() + margin / 2;
+    match ceiling.is_any_voter_short() {
+        false => usable.saturating_sub(data_bytes + data_bytes / 16).max(when_full),
+        true if data_bytes + when_full >= ceiling.store_bytes() => when_full,
+        // Something other than the data has taken the memory, and may not have stopped there.
+        true => margin / 2,
+    }
+}
+
+impl Context<'_> {
+    /// The free memory that the running request has not used for its changes or its reply.
+    pub(in crate::engine) fn unspent_bytes(&self) -> usize {
+        let (keyspace, checkpoints) = (&*self.keyspace, &self.entry.checkpoints);
+        let pools = keyspace.pools().filter(|_| !keyspace.ceiling().is_any_voter_leaking());
+        let Some(pools) = pools else { return 0 };
+        let bytes = keyspace.memory();
+        let start_bytes = checkpoints.budget().map_or(bytes, |it| it.start_bytes);
+        // Undo steps take about twice their charge.
+        let undo_bytes = (bytes + keyspace.undo_bytes()).saturating_sub(bytes.max(start_bytes));
+        let spent = bytes.saturating_sub(start_bytes) + 2 * undo_bytes + checkpoints.result_bytes;
+        free_bytes(keyspace, pools, start_bytes).saturating_sub(spent)
+    }
+}

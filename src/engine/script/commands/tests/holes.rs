@@ -1,0 +1,103 @@
+//! Scripts whose garbage leaves holes, measured against the allocator.
+
+use super::cleanup::{eval, eval_within, report};
+use crate::engine::Engine;
+use crate::engine::testing::{check, engine, exec};
+
+/// What a 128 MiB node has free without data, and a little for the arena's bitmaps.
+const FREE_BYTES: usize = 84 << 20;
+
+const TOO_MUCH: &str = "-ERR Script was stopped: it needs too much memory";
+const OVER_BUDGET: &str = "-OOM Script was stopped and rolled back";
+
+/// Arguments for [`holes`]: within the script's own allowance, and nearly all free memory.
+const FEW: usize = 30_000;
+const MANY: usize = 76_000;
+
+fn node() -> Engine {
+    let mut engine = engine();
+    report(&mut engine, 0);
+    engine
+}
+
+/// Leaves about this many kilobytes of values and holes. The values of each round are too large
+/// for the holes of the last.
+fn holes(kilobytes: usize) -> String {
+    format!(
+        "local kept = {{}}
+        for round = 0, 4 do
+            local text = ('x'):rep(480 * 5 ^ round)
+            local all = {{}}
+            for i = 1, {kilobytes} * 200 / #text do all[i] = i .. text end
+            for i = 1, #all, 5 do kept[#kept + 1] = all[i] end
+        end"
+    )
+}
+
+/// The largest argument for [`holes`], in steps of 2 MB, with which the script succeeds.
+fn largest(mut succeeds: impl FnMut(&str) -> bool) -> usize {
+    let sizes = Vec::from_iter((FEW..2 * MANY).step_by(2000));
+    sizes[sizes.partition_point(|it| succeeds(&holes(*it))) - 1]
+}
+
+#[test]
+fn holes_may_take_the_free_memory_and_no_more() {
+    let mut engine = node();
+    let script = format!("{} return redis.call('INCR', 'runs')", holes(MANY));
+    assert_eq!(eval_within(&mut engine, FREE_BYTES, &script), ":1\r\n");
+    assert_eq!(exec(&mut engine, &[&format!("EVAL \"{script}\" 0")]), "*1\r\n:2\r\n");
+    let script = format!("redis.call('INCR', 'runs') {}", holes(2 * MANY));
+    assert!(eval_within(&mut engine, FREE_BYTES, &script).starts_with(TOO_MUCH));
+    check(&mut engine, "GET runs", "$1\r\n2\r\n");
+}
+
+#[test]
+fn holes_share_the_free_memory_with_changes_and_replies() {
+    let write = "redis.call('SETRANGE', 'k', 15e6, 'x')";
+    let mut engine = node();
+    for (before, after, error) in [
+        (write, "", TOO_MUCH),
+        ("", write, OVER_BUDGET),
+        ("", "for i = 1, 15e3 do redis.call('SET', i, kept[1] .. kept[2]) end", TOO_MUCH),
+        ("", "redis.call('RPUSH', 'k', unpack(repeated(kept[#kept], 40)))", OVER_BUDGET),
+        ("", "redis.call('SET', 'k', 1) return repeated(kept[#kept], 50)", OVER_BUDGET),
+        ("", "cjson.encode(repeated(kept[#kept], 25))", "-ERR"),
+    ] {
+        let repeated = "local function repeated(value, count)
+            local list = {} for i = 1, count do list[i] = value end return list
+        end";
+        let script = |size| format!("{repeated} {before} {} {after}", holes(size));
+        let reply = eval(&mut engine, &script(MANY));
+        assert!(reply.starts_with(error), "{before}{after}: {reply:.80}");
+        check(&mut engine, "DBSIZE", ":0\r\n");
+        let reply = eval(&mut engine, &script(FEW));
+        assert!(!reply.starts_with('-'), "{before}{after}: {reply:.80}");
+        check(&mut engine, "FLUSHALL", "+OK\r\n");
+    }
+}
+
+#[test]
+fn the_limit_does_not_depend_on_how_many_replies_are_replayed() {
+    let [replayed, executed] = [300_000, 0].map(|allotted| {
+        let mut engine = node();
+        engine.runtime.limits.allotted_instructions = allotted;
+        largest(|holes| {
+            check(&mut engine, "FLUSHALL", "+OK\r\n");
+            let writes = "for i = 1, 3 do redis.call('SETRANGE', i, 5e6, 'x') end";
+            eval(&mut engine, &format!("{writes} {holes}")) == "$-1\r\n"
+        })
+    });
+    assert_eq!(replayed, executed);
+    assert!(replayed < MANY, "{replayed}");
+}
+
+/// A cleanup's budget is small if the data is, but its holes may take the rest.
+#[test]
+fn the_holes_of_a_cleanup_may_take_the_free_memory() {
+    let mut engine = node();
+    check(&mut engine, "SETRANGE k 12999999 x", ":13000000\r\n");
+    // The first run fails at once.
+    engine.runtime.limits.memory = 4 << 20;
+    let script = format!("{} return redis.call('DEL', 'k')", holes(54_000));
+    assert_eq!(eval_within(&mut engine, FREE_BYTES, &script), ":1\r\n");
+}

@@ -1,0 +1,85 @@
+//! Shares the free memory between a fresh Lua state and its script's commands.
+//!
+//! The state's objects and holes (`sys::lua::arena`) have an allowance of their own. Beyond that,
+//! they borrow what the request has not spent otherwise, and its commands must fit into the rest.
+//!
+//! Nodes differ in how many commands they ran in the kept state, and so in what they have spent
+//! while they replay those. No outcome depends on that: a script begins to borrow only far beyond
+//! the kept state's allotment, when no node has replies left to replay.
+
+use std::cell::Cell;
+
+use mlua::Lua;
+
+use super::direct::Exchange;
+use super::{Limits, collector};
+use crate::engine::handlers::context::budget::AllocationHook;
+use crate::sys::lua::arena::Footprint;
+use crate::sys::lua::{Service, Token};
+
+/// Updates the limits before and after each command.
+pub struct FreshExchange<'e, 'r, 'a, 'b> {
+    pub inner: &'e mut Exchange<'r, 'a, 'b>,
+    pub lua: &'e Lua,
+}
+
+impl Service for FreshExchange<'_, '_, '_, '_> {
+    fn call(&mut self, function: u8, arguments: &[Token<'_>], is_deep: bool) -> bool {
+        let footprint = self.inner.host.footprint();
+        let cleanup_bytes = self.inner.caller.cleanup.is_some().then(|| self.lua.used_memory());
+        if let Some(lua_bytes) = cleanup_bytes {
+            self.inner.caller.limit_command(arguments.len(), lua_bytes);
+            footprint.inspect(|it| self.inner.caller.lend_to(it, 0));
+        }
+        let raises = match footprint.and_then(Footprint::left) {
+            None => self.inner.call(function, arguments, is_deep),
+            Some(left) => {
+                let usual = self.inner.caller.narrow_command(left);
+                let raises = self.inner.call(function, arguments, is_deep);
+                self.inner.caller.restore_command_limits(usual);
+                raises
+            }
+        };
+        if let Some(lua_bytes) = cleanup_bytes {
+            collector::set_limit(self.lua, self.inner.caller.lua_bytes_max(lua_bytes));
+        }
+        if let Some(footprint) = footprint {
+            let reply_bytes = self.inner.caller.reply().len();
+            self.inner.caller.lend_to(footprint, reply_bytes);
+        }
+        raises
+    }
+
+    fn next(&mut self) -> Token<'_> {
+        self.inner.next()
+    }
+
+    fn take(&mut self, token: Token<'_>) -> bool {
+        self.inner.take(token)
+    }
+
+    fn takes_status(&self) -> bool {
+        self.inner.takes_status()
+    }
+}
+
+/// Lets the node make room for a state that outgrows its memory limit through its holes.
+pub struct Announcer {
+    hook: AllocationHook,
+    step: usize,
+    announced: Cell<usize>,
+}
+
+impl Announcer {
+    pub fn new(limits: &Limits) -> Self {
+        let (hook, bytes) = (limits.allocation_hook, limits.memory);
+        Self { hook, step: bytes / 4, announced: Cell::new(bytes) }
+    }
+
+    pub fn check(&self, footprint: &Footprint) {
+        if footprint.bytes() > self.announced.get() {
+            self.announced.set(footprint.bytes() + self.step);
+            (self.hook)(self.step);
+        }
+    }
+}
