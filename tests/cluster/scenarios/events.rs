@@ -5,7 +5,7 @@ use std::time::Duration;
 use rustix::process::Signal;
 use support::rng::Rng;
 
-use super::applications::CACHED;
+use super::applications::{CACHED, report};
 use super::backups::{back_up, flush_and_restore, flush_and_undo, stop_and_cold_start};
 use super::connection::Connection;
 use super::endpoints::User;
@@ -189,7 +189,8 @@ fn saturate(fleet: &mut Fleet, rng: &mut Rng) {
 }
 
 /// A runaway client writes more than a node has left, and then its keys are deleted. A cache must
-/// take all of it, and a store must refuse some.
+/// take all of it, and a store must refuse some. Before that, it sends a script whose holes would
+/// take more than a node has left.
 fn overflow(fleet: &mut Fleet, rng: &mut Rng) {
     const BATCHES: usize = 150;
     let node = follower(fleet, rng);
@@ -200,6 +201,12 @@ fn overflow(fleet: &mut Fleet, rng: &mut Rng) {
     }
     endpoints.flood.begin();
     let mut writer = connect();
+    let pass_bytes = (fleet.shape.megabytes().0 << 20) as usize / 18;
+    writer.send(&report::command("runaway:report", pass_bytes)).unwrap();
+    let reply = writer.receive_any().unwrap().text();
+    if !reply.contains("it needs too much memory") {
+        fleet.deviates(&format!("the runaway script has replied {reply}"));
+    }
     let outcome = (0..BATCHES).try_for_each(|batch| {
         let commands = (0..32).map(|key| format!("SETRANGE runaway:{batch}:{key} 32000 x"));
         writer.pipeline(&commands.collect::<Vec<_>>()).map(drop)

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::thread;
 use std::time::Duration;
 
-use super::applications::CACHED;
+use super::applications::{CACHED, report};
 use super::connection::Connection;
 use super::endpoints::{Endpoints, User};
 use super::verdict::Outcome;
@@ -31,7 +31,8 @@ impl Load {
 
     /// Saturates each role of these nodes in turn.
     pub fn saturate(endpoints: &Arc<Endpoints>, nodes: &[usize]) {
-        for load in [Self::on_apply_role(), Self::on_raft_role(), Self::on_net_role()] {
+        let roles = [Self::on_apply_role(), Self::on_raft_role(), Self::on_net_role()];
+        for load in roles.into_iter().chain([Self::of_long_scripts()]) {
             load.during(endpoints, nodes, || wait::rest(Duration::from_secs(3)));
         }
     }
@@ -40,6 +41,11 @@ impl Load {
     fn on_apply_role() -> Self {
         let script = "for\ti=1,500\tdo\tredis.call('INCR',KEYS[1]..i)\tend";
         Self::unpaced(20, vec![format!("EVAL {script} 1 {{load}}"); 2])
+    }
+
+    /// Each of these needs a fresh Lua state.
+    fn of_long_scripts() -> Self {
+        Self::unpaced(2, vec![report::command("{load}", 2_000_000)])
     }
 
     /// Large values, which are stored without a copy.

@@ -10,6 +10,7 @@ mod cache;
 mod feeds;
 mod locks;
 mod queue;
+pub mod report;
 mod scanner;
 mod sessions;
 mod slow_clients;
@@ -45,6 +46,7 @@ pub const APPLICATIONS: &[(&str, u8, Kind)] = &[
     ("scanner", SCANNED, steady::<scanner::Scanner>()),
     ("broadcast", STORED, Kind::Surge(broadcast::run)),
     ("bulk", CACHED, Kind::Surge(bulk::run)),
+    ("report", STORED, Kind::Surge(report::run)),
     ("slow_readers", STORED, Kind::Surge(slow_clients::read)),
     ("slow_uploaders", CACHED, Kind::Surge(slow_clients::upload)),
 ];
