@@ -35,6 +35,19 @@ impl Bitmap {
         None
     }
 
+    /// Where the free units that begin at `units.start` end, at most at `units.end`.
+    pub fn end_of_hole(&self, units: Range<usize>) -> usize {
+        let mut at = units.start;
+        while let Some(word) = self.0.get(at / WORD).filter(|_| at < units.end) {
+            let word = word >> (at % WORD);
+            if word != 0 {
+                return units.end.min(at + word.trailing_zeros() as usize);
+            }
+            at += WORD - at % WORD;
+        }
+        units.end.min(at)
+    }
+
     #[inline]
     fn last_used(&self, units: Range<usize>) -> Option<usize> {
         let mut end = units.end;

@@ -54,7 +54,7 @@ pub(crate) fn install(lua: &Lua, footprint: Arc<Footprint>) {
     lua.exec_raw_lua(|raw| unsafe {
         let (main_state, mut account) = (mayfly_main_state(raw.state()), ptr::null_mut());
         let outer = ffi::lua_getallocf(main_state, &raw mut account);
-        let (account, segments) = (account.cast(), Segments::default());
+        let (account, segments) = (account.cast(), Segments::new());
         let arena = Box::new(Arena { outer, account, main_state, footprint, segments });
         ffi::lua_setallocf(main_state, mayfly_arena_allocate, Box::into_raw(arena).cast());
     });

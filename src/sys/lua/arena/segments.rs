@@ -1,5 +1,8 @@
 //! Places blocks in segments. A position depends on the earlier allocations and on which blocks
 //! have been freed, but neither on the order in which they were freed nor on any address.
+//!
+//! Blocks of one size tend to die together, so each size class fills a *run* of its own. Otherwise
+//! a script that keeps a short id for each long string would leave holes no larger than a string.
 
 use std::alloc::{self, Layout};
 use std::ptr::NonNull;
@@ -24,6 +27,51 @@ const BLOCKS_MIN: usize = 4;
 /// this, which keeps its cost in proportion to the allocations.
 const FREED_SHARE: usize = 16;
 
+/// A new run takes up to its class's size divided by this, which bounds the room that runs waste.
+const RUN_SHARE: usize = 4;
+
+/// One class for each of the first eight sizes, and then four for each power of two.
+const fn class_of(units: usize) -> usize {
+    let shift = ((units - 1) | 4).ilog2() as usize - 2;
+    4 * shift + ((units - 1) >> shift)
+}
+
+const CLASSES: usize = class_of(BLOCK_BYTES_MAX / UNIT) + 1;
+
+#[derive(Clone, Copy, Default)]
+struct Class {
+    /// The unused part of its run, which the bitmap has as used. The search for the next run
+    /// continues here.
+    next: Position,
+    end: usize,
+    /// The size of its blocks.
+    units: usize,
+}
+
+impl Class {
+    /// Takes the next hole that has room for a block of this size.
+    fn start_run(&mut self, segments: &mut [Segment], units: usize) -> Option<()> {
+        self.end_run(segments);
+        loop {
+            let used = &mut segments.get_mut(self.next.segment)?.used;
+            if let Some(start) = used.find(self.next.unit, units) {
+                let wanted = (self.units / RUN_SHARE).max(1).next_multiple_of(units);
+                (self.next.unit, self.end) = (start, used.end_of_hole(start..start + wanted));
+                used.flip(start..self.end);
+                return Some(());
+            }
+            (self.next, self.end) = (Position { segment: self.next.segment + 1, unit: 0 }, 0);
+        }
+    }
+
+    fn end_run(&mut self, segments: &mut [Segment]) {
+        if self.next.unit < self.end {
+            segments[self.next.segment].used.flip(self.next.unit..self.end);
+            self.end = self.next.unit;
+        }
+    }
+}
+
 struct Segment {
     start: NonNull<u8>,
     layout: Layout,
@@ -44,7 +92,6 @@ pub struct Position {
     unit: usize,
 }
 
-#[derive(Default)]
 pub struct Segments {
     /// In the order of their creation.
     all: Vec<Segment>,
@@ -52,8 +99,7 @@ pub struct Segments {
     by_address: Vec<(usize, usize)>,
     /// The segment of the last lookup. A collection frees most objects in the order of their age.
     recent: usize,
-    /// Where the search continues, for each power of two of a block's units.
-    cursors: [Position; (BLOCK_BYTES_MAX / UNIT).ilog2() as usize + 1],
+    classes: [Class; CLASSES],
     total_bytes: usize,
     /// The requested sizes of all blocks.
     placed_bytes: usize,
@@ -62,6 +108,18 @@ pub struct Segments {
 }
 
 impl Segments {
+    pub fn new() -> Self {
+        Self {
+            all: Vec::new(),
+            by_address: Vec::new(),
+            recent: 0,
+            classes: [Class::default(); CLASSES],
+            total_bytes: 0,
+            placed_bytes: 0,
+            freed_bytes: 0,
+        }
+    }
+
     /// The bytes that no block uses, apart from one small segment's worth.
     pub fn holes(&self) -> usize {
         self.holes_with(0)
@@ -88,19 +146,17 @@ impl Segments {
     #[inline]
     pub fn place(&mut self, bytes: usize) -> Option<NonNull<u8>> {
         let units = (bytes <= BLOCK_BYTES_MAX).then(|| bytes.div_ceil(UNIT))?;
-        let cursor = &mut self.cursors[units.ilog2() as usize];
-        loop {
-            let segment = self.all.get_mut(cursor.segment)?;
-            if let Some(unit) = segment.used.find(cursor.unit, units) {
-                cursor.unit = unit + units;
-                segment.used.flip(unit..cursor.unit);
-                segment.blocks += 1;
-                self.placed_bytes += bytes;
-                // SAFETY: the bitmap has as many units as the segment.
-                return Some(unsafe { segment.start.add(unit * UNIT) });
-            }
-            *cursor = Position { segment: cursor.segment + 1, unit: 0 };
+        let class = &mut self.classes[class_of(units)];
+        if class.next.unit + units > class.end {
+            class.start_run(&mut self.all, units)?;
         }
+        let (segment, unit) = (&mut self.all[class.next.segment], class.next.unit);
+        class.next.unit += units;
+        class.units += units;
+        segment.blocks += 1;
+        self.placed_bytes += bytes;
+        // SAFETY: a run lies within the bitmap, which has as many units as the segment.
+        Some(unsafe { segment.start.add(unit * UNIT) })
     }
 
     /// Returns `None` for an address outside the segments.
@@ -124,7 +180,12 @@ impl Segments {
     #[inline]
     pub fn shrink(&mut self, block: Position, bytes: usize, new_bytes: usize) {
         let segment = &mut self.all[block.segment];
-        segment.used.flip(block.unit + new_bytes.div_ceil(UNIT)..block.unit + bytes.div_ceil(UNIT));
+        let (units, new_units) = (bytes.div_ceil(UNIT), new_bytes.div_ceil(UNIT));
+        segment.used.flip(block.unit + new_units..block.unit + units);
+        self.classes[class_of(units)].units -= units;
+        if new_units > 0 {
+            self.classes[class_of(new_units)].units += new_units;
+        }
         segment.blocks -= usize::from(new_bytes == 0);
         self.placed_bytes -= bytes - new_bytes;
         self.freed_bytes += bytes - new_bytes;
@@ -133,9 +194,13 @@ impl Segments {
     /// If enough has been freed, releases the empty segments and lets the search start over.
     pub fn tidy(&mut self) {
         if self.freed_bytes > self.total_bytes / FREED_SHARE {
+            for class in &mut self.classes {
+                class.end_run(&mut self.all);
+                (class.next, class.end) = Default::default();
+            }
             self.all.retain(|it| it.blocks > 0);
             self.index();
-            (self.cursors, self.freed_bytes) = Default::default();
+            self.freed_bytes = 0;
         }
     }
 

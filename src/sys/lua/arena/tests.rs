@@ -18,6 +18,8 @@ fn a_bitmap_finds_the_first_hole_that_is_large_enough() {
         let (from, count) = (random.below(513), 1 + (random.below(200) >> random.below(6)));
         let hole = (from..=512 - count).find(|at| !model[*at..*at + count].contains(&true));
         assert_eq!(bitmap.find(from, count), hole);
+        let free = model[from..].iter().take(count).take_while(|it| !**it).count();
+        assert_eq!(bitmap.end_of_hole(from..from + count), from + free);
     }
 }
 
@@ -25,7 +27,7 @@ fn a_bitmap_finds_the_first_hole_that_is_large_enough() {
 /// positions, and the unused bytes after each round.
 fn history(order_seed: u64) -> (Vec<segments::Position>, Vec<usize>) {
     let (sizes, order) = (&mut Random::new(1), &mut Random::new(order_seed));
-    let (mut segments, mut live) = (Segments::default(), Vec::new());
+    let (mut segments, mut live) = (Segments::new(), Vec::new());
     let (mut positions, mut unused) = (Vec::new(), Vec::new());
     for _ in 0..8 {
         for tag in (0..=u8::MAX).cycle().take(400) {
@@ -126,4 +128,21 @@ fn a_state_borrows_only_for_its_holes_and_until_they_are_gone() {
     sparse.0.load("kept = nil collectgarbage()").exec().unwrap();
     tidy(&sparse.0);
     assert_eq!(sparse.1.left(), None);
+}
+
+#[test]
+fn survivors_of_another_size_leave_the_holes_usable() {
+    for (kept, dropped, then) in [(0, 2000, 20_000), (3000, 40_000, 200_000), (100, 400, 20_000)] {
+        let source = "local kept, dropped, larger = ...
+            local ids, all = {}, {}
+            for i = 1, 12e6 / (kept + dropped + 120) do
+                all[i], ids[i] = i .. ('x'):rep(dropped), i .. ('y'):rep(kept)
+            end
+            all = {}
+            collectgarbage()
+            collectgarbage('stop')
+            for i = 1, 11e6 / larger do all[i] = i .. ('x'):rep(larger) end";
+        let result = state(0).0.load(source).call::<()>((kept, dropped, then));
+        assert!(result.is_ok(), "{kept}, {dropped}, {then}");
+    }
 }
