@@ -7,13 +7,10 @@
 //! while they replay those. No outcome depends on that: a script begins to borrow only far beyond
 //! the kept state's allotment, when no node has replies left to replay.
 
-use std::cell::Cell;
-
 use mlua::Lua;
 
+use super::collector;
 use super::direct::Exchange;
-use super::{Limits, collector};
-use crate::engine::handlers::context::budget::AllocationHook;
 use crate::sys::lua::arena::Footprint;
 use crate::sys::lua::{Service, Token};
 
@@ -60,26 +57,5 @@ impl Service for FreshExchange<'_, '_, '_, '_> {
 
     fn takes_status(&self) -> bool {
         self.inner.takes_status()
-    }
-}
-
-/// Lets the node make room for a state that outgrows its memory limit through its holes.
-pub struct Announcer {
-    hook: AllocationHook,
-    step: usize,
-    announced: Cell<usize>,
-}
-
-impl Announcer {
-    pub fn new(limits: &Limits) -> Self {
-        let (hook, bytes) = (limits.allocation_hook, limits.memory);
-        Self { hook, step: bytes / 4, announced: Cell::new(bytes) }
-    }
-
-    pub fn check(&self, footprint: &Footprint) {
-        if footprint.bytes() > self.announced.get() {
-            self.announced.set(footprint.bytes() + self.step);
-            (self.hook)(self.step);
-        }
     }
 }

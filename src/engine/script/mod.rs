@@ -150,7 +150,7 @@ pub(crate) struct Limits {
     /// The number of VM instructions charged as one.
     pub instructions_per_step: u32,
     pub look: Look,
-    /// Tells the node about a fresh state's growth beyond `memory`.
+    /// Lets the node make room for a fresh state.
     pub allocation_hook: AllocationHook,
     /// The `script-evaluator` setting. It may differ between nodes: see `evaluator`.
     pub uses_evaluator: bool,
@@ -553,7 +553,10 @@ fn run(
         caller.restart(start);
         caller.stop_recording();
         let (kind, limits) = limits.of_fresh_state(caller.context(), job);
-        (limits.allocation_hook)(limits.memory);
+        // An arena announces only what it really takes.
+        if !level.has(Feature::ScriptArenas) {
+            (limits.allocation_hook)(limits.memory);
+        }
         attempt = Vm::new(kind, limits, level).attempt(job, &mut caller, seed);
     }
     if let Some(stop) = caller.abort() {

@@ -15,7 +15,6 @@ use super::convert::Writer;
 use super::direct::{self, Direct, Exchange};
 use super::errors::{cause_of, is_about_depth, is_memory};
 use super::evaluator::{Program, Scratch};
-use super::fresh::Announcer;
 use super::host::{Host, Running, Stop};
 use super::host_api::host_api;
 use super::indirect::answer;
@@ -228,7 +227,11 @@ impl Vm {
             vm.watch()?;
         }
         if kind == Kind::Fresh && level.has(Feature::ScriptArenas) {
-            arena::install(&vm.lua, vm.host.add_footprint(limits.footprint));
+            arena::install(
+                &vm.lua,
+                vm.host.add_footprint(limits.footprint),
+                limits.allocation_hook,
+            );
         }
         Ok(vm)
     }
@@ -633,7 +636,7 @@ impl Vm {
         let triggers = HookTriggers::new().every_nth_instruction(every);
         let (host, is_fresh) = (self.host.clone(), self.kind != Kind::Kept);
         let Limits { instructions_per_step, look, allotted_instructions, .. } = self.limits;
-        let (progress, announcer) = (AtomicU64::new(0), Announcer::new(&self.limits));
+        let progress = AtomicU64::new(0);
         self.lua.set_global_hook(triggers, move |lua, _| {
             host.charge((every / instructions_per_step).into())?;
             let work = sys::lua::spent();
@@ -649,7 +652,6 @@ impl Vm {
                     sys::lua::model_cache();
                 }
                 check_memory(lua, &host)?;
-                host.footprint().inspect(|it| announcer.check(it));
             } else if lua.inspect_stack(DEPTH_SURE, |_| ()).is_some() {
                 return Err(host.stop(Stop::Memory));
             }

@@ -38,6 +38,7 @@ struct Arena {
     /// The last block that Lua frees.
     main_state: *mut lua_State,
     footprint: Arc<Footprint>,
+    announce: fn(usize),
     segments: Segments,
 }
 
@@ -48,14 +49,17 @@ unsafe extern "C" {
 }
 
 /// Gives the state an arena for the rest of its life. Precondition: it has none yet.
-pub(crate) fn install(lua: &Lua, footprint: Arc<Footprint>) {
+///
+/// It calls `announce` before it takes that many bytes from the global allocator. That function
+/// must neither use the state nor unwind.
+pub(crate) fn install(lua: &Lua, footprint: Arc<Footprint>, announce: fn(usize)) {
     // SAFETY: the state is locked and alive, and has mlua's allocator. That remains in charge of
     // the existing blocks, and our `lua_getallocf` still returns it.
     lua.exec_raw_lua(|raw| unsafe {
         let (main_state, mut account) = (mayfly_main_state(raw.state()), ptr::null_mut());
         let outer = ffi::lua_getallocf(main_state, &raw mut account);
         let (account, segments) = (account.cast(), Segments::new());
-        let arena = Box::new(Arena { outer, account, main_state, footprint, segments });
+        let arena = Box::new(Arena { outer, account, main_state, footprint, announce, segments });
         ffi::lua_setallocf(main_state, mayfly_arena_allocate, Box::into_raw(arena).cast());
     });
 }
@@ -121,7 +125,8 @@ impl Arena {
         // SAFETY: mlua frees the account after the state. The blocks have the stated sizes.
         unsafe {
             let moved = if new_size <= BLOCK_BYTES_MAX {
-                let Some(placed) = self.segments.allocate(new_size, holes_max) else {
+                let Some(placed) = self.segments.allocate(new_size, holes_max, self.announce)
+                else {
                     return ptr::null_mut();
                 };
                 placed.as_ptr().cast()
@@ -130,6 +135,7 @@ impl Arena {
                 if self.segments.holes() > holes_max {
                     return ptr::null_mut();
                 }
+                (self.announce)(new_size);
                 if self.segments.position_of(block.addr()).is_none() {
                     return (self.outer)(self.account.cast(), block, size, new_size);
                 }

@@ -131,13 +131,19 @@ impl Segments {
 
     /// Returns `None` if that needs a new segment, and the holes would then exceed `holes_max`.
     /// Precondition: `bytes` is between 1 and [`BLOCK_BYTES_MAX`].
-    pub fn allocate(&mut self, bytes: usize, holes_max: usize) -> Option<NonNull<u8>> {
+    pub fn allocate(
+        &mut self,
+        bytes: usize,
+        holes_max: usize,
+        announce: fn(usize),
+    ) -> Option<NonNull<u8>> {
         self.tidy();
         self.place(bytes).or_else(|| {
             let block = bytes.next_multiple_of(UNIT);
             let size = block * SEGMENT_BYTES_MIN.div_ceil(block).max(BLOCKS_MIN);
             let size = size.next_multiple_of(UNIT * bitmap::WORD);
-            (self.holes_with(size - bytes) <= holes_max).then(|| self.grow(size))?;
+            (self.holes_with(size - bytes) <= holes_max).then(|| announce(size))?;
+            self.grow(size);
             self.place(bytes)
         })
     }

@@ -32,7 +32,7 @@ fn history(order_seed: u64) -> (Vec<segments::Position>, Vec<usize>) {
     for _ in 0..8 {
         for tag in (0..=u8::MAX).cycle().take(400) {
             let bytes = 1 + (sizes.below(BLOCK_BYTES_MAX) >> sizes.below(16));
-            let block = segments.allocate(bytes, usize::MAX).unwrap();
+            let block = segments.allocate(bytes, usize::MAX, drop).unwrap();
             // SAFETY: the block has this size.
             unsafe { block.write_bytes(tag, bytes) };
             positions.push(segments.position_of(block.addr().get()).unwrap());
@@ -71,7 +71,7 @@ fn plain_state() -> Lua {
 fn state(available: usize) -> (Lua, Arc<Footprint>) {
     let (lua, footprint) = (plain_state(), Arc::new(Footprint::new(LIMIT / 4 * 5)));
     footprint.set_available(available);
-    install(&lua, Arc::clone(&footprint));
+    install(&lua, Arc::clone(&footprint), drop);
     (lua, footprint)
 }
 

@@ -1,5 +1,7 @@
 //! Scripts whose garbage leaves holes, measured against the allocator.
 
+use std::cell::Cell;
+
 use super::cleanup::{eval, eval_within, report};
 use crate::engine::Engine;
 use crate::engine::testing::{check, engine, exec};
@@ -100,4 +102,21 @@ fn the_holes_of_a_cleanup_may_take_the_free_memory() {
     engine.runtime.limits.memory = 4 << 20;
     let script = format!("{} return redis.call('DEL', 'k')", holes(54_000));
     assert_eq!(eval_within(&mut engine, FREE_BYTES, &script), ":1\r\n");
+}
+
+/// To make room, a node drops its snapshot and disconnects slow clients.
+#[test]
+fn a_script_asks_its_node_only_for_the_memory_that_it_takes() {
+    thread_local!(static ANNOUNCED: Cell<usize> = const { Cell::new(0) });
+    let mut engine = node();
+    engine.set_allocation_hook(|bytes| ANNOUNCED.set(ANNOUNCED.get() + bytes));
+    for (script, megabytes) in [
+        ("for i = 1, 5e6 do end".to_owned(), 0..1),
+        ("return #('x'):rep(9e6)".to_owned(), 9..20),
+        (holes(MANY), 60..90),
+    ] {
+        assert!(!eval(&mut engine, &script).starts_with('-'));
+        let announced = ANNOUNCED.take() / 1_000_000;
+        assert!(megabytes.contains(&announced), "{announced} MB: {script}");
+    }
 }
