@@ -60,6 +60,8 @@ pub const EVENTS: &[Event] = &[
     event("narrow_join", join_over_a_narrow_link),
     Event { is_exclusive: true, ..event("saturation", saturate) },
     event("overflow", overflow),
+    // The script may need the memory of slow clients.
+    Event { has_surges: false, ..event("runaway_script", run_away_in_a_script) },
     Event { may_change_leader: true, ..event("rolling_restart", restart_all) },
     event("restore", flush_and_restore),
     // Slow clients may need the memory of the flushed data.
@@ -189,8 +191,7 @@ fn saturate(fleet: &mut Fleet, rng: &mut Rng) {
 }
 
 /// A runaway client writes more than a node has left, and then its keys are deleted. A cache must
-/// take all of it, and a store must refuse some. Before that, it sends a script whose holes would
-/// take more than a node has left.
+/// take all of it, and a store must refuse some.
 fn overflow(fleet: &mut Fleet, rng: &mut Rng) {
     const BATCHES: usize = 150;
     let node = follower(fleet, rng);
@@ -201,12 +202,6 @@ fn overflow(fleet: &mut Fleet, rng: &mut Rng) {
     }
     endpoints.flood.begin();
     let mut writer = connect();
-    let pass_bytes = (fleet.shape.megabytes().0 << 20) as usize / 18;
-    writer.send(&report::command("runaway:report", pass_bytes)).unwrap();
-    let reply = writer.receive_any().unwrap().text();
-    if !reply.contains("it needs too much memory") {
-        fleet.deviates(&format!("the runaway script has replied {reply}"));
-    }
     let outcome = (0..BATCHES).try_for_each(|batch| {
         let commands = (0..32).map(|key| format!("SETRANGE runaway:{batch}:{key} 32000 x"));
         writer.pipeline(&commands.collect::<Vec<_>>()).map(drop)
@@ -218,4 +213,15 @@ fn overflow(fleet: &mut Fleet, rng: &mut Rng) {
     endpoints.verdict.record("runaway client", outcome);
     wait::rest(Duration::from_millis(500));
     connect().call("DELMATCH runaway:*").unwrap();
+}
+
+/// Sends a script whose values and holes would take more than a node has left.
+fn run_away_in_a_script(fleet: &mut Fleet, rng: &mut Rng) {
+    let node = follower(fleet, rng);
+    let mut client = Connection::open(&fleet.endpoints, node, User::Application, CACHED).unwrap();
+    client.send(&report::command("runaway", 15_000_000)).unwrap();
+    let reply = client.receive_any().unwrap().text();
+    if !reply.contains("it needs too much memory") {
+        fleet.deviates(&format!("the runaway script has replied {reply}"));
+    }
 }

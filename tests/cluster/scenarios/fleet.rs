@@ -39,7 +39,7 @@ pub enum Shape {
 
 impl Shape {
     /// The memory limit, and the data that the manual recommends for it.
-    pub fn megabytes(self) -> (u64, u64) {
+    fn megabytes(self) -> (u64, u64) {
         match self {
             Self::Usual => (256, 115),
             Self::Gibibyte => (1024, 742),
