@@ -6,6 +6,7 @@ use super::{Stage, gauge};
 use crate::engine::base::pools::Pools;
 use crate::limits::MEMORY_CHECK_MS;
 use crate::numbers::Millis;
+use crate::sys::lua::arena;
 
 #[derive(Debug)]
 pub struct Pressure {
@@ -54,9 +55,10 @@ impl Pressure {
         self.borrowed = bytes.max(self.released.0);
     }
 
+    /// A running script does not count either: its memory is free again before the next write runs.
     #[inline]
     fn in_use(&self) -> u64 {
-        gauge::in_use().saturating_sub(self.borrowed)
+        gauge::in_use().saturating_sub(self.borrowed + arena::total_bytes() as u64)
     }
 
     #[inline]

@@ -2,6 +2,14 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
+static TOTAL_BYTES: AtomicUsize = AtomicUsize::new(0);
+
+/// The footprint of the process's running scripts, which is freed when they end.
+#[inline]
+pub(crate) fn total_bytes() -> usize {
+    TOTAL_BYTES.load(Relaxed)
+}
+
 /// Shared by the allocator and the host. One thread uses it at a time, so it needs no ordering.
 #[derive(Debug)]
 pub(crate) struct Footprint {
@@ -22,7 +30,7 @@ impl Footprint {
     }
 
     pub(super) fn set_bytes(&self, bytes: usize) {
-        self.bytes.store(bytes, Relaxed);
+        TOTAL_BYTES.fetch_add(bytes.wrapping_sub(self.bytes.swap(bytes, Relaxed)), Relaxed);
     }
 
     #[inline]
@@ -39,5 +47,11 @@ impl Footprint {
     pub fn left(&self) -> Option<usize> {
         let bytes = self.bytes();
         (bytes > self.own).then(|| self.available.load(Relaxed).saturating_sub(bytes))
+    }
+}
+
+impl Drop for Footprint {
+    fn drop(&mut self) {
+        self.set_bytes(0);
     }
 }

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use mlua::Lua;
 use mlua::ffi::{self, lua_Alloc, lua_State};
 
-pub(crate) use self::footprint::Footprint;
+pub(crate) use self::footprint::{Footprint, total_bytes};
 use self::segments::{BLOCK_BYTES_MAX, Segments};
 
 /// `struct allocator` in `mayfly.c`: mlua's count of the requested bytes.
