@@ -28,7 +28,9 @@ impl Service for FreshExchange<'_, '_, '_, '_> {
             self.inner.caller.limit_command(arguments.len(), lua_bytes);
             footprint.inspect(|it| self.inner.caller.lend_to(it, 0));
         }
-        let raises = match footprint.and_then(Footprint::left) {
+        // A cleanup's budget covers a quarter more than its objects.
+        let is_covered = |it: &Footprint| cleanup_bytes.is_some_and(|of| it.bytes() <= of / 4 * 5);
+        let raises = match footprint.filter(|it| !is_covered(it)).and_then(Footprint::left) {
             None => self.inner.call(function, arguments, is_deep),
             Some(left) => {
                 let usual = self.inner.caller.narrow_command(left);

@@ -20,6 +20,7 @@ use crate::node::runtime::long_script::{Overseer, with_overseer};
 use crate::numbers::Millis;
 use crate::raft::types::EntryBody;
 use crate::sys::allocator::SparsePages;
+use crate::sys::lua::arena;
 
 #[derive(Default)]
 struct Reclaimer {
@@ -66,8 +67,10 @@ pub(super) fn before_allocation(bytes: usize) {
         core.shared.kept_snapshot.make_room(ledger, bytes as u64);
         let pools = ledger.pools();
         let lent: u64 = TRANSIENT_POOLS.into_iter().map(|it| ledger.borrowed(it)).sum();
+        // Memory pressure disregards a script, so nothing else returns freed memory for it.
+        let is_of_script = arena::total_bytes() > 0;
         // A command may announce each element that it adds, and must not wait in vain for each.
-        if lent < pools.step()
+        if lent < pools.step() && !is_of_script
             || ledger.stage_with(bytes as u64) < Stage::Exhausted
             || FAILED.get().is_some_and(|at| !has_passed(at, STALL_MS))
         {

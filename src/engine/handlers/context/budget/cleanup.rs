@@ -4,7 +4,7 @@
 //! of it they run in the kept Lua state. The second runs in a fresh state from its start, so all
 //! three can draw on one account, and a script that only deletes can spend it all on its keys.
 
-use super::free::free_bytes;
+use super::free::{free_bytes, lendable_bytes};
 use super::{COMMAND_GROWTH_BYTES, SHORT_REPLY_BYTES};
 use crate::engine::handlers::Context;
 use crate::engine::keyspace::Keyspace;
@@ -23,8 +23,8 @@ const BYTES_PER_ARGUMENT: usize = 256;
 #[derive(Clone, Copy, Debug)]
 pub(in crate::engine) struct CleanupBudget {
     pub bytes: usize,
-    /// The rest of the free memory, which only the holes between Lua's objects may take.
-    leeway: usize,
+    /// What Lua may take together with its holes, before any changes.
+    lendable: usize,
     start_bytes: usize,
     /// The arguments of long commands, each of which may have left an undo step.
     arguments: usize,
@@ -42,13 +42,12 @@ impl CleanupBudget {
             && checkpoints.depth() == 1
             && keyspace.memory() < start_bytes + growth_max
             && !keyspace.ceiling().is_any_voter_leaking();
-        let free = free_bytes(keyspace, pools, start_bytes);
         // Listing the smallest keys takes about three times their size.
-        let bytes = free.min(3 * start_bytes).min(BYTES_MAX);
-        let leeway = free - bytes;
+        let bytes = free_bytes(keyspace, pools, start_bytes).min(3 * start_bytes).min(BYTES_MAX);
         // A key is charged for only its first change in a log entry, even if that is rolled back.
-        let bytes = bytes.saturating_sub(2 * keyspace.changed_key_bytes());
-        applies.then_some(Self { bytes, leeway, start_bytes, arguments: 0 })
+        let [bytes, lendable] = [bytes, lendable_bytes(keyspace, pools, start_bytes)]
+            .map(|it| it.saturating_sub(2 * keyspace.changed_key_bytes()));
+        applies.then_some(Self { bytes, lendable, start_bytes, arguments: 0 })
     }
 
     /// What is left beside the script's changes and a Lua state of this size.
@@ -81,7 +80,9 @@ impl CleanupBudget {
 
     /// What Lua's objects and holes may take together, beside a command's reply.
     pub fn footprint_max(&self, keyspace: &Keyspace, reply_bytes: usize) -> usize {
-        self.lua_bytes_max(keyspace, reply_bytes) / 4 * 5 + self.leeway
+        let spent = self.bytes - self.left(keyspace, 0).unwrap_or(0) + reply_bytes;
+        // Objects without holes must always fit, with the arena's rounding.
+        self.lendable.saturating_sub(spent).max(self.lua_bytes_max(keyspace, reply_bytes) / 8 * 9)
     }
 
     /// Whether the script has shrunk the data, and left its node ample room to build the result.

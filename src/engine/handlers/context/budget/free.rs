@@ -1,18 +1,33 @@
 //! Estimates of the real memory that is free, which are the same on all nodes.
 
-use crate::engine::base::pools::Pools;
+use crate::engine::base::pools::{Pool, Pools};
 use crate::engine::handlers::Context;
 use crate::engine::keyspace::Keyspace;
 
 /// The memory that every voter should have free with this much data.
 pub(super) fn free_bytes(keyspace: &Keyspace, pools: Pools, data_bytes: usize) -> usize {
+    free_beside(keyspace, pools, data_bytes, data_bytes / 16)
+}
+
+/// The part of that which the holes in a script's memory may take. They take all of it for real, so
+/// this leaves the data its whole allowance for fragmentation.
+pub(super) fn lendable_bytes(keyspace: &Keyspace, pools: Pools, data_bytes: usize) -> usize {
+    let allowance = match keyspace.can_make_room() {
+        true => pools.dense(keyspace.is_dense()).size(Pool::State) as usize,
+        false => usize::MAX,
+    };
+    let overhead = allowance.saturating_sub(data_bytes).clamp(data_bytes / 16, data_bytes / 4);
+    free_beside(keyspace, pools, data_bytes, overhead)
+}
+
+fn free_beside(keyspace: &Keyspace, pools: Pools, data_bytes: usize, overhead: usize) -> usize {
     let (ceiling, margin) =
         (keyspace.ceiling(), pools.dense(keyspace.is_dense()).margin() as usize);
     // A store stops growing when one margin is left, except for the writes in flight.
     let when_full = margin / 4 * 3;
     let usable = ceiling.store_bytes() + margin / 2;
     match ceiling.is_any_voter_short() {
-        false => usable.saturating_sub(data_bytes + data_bytes / 16).max(when_full),
+        false => usable.saturating_sub(data_bytes + overhead).max(when_full),
         true if data_bytes + when_full >= ceiling.store_bytes() => when_full,
         // Something other than the data has taken the memory, and may not have stopped there.
         true => margin / 2,
@@ -20,7 +35,7 @@ pub(super) fn free_bytes(keyspace: &Keyspace, pools: Pools, data_bytes: usize) -
 }
 
 impl Context<'_> {
-    /// The free memory that the running request has not used for its changes or its reply.
+    /// The lendable memory that the running request has not used for its changes or its reply.
     pub(in crate::engine) fn unspent_bytes(&self) -> usize {
         let (keyspace, checkpoints) = (&*self.keyspace, &self.entry.checkpoints);
         let pools = keyspace.pools().filter(|_| !keyspace.ceiling().is_any_voter_leaking());
@@ -30,6 +45,6 @@ impl Context<'_> {
         // Undo steps take about twice their charge.
         let undo_bytes = (bytes + keyspace.undo_bytes()).saturating_sub(bytes.max(start_bytes));
         let spent = bytes.saturating_sub(start_bytes) + 2 * undo_bytes + checkpoints.result_bytes;
-        free_bytes(keyspace, pools, start_bytes).saturating_sub(spent)
+        lendable_bytes(keyspace, pools, start_bytes).saturating_sub(spent)
     }
 }

@@ -121,3 +121,12 @@ fn a_script_asks_its_node_only_for_the_memory_that_it_takes() {
         assert!(megabytes.contains(&announced), "{announced} MB: {script}");
     }
 }
+
+#[test]
+fn holes_leave_the_data_room_to_fragment() {
+    let mut engine = node();
+    check(&mut engine, "SETRANGE k 41943039 x", ":41943040\r\n");
+    let left = FREE_BYTES - (50 << 20);
+    let script = format!("{} redis.call('DEL', 'k')", holes(40_000));
+    assert!(eval_within(&mut engine, left + (3 << 20), &script).starts_with(TOO_MUCH));
+}
