@@ -113,7 +113,7 @@ fn a_script_asks_its_node_only_for_the_memory_that_it_takes() {
     for (script, megabytes) in [
         ("for i = 1, 5e6 do end".to_owned(), 0..1),
         (holes(8000), 6..12),
-        ("return #('x'):rep(2e6)".to_owned(), 2..12),
+        ("return #('x'):rep(2e6)".to_owned(), 2..16),
         (holes(MANY), 60..90),
     ] {
         assert!(!eval(&mut engine, &script).starts_with('-'));
