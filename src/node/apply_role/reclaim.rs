@@ -66,11 +66,19 @@ pub(super) fn before_allocation(bytes: usize) {
         core.shared.flushed.make_room(ledger, bytes as u64);
         core.shared.kept_snapshot.make_room(ledger, bytes as u64);
         let pools = ledger.pools();
-        let lent: u64 = TRANSIENT_POOLS.into_iter().map(|it| ledger.borrowed(it)).sum();
+        if ledger.stage_with(bytes as u64) < Stage::Exhausted {
+            return;
+        }
         // Memory pressure disregards a script, so nothing else returns freed memory for it.
-        let is_of_script = arena::total_bytes() > 0;
+        if arena::total_bytes() > 0 {
+            core.shared.raft.memory_returns.fetch_add(1, Relaxed);
+            gauge::purge_and_measure();
+        } else {
+            gauge::purge();
+        }
+        let lent: u64 = TRANSIENT_POOLS.into_iter().map(|it| ledger.borrowed(it)).sum();
         // A command may announce each element that it adds, and must not wait in vain for each.
-        if lent < pools.step() && !is_of_script
+        if lent < pools.step()
             || ledger.stage_with(bytes as u64) < Stage::Exhausted
             || FAILED.get().is_some_and(|at| !has_passed(at, STALL_MS))
         {

@@ -169,7 +169,7 @@ impl Arena {
         moved
     }
 
-    /// Updates the footprint. Blocks that are placed or freed within a segment do not change it.
+    /// Updates the footprint. Within a segment, only the rounding of blocks changes it.
     fn measure(&self) {
         // SAFETY: mlua frees the account after the state.
         let used = unsafe { (*self.account).used };

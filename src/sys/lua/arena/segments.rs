@@ -101,7 +101,7 @@ pub struct Segments {
     recent: usize,
     classes: [Class; CLASSES],
     total_bytes: usize,
-    /// The requested sizes of all blocks.
+    /// The sizes of all blocks, in whole units.
     placed_bytes: usize,
     /// Since the search last started over.
     freed_bytes: usize,
@@ -142,7 +142,7 @@ impl Segments {
             let block = bytes.next_multiple_of(UNIT);
             let size = block * SEGMENT_BYTES_MIN.div_ceil(block).max(BLOCKS_MIN);
             let size = size.next_multiple_of(UNIT * bitmap::WORD);
-            (self.holes_with(size - bytes) <= holes_max).then(|| announce(size))?;
+            (self.holes_with(size - block) <= holes_max).then(|| announce(size))?;
             self.grow(size);
             self.place(bytes)
         })
@@ -160,7 +160,7 @@ impl Segments {
         class.next.unit += units;
         class.units += units;
         segment.blocks += 1;
-        self.placed_bytes += bytes;
+        self.placed_bytes += units * UNIT;
         // SAFETY: a run lies within the bitmap, which has as many units as the segment.
         Some(unsafe { segment.start.add(unit * UNIT) })
     }
@@ -193,7 +193,7 @@ impl Segments {
             self.classes[class_of(new_units)].units += new_units;
         }
         segment.blocks -= usize::from(new_bytes == 0);
-        self.placed_bytes -= bytes - new_bytes;
+        self.placed_bytes -= (units - new_units) * UNIT;
         self.freed_bytes += bytes - new_bytes;
     }
 

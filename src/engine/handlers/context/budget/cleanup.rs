@@ -81,8 +81,8 @@ impl CleanupBudget {
     /// What Lua's objects and holes may take together, beside a command's reply.
     pub fn footprint_max(&self, keyspace: &Keyspace, reply_bytes: usize) -> usize {
         let spent = self.bytes - self.left(keyspace, 0).unwrap_or(0) + reply_bytes;
-        // Objects without holes must always fit, with the arena's rounding.
-        self.lendable.saturating_sub(spent).max(self.lua_bytes_max(keyspace, reply_bytes) / 8 * 9)
+        // The objects must always fit, with the few holes that no script can avoid.
+        self.lendable.saturating_sub(spent).max(self.lua_bytes_max(keyspace, reply_bytes) / 16 * 17)
     }
 
     /// Whether the script has shrunk the data, and left its node ample room to build the result.
