@@ -34,7 +34,7 @@ use crate::engine::base::reply::{Reply, ReplyBound};
 use crate::engine::base::settings::Settings;
 use crate::engine::command::batch::{Command, Commands};
 use crate::engine::handlers::Context;
-use crate::engine::handlers::context::budget::AllocationHook;
+use crate::engine::handlers::context::budget::{AllocationHook, ReclaimHook};
 use crate::engine::handlers::context::dispatch::propagate;
 pub use crate::engine::handlers::context::panics::Panics;
 use crate::engine::handlers::context::time::ScriptClock;
@@ -98,6 +98,7 @@ struct Local {
     reply_bound: ReplyBound,
     growth: Growth,
     allocation_hook: AllocationHook,
+    reclaim_hook: ReclaimHook,
     changed: Changed,
     /// The position in the notes of the current batch, which are the same on all nodes.
     notes: Option<Box<sessions::Cursor>>,
@@ -149,6 +150,7 @@ impl Engine {
                 reply_bound: ReplyBound::None,
                 growth: Growth::default(),
                 allocation_hook: |_| {},
+                reclaim_hook: |_, _| {},
                 changed: Changed::default(),
                 notes: None,
             },
@@ -185,6 +187,10 @@ impl Engine {
 
     pub(crate) fn set_allocation_hook(&mut self, hook: AllocationHook) {
         self.local.allocation_hook = hook;
+    }
+
+    pub(crate) fn set_reclaim_hook(&mut self, hook: ReclaimHook) {
+        self.local.reclaim_hook = hook;
     }
 
     /// The users of the cluster.
@@ -557,6 +563,7 @@ impl Engine {
                 crash: &self.crash,
                 panics: &mut self.panics,
                 allocation_hook: self.local.allocation_hook,
+                reclaim_hook: self.local.reclaim_hook,
             },
         }
     }

@@ -568,6 +568,7 @@ fn run(
         runtime.clear();
         let buffers = caller.end(true);
         context.reply.truncate(start);
+        budget.make_room(context);
         caller = caller_of(context, job, (flags, is_ro), (buffers, 0));
         attempt = run_cleanup(&mut caller, job, (limits, budget), seed).unwrap_or(attempt);
     }
@@ -632,7 +633,6 @@ fn run_cleanup(
     limits.footprint = 0;
     // The budget does not see what the libraries allocate outside Lua.
     limits.spare_memory = Some(budget.bytes / 16);
-    (limits.allocation_hook)(budget.bytes);
     let mut vm = Vm::new(kind, limits, context.level);
     match (vm.attempt(job, caller, seed), caller.abort()) {
         (_, Some(stop)) | (Attempt::Exceeded(stop), _) => Some(Attempt::Exceeded(stop)),

@@ -155,6 +155,7 @@ impl ApplyRole {
         engine.set_reply_bound(reply_pacer::REPLY_BOUND);
         engine.set_growth_hook(reclaim::on_growth);
         engine.set_allocation_hook(reclaim::before_allocation);
+        engine.set_reclaim_hook(reclaim::before_cleanup);
         engine.shared_replies = Some(SharedReplies::default());
         engine.subscribers.bytes_max = Some(shared.ledger.pools().pushes());
         engine.tracking.set_bytes_max(shared.ledger.pools().tracked_keys(false));

@@ -57,6 +57,17 @@ pub(super) fn on_growth(keyspace: &mut Keyspace, added_bytes: usize) {
     });
 }
 
+/// The node's [reclaim hook](crate::engine::Engine::set_reclaim_hook).
+pub(super) fn before_cleanup(keyspace: &mut Keyspace, bytes: usize) {
+    with_overseer(|core| {
+        RECLAIMER.with_borrow_mut(|it| {
+            // An earlier failure is no reason to risk the hard limit.
+            it.retry_above = 0;
+            it.check(core, keyspace, bytes as u64);
+        });
+    });
+}
+
 /// The node's [allocation hook](crate::engine::Engine::set_allocation_hook). A command is running,
 /// so the keyspace is out of reach.
 pub(super) fn before_allocation(bytes: usize) {

@@ -167,6 +167,7 @@ pub(in crate::engine) struct NodeLocal<'a> {
     pub crash: &'a fn(Crash),
     pub panics: &'a mut Panics,
     pub allocation_hook: budget::AllocationHook,
+    pub reclaim_hook: budget::ReclaimHook,
 }
 
 /// The parts of the replicated state that have changed since the node last read them.

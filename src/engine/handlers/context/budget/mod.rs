@@ -52,6 +52,10 @@ pub struct Room(usize, AllocationHook);
 /// that it has lent. It may take its time, but cannot change a result.
 pub(crate) type AllocationHook = fn(usize);
 
+/// Like [`AllocationHook`], while no command is running and the keyspace is settled. It may
+/// relocate data, but must not change the state.
+pub(crate) type ReclaimHook = fn(&mut Keyspace, usize);
+
 /// Smaller allocations are not worth a call of the hook.
 pub(super) const HOOKED_BYTES_MIN: usize = 512 << 10;
 
