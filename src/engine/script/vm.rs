@@ -153,6 +153,10 @@ impl Vm {
             .with_lazy_pairs(level.has(Feature::LazyPairs));
         meter.begin();
         let mut vm = Self::create(kind, limits, meter, level).expect(CREATED);
+        if kind == Kind::Fresh && level.has(Feature::ScriptArenas) {
+            let footprint = vm.host.add_footprint(limits.footprint);
+            arena::install(&vm.lua, footprint, limits.allocation_hook);
+        }
         vm.meter.end_setup();
         vm
     }
@@ -225,13 +229,6 @@ impl Vm {
         vm.collect()?;
         if vm.kind != Kind::FreshAtFirst {
             vm.watch()?;
-        }
-        if kind == Kind::Fresh && level.has(Feature::ScriptArenas) {
-            arena::install(
-                &vm.lua,
-                vm.host.add_footprint(limits.footprint),
-                limits.allocation_hook,
-            );
         }
         Ok(vm)
     }
