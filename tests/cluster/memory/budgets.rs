@@ -4,6 +4,7 @@ use crate::client::Value;
 use crate::cluster::{Cluster, Layout, Node, check_same_digests};
 use crate::permit;
 use crate::process::{anonymous_memory, cap_address_space, peak_memory};
+use crate::scenarios::report;
 use crate::wait::{self, LONG};
 
 const MB: u64 = 1 << 20;
@@ -116,6 +117,28 @@ fn a_script_is_stopped_before_the_holes_between_its_values_fill_the_memory() {
     assert!(reply.contains("it needs too much memory"), "{reply}");
     assert_eq!(run("3e7"), "done");
     assert_eq!(client.call("GET runs"), Value::bulk("1"));
+    check_unharmed(&mut cluster, 256);
+}
+
+#[test]
+fn a_script_that_takes_the_free_memory_costs_a_cache_no_keys() {
+    let _permit = permit::whole_machine();
+    let options = "--memory-limit 256mb --maxmemory-policy allkeys-lru --busy-reply-threshold 0";
+    let mut cluster = Cluster::start_each(3, |_| format!("{} {options}", Layout::Split.option()));
+    wait_for_ceiling(&cluster, 256);
+    cluster.iter().for_each(Node::wait_for_level);
+    let mut client = cluster.client(1);
+    for batch in 0..50 {
+        let writes = Vec::from_iter((0..500).map(|key| format!("SETRANGE {batch}:{key} 4000 x")));
+        assert!(client.pipeline(&writes).unwrap().iter().all(|it| *it == Value::Integer(4001)));
+    }
+    let keys = client.call("DBSIZE");
+    let reply = client.call(&report::command("report", 15_000_000)).text();
+    assert!(reply.contains("it needs too much memory"), "{reply}");
+    for node in 0..3 {
+        assert_eq!(cluster.client(node).call("SET 0:0 x"), Value::ok());
+    }
+    assert_eq!(client.call("DBSIZE"), keys);
     check_unharmed(&mut cluster, 256);
 }
 

@@ -28,6 +28,7 @@ use std::{env, panic, thread};
 use support::rng::Rng;
 use support::servers;
 
+pub use self::applications::report;
 use self::endpoints::{Endpoints, User};
 use self::events::{EVENTS, Event, Start};
 use self::fleet::{Fleet, Shape};
