@@ -1,6 +1,6 @@
 //! Scripts whose garbage leaves holes, measured against the allocator.
 
-use std::cell::Cell;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use super::cleanup::{eval, eval_within, report};
 use crate::engine::Engine;
@@ -107,9 +107,9 @@ fn the_holes_of_a_cleanup_may_take_the_free_memory() {
 /// To make room, a node drops its snapshot and disconnects slow clients.
 #[test]
 fn a_script_asks_its_node_only_for_the_memory_that_it_takes() {
-    thread_local!(static ANNOUNCED: Cell<usize> = const { Cell::new(0) });
+    static ANNOUNCED: AtomicUsize = AtomicUsize::new(0);
     let mut engine = node();
-    engine.set_allocation_hook(|bytes| ANNOUNCED.set(ANNOUNCED.get() + bytes));
+    engine.set_allocation_hook(|bytes| _ = ANNOUNCED.fetch_add(bytes, Relaxed));
     for (script, megabytes) in [
         ("for i = 1, 5e6 do end".to_owned(), 0..1),
         (holes(8000), 6..12),
@@ -117,7 +117,7 @@ fn a_script_asks_its_node_only_for_the_memory_that_it_takes() {
         (holes(MANY), 60..90),
     ] {
         assert!(!eval(&mut engine, &script).starts_with('-'));
-        let announced = ANNOUNCED.take() / 1_000_000;
+        let announced = ANNOUNCED.swap(0, Relaxed) / 1_000_000;
         assert!(megabytes.contains(&announced), "{announced} MB: {script}");
     }
 }
