@@ -4,7 +4,9 @@ use std::ops::ControlFlow;
 
 use super::Engine;
 use super::command::lookup;
-use super::keyspace::{EntryRef, Keyspace, WalkProgress};
+use super::handlers::context::node_memory::MemoryHooks;
+use super::keyspace::{DefragCursor, EntryRef, Keyspace, WalkProgress};
+use crate::engine::base::defrag::Defrag;
 use crate::engine::base::reply::{Protocol, Reply, ReplyBound};
 use crate::engine::command::batch::{Batch, Caller, Command};
 use crate::engine::export::transfer::payload::{read_argument, read_count};
@@ -21,6 +23,15 @@ pub fn engine() -> Engine {
     engine.set_level(Level::HIGHEST);
     engine.begin_entry(1, START_MS);
     engine
+}
+
+/// The hooks of a node that frees and moves all it can at every opportunity.
+pub(crate) fn relocating_hooks() -> MemoryHooks {
+    let reclaim = |keyspace: &mut Keyspace, _| {
+        while keyspace.free_some() {}
+        keyspace.defragment(&mut DefragCursor::default(), &mut Defrag::moving_all(usize::MAX));
+    };
+    MemoryHooks { on_growth: reclaim, should_reclaim: |_, _| true, reclaim, ..<_>::default() }
 }
 
 /// Runs a command, given as separate arguments, in database 0 and returns its reply.

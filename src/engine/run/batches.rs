@@ -70,12 +70,10 @@ impl Engine {
         if self.local.notes.is_some() && !self.replicated.keyspace.are_reads_local() {
             return self.run_noted(rest, quota, reply, now_ms, random);
         }
-        let mut growth = self.local.growth;
         let mut context = self.context(reply, now_ms, random);
         let mut requests = 0;
         let data_bytes = loop {
-            context.keyspace.settle();
-            let data_bytes = growth.measure(context.keyspace);
+            let data_bytes = context.local.memory.measure(context.keyspace, 0);
             rest.look_ahead(context.keyspace);
             context.run_request(&mut rest.commands)?;
             requests += 1;
@@ -95,11 +93,9 @@ impl Engine {
             self.unblock_ready(now_ms, random);
         }
         if data_bytes > self.replicated.keyspace.hard_bound() {
-            self.replicated.keyspace.settle();
-            growth.measure(&mut self.replicated.keyspace);
+            self.local.memory.measure(&mut self.replicated.keyspace, 0);
             self.limit_overshoot(data_bytes);
         }
-        self.local.growth = growth;
         Some(Progress { requests, last: waiting.map_or(Ran::Replied, Ran::Waits) })
     }
 

@@ -5,7 +5,6 @@ mod batches;
 mod conformance;
 pub(crate) mod digest;
 pub(super) mod families;
-mod growth;
 mod overshoot;
 pub mod pending_writes;
 mod permissions;
@@ -23,7 +22,6 @@ use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
 pub use self::batches::{Progress, Quota};
-use self::growth::{Growth, GrowthHook};
 pub(crate) use self::shared_replies::SharedReplies;
 use self::unit::is_unit;
 use super::command::stat_count;
@@ -34,8 +32,8 @@ use crate::engine::base::reply::{Reply, ReplyBound};
 use crate::engine::base::settings::Settings;
 use crate::engine::command::batch::{Command, Commands};
 use crate::engine::handlers::Context;
-use crate::engine::handlers::context::budget::{AllocationHook, ReclaimHook};
 use crate::engine::handlers::context::dispatch::propagate;
+use crate::engine::handlers::context::node_memory::{MemoryHooks, NodeMemory};
 pub use crate::engine::handlers::context::panics::Panics;
 use crate::engine::handlers::context::time::ScriptClock;
 use crate::engine::handlers::context::{
@@ -96,9 +94,7 @@ struct Local {
     member: MemberId,
     /// Limits the replies that the engine buffers itself.
     reply_bound: ReplyBound,
-    growth: Growth,
-    allocation_hook: AllocationHook,
-    reclaim_hook: ReclaimHook,
+    memory: NodeMemory,
     changed: Changed,
     /// The position in the notes of the current batch, which are the same on all nodes.
     notes: Option<Box<sessions::Cursor>>,
@@ -148,9 +144,7 @@ impl Engine {
                 stats: EngineStats::default(),
                 member: MemberId::NONE,
                 reply_bound: ReplyBound::None,
-                growth: Growth::default(),
-                allocation_hook: |_| {},
-                reclaim_hook: |_, _| {},
+                memory: NodeMemory::default(),
                 changed: Changed::default(),
                 notes: None,
             },
@@ -172,7 +166,7 @@ impl Engine {
         self.replicated.level = level;
         self.replicated.keyspace.set_level(level);
         self.replicated.count_metadata();
-        self.local.growth.reset(&self.replicated.keyspace);
+        self.local.memory.reset(&self.replicated.keyspace);
     }
 
     /// Limits the size of replies to blocked clients. With a limit, replies are built only for this
@@ -181,16 +175,8 @@ impl Engine {
         self.local.reply_bound = bound;
     }
 
-    pub(crate) fn set_growth_hook(&mut self, hook: GrowthHook) {
-        self.local.growth.hook = hook;
-    }
-
-    pub(crate) fn set_allocation_hook(&mut self, hook: AllocationHook) {
-        self.local.allocation_hook = hook;
-    }
-
-    pub(crate) fn set_reclaim_hook(&mut self, hook: ReclaimHook) {
-        self.local.reclaim_hook = hook;
+    pub(crate) fn set_memory_hooks(&mut self, hooks: MemoryHooks) {
+        self.local.memory.hooks = hooks;
     }
 
     /// The users of the cluster.
@@ -286,7 +272,7 @@ impl Engine {
         self.tracking.drop_all();
         self.replicated.keyspace.gather_changes(self.tracking.is_active());
         self.set_settings(self.replicated.settings.clone());
-        self.local.growth.reset(&self.replicated.keyspace);
+        self.local.memory.reset(&self.replicated.keyspace);
     }
 
     /// A 128-bit hash of the whole replicated state, equal on nodes that have applied the same
@@ -562,8 +548,7 @@ impl Engine {
                 changed: &mut self.local.changed,
                 crash: &self.crash,
                 panics: &mut self.panics,
-                allocation_hook: self.local.allocation_hook,
-                reclaim_hook: self.local.reclaim_hook,
+                memory: &mut self.local.memory,
             },
         }
     }

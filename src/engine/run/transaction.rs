@@ -45,7 +45,10 @@ impl Context<'_> {
         let measured = exec.caller.filter(|_| self.may_reply_too_much(ahead.clone()));
         let budget = self.transaction_budget(ahead.clone());
         if measured.is_none() && self.certainly_fits(ahead, budget) {
-            commands.for_each(|command| self.run_queued(&command));
+            for command in commands {
+                self.run_queued(&command);
+                self.local.memory.measure(self.keyspace, 0);
+            }
         } else if let Err(error) = self.run_with_checkpoint(commands, measured, budget) {
             self.reply.truncate(start);
             self.fail(exec, &error.aborting_exec());

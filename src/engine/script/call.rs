@@ -245,6 +245,12 @@ impl<'a, 'b> Caller<'a, 'b> {
         }
     }
 
+    /// Precedes an allocation by Lua. The reply to a command or the script's result may follow.
+    pub fn make_room(&mut self, host: &Host, bytes: usize) {
+        let left = host.footprint().and_then(Footprint::left).unwrap_or(SCRIPT_MEMORY_MAX);
+        self.context.make_room(bytes, self.share_bytes.min(left));
+    }
+
     /// Like [`Self::can_reply`], for the memory that Lua has left.
     pub fn can_reply_in(&self, left: usize) -> bool {
         !self.must_reply() || self.result_bytes <= (left / 2).max(COMMAND_GROWTH_BYTES)

@@ -60,4 +60,8 @@ impl Service for FreshExchange<'_, '_, '_, '_> {
     fn takes_status(&self) -> bool {
         self.inner.takes_status()
     }
+
+    fn make_room(&mut self, bytes: usize) {
+        self.inner.caller.make_room(self.inner.host, bytes);
+    }
 }

@@ -99,7 +99,7 @@ use crate::engine::base::pools;
 use crate::engine::base::settings::SettingKey;
 use crate::engine::handlers::Context;
 use crate::engine::handlers::context::budget::cleanup::CleanupBudget;
-use crate::engine::handlers::context::budget::{AllocationHook, request_share, unused_bytes};
+use crate::engine::handlers::context::budget::{request_share, unused_bytes};
 use crate::engine::handlers::context::database_limit;
 use crate::engine::state::scripts::shebang;
 use crate::level::{Feature, Level};
@@ -150,8 +150,6 @@ pub(crate) struct Limits {
     /// The number of VM instructions charged as one.
     pub instructions_per_step: u32,
     pub look: Look,
-    /// Lets the node make room for a fresh state.
-    pub allocation_hook: AllocationHook,
     /// The `script-evaluator` setting. It may differ between nodes: see `evaluator`.
     pub uses_evaluator: bool,
 }
@@ -168,7 +166,6 @@ impl Default for Limits {
             spare_memory: None,
             instructions_per_step: 1,
             look: |_| false,
-            allocation_hook: |_| {},
             uses_evaluator: true,
         }
     }
@@ -203,7 +200,6 @@ impl Limits {
 
     /// The kind of fresh state for the cluster's level, and its limits.
     fn of_fresh_state(mut self, context: &Context<'_>, job: &Job<'_>) -> (Kind, Self) {
-        self.allocation_hook = context.local.allocation_hook;
         if context.level.has(Feature::WholeScripts) && !matches!(job, Job::Library { .. }) {
             self.instructions_per_step = SCRIPT_INSTRUCTIONS_PER_STEP;
         }
@@ -555,7 +551,7 @@ fn run(
         let (kind, limits) = limits.of_fresh_state(caller.context(), job);
         // An arena announces only what it really takes.
         if !level.has(Feature::ScriptArenas) {
-            (limits.allocation_hook)(limits.memory);
+            caller.context().make_room(limits.memory, 0);
         }
         attempt = Vm::new(kind, limits, level).attempt(job, &mut caller, seed);
     }
@@ -568,7 +564,7 @@ fn run(
         runtime.clear();
         let buffers = caller.end(true);
         context.reply.truncate(start);
-        budget.make_room(context);
+        context.make_room(budget.bytes, 0);
         caller = caller_of(context, job, (flags, is_ro), (buffers, 0));
         attempt = run_cleanup(&mut caller, job, (limits, budget), seed).unwrap_or(attempt);
     }

@@ -1,5 +1,6 @@
 //! A Lua state: its setup, script execution, and limit enforcement.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -154,8 +155,7 @@ impl Vm {
         meter.begin();
         let mut vm = Self::create(kind, limits, meter, level).expect(CREATED);
         if kind == Kind::Fresh && level.has(Feature::ScriptArenas) {
-            let footprint = vm.host.add_footprint(limits.footprint);
-            arena::install(&vm.lua, footprint, limits.allocation_hook);
+            arena::install(&vm.lua, vm.host.add_footprint(limits.footprint));
         }
         vm.meter.end_setup();
         vm
@@ -468,7 +468,7 @@ impl Vm {
 
     fn run(&mut self, job: &Job<'_>, caller: &mut Caller<'_, '_>) -> mlua::Result<Outcome> {
         sys::lua::grant(self.kind.share_of(SCRIPT_COMPILE_WORK_MAX));
-        match self.compile(job) {
+        match self.compile(job, caller) {
             Ok(()) => {}
             Err(Error::SyntaxError { message, .. }) => {
                 let what = if job.is_of_library() { "function" } else { "script (new function)" };
@@ -490,7 +490,7 @@ impl Vm {
     }
 
     /// Compiles the job's source unless it is already cached.
-    fn compile(&mut self, job: &Job<'_>) -> mlua::Result<()> {
+    fn compile(&mut self, job: &Job<'_>, caller: &mut Caller<'_, '_>) -> mlua::Result<()> {
         // Scripts and libraries share the map: their sources differ in the first line.
         let (sha, source) = (job.sha(), job.source());
         if self.compiled.contains_key(&sha) {
@@ -504,13 +504,16 @@ impl Vm {
         }
         let before = self.bytes();
         self.lua.set_memory_limit(self.memory_limit())?;
-        let function = if job.is_of_library() {
+        let (body, name, environment) = if job.is_of_library() {
             let body = shebang::of_library(source).map_or(source, |head| head.body);
-            load(&self.lua, body, LIBRARY_NAME, &self.library_environment)
+            (body, LIBRARY_NAME, &self.library_environment)
         } else {
             let body = shebang::of_script(source).map_or(source, |shebang| shebang.body);
-            load(&self.lua, body, SCRIPT_NAME, &self.environment)
+            (body, SCRIPT_NAME, &self.environment)
         };
+        let announce = &mut |bytes| caller.make_room(&self.host, bytes);
+        let function =
+            arena::announcing(&self.lua, announce, || load(&self.lua, body, name, environment));
         self.lua.set_memory_limit(0)?;
         let function = function?;
         // The lexer's buffer has been freed, but may have held most of the source.
@@ -560,11 +563,13 @@ impl Vm {
         if self.kind == Kind::FreshAtFirst {
             self.watch()?;
         }
+        let caller = RefCell::new(caller);
         self.lua.scope(|scope| {
             let run = |lua: &Lua, (asks, count, words): (bool, usize, Variadic<Value>)| {
                 // The result's size is checked after it has been built.
                 lua.set_memory_limit(0)?;
-                let answer = answer(lua, &self.host, caller, asks, (count, &words));
+                let answer =
+                    answer(lua, &self.host, &mut caller.borrow_mut(), asks, (count, &words));
                 lua.set_memory_limit(limit)?;
                 if lua.used_memory() > limit {
                     return Err(self.host.stop(Stop::Memory));
@@ -574,7 +579,10 @@ impl Vm {
             let run = scope.create_function_mut(run)?;
             self.lua.set_memory_limit(limit)?;
             let result = match job {
-                Job::Library { .. } => self.load_library.call(chunk),
+                Job::Library { .. } => {
+                    let announce = &mut |bytes| caller.borrow_mut().make_room(&self.host, bytes);
+                    arena::announcing(&self.lua, announce, || self.load_library.call(chunk))
+                }
                 Job::Function { name, .. } => {
                     let name = name.to_ascii_lowercase();
                     let call = self

@@ -15,6 +15,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
+use super::reclaim;
 use super::state_machine::StateMachine;
 use crate::config::DefragSettings;
 use crate::engine::base::defrag::Defrag;
@@ -140,6 +141,7 @@ impl Defragmenter {
         now_ms: Millis,
     ) {
         let keyspace = &machine.engine.keyspace;
+        reclaim::observe(keyspace);
         let Some(resident) = self.resident.bytes() else { return };
         let (resident, data) =
             (resident.saturating_sub(gauge::spare_bytes()) as usize, keyspace.memory());

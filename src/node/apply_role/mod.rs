@@ -153,9 +153,7 @@ impl ApplyRole {
         engine.script_clock.wall_clock = Some(unix_micros);
         engine.crash = |crash| signals::crash(crash == Crash::Kill);
         engine.set_reply_bound(reply_pacer::REPLY_BOUND);
-        engine.set_growth_hook(reclaim::on_growth);
-        engine.set_allocation_hook(reclaim::before_allocation);
-        engine.set_reclaim_hook(reclaim::before_cleanup);
+        engine.set_memory_hooks(reclaim::HOOKS);
         engine.shared_replies = Some(SharedReplies::default());
         engine.subscribers.bytes_max = Some(shared.ledger.pools().pushes());
         engine.tracking.set_bytes_max(shared.ledger.pools().tracked_keys(false));

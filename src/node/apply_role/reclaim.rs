@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use super::defragmenter::run_slice;
 use crate::engine::base::reservations::Readiness;
+use crate::engine::handlers::context::node_memory::MemoryHooks;
 use crate::engine::keyspace::{DefragCursor, Keyspace};
 use crate::limits::BATCH_BYTES_MAX;
 use crate::node::memory::rule::timers::{CHECK_MS, RELEASE_MS, STALL_MS};
@@ -20,7 +21,9 @@ use crate::node::runtime::long_script::{Overseer, with_overseer};
 use crate::numbers::Millis;
 use crate::raft::types::EntryBody;
 use crate::sys::allocator::SparsePages;
-use crate::sys::lua::arena;
+
+pub(super) const HOOKS: MemoryHooks =
+    MemoryHooks { on_growth, should_reclaim, reclaim: reclaim_unused, before_allocation };
 
 #[derive(Default)]
 struct Reclaimer {
@@ -28,6 +31,8 @@ struct Reclaimer {
     cursor: DefragCursor,
     /// After a pause that has failed: the memory in use at which to try again.
     retry_above: u64,
+    /// The [unused memory](unused_bytes) that the last attempt could not reclaim.
+    stuck_bytes: u64,
 }
 
 thread_local!(static RECLAIMER: RefCell<Reclaimer> = RefCell::default());
@@ -48,29 +53,49 @@ pub(super) fn before_reserved(keyspace: &mut Keyspace, body: &EntryBody) {
     }
 }
 
-/// The node's [growth hook](crate::engine::Engine::set_growth_hook).
-pub(super) fn on_growth(keyspace: &mut Keyspace, added_bytes: usize) {
+fn on_growth(keyspace: &mut Keyspace, added_bytes: usize) {
     with_overseer(|core| {
-        // The next request may add as much again.
+        // The next command may add as much again.
         let expected = (added_bytes as u64).min(core.shared.ledger.pools().margin());
         RECLAIMER.with_borrow_mut(|it| it.check(core, keyspace, expected));
     });
 }
 
-/// The node's [reclaim hook](crate::engine::Engine::set_reclaim_hook).
-pub(super) fn before_cleanup(keyspace: &mut Keyspace, bytes: usize) {
+fn should_reclaim(keyspace: &Keyspace, bytes: usize) -> bool {
     with_overseer(|core| {
+        let pools = core.shared.ledger.pools();
+        gauge::with_freed().saturating_add(bytes as u64) > pools.shed_above()
+            && RECLAIMER.with_borrow_mut(|it| it.new_unused_bytes(keyspace)) > pools.step()
+    })
+    .unwrap_or(false)
+}
+
+/// Call regularly, so that new fragmentation is not mistaken for some that has gone since.
+pub(super) fn observe(keyspace: &Keyspace) {
+    RECLAIMER.with_borrow_mut(|it| it.new_unused_bytes(keyspace));
+}
+
+/// This has no time limit, because the request will allocate its memory whatever the outcome.
+fn reclaim_unused(keyspace: &mut Keyspace, bytes: usize) {
+    with_overseer(|core| {
+        let pools = core.shared.ledger.pools();
+        let target = pools.shed_above().saturating_sub(pools.step()).saturating_sub(bytes as u64);
+        core.shared.raft.memory_returns.fetch_add(1, Relaxed);
         RECLAIMER.with_borrow_mut(|it| {
-            // An earlier failure is no reason to risk the hard limit.
-            it.retry_above = 0;
-            it.check(core, keyspace, bytes as u64);
+            if !it.free_unused(core, keyspace, target, Millis::MAX) {
+                it.stuck_bytes = unused_bytes(keyspace);
+            }
         });
     });
 }
 
-/// The node's [allocation hook](crate::engine::Engine::set_allocation_hook). A command is running,
-/// so the keyspace is out of reach.
-pub(super) fn before_allocation(bytes: usize) {
+/// Deleted values, freed memory, fragmentation, and what the process takes outside the allocator.
+fn unused_bytes(keyspace: &Keyspace) -> u64 {
+    gauge::with_freed().saturating_sub(gauge::needed_bytes()) + keyspace.lazy_free_bytes() as u64
+}
+
+/// A command may be running, so the keyspace is out of reach.
+fn before_allocation(bytes: usize) {
     thread_local!(static FAILED: Cell<Option<Instant>> = const { Cell::new(None) });
     with_overseer(|core| {
         let ledger = &core.shared.ledger;
@@ -80,13 +105,7 @@ pub(super) fn before_allocation(bytes: usize) {
         if ledger.stage_with(bytes as u64) < Stage::Exhausted {
             return;
         }
-        // Memory pressure disregards a script, so nothing else returns freed memory for it.
-        if arena::total_bytes() > 0 {
-            core.shared.raft.memory_returns.fetch_add(1, Relaxed);
-            gauge::purge_and_measure();
-        } else {
-            gauge::purge();
-        }
+        gauge::purge();
         let lent: u64 = TRANSIENT_POOLS.into_iter().map(|it| ledger.borrowed(it)).sum();
         // A command may announce each element that it adds, and must not wait in vain for each.
         if lent < pools.step()
@@ -103,6 +122,12 @@ pub(super) fn before_allocation(bytes: usize) {
 }
 
 impl Reclaimer {
+    fn new_unused_bytes(&mut self, keyspace: &Keyspace) -> u64 {
+        let unused = unused_bytes(keyspace);
+        self.stuck_bytes = self.stuck_bytes.min(unused);
+        unused - self.stuck_bytes
+    }
+
     fn check(&mut self, core: &mut Overseer, keyspace: &mut Keyspace, expected_bytes: u64) {
         core.shared.flushed.make_room(&core.shared.ledger, expected_bytes);
         core.shared.kept_snapshot.make_room(&core.shared.ledger, expected_bytes);
@@ -121,16 +146,24 @@ impl Reclaimer {
     /// Returns whether the process now uses at most `target` bytes.
     #[cold]
     fn reclaim(&mut self, core: &mut Overseer, keyspace: &mut Keyspace, target: u64) -> bool {
-        core.settings.refresh();
-        work_until(core, target, |_| keyspace.free_some())
-            || core.settings.defrag.is_enabled && self.defragment(core, keyspace, target)
-            || wait_for_pools(core, target)
+        // A sweep over a large keyspace takes far longer, so the next pause continues it.
+        self.free_unused(core, keyspace, target, STALL_MS / 2) || wait_for_pools(core, target)
     }
 
-    fn defragment(&mut self, core: &mut Overseer, keyspace: &mut Keyspace, target: u64) -> bool {
-        let start = Instant::now();
-        // A sweep over a large keyspace takes far longer, so the next pause continues it.
-        let has_time = || !has_passed(start, STALL_MS / 2);
+    /// Like [`Self::reclaim`], but leaves the pools alone, and defragments for at most `ms`.
+    fn free_unused(
+        &mut self,
+        core: &mut Overseer,
+        keyspace: &mut Keyspace,
+        target: u64,
+        ms: Millis,
+    ) -> bool {
+        if work_until(core, target, |_| keyspace.free_some()) {
+            return true;
+        }
+        core.settings.refresh();
+        let (start, is_enabled) = (Instant::now(), core.settings.defrag.is_enabled);
+        let has_time = || is_enabled && !has_passed(start, ms);
         // The first sweep may begin in the middle of the keyspace.
         (0..2).take_while(|_| has_time()).any(|_| {
             let pages = SparsePages::survey();

@@ -18,6 +18,9 @@ use crate::sys::allocator::live_bytes;
 /// block becomes resident only as it is written.
 static OVERHEAD: AtomicU64 = AtomicU64::new(0);
 
+/// The result of the last measurement.
+static MEASURED: AtomicU64 = AtomicU64::new(0);
+
 /// The sum of all [`Unfilled`].
 static UNFILLED: AtomicU64 = AtomicU64::new(0);
 
@@ -69,7 +72,7 @@ pub(crate) fn spare_bytes() -> u64 {
 
 /// The live bytes that are not spare.
 #[inline]
-pub(super) fn needed_bytes() -> u64 {
+pub(crate) fn needed_bytes() -> u64 {
     live_bytes().saturating_sub(spare_bytes())
 }
 
@@ -77,6 +80,12 @@ pub(super) fn needed_bytes() -> u64 {
 pub(crate) fn in_use() -> u64 {
     let with_spare = live_bytes().wrapping_add(OVERHEAD.load(Relaxed));
     (with_spare.wrapping_sub(spare_bytes()) as i64).max(0) as u64
+}
+
+/// Like [`in_use`], but assumes that what was freed since the last measurement is still resident.
+#[inline]
+pub(crate) fn with_freed() -> u64 {
+    in_use().max(MEASURED.load(Relaxed))
 }
 
 /// Without `/proc`, the live bytes stand in for it.
@@ -89,7 +98,9 @@ pub(super) fn resident() -> u64 {
 pub(crate) fn measure() -> u64 {
     let (live, in_use) = (live_bytes(), resident() + UNFILLED.load(Relaxed));
     OVERHEAD.store(in_use.wrapping_sub(live), Relaxed);
-    in_use.saturating_sub(spare_bytes())
+    let measured = in_use.saturating_sub(spare_bytes());
+    MEASURED.store(measured, Relaxed);
+    measured
 }
 
 /// Returns freed memory to the system, and then measures. This can take milliseconds.

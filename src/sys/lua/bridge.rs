@@ -10,7 +10,7 @@ use mlua::ffi::{self, lua_State};
 use mlua::{Function, Lua, Value};
 use smallvec::SmallVec;
 
-use super::{contain, mayfly_check};
+use super::{arena, contain, mayfly_check};
 
 /// A Lua value passed to or from the engine. A table's token is followed by the tokens of its
 /// contents.
@@ -60,6 +60,10 @@ pub trait Service {
     fn takes_status(&self) -> bool {
         false
     }
+
+    /// Called before the state's [arena](super::arena) takes this many more bytes. Lua may be
+    /// copying the last token, so this must not change its text. It must not unwind either.
+    fn make_room(&mut self, _bytes: usize) {}
 }
 
 /// How a script finished.
@@ -134,7 +138,8 @@ impl Bridge {
             // SAFETY: the state is locked and alive. Stack space is checked here, and in `take` for
             // each table. With no memory limit in effect, nothing raises an error outside the
             // protected call. The service outlives that call, and the link is cleared right after
-            // it. The stack is left as it was found.
+            // it. `enter` empties the link while it borrows the service. The stack is left as it
+            // was found.
             unsafe {
                 if ffi::lua_checkstack(state, 16 + lists.len() as c_int) == 0 {
                     return Err(mlua::Error::StackError);
@@ -148,18 +153,20 @@ impl Bridge {
                     raw.push(handler)?;
                     raw.push(start)?;
                     raw.push(script)?;
-                    for list in lists.iter().copied() {
-                        push_list(state, list);
-                    }
-                    lua.set_memory_limit(lua.used_memory() + allotment)?;
                     let service: *mut (dyn Service + '_) = service;
                     let lent: *mut (dyn Service + 'static) = mem::transmute(service);
+                    let announce =
+                        &mut |bytes| link.get().map_or((), |mut it| it.as_mut().make_room(bytes));
                     link.set(NonNull::new(lent));
-                    let count = 1 + lists.len() as c_int;
-                    let status = ffi::lua_pcall(state, count, 1, top + 1);
+                    let status = arena::announcing_in(state, announce, || {
+                        lists.iter().for_each(|list| push_list(state, list));
+                        lua.set_memory_limit(lua.used_memory() + allotment)?;
+                        let count = 1 + lists.len() as c_int;
+                        mlua::Result::Ok(ffi::lua_pcall(state, count, 1, top + 1))
+                    });
                     link.set(None);
                     lua.set_memory_limit(0)?;
-                    Ok(match status {
+                    Ok(match status? {
                         ffi::LUA_OK if take(state, &mut *service, 0) => End::Taken,
                         ffi::LUA_OK => End::Returned(raw.pop_value()),
                         _ => End::Raised(raw.pop_value()),
@@ -204,7 +211,7 @@ unsafe extern "C-unwind" fn enter(state: *mut lua_State) -> c_int {
             ffi::lua_pushnil(state);
             ffi::lua_error(state);
         };
-        push(state, &mut *service.as_ptr());
+        push(state, service);
         if raises {
             ffi::lua_error(state);
         }
@@ -250,12 +257,13 @@ unsafe fn push_list(state: *mut lua_State, list: &[&[u8]]) {
 ///
 /// # Safety
 ///
-/// Lua may raise an error here, so no caller may own anything that has to be dropped.
-unsafe fn push(state: *mut lua_State, service: &mut dyn Service) {
+/// Lua may raise an error here, so no caller may own anything that has to be dropped. Nor may
+/// it borrow the service, which each allocation can [call](Service::make_room).
+unsafe fn push(state: *mut lua_State, service: NonNull<dyn Service>) {
     // SAFETY: stack space is reserved before use, and the table is below the values that are moved
     // into it.
     unsafe {
-        let token = contain(|| service.next()).unwrap_or(Token::Nil);
+        let token = contain(|| (*service.as_ptr()).next()).unwrap_or(Token::Nil);
         // A reply may have millions of keys that collide.
         mayfly_check(state);
         if matches!(token, Token::List(_) | Token::Pairs(_) | Token::Set(_)) {

@@ -10,6 +10,7 @@ on_both_layouts!(
     clients_return_what_they_have_borrowed,
     fragmented_pages_are_emptied,
     one_request_gets_the_memory_that_clients_have_borrowed,
+    one_request_gets_the_memory_of_fragmented_pages,
 );
 
 /// Appends commands that create 300 MB, and sends all in one pipeline.
@@ -41,18 +42,61 @@ fn one_request_gets_the_memory_that_clients_have_borrowed(layout: Layout) {
     assert!(peak < 256, "{peak} MB: {}", cluster[0].log());
 }
 
-fn fragmented_pages_are_emptied(layout: Layout) {
-    let _permit = permit::heavy();
-    // No background sweep starts.
+const ELEMENT_BYTES: usize = 3000;
+
+/// Fills a node on which no background sweep starts. Returns commands that delete most of its keys,
+/// but empty none of its pages.
+fn fill(layout: Layout) -> (Cluster, Client, Vec<String>) {
     let cluster = start(layout, "--active-defrag-ignore-bytes 1gb");
-    let (mut client, value) = (cluster.client(0), "v".repeat(3000));
-    for first in (0..45_000).step_by(500) {
+    cluster[0].wait_for_level();
+    let (mut client, value) = (cluster.client(0), "v".repeat(ELEMENT_BYTES));
+    for first in (0..50_000).step_by(500) {
         let commands = (first..first + 500).map(|key| format!("RPUSH {key} {value}"));
         client.pipeline(&commands.collect::<Vec<_>>()).unwrap();
     }
-    let deletions = (0..45_000).filter(|key| key % 3 != 0).map(|key| format!("DEL {key}"));
-    overfill(&cluster, &mut client, deletions.collect());
-    for key in (0..45_000).step_by(300) {
-        assert_eq!(client.call(&format!("LINDEX {key} 0")).text(), value);
+    let deletions = (0..50_000).filter(|key| key % 6 != 0).map(|key| format!("DEL {key}"));
+    (cluster, client, deletions.collect())
+}
+
+fn check_survivors(client: &mut Client) {
+    for key in (0..50_000).step_by(300) {
+        assert_eq!(client.call(&format!("LINDEX {key} 0")).text(), "v".repeat(ELEMENT_BYTES));
+    }
+}
+
+fn fragmented_pages_are_emptied(layout: Layout) {
+    let _permit = permit::heavy();
+    let (cluster, mut client, deletions) = fill(layout);
+    overfill(&cluster, &mut client, deletions);
+    check_survivors(&mut client);
+}
+
+fn one_request_gets_the_memory_of_fragmented_pages(layout: Layout) {
+    let _permit = permit::heavy();
+    let script = |megabytes: usize, then: &str| {
+        let source = format!(
+            "redis.call('LSET', 0, 0, 'changed') local all, text = {{}}, ('x'):rep(20000)
+            for i = 1, {megabytes} * 50 do all[i] = i .. text {then} end
+            redis.call('LSET', 0, 0, ('v'):rep({ELEMENT_BYTES})) return #all"
+        );
+        format!("EVAL {} 0", source.split_whitespace().collect::<Vec<_>>().join("\t"))
+    };
+    let write = "redis.call('SET', 'large:' .. i, all[i])";
+    for (small, large, reply) in [
+        ("SETRANGE small 1999999 x".into(), "SETRANGE large 129999999 x".into(), 130_000_000),
+        (script(5, ""), script(80, ""), 4000),
+        (script(2, write), script(42, write), 2100),
+    ] {
+        let (cluster, mut client, mut commands) = fill(layout);
+        commands.push(small);
+        assert!(
+            client.pipeline(&commands).unwrap().iter().all(|it| matches!(it, Value::Integer(_)))
+        );
+        assert_eq!(client.info("active_defrag_hits").unwrap(), "0");
+        assert_eq!(client.call(&large), Value::Integer(reply));
+        assert_ne!(client.info("active_defrag_hits").unwrap(), "0");
+        let peak = peak_anonymous_memory(cluster[0].pid()) >> 20;
+        assert!(peak < 244, "{peak} MB: {large}");
+        check_survivors(&mut client);
     }
 }

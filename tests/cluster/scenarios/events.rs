@@ -5,7 +5,7 @@ use std::time::Duration;
 use rustix::process::Signal;
 use support::rng::Rng;
 
-use super::applications::CACHED;
+use super::applications::{CACHED, report};
 use super::backups::{back_up, flush_and_restore, flush_and_undo, stop_and_cold_start};
 use super::connection::Connection;
 use super::endpoints::User;
@@ -60,6 +60,8 @@ pub const EVENTS: &[Event] = &[
     event("narrow_join", join_over_a_narrow_link),
     Event { is_exclusive: true, ..event("saturation", saturate) },
     event("overflow", overflow),
+    // The script may need the memory of slow clients.
+    Event { has_surges: false, ..event("runaway_script", run_away_in_a_script) },
     Event { may_change_leader: true, ..event("rolling_restart", restart_all) },
     event("restore", flush_and_restore),
     // Slow clients may need the memory of the flushed data.
@@ -211,4 +213,15 @@ fn overflow(fleet: &mut Fleet, rng: &mut Rng) {
     endpoints.verdict.record("runaway client", outcome);
     wait::rest(Duration::from_millis(500));
     connect().call("DELMATCH runaway:*").unwrap();
+}
+
+/// Sends a script whose values and holes would take more than a node has left.
+fn run_away_in_a_script(fleet: &mut Fleet, rng: &mut Rng) {
+    let node = follower(fleet, rng);
+    let mut client = Connection::open(&fleet.endpoints, node, User::Application, CACHED).unwrap();
+    client.send(&report::command("runaway", 15_000_000)).unwrap();
+    let reply = client.receive_any().unwrap().text();
+    if !reply.contains("it needs too much memory") {
+        fleet.deviates(&format!("the runaway script has replied {reply}"));
+    }
 }

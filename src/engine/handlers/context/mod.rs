@@ -3,6 +3,7 @@
 pub(crate) mod budget;
 pub(crate) mod database_limit;
 pub(crate) mod dispatch;
+pub(crate) mod node_memory;
 pub(crate) mod panics;
 pub(crate) mod rollback;
 pub(crate) mod time;
@@ -166,8 +167,7 @@ pub(in crate::engine) struct NodeLocal<'a> {
     pub changed: &'a mut Changed,
     pub crash: &'a fn(Crash),
     pub panics: &'a mut Panics,
-    pub allocation_hook: budget::AllocationHook,
-    pub reclaim_hook: budget::ReclaimHook,
+    pub memory: &'a mut node_memory::NodeMemory,
 }
 
 /// The parts of the replicated state that have changed since the node last read them.

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::budget::{Budget, HOOKED_BYTES_MIN};
+use super::budget::Budget;
 use super::database_limit;
 use crate::engine::base::settings::Settings;
 use crate::engine::command::demand::Demand;
@@ -164,9 +164,8 @@ impl Context<'_> {
         // A script has already charged its own commands.
         let data_bytes = if spec.runs_script() { self.keyspace.memory() } else { data_bytes };
         self.keyspace.end_undone_command(data_bytes, written);
-        if self.keyspace.memory() / HOOKED_BYTES_MIN > data_bytes / HOOKED_BYTES_MIN {
-            (self.local.allocation_hook)(HOOKED_BYTES_MIN);
-        }
+        let undo_bytes = self.keyspace.undo_bytes();
+        self.local.memory.measure(self.keyspace, undo_bytes);
         let (budget, keyspace) = (&self.entry.checkpoints.budget, &*self.keyspace);
         let target = || database_limit::target_of((spec, database, arguments));
         let overfills_database = keyspace.has_database_limits()

@@ -19,13 +19,15 @@ use self::samples::{COMPACT, LARGE, Sample, filled};
 use crate::engine::Engine;
 use crate::engine::base::reply::{Protocol, Reply};
 use crate::engine::command::batch::Command;
-use crate::engine::command::{Effect, Flags, State, lookup};
+use crate::engine::command::{Effect, Flags, State, lookup, traits};
 use crate::engine::export::rdb;
 use crate::engine::export::transfer::payload::read_argument;
+use crate::engine::handlers::context::node_memory::MemoryHooks;
 use crate::engine::keyspace::{EntryRef, digest_of};
 use crate::engine::state::sharding::tests::transfer::Transfer;
 use crate::engine::testing::{
-    START_MS, advance, engine, replicate, run_words, send, take_effects, walked, words,
+    START_MS, advance, engine, relocating_hooks, replicate, run_words, send, take_effects, walked,
+    words,
 };
 use crate::numbers::Index;
 use crate::random::Random;
@@ -198,6 +200,21 @@ fn compression_changes_no_reply_and_no_result() {
             let [expected, result] = [&plain, case].map(|case| {
                 let mut engine = case.engine();
                 (case.run(&mut engine), keys(&engine))
+            });
+            assert!(result == expected, "{} instead of {}", result.0, expected.0);
+        },
+    );
+}
+
+#[test]
+fn reclaiming_memory_changes_no_reply_and_no_result() {
+    check(
+        |sample| lookup(sample.command.name.as_bytes()).is_some_and(|id| traits(id).is_heavy),
+        |case| {
+            let [expected, result] = [MemoryHooks::default(), relocating_hooks()].map(|hooks| {
+                let mut engine = case.engine();
+                engine.set_memory_hooks(hooks);
+                (case.run(&mut engine), keys(&engine), summary(&engine))
             });
             assert!(result == expected, "{} instead of {}", result.0, expected.0);
         },

@@ -11,7 +11,8 @@ mod segments;
 mod tests;
 
 use std::ffi::c_void;
-use std::ptr;
+use std::mem;
+use std::ptr::{self, NonNull};
 use std::sync::Arc;
 
 use mlua::Lua;
@@ -38,7 +39,8 @@ struct Arena {
     /// The last block that Lua frees.
     main_state: *mut lua_State,
     footprint: Arc<Footprint>,
-    announce: fn(usize),
+    /// Set for the duration of [`announcing`].
+    announce: Option<NonNull<dyn FnMut(usize)>>,
     segments: Segments,
 }
 
@@ -49,19 +51,59 @@ unsafe extern "C" {
 }
 
 /// Gives the state an arena for the rest of its life. Precondition: it has none yet.
-///
-/// It calls `announce` before it takes that many bytes from the global allocator. That function
-/// must neither use the state nor unwind.
-pub(crate) fn install(lua: &Lua, footprint: Arc<Footprint>, announce: fn(usize)) {
+pub(crate) fn install(lua: &Lua, footprint: Arc<Footprint>) {
     // SAFETY: the state is locked and alive, and has mlua's allocator. That remains in charge of
     // the existing blocks, and our `lua_getallocf` still returns it.
     lua.exec_raw_lua(|raw| unsafe {
         let (main_state, mut account) = (mayfly_main_state(raw.state()), ptr::null_mut());
         let outer = ffi::lua_getallocf(main_state, &raw mut account);
-        let (account, segments) = (account.cast(), Segments::new());
+        let (account, announce, segments) = (account.cast(), None, Segments::new());
         let arena = Box::new(Arena { outer, account, main_state, footprint, announce, segments });
         ffi::lua_setallocf(main_state, mayfly_arena_allocate, Box::into_raw(arena).cast());
     });
+}
+
+/// Runs `work`. If the state has an arena, that calls `announce` meanwhile before it takes that
+/// many bytes from the global allocator. `announce` must neither use the state nor unwind.
+pub(crate) fn announcing<T>(
+    lua: &Lua,
+    announce: &mut dyn FnMut(usize),
+    work: impl FnOnce() -> T,
+) -> T {
+    // SAFETY: the state is alive.
+    lua.exec_raw_lua(|raw| unsafe { announcing_in(raw.state(), announce, work) })
+}
+
+/// Like [`announcing`].
+///
+/// # Safety
+///
+/// The state must be alive until this returns.
+#[inline]
+pub(super) unsafe fn announcing_in<T>(
+    state: *mut lua_State,
+    announce: &mut dyn FnMut(usize),
+    work: impl FnOnce() -> T,
+) -> T {
+    struct Loan(NonNull<Arena>);
+
+    impl Drop for Loan {
+        fn drop(&mut self) {
+            // SAFETY: the arena lives as long as the state, which is not inside its allocator.
+            unsafe { self.0.as_mut().announce = None };
+        }
+    }
+
+    // SAFETY: as above. The loan ends before the borrow of `announce`, even if `work` panics.
+    let _loan = unsafe {
+        NonNull::new(mayfly_arena_of(state).cast::<Arena>()).map(|mut arena| {
+            let announce: *mut (dyn FnMut(usize) + '_) = announce;
+            let lent: *mut (dyn FnMut(usize) + 'static) = mem::transmute(announce);
+            arena.as_mut().announce = NonNull::new(lent);
+            Loan(arena)
+        })
+    };
+    work()
 }
 
 /// Releases the segments that a collection has emptied, if the state has an arena.
@@ -92,7 +134,7 @@ impl Arena {
             if new_used > if is_unlimited { usize::MAX / 2 } else { limit } {
                 return ptr::null_mut();
             }
-            let position = if size > 0 { self.segments.position_of(block.addr()) } else { None };
+            let position = self.segments.position_of(block.addr(), size);
             if let Some(position) = position.filter(|_| new_size <= size) {
                 self.segments.shrink(position, size, new_size);
                 (*self.account).used -= size - new_size;
@@ -122,11 +164,13 @@ impl Arena {
         new_size: usize,
         holes_max: usize,
     ) -> *mut c_void {
-        // SAFETY: mlua frees the account after the state. The blocks have the stated sizes.
+        // SAFETY: mlua frees the account after the state. The blocks have the stated sizes. Only
+        // the arena uses `announce` while it is set.
         unsafe {
+            let lent = self.announce;
+            let announce = |bytes| lent.map_or((), |mut it| it.as_mut()(bytes));
             let moved = if new_size <= BLOCK_BYTES_MAX {
-                let Some(placed) = self.segments.allocate(new_size, holes_max, self.announce)
-                else {
+                let Some(placed) = self.segments.allocate(new_size, holes_max, announce) else {
                     return ptr::null_mut();
                 };
                 placed.as_ptr().cast()
@@ -135,8 +179,8 @@ impl Arena {
                 if self.segments.holes() > holes_max {
                     return ptr::null_mut();
                 }
-                (self.announce)(new_size);
-                if self.segments.position_of(block.addr()).is_none() {
+                announce(new_size);
+                if self.segments.position_of(block.addr(), size).is_none() {
                     return (self.outer)(self.account.cast(), block, size, new_size);
                 }
                 // The limit does not count a block twice while it moves.
@@ -183,7 +227,7 @@ impl Arena {
     unsafe fn free(&mut self, block: *mut c_void, size: usize) {
         // SAFETY: mlua frees the account after the state, and has allocated all other blocks.
         unsafe {
-            match self.segments.position_of(block.addr()) {
+            match self.segments.position_of(block.addr(), size) {
                 Some(position) => {
                     self.segments.shrink(position, size, 0);
                     (*self.account).used -= size;

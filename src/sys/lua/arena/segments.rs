@@ -46,6 +46,8 @@ struct Class {
     end: usize,
     /// The size of its blocks.
     units: usize,
+    /// The segment of the last lookup. A collection frees most objects in the order of their age.
+    recent: usize,
 }
 
 impl Class {
@@ -97,8 +99,6 @@ pub struct Segments {
     all: Vec<Segment>,
     /// The address and index of each segment, sorted.
     by_address: Vec<(usize, usize)>,
-    /// The segment of the last lookup. A collection frees most objects in the order of their age.
-    recent: usize,
     classes: [Class; CLASSES],
     total_bytes: usize,
     /// The sizes of all blocks, in whole units.
@@ -112,7 +112,6 @@ impl Segments {
         Self {
             all: Vec::new(),
             by_address: Vec::new(),
-            recent: 0,
             classes: [Class::default(); CLASSES],
             total_bytes: 0,
             placed_bytes: 0,
@@ -135,7 +134,7 @@ impl Segments {
         &mut self,
         bytes: usize,
         holes_max: usize,
-        announce: fn(usize),
+        announce: impl FnOnce(usize),
     ) -> Option<NonNull<u8>> {
         self.tidy();
         self.place(bytes).or_else(|| {
@@ -165,13 +164,15 @@ impl Segments {
         Some(unsafe { segment.start.add(unit * UNIT) })
     }
 
-    /// Returns `None` for an address outside the segments.
+    /// Returns `None` for a block outside the segments.
     #[inline]
-    pub fn position_of(&mut self, address: usize) -> Option<Position> {
-        self.position_in(self.recent, address).or_else(|| {
+    pub fn position_of(&mut self, address: usize, bytes: usize) -> Option<Position> {
+        let class =
+            (1..=BLOCK_BYTES_MAX).contains(&bytes).then(|| class_of(bytes.div_ceil(UNIT)))?;
+        self.position_in(self.classes[class].recent, address).or_else(|| {
             let after = self.by_address.partition_point(|(start, _)| *start <= address);
-            self.recent = self.by_address[after.checked_sub(1)?].1;
-            self.position_in(self.recent, address)
+            self.classes[class].recent = self.by_address[after.checked_sub(1)?].1;
+            self.position_in(self.classes[class].recent, address)
         })
     }
 

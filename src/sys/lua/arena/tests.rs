@@ -35,7 +35,7 @@ fn history(order_seed: u64) -> (Vec<segments::Position>, Vec<usize>) {
             let block = segments.allocate(bytes, usize::MAX, drop).unwrap();
             // SAFETY: the block has this size.
             unsafe { block.write_bytes(tag, bytes) };
-            positions.push(segments.position_of(block.addr().get()).unwrap());
+            positions.push(segments.position_of(block.addr().get(), bytes).unwrap());
             live.push((block, bytes, tag));
         }
         let mut garbage = Vec::from_iter(live.extract_if(.., |_| sizes.below(20) > 0));
@@ -44,7 +44,7 @@ fn history(order_seed: u64) -> (Vec<segments::Position>, Vec<usize>) {
             // SAFETY: the block is live and initialised.
             let content = unsafe { slice::from_raw_parts(block.as_ptr(), bytes) };
             assert!(content == vec![tag; bytes], "blocks overlap");
-            let position = segments.position_of(block.addr().get()).unwrap();
+            let position = segments.position_of(block.addr().get(), bytes).unwrap();
             segments.shrink(position, bytes, 0);
         }
         segments.tidy();
@@ -71,7 +71,7 @@ fn plain_state() -> Lua {
 fn state(available: usize) -> (Lua, Arc<Footprint>) {
     let (lua, footprint) = (plain_state(), Arc::new(Footprint::new(LIMIT / 4 * 5)));
     footprint.set_available(available);
-    install(&lua, Arc::clone(&footprint), drop);
+    install(&lua, Arc::clone(&footprint));
     (lua, footprint)
 }
 

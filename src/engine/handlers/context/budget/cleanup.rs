@@ -50,14 +50,6 @@ impl CleanupBudget {
         applies.then_some(Self { bytes, lendable, start_bytes, arguments: 0 })
     }
 
-    /// The budget assumes data that is hardly fragmented, so the node may have to see to that.
-    /// Precondition: the first run has been rolled back.
-    pub fn make_room(&self, context: &mut Context<'_>) {
-        context.keyspace.settle();
-        (context.local.reclaim_hook)(context.keyspace, self.bytes);
-        (context.local.allocation_hook)(self.bytes);
-    }
-
     /// What is left beside the script's changes and a Lua state of this size.
     fn left(&self, keyspace: &Keyspace, lua_bytes: usize) -> Option<usize> {
         let held = (keyspace.memory() + keyspace.undo_bytes()).saturating_sub(self.start_bytes);

@@ -52,11 +52,7 @@ pub struct Room(usize, AllocationHook);
 /// that it has lent. It may take its time, but cannot change a result.
 pub(crate) type AllocationHook = fn(usize);
 
-/// Like [`AllocationHook`], while no command is running and the keyspace is settled. It may
-/// relocate data, but must not change the state.
-pub(crate) type ReclaimHook = fn(&mut Keyspace, usize);
-
-/// Smaller allocations are not worth a call of the hook.
+/// Smaller allocations are not worth a call of a hook.
 pub(super) const HOOKED_BYTES_MIN: usize = 512 << 10;
 
 impl Room {
@@ -338,14 +334,21 @@ impl Context<'_> {
     pub(in crate::engine) fn room(&self) -> Room {
         let spec = spec(self.request.command);
         debug_assert!(spec.may_amplify() || !spec.is_write(), "'{}' is not marked", spec.name);
-        let bytes = match self.entry.checkpoints.budget() {
+        if self.request.is_imported {
             // The import source has already accepted the command, so rejecting it would lose data.
-            _ if self.request.is_imported => return Room::UNLIMITED,
+            return Room::UNLIMITED;
+        }
+        Room(self.room_bytes(), self.local.memory.hooks.before_allocation)
+    }
+
+    #[inline]
+    pub(super) fn room_bytes(&self) -> usize {
+        let bytes = match self.entry.checkpoints.budget() {
             Some(budget) => budget.room(self.keyspace).max(COMMAND_GROWTH_BYTES),
             None => headroom(self.keyspace)
                 .max(self.entry.reserved_end.saturating_sub(self.keyspace.memory())),
         };
-        Room(bytes.min(self.request.room_max.unwrap_or(usize::MAX)), self.local.allocation_hook)
+        bytes.min(self.request.room_max.unwrap_or(usize::MAX))
     }
 
     /// The memory for decoding a part of a backup. Outside a transaction, this exceeds the headroom

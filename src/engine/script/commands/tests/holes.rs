@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use super::cleanup::{eval, eval_within, report};
 use crate::engine::Engine;
+use crate::engine::handlers::context::node_memory::MemoryHooks;
 use crate::engine::testing::{check, engine, exec};
 
 /// What a 128 MiB node has free without data, and a little for the arena's bitmaps.
@@ -109,7 +110,8 @@ fn the_holes_of_a_cleanup_may_take_the_free_memory() {
 fn a_script_asks_its_node_only_for_the_memory_that_it_takes() {
     static ANNOUNCED: AtomicUsize = AtomicUsize::new(0);
     let mut engine = node();
-    engine.set_allocation_hook(|bytes| _ = ANNOUNCED.fetch_add(bytes, Relaxed));
+    let before_allocation = |bytes| _ = ANNOUNCED.fetch_add(bytes, Relaxed);
+    engine.set_memory_hooks(MemoryHooks { before_allocation, ..MemoryHooks::default() });
     for (script, megabytes) in [
         ("for i = 1, 5e6 do end".to_owned(), 0..1),
         (holes(8000), 6..12),

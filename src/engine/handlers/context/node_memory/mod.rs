@@ -1,0 +1,114 @@
+//! Lets the node make room for what a request allocates, because one entry can fill all its memory.
+//!
+//! [Budgets](super::budget) must be the same on all nodes, so they count only the data. A node may
+//! also hold deleted values, fragmented pages and memory that it has lent.
+
+use super::Context;
+use super::budget::{AllocationHook, HOOKED_BYTES_MIN};
+use crate::engine::base::work::bytes_of_steps;
+use crate::engine::command::batch::Command;
+use crate::engine::command::{cost, keys_of, spec};
+use crate::engine::keyspace::Keyspace;
+
+/// How many times the size of its keys and arguments a command may allocate. A small element takes
+/// far more room in a hash table than in a packed value.
+const AMPLIFICATION: usize = 16;
+
+/// Each hook may take its time. Those with a mutable keyspace run between commands and may relocate
+/// data, but none may change the state.
+#[derive(Clone, Copy)]
+pub(crate) struct MemoryHooks {
+    /// Receives the growth of the data and the undo log since the last call.
+    pub on_growth: fn(&mut Keyspace, usize),
+    /// Whether this many bytes would not fit, and `reclaim` could help. It is cheap.
+    pub should_reclaim: fn(&Keyspace, usize) -> bool,
+    /// Frees memory that nobody uses, until this many bytes fit. The amount may be a guess.
+    pub reclaim: fn(&mut Keyspace, usize),
+    pub before_allocation: AllocationHook,
+}
+
+impl Default for MemoryHooks {
+    fn default() -> Self {
+        Self {
+            on_growth: |_, _| {},
+            should_reclaim: |_, _| false,
+            reclaim: |_, _| {},
+            before_allocation: |_| {},
+        }
+    }
+}
+
+#[derive(Default)]
+pub(in crate::engine) struct NodeMemory {
+    pub hooks: MemoryHooks,
+    held_bytes: usize,
+    /// Deletions do not offset this: their memory may not be usable for the new data.
+    added_bytes: usize,
+}
+
+impl NodeMemory {
+    /// Ignores a change in size that no request has caused: a snapshot, or a new level's account.
+    pub fn reset(&mut self, keyspace: &Keyspace) {
+        (self.held_bytes, self.added_bytes) = (keyspace.memory(), 0);
+    }
+
+    /// Call between commands. Returns the size of the data.
+    #[inline(always)]
+    pub fn measure(&mut self, keyspace: &mut Keyspace, undo_bytes: usize) -> usize {
+        keyspace.settle();
+        let data_bytes = keyspace.memory();
+        let bytes = data_bytes + undo_bytes;
+        if bytes > self.held_bytes {
+            self.added_bytes += bytes - self.held_bytes;
+            if self.added_bytes >= HOOKED_BYTES_MIN {
+                (self.hooks.on_growth)(keyspace, std::mem::take(&mut self.added_bytes));
+            }
+        }
+        self.held_bytes = bytes;
+        data_bytes
+    }
+}
+
+impl Context<'_> {
+    /// Precedes an allocation of `bytes` between commands. Up to `further` bytes may follow without
+    /// notice, but nobody has to give up memory for those.
+    pub(in crate::engine) fn make_room(&mut self, bytes: usize, further: usize) {
+        self.reclaim(bytes.saturating_add(further));
+        (self.local.memory.hooks.before_allocation)(bytes);
+    }
+
+    /// Precedes a command that may allocate a lot. Once it runs, the data can no longer be moved.
+    #[inline]
+    pub(super) fn reclaim_for(&mut self, command: &Command<'_>) {
+        let budget = self.room_bytes();
+        if (self.local.memory.hooks.should_reclaim)(self.keyspace, budget) {
+            self.reclaim(self.most_allocated_by(command).min(budget));
+        }
+    }
+
+    /// An estimate. It has no side effects, since only some nodes ask for it.
+    #[cold]
+    fn most_allocated_by(&self, command: &Command<'_>) -> usize {
+        let (spec, arguments) = (spec(command.id), &command.arguments[..]);
+        let words = [&[spec.name.as_bytes()], arguments].concat();
+        let size_of_key = |at: usize| self.keyspace.peek(self.database, words[at]);
+        let keys = keys_of(spec, &words).into_iter().filter_map(size_of_key).map(|it| it.bytes());
+        let input = keys.chain(arguments.iter().map(|it| it.len())).sum::<usize>();
+        // This covers what only the arguments' values reveal, such as the padding of SETRANGE.
+        let spent = self.request.work.spent();
+        let steps = cost(command.id).due_before(self, arguments);
+        debug_assert_eq!(self.request.work.spent(), spent);
+        input.saturating_mul(AMPLIFICATION).saturating_add(bytes_of_steps(steps))
+    }
+
+    fn reclaim(&mut self, bytes: usize) {
+        let hooks = self.local.memory.hooks;
+        if (hooks.should_reclaim)(self.keyspace, bytes) {
+            self.keyspace.settle();
+            (hooks.reclaim)(self.keyspace, bytes);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,81 @@
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+use super::MemoryHooks;
+use crate::engine::Engine;
+use crate::engine::testing::{advance, check, engine, exec, flat, relocating_hooks};
+
+fn node(hooks: MemoryHooks) -> Engine {
+    let mut engine = engine();
+    check(&mut engine, &format!("RAFT.SETTING MEMORY {} 0", 128 << 20), "+OK\r\n");
+    engine.set_memory_hooks(hooks);
+    engine
+}
+
+#[test]
+fn moving_the_data_during_a_script_changes_neither_its_result_nor_its_rollback() {
+    let script = "local kept, text = {}, ('x'):rep(300)
+        for i = 1, 400 do
+            local field = ARGV[1] .. i
+            redis.call('HSET', 'hash', field, text) redis.call('HDEL', 'hash', 'a' .. i - 9)
+            redis.call('ZADD', 'zset', i, field) redis.call('SADD', 'set', field)
+            redis.call('RPUSH', 'list', text) redis.call('XADD', 'stream', '*', field, text)
+            redis.call('SET', field, text) redis.call('APPEND', 'string', text)
+            redis.call('UNLINK', 'a' .. i - 1)
+            kept[i] = {redis.call('GETRANGE', 'string', -3e4, -1), redis.call('LINDEX', 'list', 0)}
+            if i % 50 == 0 then redis.call('SUNIONSTORE', 'union', 'set', 'union') end
+        end
+        redis.call('SETRANGE', 'last', ARGV[2], 'x')
+        return redis.sha1hex(cjson.encode(kept[400]))";
+    let [expected, outcome] = [MemoryHooks::default(), relocating_hooks()].map(|hooks| {
+        let mut engine = node(hooks);
+        let mut run = |arguments| {
+            advance(&mut engine, 1);
+            let reply = flat(&mut engine, &format!("EVAL \"{script}\" 0 {arguments}"));
+            assert_eq!(engine.keyspace.memory(), engine.keyspace.recount_memory());
+            (reply, engine.keyspace.digest_of_values(), engine.keyspace.memory())
+        };
+        let (done, failed) = (run("a 1"), run("b 99000000"));
+        assert_eq!(done.0.len(), 40, "{}", done.0);
+        assert!(failed.0.contains("rolled back"), "{}", failed.0);
+        assert_eq!(failed.1, done.1);
+        (done, failed)
+    });
+    assert_eq!(outcome, expected);
+}
+
+#[test]
+fn a_node_reclaims_for_what_a_command_may_take_and_not_for_its_whole_budget() {
+    static ASKED: AtomicUsize = AtomicUsize::new(0);
+    let reclaim = |_: &mut _, bytes| _ = ASKED.fetch_max(bytes, Relaxed);
+    let mut engine = node(MemoryHooks { reclaim, should_reclaim: |_, _| true, ..<_>::default() });
+    for (line, megabytes) in [
+        ("SETRANGE small 2000 x", 0..1),
+        ("SETBIT large 16000000 1", 2..3),
+        ("BF.RESERVE filter 0.01 10000000", 12..30),
+        ("STRLEN large", 0..1),
+        ("APPEND small x", 0..1),
+        ("COPY large copy", 2..40),
+        ("BITOP NOT copy large", 2..80),
+        ("EVAL \"return redis.call('SETRANGE', 'new', 9e6, 'x')\" 0", 8..10),
+        ("SETRANGE huge 500000000 x", 20..128),
+    ] {
+        flat(&mut engine, line);
+        let asked = ASKED.swap(0, Relaxed) / 1_000_000;
+        assert!(megabytes.contains(&asked), "{asked} MB: {line}");
+    }
+}
+
+#[test]
+fn a_node_learns_of_growth_before_the_request_ends() {
+    static CALLS: AtomicUsize = AtomicUsize::new(0);
+    let on_growth = |_: &mut _, _| _ = CALLS.fetch_add(1, Relaxed);
+    let mut engine = node(MemoryHooks { on_growth, ..MemoryHooks::default() });
+    let writes = Vec::from_iter((0..100).map(|key| format!("SET {key} {}", "v".repeat(50_000))));
+    exec(&mut engine, &Vec::from_iter(writes.iter().map(String::as_str)));
+    assert!(CALLS.swap(0, Relaxed) >= 9);
+    // Only the undo log grows.
+    advance(&mut engine, 1);
+    let script = "for i = 0, 99 do redis.call('SET', i, ('w'):rep(50000)) end";
+    check(&mut engine, &format!("EVAL \"{script}\" 0"), "$-1\r\n");
+    assert!(CALLS.load(Relaxed) >= 9);
+}
