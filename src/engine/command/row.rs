@@ -47,6 +47,8 @@ pub struct CommandSpec {
     returns_data: bool,
     /// The command is a write that may allocate much more than the size of its arguments.
     amplifies: bool,
+    /// Its working memory can be the product of two inputs, and its cost has no estimate.
+    pub(in crate::engine) multiplies: bool,
     /// The command writes only if one of these options is given. Empty if there is no such
     /// condition.
     changes_with: &'static [&'static str],
@@ -208,6 +210,7 @@ impl CommandSpec {
             is_of_system: false,
             returns_data: false,
             amplifies: false,
+            multiplies: false,
             changes_with: &[],
             access: None,
             key_specs: &[],
@@ -461,6 +464,12 @@ impl CommandSpec {
     /// [`crate::engine::handlers::Context::room`] first.
     pub(crate) const fn amplifies(mut self) -> Self {
         self.amplifies = true;
+        self
+    }
+
+    /// Marks a command that may repeat one of its inputs for each part of another.
+    pub(crate) const fn multiplies(mut self) -> Self {
+        self.multiplies = true;
         self
     }
 

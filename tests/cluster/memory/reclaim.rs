@@ -84,6 +84,7 @@ fn one_request_gets_the_memory_of_fragmented_pages(layout: Layout) {
     let write = "redis.call('SET', 'large:' .. i, all[i])";
     for (small, large, reply) in [
         ("SETRANGE small 1999999 x".into(), "SETRANGE large 129999999 x".into(), 130_000_000),
+        ("SETRANGE text 5499 x".into(), "LCS text text LEN".into(), 5500),
         (script(5, ""), script(80, ""), 4000),
         (script(2, write), script(42, write), 2100),
     ] {

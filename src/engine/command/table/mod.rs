@@ -45,6 +45,8 @@ pub(in crate::engine) struct Traits {
     cost: Cost,
     /// Whether a single call can exceed a memory or work budget.
     pub is_heavy: bool,
+    /// Whether the node must make room before a call. A script makes room as it goes.
+    pub may_allocate: bool,
     pub key_layout: KeyLayout,
 }
 
@@ -90,13 +92,15 @@ fn traits_of(
     for (spec, id) in specs.iter().zip(0..) {
         let first = if spec.shown_subcommands().is_empty() { 0 } else { stats.len() as u16 };
         let cost = spec.cost.unwrap_or(Cost::Plain);
+        let is_heavy = spec.may_amplify() || matches!(cost, Cost::Product(_) | Cost::Bounded(_));
         traits.push(Traits {
             spec,
             id: CommandId(id),
             subcommands_at: first,
             is_brief: spec.is_brief,
             cost,
-            is_heavy: spec.may_amplify() || matches!(cost, Cost::Product(_) | Cost::Bounded(_)),
+            is_heavy,
+            may_allocate: (is_heavy || !spec.is_brief && !spec.is_write()) && !spec.runs_script(),
             key_layout: KeyLayout::of(spec),
         });
         stats.extend(spec.shown_subcommands().iter().map(|subcommand| (*spec, Some(subcommand))));

@@ -204,7 +204,10 @@ impl Context<'_> {
         self.request.command = command.id;
         self.keyspace.set_write_lookups(spec.is_write() && !spec.tells_misses);
         if traits.is_heavy || self.request.work.scope == Scope::Transaction {
-            self.admit(command, traits)?;
+            self.admit(command)?;
+        }
+        if traits.may_allocate {
+            self.reclaim_for(command);
         }
         match spec.handler {
             Handler::Engine(run) => run(self, arguments),
@@ -216,21 +219,16 @@ impl Context<'_> {
         }
     }
 
-    /// Checks a command against the work limit. Frees memory first if it may allocate a lot.
+    /// Checks a command against the work limit. Frees flushed data first if it may allocate a lot.
     #[inline(never)]
-    fn admit(&mut self, command: &Command<'_>, traits: &Traits) -> Result<(), CommandError> {
+    fn admit(&mut self, command: &Command<'_>) -> Result<(), CommandError> {
         if self.keyspace.has_condemned() && spec(command.id).may_amplify() {
             self.keyspace.free_flushed_if_large();
         }
         if self.keyspace.may_use_compression() {
             self.admit_decoding(command)?;
         }
-        self.admit_work(cost(command.id), &command.arguments)?;
-        // A script makes room as it goes.
-        if traits.is_heavy && !traits.spec.runs_script() {
-            self.reclaim_for(command);
-        }
-        Ok(())
+        self.admit_work(cost(command.id), &command.arguments)
     }
 
     #[cold]

@@ -209,7 +209,7 @@ fn compression_changes_no_reply_and_no_result() {
 #[test]
 fn reclaiming_memory_changes_no_reply_and_no_result() {
     check(
-        |sample| lookup(sample.command.name.as_bytes()).is_some_and(|id| traits(id).is_heavy),
+        |sample| lookup(sample.command.name.as_bytes()).is_some_and(|id| traits(id).may_allocate),
         |case| {
             let [expected, result] = [MemoryHooks::default(), relocating_hooks()].map(|hooks| {
                 let mut engine = case.engine();

@@ -31,7 +31,7 @@ use crate::engine::base::rdb::{Allowance, OVERSIZED_BYTES};
 use crate::engine::base::work::steps_of_bytes;
 use crate::engine::command::batch::Command;
 use crate::engine::command::demand::Demand;
-use crate::engine::command::{CommandSpec, Flags, spec};
+use crate::engine::command::{CommandSpec, Flags, spec, traits};
 use crate::engine::handlers::Context;
 use crate::engine::keyspace::Keyspace;
 use crate::engine::keyspace::Place;
@@ -334,6 +334,7 @@ impl Context<'_> {
     pub(in crate::engine) fn room(&self) -> Room {
         let spec = spec(self.request.command);
         debug_assert!(spec.may_amplify() || !spec.is_write(), "'{}' is not marked", spec.name);
+        debug_assert!(traits(self.request.command).may_allocate, "'{}' is brief", spec.name);
         if self.request.is_imported {
             // The import source has already accepted the command, so rejecting it would lose data.
             return Room::UNLIMITED;

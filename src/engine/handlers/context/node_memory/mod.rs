@@ -3,6 +3,8 @@
 //! [Budgets](super::budget) must be the same on all nodes, so they count only the data. A node may
 //! also hold deleted values, fragmented pages and memory that it has lent.
 
+use std::cmp::Reverse;
+
 use super::Context;
 use super::budget::{AllocationHook, HOOKED_BYTES_MIN};
 use crate::engine::base::work::bytes_of_steps;
@@ -10,9 +12,12 @@ use crate::engine::command::batch::Command;
 use crate::engine::command::{cost, keys_of, spec};
 use crate::engine::keyspace::Keyspace;
 
-/// How many times the size of its keys and arguments a command may allocate. A small element takes
-/// far more room in a hash table than in a packed value.
-const AMPLIFICATION: usize = 16;
+/// How many times the size of its keys and arguments a command may allocate.
+const AMPLIFICATION: usize = 4;
+
+/// Limits the pause for a command that merely could multiply its inputs. A JSON document is at most
+/// half as large.
+const PRODUCT_BYTES_MAX: usize = 128 << 20;
 
 /// Each hook may take its time. Those with a mutable keyspace run between commands and may relocate
 /// data, but none may change the state.
@@ -78,7 +83,7 @@ impl Context<'_> {
     }
 
     /// Precedes a command that may allocate a lot. Once it runs, the data can no longer be moved.
-    #[inline]
+    #[inline(never)]
     pub(super) fn reclaim_for(&mut self, command: &Command<'_>) {
         let budget = self.room_bytes();
         if (self.local.memory.hooks.should_reclaim)(self.keyspace, budget) {
@@ -91,10 +96,16 @@ impl Context<'_> {
     fn most_allocated_by(&self, command: &Command<'_>) -> usize {
         let (spec, arguments) = (spec(command.id), &command.arguments[..]);
         let words = [&[spec.name.as_bytes()], arguments].concat();
-        let size_of_key = |at: usize| self.keyspace.peek(self.database, words[at]);
-        let keys = keys_of(spec, &words).into_iter().filter_map(size_of_key).map(|it| it.bytes());
-        let input = keys.chain(arguments.iter().map(|it| it.len())).sum::<usize>();
-        // This covers what only the arguments' values reveal, such as the padding of SETRANGE.
+        let mut sizes = Vec::from_iter(words.iter().map(|it| it.len()));
+        for at in keys_of(spec, &words) {
+            sizes[at] += self.keyspace.peek(self.database, words[at]).map_or(0, |it| it.bytes());
+        }
+        let mut input = sizes.iter().sum::<usize>();
+        if spec.multiplies && sizes.len() > 1 {
+            let (largest, second, _) = sizes.select_nth_unstable_by_key(1, |it| Reverse(*it));
+            input += largest[0].saturating_mul(*second).min(PRODUCT_BYTES_MAX);
+        }
+        // The work reveals what the sizes do not, such as the padding of SETRANGE.
         let spent = self.request.work.spent();
         let steps = cost(command.id).due_before(self, arguments);
         debug_assert_eq!(self.request.work.spent(), spent);

@@ -2,7 +2,9 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use super::MemoryHooks;
 use crate::engine::Engine;
-use crate::engine::testing::{advance, check, engine, exec, flat, relocating_hooks};
+use crate::engine::base::reply::Protocol;
+use crate::engine::testing::{advance, check, engine, exec, flat, relocating_hooks, run_line};
+use crate::sys::counting::{heap_bytes, take_transient};
 
 fn node(hooks: MemoryHooks) -> Engine {
     let mut engine = engine();
@@ -48,21 +50,47 @@ fn a_node_reclaims_for_what_a_command_may_take_and_not_for_its_whole_budget() {
     static ASKED: AtomicUsize = AtomicUsize::new(0);
     let reclaim = |_: &mut _, bytes| _ = ASKED.fetch_max(bytes, Relaxed);
     let mut engine = node(MemoryHooks { reclaim, should_reclaim: |_, _| true, ..<_>::default() });
-    for (line, megabytes) in [
-        ("SETRANGE small 2000 x", 0..1),
-        ("SETBIT large 16000000 1", 2..3),
-        ("BF.RESERVE filter 0.01 10000000", 12..30),
-        ("STRLEN large", 0..1),
-        ("APPEND small x", 0..1),
-        ("COPY large copy", 2..40),
-        ("BITOP NOT copy large", 2..80),
-        ("EVAL \"return redis.call('SETRANGE', 'new', 9e6, 'x')\" 0", 8..10),
-        ("SETRANGE huge 500000000 x", 20..128),
+    let fill = "for i = 1, 3e4 do
+        redis.call('SADD', 'set', i) redis.call('RPUSH', 'list', 1)
+        redis.call('GEOADD', 'places', i / 1e4, 0, i) redis.call('XADD', 'stream', '*', 1, 1)
+    end
+    redis.call('XGROUP', 'CREATE', 'stream', 'group', 0)
+    redis.call('MSET', 'a', ('ab'):rep(500), 'b', ('ba'):rep(500))
+    redis.call('JSON.SET', 'json', '$', '[' .. ('0,'):rep(2000) .. '0]')";
+    check(&mut engine, &format!("EVAL \"{fill}\" 0"), "$-1\r\n");
+    let (long, mut wrong) = ("1".repeat(1000), Vec::new());
+    for (line, megabytes_max) in [
+        ("SETRANGE small 2000 x", 1),
+        ("SETBIT large 16000000 1", 3),
+        ("APPEND small x", 1),
+        ("JSON.GET json $[0]", 1),
+        ("BF.RESERVE filter 0.01 4000000", 12),
+        ("COPY large copy", 12),
+        ("BITOP NOT copy large", 24),
+        ("DUMP large", 12),
+        ("LCS a b", 5),
+        ("SUNIONSTORE union set", 16),
+        ("ZUNIONSTORE scored 2 set places", 32),
+        ("ZRANGESTORE range places 0 -1", 16),
+        ("GEOSEARCH places FROMLONLAT 0 0 BYRADIUS 999 km ASC", 16),
+        ("SORT list STORE sorted", 16),
+        ("XREADGROUP GROUP group consumer STREAMS stream >", 16),
+        (&format!("JSON.GET json INDENT {long} $"), 40),
+        (&format!(r#"JSON.SET json $[*] "\"{long}\"""#), 40),
+        ("EVAL \"return redis.call('SETRANGE', 'new', 4e6, 'x')\" 0", 5),
+        ("DEL large set", 1),
     ] {
-        flat(&mut engine, line);
-        let asked = ASKED.swap(0, Relaxed) / 1_000_000;
-        assert!(megabytes.contains(&asked), "{asked} MB: {line}");
+        ASKED.store(0, Relaxed);
+        let (before, _) = (heap_bytes(), take_transient());
+        let reply = run_line(&mut engine, Protocol::Resp2, line);
+        let peak = heap_bytes().wrapping_add(take_transient()).wrapping_sub(before);
+        assert_ne!(reply[0], b'-', "{line:.60}: {}", reply.escape_ascii());
+        // The node checks the size of a reply itself.
+        let (taken, asked) = (peak.saturating_sub(2 * reply.capacity()), ASKED.load(Relaxed));
+        let is_right = taken <= asked + (512 << 10) && asked <= megabytes_max * 1_000_000;
+        wrong.extend((!is_right).then(|| format!("{line:.60} takes {taken}, asks for {asked}")));
     }
+    assert!(wrong.is_empty(), "{wrong:#?}");
 }
 
 #[test]

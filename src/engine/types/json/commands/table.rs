@@ -35,6 +35,7 @@ const fn reads(name: &'static str, arity: i16, run: EngineHandler, docs: Docs) -
     CommandSpec::engine(name, arity, Flags::READONLY, Keys::FIRST, run, docs)
         .takes("key:key#0 path:string?")
         .since(Feature::Json.level())
+        .multiplies()
         .costs(Metered)
 }
 
@@ -49,6 +50,7 @@ const fn writes(
     CommandSpec::engine(name, arity, flags, Keys::FIRST, run, docs)
         .since(Feature::Json.level())
         .amplifies()
+        .multiplies()
         .costs(Metered)
         .sends(ByHandler)
         .in_effects()
