@@ -179,6 +179,12 @@ impl Engine {
         self.local.memory.hooks = hooks;
     }
 
+    /// Call regularly, because the node's memory also changes between entries.
+    #[inline]
+    pub(crate) fn recheck_memory(&mut self) {
+        self.local.memory.recheck();
+    }
+
     /// The users of the cluster.
     #[inline]
     pub fn acl(&self) -> &Arc<Acl> {
@@ -385,6 +391,7 @@ impl Engine {
     pub fn begin_entry(&mut self, index: u64, at_ms: Millis) {
         self.replicated.count_metadata();
         self.replicated.keyspace.begin(index, at_ms);
+        self.recheck_memory();
     }
 
     /// Starts a batch sent by clients of `origin`.

@@ -115,6 +115,7 @@ impl Defragmenter {
         if now_ms >= self.next_check_ms || is_short != self.was_short {
             self.was_short = is_short;
             let start = Instant::now();
+            reclaim::observe(&mut machine.engine);
             self.check(machine, settings, shared, now_ms);
             let bytes = self.sweep.as_ref().and_then(|it| it.urgent_bytes).unwrap_or(0);
             shared.apply.set_reclaiming_bytes(is_short.then_some(bytes as u64));
@@ -141,7 +142,6 @@ impl Defragmenter {
         now_ms: Millis,
     ) {
         let keyspace = &machine.engine.keyspace;
-        reclaim::observe(keyspace);
         let Some(resident) = self.resident.bytes() else { return };
         let (resident, data) =
             (resident.saturating_sub(gauge::spare_bytes()) as usize, keyspace.memory());

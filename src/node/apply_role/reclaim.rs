@@ -2,8 +2,8 @@
 //! right to: deleted values, fragmented pages, and memory that other pools have borrowed.
 //!
 //! The bound on the data is replicated, so it cannot depend on any of these. They are normally
-//! reclaimed in the background, which a pipeline that creates large values would outrun. During the
-//! pause, the other roles of the core keep running.
+//! reclaimed in the background, which a large request or a pipeline of large values would outrun.
+//! During the pause, the other roles of the core keep running.
 
 use std::cell::{Cell, RefCell};
 use std::sync::atomic::Ordering::Relaxed;
@@ -11,6 +11,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::defragmenter::run_slice;
+use crate::engine::Engine;
 use crate::engine::base::reservations::Readiness;
 use crate::engine::handlers::context::node_memory::MemoryHooks;
 use crate::engine::keyspace::{DefragCursor, Keyspace};
@@ -71,8 +72,9 @@ fn should_reclaim(keyspace: &Keyspace, bytes: usize) -> bool {
 }
 
 /// Call regularly, so that new fragmentation is not mistaken for some that has gone since.
-pub(super) fn observe(keyspace: &Keyspace) {
-    RECLAIMER.with_borrow_mut(|it| it.new_unused_bytes(keyspace));
+pub(super) fn observe(engine: &mut Engine) {
+    RECLAIMER.with_borrow_mut(|it| it.new_unused_bytes(&engine.keyspace));
+    engine.recheck_memory();
 }
 
 /// This has no time limit, because the request will allocate its memory whatever the outcome.

@@ -6,7 +6,7 @@
 use std::cmp::Reverse;
 
 use super::Context;
-use super::budget::{AllocationHook, HOOKED_BYTES_MIN};
+use super::budget::{AllocationHook, HOOKED_BYTES_MIN, headroom};
 use crate::engine::base::work::bytes_of_steps;
 use crate::engine::command::batch::Command;
 use crate::engine::command::{cost, keys_of, spec};
@@ -49,12 +49,20 @@ pub(in crate::engine) struct NodeMemory {
     held_bytes: usize,
     /// Deletions do not offset this: their memory may not be usable for the new data.
     added_bytes: usize,
+    /// Any command fits unless `held_bytes` falls below this, which spares most of them the check.
+    recheck_below: usize,
 }
 
 impl NodeMemory {
     /// Ignores a change in size that no request has caused: a snapshot, or a new level's account.
     pub fn reset(&mut self, keyspace: &Keyspace) {
         (self.held_bytes, self.added_bytes) = (keyspace.memory(), 0);
+    }
+
+    /// Call when the node's memory may have changed.
+    #[inline]
+    pub fn recheck(&mut self) {
+        self.recheck_below = usize::MAX;
     }
 
     /// Call between commands. Returns the size of the data.
@@ -67,6 +75,7 @@ impl NodeMemory {
             self.added_bytes += bytes - self.held_bytes;
             if self.added_bytes >= HOOKED_BYTES_MIN {
                 (self.hooks.on_growth)(keyspace, std::mem::take(&mut self.added_bytes));
+                self.recheck();
             }
         }
         self.held_bytes = bytes;
@@ -83,11 +92,23 @@ impl Context<'_> {
     }
 
     /// Precedes a command that may allocate a lot. Once it runs, the data can no longer be moved.
-    #[inline(never)]
+    #[inline(always)]
     pub(super) fn reclaim_for(&mut self, command: &Command<'_>) {
+        if self.local.memory.held_bytes < self.local.memory.recheck_below {
+            self.check_and_reclaim_for(command);
+        }
+    }
+
+    #[inline(never)]
+    fn check_and_reclaim_for(&mut self, command: &Command<'_>) {
         let budget = self.room_bytes();
-        if (self.local.memory.hooks.should_reclaim)(self.keyspace, budget) {
+        // A later command may have a larger budget than this one.
+        let any_budget = budget.max(headroom(self.keyspace));
+        let memory = &mut *self.local.memory;
+        if (memory.hooks.should_reclaim)(self.keyspace, any_budget) {
             self.reclaim(self.most_allocated_by(command).min(budget));
+        } else {
+            memory.recheck_below = memory.held_bytes.saturating_sub(HOOKED_BYTES_MIN);
         }
     }
 

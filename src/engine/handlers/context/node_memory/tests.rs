@@ -2,8 +2,15 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use super::MemoryHooks;
 use crate::engine::Engine;
-use crate::engine::base::reply::Protocol;
-use crate::engine::testing::{advance, check, engine, exec, flat, relocating_hooks, run_line};
+use crate::engine::base::reply::{Protocol, Reply};
+use crate::engine::command::batch::Batch;
+use crate::engine::command::lookup;
+use crate::engine::command::prefetch::Prefetched;
+use crate::engine::run::Quota;
+use crate::engine::testing::{
+    START_MS, advance, check, engine, exec, flat, relocating_hooks, run_line, words,
+};
+use crate::random::Random;
 use crate::sys::counting::{heap_bytes, take_transient};
 
 fn node(hooks: MemoryHooks) -> Engine {
@@ -106,4 +113,25 @@ fn a_node_learns_of_growth_before_the_request_ends() {
     let script = "for i = 0, 99 do redis.call('SET', i, ('w'):rep(50000)) end";
     check(&mut engine, &format!("EVAL \"{script}\" 0"), "$-1\r\n");
     assert!(CALLS.load(Relaxed) >= 9);
+}
+
+#[test]
+fn an_entry_asks_the_node_again_only_after_a_large_change() {
+    static CALLS: AtomicUsize = AtomicUsize::new(0);
+    let should_reclaim = |_: &_, _| CALLS.fetch_add(1, Relaxed) == usize::MAX;
+    let mut engine = node(MemoryHooks { should_reclaim, ..MemoryHooks::default() });
+    check(&mut engine, "SETBIT large 16000000 1", ":0\r\n");
+    for (change, calls) in [("SET k v", 1), ("DEL large", 2), ("SETBIT large 16000000 1", 2)] {
+        advance(&mut engine, 1);
+        CALLS.store(0, Relaxed);
+        let mut batch = Batch::default();
+        for words in ["APPEND k v", change, "APPEND k v", "APPEND k v"].map(words) {
+            let arguments = Vec::from_iter(words[1..].iter().map(Vec::as_slice));
+            batch.push(lookup(&words[0]).unwrap(), 0, &arguments);
+        }
+        let mut rest = Prefetched::new(batch.commands());
+        let quota = Quota::of(4);
+        engine.run_some(&mut rest, quota, &mut Reply::default(), START_MS, &mut Random::new(1));
+        assert_eq!(CALLS.load(Relaxed), calls, "{change}");
+    }
 }
