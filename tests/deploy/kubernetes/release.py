@@ -108,6 +108,11 @@ class Release(Namespace):
     def pods(self):
         return {pod["metadata"]["name"]: pod for pod in self.get(f"pods {PODS}")["items"]}
 
+    def signal(self, pod, name):
+        container = pod["status"]["containerStatuses"][0]["containerID"]
+        container = container.removeprefix("containerd://")
+        self.shell(f"ctr --namespace k8s.io tasks kill --signal {name} {container}")
+
     def incarnations(self):
         return {pod["metadata"]["uid"] for pod in self.pods().values()}
 

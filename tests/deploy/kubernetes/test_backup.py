@@ -15,6 +15,9 @@ class Backup(Release):
         # The first new file may have been started earlier.
         wait_until("two backups", lambda: len(set(folder.glob("mayfly/*.rdb")) - before) > 1, 120)
 
+        # Even --now leaves a pod 2 s, which is enough to hand the data to the first replacement.
+        for pod in self.pods().values():
+            self.signal(pod, "STOP")
         self.shell(f"kubectl delete pods {PODS} --now")
         self.settle()
         self.assertNotEqual(self.ask("INFO", "raft")["raft_dbid"], self.cluster_id)

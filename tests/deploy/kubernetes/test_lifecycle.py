@@ -64,6 +64,5 @@ class Lifecycle(Release):
         def status():
             return self.pods()[name]["status"]["containerStatuses"][0]
 
-        container = status()["containerID"].removeprefix("containerd://")
-        self.shell(f"ctr --namespace k8s.io tasks kill --signal KILL {container}")
+        self.signal(self.pods()[name], "KILL")
         wait_until("the container is back", lambda: status()["restartCount"] == 1)
