@@ -18,7 +18,10 @@ class Backup(Release):
         # Even --now leaves a pod 2 s, which is enough to hand the data to the first replacement.
         for pod in self.pods().values():
             self.signal(pod, "STOP")
-        self.shell(f"kubectl delete pods {PODS} --now")
+        # kubectl can wait forever for a pod that is replaced at once under the same name.
+        lost = self.incarnations()
+        self.shell(f"kubectl delete pods {PODS} --now --wait=false")
+        wait_until("the pods are gone", lambda: lost.isdisjoint(self.incarnations()), 120)
         self.settle()
         self.assertNotEqual(self.ask("INFO", "raft")["raft_dbid"], self.cluster_id)
         self.assertIn("reader", str(self.ask("ACL", "USERS")))
