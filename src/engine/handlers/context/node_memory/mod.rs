@@ -27,7 +27,7 @@ pub(crate) struct MemoryHooks {
     pub on_growth: fn(&mut Keyspace, usize),
     /// Whether this many bytes would not fit, and `reclaim` could help. It is cheap.
     pub should_reclaim: fn(&Keyspace, usize) -> bool,
-    /// Frees memory that nobody uses, until this many bytes fit. The amount may be a guess.
+    /// Frees unused memory until this many bytes fit. The amount may be a guess.
     pub reclaim: fn(&mut Keyspace, usize),
     pub before_allocation: AllocationHook,
 }
@@ -84,8 +84,8 @@ impl NodeMemory {
 }
 
 impl Context<'_> {
-    /// Precedes an allocation of `bytes` between commands. Up to `further` bytes may follow without
-    /// notice, but nobody has to give up memory for those.
+    /// Precedes an allocation of `bytes` between commands. Up to `further` bytes may follow
+    /// unannounced. For those, the node frees unused memory but takes none from other pools.
     pub(in crate::engine) fn make_room(&mut self, bytes: usize, further: usize) {
         self.reclaim(bytes.saturating_add(further));
         (self.local.memory.hooks.before_allocation)(bytes);
