@@ -31,7 +31,7 @@
 //! They also keep [`main()`], which is the whole `mayfly` program.
 //!
 //! The other modules are public only for the binaries and tests of this repository. They are hidden
-//! from the documentation. Their released items keep compiling, but their behavior may change.
+//! from the documentation, and can change in any release.
 
 #![deny(clippy::print_stderr, clippy::print_stdout)]
 // A long table of cases is no harder to read than a short one.

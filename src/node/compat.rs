@@ -1,7 +1,7 @@
 //! The paths at which earlier releases had the public items of `node`. New code does not use them.
 //!
 //! `node` re-exports these modules. Where it has a folder of the same name, that folder re-exports
-//! the module's content instead. `tests/upgrade/api` checks that no item is missing.
+//! the module's content instead.
 
 pub mod admin {
     pub use crate::node::raft_role::membership::{Refusal, Started, start};

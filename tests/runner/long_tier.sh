@@ -1,7 +1,7 @@
 # Part of tests/run: the steps outside CI. They run only if they are chosen.
 
 long_steps=(
-    older-binaries older-releases released older-api mutants controls rare-apps large-dataset
+    older-binaries older-releases released mutants controls rare-apps large-dataset
     lint-docs memcheck-ring memcheck-scripts long-simulation rear-guard-simulation
     large-shard-models cgroup-v2 eight-cpus arm64 kubernetes
     fresh-{simulations,properties,histories,hostile,overload,everyday,differential,scenarios}
@@ -36,7 +36,6 @@ long_computations() {
     step large-shard-models run_tests optimised-shard_model exhaustive::
     MAYFLY_SIM_STEPS=10000000 step long-simulation run_tests optimised-raft_sim all_scenarios
     MAYFLY_SIM_SEEDS=300 step rear-guard-simulation run_tests mayfly raft::rear_guard
-    step older-api python3 -B tests/upgrade/api/check.py --all
     lint docs
 }
 

@@ -148,7 +148,7 @@ pub(crate) enum NodeAction {
     ProbeSource,
 }
 
-/// Commands that never reach the engine. This enum is released, so a new one gets a `NodeAction`.
+/// Commands that never reach the engine. A new one gets a [`NodeAction`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeCommand {
     Acl,
