@@ -303,6 +303,12 @@ pub enum Feature {
     CompressedValues,
     /// The holes between a script's objects count towards its memory limit.
     ScriptArenas,
+    /// Members prove the cluster's key in each handshake on the cluster port.
+    ClusterKey,
+    /// A change to the users is acknowledged once the other members have applied it.
+    ConfirmedUsers,
+    /// The time of absolute deadlines follows a step of the voters' clocks.
+    ClockSteps,
 }
 
 /// The announcement channel for the cluster level.
@@ -344,7 +350,7 @@ impl Level {
     pub const FOURTH_RELEASE: Self = Self(4);
 
     /// The highest level of this version.
-    pub const HIGHEST: Self = Self(8);
+    pub const HIGHEST: Self = Self(9);
 
     /// The first version with this level. Level N is version 0.N.0, except that levels 1 to 3 were
     /// all released as 0.1.0.
@@ -474,6 +480,7 @@ impl Feature {
             | Self::CompressedValues
             | Self::ScriptArenas
             | Self::CopiesInScripts => Level(8),
+            Self::ClusterKey | Self::ConfirmedUsers | Self::ClockSteps => Level(9),
         }
     }
 }
