@@ -12,9 +12,8 @@ pub(super) static DEFRAG: &[D] = &[
         "activedefrag",
         "yes",
         Kind::YesNo,
-        "Move data out of sparsely used memory pages, so that they can be returned to the \
-         operating system. This happens in the background, or at once if a request needs the \
-         memory. With `no`, such a request can take the node over its memory limit",
+        "Move data out of sparsely used memory pages in the background, so that they can be \
+         returned to the operating system. A request that needs that memory gets it either way",
     ),
     D::at_run_time(
         Limits,

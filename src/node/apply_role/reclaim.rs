@@ -163,9 +163,8 @@ impl Reclaimer {
         if work_until(core, target, |_| keyspace.free_some()) {
             return true;
         }
-        core.settings.refresh();
-        let (start, is_enabled) = (Instant::now(), core.settings.defrag.is_enabled);
-        let has_time = || is_enabled && !has_passed(start, ms);
+        let start = Instant::now();
+        let has_time = || !has_passed(start, ms);
         // The first sweep may begin in the middle of the keyspace.
         (0..2).take_while(|_| has_time()).any(|_| {
             let pages = SparsePages::survey();

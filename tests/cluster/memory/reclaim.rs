@@ -47,7 +47,7 @@ const ELEMENT_BYTES: usize = 3000;
 /// Fills a node on which no background sweep starts. Returns commands that delete most of its keys,
 /// but empty none of its pages.
 fn fill(layout: Layout) -> (Cluster, Client, Vec<String>) {
-    let cluster = start(layout, "--active-defrag-ignore-bytes 1gb");
+    let cluster = start(layout, "--activedefrag no");
     cluster[0].wait_for_level();
     let (mut client, value) = (cluster.client(0), "v".repeat(ELEMENT_BYTES));
     for first in (0..50_000).step_by(500) {
