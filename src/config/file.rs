@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use super::directives::{DIRECTIVES, find};
 use super::raw;
 use super::renames::RenameError;
+use super::secrets::shown;
 use super::settings::Settings;
 use super::value::ValueError;
 use crate::cold_sort::ColdSort;
@@ -48,6 +49,16 @@ fn lines(errors: &[Located]) -> String {
         None => format!("{}: {problem}", path.display()),
     });
     lines.collect::<Vec<_>>().join("\n")
+}
+
+/// A line as an error may show it. Errors end up in logs, and a misspelled directive or a `user`
+/// line can have a password too.
+fn redacted(line: &str) -> String {
+    match line.split_once(char::is_whitespace) {
+        Some((name, _)) if find(name).is_none() => format!("{name} ***"),
+        Some((name, value)) => format!("{name} {}", shown(name, value)),
+        None => line.to_owned(),
+    }
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -151,7 +162,7 @@ impl Reader<'_> {
                 return;
             }
             if let Err(problem) = self.read_line(path, line, depth) {
-                let line = Some((position + 1, line.to_owned()));
+                let line = Some((position + 1, redacted(line)));
                 self.errors.push(Located { path: path.to_owned(), line, problem });
             }
         }
@@ -380,14 +391,14 @@ mod tests {
     fn errors_name_the_file_the_line_and_the_cause() {
         let folder = Folder::new("errors");
         for (text, expected) in [
-            ("port 1\nprot 5\n", ":2: 'prot 5': unknown directive 'prot'"),
+            ("port 1\nprot 5\n", ":2: 'prot ***': unknown directive 'prot'"),
             ("port\n", ":1: 'port': wrong number of arguments"),
             ("port 1 2\n", ":1: 'port 1 2': wrong number of arguments"),
             ("\nport x\n", ":2: 'port x': argument couldn't be parsed into an integer"),
             ("name \"a\n", ":1: 'name \"a': unbalanced quotes"),
             ("name \"a\"b\n", "unbalanced quotes"),
             ("on-quorum-loss go\n", "only the value 'halt' is supported"),
-            ("user a on\nuser a nope\n", ":2: 'user a nope': Duplicate user 'a' found"),
+            ("user a on\nuser a nope\n", ":2: 'user ***': Duplicate user 'a' found"),
             ("user a on nope\n", "Error in ACL SETUSER modifier 'nope': Syntax error"),
             ("user\n", ":1: 'user': wrong number of arguments"),
             ("include missing.conf\n", "missing.conf: cannot be read"),
@@ -399,6 +410,22 @@ mod tests {
             assert!(message.starts_with("*** FATAL CONFIG FILE ERROR *** "), "{message}");
             assert!(message.contains(expected), "{message}");
             assert_eq!(message.lines().count(), 1, "{message}");
+        }
+    }
+
+    #[test]
+    fn errors_do_not_quote_passwords() {
+        let folder = Folder::new("passwords");
+        for text in [
+            "requirepass two hunter2",
+            "REQUIREPASS\t\"hunter2",
+            "requirepas hunter2",
+            "user a on >hunter2 nope",
+            "loadmodule redisraft.so cluster-password=hunter2 nope=1",
+            "join redis://a:hunter2@host:1",
+        ] {
+            let message = refusal(&folder, text);
+            assert!(message.contains(":1: '") && !message.contains("hunter2"), "{message}");
         }
     }
 

@@ -236,7 +236,7 @@ impl NodeConfig {
         for (index, text) in modules.into_iter().chain(others) {
             settings.preset(*index, text).map_err(|source| ConfigError::Value {
                 option: DIRECTIVES[*index].name,
-                value: text.clone(),
+                value: secrets::shown(DIRECTIVES[*index].name, text).to_owned(),
                 source,
             })?;
         }

@@ -18,6 +18,12 @@ pub fn is_secret(name: &[u8]) -> bool {
     })
 }
 
+/// The value of a directive as an error may show it.
+pub(super) fn shown<'a>(name: &str, value: &'a str) -> &'a str {
+    let has_login = address::userinfo(value.as_bytes()).is_some();
+    if has_login || is_secret(name.as_bytes()) { "***" } else { value }
+}
+
 /// The original command line. The first call overwrites the secrets in the copy that `ps` shows.
 ///
 /// Precondition: the first call comes before there is a second thread.

@@ -104,7 +104,7 @@ fn a_wrong_line_of_a_file_is_refused_with_its_place() {
     fs::remove_file(&path).unwrap();
     check_refused(
         &output,
-        &["*** FATAL CONFIG FILE ERROR ***", ".conf:2: 'maxclient 5'", "unknown directive"],
+        &["*** FATAL CONFIG FILE ERROR ***", ".conf:2: 'maxclient ***'", "unknown directive"],
     );
 }
 
