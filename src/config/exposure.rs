@@ -1,8 +1,17 @@
 //! Detects a node that other machines can use without a password.
 
+use super::acl_file::UserLines;
 use super::value::BindAddress;
-use super::{NodeConfig, Start};
-use crate::engine::state::acl::{Acl, Seed};
+use super::{NodeConfig, Settings, Start, raw};
+use crate::engine::state::acl::Seed;
+
+impl Settings {
+    /// Whether clients must log in, with these settings and `users`.
+    pub(crate) fn requires_password(&self, users: &UserLines) -> bool {
+        let requirepass = raw::bytes(self.text("requirepass"));
+        Seed { requirepass, all_channels: false, users: users.clone() }.requires_password()
+    }
+}
 
 impl NodeConfig {
     /// The startup warning for a node that listens on a non-loopback address without a password.
@@ -44,13 +53,7 @@ impl NodeConfig {
         if joins && !self.settings.text("masterauth").is_empty() {
             return true;
         }
-        let seed = Seed {
-            requirepass: self.settings.text("requirepass").as_bytes().to_vec(),
-            all_channels: false,
-            users: self.users.clone(),
-        };
-        let users = Acl::seed(&seed).expect("invariant: the users of a configuration are checked");
-        !users.default_user().admits_anyone()
+        self.settings.requires_password(&self.users)
     }
 }
 

@@ -188,41 +188,6 @@ pub mod report {
     };
 }
 
-pub mod search {
-    use std::{sync::Arc, time::Duration};
-
-    pub use crate::node::bootstrap::search::{Goal, News, Search};
-    use crate::node::runtime::mailbox::{LoadFile, Mailbox, ToRaft};
-    use crate::node::runtime::{contact::Credentials, shared::Shared};
-    use crate::{limits::REDIAL_MS_USUAL, raft::OnTotalLoss};
-
-    impl Search {
-        /// A search among the listed nodes, with no file to load.
-        pub fn new(
-            others: Vec<String>,
-            policy: OnTotalLoss,
-            credentials: Credentials,
-            shared: Arc<Shared>,
-        ) -> Self {
-            let goal = Goal::Listed { others, policy, file: LoadFile::NotConfigured };
-            let patience = Duration::from_millis(REDIAL_MS_USUAL);
-            Self { goal, credentials, shared, patience }
-        }
-
-        /// Searches on a new thread, with no backup folder to load.
-        pub fn spawn(self, news: flume::Receiver<News>, raft: Mailbox<ToRaft>) {
-            self.spawn_with(String::new(), news, raft);
-        }
-
-        /// [`Search::spawn`] with a new channel.
-        pub fn start(self, raft: Mailbox<ToRaft>) -> flume::Sender<News> {
-            let (sender, news) = flume::unbounded();
-            self.spawn(news, raft);
-            sender
-        }
-    }
-}
-
 pub mod session {
     pub use crate::node::commands::{
         Buffers, Outcome, PendingRedirect as Redirecting, ReportKind as ReportUse, SWITCH_CHANNEL,

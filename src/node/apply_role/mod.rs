@@ -36,6 +36,7 @@ mod migration;
 mod outbox;
 mod pace;
 mod pass_queue;
+mod password_guard;
 mod periodic_snapshot;
 mod push_messages;
 mod reclaim;

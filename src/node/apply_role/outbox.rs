@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release, SeqCst};
 
+use super::password_guard::PasswordGuard;
 use super::state_machine::{LevelChange, StateMachine};
 use crate::engine::Engine;
 use crate::engine::base::event::EventClasses;
@@ -28,6 +29,7 @@ pub(super) struct Outbox {
     pub migrations: Option<Duties>,
     /// The user table that the net roles last received.
     users: Arc<Acl>,
+    password_guard: PasswordGuard,
     /// As last published.
     read_only_scripts: ReadOnlyScripts,
     /// Cleared by [`Outbox::take_import_started`].
@@ -50,6 +52,7 @@ impl Outbox {
             settings,
             migrations: None,
             users,
+            password_guard: PasswordGuard::default(),
             read_only_scripts: engine.read_only_scripts.clone(),
             import_started: false,
         }
@@ -71,7 +74,9 @@ impl Outbox {
     #[inline]
     pub fn publish_users(&mut self, engine: &Engine) {
         let acl = engine.acl();
-        if !Arc::ptr_eq(&self.users, acl) {
+        if !Arc::ptr_eq(&self.users, acl)
+            && self.password_guard.allows(acl, &self.shared, &self.settings)
+        {
             let old = std::mem::replace(&mut self.users, Arc::clone(acl));
             self.shared.bus.set_users(Arc::clone(acl));
             self.settings.follow_users(acl, engine.added_passwords());
@@ -215,7 +220,8 @@ impl Outbox {
         }
     }
 
-    pub fn publish_status(&self, machine: &StateMachine) {
+    pub fn publish_status(&mut self, machine: &StateMachine) {
+        self.password_guard.on_applied(machine.applied_index(), machine.engine.acl(), &self.shared);
         let (status, keyspace) = (&self.shared.apply, &machine.engine.keyspace);
         status.has_garbage.store(machine.engine.sharding.has_garbage(), Relaxed);
         status.applied_index.store(machine.applied_index().0, Release);

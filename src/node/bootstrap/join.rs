@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use super::conflicts::{Candidate, Conflict};
 use super::denial;
 use super::locate::{is_unlocated, learn_from, locate};
 use crate::client::Reply;
 use crate::cold_sort::ColdSort;
 use crate::level::Level;
 use crate::net::resolve::learned;
-use crate::node::runtime::contact::{self, Credentials};
+use crate::node::runtime::contact::{self, Credentials, Unreachable};
 use crate::node::runtime::mailbox::{Admission, JoinError, Mailbox, ToRaft};
 use crate::node::runtime::refusal::NodeRefusal;
 use crate::node::runtime::shared::Shared;
@@ -31,6 +32,7 @@ pub struct JoinRequest {
     pub addresses: Vec<String>,
     pub plan: JoinPlan,
     pub credentials: Credentials,
+    pub candidate: Candidate,
 }
 
 /// Timeout for connecting, and for each request.
@@ -72,6 +74,7 @@ pub fn ask_once(request: JoinRequest, shared: Arc<Shared>) -> Result<Admission, 
     for address in &attempt.request.addresses {
         match attempt.ask_and_follow(address) {
             Answer::Admitted(admission) => return Ok(admission),
+            Answer::Conflict(conflict) => return Err(JoinError::Conflict(conflict.to_string())),
             Answer::Refused(NodeRefusal::Moved(_)) | Answer::Unreachable(_) => {}
             Answer::Refused(refusal) => error = JoinError::Refused(refusal.summary()),
             Answer::Foreign(reason) => error = JoinError::Refused(reason.to_owned()),
@@ -93,6 +96,7 @@ struct Attempt {
 enum Answer {
     Admitted(Admission),
     Refused(NodeRefusal),
+    Conflict(Conflict),
     /// The server does not reply as a Mayfly node would. Holds the reason.
     Foreign(&'static str),
     /// The node cannot be reached. Holds the reason.
@@ -102,6 +106,7 @@ enum Answer {
 /// The outcome of a round over all addresses.
 enum Round {
     Admitted(Admission),
+    Conflict(String),
     /// A live member has this node's name, for at least this long.
     NameInUse(String, Millis),
     /// At least one node refused for a reason that will not go away by itself.
@@ -148,7 +153,10 @@ impl Attempt {
             round += 1;
             let pause = match self.ask_all() {
                 Round::Admitted(admission) => break Ok(admission),
-                Round::Refused(reason) if is_once => break Err(JoinError::Refused(reason)),
+                Round::Refused(reason) | Round::Conflict(reason) if is_once => {
+                    break Err(JoinError::Refused(reason));
+                }
+                Round::Conflict(reason) => break Err(JoinError::Conflict(reason)),
                 Round::NameInUse(reason, _) if is_once && backoff.has_waited() => {
                     break Err(JoinError::Refused(reason));
                 }
@@ -194,6 +202,7 @@ impl Attempt {
         for address in addresses {
             let reason = match self.ask_and_follow(&address) {
                 Answer::Admitted(admission) => return Round::Admitted(admission),
+                Answer::Conflict(conflict) => return Round::Conflict(conflict.to_string()),
                 Answer::Refused(refusal @ NodeRefusal::NameInUse { free_in_ms, .. }) => {
                     return Round::NameInUse(refusal.to_string(), free_in_ms);
                 }
@@ -255,6 +264,13 @@ impl Attempt {
     }
 
     fn ask(&self, address: &str) -> Answer {
+        let JoinRequest { candidate, credentials, .. } = &self.request;
+        match candidate.find_conflict(address, credentials, TIMEOUT) {
+            Ok(Some(conflict)) => return Answer::Conflict(conflict),
+            // Asking again would only double the wait. Other failures are explained below.
+            Err(error @ Unreachable::Silent) => return Answer::Unreachable(error.to_string()),
+            Ok(None) | Err(_) => {}
+        }
         let answer = match self.ask_with(address, &["LEVEL", &Level::HIGHEST.to_string()]) {
             // The first release does not know about levels.
             Answer::Refused(NodeRefusal::UnknownArguments) => self.ask_with(address, &[]),

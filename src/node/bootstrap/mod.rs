@@ -25,11 +25,13 @@
 //! - [`search`] polls the listed nodes and the peers that connect, in the state `Searching`.
 //! - [`join`] asks given addresses for admission, in the state `Joining`.
 //!
-//! Both first ask where the members are, in case DNS is stale (`locate`).
+//! Both first ask where the members are, in case DNS is stale (`locate`), and look for
+//! [`conflicts`] before they ask for admission.
 //!
 //! [`inbound_peers`] reads the handshakes on the cluster port until the node is a member, and
 //! [`discovery`] has the format of RAFT.CLUSTER STATE.
 
+pub mod conflicts;
 pub(crate) mod denial;
 pub mod discovery;
 pub mod inbound_peers;

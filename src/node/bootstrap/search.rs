@@ -11,6 +11,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use super::conflicts::Candidate;
 use super::denial;
 use super::discovery::{offer, understand};
 use super::inbound_peers::InboundPeer;
@@ -23,7 +24,7 @@ use crate::limits::{INBOUND_PEERS_MAX, REDIAL_MS_MAX};
 use crate::net::resolve::learned;
 use crate::node::runtime::bus::mark_as_shard;
 use crate::node::runtime::contact::{self, Credentials};
-use crate::node::runtime::mailbox::{Admission, Listed, LoadFile, Mailbox, ToRaft};
+use crate::node::runtime::mailbox::{Admission, JoinError, Listed, LoadFile, Mailbox, ToRaft};
 use crate::node::runtime::shared::{Shared, random_id};
 use crate::raft::{
     Alone, Answer, Decision, FreshNode, Listened, OnTotalLoss, decide, decide_alone,
@@ -74,6 +75,7 @@ pub enum News {
 pub struct Search {
     pub goal: Goal,
     pub credentials: Credentials,
+    pub candidate: Candidate,
     pub shared: Arc<Shared>,
     /// How long to listen for inbound peers before this node may bootstrap a cluster alone.
     pub patience: Duration,
@@ -237,9 +239,9 @@ impl Poller {
                 return ToRaft::Found { cluster, founders };
             }
             Decision::Follow { cluster, founders } => return ToRaft::Found { cluster, founders },
-            Decision::Join => match self.ask_for_admission(members) {
-                Ok(admission) => return ToRaft::Joined(Ok(admission)),
-                Err(why) => why,
+            Decision::Join => match self.ask_for_admission(members.clone()) {
+                end @ (Ok(_) | Err(JoinError::Conflict(_))) => return ToRaft::Joined(end),
+                Err(error) => format!("admission at {}: {error}", members.join(", ")),
             },
             Decision::Wait(why) => listed.denial.clone().unwrap_or(why),
         };
@@ -335,12 +337,11 @@ impl Poller {
         }
     }
 
-    fn ask_for_admission(&self, members: Vec<String>) -> Result<Admission, String> {
-        let at = members.join(", ");
-        let credentials = self.search.credentials.clone();
-        let request = JoinRequest { addresses: members, plan: JoinPlan::Once, credentials };
-        join::ask_once(request, Arc::clone(&self.search.shared))
-            .map_err(|error| format!("admission at {at}: {error}"))
+    fn ask_for_admission(&self, addresses: Vec<String>) -> Result<Admission, JoinError> {
+        let Search { credentials, candidate, shared, .. } = &self.search;
+        let (credentials, candidate) = (credentials.clone(), candidate.clone());
+        let request = JoinRequest { addresses, plan: JoinPlan::Once, credentials, candidate };
+        join::ask_once(request, Arc::clone(shared))
     }
 
     /// Logs the reason for waiting when it changes. A node that wants a cluster also repeats it.

@@ -62,10 +62,10 @@ impl Source {
         let is_fresh = self.refresh().await;
         let raft = self.sampling().raft.last().clone();
         let sample = self.sampling().engine.last().clone();
-        let EngineSample { report: mut engine, users, thread_stat } = sample;
+        let EngineSample { report: mut engine, thread_stat } = sample;
         engine.thread_cpu = thread_stat.map(|it| process::cpu_seconds_at(&it)).unwrap_or_default();
-        let users =
-            users.filter(|users| users.is_seeded()).unwrap_or_else(|| self.configured_users());
+        let users = self.shared.bus.users();
+        let users = if users.is_seeded() { users } else { self.configured_users() };
         Reports { source: self, raft, engine, users, is_fresh }
     }
 

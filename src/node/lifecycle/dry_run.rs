@@ -7,6 +7,7 @@ use super::preflight::{self, PreflightError};
 use crate::client::Reply;
 use crate::config::{NodeConfig, Start};
 use crate::error_code::ErrorCode;
+use crate::node::bootstrap::conflicts::{Candidate, Conflict};
 use crate::node::bootstrap::discovery::identity;
 use crate::node::overview::Info;
 use crate::node::runtime::contact::{self, Credentials, Unreachable, contact};
@@ -36,6 +37,8 @@ pub enum DryRunError {
          room for {} MB; raise the limit, or delete data first", .data >> 20, .room >> 20
     )]
     DataTooLarge { data: u64, room: u64 },
+    #[error("this node could not join: {0}")]
+    Conflict(Conflict),
     #[error("--shard is '{given}', but {address} belongs to the shard '{actual}'")]
     OtherShard { given: String, address: String, actual: String },
 }
@@ -56,6 +59,12 @@ enum Answer {
 pub fn run(mut config: NodeConfig) -> Result<String, DryRunError> {
     let room = preflight::rehearse(&mut config)?.room_for_data();
     let credentials = Credentials::of(&config.settings.tunables());
+    let candidate = Candidate::new(&config.settings, &config.users);
+    for seed in config.shard.iter().flat_map(|shard| &shard.seeds) {
+        if let Ok(true) = candidate.would_lose_password(&seed.to_string(), &credentials, TIMEOUT) {
+            return Err(DryRunError::Conflict(Conflict::Password));
+        }
+    }
     let others = match &config.start {
         Start::Join(others) | Start::Listed { others, .. } => &others[..],
         _ => &[],
@@ -69,6 +78,11 @@ pub fn run(mut config: NodeConfig) -> Result<String, DryRunError> {
                 return Err(DryRunError::DataTooLarge { data, room });
             }
             Answer::Member(_) => {
+                match candidate.find_conflict(&address, &credentials, TIMEOUT) {
+                    Ok(None) => {}
+                    Ok(Some(conflict)) => return Err(DryRunError::Conflict(conflict)),
+                    Err(_) => continue,
+                }
                 check_shard(&config, &address, &credentials)?;
                 return Ok(format!("the configuration is valid, and {address} accepts this node"));
             }

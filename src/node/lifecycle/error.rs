@@ -15,7 +15,7 @@ pub enum NodeError {
     LeftBehind,
     #[error("cannot wait for signals: {0}")]
     Signals(#[source] std::io::Error),
-    /// All `join-attempts` have failed.
+    /// All `join-attempts` have failed, or the node cannot work with its cluster.
     #[error("{0}")]
     NotAdmitted(String),
     #[error("cannot load {0}")]

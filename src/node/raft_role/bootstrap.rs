@@ -11,6 +11,7 @@ use super::{RaftRole, applied_index};
 use crate::limits::{REDIAL_MS_MAX, REDIAL_MS_USUAL};
 use crate::net::peer::{Identity, Links};
 use crate::net::ring::{Connection, Failure, Ring};
+use crate::node::bootstrap::conflicts::Candidate;
 use crate::node::bootstrap::join::{self, JoinRequest};
 use crate::node::bootstrap::search::Search;
 use crate::node::bootstrap::{Decision, Event, Startup};
@@ -91,6 +92,7 @@ impl RaftRole {
     pub(in crate::node) fn carry_out(&mut self, decision: Decision) {
         // All nodes of a cluster have the same password, so this node's own is used.
         let credentials = || Credentials::of(&self.live);
+        let candidate = || Candidate::new(&self.live.shared().current(), &self.shared.users.lines);
         match decision {
             Decision::Publish { event, waits_for_others } => {
                 self.shared.raft.waits_for_others.store(waits_for_others, Ordering::Relaxed);
@@ -102,6 +104,7 @@ impl RaftRole {
                 let search = Search {
                     goal,
                     credentials: credentials(),
+                    candidate: candidate(),
                     shared: Arc::clone(&self.shared),
                     patience: Duration::from_millis(redial_ms.max(2 * self.settings.reconnect_ms)),
                 };
@@ -111,7 +114,12 @@ impl RaftRole {
                 if let Some(admin) = admin {
                     self.answers.await_join(admin);
                 }
-                let request = JoinRequest { addresses, plan, credentials: credentials() };
+                let request = JoinRequest {
+                    addresses,
+                    plan,
+                    credentials: credentials(),
+                    candidate: candidate(),
+                };
                 join::start(request, Arc::clone(&self.shared), self.own_mailbox.clone());
             }
             Decision::EndJoin(result) => self.answers.join_ended(result),

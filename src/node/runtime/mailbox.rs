@@ -209,6 +209,9 @@ pub enum JoinError {
     Unreachable,
     #[error("{0}")]
     Refused(String),
+    /// This node's configuration conflicts with the cluster, so it must exit.
+    #[error("not joining: {0}")]
+    Conflict(String),
 }
 
 /// Administrators' commands, named as in RedisRaft.

@@ -225,6 +225,11 @@ impl SharedSettings {
         Ok(())
     }
 
+    /// A copy of the settings as they are now.
+    pub(crate) fn current(&self) -> Settings {
+        self.lock().clone()
+    }
+
     pub(crate) fn tunables(&self) -> Tunables {
         let tunables = self.lock().tunables();
         let rotated_password = self.login().replacement(&Credentials::of(&tunables));

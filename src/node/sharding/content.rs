@@ -6,7 +6,10 @@ use super::link::{LinkError, ShardLink, Target};
 use super::{Local, hex};
 use crate::client::Reply;
 use crate::config::raw;
+use crate::engine::handlers::shard::exports_open_users;
+use crate::node::bootstrap::conflicts::OpenCluster;
 use crate::node::runtime::login::user_name;
+use crate::node::runtime::shared::Ending;
 use crate::numbers::ClusterId;
 use crate::shard::{self, Revision};
 
@@ -38,7 +41,15 @@ pub(super) async fn copy(local: &Local, mut source: ShardLink) -> Result<(), Lin
     // If a change comes between these two reads, a repair follows.
     let revision = source.standing().await?.unwrap_or_default().revision;
     let mut own = local.own();
-    let adopt = async { own.call(&[b"RAFT.SHARD", b"ADOPT", &export(&mut source).await?]).await };
+    let adopt = async {
+        let content = export(&mut source).await?;
+        let has_password = local.settings.current().requires_password(&local.shared.users.lines);
+        if has_password && exports_open_users(&content) {
+            local.shared.end(Ending::NotAdmitted(OpenCluster.to_string()));
+            return Err(LinkError::Failed(OpenCluster.to_string()));
+        }
+        own.call(&[b"RAFT.SHARD", b"ADOPT", &content]).await
+    };
     match lasting_refusal(adopt.await, &["ERR"])? {
         None => log::info!("copied the users, functions and settings of another shard"),
         Some(error) => log::warn!(

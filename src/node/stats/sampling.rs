@@ -15,7 +15,6 @@ use super::durations::Durations;
 use super::key_search::KeySearcher;
 use super::lock;
 use crate::engine::Engine;
-use crate::engine::state::acl::Acl;
 use crate::node::host::clock::nanoseconds;
 use crate::node::host::process;
 use crate::node::stats::report::{EngineReport, RaftReport};
@@ -46,7 +45,6 @@ pub struct Sampling {
 pub struct EngineSample {
     /// Excludes the thread's CPU time, which the HTTP server reads from `thread_stat` itself.
     pub report: EngineReport,
-    pub users: Option<Arc<Acl>>,
     pub thread_stat: Option<PathBuf>,
 }
 
@@ -80,7 +78,6 @@ impl Sampling {
     pub fn offer_engine(&self, engine: &Engine, applied_index: Index) {
         self.engine.offer(|sample| {
             sample.report = std::mem::take(&mut sample.report).refilled(engine, applied_index);
-            sample.users = Some(Arc::clone(engine.acl()));
             sample.thread_stat.get_or_insert_with(process::thread_stat);
         });
         self.keys.offer(&engine.keyspace);

@@ -5,6 +5,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod clients;
+mod configured_password;
 mod generated;
 mod peers;
 mod site;

@@ -16,6 +16,7 @@ use crate::engine::command::batch::Command;
 use crate::engine::command::{Flags, lookup, resolve, spec};
 use crate::engine::export::rdb;
 use crate::engine::script::{self, RestorePolicy};
+use crate::engine::state::acl::Seed;
 use crate::level::Feature;
 use crate::limits::{SHARD_MESSAGE_BYTES_MAX, USERS_BYTES_MAX};
 use crate::shard::revision::{Change, OUT_OF_TURN, Part, Turn};
@@ -110,6 +111,14 @@ pub(super) fn export(context: &mut Context<'_>, _: &[&[u8]]) -> Result {
     }
     context.reply.bulk(&content);
     Ok(())
+}
+
+/// Whether a reply to EXPORT has users, and these let anyone in.
+pub(crate) fn exports_open_users(content: &[u8]) -> bool {
+    let users = shard::decode::<Content>(content).ok().and_then(|content| content.users);
+    users.is_some_and(|Users { requirepass, all_channels, rules }| {
+        !Seed { requirepass, all_channels, users: rules }.requires_password()
+    })
 }
 
 /// RAFT.SHARD ADOPT content: replaces the users, functions and settings, or changes nothing.

@@ -12,6 +12,7 @@ pub(crate) mod sizes;
 mod unit;
 
 pub use self::bus::view_digest;
+pub(crate) use self::content::exports_open_users;
 use super::Context;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::unsigned;

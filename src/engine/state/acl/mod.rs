@@ -239,6 +239,11 @@ impl Seed {
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
+
+    /// Whether clients must log in: the default user has a password or is disabled.
+    pub fn requires_password(&self) -> bool {
+        !Acl::seed(self).is_ok_and(|users| users.default_user().admits_anyone())
+    }
 }
 
 impl Acl {

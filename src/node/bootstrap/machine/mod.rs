@@ -205,7 +205,12 @@ impl Bootstrap {
                 let decisions = [joining(), Decision::Enter(admission), Decision::EndJoin(Ok(()))];
                 decisions.into_iter().chain(init.refuse(ALREADY_MEMBER)).collect()
             }
-            (Event::Joined(Err(error @ JoinError::NotAdmitted { .. })), _) => {
+            (
+                Event::Joined(Err(
+                    error @ (JoinError::NotAdmitted { .. } | JoinError::Conflict(_)),
+                )),
+                _,
+            ) => {
                 vec![Decision::Exit(error)]
             }
             (Event::Joined(Err(error)), State::Joining { fallback, .. }) => {
