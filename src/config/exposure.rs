@@ -1,9 +1,30 @@
-//! Detects a node that other machines can use without a password.
+//! Decides from a node's configuration whether other machines can use it, and on what terms.
+
+use std::net::IpAddr;
 
 use super::acl_file::UserLines;
-use super::value::BindAddress;
-use super::{NodeConfig, Settings, Start, raw};
+use super::{HostPort, NodeConfig, Settings, Start, raw};
 use crate::engine::state::acl::Seed;
+use crate::tls::ClientAuth;
+
+pub(crate) const UNMARKED_CERTIFICATE: &str = "this node could not log in to the others: a \
+    certificate replaces the password only if it is marked as a node's. On all nodes, set \
+    tls-cluster-name to a host name that only the nodes' certificates have, or set masteruser and \
+    masterauth to a user with all permissions";
+
+/// Why the nodes of this configuration would refuse each other.
+#[derive(Debug, thiserror::Error)]
+pub enum AccessError {
+    #[error(
+        "{0} is not a loopback address, and the default user has no password, so protected mode \
+         would keep the nodes from connecting to each other. Add '--requirepass PASSWORD' to all \
+         nodes, or give 'user default' a password if you define that user. On a trusted network, \
+         you can add '--protected-mode no' instead"
+    )]
+    NoPassword(HostPort),
+    #[error("{UNMARKED_CERTIFICATE}")]
+    UnmarkedCertificate,
+}
 
 impl Settings {
     /// Whether clients must log in, with these settings and `users`.
@@ -11,23 +32,77 @@ impl Settings {
         let requirepass = raw::bytes(self.text("requirepass"));
         Seed { requirepass, all_channels: false, users: users.clone() }.requires_password()
     }
+
+    /// Whether protected mode would refuse clients that could otherwise use a node with `users`.
+    pub(crate) fn refuses_remote_clients(&self, users: &UserLines) -> bool {
+        self.boolean("protected-mode") && self.is_reachable_without_login(users)
+    }
+
+    fn is_reachable_without_login(&self, users: &UserLines) -> bool {
+        let needs_certificate = self.number("port") == 0 && self.client_auth() == ClientAuth::Yes;
+        !self.remote_addresses().is_empty() && !needs_certificate && !self.requires_password(users)
+    }
+
+    fn remote_addresses(&self) -> Vec<String> {
+        let remote = self.addresses("bind").iter().filter(|it| !it.ip.is_loopback());
+        remote.map(|it| it.ip.to_string()).collect()
+    }
+
+    fn client_auth(&self) -> ClientAuth {
+        self.tunables().locks.keys().options.client_auth
+    }
 }
 
 impl NodeConfig {
+    /// Fails if nodes with this configuration could not connect to each other.
+    pub(crate) fn check_access(&self) -> Result<(), AccessError> {
+        let (settings, keys) = (&self.settings, self.settings.tunables().locks.keys());
+        let others = match &self.start {
+            Start::Join(others) | Start::Listed { others, .. } => &others[..],
+            _ => &[],
+        };
+        let mut others = others.iter().chain(self.shard.iter().flat_map(|it| &it.seeds)).peekable();
+        // The cluster may have a password that only ACL SETUSER or CONFIG SET has given it.
+        if others.peek().is_none() || !settings.text("masterauth").is_empty() {
+            return Ok(());
+        }
+        if keys.has_unmarked_certificate()
+            && settings.text("requirepass").is_empty()
+            && settings.text("masteruser").is_empty()
+            && settings.requires_password(&self.users)
+        {
+            return Err(AccessError::UnmarkedCertificate);
+        }
+        let has_proof = keys.for_nodes().is_some()
+            || settings.announces_tls() && settings.client_auth() != ClientAuth::No;
+        match others.find(|it| !is_loopback(&it.host)) {
+            Some(remote) if !has_proof && settings.refuses_remote_clients(&self.users) => {
+                Err(AccessError::NoPassword(remote.clone()))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// The startup warning for a node that listens on a non-loopback address without a password.
     pub fn exposure(&self) -> Option<String> {
-        let is_open = |address: &&BindAddress| !address.ip.is_loopback();
-        let open: Vec<String> =
-            self.bind.iter().filter(is_open).map(|address| address.ip.to_string()).collect();
-        if open.is_empty() || self.settings.boolean("protected-mode") || self.has_password() {
+        let settings = &self.settings;
+        // Such a node adopts the users of its cluster.
+        let joins_with_login = matches!(self.start, Start::Join(_) | Start::Listed { .. })
+            && !settings.text("masterauth").is_empty();
+        if joins_with_login || !settings.is_reachable_without_login(&self.users) {
             return None;
         }
-        Some(format!(
-            "no password is set: anyone who can reach port {} on {} can read and change all data. \
-             Set requirepass, or bind only to a trusted network",
-            self.port,
-            open.join(", ")
-        ))
+        let place = format!("port {} on {}", self.port, settings.remote_addresses().join(", "));
+        Some(match settings.boolean("protected-mode") {
+            true => format!(
+                "no password is set: protected mode refuses clients from other machines at \
+                 {place}. Set requirepass to serve them"
+            ),
+            false => format!(
+                "no password is set: anyone who can reach {place} can read and change all data. \
+                 Set requirepass, or bind only to a trusted network"
+            ),
+        })
     }
 
     /// The startup warning for an ACL file without users, which is probably the wrong file.
@@ -45,16 +120,10 @@ impl NodeConfig {
             self.acl_file.display()
         ))
     }
+}
 
-    /// Whether the default user requires a password or is disabled. A joining node with
-    /// `masterauth` counts as protected, because it will adopt the users of its cluster.
-    fn has_password(&self) -> bool {
-        let joins = matches!(self.start, Start::Join(_) | Start::Listed { .. });
-        if joins && !self.settings.text("masterauth").is_empty() {
-            return true;
-        }
-        self.settings.requires_password(&self.users)
-    }
+fn is_loopback(host: &str) -> bool {
+    host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
 #[cfg(test)]
@@ -62,11 +131,12 @@ mod tests {
     use std::ffi::OsString;
 
     use super::super::cli::{self, Command};
+    use super::NodeConfig;
 
-    fn warning(options: &str) -> Option<String> {
+    fn config(options: &str) -> Box<NodeConfig> {
         let words = ["mayfly", "node"].into_iter().chain(options.split_whitespace());
         match cli::parse(words.map(OsString::from)) {
-            Ok(Command::Node(config)) => config.exposure(),
+            Ok(Command::Node(config)) => config,
             other => panic!("{options}: {other:?}"),
         }
     }
@@ -80,18 +150,47 @@ mod tests {
             "--bind 10.0.0.1 --masterauth p --init",
             "--bind 10.0.0.1 --join 10.0.0.2:5001",
         ] {
-            let warning = warning(options).unwrap_or_else(|| panic!("{options}"));
+            let warning = config(&format!("{options} --protected-mode no")).exposure().unwrap();
             let named = if options.contains('*') { "0.0.0.0" } else { "10.0.0.1" };
             assert!(warning.contains(&format!("port 5001 on {named} can read")), "{warning}");
+            assert!(config(options).exposure().unwrap().contains("protected mode refuses"));
         }
         for options in [
             "",
             "--bind 127.0.0.1,-::1",
             "--bind 10.0.0.1 --requirepass p",
-            "--bind 10.0.0.1 --protected-mode yes",
             "--bind 10.0.0.1 --join 10.0.0.2:5001 --masterauth p",
         ] {
-            assert_eq!(warning(options), None, "{options}");
+            assert_eq!(config(options).exposure(), None, "{options}");
+        }
+    }
+
+    #[test]
+    fn remote_peers_need_credentials_or_an_explicit_choice() {
+        for peers in [
+            "--peers 10.0.0.1:5001,10.0.0.2:5001",
+            "--join a.example:5001",
+            "--join 10.0.0.2:5001 --protected-mode yes",
+            "--init --shard b --shard-seeds 10.0.0.2:5001",
+        ] {
+            let check = |more| config(&format!("--bind 10.0.0.1 {peers} {more}")).check_access();
+            assert!(check("").unwrap_err().to_string().contains("--requirepass"), "{peers}");
+            for more in [
+                "--requirepass p",
+                "--masterauth p",
+                "--cluster-secret 0123456789abcdef",
+                "--protected-mode no",
+            ] {
+                check(more).unwrap();
+            }
+        }
+        for options in [
+            "--bind 10.0.0.1 --init",
+            "--bind 10.0.0.1 --peers 10.0.0.1:5001",
+            "--bind 127.0.0.1,10.0.0.1 --join localhost:5002,127.0.0.2:5001,[::1]:5003",
+            "--join a.example:5002",
+        ] {
+            config(options).check_access().unwrap();
         }
     }
 }

@@ -310,10 +310,10 @@ pub(super) static GENERAL: &[D] = &[
     D::at_run_time(
         Network,
         "protected-mode",
-        "no",
+        "yes",
         Kind::YesNo,
-        "Accept only local connections while the default user has no password. This also keeps \
-         nodes on other machines from joining",
+        "While the default user has no password, accept only local connections, clients with a \
+         verified certificate, and authenticated peers",
     ),
     D::at_start(
         Network,

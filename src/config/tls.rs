@@ -102,7 +102,11 @@ pub(super) static TLS: &[D] = &[
         "Encrypt all traffic between nodes with TLS, and authenticate nodes by their certificates",
     )
     .alias("raft.tls-enabled"),
-    text("tls-cluster-name", "Accept only nodes whose certificate is valid for this host name"),
+    text(
+        "tls-cluster-name",
+        "Accept only nodes whose certificate is valid for this host name. Such a certificate \
+         replaces the password",
+    ),
     text(
         "cluster-secret",
         "Authenticate nodes and encrypt their traffic with this shared secret instead of \

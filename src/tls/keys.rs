@@ -209,6 +209,25 @@ impl Keys {
         self.nodes.is_some() && !self.options.proof_is_optional
     }
 
+    /// Whether peers authenticate with a certificate that an application could have too.
+    pub(crate) fn has_unmarked_certificate(&self) -> bool {
+        let verifier = self.nodes.as_ref().map(|proof| &*proof.verifier);
+        matches!(verifier, Some(Verifier::Server { name: Name::Any, .. }))
+    }
+
+    /// Whether the other nodes require a proof that also replaces this node's password.
+    pub(crate) fn replaces_password(&self) -> bool {
+        self.demands_proof() && !self.has_unmarked_certificate()
+    }
+
+    /// Whether the remote side has a proof that only nodes have. The handshake alone does not show
+    /// that, because it may have used earlier keys.
+    pub(crate) fn identifies_node(&self, session: &Session) -> bool {
+        session.is_node()
+            && !self.has_unmarked_certificate()
+            && self.nodes.as_ref().is_some_and(|proof| session.passes(&proof.verifier))
+    }
+
     /// The peer authentication method, for INFO.
     pub fn proof_name(&self) -> &'static str {
         match self.nodes.as_ref().map(|proof| &*proof.verifier) {

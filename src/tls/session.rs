@@ -70,6 +70,13 @@ pub struct Gate {
     pub(super) nodes: Option<Arc<ServerConfig>>,
 }
 
+impl Gate {
+    /// Whether no handshake can succeed here.
+    pub(crate) fn takes_only_plain(&self) -> bool {
+        self.takes_plain && self.nodes.is_none()
+    }
+}
+
 /// Why a connection was rejected. The messages describe the remote side.
 #[derive(Debug, thiserror::Error)]
 pub enum Refusal {

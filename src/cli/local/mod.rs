@@ -89,6 +89,11 @@ pub fn run(config: &LocalConfig) -> Result<(), LocalError> {
     let outcome = match supervisor.await_ready()? {
         Progress::Ready => {
             supervisor.print_page_urls();
+            if let Some(password) = &config.generated_password {
+                print_error(&format!(
+                    "mayfly: the password is {password}; choose your own with --requirepass"
+                ));
+            }
             print_line("ready");
             supervisor.supervise().and_then(|()| supervisor.stop_with_backup())
         }

@@ -9,6 +9,7 @@ use crate::config::options::{all, option, overrides};
 use crate::config::{
     BindAddress, ConfigError, DIRECTIVES, Directive, NodeConfig, directives, prefer_ports,
 };
+use crate::node::runtime::shared::random_id;
 
 /// A whole cluster on this machine.
 #[derive(Clone, Debug)]
@@ -20,6 +21,8 @@ pub struct LocalConfig {
     pub respawn: Respawn,
     /// Options given by the user, passed to each node unchanged.
     pub node_options: Vec<(&'static str, String)>,
+    /// The password that was generated, because other machines could not connect without one.
+    pub generated_password: Option<String>,
 }
 
 /// Whether to restart a node that exits after the cluster is ready.
@@ -74,8 +77,9 @@ pub fn command() -> clap::Command {
         .long_about(
             "Run a whole cluster on this machine, one process per node, on consecutive ports of \
              127.0.0.1. Prints one line per node, then 'ready'. SIGINT or SIGTERM stops all nodes. \
-             Options of 'mayfly node' are passed to every node. With --load, a stop waits for the \
-             final backup of 'mayfly backup --every'.",
+             Options of 'mayfly node' are passed to every node. With a --bind address other than \
+             loopback and no password, it generates and prints one. With --load, a stop waits for \
+             the final backup of 'mayfly backup --every'.",
         )
         .arg(
             Arg::new("nodes")
@@ -134,15 +138,23 @@ pub fn config(matches: &ArgMatches) -> Result<LocalConfig, ConfigError> {
     let first_ports: Vec<_> = passed.extract_if(.., is_port).collect();
     let port = directives::find("port").expect("invariant: the table has port");
     let shards = matches.get_one::<u16>("shards").copied();
-    let nodes = (0..count * shards.unwrap_or(1)).map(|position| {
-        let mut overrides = passed.clone();
+    let load = |passed: &[(usize, String)], position: u16| {
+        let mut overrides = passed.to_vec();
         overrides.extend(shards.into_iter().flat_map(|all| shard_options(position / count, all)));
         overrides.push((port, port_of_node(&first_port.to_string(), position)));
         for (index, first) in &first_ports {
             overrides.push((*index, port_of_node(first, position)));
         }
         NodeConfig::load_supervised(None, &overrides)
-    });
+    };
+    let first = load(&passed, 0)?;
+    let lacks_password = first.users.is_empty()
+        && first.settings.configured("protected-mode").is_none()
+        && first.settings.refuses_remote_clients(&first.users);
+    let generated_password = lacks_password.then(|| format!("{:032x}", random_id()));
+    let requirepass = directives::find("requirepass").expect("invariant: the table has it");
+    passed.extend(generated_password.clone().map(|password| (requirepass, password)));
+    let nodes = (0..count * shards.unwrap_or(1)).map(|position| load(&passed, position));
     let mut nodes: Vec<NodeConfig> = nodes.collect::<Result<_, _>>()?;
     if !matches.contains_id("http-port") {
         prefer_ports(&mut nodes);
@@ -157,6 +169,7 @@ pub fn config(matches: &ArgMatches) -> Result<LocalConfig, ConfigError> {
     Ok(LocalConfig {
         nodes,
         respawn,
+        generated_password,
         node_options: passed
             .into_iter()
             .map(|(index, text)| (DIRECTIVES[index].name, text))

@@ -20,7 +20,7 @@ pub fn choose(
     let is_node = user_name(&login) == user_name(&node);
     let listed = || listed_password(&file.initial_users(), &user_name(&login));
     // An authenticated peer needs no password, and a login could only restrict it.
-    let is_peer = user.is_none() && own.locks.keys().demands_proof();
+    let is_peer = user.is_none() && own.locks.keys().replaces_password();
     let of_file = match () {
         () if is_node && (is_peer || !own.masterauth.is_empty()) => Some(node.password.clone()),
         () => listed().or(Some(node.password.clone()).filter(|it| is_node && !it.is_empty())),

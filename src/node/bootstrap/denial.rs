@@ -10,6 +10,18 @@ pub fn explain(failure: &str, credentials: &Credentials) -> Option<String> {
     let failure = if is_too_long { "NOAUTH Authentication required." } else { failure };
     let can_authenticate = credentials.locks.keys().for_nodes().is_some();
     let advice = match failure.split(' ').next() {
+        Some("DENIED") => {
+            return Some(
+                "its default user has no password, so protected mode refuses other machines; give \
+                 all nodes the same requirepass, or 'protected-mode no' on a trusted network"
+                    .to_owned(),
+            );
+        }
+        Some("NOAUTH") if credentials.locks.keys().has_unmarked_certificate() => {
+            "it requires a valid password as well as a certificate; start this node with the \
+             cluster's requirepass, or with masteruser and masterauth, or set tls-cluster-name on \
+             all nodes"
+        }
         // The reply to a failed AUTH is ignored, because the next request may not need it.
         Some("NOAUTH") if credentials.command().is_none() => {
             "it requires a password, and this node has none; start this node with the cluster's \

@@ -16,6 +16,7 @@ use crate::engine::command::{CommandSpec, lookup, spec};
 use crate::glob::glob_match_nocase;
 use crate::level::{Feature, Level};
 use crate::net::ring::Failure;
+use crate::node::bootstrap::conflicts::edited_users;
 use crate::node::runtime::addresses;
 use crate::node::runtime::mailbox::AdminCommand;
 use crate::node::runtime::payloads::membership::Ready;
@@ -63,7 +64,8 @@ pub fn cluster(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandError> {
 }
 
 /// Like [`cluster`], with LOAD `[EMPTY | file...]`: an INIT that chooses what `--load` loads.
-/// ACCEPT-RESTORE accepts the result. Nodes of other shards send SEED with their own address.
+/// ACCEPT-RESTORE accepts the result. Nodes of other shards send SEED with their own address,
+/// and joining nodes send USERS.
 pub(super) fn cluster_or_load(
     arguments: Arguments<'_, '_>,
     session: &Session,
@@ -93,6 +95,11 @@ pub(super) fn cluster_or_load(
                 view.shared.bus.add_seed(address);
             }
             reply.ok();
+            return Ok(Outcome::Replied);
+        }
+        [name] if is_keyword(name, "USERS") => {
+            check_peer(session, view)?;
+            edited_users::write(view.shared, view.settings, reply);
             return Ok(Outcome::Replied);
         }
         _ => return cluster(arguments),
@@ -146,7 +153,7 @@ pub fn require_peer_auth(
 }
 
 fn check_peer(session: &Session, view: &NodeView<'_>) -> Result<(), CommandError> {
-    if !session.is_node && view.settings.locks().keys().demands_proof() {
+    if !session.is_peer && view.settings.locks().keys().demands_proof() {
         return Err(unproven(session, view.shared, view.now_ms));
     }
     Ok(())

@@ -8,6 +8,7 @@ use crate::client::Reply;
 use crate::config::{NodeConfig, Start};
 use crate::error_code::ErrorCode;
 use crate::node::bootstrap::conflicts::{Candidate, Conflict};
+use crate::node::bootstrap::denial;
 use crate::node::bootstrap::discovery::identity;
 use crate::node::overview::Info;
 use crate::node::runtime::contact::{self, Credentials, Unreachable, contact};
@@ -37,6 +38,8 @@ pub enum DryRunError {
          room for {} MB; raise the limit, or delete data first", .data >> 20, .room >> 20
     )]
     DataTooLarge { data: u64, room: u64 },
+    #[error("this node could not join {0}: {1}")]
+    Denied(String, String),
     #[error("this node could not join: {0}")]
     Conflict(Conflict),
     #[error("--shard is '{given}', but {address} belongs to the shard '{actual}'")]
@@ -108,6 +111,10 @@ fn ask(address: &str, credentials: &Credentials) -> Answer {
     });
     let address = address.to_owned();
     match replies {
+        Ok((Reply::Error(reply), _)) if reply.starts_with("DENIED") => {
+            let reason = denial::explain(&reply, credentials).unwrap_or(reply);
+            Answer::Rejects(DryRunError::Denied(address, reason))
+        }
         Ok((Reply::Error(reply), _)) if is_login_error(&reply) => {
             let user = if credentials.user.is_empty() { "default" } else { &credentials.user };
             Answer::Rejects(DryRunError::Login { address, reply, user: user.to_owned() })

@@ -17,7 +17,7 @@ use rustix::io::Errno;
 use socket2::Socket;
 
 use super::ports::listen_with_retry;
-use crate::config::{BindAddress, HttpPort, NodeConfig, Presence, SystemCheck};
+use crate::config::{AccessError, BindAddress, HttpPort, NodeConfig, Presence, SystemCheck};
 use crate::engine::base::pools::Pools;
 use crate::limits::{RESERVE_CANDIDATES_MAX, RESERVED_CLIENTS_MAX};
 use crate::logging;
@@ -78,6 +78,8 @@ pub enum PreflightError {
          least {}", FILES_RESERVED + 1
     )]
     OpenFiles { limit: u64 },
+    #[error(transparent)]
+    Access(#[from] AccessError),
     #[error(transparent)]
     Ring(#[from] NoUring),
     #[error(transparent)]
@@ -146,6 +148,7 @@ impl PortRole {
 pub fn prepare(mut config: NodeConfig) -> Result<Prepared, PreflightError> {
     // This is slow once the log's thread runs.
     let membarrier = sys::register_membarrier();
+    config.check_access()?;
     start_log(&config)?;
     if let Some(supervisor) = config.supervisor {
         tie_to(supervisor)?;
@@ -176,6 +179,7 @@ pub fn prepare(mut config: NodeConfig) -> Result<Prepared, PreflightError> {
 
 /// Runs the checks of [`prepare`] that do not disturb a running node with the same configuration.
 pub(super) fn rehearse(config: &mut NodeConfig) -> Result<Memory, PreflightError> {
+    config.check_access()?;
     if let Some(path) = &config.log_file {
         try_log_file(path)
             .map_err(|source| PreflightError::LogFile { path: path.clone(), source })?;

@@ -105,7 +105,9 @@ impl SharedSettings {
     /// Whether this node's login to others depends on its password. A client certificate may log it
     /// in as any user.
     pub(crate) fn needs_password(&self) -> bool {
-        !self.locks().keys().demands_proof() && self.get("tls-auth-clients-user") == "off"
+        let keys = self.locks().keys();
+        keys.has_unmarked_certificate()
+            || !keys.demands_proof() && self.get("tls-auth-clients-user") == "off"
     }
 
     /// `shard_login` in INFO.

@@ -66,7 +66,9 @@ pub struct Session {
     /// How and when it has last logged in.
     pub(crate) credential: Credential,
     pub(crate) logged_in_at_ms: Millis,
-    /// The client has authenticated as a node of this cluster, so the ACL does not apply to it.
+    /// The client has passed peer authentication, so it may send the commands of nodes.
+    pub(crate) is_peer: bool,
+    /// Its proof is one that only nodes of this cluster have, so the ACL does not apply to it.
     pub is_node: bool,
     /// It deals with this shard alone, even under `plain-clients`.
     pub(crate) is_direct: bool,
@@ -185,6 +187,7 @@ impl Session {
             authenticated: default_user.admits_anyone(),
             credential: Credential::None,
             logged_in_at_ms: now_ms,
+            is_peer: false,
             is_node: false,
             is_direct: false,
             forwarded_for: None,

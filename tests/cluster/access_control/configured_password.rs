@@ -4,7 +4,7 @@ use std::fs;
 
 use support::client::{Client, Value, try_call};
 use support::cluster::{Cluster, start_node};
-use support::process::{addresses, free_ports, refusal};
+use support::process::{addresses, binary, free_ports, refusal, run_tool};
 use support::wait::{self, LONG};
 
 use crate::site::Site;
@@ -118,4 +118,73 @@ fn a_new_shard_does_not_copy_open_users() {
         let text = refusal(&format!("node --layout folded --port {} {shard} {option}", first + 1));
         assert!(text.contains(FIX), "{text}");
     }
+}
+
+#[test]
+fn a_restart_with_edited_users_is_refused_until_the_cluster_has_the_edit() {
+    let site = Site::new();
+    let users = format!("{}/users.acl", site.folder);
+    let write = |lines: &str| fs::write(&users, lines).unwrap();
+    let own = format!("--layout folded --aclfile {users} --cluster-secret 0123456789abcdef");
+    write("user app on >old ~* +@all\nuser gone on >old\n");
+    let mut cluster = Cluster::listed(3, &format!("{own} --requirepass pw")).spawned();
+    cluster.ports().into_iter().for_each(wait_until_protected);
+    let mut admin = Client::connect(cluster[0].port);
+    assert_eq!(admin.call("AUTH pw"), Value::ok());
+    let (port, all) = (cluster[2].port, addresses(&cluster.ports()));
+    cluster[2].stop();
+    for (lines, password, fix) in [
+        ("user app on >old ~* +@all\n", "pw", "ACL DELUSER gone"),
+        ("user app on >new ~* +@all\nuser gone on >old\n", "pw", "ACL SETUSER app resetpass"),
+        ("user app on >old ~* +get\nuser gone on >old\n", "pw", "ACL SETUSER app reset RULES"),
+        ("user app on >old ~* +@all\nuser gone on >old\n", "new", FIX),
+    ] {
+        write(lines);
+        let text =
+            refusal(&format!("node --port {port} --peers {all} {own} --requirepass {password}"));
+        assert!(text.contains(fix), "{lines}: {text}");
+    }
+
+    // A change that only the cluster has must not keep a node from restarting.
+    assert_eq!(admin.call("ACL SETUSER app resetpass >rotated"), Value::ok());
+    assert_eq!(admin.call("ACL SETUSER added on >pw"), Value::ok());
+    write("user app on >old ~* +@all\n");
+    let dry_run = format!("node --port {port} --peers {all} {own} --requirepass pw --dry-run");
+    assert!(refusal(&dry_run).contains("ACL DELUSER gone"));
+    assert_eq!(admin.call("ACL DELUSER gone"), Value::Integer(1));
+    cluster[2].spawn();
+    wait_until_protected(port);
+}
+
+#[test]
+fn only_a_marked_certificate_replaces_the_password() {
+    let (site, port) = (Site::new(), free_ports(2));
+    let _node = site.start(port, "--layout folded --init-now --tls-cluster yes --requirepass pw");
+    let login = "--no-auth-warning -a pw";
+    site.expect(port, &format!("{login} SET k hidden"), "OK");
+    let files = site.files().replace("--", "\n");
+    let get = |more: &str| {
+        let (path, head) = (format!("{}/tool.conf", site.folder), "port 0\ntls-cluster yes");
+        fs::write(&path, format!("{head}\ntls-port {port}{files}\n{more}\n")).unwrap();
+        run_tool(&binary(), &format!("call --config {path} GET k")).1
+    };
+    assert!(get("tls-cluster-name localhost").contains("NOAUTH"));
+    assert!(get("requirepass pw").contains("hidden"));
+
+    let users = format!("{}/users.acl", site.folder);
+    fs::write(&users, "user default off\n").unwrap();
+    let own = format!("--port 0 --tls-port {} {} --tls-cluster yes", port + 1, site.files());
+    let text = refusal(&format!("node {own} --aclfile {users} --join 127.0.0.1:{port}"));
+    assert!(text.contains("tls-cluster-name"), "{text}");
+
+    site.expect(port, &format!("{login} CONFIG SET tls-cluster-name localhost"), "OK");
+    assert!(get("").contains("hidden"));
+    // Like a node of 0.8, this one admits the joining node by its certificate alone.
+    let text = refusal(&format!("node {own} --join 127.0.0.1:{port}"));
+    assert!(text.contains("tls-cluster-name"), "{text}");
+    let _second = site.start(
+        port + 1,
+        &format!("--tls-cluster yes --tls-cluster-name localhost --join 127.0.0.1:{port}"),
+    );
+    site.expect(port + 1, &format!("{login} GET k"), "hidden");
 }

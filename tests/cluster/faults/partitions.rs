@@ -42,7 +42,9 @@ impl Net {
             (0..count).map(|node| format!("{}:{PORT}", places.address(node))).collect();
         let start = |node| {
             let (place, own) = (places.name(node), places.address(node));
-            let options = format!("node --bind {own} --port {PORT} --peers {}", peers.join(","));
+            let peers = peers.join(",");
+            let options =
+                format!("node --bind {own} --port {PORT} --peers {peers} --protected-mode no");
             Process::start("ip", &format!("netns exec {place} {} {options}", binary()))
         };
         let nodes = (0..count).map(start).collect();

@@ -73,9 +73,16 @@ fn the_readme_can_be_typed() {
     assert!(shells.read("latency.hgrm").contains("Percentile"));
     stop(local);
     stop(start_local(&shells, page.command("mayfly local --memory-limit")));
+    shells.with_password(|| run_on_several_machines(&shells, &page));
+    page.check_complete(&[
+        ("cargo install", "it builds for minutes"),
+        ("tests/run", "it runs this test"),
+    ]);
+}
 
+fn run_on_several_machines(shells: &Shells, page: &Page) {
     let line = page.command("mayfly node --bind");
-    let mut nodes = start_three(&shells, line);
+    let mut nodes = start_three(shells, line);
     let ready = page.command("redis-cli -h 10.0.0.1");
     let ready = |place| ready.replace("10.0.0.1", &shells.places.address(place).to_string());
     (0..3).for_each(|place| shells.run_until(place, &ready(place), "OK"));
@@ -83,14 +90,10 @@ fn the_readme_can_be_typed() {
     // Two rolling restarts, so that no process that saw the write is left.
     for place in [0, 1, 2, 0, 1, 2] {
         stop(nodes.remove(0));
-        nodes.push(shells.start(place, &on_machine(&shells, line, place)).0);
+        nodes.push(shells.start(place, &on_machine(shells, line, place)).0);
         shells.run_until(place, &ready(place), "OK");
     }
     shells.run_until(2, &ask("10.0.0.1:5001", "GET kept"), "safe");
-    page.check_complete(&[
-        ("cargo install", "it builds for minutes"),
-        ("tests/run", "it runs this test"),
-    ]);
 }
 
 #[test]
@@ -140,8 +143,10 @@ fn the_page_on_backups_can_be_typed() {
     shells.run_until(0, &node("GET kept"), "safe");
     shells.run_until(0, page.command("mayfly call REPLCONF"), "OK");
     stop(restored);
-    restore_and_stop_three(&shells, &page);
-    power_cut::come_back(&shells, &page);
+    shells.with_password(|| {
+        restore_and_stop_three(&shells, &page);
+        power_cut::come_back(&shells, &page);
+    });
     page.check_complete(&[("mayfly cold-start", "tests/cluster/data/cold_start.rs runs it")]);
 }
 
@@ -198,7 +203,7 @@ fn the_page_on_operations_can_be_typed() {
     let Some(shells) = Shells::open() else { return };
     let page = Page::read("src/manual/operations.md");
     start_by_hand(&shells, &page);
-    lose_a_majority(&shells, &page);
+    shells.with_password(|| lose_a_majority(&shells, &page));
     use_a_file(&shells, &page);
     let local = start_local(&shells, page.command("mayfly local --respawn"));
     assert_eq!(shells.run(0, &ask("127.0.0.1:5001", page.command("RAFT.QUARANTINE LIST"))), "");

@@ -36,34 +36,40 @@ fn the_page_on_sharding_can_be_typed() {
     wait::until_true("all shards", LONG, || shells.run(0, status).contains(":5009"));
     stop(local);
 
-    let initial = [5001, 5002].map(|port| start_shard(&shells, &page, port, ""));
-    import(&shells, &page);
+    shells.with_password(|| {
+        run_on_several_machines(&shells, &page);
+        enable(&shells, &page);
+    });
+    page.check_complete(&[]);
+}
+
+fn run_on_several_machines(shells: &Shells, page: &Page) {
+    let initial = [5001, 5002].map(|port| start_shard(shells, page, port, ""));
+    import(shells, page);
     let saved = shells.run(0, page.command("mayfly backup"));
     assert_eq!(saved.matches("Saved ").count(), 2, "{saved}");
-    configure_all(&shells, &page);
-    migrate_by_hand(&shells, &page);
-    let added = start_shard(&shells, &page, 5003, "");
+    configure_all(shells, page);
+    migrate_by_hand(shells, page);
+    let added = start_shard(shells, page, 5003, "");
     for command in ["add", "remove c --address", "rebalance"] {
-        reshard(&shells, page.command(&format!("mayfly shard {command}")));
-        check_keys(&shells);
+        reshard(shells, page.command(&format!("mayfly shard {command}")));
+        check_keys(shells);
     }
     drop(added);
-    reshard(&shells, page.command("mayfly shard remove c --accept"));
+    reshard(shells, page.command("mayfly shard remove c --accept"));
     drop(initial);
 
-    let restored = [5001, 5002].map(|port| start_shard(&shells, &page, port, "--load backups"));
-    check_keys(&shells);
+    let restored = [5001, 5002].map(|port| start_shard(shells, page, port, "--load backups"));
+    check_keys(shells);
     drop(restored);
-
-    enable(&shells, &page);
-    page.check_complete(&[]);
 }
 
 fn import(shells: &Shells, page: &Page) {
     let options = "--protected-mode no --save '' --repl-diskless-sync-delay 0";
     let (_source, _lines) = shells.start(2, &format!("redis-server --bind 10.0.0.3 {options}"));
     for key in KEYS {
-        shells.run_until(0, &ask("10.0.0.3:6379", &format!("SET {key} safe")), "OK");
+        let set = ask("10.0.0.3:6379", &format!("SET {key} safe"));
+        shells.run_until(0, &format!("env -u REDISCLI_AUTH {set}"), "OK");
     }
     for options in ["--address", "--cut-over"] {
         reshard(shells, page.command(&format!("mayfly import 10.0.0.3:6379 {options}")));
@@ -95,7 +101,8 @@ fn migrate_by_hand(shells: &Shells, page: &Page) {
 }
 
 fn enable(shells: &Shells, page: &Page) {
-    let (_node, _lines) = shells.start(0, "mayfly node --bind 10.0.0.1 --init-now");
+    let node = "mayfly node --bind 10.0.0.1 --requirepass $REDISCLI_AUTH --init-now";
+    let (_node, _lines) = shells.start(0, node);
     let across_slots = ask("10.0.0.1:5001", "MSET a safe b safe");
     shells.run_until(0, &across_slots, "OK");
     let line = page.command("mayfly shard enable a --address 10.0.0.1:5001");

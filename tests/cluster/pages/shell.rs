@@ -29,6 +29,8 @@ pub struct Shells {
     pub places: Namespaces,
     /// Number of commands started so far.
     started: Cell<u32>,
+    /// Whether `REDISCLI_AUTH` is set.
+    has_password: Cell<bool>,
     _permit: Permit,
 }
 
@@ -47,7 +49,8 @@ impl Shells {
         let cargo = programs.join("cargo");
         fs::write(&cargo, CARGO).unwrap();
         fs::set_permissions(&cargo, fs::Permissions::from_mode(0o755)).unwrap();
-        Some(Self { folder, places, started: Cell::new(0), _permit: permit })
+        let (started, has_password) = Default::default();
+        Some(Self { folder, places, started, has_password, _permit: permit })
     }
 
     pub fn write(&self, file: &str, text: &str) {
@@ -58,16 +61,25 @@ impl Shells {
         fs::read_to_string(self.folder.join(file)).unwrap()
     }
 
-    fn path(&self) -> String {
-        format!("{}:{}", self.folder.join("bin").display(), std::env::var("PATH").unwrap())
+    /// Runs `steps` with a password in `REDISCLI_AUTH`, as the pages ask for on several machines.
+    pub fn with_password(&self, steps: impl FnOnce()) {
+        self.has_password.set(true);
+        steps();
+        self.has_password.set(false);
+    }
+
+    fn variables(&self) -> Vec<String> {
+        let (own, others) = (self.folder.join("bin"), std::env::var("PATH").unwrap());
+        let password = self.has_password.get().then(|| "REDISCLI_AUTH=long-password".to_owned());
+        [format!("PATH={}:{others}", own.display())].into_iter().chain(password).collect()
     }
 
     /// Runs a command to completion, and returns its output.
     pub fn run(&self, place: usize, line: &str) -> String {
         let mut shell = Command::new("ip");
         // With a PATH of its own, `Command` would fork this large process instead of spawning.
-        let path = format!("PATH={}", self.path());
-        shell.args(["netns", "exec", &self.places.name(place), "env", &path, "sh", "-c", line]);
+        shell.args(["netns", "exec", &self.places.name(place), "env"]);
+        shell.args(self.variables()).args(["sh", "-c", line]);
         shell.current_dir(&self.folder).stdin(Stdio::null());
         let output = shell.output().unwrap();
         let text = [output.stdout, output.stderr].concat();
@@ -95,7 +107,7 @@ impl Shells {
         let script = self.folder.join(format!("line-{number}"));
         fs::write(&script, format!("cd {}\nexec {line}\n", self.folder.display())).unwrap();
         let shell = format!("netns exec {} sh {}", self.places.name(place), script.display());
-        let arguments = format!("PATH={} ip {shell}", self.path());
+        let arguments = format!("{} ip {shell}", self.variables().join(" "));
         Process::start_with_lines("env", &arguments)
     }
 }

@@ -1,5 +1,7 @@
 """The files of the image, and its default command."""
 
+import re
+
 import yaml
 from chart import CHART
 from host import MAYFLY, TOP, run, wait_until
@@ -29,9 +31,12 @@ class Image(Namespace):
 
     def serve(self, name):
         self.shell(f"kubectl wait --for=condition=Ready pod/{name} --timeout=300s")
-        wait_until("it is ready", lambda: "\nready" in self.shell(f"kubectl logs {name}"))
+        for line in ["\nready", "the password is"]:
+            wait_until(line.strip(), lambda it=line: it in self.shell(f"kubectl logs {name}"))
         status = self.get(f"pod {name}")["status"]
-        client = ["redis-cli", "-h", status["podIP"], "-p"]
+        password = re.search(r"the password is (\w+)", self.shell(f"kubectl logs {name}"))[1]
+        self.assertIn("NOAUTH", run("redis-cli", "-h", status["podIP"], "-p", 5001, "GET", "k"))
+        client = ["redis-cli", "--no-auth-warning", "-a", password, "-h", status["podIP"], "-p"]
         wait_until("a node writes", lambda: run(*client, 5001, "SET", "k", "v") == "OK\n")
         wait_until("another reads", lambda: run(*client, 5003, "GET", "k") == "v\n")
         container = status["containerStatuses"][0]["containerID"].removeprefix("containerd://")

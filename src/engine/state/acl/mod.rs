@@ -15,7 +15,7 @@
 //! whose configuration sets users, `requirepass` or `acl-pubsub-default` seeds the cluster with all
 //! three ([`Acl::seed`]). After that, or after any command changes the ACL, the cluster's users are
 //! authoritative. A node uses its own configuration only until it learns the cluster's users, and
-//! logs a message if the two differ.
+//! logs a message if the two differ. It does not join if that would drop its password or an edit.
 //!
 //! `requirepass` is the password of the `default` user, and CONFIG SET changes it on all nodes. If
 //! the configuration defines that user explicitly, those rules take precedence.

@@ -1,21 +1,29 @@
 //! Asks a running cluster whether this node's configuration conflicts with it.
 //!
-//! The check precedes every RAFT.NODE ADD, and is part of `--dry-run`. It changes nothing, and uses
-//! only commands that the last release has. To add a check, give it a file and a [`Conflict`].
+//! The check precedes every RAFT.NODE ADD, and is part of `--dry-run`. It changes nothing, and must
+//! work with the last release. To add a check, give it a file and a [`Conflict`].
 
+mod certificate;
+pub(crate) mod edited_users;
 mod password;
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use self::edited_users::{Configured, Edit};
 pub(crate) use self::password::OpenCluster;
-use crate::config::Settings;
 use crate::config::acl_file::UserLines;
+use crate::config::{Settings, UNMARKED_CERTIFICATE};
 use crate::node::runtime::contact::{Credentials, Unreachable, contact};
 
 /// The parts of a node's configuration that can conflict with a cluster.
 #[derive(Clone, Debug)]
 pub struct Candidate {
     requires_password: bool,
+    /// Protected mode would refuse remote clients, and nobody has asked for that.
+    is_protected_by_default: bool,
+    /// `None` if the node leaves the users to the cluster.
+    users: Option<Arc<Configured>>,
 }
 
 /// Why a node must not join a cluster. The text says what to do, on one line.
@@ -23,11 +31,28 @@ pub struct Candidate {
 pub enum Conflict {
     #[error("{OpenCluster}")]
     Password,
+    #[error(
+        "the cluster serves other machines without a password, and this node would refuse them, \
+         because protected-mode is on by default. Run 'CONFIG SET requirepass PASSWORD' on a \
+         running node (on shards: 'mayfly shard apply CONFIG SET requirepass PASSWORD'), and add \
+         '--requirepass PASSWORD' to all nodes. On a trusted network, add '--protected-mode no' \
+         instead"
+    )]
+    ProtectedMode,
+    #[error("{UNMARKED_CERTIFICATE}")]
+    Certificate,
+    #[error(transparent)]
+    Users(Edit),
 }
 
 impl Candidate {
     pub fn new(settings: &Settings, users: &UserLines) -> Self {
-        Self { requires_password: settings.requires_password(users) }
+        Self {
+            requires_password: settings.requires_password(users),
+            is_protected_by_default: settings.configured("protected-mode").is_none()
+                && settings.refuses_remote_clients(users),
+            users: Configured::new(settings, users).map(Arc::new),
+        }
     }
 
     /// Asks the node at `address`. One that has no cluster or rejects the credentials shows no
@@ -38,8 +63,22 @@ impl Candidate {
         credentials: &Credentials,
         timeout: Duration,
     ) -> Result<Option<Conflict>, Unreachable> {
+        let connect = || contact(address, credentials, timeout);
         if self.would_lose_password(address, credentials, timeout)? {
             return Ok(Some(Conflict::Password));
+        }
+        if self.is_protected_by_default && password::serves_anyone(connect)? {
+            return Ok(Some(Conflict::ProtectedMode));
+        }
+        if credentials.locks.keys().has_unmarked_certificate()
+            && certificate::is_only_login(&mut connect()?, credentials)
+        {
+            return Ok(Some(Conflict::Certificate));
+        }
+        if let Some(users) = &self.users
+            && let Some(edit) = users.ignored_edit(&mut connect()?)?
+        {
+            return Ok(Some(Conflict::Users(edit)));
         }
         Ok(None)
     }

@@ -37,13 +37,14 @@ pub(crate) fn tls_gate(kind: ListenerKind, local: SocketAddr, env: &Env) -> Gate
     keys.gate(if has_tls { Port::Tls } else { Port::Plain })
 }
 
-/// Whether protected mode rejects a new client. The discovery port stays open, as a Redis
-/// Sentinel's does.
+/// Whether protected mode rejects a new client that has no certificate or secret.
 pub(crate) fn protected_mode_denies(session: &Session, users: &Users, env: &Env) -> bool {
+    // The discovery port may have a password of its own, or explicitly none.
+    let is_open = |kind| users.for_listener(kind).default_user().admits_anyone();
     env.settings.protected_mode
-        && session.face == ListenerKind::Data
         && !session.peer.ip().to_canonical().is_loopback()
-        && users.for_listener(ListenerKind::Data).default_user().needs_no_password()
+        && is_open(ListenerKind::Data)
+        && is_open(session.face)
 }
 
 /// Sends an error and closes the connection.
@@ -55,23 +56,25 @@ pub(crate) fn reject(ring: &mut Ring, connection: Connection, error: &str, env: 
     ring.close_after_flush(connection);
 }
 
-/// Applies protected mode to a TLS client, and authenticates it by its certificate. Called before
-/// its first command, when the handshake is complete.
+/// Applies protected mode to a client, and authenticates it by its certificate. Called before its
+/// first command, when any handshake is complete.
 #[cold]
-pub(crate) fn check_tls_client(ring: &mut Ring, client: &mut Client, users: &Users, env: &Env) {
-    let Some(tls) = ring.session(client.connection) else { return };
-    if protected_mode_denies(&client.session, users, env) {
+pub(crate) fn identify(ring: &mut Ring, client: &mut Client, users: &Users, env: &Env) {
+    let tls = ring.session(client.connection);
+    let is_verified = tls.as_ref().is_some_and(|it| it.lock().certificate().is_some());
+    if !is_verified && protected_mode_denies(&client.session, users, env) {
         client.closing = Closing::AfterReplies;
         return reject(ring, client.connection, PROTECTED_MODE, env);
     }
-    let (tls, session) = (tls.lock(), &mut client.session);
-    session.is_node = tls.is_node();
+    let Some(tls) = tls else { return };
+    let (tls, session, keys) = (tls.lock(), &mut client.session, env.settings.locks.keys());
+    (session.is_peer, session.is_node) = (tls.is_node(), keys.identifies_node(&tls));
     if session.is_node {
         // The same proof lets it join the cluster, and so read and change everything.
         (session.authenticated, session.is_restricted) = (true, false);
     }
-    let field = env.settings.locks.keys().options.user_field;
-    let Some(field) = field.filter(|_| !session.is_node && session.face == ListenerKind::Data)
+    let field = keys.options.user_field;
+    let Some(field) = field.filter(|_| !session.is_peer && session.face == ListenerKind::Data)
     else {
         return;
     };

@@ -92,7 +92,7 @@ fn share(limit: usize, env: &Env) -> usize {
 /// Rejects a candidate unless its first bytes show that it is a node or one of Mayfly's tools.
 #[cold]
 pub(crate) fn screen(ring: &mut Ring, client: &mut Client, bytes: &[u8], env: &Env) {
-    if !client.session.is_node && !asks_for_reserve(bytes) {
+    if !client.session.is_peer && !asks_for_reserve(bytes) {
         reject(ring, client, env);
     }
 }

@@ -139,7 +139,7 @@ fn refusal_of_newer(
     }
     let is_unproven = spec.name == SHARD_COMMAND
         && session.authenticated
-        && !session.is_node
+        && !session.is_peer
         && session.forwarded_for.is_none()
         && env.settings.locks.keys().demands_proof();
     (is_unproven && !is_for_operators(argv))

@@ -71,7 +71,7 @@ impl NetRole {
             ),
         };
         let gate = access::tls_gate(kind, local, env);
-        let (is_plain, fd) = (gate.takes_plain, socket.as_raw_fd());
+        let (is_plain, fd) = (gate.takes_only_plain(), socket.as_raw_fd());
         let connection = ring.adopt_through(socket, gate);
         ring.outlive_reset(connection);
         ring.start_metering(connection, pools.encrypted_output());
@@ -88,7 +88,7 @@ impl NetRole {
         session.unix_path =
             (local == socket::UNIX_ADDRESS).then(|| env.settings.shared().get("unixsocket").into());
         let is_over_limit = connected > env.settings.maxclients || self.pool.is_full();
-        // A TLS client gets the error of protected mode after its handshake instead.
+        // Where a handshake may follow, protected mode waits for the first bytes.
         let is_denied = is_plain && access::protected_mode_denies(&session, &self.users, env);
         if is_over_limit || is_denied {
             env.shared.clients.connected.fetch_sub(1, Relaxed);
@@ -124,7 +124,8 @@ impl NetRole {
         let (id, user) = (self.env.shared.net.client_ids.take(), Arc::new(User::default_user()));
         let address = socket::UNIX_ADDRESS;
         let mut session = Session::new(id, address, address, &user, self.env.now.monotonic_ms);
-        (session.is_node, session.is_direct, session.no_evict) = (true, true, true);
+        (session.is_peer, session.is_node) = (true, true);
+        (session.is_direct, session.no_evict) = (true, true);
         session.name = b"mayfly-sharding".to_vec();
         let client = Client::new(ring.adopt(socket), session);
         let (has_sent, is_over_limit, is_own_thread) = (true, true, true);
@@ -145,8 +146,8 @@ impl NetRole {
     #[cold]
     pub(super) fn on_first_bytes(&mut self, ring: &mut Ring, client: &mut Client, bytes: &[u8]) {
         client.has_sent = true;
-        access::check_tls_client(ring, client, &self.users, &self.env);
-        client.session.is_direct = (client.session.is_node || bytes.starts_with(RESERVE_REQUEST))
+        access::identify(ring, client, &self.users, &self.env);
+        client.session.is_direct = (client.session.is_peer || bytes.starts_with(RESERVE_REQUEST))
             && !bytes.starts_with(PLAIN_RESERVE_REQUEST);
         if client.is_over_limit {
             reserve::screen(ring, client, bytes, &self.env);
