@@ -62,7 +62,8 @@
 //! needs the feature comes after that entry in every log.
 //!
 //! Levels 4 and 5 change how memory is counted and limited, so an upgraded cluster stays below them
-//! while that would evict keys or refuse writes ([`Obstacle::Memory`]).
+//! while that would evict keys or refuse writes ([`Obstacle::Memory`]). Level 9 waits until every
+//! member has the cluster key ([`Obstacle::Behind`]).
 //!
 //! A node that has just left may return with its old binary, so the raise waits for
 //! [`LEVEL_WAIT_MS`](crate::limits::LEVEL_WAIT_MS). `raft.upgrade hold` keeps a rollback possible
@@ -334,6 +335,9 @@ pub const QUARANTINED: Stream = 8;
 /// The announcement channel for the steps in which a shard deletes the keys of lost slots.
 pub const DELETIONS: Stream = 9;
 
+/// The announcement channels for the parts of the cluster key ([`Feature::ClusterKey`]).
+pub(crate) const CLUSTER_KEY: [Stream; 3] = [16, 17, 18];
+
 /// The first announcement channel of the record of removals for silence ([`Feature::Rejoining`]).
 /// All higher channels are reserved for it.
 pub(crate) const SILENT_REMOVALS: Stream = 256;
@@ -385,6 +389,11 @@ impl Level {
 
     pub fn to_announce(self) -> Seq {
         Seq(self.0.into())
+    }
+
+    /// The highest level that lacks `feature`.
+    pub(crate) fn before(feature: Feature) -> Self {
+        Self(feature.level().0 - 1)
     }
 
     pub fn number(self) -> u32 {

@@ -21,6 +21,8 @@ pub enum Obstacle {
     Setting,
     Silent(MemberId),
     Older(MemberId, Level),
+    /// The member does not have the cluster key yet.
+    Behind(MemberId),
     Former {
         slot: String,
         level: Level,
@@ -65,6 +67,7 @@ impl fmt::Display for Obstacle {
             Self::Setting => write!(f, "raft.upgrade is hold"),
             Self::Silent(id) => write!(f, "member {id} is not connected"),
             Self::Older(id, level) => write!(f, "member {id} only supports level {level}"),
+            Self::Behind(id) => write!(f, "member {id} is catching up"),
             Self::Former { slot, level } => {
                 write!(f, "node {slot} (level {level}) left recently and may return")
             }

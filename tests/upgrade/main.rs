@@ -10,6 +10,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod chance;
+mod cluster_key;
 mod data;
 mod fleet;
 mod guests;

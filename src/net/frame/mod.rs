@@ -131,7 +131,6 @@ impl Purpose {
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
     pub kind: RefusalKind,
-    /// States the expected and the received value.
     pub reason: String,
 }
 
@@ -184,7 +183,17 @@ pub enum Frame {
     /// Sent only if both sides have
     /// [`Feature::LearnedAddresses`](crate::level::Feature::LearnedAddresses).
     Addresses(Vec<MemberAddress>),
+    /// Sent only if both sides have [`Feature::ClusterKey`](crate::level::Feature::ClusterKey).
+    Challenge(Nonce),
+    /// The response to a challenge. It is empty if the sender has no cluster key yet.
+    Proof(Option<Mac>),
 }
+
+/// Random bytes that are used for one handshake.
+pub type Nonce = [u8; 32];
+
+/// An HMAC-SHA256.
+pub type Mac = [u8; 32];
 
 /// The IP address of the sender, or of a member that it has a link to.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
@@ -244,6 +253,8 @@ enum Header {
     Attachment(WireAttachment),
     Usage(WirePayload),
     Addresses(Vec<MemberAddress>),
+    Challenge(Nonce),
+    Proof(Option<Mac>),
 }
 
 // A header is as large as its largest variant, so adding a larger variant would change the encoding
@@ -288,6 +299,14 @@ pub fn encode_hello(hello: &Hello, level: Level) -> Encoded {
     let mut encoded = encode(&Header::Hello(hello.clone()), Vec::new());
     encoded.head[LEVEL_AT..PREFIX_BYTES].copy_from_slice(&level.to_hello().to_le_bytes());
     encoded
+}
+
+pub fn encode_challenge(nonce: Nonce) -> Encoded {
+    encode(&Header::Challenge(nonce), Vec::new())
+}
+
+pub fn encode_proof(tag: Option<Mac>) -> Encoded {
+    encode(&Header::Proof(tag), Vec::new())
 }
 
 pub fn encode_ping(ping: Ping) -> Encoded {
@@ -424,6 +443,8 @@ fn decode_archived(payloads: &mut Payloads<'_>) -> Result<Frame, FrameError> {
     payloads.next = PREFIX_BYTES + padded(header_len);
     Ok(match header {
         Header::Hello(hello) => Frame::Hello(hello, Level::from_hello(level)),
+        Header::Challenge(nonce) => Frame::Challenge(nonce),
+        Header::Proof(tag) => Frame::Proof(tag),
         Header::Pulse(ping) => Frame::Pulse(ping),
         Header::Finding(finding) => Frame::Finding(finding),
         Header::Attachment(wire) => Frame::Attachment(attached::unwire(wire, payloads)?),
@@ -512,6 +533,8 @@ impl Frame {
         match self {
             Self::Hello(..) => "hello",
             Self::Refused(_) => "refusal",
+            Self::Challenge(_) => "challenge",
+            Self::Proof(_) => "proof",
             Self::Raft { .. } => "Raft message",
             Self::Compact { .. } => "compact Raft message",
             Self::Snapshot { .. } => "snapshot message",
@@ -535,7 +558,7 @@ pub struct FrameReader {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Expected {
-    /// The sender is not identified yet. Only a hello or a refusal is allowed, and both are small.
+    /// The sender is not identified yet. Only the small frames of the handshake are allowed.
     Hello,
     Anything,
 }

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use super::key::UNPROVEN;
 use crate::net::frame::{FrameError, Refusal};
 use crate::numbers::{ClusterId, MemberId};
 
@@ -15,6 +16,8 @@ pub(super) enum LinkError {
     NotForMe { expected: Address, came: Address },
     #[error("{}", .0.reason)]
     Hello(Refusal),
+    #[error("{UNPROVEN}")]
+    Unproven,
     #[error("member {member} answered at that address instead")]
     OtherHello { member: MemberId },
 }

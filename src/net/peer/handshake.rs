@@ -1,5 +1,6 @@
 //! Handshake validation, which enforces the rules of volatile identity (see [`crate::raft`]). Each
-//! side of a link checks the other's hello. A refusal states the expected and the received value.
+//! side of a link checks the other's hello. Anyone can provoke a refusal, and until the cluster key
+//! is required, ids alone admit a peer. So no refusal states an expected id.
 
 use super::{Links, Peer};
 use crate::engine::command::table;
@@ -110,12 +111,11 @@ pub(super) fn check(
     };
     if let Some(known) = &peers[position].known {
         if known.slot != hello.slot {
-            let reason = format!("member {id} is named {}, not {}", known.slot, hello.slot);
+            let reason = format!("member {id} is not named {}", hello.slot);
             return Err(refusal(RefusalKind::Slot, reason));
         }
         if known.boot != hello.boot {
-            let (expected, came) = (known.boot, hello.boot);
-            let reason = format!("member {id} has incarnation id {expected:032x}, not {came:032x}");
+            let reason = format!("member {id} has another incarnation id");
             return Err(refusal(RefusalKind::Boot, reason));
         }
     }
@@ -130,16 +130,15 @@ fn check_party(mine: &Identity, hello: &Hello) -> Result<(), Refusal> {
         return Err(refusal(RefusalKind::Commands, reason));
     }
     if hello.cluster != mine.cluster {
-        let (expected, came) = (mine.cluster, hello.cluster);
-        let reason = format!("this node belongs to cluster {expected:032x}, not to {came:032x}");
+        let reason = "the two nodes belong to different clusters".to_owned();
         return Err(refusal(RefusalKind::Cluster, reason));
     }
     if hello.boot == mine.boot {
-        let reason = format!("process {:032x} has connected to itself", mine.boot);
+        let reason = "the process has connected to itself".to_owned();
         return Err(refusal(RefusalKind::Itself, reason));
     }
     if hello.to != mine.member.0 {
-        let reason = format!("this node is member {}, not {}", mine.member, hello.to);
+        let reason = format!("this node is not member {}", hello.to);
         return Err(refusal(RefusalKind::Addressee, reason));
     }
     Ok(())

@@ -3,8 +3,9 @@
 //! All links belong to one core, which sends nothing while it runs a long command. So members that
 //! both have [`Feature::StandIns`](crate::level::Feature::StandIns) keep an extra link. Its socket
 //! is shared through [`KeepaliveSockets`] with the keepalive thread, which writes to it directly.
-//! The link carries only [`Body::Busy`], so frames from two writers never interleave. It closes
-//! together with the Raft link, and its messages count as activity on the Raft link.
+//! The core writes only while the socket is not shared, so their frames never interleave.
+//! The link closes together with the Raft link, and its messages ([`Body::Busy`]) count as activity
+//! on the Raft link.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -74,7 +75,7 @@ impl Links {
         let Some(sockets) = &self.sockets else { return };
         let open = self.peers.iter().filter_map(|peer| {
             let connection = peer.keepalive.open()?;
-            // Wait until this side's hello has been flushed.
+            // Wait until this side's hello or proof has been flushed.
             (ring.queued_bytes(connection) == 0).then_some((peer.id, connection))
         });
         let mut lent = sockets.lent();
@@ -89,7 +90,7 @@ impl Links {
         lent.sockets = open.into_iter().filter_map(line).collect();
     }
 
-    /// Withdraws all shared sockets. Called before all links are closed.
+    /// Withdraws all shared sockets, so that this core can write to them or close them.
     pub(super) fn withdraw_sockets(&self) {
         if let Some(sockets) = &self.sockets {
             sockets.lent().sockets.clear();

@@ -2,6 +2,7 @@
 
 use rkyv::util::AlignedVec;
 
+use super::key::Proofs;
 use super::resolve::Route;
 use crate::level::Level;
 use crate::limits::{BUSY_MS_MAX, HANDSHAKE_MS_MAX, LONG_FRAME_BYTES_MIN, REFUSED_DIAL_MS_MAX};
@@ -22,6 +23,8 @@ pub(super) struct Link {
     pub(super) route: Route,
     /// The level negotiated in the last handshake.
     pub(super) level: Level,
+    /// The proofs of the cluster key on the current connection, if both sides support them.
+    pub(super) proofs: Option<Proofs>,
     state: State,
     /// When the link entered its current state.
     since_ms: Millis,
@@ -83,6 +86,7 @@ impl Link {
             purpose,
             route: Route::new(address),
             level: Level::FIRST,
+            proofs: None,
             state: State::Idle,
             since_ms: now_ms,
             carried_ms: now_ms,
@@ -117,6 +121,11 @@ impl Link {
 
     pub(super) fn is_greeted(&self) -> bool {
         matches!(self.state, State::Greeted { .. })
+    }
+
+    /// Whether both sides have accepted each other's hello.
+    pub(super) fn is_answered(&self) -> bool {
+        matches!(self.state, State::CheckingMtu { .. } | State::Open { .. })
     }
 
     /// Whether this side has dialed and the link is not open yet.
@@ -233,6 +242,7 @@ impl Link {
             self.refusals = 0;
             self.asks_for_small_packets = false;
         }
+        self.proofs = None;
         self.postpone(now_ms + reconnect_ms);
         self.enter(State::Idle, now_ms);
         was_open

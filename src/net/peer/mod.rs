@@ -12,10 +12,10 @@
 //!
 //! A third link carries only the keepalives of a busy member (`keepalive`).
 //!
-//! Each side sends a [`Hello`] and checks the other's version, command table, cluster id, member
-//! id, node name and incarnation id. If a later frame is addressed to another member or cluster, it
-//! is dropped and the link is closed, because a node must never answer on behalf of another (see
-//! volatile identity in [`crate::raft`]).
+//! Each side sends a [`Hello`](frame::Hello), proves the cluster key (`key`), and checks the
+//! other's version, command table, cluster id, member id, node name and incarnation id. If a later
+//! frame is addressed to another member or cluster, it is dropped and the link is closed, because a
+//! node must never answer on behalf of another (see volatile identity in [`crate::raft`]).
 //!
 //! A broken link is reported immediately and redialed after the reconnect interval. A refused link
 //! is redialed with backoff. Errors are logged when they change, not on every attempt. While there
@@ -48,8 +48,10 @@ mod authentication;
 mod broadcast;
 mod echoes;
 mod error;
+mod greeting;
 mod handshake;
 mod keepalive;
+mod key;
 mod link;
 mod member;
 mod messages;
@@ -68,22 +70,23 @@ use rkyv::util::AlignedVec;
 use self::attachments::AttachmentStore;
 use self::echoes::Forwarded;
 use self::error::{Address, LinkError};
-use self::handshake::{Committed, check, refusal};
-use self::link::{Link, MtuCheck};
+use self::greeting::Awaited;
+use self::handshake::Committed;
+use self::link::Link;
 use self::member::Peer;
 use self::relay::Pings;
 use self::resolve::{Next, Resolver};
 use self::warnings::Warnings;
 use super::frame::{
-    self, Encoded, Finding, Frame, FrameError, FrameReader, Hello, MemberAddress, Purpose, Refusal,
-    RefusalKind, SnapshotMessage, UsageBatch, encode_snapshot,
+    self, Encoded, Finding, Frame, FrameError, FrameReader, MemberAddress, Purpose, Refusal,
+    SnapshotMessage, UsageBatch, encode_snapshot,
 };
 use super::resolve::learned;
 use super::ring::{Connection, Ring};
 use crate::level::{Feature, Level};
 use crate::limits::{
     HANDSHAKE_MS_MAX, LEAVING_MS, LINK_SILENCE_MS, MISSED_PEERS_MAX, OLDER_DIALS_MS,
-    PENDING_HELLOS_MAX, SNAPSHOT_LINK_IDLE_MS, SNAPSHOT_QUEUE_BYTES_MAX, UNNAMED_PEERS_MAX,
+    PENDING_HELLOS_MAX, SNAPSHOT_LINK_IDLE_MS, SNAPSHOT_QUEUE_BYTES_MAX,
 };
 use crate::numbers::{ClusterId, MemberId, Millis, Stream};
 use crate::raft::message::{Body, Message};
@@ -92,6 +95,8 @@ use crate::tls::{Keys, Port, SharedKeys};
 
 pub use self::handshake::Identity;
 pub use self::keepalive::KeepaliveSockets;
+pub use self::key::ClusterKey;
+pub(crate) use self::key::KeyState;
 pub use self::report::{LinkCounters, PeerReport};
 pub use super::compat::Lines;
 
@@ -113,7 +118,7 @@ pub enum LinkEvent {
     /// The snapshot link broke or was closed by the peer, which aborts all transfers on it. Not
     /// reported for a link that closes because it is idle.
     SnapshotDown(MemberId),
-    /// The other side refused this node, for the given reason.
+    /// The other side refused this node, and has proved the cluster key if that is required.
     Refused {
         member: MemberId,
         refusal: Refusal,
@@ -128,7 +133,8 @@ pub struct Links {
     reconnect_ms: Millis,
     peers: Vec<Peer>,
     committed: Committed,
-    /// Accepted connections that have not sent a hello yet, oldest first.
+    key: KeyState,
+    /// Accepted connections whose hello has not been answered yet, oldest first.
     pending_hellos: Vec<PendingHello>,
     resolver: Resolver,
     warnings: Warnings,
@@ -157,6 +163,7 @@ pub struct Links {
 struct PendingHello {
     connection: Connection,
     reader: FrameReader,
+    awaited: Awaited,
     /// The remote address, for logging. The port is omitted because it changes with every
     /// connection.
     from: String,
@@ -173,6 +180,7 @@ impl Links {
             reconnect_ms,
             peers: Vec::new(),
             committed: Committed::default(),
+            key: KeyState::Missing,
             pending_hellos: Vec::new(),
             resolver: Resolver::new(),
             warnings: Warnings::default(),
@@ -311,7 +319,7 @@ impl Links {
         self.lend(ring);
     }
 
-    /// Closes connections that have not sent a hello in time, and idle snapshot links.
+    /// Closes connections that have not finished the handshake in time, and idle snapshot links.
     fn close_timed_out(&mut self, ring: &mut Ring) {
         let now_ms = self.now_ms;
         let is_late = |pending: &mut PendingHello| {
@@ -380,8 +388,14 @@ impl Links {
         let address = socket.peer_addr().ok().and_then(|address| address.as_socket());
         let from = address.map_or("nowhere".to_owned(), |address| address.ip().to_string());
         let connection = ring.adopt_through(socket, self.keys.gate(Port::Cluster));
-        let reader = FrameReader::for_hello();
-        self.pending_hellos.push(PendingHello { connection, reader, from, since_ms: None });
+        let (reader, awaited) = (FrameReader::for_hello(), Awaited::Hello);
+        self.pending_hellos.push(PendingHello {
+            connection,
+            reader,
+            awaited,
+            from,
+            since_ms: None,
+        });
         connection
     }
 
@@ -485,99 +499,6 @@ impl Links {
         frame.map_or(Ok(()), |frame| self.on_frame(ring, position, purpose, frame))
     }
 
-    /// Reads the hello on an accepted connection, then binds the connection to its member or
-    /// refuses it.
-    fn greet(
-        &mut self,
-        ring: &mut Ring,
-        connection: Connection,
-        bytes: &mut &[u8],
-    ) -> Result<(), LinkError> {
-        let found = self.pending_hellos.iter_mut().find(|pending| pending.connection == connection);
-        // The link was closed earlier in this pass.
-        let Some(pending) = found else {
-            *bytes = &[];
-            return Ok(());
-        };
-        let Some(frame) = pending.reader.read(bytes)? else { return Ok(()) };
-        let (hello, level) = match frame::decode(frame)? {
-            Frame::Hello(hello, level) => (hello, level),
-            frame => return Err(LinkError::OutOfPlace { frame: frame.name(), link: "new" }),
-        };
-        self.pending_hellos.retain(|pending| pending.connection != connection);
-        match self.admit(&hello) {
-            Ok(position) => self.accept(ring, connection, (position, hello.purpose), level),
-            Err(refusal) => {
-                // Simultaneous dialing and self-connections are normal, so do not log them.
-                if !matches!(refusal.kind, RefusalKind::Crossed | RefusalKind::Itself) {
-                    let (member, slot) = (hello.member, &hello.slot);
-                    let reason = &refusal.reason;
-                    let text = format!("refusing member {member} ({slot}): {reason}");
-                    self.warnings.log(warnings::refusal_level(&refusal), text, self.now_ms);
-                }
-                send(ring, connection, frame::encode_refused(refusal));
-                ring.close_after_flush(connection);
-                *bytes = &[];
-            }
-        }
-        Ok(())
-    }
-
-    /// Validates a hello and, if it is accepted, returns the index of its peer.
-    fn admit(&mut self, hello: &Hello) -> Result<usize, Refusal> {
-        let position = match check(&self.identity, &self.peers, &self.committed, hello) {
-            Err(refusal) if refusal.kind == RefusalKind::Unknown && self.may_be_new(hello) => {
-                // The peer's address will arrive through the log. This node does not dial it until
-                // then.
-                self.peers.push(Peer::new(MemberId(hello.member), "", self.now_ms));
-                self.peers.len() - 1
-            }
-            checked => checked?,
-        };
-        let peer = &mut self.peers[position];
-        // If both sides dial simultaneously, the newer member's connection wins.
-        let own = peer.link_mut(hello.purpose);
-        if own.is_dialling_out() && peer.id < self.identity.member {
-            let reason = format!("member {} is already connecting", self.identity.member);
-            return Err(refusal(RefusalKind::Crossed, reason));
-        }
-        Ok(position)
-    }
-
-    /// Whether an unknown peer may be a member that is not in this node's log yet.
-    ///
-    /// All of a node's peers may have been replaced while it was partitioned. It then knows none of
-    /// the members that dial it, and refusing them would cut it off from its cluster permanently.
-    /// Accepting a member with a future id cannot harm Raft's safety.
-    fn may_be_new(&self, hello: &Hello) -> bool {
-        let id = MemberId(hello.member);
-        let outsiders = self.peers.iter().filter(|peer| peer.is_unlisted()).count();
-        id > self.identity.member
-            && self.committed.is_future(id)
-            && self.peers.iter().all(|peer| peer.id != id)
-            && outsiders < UNNAMED_PEERS_MAX
-    }
-
-    fn accept(
-        &mut self,
-        ring: &mut Ring,
-        connection: Connection,
-        (position, purpose): (usize, Purpose),
-        theirs: Level,
-    ) {
-        let peer = &mut self.peers[position];
-        let link = peer.link_mut(purpose);
-        if let Some(former) = link.connection() {
-            ring.close(former);
-            if link.ended(self.now_ms, self.reconnect_ms) {
-                self.events.extend(peer.down(purpose));
-            }
-        }
-        let hello = self.identity.hello(peer.id, purpose);
-        send(ring, connection, frame::encode_hello(&hello, self.level));
-        self.on_greeted(ring, (position, purpose), connection, (theirs, MtuCheck::Question));
-    }
-
     fn opened(&mut self, position: usize, purpose: Purpose, connection: Connection) {
         let peer = &mut self.peers[position];
         peer.link_mut(purpose).open_with(connection, self.now_ms);
@@ -601,6 +522,9 @@ impl Links {
         purpose: Purpose,
         frame: AlignedVec,
     ) -> Result<(), LinkError> {
+        if self.peers[position].link(purpose).is_greeted() {
+            return self.on_reply(ring, (position, purpose), frame::decode(frame)?);
+        }
         self.peers[position].received_bytes += frame.len() as u64;
         let frame = match frame::decode_with(frame, &|id| self.store.find(id)) {
             Err(FrameError::Lacking(ids)) => {
@@ -611,16 +535,9 @@ impl Links {
         };
         let (peer, link) = (&self.peers[position], self.peers[position].link(purpose));
         match (frame, purpose) {
-            (Frame::Refused(refusal), _) if link.is_greeted() => {
-                self.on_refused(ring, position, purpose, refusal);
-            }
-            (Frame::Hello(hello, level), _) if link.is_greeted() => {
-                let connection = link.connection().expect("invariant: a greeted link has one");
-                let accepted = check(&self.identity, &self.peers, &self.committed, &hello);
-                if accepted.map_err(LinkError::Hello)? != position || hello.purpose != purpose {
-                    return Err(LinkError::OtherHello { member: MemberId(hello.member) });
-                }
-                self.on_greeted(ring, (position, purpose), connection, (level, MtuCheck::Answer));
+            (Frame::Proof(tag), _) if link.proofs.is_some() => {
+                let proofs = &mut self.peers[position].link_mut(purpose).proofs;
+                proofs.iter_mut().for_each(|proofs| proofs.received = tag);
             }
             (Frame::Pulse(ping), _)
                 if link.is_checking_mtu() || peer.relay_connection().is_some() =>
@@ -658,31 +575,10 @@ impl Links {
                 self.events.push_back(LinkEvent::Snapshot(message));
             }
             (frame, _) => {
-                let link = if link.is_greeted() { "new" } else { purpose.name() };
-                return Err(LinkError::OutOfPlace { frame: frame.name(), link });
+                return Err(LinkError::OutOfPlace { frame: frame.name(), link: purpose.name() });
             }
         }
         Ok(())
-    }
-
-    fn on_refused(&mut self, ring: &mut Ring, position: usize, purpose: Purpose, refusal: Refusal) {
-        let peer = &mut self.peers[position];
-        let id = peer.id;
-        peer.errors += 1;
-        let link = peer.link_mut(purpose);
-        let connection = link.connection();
-        if refusal.kind == RefusalKind::Crossed {
-            link.ended(self.now_ms, self.reconnect_ms);
-        } else {
-            link.refused(self.now_ms, self.reconnect_ms);
-            let (address, reason) = (link.route.address(), &refusal.reason);
-            let text = format!("member {id} at {address} refused this node: {reason}");
-            self.warnings.log(warnings::refusal_level(&refusal), text, self.now_ms);
-            self.events.push_back(LinkEvent::Refused { member: id, refusal });
-        }
-        if let Some(connection) = connection {
-            ring.close(connection);
-        }
     }
 
     /// Checks that a snapshot message comes from `peer` and is addressed to this member and
@@ -762,6 +658,8 @@ impl Links {
         // Keep these events: their clients would otherwise wait forever.
         self.events.retain(|event| matches!(event, LinkEvent::HandedOut { .. }));
         self.identity.cluster = cluster;
+        // A node that was still joining may have a key that its log, and so the new cluster, lacks.
+        self.key = KeyState::Missing;
     }
 
     /// Closes all links.

@@ -14,7 +14,8 @@ pub(crate) struct LentSocket {
 }
 
 impl LentSocket {
-    /// Precondition: the ring has sent all output of the connection, and will get no more.
+    /// Precondition: the ring has sent all output of the connection, and gets no more while this
+    /// value exists.
     pub fn new(ring: &mut Ring, connection: Connection) -> Option<Self> {
         Some(Self { socket: ring.lend(connection)?, session: ring.session(connection) })
     }

@@ -74,7 +74,9 @@ use crate::engine::base::reply::Reply;
 use crate::engine::handlers::debug::Crash;
 use crate::engine::keyspace::Part;
 use crate::engine::state::sharding::{Deleted, News};
-use crate::level::{CHECKS, LEASES, Level, QUARANTINED, RECEIVED, RETURNS, SILENT_REMOVALS};
+use crate::level::{
+    CHECKS, CLUSTER_KEY, LEASES, Level, QUARANTINED, RECEIVED, RETURNS, SILENT_REMOVALS,
+};
 use crate::net::frame::Finding;
 use crate::node::host::clock::{nanoseconds, unix_micros, unix_seconds};
 use crate::node::memory::Charge;
@@ -640,6 +642,7 @@ impl ApplyRole {
             }
             // The raft role handles these.
             RECEIVED | LEASES | SILENT_REMOVALS.. => {}
+            _ if CLUSTER_KEY.contains(&channel) => {}
             // A recovery has removed this entry's command.
             RETURNS | QUARANTINED => {}
             // A leader uses a new channel only once all members support it.

@@ -11,6 +11,7 @@ use super::locate::{is_unlocated, learn_from, locate};
 use crate::client::Reply;
 use crate::cold_sort::ColdSort;
 use crate::level::Level;
+use crate::net::peer::ClusterKey;
 use crate::net::resolve::learned;
 use crate::node::runtime::contact::{self, Credentials, Unreachable};
 use crate::node::runtime::mailbox::{Admission, JoinError, Mailbox, ToRaft};
@@ -325,10 +326,20 @@ fn parse(reply: Reply) -> Answer {
     }
 }
 
-/// Parses the reply to RAFT.NODE ADD: id, cluster, then id and peer address of each member.
+/// Parses the reply to RAFT.NODE ADD: id, cluster, id and peer address of each member, and the key.
 fn admission(items: &[Reply]) -> Option<Admission> {
-    let [Reply::Integer(id), Reply::Bulk(cluster), Reply::Array(members)] = items else {
+    let [Reply::Integer(id), Reply::Bulk(cluster), Reply::Array(members), rest @ ..] = items else {
         return None;
+    };
+    let key = match rest {
+        [] => None,
+        [Reply::Array(parts)] => match parts[..] {
+            [Reply::Integer(a), Reply::Integer(b), Reply::Integer(c)] => {
+                Some(ClusterKey([a, b, c].map(i64::cast_unsigned)))
+            }
+            _ => return None,
+        },
+        _ => return None,
     };
     let cluster = u128::from_str_radix(std::str::from_utf8(cluster).ok()?, 16).ok()?;
     let peer = |pair: &[Reply]| match pair {
@@ -338,7 +349,7 @@ fn admission(items: &[Reply]) -> Option<Admission> {
         _ => None,
     };
     let peers = members.chunks(2).map(peer).collect::<Option<Vec<_>>>()?;
-    Some(Admission { cluster, member: MemberId(*id as u64), peers })
+    Some(Admission { cluster, member: MemberId(*id as u64), peers, key })
 }
 
 #[cfg(test)]
@@ -346,14 +357,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_admission_names_the_member_its_cluster_and_its_peers() {
+    fn an_admission_names_the_member_its_cluster_its_peers_and_the_key() {
         let reply = Reply::Array(vec![
             Reply::Integer(7),
             Reply::Bulk(b"000000000000000000000000000000ff".to_vec()),
             Reply::Array(vec![Reply::Integer(1), Reply::Bulk(b"127.0.0.1:15001".to_vec())]),
+            Reply::Array([4, 5, 6].map(Reply::Integer).into()),
         ]);
         let Answer::Admitted(admission) = parse(reply) else { panic!("not admitted") };
-        assert_eq!(admission.cluster, 255);
+        assert_eq!((admission.cluster, admission.key), (255, Some(ClusterKey([4, 5, 6]))));
         assert_eq!(admission.member, MemberId(7));
         assert_eq!(admission.peers, vec![(MemberId(1), "127.0.0.1:15001".to_owned())]);
     }

@@ -448,9 +448,9 @@ impl Poller {
             return PeerState::Gone;
         }
         PeerState::Unreachable(format!(
-            "{name} at {from}, in cluster {cluster:032x}, lists this node as a member, but cannot \
-             be asked for admission ({}); run RAFT.CLUSTER JOIN with a member's address, or \
-             RAFT.CLUSTER INIT NOW to create another cluster anyway",
+            "{name} at {from} lists this node as a member, but cannot be asked for admission ({}); \
+             run RAFT.CLUSTER JOIN with a member's address, or RAFT.CLUSTER INIT NOW to create \
+             another cluster anyway",
             reasons.join("; ")
         ))
     }

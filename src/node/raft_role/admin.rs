@@ -6,6 +6,7 @@ use super::admin_proxy::Forwarded;
 use super::failover::{force_takeover, request_takeover};
 use super::membership::{self, Started, UNKNOWN_MEMBER};
 use super::replica_waits::Wait;
+use super::upgrade::cluster_key;
 use super::{RaftRole, applied_index};
 use crate::net::ring::Ring;
 use crate::node::bootstrap::{Event, discovery};
@@ -184,7 +185,8 @@ impl RaftRole {
                 // An applicant that repeats its request may have been admitted long ago.
                 if index <= member.raft.commit_index() {
                     let configuration = Arc::clone(member.raft.configuration());
-                    self.answers.configuration_committed(index, &configuration, member.cluster());
+                    let cluster = (member.cluster(), cluster_key::for_admission(&member.raft));
+                    self.answers.configuration_committed(index, &configuration, cluster);
                 } else if matches!(awaited, Awaited::Admitted { .. }) {
                     membership::warn_of_missing_voters(&member.raft);
                 }

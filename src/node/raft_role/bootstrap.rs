@@ -147,9 +147,10 @@ impl RaftRole {
                     );
                 }
             }
-            Decision::Enter(Admission { cluster, member: id, peers }) => {
+            Decision::Enter(Admission { cluster, member: id, peers, key }) => {
                 let raft = Raft::join(self.settings.raft.clone(), id, self.now);
                 let member = self.member.insert(self.new_member(cluster, id, raft));
+                key.into_iter().for_each(|key| member.links.require_key(key));
                 for (peer, address) in &peers {
                     member.links.introduce(*peer, address);
                 }

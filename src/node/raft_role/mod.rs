@@ -71,7 +71,7 @@ use self::sharding::ShardWatch;
 use self::silent_members::{SilentMembers, skip_blocked_clients};
 use self::slow_members::SlowMembers;
 use self::takeover::Takeover;
-use self::upgrade::Upgrade;
+use self::upgrade::{Upgrade, cluster_key};
 use self::usage::UsageExchange;
 use crate::level::Feature;
 use crate::limits::{IDLE_SLEEP_MS, TICK_MS};
@@ -280,6 +280,7 @@ impl RaftRole {
             self.timekeeper.pace_deletion(&mut member.raft, &self.shared.apply, now_ms);
             rear_guard::report_applied(&mut member.raft, &self.shared);
             self.leases.poll(&mut member.raft, is_tick_due);
+            cluster_key::follow(ring, &member.raft, &mut member.links, &self.shared);
         }
         worked |= self.drain_output(ring);
         if let Some(member) = &mut self.member {
@@ -543,7 +544,8 @@ impl RaftRole {
             let (index, configuration) = (entry.index, Arc::clone(configuration));
             let members = membership::describe(&configuration);
             log::info!("committed the configuration at index {index}: {members}");
-            self.answers.configuration_committed(index, &configuration, cluster);
+            let key = self.member.as_ref().and_then(|it| cluster_key::for_admission(&it.raft));
+            self.answers.configuration_committed(index, &configuration, (cluster, key));
             self.on_configuration(index, &configuration);
         }
         let output = &mut self.output;

@@ -4,6 +4,7 @@
 use super::mailbox::{ClientHandle, JoinError, Mailbox, ToNet};
 use super::refusal::NodeRefusal;
 use crate::engine::base::reply::{Protocol, Reply};
+use crate::net::peer::ClusterKey;
 use crate::numbers::{Boot, ClusterId, Index, MemberId, Millis};
 use crate::raft::TransferError;
 use crate::raft::types::Configuration;
@@ -30,7 +31,7 @@ impl Admin {
 pub enum Awaited {
     /// `OK` and the cluster id.
     Created,
-    /// The member id, the cluster id and the members.
+    /// The member id, the cluster id, the members and the cluster key.
     Admitted { boot: Boot },
     /// `OK`
     Removed,
@@ -84,7 +85,7 @@ impl Answers {
         &mut self,
         index: Index,
         configuration: &Configuration,
-        cluster: ClusterId,
+        (cluster, key): (ClusterId, Option<ClusterKey>),
     ) {
         for (admin, awaited_index, awaited) in std::mem::take(&mut self.configurations) {
             if awaited_index > index {
@@ -101,7 +102,7 @@ impl Answers {
                     match own {
                         Some(own) => {
                             self.answer(admin, |reply| {
-                                admitted(reply, own.id, cluster, configuration)
+                                admitted(reply, own.id, (cluster, key), configuration)
                             });
                         }
                         None => self.error(admin, &NodeRefusal::NotCommitted.to_string()),
@@ -156,15 +157,24 @@ impl Answers {
 }
 
 /// The reply to RAFT.NODE ADD: id and cluster id as RedisRaft has them, then id and peer address of
-/// each member.
-fn admitted(reply: &mut Reply, id: MemberId, cluster: ClusterId, configuration: &Configuration) {
-    reply.array(3);
+/// each member, and the cluster key if it is required.
+fn admitted(
+    reply: &mut Reply,
+    id: MemberId,
+    (cluster, key): (ClusterId, Option<ClusterKey>),
+    configuration: &Configuration,
+) {
+    reply.array(3 + usize::from(key.is_some()));
     reply.integer(id.0 as i64);
     reply.bulk(format!("{cluster:032x}").as_bytes());
     reply.array(configuration.members.len() * 2);
     for member in &configuration.members {
         reply.integer(member.id.0 as i64);
         reply.bulk(member.peer_address.as_bytes());
+    }
+    if let Some(ClusterKey(parts)) = key {
+        reply.array(parts.len());
+        parts.into_iter().for_each(|part| reply.integer(part as i64));
     }
 }
 
@@ -251,9 +261,9 @@ mod tests {
         for (awaited, expected) in cases {
             let mut bench = Bench::new();
             bench.answers.await_configuration(bench.admin, Index(7), awaited);
-            bench.answers.configuration_committed(Index(6), &configuration, 255);
+            bench.answers.configuration_committed(Index(6), &configuration, (255, None));
             assert!(bench.replies().is_empty());
-            bench.answers.configuration_committed(Index(7), &configuration, 255);
+            bench.answers.configuration_committed(Index(7), &configuration, (255, None));
             assert_eq!(bench.replies(), [expected]);
         }
     }

@@ -27,6 +27,7 @@ use crate::engine::state::tracking::{self, Invalidation};
 use crate::level::Level;
 use crate::limits::REPLIES_KEPT_BYTES;
 use crate::net::frame::{Finding, UsageBatch};
+use crate::net::peer::ClusterKey;
 use crate::net::ring::Connection;
 use crate::numbers::{Boot, ClusterId, Index, MemberId, Millis, Stream, Ticket};
 use crate::raft::Lease;
@@ -199,6 +200,8 @@ pub struct Admission {
     pub member: MemberId,
     /// The members at admission: id and peer address.
     pub peers: Vec<(MemberId, String)>,
+    /// `None` if the cluster's level does not require a key yet.
+    pub key: Option<ClusterKey>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -108,6 +108,60 @@ fn a_member_with_a_revoked_secret_is_cut_off_and_does_not_bootstrap() {
     expect_logged(|| again.complaints(), "lists this node as a member");
 }
 
+/// A machine is reused: a node of a new cluster takes the address of a member of an old one.
+#[test]
+fn the_cluster_port_does_not_reveal_its_ids() {
+    let mut old = Cluster::start(Layout::Folded);
+    old[2].kill();
+    old[2].options = "--init-now --requirepass a-long-password".to_owned();
+    old[2].start();
+    let mut client = old.client(2);
+    assert_eq!(client.call("AUTH a-long-password"), Value::ok());
+    client.wait_for("raft_state", "up");
+    let id = client.info("raft_dbid").unwrap();
+    for node in &old[..2] {
+        node.wait_for_log("refused this node: the two nodes belong to different clusters");
+        assert!(!node.log().contains(&id));
+    }
+    assert!(!old[2].log().contains(&old[0].cluster_id()));
+}
+
+#[test]
+fn only_an_admission_contains_the_cluster_key() {
+    let cluster =
+        Cluster::start_with(Layout::Folded, "--loglevel debug --slowlog-log-slower-than 0");
+    let leader = &cluster[cluster.leader()];
+    leader.wait_for_level();
+    let (address, boot) = (format!("127.0.0.1:{}", free_ports(1)), "7".repeat(32));
+    let add = format!("RAFT.NODE ADD 0 {address} SLOT absent BOOT {boot} PEER {address} LEVEL 99");
+    let mut client = leader.client();
+    let admission = client.call(&add);
+    let key = admission.elements()[3].elements();
+    assert_eq!(key.len(), 3);
+
+    let site = Site::new();
+    site.shell(&format!("redis-cli -p {} --rdb dump.rdb", leader.port));
+    let mut shown = fs::read(format!("{}/dump.rdb", site.folder)).unwrap();
+    for node in cluster.iter() {
+        shown.extend(node.log().bytes());
+        for command in ["INFO everything", "CONFIG GET *", "SLOWLOG GET -1", "RAFT.CLUSTER STATE"] {
+            shown.extend(crate::site::cli(&format!("-p {} {command}", node.port)).bytes());
+        }
+    }
+    for part in key.iter().map(|part| part.text().parse::<u64>().unwrap()) {
+        let texts = [format!("{part}"), format!("{part:x}")].map(String::into_bytes);
+        for form in texts.into_iter().chain([part.to_le_bytes(), part.to_be_bytes()].map(Vec::from))
+        {
+            assert!(!shown.windows(form.len()).any(|window| window == form));
+        }
+    }
+    assert_eq!(client.call("ACL SETUSER app on >secret ~* &* +@all -@admin"), Value::ok());
+    assert_eq!(client.call("AUTH app secret"), Value::ok());
+    assert!(client.call(&add).text().starts_with("NOPERM"));
+    let script = format!("return redis.call('{}')", add.replace(' ', "', '"));
+    assert!(matches!(client.call_argv(&[b"EVAL", script.as_bytes(), b"0"]), Value::Error(_)));
+}
+
 #[test]
 fn a_node_whose_credentials_are_rejected_names_the_cause_and_the_fix() {
     let (_permit, member) = (permit::light(), free_ports(2));

@@ -15,8 +15,8 @@ use mayfly::level::{CHECKS, LEVELS, Level};
 use mayfly::net::frame::{
     AttachmentMessage, Encoded, Finding, Hello, MemberAddress, PREFIX_BYTES, Purpose, Refusal,
     RefusalKind, SnapshotBody, SnapshotMessage, UsageBatch, encode_addresses, encode_attachment,
-    encode_direct, encode_finding, encode_hello, encode_message, encode_refused, encode_snapshot,
-    encode_usage,
+    encode_challenge, encode_direct, encode_finding, encode_hello, encode_message, encode_proof,
+    encode_refused, encode_snapshot, encode_usage,
 };
 use mayfly::node::apply_role::StateMachine;
 use mayfly::raft::message::{Body, Message};
@@ -249,6 +249,7 @@ fn samples() -> Samples {
     samples_of_level_5(&mut samples);
     samples_of_flushes(&mut samples);
     samples_of_compression(&mut samples);
+    samples_of_the_cluster_key(&mut samples);
     samples
 }
 
@@ -455,6 +456,13 @@ fn samples_of_compression(samples: &mut Samples) {
     let chunks = write(&mut engine, Index(1));
     samples.payload("level 8: snapshot: dictionaries", &chunks[1]);
     samples.payload("level 8: snapshot: a compressed string", &chunks[2]);
+}
+
+fn samples_of_the_cluster_key(samples: &mut Samples) {
+    let bytes = std::array::from_fn(|at| at as u8);
+    samples.frame("level 9: challenge", &encode_challenge(bytes));
+    samples.frame("level 9: proof", &encode_proof(Some(bytes)));
+    samples.frame("level 9: proof without a key", &encode_proof(None));
 }
 
 fn text(samples: &Samples) -> String {

@@ -30,35 +30,35 @@ fn a_wrong_identity_is_refused_and_both_sides_log_why() {
             other_cluster,
             known,
             RefusalKind::Cluster,
-            format!("this node belongs to cluster {:032x}, not to {:032x}", 77, 78),
+            "the two nodes belong to different clusters".to_owned(),
         ),
         (
             identity(1),
             other_boot,
             known,
             RefusalKind::Boot,
-            format!("member 9 has incarnation id {:032x}, not {:032x}", 9, 1234),
+            "member 9 has another incarnation id".to_owned(),
         ),
         (
             identity(1),
             other_slot,
             known,
             RefusalKind::Slot,
-            "member 9 is named slot-9, not elsewhere".to_owned(),
+            "member 9 is not named elsewhere".to_owned(),
         ),
         (
             successor,
             identity(9),
             &[1, 2, 9],
             RefusalKind::Addressee,
-            "this node is member 2, not 1".to_owned(),
+            "this node is not member 1".to_owned(),
         ),
         (
             identity(9),
             identity(9),
             known,
             RefusalKind::Itself,
-            format!("process {:032x} has connected to itself", 9),
+            "the process has connected to itself".to_owned(),
         ),
     ];
     for (acceptor, dialler, known, kind, reason) in cases {
@@ -127,10 +127,7 @@ fn a_member_that_changed_clusters_ignores_the_old_one() {
 fn the_dialler_checks_who_answers() {
     let other_boot = Identity { boot: 55, ..identity(1) };
     let mut pair = Pair::new(other_boot, identity(9), &[1, 9]);
-    let closing = format!(
-        "closing the consensus link to member 1: member 1 has incarnation id {:032x}, not {:032x}",
-        1, 55
-    );
+    let closing = "closing the consensus link to member 1: member 1 has another incarnation id";
     pair.run(|pair| pair.dialler.warnings.texts().any(|text| text == closing));
     assert!(!pair.is_up(9));
 }
@@ -184,7 +181,7 @@ fn an_unknown_peer_is_rejected_with_one_log_line() {
 #[test]
 fn a_hello_of_another_command_table_is_refused() {
     let hello = Hello { commands: 1, ..hello_of(9) };
-    let (received, said, _) = answer(&flatten(&encode_hello(&hello, Level::HIGHEST)));
+    let (received, said, _) = answer(&flatten(&encode_hello(&hello, Level::FIRST)));
     assert!(said.contains("this node's command table is") && said.contains("not 0000000000000001"));
     let mut reader = FrameReader::for_hello();
     let frame = reader.read(&mut &received[..]).unwrap().unwrap();

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use super::*;
 use crate::limits::{HELLO_BYTES_MAX, REFUSED_DIAL_MS_MAX};
-use crate::net::frame::{Purpose, SnapshotBody, encode_message};
+use crate::net::frame::{Hello, Purpose, RefusalKind, SnapshotBody, encode_message};
 use crate::net::ring::{Event, OwnedRing};
 use crate::numbers::{Index, Term};
 use crate::raft::message::Body;
@@ -16,6 +16,7 @@ mod attachments;
 mod echoes;
 mod handshake;
 mod keepalive;
+mod key;
 mod names;
 mod relay;
 mod snapshot;

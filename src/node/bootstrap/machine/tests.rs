@@ -55,7 +55,7 @@ fn join() -> Event {
 }
 
 fn admitted() -> Event {
-    Event::Joined(Ok(Admission { cluster: 5, member: MemberId(4), peers: Vec::new() }))
+    Event::Joined(Ok(Admission { cluster: 5, member: MemberId(4), peers: Vec::new(), key: None }))
 }
 
 fn sees_cluster() -> Event {

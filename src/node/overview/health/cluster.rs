@@ -190,6 +190,8 @@ fn level_advice(why: &str) -> &'static str {
     if why.ends_with("is not connected") {
         "Start that member, check the network to its cluster port, or remove it. The level can \
          rise only when the leader knows every member's version."
+    } else if why.ends_with("is catching up") {
+        "Wait for that member. The level can rise only when every member has the cluster key."
     } else if why.ends_with("may return") {
         "Wait for that node to return, or for a minute to pass."
     } else if why.contains("memory") {

@@ -1,13 +1,15 @@
 //! Raises the level of the cluster while this node leads. [`crate::level`] describes the rules.
 
+pub(super) mod cluster_key;
 mod fit;
 
 use std::mem::discriminant;
 use std::sync::atomic::Ordering::Relaxed;
 
+use self::cluster_key::Distribution;
 use self::fit::Fit;
 use super::membership::Refusal;
-use crate::level::{self, LEVELS, Level, Obstacle, Party};
+use crate::level::{self, Feature, LEVELS, Level, Obstacle, Party};
 use crate::limits::{LEVEL_LOG_DELAY_MS, LEVEL_WAIT_MS};
 use crate::net::peer::{Links, PeerReport};
 use crate::node::runtime::settings::Live;
@@ -30,6 +32,7 @@ pub(super) struct Upgrade {
     /// This node has bootstrapped the cluster, and nothing has kept it at a lower level on purpose.
     /// Such a cluster is not being upgraded, so any data that it has already loaded is no obstacle.
     is_new_cluster: bool,
+    key: Distribution,
 }
 
 struct Seen {
@@ -82,12 +85,29 @@ impl Upgrade {
             }
             next => next,
         };
+        let next = match next {
+            Ok(Some(next)) if raft.is_leader() => self.await_key(raft, level, next).map(Some),
+            next => next,
+        };
         if let Ok(Some(next)) = next
             && announce(raft, next)
         {
             log::info!("raising the cluster from level {level} to {next}: all members support it");
         }
         self.record_obstacle(next.err(), level, now_ms);
+    }
+
+    /// The highest level up to `next` that locks no member out. The lower ones need not wait.
+    fn await_key(&mut self, raft: &mut Raft, now: Level, next: Level) -> Result<Level, Obstacle> {
+        let keyless = Level::before(Feature::ClusterKey);
+        if now > keyless || next <= keyless {
+            return Ok(next);
+        }
+        match self.key.advance(raft) {
+            Ok(()) => Ok(next),
+            Err(_) if now < keyless => Ok(keyless),
+            Err(obstacle) => Err(obstacle),
+        }
     }
 
     /// Why the level is not being raised, as far as this node knows.

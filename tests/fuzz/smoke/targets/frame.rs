@@ -8,8 +8,8 @@ use mayfly::level::Level;
 use mayfly::net::frame::{
     AttachmentMessage, Encoded, Frame, FrameReader, Hello, MemberAddress, PREFIX_BYTES, Purpose,
     Refusal, RefusalKind, SnapshotBody, SnapshotMessage, UsageBatch, decode, encode_addresses,
-    encode_attachment, encode_direct, encode_finding, encode_hello, encode_message, encode_ping,
-    encode_refused, encode_snapshot, encode_usage,
+    encode_attachment, encode_challenge, encode_direct, encode_finding, encode_hello,
+    encode_message, encode_ping, encode_proof, encode_refused, encode_snapshot, encode_usage,
 };
 use mayfly::raft::message::{Body, Message};
 use mayfly::raft::types::{EntryBody, Index, MemberId, Payload, Round, Seq, Term};
@@ -119,7 +119,8 @@ pub fn peer_frame(data: &[u8]) {
                 assert_eq!(reported, Frame::Snapshot { cluster, message });
             }
             // A link would refuse these kinds here.
-            Frame::Hello(..) | Frame::Refused(_) => {}
+            Frame::Hello(..) | Frame::Refused(_) | Frame::Challenge(_) => {}
+            Frame::Proof(tag) => assert_eq!(read_back(&encode_proof(tag)), Frame::Proof(tag)),
             Frame::Pulse(ping) => {
                 assert_eq!(read_back(&encode_ping(ping.clone())), Frame::Pulse(ping));
             }
@@ -173,6 +174,8 @@ pub fn handshake(data: &[u8]) {
             Frame::Refused(refusal) => {
                 assert_eq!(read_back(&encode_refused(refusal.clone())), frame);
             }
+            Frame::Challenge(nonce) => assert_eq!(read_back(&encode_challenge(*nonce)), frame),
+            Frame::Proof(tag) => assert_eq!(read_back(&encode_proof(*tag)), frame),
             Frame::Raft { .. }
             | Frame::Compact { .. }
             | Frame::Snapshot { .. }
@@ -210,6 +213,9 @@ pub fn handshake_seeds() -> Vec<Vec<u8>> {
     as_seeds(vec![
         encode_hello(&hello(Purpose::Consensus, "slot"), Level::HIGHEST),
         encode_hello(&hello(Purpose::Snapshot, &"a long name".repeat(200)), Level::FIRST),
+        encode_challenge([7; 32]),
+        encode_proof(Some([9; 32])),
+        encode_proof(None),
         encode_refused(refusal(RefusalKind::Removed, "3 is no member any more")),
         encode_refused(refusal(RefusalKind::Version, "")),
         encode_message(CLUSTER, message(Body::TimeoutNow)),
