@@ -105,7 +105,9 @@ impl Cluster {
         let node = |(options, port)| Node { port, options, process: None };
         let all = options.into_iter().zip(first..).map(node).collect();
         let mut cluster = Self { binary: mayfly_binary()?, nodes: all, join_offset, local: None };
-        cluster.run(first, "--init-now")?;
+        cluster.run(first, "")?;
+        let mut client = wait_for("start of the node", START_TIME, || Client::connect(first).ok())?;
+        client.call(&["RAFT.CLUSTER", "INIT", "NOW"])?;
         for port in first + 1..first + nodes {
             cluster.launch(port)?;
         }
@@ -151,7 +153,8 @@ impl Cluster {
         // The kernel closes an io_uring, and the sockets that it holds, shortly after its process
         // ends.
         wait_for("free ports", START_TIME, || is_free(port).then_some(()))?;
-        let mut arguments = words(&format!("node --port {port} --loglevel warning {role}"));
+        let mut arguments =
+            words(format!("node --port {port} --loglevel warning {role}").trim_end());
         arguments.extend_from_slice(&self.node(port).options);
         let process = Guard::start(&self.binary, &arguments)?;
         self.node(port).process = Some(process);

@@ -13,7 +13,7 @@ const COMMON_OPTIONS: &[(&str, &str)] = &[
     ("port", "Client port"),
     ("bind", "Listen on these IP addresses"),
     ("peers", "Form a cluster of these nodes, or rejoin it"),
-    ("init", "Bootstrap a new cluster from this node"),
+    ("init", "Run a single-node cluster"),
     ("join", "Join a cluster through any of these nodes"),
     ("load", "Bootstrap from this RDB file or backup folder"),
     ("requirepass", "Require this password from clients"),

@@ -40,17 +40,17 @@ pub(super) static GENERAL: &[D] = &[
         "init",
         "no",
         Kind::Flag,
-        "Bootstrap a new cluster with this node as its first member. The node listens for about a \
-         second first: if a running cluster still counts it as a member, it rejoins that cluster \
-         instead",
+        "Run a single-node cluster, which admits no other nodes; for several, use --peers. The \
+         node listens for about a second first, and rejoins a running cluster that still counts it \
+         as a member",
     ),
     D::at_start(
         Cluster,
         "init-now",
         "no",
         Kind::Flag,
-        "Bootstrap a new cluster immediately, even if a running cluster still counts this node as \
-         a member",
+        "Like --init, but bootstrap immediately, even if a running cluster still counts this node \
+         as a member",
     ),
     D::at_start(
         Cluster,

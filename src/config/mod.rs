@@ -135,6 +135,19 @@ pub enum Start {
     },
 }
 
+impl Start {
+    /// Whether the node bootstraps a cluster without the consent of an operator or another node.
+    pub(crate) fn bootstraps_alone(&self) -> bool {
+        match self {
+            Self::Init | Self::InitNow => true,
+            Self::Listed { others, on_total_loss } => {
+                others.is_empty() && *on_total_loss == OnTotalLoss::Unanimous
+            }
+            Self::Uninitialised | Self::Join(_) => false,
+        }
+    }
+}
+
 /// What to do if the kernel settings differ from the recommended ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SystemCheck {
@@ -265,6 +278,12 @@ impl NodeConfig {
             outcome.map_err(|source| ConfigError::Value { option: "load", value, source })?;
         }
         Ok(config)
+    }
+
+    /// Whether the next start would [bootstrap alone](Start::bootstraps_alone). `mayfly local`
+    /// chooses new options for each start, and knows whether the cluster is still running.
+    pub(crate) fn bootstraps_alone_again(&self) -> bool {
+        self.start.bootstraps_alone() && self.supervisor.is_none()
     }
 
     fn from_settings(settings: Settings) -> Result<Self, ConfigError> {

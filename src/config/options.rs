@@ -25,10 +25,9 @@ pub fn command() -> clap::Command {
              configuration file as a 'name value' line; the command line takes precedence.",
         )
         .after_help(
-            "Examples:\n  mayfly node --port 5001 --init\n  mayfly node --port 5002 --join \
-             127.0.0.1:5001\n  mayfly node --port 5001 --peers \
-             127.0.0.1:5001,127.0.0.1:5002,127.0.0.1:5003\n  mayfly node mayfly.conf --loglevel \
-             verbose",
+            "Examples:\n  mayfly node --port 5001 --init\n  mayfly node --port 5001 --peers \
+             127.0.0.1:5001,127.0.0.1:5002,127.0.0.1:5003\n  mayfly node --port 5004 --join \
+             127.0.0.1:5001\n  mayfly node mayfly.conf --loglevel verbose",
         )
         .arg(
             Arg::new("file")

@@ -6,7 +6,7 @@
 use std::ops::{Deref, DerefMut};
 
 use crate::client::{Client, Value};
-pub use crate::node::Node;
+pub use crate::node::{Node, bootstrap};
 use crate::permit::{self, Permit};
 use crate::process::{Process, addresses, binary, free_ports, ports};
 use crate::wait::{self, LONG};
@@ -92,10 +92,18 @@ impl Cluster {
 
     /// Plans the manual's three nodes: the first bootstraps, and the others join through it.
     pub fn manual(options: &str) -> Self {
-        Self::plan(NODES, |position, ports| match position {
-            0 => format!("--init {options}"),
-            _ => format!("--join 127.0.0.1:{} {options}", ports[0]),
-        })
+        Self::joining(NODES, |_| options.to_owned())
+    }
+
+    /// Like [`Cluster::manual`], with options for each position. The first node gets RAFT.CLUSTER
+    /// INIT at its first start only.
+    pub fn joining(count: u16, options: impl Fn(u16) -> String) -> Self {
+        let mut cluster = Self::plan(count, |position, ports| match position {
+            0 => options(0),
+            _ => format!("--join 127.0.0.1:{} {}", ports[0], options(position as u16)),
+        });
+        cluster[0].bootstraps = true;
+        cluster
     }
 
     /// Plans nodes that each get the full peer list.
@@ -143,10 +151,7 @@ impl Cluster {
 
     /// Like [`Cluster::start_each`], under the limits of `tests/confine`.
     pub fn start_confined(confinement: &str, count: u16, options: impl Fn(u16) -> String) -> Self {
-        let mut cluster = Self::plan(count, |position, ports| match position {
-            0 => format!("--init-now {}", options(0)),
-            _ => format!("--join 127.0.0.1:{} {}", ports[0], options(position as u16)),
-        });
+        let mut cluster = Self::joining(count, options);
         for node in &mut cluster.nodes {
             if !confinement.is_empty() {
                 node.program = format!("{CONFINE} {confinement} {}", node.program);
@@ -295,6 +300,13 @@ pub fn call_when_caught_up(client: &mut Client, command: &str) -> Value {
 /// Starts a node of the server under test.
 pub fn start_node(port: u16, options: &str) -> Process {
     Process::start(&binary(), format!("node --port {port} {}", options.trim()).trim())
+}
+
+/// Like [`start_node`], for the first node of a cluster that others can join.
+pub fn start_first(port: u16, options: &str) -> Node {
+    let mut node = Node::launch(port, options);
+    node.bootstrap();
+    node
 }
 
 /// The applied index and the digest of the state, as the node reports them.

@@ -16,7 +16,18 @@ pub struct Node {
     pub program: String,
     /// The arguments after `node --port P` for the next start.
     pub options: String,
+    /// The next start is followed by RAFT.CLUSTER INIT.
+    pub bootstraps: bool,
     process: Option<Process>,
+}
+
+/// Sends RAFT.CLUSTER INIT to a node that has no cluster.
+pub fn bootstrap(mut client: Client, password: Option<&str>) {
+    if let Some(password) = password {
+        assert_eq!(client.call(&format!("AUTH {password}")), Value::ok());
+    }
+    let reply = client.call("RAFT.CLUSTER INIT NOW").text();
+    assert!(reply.starts_with("OK "), "{reply}");
 }
 
 impl Deref for Node {
@@ -41,7 +52,8 @@ impl Node {
 
     /// A node of the server under test that has not been started yet.
     pub fn plan(port: u16, options: &str) -> Self {
-        Self { port, program: binary(), options: options.to_owned(), process: None }
+        let (program, options) = (binary(), options.to_owned());
+        Self { port, program, options, bootstraps: false, process: None }
     }
 
     /// Starts a node, without waiting for it.
@@ -63,6 +75,18 @@ impl Node {
         let line = format!("{} node --port {} {}", self.program, self.port, self.options);
         let line: Vec<&str> = line.split_whitespace().collect();
         self.process = Some(Process::start(line[0], &line[1..].join(" ")));
+        if std::mem::take(&mut self.bootstraps) {
+            self.bootstrap();
+        }
+    }
+
+    /// Makes the node bootstrap a cluster that others can join, once it listens.
+    pub fn bootstrap(&mut self) {
+        let client = wait::until("a node that listens", LONG, || {
+            assert!(self.is_running(), "the first node has exited: {}", self.log());
+            Client::try_connect(self.port).ok()
+        });
+        bootstrap(client, self.options.split(' ').skip_while(|it| *it != "--requirepass").nth(1));
     }
 
     /// Starts a process, and waits until it listens.

@@ -342,6 +342,16 @@ groups:
             "cluster-auth optional" is meant for the duration of a rollout. Once all nodes have the
             secret or tls-cluster, set "cluster-auth required" on each.
 
+      - alert: MayflyBootstrapsAlone
+        expr: mayfly_health_condition{condition="bootstraps_alone"} == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} can bootstrap a second cluster after a restart"
+          description: >-
+            It has --init, --init-now or a peer list of only itself. Before its next start, replace
+            that option with a --peers list of all voters, or with --join.
+
       - alert: MayflyTooFewVoters
         expr: >-
           max by (namespace, job, shard) (mayfly_health_condition{condition="too_few_voters"}) == 1

@@ -74,7 +74,7 @@ impl Callgrind {
         let (mut nodes, mut lockstep, mut clients) = (Vec::new(), Lockstep::default(), Vec::new());
         for port in ports.clone() {
             nodes.push(self.start(server, first, port, &mut lockstep)?);
-            clients.push(connect(port, &mut lockstep)?);
+            clients.push(connect(first, port, &mut lockstep)?);
         }
         lockstep.align_timers()?;
         run(&mut clients[usize::from(workload.is_forwarded)], workload, &mut lockstep)?;
@@ -119,7 +119,7 @@ impl Callgrind {
             words(&format!("{ENVIRONMENT} {VALGRIND}")),
             vec![format!("--callgrind-out-file={}", self.file(&port.to_string())), server.into()],
             words(&format!("{NODE} --port {port}")),
-            words(if port == first { "--init-now" } else { &join }),
+            if port == first { Vec::new() } else { words(&join) },
         ];
         let mut node = Guard::start("env", &line.concat())?;
         let (core, _) = wait_for("start of the node", START_TIME, || match node.is_running() {
@@ -132,8 +132,11 @@ impl Callgrind {
 }
 
 /// Returns once the node is a voter at its highest level.
-fn connect(port: u16, lockstep: &mut Lockstep) -> Result<Client> {
+fn connect(first: u16, port: u16, lockstep: &mut Lockstep) -> Result<Client> {
     let mut client = Client::connect(port)?;
+    if port == first {
+        lockstep.call(&mut client, &["RAFT.CLUSTER", "INIT", "NOW"])?;
+    }
     let mut check = || -> Result<Option<()>> {
         lockstep.advance(START_STEP)?;
         let info = Info(lockstep.call(&mut client, &["INFO", "raft"])?);

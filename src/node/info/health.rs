@@ -67,6 +67,9 @@ fn occasional(NodeView { shared, settings, now_ms, .. }: &NodeView<'_>) -> Field
     if let Some(address) = shared.net.cluster_clients.recent_guess(*now_ms) {
         all.extend(fields![("health_ambiguous_client", address.to_string())]);
     }
+    if shared.bootstraps_alone.load(Relaxed) {
+        all.extend(fields![("health_bootstraps_alone", true)]);
+    }
     if let Some(reason) = &shared.fold_reason {
         all.extend(fields![("health_folded", reason.as_str())]);
     }

@@ -11,7 +11,9 @@ use crate::node::bootstrap::conflicts::{Candidate, Conflict};
 use crate::node::bootstrap::denial;
 use crate::node::bootstrap::discovery::identity;
 use crate::node::overview::Info;
+use crate::node::runtime::alone;
 use crate::node::runtime::contact::{self, Credentials, Unreachable, contact};
+use crate::numbers::MemberId;
 use crate::shard::{self, Shard};
 
 /// Timeout for connecting to a node, and for each request.
@@ -44,6 +46,8 @@ pub enum DryRunError {
     Conflict(Conflict),
     #[error("--shard is '{given}', but {address} belongs to the shard '{actual}'")]
     OtherShard { given: String, address: String, actual: String },
+    #[error("this node could not join {address}: {}", alone::REFUSAL.trim_start_matches("ERR "))]
+    StaysAlone { address: String },
 }
 
 /// The outcome of asking one node.
@@ -87,7 +91,10 @@ pub fn run(mut config: NodeConfig) -> Result<String, DryRunError> {
                     Err(_) => continue,
                 }
                 check_shard(&config, &address, &credentials)?;
-                return Ok(format!("the configuration is valid, and {address} accepts this node"));
+                let remark = check_alone(&config, &address, &credentials)?;
+                return Ok(format!(
+                    "the configuration is valid, and {address} accepts this node{remark}"
+                ));
             }
             Answer::Rejects(error) => rejection = rejection.or(Some(error)),
             Answer::Nothing => {}
@@ -147,6 +154,32 @@ fn check_shard(
         }
         _ => Ok(()),
     }
+}
+
+/// Fails if the member at `address` admits no others. Returns a remark if it is this node that
+/// would bootstrap alone, although the cluster has several members.
+fn check_alone(
+    config: &NodeConfig,
+    address: &str,
+    credentials: &Credentials,
+) -> Result<String, DryRunError> {
+    let request = ["INFO", "raft", "health"];
+    let Ok(Reply::Bulk(text)) = contact::ask(address, credentials, TIMEOUT, &request) else {
+        return Ok(String::new());
+    };
+    let info = Info::parse(&String::from_utf8_lossy(&text));
+    let [id, members] = ["raft_node_id", "raft_num_nodes"].map(|it| info.number(it).unwrap_or(0));
+    // The member may be the process that this one is going to replace.
+    let is_applicant =
+        !config.start.bootstraps_alone() && info.text("health_address") != config.client_address;
+    if is_applicant
+        && info.text("health_bootstraps_alone") == "yes"
+        && alone::admits_nobody(MemberId(id), members as usize)
+    {
+        return Err(DryRunError::StaysAlone { address: address.to_owned() });
+    }
+    let is_at_risk = config.start.bootstraps_alone() && members > 1;
+    Ok(if is_at_risk { format!(", but {}", alone::warning()) } else { String::new() })
 }
 
 fn is_login_error(reply: &str) -> bool {

@@ -1,7 +1,7 @@
-//! Keeps the number of configured voters and the sharding options up to date, for the health model.
+//! Keeps track of the peer list and the sharding options of the node's next start.
 //!
-//! A cluster that is scaled down keeps running with its old peer list, which only matters at
-//! startup. The health model must use the list that the operator has written since.
+//! A cluster that is scaled keeps running with its old peer list, which only matters at startup.
+//! Admission and the health model must use the list that the operator has written since.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::node::runtime::shared::Shared;
 
 pub struct PeerListWatch {
     shared: Arc<Shared>,
-    /// The files that may hold the list. Empty if the node has no list, and is no shard.
+    /// The files that may hold the list. Empty if nothing depends on them.
     files: Vec<PathBuf>,
     modified: Option<Vec<SystemTime>>,
 }
@@ -22,8 +22,10 @@ impl PeerListWatch {
     pub fn new(config: &NodeConfig, shared: Arc<Shared>) -> Self {
         let list = config.settings.get("cluster-config-file").filter(|path| !path.is_empty());
         let files = config.config_file.iter().cloned().chain(list.map(PathBuf::from));
-        let files = files.filter(|_| listed(config) > 0 || config.shard.is_some()).collect();
-        shared.voters_configured.store(listed(config), Relaxed);
+        let is_watched =
+            listed(config) > 0 || config.start.bootstraps_alone() || config.shard.is_some();
+        let files = files.filter(|_| is_watched).collect();
+        publish(config, &shared);
         let watch = Self { shared, files, modified: None };
         Self { modified: watch.modified(), ..watch }
     }
@@ -36,7 +38,7 @@ impl PeerListWatch {
         }
         match options::reread() {
             Some(config) => {
-                self.shared.voters_configured.store(listed(&config), Relaxed);
+                publish(&config, &self.shared);
                 self.shared.bus.set_next_options(config.shard);
             }
             // The error is not logged, because it may quote a line with a password.
@@ -51,6 +53,11 @@ impl PeerListWatch {
         let time = |path: &PathBuf| path.metadata().ok().filter(|it| it.is_file())?.modified().ok();
         self.files.iter().map(time).collect()
     }
+}
+
+fn publish(config: &NodeConfig, shared: &Shared) {
+    shared.voters_configured.store(listed(config), Relaxed);
+    shared.bootstraps_alone.store(config.bootstraps_alone_again(), Relaxed);
 }
 
 fn listed(config: &NodeConfig) -> usize {

@@ -9,7 +9,7 @@ use crate::config::{HostPort, Start};
 const RESTARTED: &str = "MAYFLY_BEGINS_ANEW";
 
 /// Whether this process replaces a member of a cluster. If so, it must not bootstrap a cluster
-/// immediately, even if its options say so.
+/// alone, even if its options say so.
 pub fn is_restarted() -> bool {
     std::env::var_os(RESTARTED).is_some()
 }
@@ -26,8 +26,8 @@ pub(crate) fn start(configured: &Start) -> Start {
     match configured {
         // The cluster may not dial a removed node, which would then bootstrap a second one.
         _ if !members.is_empty() => Start::Join(members),
-        // This process replaces a member, so it must listen first.
-        Start::InitNow if is_restarted() => Start::Init,
+        // The members dial their lost member's address, however long they are unreachable.
+        start if start.bootstraps_alone() && is_restarted() => Start::Uninitialised,
         start => start.clone(),
     }
 }

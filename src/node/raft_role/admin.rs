@@ -12,6 +12,7 @@ use crate::net::ring::Ring;
 use crate::node::bootstrap::{Event, discovery};
 use crate::node::recovery::{Attempt, give_way};
 use crate::node::runtime::admin::{Admin, Awaited};
+use crate::node::runtime::alone;
 use crate::node::runtime::mailbox::{AdminCommand, FailoverTarget, ToApply};
 use crate::node::runtime::payloads::membership::Permission;
 use crate::node::sharding::Local;
@@ -25,6 +26,9 @@ impl RaftRole {
         }
         let now_ms = self.now.monotonic_ms;
         match command {
+            AdminCommand::Admit(applicant, _) if self.must_stay_alone() => {
+                self.refuse_applicant(admin, &applicant.client_address);
+            }
             AdminCommand::Admit(..) if self.shared.importing.is_loading() => {
                 self.answers.error(admin, "LOADING the first node is reading the file of --load");
             }
@@ -115,6 +119,14 @@ impl RaftRole {
             AdminCommand::Ends { id, boot, asks } => self.on_departure(admin, id, boot, asks),
             command => self.change_members(admin, command),
         }
+    }
+
+    fn refuse_applicant(&mut self, admin: Admin, address: &str) {
+        // It asks again several times a second.
+        if !std::mem::replace(&mut self.has_refused_applicant, true) {
+            log::warn!("refusing {address}: {}", alone::REFUSAL.trim_start_matches("ERR "));
+        }
+        self.answers.error(admin, alone::REFUSAL);
     }
 
     fn reply(&self, admin: Admin, result: Result<(), String>) {

@@ -18,6 +18,7 @@ use crate::node::bootstrap::{Decision, Event, Startup};
 use crate::node::import;
 use crate::node::lifecycle::restart::members_to_join;
 use crate::node::runtime::admin::{Admin, Awaited};
+use crate::node::runtime::alone;
 use crate::node::runtime::contact::Credentials;
 use crate::node::runtime::mailbox::Admission;
 use crate::node::runtime::shared::{Ending, Shared};
@@ -156,9 +157,20 @@ impl RaftRole {
                 }
                 self.shard_watch.on_member(cluster, false, &self.shared);
                 log::info!("admitted to cluster {cluster:032x} as member {id}");
+                if self.shared.bootstraps_alone.load(Ordering::Relaxed) {
+                    log::warn!("{}", alone::warning());
+                }
             }
             Decision::Exit(error) => self.shared.end(Ending::NotAdmitted(error.to_string())),
         }
+    }
+
+    /// Whether this node [admits no members](alone::admits_nobody).
+    pub(super) fn must_stay_alone(&self) -> bool {
+        self.shared.bootstraps_alone.load(Ordering::Relaxed)
+            && self.member.as_ref().is_some_and(|MemberState { raft, .. }| {
+                alone::admits_nobody(raft.id(), raft.configuration().members.len())
+            })
     }
 
     /// Creates a cluster with this node as its only voter.
@@ -216,8 +228,8 @@ impl RaftRole {
                 "admitted to cluster {:032x}, but no member is left to send its data; restarting",
                 member.cluster()
             );
-            // If a partition has returned during a rejoin, `--init` would bootstrap a second
-            // cluster. A node with a peer list waits for the others by itself.
+            // A removed node is not dialed, so it must keep the addresses through which it was
+            // rejoining. A node with a peer list finds the others by itself.
             let has_list = self.shared.voters_configured.load(Ordering::Relaxed) > 1;
             if !has_list && !members_to_join().is_empty() {
                 self.shared.rejoins_through.get_or_init(|| self.shared.join_addresses());

@@ -120,6 +120,7 @@ pub struct RaftRole {
     /// This node restores a listed cluster, and serves no client while it is the only voter. If it
     /// crashed, the file would be loaded again and acknowledged writes would silently be lost.
     awaits_second_voter: bool,
+    has_refused_applicant: bool,
 
     bootstrap: Bootstrap,
     inbound_peers: InboundPeers,
@@ -179,6 +180,7 @@ impl RaftRole {
             is_removal_reported: false,
             is_stopping: false,
             awaits_second_voter: false,
+            has_refused_applicant: false,
             bootstrap: Bootstrap::new(&shared),
             inbound_peers: InboundPeers::default(),
             recovery: Recovery::new(Arc::clone(&shared)),

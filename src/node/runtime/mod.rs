@@ -3,6 +3,7 @@
 
 pub mod addresses;
 pub mod admin;
+pub(crate) mod alone;
 pub(crate) mod backups;
 pub mod bus;
 pub mod client_ids;

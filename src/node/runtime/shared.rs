@@ -4,7 +4,7 @@
 use std::fmt::Display;
 use std::fs::File;
 use std::io::Read;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
@@ -61,6 +61,8 @@ pub struct Shared {
     pub findings: Vec<&'static str>,
     /// The length of the peer list; 0 without one.
     pub voters_configured: AtomicUsize,
+    /// Its next start would [bootstrap alone](super::alone).
+    pub(crate) bootstraps_alone: AtomicBool,
     pub started: Instant,
     /// `started` as Unix time, by the machine's wall clock.
     pub started_unix_ms: Millis,
@@ -135,6 +137,7 @@ impl Shared {
             interface: Interface::Uring,
             findings: Vec::new(),
             voters_configured: AtomicUsize::new(0),
+            bootstraps_alone: AtomicBool::new(false),
             started: Instant::now(),
             started_unix_ms: SystemTime::now()
                 .duration_since(UNIX_EPOCH)

@@ -143,7 +143,8 @@ fn the_certificates_of_usual_guides_work() {
     let without_password = format!("node --port 0 --tls-port {port} {}", site.files());
     let (_, text) = run_tool(&binary(), &without_password);
     assert!(text.contains("node.key: the key's password is missing or wrong"), "{text}");
-    let first = site.start(port, "--init-now --tls-cluster yes --tls-key-file-pass sesame");
+    let first = site.start(port, "--tls-cluster yes --tls-key-file-pass sesame");
+    site.bootstrap(port, "");
     let own = "--tls-cert-file @/ca.crt --tls-key-file @/ca.key --tls-ca-cert-dir @/trusted"
         .replace('@', &site.folder);
     let join = format!("--tls-port {} --tls-cluster yes --join 127.0.0.1:{port}", port + 1);

@@ -159,8 +159,9 @@ fn a_restart_with_edited_users_is_refused_until_the_cluster_has_the_edit() {
 #[test]
 fn only_a_marked_certificate_replaces_the_password() {
     let (site, port) = (Site::new(), free_ports(2));
-    let _node = site.start(port, "--layout folded --init-now --tls-cluster yes --requirepass pw");
+    let _node = site.start(port, "--layout folded --tls-cluster yes --requirepass pw");
     let login = "--no-auth-warning -a pw";
+    site.bootstrap(port, login);
     site.expect(port, &format!("{login} SET k hidden"), "OK");
     let files = site.files().replace("--", "\n");
     let get = |more: &str| {

@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::sync::{Arc, Mutex};
 
 use support::client::{Client, Value};
-use support::cluster::{Cluster, Layout, Node, check_same_digests, start_node};
+use support::cluster::{Cluster, Layout, Node, check_same_digests, start_first, start_node};
 use support::permit;
 use support::process::{PEER_PORT_OFFSET, binary, free_ports, run_tool};
 use support::wait::{self, LONG};
@@ -166,8 +166,8 @@ fn only_an_admission_contains_the_cluster_key() {
 fn a_node_whose_credentials_are_rejected_names_the_cause_and_the_fix() {
     let (_permit, member) = (permit::light(), free_ports(2));
     let (secret, open) = (format!("--cluster-secret {PRESENT}"), member + 1);
-    let _member = start_node(member, &format!("--init-now {secret} --requirepass word"));
-    let _open = start_node(open, "--init-now --requirepass word");
+    let _member = start_first(member, &format!("{secret} --requirepass word"));
+    let _open = start_first(open, "--requirepass word");
     let (other, same) = (format!("--cluster-secret {PREVIOUS}"), "the same cluster-secret");
     let optional = format!("--masterauth word {other} --cluster-auth optional");
     let cases = [
@@ -208,7 +208,8 @@ fn a_node_joins_through_tls_and_a_password_while_the_cluster_is_at_maxclients() 
     let (_permit, site) = (permit::light(), Site::new());
     for proof in ["", "--tls-cluster yes"] {
         let first = free_ports(2);
-        let _founder = site.start(first, &format!("--init-now --requirepass word {proof}"));
+        let _founder = site.start(first, &format!("--requirepass word {proof}"));
+        site.bootstrap(first, "--no-auth-warning -a word");
         site.expect(first, "--no-auth-warning -a word SET k v", "OK");
         let mut admin = site.client(first);
         admin.call(&["AUTH", "word"]).unwrap();
@@ -245,11 +246,15 @@ fn nothing_crosses_the_network_in_the_clear() {
                 port + 2
             });
             let options = format!("{role} --announce-address 127.0.0.1:{client}@{peer} {lock}");
-            let node = Node::launch(port, &options);
+            let node = if role.is_empty() {
+                start_first(port, &options)
+            } else {
+                Node::launch(port, &options)
+            };
             node.wait_for("raft_state", "up");
             node
         };
-        let first_node = start(first, "--init-now");
+        let first_node = start(first, "");
         first_node.client().call("SET early in-a-snapshot");
         first_node.client().call("RAFT.DEBUG COMPACT");
         let second = start(first + 1, &format!("--join 127.0.0.1:{}", first + 2));

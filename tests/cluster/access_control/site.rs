@@ -35,6 +35,12 @@ impl Site {
         start_node(0, &format!("--tls-port {port} {} {options}", self.files()))
     }
 
+    /// Makes the node at a TLS port bootstrap a cluster that others can join.
+    pub fn bootstrap(&self, port: u16, login: &str) {
+        let command = format!("{login} RAFT.CLUSTER INIT NOW");
+        wait::until_true("a cluster", LONG, || self.cli(port, command.trim()).starts_with("OK "));
+    }
+
     /// The options for connecting Redis's tools to a port.
     pub fn reach(&self, port: u16) -> String {
         format!("-p {port} --tls --cacert @/ca.crt --cert @/client.crt --key @/client.key")

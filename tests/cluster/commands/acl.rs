@@ -359,7 +359,8 @@ fn the_first_node_brings_its_users_along() {
     let first = free_ports(2);
     let folded = Layout::Folded.option();
     let option = format!("--aclfile {} {folded}", path.display());
-    let _first = start_node(first, &format!("--init {option}"));
+    let _first = start_node(first, &option);
+    crate::cluster::bootstrap(Client::wait_for_port(first), Some("root"));
     let peer = "--masteruser peer --masterauth secret";
     let _second = start_node(first + 1, &format!("--join 127.0.0.1:{first} {peer} {folded}"));
     for port in [first, first + 1] {

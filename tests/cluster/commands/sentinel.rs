@@ -1,7 +1,7 @@
 //! The discovery port: clients of Sentinel find the leader, and follow it when it dies.
 
 use crate::client::{Client, Value};
-use crate::cluster::{Cluster, Layout, start_node};
+use crate::cluster::{Cluster, Layout, start_first, start_node};
 use crate::permit;
 use crate::process::{free_ports, run_tool};
 use crate::wait::{self, LONG};
@@ -29,7 +29,7 @@ fn a_node_that_waits_to_join_names_the_leader_once_it_has_reached_it() {
     let mut client = Client::wait_for_port(sentinel);
     let mut address = || client.call("SENTINEL GET-MASTER-ADDR-BY-NAME mymaster");
     assert_eq!(address(), Value::Null);
-    let leader = start_node(first, "--name taken --init-now");
+    let leader = start_first(first, "--name taken");
     let named = Value::Array(vec![Value::bulk("127.0.0.1"), Value::bulk(&first.to_string())]);
     wait::until_true("the leader's address", LONG, || address() == named);
     drop(leader);

@@ -155,7 +155,7 @@ fn saved_file() -> String {
 #[test]
 fn a_cluster_begins_with_all_of_a_file_and_only_once() {
     let _permit = permit::light();
-    let (file, mut cluster) = (saved_file(), Cluster::manual(""));
+    let (file, mut cluster) = (saved_file(), Cluster::listed(3, ""));
     cluster[0].options += &format!(" --load {file}");
     cluster.iter_mut().for_each(Node::spawn);
     let size = wait::until("the first answer of any node", LONG, || {

@@ -111,10 +111,11 @@ fn found(fleet: &mut Fleet, style: Style, random: &mut Random) {
     for (position, machine) in fleet.machines.iter_mut().enumerate() {
         let role = match position {
             _ if style == Style::Listed => format!("--peers {list}"),
-            0 => "--init".to_owned(),
+            0 => String::new(),
             _ => format!("--join 127.0.0.1:{}", ports[0]),
         };
         machine.node.options = format!("{role} {}", options(style, machine.name));
+        machine.node.bootstraps = role.is_empty();
         machine.set_clock(0);
     }
     let first = random.below(3);

@@ -230,9 +230,8 @@ impl<'a, 'b> Operator<'a, 'b> {
         let line = &self.fleet.machines[position].node.options;
         let leads_somewhere = others.split(',').any(|other| line.contains(other));
         let is_out_of_date = line.contains("127.0.0.1:") && !leads_somewhere;
-        // A named node started with `--init` cannot tell which node on its host is connecting to
-        // it.
-        if is_out_of_date || self.style == Style::Named && line.contains("--init") {
+        // Without `--join`, a named node cannot tell which node on its host is connecting to it.
+        if is_out_of_date || self.style == Style::Named && !line.contains("--join") {
             self.fleet.machines[position].node.options = self.join_line(position);
         }
         self.fleet.machines[position].start();

@@ -94,7 +94,8 @@ impl Fleet {
             cluster,
         };
         let join = format!("--join {ANNOUNCED}:{}", fleet.nodes[0].port);
-        (0..fleet.len()).for_each(|at| fleet.launch(at, if at == 0 { "--init" } else { &join }));
+        fleet.cluster[0].bootstraps = true;
+        (0..fleet.len()).for_each(|at| fleet.launch(at, if at == 0 { "" } else { &join }));
         fleet.settle();
         fleet
     }

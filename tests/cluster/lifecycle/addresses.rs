@@ -1,7 +1,7 @@
 //! Nodes addressed by host name or IPv6, and nodes whose address changes.
 
 use crate::client::{Client, Value};
-use crate::cluster::start_node;
+use crate::cluster::{bootstrap, start_node};
 use crate::permit;
 use crate::process::{PEER_PORT_OFFSET, Process, free_ports};
 use crate::skip;
@@ -40,14 +40,15 @@ fn check_host(host: &str, bound: &str) {
         .iter()
         .map(|port| {
             let role = match *port == first {
-                true => "--init".to_owned(),
+                true => String::new(),
                 false => format!("--join {}", at(first)),
             };
             start_node(*port, &format!("{role} --bind {bound} --announce-address {host}"))
         })
         .collect();
     let connect = || Client::try_connect_to((bound, first)).ok();
-    let mut client = wait::until("a node", LONG, connect);
+    bootstrap(wait::until("a node", LONG, connect), None);
+    let mut client = connect().unwrap();
     client.wait_for("raft_num_voting_nodes", "3");
     let places: Vec<_> = ports.map(|port| (host.to_owned(), port.to_string())).into();
     for port in ports {
@@ -86,11 +87,11 @@ fn a_node_comes_back_at_another_address() {
     let _permit = permit::light();
     let first = free_ports(4);
     let join = format!("--join 127.0.0.1:{first}");
-    let roles =
-        ["--init --name one", &format!("{join} --name two"), &format!("{join} --name three")];
+    let roles = ["--name one", &format!("{join} --name two"), &format!("{join} --name three")];
     let mut nodes: Vec<Process> =
         (first..).zip(roles).map(|(port, role)| start_node(port, role)).collect();
-    let mut survivor = Client::wait_for_port(first);
+    bootstrap(Client::wait_for_port(first), None);
+    let mut survivor = Client::connect(first);
     survivor.wait_for("raft_num_voting_nodes", "3");
     assert_eq!(survivor.call("SET k v"), Value::ok());
     let old = first + 2;

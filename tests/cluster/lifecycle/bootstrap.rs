@@ -1,12 +1,15 @@
 //! Which nodes bootstrap a cluster and which join one. A node that replaces a member joins that
 //! member's cluster even if its command line says otherwise, and explains why if it cannot.
 
+use std::fs;
+
 use rustix::process::Signal;
+use support::scratch::Scratch;
 
 use crate::client::{Client, Value};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Node};
 use crate::permit;
-use crate::process::{Process, binary, free_ports};
+use crate::process::{Process, addresses, binary, free_ports, run_tool};
 use crate::wait::{self, LONG};
 
 #[test]
@@ -62,11 +65,7 @@ fn a_member_restarted_without_options_joins_instead_of_bootstrapping() {
 /// With four nodes, one that exits is removed at once, since three tolerate as many failures.
 #[test]
 fn the_first_node_rejoins_with_its_options_after_removal() {
-    let mut nodes = Cluster::plan(4, |position, ports| match position {
-        0 => "--init".to_owned(),
-        _ => format!("--join 127.0.0.1:{}", ports[0]),
-    })
-    .started();
+    let mut nodes = Cluster::joining(4, |_| String::new()).started();
     let cluster = nodes[1].cluster_id();
     assert_eq!(nodes.client(1).call("SET k v"), Value::ok());
     nodes[0].stop();
@@ -77,15 +76,72 @@ fn the_first_node_rejoins_with_its_options_after_removal() {
     assert_eq!(nodes.client(0).call("GET k"), Value::bulk("v"));
 }
 
+#[test]
+fn a_node_that_would_bootstrap_again_admits_no_members() {
+    for first in ["--init", "--init-now", "--peers 127.0.0.1:PORT"] {
+        let nodes = Cluster::plan(2, |position, ports| match position {
+            0 => first.replace("PORT", &ports[0].to_string()),
+            _ => format!("--join 127.0.0.1:{}", ports[0]),
+        })
+        .spawned();
+        nodes.iter().for_each(|node| node.wait_for_log("admits no members"));
+        let refusal = nodes[1].info("raft_join_refusal").unwrap();
+        assert!(refusal.contains("--peers") && refusal.contains("RAFT.CLUSTER INIT"), "{refusal}");
+        assert_eq!(nodes[0].number::<u64>("raft_num_nodes"), 1);
+        let dry_run = |node: &Node| {
+            run_tool(&binary(), &format!("node --dry-run --port {} {}", node.port, node.options))
+        };
+        let (is_valid, text) = dry_run(&nodes[1]);
+        assert!(!is_valid && text.contains("admits no members"), "{text}");
+        let (is_valid, text) = dry_run(&nodes[0]);
+        assert!(is_valid && !text.contains("second"), "{text}");
+    }
+}
+
+#[test]
+fn a_single_node_grows_once_its_file_lists_the_others() {
+    let file = Scratch::file("single.conf", "init-now yes\n");
+    let mut nodes = Cluster::listed(3, "");
+    nodes[0].options = file.to_string();
+    nodes[0].start();
+    nodes[0].wait_ready();
+    assert_eq!(nodes.client(0).call("SET k v"), Value::ok());
+    (1..3).for_each(|position| nodes[position].start());
+    nodes[1].wait_for_log("admits no members");
+    fs::write(&file, format!("peers {}\n", addresses(&nodes.ports()))).unwrap();
+    nodes.wait_until_ready();
+    nodes[0].stop();
+    nodes[0].start();
+    nodes.wait_until_ready();
+    assert_eq!(nodes.client(0).call("GET k"), Value::bulk("v"));
+}
+
+/// The cluster of an earlier version can have such a node, and shrinks to it during an upgrade.
+#[test]
+fn a_node_with_init_that_has_rejoined_warns_and_admits_members() {
+    let mut nodes = Cluster::joining(2, |_| String::new()).started();
+    assert_eq!(nodes.client(0).call("SET k v"), Value::ok());
+    let line = format!("node --dry-run --init --port {}", nodes[0].port);
+    let (is_valid, text) = run_tool(&binary(), &line);
+    assert!(is_valid && text.contains("can bootstrap a second"), "{text}");
+    nodes[0].options = "--init".to_owned();
+    for position in 0..2 {
+        nodes[position].stop();
+        nodes[position].start();
+        nodes.wait_until_ready();
+    }
+    assert_eq!(nodes.client(1).call("GET k"), Value::bulk("v"));
+    nodes[0].wait_for_log("can bootstrap a second");
+    let status = run_tool(&binary(), &format!("status --json -p {}", nodes[1].port)).1;
+    assert!(status.contains("bootstraps_alone"), "{status}");
+}
+
 /// These nodes' names do not contain their client addresses.
 #[test]
 fn a_node_that_cannot_reach_its_old_cluster_waits_for_an_operator() {
-    let mut nodes = Cluster::plan(3, |position, ports| match position {
-        0 => "--name red --init".to_owned(),
-        1 => format!("--name green --join 127.0.0.1:{}", ports[0]),
-        _ => format!("--name blue --join 127.0.0.1:{}", ports[0]),
-    })
-    .started();
+    let name = |position| format!("--name {}", ["red", "green", "blue"][usize::from(position)]);
+    let mut nodes = Cluster::joining(3, name).started();
+    nodes[0].options += " --init";
     let cluster = nodes[1].cluster_id();
     assert_eq!(nodes.client(1).call("SET k v"), Value::ok());
     nodes[0].kill();

@@ -209,13 +209,13 @@ fn check_quiet(nodes: Cluster) {
 
 permit::exclusive!(
     a_bootstrap_and_a_rolling_restart_with_a_peer_list_log_no_warnings,
-    a_bootstrap_and_a_rolling_restart_with_init_and_join_log_no_warnings,
+    a_bootstrap_and_a_rolling_restart_with_join_log_no_warnings,
 );
 
 fn a_bootstrap_and_a_rolling_restart_with_a_peer_list_log_no_warnings() {
     check_quiet(Cluster::listed(3, &format!("{HEALTHY} --cluster-secret 0123456789abcdef")));
 }
 
-fn a_bootstrap_and_a_rolling_restart_with_init_and_join_log_no_warnings() {
+fn a_bootstrap_and_a_rolling_restart_with_join_log_no_warnings() {
     check_quiet(Cluster::manual(HEALTHY));
 }

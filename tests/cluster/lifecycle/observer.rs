@@ -3,7 +3,7 @@
 use rustix::process::Signal;
 
 use crate::client::{Client, Value};
-use crate::cluster::{Cluster, Layout, Node, on_both_layouts, start_node};
+use crate::cluster::{Cluster, Layout, Node, on_both_layouts, start_first, start_node};
 use crate::permit;
 use crate::process::free_ports;
 use crate::wait::{self, LONG};
@@ -127,7 +127,7 @@ fn a_cluster_with_a_password_is_joined_by_who_has_it() {
     let _permit = permit::light();
     let first = free_ports(2);
     let password = format!("--requirepass sesame {}", Layout::Folded.option());
-    let _first = start_node(first, &format!("--init {password}"));
+    let _first = start_first(first, &password);
     let _second = start_node(first + 1, &format!("--join 127.0.0.1:{first} {password}"));
     wait::until_true("two voters", LONG, || {
         let Ok(mut client) = Client::try_connect(first + 1) else { return false };

@@ -5,7 +5,7 @@ use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 
 use crate::client::{Client, Value};
-use crate::cluster::{Cluster, check_same_digests, start_node};
+use crate::cluster::{Cluster, check_same_digests, start_first, start_node};
 use crate::permit;
 use crate::process::{Process, binary, free_ports};
 use crate::wait::{self, LONG};
@@ -53,7 +53,10 @@ fn a_password_may_have_any_bytes() {
         })
     };
     let port = free_ports(2);
-    let _first = start_node(port, &format!("{file} --init-now"));
+    let _first = start_node(port, &file);
+    let mut admin = Client::wait_for_port(port);
+    assert_eq!(admin.call_argv(&[b"AUTH", b"\xff\x07\xe9"]), Value::ok());
+    assert!(admin.call("RAFT.CLUSTER INIT NOW").text().starts_with("OK "));
     assert_eq!(served(port).call("CONFIG REWRITE"), Value::ok());
     let rewritten = fs::read(&file).unwrap();
     assert!(rewritten.starts_with(b"# caf\xe9\nrequirepass \"\\xff\\x07\\xe9\"\n"));
@@ -76,7 +79,7 @@ fn systemd_is_notified_once_the_node_serves() {
     assert_eq!(client.info("process_supervised").as_deref(), Some("systemd"));
     let mut notice = [0; 256];
     assert!(manager.recv(&mut notice).is_err(), "the node has no cluster yet");
-    let _founder = start_node(port + 1, "--init-now");
+    let _founder = start_first(port + 1, "");
     wait::until_true("the notice", LONG, || {
         manager.recv(&mut notice).is_ok_and(|len| notice[..len].ends_with(b"\nREADY=1\n"))
     });

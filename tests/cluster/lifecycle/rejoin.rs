@@ -1,7 +1,9 @@
 //! Voters that the leader removes for their silence come back by themselves.
 
+use support::scratch::Scratch;
+
 use crate::client::Value;
-use crate::cluster::{Cluster, Layout, Node};
+use crate::cluster::{Cluster, Node};
 use crate::wait::{self, LONG};
 
 fn await_voters(node: &Node, count: &str) {
@@ -14,9 +16,12 @@ fn await_voters(node: &Node, count: &str) {
 
 #[test]
 fn a_silent_voter_rejoins_and_one_that_an_operator_removed_stays_out() {
-    let mut cluster = Cluster::start_many(5, Layout::Folded, "");
+    let file = Scratch::file("first.conf", "");
+    let own = |position| if position == 0 { &file.0[..] } else { "" };
+    let mut cluster = Cluster::start_each(5, |at| format!("{} --layout folded", own(at)));
+    // When node 0 restarts itself, it must not bootstrap a second cluster.
+    std::fs::write(&file, "init-now yes\n").unwrap();
     cluster.iter().for_each(Node::wait_for_level);
-    // Node 0 has `--init-now`, and must not bootstrap a second cluster.
     let [silent, removed] = [0, 1].map(|position| cluster.nodes[position].id());
     cluster.nodes[..2].iter().for_each(Node::pause);
     wait::until_true("the operator's removal", LONG, || {

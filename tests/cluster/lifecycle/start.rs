@@ -4,7 +4,7 @@
 use std::net::{Ipv4Addr, TcpListener};
 
 use crate::client::{Client, Value};
-use crate::cluster::{Cluster, Layout, on_both_layouts, on_one_layout, start_node};
+use crate::cluster::{Cluster, Layout, on_both_layouts, on_one_layout, start_first, start_node};
 use crate::permit;
 use crate::process::{PEER_PORT_OFFSET, free_ports, refusal};
 use crate::wait::{self, LONG};
@@ -49,7 +49,7 @@ fn a_node_that_joins_first_waits_for_the_cluster(layout: Layout) {
     let mut early = Client::wait_for_port(first + 1);
     let refused = early.call("GET k").text();
     assert!(refused.starts_with("LOADING "), "{refused}");
-    let _late = start_node(first, &format!("--init {}", layout.option()));
+    let _late = start_first(first, layout.option());
     early.wait_for_reply("SET k v", &Value::ok());
     assert_eq!(Client::connect(first).call("GET k"), Value::bulk("v"));
 }

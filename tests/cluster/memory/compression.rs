@@ -148,7 +148,9 @@ fn a_cold_start_a_restore_and_an_import_bring_it_back() {
     // A cold start compresses what was compressed, whatever the setting has become.
     assert_eq!(source.client(0).call("CONFIG SET compress-values no"), Value::ok());
     tool(&format!("backup {folder}"), &source[0]);
-    let restarted = start(1, Layout::Folded, &format!("--load {folder}"));
+    let restarted = Cluster::listed(1, &format!("--layout folded {CACHE} --load {folder}"));
+    let restarted = restarted.started();
+    restarted[0].wait_for_level();
     check_brought_back(&restarted[0], &held);
     drop(restarted);
 

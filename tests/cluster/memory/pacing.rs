@@ -9,7 +9,7 @@ use support::proxy;
 use support::shards::Shards;
 
 use crate::client::{Client, Value, encode};
-use crate::cluster::{Cluster, Layout, Node, check_same_digests};
+use crate::cluster::{Cluster, Layout, Node, check_same_digests, start_first};
 use crate::permit;
 use crate::process::{PEER_PORT_OFFSET, binary, free_ports, peak_anonymous_memory, run_tool};
 use crate::wait::{self, LONG};
@@ -40,14 +40,17 @@ fn transmit(bytes: &[u8]) {
     wait::rest(Duration::from_nanos(40 * bytes.len() as u64));
 }
 
-/// Starts a node whose inbound connections from other nodes pass through `link`.
+/// Starts a node whose inbound connections from other nodes pass through `link`. Without `--join`,
+/// it bootstraps a cluster.
 pub(super) fn launch_behind(link: impl Fn(&[u8]) + Clone + Send + 'static, options: &str) -> Node {
     let port = free_ports(2);
     proxy::forward(port + 1, port + PEER_PORT_OFFSET, link);
-    Node::launch(
-        port,
-        &format!("{OPTIONS} --announce-address 127.0.0.1:{port}@{} {options}", port + 1),
-    )
+    let options = format!("{OPTIONS} --announce-address 127.0.0.1:{port}@{} {options}", port + 1);
+    if options.contains("--join") {
+        Node::launch(port, &options)
+    } else {
+        start_first(port, &options)
+    }
 }
 
 /// Overwrites keys as fast as possible during `event`, with one client for each number of keys and
@@ -70,7 +73,7 @@ fn while_writing(node: &Node, clients: &[(usize, usize)], event: impl FnOnce()) 
 #[test]
 fn a_join_over_a_narrow_link_takes_one_snapshot_and_reports_its_progress() {
     let _permit = permit::heavy();
-    let leader = launch_behind(transmit, "--layout split --init-now");
+    let leader = launch_behind(transmit, "--layout split");
     fill(&leader, KEYS);
     let address = format!("127.0.0.1:{}", leader.port);
     let newcomer = launch_behind(transmit, &format!("--layout folded --join {address}"));
@@ -95,7 +98,7 @@ fn join_with_one_busy_key(policy: &str, [create, update]: [&str; 2]) {
     let count = if create.starts_with("JSON") { 24_000 } else { 32_000 };
     let _permit = permit::heavy();
     let options = format!("--layout split --maxmemory-policy {policy} --memory-limit 160mb");
-    let leader = launch_behind(transmit, &format!("{options} --maxmemory 90mb --init-now"));
+    let leader = launch_behind(transmit, &format!("{options} --maxmemory 90mb"));
     fill(&leader, 0);
     let run =
         |client: &mut Client, command: &str, elements: std::ops::Range<usize>, step: usize| {

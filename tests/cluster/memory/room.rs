@@ -99,7 +99,7 @@ fn a_transaction_that_blocks_the_links_crosses_each_once_and_causes_no_election(
         node.wait_ready();
         node
     };
-    let leader = launch("--layout split --init-now");
+    let leader = launch("--layout split");
     let join = |layout| launch(&format!("--layout {layout} --join 127.0.0.1:{}", leader.port));
     let nodes = [&leader, &join("split"), &join("folded")];
     wait::until_true("three voters", LONG, || leader.voters() == 3);

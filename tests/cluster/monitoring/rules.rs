@@ -60,6 +60,7 @@ const CONDITIONS: &[(&str, &str)] = &[
     ("import_disconnected", "ImportDisconnected"),
     ("import_fenced", "ImportFenced"),
     ("import_partial", "ImportPartial"),
+    ("bootstraps_alone", "BootstrapsAlone"),
     ("too_few_voters", "TooFewVoters"),
     ("member_unavailable", "VoterGone"),
     ("member_behind", "MemberBehind"),

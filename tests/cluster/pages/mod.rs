@@ -225,7 +225,10 @@ fn the_page_on_operations_can_be_typed() {
 fn start_by_hand(shells: &Shells, page: &Page) {
     let at = |port: u16, command: &str| ask(&format!("127.0.0.1:{port}"), command);
     let start = |line| shells.start(0, page.command(line)).0;
-    let first = start("mayfly node --port 5001 --init");
+    let first = start("mayfly node --port 5001");
+    wait::until_true("a cluster", LONG, || {
+        shells.run(0, page.command("redis-cli -p 5001 RAFT.CLUSTER INIT")).starts_with("OK ")
+    });
     let second = start("mayfly node --port 5002 --join");
     let bare = page.command("mayfly node --port 5003");
     let third = shells.start(0, bare).0;
@@ -242,7 +245,7 @@ fn start_by_hand(shells: &Shells, page: &Page) {
     shells.run_until(0, &at(5004, "SET greeting hello"), "OK");
     // The page says that these commands are safe to reuse for a restart.
     stop(first);
-    let first = start("mayfly node --port 5001 --init");
+    let first = start("mayfly node --port 5001");
     shells.run_until(0, &at(5001, "GET greeting"), "hello");
     shells.run_until(0, &at(5001, ready), "OK");
     let field = |port, name: &str| field(shells, page, &format!("127.0.0.1:{port}"), name);

@@ -200,14 +200,15 @@ fn shards_on_the_same_hosts_divide_the_memory_and_spread_their_leaders() {
         let seeds = all
             .first()
             .map_or("--initial-shards a".to_owned(), |it| format!("--shard-seeds {}", address(it)));
-        let shard = Cluster::plan(2, |at, ports| match at {
-            0 => format!("--layout folded --shard {name} {seeds} --init-now"),
+        let mut shard = Cluster::plan(2, |at, ports| match at {
+            0 => format!("--layout folded --shard {name} {seeds}"),
             _ => format!(
                 "--layout folded --shard {name} {seeds} --join 127.0.0.1:{} --announce-address \
                  localhost:{}",
                 ports[0], ports[1]
             ),
         });
+        shard[0].bootstraps = true;
         all.push(shard.started());
     }
     wait::until_true("a leader on each host", LONG, || all[0].leader() != all[1].leader());

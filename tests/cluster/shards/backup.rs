@@ -4,7 +4,7 @@ use std::fs;
 
 use rustix::process::Signal;
 use support::client::{Client, Value};
-use support::cluster::{Cluster, Layout};
+use support::cluster::Cluster;
 use support::process::{Process, binary, free_ports, run_tool};
 use support::redis_cluster::RedisCluster;
 use support::scratch::Scratch;
@@ -62,7 +62,7 @@ fn a_slot_that_moves_between_two_downloads_is_saved_too() {
     let saved = || [files(&folder, "-1").len(), files(&folder, "-2").len()];
     wait::until_true("the rest", LONG, || saved() == [2, 1]);
     schedule.stop();
-    let restored = Cluster::start_many(1, Layout::Folded, &format!("--load {folder}"));
+    let restored = Cluster::listed(1, &format!("--layout folded --load {folder}")).started();
     assert_eq!(restored.client(0).call(&format!("GET {key}")), Value::bulk("v"));
 }
 

@@ -14,6 +14,11 @@ const INTERNAL: [&str; 2] = ["chaos", "history"];
 const RACY_PAUSE: &str = "{port} TIMEOUT 200\"";
 const SAFE_PAUSE: &str = "{port} TIMEOUT 500\"";
 
+/// The launcher grows clusters from `--init`, which only a node of a supervisor still allows.
+const PLAIN_OPTIONS: &str = "let options = options.trim();";
+const SUPERVISED_OPTIONS: &str = r#"let options = options.trim()
+    .replace("--init", &format!("--supervisor={} --init", std::process::id()));"#;
+
 /// The outcome of each test: `None` if it has passed, else the message of its failure.
 pub type Outcomes = BTreeMap<String, Option<String>>;
 
@@ -46,6 +51,9 @@ impl Suite {
         let administration = source.join("tests/cluster/administration.rs");
         let text = fs::read_to_string(&administration).unwrap();
         write(&administration, &text.replace(RACY_PAUSE, SAFE_PAUSE));
+        let launcher = source.join("tests/cluster/cluster.rs");
+        let text = fs::read_to_string(&launcher).unwrap();
+        write(&launcher, &text.replace(PLAIN_OPTIONS, SUPERVISED_OPTIONS));
         Self { package }
     }
 

@@ -53,7 +53,7 @@ fn leaderless(overview: &Overview) -> Option<Warning> {
                 ),
                 None => {
                     "Remove the cause given above. A node finds its cluster through --peers or \
-                         --join, or bootstraps one with --init."
+                         --join, or runs alone with --init."
                         .to_owned()
                 }
             },

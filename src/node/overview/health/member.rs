@@ -3,6 +3,7 @@
 use super::cluster::wait_reason;
 use super::{Condition, Warning, percent_if_full};
 use crate::node::overview::{Member, NOT_ASKED, Overview, Role, age, part};
+use crate::node::runtime::alone;
 
 /// The lag, in entries, above which a member gets a warning.
 const LAG_MAX: u64 = 10_000;
@@ -10,7 +11,7 @@ const LAG_MAX: u64 = 10_000;
 const CLOCK_OFFSET_MS_MAX: u64 = 1000;
 
 pub(super) fn warnings(member: &Member, overview: &Overview) -> impl Iterator<Item = Warning> {
-    let checks = [low_memory, relayed, certificate, optional_auth];
+    let checks = [low_memory, relayed, certificate, optional_auth, bootstraps_alone];
     let slow = slow(member, overview);
     // A follower reads the cluster clock from the entries that it receives, so lag looks like skew.
     let skew = clock_skew(member).filter(|_| slow.is_none());
@@ -163,5 +164,13 @@ fn optional_auth(member: &Member) -> Option<Warning> {
             format!("{} accepts unauthenticated peers (cluster-auth optional).", member.name()),
             "Once all nodes have the secret or tls-cluster, set cluster-auth required on each.",
         )
+    })
+}
+
+fn bootstraps_alone(member: &Member) -> Option<Warning> {
+    member.text("health_bootstraps_alone")?;
+    (member.number("raft_num_nodes")? > 1).then(|| {
+        Condition::BOOTSTRAPS_ALONE
+            .warning(format!("{} {}.", member.name(), alone::RISK), format!("{}.", alone::ADVICE))
     })
 }

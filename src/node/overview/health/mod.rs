@@ -86,6 +86,7 @@ conditions! {
     IMPORT_DISCONNECTED "import_disconnected" Warning None;
     IMPORT_FENCED "import_fenced" Warning None;
     IMPORT_PARTIAL "import_partial" Warning None;
+    BOOTSTRAPS_ALONE "bootstraps_alone" Warning None;
     TOO_FEW_VOTERS "too_few_voters" Warning None;
     MEMBER_UNAVAILABLE "member_unavailable" Warning None;
     MEMBER_BEHIND "member_behind" Warning None;
