@@ -131,10 +131,11 @@ pub(super) static GENERAL: &[D] = &[
     D::at_run_time(
         Cluster,
         "shutdown-timeout",
-        "8",
-        seconds(0),
+        "-1",
+        seconds(-1),
         "Delay a shutdown by up to this many seconds while too few other nodes hold the data, or \
-         they need this node as a relay. Docker kills a container after 10 seconds by default",
+         they need this node as a relay. -1 waits 8 seconds for a replacement, and then as long as \
+         that makes progress. Set a limit if a supervisor kills the node after a fixed time",
     ),
     D::at_run_time(
         Cluster,

@@ -100,8 +100,9 @@ pub struct Tunables {
     pub tracking_table_max_keys: usize,
     pub uncommitted_bytes_max: usize,
     pub no_leader_timeout: Duration,
-    /// How long a stopping node waits until enough other nodes hold the data.
-    pub shutdown_timeout: Duration,
+    /// How long a stopping node waits until enough other nodes hold the data; `None`: as long as a
+    /// replacement makes progress.
+    pub shutdown_timeout: Option<Duration>,
     /// How long a stopping node waits for notified clients to reconnect elsewhere.
     pub(crate) moving_timeout: Duration,
     pub(crate) moving_endpoint: MovingEndpoint,
@@ -475,7 +476,9 @@ impl Settings {
             tracking_table_max_keys: self.size("tracking-table-max-keys"),
             uncommitted_bytes_max: self.size("uncommitted-bytes-max"),
             no_leader_timeout: self.milliseconds("no-leader-timeout"),
-            shutdown_timeout: self.seconds("shutdown-timeout").unwrap_or_default(),
+            shutdown_timeout: u64::try_from(self.number("shutdown-timeout"))
+                .ok()
+                .map(Duration::from_secs),
             moving_timeout: self.milliseconds("maint-notifications-timeout"),
             moving_endpoint: MovingEndpoint::parse(self.text("maint-notifications-endpoint"))
                 .unwrap_or(MovingEndpoint::None),

@@ -24,6 +24,7 @@ use crate::logging::{print_error, print_line};
 use crate::node::host::cpu;
 use crate::node::host::topology::Topology;
 use crate::node::lifecycle::preflight;
+use crate::node::lifecycle::shutdown::REPLACEMENT_TIMEOUT;
 use crate::node::memory::{limit, share};
 use crate::signals::Signals;
 
@@ -311,10 +312,10 @@ impl<'a> Supervisor<'a> {
         if setting("load").is_empty() {
             return Ok(());
         }
-        let timeout = ["shutdown-timeout", "shutdown-backup-timeout"]
-            .into_iter()
-            .map(|name| Duration::from_secs(setting(name).parse().unwrap_or(0)))
-            .fold(EXIT_TIMEOUT, Duration::saturating_add);
+        // No node is respawned any more, so no replacement can prolong the wait.
+        let turn = self.config.nodes[0].settings.tunables().shutdown_timeout;
+        let backup = Duration::from_secs(setting("shutdown-backup-timeout").parse().unwrap_or(0));
+        let timeout = turn.unwrap_or(REPLACEMENT_TIMEOUT) + backup + EXIT_TIMEOUT;
         self.signals.rearm();
         // If this fails, the stop only takes longer.
         self.config.nodes.iter().for_each(|node| drop(readiness::expect_full_stop(node)));

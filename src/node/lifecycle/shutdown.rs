@@ -1,6 +1,6 @@
 //! Graceful shutdown. It blocks, so it runs on the main thread. The node:
 //!
-//! 1. keeps serving until the cluster can do without it, for at most `shutdown-timeout`,
+//! 1. keeps serving until the cluster can do without it, or its [`Deadline`] has passed,
 //! 2. announces its exit to the other voters, so that they admit a replacement immediately, and has
 //!    its permission confirmed; without one, or as the only voter, it waits for a final backup,
 //! 3. transfers leadership,
@@ -21,6 +21,7 @@ use std::time::{Duration, Instant};
 
 use super::final_backup::{self, Stop};
 use super::moving::move_clients;
+use super::systemd;
 use crate::client::Reply;
 use crate::limits::{DRAIN_TIMEOUT, HANDOVER_TIMEOUT, LEAVE_TIMEOUT};
 use crate::node::runtime::payloads::membership::{Permission, Standing};
@@ -47,6 +48,58 @@ const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 /// Timeout for the raft role's answer. If it takes longer, the role is busy or stuck.
 const STANDING_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// Without `shutdown-timeout`, how long a node that the cluster needs waits for a replacement to
+/// appear. Every full stop takes this long, and Docker kills a container after 10 s.
+pub(crate) const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// How long that node waits after a replacement's latest progress. This is no full stop then, so
+/// there is time for the next node to exit, free its memory and start again.
+const REPLACEMENT_STALL_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// More than the stages after the final backup can take together.
+const LAST_STAGES: Duration = Duration::from_secs(20);
+
+/// When a node stops waiting for permission to exit.
+struct Deadline {
+    at: Instant,
+    /// `shutdown-timeout` is set. A supervisor may kill the node soon after it, so it must hold.
+    is_fixed: bool,
+    backup_timeout: Duration,
+    /// When a replacement's progress was last acted on.
+    extended: Option<Instant>,
+}
+
+impl Deadline {
+    fn new(timeout: Option<Duration>, backup_timeout: Duration) -> Self {
+        let at = Instant::now() + timeout.unwrap_or(REPLACEMENT_TIMEOUT);
+        Self { at, is_fixed: timeout.is_some(), backup_timeout, extended: None }
+    }
+
+    fn time_left(&self) -> Duration {
+        self.at.saturating_duration_since(Instant::now())
+    }
+
+    fn on_progress(&mut self) {
+        if self.extended.is_some_and(|it| it.elapsed() < systemd::EXTENSION_INTERVAL) {
+            return;
+        }
+        self.extended = Some(Instant::now());
+        if !self.is_fixed {
+            self.at = Instant::now() + REPLACEMENT_STALL_TIMEOUT;
+        }
+        systemd::extend_stop_timeout(self.time_left() + self.backup_timeout + LAST_STAGES);
+    }
+
+    /// For the log.
+    fn describe(&self) -> String {
+        let seconds = self.time_left().as_secs_f64().ceil();
+        match self.is_fixed {
+            true => format!("for up to {seconds} s (shutdown-timeout)"),
+            false => format!("for {seconds} s, or as long as a replacement makes progress"),
+        }
+    }
+}
+
 struct Shutdown {
     raft: Mailbox<ToRaft>,
     credentials: Credentials,
@@ -64,7 +117,7 @@ struct Turn {
 
 /// Shuts the node down. Each stage has a timeout:
 ///
-/// - the permission: `shutdown-timeout`, or no wait after SIGINT, a second signal or SHUTDOWN NOW;
+/// - the permission: the [`Deadline`], or no wait after SIGINT, a second signal or SHUTDOWN NOW;
 /// - the final backup: `shutdown-backup-timeout`, with the same exceptions;
 /// - the transfer: [`HANDOVER_TIMEOUT`];
 /// - moving clients: `maint-notifications-timeout`, within what is left of the first timeout;
@@ -84,16 +137,15 @@ pub(in crate::node) fn stop(
     let is_removed = shared.sharding.get().is_some_and(|shard| shard.view().own().is_removed);
     let is_urgent =
         || is_removed || signals.is_urgent() || shared.exit.stop_now.load(Ordering::Relaxed);
-    let began = Instant::now();
-    shared.backups.lock().is_stopping = true;
-    let Turn { must_leave, is_needed } =
-        shutdown.await_turn(began, settings.shutdown_timeout, &is_urgent);
     let seconds = settings.shared().get("shutdown-backup-timeout").parse().unwrap_or(0);
+    let mut deadline = Deadline::new(settings.shutdown_timeout, Duration::from_secs(seconds));
+    shared.backups.lock().is_stopping = true;
+    let Turn { must_leave, is_needed } = shutdown.await_turn(&mut deadline, &is_urgent);
     let stop = match is_needed {
-        true => final_backup::wait(shared, Duration::from_secs(seconds), &is_urgent),
+        true => final_backup::wait(shared, deadline.backup_timeout, &is_urgent),
         false => Stop::Clean,
     };
-    let time_left = settings.shutdown_timeout.saturating_sub(began.elapsed());
+    let time_left = deadline.time_left();
     // A stopping node serves its clients, so one that is busy with `--load` stays in its state.
     let has_file = shared.importing.is_loading() || shared.importing.has_loaded();
     if !has_file || shared.state() != NodeState::Joining {
@@ -151,8 +203,8 @@ impl Shutdown {
     }
 
     /// Waits until this node may exit, and announces that it will.
-    fn await_turn(&self, began: Instant, timeout: Duration, is_urgent: &dyn Fn() -> bool) -> Turn {
-        let (mut is_announced, mut is_logged) = (false, false);
+    fn await_turn(&self, deadline: &mut Deadline, is_urgent: &dyn Fn() -> bool) -> Turn {
+        let (began, mut is_announced, mut is_logged) = (Instant::now(), false, false);
         loop {
             let standing = self.standing();
             // A busy core answers later. Until then, this node may hold data that others lack.
@@ -160,8 +212,11 @@ impl Shutdown {
                 return Turn::default();
             }
             let permission = self.ask(&standing).unwrap_or(Permission::Wait);
-            let is_over = began.elapsed() >= timeout || is_urgent();
-            let may_exit = permission != Permission::Wait;
+            if permission == Permission::Progress {
+                deadline.on_progress();
+            }
+            let is_over = deadline.time_left().is_zero() || is_urgent();
+            let may_exit = permission.may_exit();
             let must_announce = !is_announced && !self.is_permanent();
             if must_announce && (may_exit || is_over) {
                 is_announced = self.announce(&standing);
@@ -186,10 +241,10 @@ impl Shutdown {
                 return Turn { must_leave: standing.missing_link.is_none(), is_needed: true };
             }
             if began.elapsed() >= LIVENESS_CHECK && !std::mem::replace(&mut is_logged, true) {
-                let seconds = timeout.as_secs();
                 log::warn!(
-                    "delaying shutdown for up to {seconds} s (shutdown-timeout): {reason}; to stop \
-                     at once, send SHUTDOWN NOW or a second signal"
+                    "delaying shutdown {}: {reason}; to stop at once, send SHUTDOWN NOW or a \
+                     second signal",
+                    deadline.describe()
                 );
             }
             thread::sleep(PAUSE);
@@ -294,8 +349,10 @@ fn a_busy_core_does_not_count_as_permission_to_exit() {
     // Nobody answers.
     let raft = Mailbox::new(flume::unbounded().0, None);
     let shutdown = Shutdown { raft, credentials: Credentials::default(), shared };
-    let must_leave = |timeout| shutdown.await_turn(Instant::now(), timeout, &|| false).must_leave;
-    assert!(!must_leave(Duration::MAX), "a stuck node exits at once");
+    let must_leave = |timeout| {
+        shutdown.await_turn(&mut Deadline::new(timeout, Duration::ZERO), &|| false).must_leave
+    };
+    assert!(!must_leave(None), "a stuck node exits at once");
     shutdown.shared.keepalive.is_busy.store(true, Ordering::Relaxed);
-    assert!(must_leave(Duration::ZERO), "the wait timed out");
+    assert!(must_leave(Some(Duration::ZERO)), "the wait timed out");
 }

@@ -6,6 +6,8 @@
 //!
 //! While the node loads data, it keeps extending the start timeout, which would otherwise kill
 //! every attempt to load a large dataset. A node that makes no progress still times out.
+//! Likewise, it extends the stop timeout while a replacement makes progress. That needs only the
+//! unit's `NotifyAccess`, because a kill at that point can lose all data.
 
 use std::ffi::{OsStr, OsString};
 use std::os::linux::net::SocketAddrExt;
@@ -23,8 +25,8 @@ use crate::sys;
 /// How often readiness is polled during startup.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The shortest time between two extensions of the start timeout.
-const EXTENSION_INTERVAL: Duration = Duration::from_secs(1);
+/// The shortest time between two extensions of a timeout.
+pub(super) const EXTENSION_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Each extension is as long as systemd's default start timeout.
 const LOADING: &str = "STATUS=Loading data\nEXTEND_TIMEOUT_USEC=90000000\n";
@@ -80,12 +82,27 @@ fn report_startup(shared: &Shared, socket: &OsStr) {
     }
 }
 
+/// Asks the service manager, if there is one, not to kill this process within `time`.
+pub(super) fn extend_stop_timeout(time: Duration) {
+    let Some(socket) = env::var_os("NOTIFY_SOCKET") else { return };
+    let notice = format!(
+        "STATUS=Waiting for a replacement to copy the data\nEXTEND_TIMEOUT_USEC={}\n",
+        time.as_micros()
+    );
+    if let Err(error) = notify(&socket, &notice) {
+        log::debug!("cannot extend systemd's stop timeout: {error}");
+    }
+}
+
 fn notify(socket: &OsStr, notice: &str) -> io::Result<()> {
     let address = match socket.as_encoded_bytes() {
         [b'@', name @ ..] => SocketAddr::from_abstract_name(name)?,
         _ => SocketAddr::from_pathname(socket)?,
     };
-    UnixDatagram::unbound()?.send_to_addr(notice.as_bytes(), &address).map(drop)
+    let sender = UnixDatagram::unbound()?;
+    // A manager that does not read must not block a shutdown.
+    sender.set_write_timeout(Some(EXTENSION_INTERVAL))?;
+    sender.send_to_addr(notice.as_bytes(), &address).map(drop)
 }
 
 #[test]

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::admin_proxy::Forwarded;
 use super::failover::{force_takeover, request_takeover};
+use super::member::MemberState;
 use super::membership::{self, Started, UNKNOWN_MEMBER};
 use super::replica_waits::Wait;
 use super::upgrade::cluster_key;
@@ -14,7 +15,6 @@ use crate::node::recovery::{Attempt, give_way};
 use crate::node::runtime::admin::{Admin, Awaited};
 use crate::node::runtime::alone;
 use crate::node::runtime::mailbox::{AdminCommand, FailoverTarget, ToApply};
-use crate::node::runtime::payloads::membership::Permission;
 use crate::node::sharding::Local;
 use crate::numbers::{Boot, MemberId, Millis};
 
@@ -181,8 +181,9 @@ impl RaftRole {
             return self.answers.error(admin, "ERR not leader");
         }
         let (was_ending, now_ms) = (member.raft.is_ending(id), self.now.monotonic_ms);
-        let permission = self.departures.decide(&mut member.raft, &member.links, id, now_ms);
-        if permission != Permission::Wait && !was_ending {
+        let MemberState { raft, links, outgoing, .. } = member;
+        let permission = self.departures.decide(raft, links, &outgoing.deliveries(0), id, now_ms);
+        if permission.may_exit() && !was_ending {
             log::info!("member {id} is shutting down and may exit");
         }
         self.answers.answer(admin, |reply| reply.simple(permission.word()));

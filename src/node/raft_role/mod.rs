@@ -621,8 +621,8 @@ impl RaftRole {
     fn send_standing(&mut self, sender: &flume::Sender<Standing>) {
         // A node that rejoins is no member, although its log may say so.
         let member = self.member.as_mut().filter(|_| self.shared.rejoins_through.get().is_none());
-        let standing = member.map(|MemberState { raft, links, .. }| {
-            self.departures.standing(raft, links, self.now.monotonic_ms)
+        let standing = member.map(|MemberState { raft, links, outgoing, .. }| {
+            self.departures.standing(raft, links, &outgoing.deliveries(0), self.now.monotonic_ms)
         });
         // The main thread may have timed out.
         let _ = sender.send(standing.unwrap_or_default());

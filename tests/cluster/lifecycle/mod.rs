@@ -18,6 +18,7 @@ pub mod placement;
 mod probes;
 mod redis_conf;
 mod rejoin;
+mod replacement;
 mod restricted;
 mod rolling;
 mod start;

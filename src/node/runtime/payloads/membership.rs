@@ -22,10 +22,17 @@ pub enum Permission {
     Leave,
     /// The member must wait until enough of the others hold the data and reach each other.
     Wait,
+    /// Like `Wait`, and a replacement has made progress since the member last asked. Earlier
+    /// releases wait after any answer that they do not know, so this needs no level.
+    Progress,
 }
 
 impl Permission {
-    pub(crate) const ALL: [Self; 3] = [Self::Go, Self::Leave, Self::Wait];
+    pub(crate) const ALL: [Self; 4] = [Self::Go, Self::Leave, Self::Wait, Self::Progress];
+
+    pub(crate) fn may_exit(self) -> bool {
+        matches!(self, Self::Go | Self::Leave)
+    }
 
     /// The reply to RAFT.NODE ENDS with ASK.
     pub fn word(self) -> &'static str {
@@ -33,6 +40,7 @@ impl Permission {
             Self::Go => "GO",
             Self::Leave => "LEAVE",
             Self::Wait => "WAIT",
+            Self::Progress => "PROGRESS",
         }
     }
 }
