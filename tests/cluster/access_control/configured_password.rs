@@ -74,7 +74,9 @@ fn a_node_that_replays_an_open_past_stays_closed_and_an_operator_may_open_it_aga
     let mut admin = cluster.client(0);
     assert_eq!(admin.call("ACL SETUSER reports on >other"), Value::ok());
     // The new node needs several runs to get past the open users.
-    cluster.fill(20);
+    let value = "v".repeat(1000);
+    let writes: Vec<_> = (0..2000).map(|key| format!("SET {key} {value}")).collect();
+    assert!(admin.pipeline(&writes).unwrap().iter().all(|it| *it == Value::ok()));
     assert_eq!(admin.call(&format!("{FIX} pw")), Value::ok());
     cluster.add("--layout split --requirepass pw --observer yes");
     let mut early = Client::wait_for_port(cluster[3].port);
@@ -94,7 +96,8 @@ fn a_node_exits_if_another_one_of_its_bootstrap_brings_open_users() {
     let users = format!("{}/users.acl", site.folder);
     fs::write(&users, "user reports on >other\n").unwrap();
     let mut cluster = Cluster::plan(3, |position, ports| {
-        let own = if position == 2 { "--requirepass pw" } else { &format!("--aclfile {users}") };
+        let open = format!("--aclfile {users} --masterauth pw");
+        let own = if position == 2 { "--requirepass pw" } else { &open };
         format!("--layout folded --peers {} {own}", addresses(ports))
     })
     .spawned();
@@ -188,4 +191,18 @@ fn only_a_marked_certificate_replaces_the_password() {
         &format!("--tls-cluster yes --tls-cluster-name localhost --join 127.0.0.1:{port}"),
     );
     site.expect(port + 1, &format!("{login} GET k"), "hidden");
+}
+
+#[test]
+fn a_backup_with_open_users_does_not_remove_the_password() {
+    let (site, port) = (Site::new(), free_ports(2));
+    let _source = start_node(port, "--layout folded --init-now");
+    let mut client = Client::wait_for_port(port);
+    client.wait_for_reply("ACL SETUSER reports on >other", &Value::ok());
+    let (is_saved, text) = run_tool(&binary(), &format!("backup {}/saved -p {port}", site.folder));
+    assert!(is_saved, "{text}");
+    let load = format!("--layout folded --init-now --load {}/saved", site.folder);
+    let _restored = start_node(port + 1, &format!("{load} --requirepass pw"));
+    wait_until_protected(port + 1);
+    assert_eq!(Client::connect(port + 1).call("AUTH reports other"), Value::ok());
 }
