@@ -7,7 +7,7 @@ use super::{HostPort, NodeConfig, Settings, Start, raw};
 use crate::engine::state::acl::Seed;
 use crate::tls::ClientAuth;
 
-pub(crate) const UNMARKED_CERTIFICATE: &str = "this node could not log in to the others: a \
+pub(crate) const UNMARKED_CERTIFICATE: &str = "the nodes would have no valid login: a \
     certificate replaces the password only if it is marked as a node's. On all nodes, set \
     tls-cluster-name to a host name that only the nodes' certificates have, or set masteruser and \
     masterauth to a user with all permissions";
@@ -48,6 +48,12 @@ impl Settings {
         remote.map(|it| it.ip.to_string()).collect()
     }
 
+    /// Whether nodes connect to each other with a secret or a certificate.
+    fn has_peer_proof(&self) -> bool {
+        self.tunables().locks.keys().for_nodes().is_some()
+            || self.announces_tls() && self.client_auth() != ClientAuth::No
+    }
+
     fn client_auth(&self) -> ClientAuth {
         self.tunables().locks.keys().options.client_auth
     }
@@ -73,8 +79,7 @@ impl NodeConfig {
         {
             return Err(AccessError::UnmarkedCertificate);
         }
-        let has_proof = keys.for_nodes().is_some()
-            || settings.announces_tls() && settings.client_auth() != ClientAuth::No;
+        let has_proof = settings.has_peer_proof();
         match others.find(|it| !is_loopback(&it.host)) {
             Some(remote) if !has_proof && settings.refuses_remote_clients(&self.users) => {
                 Err(AccessError::NoPassword(remote.clone()))
@@ -86,11 +91,21 @@ impl NodeConfig {
     /// The startup warning for a node that listens on a non-loopback address without a password.
     pub fn exposure(&self) -> Option<String> {
         let settings = &self.settings;
-        // Such a node adopts the users of its cluster.
-        let joins_with_login = matches!(self.start, Start::Join(_) | Start::Listed { .. })
-            && !settings.text("masterauth").is_empty();
-        if joins_with_login || !settings.is_reachable_without_login(&self.users) {
+        if !settings.is_reachable_without_login(&self.users) {
             return None;
+        }
+        // A node with a login adopts the users of its cluster, as long as there is one.
+        match (&self.start, settings.text("masterauth")) {
+            (_, "") | (Start::Init | Start::InitNow | Start::Uninitialised, _) => {}
+            (Start::Listed { .. }, _)
+                if settings.boolean("protected-mode") && !settings.has_peer_proof() =>
+            {
+                let text = "the default user has no password in this node's configuration, so \
+                            protected mode would keep the nodes from bootstrapping a new cluster. \
+                            Set requirepass";
+                return Some(text.to_owned());
+            }
+            _ => return None,
         }
         let place = format!("port {} on {}", self.port, settings.remote_addresses().join(", "));
         Some(match settings.boolean("protected-mode") {
@@ -163,6 +178,8 @@ mod tests {
         ] {
             assert_eq!(config(options).exposure(), None, "{options}");
         }
+        let listed = config("--bind 10.0.0.1 --peers 10.0.0.1:5001,10.0.0.2:5001 --masterauth p");
+        assert!(listed.exposure().unwrap().contains("from bootstrapping"));
     }
 
     #[test]

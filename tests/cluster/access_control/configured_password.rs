@@ -155,6 +155,8 @@ fn a_restart_with_edited_users_is_refused_until_the_cluster_has_the_edit() {
     let dry_run = format!("node --port {port} --peers {all} {own} --requirepass pw --dry-run");
     assert!(refusal(&dry_run).contains("ACL DELUSER gone"));
     assert_eq!(admin.call("ACL DELUSER gone"), Value::Integer(1));
+    // Nor must another way to write the same user.
+    write("user app on >old ~* +@all\nuser default on >pw allkeys &* +@all\n");
     cluster[2].spawn();
     wait_until_protected(port);
 }

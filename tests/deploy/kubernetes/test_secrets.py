@@ -31,6 +31,8 @@ class ExistingSecret(Release):
 
         self.check_refused("--set auth.existingSecret=", "set auth.password")
         self.shell("kubectl delete secret mayfly")
+        # The chart's Secret lacks this user, and a restart would not remove it.
+        self.ask("ACL", "DELUSER", "nodes")
         with self.step("switching back", replaces=3):
             self.upgrade('--set auth.existingSecret=,auth.password="$REDISCLI_AUTH"')
         self.assertEqual(self.secret("mayfly"), {**generated, "http-password": "p" * 32})
