@@ -78,7 +78,7 @@ fn a_node_that_replays_an_open_past_stays_closed_and_an_operator_may_open_it_aga
     let writes: Vec<_> = (0..2000).map(|key| format!("SET {key} {value}")).collect();
     assert!(admin.pipeline(&writes).unwrap().iter().all(|it| *it == Value::ok()));
     assert_eq!(admin.call(&format!("{FIX} pw")), Value::ok());
-    cluster.add("--layout split --requirepass pw --observer yes");
+    cluster.add("--layout split --requirepass pw --observer");
     let mut early = Client::wait_for_port(cluster[3].port);
     let mut operator = Client::connect(cluster[3].port);
     assert_eq!(operator.call("AUTH pw"), Value::ok());
