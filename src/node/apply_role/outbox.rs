@@ -221,7 +221,8 @@ impl Outbox {
     }
 
     pub fn publish_status(&mut self, machine: &StateMachine) {
-        self.password_guard.on_applied(machine.applied_index(), machine.engine.acl(), &self.shared);
+        let (index, users) = (machine.applied_index(), machine.engine.acl());
+        self.password_guard.on_applied(index, users, &self.shared, &self.settings);
         let (status, keyspace) = (&self.shared.apply, &machine.engine.keyspace);
         status.has_garbage.store(machine.engine.sharding.has_garbage(), Relaxed);
         status.applied_index.store(machine.applied_index().0, Release);

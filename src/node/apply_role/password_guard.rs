@@ -26,16 +26,20 @@ pub(super) enum PasswordGuard {
 impl PasswordGuard {
     /// Whether the node may adopt `users`.
     pub fn allows(&mut self, users: &Acl, shared: &Shared, settings: &SharedSettings) -> bool {
-        if *self == Self::Undecided && users.is_seeded() {
-            let has_password = settings.current().requires_password(&shared.users.lines);
-            *self = if has_password { Self::Armed } else { Self::Off };
-        }
+        self.decide(users, shared, settings);
         matches!(self, Self::Undecided | Self::Off) || !users.default_user().admits_anyone()
     }
 
     /// Stops the node if it has caught up, and may still not adopt `users`.
     #[inline]
-    pub fn on_applied(&mut self, index: Index, users: &Acl, shared: &Shared) {
+    pub fn on_applied(
+        &mut self,
+        index: Index,
+        users: &Acl,
+        shared: &Shared,
+        settings: &SharedSettings,
+    ) {
+        self.decide(users, shared, settings);
         // A member's id is the index of the entry that added it.
         if *self != Self::Armed || index.0 < shared.raft.member.load(Relaxed) {
             return;
@@ -44,6 +48,14 @@ impl PasswordGuard {
         if users.default_user().admits_anyone() {
             *self = Self::Tripped;
             shared.end(Ending::NotAdmitted(OpenCluster.to_string()));
+        }
+    }
+
+    #[inline]
+    fn decide(&mut self, users: &Acl, shared: &Shared, settings: &SharedSettings) {
+        if *self == Self::Undecided && users.is_seeded() {
+            let has_password = settings.current().requires_password(&shared.users.lines);
+            *self = if has_password { Self::Armed } else { Self::Off };
         }
     }
 }

@@ -128,7 +128,8 @@ impl Users {
     /// Proposes the configured users, periodically until the cluster has users.
     #[inline]
     pub fn propose_seed(&mut self, pass: &mut Pass, env: &Env) {
-        if !self.is_seeding || !env.is_serving() {
+        // A node that exits without having joined counts as serving while it stops.
+        if !self.is_seeding || !env.is_serving() || env.shared.raft.member.load(Relaxed) == 0 {
             return;
         }
         let (now_ms, level) = (env.now.monotonic_ms, env.shared.level());
