@@ -116,7 +116,8 @@ fn the_page_on_tuning_can_be_typed() {
     assert!(checked.contains(" checks: "), "{checked}");
     let plan = run("tuning/tune plan");
     assert!(plan.starts_with("#!/bin/sh"), "{plan}");
-    let (peer, _lines) = shells.start(1, "mayfly node --bind 10.0.0.2 --requirepass pw --init-now");
+    let (peer, _lines) =
+        shells.start(1, "mayfly node --bind 10.0.0.2 --protected-mode no --init-now");
     shells.run_until(0, &ask("10.0.0.2:5001", "PING"), "PONG");
     let measured = run("tuning/tune check --peer");
     assert!(measured.contains(" ms away"), "{measured}");
