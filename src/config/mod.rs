@@ -47,7 +47,7 @@ pub use directives::{
     Change, DIRECTIVES, Directive, Effect, Section, is_of_cluster, value_for_log,
 };
 pub use exposure::AccessError;
-pub(crate) use exposure::UNMARKED_CERTIFICATE;
+pub(crate) use exposure::{UNMARKED_CERTIFICATE, is_loopback};
 pub use file::FileError;
 pub use foreign::module_parameters;
 pub(crate) use http::prefer_ports;

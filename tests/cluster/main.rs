@@ -19,7 +19,6 @@ mod faults;
 mod history;
 mod lifecycle;
 mod memory;
-mod namespaces;
 mod overload;
 mod pages;
 mod raft_info;
@@ -28,4 +27,4 @@ mod saturation;
 mod scenarios;
 mod shards;
 
-use support::{client, cluster, permit, process, skip, wait, writers};
+use support::{client, cluster, namespaces, permit, process, skip, wait, writers};

@@ -11,6 +11,7 @@ pub mod frames;
 pub mod generated;
 pub mod hostile;
 pub mod lines;
+pub mod namespaces;
 pub mod node;
 pub mod permit;
 pub mod process;

@@ -11,7 +11,7 @@ use crate::cli::shard::survey;
 use crate::client::Reply;
 use crate::engine::base::settings::DATABASES_MAX;
 use crate::level::Level;
-use crate::node::overview::{Info, part};
+use crate::node::overview::{Info, address_of};
 use crate::numbers::Millis;
 use crate::shard::{Layout, SlotSet};
 
@@ -216,8 +216,7 @@ impl Store for Cluster<'_> {
 
 /// The client addresses of the other members.
 fn members(info: &Info) -> impl Iterator<Item = String> {
-    let member = |it| address::join(part(it, "addr"), part(it, "port"));
-    info.numbered("raft_node").map(member)
+    info.numbered("raft_node").map(address_of)
 }
 
 pub fn check_empty(label: &str, shard: &Info) -> Result {

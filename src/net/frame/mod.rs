@@ -187,6 +187,8 @@ pub enum Frame {
     Challenge(Nonce),
     /// The response to a challenge. It is empty if the sender has no cluster key yet.
     Proof(Option<Mac>),
+    /// The answer to a hello from a node that has no cluster, on the same condition as a challenge.
+    PasswordChallenge(Nonce),
 }
 
 /// Random bytes that are used for one handshake.
@@ -255,6 +257,7 @@ enum Header {
     Addresses(Vec<MemberAddress>),
     Challenge(Nonce),
     Proof(Option<Mac>),
+    PasswordChallenge(Nonce),
 }
 
 // A header is as large as its largest variant, so adding a larger variant would change the encoding
@@ -303,6 +306,10 @@ pub fn encode_hello(hello: &Hello, level: Level) -> Encoded {
 
 pub fn encode_challenge(nonce: Nonce) -> Encoded {
     encode(&Header::Challenge(nonce), Vec::new())
+}
+
+pub fn encode_password_challenge(nonce: Nonce) -> Encoded {
+    encode(&Header::PasswordChallenge(nonce), Vec::new())
 }
 
 pub fn encode_proof(tag: Option<Mac>) -> Encoded {
@@ -444,6 +451,7 @@ fn decode_archived(payloads: &mut Payloads<'_>) -> Result<Frame, FrameError> {
     Ok(match header {
         Header::Hello(hello) => Frame::Hello(hello, Level::from_hello(level)),
         Header::Challenge(nonce) => Frame::Challenge(nonce),
+        Header::PasswordChallenge(nonce) => Frame::PasswordChallenge(nonce),
         Header::Proof(tag) => Frame::Proof(tag),
         Header::Pulse(ping) => Frame::Pulse(ping),
         Header::Finding(finding) => Frame::Finding(finding),
@@ -534,6 +542,7 @@ impl Frame {
             Self::Hello(..) => "hello",
             Self::Refused(_) => "refusal",
             Self::Challenge(_) => "challenge",
+            Self::PasswordChallenge(_) => "password challenge",
             Self::Proof(_) => "proof",
             Self::Raft { .. } => "Raft message",
             Self::Compact { .. } => "compact Raft message",

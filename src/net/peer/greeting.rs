@@ -6,7 +6,7 @@ use super::handshake::{check, refusal};
 use super::key::{Proofs, UNPROVEN, nonce};
 use super::link::MtuCheck;
 use super::member::Peer;
-use super::{LinkEvent, Links, send, warnings};
+use super::{LinkEvent, Links, PasswordChallenge, send, warnings};
 use crate::level::{Feature, Level};
 use crate::limits::UNNAMED_PEERS_MAX;
 use crate::net::frame::{
@@ -174,6 +174,11 @@ impl Links {
                 let proofs = proofs.insert(Proofs::new(true, &hello, [theirs, own]));
                 send(ring, connection, encode_challenge(own));
                 send(ring, connection, proofs.prove(self.key));
+            }
+            (Frame::PasswordChallenge(nonce), None) => {
+                let hello = self.identity.hello(id, purpose);
+                let challenge = PasswordChallenge::of(&hello, self.level, nonce);
+                send(ring, connection, challenge.respond(&self.password));
             }
             (Frame::Proof(tag), Some(proofs)) => proofs.received = tag,
             (Frame::Refused(refusal), proofs) => {

@@ -55,6 +55,7 @@ mod key;
 mod link;
 mod member;
 mod messages;
+mod password;
 mod relay;
 mod report;
 mod resolve;
@@ -97,6 +98,7 @@ pub use self::handshake::Identity;
 pub use self::keepalive::KeepaliveSockets;
 pub use self::key::ClusterKey;
 pub(crate) use self::key::KeyState;
+pub(crate) use self::password::PasswordChallenge;
 pub use self::report::{LinkCounters, PeerReport};
 pub use super::compat::Lines;
 
@@ -134,6 +136,7 @@ pub struct Links {
     peers: Vec<Peer>,
     committed: Committed,
     key: KeyState,
+    password: String,
     /// Accepted connections whose hello has not been answered yet, oldest first.
     pending_hellos: Vec<PendingHello>,
     resolver: Resolver,
@@ -181,6 +184,7 @@ impl Links {
             peers: Vec::new(),
             committed: Committed::default(),
             key: KeyState::Missing,
+            password: String::new(),
             pending_hellos: Vec::new(),
             resolver: Resolver::new(),
             warnings: Warnings::default(),
@@ -675,7 +679,7 @@ impl Links {
     }
 }
 
-fn send(ring: &mut Ring, connection: Connection, encoded: Encoded) {
+pub(crate) fn send(ring: &mut Ring, connection: Connection, encoded: Encoded) {
     ring.send_frame(connection, encoded.head, encoded.payloads);
 }
 

@@ -1,6 +1,6 @@
 //! Connections to the cluster port of a node that has no cluster. They come from members of a
-//! running cluster that has a member at this address. The node reads the hello and closes the
-//! connection without replying, so the peer soon connects again.
+//! running cluster that has a member at this address. The node reads the hello, checks whether
+//! it can trust the sender, and closes the connection, so the peer soon connects again.
 //!
 //! A hello has the sender's cluster and node name, but not its client address. That is guessed from
 //! the name, which by default is the client address, and from the source of the connection.
@@ -8,9 +8,12 @@
 use std::net::IpAddr;
 
 use crate::config::HostPort;
+use crate::level::Feature;
 use crate::limits::{HANDSHAKE_MS_MAX, PENDING_HELLOS_MAX};
 use crate::net::frame::{self, Frame, FrameError, FrameReader};
+use crate::net::peer::{PasswordChallenge, send};
 use crate::net::ring::{Connection, Ring};
+use crate::node::runtime::contact::Credentials;
 use crate::numbers::{ClusterId, Millis};
 use crate::tls::Gate;
 
@@ -22,12 +25,15 @@ pub struct InboundPeer {
     /// The peer's node name.
     pub name: String,
     pub from: IpAddr,
+    /// It may be sent the password: it has proved that it knows it, has passed peer authentication,
+    /// or is on this machine.
+    pub is_trusted: bool,
 }
 
 impl InboundPeer {
     /// A peer of which only the address is known.
     pub fn unidentified(from: IpAddr) -> Self {
-        Self { cluster: None, name: String::new(), from }
+        Self { cluster: None, name: String::new(), from, is_trusted: false }
     }
 
     /// Whether the peer's node name is its client address.
@@ -49,7 +55,7 @@ impl InboundPeer {
     }
 }
 
-/// The connections whose hello has not been read yet.
+/// The connections whose handshake has not ended yet.
 #[derive(Default)]
 pub struct InboundPeers {
     /// At most [`PENDING_HELLOS_MAX`], the oldest first.
@@ -61,6 +67,7 @@ struct Handshake {
     reader: FrameReader,
     from: IpAddr,
     since_ms: Millis,
+    challenged: Option<(InboundPeer, PasswordChallenge)>,
 }
 
 impl InboundPeers {
@@ -79,31 +86,46 @@ impl InboundPeers {
         }
         let (reader, from) = (FrameReader::for_hello(), address.ip().to_canonical());
         let connection = ring.adopt_through(socket, gate);
-        self.handshakes.push(Handshake { connection, reader, from, since_ms: now_ms });
+        self.handshakes.push(Handshake {
+            connection,
+            reader,
+            from,
+            since_ms: now_ms,
+            challenged: None,
+        });
     }
 
-    /// Reads the hello, and returns the peer once it is complete.
+    /// Reads the hello and the response to its challenge, and returns the peer after both.
     pub fn on_received(
         &mut self,
         ring: &mut Ring,
         connection: Connection,
         mut bytes: &[u8],
+        own: &Credentials,
     ) -> Option<InboundPeer> {
         let position = self.position(connection)?;
         let handshake = &mut self.handshakes[position];
-        let frame = handshake.reader.read(&mut bytes).and_then(|frame| match frame {
-            Some(frame) => frame::decode(frame).map(Some),
-            None => Ok(None),
-        });
+        let frame = handshake.reader.read(&mut bytes).transpose()?.and_then(frame::decode);
         let from = handshake.from;
-        let peer = match frame {
-            Ok(None) => return None,
-            Ok(Some(Frame::Hello(hello, _))) => {
-                Some(InboundPeer { cluster: Some(hello.cluster), name: hello.slot, from })
+        let peer = match (frame, handshake.challenged.take()) {
+            (Ok(Frame::Hello(hello, level)), None) => {
+                let is_trusted = from.is_loopback() || own.locks.keys().demands_proof();
+                let name = hello.slot.clone();
+                let peer = InboundPeer { cluster: Some(hello.cluster), name, from, is_trusted };
+                if !is_trusted && level.has(Feature::ClusterKey) {
+                    let (challenge, frame) = PasswordChallenge::new(&hello, level);
+                    handshake.challenged = Some((peer, challenge));
+                    send(ring, connection, frame);
+                    return None;
+                }
+                Some(peer)
+            }
+            (Ok(Frame::Proof(Some(response))), Some((peer, challenge))) => {
+                Some(InboundPeer { is_trusted: challenge.is_met(response, &own.password), ..peer })
             }
             // The sender does not speak the peer protocol, so it is not a node.
-            Ok(Some(_)) | Err(FrameError::Magic | FrameError::HelloTooLong(_)) => None,
-            Err(error) => {
+            (Ok(_) | Err(FrameError::Magic | FrameError::HelloTooLong(_)), _) => None,
+            (Err(error), _) => {
                 log::warn!("cannot parse the handshake of a node at {from}: {error}");
                 Some(InboundPeer::unidentified(from))
             }
@@ -147,7 +169,12 @@ mod tests {
     use crate::tls::{Keys, Port};
 
     fn peer(name: &str, from: &str) -> InboundPeer {
-        InboundPeer { cluster: Some(7), name: name.to_owned(), from: from.parse().unwrap() }
+        InboundPeer {
+            cluster: Some(7),
+            name: name.to_owned(),
+            from: from.parse().unwrap(),
+            is_trusted: true,
+        }
     }
 
     #[test]
@@ -183,7 +210,12 @@ mod tests {
                     inbound.on_accepted(ring, socket, Keys::default().gate(Port::Cluster), 0)
                 }
                 Event::Received { connection, bytes } => {
-                    peers.extend(inbound.on_received(ring, connection, bytes));
+                    peers.extend(inbound.on_received(
+                        ring,
+                        connection,
+                        bytes,
+                        &Credentials::default(),
+                    ));
                 }
                 Event::Closed { connection, .. } => {
                     inbound.on_closed(connection);

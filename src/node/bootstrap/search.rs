@@ -23,7 +23,7 @@ use crate::cold_sort::ColdSort;
 use crate::limits::{INBOUND_PEERS_MAX, REDIAL_MS_MAX};
 use crate::net::resolve::learned;
 use crate::node::runtime::bus::mark_as_shard;
-use crate::node::runtime::contact::{self, Credentials};
+use crate::node::runtime::contact::{self, Credentials, Unreachable};
 use crate::node::runtime::mailbox::{Admission, JoinError, Listed, LoadFile, Mailbox, ToRaft};
 use crate::node::runtime::shared::{Shared, random_id};
 use crate::raft::{
@@ -50,6 +50,10 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// node may have been restarted and be cut off from its cluster. It must not report that it only
 /// waits for others, or a rolling restart would move on to the next node.
 const PARTITION_TIMEOUT: Duration = Duration::from_secs(30);
+
+const UNTRUSTED: &str = "it has not proved that it knows this node's password, because it has \
+    another one or runs a version before 0.9, so this node does not log in there unless --peers or \
+    --join names it";
 
 /// What the node's options say about its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -115,6 +119,12 @@ struct NoAnswer {
     reason: String,
     /// It is certain that no process runs at its address.
     is_absence: bool,
+}
+
+impl From<Unreachable> for NoAnswer {
+    fn from(error: Unreachable) -> Self {
+        Self { reason: error.to_string(), is_absence: error.is_absence() }
+    }
 }
 
 /// The result of one round over the listed nodes.
@@ -213,7 +223,7 @@ impl Poller {
             // That may have taken long.
             listed = self.ask_listed(&own);
         }
-        let (peers, listened) = self.ask_peers();
+        let (peers, listened) = self.ask_peers(&listed.answers);
         let (seen, Offer { file, inventory }) = match (&self.search.goal, &self.offer) {
             // No node bootstraps until all report the same list.
             (Goal::Listed { file, .. }, None) => {
@@ -398,10 +408,10 @@ impl Poller {
 
     /// Polls all inbound peers. Returns the answers of the members among them, and the result of
     /// listening so far.
-    fn ask_peers(&mut self) -> (Vec<(String, Answer)>, Listened) {
+    fn ask_peers(&mut self, listed: &[(String, Answer)]) -> (Vec<(String, Answer)>, Listened) {
         let (mut members, mut unreachable) = (Vec::new(), None);
         for (peer, at) in std::mem::take(&mut self.peers) {
-            match self.ask_peer(&peer, at) {
+            match self.ask_peer(&peer, at, listed) {
                 PeerState::Gone => continue,
                 PeerState::Member(address, answer) => members.push((address, answer)),
                 PeerState::Unreachable(why) => unreachable = unreachable.or(Some(why)),
@@ -416,23 +426,35 @@ impl Poller {
         (members, listened)
     }
 
-    fn ask_peer(&self, peer: &InboundPeer, connected_at: Instant) -> PeerState {
-        let InboundPeer { cluster: Some(cluster), name, from } = peer else {
+    fn ask_peer(
+        &self,
+        peer: &InboundPeer,
+        connected_at: Instant,
+        listed: &[(String, Answer)],
+    ) -> PeerState {
+        let InboundPeer { cluster: Some(cluster), name, from, is_trusted } = peer else {
             let from = peer.from;
             return PeerState::Unreachable(format!(
                 "a node at {from} lists this node as a member, but has a different version, \
                  certificate or cluster-secret"
             ));
         };
+        let is_restarted =
+            |answer: &Answer| matches!(answer, Answer::Fresh { node, .. } if node.slot == *name);
+        if listed.iter().any(|(_, answer)| is_restarted(answer)) {
+            return PeerState::Gone;
+        }
+        let may_ask = *is_trusted || !self.search.candidate.has_password(&self.search.credentials);
         // If the address is only a guess, finding no process there proves nothing.
         let mut is_absent = peer.is_named_by_address();
         let mut reasons = Vec::new();
         for address in peer.client_addresses(self.search.shared.port) {
-            match self.ask(&address).map(|(answer, _)| answer) {
+            let answer = if may_ask { self.ask(&address) } else { Err(probe(&address)) };
+            match answer.map(|(answer, _)| answer) {
                 Ok(answer @ Answer::Member { cluster: theirs, .. }) if theirs == *cluster => {
                     return PeerState::Member(address, answer);
                 }
-                Ok(Answer::Fresh { node, .. }) if node.slot == *name => return PeerState::Gone,
+                Ok(answer) if is_restarted(&answer) => return PeerState::Gone,
                 Ok(_) => {
                     is_absent = false;
                     reasons.push(format!("{address} is not in that cluster"));
@@ -463,9 +485,15 @@ impl Poller {
             Ok(reply) => understand(&reply)
                 .map(|answer| (answer, offer(&reply)))
                 .ok_or_else(|| unclear("unexpected reply to RAFT.CLUSTER STATE".to_owned())),
-            Err(error) => {
-                Err(NoAnswer { reason: error.to_string(), is_absence: error.is_absence() })
-            }
+            Err(error) => Err(error.into()),
         }
+    }
+}
+
+/// Finds out whether an untrusted peer still runs, without sending it anything.
+fn probe(address: &str) -> NoAnswer {
+    match contact::dial(address, None, TIMEOUT) {
+        Ok(_) => NoAnswer { reason: UNTRUSTED.to_owned(), is_absence: false },
+        Err(error) => error.into(),
     }
 }

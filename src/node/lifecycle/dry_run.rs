@@ -4,13 +4,15 @@
 use std::time::Duration;
 
 use super::preflight::{self, PreflightError};
+use crate::address::host_of;
 use crate::client::Reply;
-use crate::config::{NodeConfig, Start};
+use crate::config::{NodeConfig, Start, is_loopback};
 use crate::error_code::ErrorCode;
+use crate::level::Feature;
 use crate::node::bootstrap::conflicts::{Candidate, Conflict};
 use crate::node::bootstrap::denial;
 use crate::node::bootstrap::discovery::identity;
-use crate::node::overview::Info;
+use crate::node::overview::{Info, address_of};
 use crate::node::runtime::alone;
 use crate::node::runtime::contact::{self, Credentials, Unreachable, contact};
 use crate::numbers::MemberId;
@@ -48,6 +50,12 @@ pub enum DryRunError {
     OtherShard { given: String, address: String, actual: String },
     #[error("this node could not join {address}: {}", alone::REFUSAL.trim_start_matches("ERR "))]
     StaysAlone { address: String },
+    #[error(
+        "this node could not rejoin: it has no --peers or --join, and sends its password only to \
+         members that prove that they know it, which those before 0.9 cannot. Upgrade another node \
+         first, or add '--join {0}', in place of any --init"
+    )]
+    UntrustedMembers(String),
 }
 
 /// The outcome of asking one node.
@@ -91,6 +99,9 @@ pub fn run(mut config: NodeConfig) -> Result<String, DryRunError> {
                     Err(_) => continue,
                 }
                 check_shard(&config, &address, &credentials)?;
+                if others.is_empty() && candidate.has_password(&credentials) {
+                    check_callers(&address, &credentials)?;
+                }
                 let remark = check_alone(&config, &address, &credentials)?;
                 return Ok(format!(
                     "the configuration is valid, and {address} accepts this node{remark}"
@@ -180,6 +191,26 @@ fn check_alone(
     }
     let is_at_risk = config.start.bootstraps_alone() && members > 1;
     Ok(if is_at_risk { format!(", but {}", alone::warning()) } else { String::new() })
+}
+
+/// Fails if a node that waits for the other members to dial it would trust none of them.
+fn check_callers(address: &str, credentials: &Credentials) -> Result<(), DryRunError> {
+    let info = |address: &str| match contact::ask(address, credentials, TIMEOUT, &["INFO", "raft"])
+    {
+        Ok(Reply::Bulk(text)) => Info::parse(&String::from_utf8_lossy(&text)),
+        _ => Info::default(),
+    };
+    let is_trusted = |member: &String| {
+        let needed = Feature::ClusterKey.level().number();
+        is_loopback(host_of(member))
+            || credentials.locks.keys().demands_proof()
+            || info(member).number("raft_level_max") >= Some(needed.into())
+    };
+    let members: Vec<_> = info(address).numbered("raft_node").map(address_of).collect();
+    if members.is_empty() || members.iter().any(is_trusted) {
+        return Ok(());
+    }
+    Err(DryRunError::UntrustedMembers(members.join(",")))
 }
 
 fn is_login_error(reply: &str) -> bool {

@@ -358,6 +358,7 @@ fn member_lines(info: &Info) -> impl Iterator<Item = &str> {
     info.numbered("raft_node").take(MEMBERS_MAX)
 }
 
-fn address_of(line: &str) -> String {
+/// The client address in a `raft_node` field.
+pub(crate) fn address_of(line: &str) -> String {
     address::join(part(line, "addr"), part(line, "port"))
 }

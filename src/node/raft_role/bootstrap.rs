@@ -58,7 +58,8 @@ impl RaftRole {
         match &mut self.member {
             Some(member) => member.links.on_received(ring, connection, bytes, now_ms),
             None => {
-                if let Some(peer) = self.inbound_peers.on_received(ring, connection, bytes) {
+                let own = Credentials::of(&self.live);
+                if let Some(peer) = self.inbound_peers.on_received(ring, connection, bytes, &own) {
                     self.on_bootstrap(Event::PeerConnected(peer));
                 }
             }
@@ -214,6 +215,7 @@ impl RaftRole {
         };
         let mut links = Links::new(identity, self.settings.reconnect_ms);
         links.set_election_timeout(self.settings.raft.election_timeout_ms);
+        links.set_password(Credentials::of(&self.live).password);
         links.lock_with(self.live.locks.clone());
         links.lend_to(self.shared.keepalive.lines.clone());
         MemberState::new(raft, links)

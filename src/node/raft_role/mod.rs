@@ -84,6 +84,7 @@ use crate::node::lifecycle::readiness::Readiness;
 use crate::node::memory::Pressure;
 use crate::node::recovery::{Outcome, Recovery};
 use crate::node::runtime::admin::{Admin, Answers, Awaited};
+use crate::node::runtime::contact::Credentials;
 use crate::node::runtime::mailbox::{ClientHandle, Mailbox, Run, ToApply, ToNet, ToRaft};
 use crate::node::runtime::payloads::membership::Standing;
 use crate::node::runtime::settings::Live;
@@ -518,6 +519,7 @@ impl RaftRole {
         self.shared.keepalive.set_pace(&self.settings.raft);
         member.raft.set_config(self.settings.raft.clone());
         member.raft.drop_silent_after(self.settings.silent_voter_ms);
+        member.links.set_password(Credentials::of(&self.live).password);
         member.links.set_reconnect_interval(self.settings.reconnect_ms);
         member.links.set_election_timeout(self.settings.raft.election_timeout_ms);
     }

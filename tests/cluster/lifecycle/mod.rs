@@ -4,6 +4,7 @@ mod addresses;
 mod administration;
 mod advice;
 mod bootstrap;
+mod callers;
 mod dry_run;
 mod idle;
 mod large_dataset;

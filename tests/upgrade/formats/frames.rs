@@ -15,8 +15,8 @@ use mayfly::level::{CHECKS, LEVELS, Level};
 use mayfly::net::frame::{
     AttachmentMessage, Encoded, Finding, Hello, MemberAddress, PREFIX_BYTES, Purpose, Refusal,
     RefusalKind, SnapshotBody, SnapshotMessage, UsageBatch, encode_addresses, encode_attachment,
-    encode_challenge, encode_direct, encode_finding, encode_hello, encode_message, encode_proof,
-    encode_refused, encode_snapshot, encode_usage,
+    encode_challenge, encode_direct, encode_finding, encode_hello, encode_message,
+    encode_password_challenge, encode_proof, encode_refused, encode_snapshot, encode_usage,
 };
 use mayfly::node::apply_role::StateMachine;
 use mayfly::raft::message::{Body, Message};
@@ -463,6 +463,7 @@ fn samples_of_the_cluster_key(samples: &mut Samples) {
     samples.frame("level 9: challenge", &encode_challenge(bytes));
     samples.frame("level 9: proof", &encode_proof(Some(bytes)));
     samples.frame("level 9: proof without a key", &encode_proof(None));
+    samples.frame("level 9: password challenge", &encode_password_challenge(bytes));
 }
 
 fn text(samples: &Samples) -> String {

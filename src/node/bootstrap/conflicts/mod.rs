@@ -55,6 +55,11 @@ impl Candidate {
         }
     }
 
+    /// Whether joining a stranger's cluster would reveal a password, or drop the need for one.
+    pub(crate) fn has_password(&self, credentials: &Credentials) -> bool {
+        self.requires_password || !credentials.password.is_empty()
+    }
+
     /// Asks the node at `address`. One that has no cluster or rejects the credentials shows no
     /// conflict, and does not admit this node either.
     pub fn find_conflict(

@@ -9,7 +9,8 @@ use mayfly::net::frame::{
     AttachmentMessage, Encoded, Frame, FrameReader, Hello, MemberAddress, PREFIX_BYTES, Purpose,
     Refusal, RefusalKind, SnapshotBody, SnapshotMessage, UsageBatch, decode, encode_addresses,
     encode_attachment, encode_challenge, encode_direct, encode_finding, encode_hello,
-    encode_message, encode_ping, encode_proof, encode_refused, encode_snapshot, encode_usage,
+    encode_message, encode_password_challenge, encode_ping, encode_proof, encode_refused,
+    encode_snapshot, encode_usage,
 };
 use mayfly::raft::message::{Body, Message};
 use mayfly::raft::types::{EntryBody, Index, MemberId, Payload, Round, Seq, Term};
@@ -119,7 +120,10 @@ pub fn peer_frame(data: &[u8]) {
                 assert_eq!(reported, Frame::Snapshot { cluster, message });
             }
             // A link would refuse these kinds here.
-            Frame::Hello(..) | Frame::Refused(_) | Frame::Challenge(_) => {}
+            Frame::Hello(..)
+            | Frame::Refused(_)
+            | Frame::Challenge(_)
+            | Frame::PasswordChallenge(_) => {}
             Frame::Proof(tag) => assert_eq!(read_back(&encode_proof(tag)), Frame::Proof(tag)),
             Frame::Pulse(ping) => {
                 assert_eq!(read_back(&encode_ping(ping.clone())), Frame::Pulse(ping));
@@ -175,6 +179,9 @@ pub fn handshake(data: &[u8]) {
                 assert_eq!(read_back(&encode_refused(refusal.clone())), frame);
             }
             Frame::Challenge(nonce) => assert_eq!(read_back(&encode_challenge(*nonce)), frame),
+            Frame::PasswordChallenge(nonce) => {
+                assert_eq!(read_back(&encode_password_challenge(*nonce)), frame);
+            }
             Frame::Proof(tag) => assert_eq!(read_back(&encode_proof(*tag)), frame),
             Frame::Raft { .. }
             | Frame::Compact { .. }
