@@ -189,7 +189,7 @@ pub fn replicate(source: &mut Engine, replica: &mut Engine) -> usize {
 
 /// Advances the engine's clock with a new log entry.
 pub fn advance(engine: &mut Engine, millis: u64) {
-    let at_ms = engine.keyspace.clock_ms() + millis;
+    let at_ms = engine.keyspace.log_clock_ms() + millis;
     let index = engine.keyspace.entry_index() + 1;
     engine.begin_entry(index, at_ms);
 }

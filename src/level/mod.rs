@@ -308,7 +308,8 @@ pub enum Feature {
     ClusterKey,
     /// A change to the users is acknowledged once the other members have applied it.
     ConfirmedUsers,
-    /// The time of absolute deadlines follows a step of the voters' clocks.
+    /// The cluster clock steps with those of a majority of the voters. TTLs then keep their length,
+    /// and absolute deadlines their time.
     ClockSteps,
 }
 
@@ -334,6 +335,11 @@ pub const QUARANTINED: Stream = 8;
 
 /// The announcement channel for the steps in which a shard deletes the keys of lost slots.
 pub const DELETIONS: Stream = 9;
+
+/// The announcement channels for the sums of the cluster clock's steps in each direction, in
+/// milliseconds ([`Feature::ClockSteps`]).
+pub(crate) const STEPS_FORWARD: Stream = 12;
+pub(crate) const STEPS_BACK: Stream = 13;
 
 /// The announcement channels for the parts of the cluster key ([`Feature::ClusterKey`]).
 pub(crate) const CLUSTER_KEY: [Stream; 3] = [16, 17, 18];

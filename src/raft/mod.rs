@@ -117,6 +117,7 @@ pub use bootstrap::{
     Alone, Answer, Decision, FreshNode, Listened, OnTotalLoss, decide, decide_alone, seen,
 };
 pub use clock::LogClock;
+pub(crate) use clock::voters::{Aim, ClockReport, Majority, VoterClocks};
 pub use election::CampaignError;
 pub use evidence::{Doubt, Objection, Witness};
 pub(crate) use flow::Allowance;

@@ -63,6 +63,14 @@ impl Shard {
         (count != u64::MAX).then_some((job, (count / DRAINED_NODE) as usize))
     }
 
+    /// Replaces the times of all jobs, after a step of the clock.
+    pub(crate) fn move_times(&mut self, moved: impl Fn(u64) -> u64) {
+        for status in &mut self.statuses {
+            (status.created_ms, status.updated_ms) =
+                (moved(status.created_ms), moved(status.updated_ms));
+        }
+    }
+
     /// Records the time for the jobs that have changed since the state was `old`.
     pub fn note_time(&mut self, old: Option<&Self>, now_ms: u64) {
         let status_of = |(id, stage)| {

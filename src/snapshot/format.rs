@@ -148,6 +148,8 @@ pub(super) enum Content {
     Dictionaries(Box<super::compression::DictionariesSection>),
     /// Comes after the head and before any records. Since level 8.
     CompressionIsBehind,
+    /// Comes after the head and before any records. Since level 9.
+    ClockSteps(Box<crate::engine::base::steps::Steps>),
 }
 
 #[derive(Archive, Serialize)]

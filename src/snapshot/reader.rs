@@ -5,6 +5,7 @@ use rkyv::vec::ArchivedVec;
 
 use crate::engine::Engine;
 use crate::engine::base::bytes::SmallBytes;
+use crate::engine::base::deadline::StoredDeadline;
 use crate::engine::base::records::Words;
 use crate::engine::base::reply::Protocol;
 use crate::engine::command::{CommandId, command_count};
@@ -80,7 +81,7 @@ struct Open {
     kind: Kind,
     database: u8,
     key: SmallBytes,
-    deadline_ms: Millis,
+    deadline: StoredDeadline,
     stamp: Stamp,
     value: Partial,
 }
@@ -123,6 +124,11 @@ fn restore_section(engine: &mut Engine, content: &ArchivedContent) -> Result<(),
         ArchivedContent::History(history) => {
             let history = rkyv::deserialize::<_, rkyv::rancor::Error>(history.get());
             history.map(|history| engine.history = history).map_err(|_| SnapshotError::Kind)
+        }
+        ArchivedContent::ClockSteps(steps) => {
+            let steps = rkyv::deserialize::<_, rkyv::rancor::Error>(steps.get());
+            engine.keyspace.steps = steps.map_err(|_| SnapshotError::Kind)?;
+            engine.keyspace.steps.is_valid().then_some(()).ok_or(SnapshotError::Value)
         }
         ArchivedContent::Lineage(lineage) => {
             let lineage = rkyv::deserialize::<_, rkyv::rancor::Error>(lineage.get());
@@ -323,7 +329,7 @@ impl Loading {
                 kind: head.kind,
                 database: head.database,
                 key: SmallBytes::new(key),
-                deadline_ms: words.number()?,
+                deadline: StoredDeadline::from_bits(words.number()?),
                 stamp: read_stamp(words, head.flags)?,
                 value: match head.kind {
                     Kind::COMPRESSED => Partial::begin(Kind::STRING, words)?,
@@ -344,14 +350,14 @@ impl Loading {
             // Most strings have a single piece, which is stored directly without an intermediate
             // copy.
             let value = Value::string(words.bytes()?);
-            return self.restore(open.database, open.key, value, open.deadline_ms, open.stamp);
+            return self.restore(open.database, open.key, value, open.deadline, open.stamp);
         }
         open.value.read_items(items, words)?;
         if head.flags & CONTINUES != 0 {
             self.open = Some(open);
             return Ok(());
         }
-        let Open { kind, database, key, deadline_ms, stamp, value } = open;
+        let Open { kind, database, key, deadline, stamp, value } = open;
         let value = match value.end(true)? {
             Value::String(stored) if kind == Kind::COMPRESSED => {
                 let (keyspace, mut digits) = (&self.engine.keyspace, Digits::default());
@@ -360,7 +366,7 @@ impl Loading {
             }
             value => value,
         };
-        self.restore(database, key, value, deadline_ms, stamp)
+        self.restore(database, key, value, deadline, stamp)
     }
 
     fn restore(
@@ -368,7 +374,7 @@ impl Loading {
         database: u8,
         key: SmallBytes,
         value: Value,
-        deadline_ms: Millis,
+        deadline: StoredDeadline,
         (version, usage): Stamp,
     ) -> Result<(), SnapshotError> {
         // A version must be the index of an entry that the snapshot covers. The snapshot iterator
@@ -377,7 +383,7 @@ impl Loading {
             return Err(SnapshotError::Value);
         }
         self.keys += 1;
-        let entry = Entry::new(key, value, deadline_ms, version);
+        let entry = Entry::new(key, value, deadline, version);
         if self.engine.keyspace.restore_with_usage(database, entry, usage) {
             Ok(())
         } else {

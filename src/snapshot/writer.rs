@@ -100,7 +100,7 @@ impl Writer {
         keyspace.begin_walk();
         let head = EngineHead {
             hash_seed: keyspace.hash_seed(),
-            clock_ms: keyspace.clock_ms(),
+            clock_ms: keyspace.log_clock_ms(),
             applied_index: applied_index.0,
             register: register.clone(),
             has_active_expire: keyspace.has_active_expire(),
@@ -140,6 +140,7 @@ impl Writer {
             (!import.fence.nodes().is_empty()).then(|| Content::Fence(import.fence.clone())),
             safety::reservations(keyspace).map(Content::Reservations),
             (!flushes.is_empty()).then(|| Content::Flushes(flushes.clone())),
+            (!keyspace.steps.is_empty()).then(|| Content::ClockSteps(Box::new(keyspace.steps))),
         ];
         optional.into_iter().flatten().for_each(|section| drop(output.push(section)));
         shard::sessions(sharding).for_each(|it| drop(output.push(Content::Sessions(it))));

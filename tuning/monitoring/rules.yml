@@ -294,8 +294,8 @@ groups:
         annotations:
           summary: "The clock of {{ $labels.instance }} is {{ $value }} s off the cluster clock"
           description: >-
-            Keys and locks expire by the cluster clock, so EXPIREAT may fire early or late. Check
-            time synchronization on all machines.
+            The cluster clock follows a majority of the voters, so this machine's clock is probably
+            wrong. Check time synchronization on all machines.
 
       - alert: MayflyUpgradeUnfinished
         expr: max by (namespace, job, shard) (mayfly_level_max - mayfly_level) > 0

@@ -2,6 +2,7 @@
 
 pub mod bytes;
 pub mod ceiling;
+pub mod deadline;
 pub mod defrag;
 pub mod error;
 pub(crate) mod event;
@@ -17,4 +18,5 @@ pub(crate) mod reservations;
 pub mod settings;
 pub(crate) mod skew;
 pub mod slot;
+pub(crate) mod steps;
 pub(crate) mod work;

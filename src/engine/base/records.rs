@@ -1,5 +1,6 @@
 //! The primitives from which each data type builds its snapshot records.
 
+use crate::engine::base::deadline::StoredDeadline;
 use std::ops::ControlFlow;
 
 use rkyv::rend::u32_le;
@@ -24,7 +25,7 @@ pub trait ItemSink {
     fn has_stream_runs(&self) -> bool;
 
     /// The number to write for a deadline, since the reader may have another clock.
-    fn deadline(&self, at_ms: u64) -> u64;
+    fn deadline(&self, deadline: StoredDeadline) -> u64;
 
     /// Writes an item without words, and advances `index` past it.
     #[inline(always)]

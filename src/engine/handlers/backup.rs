@@ -63,7 +63,7 @@ impl Context<'_> {
         self.replicated.flushes.add(Flush {
             database,
             kind,
-            time_ms: self.replicated.history.backup_time(self.keyspace.entry_clock_ms()),
+            time_ms: self.replicated.history.backup_time(self.keyspace.backup_clock_ms()),
             index: self.keyspace.entry_index(),
             keys: flushed.keys,
             volatile: flushed.volatile,

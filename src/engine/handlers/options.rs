@@ -1,9 +1,11 @@
 //! Options that several commands share.
 
+use super::Context;
 use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::integer;
-use crate::engine::keyspace::database_among;
+use crate::engine::keyspace::{Deadline, database_among};
+use crate::level::Feature;
 use crate::numbers::Millis;
 
 /// Parses a number that can be negated. `i64::MIN` cannot, and gets its own error.
@@ -80,5 +82,22 @@ impl TimeForm {
             return Err(CommandError::InvalidExpire(command));
         }
         Ok(self.absolute(argument, now_ms, command)? as Millis)
+    }
+}
+
+impl Context<'_> {
+    /// Whether a deadline that is given in this form keeps its time when the cluster clock steps. A
+    /// migration sends TTLs as Unix times too, and marks the others afterwards.
+    #[inline]
+    pub(in crate::engine) fn is_absolute(&self, form: TimeForm) -> bool {
+        matches!(form, TimeForm::UnixSeconds | TimeForm::UnixMillis)
+            && self.level.has(Feature::ClockSteps)
+            && !self.request.is_migrated
+    }
+
+    /// The deadline at `at_ms`, which was given in this form.
+    #[inline]
+    pub(in crate::engine) fn deadline(&self, form: TimeForm, at_ms: Millis) -> Deadline {
+        if self.is_absolute(form) { Deadline::Absolute(at_ms) } else { Deadline::At(at_ms) }
     }
 }

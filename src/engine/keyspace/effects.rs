@@ -3,8 +3,9 @@
 use std::mem;
 use std::ops::Range;
 
+use crate::engine::base::deadline::StoredDeadline;
 use crate::engine::base::reply::Reply;
-use crate::engine::base::skew::Skew;
+use crate::engine::base::skew::TargetClock;
 use crate::engine::base::slot::SlotFilter;
 use crate::engine::types::hash::FIELD_DEADLINE_MAX_MS;
 use crate::engine::types::modules::Modules;
@@ -37,7 +38,7 @@ pub struct Effects {
     is_lost: bool,
     /// For a migration: its slots.
     slots: Option<Box<SlotFilter>>,
-    skew: Skew,
+    clock: TargetClock,
 }
 
 /// A rollback point within the open group.
@@ -71,16 +72,19 @@ impl Effects {
     /// Precedes the number of any database but 0. A SELECT would not reach into the next unit.
     pub(in crate::engine) const IN: &[u8] = b"IN";
 
+    /// Marks a deadline that has just been sent as absolute.
+    pub(in crate::engine) const ABSOLUTE: &[u8] = b"ABSOLUTE";
+
     pub(in crate::engine) fn for_migration(
         slots: Box<SlotFilter>,
-        skew: Skew,
+        clock: TargetClock,
         bytes_max: usize,
     ) -> Self {
-        Self { slots: Some(slots), skew, bytes_max, ..Self::default() }
+        Self { slots: Some(slots), clock, bytes_max, ..Self::default() }
     }
 
-    pub(in crate::engine) fn skew(&self) -> Skew {
-        self.skew
+    pub(in crate::engine) fn clock(&self) -> TargetClock {
+        self.clock
     }
 
     pub(in crate::engine) fn is_for_migration(&self) -> bool {
@@ -274,16 +278,24 @@ impl CommandWriter<'_> {
         self.effects.is_lost |= self.effects.is_for_migration();
     }
 
-    /// 0 means no deadline.
-    pub fn write_deadline(&mut self, at_ms: Millis) {
-        match self.effects.skew.translate(at_ms) {
+    pub fn write_deadline(&mut self, deadline: StoredDeadline) {
+        let deadline = self.effects.clock.deadline(deadline);
+        match deadline.ms() {
             0 => self.write("PERSIST", &[]),
             at_ms => self.write("PEXPIREAT", &[at_ms.to_string().as_bytes()]),
+        }
+        self.mark_if_absolute(deadline, None);
+    }
+
+    /// Follows the deadline of the key, or of one of its fields or members.
+    pub fn mark_if_absolute(&mut self, deadline: StoredDeadline, field: Option<&[u8]>) {
+        if self.effects.is_for_migration() && self.effects.clock.deadline(deadline).is_absolute() {
+            self.effects.write(&[Effects::ABSOLUTE, self.key], field.as_slice());
         }
     }
 
     pub fn write_field_deadline(&mut self, field: &[u8], at_ms: Millis) {
-        let at_ms = self.effects.skew.translate(at_ms);
+        let at_ms = self.effects.clock.translate(at_ms);
         let mut write = |ttl, at_ms: Millis| {
             let time = at_ms.to_string();
             self.write_optional(ttl, "HPEXPIREAT", &[time.as_bytes(), b"FIELDS", b"1", field]);
@@ -295,7 +307,7 @@ impl CommandWriter<'_> {
     }
 
     pub fn write_member_deadline(&mut self, member: &[u8], deadline: Option<Millis>) {
-        let Some(time) = deadline.map(|it| self.effects.skew.translate(it).to_string()) else {
+        let Some(time) = deadline.map(|it| self.effects.clock.translate(it).to_string()) else {
             return self.write_optional(Ttl::OfMember, "SPERSIST", &[b"MEMBERS", b"1", member]);
         };
         let words = [time.as_bytes(), b"MEMBERS", b"1", member];

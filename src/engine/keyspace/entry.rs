@@ -1,11 +1,13 @@
 //! A key with its value, deadline and version: borrowed from a table, or owned.
 
 use std::cell::Cell;
+use std::hash::{Hash, Hasher};
 use std::ops::{AddAssign, SubAssign};
 
 use super::table;
 use super::usage::{USAGE_BITS, USAGE_MASK};
 use crate::engine::base::bytes::{INLINE_MAX, SmallBytes};
+use crate::engine::base::deadline::StoredDeadline;
 use crate::engine::types::value::{Value, ValueRef};
 use crate::numbers::Millis;
 
@@ -96,10 +98,26 @@ pub struct EntryRef<'a> {
     pub value: ValueRef<'a>,
     /// When the key expires, or 0 for never.
     pub deadline_ms: Millis,
+    pub(super) is_absolute: bool,
     pub(super) stamp: &'a Stamp,
 }
 
-impl EntryRef<'_> {
+impl<'a> EntryRef<'a> {
+    #[inline(always)]
+    pub(super) fn new(
+        key: &'a [u8],
+        value: ValueRef<'a>,
+        deadline: StoredDeadline,
+        stamp: &'a Stamp,
+    ) -> Self {
+        Self { key, value, deadline_ms: deadline.ms(), is_absolute: deadline.is_absolute(), stamp }
+    }
+
+    #[inline]
+    pub fn deadline(&self) -> StoredDeadline {
+        StoredDeadline::new(self.deadline_ms, self.is_absolute)
+    }
+
     /// Index of the log entry that last changed the key.
     #[inline]
     pub fn version(&self) -> u64 {
@@ -155,7 +173,19 @@ impl EntryRef<'_> {
     /// A copy of the entry, with another value.
     pub(super) fn with_value(&self, value: Value) -> Entry {
         let (key, stamp) = (SmallBytes::new(self.key), self.stamp.clone());
-        Entry { key, value, deadline_ms: self.deadline_ms, stamp }
+        Entry { key, value, deadline: self.deadline(), stamp }
+    }
+}
+
+/// What a digest covers of an entry's deadlines, in addition to its value.
+pub(super) struct Deadlines<'a>(pub EntryRef<'a>);
+
+impl Hash for Deadlines<'_> {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.0.deadline().hash(state);
+        if let Some(fields) = self.0.value.expiring_fields().filter(|it| it.first_deadline() != 0) {
+            fields.absolute_positions().for_each(|index| (index as u64).hash(state));
+        }
     }
 }
 
@@ -164,20 +194,19 @@ impl EntryRef<'_> {
 pub struct Entry {
     pub key: SmallBytes,
     pub value: Value,
-    /// When the key expires, or 0 for never.
-    pub deadline_ms: Millis,
+    pub deadline: StoredDeadline,
     pub(super) stamp: Stamp,
 }
 
 impl Entry {
-    pub fn new(key: SmallBytes, value: Value, deadline_ms: Millis, version: u64) -> Self {
-        Self { key, value, deadline_ms, stamp: Stamp::new(version, 0) }
+    pub fn new(key: SmallBytes, value: Value, deadline: StoredDeadline, version: u64) -> Self {
+        Self { key, value, deadline, stamp: Stamp::new(version, 0) }
     }
 
     #[inline]
     pub fn view(&self) -> EntryRef<'_> {
-        let Self { key, value, deadline_ms, stamp } = self;
-        EntryRef { key, value: value.view(), deadline_ms: *deadline_ms, stamp }
+        let Self { key, value, deadline, stamp } = self;
+        EntryRef::new(key, value.view(), *deadline, stamp)
     }
 
     /// See [`EntryRef::version`].

@@ -32,6 +32,8 @@ mod usage;
 
 use std::cell::Cell;
 
+use crate::engine::base::deadline::StoredDeadline;
+use crate::engine::base::steps::Steps;
 use crate::engine::types::encoding_limits::EncodingLimits;
 use crate::engine::types::hyperloglog::Estimates;
 use crate::numbers::Millis;
@@ -85,6 +87,7 @@ pub struct Keyspace {
     clock_ms: Millis,
     /// The same, except that it is not zero during an import's unit.
     entry_clock_ms: Millis,
+    pub(crate) steps: Steps,
     version: u64,
     /// The active snapshot iterator. Code that modifies or removes an entry must first check
     /// whether the iterator still needs it.
@@ -129,7 +132,32 @@ pub struct Keyspace {
 pub enum Deadline {
     Clear,
     Keep,
+    /// The end of a TTL, which keeps its length when the cluster clock steps.
     At(Millis),
+    /// A Unix time, which no step changes.
+    Absolute(Millis),
+}
+
+impl Deadline {
+    /// The new time, if the write sets one.
+    #[inline(always)]
+    pub(crate) fn time(self) -> Option<Millis> {
+        match self {
+            Self::At(at_ms) | Self::Absolute(at_ms) => Some(at_ms),
+            Self::Clear | Self::Keep => None,
+        }
+    }
+}
+
+impl From<StoredDeadline> for Deadline {
+    #[inline]
+    fn from(stored: StoredDeadline) -> Self {
+        match stored.ms() {
+            0 => Self::Clear,
+            at_ms if stored.is_absolute() => Self::Absolute(at_ms),
+            at_ms => Self::At(at_ms),
+        }
+    }
 }
 
 /// Whether clients interested in a key are notified of a change immediately.
@@ -149,11 +177,11 @@ impl Keyspace {
         self.hash_seed
     }
 
-    /// Starts applying log entry `index`, whose timestamp is `at_ms`.
+    /// Starts applying log entry `index`, whose timestamp on the log clock is `at_ms`.
     pub fn begin(&mut self, index: u64, at_ms: Millis) {
         self.version = index;
         self.begin_usage(index, at_ms);
-        self.clock_ms = self.clock_ms.max(at_ms);
+        self.clock_ms = self.clock_ms.max(self.steps.cluster_time(at_ms));
         self.entry_clock_ms = self.clock_ms;
         self.free_some();
     }
@@ -163,14 +191,20 @@ impl Keyspace {
         self.version
     }
 
-    /// The log clock, which determines expiry and advances with each applied entry.
+    /// The cluster clock, which determines expiry and advances with each applied entry.
     pub fn clock_ms(&self) -> Millis {
         self.clock_ms
     }
 
-    /// The time for records of what the current entry does.
-    pub(in crate::engine) fn entry_clock_ms(&self) -> Millis {
-        self.entry_clock_ms
+    /// The timestamp of the current entry.
+    #[inline]
+    pub(crate) fn log_clock_ms(&self) -> Millis {
+        self.steps.log_time(self.entry_clock_ms)
+    }
+
+    /// The time for backups, and for the records of flushes that are compared with them.
+    pub(crate) fn backup_clock_ms(&self) -> Millis {
+        self.steps.backup_clock_ms(self.log_clock_ms())
     }
 
     #[inline(always)]

@@ -10,6 +10,7 @@
 use std::hash::{Hash, Hasher};
 
 use super::{Databases, EntryRef};
+use crate::engine::keyspace::entry::Deadlines;
 use crate::engine::types::value::ValueRef;
 use crate::limits::{PART_BYTES, PART_ITEMS_MAX, PART_VALUE_BYTES_MAX};
 
@@ -74,10 +75,10 @@ impl Part {
 }
 
 fn describe(database: u8, entry: EntryRef<'_>, text: &mut Beginning) {
-    let EntryRef { key, value, deadline_ms, .. } = entry;
+    let (key, value, deadline) = (entry.key, entry.value, Deadlines(entry));
     let items = value.digest_items();
     text.0.clear();
-    (database, key, deadline_ms, entry.version(), items).hash(text);
+    (database, key, deadline, entry.version(), items).hash(text);
     if let Some(stored) = value.compressed() {
         stored.hash(text);
     } else if items <= PART_ITEMS_MAX || matches!(value, ValueRef::String(_)) {

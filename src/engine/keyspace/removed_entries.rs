@@ -7,9 +7,9 @@ use super::entry::{Entry, Stamp};
 use super::table::{OBJECTS_PER_PAGE, PAGE_BYTES, RECORD_BYTES_MAX};
 use super::usage::USAGE_BITS;
 use crate::engine::base::bytes::SmallBytes;
+use crate::engine::base::deadline::StoredDeadline;
 use crate::engine::types::string::Digits;
 use crate::engine::types::value::Value;
-use crate::numbers::Millis;
 
 /// A table keeps a key and a string of this total length in a record too, so the string has no
 /// encoding that could be lost.
@@ -39,7 +39,7 @@ impl RemovedEntries {
             Some((after, count)) if *after == steps => *count += 1,
             _ => self.runs.push((steps, 1)),
         }
-        let (Entry { key, value, deadline_ms, stamp }, mut digits) = (entry, Digits::default());
+        let (Entry { key, value, deadline, stamp }, mut digits) = (entry, Digits::default());
         let string = match &value {
             Value::String(it) if it.view().is_compressed() => None,
             Value::String(it) if !it.is_growing() && key.len() + it.len() <= PACKED_BYTES_MAX => {
@@ -47,10 +47,10 @@ impl RemovedEntries {
             }
             _ => None,
         };
-        let deadline = deadline_ms.to_ne_bytes();
-        let (flag, deadline) = match deadline_ms {
-            0 => (0, &[][..]),
-            _ => (HAS_DEADLINE, &deadline[..]),
+        let bytes = deadline.bits().to_ne_bytes();
+        let (flag, deadline) = match deadline {
+            StoredDeadline::NONE => (0, &[][..]),
+            _ => (HAS_DEADLINE, &bytes[..]),
         };
         let parts: [&[u8]; _] = [
             &key,
@@ -74,9 +74,9 @@ impl RemovedEntries {
         let page = self.records.top();
         let word = u32::from_ne_bytes(pop_array(page));
         let [string_len, key_len] = [(); 2].map(|()| u16::from_ne_bytes(pop_array(page)));
-        let deadline_ms = match word & HAS_DEADLINE {
-            0 => 0,
-            _ => Millis::from_ne_bytes(pop_array(page)),
+        let deadline = match word & HAS_DEADLINE {
+            0 => StoredDeadline::NONE,
+            _ => StoredDeadline::from_bits(u64::from_ne_bytes(pop_array(page))),
         };
         let value = match string_len {
             OBJECT => self.objects.top().pop().expect(PUSHED),
@@ -84,7 +84,7 @@ impl RemovedEntries {
         };
         let key = pop_bytes(page, key_len.into(), SmallBytes::new);
         let stamp = Stamp::new(0, (word % HAS_DEADLINE).into());
-        Some(((word >> DATABASE_SHIFT) as u8, Entry { key, value, deadline_ms, stamp }))
+        Some(((word >> DATABASE_SHIFT) as u8, Entry { key, value, deadline, stamp }))
     }
 }
 

@@ -12,6 +12,7 @@ mod rejection;
 mod sessions;
 pub(crate) mod shard_cleanup;
 mod shared_replies;
+mod step;
 mod transaction;
 mod transaction_reply;
 mod unblocking;
@@ -270,6 +271,9 @@ impl Engine {
     /// Replaces the replicated state with that of `loaded`. Node-local state is kept.
     pub fn replace_state(&mut self, loaded: Self) {
         let old = std::mem::replace(&mut self.replicated, loaded.replicated);
+        if old.keyspace.steps != self.replicated.keyspace.steps {
+            self.script_clock.last_read = 0;
+        }
         self.replicated.keyspace.succeed(old.keyspace);
         self.subscribers.forwarding.positions = loaded.subscribers.forwarding.positions;
         self.local.changed.shard = true;
@@ -386,8 +390,8 @@ impl Engine {
         std::mem::take(&mut self.local.stats.timing.retry_nanos)
     }
 
-    /// Starts log entry `index`, which the leader appended at `at_ms`. Subsequent commands belong
-    /// to it.
+    /// Starts log entry `index`, which the leader appended at `at_ms` on the log clock. Subsequent
+    /// commands belong to it.
     pub fn begin_entry(&mut self, index: u64, at_ms: Millis) {
         self.replicated.count_metadata();
         self.replicated.keyspace.begin(index, at_ms);

@@ -5,7 +5,7 @@
 //! [`Waiter`] on every node. After each command or transaction that changes a key, the commands
 //! blocked on that key are retried in log order, regardless of which node their clients are on.
 //! Every node removes the popped elements, and the client's node sends the reply. Timeouts use the
-//! log clock.
+//! cluster clock.
 //!
 //! From level 4, each retry first checks the permissions of the client's user. If they have been
 //! revoked, the client gets NOPERM and the data is left for the next client.
@@ -22,6 +22,7 @@ use super::script_log::ScriptDenial;
 use crate::engine::base::bytes::SmallBytes;
 use crate::engine::base::pools::Kind;
 use crate::engine::base::reply::{Protocol, Reply};
+use crate::engine::base::skew::Skew;
 use crate::engine::command::batch::{Batch, Caller};
 use crate::engine::command::{Awaited, CommandId, keys_of, spec};
 use crate::engine::keyspace::{Keyspace, Place, SessionId};
@@ -149,6 +150,17 @@ impl Waiter {
             }
             said => (self.deadline_ms, said),
         }
+    }
+
+    pub(super) fn follow_step(&mut self, step: Skew) {
+        let (end_ms, said) = self.end_and_arguments();
+        if said.len() == self.arguments.len() {
+            self.deadline_ms = step.translate(end_ms);
+            return;
+        }
+        // The next retry depends on the times of deliveries, which do not move.
+        self.arguments[1] = SmallBytes::new(step.translate(end_ms).to_string().as_bytes());
+        self.deadline_ms = self.deadline_ms.min(step.translate(end_ms));
     }
 
     /// The arguments that mean the same at any later time, and how many of the last ones are the
@@ -317,6 +329,18 @@ impl BlockedClients {
         }
         self.end(keyspace, number, Unserved::TimedOut);
         Some(Due::Ended)
+    }
+
+    /// Moves the timeouts along with a step of the clock.
+    pub(in crate::engine) fn follow_step(&mut self, step: Skew) {
+        for waiter in self.waiters.values_mut() {
+            self.bytes -= waiter.bytes();
+            waiter.follow_step(step);
+            self.bytes += waiter.bytes();
+        }
+        let all = self.waiters.iter().map(|(number, waiter)| (waiter.deadline_ms, *number));
+        self.deadlines = all.filter(|(at_ms, _)| *at_ms != Millis::MAX).collect();
+        self.handovers.follow_step(step);
     }
 
     /// Schedules the next retry of a blocked client's command.

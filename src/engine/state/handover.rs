@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 
 use super::blocked::Waiter;
 use crate::engine::base::bytes::SmallBytes;
+use crate::engine::base::skew::Skew;
 use crate::engine::keyspace::{Place, SessionId};
 use crate::engine::types::list::{End, List};
 use crate::limits::{HANDED_OVER_BYTES_MAX, HANDED_OVER_MS};
@@ -202,6 +203,16 @@ impl Handovers {
             && oldest.at_ms.saturating_add(HANDED_OVER_MS) <= clock_ms
         {
             self.remove(*number);
+        }
+    }
+
+    /// Moves the times along with a step of the clock.
+    pub(super) fn follow_step(&mut self, step: Skew) {
+        for handover in self.all.values_mut() {
+            self.bytes -= handover.bytes();
+            handover.at_ms = step.translate(handover.at_ms);
+            handover.waiter.iter_mut().for_each(|waiter| waiter.follow_step(step));
+            self.bytes += handover.bytes();
         }
     }
 

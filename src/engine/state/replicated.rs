@@ -103,7 +103,7 @@ impl Replicated {
     #[inline]
     pub(crate) fn note_refills(&mut self, next_entry_ms: Millis) {
         let Self { flushes, keyspace, .. } = self;
-        if !flushes.is_empty() && next_entry_ms / 1000 > keyspace.clock_ms() / 1000 {
+        if !flushes.is_empty() && next_entry_ms / 1000 > keyspace.log_clock_ms() / 1000 {
             let size = |number| keyspace.has_database(number).then(|| keyspace.visible(number));
             flushes.note_sizes(|number| size(number).unwrap_or_default());
         }
@@ -162,6 +162,7 @@ impl Replicated {
             .wrapping_add(hotkeys.as_ref().map_or(0, digest_of))
             .wrapping_add(u128::from(*last_script_time) << 64)
             .wrapping_add(keyspace.initial_hash_seed.as_ref().map_or(0, digest_of))
+            .wrapping_add(if keyspace.steps.is_empty() { 0 } else { digest_of(&keyspace.steps) })
             .wrapping_add(history.digest())
             .wrapping_add(lineage.digest())
             .wrapping_add(flushes.digest())

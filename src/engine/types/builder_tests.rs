@@ -89,7 +89,7 @@ fn hashes() {
         }
         drop(builder);
         let deadlines = plain.iter().skip(1).map(|(field, _)| plain.deadline(field).unwrap_or(0));
-        assert!(built.deadlines_from(1).eq(deadlines));
+        assert!(built.deadlines_from(1).map(|it| it.ms()).eq(deadlines));
         assert!(plain.iter().all(|(field, value)| built.get(field) == Some(value)));
         assert_eq!(built.first_deadline(), plain.first_deadline());
         assert_same([built, plain].map(Value::Hash), case);

@@ -3,6 +3,7 @@
 use super::hash::{FIELD_DEADLINE_LIMIT_MS, FIELD_DEADLINE_MAX_MS, Hash};
 use super::set::Set;
 use super::value::{Kind, Readable};
+use crate::engine::base::deadline::StoredDeadline;
 use crate::engine::base::rdb::{self, Bytes, Input, RdbError};
 use crate::engine::base::records::{Malformed, Words};
 use crate::numbers::Millis;
@@ -17,8 +18,8 @@ pub trait Expiring: Kind + 'static + for<'a> Readable<Ref<'a> = &'a Self> {
     fn deadline(&self, name: &[u8]) -> Option<Millis>;
     /// The earliest deadline, or 0 if there is none.
     fn first_deadline(&self) -> Millis;
-    /// Returns whether the element exists. Precondition: the deadline is not 0.
-    fn set_deadline(&mut self, name: &[u8], at_ms: Millis) -> bool;
+    /// Returns whether the element exists. Precondition: there is a deadline.
+    fn store_deadline(&mut self, name: &[u8], deadline: StoredDeadline) -> bool;
     /// Returns whether the element had a deadline.
     fn clear_deadline(&mut self, name: &[u8]) -> bool;
 }
@@ -43,8 +44,8 @@ macro_rules! expiring {
                 self.first_deadline()
             }
 
-            fn set_deadline(&mut self, name: &[u8], at_ms: Millis) -> bool {
-                self.set_deadline(name, at_ms)
+            fn store_deadline(&mut self, name: &[u8], deadline: StoredDeadline) -> bool {
+                self.store_deadline(name, deadline)
             }
 
             fn clear_deadline(&mut self, name: &[u8]) -> bool {
@@ -57,12 +58,9 @@ macro_rules! expiring {
 expiring!(Hash, Set);
 
 /// Reads the deadline of a field or member from a record.
-pub(super) fn read_deadline(words: &mut Words<'_>) -> Result<Option<Millis>, Malformed> {
-    match words.number()? {
-        0 => Ok(None),
-        at_ms @ ..FIELD_DEADLINE_LIMIT_MS => Ok(Some(at_ms)),
-        _ => Err(Malformed::Value),
-    }
+pub(super) fn read_deadline(words: &mut Words<'_>) -> Result<StoredDeadline, Malformed> {
+    let deadline = StoredDeadline::from_bits(words.number()?);
+    if deadline.ms() < FIELD_DEADLINE_LIMIT_MS { Ok(deadline) } else { Err(Malformed::Value) }
 }
 
 /// Reads an RDB deadline that is stored relative to the earliest one.

@@ -167,7 +167,7 @@ fn level_4_counts_what_version_0_4_does_and_level_5_no_more() {
 /// The heap bytes of a value, plus what its key takes.
 fn memory_of(make: impl FnOnce() -> Value) -> usize {
     let start = heap_bytes();
-    let entry = Entry::new(SmallBytes::new(b"key:100"), make(), 0, 0);
+    let entry = Entry::new(SmallBytes::new(b"key:100"), make(), Default::default(), 0);
     heap_bytes().wrapping_sub(start) + entry.view().footprint() - entry.view().value.footprint()
 }
 

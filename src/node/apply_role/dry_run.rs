@@ -136,7 +136,8 @@ fn run(machine: &mut StateMachine, entry: &Entry, mut report: impl FnMut(u32)) {
         reply.set_bound(ReplyBound::Discard);
         for request in 0.. {
             report(request);
-            if engine.run_next(&mut commands, &mut reply, entry.at_ms, &mut random).is_none() {
+            let now_ms = engine.keyspace.steps.cluster_time(entry.at_ms);
+            if engine.run_next(&mut commands, &mut reply, now_ms, &mut random).is_none() {
                 break;
             }
             reply.truncate(0);

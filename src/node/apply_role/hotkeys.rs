@@ -65,7 +65,8 @@ impl Hotkeys {
 
     #[cold]
     fn advance(&mut self, machine: &mut StateMachine, outbox: &Outbox) {
-        let now_ms = self.log_ms.max(machine.engine.keyspace.clock_ms());
+        let keyspace = &machine.engine.keyspace;
+        let now_ms = keyspace.steps.cluster_time(self.log_ms).max(keyspace.clock_ms());
         let applied = machine.applied_index().0;
         let (session, tracker) = machine.engine.hotkeys();
         if let Some(session) = session {

@@ -6,7 +6,7 @@ use std::ops::Range;
 use super::state_machine::StateMachine;
 use crate::engine::command::batch::ArchivedBatch;
 use crate::engine::run::pending_writes::PendingWrites;
-use crate::level::{LEVELS, Level};
+use crate::level::{LEVELS, Level, STEPS_BACK, STEPS_FORWARD};
 use crate::node::host::clock::lease_clock_ms;
 use crate::node::runtime::mailbox::Pending;
 use crate::numbers::Millis;
@@ -72,7 +72,9 @@ impl LeaseCheck {
                 let commands = ArchivedBatch::commands_with(payload.as_slice(), payload.attached());
                 self.writes.add_batch(&machine.engine, entry.index, commands);
             }
-            EntryBody::Batch { origin, stream: LEVELS, .. } if origin.is_none() => {
+            EntryBody::Batch { origin, stream: LEVELS | STEPS_FORWARD | STEPS_BACK, .. }
+                if origin.is_none() =>
+            {
                 self.writes.add_unknown(entry.index);
             }
             // The locks of removed members are released.

@@ -72,10 +72,10 @@ impl Migration {
     }
 
     pub fn begin(&mut self, engine: &mut Engine, feed: Feed, outbox: &Outbox) {
-        let skew = outbox.shared.sharding.target_skew();
+        let clock = outbox.shared.sharding.target_clock();
         self.end(&mut engine.keyspace, None);
         let job = engine.sharding.shard().and_then(|shard| shard.sending());
-        let sender = job.map(|job| Sender::new(engine, &job.slots, feed.room).with_skew(skew));
+        let sender = job.map(|job| Sender::new(engine, &job.slots, feed.room).with_clock(clock));
         self.running = sender.map(|sender| {
             Box::new(Running { sender, feed, produced_bytes: 0, is_draining: false })
         });

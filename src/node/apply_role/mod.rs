@@ -566,7 +566,8 @@ impl ApplyRole {
             Some(pass) => responder.run_entry(engine, outbox, pass, &entry, commands),
             None => {
                 engine.begin_timing(false, observed.thresholds());
-                engine.apply_batch(commands, entry.seed, entry.at_ms, discarded);
+                let now_ms = engine.keyspace.steps.cluster_time(entry.at_ms);
+                engine.apply_batch(commands, entry.seed, now_ms, discarded);
                 engine.end_timing();
             }
         });

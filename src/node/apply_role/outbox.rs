@@ -227,7 +227,7 @@ impl Outbox {
         status.has_garbage.store(machine.engine.sharding.has_garbage(), Relaxed);
         status.applied_index.store(machine.applied_index().0, Release);
         let deadline_ms = machine.engine.next_deadline().unwrap_or(u64::MAX);
-        status.next_deadline_ms.store(deadline_ms, Release);
+        status.next_deadline_ms.store(keyspace.steps.log_time(deadline_ms), Release);
         status.is_expiry_behind.store(deadline_ms < keyspace.clock_ms(), Relaxed);
         let data_bytes = keyspace.memory();
         status.data_bytes.store(data_bytes, Relaxed);

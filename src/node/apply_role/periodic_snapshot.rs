@@ -164,10 +164,12 @@ impl PeriodicSnapshot {
                 // Deleted data must not stay forever because every attempt is cut short.
                 store.complete.take_if(|_| store.is_automatic && self.attempts >= ATTEMPTS_MAX);
                 self.attempts = self.attempts.saturating_add(1);
-                let unix_ms = shared.raft.log_ms.load(Relaxed);
+                let log_ms = shared.raft.log_ms.load(Relaxed);
+                let unix_ms = machine.engine.keyspace.steps.cluster_time(log_ms);
                 let (level, charge) = (machine.engine.level(), shared.ledger.charge(Replication));
                 let chunks = Vec::new();
-                store.draft = Some(Snapshot { index, level, unix_ms, databases, chunks, charge });
+                store.draft =
+                    Some(Snapshot { index, level, log_ms, unix_ms, databases, chunks, charge });
                 self.writer = Some(Box::new(Writer::begin(&mut machine.engine, index)));
                 machine.engine.keyspace.limit_walk(spare_bytes);
                 return true;

@@ -138,7 +138,8 @@ impl Responder {
         self.eviction_ended |= pass.evicts;
         self.compression_ended |= pass.compresses;
         engine.begin_own_batch();
-        self.run_pass(engine, outbox, pass, Some(commands), (entry.seed, entry.at_ms));
+        let now_ms = engine.keyspace.steps.cluster_time(entry.at_ms);
+        self.run_pass(engine, outbox, pass, Some(commands), (entry.seed, now_ms));
     }
 
     /// Runs a command on this node alone, bypassing the log. It does not change the state, unless a
@@ -216,8 +217,8 @@ impl Responder {
                 self.answer(engine, outbox, pass, Action::Abort(GiveUpReason::OutcomeUnknown));
             }
             Action::Read { at_ms } => {
-                let (seed, now_ms) =
-                    (self.read_random.next(), at_ms.max(engine.keyspace.clock_ms()));
+                let (seed, keyspace) = (self.read_random.next(), &engine.keyspace);
+                let now_ms = keyspace.steps.cluster_time(at_ms).max(keyspace.clock_ms());
                 self.run_pass(engine, outbox, pass, None, (seed, now_ms));
             }
             Action::Abort(reason) => {

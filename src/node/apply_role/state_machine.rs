@@ -5,8 +5,9 @@
 
 use crate::attachment::Attachment;
 use crate::engine::Engine;
+use crate::engine::base::steps::Direction;
 use crate::engine::command::batch::{ArchivedBatch, Commands};
-use crate::level::{DELETIONS, Feature, LEVELS, Level};
+use crate::level::{DELETIONS, Feature, LEVELS, Level, STEPS_BACK, STEPS_FORWARD};
 use crate::limits::EXPIRE_PER_ENTRY_MAX;
 use crate::numbers::{Index, Seq, Stream};
 use crate::raft::types::{Entry, EntryBody, Payload};
@@ -59,7 +60,7 @@ impl StateMachine {
     }
 
     /// Applies the next entry. If it is a batch, `run` must run all of its commands in order, at
-    /// `entry.at_ms` and with a generator seeded by `entry.seed`.
+    /// the time of the engine's clock and with a generator seeded by `entry.seed`.
     ///
     /// Afterwards the caller must drain [`Engine::take_served`].
     pub fn apply(&mut self, entry: &Entry, run: impl FnOnce(&mut Engine, Commands<'_>)) -> Outcome {
@@ -99,6 +100,8 @@ impl StateMachine {
                     self.engine.delete_garbage(true);
                     Outcome::Ordinary
                 }
+                STEPS_FORWARD => self.step_clock(Direction::Forward, *seq),
+                STEPS_BACK => self.step_clock(Direction::Back, *seq),
                 channel => Outcome::Announcement { channel, number: *seq },
             },
             EntryBody::Configuration(configuration) => {
@@ -138,6 +141,11 @@ impl StateMachine {
         if is_large {
             self.engine.keyspace.set_sources(Vec::new());
         }
+    }
+
+    fn step_clock(&mut self, direction: Direction, total_ms: Seq) -> Outcome {
+        self.engine.step_clock(direction, total_ms.0);
+        Outcome::Ordinary
     }
 
     fn replace_state(&mut self, loaded: Engine) {

@@ -34,6 +34,7 @@
 pub mod conflicts;
 pub(crate) mod denial;
 pub mod discovery;
+mod first_time;
 pub mod inbound_peers;
 pub mod join;
 mod locate;

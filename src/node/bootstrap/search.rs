@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 use super::conflicts::Candidate;
 use super::denial;
 use super::discovery::{offer, understand};
+use super::first_time;
 use super::inbound_peers::InboundPeer;
 use super::join::{self, JoinPlan, JoinRequest};
 use super::locate::{is_unlocated, locate};
@@ -26,6 +27,7 @@ use crate::node::runtime::bus::mark_as_shard;
 use crate::node::runtime::contact::{self, Credentials, Unreachable};
 use crate::node::runtime::mailbox::{Admission, JoinError, Listed, LoadFile, Mailbox, ToRaft};
 use crate::node::runtime::shared::{Shared, random_id};
+use crate::numbers::ClusterId;
 use crate::raft::{
     Alone, Answer, Decision, FreshNode, Listened, OnTotalLoss, decide, decide_alone,
     decide_restore, seen,
@@ -246,9 +248,11 @@ impl Poller {
             Decision::Found(founders) => {
                 let (id, is_shard) = (random_id(), self.search.shared.bus.options.is_some());
                 let cluster = if is_shard { mark_as_shard(id) } else { id };
-                return ToRaft::Found { cluster, founders };
+                return self.found(cluster, founders, &answers);
             }
-            Decision::Follow { cluster, founders } => return ToRaft::Found { cluster, founders },
+            Decision::Follow { cluster, founders } => {
+                return self.found(cluster, founders, &answers);
+            }
             Decision::Join => match self.ask_for_admission(members.clone()) {
                 end @ (Ok(_) | Err(JoinError::Conflict(_))) => return ToRaft::Joined(end),
                 Err(error) => format!("admission at {}: {error}", members.join(", ")),
@@ -273,6 +277,18 @@ impl Poller {
             inventory,
             init_refusal,
         })
+    }
+
+    fn found(
+        &self,
+        cluster: ClusterId,
+        founders: Vec<FreshNode>,
+        answers: &[(String, Answer)],
+    ) -> ToRaft {
+        let running = answers.iter().filter(|it| it.1 != Answer::Silent).map(|it| it.0.as_str());
+        let clock_correction_ms =
+            first_time::correction_ms(running, &self.search.credentials, TIMEOUT);
+        ToRaft::Found { cluster, founders, clock_correction_ms }
     }
 
     /// Reads `--load` once no listed node has data, so that an ordinary restart does not wait for

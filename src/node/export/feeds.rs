@@ -8,6 +8,7 @@ use sha1::{Digest, Sha1};
 use super::replica::{Link, OVER_LIMIT, Phase, Replica};
 use crate::config::OutputLimit;
 use crate::engine::Engine;
+use crate::engine::base::steps::Steps;
 use crate::engine::keyspace::Keyspace;
 use crate::engine::types::modules::Modules;
 use crate::limits::{REPLICA_WINDOW_BYTES, REPLICAS_MAX};
@@ -42,6 +43,7 @@ pub struct Feeds {
     pub now_ms: Millis,
     /// The last value of [`Keyspace::visibility_changes`].
     visibility_changes: u64,
+    steps: Steps,
 }
 
 impl Feeds {
@@ -55,6 +57,7 @@ impl Feeds {
             flushed: Arc::default(),
             now_ms: 0,
             visibility_changes: 0,
+            steps: Steps::default(),
         }
     }
 
@@ -205,9 +208,12 @@ impl Feeds {
             let reason = "slots have moved to or from this shard, so it must resynchronize";
             self.end_where(keyspace, reason, Replica::follows);
         }
+        let has_stepped = std::mem::replace(&mut self.steps, keyspace.steps) != keyspace.steps;
         let Some(effects) = keyspace.effects() else { return };
         let Some(recorded) = effects.take() else {
-            return self.end_where(keyspace, OVER_LIMIT, Replica::follows);
+            let stepped = "the cluster clock has stepped, so it must resynchronize its TTLs";
+            let reason = if has_stepped { stepped } else { OVER_LIMIT };
+            return self.end_where(keyspace, reason, Replica::follows);
         };
         for replica in self.replicas.iter_mut().filter(|replica| replica.follows()) {
             replica.check_modules(keyspace, recorded.modules, self.modules);

@@ -8,7 +8,7 @@ use crate::numbers::Millis;
 use crate::raft::Now;
 use crate::sys;
 
-/// Smaller jumps of the wall clock are not reported, since the log clock catches up within seconds.
+/// Smaller jumps of the wall clock are not reported.
 const JUMP_MS: u64 = 500;
 
 /// How far [`distinct_unix_micros`] may run ahead of the wall clock.

@@ -13,7 +13,7 @@ use crate::random::Random;
 
 const ENDED: Duration = Duration::MAX;
 
-/// The wall clock at the start of a timeline. The log clock ignores dates before 2026.
+/// The wall clock at the start of a timeline. A clock that shows a date before 2026 has no vote.
 pub(crate) const START_UNIX_MS: u64 = 1_800_000_000_000;
 
 pub(crate) struct Timeline {

@@ -134,7 +134,8 @@ impl RaftRole {
                 self.create(cluster, Vec::new());
             }
             Decision::CreateTogether { cluster, id, nodes } => {
-                let raft = Raft::found(self.settings.raft.clone(), cluster, id, &nodes, self.now);
+                let now = self.timekeeper.corrected(self.now);
+                let raft = Raft::found(self.settings.raft.clone(), cluster, id, &nodes, now);
                 self.member = Some(self.new_member(cluster, id, raft));
                 self.shard_watch.on_member(cluster, false, &self.shared);
                 self.upgrade.on_bootstrap();
@@ -184,7 +185,8 @@ impl RaftRole {
             peer_address: self.shared.peer_address.clone(),
             observer: false,
         };
-        let raft = Raft::bootstrap(self.settings.raft.clone(), own, self.now);
+        let raft =
+            Raft::bootstrap(self.settings.raft.clone(), own, self.timekeeper.corrected(self.now));
         let member = self.member.insert(self.new_member(cluster, MemberId(1), raft));
         self.shard_watch.on_member(cluster, true, &self.shared);
         self.upgrade.on_bootstrap();

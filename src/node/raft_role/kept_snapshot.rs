@@ -58,7 +58,7 @@ impl MemberState {
         self.outgoing.kept_index =
             indexes.find(|index| index.next() >= first && !store.is_automatic);
         let is_settled = |it: &Snapshot| {
-            !store.is_automatic || shared.raft.log_ms.load(Relaxed) >= it.unix_ms + SETTLE_MS
+            !store.is_automatic || shared.raft.log_ms.load(Relaxed) >= it.log_ms + SETTLE_MS
         };
         if let Some(kept) = store.complete.as_ref().filter(|it| it.index >= first && is_settled(it))
         {

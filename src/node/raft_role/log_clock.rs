@@ -1,21 +1,34 @@
-//! Supplies consensus with the time of the log clock, and watches the machine's wall clock.
+//! Supplies consensus with the time of the log clock, and keeps the cluster clock at the time of
+//! a majority of the voters.
 
 use std::sync::atomic::Ordering;
 
 use super::member::MemberState;
-use crate::level::DELETIONS;
+use crate::level::{DELETIONS, Feature, STEPS_BACK, STEPS_FORWARD};
 use crate::limits::SLOT_DELETION_PAUSE_MS_MAX;
 use crate::node::host::clock::{Machine, Reading};
+use crate::node::runtime::shared::Shared;
 use crate::node::runtime::status::{ApplyStatus, RaftStatus};
-use crate::numbers::{Index, Millis};
-use crate::raft::{LogClock, Now, Raft};
+use crate::numbers::{Index, Millis, Seq};
+use crate::raft::{Aim, LogClock, Now, Raft};
+
+/// What a leader slews the log clock toward: one of the machine's clocks, plus some milliseconds.
+#[derive(Clone, Copy)]
+enum Target {
+    Wall(i64),
+    Monotonic(i64),
+}
 
 pub(super) struct Timekeeper {
     machine: Machine,
     /// The current time of the log clock.
     log_ms: Millis,
-    /// The wall clock at the same instant.
-    wall_ms: Millis,
+    /// The machine's clocks at the same instant, once this node is a member.
+    reading: Option<Now>,
+    target: Target,
+    /// By how much the listed nodes have corrected this machine's clock at the bootstrap. A node
+    /// that loads a backup is the only voter for a while, and must not undo that.
+    correction_ms: i64,
     /// The applied index when the last tick entry was appended.
     ticked_after: Index,
     /// The deletion step that is in flight, and when it was appended.
@@ -28,11 +41,23 @@ impl Timekeeper {
         Self {
             machine: Machine::default(),
             log_ms: now.unix_ms,
-            wall_ms: now.unix_ms,
+            reading: None,
+            target: Target::Wall(0),
+            correction_ms: 0,
             ticked_after: Index::ZERO,
             deletion: None,
             next_deletion_ms: 0,
         }
+    }
+
+    /// Makes a new cluster start this far ahead of the machine's clock.
+    pub fn correct(&mut self, correction_ms: i64) {
+        (self.correction_ms, self.target) = (correction_ms, Target::Wall(correction_ms));
+    }
+
+    /// A reading of the machine's clocks, with the correction.
+    pub fn corrected(&self, now: Now) -> Now {
+        Now { unix_ms: now.unix_ms.saturating_add_signed(self.correction_ms), ..now }
     }
 
     /// Sets the time of consensus for this turn, with the log clock in place of the wall clock.
@@ -48,10 +73,15 @@ impl Timekeeper {
         now: Now,
     ) {
         let (reading, last_at_ms) = (Reading::after(now), raft.last_at_ms());
-        self.wall_ms = reading.now.unix_ms;
+        self.reading = Some(reading.now);
+        let unix_ms = match self.target {
+            Target::Wall(ms) => reading.now.unix_ms.saturating_add_signed(ms),
+            Target::Monotonic(ms) => reading.now.monotonic_ms.saturating_add_signed(ms),
+        };
+        let target = Now { unix_ms, ..reading.now };
         self.log_ms = match raft.is_leader() {
-            true => clock.lead(reading.now, last_at_ms),
-            false => clock.follow(reading.now, last_at_ms),
+            true => clock.lead(target, last_at_ms),
+            false => clock.follow(target, last_at_ms),
         };
         // Without an entry, the log clock is only this machine's wall clock.
         status.log_ms.store(if last_at_ms > 0 { self.log_ms } else { 0 }, Ordering::Relaxed);
@@ -59,18 +89,42 @@ impl Timekeeper {
         raft.set_micros(reading.micros);
     }
 
-    /// Reports jumps of the wall clock, and its offset from the log clock.
-    pub fn tick(&mut self, status: &RaftStatus, now: Now) {
+    /// Reports jumps of the wall clock, and compares the cluster clock with those of the voters.
+    pub fn tick(&mut self, member: &mut MemberState, shared: &Shared, now: Now) {
+        let (status, raft) = (&shared.raft, &mut member.raft);
         if let Some(jump_ms) = self.machine.look(now) {
             status.clock_jumps.fetch_add(1, Ordering::Relaxed);
+            self.correction_ms = 0;
             log::warn!(
-                "the clock of this machine has jumped by {:+.1} s; the cluster's clock does not \
-                 jump, and converges on it by at most 0.1 s per second",
+                "the clock of this machine has jumped by {:+.1} s; the cluster clock follows \
+                 only a majority of the voters",
                 jump_ms as f64 / 1000.0
             );
         }
-        let offset_ms = self.log_ms.wrapping_sub(self.wall_ms) as i64;
+        let Some(reading) = self.reading else { return };
+        let steps_ms = raft.announced(STEPS_FORWARD).0 as i64 - raft.announced(STEPS_BACK).0 as i64;
+        let cluster_ms = self.log_ms.saturating_add_signed(steps_ms);
+        let offset_ms = cluster_ms.wrapping_sub(reading.unix_ms) as i64;
         status.clock_offset_ms.store(offset_ms, Ordering::Relaxed);
+        if raft.last_at_ms() == 0 {
+            return;
+        }
+        let voters = &raft.configuration().voters;
+        if voters.len() > 1 {
+            self.correction_ms = 0;
+        }
+        let own = self.corrected(reading);
+        let ahead_ms = self.log_ms.wrapping_sub(own.monotonic_ms) as i64;
+        self.target = match member.voter_clocks.judge(raft.id(), voters, own, cluster_ms) {
+            Aim::OwnClock => Target::Wall(self.correction_ms - steps_ms),
+            Aim::Step(step_ms) if shared.level().has(Feature::ClockSteps) => {
+                announce_step(raft, &shared.apply, step_ms);
+                Target::Monotonic(ahead_ms)
+            }
+            Aim::Slew(by_ms) | Aim::Step(by_ms) => {
+                Target::Monotonic(ahead_ms.saturating_add(by_ms))
+            }
+        };
     }
 
     /// The time until this member may have to append an entry of its own.
@@ -113,5 +167,21 @@ impl Timekeeper {
                 self.deletion = Some((raft.last_log_id().index, now_ms));
             }
         }
+    }
+}
+
+/// Does nothing unless this member leads.
+fn announce_step(raft: &mut Raft, apply: &ApplyStatus, step_ms: i64) {
+    // A step back removes all expired keys at once, so there must be few.
+    if step_ms < 0 && apply.is_expiry_behind.load(Ordering::Relaxed) {
+        return;
+    }
+    let channel = if step_ms > 0 { STEPS_FORWARD } else { STEPS_BACK };
+    if raft.announce(channel, Seq(raft.announced(channel).0.saturating_add(step_ms.unsigned_abs())))
+    {
+        log::warn!(
+            "stepping the cluster clock by {:+.1} s, to the time of a majority of the voters",
+            step_ms as f64 / 1000.0
+        );
     }
 }

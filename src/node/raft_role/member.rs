@@ -14,12 +14,13 @@ use crate::node::snapshots::outgoing::OutgoingSnapshots;
 use crate::numbers::{ClusterId, Index, MemberId, Millis, Term};
 use crate::raft::message::{Body, Message};
 use crate::raft::slow::Monitor;
-use crate::raft::{LogClock, Raft, RoleKind};
+use crate::raft::{LogClock, Raft, RoleKind, VoterClocks};
 
 pub struct MemberState {
     pub raft: Raft,
     pub links: Links,
     pub clock: LogClock,
+    pub(super) voter_clocks: VoterClocks,
     /// The log clock's time when this node, as leader, last appended a tick entry.
     pub tick_asked_at_ms: Millis,
     /// The role, term and leader that the raft role last acted on.
@@ -47,6 +48,7 @@ impl MemberState {
             raft,
             links,
             clock: LogClock::default(),
+            voter_clocks: VoterClocks::default(),
             tick_asked_at_ms: 0,
             role: RoleKind::Follower,
             term: Term(0),

@@ -320,7 +320,10 @@ impl RaftRole {
                 self.on_admin(ring, Admin { client, protocol }, command);
             }
             (ToRaft::Polled(round), _) => self.on_bootstrap(Event::Polled(round)),
-            (ToRaft::Found { cluster, founders: nodes }, _) => {
+            (ToRaft::Found { cluster, founders: nodes, clock_correction_ms }, _) => {
+                if self.member.is_none() {
+                    self.timekeeper.correct(clock_correction_ms);
+                }
                 self.on_bootstrap(Event::Agreed { cluster, nodes });
             }
             (ToRaft::Joined(result), _) => self.on_bootstrap(Event::Joined(result)),
@@ -444,7 +447,6 @@ impl RaftRole {
 
     /// A member's periodic work, every [`TICK_MS`].
     fn tick(&mut self, ring: &mut Ring) {
-        self.timekeeper.tick(&self.shared.raft, self.now);
         self.refresh_settings();
         let Some(member) = &mut self.member else { return };
         let (shared, settings, now_ms) = (&*self.shared, &self.settings, self.now.monotonic_ms);
@@ -454,6 +456,7 @@ impl RaftRole {
         let (election_ms, heartbeat_ms) =
             (settings.raft.election_timeout_ms, settings.raft.heartbeat_interval_ms);
         self.next_tick_ms = now_ms + TICK_MS;
+        self.timekeeper.tick(member, shared, self.now);
         member.raft.withhold_commits(shared.level().has(Feature::Returns));
         rejoin::tick(member, shared);
         member.raft.count_readers(true);

@@ -10,9 +10,11 @@ use crate::engine::base::pools::Pool;
 use crate::limits::PING_INTERVAL_MS;
 use crate::net::ring::Ring;
 use crate::node::host::cgroup::cpu_quota_percent;
+use crate::node::host::clock::{Reading, lease_clock_ms};
 use crate::node::runtime::shared::Shared;
 use crate::node::runtime::state::NodeState;
 use crate::numbers::{MemberId, Millis};
+use crate::raft::Now;
 use crate::raft::slow::{Handover, Load, Local, Reason, Slowness};
 
 /// How often the CPU quota is read while a member is slow. It can change at run time.
@@ -35,8 +37,11 @@ impl SlowMembers {
         (shared, settings): (&Shared, &Tunables),
         now_ms: Millis,
     ) {
-        let MemberState { raft, links, monitor, outgoing, .. } = member;
+        let MemberState { raft, links, monitor, outgoing, voter_clocks, .. } = member;
         for it in links.take_vitals() {
+            if let Some(report) = it.vitals.clock {
+                voter_clocks.on_report(it.from, report, lease_clock_ms());
+            }
             monitor.on_vitals(it.from, it.vitals, it.arrived_ms, it.received_bytes);
         }
         let is_slow = |id: &MemberId| raft.slowness(*id) > Slowness::None;
@@ -68,6 +73,7 @@ impl SlowMembers {
                 if vitals.probe_bytes * raft.configuration().voters.len() as u64 > room {
                     vitals.probe_bytes = 0;
                 }
+                vitals.clock = Some(voter_clocks.report(to, Reading::after(Now::default()).now));
                 links.send_vitals(ring, to, &vitals);
             }
         }

@@ -38,6 +38,8 @@ pub(crate) struct Snapshot {
     pub level: Level,
     /// When it was taken, on the cluster clock.
     pub unix_ms: Millis,
+    /// The same moment on the log clock.
+    pub log_ms: Millis,
     pub databases: Vec<Database>,
     /// The engine's chunks, without the consensus state.
     pub chunks: Vec<Payload>,

@@ -84,7 +84,12 @@ pub enum ToRaft {
     /// The results of polling the nodes listed in `--peers`.
     Polled(Listed),
     /// The listed nodes have agreed to bootstrap this cluster.
-    Found { cluster: ClusterId, founders: Vec<FreshNode> },
+    Found {
+        cluster: ClusterId,
+        founders: Vec<FreshNode>,
+        /// How far the time of most listed nodes is ahead of this machine's.
+        clock_correction_ms: i64,
+    },
     /// During shutdown, the main thread asks for this node's view of the cluster.
     Standing(flume::Sender<Standing>),
     /// Progress of the liveness probe that precedes an automatic recovery.

@@ -1,11 +1,11 @@
 //! The state of this node's shard as of the last applied entry, for all threads.
 
-use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
 
-use crate::engine::base::skew::Skew;
+use crate::engine::base::skew::TargetClock;
 use crate::node::stats::lock;
 use crate::node::tasks::wait_until;
 use crate::shard::{Outcome, Shard};
@@ -43,7 +43,7 @@ pub struct Sharding {
     pub outcomes: Outcomes,
     /// The bytes of a migration that are in flight to its target.
     pub(crate) unconfirmed_bytes: AtomicUsize,
-    target_skew_ms: AtomicI64,
+    target_clock: Mutex<TargetClock>,
     other_leader: Mutex<Option<String>>,
 }
 
@@ -65,13 +65,13 @@ impl Sharding {
         wait_until(&self.changed, || self.changes() != seen).await;
     }
 
-    /// How far the target's clock is ahead, for the migration that this node is about to send.
-    pub(crate) fn target_skew(&self) -> Skew {
-        Skew(self.target_skew_ms.load(Ordering::Acquire))
+    /// The target's clock, for the migration that this node is about to send.
+    pub(crate) fn target_clock(&self) -> TargetClock {
+        *lock(&self.target_clock)
     }
 
-    pub(crate) fn set_target_skew(&self, skew: Skew) {
-        self.target_skew_ms.store(skew.0, Ordering::Release);
+    pub(crate) fn set_target_clock(&self, clock: TargetClock) {
+        *lock(&self.target_clock) = clock;
     }
 
     /// The client address of the shard's leader, if that is another node.

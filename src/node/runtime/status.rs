@@ -42,7 +42,7 @@ pub struct RaftStatus {
     pub(crate) missed_index: AtomicU64,
     /// The log clock; 0 while the log is empty.
     pub log_ms: AtomicU64,
-    /// How far the log clock is ahead of this machine's wall clock.
+    /// How far the cluster clock is ahead of this machine's wall clock.
     pub clock_offset_ms: AtomicI64,
     /// How often this machine's wall clock has jumped.
     pub clock_jumps: AtomicU64,

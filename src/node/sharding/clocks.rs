@@ -1,4 +1,4 @@
-//! Compares the log clocks of shards, on which deadlines and fencing tokens depend.
+//! Compares the cluster clocks of shards, on which deadlines and fencing tokens depend.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use super::link::{LinkError, ShardLink, Target};
 use crate::client::Reply;
 use crate::cold_sort::ColdSort;
 use crate::engine::base::skew::Skew;
-use crate::level::Feature;
+use crate::level::{Feature, Level};
 use crate::node::tasks::{Queue, Task, timeout};
 use crate::shard::{Record, View};
 
@@ -69,6 +69,19 @@ pub(super) fn skew_within(bounds: &RangeInclusive<i64>) -> Skew {
         true => Skew(bounds.end().saturating_add(ROUNDING_MS)),
         false => Skew(0),
     }
+}
+
+/// Whether a shard tells absolute deadlines from TTLs.
+pub(super) async fn can_step(link: &mut ShardLink) -> Result<bool, LinkError> {
+    let text = match link.call(&[b"INFO", b"raft"]).await {
+        Ok(Reply::Bulk(text)) => text,
+        Ok(_) => return Err(link.fail_unexpected()),
+        Err(LinkError::Refused(_)) => return Ok(false),
+        Err(error) => return Err(error),
+    };
+    let text = String::from_utf8_lossy(&text);
+    let level = text.lines().find_map(|line| line.strip_prefix("raft_level:")?.parse().ok());
+    Ok(level.is_some_and(|level| Level::from_hello(level).has(Feature::ClockSteps)))
 }
 
 /// Makes a new incarnation issue higher fencing tokens than its predecessor, which may have

@@ -1,12 +1,9 @@
 //! The log clock: the source of the timestamps that a leader assigns to entries.
 //!
-//! Every expiration, from locks to blocked clients' timeouts, uses this clock. The wall clock alone
-//! is not good enough. If it were briefly an hour ahead (because of a bad time server, or a
-//! failover to such a machine), the log would jump an hour ahead. Since log time never goes
-//! backwards, it would then be frozen for an hour.
-//!
-//! The log clock therefore advances at the rate of the leader's monotonic clock, and slews toward
-//! the leader's wall clock by at most 10% in either direction.
+//! It never goes back and never jumps. It advances at the rate of the leader's monotonic clock, and
+//! slews by at most 10% toward the time that the caller derives from the [`voters`]' wall clocks.
+//! A larger difference is not its concern: the leader announces a step, which the state machine
+//! adds to the timestamps.
 //!
 //! Every member tracks the log clock, although only the leader uses it. A member records on its
 //! monotonic clock when it saw the last entry, and extrapolates from there. After an hour without
@@ -15,12 +12,10 @@
 //! The caller keeps a log clock next to its [`super::Raft`] and passes the time in through
 //! [`super::Raft::set_now`].
 
+pub(crate) mod voters;
+
 use super::types::Millis;
 use super::{NUMBER_MAX, Now};
-
-/// 2026-01-01. No leader ran before this date, so an earlier time means that the machine's clock
-/// has not been set yet.
-const EARLIEST_MS: Millis = 1_767_225_600_000;
 
 /// The maximum slew rate is `1 / DRIFT_SHARE`.
 const DRIFT_SHARE: u64 = 10;
@@ -46,7 +41,8 @@ pub struct LogClock {
 
 impl LogClock {
     /// The timestamp for entries that a leader appends now, given the last entry's timestamp
-    /// `last_at_ms`. Never earlier than `last_at_ms` or any previous result.
+    /// `last_at_ms`. Never earlier than `last_at_ms` or any previous result. `now.unix_ms` is the
+    /// time to slew toward.
     pub fn lead(&mut self, now: Now, last_at_ms: Millis) -> Millis {
         let passed = self.passed_micros(now);
         let expected = self.time_micros + passed;
@@ -57,7 +53,6 @@ impl LogClock {
         let is_steady = self.reached_ahead_ms.is_some_and(|ms| ms.abs_diff(ahead_ms) <= 1);
         let time = match () {
             () if !self.is_set() => wall,
-            () if now.unix_ms < EARLIEST_MS => expected,
             () if is_steady && wall.abs_diff(expected) <= ROUNDING_MICROS => {
                 wall.max(self.time_micros)
             }
@@ -79,9 +74,7 @@ impl LogClock {
         let passed = self.passed_micros(now);
         self.asked_ms = now.monotonic_ms;
         let time = match () {
-            () if !self.is_set() && last_at_ms < EARLIEST_MS => {
-                return now.unix_ms.max(last_at_ms);
-            }
+            () if !self.is_set() && last_at_ms == 0 => return now.unix_ms,
             () if last_at_ms == self.last_at_ms => {
                 return (self.time_micros + passed) / 1000;
             }
@@ -92,7 +85,7 @@ impl LogClock {
 
     /// Whether the clock has a valid time to extrapolate from.
     fn is_set(&self) -> bool {
-        self.time_micros >= EARLIEST_MS * 1000
+        self.time_micros > 0
     }
 
     fn passed_micros(&self, now: Now) -> u64 {

@@ -1,6 +1,7 @@
 //! Tests of the log clock with wall clocks that jump, stop and drift.
 
-use super::{DRIFT_SHARE, EARLIEST_MS, LogClock};
+use super::voters::EARLIEST_MS;
+use super::{DRIFT_SHARE, LogClock};
 use crate::raft::types::Millis;
 use crate::raft::{NUMBER_MAX, Now};
 
@@ -138,17 +139,6 @@ fn the_clock_never_precedes_another_leaders_entry() {
     // The first entry seen from a leader whose wall clock was a minute ahead.
     assert_eq!(clock.lead(at(1, START_MS + 1), START_MS + 60_000), START_MS + 60_000);
     assert_eq!(clock.lead(at(1001, START_MS + 1001), START_MS + 60_000), START_MS + 60_900);
-}
-
-#[test]
-fn an_unset_wall_clock_is_followed_only_until_it_is_set() {
-    let mut clock = LogClock::default();
-    assert_eq!(clock.follow(at(10, 20), 0), 20);
-    assert_eq!(clock.lead(at(20, 30), 0), 30);
-    assert_eq!(clock.lead(at(30, 10), 30), 30, "it never goes back");
-    assert_eq!(clock.lead(at(40, START_MS), 30), START_MS, "set at last");
-    assert_eq!(clock.lead(at(1040, 0), START_MS), START_MS + 1000, "another machine's is not");
-    assert_eq!(clock.lead(at(2040, START_MS + 2000), START_MS), START_MS + 2000);
 }
 
 #[test]

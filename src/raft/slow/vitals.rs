@@ -1,7 +1,7 @@
 //! What a member reports to another about its speed, and how that is encoded.
 
 use crate::numbers::{Index, Millis};
-use crate::raft::Allowance;
+use crate::raft::{Allowance, ClockReport};
 
 /// Larger times and sizes are invalid, so that arithmetic on them cannot overflow.
 const QUANTITY_MAX: u64 = 1 << 48;
@@ -65,11 +65,14 @@ pub struct Vitals {
     pub(super) allowance: Option<Allowance>,
     /// The caller sends this much padding ahead of these vitals, or resets it to 0.
     pub probe_bytes: u64,
+    /// The caller adds it.
+    pub(crate) clock: Option<ClockReport>,
 }
 
 impl Vitals {
     /// Little-endian 64-bit words. Level 5 has the first 13, and ignores other words and flags.
-    /// From level 7, an allowance may follow the first 15.
+    /// From level 7, an allowance may follow the first 15. From level 9, a clock may follow the
+    /// first 18.
     pub fn encode(&self) -> Vec<u8> {
         let words = [
             VERSION,
@@ -86,26 +89,30 @@ impl Vitals {
                 | u64::from(self.has_faster_links) << 1
                 | u64::from(self.is_occupied) << 2
                 | u64::from(self.is_holding_back) << 3
-                | u64::from(self.allowance.is_some()) << 4,
+                | u64::from(self.allowance.is_some()) << 4
+                | u64::from(self.clock.is_some()) << 5,
             self.received_per_second,
             self.probe_bytes,
             self.work_ms,
             self.passed_probe_bytes,
         ];
         let allowance =
-            self.allowance.iter().flat_map(|it| [it.bytes, it.small_bytes, it.bytes_max]);
-        let allowance = allowance.map(|bytes| (bytes as u64).min(QUANTITY_MAX - 1));
-        words.into_iter().chain(allowance).flat_map(u64::to_le_bytes).collect()
+            self.allowance.map(|it| [it.bytes, it.small_bytes, it.bytes_max].map(|it| it as u64));
+        let clock = self.clock.map(|it| [it.sent_ms, it.wall_ms, it.echo_ms]);
+        let optional =
+            [allowance.or(clock.and(Some([0; 3]))), clock].into_iter().flatten().flatten();
+        let optional = optional.map(|word| word.min(QUANTITY_MAX - 1));
+        words.into_iter().chain(optional).flat_map(u64::to_le_bytes).collect()
     }
 
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let sent = bytes.as_chunks().0;
-        let words: [u64; 18] =
+        let words: [u64; 21] =
             std::array::from_fn(|at| sent.get(at).copied().map_or(0, u64::from_le_bytes));
         let [version, applied, majority_applied, transit, quantities @ ..] = words;
         let [sent_ms, running_percent, stalled_percent, pause_ms, rest @ ..] = quantities;
         let [quota_percent, priority, flags, received_per_second, probe_bytes, rest @ ..] = rest;
-        let [work_ms, passed_probe_bytes, allowance @ ..] = rest;
+        let [work_ms, passed_probe_bytes, allowance @ .., read_ms, wall_ms, echo_ms] = rest;
         let [bytes, small_bytes, bytes_max] = allowance.map(|it| it as usize);
         let is_valid = version == VERSION
             && sent.len() >= 13
@@ -127,6 +134,7 @@ impl Vitals {
             passed_probe_bytes,
             allowance: (flags & 16 != 0).then_some(Allowance { bytes, small_bytes, bytes_max }),
             probe_bytes,
+            clock: (flags & 32 != 0).then_some(ClockReport { sent_ms: read_ms, wall_ms, echo_ms }),
         })
     }
 }
@@ -149,7 +157,12 @@ fn the_encoding_is_fixed_and_validated() {
         work_ms: 14,
         passed_probe_bytes: 15,
         allowance: None,
+        clock: None,
     };
+    let dated =
+        Vitals { clock: Some(ClockReport { sent_ms: 19, wall_ms: 20, echo_ms: 21 }), ..vitals };
+    assert_eq!(dated.encode()[15 * 8..], [0, 0, 0, 19, 20, 21].map(u64::to_le_bytes).concat());
+    assert_eq!(Vitals::decode(&dated.encode()), Some(dated));
     let allowance = Some(Allowance { bytes: 16, small_bytes: 17, bytes_max: 18 });
     let paced = Vitals { allowance, ..vitals };
     assert_eq!(paced.encode()[15 * 8..], [16, 17, 18].map(u64::to_le_bytes).concat());

@@ -1,6 +1,6 @@
 //! TIME, and clock skew: keys, locks and blocking commands still expire on time.
 
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use crate::client::{Client, Value};
 use crate::clock::WallClock;
@@ -60,22 +60,79 @@ fn check_ends(client: &mut Client) {
     assert!(took < Duration::from_secs(4), "{took:?}");
 }
 
+fn number(client: &mut Client, command: &str) -> i64 {
+    client.call(command).text().parse().unwrap()
+}
+
+fn true_seconds() -> i64 {
+    UNIX_EPOCH.elapsed().unwrap().as_secs() as i64
+}
+
+/// How many seconds the cluster's clock is ahead of the true time.
+fn ahead(client: &mut Client) -> i64 {
+    number(client, "EVAL return(redis.call('TIME')[1]) 0") - true_seconds()
+}
+
 #[test]
-fn ttls_and_timeouts_are_on_time_while_clocks_jump() {
+fn absolute_deadlines_follow_a_majority_and_ttls_keep_their_length() {
     let _permit = permit::heavy();
     let nodes = start([0; 3]);
-    let mut client = nodes[0].node.client();
+    let first = leader(&nodes);
+    let mut client = nodes[(first + 1) % 3].node.client();
+    let (end, mut token) = (true_seconds() + 7200, 0);
     assert_eq!(client.call("SET session v EX 600"), Value::ok());
-    for (skew, seen) in [(3600, 1), (0, 2), (-3600, 3), (0, 4)] {
-        nodes.iter().for_each(|skewed| skewed.clock.set(skew));
-        for Skewed { node, .. } in &nodes {
-            wait::until_true("the jump is told", LONG, || jumps(node) == seen);
-            assert!(node.log().contains("the clock of this machine has jumped by"));
-            assert!((offset(node) + skew).abs() < 5, "{} at {skew}", offset(node));
+    assert_eq!(client.call(&format!("SET offer v EXAT {end}")), Value::ok());
+    // In turn, the leader's clock is outvoted and part of the majority.
+    for (skew, outvoted) in [(3600, first), (-3600, first + 1), (0, first + 2)] {
+        let majority = [1, 2].map(|next| &nodes[(outvoted + next) % 3]);
+        majority.iter().for_each(|skewed| skewed.clock.set(skew));
+        wait::until_true("the cluster clock steps", LONG, || (ahead(&mut client) - skew).abs() < 5);
+        for Skewed { node, .. } in majority {
+            wait::until_true("the offset is gone", LONG, || offset(node) == 0);
         }
+        let lock = format!("SET lock ann NX EXAT {}", true_seconds() + skew + 60);
+        assert_eq!([&lock, &lock].map(|it| client.call(it)), [Value::ok(), Value::Null]);
+        assert!((40..=61).contains(&number(&mut client, "TTL lock")));
+        client.call("DEL lock");
         check_ends(&mut client);
-        let left = client.call("TTL session").text().parse::<i64>().unwrap();
-        assert!((500..=600).contains(&left), "{left}");
+        assert!((500..=600).contains(&number(&mut client, "TTL session")));
+        assert_eq!(number(&mut client, "EXPIRETIME offer"), end);
+        assert!((7100..=7201).contains(&(number(&mut client, "TTL offer") + skew)));
+        let next = number(&mut client, &format!("LOCK fence{skew} ann 1000"));
+        assert!(std::mem::replace(&mut token, next) < next);
+    }
+}
+
+#[test]
+fn one_wrong_clock_changes_nothing() {
+    let _permit = permit::light();
+    let nodes = start([0; 3]);
+    let Skewed { node, clock } = &nodes[leader(&nodes)];
+    let mut client = node.client();
+    for (skew, seen) in [(3600, 1), (-3600, 2)] {
+        clock.set(skew);
+        wait::until_true("the jump is reported", LONG, || jumps(node) == seen);
+        assert!(node.log().contains("the clock of this machine has jumped by"));
+        // In this time, a step would have come, or slewing would add up to 400 ms.
+        (0..4).for_each(|_| check_ends(&mut client));
+        let error_ms = node.number::<i64>("raft_clock_offset_ms") + skew * 1000;
+        assert!(error_ms.abs() < 200, "{error_ms} at {skew}");
+    }
+    assert!(nodes.iter().all(|it| !it.node.log().contains("stepping the cluster clock")));
+}
+
+#[test]
+fn a_new_cluster_starts_at_the_time_of_its_majority() {
+    let _permit = permit::light();
+    // Each node has a wrong clock at least once.
+    for skews in [[-600, 600, 0], [0, -600, 600]] {
+        let nodes = start(skews);
+        let token = number(&mut nodes[0].node.client(), "LOCK fence ann 1000");
+        assert!((token / 1_000_000 - true_seconds()).abs() < 30, "{token} with {skews:?}");
+        for Skewed { node, clock } in &nodes {
+            assert_eq!(node.log().contains("at their time"), clock.seconds_ahead() != 0);
+            assert!(!node.log().contains("stepping the cluster clock"));
+        }
     }
 }
 

@@ -12,9 +12,9 @@ use crate::engine::keyspace::{Change, EntryRef, Note};
 use crate::engine::state::blocked::UNTIL;
 
 pub(super) fn write_whole(effects: &mut Effects, database: u8, entry: EntryRef<'_>) {
-    let skew = effects.skew();
+    let clock = effects.clock();
     effects.write_encoded(entry.bytes(), |out, bytes_max| {
-        let mut sink = RecordSink { records: &mut Records::default(), out, skew };
+        let mut sink = RecordSink { records: &mut Records::default(), out, clock };
         let rest = records::write(&mut sink, database, entry, None, bytes_max);
         sink.cut();
         rest.is_none()

@@ -103,7 +103,7 @@ fn record_key(
         migration::write_whole(effects, before.database, entry);
     } else if !is_written {
         whole::write(&mut writer, entry, before.change != Change::Made);
-    } else if entry.deadline_ms != before.deadline_ms {
-        writer.write_deadline(entry.deadline_ms);
+    } else if entry.deadline() != before.deadline {
+        writer.write_deadline(entry.deadline());
     }
 }

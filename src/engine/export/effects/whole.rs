@@ -30,7 +30,7 @@ pub(in crate::engine) fn write(
     }
     entry.value.write_commands(&mut Whole { writer, value: entry.value });
     if entry.deadline_ms != 0 {
-        writer.write_deadline(entry.deadline_ms);
+        writer.write_deadline(entry.deadline());
     }
 }
 

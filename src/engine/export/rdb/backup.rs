@@ -115,7 +115,7 @@ impl Manifest {
             (&state.keyspace, state.sharding.shard(), saved_slots(state));
         let slot_keys = slots.iter().flat_map(SlotSet::iter).map(|it| keyspace.slot_len(it) as u64);
         Self {
-            time_ms: state.history.backup_time(keyspace.clock_ms()),
+            time_ms: state.history.backup_time(keyspace.backup_clock_ms()),
             keys: keyspace.numbers().map(|number| keyspace.visible(number).keys as u64).sum(),
             last_token: state.locks.last_token(),
             was_restored: state.history.restored_ms > 0,

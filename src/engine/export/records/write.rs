@@ -6,8 +6,9 @@ use std::ops::ControlFlow::{Break, Continue};
 use rkyv::rend::u32_le;
 
 use super::{CONTINUES, FIRST, Head, Kind, Records, USED, VERSION_BITS};
+use crate::engine::base::deadline::StoredDeadline;
 use crate::engine::base::records::{CHUNK_BYTES, Flow, ItemSink, word};
-use crate::engine::base::skew::Skew;
+use crate::engine::base::skew::TargetClock;
 use crate::engine::keyspace::EntryRef;
 use crate::engine::types::resume::Position;
 use crate::engine::types::string::StringRef;
@@ -44,9 +45,9 @@ pub struct Layout {
 pub trait Sink {
     fn layout(&self) -> Layout;
 
-    /// How far the reader's clock is ahead.
-    fn skew(&self) -> Skew {
-        Skew::default()
+    /// The reader's clock.
+    fn clock(&self) -> TargetClock {
+        TargetClock::default()
     }
 
     /// The records of the open chunk.
@@ -174,7 +175,7 @@ impl<S: Sink> Encoder<'_, S> {
         self.word(0);
         self.string(key, bytes);
         if is_first || self.layout.is_resumable {
-            self.number(self.deadline(entry.deadline_ms));
+            self.number(self.deadline(entry.deadline()));
             self.number(bits << VERSION_BITS | entry.version());
             entry.value.record_header().into_iter().for_each(|number| self.number(number));
         }
@@ -264,8 +265,8 @@ impl<S: Sink> ItemSink for Encoder<'_, S> {
     }
 
     #[inline]
-    fn deadline(&self, at_ms: u64) -> u64 {
-        self.output.skew().translate(at_ms)
+    fn deadline(&self, deadline: StoredDeadline) -> u64 {
+        self.output.clock().deadline(deadline).bits()
     }
 
     fn is_linear(&self) -> bool {

@@ -7,12 +7,13 @@
 //! TOKEN token                            the highest fencing token
 //! MARK expires-until keys keys-total     ends each piece: the limit on expiry, and the progress
 //! command ...                            an effect, as for a Redis replica
-//! IN database operation ...              a REPLAY, GRANT or effect outside database 0
+//! ABSOLUTE key [field]                   the deadline is a Unix time; since level 9
+//! IN database operation ...              an operation on a key outside database 0
 //! ```
 
 use crate::engine::base::number::unsigned;
 use crate::engine::base::reply::Reply;
-use crate::engine::base::skew::Skew;
+use crate::engine::base::skew::TargetClock;
 use crate::engine::export::records::{Layout, Records, Sink};
 
 pub const RECORDS: &[u8] = b"RECORDS";
@@ -51,7 +52,7 @@ fn read_length(rest: &mut &[u8], prefix: u8) -> Option<usize> {
 pub struct RecordSink<'a> {
     pub records: &'a mut Records,
     pub out: &'a mut Reply,
-    pub skew: Skew,
+    pub clock: TargetClock,
 }
 
 impl Sink for RecordSink<'_> {
@@ -59,8 +60,8 @@ impl Sink for RecordSink<'_> {
         Layout { is_resumable: true, ..Layout::default() }
     }
 
-    fn skew(&self) -> Skew {
-        self.skew
+    fn clock(&self) -> TargetClock {
+        self.clock
     }
 
     fn records(&mut self) -> &mut Records {

@@ -8,7 +8,7 @@ use super::payload::{self, GRANT, MARK, RecordSink, TOKEN};
 use crate::engine::base::bytes::SmallBytes;
 use crate::engine::base::records::CHUNK_BYTES;
 use crate::engine::base::reply::{Reply, first_reply_len};
-use crate::engine::base::skew::Skew;
+use crate::engine::base::skew::TargetClock;
 use crate::engine::export::effects::Effects;
 use crate::engine::export::records::{self, Bookmark, Records, Sink};
 use crate::engine::keyspace::{EntryRef, Keyspace, Place, Visit, WalkProgress};
@@ -74,7 +74,7 @@ pub struct Sender {
     marked_ms: Millis,
     /// Where to continue in the table of locks.
     next_lock: Option<Place>,
-    skew: Skew,
+    clock: TargetClock,
 }
 
 impl Sender {
@@ -98,13 +98,13 @@ impl Sender {
             caught_up_ms: 0,
             marked_ms: 0,
             next_lock: Some((0, SmallBytes::new(b""))),
-            skew: Skew::default(),
+            clock: TargetClock::default(),
         }
     }
 
     /// Translates all deadlines to the target's clock.
-    pub(crate) fn with_skew(self, skew: Skew) -> Self {
-        Self { skew, ..self }
+    pub(crate) fn with_clock(self, clock: TargetClock) -> Self {
+        Self { clock, ..self }
     }
 
     pub fn is_copying(&self) -> bool {
@@ -154,7 +154,7 @@ impl Sender {
                 self.measure(keyspace, cursor, bytes, room)?
             }
             Phase::Ready => {
-                keyspace.begin_migration(&self.slots, self.skew, bytes_max);
+                keyspace.begin_migration(&self.slots, self.clock, bytes_max);
                 (self.phase, self.bytes_max) = (Phase::Copying, bytes_max);
                 self.caught_up_ms = keyspace.clock_ms().min(keyspace.expired_until_ms());
                 self.progress.keys_total = keyspace.slots_len(&self.slots) as u64;
@@ -199,7 +199,7 @@ impl Sender {
 
     fn visit(&mut self, database: u8, entry: EntryRef<'_>, goal: usize) -> Visit {
         let mut sink =
-            RecordSink { records: &mut self.records, out: &mut self.out, skew: self.skew };
+            RecordSink { records: &mut self.records, out: &mut self.out, clock: self.clock };
         self.unfinished = records::write(&mut sink, database, entry, self.unfinished.take(), goal);
         self.progress.keys += u64::from(self.unfinished.is_none());
         match self.unfinished {
@@ -329,7 +329,7 @@ impl Sender {
     }
 
     fn cut_records(&mut self) {
-        RecordSink { records: &mut self.records, out: &mut self.out, skew: self.skew }.cut();
+        RecordSink { records: &mut self.records, out: &mut self.out, clock: self.clock }.cut();
     }
 
     fn has_open_piece(&self) -> bool {
@@ -347,7 +347,7 @@ impl Sender {
         self.cut_records();
         let Progress { keys, keys_total, .. } = self.progress;
         self.marked_ms = expires_until_ms;
-        let until_ms = self.skew.translate(expires_until_ms);
+        let until_ms = self.clock.translate(expires_until_ms);
         payload::write(&mut self.out, &[MARK], &[until_ms, keys, keys_total]);
         self.pieces.push(mem::take(&mut self.out.buffer));
     }

@@ -137,6 +137,8 @@ pub(in crate::engine) struct Request {
     pub room_max: Option<usize>,
     /// The command comes from an import source, which has already run it.
     pub is_imported: bool,
+    /// The command is an effect in a slot migration.
+    pub(in crate::engine) is_migrated: bool,
     /// The rules of the server that has sent the command, if it does not come from a client.
     pub json_dialect: Option<Dialect>,
     /// That server may have `json-auto-create-deep-paths` on.

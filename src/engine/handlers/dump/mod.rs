@@ -13,6 +13,7 @@ use crate::engine::command::Cost::Linear;
 use crate::engine::command::Effect::Whole;
 use crate::engine::command::{Categories, CommandSpec, Docs, Flags, Keys, access};
 use crate::engine::export::rdb::{self, Loaded, RdbError};
+use crate::engine::handlers::options::TimeForm;
 use crate::engine::keyspace::Deadline;
 use crate::engine::types::hash::rdb::check_field_deadlines;
 use crate::engine::types::stream;
@@ -146,7 +147,7 @@ pub(super) fn restore_within(
     context.request.work.add_result(value.view().element_count(), 0);
     let deadline = match ttl_ms {
         0 => Deadline::Clear,
-        at_ms if options.is_absolute => Deadline::At(at_ms),
+        at_ms if options.is_absolute => context.deadline(TimeForm::UnixMillis, at_ms),
         ttl_ms => {
             let at_ms = context.now_ms + ttl_ms;
             i64::try_from(at_ms).map_err(|_| CommandError::InvalidExpire("restore"))?;
@@ -155,7 +156,7 @@ pub(super) fn restore_within(
     };
     let clock_ms = context.keyspace.clock_ms();
     let is_over = remove_due(&mut value, clock_ms);
-    let is_due = matches!(deadline, Deadline::At(at_ms) if at_ms <= clock_ms);
+    let is_due = deadline.time().is_some_and(|at_ms| at_ms <= clock_ms);
     let old_type = context.keyspace.overwritten_type(context.database, key);
     // Remove the old value first, so that the key counts as new.
     let is_removed = context.keyspace.remove(context.database, key);

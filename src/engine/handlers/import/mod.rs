@@ -15,6 +15,7 @@ use crate::engine::command::Effect::{ByHandler, Nothing, Whole};
 use crate::engine::command::{CommandSpec, Docs, Flags, Forward, Keys, NodeAction};
 use crate::engine::export::effects::whole;
 use crate::engine::export::rdb::{self, Continuation, RdbError};
+use crate::engine::handlers::options::TimeForm;
 use crate::engine::keyspace::{Deadline, EntryRef};
 use crate::engine::state::import::{Fence, FencedNode, Origin, source};
 use crate::engine::types::data_type::DataType;
@@ -231,7 +232,10 @@ fn extend(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     if is_nothing || is_due {
         // There is nothing to add, or the key has expired.
     } else if context.keyspace.peek(database, key).is_none() {
-        let deadline = if deadline_ms == 0 { Deadline::Clear } else { Deadline::At(deadline_ms) };
+        let deadline = match deadline_ms {
+            0 => Deadline::Clear,
+            at_ms => context.deadline(TimeForm::UnixMillis, at_ms),
+        };
         context.keyspace.store(database, key, part, deadline);
     } else {
         let copy = context.keyspace.is_recording().then(|| part.clone());

@@ -147,7 +147,7 @@ fn set_deadline(
     if applies {
         match u64::try_from(deadline_ms) {
             Ok(at_ms) if at_ms > context.keyspace.clock_ms() => {
-                let deadline = Deadline::At(at_ms);
+                let deadline = context.deadline(form, at_ms);
                 context.keyspace.set_deadline(context.database, key, deadline);
                 context.notify(EventClasses::GENERIC, "expire", key);
             }
@@ -278,10 +278,7 @@ fn copy(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     // Allow for overhead beyond the accounted size.
     context.room().check(entry.bytes() + entry.bytes() / 4)?;
     let value = entry.value.to_value();
-    let deadline = match entry.deadline_ms {
-        0 => Deadline::Clear,
-        at_ms => Deadline::At(at_ms),
-    };
+    let deadline = entry.deadline().into();
     let old_type = context.keyspace.overwritten_type(target, to);
     // Remove the old value first, so that the key counts as new.
     context.keyspace.remove(target, to);

@@ -104,8 +104,8 @@ fn check_level(context: &Context<'_>, feature: Feature) -> Result {
     refusal.map_or(Ok(()), |text| Err(CommandError::Text(text.into())))
 }
 
-/// RAFT.SHARD CLOCK token: makes later fencing tokens exceed `token`. Replies with the log clock
-/// and the last token.
+/// RAFT.SHARD CLOCK token: makes later fencing tokens exceed `token`. Replies with the cluster
+/// clock and the last token.
 fn clock(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     check_level(context, Feature::DrainedHandover)?;
     let token = unsigned(arguments[0]).filter(|token| *token <= receiver::NUMBER_MAX);
@@ -177,7 +177,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         "Internal: runs the next change to the users, functions or settings of all shards.")
         .since(Feature::OrderedChanges.level()).takes("change:string command:string arg:string*")
         .sends(Nothing).samples(&["1 1 1 !"]),
-    sub("clock", 3, LOGGED, clock, "Internal: returns the log clock, and raises the fencing token.")
+    sub("clock", 3, LOGGED, clock, "Internal: returns the time, and raises the fencing token.")
         .since(Feature::DrainedHandover.level())
         .takes("token:integer").sends(Nothing).samples(&["1 !"]),
     sub("counted", 4, LOGGED, bus::counted, "Internal: stores another shard's subscriber counts.")

@@ -5,6 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use rkyv::rend::u32_le;
 
 use crate::engine::base::bytes::SmallBytes;
+use crate::engine::base::deadline::StoredDeadline;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::unsigned;
 use crate::engine::base::records::{Malformed, Words};
@@ -19,8 +20,11 @@ use crate::engine::export::transfer::payload::{self, GRANT, MARK, RECORDS, REPLA
 use crate::engine::handlers::Context;
 use crate::engine::keyspace::{Deadline, Keyspace, Place};
 use crate::engine::state::locks::is_owned;
+use crate::engine::types::expiring::Expiring;
+use crate::engine::types::hash::Hash;
 use crate::engine::types::json::dialect::Dialect;
-use crate::engine::types::value::Value;
+use crate::engine::types::set::Set;
+use crate::engine::types::value::{Value, ValueRef};
 use crate::level::Feature;
 use crate::numbers::Millis;
 use crate::shard::{self, JobId, Progress, Refusal, Request};
@@ -173,6 +177,9 @@ impl Context<'_> {
                 let end_ms = unit.now_ms.saturating_add(lease_ms).min(i64::MAX as u64);
                 self.adopt_lock((database, SmallBytes::new(key)), owner, number(token)?, end_ms)?;
             }
+            [Effects::ABSOLUTE, key, ref field @ ..] if self.level.has(Feature::ClockSteps) => {
+                self.mark_absolute(database, key, field)?;
+            }
             [REPLAY, time, has_failed, ref argv @ ..] => {
                 self.run_effect(database, argv, number(time)?, number(has_failed)? != 0)?;
             }
@@ -212,6 +219,28 @@ impl Context<'_> {
         adopted.map_err(|error| Failure::Diverged(error.to_string()))
     }
 
+    fn mark_absolute(&mut self, database: u8, key: &[u8], field: &[&[u8]]) -> Result {
+        if !self.keyspace.is_incoming(database, key) {
+            return Err(Failure::Malformed);
+        }
+        let Some(entry) = self.keyspace.peek(database, key) else { return Ok(()) };
+        match (field, entry.value, entry.deadline_ms) {
+            ([], _, 0) => {}
+            ([], _, at_ms) => {
+                _ = self.keyspace.set_deadline(database, key, Deadline::Absolute(at_ms))
+            }
+            ([field], ValueRef::Hash(_), _) => {
+                mark_field::<Hash>(self.keyspace, database, key, field)
+            }
+            ([field], ValueRef::Set(_), _) => {
+                mark_field::<Set>(self.keyspace, database, key, field)
+            }
+            _ => return Err(Failure::Malformed),
+        }
+        self.keyspace.settle();
+        Ok(())
+    }
+
     fn run_effect(
         &mut self,
         database: u8,
@@ -231,9 +260,9 @@ impl Context<'_> {
         // Errors are written regardless.
         reply.set_bound(ReplyBound::Discard);
         (self.now_ms, self.request.work) = (now_ms, Work::default());
-        self.request.json_dialect = Some(Dialect::Mayfly);
+        (self.request.json_dialect, self.request.is_migrated) = (Some(Dialect::Mayfly), true);
         self.call(&Command::new(id, database, argv[1..].iter().copied().collect()), &mut reply);
-        self.request.json_dialect = None;
+        (self.request.json_dialect, self.request.is_migrated) = (None, false);
         let error = reply.buffer.strip_prefix(b"-").map(String::from_utf8_lossy);
         match error {
             _ if error.is_some() == must_fail => Ok(()),
@@ -244,6 +273,14 @@ impl Context<'_> {
             }
         }
     }
+}
+
+fn mark_field<K: Expiring>(keyspace: &mut Keyspace, database: u8, key: &[u8], field: &[u8]) {
+    _ = keyspace.change_expiring(database, key, |value: &mut K| {
+        value
+            .deadline(field)
+            .map(|at_ms| value.store_deadline(field, StoredDeadline::new(at_ms, true)))
+    });
 }
 
 fn check_database(keyspace: &Keyspace, database: u8) -> Result {
@@ -286,12 +323,13 @@ fn store_record(
     words: &mut Words<'_>,
     headroom: usize,
 ) -> Result {
-    let (key, deadline_ms, _version) = (words.bytes()?, words.number()?, words.number()?);
+    let (key, deadline, _version) = (words.bytes()?, words.number()?, words.number()?);
     check_database(keyspace, database)?;
-    if !keyspace.is_incoming(database, key) || deadline_ms > i64::MAX as u64 {
+    let is_known = deadline <= i64::MAX as u64 || keyspace.level().has(Feature::ClockSteps);
+    if !keyspace.is_incoming(database, key) || !is_known {
         return Err(Failure::Malformed);
     }
-    let deadline = if deadline_ms == 0 { Deadline::Clear } else { Deadline::At(deadline_ms) };
+    let deadline = StoredDeadline::from_bits(deadline).into();
     let (mut partial, items) = (Partial::begin(kind, words)?, words.word()?);
     if (kind, flags, items) == (Kind::STRING, FIRST, 1) {
         keyspace.store_string(database, key, words.bytes()?, deadline);

@@ -85,7 +85,7 @@ impl Keyspace {
         let facts = FlushFacts {
             database: flushed_as,
             index: self.version,
-            clock_ms: self.entry_clock_ms,
+            clock_ms: self.backup_clock_ms(),
             counts: KeyCounts { keys, volatile },
             bytes: flushed.size.footprint,
             is_evictable: self.eviction_policy().is_some_and(covers_all)

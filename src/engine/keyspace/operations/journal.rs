@@ -5,14 +5,14 @@
 use std::ops::Range;
 
 use crate::engine::base::bytes::SmallBytes;
-use crate::engine::base::skew::Skew;
+use crate::engine::base::deadline::StoredDeadline;
+use crate::engine::base::skew::TargetClock;
 use crate::engine::base::slot::SlotFilter;
 use crate::engine::keyspace::effects::{CommandWriter, Effects, EffectsMark};
 use crate::engine::keyspace::table::Position;
 use crate::engine::keyspace::{EntryRef, Keyspace};
 use crate::engine::types::stream::StreamId;
 use crate::engine::types::value::ValueRef;
-use crate::numbers::Millis;
 use crate::shard::SlotSet;
 
 #[derive(Default)]
@@ -28,7 +28,7 @@ pub(in crate::engine) struct Note {
     pub database: u8,
     pub key: SmallBytes,
     pub change: Change,
-    pub deadline_ms: Millis,
+    pub deadline: StoredDeadline,
     /// The number of elements of a collection or stream.
     pub len: usize,
     /// A stream's last id and accounted size.
@@ -69,9 +69,14 @@ impl Keyspace {
         self.journal.take_if(|journal| journal.for_migration.is_none());
     }
 
-    pub(super) fn record_migration(&mut self, slots: &SlotSet, skew: Skew, bytes_max: usize) {
+    pub(super) fn record_migration(
+        &mut self,
+        slots: &SlotSet,
+        clock: TargetClock,
+        bytes_max: usize,
+    ) {
         let effects =
-            Effects::for_migration(SlotFilter::new(slots, self.layout()), skew, bytes_max);
+            Effects::for_migration(SlotFilter::new(slots, self.layout()), clock, bytes_max);
         self.journal.get_or_insert_default().for_migration = Some(effects);
         self.events.note();
     }
@@ -196,8 +201,8 @@ impl Journal {
             ValueRef::Stream(stream) => (stream.log.last_id(), stream.bytes()),
             _ => Default::default(),
         };
-        let (key, deadline_ms) = (entry.key.into(), entry.deadline_ms);
-        self.notes.push(Note { database, key, change, deadline_ms, len, last_id, bytes });
+        let (key, deadline) = (entry.key.into(), entry.deadline());
+        self.notes.push(Note { database, key, change, deadline, len, last_id, bytes });
     }
 
     /// Records that an entry is about to be renamed or moved to another database.

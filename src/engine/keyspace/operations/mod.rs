@@ -15,6 +15,7 @@ pub(super) mod reseed;
 pub(super) mod scan;
 mod shard;
 mod snapshot;
+mod step;
 pub(super) mod undo;
 mod usage;
 mod write;

@@ -4,6 +4,7 @@ use std::hash::{Hash, Hasher as _};
 
 use rapidhash::v3::{RapidSecrets, RapidStreamHasherV3};
 
+use crate::engine::keyspace::entry::Deadlines;
 use crate::engine::keyspace::parts::Part;
 use crate::engine::keyspace::{EntryRef, Keyspace};
 use crate::level::Feature;
@@ -261,10 +262,10 @@ impl Keyspace {
     /// One entry's contribution to [`Keyspace::digest`], which is the order-independent sum of
     /// these.
     pub fn digest_of(database: u8, entry: EntryRef<'_>) -> u128 {
-        let EntryRef { key, value, deadline_ms, .. } = entry;
+        let (key, value, deadline) = (entry.key, entry.value, Deadlines(entry));
         match value.compressed() {
-            Some(stored) => digest_of(&(database, key, stored, deadline_ms, entry.version())),
-            None => digest_of(&(database, key, value, deadline_ms, entry.version())),
+            Some(stored) => digest_of(&(database, key, stored, deadline, entry.version())),
+            None => digest_of(&(database, key, value, deadline, entry.version())),
         }
     }
 

@@ -1,7 +1,7 @@
 //! The keyspace of a shard: counting, deleting and migrating hash slots.
 
 use crate::engine::base::event::Event;
-use crate::engine::base::skew::Skew;
+use crate::engine::base::skew::TargetClock;
 use crate::engine::base::slot::{Layout, SlotFilter};
 use crate::engine::base::work::steps_of_bytes;
 use crate::engine::keyspace::databases::NEVER;
@@ -150,13 +150,13 @@ impl Keyspace {
     pub(in crate::engine) fn begin_migration(
         &mut self,
         slots: &SlotSet,
-        skew: Skew,
+        clock: TargetClock,
         bytes_max: usize,
     ) {
         self.begin_walk();
         self.restrict_walk(slots);
         self.limit_walk(bytes_max);
-        self.record_migration(slots, skew, bytes_max);
+        self.record_migration(slots, clock, bytes_max);
     }
 
     /// A time up to which every key or field that expires has been removed and reported.

@@ -18,6 +18,7 @@ use std::ops::Range;
 use indexmap::IndexMap;
 
 use crate::engine::base::bytes::SmallBytes;
+use crate::engine::base::deadline::StoredDeadline;
 use crate::engine::keyspace::removed_entries::{PACKED_BYTES_MAX, RemovedEntries};
 use crate::engine::keyspace::table::Position;
 use crate::engine::keyspace::{Change, Database, Entry, EntryRef, Keyspace, Place};
@@ -25,7 +26,6 @@ use crate::engine::types::containers::undo_log::UndoLog;
 use crate::engine::types::value::{Value, ValueRef};
 use crate::hashing::SecretState;
 use crate::level::Feature;
-use crate::numbers::Millis;
 
 /// Up to this size, copying an entry is about as fast as starting an undo log for it.
 const COPIED_BYTES_MAX: usize = 192;
@@ -113,7 +113,7 @@ pub(in crate::engine) struct Undo {
     origins: Vec<u8>,
     /// The entry whose value is recording undo steps (with its current database number), and its
     /// previous deadline.
-    logged_key: Option<(Place, Millis)>,
+    logged_key: Option<(Place, StoredDeadline)>,
     /// The ranges of a string that the running command has declared it will overwrite.
     patch: Option<Vec<Range<usize>>>,
 }
@@ -121,8 +121,8 @@ pub(in crate::engine) struct Undo {
 enum Step {
     Made(Place),
     Was(u8, Entry),
-    Changed { place: Place, deadline_ms: Millis, undo_log: UndoLog<Value> },
-    Moved { from: Place, to: Place, deadline_ms: Millis },
+    Changed { place: Place, deadline: StoredDeadline, undo_log: UndoLog<Value> },
+    Moved { from: Place, to: Place, deadline: StoredDeadline },
     Flushed { origin: u8, flushed_as: u8, keys: Box<Database> },
 }
 
@@ -156,14 +156,14 @@ impl Undo {
     fn copy(&mut self, place: Place, entry: EntryRef<'_>) {
         self.set_spent(&place, SAVED);
         let (value, stamp) = (entry.value.to_value(), entry.stamp.clone());
-        let copy = Entry { key: place.1, value, deadline_ms: entry.deadline_ms, stamp };
+        let copy = Entry { key: place.1, value, deadline: entry.deadline(), stamp };
         self.steps.push(Step::Was(place.0, copy));
     }
 
-    fn add_undo_log(&mut self, place: Place, deadline_ms: Millis, undo_log: UndoLog<Value>) {
+    fn add_undo_log(&mut self, place: Place, deadline: StoredDeadline, undo_log: UndoLog<Value>) {
         let bytes = size_of::<Step>() + place.1.len() + undo_log.bytes();
         self.set_spent(&place, self.spent(&place) + bytes);
-        self.steps.push(Step::Changed { place, deadline_ms, undo_log });
+        self.steps.push(Step::Changed { place, deadline, undo_log });
     }
 }
 
@@ -256,12 +256,12 @@ impl Keyspace {
     }
 
     pub(super) fn end_undo_log(&mut self) {
-        let Some(((database, key), deadline_ms)) = self.undo.logged_key.take() else { return };
+        let Some(((database, key), deadline)) = self.undo.logged_key.take() else { return };
         let hash = self.hash(&key);
         let table = &mut self.databases[database].table;
         let position = table.position(hash, &key).expect("invariant: ended before a removal");
         let undo_log = table.value_mut(&self.hasher, position).end_undo_log();
-        self.undo.add_undo_log((self.undo.origin(database), key), deadline_ms, undo_log);
+        self.undo.add_undo_log((self.undo.origin(database), key), deadline, undo_log);
     }
 
     /// Records an undo step for an entry that is about to be modified or has just been created. One
@@ -295,15 +295,15 @@ impl Keyspace {
         if undo.is_worth_a_copy(&place, entry) {
             return undo.copy(place, entry);
         }
-        let deadline_ms = entry.deadline_ms;
+        let deadline = entry.deadline();
         if let (ValueRef::String(_), Change::Deadline) = (entry.value, change) {
-            return undo.add_undo_log(place, deadline_ms, UndoLog::default());
+            return undo.add_undo_log(place, deadline, UndoLog::default());
         }
         let (patch, object) = (undo.patch.take(), home.table.object_mut(position));
         if let Some(undo_log) = patch.and_then(|ranges| object.as_ref()?.before_patch(ranges)) {
-            undo.add_undo_log(place, deadline_ms, undo_log);
+            undo.add_undo_log(place, deadline, undo_log);
         } else if object.is_some_and(Value::begin_undo_log) {
-            undo.logged_key = Some(((database, place.1), deadline_ms));
+            undo.logged_key = Some(((database, place.1), deadline));
         } else {
             undo.copy(place, home.table.at(position));
         }
@@ -398,7 +398,7 @@ impl Keyspace {
         undo.charge.step_bytes += CHANGED_KEY_BYTES + 2 * to.1.heap_bytes();
         undo.set_spent(&from, SAVED);
         undo.set_spent(&to, spent + size_of::<Step>() + from.1.len() + to.1.len());
-        undo.steps.push(Step::Moved { from, to, deadline_ms: entry.deadline_ms });
+        undo.steps.push(Step::Moved { from, to, deadline: entry.deadline() });
         true
     }
 
@@ -505,14 +505,14 @@ impl Keyspace {
         match step {
             Step::Made(place) => drop(self.take_held(place.0, &place.1)),
             Step::Was(database, it) => self.put_back(database, it),
-            Step::Changed { place, deadline_ms, undo_log } => {
+            Step::Changed { place, deadline, undo_log } => {
                 let mut entry = self.take_held(place.0, &place.1).expect(THERE);
                 undo_log.walk_back(&mut entry.value);
-                self.put_back(place.0, Entry { deadline_ms, ..entry });
+                self.put_back(place.0, Entry { deadline, ..entry });
             }
-            Step::Moved { from, to, deadline_ms } => {
+            Step::Moved { from, to, deadline } => {
                 let entry = self.take_held(to.0, &to.1).expect(THERE);
-                self.put_back(from.0, Entry { key: from.1, deadline_ms, ..entry });
+                self.put_back(from.0, Entry { key: from.1, deadline, ..entry });
             }
             Step::Flushed { origin: database, keys: previous, .. } => {
                 self.settle();

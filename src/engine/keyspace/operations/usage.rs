@@ -38,7 +38,7 @@ impl Keyspace {
     #[inline]
     pub(in crate::engine) fn begin_usage(&mut self, index: u64, at_ms: Millis) {
         self.usage.begin(index, at_ms);
-        let clock_ms = self.clock_ms;
+        let clock_ms = self.log_clock_ms();
         self.tick_adaptive_if(|_| clock_ms != 0 && at_ms / IDLE_TICK_MS > clock_ms / IDLE_TICK_MS);
     }
 

@@ -3,6 +3,7 @@
 use super::fields;
 use super::memory::Scope;
 use crate::engine::base::bytes::are_same;
+use crate::engine::base::deadline::StoredDeadline;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
 use crate::engine::base::settings::Settings;
@@ -99,7 +100,7 @@ impl Keyspace {
         entry: Entry,
         usage: Option<u64>,
     ) -> bool {
-        let Entry { key, value, deadline_ms, stamp } = entry;
+        let Entry { key, value, deadline, stamp } = entry;
         let hash = self.hash(&key);
         if self.databases[database].table.position(hash, &key).is_some() {
             return false;
@@ -109,7 +110,7 @@ impl Keyspace {
         self.settle();
         let table = &mut self.databases[database].table;
         let position = table.insert(&self.hasher, (hash, &key), Content::Value(value), stamp);
-        table.set_deadline(position, deadline_ms);
+        table.set_deadline(position, deadline);
         self.open_new(database, position);
         self.move_field_deadline(database, hash, 0, fields);
         self.settle();
@@ -160,10 +161,7 @@ impl Keyspace {
         if let Some(journal) = journal.as_mut().filter(|_| !self.is_hidden(target, to)) {
             journal.note_move(database, entry.view(), target, to);
         }
-        let deadline = match entry.deadline_ms {
-            0 => Deadline::Clear,
-            at_ms => Deadline::At(at_ms),
-        };
+        let deadline = entry.deadline.into();
         self.remove(target, to);
         let is_saving = self.undo.is_on;
         self.undo.is_on = is_saving && !self.save_move(database, entry.view(), (target, to));
@@ -472,12 +470,13 @@ impl Keyspace {
 
     #[inline]
     pub(super) fn move_deadline(&mut self, database: u8, position: Position, deadline: Deadline) {
-        let deadline_ms = match deadline {
-            Deadline::Clear => 0,
+        let deadline = match deadline {
+            Deadline::Clear => StoredDeadline::NONE,
             Deadline::Keep => return,
-            Deadline::At(at_ms) => at_ms.max(1),
+            Deadline::At(at_ms) => StoredDeadline::new(at_ms.max(1), false),
+            Deadline::Absolute(at_ms) => StoredDeadline::new(at_ms.max(1), true),
         };
-        self.databases[database].table.set_deadline(position, deadline_ms);
+        self.databases[database].table.set_deadline(position, deadline);
     }
 
     /// Like [`Keyspace::store`], for a string.
@@ -518,7 +517,7 @@ impl Keyspace {
         let keeps_size = match deadline {
             Deadline::Keep => true,
             Deadline::Clear => table.deadline(position) == 0,
-            Deadline::At(_) => table.deadline(position) != 0,
+            Deadline::At(_) | Deadline::Absolute(_) => table.deadline(position) != 0,
         };
         if !keeps_size {
             return false;
@@ -527,7 +526,7 @@ impl Keyspace {
         stamp.set_version(self.version);
         self.usage.note_write(stamp);
         self.touch(database, hash, key);
-        if let Deadline::At(_) = deadline {
+        if deadline.time().is_some() {
             self.move_deadline(database, position, deadline);
         }
         true

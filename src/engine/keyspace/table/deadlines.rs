@@ -9,6 +9,8 @@ use std::collections::{BTreeSet, BinaryHeap};
 
 use super::segment::Segment;
 use super::{Hasher, Position, Table};
+use crate::engine::base::deadline::StoredDeadline;
+use crate::engine::base::skew::Skew;
 use crate::engine::keyspace::EntryRef;
 use crate::numbers::Millis;
 
@@ -67,19 +69,41 @@ impl Table {
         self.segments[position.segment as usize].deadline(position.number)
     }
 
-    /// Sets an entry's deadline, or clears it with 0.
+    /// Sets or clears an entry's deadline.
     #[inline]
-    pub fn set_deadline(&mut self, position: Position, new: Millis) {
+    pub fn set_deadline(&mut self, position: Position, deadline: StoredDeadline) {
         let segment = &mut self.segments[position.segment as usize];
-        if segment.deadline(position.number) != new {
-            let first = segment.first_deadline();
-            let old = segment.set_deadline(position.number, new);
+        if segment.stored_deadline(position.number) != deadline {
+            let (first, new) = (segment.first_deadline(), deadline.ms());
+            let old = segment.set_deadline(position.number, deadline);
             self.schedule.count(old, new);
             self.schedule.update(segment, first);
             if self.slot_counts.is_some() && (old == 0 || new == 0) {
                 self.count_in_slot(position, 0, if old == 0 { 1 } else { -1 });
             }
         }
+    }
+
+    /// Moves the deadlines along with a step of the clock. Returns whether any has moved.
+    pub fn follow_step(&mut self, step: Skew) -> bool {
+        let mut has_moved = false;
+        for segment in &mut self.segments {
+            let first = segment.first_deadline();
+            segment.follow_step(step, |old, new| {
+                self.schedule.count(old, new);
+                has_moved = true;
+            });
+            self.schedule.update(segment, first);
+        }
+        has_moved
+    }
+
+    /// The hashes of the keys with a TTL in the segment of `hash`, and the start of the next one.
+    pub fn ttls_of_segment(&self, hasher: &Hasher, hash: u64) -> (Vec<u64>, Option<u64>) {
+        let segment = &self.segments[self.segment_of(hash) as usize];
+        let numbers = segment.deadlines_until(Millis::MAX).map(|(_, number)| number);
+        let of_ttls = numbers.filter(|number| !segment.stored_deadline(*number).is_absolute());
+        (of_ttls.map(|number| hasher.hash(self.key_in(segment, number))).collect(), segment.end())
     }
 
     /// Replaces `hashes` with those of the next keys to expire, in order. They all have the first

@@ -31,9 +31,9 @@ impl Detached {
     /// Removes the entries of one segment.
     pub fn pop_entries(&mut self) -> Option<impl Iterator<Item = Entry>> {
         let slots = self.segments.pop()?.into_slots();
-        Some(slots.map(|(Slot { stamp, record, shape, .. }, deadline_ms)| {
+        Some(slots.map(|(Slot { stamp, record, shape, .. }, deadline)| {
             let key = SmallBytes::new(self.slabs.record(shape, record).0);
-            Entry { key, value: self.slabs.take_value(shape, record), deadline_ms, stamp }
+            Entry { key, value: self.slabs.take_value(shape, record), deadline, stamp }
         }))
     }
 

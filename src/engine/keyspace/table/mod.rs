@@ -283,7 +283,7 @@ impl Table {
         let (segment, number) = (&self.segments[position.segment as usize], position.number);
         let Slot { stamp, record, shape, .. } = segment.slot(number);
         let (key, value) = self.slabs.get(*shape, *record);
-        EntryRef { key, value, deadline_ms: segment.deadline(number), stamp }
+        EntryRef::new(key, value, segment.stored_deadline(number), stamp)
     }
 
     /// About the memory of an entry, without reading its record.
@@ -557,11 +557,11 @@ impl Table {
         let whole = std::mem::take(&mut self.segments[low as usize]);
         let (first, middle) = (whole.first_deadline(), start | 1 << (63 - depth));
         let mut halves = [start, middle].map(|at| Segment::new(at, depth + 1, whole.len() / 2));
-        for (slot, deadline_ms) in whole.into_slots() {
+        for (slot, deadline) in whole.into_slots() {
             let hash = hasher.hash(self.slabs.record(slot.shape, slot.record).0);
             let half = &mut halves[usize::from(hash >= middle)];
             let number = half.push(hash, slot);
-            half.set_deadline(number, deadline_ms);
+            half.set_deadline(number, deadline);
         }
         let [low_half, high_half] = halves;
         self.schedule.update(&low_half, first);

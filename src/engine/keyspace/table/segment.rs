@@ -12,7 +12,9 @@ use smallvec::SmallVec;
 
 use super::index::{Home, Index};
 use super::slabs::Shape;
+use crate::engine::base::deadline::StoredDeadline;
 use crate::engine::base::defrag::Defrag;
+use crate::engine::base::skew::Skew;
 use crate::engine::keyspace::entry::Stamp;
 use crate::numbers::Millis;
 use crate::sys::prefetch;
@@ -41,8 +43,8 @@ fn empty_chunk() -> Chunk {
 /// The deadlines of one chunk.
 #[derive(Debug, Default)]
 struct Deadlines {
-    /// Present only while one of the slots has a deadline. The others have 0.
-    all: Option<Box<[Millis; CHUNK_SLOTS]>>,
+    /// Present only while one of the slots has a deadline. The others have none.
+    all: Option<Box<[StoredDeadline; CHUNK_SLOTS]>>,
     /// The earliest of them, or 0.
     first: Millis,
 }
@@ -130,20 +132,25 @@ impl Segment {
 
     #[inline(always)]
     pub fn prefetch_deadline(&self, number: u32) {
-        if let Some(deadline_ms) = self.stored_deadline(number) {
-            prefetch(deadline_ms);
+        if let Some(deadline) = self.deadline_cell(number) {
+            prefetch(deadline);
         }
     }
 
     #[inline(always)]
-    fn stored_deadline(&self, number: u32) -> Option<&Millis> {
+    fn deadline_cell(&self, number: u32) -> Option<&StoredDeadline> {
         let all = self.deadlines.get(number as usize / CHUNK_SLOTS)?.all.as_ref()?;
         Some(&all[number as usize % CHUNK_SLOTS])
     }
 
     #[inline(always)]
     pub fn deadline(&self, number: u32) -> Millis {
-        self.stored_deadline(number).copied().unwrap_or(0)
+        self.stored_deadline(number).ms()
+    }
+
+    #[inline(always)]
+    pub fn stored_deadline(&self, number: u32) -> StoredDeadline {
+        self.deadline_cell(number).copied().unwrap_or_default()
     }
 
     /// The deadlines up to `last_ms`, with the numbers of their slots.
@@ -152,32 +159,48 @@ impl Segment {
         let chunks = self.deadlines.iter().zip((0..).step_by(CHUNK_SLOTS));
         chunks
             .filter(move |(chunk, _)| is_due(chunk.first))
-            .filter_map(|(chunk, first)| Some(chunk.all.as_ref()?.iter().copied().zip(first..)))
+            .filter_map(|(chunk, first)| {
+                Some(chunk.all.as_ref()?.iter().map(|it| it.ms()).zip(first..))
+            })
             .flatten()
             .filter(move |(deadline_ms, _)| is_due(*deadline_ms))
     }
 
-    /// Sets a slot's deadline, or clears it with 0. Returns the old one.
+    /// Sets or clears a slot's deadline. Returns the time of the old one.
     #[inline]
-    pub fn set_deadline(&mut self, number: u32, new: Millis) -> Millis {
-        let old = self.deadline(number);
+    pub fn set_deadline(&mut self, number: u32, new: StoredDeadline) -> Millis {
+        let old = self.stored_deadline(number);
         if old != new {
-            self.change_deadline(number as usize, old, new);
+            self.change_deadline(number as usize, old.ms(), new);
         }
-        old
+        old.ms()
     }
 
-    fn change_deadline(&mut self, number: usize, old: Millis, new: Millis) {
+    /// Moves the deadlines along with a step of the clock. Calls `moved` with each old and new time.
+    pub fn follow_step(&mut self, step: Skew, mut moved: impl FnMut(Millis, Millis)) {
+        for Deadlines { all, first } in &mut self.deadlines {
+            let Some(all) = all else { continue };
+            for deadline in all.iter_mut().filter(|it| it.after(step) != **it) {
+                moved(deadline.ms(), deadline.after(step).ms());
+                *deadline = deadline.after(step);
+            }
+            *first = earliest(all.iter().map(|it| it.ms()));
+        }
+        self.first_deadline = earliest(self.deadlines.iter().map(|chunk| chunk.first));
+    }
+
+    fn change_deadline(&mut self, number: usize, old: Millis, stored: StoredDeadline) {
+        let new = stored.ms();
         if self.deadlines.len() <= number / CHUNK_SLOTS {
             self.deadlines.resize_with(number / CHUNK_SLOTS + 1, Deadlines::default);
         }
         let chunk = &mut self.deadlines[number / CHUNK_SLOTS];
-        let all = chunk.all.get_or_insert_with(|| Box::new([0; CHUNK_SLOTS]));
-        all[number % CHUNK_SLOTS] = new;
+        let all = chunk.all.get_or_insert_with(|| Box::new([StoredDeadline::NONE; CHUNK_SLOTS]));
+        all[number % CHUNK_SLOTS] = stored;
         // Keys that were written in one batch are often neighbors, and have the same deadline.
-        let is_shared = || all[(number + 1) % CHUNK_SLOTS] == old;
+        let is_shared = || all[(number + 1) % CHUNK_SLOTS].ms() == old;
         chunk.first = match old != 0 && old == chunk.first && !is_shared() {
-            true => earliest(**all),
+            true => earliest(all.iter().map(|it| it.ms())),
             false => earliest([chunk.first, new]),
         };
         if chunk.first == 0 {
@@ -215,9 +238,9 @@ impl Segment {
         self.index.remove(home, number);
         if number != last {
             self.index.renumber(home_of_last, last, number);
-            self.set_deadline(number, self.deadline(last));
+            self.set_deadline(number, self.stored_deadline(last));
         }
-        self.set_deadline(last, 0);
+        self.set_deadline(last, StoredDeadline::NONE);
         let moved = mem::take(self.slot_mut(last));
         if (last as usize).is_multiple_of(CHUNK_SLOTS) {
             self.chunks.pop();
@@ -226,9 +249,9 @@ impl Segment {
     }
 
     /// The slots with their deadlines, in order of their numbers.
-    pub fn into_slots(mut self) -> impl Iterator<Item = (Slot, Millis)> {
+    pub fn into_slots(mut self) -> impl Iterator<Item = (Slot, StoredDeadline)> {
         let numbers = 0..self.len() as u32;
-        numbers.map(move |number| (mem::take(self.slot_mut(number)), self.deadline(number)))
+        numbers.map(move |number| (mem::take(self.slot_mut(number)), self.stored_deadline(number)))
     }
 
     pub fn defragment(&mut self, defrag: &mut Defrag<'_>) {
@@ -236,7 +259,7 @@ impl Segment {
         self.chunks.iter_mut().for_each(|chunk| defrag.boxed_with(chunk, empty_chunk));
         defrag.vec(&mut self.deadlines);
         for all in self.deadlines.iter_mut().filter_map(|chunk| chunk.all.as_mut()) {
-            defrag.boxed_with(all, || [0; CHUNK_SLOTS]);
+            defrag.boxed_with(all, || [StoredDeadline::NONE; CHUNK_SLOTS]);
         }
     }
 

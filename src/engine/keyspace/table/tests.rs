@@ -1,3 +1,4 @@
+use crate::engine::base::deadline::StoredDeadline;
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
@@ -38,7 +39,7 @@ impl Bench {
                 self.table.insert(&self.hasher, hashed, content, Stamp::new(1, 0))
             }
         };
-        self.table.set_deadline(position, deadline_ms);
+        self.table.set_deadline(position, StoredDeadline::new(deadline_ms, deadline_ms % 2 == 0));
         self.model.insert(key.to_vec(), (string.to_vec(), deadline_ms));
     }
 

@@ -24,10 +24,7 @@ impl Case<'_> {
     pub fn engine(&self) -> Engine {
         let mut engine = engine();
         let entry = self.template.keyspace.peek(0, b"k").expect("a fixture creates `k`");
-        let deadline = match entry.deadline_ms {
-            0 => Deadline::Clear,
-            at_ms => Deadline::At(at_ms),
-        };
+        let deadline = Deadline::from(entry.deadline());
         engine.keyspace.store(0, b"k", entry.value.to_value(), deadline);
         // Only the first fixture has to suit the setup. Failing calls must conform too.
         samples::run_lines(&mut engine, self.sample.setup, 1).ok();

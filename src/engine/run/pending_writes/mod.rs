@@ -86,8 +86,8 @@ impl PendingWrites {
     pub fn conflicts_with(&mut self, engine: &Engine, mut reads: Commands<'_>) -> bool {
         let (keyspace, applied) = (&engine.keyspace, Index(engine.keyspace.entry_index()));
         self.forget_applied(applied);
-        let is_due =
-            |deadline_ms: Option<Millis>| deadline_ms.is_some_and(|ms| ms <= self.clock_ms);
+        let clock_ms = keyspace.steps.cluster_time(self.clock_ms);
+        let is_due = |deadline_ms: Option<Millis>| deadline_ms.is_some_and(|ms| ms <= clock_ms);
         // XREADGROUP with CLAIM takes entries when they have been idle for long enough.
         let may_claim =
             engine.waiting.has_group_readers() && is_due(engine.waiting.next_deadline());
@@ -106,7 +106,7 @@ impl PendingWrites {
                     let hash = keyspace.hash(key);
                     conflicts |=
                         self.keys.find(hash, |it| it.0 == hash && it.1 > applied).is_some()
-                            || may_expire && keyspace.expires_by(read.database, key, self.clock_ms);
+                            || may_expire && keyspace.expires_by(read.database, key, clock_ms);
                 });
                 conflicts || reach == Reach::Unknown || is_tracked
             })

@@ -18,6 +18,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 use self::notes::Note;
 use self::notes::{Address, Span};
 use self::receipts::Receipts;
+use crate::engine::base::skew::Skew;
 use crate::engine::keyspace::{SessionId, digest_of};
 use crate::numbers::{MemberId, Millis};
 
@@ -198,6 +199,14 @@ impl Sessions {
             Some(&name) if is_agreed => _ = self.remove(name),
             Some(&name) => self.forget(name),
             None => {}
+        }
+    }
+
+    /// Moves the grace periods along with a step of the clock.
+    pub fn follow_step(&mut self, step: Skew) {
+        let of_links = self.links.values_mut().map(|link| &mut link.deadline_ms);
+        for at_ms in of_links.chain([&mut self.deadline_ms]).flatten() {
+            *at_ms = step.translate(*at_ms);
         }
     }
 

@@ -2,6 +2,7 @@
 
 use super::pairs::PairsDraft;
 use super::{Form, Hash, HashEncoding, PACKED_TABLE_LEN_MAX, RowsDraft};
+use crate::engine::base::deadline::StoredDeadline;
 use crate::engine::types::COMPACT_LEN_MAX;
 use crate::numbers::Millis;
 
@@ -58,10 +59,18 @@ impl<'a> Builder<'a> {
     /// Sets the deadline, if any, of the field that has just been set.
     #[inline]
     pub fn expire(&mut self, field: &[u8], deadline: Option<Millis>) {
-        let Some(at_ms) = deadline else { return };
+        self.expire_as(field, StoredDeadline::new(deadline.unwrap_or(0), false));
+    }
+
+    /// Like [`Builder::expire`], for a deadline that may be absolute.
+    #[inline]
+    pub fn expire_as(&mut self, field: &[u8], deadline: StoredDeadline) {
+        if deadline == StoredDeadline::NONE {
+            return;
+        }
         match &mut self.draft {
-            Some(draft) => draft.expire_last(field, at_ms),
-            None => _ = self.flush().set_deadline(field, at_ms),
+            Some(draft) => draft.expire_last(field, deadline),
+            None => _ = self.flush().store_deadline(field, deadline),
         }
     }
 

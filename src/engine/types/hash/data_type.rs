@@ -88,8 +88,8 @@ impl DataType for Hash {
             return fields
                 .try_for_each(|(field, value)| out.element(&mut next.index, &[field, value], &[]));
         }
-        fields.zip(hash.deadlines_from(next.index)).try_for_each(|((field, value), at_ms)| {
-            out.element(&mut next.index, &[field, value], &[out.deadline(at_ms)])
+        fields.zip(hash.deadlines_from(next.index)).try_for_each(|((field, value), deadline)| {
+            out.element(&mut next.index, &[field, value], &[out.deadline(deadline)])
         })
     }
 
@@ -112,7 +112,7 @@ impl DataType for Hash {
             let field = words.bytes()?;
             require(hash.set(field, words.bytes()?))?;
             if encoding & EXPIRING != 0 {
-                hash.expire(field, read_deadline(words)?);
+                hash.expire_as(field, read_deadline(words)?);
             }
             Ok(())
         })

@@ -1,6 +1,7 @@
 //! The order in which the fields of a large hash expire: by deadline, then by name.
 //!
 //! The rows store both, so this holds only their positions, in sorted runs of bounded length.
+//! The rows have no spare bit, so the mark of an absolute deadline is here too.
 
 use super::rows::Rows;
 use crate::engine::base::defrag::Defrag;
@@ -19,11 +20,20 @@ const RUN_LEN_MAX: usize = 1024;
 /// A shorter run is merged with the next one.
 const RUN_LEN_MIN: usize = RUN_LEN_MAX / 8;
 
+/// Set in the position of a row whose deadline is absolute.
+const ABSOLUTE: u32 = 1 << 31;
+
+#[inline]
+fn position_of(item: u32) -> usize {
+    (item & !ABSOLUTE) as usize
+}
+
 /// Invariant: no run is empty. A row must not move or change its deadline while it is listed.
 #[derive(Clone, Debug, Default)]
 pub(super) struct FieldDeadlines {
     runs: Vec<Chunk<Vec<u32>>>,
     len: usize,
+    absolute_len: usize,
     /// Every access to the hash reads the earliest deadline.
     first_ms: Millis,
     /// The sum of the lengths of the fields.
@@ -58,7 +68,7 @@ impl FieldDeadlines {
 
     /// The positions in order of expiry.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = usize> {
-        self.runs.iter().flat_map(|run| run.iter()).map(|position| *position as usize)
+        self.runs.iter().flat_map(|run| run.iter()).map(|item| position_of(*item))
     }
 
     /// The run, and the index in it, after the last position that `is_before`. Precondition: there
@@ -72,10 +82,10 @@ impl FieldDeadlines {
     /// Where a row is or belongs. Fields expire at one end, and are usually added at the other.
     fn seek(&self, rows: &Rows, position: usize) -> (usize, usize) {
         let (expiry, run) = (rows.expiry(position), self.runs.len() - 1);
-        let is_before = |other: &u32| rows.expiry(*other as usize) < expiry;
+        let is_before = |other: &u32| rows.expiry(position_of(*other)) < expiry;
         match self.runs[run][..] {
-            _ if self.runs[0][0] as usize == position => (0, 0),
-            [.., last] if last as usize == position => (run, self.runs[run].len() - 1),
+            _ if position_of(self.runs[0][0]) == position => (0, 0),
+            [.., last] if position_of(last) == position => (run, self.runs[run].len() - 1),
             [.., last] if is_before(&last) => (run, self.runs[run].len()),
             _ => self.partition(is_before),
         }
@@ -83,12 +93,23 @@ impl FieldDeadlines {
 
     /// The number of fields whose deadline has passed.
     pub fn due_len(&self, rows: &Rows, clock_ms: Millis) -> usize {
-        let (run, index) = self.partition(|it| rows.expiry(*it as usize).0 <= clock_ms);
+        let (run, index) = self.partition(|it| rows.expiry(position_of(*it)).0 <= clock_ms);
         index + self.runs[..run].iter().map(|run| run.len()).sum::<usize>()
     }
 
+    /// Precondition: the row is listed.
+    pub fn is_absolute(&self, rows: &Rows, position: usize) -> bool {
+        if self.absolute_len == 0 || self.absolute_len == self.len {
+            return self.absolute_len > 0;
+        }
+        let (run, index) = self.seek(rows, position);
+        self.runs[run][index] & ABSOLUTE != 0
+    }
+
     /// Precondition: the row has a deadline and is not listed.
-    pub fn insert(&mut self, rows: &Rows, position: usize) {
+    pub fn insert(&mut self, rows: &Rows, position: usize, is_absolute: bool) {
+        assert!(position < ABSOLUTE as usize, "invariant: memory ends before");
+        self.absolute_len += usize::from(is_absolute);
         let (run, index) = if self.runs.is_empty() {
             self.runs = vec![Chunk::default()];
             (0, 0)
@@ -97,7 +118,7 @@ impl FieldDeadlines {
         };
         let positions = self.runs[run].make_mut();
         positions.make_room(1);
-        positions.insert(index, position as u32);
+        positions.insert(index, position as u32 | if is_absolute { ABSOLUTE } else { 0 });
         self.split_if_long(run);
         let (at_ms, field) = rows.expiry(position);
         self.len += 1;
@@ -112,7 +133,9 @@ impl FieldDeadlines {
     pub fn remove(&mut self, rows: &Rows, position: usize) {
         let (run, index) = self.seek(rows, position);
         let positions = self.runs[run].make_mut();
-        assert!(positions.remove(index) as usize == position, "invariant: the runs are sorted");
+        let item = positions.remove(index);
+        self.absolute_len -= usize::from(item & ABSOLUTE != 0);
+        assert!(position_of(item) == position, "invariant: the runs are sorted");
         positions.release_spare();
         if positions.is_empty() {
             self.runs.remove(run);
@@ -128,14 +151,15 @@ impl FieldDeadlines {
         self.payload -= field_len;
         self.rounded_payload -= shared_footprint(field_len);
         if (run, index) == (0, 0) {
-            self.first_ms = rows.expiry(self.runs[0][0] as usize).0;
+            self.first_ms = rows.expiry(position_of(self.runs[0][0])).0;
         }
     }
 
     /// Follows a listed row that is about to move.
     pub fn renumber(&mut self, rows: &Rows, old: usize, new: usize) {
         let (run, index) = self.seek(rows, old);
-        self.runs[run].make_mut()[index] = new as u32;
+        let item = &mut self.runs[run].make_mut()[index];
+        *item = *item & ABSOLUTE | new as u32;
     }
 
     fn split_if_long(&mut self, run: usize) {

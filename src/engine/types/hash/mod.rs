@@ -25,7 +25,9 @@ use std::hash::{Hash as HashKey, Hasher};
 
 use super::{COMPACT_LEN_MAX, COMPACT_STRING_BYTES_MAX};
 use crate::engine::base::bytes::SmallBytes;
+use crate::engine::base::deadline::StoredDeadline;
 use crate::engine::base::heap::allocated;
+use crate::engine::base::skew::Skew;
 use crate::numbers::Millis;
 pub(in crate::engine) use builder::Builder;
 pub(crate) use expiry::LivePositions;
@@ -104,8 +106,8 @@ impl Hash {
     pub fn append(&mut self, other: &Self) {
         for (field, value) in other.iter() {
             self.set(field, value);
-            if let Some(at_ms) = other.deadline(field) {
-                self.set_deadline(field, at_ms);
+            if let Some(deadline) = other.stored_deadline(field) {
+                self.store_deadline(field, deadline);
             }
         }
     }
@@ -301,12 +303,12 @@ impl Hash {
         let Some((index, value)) = table.index(&field).zip(table.get(&field)) else {
             return table.undo_log.note(field.len(), move |hash| _ = hash.remove(&field));
         };
-        let (value, deadline) = (value.to_vec(), table.deadline(&field));
+        let (value, deadline) = (value.to_vec(), table.deadline_at(index));
         table.undo_log.note(field.len() + value.len(), move |hash| {
             let table = hash.unpack();
             table.set(&field, &value);
             table.move_to(&field, index);
-            table.replace_deadline(&field, deadline.unwrap_or(0));
+            table.replace_deadline(&field, deadline);
             hash.settle();
         });
     }
@@ -320,16 +322,29 @@ impl Hash {
     /// When the field expires, if ever.
     pub fn deadline(&self, field: &[u8]) -> Option<Millis> {
         match &self.form {
-            Form::Packed(pairs) => pairs.deadline(field),
+            Form::Packed(pairs) => pairs.deadline(field).map(StoredDeadline::ms),
             Form::Table(table) => table.deadline(field),
         }
     }
 
-    /// The deadline of each field from position `start` on, with 0 for none.
-    pub(super) fn deadlines_from(&self, start: usize) -> impl Iterator<Item = Millis> {
+    pub(in crate::engine) fn stored_deadline(&self, field: &[u8]) -> Option<StoredDeadline> {
+        match &self.form {
+            Form::Packed(pairs) => pairs.deadline(field),
+            Form::Table(table) => Some(table.stored_deadline(field)).filter(|it| it.ms() != 0),
+        }
+    }
+
+    /// The positions of the fields whose deadlines are absolute.
+    pub(in crate::engine) fn absolute_positions(&self) -> impl Iterator<Item = usize> {
+        let all = self.deadlines_from(0).enumerate();
+        all.filter_map(|(index, deadline)| deadline.is_absolute().then_some(index))
+    }
+
+    /// The deadline of each field from position `start` on.
+    pub(super) fn deadlines_from(&self, start: usize) -> impl Iterator<Item = StoredDeadline> {
         let packed = match &self.form {
             Form::Packed(pairs) => pairs.deadlines_by_position(),
-            Form::Table(_) => [0; _],
+            Form::Table(_) => [StoredDeadline::NONE; _],
         };
         (start..self.len()).map(move |index| match &self.form {
             Form::Packed(_) => packed[index],
@@ -386,10 +401,19 @@ impl Hash {
     ///
     /// Precondition: the deadline is from 1 to [`FIELD_DEADLINE_LIMIT_MS`].
     pub fn set_deadline(&mut self, field: &[u8], at_ms: Millis) -> bool {
+        self.store_deadline(field, StoredDeadline::new(at_ms, false))
+    }
+
+    /// Like [`Hash::set_deadline`], for a deadline that may be absolute.
+    pub(in crate::engine) fn store_deadline(
+        &mut self,
+        field: &[u8],
+        deadline: StoredDeadline,
+    ) -> bool {
         self.note(field);
         let exists = match &mut self.form {
-            Form::Packed(pairs) => pairs.set_deadline(field, at_ms),
-            Form::Table(table) => table.replace_deadline(field, at_ms).is_some(),
+            Form::Packed(pairs) => pairs.set_deadline(field, deadline),
+            Form::Table(table) => table.replace_deadline(field, deadline).is_some(),
         };
         self.settle();
         exists
@@ -404,10 +428,24 @@ impl Hash {
         self.note(field);
         let is_cleared = match &mut self.form {
             Form::Packed(pairs) => pairs.clear_deadline(field),
-            Form::Table(table) => table.replace_deadline(field, 0).is_some_and(|old| old != 0),
+            Form::Table(table) => {
+                table.replace_deadline(field, StoredDeadline::NONE).is_some_and(|old| old != 0)
+            }
         };
         self.settle();
         is_cleared
+    }
+
+    /// Moves the deadlines along with a step of the clock. Returns whether any has moved.
+    pub(in crate::engine) fn follow_step(&mut self, step: Skew) -> bool {
+        let mut has_moved = false;
+        for index in 0..self.len() {
+            let (field, _) = self.at(index).expect("invariant: the order stays");
+            if let Some(old) = self.stored_deadline(field).filter(|it| it.after(step) != *it) {
+                has_moved |= self.store_deadline(&SmallBytes::new(field), old.after(step));
+            }
+        }
+        has_moved
     }
 
     /// Removes up to `limit` expired fields and returns the number removed.
@@ -484,7 +522,9 @@ fn packed(table: &Table) -> Pairs {
     let mut pairs = Pairs::default();
     pairs.set_all(&table.iter().flat_map(|(field, value)| [field, value]).collect::<Vec<_>>());
     pairs.make_table();
-    table.expiring_fields().for_each(|(at_ms, field)| _ = pairs.set_deadline(field, at_ms));
+    table
+        .expiring_fields()
+        .for_each(|(_, field)| _ = pairs.set_deadline(field, table.stored_deadline(field)));
     pairs
 }
 
@@ -492,7 +532,11 @@ fn packed(table: &Table) -> Pairs {
 fn unpacked(pairs: &Pairs) -> Box<Table> {
     let mut table = Box::<Table>::default();
     pairs.iter().for_each(|(field, value)| _ = table.set(field, value));
-    pairs.expiring_fields().for_each(|(at_ms, field)| _ = table.replace_deadline(field, at_ms));
+    for ((field, _), deadline) in pairs.iter().zip(pairs.deadlines_by_position()) {
+        if deadline != StoredDeadline::NONE {
+            table.replace_deadline(field, deadline);
+        }
+    }
     table
 }
 

@@ -57,7 +57,7 @@ pub(super) fn write_fields(hash: &Hash, out: &mut Writer, index: &mut usize, goa
     // Redis rejects the later deadlines that may have come from Valkey.
     let first_ms = hash.first_deadline().min(FIELD_DEADLINE_MAX_MS);
     let relative = |at_ms: Millis| at_ms.min(FIELD_DEADLINE_MAX_MS) - first_ms + 1;
-    let fields = fields.zip(hash.deadlines_from(*index));
+    let fields = fields.zip(hash.deadlines_from(*index).map(|it| it.ms()));
     out.items(fields, index, goal, |out, ((field, value), at_ms)| {
         let deadline = (at_ms != 0).then_some(at_ms);
         if form == FieldDeadlines::Redis {

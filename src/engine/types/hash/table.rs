@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use super::deadlines::FieldDeadlines;
 use super::rows::{Iter, Rows};
+use crate::engine::base::deadline::StoredDeadline;
 use crate::engine::base::defrag::Defrag;
 use crate::engine::types::containers::chunk::Sharing;
 use crate::engine::types::containers::lookup::{MemberIndex, hash_of};
@@ -149,11 +150,12 @@ impl Table {
     /// Swaps the field with the one at `index`.
     pub fn move_to(&mut self, field: &[u8], index: usize) {
         if let Some(old) = self.index(field).filter(|old| *old != index) {
+            let marks = [old, index].map(|it| self.deadline_at(it).is_absolute());
             self.unlist(old);
             self.unlist(index);
             self.rows.swap(old, index);
-            self.list(old);
-            self.list(index);
+            self.list(old, marks[1]);
+            self.list(index, marks[0]);
             self.recount();
         }
     }
@@ -178,20 +180,28 @@ impl Table {
         Some(self.rows.expiry(self.index(field)?).0).filter(|at_ms| *at_ms != 0)
     }
 
-    /// The deadline at `index` in iteration order, or 0. Precondition: `index < len`.
-    pub fn deadline_at(&self, index: usize) -> Millis {
-        self.deadlines.as_ref().map_or(0, |_| self.rows.expiry(index).0)
+    pub fn stored_deadline(&self, field: &[u8]) -> StoredDeadline {
+        let index = self.deadlines.as_ref().and_then(|_| self.index(field));
+        index.map_or(StoredDeadline::NONE, |index| self.deadline_at(index))
     }
 
-    /// Replaces the field's deadline and returns the old one, if the field exists. 0 means none.
-    pub fn replace_deadline(&mut self, field: &[u8], at_ms: Millis) -> Option<Millis> {
+    /// The deadline at `index` in iteration order. Precondition: `index < len`.
+    pub fn deadline_at(&self, index: usize) -> StoredDeadline {
+        let Some(deadlines) = &self.deadlines else { return StoredDeadline::NONE };
+        let at_ms = self.rows.expiry(index).0;
+        StoredDeadline::new(at_ms, at_ms != 0 && deadlines.is_absolute(&self.rows, index))
+    }
+
+    /// Replaces the field's deadline and returns the old time or 0, if the field exists.
+    pub fn replace_deadline(&mut self, field: &[u8], deadline: StoredDeadline) -> Option<Millis> {
+        let at_ms = deadline.ms();
         assert!(at_ms < 1 << 48, "invariant: commands and loaders check the deadline");
         let index = self.index(field)?;
         let old_ms = self.rows.expiry(index).0;
-        if old_ms != at_ms {
+        if old_ms != at_ms || self.deadline_at(index) != deadline {
             self.unlist(index);
             self.rows.set_deadline(index, at_ms);
-            self.list(index);
+            self.list(index, deadline.is_absolute());
             self.recount();
         }
         Some(old_ms)
@@ -223,9 +233,9 @@ impl Table {
         self.deadlines.iter().flat_map(|it| it.iter()).take(self.due_len(clock_ms))
     }
 
-    fn list(&mut self, index: usize) {
+    fn list(&mut self, index: usize, is_absolute: bool) {
         if self.rows.expiry(index).0 != 0 {
-            self.deadlines.get_or_insert_default().insert(&self.rows, index);
+            self.deadlines.get_or_insert_default().insert(&self.rows, index, is_absolute);
         }
     }
 

@@ -104,8 +104,8 @@ impl DataType for Set {
         let Some(fields) = set.as_fields() else {
             return members.try_for_each(|member| out.element(&mut next.index, &[&member], &[]));
         };
-        members.zip(fields.deadlines_from(next.index)).try_for_each(|(member, at_ms)| {
-            out.element(&mut next.index, &[&member], &[out.deadline(at_ms)])
+        members.zip(fields.deadlines_from(next.index)).try_for_each(|(member, deadline)| {
+            out.element(&mut next.index, &[&member], &[out.deadline(deadline)])
         })
     }
 
@@ -134,7 +134,7 @@ impl DataType for Set {
         (0..items).try_for_each(|_| {
             let member = words.bytes()?;
             require(fields.set(member, b""))?;
-            read_deadline(words).map(|deadline| fields.expire(member, deadline))
+            read_deadline(words).map(|deadline| fields.expire_as(member, deadline))
         })
     }
 

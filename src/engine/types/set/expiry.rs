@@ -6,6 +6,7 @@
 //! fields. As with the other encodings, the set never converts back.
 
 use super::{Form, Iter, Large, Member, Set};
+use crate::engine::base::deadline::StoredDeadline;
 use crate::engine::types::hash::{Hash, HashEncoding, LivePositions};
 use crate::numbers::Millis;
 
@@ -53,10 +54,23 @@ impl Set {
     /// Sets or replaces the member's deadline. Does nothing and returns false if the member does
     /// not exist. Precondition: the deadline is not 0.
     pub fn set_deadline(&mut self, member: &[u8], at_ms: Millis) -> bool {
+        self.store_deadline(member, StoredDeadline::new(at_ms, false))
+    }
+
+    pub(in crate::engine) fn stored_deadline(&self, member: &[u8]) -> Option<StoredDeadline> {
+        self.as_fields()?.stored_deadline(member)
+    }
+
+    /// Like [`Set::set_deadline`], for a deadline that may be absolute.
+    pub(in crate::engine) fn store_deadline(
+        &mut self,
+        member: &[u8],
+        deadline: StoredDeadline,
+    ) -> bool {
         if self.as_fields().is_none() && self.contains(member) {
             self.make_expiring();
         }
-        self.as_fields_mut().is_some_and(|fields| fields.set_deadline(member, at_ms))
+        self.as_fields_mut().is_some_and(|fields| fields.store_deadline(member, deadline))
     }
 
     /// Clears the member's deadline and returns whether it had one.
@@ -68,8 +82,8 @@ impl Set {
     pub fn append(&mut self, other: &Self) {
         for member in other.iter() {
             self.add(&member);
-            if let Some(at_ms) = other.deadline(&member) {
-                self.set_deadline(&member, at_ms);
+            if let Some(deadline) = other.stored_deadline(&member) {
+                self.store_deadline(&member, deadline);
             }
         }
     }

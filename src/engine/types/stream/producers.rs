@@ -1,8 +1,8 @@
 //! Idempotent producers: the recent entries of each producer, used to detect duplicates.
 //!
 //! A producer gives each entry a name (its idempotent id). The stream remembers names for a limited
-//! time, and a limited number per producer. Times come from the log clock, which never goes
-//! backwards, so entries arrive in time order.
+//! time, and a limited number per producer. Entries are forgotten in the order of their arrival, so
+//! after a step back of the cluster clock, some are remembered for longer.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -9,6 +9,7 @@ use futures_lite::future::zip;
 use super::scripts::Scripts;
 use super::units::Units;
 use super::{LEADER_CHANGED, Node, POLL_INTERVAL, STOPPING};
+use crate::engine::base::skew::TargetClock;
 use crate::level::Feature;
 use crate::limits::{
     MIGRATION_BUSY_MS, MIGRATION_CATCH_UP_MS, MIGRATION_FROZEN_MS, MIGRATION_SILENCE_MS,
@@ -92,7 +93,9 @@ pub(super) async fn run(node: &Node, own: &mut ShardLink, queued: &Outgoing) -> 
             skew.0
         );
     }
-    node.shared.sharding.set_target_skew(skew);
+    let is_same = skew.0 == 0 && clocks::can_step(&mut target).await.map_err(at_target)?;
+    let clock = if is_same { TargetClock::Same } else { TargetClock::Skewed(skew) };
+    node.shared.sharding.set_target_clock(clock);
 
     let mut units = Units::begin(node, &mut target, id).await?;
     copy(node, own, &mut units, id).await?;

@@ -2,7 +2,8 @@
 //!
 //! Scripts use it to name things, such as the requests in a rate limiter's window, so successive
 //! scripts must see different values although a whole batch has one timestamp. A script gets its
-//! entry's timestamp, or one microsecond more than the previous script if that is later.
+//! entry's time, or one microsecond more than the previous script if that is later. The previous
+//! time moves along with a step of the cluster clock.
 //!
 //! The previous time is replicated state. A read runs on one node and must not change it, so reads
 //! count on from it separately.
@@ -18,7 +19,7 @@ pub(crate) struct ScriptClock {
     pub wall_clock: Option<fn() -> u64>,
     /// While a batch is applied: the microseconds after its entry's millisecond.
     pub entry_micros: Option<u16>,
-    last_read: u64,
+    pub last_read: u64,
 }
 
 impl Context<'_> {

@@ -114,7 +114,7 @@ impl Keyspace {
         };
         self.compression.is_enabled = settings.number(SettingKey::CompressValues) != 0;
         self.sharing.is_enabled = policy != Policy::Noeviction && !policy.is_lrm();
-        self.usage.follow_settings(settings, self.clock_ms);
+        self.usage.follow_settings(settings, self.steps.log_time(self.clock_ms));
     }
 
     /// Follows the cluster's level.
@@ -264,8 +264,8 @@ impl Keyspace {
             Deadline::Clear => self.default_deadline(default_ms),
             // A key that predates the limits is treated as if it were written without a TTL.
             Deadline::Keep if old_ms == 0 => self.default_deadline(default_ms),
-            Deadline::Keep => Deadline::At(self.at_most(old_ms)),
-            Deadline::At(at_ms) => Deadline::At(self.at_most(at_ms)),
+            Deadline::Keep => self.capped(deadline, old_ms),
+            Deadline::At(at_ms) | Deadline::Absolute(at_ms) => self.capped(deadline, at_ms),
         }
     }
 
@@ -274,7 +274,7 @@ impl Keyspace {
         match deadline {
             Deadline::Clear => self.default_deadline(0),
             Deadline::Keep => Deadline::Keep,
-            Deadline::At(at_ms) => Deadline::At(self.at_most(at_ms)),
+            Deadline::At(at_ms) | Deadline::Absolute(at_ms) => self.capped(deadline, at_ms),
         }
     }
 
@@ -289,6 +289,14 @@ impl Keyspace {
             (0, 0) => Deadline::Clear,
             (0, ttl_ms) => Deadline::At(self.clock_ms + ttl_ms),
             (ttl_ms, _) => Deadline::At(self.at_most(self.clock_ms + ttl_ms)),
+        }
+    }
+
+    /// `deadline`, whose time is `at_ms`, or else the longest TTL that is allowed.
+    fn capped(&self, deadline: Deadline, at_ms: Millis) -> Deadline {
+        match self.at_most(at_ms) {
+            latest_ms if latest_ms < at_ms => Deadline::At(latest_ms),
+            _ => deadline,
         }
     }
 

@@ -8,8 +8,9 @@ use support::differential::grammar;
 
 use super::*;
 use crate::engine::base::records::CHUNK_BYTES;
-use crate::engine::base::skew::Skew;
+use crate::engine::base::skew::{Skew, TargetClock};
 use crate::engine::base::slot::key_slot;
+use crate::engine::base::steps::Direction;
 use crate::engine::command::{keys_of, spec};
 use crate::engine::export::transfer::payload::{self, GRANT, RECORDS};
 use crate::engine::export::transfer::{Failure, Sender};
@@ -397,7 +398,7 @@ fn a_target_keeps_an_expired_key_that_the_source_has_not_reported() {
 fn all_deadlines_are_translated_to_the_clock_of_the_target() {
     for skew in [20_000, -20_000] {
         let mut transfer = Transfer::after(&["MSET {b}late v {b}never v"]);
-        transfer.sender = transfer.sender.with_skew(Skew(skew));
+        transfer.sender = transfer.sender.with_clock(TargetClock::Skewed(Skew(skew)));
         let Shards { a, b } = &mut transfer.shards;
         tick(if skew > 0 { b } else { a }, 20_000);
         // The first round is in the snapshot, and the second in the effects.
@@ -419,6 +420,45 @@ fn all_deadlines_are_translated_to_the_clock_of_the_target() {
         ];
         expect(&mut transfer.complete(), &cases);
     }
+}
+
+#[test]
+fn absolute_deadlines_stay_absolute_and_ttls_relative() {
+    let mut transfer = Transfer::after(&[]);
+    let later = format!("PXAT {}", transfer.shards.a.keyspace.clock_ms() + 500);
+    // The first round is in the snapshot, and the second in the effects.
+    for round in ["x", "y"] {
+        for (name, ttl) in [("a", &later[..]), ("r", "PX 500")] {
+            let source = &mut transfer.shards.a;
+            say(source, &format!("SET {{b}}{name}{round} v"));
+            say(source, &format!("GETEX {{b}}{name}{round} {ttl}"));
+            say(source, &format!("HSETEX {{b}}h {ttl} FIELDS 1 {name}{round} v"));
+            say(source, &format!("SADDEX {{b}}s {ttl} MEMBERS 1 {name}{round}"));
+        }
+        transfer.synchronize();
+    }
+    let mut target = transfer.complete();
+    target.step_clock(Direction::Back, 9000);
+    let cases = [
+        ("PTTL {b}ax", ":9500|"),
+        ("PTTL {b}ay", ":9500|"),
+        ("PTTL {b}rx", ":500|"),
+        ("PTTL {b}ry", ":500|"),
+        ("HPTTL {b}h FIELDS 4 ax ay rx ry", "*4|:9500|:9500|:500|:500|"),
+        ("SPTTL {b}s MEMBERS 4 ax ay rx ry", "*4|:9500|:9500|:500|:500|"),
+    ];
+    expect(&mut target, &cases);
+}
+
+#[test]
+fn a_step_of_either_clock_aborts_a_migration() {
+    let mut transfer = Transfer::after(&["SET {b}k v PX 500"]);
+    transfer.synchronize();
+    transfer.shards.b.step_clock(Direction::Forward, 9000);
+    transfer.assert_discarded("the clock of the target shard has stepped");
+    transfer.shards.a.step_clock(Direction::Forward, 9000);
+    assert!(state(&transfer.shards.a).sending().is_none());
+    expect(&mut transfer.shards.a, &[("PTTL {b}k", ":500|")]);
 }
 
 #[test]

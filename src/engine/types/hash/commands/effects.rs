@@ -28,8 +28,11 @@ fn write_fields(
     // HSET also clears a field's TTL.
     writer.write_many("HSET", fields().filter_map(|it| Some([it, hash.get(it)?])).flatten());
     writer.write_many("HDEL", fields().filter(|field| !hash.contains(field)));
-    for (field, at_ms) in fields().filter_map(|field| Some((field, hash.deadline(field)?))) {
-        writer.write_field_deadline(field, at_ms);
+    for (field, deadline) in
+        fields().filter_map(|field| Some((field, hash.stored_deadline(field)?)))
+    {
+        writer.write_field_deadline(field, deadline.ms());
+        writer.mark_if_absolute(deadline, Some(field));
     }
     Some(())
 }

@@ -3,7 +3,8 @@
 //!
 //! A plain `listpack` hash starts with the number of pairs, which is not 0. A hash that has
 //! deadlines or the `hashtable` encoding starts with a 0 and a [`Header`], followed by one record
-//! per deadline, in order of time: the position of the pair (1 byte) and the deadline (6 bytes).
+//! per deadline, in order of time: the position of the pair with [`ABSOLUTE`] (1 byte) and
+//! the deadline (6 bytes).
 //!
 //! The pairs come last. Each consists of its lengths, the field and the value. If the field is
 //! shorter than [`WIDE`] and the value shorter than 16 bytes, both lengths share one byte, with the
@@ -16,6 +17,7 @@ use std::ops::Range;
 use super::deadlines::DEADLINE_OVERHEAD_BYTES;
 use super::table::PAIR_OVERHEAD_BYTES;
 use crate::engine::base::bytes::are_same;
+use crate::engine::base::deadline::StoredDeadline;
 use crate::engine::base::defrag::Defrag;
 use crate::engine::types::containers::capacity::{edit, resize_gap};
 use crate::engine::types::containers::draft::Draft;
@@ -33,6 +35,10 @@ const VALUE_BYTES_MAX: usize = 4095;
 /// The size of a [`Header`], with the 0 before it.
 const HEADER_BYTES: usize = 6;
 const RECORD_BYTES: usize = 7;
+
+/// Set in the position of a pair whose deadline is absolute.
+const ABSOLUTE: u8 = 0x80;
+const _: () = assert!(COMPACT_LEN_MAX <= ABSOLUTE as usize);
 
 /// An empty `listpack` hash has no allocation.
 #[derive(Clone, Debug, Default)]
@@ -149,9 +155,10 @@ fn lengths_of(field: &[u8], value: &[u8]) -> ([u8; 3], usize) {
     }
 }
 
-fn record(index: u8, at_ms: Millis) -> [u8; RECORD_BYTES] {
-    let [a, b, c, d, e, f, ..] = at_ms.to_le_bytes();
-    [index, a, b, c, d, e, f]
+fn record(index: u8, deadline: StoredDeadline) -> [u8; RECORD_BYTES] {
+    assert!(index < ABSOLUTE, "invariant: a longer hash is a table");
+    let [a, b, c, d, e, f, ..] = deadline.ms().to_le_bytes();
+    [index | if deadline.is_absolute() { ABSOLUTE } else { 0 }, a, b, c, d, e, f]
 }
 
 #[inline]
@@ -198,10 +205,11 @@ fn set(bytes: &mut Vec<u8>, field: &[u8], value: &[u8]) -> bool {
 
 /// The positions and deadlines of the pairs that have one, in order of time.
 #[inline]
-fn records(bytes: &[u8]) -> impl DoubleEndedIterator<Item = (usize, Millis)> {
+fn records(bytes: &[u8]) -> impl DoubleEndedIterator<Item = (usize, StoredDeadline)> {
     let (records, _) = bytes[Header::read(bytes).records()].as_chunks::<RECORD_BYTES>();
     records.iter().map(|&[index, a, b, c, d, e, f]| {
-        (index.into(), Millis::from_le_bytes([a, b, c, d, e, f, 0, 0]))
+        let at_ms = Millis::from_le_bytes([a, b, c, d, e, f, 0, 0]);
+        ((index & !ABSOLUTE).into(), StoredDeadline::new(at_ms, index & ABSOLUTE != 0))
     })
 }
 
@@ -327,7 +335,8 @@ impl Pairs {
             clear_deadline(bytes, index, field.len());
             let moved = records(bytes).position(|(other, _)| other == header.len);
             if let Some(rank) = moved {
-                bytes[HEADER_BYTES + rank * RECORD_BYTES] = index as u8;
+                let position = &mut bytes[HEADER_BYTES + rank * RECORD_BYTES];
+                *position = *position & ABSOLUTE | index as u8;
             }
         });
         true
@@ -351,7 +360,7 @@ impl Pairs {
     /// The deadlines in ascending order.
     #[inline]
     pub fn deadlines(&self) -> impl DoubleEndedIterator<Item = Millis> {
-        records(&self.bytes).map(|(_, at_ms)| at_ms)
+        records(&self.bytes).map(|(_, deadline)| deadline.ms())
     }
 
     /// The number of fields that have a deadline.
@@ -363,35 +372,39 @@ impl Pairs {
     /// The fields that have a deadline, in iteration order.
     pub fn expiring_fields(&self) -> impl Iterator<Item = (Millis, &[u8])> {
         let fields = self.iter().map(|(field, _)| field);
-        self.deadlines_by_position().into_iter().zip(fields).filter(|(at, _)| *at != 0)
+        self.deadlines_by_position()
+            .into_iter()
+            .map(StoredDeadline::ms)
+            .zip(fields)
+            .filter(|(at, _)| *at != 0)
     }
 
-    /// 0 means none.
-    pub fn deadlines_by_position(&self) -> [Millis; COMPACT_LEN_MAX + 1] {
-        let mut deadlines = [0; COMPACT_LEN_MAX + 1];
-        records(&self.bytes).for_each(|(index, at_ms)| deadlines[index] = at_ms);
+    pub fn deadlines_by_position(&self) -> [StoredDeadline; COMPACT_LEN_MAX + 1] {
+        let mut deadlines = [StoredDeadline::NONE; COMPACT_LEN_MAX + 1];
+        records(&self.bytes).for_each(|(index, deadline)| deadlines[index] = deadline);
         deadlines
     }
 
-    pub fn deadline(&self, field: &[u8]) -> Option<Millis> {
+    pub fn deadline(&self, field: &[u8]) -> Option<StoredDeadline> {
         let index = self.index_if_expiring(field)?;
-        records(&self.bytes).find(|(other, _)| *other == index).map(|(_, at_ms)| at_ms)
+        records(&self.bytes).find(|(other, _)| *other == index).map(|(_, deadline)| deadline)
     }
 
     /// Returns false if the field does not exist. Precondition: the deadline fits in 48 bits.
-    pub fn set_deadline(&mut self, field: &[u8], at_ms: Millis) -> bool {
+    pub fn set_deadline(&mut self, field: &[u8], deadline: StoredDeadline) -> bool {
+        let at_ms = deadline.ms();
         assert!(at_ms < 1 << 48, "invariant: commands and loaders check the deadline");
         let Some(Place { index, .. }) = find(&self.bytes, field) else { return false };
         edit(&mut self.bytes, |bytes| {
             clear_deadline(bytes, index, field.len());
-            let rank = records(bytes).take_while(|(_, other)| *other <= at_ms).count();
+            let rank = records(bytes).take_while(|(_, other)| other.ms() <= at_ms).count();
             let mut header = Header::read(bytes);
             header.deadlines += 1;
             header.accounted += field.len() + DEADLINE_OVERHEAD_BYTES;
             header.write(bytes);
             let start = HEADER_BYTES + rank * RECORD_BYTES;
             resize_gap(bytes, start..start, RECORD_BYTES)
-                .copy_from_slice(&record(index as u8, at_ms));
+                .copy_from_slice(&record(index as u8, deadline));
         });
         true
     }
@@ -414,7 +427,7 @@ impl Pairs {
 pub(super) struct PairsDraft {
     pairs: Draft,
     /// With the positions of their pairs.
-    deadlines: Vec<(Millis, u8)>,
+    deadlines: Vec<(StoredDeadline, u8)>,
     /// Their accounted size.
     deadline_bytes: usize,
 }
@@ -448,9 +461,9 @@ impl PairsDraft {
         is_admitted
     }
 
-    /// Preconditions: the field is the last one and has no deadline; `at_ms` fits in 48 bits.
-    pub fn expire_last(&mut self, field: &[u8], at_ms: Millis) {
-        self.deadlines.push((at_ms, (self.pairs.len() - 1) as u8));
+    /// Preconditions: the field is the last one and has no deadline; the time fits in 48 bits.
+    pub fn expire_last(&mut self, field: &[u8], deadline: StoredDeadline) {
+        self.deadlines.push((deadline, (self.pairs.len() - 1) as u8));
         self.deadline_bytes += field.len() + DEADLINE_OVERHEAD_BYTES;
     }
 
@@ -460,8 +473,8 @@ impl PairsDraft {
         let pairs = &self.pairs.bytes[1..];
         let mut bytes = Vec::with_capacity(header.records().end + pairs.len());
         header.write(&mut bytes);
-        self.deadlines.sort_unstable();
-        self.deadlines.iter().for_each(|&(at_ms, index)| bytes.extend(record(index, at_ms)));
+        self.deadlines.sort_unstable_by_key(|(deadline, index)| (deadline.ms(), *index));
+        self.deadlines.iter().for_each(|&(deadline, index)| bytes.extend(record(index, deadline)));
         bytes.extend_from_slice(pairs);
         Pairs { bytes: bytes.into() }
     }

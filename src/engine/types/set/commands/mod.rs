@@ -7,6 +7,7 @@ mod member_expiry;
 use std::collections::BTreeSet;
 
 use self::cardinality::{sdiffcard, sintercard, sunioncard};
+use crate::engine::base::deadline::StoredDeadline;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
 use crate::engine::base::number::integer;
@@ -29,7 +30,6 @@ use crate::engine::types::set::{Builder, Member, Set, View};
 use crate::engine::types::value::Value;
 use crate::engine::types::value::ValueRef;
 use crate::level::Feature;
-use crate::numbers::Millis;
 use crate::random::Random;
 
 type Result<T = ()> = std::result::Result<T, CommandError>;
@@ -103,7 +103,7 @@ fn smove(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         context.reply.integer(0);
         return Ok(());
     };
-    let (is_there, deadline) = (set.contains(member), set.stored().deadline(member));
+    let (is_there, deadline) = (set.contains(member), set.stored().stored_deadline(member));
     let old_target = read(context, target)?;
     if is_there && source != target {
         context.check_growth()?;
@@ -124,24 +124,24 @@ fn receive(
     context: &mut Context<'_>,
     key: &[u8],
     member: &[u8],
-    deadline: Option<Millis>,
+    deadline: Option<StoredDeadline>,
 ) -> Result {
     let set = read(context, key)?.filter(|set| set.contains(member));
-    let (is_new, old) = (set.is_none(), set.and_then(|set| set.stored().deadline(member)));
+    let (is_new, old) = (set.is_none(), set.and_then(|set| set.stored().stored_deadline(member)));
     if !is_new && old == deadline {
         return Ok(());
     }
     context.keyspace.change_or_create_expiring(context.database, key, |set: &mut Set| {
         set.add(member);
         match deadline {
-            Some(at_ms) => set.set_deadline(member, at_ms),
+            Some(deadline) => set.store_deadline(member, deadline),
             None => set.clear_deadline(member),
         }
     })?;
     if is_new {
         context.notify(EventClasses::SET, "sadd", key);
     }
-    if old != deadline {
+    if old.map(StoredDeadline::ms) != deadline.map(StoredDeadline::ms) {
         let event = if deadline.is_some() { Set::EXPIRE_EVENT } else { Set::PERSIST_EVENT };
         context.notify(EventClasses::SET, event, key);
     }

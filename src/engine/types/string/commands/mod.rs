@@ -131,9 +131,11 @@ impl<'a> SetOptions<'a> {
         Ok(parsed)
     }
 
-    fn deadline(&self, now_ms: Millis, command: &'static str) -> Result<Deadline> {
+    fn deadline(&self, context: &Context<'_>, command: &'static str) -> Result<Deadline> {
         Ok(match self.time {
-            Some((form, time)) => Deadline::At(form.deadline(time, now_ms, command)?),
+            Some((form, time)) => {
+                context.deadline(form, form.deadline(time, context.now_ms, command)?)
+            }
             None if self.keep_deadline => Deadline::Keep,
             None => Deadline::Clear,
         })
@@ -149,7 +151,7 @@ fn set(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         return Ok(());
     }
     let options = SetOptions::parse(&arguments[2..], context.level)?;
-    let deadline = options.deadline(context.now_ms, "set")?;
+    let deadline = options.deadline(context, "set")?;
     if options.answer == Answer::OldValue {
         get(context, &[key])?;
     }
@@ -162,7 +164,7 @@ fn set(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
             comparison.holds(context.keyspace.get(context.database, key))?
         }
     };
-    let is_past = matches!(deadline, Deadline::At(at_ms) if at_ms <= context.keyspace.clock_ms());
+    let is_past = deadline.time().is_some_and(|at_ms| at_ms <= context.keyspace.clock_ms());
     if applies && is_past && context.level.has(Feature::Redis8) {
         delete(context, key);
     } else if applies {
@@ -186,7 +188,7 @@ fn keys_of_set(argv: &[&[u8]]) -> Vec<(usize, KeyAccess)> {
 fn store(context: &mut Context<'_>, key: &[u8], value: &[u8], deadline: Deadline) {
     context.keyspace.store_string(context.database, key, value, deadline);
     context.notify(EventClasses::STRING, "set", key);
-    if let Deadline::At(at_ms) = deadline {
+    if let Some(at_ms) = deadline.time() {
         context.notify(EventClasses::GENERIC, "expire", key);
         drop_if_due(context, key, at_ms);
     }
@@ -292,7 +294,8 @@ fn getex(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     if let Some((form, argument)) = time {
         let at_ms = form.deadline(argument, context.now_ms, "getex")?;
         if at_ms > context.keyspace.clock_ms() {
-            context.keyspace.set_deadline(context.database, key, Deadline::At(at_ms));
+            let deadline = context.deadline(form, at_ms);
+            context.keyspace.set_deadline(context.database, key, deadline);
             context.notify(EventClasses::GENERIC, "expire", key);
         } else {
             delete(context, key);
@@ -359,15 +362,15 @@ fn msetex(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         Condition::IfAbsent => Some(false),
         Condition::IfPresent => Some(true),
     };
-    let deadline = options.deadline(context.now_ms, "msetex")?;
+    let deadline = options.deadline(context, "msetex")?;
     let is_present = |pair: &[&[u8]]| context.keyspace.peek(context.database, pair[0]).is_some();
     let applies =
         wants_present.is_none_or(|wanted| pairs.chunks(2).all(|pair| is_present(pair) == wanted));
     if applies {
         for pair in pairs.chunks(2) {
-            match deadline {
+            match deadline.time() {
                 // Redis raises the two events in the opposite order to SET.
-                Deadline::At(at_ms) if context.level.has(Feature::Redis8) => {
+                Some(at_ms) if context.level.has(Feature::Redis8) => {
                     context.keyspace.store_string(context.database, pair[0], pair[1], deadline);
                     context.notify(EventClasses::GENERIC, "expire", pair[0]);
                     context.notify(EventClasses::STRING, "set", pair[0]);

@@ -9,6 +9,7 @@ use syntax::{SetOptions, deadline, names};
 
 use super::effects;
 use crate::engine::base::bytes::is_word;
+use crate::engine::base::deadline::StoredDeadline;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
 use crate::engine::command::Cost::Plain;
@@ -119,14 +120,14 @@ impl Condition {
 #[derive(Clone, Copy)]
 pub(in crate::engine) struct Expiry {
     pub condition: Condition,
-    pub at_ms: Millis,
+    pub deadline: StoredDeadline,
     pub clock_ms: Millis,
 }
 
 impl Expiry {
     /// Whether a field with the deadline `old_ms` would change.
     fn applies(&self, old_ms: Option<Millis>) -> bool {
-        self.condition.allows(old_ms, self.at_ms)
+        self.condition.allows(old_ms, self.deadline.ms())
     }
 
     /// Raises the event for fields that got this deadline, or were removed because it has passed.
@@ -136,7 +137,7 @@ impl Expiry {
         key: &[u8],
         names: impl IntoIterator<Item = &'n [u8]>,
     ) {
-        if self.at_ms > self.clock_ms {
+        if self.deadline.ms() > self.clock_ms {
             context.notify_fields(K::CLASS, K::EXPIRE_EVENT, key, names);
         } else {
             context.notify_fields(K::CLASS, K::REMOVE_EVENT, key, names);
@@ -150,8 +151,8 @@ impl Expiry {
         if !self.applies(old_ms) {
             return 0;
         }
-        if self.at_ms > self.clock_ms {
-            value.set_deadline(name, self.at_ms);
+        if self.deadline.ms() > self.clock_ms {
+            value.store_deadline(name, self.deadline);
             1
         } else {
             value.remove(name);
@@ -172,7 +173,7 @@ impl Expiry {
         let Some(value) = value.filter(|_| changes) else {
             return Ok(names.iter().map(|name| live(name).map_or(NO_FIELD, |_| 0)).collect());
         };
-        if self.at_ms > self.clock_ms {
+        if self.deadline.ms() > self.clock_ms {
             value.admit_deadlines(context)?;
         }
         let apply = |value: &mut K| names.iter().map(|name| self.apply(value, name)).collect();
@@ -213,9 +214,9 @@ fn expire(
     let key = arguments[0];
     // Redis checks the key's type before it parses the other arguments.
     view(context, key)?;
-    let at_ms = deadline(form, arguments[1], context, command)?;
+    let deadline = deadline(form, arguments[1], context, command)?;
     let (condition, fields) = syntax::expire(&arguments[2..], context, command)?;
-    let expiry = Expiry { condition, at_ms, clock_ms: context.keyspace.clock_ms() };
+    let expiry = Expiry { condition, deadline, clock_ms: context.keyspace.clock_ms() };
     let codes = expiry.apply_all::<Hash>(context, key, fields)?;
     write_integers(context, &codes);
     Ok(())
@@ -331,11 +332,11 @@ fn hgetex(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let touch = match effect {
         TtlEffect::Keep => Touch::Nothing,
         TtlEffect::Clear => Touch::Persist,
-        TtlEffect::At(at_ms) => {
-            if at_ms > clock_ms {
+        TtlEffect::At(deadline) => {
+            if deadline.ms() > clock_ms {
                 context.check_growth()?;
             }
-            Touch::Expire(Expiry { condition: Condition::Always, at_ms, clock_ms })
+            Touch::Expire(Expiry { condition: Condition::Always, deadline, clock_ms })
         }
     };
     // A field that is named twice may be removed the first time and missing the second.
@@ -347,13 +348,13 @@ fn hgetdel(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     view(context, key)?;
     let fields = names::<Hash>(&arguments[1..], "hgetdel", Hash::COUNT_NOT_POSITIVE)?;
     let clock_ms = context.keyspace.clock_ms();
-    let always = Expiry { condition: Condition::Always, at_ms: 0, clock_ms };
+    let always = Expiry { condition: Condition::Always, deadline: StoredDeadline::NONE, clock_ms };
     read_and(context, key, fields, Touch::Expire(always))
 }
 
 /// Replies with the values of the fields, applying `touch` to each after reading it.
 fn read_and(context: &mut Context<'_>, key: &[u8], fields: &[&[u8]], touch: Touch) -> Result {
-    if matches!(touch, Touch::Expire(it) if it.at_ms <= it.clock_ms) {
+    if matches!(touch, Touch::Expire(it) if it.deadline.ms() <= it.clock_ms) {
         context.check_pop(key, fields.len(), |value| {
             let ValueRef::Hash(hash) = value else { return None };
             Some((fields.len(), fields.iter().filter_map(|it| hash.get(it)).map(<[u8]>::len).sum()))
@@ -395,7 +396,7 @@ fn read_and(context: &mut Context<'_>, key: &[u8], fields: &[&[u8]], touch: Touc
 pub(in crate::engine) enum TtlEffect {
     Clear,
     Keep,
-    At(Millis),
+    At(StoredDeadline),
 }
 
 /// The condition of HSETEX and SADDEX on the elements that they set, or on the key.
@@ -438,19 +439,23 @@ fn hsetex(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
                     TtlEffect::Keep => {
                         hash.set_value(pair[0], pair[1]);
                     }
-                    TtlEffect::At(at_ms) => {
+                    TtlEffect::At(deadline) => {
                         hash.set_value(pair[0], pair[1]);
                         let condition = Condition::Always;
-                        Expiry { condition, at_ms, clock_ms }.apply(hash, pair[0]);
+                        Expiry { condition, deadline, clock_ms }.apply(hash, pair[0]);
                     }
                 }
             }
         })?;
         let fields = || pairs.chunks_exact(2).map(|pair| pair[0]);
         context.notify_fields(EventClasses::HASH, "hset", arguments[0], fields());
-        if let TtlEffect::At(at_ms) = fate {
+        if let TtlEffect::At(deadline) = fate {
             let condition = Condition::Always;
-            Expiry { condition, at_ms, clock_ms }.notify::<Hash>(context, arguments[0], fields());
+            Expiry { condition, deadline, clock_ms }.notify::<Hash>(
+                context,
+                arguments[0],
+                fields(),
+            );
         }
     }
     context.reply.integer(applies.into());

@@ -5,6 +5,7 @@
 
 use super::{Condition, Family, Result, SetCondition, TtlEffect};
 use crate::engine::base::bytes::is_word;
+use crate::engine::base::deadline::StoredDeadline;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::{integer, parse_integer};
 use crate::engine::handlers::Context;
@@ -91,19 +92,20 @@ pub fn deadline(
     argument: &[u8],
     context: &Context<'_>,
     command: &'static str,
-) -> Result<Millis> {
+) -> Result<StoredDeadline> {
     if integer(argument)? < 0 {
         return Err(CommandError::text("ERR invalid expire time, must be >= 0"));
     }
     let at_ms = form.absolute(argument, context.now_ms, command)?;
-    match Millis::try_from(at_ms) {
+    let at_ms = match Millis::try_from(at_ms) {
         Ok(at_ms @ ..=FIELD_DEADLINE_MAX_MS) => Ok(at_ms),
         // Valkey has no such limit.
         Ok(at_ms) if context.request.is_imported && context.level.has(Feature::Redis8) => {
             if at_ms < FIELD_DEADLINE_LIMIT_MS { Ok(at_ms) } else { Err(TOO_DISTANT) }
         }
         _ => Err(CommandError::InvalidExpire(command)),
-    }
+    }?;
+    Ok(StoredDeadline::new(at_ms, context.is_absolute(form)))
 }
 
 impl TtlEffect {

@@ -57,7 +57,7 @@ fn expire(
     form: TimeForm,
     command: &'static str,
 ) -> Result {
-    let at_ms = deadline(form, arguments[1], context, command)?;
+    let deadline = deadline(form, arguments[1], context, command)?;
     let mut condition = Condition::Always;
     let bad_count = "ERR Parameter `numMembers` should be greater than 0";
     let members = list(bad_count).among::<Set>(&arguments[2..], |args| {
@@ -68,7 +68,7 @@ fn expire(
         condition = new;
         Ok(Some(&args[1..]))
     })?;
-    let expiry = Expiry { condition, at_ms, clock_ms: context.keyspace.clock_ms() };
+    let expiry = Expiry { condition, deadline, clock_ms: context.keyspace.clock_ms() };
     let codes = expiry.apply_all::<Set>(context, arguments[0], members)?;
     write_integers(context, &codes);
     Ok(())
@@ -98,12 +98,14 @@ fn saddex(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         && match effect {
             TtlEffect::Clear => deadlines.any(|live| live != Some(None)),
             TtlEffect::Keep => deadlines.any(|live| live.is_none()),
-            TtlEffect::At(at_ms) => at_ms > clock_ms || deadlines.any(|live| live.is_some()),
+            TtlEffect::At(deadline) => {
+                deadline.ms() > clock_ms || deadlines.any(|live| live.is_some())
+            }
         };
     match effect {
         _ if !changes => {}
-        TtlEffect::At(at_ms) if at_ms <= clock_ms => {
-            let expiry = Expiry { condition: Condition::Always, at_ms, clock_ms };
+        TtlEffect::At(deadline) if deadline.ms() <= clock_ms => {
+            let expiry = Expiry { condition: Condition::Always, deadline, clock_ms };
             expiry.apply_all::<Set>(context, key, members)?;
         }
         _ => {
@@ -126,7 +128,7 @@ fn add(context: &mut Context<'_>, key: &[u8], members: &[&[u8]], effect: TtlEffe
             match effect {
                 TtlEffect::Clear => has_persisted |= set.clear_deadline(member),
                 TtlEffect::Keep => {}
-                TtlEffect::At(at_ms) => _ = set.set_deadline(member, at_ms),
+                TtlEffect::At(deadline) => _ = set.store_deadline(member, deadline),
             }
         }
     })?;

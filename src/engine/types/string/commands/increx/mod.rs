@@ -288,15 +288,17 @@ fn store<N: Number>(
         return;
     }
     let deadline = match (at_ms, options.end) {
-        (Some(at_ms), _) => Deadline::At(at_ms),
-        (None, End::Removed) => Deadline::Clear,
-        (None, _) => Deadline::Keep,
+        (Some(at_ms), End::Set(form, _)) => context.deadline(form, at_ms),
+        (_, End::Removed) => Deadline::Clear,
+        _ => Deadline::Keep,
     };
     context.keyspace.store(context.database, key, number.to_value(), deadline);
     context.keyspace.drop_events(EventClasses::OVERWRITTEN);
     context.notify(EventClasses::STRING, N::EVENT, key);
     match deadline {
-        Deadline::At(_) => context.notify(EventClasses::GENERIC, "expire", key),
+        Deadline::At(_) | Deadline::Absolute(_) => {
+            context.notify(EventClasses::GENERIC, "expire", key)
+        }
         Deadline::Clear if is_volatile => context.notify(EventClasses::GENERIC, "persist", key),
         _ => {}
     }
