@@ -22,30 +22,24 @@ impl Skew {
     }
 }
 
-/// The clock of whoever receives deadlines.
+/// The clock of whoever receives deadlines. With the default, they stay as they are.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum TargetClock {
-    /// Deadlines stay as they are.
-    #[default]
-    Same,
-    /// The clock differs, or its shard is below level 9. Every deadline becomes a TTL.
-    Skewed(Skew),
+pub struct TargetClock {
+    pub skew: Skew,
+    /// The receiver is below level 9, so every deadline becomes a TTL.
+    pub has_only_ttls: bool,
 }
 
 impl TargetClock {
-    #[inline]
-    pub fn translate(self, at_ms: Millis) -> Millis {
-        match self {
-            Self::Same => at_ms,
-            Self::Skewed(skew) => skew.translate(at_ms),
-        }
-    }
-
+    /// As at a step, an absolute deadline keeps its time, and a TTL its length.
     #[inline]
     pub fn deadline(self, deadline: StoredDeadline) -> StoredDeadline {
-        match self {
-            Self::Same => deadline,
-            Self::Skewed(skew) => StoredDeadline::new(skew.translate(deadline.ms()), false),
-        }
+        let is_absolute = deadline.is_absolute() && !self.has_only_ttls;
+        StoredDeadline::new(deadline.ms(), is_absolute).after(self.skew)
+    }
+
+    /// The earliest time that a deadline at `at_ms` can have at the receiver.
+    pub fn earliest(self, at_ms: Millis) -> Millis {
+        self.deadline(StoredDeadline::new(at_ms, true)).ms().min(self.skew.translate(at_ms))
     }
 }

@@ -288,14 +288,15 @@ impl CommandWriter<'_> {
     }
 
     /// Follows the deadline of the key, or of one of its fields or members.
-    pub fn mark_if_absolute(&mut self, deadline: StoredDeadline, field: Option<&[u8]>) {
-        if self.effects.is_for_migration() && self.effects.clock.deadline(deadline).is_absolute() {
+    fn mark_if_absolute(&mut self, deadline: StoredDeadline, field: Option<&[u8]>) {
+        if self.effects.is_for_migration() && deadline.is_absolute() {
             self.effects.write(&[Effects::ABSOLUTE, self.key], field.as_slice());
         }
     }
 
-    pub fn write_field_deadline(&mut self, field: &[u8], at_ms: Millis) {
-        let at_ms = self.effects.clock.translate(at_ms);
+    pub fn write_field_deadline(&mut self, field: &[u8], deadline: StoredDeadline) {
+        let deadline = self.effects.clock.deadline(deadline);
+        let at_ms = deadline.ms();
         let mut write = |ttl, at_ms: Millis| {
             let time = at_ms.to_string();
             self.write_optional(ttl, "HPEXPIREAT", &[time.as_bytes(), b"FIELDS", b"1", field]);
@@ -304,14 +305,17 @@ impl CommandWriter<'_> {
         if at_ms > FIELD_DEADLINE_MAX_MS {
             write(Ttl::Distant, at_ms);
         }
+        self.mark_if_absolute(deadline, Some(field));
     }
 
-    pub fn write_member_deadline(&mut self, member: &[u8], deadline: Option<Millis>) {
-        let Some(time) = deadline.map(|it| self.effects.clock.translate(it).to_string()) else {
+    pub fn write_member_deadline(&mut self, member: &[u8], deadline: Option<StoredDeadline>) {
+        let Some(deadline) = deadline.map(|it| self.effects.clock.deadline(it)) else {
             return self.write_optional(Ttl::OfMember, "SPERSIST", &[b"MEMBERS", b"1", member]);
         };
+        let time = deadline.ms().to_string();
         let words = [time.as_bytes(), b"MEMBERS", b"1", member];
         self.write_optional(Ttl::OfMember, "SPEXPIREAT", &words);
+        self.mark_if_absolute(deadline, Some(member));
     }
 
     fn write_optional(&mut self, ttl: Ttl, name: &str, words: &[&[u8]]) {

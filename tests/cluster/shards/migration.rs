@@ -207,6 +207,8 @@ fn a_clock_that_is_ahead_shortens_no_ttl_and_lowers_no_token() {
     shards.wait_until_ready();
     let mut router = shards.client();
     assert_eq!(router.call("SET b v EX 1000"), Value::ok());
+    shards.shards.iter().for_each(|shard| shard[0].wait_for_level());
+    assert_eq!(router.call("SET {b}offer v EXAT 4000000000"), Value::ok());
     let mut number = |command: &str| match router.call(command) {
         Value::Integer(number) => number,
         reply => panic!("{command}: {reply:?}"),
@@ -215,6 +217,7 @@ fn a_clock_that_is_ahead_shortens_no_ttl_and_lowers_no_token() {
     for (source, target) in [(0, 1), (1, 0)] {
         shards.migrate("b", source, target);
         assert!((800..1100).contains(&number("TTL b")));
+        assert_eq!(number("PEXPIRETIME {b}offer"), 4_000_000_000_000);
         tokens.push(number(&format!("LOCK {{b}}{target} ann 1")));
     }
     shards.restart_shard(0);

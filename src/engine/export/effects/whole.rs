@@ -1,5 +1,6 @@
 //! Effects that write an entire key.
 
+use crate::engine::base::deadline::StoredDeadline;
 use crate::engine::export::rdb;
 use crate::engine::keyspace::EntryRef;
 use crate::engine::keyspace::effects::CommandWriter;
@@ -39,17 +40,24 @@ struct Whole<'a, 'w> {
     value: ValueRef<'a>,
 }
 
+impl Whole<'_, '_> {
+    fn stored(&self, name: &[u8], at_ms: Millis) -> StoredDeadline {
+        let stored = self.value.expiring_fields().and_then(|it| it.stored_deadline(name));
+        stored.unwrap_or(StoredDeadline::new(at_ms, false))
+    }
+}
+
 impl CommandSink for Whole<'_, '_> {
     fn add_all(&mut self, name: &str, arguments: impl Iterator<Item: AsRef<[u8]>>) {
         self.writer.write_many(name, arguments);
     }
 
     fn expire_field(&mut self, field: &[u8], at_ms: Millis) {
-        self.writer.write_field_deadline(field, at_ms);
+        self.writer.write_field_deadline(field, self.stored(field, at_ms));
     }
 
     fn expire_member(&mut self, member: &[u8], at_ms: Millis) {
-        self.writer.write_member_deadline(member, Some(at_ms));
+        self.writer.write_member_deadline(member, Some(self.stored(member, at_ms)));
     }
 
     fn restore(&mut self, bytes: usize) {

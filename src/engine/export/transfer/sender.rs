@@ -102,7 +102,7 @@ impl Sender {
         }
     }
 
-    /// Translates all deadlines to the target's clock.
+    /// Translates the deadlines to the target's clock.
     pub(crate) fn with_clock(self, clock: TargetClock) -> Self {
         Self { clock, ..self }
     }
@@ -347,7 +347,7 @@ impl Sender {
         self.cut_records();
         let Progress { keys, keys_total, .. } = self.progress;
         self.marked_ms = expires_until_ms;
-        let until_ms = self.clock.translate(expires_until_ms);
+        let until_ms = self.clock.earliest(expires_until_ms);
         payload::write(&mut self.out, &[MARK], &[until_ms, keys, keys_total]);
         self.pieces.push(mem::take(&mut self.out.buffer));
     }

@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::ops::RangeInclusive;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use futures_lite::future::zip;
@@ -88,14 +89,13 @@ pub(super) async fn run(node: &Node, own: &mut ShardLink, queued: &Outgoing) -> 
     let skew = bounds.as_ref().map(clocks::skew_within).unwrap_or_default();
     if skew.0 != 0 {
         log::warn!(
-            "the clock of shard {} differs by {:+} ms; adjusting deadlines",
+            "the clock of shard {} differs by {:+} ms; adjusting relative TTLs",
             job.target,
             skew.0
         );
     }
-    let is_same = skew.0 == 0 && clocks::can_step(&mut target).await.map_err(at_target)?;
-    let clock = if is_same { TargetClock::Same } else { TargetClock::Skewed(skew) };
-    node.shared.sharding.set_target_clock(clock);
+    let has_only_ttls = !clocks::can_step(&mut target).await.map_err(at_target)?;
+    node.shared.sharding.set_target_clock(TargetClock { skew, has_only_ttls });
 
     let mut units = Units::begin(node, &mut target, id).await?;
     copy(node, own, &mut units, id).await?;
@@ -116,6 +116,9 @@ pub(super) async fn run(node: &Node, own: &mut ShardLink, queued: &Outgoing) -> 
 
     let paused = Instant::now();
     while_copying(&mut units, drain(node, own, id)).await?;
+    if skew.0 < -DRIFT_MS_MAX && !has_only_ttls && node.shared.apply.is_expiry_behind.load(Relaxed) {
+        return Err("the target shard's clock is behind, and would revive expired keys".to_owned());
+    }
     let frozen = Instant::now();
     own.apply(&Request::Freeze { id }).await.map_err(at_source)?;
     let published = node.shared.bus.backlog.end();

@@ -395,10 +395,11 @@ fn a_target_keeps_an_expired_key_that_the_source_has_not_reported() {
 }
 
 #[test]
-fn all_deadlines_are_translated_to_the_clock_of_the_target() {
+fn all_ttls_are_translated_to_the_clock_of_the_target() {
     for skew in [20_000, -20_000] {
         let mut transfer = Transfer::after(&["MSET {b}late v {b}never v"]);
-        transfer.sender = transfer.sender.with_clock(TargetClock::Skewed(Skew(skew)));
+        let clock = TargetClock { skew: Skew(skew), has_only_ttls: false };
+        transfer.sender = transfer.sender.with_clock(clock);
         let Shards { a, b } = &mut transfer.shards;
         tick(if skew > 0 { b } else { a }, 20_000);
         // The first round is in the snapshot, and the second in the effects.
@@ -423,31 +424,53 @@ fn all_deadlines_are_translated_to_the_clock_of_the_target() {
 }
 
 #[test]
-fn absolute_deadlines_stay_absolute_and_ttls_relative() {
-    let mut transfer = Transfer::after(&[]);
-    let later = format!("PXAT {}", transfer.shards.a.keyspace.clock_ms() + 500);
-    // The first round is in the snapshot, and the second in the effects.
-    for round in ["x", "y"] {
-        for (name, ttl) in [("a", &later[..]), ("r", "PX 500")] {
-            let source = &mut transfer.shards.a;
-            say(source, &format!("SET {{b}}{name}{round} v"));
-            say(source, &format!("GETEX {{b}}{name}{round} {ttl}"));
-            say(source, &format!("HSETEX {{b}}h {ttl} FIELDS 1 {name}{round} v"));
-            say(source, &format!("SADDEX {{b}}s {ttl} MEMBERS 1 {name}{round}"));
+fn absolute_deadlines_keep_their_time_unless_the_target_has_only_ttls() {
+    for (skew, has_only_ttls) in [(0, false), (200, false), (-200, false), (200, true)] {
+        let mut transfer = Transfer::after(&[]);
+        let clock = TargetClock { skew: Skew(skew), has_only_ttls };
+        transfer.sender = transfer.sender.with_clock(clock);
+        let Shards { a, b } = &mut transfer.shards;
+        tick(if skew > 0 { b } else { a }, skew.unsigned_abs());
+        let later = format!("PXAT {}", transfer.shards.a.keyspace.clock_ms() + 500);
+        // The first round is in the snapshot, and the second in the effects.
+        for round in ["x", "y"] {
+            for (name, ttl) in [("a", &later[..]), ("r", "PX 500")] {
+                let source = &mut transfer.shards.a;
+                say(source, &format!("SET {{b}}{name}{round} v"));
+                say(source, &format!("GETEX {{b}}{name}{round} {ttl}"));
+                say(source, &format!("HSETEX {{b}}h {ttl} FIELDS 1 {name}{round} v"));
+                say(source, &format!("SADDEX {{b}}s {ttl} MEMBERS 1 {name}{round}"));
+            }
+            transfer.synchronize();
         }
-        transfer.synchronize();
+        let mut target = transfer.complete();
+        target.step_clock(Direction::Back, 9000);
+        let left = format!(":{}|", if has_only_ttls { 500 } else { 9500 - skew });
+        let all = format!("*4|{left}{left}:500|:500|");
+        let cases = [
+            ("PTTL {b}ax", &left[..]),
+            ("PTTL {b}ay", &left),
+            ("PTTL {b}rx", ":500|"),
+            ("PTTL {b}ry", ":500|"),
+            ("HPTTL {b}h FIELDS 4 ax ay rx ry", &all),
+            ("SPTTL {b}s MEMBERS 4 ax ay rx ry", &all),
+        ];
+        expect(&mut target, &cases);
     }
-    let mut target = transfer.complete();
-    target.step_clock(Direction::Back, 9000);
-    let cases = [
-        ("PTTL {b}ax", ":9500|"),
-        ("PTTL {b}ay", ":9500|"),
-        ("PTTL {b}rx", ":500|"),
-        ("PTTL {b}ry", ":500|"),
-        ("HPTTL {b}h FIELDS 4 ax ay rx ry", "*4|:9500|:9500|:500|:500|"),
-        ("SPTTL {b}s MEMBERS 4 ax ay rx ry", "*4|:9500|:9500|:500|:500|"),
-    ];
-    expect(&mut target, &cases);
+}
+
+#[test]
+fn a_target_whose_clock_is_ahead_keeps_a_key_that_the_source_still_serves() {
+    let mut transfer = Transfer::after(&[]);
+    let clock = TargetClock { skew: Skew(20_000), has_only_ttls: false };
+    transfer.sender = transfer.sender.with_clock(clock);
+    tick(&mut transfer.shards.b, 20_000);
+    let soon = transfer.shards.a.keyspace.clock_ms() + 500;
+    say(&mut transfer.shards.a, &format!("SET b v PXAT {soon}"));
+    transfer.synchronize();
+    tick(&mut transfer.shards.b, 100);
+    say(&mut transfer.shards.a, "PERSIST b");
+    expect(&mut transfer.complete(), &[("PTTL b", ":-1|")]);
 }
 
 #[test]

@@ -31,8 +31,7 @@ fn write_fields(
     for (field, deadline) in
         fields().filter_map(|field| Some((field, hash.stored_deadline(field)?)))
     {
-        writer.write_field_deadline(field, deadline.ms());
-        writer.mark_if_absolute(deadline, Some(field));
+        writer.write_field_deadline(field, deadline);
     }
     Some(())
 }

@@ -36,9 +36,7 @@ fn write_members(
     writer.write_many("SREM", members.iter().filter(|member| !set.contains(member)));
     if set.as_fields().is_some() {
         for member in present() {
-            let deadline = set.stored_deadline(member);
-            writer.write_member_deadline(member, deadline.map(|it| it.ms()));
-            writer.mark_if_absolute(deadline.unwrap_or_default(), Some(member));
+            writer.write_member_deadline(member, set.stored_deadline(member));
         }
     }
     Some(())
