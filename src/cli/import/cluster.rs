@@ -46,7 +46,10 @@ impl<'a> Cluster<'a> {
         })?;
         let time: Vec<u64> = items(&time).iter().filter_map(parse).collect();
         let [seconds, micros] = time[..] else { return Err(node.unexpected()) };
-        let clock = (seconds * 1000 + micros / 1000, Instant::now());
+        // TIME is that of the node's machine, which may be wrong.
+        let offset_ms = info.text("raft_clock_offset_ms").parse().unwrap_or(0);
+        let now_ms = (seconds * 1000 + micros / 1000).saturating_add_signed(offset_ms);
+        let clock = (now_ms, Instant::now());
         let unsharded = (!shards.contains("shard_name:") && !shards.contains("shard_option:"))
             .then(|| Unsharded {
                 id: info.text("raft_dbid").to_owned(),

@@ -1,9 +1,10 @@
 //! The primitives from which each data type builds its snapshot records.
 
-use crate::engine::base::deadline::StoredDeadline;
 use std::ops::ControlFlow;
 
 use rkyv::rend::u32_le;
+
+use crate::engine::base::deadline::StoredDeadline;
 
 /// A chunk is closed once it reaches this size. A large keyspace then has a few hundred thousand
 /// chunks, and one chunk delays a heartbeat on the same link by at most a millisecond.

@@ -5,6 +5,7 @@ use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::integer;
 use crate::engine::keyspace::{Deadline, database_among};
+use crate::engine::types::value::Value;
 use crate::level::Feature;
 use crate::numbers::Millis;
 
@@ -93,6 +94,15 @@ impl Context<'_> {
         matches!(form, TimeForm::UnixSeconds | TimeForm::UnixMillis)
             && self.level.has(Feature::ClockSteps)
             && !self.request.is_migrated
+    }
+
+    /// Marks the deadlines of the fields or members of a value that was decoded from RDB.
+    pub(in crate::engine) fn mark_decoded(&self, value: &mut Value) {
+        if let Some(fields) = value.expiring_fields_mut()
+            && self.is_absolute(TimeForm::UnixMillis)
+        {
+            fields.mark_all_absolute();
+        }
     }
 
     /// The deadline at `at_ms`, which was given in this form.

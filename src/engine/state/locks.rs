@@ -8,9 +8,9 @@
 //! A record is dropped when its key is deleted or gets a different value. As with blocked clients,
 //! this is checked after each command that changes the key.
 //!
-//! A token is the cluster clock in microseconds, or the previous token plus one if that is larger. The
-//! entry index would not work: one entry can grant a lock several times, and indexes restart in a
-//! new cluster.
+//! A token is the cluster clock in microseconds, or the previous token plus one if that is larger.
+//! The entry index would not work: one entry can grant a lock several times, and indexes restart in
+//! a new cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 

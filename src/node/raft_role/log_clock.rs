@@ -51,7 +51,9 @@ impl Timekeeper {
     }
 
     /// Makes a new cluster start this far ahead of the machine's clock.
-    pub fn correct(&mut self, correction_ms: i64) {
+    pub fn correct(&mut self, correction_ms: i64, status: &RaftStatus) {
+        // The load of a backup begins before the first tick.
+        status.clock_offset_ms.store(correction_ms, Ordering::Relaxed);
         (self.correction_ms, self.target) = (correction_ms, Target::Wall(correction_ms));
     }
 

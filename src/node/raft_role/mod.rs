@@ -322,7 +322,7 @@ impl RaftRole {
             (ToRaft::Polled(round), _) => self.on_bootstrap(Event::Polled(round)),
             (ToRaft::Found { cluster, founders: nodes, clock_correction_ms }, _) => {
                 if self.member.is_none() {
-                    self.timekeeper.correct(clock_correction_ms);
+                    self.timekeeper.correct(clock_correction_ms, &self.shared.raft);
                 }
                 self.on_bootstrap(Event::Agreed { cluster, nodes });
             }

@@ -2,11 +2,14 @@
 
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
+use support::servers;
+
 use crate::client::{Client, Value};
 use crate::clock::WallClock;
-use crate::cluster::{Cluster, Layout, Node, check_same_digests};
+use crate::cluster::{Cluster, Layout, Node, check_digests, check_same_digests};
+use crate::data::backup::{Folder, send};
 use crate::permit;
-use crate::process::binary;
+use crate::process::{binary, free_ports};
 use crate::wait::{self, LONG};
 
 /// A node with a wall clock of its own.
@@ -16,13 +19,19 @@ struct Skewed {
 }
 
 fn start(skews: [i64; 3]) -> Vec<Skewed> {
-    let start = |(mut node, skew): (Node, i64)| {
+    start_with(skews, ["", "", ""])
+}
+
+fn start_with(skews: [i64; 3], options: [&str; 3]) -> Vec<Skewed> {
+    let start = |((mut node, skew), options): ((Node, i64), &str)| {
         let clock = WallClock::new(skew);
+        node.options += options;
         node.program = format!("env {} {}", clock.own_environment(), binary());
         node.spawn();
         Skewed { node, clock }
     };
-    let nodes: Vec<_> = Cluster::listed(3, "").nodes.into_iter().zip(skews).map(start).collect();
+    let nodes: Vec<_> =
+        Cluster::listed(3, "").nodes.into_iter().zip(skews).zip(options).map(start).collect();
     nodes.iter().for_each(|skewed| skewed.node.wait_ready());
     nodes
 }
@@ -78,6 +87,7 @@ fn absolute_deadlines_follow_a_majority_and_ttls_keep_their_length() {
     let _permit = permit::heavy();
     let nodes = start([0; 3]);
     let first = leader(&nodes);
+    nodes[first].node.wait_for_level();
     let mut client = nodes[(first + 1) % 3].node.client();
     let (end, mut token) = (true_seconds() + 7200, 0);
     assert_eq!(client.call("SET session v EX 600"), Value::ok());
@@ -101,6 +111,104 @@ fn absolute_deadlines_follow_a_majority_and_ttls_keep_their_length() {
         let next = number(&mut client, &format!("LOCK fence{skew} ann 1000"));
         assert!(std::mem::replace(&mut token, next) < next);
     }
+}
+
+/// Sets all clocks, and waits until the cluster's has followed.
+fn step_all(nodes: &[Skewed], skew: i64) {
+    nodes.iter().for_each(|skewed| skewed.clock.set(skew));
+    let mut client = nodes[0].node.client();
+    wait::until_true("the cluster clock steps", LONG, || (ahead(&mut client) - skew).abs() < 5);
+}
+
+/// Gives a key, a field and a member an absolute deadline.
+fn set_absolute(client: &mut Client, end: i64) {
+    client.call(&format!("SET offer v EXAT {end}"));
+    client.call(&format!("HSETEX offers EXAT {end} FIELDS 1 f v"));
+    client.call(&format!("SADDEX codes EXAT {end} MEMBERS 1 m"));
+    check_absolute(client, end);
+}
+
+#[track_caller]
+fn check_absolute(client: &mut Client, end: i64) {
+    assert_eq!(number(client, "EXPIRETIME offer"), end);
+    for command in ["HEXPIRETIME offers FIELDS 1 f", "SEXPIRETIME codes MEMBERS 1 m"] {
+        assert_eq!(client.call(command).elements(), [Value::Integer(end)], "{command}");
+    }
+}
+
+#[test]
+fn a_full_cache_keeps_its_deadlines_through_steps_a_failover_and_a_snapshot() {
+    let _permit = permit::heavy();
+    let options = " --layout split --maxmemory 2mb --maxmemory-policy volatile-ttl";
+    let mut nodes = start_with([600; 3], [options; 3]);
+    nodes[0].node.wait_for_level();
+    let (mut client, end) = (nodes[0].node.client(), true_seconds() + 7200);
+    set_absolute(&mut client, end);
+    send(&mut client, &["SET session v EX 600"]);
+    let fill: Vec<_> = (0..4000).map(|it| format!("SET {it} {it:01000} EX 300")).collect();
+    fill.chunks(100).for_each(|commands| drop(client.pipeline(commands).unwrap()));
+    assert!(client.number::<i64>("evicted_keys") > 0);
+    let token = number(&mut client, "LOCK fence ann 600000");
+    step_all(&nodes, 0);
+
+    let first = leader(&nodes);
+    nodes[first].node.kill();
+    nodes[first].node.start();
+    nodes[first].node.wait_ready();
+    let mut client = nodes[first].node.client();
+    assert!(ahead(&mut client).abs() < 5);
+    step_all(&nodes, 3600);
+    check_absolute(&mut client, end);
+    for key in ["session", "fence"] {
+        assert!((500..=600).contains(&number(&mut client, &format!("TTL {key}"))), "{key}");
+    }
+    assert!(number(&mut client, "LOCK other bob 600000") > token);
+    check_digests(&nodes.iter().map(|it| it.node.port).collect::<Vec<_>>());
+}
+
+#[test]
+fn a_redis_replica_gets_the_times_after_a_step() {
+    let _permit = permit::light();
+    let nodes = start([600; 3]);
+    nodes[0].node.wait_for_level();
+    let (mut client, end) = (nodes[0].node.client(), true_seconds() + 7200);
+    send(&mut client, &["SET session v EX 600", &format!("SET offer v EXAT {end}")]);
+    let folder = Folder::new();
+    let options = format!("--dir {} --replicaof 127.0.0.1 {}", folder.0, nodes[0].node.port);
+    let replica = servers::start(&servers::redis(), free_ports(1), &options);
+    let mut copy = replica.client();
+    copy.wait_for_reply("EXPIRETIME offer", &Value::Integer(end));
+    step_all(&nodes, 0);
+    copy.wait_for_reply("PEXPIRETIME session", &client.call("PEXPIRETIME session"));
+    assert!((500..=600).contains(&number(&mut copy, "TTL session")));
+    assert_eq!(number(&mut copy, "EXPIRETIME offer"), end);
+}
+
+#[test]
+fn a_backup_is_loaded_at_the_time_of_the_majority_and_its_deadlines_are_absolute() {
+    let _permit = permit::heavy();
+    let folders = [(); 3].map(|()| Folder::new());
+    let options = folders.each_ref().map(|it| format!(" --load {}", it.0));
+    let mut nodes = start_with([0; 3], options.each_ref().map(String::as_str));
+    nodes[0].node.wait_for_level();
+    let (mut client, end) = (nodes[0].node.client(), true_seconds() + 600);
+    set_absolute(&mut client, end);
+    folders[0].save(nodes[0].node.port, "");
+    // Only the machine with the backup has a wrong clock.
+    for skew in [3600, -3600] {
+        let lost_token = number(&mut nodes[1].node.client(), "LOCK fence ann 1000");
+        nodes.iter_mut().for_each(|it| it.node.kill());
+        nodes[0].clock.set(skew);
+        nodes.iter_mut().for_each(|it| it.node.spawn());
+        nodes.iter().for_each(|it| it.node.wait_ready());
+        let mut client = nodes[1].node.client();
+        check_absolute(&mut client, end);
+        let token = number(&mut client, "LOCK other bob 1000");
+        assert!(token > lost_token && (token / 1_000_000 - true_seconds()).abs() < 30, "{token}");
+        assert!(nodes.iter().all(|it| !it.node.log().contains("stepping the cluster clock")));
+    }
+    step_all(&nodes, -600);
+    check_absolute(&mut nodes[0].node.client(), end);
 }
 
 #[test]

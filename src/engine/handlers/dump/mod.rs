@@ -144,6 +144,7 @@ pub(super) fn restore_within(
         Loaded::Other(value) => value,
     };
     check_field_deadlines(&value, context.level)?;
+    context.mark_decoded(&mut value);
     context.request.work.add_result(value.view().element_count(), 0);
     let deadline = match ttl_ms {
         0 => Deadline::Clear,

@@ -19,6 +19,7 @@ use crate::engine::handlers::options::TimeForm;
 use crate::engine::keyspace::{Deadline, EntryRef};
 use crate::engine::state::import::{Fence, FencedNode, Origin, source};
 use crate::engine::types::data_type::DataType;
+use crate::engine::types::hash::Hash;
 use crate::engine::types::hash::rdb::check_field_deadlines;
 use crate::engine::types::json::dialect::Dialect;
 use crate::engine::types::set::Set;
@@ -225,6 +226,7 @@ fn extend(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         false => rdb::load(payload).map_err(|_| BAD_FORMAT)?,
     };
     check_field_deadlines(&part, context.level)?;
+    context.mark_decoded(&mut part);
     if let Value::Hash(hash) = &mut part {
         hash.remove_due(clock_ms, usize::MAX);
     }
@@ -259,6 +261,10 @@ fn send_part(context: &mut Context<'_>, key: &[u8], value: &Value) {
 fn append_in_place(context: &mut Context<'_>, key: &[u8], payload: &[u8]) -> Result {
     let (code, kind, elements) = rdb::open(payload).map_err(refusal)?;
     let input = &mut context.room_for_part(payload).for_collection().input(elements);
+    let is_absolute = context.is_absolute(TimeForm::UnixMillis);
+    let mark = |fields: Option<&mut Hash>| {
+        fields.filter(|_| is_absolute).into_iter().for_each(Hash::mark_all_absolute);
+    };
     let (keyspace, database) = (&mut *context.keyspace, context.database);
     let value = keyspace.peek(database, key).map(|it| it.value).filter(|it| it.code() == code);
     let value = value.ok_or(CommandError::WrongType)?;
@@ -267,12 +273,12 @@ fn append_in_place(context: &mut Context<'_>, key: &[u8], payload: &[u8]) -> Res
         input.size_check()(elements.len()).map_err(refusal)?;
     }
     let outcome = match value {
-        ValueRef::Hash(_) => {
-            keyspace.change_hash(database, key, |it| it.read_elements(kind, input))?
-        }
-        ValueRef::Set(_) => {
-            keyspace.change_expiring(database, key, |it: &mut Set| it.read_elements(kind, input))?
-        }
+        ValueRef::Hash(_) => keyspace.change_hash(database, key, |it| {
+            it.read_elements(kind, input).map(|()| mark(Some(it)))
+        })?,
+        ValueRef::Set(_) => keyspace.change_expiring(database, key, |it: &mut Set| {
+            it.read_elements(kind, input).map(|()| mark(it.as_fields_mut()))
+        })?,
         _ => keyspace.get_mut(database, key).map(|it| it.read_elements(kind, input)),
     };
     let outcome = outcome.ok_or(CommandError::NoSuchKey)?.and(new_only(input.is_empty()));

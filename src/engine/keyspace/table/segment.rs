@@ -176,7 +176,7 @@ impl Segment {
         old.ms()
     }
 
-    /// Moves the deadlines along with a step of the clock. Calls `moved` with each old and new time.
+    /// Moves the TTLs along with a step of the clock. Calls `moved` with each old and new time.
     pub fn follow_step(&mut self, step: Skew, mut moved: impl FnMut(Millis, Millis)) {
         for Deadlines { all, first } in &mut self.deadlines {
             let Some(all) = all else { continue };

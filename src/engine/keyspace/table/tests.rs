@@ -1,9 +1,9 @@
-use crate::engine::base::deadline::StoredDeadline;
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 
 use super::*;
+use crate::engine::base::deadline::StoredDeadline;
 use crate::engine::types::string::StringValue;
 use crate::engine::types::value::Readable;
 use crate::random::Random;

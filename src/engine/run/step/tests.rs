@@ -2,6 +2,7 @@
 
 use crate::engine::Engine;
 use crate::engine::base::steps::Direction;
+use crate::engine::export::rdb;
 use crate::engine::testing::{
     START_MS, advance, check, engine, exec, flat, send, take_effects, walked, words,
 };
@@ -69,7 +70,7 @@ fn ttls_keep_their_length_and_absolute_deadlines_their_time() {
 
 #[test]
 fn fields_and_members_have_both_kinds_in_any_encoding() {
-    for ((direction, step_ms), len) in BOTH.into_iter().flat_map(|it| [(it, 6), (it, 3000)]) {
+    for ((direction, step_ms), len) in BOTH.into_iter().flat_map(|it| [(it, 6), (it, 1200)]) {
         let mut engine = engine();
         for name in 0..len {
             let ttl = if name % 2 == 0 { "PXAT LATER" } else { "PX 1000000" };
@@ -91,6 +92,26 @@ fn fields_and_members_have_both_kinds_in_any_encoding() {
         advance(&mut engine, (1_000_000 - step_ms.max(0)) as u64);
         engine.expire_due(usize::MAX);
         assert_eq!(number(&mut engine, "HLEN h"), (len - 2) / 2);
+    }
+}
+
+#[test]
+fn the_fields_and_members_of_a_payload_have_absolute_deadlines() {
+    for (len, command) in [(6, "RESTORE"), (1200, "RESTORE"), (6, "RAFT.EXTEND")] {
+        let mut engine = engine();
+        for name in 0..len {
+            run(&mut engine, &format!("HSETEX h PX 1000000 FIELDS 1 {name} v"));
+            run(&mut engine, &format!("SADDEX s PX 1000000 MEMBERS 1 {name}"));
+        }
+        for (key, copy) in [(b"h", b"g"), (b"s", b"t")] {
+            let payload = rdb::dump(engine.keyspace.peek(0, key).unwrap().value);
+            let argv = [command.as_bytes(), copy, b"0", &payload].map(<[u8]>::to_vec);
+            assert_eq!(send(&mut engine, 1, &argv), "+OK\r\n");
+        }
+        step(&mut engine, Direction::Forward);
+        for line in ["HPEXPIRETIME g FIELDS 1 5", "SPEXPIRETIME t MEMBERS 1 0"] {
+            assert_eq!(number(&mut engine, line), LATER_MS as i64, "{command}, {len}: {line}");
+        }
     }
 }
 

@@ -106,6 +106,13 @@ impl FieldDeadlines {
         self.runs[run][index] & ABSOLUTE != 0
     }
 
+    pub fn mark_all_absolute(&mut self) {
+        for run in self.runs.iter_mut().filter(|run| run.iter().any(|it| it & ABSOLUTE == 0)) {
+            run.make_mut().iter_mut().for_each(|item| *item |= ABSOLUTE);
+        }
+        self.absolute_len = self.len;
+    }
+
     /// Precondition: the row has a deadline and is not listed.
     pub fn insert(&mut self, rows: &Rows, position: usize, is_absolute: bool) {
         assert!(position < ABSOLUTE as usize, "invariant: memory ends before");

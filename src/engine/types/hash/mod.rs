@@ -436,6 +436,14 @@ impl Hash {
         is_cleared
     }
 
+    /// For a hash that was decoded from RDB, which has only Unix times.
+    pub(in crate::engine) fn mark_all_absolute(&mut self) {
+        match &mut self.form {
+            Form::Packed(pairs) => pairs.mark_all_absolute(),
+            Form::Table(table) => table.mark_all_absolute(),
+        }
+    }
+
     /// Moves the deadlines along with a step of the clock. Returns whether any has moved.
     pub(in crate::engine) fn follow_step(&mut self, step: Skew) -> bool {
         let mut has_moved = false;

@@ -192,6 +192,10 @@ impl Table {
         StoredDeadline::new(at_ms, at_ms != 0 && deadlines.is_absolute(&self.rows, index))
     }
 
+    pub fn mark_all_absolute(&mut self) {
+        self.deadlines.iter_mut().for_each(|it| it.mark_all_absolute());
+    }
+
     /// Replaces the field's deadline and returns the old time or 0, if the field exists.
     pub fn replace_deadline(&mut self, field: &[u8], deadline: StoredDeadline) -> Option<Millis> {
         let at_ms = deadline.ms();

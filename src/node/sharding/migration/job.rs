@@ -116,7 +116,8 @@ pub(super) async fn run(node: &Node, own: &mut ShardLink, queued: &Outgoing) -> 
 
     let paused = Instant::now();
     while_copying(&mut units, drain(node, own, id)).await?;
-    if skew.0 < -DRIFT_MS_MAX && !has_only_ttls && node.shared.apply.is_expiry_behind.load(Relaxed) {
+    if skew.0 < -DRIFT_MS_MAX && !has_only_ttls && node.shared.apply.is_expiry_behind.load(Relaxed)
+    {
         return Err("the target shard's clock is behind, and would revive expired keys".to_owned());
     }
     let frozen = Instant::now();

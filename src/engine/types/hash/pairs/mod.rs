@@ -390,6 +390,11 @@ impl Pairs {
         records(&self.bytes).find(|(other, _)| *other == index).map(|(_, deadline)| deadline)
     }
 
+    pub fn mark_all_absolute(&mut self) {
+        let records = Header::read(&self.bytes).records();
+        self.bytes[records].iter_mut().step_by(RECORD_BYTES).for_each(|it| *it |= ABSOLUTE);
+    }
+
     /// Returns false if the field does not exist. Precondition: the deadline fits in 48 bits.
     pub fn set_deadline(&mut self, field: &[u8], deadline: StoredDeadline) -> bool {
         let at_ms = deadline.ms();
