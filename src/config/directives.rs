@@ -153,7 +153,6 @@ impl Directive {
         match self.name {
             "name" => "the advertised client address",
             "announce-address" => "the first bind address and the listening ports",
-            "cluster-enabled" => "detected per client",
             "sentinel-requirepass" => "the cluster's users apply",
             "io-threads" => "depends on the number of CPUs",
             _ => self.default,

@@ -206,10 +206,10 @@ pub(super) static GENERAL: &[D] = &[
         "cluster-enabled",
         "no",
         Kind::YesNo,
-        "Present this node to every client as a Redis Cluster node (yes) or as a standalone server \
-         (no). If unset, cluster clients see a cluster, other clients see a standalone server, and \
-         CONFIG GET shows no. For a standalone client, PUBSUB and CLIENT LIST cover all nodes. A \
-         shard ignores this, and behaves as with yes",
+        "Present this node as a Redis Cluster node (yes), which cluster clients need, or as a \
+         standalone server that refuses CLUSTER (no). With yes, PUBSUB, CLIENT LIST, KILL and \
+         PAUSE, and the count of PUBLISH cover one node instead of all. A shard without \
+         plain-clients always acts as with yes",
     ),
     D::at_start(
         Network,

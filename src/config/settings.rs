@@ -371,12 +371,6 @@ impl Settings {
         }
     }
 
-    /// The value of `cluster-enabled` if it was set explicitly. Otherwise the mode depends on the
-    /// client, although CONFIG GET shows `no`.
-    pub fn cluster_enabled(&self) -> Option<bool> {
-        self.is_explicit("cluster-enabled").then(|| self.boolean("cluster-enabled"))
-    }
-
     /// The value of a directive, if it was set explicitly at startup.
     pub(crate) fn configured(&self, name: &str) -> Option<String> {
         find(name).filter(|index| self.explicit.contains(*index)).and_then(|_| self.get(name))
@@ -401,9 +395,7 @@ impl Settings {
     pub(super) fn has_redis_nodes_file(&self) -> bool {
         let has_start = ["peers", "join"].iter().any(|name| !self.peers(name).is_empty())
             || ["init", "init-now"].iter().any(|name| self.boolean(name));
-        has_start
-            && self.cluster_enabled() == Some(true)
-            && !self.text("cluster-config-file").is_empty()
+        has_start && self.boolean("cluster-enabled") && !self.text("cluster-config-file").is_empty()
     }
 
     /// Raises the default election timeout if the configured heartbeat interval is too long for it.

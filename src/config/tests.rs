@@ -635,7 +635,7 @@ fn help_and_version_are_answers() {
         ("--version", "mayfly 0."),
         ("--help", "local"),
         ("node --help", "--uncommitted-bytes-max"),
-        ("node --help", "[default: detected per client]"),
+        ("node --help", "[default: depends on the number of CPUs]"),
         ("node --help", "[values: unanimous, manual]"),
         ("local --help", "--respawn"),
         ("help", "local"),

@@ -285,8 +285,6 @@ pub enum Feature {
     SizedEviction,
     /// The cluster records each flush, and backups include those records.
     FlushRecords,
-    /// Nodes tell each other where Redis Cluster clients connect from.
-    ClientSources,
     /// RESTORE has the option KEEPLOCK, with which a restore leaves held locks alone.
     KeptLocks,
     /// An import follows its source through a Sentinel failover.
@@ -308,6 +306,8 @@ pub enum Feature {
     ClusterKey,
     /// A change to the users is acknowledged once the other members have applied it.
     ConfirmedUsers,
+    /// CLIENT PAUSE also holds on a member that joins or returns during the pause.
+    ReplicatedPause,
     /// The cluster clock steps with those of a majority of the voters. TTLs then keep their length,
     /// and absolute deadlines their time.
     ClockSteps,
@@ -486,7 +486,6 @@ impl Feature {
             | Self::DeletesByDatabase => Level(7),
             Self::SizedEviction
             | Self::FlushRecords
-            | Self::ClientSources
             | Self::KeptLocks
             | Self::SourceFailover
             | Self::CheckedForwarding
@@ -495,7 +494,9 @@ impl Feature {
             | Self::CompressedValues
             | Self::ScriptArenas
             | Self::CopiesInScripts => Level(8),
-            Self::ClusterKey | Self::ConfirmedUsers | Self::ClockSteps => Level(9),
+            Self::ClusterKey | Self::ConfirmedUsers | Self::ReplicatedPause | Self::ClockSteps => {
+                Level(9)
+            }
         }
     }
 }

@@ -124,9 +124,6 @@ pub mod observe {
     pub mod monitor {
         pub use crate::node::stats::monitor::{Lines, Monitoring, SCRIPT, write_line};
     }
-    pub mod pause {
-        pub use crate::node::runtime::pause::{Pause, Paused};
-    }
     pub mod rates {
         pub use crate::node::stats::rates::{PerSecond, Rates, SAMPLE_MS, Sums};
     }
@@ -192,10 +189,10 @@ pub mod session {
     pub use crate::node::commands::{
         Buffers, Outcome, PendingRedirect as Redirecting, ReportKind as ReportUse, SWITCH_CHANNEL,
         SentinelOutcome as Served, SentinelQuery as Lookup, Wait, check, check_again, class_of,
-        cluster_refusal as refusal_of_cluster, debug_refusal as refusal_of_debug, deny_login,
-        deny_script, describe, end_monitor, finish_redirect, finish_report, finish_survey,
-        is_sentinel, is_subscription, needs_order, note_config, reset, run, run_sentinel,
-        sentinel_users, subscriber_refusal as refusal_of_listener, switch_message, unknown_command,
+        debug_refusal as refusal_of_debug, deny_login, deny_script, describe, end_monitor,
+        finish_redirect, finish_report, finish_survey, is_sentinel, is_subscription, needs_order,
+        reset, run, run_sentinel, sentinel_users, subscriber_refusal as refusal_of_listener,
+        switch_message, unknown_command,
     };
     pub use crate::node::info::{
         NodeView, REDIS_VERSION, counted, host_and_port, run_id, text as info_text,

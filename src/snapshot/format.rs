@@ -150,6 +150,8 @@ pub(super) enum Content {
     CompressionIsBehind,
     /// Comes after the head and before any records. Since level 9.
     ClockSteps(Box<crate::engine::base::steps::Steps>),
+    /// Comes after the head and before any records. Since level 9.
+    Pause(crate::engine::state::pause::Pause),
 }
 
 #[derive(Archive, Serialize)]

@@ -121,6 +121,10 @@ fn restore_section(engine: &mut Engine, content: &ArchivedContent) -> Result<(),
             engine.last_script_time = time.to_native();
             Ok(())
         }
+        ArchivedContent::Pause(pause) => {
+            let pause = rkyv::deserialize::<_, rkyv::rancor::Error>(pause);
+            pause.map(|pause| engine.pause = Some(pause)).map_err(|_| SnapshotError::Kind)
+        }
         ArchivedContent::History(history) => {
             let history = rkyv::deserialize::<_, rkyv::rancor::Error>(history.get());
             history.map(|history| engine.history = history).map_err(|_| SnapshotError::Kind)

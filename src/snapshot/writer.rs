@@ -85,6 +85,7 @@ impl Writer {
             flushes,
             quarantine,
             directory,
+            pause,
             sharding,
             register,
             waiting,
@@ -128,6 +129,7 @@ impl Writer {
         let optional = [
             safety::section(keyspace.ceiling(), *write_panics).map(Content::Safety),
             swaps::section(swaps).map(Content::Swaps),
+            pause.map(Content::Pause),
             keyspace.adaptive_clock().map(Content::AdaptiveClock),
             hotkeys.as_ref().map(hotkeys::section).map(Content::Hotkeys),
             shard::section(sharding).map(Content::Shard),

@@ -55,15 +55,6 @@ def check_lock(name):
     locks[-1].release()
 
 
-def check_sum():
-    """A cluster client asks every node, and must not count a subscriber three times."""
-    with connect().pubsub() as subscriber:
-        subscriber.subscribe("room")
-        assert subscriber.get_message(timeout=60)
-        client = redis.RedisCluster("127.0.0.1", PORTS[1], decode_responses=True)
-        expect(client.pubsub_numsub("room", target_nodes="all"), [("room", 1)])
-
-
 def main():
     readers = [connect(cache_config=CacheConfig()) for _ in PORTS]
     expect(len({reader.info("server")["tcp_port"] for reader in readers}), 3)
@@ -78,7 +69,6 @@ def main():
     for value in "def":
         check_caches(readers, value)
     check_glide([glide([BALANCER]) for _ in PORTS], "after")
-    check_sum()
     say("all passed")
 
 

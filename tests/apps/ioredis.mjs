@@ -98,9 +98,11 @@ async function write(client, writer, progress) {
 async function goOn() {
   const checker = connect(1);
   await checker.flushall();
-  const cluster = new Cluster(ports.map((port) => ({ host: "127.0.0.1", port })));
-  cluster.on("error", () => {});
-  const clients = [connect(0), connect(1), connect(2), cluster];
+  const clients = [connect(0), connect(1), connect(2)];
+  if ((await checker.info("cluster")).includes("cluster_enabled:1")) {
+    const cluster = new Cluster(ports.map((port) => ({ host: "127.0.0.1", port })));
+    clients.push(cluster.on("error", () => {}));
+  }
   const resubscribed = connect(0, { autoResubscribe: true });
   const heard = new Set();
   resubscribed.on("message", (channel, message) => heard.add(message));
@@ -108,7 +110,8 @@ async function goOn() {
   const blocked = connect(2).blpop("queue", 0);
   const progress = { acknowledged: 0 };
   const writers = clients.map((client, writer) => write(client, writer, progress));
-  await waitUntil("half of the writes", () => progress.acknowledged > 2 * WRITES);
+  const half = (clients.length * WRITES) / 2;
+  await waitUntil("half of the writes", () => progress.acknowledged > half);
   killTheLeader();
   await within("all writes", Promise.all(writers), 90);
   assert.equal(await checker.scard("written"), clients.length * WRITES);

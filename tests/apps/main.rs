@@ -30,6 +30,8 @@ use scenario::{BALANCER, c, go, node, node_with, php, python, python_with, ruby,
 /// Gives clients on a busy machine time to move. A node exits as soon as they have.
 const PATIENT: &str = "--layout folded --maint-notifications-timeout 15s --shutdown-timeout 30";
 
+const CLUSTER_MODE: &str = "--layout folded --cluster-enabled yes";
+
 #[test]
 fn redis_py_takes_its_tour() {
     python("redis_py.py", Layout::Folded);
@@ -83,6 +85,21 @@ fn node_redis_uses_json_documents() {
 #[test]
 fn ioredis_takes_its_tour() {
     node("ioredis.mjs", Layout::Split);
+}
+
+#[test]
+fn the_cluster_client_of_redis_py_fails_over() {
+    python_with("redis_py.py", CLUSTER_MODE);
+}
+
+#[test]
+fn the_cluster_client_of_node_redis_fails_over() {
+    node_with("node_redis.mjs", CLUSTER_MODE);
+}
+
+#[test]
+fn the_cluster_client_of_ioredis_fails_over() {
+    node_with("ioredis.mjs", CLUSTER_MODE);
 }
 
 #[test]
@@ -200,7 +217,7 @@ fn node_redis_still_reconnects_after_a_rolling_restart() {
 
 #[test]
 fn node_redis_reads_from_replicas_while_one_is_dead() {
-    node_with("dead_replica.mjs", Layout::Folded.option());
+    node_with("dead_replica.mjs", CLUSTER_MODE);
 }
 
 #[test]

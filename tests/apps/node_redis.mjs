@@ -111,6 +111,7 @@ async function write(client, writer, counts) {
 
 async function clients() {
   const all = await Promise.all(range(3).map((position) => connect(position)));
+  if (!(await all[1].info("cluster")).includes("cluster_enabled:1")) return all;
   const rootNodes = range(3).map((position) => ({ url: url(position) }));
   const cluster = createCluster({ rootNodes });
   cluster.on("error", () => {});

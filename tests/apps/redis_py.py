@@ -2,7 +2,7 @@
 
 The tour of its commands is in the suite of clusters; here is what goes on for long: retries, as
 redis-py makes them with the settings that its documentation shows, Pub/Sub, blocking, consumer
-groups, optimistic transactions, and its client for clusters.
+groups, optimistic transactions, and in cluster mode its client for clusters.
 """
 
 import threading
@@ -128,11 +128,15 @@ def main():
     clients = [connect(0), connect(1, protocol=2), connect(2, protocol=3)]
     progress, heard, done, popped = Progress(), [[], []], set(), []
     listeners = Threads(lambda which: hear(connect(which), heard[which]), range(2))
-    wait_until("both listeners", lambda: all(
-        connect(which).pubsub_numsub("news")[0][1] == 2
-        for which in range(3)))
-    # From here on, this address and library are those of a cluster client.
-    clients.append(connect_to_all())
+    if checker.info("cluster")["cluster_enabled"]:
+        clients.append(connect_to_all())
+        # It asks every node, and must not count a subscriber three times.
+        wait_until("both listeners", lambda: (
+            clients[-1].pubsub_numsub("news", target_nodes="all") == [("news", 2)]))
+    else:
+        wait_until("both listeners", lambda: all(
+            connect(which).pubsub_numsub("news")[0][1] == 2
+            for which in range(3)))
     consumers = Threads(lambda name: work_on_stream(connect(name), name, done), (1, 2))
     blocked = Threads(lambda _: block(connect(2), popped), [0])
     steps = [lambda writer=writer: write(clients[writer], writer, progress)
@@ -145,7 +149,8 @@ def main():
         lambda: feed(connect(1), progress),
     ]
     work = Threads(lambda step: step(), steps)
-    wait_until("half of the work", lambda: work.errors or progress.acknowledged > 3 * WRITES)
+    half = (len(clients) - 1) * WRITES
+    wait_until("half of the work", lambda: work.errors or progress.acknowledged > half)
     kill_the_leader()
     work.join()
     consumers.join()

@@ -23,7 +23,7 @@ fn addresses(ports: &[u16]) -> Vec<String> {
 }
 
 pub fn tour(layout: Layout) {
-    let mut stage = Stage::start(layout);
+    let mut stage = Stage::start_with(&format!("{} --cluster-enabled yes", layout.option()));
     let (ports, sentinels) = (stage.ports(), stage.sentinels());
     let acknowledged = AtomicU32::new(0);
     let errors = thread::scope(|scope| {

@@ -463,15 +463,6 @@ groups:
             It has reached maxclients, or is out of memory for clients or of file descriptors.
             "mayfly status" shows which.
 
-      - alert: MayflyClientsAmbiguous
-        expr: mayfly_health_condition{condition="clients_ambiguous"} == 1
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.instance }} cannot tell a cluster client from an ordinary one"
-          description: >-
-            PUBSUB and CLIENT LIST cover only one node for that client. Set cluster-enabled;
-            "mayfly status" shows the client's address.
-
       - alert: MayflySettingConflict
         expr: mayfly_health_condition{condition="setting_conflict"} == 1
         for: 1h

@@ -77,7 +77,7 @@ pub fn show(target: &mut Cluster<'_>, source: &mut Source, primary: &Primary) ->
     console.check_signals()
 }
 
-/// CONFIG GET shows `cluster-enabled no` also if that is unset, so this asks as an application.
+/// Asks as an application, since a 0.8 node may answer CLUSTER although it says "standalone".
 fn answers_cluster(target: &mut Cluster<'_>) -> Result<Option<bool>> {
     let address = target.nodes(0)?.remove(0);
     let node = match target.is_sharded() {
@@ -118,7 +118,7 @@ fn differences(there: &Settings, here: &Settings, needs_forwarding: bool) -> Vec
     rows.extend(
         match (there.is_cluster, here.is_cluster) {
             (Some(false), Some(true)) if needs_forwarding => {
-                Some(["mode", "standalone", "cluster", "--plain-clients yes --cluster-enabled no"])
+                Some(["mode", "standalone", "cluster", "--plain-clients yes"])
             }
             (Some(false), Some(true)) => {
                 Some(["mode", "standalone", "answers CLUSTER", "--cluster-enabled no"])

@@ -7,7 +7,7 @@ use super::{Error, Job, Result};
 use crate::client::{Client, Reply};
 use crate::cold_sort::ColdSort;
 use crate::error_code::ErrorCode;
-use crate::node::overview::{Info, redis_cli};
+use crate::node::overview::{Info, command_line, redis_cli};
 use crate::node::runtime::contact::Unreachable;
 use crate::shard::{Record, Request, Shard, View, decode, encode, is_valid_name};
 use crate::tls::Mismatch;
@@ -277,6 +277,11 @@ impl<'a> Links<'a> {
     /// The start of a shell command that sends a request to the node at `address`.
     pub fn redis_cli(&self, address: &str) -> String {
         redis_cli(address, &self.job.target.cli_options)
+    }
+
+    /// Like [`Self::redis_cli`], for CLUSTER, which `plain-clients` refuses to other programs.
+    pub fn call(&self, address: &str) -> String {
+        command_line("mayfly call", address, &self.job.target.cli_options)
     }
 
     /// The address of a node of this shard, preferably one that has just answered.

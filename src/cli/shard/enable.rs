@@ -264,7 +264,11 @@ impl Usage {
                 console.say(format!("  and {more} more"));
             }
         }
-        console.say("\nOnce there is a second shard, all clients must use Redis Cluster mode.\n");
+        console.say(
+            "\nThe nodes will be in cluster mode at once. Applications that detect a cluster may \
+             then look for their keys under other names; --plain-clients yes avoids that.",
+        );
+        console.say("Once there is a second shard, all clients must use Redis Cluster mode.\n");
     }
 
     fn report_for_plain_clients(&self, console: &Console<'_>, layout: Layout) {

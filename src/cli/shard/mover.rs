@@ -164,7 +164,7 @@ impl Mover<'_, '_> {
                 self.console.say(format!(
                     "The migration from shard '{source}' to shard '{target}' goes on by itself. To \
                      cancel it:\n  {} CLUSTER CANCELSLOTMIGRATIONS",
-                    self.links.redis_cli(&address)
+                    self.links.call(&address)
                 ));
             }
         }

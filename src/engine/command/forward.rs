@@ -42,6 +42,8 @@ pub(crate) enum Forward {
     Union,
     ClientList,
     ClientKill,
+    /// CLIENT PAUSE and UNPAUSE.
+    ClientPause,
     ClientUnblock,
     Info,
     /// Reads or resets statistics. A log's entries have their time at this position.

@@ -141,7 +141,8 @@ static SUBCOMMANDS: &[CommandSpec] = &[
     client("pause", -3, CLIENT_ADMIN, "3.0.0", "O(1)",
         "Delays commands for a given time.")
         .takes(concat!("timeout:integer mode:oneof?^6.2.0(write:token='WRITE' all:token='ALL') ",
-            scope!())),
+            scope!()))
+        .forwards(Forward::ClientPause),
     client("reply", 3, CLIENT, "3.2.0", "O(1)", "Turns replies on or off.")
         .takes("on_off_skip:oneof(on:token='ON' off:token='OFF' skip:token='SKIP')"),
     client("setinfo", 4, CLIENT, "7.2.0", "O(1)", "Records the client library's name or version.")
@@ -156,7 +157,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
             optout:token?='OPTOUT' noloop:token?='NOLOOP'"),
     client("trackinginfo", 2, CLIENT, "6.2.0", "O(1)", "Shows the connection's tracking settings."),
     client("unpause", 2, CLIENT_ADMIN, "6.2.0", "O(1)", "Ends CLIENT PAUSE.")
-        .takes(scope!()),
+        .takes(scope!()).forwards(Forward::ClientPause),
     CommandSpec::engine("unblock", -3, Flags::of(&[CLIENT_ADMIN, Flags::LOGGED]), Keys::NONE,
         unblock,
         docs("5.0.0", "O(log N) where N is the number of waiting clients.",

@@ -36,8 +36,8 @@ fn publish_to(
     let local = context.local.subscribers.publish(topic == Topic::Shard, channel, message);
     let is_script = context.request.work.scope == Scope::Script;
     let shard = context.replicated.sharding.shard();
-    let counts_cluster = context.local.subscribers.counts_cluster && shard.is_none()
-        || context.settings.database_rules.layout().is_plain();
+    let counts_cluster = context.local.subscribers.counts_cluster
+        && (shard.is_none() || context.settings.database_rules.layout().is_plain());
     if !is_script && (!counts_cluster || context.reply.is_discarded()) {
         context.reply.count(local);
         return Ok(());

@@ -530,6 +530,7 @@ impl Engine {
                 hotkeys: &mut state.hotkeys,
                 acl: &mut state.acl,
                 directory: &mut state.directory,
+                pause: &mut state.pause,
                 scripts: &mut state.scripts,
                 last_script_time: &mut state.last_script_time,
                 history: &mut state.history,

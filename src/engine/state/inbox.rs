@@ -16,12 +16,14 @@ pub struct Inbox {
     pub was_dropped: bool,
     /// A subscription of this node did not fit into the subscriber directory.
     pub has_overflowed: bool,
+    /// The cluster's pause has started, changed or been lifted.
+    pub has_pause_changed: bool,
 }
 
 impl Inbox {
     #[inline]
     pub fn has_news(&self) -> bool {
-        !self.messages.is_empty() | self.was_dropped | self.has_overflowed
+        !self.messages.is_empty() | self.was_dropped | self.has_overflowed | self.has_pause_changed
     }
 
     pub(in crate::engine) fn is_for(&self, member: MemberId) -> bool {

@@ -11,6 +11,7 @@ pub mod inbox;
 pub mod locks;
 pub(crate) mod metadata;
 pub mod notifications;
+pub mod pause;
 pub mod pubsub;
 pub mod quarantine;
 pub(crate) mod replicated;

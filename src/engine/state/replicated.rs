@@ -14,6 +14,7 @@ use super::history::{History, Lineage};
 use super::hotkeys::Session;
 use super::import::Import;
 use super::locks::Locks;
+use super::pause::Pause;
 use super::pubsub::directory::Directory;
 use super::quarantine::Quarantine;
 use super::scripts::cache::Scripts;
@@ -42,6 +43,9 @@ pub struct Replicated {
     pub quarantine: Quarantine,
     /// The subscriber counts of all nodes.
     pub directory: Directory,
+    /// The last CLIENT PAUSE for all nodes, until CLIENT UNPAUSE. It is on the log clock, so a step
+    /// of the cluster clock does not change its length. `None` below level 9.
+    pub pause: Option<Pause>,
     /// The hash slots that the cluster owns, if it is a shard.
     pub sharding: Sharding,
     /// The value of RAFT.WRITE and RAFT.READ.
@@ -77,6 +81,7 @@ impl Replicated {
             flushes: Flushes::default(),
             quarantine: Quarantine::default(),
             directory: Directory::default(),
+            pause: None,
             sharding: Sharding::default(),
             register: Vec::new(),
             waiting: BlockedClients::default(),
@@ -121,6 +126,7 @@ impl Replicated {
             flushes,
             quarantine,
             directory,
+            pause,
             sharding,
             register,
             waiting,
@@ -168,6 +174,7 @@ impl Replicated {
             .wrapping_add(flushes.digest())
             .wrapping_add(keyspace.digest_of_compression())
             .wrapping_add(directory.digest())
+            .wrapping_add(pause.as_ref().map_or(0, digest_of))
             .wrapping_add(sharding.digest());
         [of_locks, of_swaps, of_handovers, of_quarantine, digest_of_safety(keyspace, *write_panics)]
             .into_iter()

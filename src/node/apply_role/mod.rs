@@ -160,7 +160,7 @@ impl ApplyRole {
         engine.shared_replies = Some(SharedReplies::default());
         engine.subscribers.bytes_max = Some(shared.ledger.pools().pushes());
         engine.tracking.set_bytes_max(shared.ledger.pools().tracked_keys(false));
-        engine.subscribers.counts_cluster = settings.cluster_enabled() != Some(true);
+        engine.subscribers.counts_cluster = settings.get("cluster-enabled") == "no";
         engine.runtime.show_scripts_to(long_script::look);
         engine.set_busy_hook(long_script::between_commands);
         let node = Arc::clone(&shared);
@@ -622,6 +622,9 @@ impl ApplyRole {
             outbox.publish_shard(engine);
         }
         if engine.inbox.has_news() {
+            if std::mem::take(&mut engine.inbox.has_pause_changed) {
+                outbox.shared.pause.follow(engine.pause);
+            }
             responder.pushes.send_inbox(engine, outbox);
         }
         responder.send_published_if_large(engine, outbox);
@@ -675,6 +678,9 @@ impl ApplyRole {
         outbox.publish_settings(engine);
         outbox.publish_import(engine);
         outbox.publish_shard(engine);
+        if engine.pause != shared.pause.of_cluster() {
+            shared.pause.follow(engine.pause);
+        }
         // A skipped entry may have popped an element for a client that is no longer blocked.
         responder.blocked.fail_forgotten(engine, outbox, OUTCOME_UNKNOWN);
         // Skipped entries may have published messages, so subscribers must be disconnected.

@@ -180,9 +180,6 @@ impl Outbox {
             self.shared.end(Ending::NotAdmitted(text));
         }
         self.shared.apply.set_level(new);
-        if new > Level::FIRST && !new.has(Feature::ClientSources) {
-            self.shared.net.cluster_clients.note_upgrade();
-        }
         if new > old && self.shared.raft.leads.load(Acquire) {
             self.nets[0].send(ToNet::OfferSettings);
         }

@@ -1,6 +1,7 @@
 //! CLIENT: sets connection options, and lists, kills or pauses clients.
 
 use std::io::Write;
+use std::sync::atomic::Ordering::Relaxed;
 
 use super::client_filter::{self, Purpose};
 use super::{
@@ -12,8 +13,8 @@ use crate::engine::base::error::CommandError;
 use crate::engine::base::number::parse_integer;
 use crate::engine::base::reply::{Protocol, Reply};
 use crate::engine::command::{Handler, NodeCommand, spec};
+use crate::engine::state::pause::Paused;
 use crate::engine::state::pubsub::Topic;
-use crate::node::runtime::pause::Paused;
 use crate::node::runtime::survey::{
     ClientFilter, Condition, Findings, KillReply, Property, Scope, Survey,
 };
@@ -52,10 +53,20 @@ pub fn run(
         }
         ("info", _) => {
             let filter = only(Property::Id(vec![session.id]));
-            return Ok(survey(Survey::List(filter), Scope::Node));
+            return Ok(scoped(Survey::List(filter), Some(Scope::Node), session, view));
         }
-        ("list", _) => return list(arguments, scope, session, view),
-        ("kill", _) => return kill(arguments, scope, session, view),
+        ("list", _) => {
+            let filter = client_filter::parse(Purpose::List, arguments, session, view)?;
+            return Ok(scoped(Survey::List(filter), scope, session, view));
+        }
+        ("kill", [address]) => {
+            let filter = only(Property::Address(address.to_vec()));
+            return Ok(scoped(Survey::Kill(filter, KillReply::OkOrError), scope, session, view));
+        }
+        ("kill", _) => {
+            let filter = client_filter::parse(Purpose::Kill, arguments, session, view)?;
+            return Ok(scoped(Survey::Kill(filter, KillReply::Count), scope, session, view));
+        }
         ("no-evict", [switch]) => {
             session.no_evict = parse_switch(switch)?;
             reply.ok();
@@ -70,9 +81,9 @@ pub fn run(
         ("tracking", _) => return tracking::run(arguments, session, view, reply),
         ("trackinginfo", _) => tracking::info(session, reply),
         ("pause", [timeout, mode @ ..]) => {
-            return Ok(survey(parse_pause(timeout, mode)?, scope.unwrap_or(Scope::Node)));
+            return Ok(scoped(parse_pause(timeout, mode)?, scope, session, view));
         }
-        ("unpause", _) => return Ok(survey(Survey::Unpause, scope.unwrap_or(Scope::Node))),
+        ("unpause", _) => return Ok(scoped(Survey::Unpause, scope, session, view)),
         ("reply", [mode]) => change_replies(mode, session, reply)?,
         ("capa", capabilities) => {
             let has = |name| capabilities.iter().any(|argument| is_keyword(argument, name));
@@ -87,8 +98,13 @@ pub fn run(
     Ok(Outcome::Replied)
 }
 
-fn survey(survey: Survey, scope: Scope) -> Outcome {
-    Outcome::Wait(Wait::Survey(survey, scope))
+fn scoped(survey: Survey, scope: Option<Scope>, session: &Session, view: &NodeView<'_>) -> Outcome {
+    let ids = match &survey {
+        Survey::List(filter) | Survey::Kill(filter, _) => filter.ids(),
+        _ => None,
+    };
+    let scope = scope.or_else(|| ids.map(|ids| scope::of_ids(ids, view)));
+    Outcome::Wait(Wait::Survey(survey, scope.unwrap_or_else(|| scope::default(session, view))))
 }
 
 /// Whether CLIENT LIST can show these bytes without making its lines ambiguous.
@@ -170,39 +186,14 @@ fn change_replies(
     Ok(())
 }
 
-fn list(
-    arguments: Arguments<'_, '_>,
-    scope: Option<Scope>,
-    session: &Session,
-    view: &NodeView<'_>,
-) -> Result<Outcome, CommandError> {
-    let filter = client_filter::parse(Purpose::List, arguments, session, view)?;
-    let scope = scope.or(filter.ids().map(|ids| scope::of_ids(ids, view)));
-    Ok(survey(Survey::List(filter), scope.unwrap_or_else(|| scope::of_listings(session, view))))
-}
-
-fn kill(
-    arguments: Arguments<'_, '_>,
-    scope: Option<Scope>,
-    session: &Session,
-    view: &NodeView<'_>,
-) -> Result<Outcome, CommandError> {
-    let (filter, reply) = match arguments {
-        [address] => (only(Property::Address(address.to_vec())), KillReply::OkOrError),
-        _ => (client_filter::parse(Purpose::Kill, arguments, session, view)?, KillReply::Count),
-    };
-    let scope = scope.or(filter.ids().map(|ids| scope::of_ids(ids, view)));
-    Ok(survey(Survey::Kill(filter, reply), scope.unwrap_or(Scope::Node)))
-}
-
 fn only(property: Property) -> ClientFilter {
     ClientFilter { conditions: vec![Condition { is_negated: false, property }], except: None }
 }
 
 /// Writes the reply to a command that waited for a survey.
 ///
-/// The clients of a node that does not respond count as disconnected. But a command that is meant
-/// to restrain all clients must not claim to have done so.
+/// The clients of a node that does not respond count as disconnected. But unless that node is known
+/// to be down, a command that is meant to restrain all clients must not claim to have done so.
 pub fn finish_survey(
     survey: &Survey,
     Findings { sum, missing, .. }: &Findings,
@@ -224,6 +215,11 @@ pub fn finish_survey(
             reply.count(sum.matched as usize);
         }
         Survey::Kill(_, KillReply::OkOrError) if sum.matched > 0 => reply.ok(),
+        _ if missing.iter().any(|it| it.0 == view.shared.raft.member.load(Relaxed)) => reply
+            .error_text(
+                "TIMEOUT no response from a majority; the command may have taken effect only on \
+                 this node",
+            ),
         _ if !missing.is_empty() => {
             let ids: Vec<String> = missing.iter().map(ToString::to_string).collect();
             reply.error_text(&format!(
@@ -348,8 +344,9 @@ const HELP: &[&str] = &[
     "KILL <ip:port>",
     "    Closes the connection from this address.",
     "KILL <filter> <value> [<filter> <value> ...] [SCOPE (NODE|CLUSTER)]",
-    "    Closes the connections that match all the given filters. Without ID or SCOPE CLUSTER,",
-    "    it covers only this node. NOT- before a filter negates it, except for the last three.",
+    "    Closes the connections that match all the given filters. NOT- before a filter negates",
+    "    it, except for the last three. KILL, LIST, PAUSE and UNPAUSE cover all nodes by default.",
+    "    In cluster mode they cover only this node, unless ID is given.",
     "    * ID <client-id> [<client-id> ...]",
     "    * ADDR <ip:port> and LADDR <ip:port>: the client's and the node's address",
     "    * IP <ip>, USER <username>, NAME <name>, DB <db>, LIB-NAME <name>, LIB-VER <version>",
@@ -358,8 +355,7 @@ const HELP: &[&str] = &[
     "    * MAXAGE <seconds> and IDLE <seconds>: open, or idle, for at least this long",
     "    * SKIPME (YES|NO): whether to skip this connection (default: yes)",
     "LIST [<filter> <value> ...] [SCOPE (NODE|CLUSTER)]",
-    "    Lists the clients that match the filters of KILL, one per line. By default it covers",
-    "    all nodes, but only this node for a Redis Cluster client, unless ID is given.",
+    "    Lists the clients that match the filters of KILL, one per line.",
     "MAINT_NOTIFICATIONS (ON|OFF) [MOVING-ENDPOINT-TYPE <type>]",
     "    Asks for a MOVING push message before this node stops. Requires RESP3.",
     "NO-EVICT (ON|OFF)",
@@ -367,8 +363,7 @@ const HELP: &[&str] = &[
     "NO-TOUCH (ON|OFF)",
     "    Stops this connection's reads from updating the LRU and LFU data of keys.",
     "PAUSE <timeout> [WRITE|ALL] [SCOPE (NODE|CLUSTER)]",
-    "    Suspends all commands, or only writes, for <timeout> milliseconds. By default it covers",
-    "    only this node.",
+    "    Suspends all commands that use data, or only writes, for <timeout> milliseconds.",
     "REPLY (ON|OFF|SKIP)",
     "    Turns replies on or off, or skips the next one.",
     "SETINFO (LIB-NAME|LIB-VER) <value>",
@@ -383,7 +378,7 @@ const HELP: &[&str] = &[
     "UNBLOCK <client-id> [TIMEOUT|ERROR]",
     "    Unblocks a blocked client, with a timeout reply (default) or an error.",
     "UNPAUSE [SCOPE (NODE|CLUSTER)]",
-    "    Resumes the clients that CLIENT PAUSE has suspended. By default it covers only this node.",
+    "    Resumes the clients that CLIENT PAUSE has suspended.",
     "HELP",
     "    Prints this help.",
 ];

@@ -1,7 +1,7 @@
 //! The cluster as operators and cluster-aware tools see it: CLUSTER, ROLE and WAIT.
 //!
 //! Each shard's leader is presented as the master of its slots, and the other members as its
-//! replicas. [`super::cluster_mode`] decides which clients may use CLUSTER.
+//! replicas.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -22,6 +22,15 @@ use crate::node::runtime::state::NodeState;
 use crate::node::stats::report::RaftReport;
 use crate::shard::{Health, Shard};
 
+/// Refuses the commands of Redis Cluster on a standalone server. Applications probe with them, and
+/// some then use other key names. Tools that manage one shard need them in either mode.
+pub fn check_mode(session: &Session, view: &NodeView<'_>) -> Result<(), CommandError> {
+    match mode::is_of_cluster(view) || session.is_direct && mode::is_shard(view) {
+        true => Ok(()),
+        false => Err(CommandError::text("ERR This instance has cluster support disabled")),
+    }
+}
+
 pub fn run(
     argv: Arguments<'_, '_>,
     session: &mut Session,
@@ -29,6 +38,7 @@ pub fn run(
     reply: &mut Reply,
 ) -> Result<Outcome, CommandError> {
     let (name, arguments) = subcommand(NodeCommand::Cluster, argv, session)?;
+    check_mode(session, view)?;
     match (name, arguments) {
         ("info", _) => return Ok(report(ReportKind::ClusterInfo)),
         ("links", _) => return Ok(report(ReportKind::ClusterLinks)),

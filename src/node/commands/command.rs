@@ -14,10 +14,7 @@ pub fn run(
     let (name, arguments) = subcommand(NodeCommand::Command, argv, session)?;
     match name {
         "command" | "info" if arguments.is_empty() => describe::whole_table(reply),
-        "docs" => {
-            session.is_interactive |= session.library_name.is_empty() && arguments.is_empty();
-            docs::docs(arguments, reply);
-        }
+        "docs" => docs::docs(arguments, reply),
         "help" => help(reply, "COMMAND", HELP),
         _ => describe::answer(name, arguments, Level::HIGHEST, reply)
             .ok_or_else(|| unknown_subcommand(argv))??,

@@ -4,8 +4,8 @@
 use std::path::PathBuf;
 
 use super::{
-    Arguments, NodeView, Outcome, Session, admin, excerpt, failure, help, is_keyword, note_config,
-    replicaof, subcommand, unknown_subcommand,
+    Arguments, NodeView, Outcome, Session, admin, excerpt, failure, help, is_keyword, replicaof,
+    subcommand, unknown_subcommand,
 };
 use crate::config::{SettingError, ValueError, is_of_cluster, raw, value_for_log};
 use crate::engine::base::error::CommandError;
@@ -24,7 +24,6 @@ pub fn run(
     let (name, arguments) = subcommand(NodeCommand::Config, argv, session)?;
     match name {
         "get" => {
-            note_config(argv, session);
             let mut found = view.settings.matching(arguments);
             for (name, value) in &mut found {
                 match name.to_ascii_lowercase().as_str() {

@@ -10,7 +10,6 @@ mod acl;
 mod client;
 mod client_filter;
 mod cluster;
-mod cluster_mode;
 mod command;
 mod config;
 mod connection;
@@ -59,7 +58,7 @@ use crate::node::stats::report::{EngineReport, RaftReport};
 pub use acl::{check, check_again, deny_login, deny_script};
 pub use client::{Buffers, describe, finish_survey};
 pub use client_filter::class_of;
-pub use cluster_mode::{cluster_refusal, note_config};
+pub(crate) use cluster::check_mode as check_cluster_mode;
 pub(crate) use config::is_replicated;
 pub use connection::{end_monitor, reset};
 pub use debug::debug_refusal;
@@ -188,8 +187,11 @@ fn try_run(
     let peers_only = |it, session: &Session| raft::require_peer_auth(it, session, view);
     match command {
         NodeCommand::Acl => return acl::run(argv, session, view, reply),
-        // Slots migrate atomically, so there is no ASK, and ASKING has no effect.
-        NodeCommand::Asking => reply.ok(),
+        // No effect: slots migrate atomically, and every node serves reads and writes.
+        NodeCommand::Asking | NodeCommand::Readonly | NodeCommand::Readwrite => {
+            cluster::check_mode(session, view)?;
+            reply.ok();
+        }
         NodeCommand::Auth => connection::auth(argv, session, view, reply)?,
         NodeCommand::Client => return client::run(argv, session, view, reply),
         NodeCommand::Cluster => return cluster::run(argv, session, view, reply),
@@ -226,9 +228,6 @@ fn try_run(
         NodeCommand::RaftTimeoutNow => return Ok(admin(AdminCommand::TimeoutNow)),
         NodeCommand::RaftTransferLeader => return raft::transfer_leader(arguments),
         NodeCommand::RaftWaitReady => return raft::wait_ready(arguments),
-        // Every node serves reads and writes, so there is no mode to switch.
-        NodeCommand::Readonly => scope::readonly(session, view, reply),
-        NodeCommand::Readwrite => reply.ok(),
         NodeCommand::Replconf => return sync::replconf(arguments, session, view, reply),
         NodeCommand::Replicaof => return replicaof::replica_of(arguments, view),
         NodeCommand::Role => return Ok(report(ReportKind::Role)),

@@ -187,7 +187,7 @@ pub fn run(
     if matches!(question, Question::Channels { .. }) {
         check_patterns(arguments)?;
     }
-    Ok(Outcome::Wait(match scope::of_listings(session, view) {
+    Ok(Outcome::Wait(match scope::default(session, view) {
         // A node without a cluster has no subscribers, and cannot read the directory.
         Scope::Cluster if view.shared.state().refusal().is_none() => {
             Wait::ClusterPubsub(argv[1..].iter().map(|argument| argument.to_vec()).collect())

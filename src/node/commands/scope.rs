@@ -1,24 +1,17 @@
 //! Decides whether a command covers the clients of this node or of the whole cluster.
 //!
-//! | command | scope |
-//! |---|---|
-//! | any that names client ids | cluster |
-//! | CLIENT LIST, PUBSUB | node for Redis Cluster clients, and cluster for all others |
-//! | CLIENT KILL, PAUSE and UNPAUSE, MONITOR | node |
-//!
-//! Cluster clients ask every node and add up the replies to CLIENT LIST and PUBSUB. With
-//! `cluster-enabled`, all clients are of one kind. Otherwise, cluster clients are recognized by
-//! their [source](crate::node::runtime::client_sources). A shard's widest scope is the shard.
+//! In cluster mode, PUBSUB and CLIENT LIST, KILL, PAUSE and UNPAUSE cover one node, because Redis
+//! Cluster clients send them to every node and add up the replies. A standalone server has no
+//! nodes, so there they cover all. Client ids are looked for on all nodes, and MONITOR covers one.
+//! A shard's widest scope is the shard; forwarding reaches the others.
 //!
 //! `SCOPE CLUSTER` or `SCOPE NODE` at the end of a CLIENT command or MONITOR overrides the default.
 //! These two arguments do not count toward the arity, which stays that of Redis.
 
 use super::{Arguments, NodeView, Session, failure, is_keyword};
 use crate::engine::base::error::CommandError;
-use crate::engine::base::reply::Reply;
 use crate::level::{Feature, Level};
 use crate::node::info::mode;
-use crate::node::runtime::client_sources::{Evidence, Kind};
 use crate::node::runtime::survey::Scope;
 
 /// Splits the SCOPE option off a command that accepts it.
@@ -50,45 +43,11 @@ pub fn of_ids(ids: &[u64], view: &NodeView<'_>) -> Scope {
     if are_local { Scope::Node } else { widest(view) }
 }
 
-/// The default scope of CLIENT LIST and PUBSUB.
-pub fn of_listings(session: &Session, view: &NodeView<'_>) -> Scope {
-    let known = &view.shared.net.cluster_clients;
-    match mode::cluster_enabled(view) {
-        Some(false) => widest(view),
-        _ if mode::forwards(view) => widest(view),
-        Some(true) => Scope::Node,
-        // Older nodes do not announce their cluster clients.
-        None if !view.shared.level().has(Feature::ClientSources) => {
-            // Only this tells an upgrade from the first level apart from a new cluster.
-            if view.shared.state().refusal().is_none() && !session.is_direct {
-                known.note_upgrade();
-            }
-            Scope::Node
-        }
-        None if session.knows_nodes || session.is_direct => Scope::Node,
-        None => {
-            let (address, is_alone) =
-                (session.peer.ip(), view.shared.other_members.get().is_empty());
-            let kind = known.kind_of(session.source(), session.connected_at_ms);
-            match kind {
-                Kind::Cluster if !is_alone => known.note_guess(address, view.now_ms),
-                Kind::Doubtful if !session.is_interactive => known.note_doubt(address, view.now_ms),
-                _ => {}
-            }
-            if kind == Kind::Cluster { Scope::Node } else { Scope::Cluster }
-        }
-    }
-}
-
-/// READONLY. Cluster clients send it on each connection to a replica, so it reveals those that got
-/// their slot map before an upgrade. Otherwise it is ignored, since Valkey's ordinary clients may
-/// send it too.
-pub(super) fn readonly(session: &Session, view: &NodeView<'_>, reply: &mut Reply) {
-    let known = &view.shared.net.cluster_clients;
-    if known.is_upgraded() && !session.is_interactive && !session.redirects {
-        known.observe(session.source(), Evidence::Certain, view.now_ms);
-    }
-    reply.ok();
+/// The scope of a command that names neither a scope nor client ids.
+pub fn default(session: &Session, view: &NodeView<'_>) -> Scope {
+    // The entry node forwards a command only if it is to cover all nodes.
+    let is_forwarded = session.forwarded_for.is_some();
+    if mode::is_of_cluster(view) && !is_forwarded { Scope::Node } else { widest(view) }
 }
 
 fn widest(view: &NodeView<'_>) -> Scope {

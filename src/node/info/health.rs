@@ -58,25 +58,17 @@ pub fn fields(&Sources { raft, engine, view, .. }: &Sources<'_>) -> Fields {
 }
 
 /// The fields that a healthy member omits.
-fn occasional(NodeView { shared, settings, now_ms, .. }: &NodeView<'_>) -> Fields {
+fn occasional(NodeView { shared, settings, .. }: &NodeView<'_>) -> Fields {
     let mut all = Fields::new();
     let limits = shared.net.refused.recent_limits(Instant::now());
     if !limits.is_empty() {
         all.extend(fields![("health_clients_refused", limits.join(","))]);
-    }
-    if let Some(address) = shared.net.cluster_clients.recent_guess(*now_ms) {
-        all.extend(fields![("health_ambiguous_client", address.to_string())]);
     }
     if shared.bootstraps_alone.load(Relaxed) {
         all.extend(fields![("health_bootstraps_alone", true)]);
     }
     if let Some(reason) = &shared.fold_reason {
         all.extend(fields![("health_folded", reason.as_str())]);
-    }
-    let doubts = shared.net.cluster_clients.recent_doubts(*now_ms);
-    if !doubts.is_empty() {
-        let addresses = Vec::from_iter(doubts.iter().map(ToString::to_string));
-        all.extend(fields![("health_doubtful_clients", addresses.join(","))]);
     }
     if let Some(load) = *shared.apply.snapshot_load() {
         let record =

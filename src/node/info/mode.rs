@@ -45,15 +45,10 @@ pub(crate) fn forwards(view: &NodeView<'_>) -> bool {
     is_shard(view) && !has_one_database(view)
 }
 
-/// The value of `cluster-enabled` that is in effect; `None` if the mode depends on the client. A
-/// shard without `plain-clients` overrides the setting, which cannot be changed at run time.
-pub fn cluster_enabled(view: &NodeView<'_>) -> Option<bool> {
-    if has_one_database(view) { Some(true) } else { view.settings.cluster_enabled() }
-}
-
-/// Whether the node presents itself to all clients as a Redis Cluster node.
+/// Whether the node presents itself as a Redis Cluster node. A shard without `plain-clients`
+/// overrides `cluster-enabled`, which cannot be changed at run time.
 pub fn is_of_cluster(view: &NodeView<'_>) -> bool {
-    cluster_enabled(view) == Some(true)
+    has_one_database(view) || view.settings.get("cluster-enabled") == "yes"
 }
 
 /// The mode in HELLO and INFO.

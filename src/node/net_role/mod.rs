@@ -61,7 +61,7 @@ use self::features::node_messages::{self, Resender};
 use self::features::reserve::Reserve;
 use self::features::surveys::{self, Surveys};
 use self::features::users::Users;
-use self::features::{cluster_clients, pubsub, replicas, sentinel, tracking};
+use self::features::{pubsub, replicas, sentinel, tracking};
 use self::forwarding::Forwarding;
 use self::gate::Gate;
 use self::memory::attachments::Attachments;
@@ -160,9 +160,7 @@ impl NetRole {
 
     /// Runs after the ring's events have filled the pass. Returns whether there was any work.
     pub fn turn(&mut self, ring: &mut Ring) -> bool {
-        if self.buffers.sweep_if_due(ring, &mut self.clients, self.stats.counts(), &self.env) {
-            cluster_clients::renew(&self.clients, &mut self.pass, &self.env);
-        }
+        self.buffers.sweep_if_due(ring, &mut self.clients, self.stats.counts(), &self.env);
         if !self.reserve.is_empty() {
             self.reserve.sweep(ring, &mut self.clients, &self.env);
         }
@@ -365,9 +363,6 @@ impl NetRole {
     #[cold]
     fn on_node_message(&mut self, ring: &mut Ring, from: MemberId, bytes: &[u8]) {
         let Self { env, clients, pass, .. } = self;
-        if cluster_clients::on_message(bytes, env) {
-            return;
-        }
         match NodeMessage::decode(bytes) {
             Some(NodeMessage::Survey(id, survey)) => {
                 if survey == Survey::Monitor {
@@ -395,7 +390,7 @@ impl NetRole {
                 self.deliver_monitored(ring, &lines, |it| it.monitors_cluster);
             }
             Some(NodeMessage::Invalidate { .. } | NodeMessage::RedirectBroken(_)) => {}
-            None => log::debug!("ignoring an invalid RAFT.SEND from member {from}"),
+            None => log::debug!("ignoring an unknown RAFT.SEND message from member {from}"),
         }
     }
 

@@ -23,7 +23,7 @@ use crate::engine::base::pools::Pools;
 
 pub(crate) use self::document::CACHE_COLUMNS;
 pub use self::document::COLUMNS;
-pub(crate) use self::health::recovery::redis_cli;
+pub(crate) use self::health::recovery::{command_line, redis_cli};
 pub use self::health::{Condition, Health, Warning};
 pub(crate) use self::health::{UNDECIDED, restart_blocker};
 pub(crate) use self::info::FIELD_BYTES;

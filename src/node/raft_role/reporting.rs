@@ -25,6 +25,7 @@ pub(super) fn publish_other_members(raft: &Raft, links: &Links, shared: &Shared)
     shared.other_members.set(peers.map(|peer| OtherMember {
         id: peer.id,
         is_reachable: peer.level.is_some() && !peer.is_silent || peer.via.is_some(),
+        may_serve: raft.configuration().may_serve(peer.id),
     }));
 }
 

@@ -8,7 +8,6 @@ pub(crate) mod backups;
 pub mod bus;
 pub mod client_ids;
 pub(crate) mod client_pressure;
-pub(crate) mod client_sources;
 pub mod contact;
 pub mod defrag_status;
 pub(crate) mod full_reports;

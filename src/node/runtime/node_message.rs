@@ -15,6 +15,10 @@ use crate::engine::state::pubsub::Subscriber;
 use crate::node::stats::lock;
 use crate::numbers::{MemberId, Stream};
 
+/// Starts the messages in which 0.8 nodes announce their cluster clients. An archive is read from
+/// its end, so one of these could pass for a valid one.
+const ANNOUNCEMENT: &[u8] = b"\xffclient sources\xff";
+
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 pub enum NodeMessage {
     Survey(SurveyId, Survey),
@@ -51,6 +55,9 @@ impl NodeMessage {
 
     /// The bytes are untrusted, since an administrator can call RAFT.SEND.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
+        if bytes.starts_with(ANNOUNCEMENT) {
+            return None;
+        }
         let mut aligned = AlignedVec::<16>::with_capacity(bytes.len());
         aligned.extend_from_slice(bytes);
         rkyv::from_bytes::<Self, Error>(&aligned).ok()
@@ -66,6 +73,8 @@ pub struct OtherMember {
     pub id: MemberId,
     /// Directly or through a relay.
     pub is_reachable: bool,
+    /// It is not still joining.
+    pub may_serve: bool,
 }
 
 impl OtherMembers {
@@ -77,5 +86,18 @@ impl OtherMembers {
 
     pub fn get(&self) -> Vec<OtherMember> {
         lock(&self.0).clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_announcement_is_ignored_even_if_it_ends_like_a_message() {
+        let message = NodeMessage::Survey(SurveyId { net: 0, number: 1 }, Survey::Unpause);
+        let after = |prefix: &[u8]| NodeMessage::decode(&[prefix, &message.encode()].concat());
+        assert_eq!(after(&[0; ANNOUNCEMENT.len()]), Some(message.clone()));
+        assert_eq!(after(ANNOUNCEMENT), None);
     }
 }

@@ -3,49 +3,45 @@
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
-use rkyv::{Archive, Deserialize, Serialize};
-
+use crate::engine::state::pause::{self, Paused};
 use crate::node::stats::lock;
 use crate::numbers::Millis;
 
-/// Which commands are held back.
-#[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Paused {
-    /// Commands that may change anything.
-    Writes,
-    All,
-}
-
 #[derive(Debug, Default)]
 pub struct Pause {
-    /// When the pause ends, on the monotonic clock; 0 if there is no pause. Each net role reads it
-    /// once per pass.
-    until_ms: AtomicU64,
-    what: Mutex<Option<Paused>>,
+    /// Whether `running` holds a pause. Each net role reads it once per pass.
+    is_set: AtomicBool,
+    running: Mutex<Running>,
     refuses_writes: AtomicBool,
 }
 
+#[derive(Debug, Default)]
+struct Running {
+    /// This node's pause, on the monotonic clock.
+    own: Option<pause::Pause>,
+    /// The replicated pause, on the log clock. A node may apply it long after it has ended.
+    cluster: Option<pause::Pause>,
+}
+
 impl Pause {
-    /// Starts a pause. As in Redis, it can extend a running pause, but never shortens it or narrows
-    /// it to writes.
+    /// Starts a pause of this node, or extends the running one.
     pub fn begin(&self, until_ms: Millis, paused: Paused, now_ms: Millis) {
-        let mut what = lock(&self.what);
-        if self.refuses_writes() {
-            return;
-        }
-        let present = what.filter(|_| self.until_ms.load(Relaxed) > now_ms);
-        let stays = present.filter(|present| *present == Paused::All);
-        *what = Some(stays.unwrap_or(paused));
-        self.until_ms.fetch_max(until_ms, Relaxed);
+        self.update(|it| it.own = Some(pause::Pause { until_ms, paused }.after(it.own, now_ms)));
+    }
+
+    /// Adopts the cluster's pause. `None` stands for CLIENT UNPAUSE, which ends this node's too.
+    pub fn follow(&self, cluster: Option<pause::Pause>) {
+        self.update(|it| *it = Running { own: cluster.and(it.own), cluster });
+    }
+
+    pub fn of_cluster(&self) -> Option<pause::Pause> {
+        lock(&self.running).cluster
     }
 
     /// Turns into a pause of writes that never ends, so they are refused instead of held. A final
     /// backup would lack them.
     pub(crate) fn refuse_writes(&self) {
-        let mut what = lock(&self.what);
-        *what = Some(Paused::Writes);
-        self.refuses_writes.store(true, Relaxed);
-        self.until_ms.store(Millis::MAX, Relaxed);
+        self.update(|_| self.refuses_writes.store(true, Relaxed));
     }
 
     pub(crate) fn refuses_writes(&self) -> bool {
@@ -53,20 +49,32 @@ impl Pause {
     }
 
     pub fn end(&self) {
-        let mut what = lock(&self.what);
-        if self.refuses_writes() {
-            return;
-        }
-        *what = None;
-        self.until_ms.store(0, Relaxed);
+        self.follow(None);
     }
 
+    /// What is paused at this time of the monotonic clock and the log clock.
     #[inline]
-    pub fn at(&self, now_ms: Millis) -> Option<Paused> {
-        if self.until_ms.load(Relaxed) <= now_ms {
+    pub fn at(&self, now_ms: Millis, log_ms: &AtomicU64) -> Option<Paused> {
+        if !self.is_set.load(Relaxed) {
             return None;
         }
-        *lock(&self.what)
+        self.update(|it| {
+            it.own.take_if(|own| own.until_ms <= now_ms);
+            it.cluster.take_if(|cluster| cluster.until_ms <= log_ms.load(Relaxed));
+        })
+    }
+
+    /// Returns what is paused afterwards.
+    #[cold]
+    fn update(&self, change: impl FnOnce(&mut Running)) -> Option<Paused> {
+        let mut running = lock(&self.running);
+        change(&mut running);
+        let paused = match self.refuses_writes() {
+            true => Some(Paused::Writes),
+            false => running.own.iter().chain(&running.cluster).map(|it| it.paused).max(),
+        };
+        self.is_set.store(paused.is_some(), Relaxed);
+        paused
     }
 }
 
@@ -77,16 +85,28 @@ mod tests {
     #[test]
     fn a_pause_ends_by_itself_and_is_never_weakened() {
         let pause = Pause::default();
-        assert_eq!(pause.at(5), None);
+        let at = |now_ms| pause.at(now_ms, &AtomicU64::new(0));
+        assert_eq!(at(5), None);
         pause.begin(100, Paused::Writes, 5);
-        assert_eq!((pause.at(99), pause.at(100)), (Some(Paused::Writes), None));
+        assert_eq!(at(6), Some(Paused::Writes));
         pause.begin(50, Paused::All, 6);
-        assert_eq!(pause.at(99), Some(Paused::All));
-        pause.begin(200, Paused::Writes, 7);
-        assert_eq!(pause.at(199), Some(Paused::All));
+        assert_eq!(at(99), Some(Paused::All));
+        pause.begin(200, Paused::Writes, 99);
+        assert_eq!(at(199), Some(Paused::All));
         pause.begin(300, Paused::Writes, 250);
-        assert_eq!(pause.at(299), Some(Paused::Writes));
+        assert_eq!((at(299), at(300)), (Some(Paused::Writes), None));
+        pause.begin(400, Paused::Writes, 300);
         pause.end();
-        assert_eq!(pause.at(8), None);
+        assert_eq!(at(301), None);
+    }
+
+    #[test]
+    fn the_pause_of_the_cluster_ends_by_the_log_clock() {
+        let pause = Pause::default();
+        let at = |now_ms, log_ms| pause.at(now_ms, &AtomicU64::new(log_ms));
+        pause.begin(100, Paused::Writes, 5);
+        pause.follow(Some(pause::Pause { until_ms: 9000, paused: Paused::All }));
+        assert_eq!(at(6, 8999), Some(Paused::All));
+        assert_eq!((at(7, 9000), at(100, 9000)), (Some(Paused::Writes), None));
     }
 }

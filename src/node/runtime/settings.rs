@@ -58,12 +58,6 @@ impl SharedSettings {
         self.lock().amount_of(name)
     }
 
-    /// The `cluster-enabled` setting; `None` if it is unset, in which case the mode depends on the
-    /// client.
-    pub fn cluster_enabled(&self) -> Option<bool> {
-        self.lock().cluster_enabled()
-    }
-
     pub fn locks(&self) -> SharedKeys {
         self.lock().locks.clone()
     }

@@ -9,7 +9,6 @@ use std::time::Instant;
 
 use super::client_ids::ClientIds;
 use super::client_pressure::ClientPressure;
-use super::client_sources::ClientSources;
 use super::defrag_status::DefragStatus;
 use super::refused_clients::RefusedClients;
 use super::room_status::RoomStatus;
@@ -295,7 +294,6 @@ pub struct NetStatus {
     /// The sessions that run forwarded requests.
     pub(crate) remote_sessions: AtomicUsize,
     pub(crate) refused: RefusedClients,
-    pub(crate) cluster_clients: ClientSources,
     pub(crate) pressure: ClientPressure,
 }
 
@@ -307,7 +305,6 @@ impl NetStatus {
             subscription_bytes: AtomicUsize::new(0),
             remote_sessions: AtomicUsize::new(0),
             refused: RefusedClients::default(),
-            cluster_clients: ClientSources::default(),
             pressure: ClientPressure::default(),
         }
     }

@@ -5,7 +5,7 @@
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-use super::pause::Paused;
+use crate::engine::state::pause::Paused;
 use crate::engine::state::pubsub::Subscriber;
 use crate::numbers::{MemberId, Millis};
 
@@ -112,7 +112,7 @@ pub struct Findings {
     pub sum: Response,
     /// The member that has the client `sum.found`, unless that is this node.
     pub found_at: Option<MemberId>,
-    /// The members that were unreachable, or did not respond in time.
+    /// The members that did not respond in time, except those that are known to be down.
     pub missing: Vec<MemberId>,
 }
 

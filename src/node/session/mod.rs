@@ -22,7 +22,6 @@ use crate::engine::command::{CommandId, CommandSpec, NodeCommand};
 use crate::engine::state::acl::User;
 use crate::hashing::SecretState;
 use crate::limits::WATCHED_KEYS_MAX;
-use crate::node::runtime::client_sources::Source;
 use crate::node::runtime::profiles::PortKind;
 use crate::numbers::Millis;
 
@@ -118,26 +117,12 @@ pub struct Session {
     /// CLIENT CAPA redirect: the client accepts redirects. None is ever sent, since every node
     /// serves every key.
     pub redirects: bool,
-    /// The client has sent `CONFIG GET databases`, so it does not expect a Redis Cluster.
-    pub(crate) asks_for_databases: bool,
-    /// It has sent CLUSTER SLOTS, SHARDS or NODES, so it may add up the replies of all nodes.
-    pub(crate) knows_nodes: bool,
-    /// It has sent COMMAND DOCS, as redis-cli does before its first prompt.
-    pub(crate) is_interactive: bool,
-    pub(crate) map_fetch: Option<MapFetch>,
     /// Set by CLIENT MAINT_NOTIFICATIONS ON.
     pub(crate) maintenance: Option<Box<Maintenance>>,
     /// The mode that CLIENT TRACKING has set.
     pub tracking: Option<Box<Tracking>>,
     /// `tracking` has changed, and the apply role has not been notified yet.
     pub(crate) tracking_changed: bool,
-}
-
-/// When a connection without any name first fetched the slot map, and its commands up to then.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct MapFetch {
-    pub at_ms: Millis,
-    pub commands: u64,
 }
 
 /// The traffic of a connection, for CLIENT LIST.
@@ -217,10 +202,6 @@ impl Session {
             replica: None,
             replies: ReplyMode::On,
             redirects: false,
-            asks_for_databases: false,
-            knows_nodes: false,
-            is_interactive: false,
-            map_fetch: None,
             maintenance: None,
             tracking: None,
             tracking_changed: false,
@@ -230,10 +211,6 @@ impl Session {
     /// Formats the peer or local address as Redis does.
     pub fn shown(&self, end: SocketAddr) -> String {
         self.unix_path.as_ref().map_or_else(|| end.to_string(), |path| format!("{path}:0"))
-    }
-
-    pub(crate) fn source(&self) -> Source {
-        Source::new(self.peer.ip(), &self.library_name)
     }
 
     /// The memory that the client's commands have added to the session.

@@ -67,10 +67,6 @@ impl Tracking {
         }
     }
 
-    pub fn opts_in(&self) -> bool {
-        self.mode == Mode::OptIn
-    }
-
     pub(crate) fn broadcasts(&self) -> bool {
         self.mode == Mode::Broadcast
     }

@@ -17,13 +17,11 @@ fn a_cluster_with_tls_alone_serves_and_heals() {
     let (_permit, site, first) = (permit::light(), Site::new(), free_ports(6));
     let ports = [first, first + 1, first + 2];
     let peers = ports.map(|port| format!("127.0.0.1:{port}")).join(",");
+    let mode = "--tls-cluster yes --cluster-enabled yes";
     let start = |position: usize| {
         let own = ["--layout folded", "--layout split", "--io epoll"][position];
         let (port, sentinel) = (ports[position], ports[position] + 3);
-        site.start(
-            port,
-            &format!("--tls-cluster yes --peers {peers} --sentinel-port {sentinel} {own}"),
-        )
+        site.start(port, &format!("{mode} --peers {peers} --sentinel-port {sentinel} {own}"))
     };
     let wait_ready = || ports.map(|port| site.expect(port, "RAFT.WAIT_READY 1000", "OK"));
     let mut nodes = [0, 1, 2].map(start);
@@ -206,7 +204,7 @@ fn cluster_clients_get_the_ports_of_their_own_kind_and_all_zones() {
         let _nodes = [0, 1].map(|at| {
             let start = match is_sharded {
                 true => format!("--init --shard {at} --initial-shards 0,1 --shard-seeds {all}"),
-                false => format!("--peers {all}"),
+                false => format!("--peers {all} --cluster-enabled yes"),
             };
             let own = format!("--tls-port {} --availability-zone zone{at}", tls[at]);
             start_node(

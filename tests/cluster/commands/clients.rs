@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout, check_same_digests, on_both_layouts, on_one_layout};
-use crate::process::{binary, run_tool};
 use crate::wait::{self, LONG};
 
 on_both_layouts!(
@@ -17,16 +16,11 @@ on_both_layouts!(
 );
 on_one_layout!(
     cluster_clients_can_add_up_the_nodes,
-    a_new_member_learns_of_the_cluster_clients,
-    an_operators_slot_map_changes_no_count_of_an_application,
-    cluster_clients_from_before_an_upgrade_are_recognized_or_reported,
-    a_node_that_stops_passes_on_the_cluster_clients,
+    a_probe_for_a_cluster_fails_and_changes_no_count,
     the_clients_of_an_unreachable_node_are_not_counted_meanwhile,
     subscriptions_that_change_without_a_majority_are_counted_afterwards,
     existing_subscribers_are_counted_when_the_level_rises,
 );
-
-const STANDALONE: &str = "--cluster-enabled no";
 
 /// Starts a cluster, and waits until all nodes have the highest level.
 fn start(layout: Layout, options: &str) -> Cluster {
@@ -137,7 +131,7 @@ fn subscribers_are_counted_on_all_nodes_once_confirmed(layout: Layout) {
     let mut pattern = subscriber(&cluster, 0, "PSUBSCRIBE r*");
     let _shard = subscriber(&cluster, 1, "SSUBSCRIBE shard");
     cluster.client(0).call("RAFT.DEBUG COMPACT");
-    cluster.add(STANDALONE);
+    cluster.add("");
     cluster.wait_until_complete();
     let mut client = cluster.client(3);
     assert_eq!(client.call("PUBSUB CHANNELS"), Value::Array(vec![Value::bulk("room")]));
@@ -189,7 +183,7 @@ fn messages_never_precede_the_confirmation_of_their_subscription(layout: Layout)
 }
 
 fn the_cluster_scope_extends_kill_pause_and_monitor(layout: Layout) {
-    let cluster = start(layout, "");
+    let cluster = start(layout, "--cluster-enabled yes");
     let mut admin = cluster.client(0);
     assert_eq!(admin.call("ACL SETUSER app on nopass +@all -@admin ~*"), Value::ok());
     let mut apps: Vec<Client> = (0..3).map(|position| cluster.client(position)).collect();
@@ -226,132 +220,36 @@ fn the_cluster_scope_extends_kill_pause_and_monitor(layout: Layout) {
 }
 
 fn cluster_clients_can_add_up_the_nodes(layout: Layout) {
-    for options in ["", "--cluster-enabled yes"] {
-        let cluster = start(layout, options);
-        let _subscribers = [0, 1, 1].map(|it| subscriber(&cluster, it, "SUBSCRIBE room"));
-        let connect = |position: usize, library: &str| {
-            let mut client = cluster.client(position);
-            if !library.is_empty() {
-                assert_eq!(client.call(&format!("CLIENT SETINFO LIB-NAME {library}")), Value::ok());
-            }
-            client
-        };
-        let check = |library: &str, counts: [i64; 3]| {
-            for position in (0..3).rev() {
-                let (mut client, count) = (connect(position, library), counts[position]);
-                assert_eq!(client.call("PUBSUB NUMSUB room"), counted("room", count), "{library}");
-                assert_eq!(listed(&mut client, "TYPE pubsub") as i64, count, "{library}");
-                assert_eq!(listed(&mut client, "TYPE pubsub SCOPE CLUSTER"), 3);
-            }
-        };
-        let warns = || cluster.client(1).info("health_conditions").unwrap().contains("ambiguous");
-        let is_detected = options.is_empty();
-        let of_ordinary = if is_detected { [3; 3] } else { [1, 2, 0] };
-        // An operator's command changes only the operator's own counts.
-        let mut operator = connect(1, "");
-        assert!(operator.call("CLUSTER NODES").text().contains("myself"));
-        assert_eq!(operator.call("PUBSUB NUMSUB room"), counted("room", 2));
-        check("", of_ordinary);
-        assert!(connect(1, "other").call("CLUSTER NODES").text().contains("myself"));
-        assert_eq!(connect(1, "other").call("READONLY"), Value::ok());
-        for (library, command) in [("a", "CLUSTER SLOTS"), ("Lettuce", "CLUSTER NODES")] {
-            assert!(!matches!(connect(0, library).call(command), Value::Error(_)));
-            check("other", of_ordinary);
-            assert_eq!(warns(), is_detected && library != "a");
-            check(library, [1, 2, 0]);
-        }
-        assert_eq!(cluster.client(1).info("health_doubtful_clients"), None);
-        assert_eq!(connect(0, "a").call("PUBLISH room x"), of_ordinary[0].into());
+    let cluster = start(layout, "--cluster-enabled yes");
+    let _subscribers = [0, 1, 1].map(|it| subscriber(&cluster, it, "SUBSCRIBE room"));
+    for (position, count) in [1, 2, 0].into_iter().enumerate() {
+        let mut client = cluster.client(position);
+        assert_eq!(client.call("PUBSUB NUMSUB room"), counted("room", count));
+        assert_eq!(client.call("PUBLISH room x"), count.into());
+        assert_eq!(listed(&mut client, "TYPE pubsub") as i64, count);
+        assert_eq!(listed(&mut client, "TYPE pubsub SCOPE CLUSTER"), 3);
         let script = b"return redis.call('PUBLISH', 'room', 'x')";
-        assert_eq!(operator.call_argv(&[b"EVAL", script, b"0"]), 3.into());
+        assert_eq!(client.call_argv(&[b"EVAL", script, b"0"]), 3.into());
     }
 }
 
-fn a_new_member_learns_of_the_cluster_clients(layout: Layout) {
-    let mut cluster = Cluster::start_many(1, layout, "");
-    let _subscriber = subscriber(&cluster, 0, "SUBSCRIBE room");
-    let mut nameless = cluster.client(0);
-    assert_eq!(nameless.call("CLUSTER SLOTS").elements().len(), 1);
-    // Unlike redis-cli, it goes on using that connection.
-    nameless.call("PING");
-    cluster.add(layout.option());
-    cluster.nodes[1].wait_ready();
-    let mut ordinary = cluster.client(1);
-    ordinary.call("CLIENT SETINFO LIB-NAME other");
-    ordinary.wait_for_reply("PUBSUB NUMSUB room", &counted("room", 1));
-    cluster.client(1).wait_for_reply("PUBSUB NUMSUB room", &counted("room", 0));
-}
-
-fn with_library(cluster: &Cluster, position: usize, library: &str) -> Client {
-    let mut client = cluster.client(position);
-    assert_eq!(client.call(&format!("CLIENT SETINFO LIB-NAME {library}")), Value::ok());
-    client
-}
-
-/// Whether the status command warns that some client's sums may be too high.
-fn warns_of_sums(cluster: &Cluster) -> bool {
-    let (_, text) = run_tool(&binary(), &format!("status 127.0.0.1:{}", cluster[0].port));
-    text.contains("sums") && text.contains("cluster-enabled")
-}
-
-fn an_operators_slot_map_changes_no_count_of_an_application(layout: Layout) {
+/// Applications choose their key names by such a probe, and some locks count subscribers.
+fn a_probe_for_a_cluster_fails_and_changes_no_count(layout: Layout) {
     let cluster = start(layout, "");
-    let _subscriber = subscriber(&cluster, 0, "SUBSCRIBE room");
-    let count = |client: &mut Client| client.call("PUBSUB NUMSUB room").elements()[1].text();
-    let mut interactive = cluster.client(0);
-    ["COMMAND DOCS", "CLUSTER SLOTS", "PING"].into_iter().for_each(|it| drop(interactive.call(it)));
-    let mut apps = [1, 2].map(|it| cluster.client(it));
-    assert_eq!(apps.each_mut().map(count), ["1", "1"]);
-    // Connection times have a resolution of a millisecond.
-    wait::rest(std::time::Duration::from_millis(5));
-
-    // While this connection is open, it may be that of a library without a name.
-    let mut one_shot = cluster.client(0);
-    one_shot.call("CLUSTER SLOTS");
-    assert_eq!(count(&mut cluster.client(1)), "0");
-    assert_eq!(apps.each_mut().map(count), ["1", "1"]);
-    drop(one_shot);
-    cluster.client(1).wait_for_reply("PUBSUB NUMSUB room", &counted("room", 1));
-    assert!(!warns_of_sums(&cluster), "only one node has been asked since");
-    cluster.client(2).wait_for_reply("PUBSUB NUMSUB room", &counted("room", 1));
-    assert!(warns_of_sums(&cluster));
-}
-
-fn cluster_clients_from_before_an_upgrade_are_recognized_or_reported(layout: Layout) {
-    let cluster = Cluster::start_with(layout, "--raft.upgrade hold");
-    let _subscriber = subscriber(&cluster, 0, "SUBSCRIBE room");
-    let counts = |library: &str| {
-        let ask = |position| with_library(&cluster, position, library).call("PUBSUB NUMSUB room");
-        [0, 1, 2].map(|position| ask(position).elements()[1].text())
-    };
-    assert_eq!(counts("silent"), ["1", "0", "0"]);
-    // Neither stays connected to the node that has recognized it.
-    with_library(&cluster, 0, "fetches").call("CLUSTER SLOTS");
-    assert_eq!(with_library(&cluster, 1, "reads").call("READONLY"), Value::ok());
-    for node in &cluster.nodes {
-        assert_eq!(node.client().call("CONFIG SET raft.upgrade auto"), Value::ok());
+    let disabled = Value::error("ERR This instance has cluster support disabled");
+    let mut subscribers = Vec::new();
+    for position in 0..3 {
+        let mut client = cluster.client(position);
+        assert_eq!(client.call("CLIENT SETINFO LIB-NAME redis-py"), Value::ok());
+        for line in ["CLUSTER INFO", "CLUSTER SLOTS", "CLUSTER COUNTKEYSINSLOT 1", "READONLY"] {
+            assert_eq!(client.call(line), disabled, "{line}");
+        }
+        let lines = ["MULTI", "CLUSTER INFO", "ASKING", "EXEC"].map(str::to_owned);
+        let replies = client.pipeline(&lines).unwrap();
+        assert_eq!(replies[3], Value::Array(vec![disabled.clone(); 2]));
+        subscribers.push(subscriber(&cluster, position, "SUBSCRIBE lock"));
+        assert_eq!(client.call("PUBSUB NUMSUB lock"), counted("lock", position as i64 + 1));
     }
-    cluster.iter().for_each(|node| node.wait_for_level());
-    for library in ["fetches", "reads"] {
-        wait::until_true(library, LONG, || counts(library) == ["1", "0", "0"]);
-    }
-    assert_eq!(counts("silent"), ["1"; 3], "it may be an ordinary client that holds a lock");
-    assert!(warns_of_sums(&cluster));
-}
-
-fn a_node_that_stops_passes_on_the_cluster_clients(layout: Layout) {
-    let mut cluster = start(layout, "");
-    let connect = |cluster: &Cluster, position| with_library(cluster, position, "idle");
-    let _subscriber = subscriber(&cluster, 1, "SUBSCRIBE room");
-    assert_eq!(connect(&cluster, 0).call("CLUSTER SLOTS").elements().len(), 1);
-    cluster.add(layout.option());
-    cluster.nodes[3].wait_ready();
-    cluster.client(0).send_command("SHUTDOWN");
-    // Without a connection, nobody announces the source again.
-    wait::until_true("the new member to know the source", LONG, || {
-        connect(&cluster, 3).call("PUBSUB NUMSUB room") == counted("room", 0)
-    });
-    assert_eq!(cluster.client(3).call("PUBSUB NUMSUB room"), counted("room", 1));
 }
 
 fn the_clients_of_an_unreachable_node_are_not_counted_meanwhile(layout: Layout) {
@@ -366,11 +264,8 @@ fn the_clients_of_an_unreachable_node_are_not_counted_meanwhile(layout: Layout) 
                 && listed(&mut client, "TYPE pubsub") as i64 == count
         });
     };
-    let id = cluster.nodes[paused].id();
     cluster.nodes[paused].pause();
     wait_for(2);
-    let refusal = cluster.client(other).call("CLIENT KILL NAME nobody SCOPE CLUSTER").text();
-    assert!(refusal.starts_with(&format!("TIMEOUT no response from member {id};")), "{refusal}");
     cluster.nodes[paused].resume();
     wait_for(3);
     cluster.nodes[leader].kill();
@@ -401,7 +296,7 @@ fn subscriptions_that_change_without_a_majority_are_counted_afterwards(layout: L
 }
 
 fn existing_subscribers_are_counted_when_the_level_rises(layout: Layout) {
-    let cluster = Cluster::start_with(layout, &format!("{STANDALONE} --raft.upgrade hold"));
+    let cluster = Cluster::start_with(layout, "--raft.upgrade hold");
     let _subscribers = [0, 1].map(|it| subscriber(&cluster, it, "SUBSCRIBE room"));
     let mut client = cluster.client(0);
     assert_eq!(client.call("PUBSUB NUMSUB room"), counted("room", 1));

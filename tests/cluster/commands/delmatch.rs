@@ -33,7 +33,7 @@ fn suspend_after_one_step(cluster: &Cluster, position: usize, client: &mut Clien
     wait::until_true("the first step", LONG, || {
         operator.call("INFO commandstats").text().contains("cmdstat_delmatch:")
     });
-    assert_eq!(operator.call("CLIENT PAUSE 600000 WRITE"), Value::ok());
+    assert_eq!(operator.call("CLIENT PAUSE 600000 WRITE SCOPE NODE"), Value::ok());
     others.for_each(|other| other.resume());
     wait::until_true("some deletions", LONG, || size(&mut operator) < KEYS);
     assert!(size(&mut operator) > KEYS / 2);

@@ -231,7 +231,7 @@ fn a_pause_of_writes_lets_reads_go_and_other_nodes_write(layout: Layout) {
     let mut cluster = Cluster::start(layout);
     let (mut admin, mut client) = (cluster.client(0), cluster.client(0));
     assert_eq!(client.call("SET k before"), Value::ok());
-    assert_eq!(admin.call("CLIENT PAUSE 100000 WRITE"), Value::ok());
+    assert_eq!(admin.call("CLIENT PAUSE 100000 WRITE SCOPE NODE"), Value::ok());
     assert_eq!(client.call("GET k").text(), "before");
     client.send_command("SET k after");
     client.send_command("GET k");
@@ -246,7 +246,7 @@ fn a_pause_of_writes_lets_reads_go_and_other_nodes_write(layout: Layout) {
     pauses_of_writes_hold_scripts(&mut cluster);
     // A pause of all clients ends by itself.
     assert_eq!(admin.call("CLIENT PAUSE 50"), Value::ok());
-    assert_eq!(client.call("PING").text(), "PONG");
+    assert_eq!(client.call("GET k").text(), "after");
     assert_eq!(
         admin.call("CLIENT PAUSE x").text(),
         "ERR timeout is not an integer or out of range"

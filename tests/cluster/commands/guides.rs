@@ -205,7 +205,9 @@ fn nodes_are_reached_by_published_ports() {
         support::proxy::forward(port + 1, port, |_| {});
         support::proxy::forward(port + 2, port + PEER_PORT_OFFSET, |_| {});
     }
-    let _nodes = bound.map(|port| start_node(port, &format!("{} --peers {list}", announced(port))));
+    let _nodes = bound.map(|port| {
+        start_node(port, &format!("{} --peers {list} --cluster-enabled yes", announced(port)))
+    });
     for port in bound {
         // Until the node listens, the published port closes the connections that it has accepted.
         let mut client = wait::until("a cluster", LONG, || {

@@ -8,6 +8,7 @@ mod diagnostics;
 pub mod elements;
 mod guides;
 mod hotkeys;
+mod kill_and_pause;
 mod locks;
 mod notifications;
 mod pubsub;

@@ -355,7 +355,7 @@ fn a_counted_message_precedes_the_end_of_its_subscription(layout: Layout) {
 }
 
 fn a_subscriber_that_comes_and_goes_gets_exactly_the_counted_messages(layout: Layout) {
-    let cluster = Cluster::start_many(3, layout, "--cluster-enabled no");
+    let cluster = Cluster::start_many(3, layout, "");
     let follower = cluster.followers()[0];
     cluster[follower].wait_for_level();
     let mut client = subscriber(&cluster, follower, "news");
@@ -385,11 +385,15 @@ fn a_stopping_node_delivers_a_counted_message_before_it_ends_the_subscription() 
     let cluster = Cluster::start(Layout::Split);
     let node = cluster.followers()[0];
     let (mut listener, mut publisher) = (subscriber(&cluster, node, "news"), cluster.client(node));
-    // The shutdown releases both commands at once.
-    publisher.send(b"CLIENT PAUSE 60000 ALL\r\nPUBLISH news last\r\n").unwrap();
-    assert_eq!(publisher.receive().unwrap(), Value::ok());
-    listener.send_command("UNSUBSCRIBE");
+    // Both commands are still waiting for the leader when the shutdown begins.
+    let leader = &cluster[cluster.leader()];
+    leader.pause();
+    publisher.send(b"PING\r\nPUBLISH news last\r\n").unwrap();
+    assert_eq!(publisher.receive().unwrap().text(), "PONG");
+    listener.send(b"PING\r\nUNSUBSCRIBE\r\n").unwrap();
+    assert_eq!(listener.receive().unwrap(), array(&["pong", ""]));
     cluster[node].signal(Signal::TERM);
+    leader.resume();
     assert_eq!(publisher.receive().unwrap(), 1.into());
     assert_eq!(listener.receive().unwrap(), array(&["message", "news", "last"]));
 }

@@ -127,7 +127,7 @@ fn a_call_that_turns_into_a_write_waits_for_a_pause_to_end() {
     wait::until_true("the call", LONG, || {
         admin.call("CLIENT LIST SCOPE NODE").text().contains("cmd=fcall")
     });
-    send(&mut admin, &["CLIENT PAUSE 600000 WRITE"]);
+    send(&mut admin, &["CLIENT PAUSE 600000 WRITE SCOPE NODE"]);
     cluster[0].resume();
     assert_eq!(client.receive().unwrap().text(), "l");
     (0..5).for_each(|_| assert_eq!(admin.call("GET n").text(), "1"));

@@ -174,7 +174,8 @@ fn the_port_gives_no_access_to_the_clients_or_keys_of_the_client_port() {
 #[test]
 fn every_node_reports_a_suspended_or_dead_follower_as_failed() {
     let first = free_ports(3);
-    let mut cluster = Cluster::start_each(3, |at| format!("--sentinel-port {}", first + at));
+    let options = |at| format!("--cluster-enabled yes --sentinel-port {}", first + at);
+    let mut cluster = Cluster::start_each(3, options);
     let victim = cluster.followers()[0];
     let expect = |cluster: &Cluster, failed: usize| {
         let agrees = |at: usize| {

@@ -243,7 +243,7 @@ fn the_fence_of_a_killed_cut_over_is_shown_and_then_lifted_or_finished() {
 #[test]
 fn the_dry_run_refuses_a_database_that_the_shards_could_not_follow() {
     let source = RedisCluster::start(&support::servers::redis(), 0);
-    let shards = Shards::start_with(2, 1, "--plain-clients yes --cluster-enabled no");
+    let shards = Shards::start_with(2, 1, "--plain-clients yes");
     let (first, import) = (&shards.shards[0], format!("import {} -y", source.address(0)));
     assert_eq!(source.client().call("SET k v").text(), "OK");
     for line in [format!("{import} --dry-run"), import.clone()] {

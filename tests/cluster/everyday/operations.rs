@@ -307,7 +307,7 @@ impl<'a, 'b> Operator<'a, 'b> {
     fn transfer(&mut self) {
         self.settle();
         let asked = self.any();
-        let command = self.random.pick(&["RAFT.TRANSFER_LEADER", "FAILOVER", "CLUSTER FAILOVER"]);
+        let command = self.random.pick(&["RAFT.TRANSFER_LEADER", "FAILOVER"]);
         let answer = self.fleet.machines[asked].ask(command).text();
         say(&format!("# {answer}"));
     }

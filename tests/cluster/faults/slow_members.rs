@@ -61,7 +61,8 @@ fn an_operator_can_move_the_leadership_from_a_starved_node_which_then_gets_no_le
     let holders = |count| target.info("raft_lease_holders").unwrap() == count;
     while_starved(slow, || {
         wait_for_status(target, "is slow, probably because of its CPU");
-        assert_eq!(target.client().call("CLUSTER FAILOVER"), Value::ok());
+        let failover = format!("FAILOVER TO 127.0.0.1 {}", target.port);
+        assert_eq!(target.client().call(&failover), Value::ok());
         wait::until_true("two leases", LONG, || holders("2"));
     });
     wait::until_true("three leases", LONG, || holders("3"));

@@ -43,7 +43,10 @@ fn check_host(host: &str, bound: &str) {
                 true => String::new(),
                 false => format!("--join {}", at(first)),
             };
-            start_node(*port, &format!("{role} --bind {bound} --announce-address {host}"))
+            start_node(
+                *port,
+                &format!("{role} --bind {bound} --announce-address {host} --cluster-enabled yes"),
+            )
         })
         .collect();
     let connect = || Client::try_connect_to((bound, first)).ok();

@@ -13,7 +13,7 @@ fn own_id(client: &mut Client) -> String {
 
 #[test]
 fn operators_of_redis_change_who_leads() {
-    let cluster = Cluster::start(Layout::Folded);
+    let cluster = Cluster::start_with(Layout::Folded, "--cluster-enabled yes");
     let first = cluster.leader();
     let next = cluster.followers()[0];
     let mut client = cluster.client(next);
@@ -120,7 +120,7 @@ fn a_failover_to_a_silent_node_times_out_or_is_aborted() {
 
 #[test]
 fn a_member_is_forgotten_and_a_node_is_stopped() {
-    let mut cluster = Cluster::start(Layout::Split);
+    let mut cluster = Cluster::start_with(Layout::Split, "--cluster-enabled yes");
     let leader = cluster.leader();
     let [kept, lost] = cluster.followers()[..] else { panic!() };
     let mut client = cluster.client(leader);
@@ -146,7 +146,7 @@ fn a_member_is_forgotten_and_a_node_is_stopped() {
 
 #[test]
 fn the_keys_of_a_slot_are_known_on_every_node() {
-    let cluster = Cluster::start(Layout::Folded);
+    let cluster = Cluster::start_with(Layout::Folded, "--cluster-enabled yes");
     let mut client = cluster.client(0);
     for key in ["{foo}1", "{foo}2", "bar"] {
         assert_eq!(client.call(&format!("SET {key} v")), Value::ok());

@@ -106,7 +106,7 @@ fn run(client: &mut Client, sample: &str, names: &mut usize) {
 fn the_commands_of_the_node_leave_no_unaccounted_memory() {
     let samples = samples();
     let _permit = permit::heavy();
-    let options = "--memory-limit 1gb --acllog-max-len 8 --slowlog-max-len 8";
+    let options = "--memory-limit 1gb --acllog-max-len 8 --slowlog-max-len 8 --cluster-enabled yes";
     let cluster = Cluster::start_many(1, Layout::Folded, options);
     let (mut admin, mut names) = (cluster.client(0), 0);
     let connect = || {

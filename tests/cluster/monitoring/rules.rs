@@ -71,7 +71,6 @@ const CONDITIONS: &[(&str, &str)] = &[
     ("maxmemory_near", "MaxmemoryNear"),
     ("clock_off", "ClockOff"),
     ("clients_refused", "ClientsRefused"),
-    ("clients_ambiguous", "ClientsAmbiguous"),
     ("setting_conflict", "SettingConflict"),
     ("upgrade_unfinished", "UpgradeUnfinished"),
     ("slots_unowned", "SlotsUnowned"),

@@ -83,7 +83,13 @@ fn enable_reports_what_would_break_and_keeps_the_data() {
     check(&cluster, "enable a", 1, &["add --yes"]);
     assert_eq!(state(&mut client), None);
 
-    check(&cluster, "enable a --yes", 0, &["--shard a --initial-shards a"]);
+    assert!(client.call("CLUSTER KEYSLOT a").text().contains("cluster support disabled"));
+    check(&cluster, "enable a --yes", 0, &["in cluster mode", "--shard a --initial-shards a"]);
+    assert_eq!(client.call("GET a"), Value::Null);
+    assert_eq!(client.call("CLUSTER KEYSLOT a"), 15495.into());
+    assert_eq!(other.call("SUBSCRIBE news").elements().len(), 3);
+    assert_eq!(client.call("PUBLISH news x"), 0.into());
+    assert_eq!(client.call("CLIENT KILL NAME sessions"), 0.into());
     assert_eq!(slots(&cluster), 16384);
     check_keys([cluster.client(1)]);
     check(&cluster, "enable a", 0, &["already the shard 'a'"]);

@@ -250,6 +250,7 @@ fn samples() -> Samples {
     samples_of_flushes(&mut samples);
     samples_of_compression(&mut samples);
     samples_of_the_cluster_key(&mut samples);
+    samples_of_a_pause(&mut samples);
     samples
 }
 
@@ -464,6 +465,13 @@ fn samples_of_the_cluster_key(samples: &mut Samples) {
     samples.frame("level 9: proof", &encode_proof(Some(bytes)));
     samples.frame("level 9: proof without a key", &encode_proof(None));
     samples.frame("level 9: password challenge", &encode_password_challenge(bytes));
+}
+
+fn samples_of_a_pause(samples: &mut Samples) {
+    let mut engine = Engine::new(7);
+    engine.set_level(Level::from_hello(9));
+    run(&mut engine, 1, None, "RAFT.PAUSE ALL 1000");
+    samples.payload("level 9: snapshot: a pause", &write(&mut engine, Index(1))[1]);
 }
 
 fn text(samples: &Samples) -> String {

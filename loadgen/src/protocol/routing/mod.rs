@@ -101,9 +101,7 @@ impl Topology {
 
 fn fetch(address: SocketAddr, login: &Login, timeout: Duration) -> Result<Map, RoutingError> {
     let mut client = server::log_in(address, login, timeout)?;
-    // Otherwise Mayfly takes all unnamed clients on this machine for cluster clients.
-    let named = client.call(&["CLIENT", "SETINFO", "LIB-NAME", "mayfly-loadgen"]);
-    let reply = named.and_then(|_| client.call(&["CLUSTER", "SLOTS"]));
+    let reply = client.call(&["CLUSTER", "SLOTS"]);
     match reply.map_err(|source| ServerError::Connect { address, source })? {
         Reply::Error(text) => {
             Err(ServerError::Refused { address, command: "CLUSTER SLOTS", text }.into())

@@ -8,9 +8,10 @@ use crate::engine::base::pools::Kind;
 use crate::engine::command::Cost::Plain;
 use crate::engine::command::Effect::Nothing;
 use crate::engine::command::{CommandSpec, Docs, Flags, Forward, Keys, State};
+use crate::engine::state::pause::{Pause, Paused};
 use crate::engine::state::pubsub::directory::{self, Owner, Row};
 use crate::engine::state::pubsub::{Question, Topic};
-use crate::level::Level;
+use crate::level::{Feature, Level};
 use crate::limits::{DIRECTORY_NAME_BYTES_MAX, NODE_MESSAGE_BYTES_MAX};
 use crate::numbers::MemberId;
 
@@ -56,6 +57,25 @@ pub(super) fn directory_bytes_max(context: &Context<'_>) -> usize {
         .min(context.keyspace.usable_quota(Kind::Directory))
 }
 
+/// RAFT.PAUSE WRITE|ALL milliseconds, or RAFT.PAUSE END
+fn pause(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandError> {
+    let log_ms = context.keyspace.steps.log_time(context.now_ms);
+    let started = |paused, timeout| {
+        let until_ms = log_ms.saturating_add(number(timeout)?);
+        let pause = Pause { until_ms, paused }.after(*context.replicated.pause, log_ms);
+        Ok::<_, CommandError>(Some(pause))
+    };
+    *context.replicated.pause = match *arguments {
+        [mode, timeout] if is_word(mode, "WRITE") => started(Paused::Writes, timeout)?,
+        [mode, timeout] if is_word(mode, "ALL") => started(Paused::All, timeout)?,
+        [action] if is_word(action, "END") => None,
+        _ => return Err(CommandError::Syntax),
+    };
+    context.local.inbox.has_pause_changed = true;
+    context.reply.ok();
+    Ok(())
+}
+
 /// RAFT.PUBSUB: a subcommand of PUBSUB, answered for the whole cluster.
 fn pubsub(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandError> {
     let name = String::from_utf8_lossy(arguments[0]).to_lowercase();
@@ -94,6 +114,11 @@ const fn docs(summary: &'static str) -> Docs {
 
 #[rustfmt::skip]
 pub static COMMANDS: &[CommandSpec] = &[
+    CommandSpec::engine("raft.pause", -2, LOGGED, Keys::NONE, pause,
+        docs("Internal: records CLIENT PAUSE and UNPAUSE for all nodes."))
+        .since(Feature::ReplicatedPause.level())
+        .touches(State::Clients).costs(Plain).sends(Nothing).samples(&["WRITE 1000", "END"])
+        .forwards(Forward::Local),
     CommandSpec::engine("raft.pubsub", -2, INTERNAL, Keys::NONE, pubsub,
         docs("Internal: answers PUBSUB for all nodes."))
         .since(Level::FOURTH_RELEASE).costs(Plain).samples(&["NUMSUB channel"])

@@ -29,6 +29,7 @@ use crate::engine::state::hotkeys;
 use crate::engine::state::import::Import;
 use crate::engine::state::inbox::Inbox;
 use crate::engine::state::locks::Locks;
+use crate::engine::state::pause::Pause;
 use crate::engine::state::pubsub::Subscribers;
 use crate::engine::state::pubsub::directory::Directory;
 use crate::engine::state::quarantine::Quarantine;
@@ -88,6 +89,7 @@ pub(in crate::engine) struct ReplicatedParts<'a> {
     pub hotkeys: &'a mut Option<hotkeys::Session>,
     pub acl: &'a mut Arc<Acl>,
     pub directory: &'a mut Directory,
+    pub pause: &'a mut Option<Pause>,
     pub scripts: &'a mut Scripts,
     pub last_script_time: &'a mut u64,
     pub history: &'a mut History,

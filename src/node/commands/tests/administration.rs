@@ -16,7 +16,7 @@ fn failover_is_run_by_the_raft_role() {
     let timeout = "-ERR FAILOVER timeout must be greater than 0|";
     let not_integer = "-ERR value is not an integer or out of range|";
     let syntax = "-ERR syntax error|";
-    Fixture::new().check(&[
+    cluster_mode::node("yes").check(&[
         ("FAILOVER", &failover(None, None)),
         ("failover TO h 5", &failover(target(), None)),
         ("FAILOVER TIMEOUT 7 to h 5 FORCE", &failover(target(), Some(7))),
@@ -49,7 +49,7 @@ fn unsupported_commands_name_their_replacement() {
                 'mayfly backup'|";
     let modules = "-ERR modules are not supported: modules cannot be loaded or unloaded|";
     let hyperloglog = "-ERR HyperLogLog debugging commands are not supported|";
-    Fixture::new().check(&[
+    cluster_mode::node("yes").check(&[
         ("CLUSTER ADDSLOTS 1", slots),
         ("CLUSTER ADDSLOTSRANGE 1 2", slots),
         ("CLUSTER DELSLOTS 1 2", slots),
@@ -131,9 +131,11 @@ fn the_commands_of_missing_types_are_unknown_and_name_the_type() {
 
 #[test]
 fn inapplicable_commands_reply_truthfully_where_possible() {
-    let mut fixture = Fixture::new();
+    let mut fixture = cluster_mode::node("yes");
     fixture.shared.started_unix_ms = 1_700_000_000_999;
     fixture.check(&[
+        ("READONLY", "+OK|"),
+        ("READWRITE", "+OK|"),
         ("ASKING", "+OK|"),
         ("ASKING x", "-ERR wrong number of arguments for 'asking' command|"),
         ("LASTSAVE", ":1700000000|"),
@@ -179,7 +181,7 @@ fn only_read_only_commands_may_bypass_the_log() {
 
 #[test]
 fn links_and_memory_are_reported() {
-    let mut fixture = Fixture::new();
+    let mut fixture = cluster_mode::node("yes");
     fixture.now_ms = 10_000;
     let engine = EngineReport::default();
     let links = fixture.report("CLUSTER LINKS", &leader(), &engine);

@@ -95,8 +95,6 @@ fn small_commands_answer_as_redis_does() {
             "SELECT 99999999999",
             "-ERR value is out of range, value must between -2147483648 and 2147483647|",
         ),
-        ("READONLY", "+OK|"),
-        ("READWRITE", "+OK|"),
         ("WAITAOF 0 0 0", "*2|:0|:0|"),
         ("WAITAOF 0 2 100", "*2|:0|:0|"),
         ("WAITAOF 2 0 0", "-ERR value is out of range, value must between 0 and 1|"),
@@ -593,7 +591,7 @@ fn help_lists_every_subcommand() {
         if container.subcommands.is_empty() {
             continue;
         }
-        let text = Fixture::new().send(&format!("{} HELP", container.name));
+        let text = cluster_mode::node("yes").send(&format!("{} HELP", container.name));
         let title = format!("+{} <subcommand> [<arg> ", container.name.to_uppercase());
         assert!(text.contains(&title), "{text}");
         let is_present = |it: &&CommandSpec| {

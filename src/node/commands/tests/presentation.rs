@@ -34,7 +34,7 @@ fn the_version_follows_the_level_unless_it_is_set() {
 
 #[test]
 fn a_node_reports_its_own_zone() {
-    let mut fixture = Fixture::new();
+    let mut fixture = cluster_mode::node("yes");
     assert!(!fixture.send("HELLO 3").contains("zone"));
     assert_eq!(field(&fixture.view_of("INFO server", &leader()), "availability_zone"), "");
     fixture.check(&[("CONFIG SET availability-zone a", "+OK|")]);
@@ -53,7 +53,7 @@ fn a_node_reports_its_own_zone() {
 
 #[test]
 fn a_silent_member_has_failed_and_a_relayed_one_has_not() {
-    let (mut fixture, mut raft) = (Fixture::new(), leader());
+    let (mut fixture, mut raft) = (cluster_mode::node("yes"), leader());
     raft.links[0].is_silent = true;
     raft.links[1].via = Some(MemberId(4));
     let slots = fixture.view_of("CLUSTER SLOTS", &raft);
@@ -64,7 +64,7 @@ fn a_silent_member_has_failed_and_a_relayed_one_has_not() {
 
 #[test]
 fn an_unreachable_leader_keeps_the_slots_until_it_is_replaced() {
-    let (mut fixture, mut raft) = (Fixture::new(), follower());
+    let (mut fixture, mut raft) = (cluster_mode::node("yes"), follower());
     raft.links[0].state = "disconnected";
     assert!(fixture.view_of("CLUSTER SLOTS", &raft).contains(":16383|*4|$8|10.0.0.1|"));
     assert!(fixture.view_of("CLUSTER NODES", &raft).contains(" master,fail? "));

@@ -1,6 +1,6 @@
 //! What a node of a shard shows. The formats are those of Redis 8.8.
 
-use super::cluster_mode::{node, refusal};
+use super::cluster_mode::node;
 use super::*;
 use crate::shard::{self, Details, Enrollment, Health, Incarnation, Request, Shard};
 
@@ -136,8 +136,8 @@ fn a_shard_is_in_cluster_mode_whatever_its_settings_and_clients() {
         ("REPLICAOF 10.0.0.9 1", "-ERR REPLICAOF not allowed in cluster mode.|"),
     ]);
     assert!(fixture.send("HELLO").contains("|mode|$7|cluster|"));
-    for line in ["CLUSTER SLOTS", "READONLY", "READWRITE", "ASKING"] {
-        assert_eq!(refusal(&fixture, line), "", "{line}");
+    for line in ["CLUSTER MYID", "READONLY", "READWRITE", "ASKING"] {
+        assert!(!fixture.send(line).starts_with('-'), "{line}");
     }
     let role = fixture.report("ROLE", &follower(), &EngineReport::default());
     assert!(role.starts_with("*5|$5|slave|"), "{role}");

@@ -1,8 +1,8 @@
 //! CLIENT LIST, KILL and PAUSE: their filters, their scope, and their replies.
 
 use super::*;
+use crate::engine::state::pause::Paused;
 use crate::level::Level;
-use crate::node::runtime::pause::Paused;
 use crate::node::runtime::survey::{Findings, Response};
 
 fn survey(fixture: &mut Fixture, line: &str) -> (Survey, Scope) {
@@ -97,30 +97,42 @@ fn filters_match_the_right_clients() {
 }
 
 #[test]
-fn only_ids_and_the_scope_option_reach_other_nodes_and_only_from_level_4() {
+fn no_command_reaches_other_nodes_below_level_4() {
     let mut fixture = Fixture::new();
     fixture.shared.apply.set_level(Level::THIRD_RELEASE);
-    assert_eq!(survey(&mut fixture, "CLIENT KILL ID 8").1, Scope::Node);
+    for line in ["CLIENT KILL ID 8", "CLIENT LIST", "CLIENT UNPAUSE"] {
+        assert_eq!(survey(&mut fixture, line).1, Scope::Node, "{line}");
+    }
     let refusal = fixture.send("CLIENT LIST SCOPE CLUSTER");
     assert!(refusal.starts_with("-ERR SCOPE CLUSTER works once all nodes"), "{refusal}");
-    fixture.shared.apply.set_level(Level::FOURTH_RELEASE);
-    let local = fixture.shared.net.client_ids.take();
-    for (line, scope) in [
-        ("CLIENT LIST", Scope::Node),
-        ("CLIENT LIST scope cluster", Scope::Cluster),
-        ("CLIENT LIST ID 8", Scope::Cluster),
-        ("CLIENT KILL ID 8 SCOPE NODE", Scope::Node),
-        (&format!("CLIENT KILL ID {local}"), Scope::Node),
-        (&format!("CLIENT KILL ID {local} 8"), Scope::Cluster),
-        ("CLIENT KILL NOT-ID 8", Scope::Node),
-        ("CLIENT KILL 10.0.0.9:1 SCOPE CLUSTER", Scope::Cluster),
-        ("CLIENT UNPAUSE", Scope::Node),
-        ("CLIENT UNPAUSE SCOPE CLUSTER", Scope::Cluster),
-    ] {
-        assert_eq!(survey(&mut fixture, line).1, scope, "{line}");
+}
+
+#[test]
+fn the_mode_decides_the_scope_unless_ids_or_the_option_do() {
+    for (enabled, default) in [("no", Scope::Cluster), ("yes", Scope::Node)] {
+        let mut fixture = super::cluster_mode::node(enabled);
+        fixture.shared.apply.set_level(Level::FOURTH_RELEASE);
+        let local = fixture.shared.net.client_ids.take();
+        for (line, scope) in [
+            ("CLIENT LIST", default),
+            ("CLIENT LIST scope cluster", Scope::Cluster),
+            ("CLIENT LIST ID 8", Scope::Cluster),
+            ("CLIENT KILL ID 8 SCOPE NODE", Scope::Node),
+            (&format!("CLIENT KILL ID {local}"), Scope::Node),
+            (&format!("CLIENT KILL ID {local} 8"), Scope::Cluster),
+            ("CLIENT KILL NOT-ID 8", default),
+            ("CLIENT KILL 10.0.0.9:1", default),
+            ("CLIENT KILL 10.0.0.9:1 SCOPE CLUSTER", Scope::Cluster),
+            ("CLIENT PAUSE 1 SCOPE NODE", Scope::Node),
+            ("CLIENT UNPAUSE", default),
+            ("CLIENT UNPAUSE SCOPE CLUSTER", Scope::Cluster),
+            ("CLIENT INFO", Scope::Node),
+        ] {
+            assert_eq!(survey(&mut fixture, line).1, scope, "{line}, {enabled}");
+        }
+        let pause = Survey::Pause { timeout_ms: 9000, paused: Paused::Writes };
+        assert_eq!(survey(&mut fixture, "CLIENT PAUSE 9000 write"), (pause, default));
     }
-    let pause = Survey::Pause { timeout_ms: 9000, paused: Paused::Writes };
-    assert_eq!(survey(&mut fixture, "CLIENT PAUSE 9000 write"), (pause, Scope::Node));
 }
 
 #[test]

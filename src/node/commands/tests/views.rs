@@ -345,7 +345,7 @@ fn a_node_whose_promotion_is_joint_is_not_voting_yet() {
 
 #[test]
 fn a_node_without_a_cluster_says_so() {
-    let mut fixture = Fixture::new();
+    let mut fixture = cluster_mode::node("yes");
     fixture.shared.set_state(NodeState::Uninitialized);
     let raft = RaftReport::default();
     let text = fixture.report("INFO raft", &raft, &EngineReport::default());
@@ -502,7 +502,7 @@ fn wait_asks_for_the_members_that_have_every_write() {
 
 #[test]
 fn the_leader_is_master_of_all_slots() {
-    let mut fixture = Fixture::new();
+    let mut fixture = cluster_mode::node("yes");
     let lines = [
         format!("{RUN_ID} 10.0.0.1:5001@15001 master - 0 0 5 connected 0-16383\n"),
         format!("{ID2} 10.0.0.2:5001@15001 myself,slave {RUN_ID} 0 0 5 connected\n"),
@@ -526,7 +526,7 @@ fn the_leader_is_master_of_all_slots() {
 
 #[test]
 fn without_a_leader_a_node_names_itself() {
-    let mut fixture = Fixture::new();
+    let mut fixture = cluster_mode::node("yes");
     let mut raft = follower();
     raft.status.as_mut().unwrap().leader_id = None;
     let slots = fixture.report("CLUSTER SLOTS", &raft, &engine());
@@ -547,7 +547,7 @@ fn without_a_leader_a_node_names_itself() {
 
 #[test]
 fn shards_show_role_and_health() {
-    let mut fixture = Fixture::new();
+    let mut fixture = cluster_mode::node("yes");
     fixture.session.protocol = Protocol::Resp3;
     let node = |id: &str, host: &str, role: &str, offset: u64, health: &str| {
         format!(
@@ -569,7 +569,7 @@ fn shards_show_role_and_health() {
 
 #[test]
 fn ids_and_replicas_can_be_asked_for() {
-    let mut fixture = Fixture::new();
+    let mut fixture = cluster_mode::node("yes");
     let replicas = fixture.report(&format!("CLUSTER REPLICAS {RUN_ID}"), &leader(), &engine());
     assert!(
         replicas.starts_with(&format!("*3|$123|{ID2} 10.0.0.2:5001@15001 slave ")),
@@ -594,7 +594,7 @@ fn ids_and_replicas_can_be_asked_for() {
 /// CRC-16/XMODEM.
 #[test]
 fn slots_are_those_of_redis() {
-    Fixture::new().check(&[
+    cluster_mode::node("yes").check(&[
         ("CLUSTER KEYSLOT 123456789", &format!(":{}|", 0x31c3)),
         ("CLUSTER KEYSLOT a", ":15495|"),
         ("CLUSTER KEYSLOT {a}b", ":15495|"),

@@ -66,7 +66,7 @@ pub static FIELDS: &[Field] = &[
     ("used_cpu_user", "redis_cpu_user_seconds_total", "User CPU time of the process."),
     ("used_cpu_sys_main_thread", "redis_cpu_sys_main_thread_seconds_total", "System CPU time of the thread that executes commands."),
     ("used_cpu_user_main_thread", "redis_cpu_user_main_thread_seconds_total", "User CPU time of the thread that executes commands."),
-    ("cluster_enabled", "redis_cluster_enabled", "1 if the node appears to all clients as a Redis Cluster node."),
+    ("cluster_enabled", "redis_cluster_enabled", "1 if the node presents itself as a Redis Cluster node."),
     ("mem_limit", "mayfly_memory_limit_bytes", "Memory limit of the process."),
     ("mem_ceiling", "mayfly_memory_ceiling_bytes", "Smallest memory limit among the voters."),
     ("caught_panics", "mayfly_caught_panics_total", "Panics caught while executing commands."),

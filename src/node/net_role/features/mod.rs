@@ -3,7 +3,6 @@
 pub(super) mod access;
 pub(super) mod blocked;
 pub(super) mod cleanup;
-pub(super) mod cluster_clients;
 pub(super) mod command_stats;
 pub(super) mod drain;
 pub(super) mod held_lines;

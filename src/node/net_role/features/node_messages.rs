@@ -18,28 +18,23 @@ use super::{pubsub, tracking};
 
 /// Proposes a message for these members. Returns false if it is too large.
 pub(crate) fn send(message: &NodeMessage, to: &[MemberId], pass: &mut Pass, env: &Env) -> bool {
-    send_bytes(&message.encode(), to, pass, env)
-}
-
-pub(super) fn send_bytes(message: &[u8], to: &[MemberId], pass: &mut Pass, env: &Env) -> bool {
+    let message = message.encode();
     if message.len() > NODE_MESSAGE_BYTES_MAX {
         return false;
     }
     let to: Vec<String> = to.iter().map(MemberId::to_string).collect();
     let arguments: Vec<&[u8]> =
-        std::iter::once(message).chain(to.iter().map(String::as_bytes)).collect();
+        std::iter::once(&message[..]).chain(to.iter().map(String::as_bytes)).collect();
     pass.add_client_news(command_id(b"raft.send"), &arguments, env);
     true
 }
 
-/// Proposes a message for all reachable members, and returns them.
-pub(crate) fn broadcast(message: &NodeMessage, pass: &mut Pass, env: &Env) -> Vec<MemberId> {
+/// Proposes a message for all reachable members.
+pub(crate) fn broadcast(message: &NodeMessage, pass: &mut Pass, env: &Env) {
     let others = env.shared.other_members.get();
     let to: Vec<_> = others.iter().filter(|it| it.is_reachable).map(|it| it.id).collect();
-    if !to.is_empty() && env.is_serving() && send(message, &to, pass, env) {
-        to
-    } else {
-        Vec::new()
+    if !to.is_empty() && env.is_serving() {
+        send(message, &to, pass, env);
     }
 }
 

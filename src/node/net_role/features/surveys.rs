@@ -5,20 +5,27 @@
 //! has one cluster-wide survey in flight at most.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
+use crate::engine::state::pause::Paused;
+use crate::level::Feature;
 use crate::limits::{NODE_MESSAGE_BYTES_MAX, SURVEY_LINES_BYTES_MAX, SURVEY_TIMEOUT_MS};
 use crate::net::ring::{Connection, Ring};
 use crate::node::commands;
+use crate::node::net_role::client::Clients;
 use crate::node::net_role::client::waits::Hold;
-use crate::node::net_role::client::{Clients, Closing};
 use crate::node::net_role::env::Env;
 use crate::node::net_role::pass::Pass;
+use crate::node::net_role::pass::proposals::command_id;
 use crate::node::runtime::mailbox::ToNet;
 use crate::node::runtime::node_message::{NodeMessage, SurveyId};
 use crate::node::runtime::survey::{Findings, Response, Scope, Survey};
 use crate::numbers::{MemberId, Millis, Stream};
 
 use super::node_messages;
+
+/// A survey that finds nothing. A response shows that its node has applied the earlier entries.
+const RECEIPT: Survey = Survey::Find { id: 0 };
 
 /// The surveys that this role has started, oldest first. Each suspends a client.
 #[derive(Default)]
@@ -109,6 +116,10 @@ impl Surveys {
             } else if pending.is_queued && !is_busy {
                 pending.send(pass, env);
             }
+            if !pending.awaited.is_empty() {
+                let expected = pending.respondents(env);
+                pending.awaited.retain(|(id, _)| expected.contains(id));
+            }
             is_busy |= !pending.awaited.is_empty();
         }
         let is_over =
@@ -118,21 +129,69 @@ impl Surveys {
 }
 
 impl PendingSurvey {
+    /// The members to wait for. One that is down or still joining serves no clients.
+    fn respondents(&self, env: &Env) -> Vec<MemberId> {
+        let others = env.shared.other_members.get().into_iter();
+        let others = others.filter(|it| it.is_reachable && it.may_serve).map(|it| it.id);
+        // Only a commit shows that the others are down, and not this node cut off.
+        let has_effect =
+            matches!(*self.survey, Survey::Kill(..) | Survey::Pause { .. } | Survey::Unpause);
+        others.chain((has_effect && env.is_serving()).then(|| own_id(env))).collect()
+    }
+
     fn send(&mut self, pass: &mut Pass, env: &Env) {
         self.is_queued = false;
-        let message = NodeMessage::Survey(self.id, Survey::clone(&self.survey));
-        let asked = node_messages::broadcast(&message, pass, env);
-        let others = env.shared.other_members.get().into_iter().map(|member| member.id);
-        self.findings.missing = others.filter(|id| !asked.contains(id)).collect();
-        self.awaited = asked.into_iter().map(|id| (id, 0)).collect();
+        let respondents = self.respondents(env);
+        if env.is_serving() && self.propose(&respondents, pass, env) {
+            self.awaited = respondents.into_iter().map(|id| (id, 0)).collect();
+        } else {
+            self.findings.missing = respondents;
+        }
+    }
+
+    /// Returns false if the survey is too large.
+    fn propose(&self, respondents: &[MemberId], pass: &mut Pass, env: &Env) -> bool {
+        let send = |survey: &Survey, to: &[MemberId], pass: &mut Pass| {
+            let message = NodeMessage::Survey(self.id, survey.clone());
+            to.is_empty() || node_messages::send(&message, to, pass, env)
+        };
+        let (own, mut others): (Vec<_>, Vec<_>) =
+            respondents.iter().copied().partition(|it| *it == own_id(env));
+        match *self.survey {
+            Survey::Pause { .. } | Survey::Unpause
+                if env.shared.level().has(Feature::ReplicatedPause) =>
+            {
+                propose_pause(&self.survey, pass, env);
+                return send(&RECEIPT, respondents, pass);
+            }
+            // A member that is down acts on these when it catches up.
+            Survey::Kill(..) | Survey::Unpause => {
+                others = env.shared.other_members.get().iter().map(|it| it.id).collect();
+            }
+            _ => {}
+        }
+        send(&self.survey, &others, pass) && send(&RECEIPT, &own, pass)
     }
 
     fn stop_waiting(&mut self, env: &Env) {
         if std::mem::take(&mut self.is_queued) {
-            self.findings.missing.extend(env.shared.other_members.get().iter().map(|it| it.id));
+            self.findings.missing = self.respondents(env);
         }
         self.findings.missing.extend(self.awaited.drain(..).map(|(id, _)| id));
     }
+}
+
+fn own_id(env: &Env) -> MemberId {
+    MemberId(env.shared.raft.member.load(Relaxed))
+}
+
+fn propose_pause(survey: &Survey, pass: &mut Pass, env: &Env) {
+    let id = command_id(b"raft.pause");
+    let Survey::Pause { timeout_ms, paused } = survey else {
+        return pass.add_client_news(id, &[b"END"], env);
+    };
+    let mode: &[u8] = if *paused == Paused::All { b"ALL" } else { b"WRITE" };
+    pass.add_client_news(id, &[mode, timeout_ms.to_string().as_bytes()], env);
 }
 
 /// Runs a survey on the clients of this role.
@@ -155,10 +214,15 @@ pub(crate) fn run(ring: &mut Ring, survey: &Survey, clients: &mut Clients, env: 
         }
         Survey::Kill(filter, _) => {
             for client in clients.iter_mut().filter(|it| filter.fits(&it.session, now_ms)) {
-                match client.hold() {
-                    // A client that kills itself still gets its reply.
-                    Hold::Suspended(_) => client.closing = Closing::AfterReplies,
-                    _ => ring.close(client.connection),
+                if !ring.is_live(client.connection) {
+                    continue;
+                }
+                // A client that kills itself still gets its reply.
+                let is_forwarding =
+                    client.is_plain() && client.session.last_command == Some(command_id(b"client"));
+                match is_forwarding || matches!(client.hold(), Hold::Suspended(_)) {
+                    true => client.close_after_replies(ring),
+                    false => ring.close(client.connection),
                 }
                 response.matched += 1;
             }

@@ -437,7 +437,7 @@ impl Forwarding {
         self.send(ring, client, env);
     }
 
-    /// Starts a local command of a pending EXEC, and returns true, if it asks for statistics.
+    /// Starts a local command of a pending EXEC, and returns true, if it covers all shards.
     pub fn start_queued(
         &mut self,
         ring: &mut Ring,
@@ -445,11 +445,11 @@ impl Forwarding {
         argv: &[&[u8]],
         env: &Env,
     ) -> bool {
-        let operation = lookup(argv[0]).and_then(|id| server::Operation::of(spec(id), argv));
-        let Some(server::Operation::Statistics(statistics)) = operation else { return false };
+        let operation = lookup(argv[0]).and_then(|id| server::Operation::of(spec(id), argv, env));
+        let Some(operation) = operation.filter(|it| !it.needs_all_shards()) else { return false };
         let (plain, context) = self.context(ring, client, env);
         plain.desync();
-        statistics.start(argv, &mut plain.queue, &context.forwarding.topology);
+        operation.start(argv, &mut plain.queue, &mut context.forwarding.topology);
         client.await_exec();
         self.send(ring, client, env);
         true

@@ -52,7 +52,7 @@ impl Plan {
             }
             Route::CrossSlot if split::stride(spec, argv).is_some() => Self::Split,
             Route::CrossSlot => Self::CrossSlot,
-            _ => Self::of_keyless(spec, argv, session, layout),
+            _ => Self::of_keyless(spec, argv, session, layout, env),
         };
         match plan {
             Self::Multi | Self::Exec(_) => plan,
@@ -84,6 +84,7 @@ impl Plan {
         argv: &[&[u8]],
         session: &Session,
         layout: Layout,
+        env: &Env,
     ) -> Self {
         use keyspace::Operation::{Delmatch, Flush, Keys, RandomKey, Scan, Size};
         match spec.forward {
@@ -106,7 +107,7 @@ impl Plan {
             _ if let Some(slot) = home::slot(spec, session.next_database(), layout) => {
                 if spec.runs_script() { Self::Slot(slot) } else { Self::Publish(slot) }
             }
-            _ => server::Operation::of(spec, argv).map_or(Self::Local, Self::Server),
+            _ => server::Operation::of(spec, argv, env).map_or(Self::Local, Self::Server),
         }
     }
 

@@ -7,6 +7,7 @@ use crate::engine::base::reply::Protocol;
 use crate::engine::command::{CommandSpec, Forward, resolve};
 use crate::engine::state::acl::{Acl, DEFAULT_USER};
 use crate::node::commands::{is_replicated, split_scope};
+use crate::node::net_role::env::Env;
 use crate::node::net_role::upstream::is_shard_down;
 use crate::node::net_role::upstream::protocol::{CATCH_UP, COMMAND, PING};
 use crate::node::net_role::upstream::queue::{Kind, Queue, Target};
@@ -33,20 +34,27 @@ pub(crate) enum Operation {
     ScriptExists,
     /// Succeeds if it does on any shard.
     Any(Kind),
-    Sum(Kind),
+    Sum,
     Numsub,
     Channels,
     ClientList,
+    ClientKill,
+    /// The old form of CLIENT KILL.
+    ClientKillOne,
+    ClientPause,
     ClientUnblock,
     Statistics(Statistics),
 }
 
 impl Operation {
-    pub fn of(spec: &'static CommandSpec, argv: &[&[u8]]) -> Option<Self> {
+    pub fn of(spec: &'static CommandSpec, argv: &[&[u8]], env: &Env) -> Option<Self> {
         let (argv, scope) = split_scope(argv);
         let (subcommand, arguments) = resolve(spec, &argv[1..]).ok()?;
-        let is_global =
-            scope.map_or_else(|| has_any(arguments, &["ID"]), |it| it == Scope::Cluster);
+        let is_standalone = || env.settings.shared().get("cluster-enabled") == "no";
+        let is_global = || match scope {
+            Some(scope) => scope == Scope::Cluster,
+            None => is_standalone() || has_any(arguments, &["ID"]),
+        };
         Some(match subcommand.forward {
             Forward::Change => Self::Change,
             Forward::Settings if arguments.iter().step_by(2).any(|it| is_replicated(it)) => {
@@ -57,12 +65,13 @@ impl Operation {
             Forward::ScriptExists => Self::ScriptExists,
             Forward::Find => Self::Any(Kind::Read),
             Forward::Kill => Self::Any(Kind::Write),
-            Forward::Sum => Self::Sum(Kind::Read),
-            Forward::Sums => Self::Numsub,
-            Forward::Union => Self::Channels,
-            Forward::ClientList if scope != Some(Scope::Node) => Self::ClientList,
-            Forward::ClientKill if is_global && arguments.len() == 1 => Self::Any(Kind::Write),
-            Forward::ClientKill if is_global => Self::Sum(Kind::Write),
+            Forward::Sum if is_standalone() => Self::Sum,
+            Forward::Sums if is_standalone() => Self::Numsub,
+            Forward::Union if is_standalone() => Self::Channels,
+            Forward::ClientList if is_global() => Self::ClientList,
+            Forward::ClientKill if is_global() && arguments.len() == 1 => Self::ClientKillOne,
+            Forward::ClientKill if is_global() => Self::ClientKill,
+            Forward::ClientPause if is_global() => Self::ClientPause,
             Forward::ClientUnblock => Self::ClientUnblock,
             Forward::Info if arguments.is_empty() || has_any(arguments, &SECTIONS) => {
                 Self::Statistics(Statistics::Info)
@@ -94,7 +103,10 @@ impl Operation {
                 (Kind::Optional, |replies| combine_numbers(replies, i64::max))
             }
             Self::Any(kind) => (kind, any),
-            Self::Sum(kind) => (kind, |replies| Combine::Sum.apply(replies, false)),
+            Self::ClientKillOne => (Kind::Write, any),
+            Self::ClientKill => (Kind::Write, sum),
+            Self::ClientPause => (Kind::Write, |replies| replies[0].clone()),
+            Self::Sum => (Kind::Read, sum),
             Self::Numsub => (Kind::Read, |replies| combine_numbers(replies, i64::saturating_add)),
             Self::Channels => (Kind::Read, union),
             Self::ClientList => (Kind::Read, |replies| {
@@ -102,8 +114,15 @@ impl Operation {
                 text_like(&replies[0], &Vec::from_iter(lines).concat())
             }),
         };
+        // On a 0.8 node, these cover only that node by default.
+        let scope: &[&[u8]] = match self {
+            Self::ClientKill | Self::ClientKillOne | Self::ClientPause => &[b"SCOPE", b"CLUSTER"],
+            _ => &[],
+        };
+        let argv = if scope.is_empty() { argv } else { &[split_scope(argv).0, scope].concat() };
         let count = push_all(kind, argv, queue, topology);
-        let needs_all = kind != Kind::Optional && !matches!(self, Self::Any(_));
+        let needs_all =
+            kind != Kind::Optional && !matches!(self, Self::Any(_) | Self::ClientKillOne);
         queue.merge_last(count, move |replies, _, _| {
             let failed = failure(&replies, kind == Kind::Write).filter(|_| needs_all);
             failed.unwrap_or_else(|| merge(&replies))
@@ -219,7 +238,7 @@ fn unblock(argv: &[&[u8]], queue: &mut Queue, topology: &Topology) {
             argv[2] = line.and_then(|line| line.split(|it| *it == b' ').next()).unwrap_or(argv[2]);
             queue.push(Target::Shard(*shard), Kind::Write, &argv);
         }
-        queue.merge_last(count, |replies, _, _| Combine::Sum.apply(&replies, false));
+        queue.merge_last(count, |replies, _, _| sum(&replies));
         Vec::new()
     });
 }
@@ -230,6 +249,10 @@ pub(super) fn text_like(model: &[u8], text: &[u8]) -> Vec<u8> {
         reply.protocol = if model.starts_with(b"=") { Protocol::Resp3 } else { Protocol::Resp2 };
         reply.verbatim(&String::from_utf8_lossy(text));
     })
+}
+
+fn sum(replies: &[Vec<u8>]) -> Vec<u8> {
+    Combine::Sum.apply(replies, false)
 }
 
 /// A success, or else the most telling error.

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::engine::base::error::CommandError;
-use crate::engine::command::{CommandSpec, Flags, Handler, NodeCommand, SessionCommand};
+use crate::engine::command::{CommandSpec, Flags, Handler, NodeCommand, SessionCommand, resolve};
 use crate::level::Level;
 use crate::node::commands;
 use crate::node::memory::is_read_or_deletion;
@@ -188,13 +188,11 @@ fn refusal_by_handler(
         {
             Some(refusal)
         }
-        Handler::Node(
-            command @ (NodeCommand::Asking
-            | NodeCommand::Cluster
-            | NodeCommand::Readonly
-            | NodeCommand::Readwrite),
-        ) if let Some(refusal) =
-            commands::cluster_refusal(command, argv, session, &users.view(env)) =>
+        // The engine must not depend on a node's mode. Other subcommands are refused as they run.
+        Handler::Node(NodeCommand::Cluster)
+            if spec.is_of_engine(argv.get(1))
+                && resolve(spec, &argv[1..]).is_ok()
+                && let Err(refusal) = commands::check_cluster_mode(session, &users.view(env)) =>
         {
             Some(refusal)
         }

@@ -217,10 +217,10 @@ impl Gate {
         }
         // The engine decides on the commands of a client that has waited too long for its slot.
         let is_overdue = context.waits.resuming == Some(Cause::SlotMoving);
-        if context.drain.is_stopping() {
-            Ok(())
-        } else if self.pause.applies_to(client, spec, argv) {
+        if self.pause.applies_to(client, spec, argv) {
             Err(Cause::Pause.into())
+        } else if context.drain.is_stopping() {
+            Ok(())
         } else if !is_overdue && self.sharding.must_wait(client, request, env) {
             Err(Cause::SlotMoving.into())
         } else if admission::awaits_slow_batch(spec, argv, env) {

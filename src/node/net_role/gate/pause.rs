@@ -1,13 +1,18 @@
 //! CLIENT PAUSE: which commands have to wait.
+//!
+//! Even `ALL` holds only the commands that use the cluster's state. A pause can cover every node,
+//! so logins, health checks, joins and its own UNPAUSE have nowhere else to go.
 
 use crate::engine::base::error::CommandError;
 use crate::engine::command::{self, CommandSpec, Flags, Handler, SessionCommand, lookup, resolve};
+use crate::engine::state::pause::Paused;
 use crate::node::commands;
 use crate::node::net_role::client::Client;
 use crate::node::net_role::env::Env;
 use crate::node::net_role::pass::proposals::RAFT_PREFIX;
-use crate::node::runtime::pause::Paused;
 use crate::node::session::may_write;
+
+use super::admission::needs_cluster;
 
 pub(crate) const SHUTTING_DOWN: CommandError =
     CommandError::text("CLUSTERDOWN the cluster is shutting down");
@@ -16,17 +21,14 @@ pub(crate) const SHUTTING_DOWN: CommandError =
 pub(crate) struct ClientPause {
     /// This role's copy of the node-wide pause.
     paused: Option<Paused>,
+    /// The node is stopping, so nothing can wait for the end of a pause.
+    pub is_final: bool,
 }
 
 impl ClientPause {
     #[inline]
     pub fn refresh(&mut self, env: &Env) {
-        self.paused = env.shared.pause.at(env.now.monotonic_ms);
-    }
-
-    /// Ignores the pause until the next refresh, unless writes are refused for good.
-    pub fn lift(&mut self, env: &Env) {
-        self.paused = env.shared.pause.refuses_writes().then_some(Paused::Writes);
+        self.paused = env.shared.pause.at(env.now.monotonic_ms, &env.shared.raft.log_ms);
     }
 
     #[inline]
@@ -38,6 +40,12 @@ impl ClientPause {
     #[inline]
     pub fn has_ended(&self, env: &Env) -> bool {
         !self.is_active() || env.shared.pause.refuses_writes()
+    }
+
+    /// Whether a write that has already started must fail instead of waiting.
+    #[inline]
+    pub fn fails_writes(&self, env: &Env) -> bool {
+        env.shared.pause.refuses_writes() || self.is_final && self.is_active()
     }
 
     /// The error for a write that the final backup would lack.
@@ -64,12 +72,12 @@ impl ClientPause {
         {
             return paused == Paused::All || self.applies_to(client, inner, &argv[3..]);
         }
+        let is_exec = matches!(spec.handler, Handler::Session(SessionCommand::Exec));
         let writes = || {
             if resolved.runs_script() {
                 return may_write(resolved, argv);
             }
             let queued = client.session.transaction.as_ref();
-            let is_exec = matches!(spec.handler, Handler::Session(SessionCommand::Exec));
             resolved.flags.intersects(Flags::WRITE.union(Flags::MAY_REPLICATE))
                 || is_exec && queued.is_some_and(|transaction| transaction.may_change)
         };
@@ -78,7 +86,7 @@ impl ClientPause {
             Paused::All if spec.name.starts_with(RAFT_PREFIX) => {
                 resolved.flags.contains(Flags::MAY_REPLICATE)
             }
-            Paused::All => resolved.name != "unpause",
+            Paused::All => is_exec || needs_cluster(spec, argv) || writes(),
             Paused::Writes => writes(),
         };
         applies && !client.session.monitors

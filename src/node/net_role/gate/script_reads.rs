@@ -86,7 +86,7 @@ impl ScriptReads {
         self.refresh(env);
         let function = client.window.deferred_reads().and_then(|it| next_function(&it.commands()));
         if function.is_some_and(|name| !self.known.has_function(name)) {
-            if env.shared.pause.refuses_writes() {
+            if pause.fails_writes(env) {
                 pipeline::take_first_deferred(client, &mut Batch::default());
                 pass.add_canned(client, format!("-{SHUTTING_DOWN}\r\n").as_bytes());
             } else if pause.is_active() {
@@ -109,6 +109,6 @@ impl ScriptReads {
     /// The next client whose deferred commands no longer wait for CLIENT PAUSE.
     #[inline]
     pub fn pop_unpaused(&mut self, pause: &ClientPause, env: &Env) -> Option<Connection> {
-        self.paused.pop_if(|_| pause.has_ended(env))
+        self.paused.pop_if(|_| !pause.is_active() || pause.fails_writes(env))
     }
 }

@@ -61,13 +61,11 @@ impl BufferLimits {
         clients: &mut Clients,
         counts: &NetCounts,
         env: &Env,
-    ) -> bool {
-        let is_due = env.now.monotonic_ms >= self.next_sweep_ms;
-        if is_due {
+    ) {
+        if env.now.monotonic_ms >= self.next_sweep_ms {
             self.next_sweep_ms = env.now.monotonic_ms + SWEEP_MS;
             counts.set_buffers(sweep(ring, clients, env));
         }
-        is_due
     }
 
     fn limit_output(&mut self, ring: &mut Ring, client: &mut Client, queued: usize, env: &Env) {

@@ -12,11 +12,9 @@ use crate::net::socket;
 use crate::node::commands::{self, Wait};
 use crate::node::memory::sockets::ReceiveBuffer;
 use crate::node::net_role::NetRole;
-use crate::node::net_role::client::waits::{Cause, Hold};
+use crate::node::net_role::client::waits::Hold;
 use crate::node::net_role::client::{Client, Closing, redirects};
-use crate::node::net_role::features::{
-    access, cluster_clients, pubsub, replicas, reserve, tracking,
-};
+use crate::node::net_role::features::{access, pubsub, replicas, reserve, tracking};
 use crate::node::runtime::mailbox::{AdminCommand, ToNet};
 use crate::node::session::{ListenerKind, Session};
 use crate::numbers::Millis;
@@ -221,7 +219,6 @@ impl NetRole {
         let env = &self.env;
         client.session.subscriptions.clear();
         replicas::on_closed(&client, env);
-        cluster_clients::on_closed(&client.session, &mut self.pass, env);
         commands::end_monitor(&mut client.session, &env.shared);
         client.session.stop_tracking();
         pubsub::collect_changes(&mut client, &mut self.pass, env);
@@ -248,14 +245,12 @@ impl NetRole {
         self.waits.unpark(&mut client, env);
     }
 
-    /// Starts a graceful shutdown: every command received so far is answered, and each connection
-    /// is closed after its last reply.
+    /// Starts a graceful shutdown: every command received so far is answered, unless it is paused,
+    /// and each connection is closed after its last reply.
     pub(crate) fn stop(&mut self, ring: &mut Ring) {
         self.drain.begin();
-        cluster_clients::hand_over(&mut self.pass, &self.env);
         self.maintenance.end();
-        self.gate.pause.lift(&self.env);
-        self.resume_queue(ring, Cause::Pause);
+        self.gate.pause.is_final = true;
         self.gate.sharding.stop_holding();
         self.resume_settled(ring);
         self.on_leaderless(ring, None);

@@ -15,13 +15,13 @@ use crate::node::net_role::client::Client;
 use crate::node::net_role::client::verdict::Request;
 use crate::node::net_role::client::waits::{Hold, Reason};
 use crate::node::net_role::features::{
-    access, cluster_clients, migrate_command, pubsub, replicas, sentinel, surveys,
+    access, migrate_command, pubsub, replicas, sentinel, surveys,
 };
 use crate::node::net_role::pass::proposals;
 use crate::node::net_role::upstream::protocol;
 use crate::node::runtime::mailbox::{ReportRequest, ToNet, ToRaft};
 use crate::node::runtime::node_message::SurveyId;
-use crate::node::runtime::survey::{Scope, Survey};
+use crate::node::runtime::survey::Survey;
 use crate::node::session::Session;
 
 impl NetRole {
@@ -138,12 +138,6 @@ impl NetRole {
                 protocol: client.session.protocol,
                 command: command.clone(),
             }),
-            // The nodes respond to this survey after they have handled the announcement.
-            Wait::Report(kind)
-                if cluster_clients::on_report(kind, &mut client.session, pass, env) =>
-            {
-                surveys.start(client.connection, &Survey::Find { id: 0 }, Scope::Cluster, env);
-            }
             Wait::Report(kind) => {
                 if kind.shows_commands() {
                     env.shared.full_reports.add(handle);
@@ -215,12 +209,6 @@ impl NetRole {
     pub(crate) fn finish_surveys(&mut self, ring: &mut Ring) -> bool {
         let over = self.surveys.advance(&mut self.pass, &self.env);
         for done in &over {
-            let hold = self.clients.get(done.connection).map(Client::hold);
-            if matches!(hold, Some(Hold::Suspended(Wait::Report(_)))) {
-                let client = self.env.handle(done.connection);
-                self.env.mailboxes.raft.send(ToRaft::Report(ReportRequest { client }));
-                continue;
-            }
             if *done.survey == Survey::Monitor {
                 self.monitor.begin_renewals(&self.env);
             }

@@ -2,7 +2,7 @@
 
 use crate::engine::base::pools::Pool;
 use crate::engine::base::reply::Reply;
-use crate::engine::command::{Handler, NodeCommand, SessionCommand, stat_slot};
+use crate::engine::command::{Handler, SessionCommand, stat_slot};
 use crate::engine::state::blocked::{Served, WaitEnd};
 use crate::limits::REPLY_UNCHECKED_BYTES;
 use crate::net::ring::{Connection, Ring};
@@ -92,9 +92,7 @@ impl NetRole {
         self.stats.counts().reject(stat_slot(id, argv.get(1)), &text);
         if is_inadmissible {
             self.gate.outage.on_refused(client, &error);
-            if matches!(spec.handler, Handler::Node(NodeCommand::Config)) {
-                commands::note_config(argv, &mut client.session);
-            } else if is_exec {
+            if is_exec {
                 let reason = error.strip_prefix("ERR ").unwrap_or(&error);
                 text = format!("EXECABORT Transaction discarded because of: {reason}");
             }

@@ -97,7 +97,6 @@ conditions! {
     MAXMEMORY_NEAR "maxmemory_near" Warning None;
     CLOCK_OFF "clock_off" Warning None;
     CLIENTS_REFUSED "clients_refused" Warning None;
-    CLIENTS_AMBIGUOUS "clients_ambiguous" Warning None;
     SETTING_CONFLICT "setting_conflict" Warning None;
     UPGRADE_UNFINISHED "upgrade_unfinished" Warning None;
     SLOTS_UNOWNED "slots_unowned" Critical None;

@@ -63,7 +63,7 @@ pub(crate) fn redis_cli(address: &str, options: &[String]) -> String {
     command_line("redis-cli", address, known)
 }
 
-fn command_line(program: &str, address: &str, options: &[String]) -> String {
+pub(crate) fn command_line(program: &str, address: &str, options: &[String]) -> String {
     let (host, port) = host_and_port(address);
     let port = port.to_string();
     let words = ["-h", host, "-p", &port].into_iter();

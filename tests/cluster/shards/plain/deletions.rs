@@ -35,7 +35,7 @@ fn begin_delmatch(client: &mut Client, host: &mut Client) {
     while host.call("DBSIZE") == size {
         assert!(Instant::now() < deadline);
     }
-    check(host, "CLIENT PAUSE 60000 WRITE", "OK");
+    check(host, "CLIENT PAUSE 60000 WRITE SCOPE NODE", "OK");
 }
 
 fn wait_until_empty(shards: &Shards, shard: usize) {
@@ -94,7 +94,7 @@ fn a_flush_runs_once_when_its_host_fails() {
     check(client, "MSET a 1 b 1", "OK");
     let node = host(&shards);
     let host = &mut shards.direct(shards.ports(1)[node]);
-    check(host, "CLIENT PAUSE 60000 WRITE", "OK");
+    check(host, "CLIENT PAUSE 60000 WRITE SCOPE NODE", "OK");
     client.send_command("FLUSHALL");
     wait_until_empty(&shards, 0);
     check(host, "GET a", "1");
@@ -115,12 +115,12 @@ fn slots_that_move_after_their_deletion_keep_their_new_keys() {
     let slow = &mut shards.direct(shards.ports(1)[0]);
     for (command, reply, from, to) in [("DELMATCH *", "3", 0, 2), ("FLUSHDB", "OK", 2, 0)] {
         check(client, "MSET a 1 b 1 c 1", "OK");
-        check(slow, "CLIENT PAUSE 60000 WRITE", "OK");
+        check(slow, "CLIENT PAUSE 60000 WRITE SCOPE NODE", "OK");
         client.send_command(command);
         [0, 2].into_iter().for_each(|shard| wait_until_empty(&shards, shard));
         check(writer, "MSET a 2 b 2", "OK");
         shards.migrate("b", from, to);
-        check(slow, "CLIENT UNPAUSE", "OK");
+        check(slow, "CLIENT UNPAUSE SCOPE NODE", "OK");
         assert_eq!(next(client), reply);
         check(client, "MGET a b c", "[2 2 Null]");
     }
@@ -138,7 +138,7 @@ fn a_delmatch_starts_over_only_if_its_own_database_moves() {
     begin_delmatch(client, host);
     fill(&mut select(shards.direct(shards.ports(1)[0]), database), "new", 100);
     shards.migrate("a", 1, 0);
-    check(host, "CLIENT UNPAUSE", "OK");
+    check(host, "CLIENT UNPAUSE SCOPE NODE", "OK");
     assert_eq!(next(client), "50000");
     check(client, "DBSIZE", "100");
 
@@ -147,7 +147,7 @@ fn a_delmatch_starts_over_only_if_its_own_database_moves() {
     let command = format!("shard move {database} 1 --yes -p {}", shards.ports(0)[0]);
     let (is_done, text) = run_tool(&binary(), &command);
     assert!(is_done, "{text}");
-    check(host, "CLIENT UNPAUSE", "OK");
+    check(host, "CLIENT UNPAUSE SCOPE NODE", "OK");
     assert_eq!(next(client), "50100");
     check(writer, "DBSIZE", "0");
 }

@@ -1,6 +1,7 @@
 //! State that plain clients expect to exist once: scripts, users, settings, clients and tracking.
 
 use support::client::{Client, Value};
+use support::cluster::Node;
 use support::wait::{self, LONG};
 
 use super::{check, client, next, run, start};
@@ -88,10 +89,44 @@ fn listings_cover_all_shards_and_show_each_client_once() {
     check(it, "SYNC", "-ERR");
     check(it, &format!("CLIENT KILL ID {id}"), "1");
     assert_eq!(workers[2].read_to_end(), b"");
-    check(it, "CLIENT SETNAME worker; CLIENT KILL NAME worker SCOPE CLUSTER", "OK 2");
+    check(it, "CLIENT SETNAME worker; CLIENT KILL NAME worker", "OK 2");
     wait::until_true("only this client's remote sessions", LONG, || {
         it.call("CLIENT LIST LIB-NAME mayfly-forwarded").text().lines().count() == 3
     });
+}
+
+#[test]
+fn a_pause_covers_all_shards_and_a_new_connection_can_end_it() {
+    let shards = start(2, 2, "");
+    check(&mut client(&shards, 0), "CLUSTER INFO; CLIENT PAUSE 600000", "-ERR OK");
+    let nodes = Vec::from_iter(shards.shards.iter().flat_map(|it| it.iter()));
+    let hold = |node: &&Node| {
+        let mut writer = node.client();
+        writer.send_command("INCR a");
+        wait::until_true("the held write", LONG, || {
+            shards.direct(node.port).info("blocked_clients").unwrap() == "1"
+        });
+        writer
+    };
+    let mut writers = Vec::from_iter(nodes.iter().map(hold));
+    check(&mut client(&shards, 1), "SELECT 1; PING; CLIENT UNPAUSE", "OK PONG OK");
+    let mut counts = Vec::from_iter(writers.iter_mut().map(next));
+    counts.sort();
+    assert_eq!(counts, ["1", "2", "3", "4"]);
+}
+
+#[test]
+fn listings_cover_one_node_in_cluster_mode() {
+    let shards = start(2, 1, "--cluster-enabled yes");
+    let _workers = [0, 1].map(|shard| {
+        let mut worker = client(&shards, shard);
+        check(&mut worker, "CLIENT SETNAME worker; SUBSCRIBE x", "OK [subscribe x 1]");
+        worker
+    });
+    let it = &mut client(&shards, 0);
+    check(it, "CLUSTER KEYSLOT a; PUBSUB NUMSUB x; PUBLISH x y", "15495 [x 1] 1");
+    assert_eq!(it.call("CLIENT LIST NAME worker").text().lines().count(), 1);
+    check(it, "CLIENT KILL NAME worker; CLIENT KILL NAME worker SCOPE CLUSTER", "1 1");
 }
 
 #[test]

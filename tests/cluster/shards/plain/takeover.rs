@@ -220,13 +220,13 @@ fn a_job_of_megabytes_arrives_although_its_host_dies_after_the_pop() {
     assert_eq!(producer.call_argv(&[b"RPUSH", b"a", &job, b"next"]), 2.into());
     let node = host(&shards);
     let host = &mut shards.direct(shards.ports(1)[node]);
-    check(host, "CLIENT PAUSE 60000 WRITE", "OK");
+    check(host, "CLIENT PAUSE 60000 WRITE SCOPE NODE", "OK");
     worker.send_command("LPOP a");
     wait::until_true("the worker's session", LONG, || {
         run(host, "CLIENT LIST LIB-NAME mayfly-forwarded").lines().count() == 2
     });
     shards.shards[0][0].pause();
-    check(host, "CLIENT UNPAUSE", "OK");
+    check(host, "CLIENT UNPAUSE SCOPE NODE", "OK");
     wait::until_true("the pop", LONG, || run(host, "LLEN a") == "1");
     shards.shards[1][node].kill();
     shards.shards[0][0].resume();
