@@ -12,6 +12,7 @@
 mod callers;
 mod chance;
 mod cluster_key;
+mod cluster_mode;
 mod data;
 mod fleet;
 mod guests;

@@ -354,6 +354,12 @@ pub(crate) fn member_addresses(info: &Info) -> impl Iterator<Item = String> {
     member_lines(info).map(address_of)
 }
 
+/// The client addresses of the members to which that node has a link, and of other shards' nodes.
+pub(crate) fn connected_nodes(info: &Info) -> impl Iterator<Item = String> {
+    let members = member_lines(info).filter(|line| part(line, "state") == "connected");
+    members.map(address_of).chain(shards::other_nodes(info))
+}
+
 fn member_lines(info: &Info) -> impl Iterator<Item = &str> {
     info.numbered("raft_node").take(MEMBERS_MAX)
 }

@@ -39,11 +39,7 @@ impl Shards {
     /// `survey` must not be the one that `own` was gathered with, or each use would end the workers
     /// of the other.
     pub async fn gather(own: Overview, survey: &mut impl Ask) -> Self {
-        let lines: Vec<&str> = other_lines(&own.view).collect();
-        let each = (NODES_MAX / lines.len().max(1)).max(1);
-        let addresses =
-            lines.into_iter().flat_map(|line| nodes(line).take(each).map(str::to_owned));
-        let answers = survey.answers(&addresses.collect::<Vec<_>>()).await;
+        let answers = survey.answers(&other_nodes(&own.view)).await;
         Self::of(own, &answers)
     }
 
@@ -179,6 +175,13 @@ impl<'a> Migration<'a> {
     pub fn ranges(&self) -> String {
         self.text("ranges").replace(' ', ",")
     }
+}
+
+/// The client addresses of the other shards' nodes, as many as may be queried.
+pub(super) fn other_nodes(view: &Info) -> Vec<String> {
+    let lines: Vec<&str> = other_lines(view).collect();
+    let each = (NODES_MAX / lines.len().max(1)).max(1);
+    lines.into_iter().flat_map(|line| nodes(line).take(each).map(str::to_owned)).collect()
 }
 
 fn other_lines(view: &Info) -> impl Iterator<Item = &str> {

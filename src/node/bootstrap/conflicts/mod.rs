@@ -4,12 +4,14 @@
 //! work with the last release. To add a check, give it a file and a [`Conflict`].
 
 mod certificate;
+mod cluster_mode;
 pub(crate) mod edited_users;
 mod password;
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use self::cluster_mode::ClusterUse;
 use self::edited_users::{Configured, Edit};
 pub(crate) use self::password::OpenCluster;
 use crate::config::acl_file::UserLines;
@@ -24,6 +26,8 @@ pub struct Candidate {
     is_protected_by_default: bool,
     /// `None` if the node leaves the users to the cluster.
     users: Option<Arc<Configured>>,
+    /// `cluster-enabled` is set, to either value.
+    has_mode: bool,
 }
 
 /// Why a node must not join a cluster. The text says what to do, on one line.
@@ -43,6 +47,8 @@ pub enum Conflict {
     Certificate,
     #[error(transparent)]
     Users(Edit),
+    #[error(transparent)]
+    Mode(ClusterUse),
 }
 
 impl Candidate {
@@ -52,6 +58,7 @@ impl Candidate {
             is_protected_by_default: settings.configured("protected-mode").is_none()
                 && settings.refuses_remote_clients(users),
             users: Configured::new(settings, users).map(Arc::new),
+            has_mode: settings.configured("cluster-enabled").is_some(),
         }
     }
 
@@ -84,6 +91,11 @@ impl Candidate {
             && let Some(edit) = users.ignored_edit(&mut connect()?)?
         {
             return Ok(Some(Conflict::Users(edit)));
+        }
+        if !self.has_mode
+            && let Some(usage) = cluster_mode::find_use(address, credentials, timeout)?
+        {
+            return Ok(Some(Conflict::Mode(usage)));
         }
         Ok(None)
     }
