@@ -9,6 +9,7 @@
 // Tests fail by panicking, which clippy allows in test functions, but not in their helpers.
 #![allow(clippy::unwrap_used)]
 
+mod backups;
 mod callers;
 mod chance;
 mod cluster_key;
