@@ -20,7 +20,8 @@ fn a_node_with_init_rejoins_once_another_member_is_upgraded() {
     let command = |program: &str, place: usize| {
         let join = format!("--join {}:{PORT}", places.address(0));
         format!(
-            "netns exec {} {program} node --layout folded --bind {} --port {PORT} --requirepass pw {}",
+            "netns exec {} {program} node --layout folded --bind {} --port {PORT} \
+             --requirepass pw {}",
             places.name(place),
             places.address(place),
             if place == 0 { "--init" } else { &join },
