@@ -4,16 +4,22 @@
 //! be a server which the source has listed, since it gets the login. It must continue the source's
 //! history, and a Sentinel must announce it as the primary: a replica that someone has merely
 //! detached looks the same otherwise, but gets no more writes.
+//!
+//! A primary that restarts does not know that it has been replaced, and may have lost its data. Its
+//! new history is therefore copied only if nothing points to a successor.
 
 use std::time::{Duration, Instant};
 
 use super::propose::Proposer;
+use super::session::SessionError;
 use super::supervisor::contact;
 use super::topology::{Access, SourceError, SourceNode};
 use crate::address;
 use crate::client::Reply;
 use crate::config::HostPort;
+use crate::engine::state::import::Phase;
 use crate::level::Feature;
+use crate::net::resolve::resolve;
 use crate::node::overview::{Info, part};
 use crate::node::runtime::importing::Standbys;
 use crate::node::runtime::settings::SharedSettings;
@@ -36,42 +42,124 @@ pub(super) fn standbys(info: &Info) -> Standbys {
     Standbys { replid: info.text("master_replid").to_owned(), addresses }
 }
 
-/// If the source cannot be reached and has a successor, makes that the source.
+/// After a failure: if the source has a successor, makes that the source.
 pub(super) fn follow(proposer: &Proposer, settings: &SharedSettings) {
-    let Ok(import) = proposer.import() else { return };
-    let Ok((old, access)) = contact(&import, settings) else { return };
-    if import.progress().is_linked || !proposer.level().has(Feature::SourceFailover) {
-        return;
-    }
-    let Standbys { replid, addresses } = proposer.shared.importing.lock().standbys.clone();
-    let access = Access { timeout: HELLO_TIMEOUT, ..access };
-    let is_successor = |address: &&String| {
-        let outcome = access.connect(address).and_then(|it| has_taken_over(it, &replid));
-        outcome.inspect_err(|why| log::debug!("import: {why}")).unwrap_or(false)
-    };
-    let others = addresses.iter().filter(|it| **it != old);
-    let successor = others.take_while(|_| proposer.check().is_ok()).find(is_successor);
-    if let Some(HostPort { host, port }) = successor.and_then(|it| HostPort::parse(it).ok()) {
-        log::warn!("import: Sentinel has replaced {old}; following {}", address::join(&host, port));
+    let Ok(search) = Search::new(proposer, settings) else { return };
+    let successor = proposer.level().has(Feature::SourceFailover).then(|| search.successor());
+    if let Some(HostPort { host, port }) =
+        successor.flatten().and_then(|it| HostPort::parse(it).ok())
+    {
+        let (old, new) = (&search.source, address::join(&host, port));
+        log::warn!("import: Sentinel has replaced {old}; following {new}");
         proposer.tell_own(b"REDIRECT", &[host.as_bytes(), port.to_string().as_bytes()]);
     }
 }
 
-fn has_taken_over(mut node: SourceNode, replid: &str) -> Result<bool, SourceError> {
-    let info = Info::parse(&node.text(&[b"INFO", b"replication"])?);
-    let has_history =
-        ["master_replid", "master_replid2"].iter().any(|it| info.get(it) == Some(replid));
-    if info.text("role") != "master" || !has_history {
-        return Ok(false);
+/// Fails if the source, whose INFO this is, has a new history and may have been replaced.
+pub(super) fn check_history(
+    proposer: &Proposer,
+    settings: &SharedSettings,
+    info: &Info,
+) -> Result<(), SessionError> {
+    let Some(replid) = info.get("master_replid").filter(|_| info.text("cluster_enabled") != "1")
+    else {
+        return Ok(());
+    };
+    let (search, reached) = (Search::new(proposer, settings)?, proposer.check()?.reached);
+    let source = &search.source;
+    if replid != search.standbys.replid
+        && let Some(successor) = search.successor()
+    {
+        return Err(SessionError::Lost(format!("Sentinel has replaced {source} with {successor}")));
     }
+    let copied = String::from_utf8_lossy(&reached.replid);
+    if reached.phase != Phase::Following
+        || info.text("role") != "master"
+        || has_history(info, &copied)
+    {
+        return Ok(());
+    }
+    // A replica is either promoted soon, or copies the new history too.
+    let holder = search.find_standby(|node| Ok(has_history(&replication(node)?, &copied)));
+    let reason = holder.map(|it| format!("{it} still has the old one")).or_else(|| {
+        // This needs no list of replicas, which a new leader lacks.
+        let is_other = |it: &str| !is_same_server(it, source);
+        let other = search.access.connect(source).and_then(|mut it| listen(&mut it, is_other));
+        other.ok().flatten().map(|it| format!("Sentinel names {it} as the primary"))
+    });
+    reason.map_or(Ok(()), |reason| {
+        Err(SessionError::Lost(format!(
+            "{source} has an unrelated history, but {reason}; if that server has taken over, run \
+             'mayfly import' with it as the source, and otherwise send REPLICAOF NO ONE and start \
+             again with --flush"
+        )))
+    })
+}
+
+struct Search<'a> {
+    proposer: &'a Proposer,
+    source: String,
+    access: Access,
+    standbys: Standbys,
+}
+
+impl<'a> Search<'a> {
+    fn new(proposer: &'a Proposer, settings: &SharedSettings) -> Result<Self, SessionError> {
+        let (source, access) = contact(&proposer.import()?, settings)?;
+        let standbys = proposer.shared.importing.lock().standbys.clone();
+        Ok(Self { proposer, source, access: Access { timeout: HELLO_TIMEOUT, ..access }, standbys })
+    }
+
+    fn successor(&self) -> Option<&String> {
+        self.find_standby(|node| {
+            let (info, address) = (replication(node)?, node.address.clone());
+            Ok(info.text("role") == "master"
+                && has_history(&info, &self.standbys.replid)
+                && listen(node, |it| is_same_server(it, &address))?.is_some())
+        })
+    }
+
+    fn find_standby(
+        &self,
+        is_wanted: impl Fn(&mut SourceNode) -> Result<bool, SourceError>,
+    ) -> Option<&String> {
+        let others = self.standbys.addresses.iter().filter(|it| **it != self.source);
+        others.take_while(|_| self.proposer.check().is_ok()).find(|address| {
+            let outcome = self.access.connect(address).and_then(|mut it| is_wanted(&mut it));
+            outcome.inspect_err(|why| log::debug!("import: {why}")).unwrap_or(false)
+        })
+    }
+}
+
+fn replication(node: &mut SourceNode) -> Result<Info, SourceError> {
+    Ok(Info::parse(&node.text(&[b"INFO", b"replication"])?))
+}
+
+fn has_history(info: &Info, replid: &str) -> bool {
+    ["master_replid", "master_replid2"].iter().any(|it| info.get(it) == Some(replid))
+}
+
+/// Sentinel may announce the address of a server that goes by its host name, or the reverse.
+fn is_same_server(first: &str, second: &str) -> bool {
+    first == second || {
+        let addresses = resolve(first);
+        resolve(second).iter().any(|it| addresses.contains(it))
+    }
+}
+
+/// Waits for a Sentinel of this server to announce a wanted primary.
+fn listen(
+    node: &mut SourceNode,
+    is_wanted: impl Fn(&str) -> bool,
+) -> Result<Option<String>, SourceError> {
     node.call(&[b"SUBSCRIBE", HELLO_CHANNEL])?;
     let began = Instant::now();
     while began.elapsed() < HELLO_TIMEOUT {
-        if announced_primary(&node.receive()?).is_some_and(|it| it == node.address) {
-            return Ok(true);
+        if let Some(primary) = announced_primary(&node.receive()?).filter(|it| is_wanted(it)) {
+            return Ok(Some(primary));
         }
     }
-    Ok(false)
+    Ok(None)
 }
 
 /// A hello has the Sentinel's address, id and epoch, and the primary's name, address and epoch.

@@ -117,7 +117,7 @@ fn follow(
         Duration::from_secs(seconds),
     )?;
     handshake(proposer, &mut link, source)?;
-    let (json, info) = examine(proposer, &mut link, address, scope)?;
+    let (json, info) = examine(proposer, settings, &mut link, address, scope)?;
     let offset = (reached.offset + 1).to_string();
     let (replid, offset) = match reached.phase {
         Phase::Following => (reached.replid.as_slice(), offset.as_bytes()),
@@ -170,6 +170,7 @@ fn free_memory(proposer: &mut Proposer, error: &SessionError, scope: &Scope) {
 /// the operator wants, so it gets only a warning.
 fn examine(
     proposer: &Proposer,
+    settings: &SharedSettings,
     link: &mut Link,
     address: &HostPort,
     scope: &Scope,
@@ -189,6 +190,7 @@ fn examine(
             matches!(field(&hello, b"mode"), Some(Reply::Bulk(it)) if it == b"cluster");
         (JsonModule::in_hello(&hello), is_cluster, Info::default())
     };
+    failover::check_history(proposer, settings, &info)?;
     if info.text("role") == "slave" && info.text("server_name") != "mayfly" {
         log::warn!("import: {address} is a replica; stop the writers at its primary to cut over");
     }

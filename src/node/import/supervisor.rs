@@ -145,6 +145,9 @@ impl Follower {
     ) -> Result<(), SessionError> {
         if let Some((thread, address)) = self.running.take_if(|(thread, _)| thread.is_finished()) {
             let ended = thread.join().expect("invariant: a panic ends the process");
+            if let Err(SessionError::Lost(_)) = ended {
+                failover::follow(supervisor, settings);
+            }
             self.due = Instant::now() + self.backoff.after(&ended);
             return ended.map_err(|error| SessionError::Lost(format!("{address}: {error}")));
         }

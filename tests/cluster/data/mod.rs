@@ -4,6 +4,7 @@ pub mod backup;
 mod cold_start;
 mod import;
 mod import_checks;
+mod import_failover;
 mod importer;
 mod leases;
 mod migrate;

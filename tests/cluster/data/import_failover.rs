@@ -1,0 +1,103 @@
+//! An import whose source restarts or is replaced. The tests publish the Sentinel's hellos.
+
+use support::cluster::Cluster;
+use support::node::Node;
+use support::scratch::Scratch;
+use support::servers;
+use support::shards::Shards;
+use support::wait::{self, LONG};
+
+use super::importer::{redis, run, send, single};
+
+const QUICK: &str = "--repl-diskless-sync-delay 0";
+
+/// A primary with one key and a replica, and two clusters that follow it. One is a shard.
+struct Setup {
+    old: Node,
+    replica: Node,
+    cluster: Cluster,
+    shards: Shards,
+    _folder: Scratch,
+}
+
+impl Setup {
+    fn new(replica_options: &str) -> Self {
+        let ((old, import), folder) = (redis(QUICK), Scratch::folder("replica"));
+        let options = format!("{QUICK} --dir {folder} --replicaof 127.0.0.1 {}", old.port);
+        let (replica, _) = redis(&format!("{options} {replica_options}"));
+        replica.client().wait_for("master_link_status", "up");
+        send(&mut old.client(), "SET early 1;WAIT 1 30000");
+        let (cluster, shards) = (single(""), Shards::start(1, 1));
+        shards.shards[0].nodes[0].wait_for_level();
+        let setup = Self { old, replica, cluster, shards, _folder: folder };
+        setup.followers().iter().for_each(|it| _ = run(it, &import, true, "have caught up"));
+        setup
+    }
+
+    fn followers(&self) -> [&Cluster; 2] {
+        [&self.cluster, &self.shards.shards[0]]
+    }
+
+    /// The clusters never find it unreachable.
+    fn restart_empty(&mut self) {
+        self.followers().iter().for_each(|it| it.nodes[0].pause());
+        self.old.kill();
+        self.old = servers::start(&servers::redis(), self.old.port, QUICK);
+        self.followers().iter().for_each(|it| it.nodes[0].resume());
+    }
+
+    fn promote(&self) {
+        send(&mut self.replica.client(), "REPLICAOF NO ONE;SET late 1");
+    }
+
+    /// Announces the replica on `server` until both clusters meet a condition. Their key must stay.
+    fn announce_until(&self, server: &Node, condition: impl Fn(&Cluster) -> bool) {
+        let hello = format!("::1,1,id,1,name,127.0.0.1,{},1", self.replica.port);
+        wait::until_true("both clusters", LONG, || {
+            send(&mut server.client(), &format!("PUBLISH __sentinel__:hello {hello}"));
+            self.followers().iter().for_each(|it| assert_eq!(get(it, "early"), "1"));
+            self.followers().into_iter().all(&condition)
+        });
+    }
+}
+
+fn get(cluster: &Cluster, key: &str) -> String {
+    send(&mut cluster.client(0), &format!("GET {key}"))
+}
+
+fn reports(cluster: &Cluster, text: &str) -> bool {
+    cluster.nodes[0].info("import_link_error").is_some_and(|it| it.contains(text))
+}
+
+#[test]
+fn a_deposed_primary_that_returns_empty_is_not_copied() {
+    let mut setup = Setup::new("--replica-announce-ip localhost");
+    setup.promote();
+    setup.restart_empty();
+    // The failover is still in progress.
+    setup.announce_until(&setup.old, |it| reports(it, "still has the old one"));
+    setup.announce_until(&setup.replica, |it| get(it, "late") == "1");
+}
+
+#[test]
+fn a_deposed_primary_is_not_copied_even_if_its_successor_is_out_of_reach() {
+    let mut setup = Setup::new("");
+    setup.replica.kill();
+    setup.restart_empty();
+    setup.announce_until(&setup.old, |it| reports(it, "Sentinel names 127.0.0.1"));
+}
+
+#[test]
+fn a_restarted_primary_that_has_not_been_replaced_is_copied_again() {
+    let mut setup = Setup::new("");
+    setup.restart_empty();
+    send(&mut setup.old.client(), "SET new 1");
+    let hello = format!("::1,1,id,1,name,localhost,{},1", setup.old.port);
+    for follower in setup.followers() {
+        wait::until_true("the new history", LONG, || {
+            send(&mut setup.old.client(), &format!("PUBLISH __sentinel__:hello {hello}"));
+            follower.client(0).call("GET new").text() == "1"
+        });
+        assert_eq!(get(follower, "early"), "nil");
+    }
+}
