@@ -80,6 +80,21 @@ fn a_deposed_primary_that_returns_empty_is_not_copied() {
 }
 
 #[test]
+fn a_primary_that_hangs_is_left_after_the_timeout() {
+    let setup = Setup::new("");
+    send(&mut setup.old.client(), "CONFIG SET repl-ping-replica-period 1");
+    for follower in setup.followers() {
+        send(&mut follower.client(0), "CONFIG SET repl-timeout 3");
+    }
+    // The timeout applies from the next connection on.
+    send(&mut setup.old.client(), "CLIENT KILL TYPE replica");
+    setup.old.client().wait_for("connected_slaves", "3");
+    setup.old.pause();
+    setup.promote();
+    setup.announce_until(&setup.replica, |it| get(it, "late") == "1");
+}
+
+#[test]
 fn a_deposed_primary_is_not_copied_even_if_its_successor_is_out_of_reach() {
     let mut setup = Setup::new("");
     setup.replica.kill();
