@@ -304,8 +304,6 @@ pub enum Feature {
     ScriptArenas,
     /// Members prove the cluster's key in each handshake on the cluster port.
     ClusterKey,
-    /// A change to the users is acknowledged once the other members have applied it.
-    ConfirmedUsers,
     /// CLIENT PAUSE also holds on a member that joins or returns during the pause.
     ReplicatedPause,
     /// The cluster clock steps with those of a majority of the voters. TTLs then keep their length,
@@ -494,9 +492,7 @@ impl Feature {
             | Self::CompressedValues
             | Self::ScriptArenas
             | Self::CopiesInScripts => Level(8),
-            Self::ClusterKey | Self::ConfirmedUsers | Self::ReplicatedPause | Self::ClockSteps => {
-                Level(9)
-            }
+            Self::ClusterKey | Self::ReplicatedPause | Self::ClockSteps => Level(9),
         }
     }
 }

@@ -130,10 +130,6 @@ impl Raft {
         self.log.bytes()
     }
 
-    pub(crate) fn last_index(&self) -> Index {
-        self.log.last_index()
-    }
-
     /// The timestamp of the last entry, for [`super::LogClock`].
     pub fn last_at_ms(&self) -> Millis {
         self.log.last_at_ms()

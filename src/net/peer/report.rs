@@ -61,6 +61,12 @@ impl Links {
         self.peers.iter().map(report)
     }
 
+    /// Whether the link to a member is open, and has had input within this time.
+    pub(crate) fn has_heard(&self, id: MemberId, within_ms: Millis) -> bool {
+        let link = self.peers.iter().find(|peer| peer.id == id).map(|peer| &peer.consensus);
+        link.is_some_and(|it| it.open().is_some() && it.silence_ms(self.awake_ms) < within_ms)
+    }
+
     /// Whether a former member has exited, and a new process is expected at its address.
     pub(crate) fn misses_a_member(&self) -> bool {
         self.peers.iter().any(|peer| peer.is_missed)

@@ -480,8 +480,9 @@ impl ApplyRole {
 
     fn continue_run(&mut self, run: Box<Run>) {
         let start = self.shared.observed.sampling.begin(!self.gate.waiting.is_empty());
-        if self.apply_waiting() {
-            self.outbox.publish_users(&self.machine.engine);
+        let is_complete = self.apply_waiting();
+        self.outbox.publish_users(&self.machine.engine);
+        if is_complete {
             self.conclude(*run);
         } else {
             self.conclude(Run { settled: self.responder.blocked.settled_index, ..Run::default() });
@@ -614,6 +615,11 @@ impl ApplyRole {
             self.outbox.shared.bus.backlog.confirm(index);
         }
         let Self { machine: StateMachine { engine, .. }, outbox, responder, .. } = self;
+        // A survey's response confirms the earlier changes to the users, and these may have revoked
+        // a subscriber's channel.
+        if engine.inbox.has_news() || engine.subscribers.has_published() {
+            outbox.publish_users(engine);
+        }
         if engine.has_news_for_node() {
             outbox.publish_settings(engine);
             outbox.publish_import(engine);

@@ -14,6 +14,7 @@ use crate::engine::command::NodeCommand;
 use crate::node::info::mode;
 use crate::node::lifecycle::preflight;
 use crate::node::runtime::mailbox::AdminCommand;
+use crate::node::session::is_acl_setting;
 
 pub fn run(
     argv: Arguments<'_, '_>,
@@ -70,10 +71,6 @@ pub fn run(
 fn absolute_path(dir: &str) -> String {
     let path = std::env::current_dir().map(|path| path.join(dir).components().collect());
     path.map_or_else(|_| dir.to_owned(), |path: PathBuf| path.display().to_string())
-}
-
-fn is_acl_setting(name: &[u8]) -> bool {
-    is_keyword(name, "requirepass") || is_keyword(name, "acl-pubsub-default")
 }
 
 /// Whether CONFIG SET changes this setting on all members.

@@ -114,6 +114,10 @@ pub enum Wait {
     ClusterPubsub(Vec<Vec<u8>>),
     /// The node catches up with the log, and then the apply role starts replicating to the client.
     Sync(Box<Request>),
+    /// The engine changes the users.
+    UserChange,
+    /// The other nodes confirm that they enforce the changed users.
+    Confirmation,
     /// The node is shutting down. There is no reply; the connection is closed.
     Stop,
 }
@@ -291,6 +295,7 @@ pub fn needs_order(command: NodeCommand, argv: Arguments<'_, '_>) -> bool {
         NodeCommand::Client => {
             is_one_of(&["info", "kill", "list", "pause", "reply", "tracking", "unpause"])
         }
+        NodeCommand::Acl => is_one_of(&["load"]),
         // An earlier CONFIG SET may still be in flight.
         NodeCommand::Config => is_one_of(&["get", "resetstat", "rewrite", "set"]),
         NodeCommand::Cluster => is_one_of(&[

@@ -33,6 +33,8 @@ pub(crate) struct Env {
     pub now: Now,
     /// While no leader takes proposals: the time on Raft's clock for request timeouts.
     pub leaderless_ms: Option<Millis>,
+    /// This role's users are up to date for the logins and requests that arrive before this time.
+    pub current_until_ms: Millis,
 }
 
 impl Env {
@@ -52,6 +54,12 @@ impl Env {
     #[inline]
     pub fn is_isolated(&self) -> bool {
         self.leaderless_ms.is_some() || self.shared.raft.is_stale.load(Relaxed)
+    }
+
+    /// Whether a change to the users may have been acknowledged without this role.
+    #[inline]
+    pub fn may_miss_users(&self) -> bool {
+        self.now.monotonic_ms >= self.current_until_ms
     }
 
     /// The largest request for which the data can make room: a quarter of a cache, with framing.

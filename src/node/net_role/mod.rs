@@ -53,6 +53,7 @@ use self::features::access::HttpGuard;
 use self::features::blocked::BlockedClients;
 use self::features::cleanup::SessionCleanup;
 use self::features::command_stats::CommandStats;
+use self::features::confirmations::Confirmations;
 use self::features::drain::Drain;
 use self::features::maintenance::MaintenanceNotices;
 use self::features::migrate_command::MigrateCommands;
@@ -87,6 +88,7 @@ pub struct NetRole {
     pass: Pass,
 
     users: Users,
+    confirmations: Confirmations,
     reserve: Reserve,
     http_guard: HttpGuard,
     buffers: BufferLimits,
@@ -121,7 +123,15 @@ impl NetRole {
         settings: Live,
         now: Now,
     ) -> Self {
-        let env = Env { stream, mailboxes, shared, settings, now, leaderless_ms: None };
+        let env = Env {
+            stream,
+            mailboxes,
+            shared,
+            settings,
+            now,
+            leaderless_ms: None,
+            current_until_ms: 0,
+        };
         let role = Self {
             inbox,
             unfinished: None,
@@ -130,6 +140,7 @@ impl NetRole {
             gate: Gate::default(),
             pass: Pass::new(),
             users: Users::new(&env),
+            confirmations: Confirmations::default(),
             reserve: Reserve::default(),
             http_guard: HttpGuard::default(),
             buffers: BufferLimits::new(&env),
@@ -168,7 +179,7 @@ impl NetRole {
         self.resume_due(ring);
         self.cleanup.propose(&mut self.pass, &self.env);
         self.users.propose_seed(&mut self.pass, &self.env);
-        self.users.confirm_logins(&self.env);
+        self.users.check_logins(ring, &mut self.clients, &self.env);
         let mut worked = self.forwarding.is_some() && self.forward(ring);
         worked |= self.pass.submit(&self.env);
         worked |= self.handle_messages(ring);
@@ -180,6 +191,9 @@ impl NetRole {
         }
         if !self.surveys.is_empty() {
             worked |= self.finish_surveys(ring);
+        }
+        if !self.confirmations.is_empty() {
+            worked |= self.finish_confirmations(ring);
         }
         if self.pass.has_lost_client_news {
             let Self { resender, clients, monitor, pass, env, .. } = self;
@@ -232,6 +246,7 @@ impl NetRole {
     #[inline]
     pub(crate) fn has_waiting_clients(&self) -> bool {
         self.waits.needs_ticks()
+            || !self.confirmations.is_empty()
             || self.grants.is_active()
             || self.unfinished.is_some()
             || self.forwarding.as_ref().is_some_and(|it| it.has_waiting_clients())
@@ -239,6 +254,7 @@ impl NetRole {
 
     pub fn set_now(&mut self, now: Now) {
         self.env.now = now;
+        self.env.current_until_ms = self.users.current_until_ms(&self.env);
         self.fan_out.credit.begin_pass();
         self.refresh_settings();
         self.refresh_monitor_and_pause();
@@ -373,6 +389,7 @@ impl NetRole {
                 self.refresh_monitor_and_pause();
             }
             Some(NodeMessage::Response { id, response, nets }) => {
+                nets.into_iter().for_each(|it| self.confirmations.on_response(from, id, it, env));
                 self.surveys.on_response((from, id), response, nets);
             }
             Some(NodeMessage::Invalidate { tracker, target, keys })

@@ -59,6 +59,7 @@ impl Fixture {
         let settings = Live::new(Arc::new(SharedSettings::new(settings, None)));
         let mut role =
             NetRole::new(0, inbox, mailboxes, Arc::new(shared), settings, Now::default());
+        role.env.current_until_ms = u64::MAX;
         let mut ring = Ring::new(8).unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();

@@ -3,6 +3,7 @@
 
 use std::sync::atomic::Ordering;
 
+use super::contact::Contact;
 use super::member::MemberState;
 use crate::logging;
 use crate::node::runtime::admin::Answers;
@@ -64,19 +65,17 @@ impl LeaderWatch {
     #[inline]
     pub fn report_leaderless(
         &mut self,
-        member: &MemberState,
+        raft: &Raft,
+        contact: &Contact,
         answers: &Answers,
         shared: &Shared,
     ) -> bool {
-        let raft = &member.raft;
         // Such a leader would append writes, and leave their outcome unknown.
         let is_stalled = shared.raft.is_leader_out_of_memory.load(Ordering::Relaxed);
-        let clock_ms = (raft.awaits_leader() || is_stalled).then(|| raft.request_clock_ms());
+        let clock_ms = (raft.awaits_leader() || is_stalled || contact.is_overdue)
+            .then(|| raft.request_clock_ms());
         let has_changed = std::mem::replace(&mut self.reported_ms, clock_ms) != clock_ms;
         if has_changed {
-            let missed =
-                if raft.is_leader() { raft.last_index() } else { member.told_commit_index };
-            shared.raft.missed_index.store(missed.0, Ordering::Relaxed);
             answers.report_leaderless(clock_ms);
         }
         has_changed
@@ -95,12 +94,5 @@ impl LeaderWatch {
         if let Some((_, previous)) = previous.filter(|(_, previous)| *previous != address) {
             answers.tell_leader_moved(previous, address);
         }
-    }
-}
-
-/// Runs on every tick. A node notices an outage only after a timeout, and this is when it began.
-pub(super) fn publish_contact(raft: &Raft, shared: &Shared) {
-    if raft.leader_id().is_some() {
-        shared.raft.contact_ms.store(raft.last_contact_ms(), Ordering::Relaxed);
     }
 }

@@ -16,6 +16,7 @@ mod coalescing;
 mod commit_notification;
 mod compaction;
 mod consistency;
+mod contact;
 mod departures;
 mod failover;
 mod kept_snapshot;
@@ -52,6 +53,7 @@ use self::admin_proxy::Forwarder;
 use self::coalescing::Coalescer;
 use self::commit_notification::CommitNotifier;
 use self::consistency::ConsistencyChecker;
+use self::contact::Contact;
 use self::departures::Departures;
 use self::failover::{Failover, hand_over};
 use self::leader_stall::LeaderStall;
@@ -133,6 +135,7 @@ pub struct RaftRole {
     apply_watch: ApplyWatch,
     leader_stall: LeaderStall,
     leader_watch: LeaderWatch,
+    contact: Contact,
     leases: LeaseKeeper,
     silent_members: SilentMembers,
     slow_members: SlowMembers,
@@ -192,6 +195,7 @@ impl RaftRole {
             apply_watch: ApplyWatch::default(),
             leader_stall: LeaderStall::default(),
             leader_watch: LeaderWatch::default(),
+            contact: Contact::default(),
             leases: LeaseKeeper::default(),
             silent_members: SilentMembers::default(),
             slow_members: SlowMembers::default(),
@@ -235,7 +239,8 @@ impl RaftRole {
 
     /// How long the core may sleep if it is idle.
     pub(crate) fn idle_sleep_ms(&self) -> Millis {
-        let is_settled = !self.is_polling() && !self.readiness.is_awaited();
+        let is_settled =
+            !self.is_polling() && !self.readiness.is_awaited() && !self.contact.is_catching_up();
         let Some(member) = self.member.as_ref().filter(|_| is_settled) else { return TICK_MS };
         let (raft, now_ms) = (&member.raft, self.now.monotonic_ms);
         let until_tick_ms = self.next_tick_ms.saturating_sub(now_ms).max(1);
@@ -284,12 +289,21 @@ impl RaftRole {
             rear_guard::report_applied(&mut member.raft, &self.shared);
             self.leases.poll(&mut member.raft, is_tick_due);
             cluster_key::follow(ring, &member.raft, &mut member.links, &self.shared);
+            if is_tick_due || self.contact.is_catching_up() {
+                let timeout_ms = self.settings.raft.election_timeout_ms;
+                self.contact.poll(&mut member.raft, &self.shared, timeout_ms, now_ms);
+            }
         }
         worked |= self.drain_output(ring);
         if let Some(member) = &mut self.member {
             self.leases.publish(&mut member.raft, &self.apply, &self.shared);
             self.commit_notifier.poll(&mut member.raft, now_ms);
-            worked |= self.leader_watch.report_leaderless(member, &self.answers, &self.shared);
+            worked |= self.leader_watch.report_leaderless(
+                &member.raft,
+                &self.contact,
+                &self.answers,
+                &self.shared,
+            );
             self.usage.flush(ring, &mut member.links, &self.apply);
             self.replica_waits.poll(&member.raft, &self.answers, &self.live, now_ms);
             let timeout_ms = self.settings.raft.election_timeout_ms;
@@ -496,8 +510,7 @@ impl RaftRole {
         compaction::drop_replicated(raft, outgoing, applied_index(shared), shares_usage);
         self.failover.tick(raft, now_ms);
         self.leader_watch.announce_leader(raft, &self.answers, shared);
-        leadership::publish_contact(raft, shared);
-        reporting::publish_other_members(raft, links, shared);
+        reporting::publish_other_members(raft, links, election_ms, shared);
 
         member.abort_stalled_snapshots(ring, &self.apply, now_ms);
         self.leader_stall.tick(member, (shared, &self.live), &self.answers, now_ms);
@@ -556,6 +569,7 @@ impl RaftRole {
             self.on_configuration(index, &configuration);
         }
         let output = &mut self.output;
+        self.contact.take_read(output);
         self.readiness.take_reads(&mut output.reads, &mut output.given_up);
         let run = Run {
             committed: mem::take(&mut output.committed),

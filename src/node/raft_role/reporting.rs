@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use super::member::MemberState;
 use super::{RaftRole, applied_index};
 use crate::engine::base::reply::Protocol;
+use crate::limits::PING_INTERVAL_MS;
 use crate::net::peer::Links;
 use crate::net::resolve::set_learned_hosts;
 use crate::node::lifecycle::readiness::{self, Obstacle, READY_STREAM};
@@ -15,17 +16,25 @@ use crate::node::runtime::payloads::membership::Ready;
 use crate::node::runtime::shared::Shared;
 use crate::node::runtime::state::NodeState;
 use crate::node::stats::report::RaftReport;
+use crate::numbers::Millis;
 use crate::raft::Raft;
 
 /// Tells the net roles which members they can ask about their clients, and all threads where the
 /// members are.
-pub(super) fn publish_other_members(raft: &Raft, links: &Links, shared: &Shared) {
+pub(super) fn publish_other_members(
+    raft: &Raft,
+    links: &Links,
+    election_ms: Millis,
+    shared: &Shared,
+) {
     set_learned_hosts(links.learned_hosts());
     let peers = links.reports().filter(|peer| raft.configuration().member(peer.id).is_some());
+    let silence_ms_max = election_ms.max(2 * PING_INTERVAL_MS);
     shared.other_members.set(peers.map(|peer| OtherMember {
         id: peer.id,
         is_reachable: peer.level.is_some() && !peer.is_silent || peer.via.is_some(),
         may_serve: raft.configuration().may_serve(peer.id),
+        is_heard: peer.via.is_some() || links.has_heard(peer.id, silence_ms_max),
     }));
 }
 

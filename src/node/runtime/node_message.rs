@@ -75,6 +75,8 @@ pub struct OtherMember {
     pub is_reachable: bool,
     /// It is not still joining.
     pub may_serve: bool,
+    /// It has been heard from within an election timeout, or has a relay.
+    pub(crate) is_heard: bool,
 }
 
 impl OtherMembers {

@@ -35,10 +35,9 @@ pub struct RaftStatus {
     pub is_survival_awaited: AtomicBool,
     /// The last level in the log, which may not be applied yet.
     pub(crate) log_level: AtomicU32,
-    /// When this node last heard from its leader or, as the leader, from a majority.
-    pub(crate) contact_ms: AtomicU64,
-    /// The last entry that may have been committed while this node was last without a leader.
-    pub(crate) missed_index: AtomicU64,
+    /// The apply role has published every change to the users that was acknowledged before this
+    /// time, or the acknowledgement waits for this node.
+    pub(crate) current_until_ms: AtomicU64,
     /// The log clock; 0 while the log is empty.
     pub log_ms: AtomicU64,
     /// How far the cluster clock is ahead of this machine's wall clock.
@@ -84,8 +83,7 @@ impl Default for RaftStatus {
             waits_for_others: AtomicBool::new(false),
             is_survival_awaited: AtomicBool::new(false),
             log_level: AtomicU32::new(0),
-            contact_ms: AtomicU64::new(0),
-            missed_index: AtomicU64::new(0),
+            current_until_ms: AtomicU64::new(0),
             log_ms: AtomicU64::new(0),
             clock_offset_ms: AtomicI64::new(0),
             clock_jumps: AtomicU64::new(0),

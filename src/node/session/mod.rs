@@ -31,6 +31,7 @@ use replica::Replica;
 pub use subscriptions::Subscriptions;
 pub use tracking::Tracking;
 pub use transaction::{LocalCommand, LocalWork, Transaction, is_never_queued, may_write};
+pub(crate) use transaction::{changes_users, is_acl_setting};
 
 const LOGGED_NAME_BYTES_MAX: usize = 256;
 

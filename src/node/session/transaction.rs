@@ -9,6 +9,7 @@
 
 use std::sync::Arc;
 
+use super::is_keyword;
 use crate::config::{is_of_cluster, value_for_log};
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::parse_integer;
@@ -93,6 +94,26 @@ pub fn is_never_queued(spec: &CommandSpec) -> bool {
     }
 }
 
+/// Whether a command changes the users, or the settings that are stored with them.
+#[inline]
+pub(crate) fn changes_users(spec: &CommandSpec, argv: &[&[u8]]) -> bool {
+    let is = |at: usize, keyword| argv.get(at).is_some_and(|it| is_keyword(it, keyword));
+    match spec.handler {
+        Handler::Node(NodeCommand::Acl) => is(1, "SETUSER") || is(1, "DELUSER") || is(1, "LOAD"),
+        Handler::Node(NodeCommand::Config) => {
+            is(1, "SET") && argv[2..].iter().step_by(2).any(|it| is_acl_setting(it))
+        }
+        Handler::Engine(_) if spec.name == "raft.shard" => {
+            is(1, "CHANGE") && (is(3, "ACL") || is(3, "RAFT.ACL"))
+        }
+        _ => false,
+    }
+}
+
+pub(crate) fn is_acl_setting(name: &[u8]) -> bool {
+    is_keyword(name, "requirepass") || is_keyword(name, "acl-pubsub-default")
+}
+
 impl Transaction {
     pub fn new(database: u8, user: Arc<User>) -> Self {
         Self {
@@ -120,7 +141,7 @@ impl Transaction {
 
     /// Whether the net role has work to do when the engine has replied, for which the client waits.
     pub(crate) fn ends_locally(&self) -> bool {
-        self.is_monitored || !self.asides.is_empty()
+        self.is_monitored || self.changes_users || !self.asides.is_empty()
     }
 
     /// The database of the next command to be queued.
@@ -215,10 +236,9 @@ impl Transaction {
                     true => may_write(spec, argv),
                     false => spec.writes(argv.get(1)),
                 };
-                let is_acl = matches!(spec.handler, Handler::Node(NodeCommand::Acl));
-                self.changes_users |= is_acl && spec.writes(argv.get(1));
             }
         }
+        self.changes_users |= changes_users(spec, argv);
         Ok(())
     }
 

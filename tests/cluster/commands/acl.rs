@@ -29,15 +29,9 @@ fn words(line: &str) -> Vec<&[u8]> {
     line.split(' ').map(str::as_bytes).collect()
 }
 
-/// A client that is logged in as `user`. Waits for the user, since nodes learn of users when they
-/// apply the entry.
 fn login(cluster: &Cluster, position: usize, user: &str, password: &str) -> Client {
     let mut client = cluster.client(position);
-    let login = format!("AUTH {user} {password}");
-    client.wait_for_reply(&login, &Value::ok());
-    // The attempts that came too early are in the log. This fails if the default user has a
-    // password, but no such test reads the log.
-    cluster.client(position).call("ACL LOG RESET");
+    assert_eq!(client.call(&format!("AUTH {user} {password}")), Value::ok());
     client
 }
 

@@ -298,11 +298,6 @@ fn logs_show_only_what_was_sent_and_no_secrets(layout: Layout) {
         "config set requirepass (redacted)",
     ];
     assert_eq!(names, expected);
-    // A lagging node may still require the temporary password. Once it answers a read, it has
-    // applied both changes.
-    wait::until_true("the users on all nodes", LONG, || {
-        (0..3).all(|position| cluster.client(position).call("GET none") == Value::Null)
-    });
     cluster.check_alive();
 }
 

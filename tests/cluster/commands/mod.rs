@@ -21,3 +21,4 @@ mod time;
 mod tools;
 mod tracking;
 mod transactions;
+mod user_changes;

@@ -158,8 +158,6 @@ fn change_passwords(fleet: &mut Fleet, rng: &mut Rng) {
             let command = format!("ACL SETUSER {user:?} {sign}{}", user.password(version));
             fleet.call(node, &command).unwrap();
         }
-        // A read returns once its node has applied the change.
-        fleet.call_all("DBSIZE");
     };
     let old = *fleet.endpoints.password_version.read().unwrap();
     change('>', old + 1);

@@ -33,6 +33,11 @@ pub struct User {
 }
 
 impl User {
+    /// Whether the two differ at most in how they log in.
+    pub(crate) fn has_permissions_of(&self, other: &Self) -> bool {
+        self.root == other.root && self.selectors == other.selectors
+    }
+
     /// A user with no permissions, except for all channels if `all_channels` is set.
     pub fn new(name: &[u8], number: u64, all_channels: bool) -> Self {
         Self {

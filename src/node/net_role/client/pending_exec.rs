@@ -23,6 +23,8 @@ pub(crate) struct PendingExec {
     pub awaits_report: bool,
     /// No local command shows the subscriptions or waits, so they can all change at the end.
     pub only_subscribes: bool,
+    /// The reply must wait until all nodes enforce the changed users.
+    changes_users: bool,
 }
 
 impl PendingExec {
@@ -40,6 +42,7 @@ impl PendingExec {
             reply: reply.buffer,
             deferred: Vec::new(),
             awaits_report: false,
+            changes_users: transaction.changes_users,
             only_subscribes: transaction.asides.iter().all(|it| match it.work {
                 LocalWork::Run { command: NodeCommand::Ping | NodeCommand::Echo, .. }
                 | LocalWork::Refuse(_) => true,
@@ -90,6 +93,16 @@ impl PendingExec {
 
     pub fn reply_bytes(&self) -> usize {
         self.reply.len()
+    }
+
+    /// Returns true once, after the last command, if the transaction has changed the users.
+    pub fn take_user_change(&mut self) -> bool {
+        self.position == self.total && std::mem::take(&mut self.changes_users)
+    }
+
+    /// Makes way for an error that replaces the whole reply.
+    pub fn discard_reply(&mut self) {
+        self.reply.clear();
     }
 
     /// After the last command, returns the whole reply followed by the deferred messages.

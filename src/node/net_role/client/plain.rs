@@ -100,6 +100,8 @@ pub(crate) struct RemoteSession {
     pub version: Option<u64>,
     /// The entry node then knew the shard's slots, so its requests need not be routed again.
     pub has_same_map: bool,
+    /// The session has its client's credential, because the entry node could not confirm it.
+    pub has_login: bool,
     /// Its entry node takes the replies of other sessions only after its own.
     pub is_urgent: bool,
     /// The last request that was unblocked with elements, and the entry that has popped them.

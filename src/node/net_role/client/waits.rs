@@ -102,6 +102,8 @@ pub(crate) enum Cause {
     Backpressure,
     /// The next command is a write, and no leader takes proposals.
     NoLeader,
+    /// The next command is a write, and this node may have missed a change to the users.
+    Users,
 }
 
 /// The points at which the role tries to resume queued clients.
@@ -165,6 +167,7 @@ impl Cause {
         Self::Gathering,
         Self::Backpressure,
         Self::NoLeader,
+        Self::Users,
     ];
 
     const fn rule(self) -> Rule {
@@ -185,6 +188,7 @@ impl Cause {
             Self::Gathering => (BeforeFlush, Pace::EveryTick, Timeout::None),
             Self::Backpressure => (OnRelief, Pace::Idle, Timeout::None),
             Self::NoLeader => (OnLeaderNews, Pace::Idle, Timeout::Leader),
+            Self::Users => (TurnStart, Pace::EveryTick, Timeout::Fixed(TICK_MS)),
         };
         Rule { recheck, pace, timeout }
     }

@@ -82,6 +82,7 @@ pub(crate) fn identify(ring: &mut Ring, client: &mut Client, users: &Users, env:
     let mut named = names.iter().filter_map(|name| users.for_listener(session.face).get(name));
     if let Some(user) = named.find(|user| user.is_on()) {
         (session.authenticated, session.credential) = (true, Credential::Certificate);
+        session.logged_in_at_ms = env.now.monotonic_ms;
         session.become_user(user);
     } else if let Some(name) = names.first() {
         commands::deny_login(b"AUTH", name, session, &users.view(env));

@@ -4,6 +4,7 @@ pub(super) mod access;
 pub(super) mod blocked;
 pub(super) mod cleanup;
 pub(super) mod command_stats;
+pub(super) mod confirmations;
 pub(super) mod drain;
 pub(super) mod held_lines;
 pub(super) mod maintenance;

@@ -25,7 +25,7 @@ use crate::numbers::{MemberId, Millis, Stream};
 use super::node_messages;
 
 /// A survey that finds nothing. A response shows that its node has applied the earlier entries.
-const RECEIPT: Survey = Survey::Find { id: 0 };
+pub(super) const RECEIPT: Survey = Survey::Find { id: 0 };
 
 /// The surveys that this role has started, oldest first. Each suspends a client.
 #[derive(Default)]
@@ -181,7 +181,7 @@ impl PendingSurvey {
     }
 }
 
-fn own_id(env: &Env) -> MemberId {
+pub(super) fn own_id(env: &Env) -> MemberId {
     MemberId(env.shared.raft.member.load(Relaxed))
 }
 

@@ -2,8 +2,11 @@
 //!
 //! Until the cluster has users, a node uses those from its own configuration and proposes them as
 //! the cluster's initial users ("seeding").
+//!
+//! A node that is cut off [may miss changes](Env::may_miss_users), and still accepts the passwords
+//! that it knows. Until it has caught up, those logins are checked again after each change, writes
+//! wait, and a client whose permissions turn out to have changed gets no replies to its reads.
 
-use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Acquire, Relaxed};
 
@@ -36,9 +39,8 @@ pub(crate) struct Users {
     next_seed_ms: Millis,
     /// The cluster's level at the last proposal, which may have been too low for some rules.
     seed_level: Level,
-    /// When this node was cut off from a leader, until it has the changes that it has missed. It
-    /// may have accepted revoked logins then.
-    leaderless: Option<Range<Millis>>,
+    /// The users have changed since [`Self::check_logins`] last ran.
+    has_unchecked_logins: bool,
 }
 
 impl Users {
@@ -50,7 +52,7 @@ impl Users {
             is_seeding: should_seed(env),
             next_seed_ms: 0,
             seed_level: Level::FIRST,
-            leaderless: None,
+            has_unchecked_logins: false,
         }
     }
 
@@ -72,25 +74,26 @@ impl Users {
         }
     }
 
-    /// Call when [`Env::leaderless_ms`] may have changed.
-    pub fn on_leader_news(&mut self, env: &Env) {
-        let now_ms = env.now.monotonic_ms;
-        match (&mut self.leaderless, env.leaderless_ms) {
-            (None, Some(_)) if env.is_serving() => {
-                let contact_ms = env.shared.raft.contact_ms.load(Relaxed);
-                self.leaderless = Some(now_ms.min(contact_ms)..Millis::MAX);
-            }
-            (Some(time), Some(_)) => time.end = Millis::MAX,
-            (Some(time), None) => time.end = time.end.min(now_ms),
-            (None, _) => {}
-        }
+    /// The next value of [`Env::current_until_ms`]. It follows the raft role's, once this role has
+    /// acted on the changes that the node has applied.
+    #[inline]
+    pub fn current_until_ms(&self, env: &Env) -> Millis {
+        let until_ms = env.shared.raft.current_until_ms.load(Acquire);
+        let advances = until_ms > env.current_until_ms
+            && !self.has_unchecked_logins
+            && env.shared.bus.users() == self.replicated;
+        if advances { until_ms } else { env.current_until_ms }
     }
 
-    /// Confirms the logins during an outage once this role has all changes from before its end. As
-    /// in Redis, a later change of password does not affect them.
+    /// Closes the clients whose logins may have been revoked before this node accepted them. As in
+    /// Redis, all others outlast their passwords. A joining node waits with this, because it passes
+    /// through older versions of the users.
     #[inline]
-    pub fn confirm_logins(&mut self, env: &Env) {
-        self.leaderless.take_if(|time| has_caught_up(&self.replicated, time.end, env));
+    pub fn check_logins(&mut self, ring: &mut Ring, clients: &mut Clients, env: &Env) {
+        if self.has_unchecked_logins && env.is_serving() {
+            self.has_unchecked_logins = false;
+            close_revoked(ring, clients, env);
+        }
     }
 
     /// Installs the cluster's changed users and applies them to all clients.
@@ -105,8 +108,10 @@ impl Users {
             self.update_settings(env);
         }
         for client in clients.iter_mut().filter(|client| !client.session.is_node) {
-            self.update_client(ring, client);
+            self.update_client(ring, client, env);
         }
+        self.has_unchecked_logins = true;
+        self.check_logins(ring, clients, env);
     }
 
     /// Stops seeding, unless the cluster's users still lack the configured rules of level 5.
@@ -203,48 +208,60 @@ impl Users {
     }
 
     /// Closes the client if its user was deleted or has lost access to a subscribed channel, or if
-    /// its login may have been revoked before it was accepted.
-    fn update_client(&self, ring: &mut Ring, client: &mut Client) {
+    /// its requests in flight were checked against outdated permissions.
+    fn update_client(&self, ring: &mut Ring, client: &mut Client, env: &Env) {
+        let is_unconfirmed = has_unconfirmed_requests(client, env);
         let session = &mut client.session;
         let user = self.for_listener(session.face).get(&session.user.name);
         let Some(user) = user.filter(|user| user.number == session.user.number) else {
             log::info!("closing client {}: its ACL user was deleted", session.id);
-            return close(ring, client);
+            return close(ring, client, env);
         };
         if Arc::ptr_eq(user, &session.user) {
             return;
         }
-        if self.leaderless.as_ref().is_some_and(|it| it.contains(&session.logged_in_at_ms))
-            && session.forwarded_for.is_none()
-            && session.credential.is_valid_for(&session.user)
-            && !session.credential.is_valid_for(user)
-        {
-            log::info!(
-                "closing client {}: it logged in while this node was cut off from a leader, and \
-                 that login has been revoked",
-                session.id
-            );
-            return close(ring, client);
+        if is_unconfirmed && !user.has_permissions_of(&session.user) {
+            let id = session.id;
+            log::info!("closing client {id}: its permissions changed while this node was cut off");
+            return close(ring, client, env);
         }
         session.become_user(user);
         session.authenticated |= self.current.default_user().admits_anyone();
         if !session.is_allowed_to_listen() {
             let id = session.id;
             log::info!("closing client {id}: its ACL user lost access to a subscribed channel");
-            close(ring, client);
+            close(ring, client, env);
         }
     }
 }
 
-/// Whether `users` has every change that was made before an outage ended at `end_ms`.
 #[cold]
-fn has_caught_up(users: &Arc<Acl>, end_ms: Millis, env: &Env) -> bool {
-    let shared = &env.shared;
-    // Another shard passes on its changes only once it has noticed that this one is back.
-    let delay = shared.sharding.get().map(|_| env.settings.no_leader_timeout).unwrap_or_default();
-    env.now.monotonic_ms >= end_ms.saturating_add(delay.as_millis() as Millis)
-        && shared.apply.applied_index.load(Acquire) >= shared.raft.missed_index.load(Relaxed)
-        && shared.bus.users() == *users
+fn close_revoked(ring: &mut Ring, clients: &mut Clients, env: &Env) {
+    for client in clients.iter_mut() {
+        let session = &client.session;
+        if session.logged_in_at_ms >= env.current_until_ms
+            && session.authenticated
+            && !session.is_node
+            && client.remote.is_none_or(|it| it.has_login)
+            && !session.credential.is_valid_for(&session.user)
+        {
+            log::info!(
+                "closing client {}: it logged in while this node's users were outdated, and that \
+                 login has been revoked",
+                session.id
+            );
+            close(ring, client, env);
+        }
+    }
+}
+
+/// Whether requests in flight may have arrived after a change that this role had missed. The engine
+/// checks those that block, and remote sessions those that are forwarded.
+fn has_unconfirmed_requests(client: &Client, env: &Env) -> bool {
+    client.outstanding > 0
+        && client.session.active_at_ms >= env.current_until_ms
+        && !client.session.is_blocked
+        && !client.is_plain()
 }
 
 fn seed(env: &Env) -> Seed {
@@ -260,8 +277,12 @@ fn should_seed(env: &Env) -> bool {
 }
 
 /// Closes a client after its pending replies, which may include the one to this ACL change. A
-/// blocked client, or a subscriber without any, is closed at once.
-fn close(ring: &mut Ring, client: &mut Client) {
+/// blocked client, or a subscriber without any, is closed at once, and so is a client that has no
+/// right to those replies.
+fn close(ring: &mut Ring, client: &mut Client, env: &Env) {
+    if client.outstanding > 0 && client.session.active_at_ms >= env.current_until_ms {
+        return client.disconnect(ring);
+    }
     let session = &mut client.session;
     if session.is_blocked || !session.subscriptions.is_empty() && client.outstanding == 0 {
         return ring.close(client.connection);

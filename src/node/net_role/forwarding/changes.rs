@@ -4,6 +4,7 @@
 //! another was faster, and the others follow. If this node fails in between, the shards
 //! [repair](crate::node::sharding) each other.
 
+use crate::engine::command::{lookup, spec};
 use crate::node::commands::is_replicated;
 use crate::node::net_role::upstream::is_shard_down;
 use crate::node::net_role::upstream::protocol::{CATCH_UP, COMMAND, PING, RESOLVE, standing_in};
@@ -11,12 +12,15 @@ use crate::node::net_role::upstream::queue::{Kind, Queue, Target};
 use crate::node::net_role::upstream::reader::{elements_of, error, is_error, string_of};
 use crate::node::net_role::upstream::topology::{ShardId, Topology};
 use crate::node::runtime::shared::fill_randomly;
-use crate::node::session::is_keyword;
+use crate::node::session::{changes_users, is_keyword};
 use crate::shard::revision::{Change, OUT_OF_TURN};
 use crate::shard::{self, Revision};
 
 use super::server::{borrowed, owned, push_all, push_others};
 use super::split::{Combine, failure};
+
+const UNCONFIRMED: &str = "TIMEOUT the users were changed, but not yet on all shards; the others \
+    get the change when they are reachable, see 'mayfly status'";
 
 /// A client's command that takes several steps. Each step adds requests to the queue.
 struct Pending {
@@ -105,9 +109,15 @@ impl Pending {
     fn spread(mut self, first: ShardId, change: Change, reply: Vec<u8>, queue: &mut Queue) {
         self.shards.retain(|shard| *shard != first);
         self.shards.iter().for_each(|shard| self.push(*shard, change, queue));
+        let argv = borrowed(&self.argv);
+        let is_for_users = lookup(argv[0]).is_some_and(|id| changes_users(spec(id), &argv));
         queue.merge_last(self.shards.len(), move |mut replies, _, _| {
             // These shards catch up later.
-            replies.retain(|it| !is_shard_down(it) && *it != error(OUT_OF_TURN));
+            let is_behind = |it: &Vec<u8>| is_shard_down(it) || *it == error(OUT_OF_TURN);
+            if is_for_users && replies.iter().any(is_behind) {
+                return error(UNCONFIRMED);
+            }
+            replies.retain(|it| !is_behind(it));
             replies.insert(0, reply);
             Combine::First.apply(&replies, true)
         });

@@ -19,7 +19,6 @@ use crate::node::net_role::client::plain::PlainClient;
 use crate::node::net_role::client::verdict::{Request, Verdict};
 use crate::node::net_role::client::waits::{Cause, Reason, Waits};
 use crate::node::net_role::env::Env;
-use crate::node::net_role::features::users::Users;
 use crate::node::net_role::features::{pubsub, tracking};
 use crate::node::net_role::memory::window::Window;
 use crate::node::net_role::upstream::Upstream;
@@ -160,23 +159,6 @@ impl Forwarding {
             Handler::Engine(_) => {}
             Handler::Session(SessionCommand::Reset) => self.end_sessions(plain, env),
             Handler::Node(_) | Handler::Session(_) => plain.desync(),
-        }
-        Ok(())
-    }
-
-    /// A login that would fail waits until this node has caught up, since the user may just have
-    /// been added through another node.
-    pub fn check_login(
-        &mut self,
-        ring: &mut Ring,
-        client: &mut Client,
-        request: Request<'_>,
-        users: &Users,
-        env: &Env,
-    ) -> Verdict {
-        let fails = server::is_failed_login(request.spec, request.argv, users.view(env).users);
-        if fails && env.is_serving() {
-            self.run_first(ring, client, env, server::catch_up)?;
         }
         Ok(())
     }

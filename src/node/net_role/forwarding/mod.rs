@@ -99,8 +99,6 @@ pub(crate) struct Forwarding {
     admitted_ms: Millis,
     /// When a shard last became unreachable.
     outage_at_ms: Millis,
-    /// [`Env::is_isolated`] at the last turn.
-    is_isolated: bool,
     pub gathering: Gathering,
     awaited_by_large: Awaited,
     awaited_by_merges: Awaited,
@@ -144,7 +142,6 @@ impl Forwarding {
                 queued_bytes: 0,
                 admitted_ms: 0,
                 outage_at_ms: 0,
-                is_isolated: false,
                 gathering: Gathering::default(),
                 awaited_by_large: Awaited::new(),
                 awaited_by_merges: Awaited::new(),
@@ -257,10 +254,6 @@ impl Forwarding {
     pub fn tick(&mut self, ring: &mut Ring, users: &Users, drain: &Drain, env: &Env) -> bool {
         if !remote::can_serve(env) || drain.is_stopping() {
             self.links.retire_inbound(ring);
-        }
-        if !std::mem::replace(&mut self.is_isolated, env.is_isolated()) && self.is_isolated {
-            // Each client starts a new round, in which its hosts check its login.
-            self.links.version += 1;
         }
         let is_due = env.now.monotonic_ms >= self.next_tick_ms;
         if is_due {

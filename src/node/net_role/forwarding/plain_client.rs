@@ -464,7 +464,9 @@ impl Context<'_> {
     #[cold]
     fn sync(&mut self, upstream: &mut Upstream) {
         upstream.sync(self.ring, self.session, &self.forwarding.topology);
-        if self.doubts_login() && self.forwarding.links.is_checked(upstream.link) {
+        if self.doubts_login()
+            && (upstream.link == LOOPBACK || self.forwarding.links.is_checked(upstream.link))
+        {
             upstream.tell(self.ring, &[LOGIN, self.session.credential.encode()]);
         }
     }
@@ -472,7 +474,8 @@ impl Context<'_> {
     /// Whether the client's login may have been revoked before this node accepted it. As in Redis,
     /// it outlasts a revocation that this node has seen since.
     fn doubts_login(&self) -> bool {
-        self.env.is_isolated() && self.session.credential.is_valid_for(&self.session.user)
+        self.session.logged_in_at_ms >= self.env.current_until_ms
+            && self.session.credential.is_valid_for(&self.session.user)
     }
 
     /// The error for a request that has not run in any round.

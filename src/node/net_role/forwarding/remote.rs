@@ -145,7 +145,12 @@ impl Forwarding {
                     Some(self.copy_session(client, arguments, &host).unwrap_or(refused));
             }
             [LOGIN, credential] => {
-                if !Credential::decode(credential).is_valid_for(&client.session.user) {
+                // If this node's users are outdated too, it checks the login again later.
+                client.remote = Some(RemoteSession { has_login: true, ..remote });
+                let session = &mut client.session;
+                session.credential = Credential::decode(credential);
+                session.logged_in_at_ms = env.now.monotonic_ms;
+                if !session.credential.is_valid_for(&session.user) {
                     refuse_round(client);
                 }
             }
@@ -216,7 +221,8 @@ impl Forwarding {
         tracking::report_change(client, host.env);
         let topology = &self.topology;
         let has_same_map = parse(fingerprint) == Some(topology.fingerprint(topology.own));
-        Some(RemoteSession { version: Some(topology.own_version), has_same_map, ..client.remote? })
+        let version = Some(topology.own_version);
+        Some(RemoteSession { version, has_same_map, has_login: false, ..client.remote? })
     }
 }
 

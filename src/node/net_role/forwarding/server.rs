@@ -5,18 +5,17 @@ use std::collections::BTreeSet;
 
 use crate::engine::base::reply::Protocol;
 use crate::engine::command::{CommandSpec, Forward, resolve};
-use crate::engine::state::acl::{Acl, DEFAULT_USER};
 use crate::node::commands::{is_replicated, split_scope};
 use crate::node::net_role::env::Env;
 use crate::node::net_role::upstream::is_shard_down;
-use crate::node::net_role::upstream::protocol::{CATCH_UP, COMMAND, PING};
+use crate::node::net_role::upstream::protocol::{COMMAND, PING};
 use crate::node::net_role::upstream::queue::{Kind, Queue, Target};
 use crate::node::net_role::upstream::reader::{
     build, elements_of, integer_of, is_error, split_header, string_of,
 };
 use crate::node::net_role::upstream::topology::Topology;
 use crate::node::runtime::survey::Scope;
-use crate::node::session::{FORWARDED_LIBRARY, is_keyword};
+use crate::node::session::FORWARDED_LIBRARY;
 
 use super::changes;
 use super::split::{Combine, failure};
@@ -166,24 +165,6 @@ pub(super) fn borrowed(argv: &[Vec<u8>]) -> Vec<&[u8]> {
 pub(super) fn sync_all(queue: &mut Queue, topology: &Topology) {
     let count = push_all(Kind::Optional, &[COMMAND, PING], queue, topology);
     queue.merge_last(count, |_, _, _| Vec::new());
-}
-
-/// Whether the command is a login that these users would refuse.
-pub(super) fn is_failed_login(spec: &CommandSpec, argv: &[&[u8]], users: &Acl) -> bool {
-    let login = match (spec.name, argv) {
-        ("auth", &[_, password]) => Some((DEFAULT_USER, password)),
-        ("auth" | "hello", _) => {
-            argv.windows(3).find(|it| is_keyword(it[0], "AUTH")).map(|it| (it[1], it[2]))
-        }
-        _ => None,
-    };
-    login.is_some_and(|(name, password)| !users.get(name).is_some_and(|it| it.admits(password)))
-}
-
-/// Waits until this node has the changes that other nodes have acknowledged.
-pub(super) fn catch_up(queue: &mut Queue, topology: &Topology) {
-    queue.push(Target::Shard(topology.own), Kind::Read, &[COMMAND, CATCH_UP]);
-    queue.merge_last(1, |_, _, _| Vec::new());
 }
 
 /// Copies a script to the shards that lack it. Clients send EVAL once, then EVALSHA for any key.

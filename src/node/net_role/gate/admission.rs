@@ -14,7 +14,7 @@ use crate::node::runtime::state::STALE;
 use crate::node::session::{Session, is_keyword};
 use crate::shard::{self, Refusal, Request};
 
-const SHARD_COMMAND: &str = "raft.shard";
+pub(super) const SHARD_COMMAND: &str = "raft.shard";
 
 /// Clients look for Redis's error code `OOM`.
 const OUT_OF_MEMORY: &str =

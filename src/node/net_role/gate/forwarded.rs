@@ -66,9 +66,9 @@ fn check_plan(
     let is_queued = client.session.transaction.is_some() && !is_never_queued(spec);
     let is_local = matches!(plan, Plan::Local) && !is_queued;
     let added_bytes = plan.added_bytes(request, &client.session, layout);
-    if is_local && !spec.runs_script() {
-        forwarding.check_login(ring, client, request, users, env)?;
-    } else if let Some(error) = admission::check(&client.session, (spec, argv), false, users, env) {
+    if (!is_local || spec.runs_script())
+        && let Some(error) = admission::check(&client.session, (spec, argv), false, users, env)
+    {
         return Err(error.into());
     } else if is_queued {
         Transaction::check(spec, &argv[1..])?;

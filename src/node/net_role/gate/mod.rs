@@ -17,7 +17,7 @@ use crate::engine::command::{CommandSpec, Handler, NodeCommand, SessionCommand};
 use crate::net::ring::Ring;
 use crate::node::commands;
 use crate::node::runtime::long_script::STALLED;
-use crate::node::session::{ReplyMode, Transaction, is_never_queued};
+use crate::node::session::{ReplyMode, Transaction, changes_users, is_never_queued};
 
 use self::outage::Outage;
 use self::pause::ClientPause;
@@ -80,7 +80,7 @@ pub(crate) enum Action {
     Submit,
     /// It enters the pass as a read, because its script declares `no-writes`.
     SubmitAsRead,
-    /// It enters the pass, and later commands wait to be checked against the changed users.
+    /// It enters the pass, and its client waits until all nodes enforce the changed users.
     ChangeUsers,
     /// It joins the client's open transaction.
     Queue,
@@ -302,11 +302,9 @@ fn decide_by_handler(
     let Request { spec, argv, .. } = request;
     match spec.handler {
         _ if client.session.transaction.is_some() && !is_never_queued(spec) => Ok(Action::Queue),
-        Handler::Engine(_) => Ok(Action::Submit),
-        Handler::Node(command) if spec.is_of_engine(argv.get(1)) => {
-            let changes_users = command == NodeCommand::Acl && spec.writes(argv.get(1));
-            Ok(if changes_users { Action::ChangeUsers } else { Action::Submit })
-        }
+        Handler::Engine(_) if spec.name != admission::SHARD_COMMAND => Ok(Action::Submit),
+        Handler::Engine(_) => decide_submission(client, request),
+        Handler::Node(_) if spec.is_of_engine(argv.get(1)) => decide_submission(client, request),
         Handler::Node(command) if needs_barrier(client, command, argv, context.pass) => {
             Err(Reason::Replies.into())
         }
@@ -326,6 +324,15 @@ fn decide_by_handler(
             }
             Ok(Action::Session(command))
         }
+    }
+}
+
+#[inline(never)]
+fn decide_submission(client: &Client, request: Request<'_>) -> Verdict<Action> {
+    match changes_users(request.spec, request.argv) {
+        false => Ok(Action::Submit),
+        true if client.outstanding > 0 => Err(Reason::Replies.into()),
+        true => Ok(Action::ChangeUsers),
     }
 }
 

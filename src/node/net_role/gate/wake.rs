@@ -41,6 +41,8 @@ impl Wake<'_> {
             Cause::Backpressure => !pass.is_congested(env) || engine.is_refusing(),
             // Raft's clock stands still while the leader is busy. Resumed clients get BUSY then.
             Cause::NoLeader => env.leaderless_ms.is_none() || engine.is_stalled(Stall::Leader),
+            // Meanwhile, another check may have begun to refuse the command or to time it out.
+            Cause::Users => !env.may_miss_users() || first.deadline.has_passed(env),
         }
     }
 }

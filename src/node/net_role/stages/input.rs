@@ -343,7 +343,6 @@ impl NetRole {
     pub(crate) fn on_leaderless(&mut self, ring: &mut Ring, clock_ms: Option<Millis>) {
         // A stopping node leaves all timeouts to the raft role, which shortens them.
         self.env.leaderless_ms = clock_ms.filter(|_| !self.drain.is_stopping());
-        self.users.on_leader_news(&self.env);
         self.recheck(ring, Recheck::OnLeaderNews);
         while let Some(&first) = self.waits.of(Cause::NoLeader).front()
             && first.deadline.has_passed(&self.env)

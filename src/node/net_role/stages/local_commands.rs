@@ -97,17 +97,51 @@ impl NetRole {
     }
 
     /// Proposes an engine command in place of the client's own. The client gets its reply.
-    fn propose_instead(&mut self, client: &mut Client, argv: &[Vec<u8>]) {
+    pub(super) fn propose_instead(&mut self, client: &mut Client, argv: &[Vec<u8>]) {
         let id = proposals::command_id(&argv[0]);
         let argv: Vec<&[u8]> = argv.iter().map(Vec::as_slice).collect();
-        self.submit_and_wait(client, Request { id, spec: spec(id), argv: &argv, bytes: 0 });
-    }
-
-    /// Submits a command that may change the users against which later commands are checked.
-    #[inline(never)]
-    pub(super) fn submit_and_wait(&mut self, client: &mut Client, request: Request<'_>) {
+        let request = Request { id, spec: spec(id), argv: &argv, bytes: 0 };
+        if argv[0] == b"raft.acl" {
+            return self.submit_user_change(client, request);
+        }
         self.pass.add_command(client, request, &self.env);
         client.await_replies();
+    }
+
+    /// The client waits for the engine's reply, and then for the confirmation of the other nodes.
+    /// Precondition: its earlier commands are answered.
+    #[inline(never)]
+    pub(super) fn submit_user_change(&mut self, client: &mut Client, request: Request<'_>) {
+        self.pass.add_command(client, request, &self.env);
+        client.suspend(Wait::UserChange);
+    }
+
+    #[cold]
+    pub(super) fn on_user_change(&mut self, ring: &mut Ring, connection: Connection, reply: &[u8]) {
+        let Some(client) = self.clients.get_mut(connection) else { return };
+        // One confirmation at its end covers a whole transaction.
+        if reply.starts_with(b"-") || client.exec.is_some() {
+            return self.answer(ring, connection, reply);
+        }
+        self.confirmations.start(client, reply.to_vec(), &self.env);
+    }
+
+    /// Answers the changes whose wait is over. Returns whether there were any.
+    pub(crate) fn finish_confirmations(&mut self, ring: &mut Ring) -> bool {
+        let Self { confirmations, surveys, clients, pass, env, .. } = self;
+        let over = confirmations.advance(surveys, clients, pass, env);
+        let has_worked = !over.is_empty();
+        for (connection, outcome) in over {
+            let reply = outcome.unwrap_or_else(|error| {
+                let exec = self.clients.get_mut(connection).and_then(|it| it.exec.as_mut());
+                exec.into_iter().for_each(|exec| exec.discard_reply());
+                let mut reply = Reply::default();
+                reply.error_text(&error);
+                reply.buffer
+            });
+            self.answer(ring, connection, &reply);
+        }
+        has_worked
     }
 
     /// Replies to SCRIPT KILL or FUNCTION KILL.
@@ -160,7 +194,9 @@ impl NetRole {
                 return replicas::start(client, request.clone(), env);
             }
             Wait::Sync(request) => replicas::catch_up(client, request, pass, env),
-            Wait::Stop => unreachable!("invariant: only SHUTDOWN waits for the node to stop"),
+            Wait::UserChange | Wait::Confirmation | Wait::Stop => {
+                unreachable!("invariant: no local command returns this wait")
+            }
         }
         client.suspend(wait);
     }

@@ -259,6 +259,9 @@ impl NetRole {
             Hold::Suspended(Wait::ClusterPubsub(_)) if !cut => {
                 return self.answer(ring, connection, &replies.to_bytes());
             }
+            Hold::Suspended(Wait::UserChange) if !cut => {
+                return self.on_user_change(ring, connection, &replies.to_bytes());
+            }
             Hold::Suspended(Wait::Delmatch(_)) if !cut => {
                 return self.on_delete_step(ring, connection, &replies.to_bytes());
             }

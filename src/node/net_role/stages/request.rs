@@ -198,7 +198,7 @@ impl NetRole {
         match action {
             Action::Submit => self.pass.add_command(client, request, &self.env),
             Action::SubmitAsRead => self.pass.add_script_read(client, request, &self.env),
-            Action::ChangeUsers => self.submit_and_wait(client, request),
+            Action::ChangeUsers => self.submit_user_change(client, request),
             Action::Queue => self.queue(ring, client, request),
             Action::Session(command) => self.run_session_command(ring, client, request, command),
             Action::Local(command) => self.run_local(ring, client, request, command),

@@ -212,7 +212,7 @@ impl NetRole {
             }
             return;
         }
-        let Transaction { commands, count, writes, changes_users, .. } = transaction;
+        let Transaction { commands, count, writes, .. } = transaction;
         let is_logged = writes
             || watches
             || catches_up
@@ -237,9 +237,6 @@ impl NetRole {
         }
         if ends_locally {
             client.await_exec();
-        } else if changes_users {
-            // Later commands must be checked against the changed users.
-            client.await_replies();
         }
     }
 
@@ -278,6 +275,9 @@ impl NetRole {
     pub(crate) fn continue_exec(&mut self, ring: &mut Ring, client: &mut Client) {
         while let Some(exec) = &mut client.exec {
             let (has_pushes, only_subscribes) = (!exec.deferred.is_empty(), exec.only_subscribes);
+            if exec.take_user_change() && self.env.is_serving() {
+                return self.confirmations.start(client, Vec::new(), &self.env);
+            }
             if let Some(reply) = exec.take_complete_reply() {
                 let awaits_report = client.exec.take().is_some_and(|exec| exec.awaits_report);
                 pubsub::confirm_changes(client, client.session.protocol, &mut self.pass, &self.env);
@@ -326,6 +326,9 @@ impl NetRole {
             tracking::report_change(client, &self.env);
             match outcome {
                 Outcome::Wait(wait) => return self.suspend(client, wait),
+                Outcome::ThroughLog(argv) if argv[0] == b"raft.acl" => {
+                    return self.propose_instead(client, &argv);
+                }
                 // EXEC does not wait for this command to commit.
                 Outcome::ThroughLog(argv) => {
                     let arguments: Vec<&[u8]> = argv[1..].iter().map(Vec::as_slice).collect();

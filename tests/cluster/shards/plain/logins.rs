@@ -59,26 +59,45 @@ fn a_node_without_a_leader_gives_no_access_to_a_revoked_password() {
     let (mut admin, mut old) = (client(&shards, 1), client(&shards, 0));
     check(&mut admin, "ACL SETUSER app on >old >kept ~* +@all; SET a secret", "OK OK");
     check(&mut old, "AUTH app old; GET a", "OK secret");
-    // SUBSCRIBE is then a contact with the leader in a later millisecond than that login.
-    wait::rest(std::time::Duration::from_millis(5));
     let (entry, subscriber) = (&shards.shards[0], &mut client(&shards, 0));
     check(subscriber, "SUBSCRIBE news", "[subscribe news 1]");
     [1, 2].into_iter().for_each(|node| entry[node].pause());
     check(&mut shards.direct(shards.ports(1)[0]), "ACL SETUSER app <old", "OK");
-    // The node has usually not noticed the outage yet.
-    let mut early = client(&shards, 0);
-    check(&mut early, "AUTH app old", "OK");
     entry[0].wait_for("raft_state", "quorum_lost");
     assert!(subscriber.read_to_end().is_empty(), "it would get no messages");
     let [mut revoked, mut kept] = [0; 2].map(|_| client(&shards, 0));
     check(&mut revoked, "AUTH app old; GET a; SET a stolen", "OK -SHARDDOWN -SHARDDOWN");
     check(&mut kept, "AUTH app kept; GET a", "OK secret");
 
-    // Once the node has the change, only the logins that it could not check end.
-    let direct = &mut shards.direct(shards.ports(0)[0]);
-    check(direct, "CONFIG SET no-leader-timeout 60s", "OK");
+    // A change is acknowledged only with all shards, and then ends no login that preceded it.
+    check(&mut admin, "ACL SETUSER app <kept", "-SHARDDOWN");
     [1, 2].into_iter().for_each(|node| entry[node].resume());
-    wait::until_true("a leader", LONG, || run(direct, "ACL SETUSER app <old") == "OK");
-    assert!(revoked.read_to_end().is_empty() && early.read_to_end().is_empty());
+    let direct = &mut shards.direct(shards.ports(0)[0]);
+    wait::until_true("a leader", LONG, || run(direct, "ACL SETUSER app resetpass") == "OK");
     [&mut old, &mut kept].into_iter().for_each(|it| check(it, "GET a", "secret"));
+}
+
+#[test]
+fn a_node_that_was_suspended_runs_nothing_for_a_revoked_password() {
+    let shards = start(2, 3, "");
+    let (entry, admin) = (&shards.shards[0], &mut client(&shards, 1));
+    let follower = entry.followers()[0];
+    check(admin, "ACL SETUSER app on >old ~* +@all; MSET a secret b secret", "OK OK");
+    check(admin, "ACL SETUSER guest on >word +ping", "OK");
+    let commands = ["GET a", "GET b", "SET a x", "SET b x", "MSET a x b x", "ACL SETUSER app >old"];
+    let mut clients = commands.map(|_| entry.client(follower));
+    clients.iter_mut().for_each(|it| check(it, "AUTH guest word", "OK"));
+    entry[follower].pause();
+    check(admin, "ACL SETUSER app resetpass >new", "OK");
+    for (it, command) in clients.iter_mut().zip(commands) {
+        it.send(format!("AUTH app old\r\n{command}\r\n").as_bytes()).unwrap();
+    }
+    entry[follower].resume();
+    // The login is either refused, or ended before it has any effect.
+    for (it, command) in clients.iter_mut().zip(commands) {
+        for reply in std::iter::from_fn(|| it.receive().ok()).take(2).skip(1) {
+            assert!(reply.text().starts_with("NOPERM"), "{command}: {reply:?}");
+        }
+    }
+    check(admin, "MGET a b; AUTH app old", "[secret secret] -WRONGPASS");
 }

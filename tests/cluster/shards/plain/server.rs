@@ -163,17 +163,18 @@ fn tracking_covers_all_shards() {
 }
 
 #[test]
-fn a_new_password_works_at_once_on_a_follower_that_is_behind() {
-    let shards = start(1, 3, "");
-    let (cluster, leader) = (&shards.shards[0], shards.shards[0].leader());
-    let follower = (leader + 1) % 3;
-    let (admin, user) = (&mut cluster.client(leader), &mut cluster.client(follower));
-    check(user, "AUTH app word; PING", "-WRONGPASS PONG");
-    cluster[follower].pause();
-    user.send_command("AUTH app word");
-    check(admin, "ACL SETUSER app on >word", "OK");
-    cluster[follower].resume();
-    assert_eq!(next(user), "OK");
+fn a_changed_password_holds_at_once_on_every_node_of_every_shard() {
+    let shards = start(2, 3, "");
+    let nodes = || shards.shards.iter().flat_map(|it| (0..3).map(|node| it.client(node)));
+    let mut users = Vec::from_iter(nodes());
+    for (round, mut admin) in nodes().enumerate() {
+        check(&mut admin, &format!("ACL SETUSER app on resetpass >p{}", round + 1), "OK");
+        users.iter_mut().for_each(|it| it.send_command(&format!("AUTH app p{round}")));
+        for user in &mut users {
+            assert_eq!(next(user), "-WRONGPASS");
+            check(user, &format!("AUTH app p{}", round + 1), "OK");
+        }
+    }
 }
 
 #[test]

@@ -2,6 +2,7 @@
 //!
 //! - **Holds.** While no leader takes proposals, a write stays in its client's input, so it is
 //!   dropped with the connection if the client times out. It is refused after `no-leader-timeout`.
+//!   It also waits while the node may have missed a change to the users, which could forbid it.
 //! - **Refusals.** Libraries resend a whole pipeline after CLUSTERDOWN or LOADING. Once a command
 //!   gets such an error, so do the client's later data commands, until its input is used up.
 
@@ -9,14 +10,16 @@
 mod tests;
 
 use crate::engine::base::error::CommandError;
-use crate::engine::command::{Handler, NodeCommand, SessionCommand};
+use crate::engine::command::{CommandSpec, Handler, NodeCommand, SessionCommand};
 use crate::error_code::ErrorCode;
 use crate::net::ring::{Connection, Ring};
+use crate::node::commands::is_replicated;
 use crate::node::net_role::client::verdict::{Halt, Refusal, Request, Verdict};
 use crate::node::net_role::client::waits::{Cause, Hold, Waits};
 use crate::node::net_role::client::{Client, Clients};
 use crate::node::net_role::env::Env;
 use crate::node::runtime::state::NO_LEADER;
+use crate::node::session::{changes_users, is_keyword};
 
 use super::admission;
 
@@ -30,7 +33,7 @@ impl Outage {
     /// Whether commands must pass [`check`].
     #[inline]
     pub fn is_active(&self, env: &Env) -> bool {
-        env.leaderless_ms.is_some() | !self.refused.is_empty()
+        env.leaderless_ms.is_some() | env.may_miss_users() | !self.refused.is_empty()
     }
 
     /// Extends an error to the rest of the client's input, if the error invites a retry.
@@ -75,18 +78,36 @@ pub(super) fn check(client: &Client, request: Request<'_>, env: &Env) -> Verdict
     let is_exec = matches!(spec.handler, Handler::Session(SessionCommand::Exec));
     let session = &client.session;
     let executed = session.transaction.as_deref().filter(|it| is_exec && !it.aborted);
-    if executed.is_none() && !admission::needs_cluster(spec, argv) {
+    let is_proposed =
+        session.transaction.is_none() && is_proposed_by_node(spec, argv) && env.is_serving();
+    if executed.is_none() && !is_proposed && !admission::needs_cluster(spec, argv) {
         return Ok(());
     }
     if let Some(text) = &client.refusal {
         return Err(Halt::Refuse(Refusal::Isolated(CommandError::Text(text.to_string().into()))));
     }
     let is_logged = match (executed, spec.handler) {
-        (Some(queued), _) => queued.writes || session.watches,
+        (Some(queued), _) => queued.writes || queued.changes_users || session.watches,
         _ if session.transaction.is_some() => false,
         (_, Handler::Node(NodeCommand::Delmatch | NodeCommand::Migrate))
         | (_, Handler::Session(SessionCommand::Watch)) => true,
-        _ => spec.changes(argv) || spec.may_block(argv),
+        _ => is_proposed || spec.changes(argv) || spec.may_block(argv),
     };
-    if is_logged && env.leaderless_ms.is_some() { Err(Cause::NoLeader.into()) } else { Ok(()) }
+    let is_unconfirmed = session.active_at_ms >= env.current_until_ms && !session.is_node;
+    match is_logged {
+        true if env.leaderless_ms.is_some() => Err(Cause::NoLeader.into()),
+        true if is_unconfirmed && env.is_serving() => Err(Cause::Users.into()),
+        _ => Ok(()),
+    }
+}
+
+/// Whether the node answers the command by proposing another one.
+fn is_proposed_by_node(spec: &CommandSpec, argv: &[&[u8]]) -> bool {
+    match (spec.handler, argv) {
+        (Handler::Node(NodeCommand::Config), [_, action, pairs @ ..]) => {
+            is_keyword(action, "SET") && pairs.iter().step_by(2).any(|it| is_replicated(it))
+        }
+        (Handler::Node(NodeCommand::Replicaof), _) => true,
+        _ => changes_users(spec, argv),
+    }
 }

@@ -39,6 +39,22 @@ fn every_kind_of_write_waits_in_its_input_for_a_leader() {
 }
 
 #[test]
+fn a_write_waits_until_the_users_are_known_to_be_current() {
+    let transaction = "MULTI\r\nCONFIG SET requirepass x\r\nEXEC";
+    for request in ["INCR n", "ACL SETUSER app on", "CONFIG SET requirepass x", transaction] {
+        let mut fixture = Fixture::new();
+        fixture.role.env.current_until_ms = 0;
+        fixture.receive(format!("{request}\r\n").as_bytes());
+        for until_ms in [0, 1000] {
+            fixture.role.env.shared.raft.current_until_ms.store(until_ms, Relaxed);
+            fixture.role.set_now(Now { monotonic_ms: 500, ..Now::default() });
+            fixture.role.resume_due(&mut fixture.ring);
+            assert_eq!(submitted(&mut fixture).is_empty(), until_ms == 0, "{request}");
+        }
+    }
+}
+
+#[test]
 fn a_half_close_keeps_a_held_write_and_a_timeout_drops_it() {
     for (monotonic_ms, runs) in [(1, true), (2000, false)] {
         let mut fixture = Fixture::new();
