@@ -258,7 +258,7 @@ fn the_options_that_the_dry_run_lists_remove_the_differences() {
     let settings = "--maxmemory-policy allkeys-lru --notify-keyspace-events Ex";
     let (source, import) = redis(&format!("{settings} --user app on >pw ~app:* +@read"));
     let dry_run = format!("{import} --dry-run");
-    let text = run(&single(""), &dry_run, true, "These settings differ");
+    let text = run(&single("--cluster-enabled yes"), &dry_run, true, "These settings differ");
     let users = source.client().call("ACL LIST");
     let users = Vec::from_iter(users.elements().iter().map(|it| it.text())).join("\n");
     let file = Scratch::file("users.acl", &users);

@@ -91,8 +91,8 @@ fn a_node_comes_back_at_another_address() {
     let first = free_ports(4);
     let join = format!("--join 127.0.0.1:{first}");
     let roles = ["--name one", &format!("{join} --name two"), &format!("{join} --name three")];
-    let mut nodes: Vec<Process> =
-        (first..).zip(roles).map(|(port, role)| start_node(port, role)).collect();
+    let start = |port, role: &str| start_node(port, &format!("{role} --cluster-enabled yes"));
+    let mut nodes: Vec<Process> = (first..).zip(roles).map(|(port, it)| start(port, it)).collect();
     bootstrap(Client::wait_for_port(first), None);
     let mut survivor = Client::connect(first);
     survivor.wait_for("raft_num_voting_nodes", "3");
@@ -100,7 +100,7 @@ fn a_node_comes_back_at_another_address() {
     let old = first + 2;
     let new = first + 3;
     nodes[2].kill();
-    nodes[2] = start_node(new, roles[2]);
+    nodes[2] = start(new, roles[2]);
     let mut moved = ready("127.0.0.1", new);
     assert_eq!(moved.call("GET k"), Value::bulk("v"));
     assert_eq!(moved.info("slot_name").as_deref(), Some("three"));

@@ -107,7 +107,7 @@ fn observe(shards: &Shards, rows: &[&str]) -> String {
         admin.wait_for("raft_leader_id", "-1");
     }
     if rows[0].contains("paused") {
-        ok(&mut admin, "CLIENT PAUSE 600000 WRITE");
+        ok(&mut admin, "CLIENT PAUSE 600000 WRITE SCOPE NODE");
     }
     let calls = Vec::from_iter(probes.into_iter().map(Probe::send));
     let paused = wait::until("each client to be answered or paused", LONG, || {
@@ -115,7 +115,7 @@ fn observe(shards: &Shards, rows: &[&str]) -> String {
         let count = waiting.iter().filter(|it| **it).count();
         (count == admin.number::<usize>("blocked_clients")).then_some(waiting)
     });
-    ok(&mut admin, "CLIENT UNPAUSE");
+    ok(&mut admin, "CLIENT UNPAUSE SCOPE NODE");
     let cell = |(call, is_paused): (JoinHandle<String>, bool)| {
         call.join().unwrap() + if is_paused { "*" } else { "" }
     };
