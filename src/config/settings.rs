@@ -468,9 +468,7 @@ impl Settings {
             tracking_table_max_keys: self.size("tracking-table-max-keys"),
             uncommitted_bytes_max: self.size("uncommitted-bytes-max"),
             no_leader_timeout: self.milliseconds("no-leader-timeout"),
-            shutdown_timeout: u64::try_from(self.number("shutdown-timeout"))
-                .ok()
-                .map(Duration::from_secs),
+            shutdown_timeout: self.shutdown_timeout(),
             moving_timeout: self.milliseconds("maint-notifications-timeout"),
             moving_endpoint: MovingEndpoint::parse(self.text("maint-notifications-endpoint"))
                 .unwrap_or(MovingEndpoint::None),
@@ -513,6 +511,10 @@ impl Settings {
             script_evaluator: self.boolean("script-evaluator"),
             defrag: self.defrag(),
         }
+    }
+
+    fn shutdown_timeout(&self) -> Option<Duration> {
+        u64::try_from(self.number("shutdown-timeout")).ok().map(Duration::from_secs)
     }
 
     pub(super) fn boolean(&self, name: &str) -> bool {

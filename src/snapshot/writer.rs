@@ -7,6 +7,7 @@ use crate::engine::base::reply::Protocol;
 use crate::engine::export::records::{self, Bookmark, Layout, Records, Sink};
 use crate::engine::keyspace::{Keyspace, SessionId, Visit, WalkProgress, Watching};
 use crate::engine::state::blocked::Waiter;
+use crate::engine::state::scripts::cache::Scripts;
 use crate::engine::{Engine, Replicated};
 use crate::level::{Feature, Level};
 use crate::numbers::Index;
@@ -72,6 +73,15 @@ fn layout_at(level: Level) -> Layout {
     }
 }
 
+fn push_scripts(output: &mut Output, scripts: &Scripts) {
+    for section in scripts::sections(scripts) {
+        output.push(Content::Scripts(section));
+    }
+    for section in libraries::sections(&scripts.libraries) {
+        output.push(Content::Libraries(section));
+    }
+}
+
 impl Writer {
     /// Precondition: `engine` is between two entries, the last of which is `applied_index`.
     pub fn begin(engine: &mut Engine, applied_index: Index) -> Self {
@@ -114,10 +124,7 @@ impl Writer {
         };
         let mut output = Output { layout: layout_at(*level), ..Output::default() };
         output.push(Content::Engine(head));
-        scripts::sections(scripts).into_iter().for_each(|it| _ = output.push(Content::Scripts(it)));
-        for section in libraries::sections(&scripts.libraries) {
-            output.push(Content::Libraries(section));
-        }
+        push_scripts(&mut output, scripts);
         for section in BlockedUsersSection::all(waiting) {
             output.push(Content::BlockedUsers(section));
         }

@@ -150,20 +150,22 @@ impl RaftRole {
                     );
                 }
             }
-            Decision::Enter(Admission { cluster, member: id, peers, key }) => {
-                let raft = Raft::join(self.settings.raft.clone(), id, self.now);
-                let member = self.member.insert(self.new_member(cluster, id, raft));
-                key.into_iter().for_each(|key| member.links.require_key(key));
-                for (peer, address) in &peers {
-                    member.links.introduce(*peer, address);
-                }
-                self.shard_watch.on_member(cluster, false, &self.shared);
-                log::info!("admitted to cluster {cluster:032x} as member {id}");
-                if self.shared.bootstraps_alone.load(Ordering::Relaxed) {
-                    log::warn!("{}", alone::warning());
-                }
-            }
+            Decision::Enter(admission) => self.enter(admission),
             Decision::Exit(error) => self.shared.end(Ending::NotAdmitted(error.to_string())),
+        }
+    }
+
+    fn enter(&mut self, Admission { cluster, member: id, peers, key }: Admission) {
+        let raft = Raft::join(self.settings.raft.clone(), id, self.now);
+        let member = self.member.insert(self.new_member(cluster, id, raft));
+        key.into_iter().for_each(|key| member.links.require_key(key));
+        for (peer, address) in &peers {
+            member.links.introduce(*peer, address);
+        }
+        self.shard_watch.on_member(cluster, false, &self.shared);
+        log::info!("admitted to cluster {cluster:032x} as member {id}");
+        if self.shared.bootstraps_alone.load(Ordering::Relaxed) {
+            log::warn!("{}", alone::warning());
         }
     }
 

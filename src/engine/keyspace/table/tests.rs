@@ -39,7 +39,10 @@ impl Bench {
                 self.table.insert(&self.hasher, hashed, content, Stamp::new(1, 0))
             }
         };
-        self.table.set_deadline(position, StoredDeadline::new(deadline_ms, deadline_ms % 2 == 0));
+        self.table.set_deadline(
+            position,
+            StoredDeadline::new(deadline_ms, deadline_ms.is_multiple_of(2)),
+        );
         self.model.insert(key.to_vec(), (string.to_vec(), deadline_ms));
     }
 

@@ -10,6 +10,7 @@ use futures_lite::future::zip;
 use super::scripts::Scripts;
 use super::units::Units;
 use super::{LEADER_CHANGED, Node, POLL_INTERVAL, STOPPING};
+use crate::engine::base::skew::Skew;
 use crate::engine::base::skew::TargetClock;
 use crate::level::Feature;
 use crate::limits::{
@@ -87,13 +88,7 @@ pub(super) async fn run(node: &Node, own: &mut ShardLink, queued: &Outgoing) -> 
     offer(node, &mut target, &job, view).await?;
     let bounds = compare_clocks(node, own, &mut target).await?;
     let skew = bounds.as_ref().map(clocks::skew_within).unwrap_or_default();
-    if skew.0 != 0 {
-        log::warn!(
-            "the clock of shard {} differs by {:+} ms; adjusting relative TTLs",
-            job.target,
-            skew.0
-        );
-    }
+    warn_of_skew(&job.target, skew);
     let has_only_ttls = !clocks::can_step(&mut target).await.map_err(at_target)?;
     node.shared.sharding.set_target_clock(TargetClock { skew, has_only_ttls });
 
@@ -150,6 +145,12 @@ pub(super) async fn run(node: &Node, own: &mut ShardLink, queued: &Outgoing) -> 
         let _ = own.apply(&Request::Learn { view, to: None }).await;
     }
     Ok(())
+}
+
+fn warn_of_skew(target: &str, Skew(ms): Skew) {
+    if ms != 0 {
+        log::warn!("the clock of shard {target} differs by {ms:+} ms; adjusting relative TTLs");
+    }
 }
 
 /// Plain clients are about to publish on the target, which must not overtake their messages here.
