@@ -35,6 +35,8 @@ pub(crate) struct Env {
     pub leaderless_ms: Option<Millis>,
     /// This role's users are up to date for the logins and requests that arrive before this time.
     pub current_until_ms: Millis,
+    /// When a stopping role refuses the writes that still wait for its users to be up to date.
+    pub holds_until_ms: Millis,
 }
 
 impl Env {

@@ -42,7 +42,7 @@ use crate::node::runtime::settings::Live;
 use crate::node::runtime::shared::Shared;
 use crate::node::runtime::survey::Survey;
 use crate::node::session::{ListenerKind, Session};
-use crate::numbers::{MemberId, Stream};
+use crate::numbers::{MemberId, Millis, Stream};
 use crate::raft::Now;
 use crate::shard::Shard;
 
@@ -131,6 +131,7 @@ impl NetRole {
             now,
             leaderless_ms: None,
             current_until_ms: 0,
+            holds_until_ms: Millis::MAX,
         };
         let role = Self {
             inbox,

@@ -6,11 +6,16 @@ use support::scratch::Scratch;
 
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Layout, on_both_layouts};
+use crate::permit;
 use crate::wait::{self, LONG};
 
 on_both_layouts!(
     every_kind_of_change_holds_on_all_nodes_once_it_is_acknowledged,
     a_node_that_was_suspended_runs_nothing_under_revoked_rights,
+);
+permit::exclusive!(
+    a_change_waits_for_a_short_pause_but_not_for_its_timeout,
+    a_dead_leader_delays_a_change_by_one_election_timeout,
 );
 
 fn login(cluster: &Cluster, node: usize, credentials: &str) -> Client {
@@ -97,7 +102,6 @@ fn a_node_that_was_suspended_runs_nothing_under_revoked_rights(layout: Layout) {
     assert_eq!(cluster.client(follower).call("GET k"), Value::bulk("secret!"));
 }
 
-#[test]
 fn a_change_waits_for_a_short_pause_but_not_for_its_timeout() {
     let cluster = Cluster::start_with(Layout::Folded, "--raft.election-timeout 3000");
     let (admin, follower) = (&mut cluster.client(cluster.leader()), cluster.followers()[0]);
@@ -116,7 +120,6 @@ fn a_change_waits_for_a_short_pause_but_not_for_its_timeout() {
     login(&cluster, follower, "app new");
 }
 
-#[test]
 fn a_dead_leader_delays_a_change_by_one_election_timeout() {
     let mut cluster = Cluster::start_with(Layout::Folded, "--raft.election-timeout 1000");
     let (leader, followers) = (cluster.leader(), cluster.followers());

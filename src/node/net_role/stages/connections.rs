@@ -7,12 +7,13 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use crate::client::{PLAIN_RESERVE_REQUEST, RESERVE_REQUEST};
 use crate::engine::state::acl::User;
+use crate::limits::STOPPING_NO_LEADER_TIMEOUT;
 use crate::net::ring::{Connection, Ring};
 use crate::net::socket;
 use crate::node::commands::{self, Wait};
 use crate::node::memory::sockets::ReceiveBuffer;
 use crate::node::net_role::NetRole;
-use crate::node::net_role::client::waits::{Cause, Hold};
+use crate::node::net_role::client::waits::Hold;
 use crate::node::net_role::client::{Client, Closing, redirects};
 use crate::node::net_role::features::{access, pubsub, replicas, reserve, tracking};
 use crate::node::runtime::mailbox::{AdminCommand, ToNet};
@@ -253,9 +254,8 @@ impl NetRole {
         self.gate.pause.is_final = true;
         self.gate.sharding.stop_holding();
         self.resume_settled(ring);
-        // The raft role times out the last writes, so none is held any longer.
-        self.env.current_until_ms = Millis::MAX;
-        self.resume_queue(ring, Cause::Users);
+        self.env.holds_until_ms =
+            self.env.now.monotonic_ms + STOPPING_NO_LEADER_TIMEOUT.as_millis() as Millis;
         self.on_leaderless(ring, None);
         // The remote sessions of this node's own clients end with those.
         self.close_clients(ring, |it| !it.remote.is_some_and(|it| it.is_local));

@@ -84,7 +84,7 @@ pub(super) fn check(client: &Client, request: Request<'_>, env: &Env) -> Verdict
         return Ok(());
     }
     if let Some(text) = &client.refusal {
-        return Err(Halt::Refuse(Refusal::Isolated(CommandError::Text(text.to_string().into()))));
+        return refusal(text);
     }
     let is_logged = match (executed, spec.handler) {
         (Some(queued), _) => queued.writes || queued.changes_users || session.watches,
@@ -93,12 +93,18 @@ pub(super) fn check(client: &Client, request: Request<'_>, env: &Env) -> Verdict
         | (_, Handler::Session(SessionCommand::Watch)) => true,
         _ => is_proposed || spec.changes(argv) || spec.may_block(argv),
     };
-    let is_unconfirmed = session.active_at_ms >= env.current_until_ms && !session.is_node;
+    let is_unconfirmed =
+        session.active_at_ms >= env.current_until_ms && !session.is_node && env.is_serving();
     match is_logged {
         true if env.leaderless_ms.is_some() => Err(Cause::NoLeader.into()),
-        true if is_unconfirmed && env.is_serving() => Err(Cause::Users.into()),
+        true if is_unconfirmed && env.now.monotonic_ms >= env.holds_until_ms => refusal(NO_LEADER),
+        true if is_unconfirmed => Err(Cause::Users.into()),
         _ => Ok(()),
     }
+}
+
+fn refusal(text: &str) -> Verdict {
+    Err(Halt::Refuse(Refusal::Isolated(CommandError::Text(text.to_owned().into()))))
 }
 
 /// Whether the node answers the command by proposing another one.

@@ -55,6 +55,24 @@ fn a_write_waits_until_the_users_are_known_to_be_current() {
 }
 
 #[test]
+fn a_stopping_node_runs_a_held_write_only_once_its_users_are_current() {
+    for is_current in [false, true] {
+        let mut fixture = Fixture::new();
+        fixture.role.env.current_until_ms = 0;
+        fixture.receive(b"INCR n\r\n");
+        fixture.role.stop(&mut fixture.ring);
+        assert!(submitted(&mut fixture).is_empty());
+        let until_ms = if is_current { 2000 } else { 0 };
+        fixture.role.env.shared.raft.current_until_ms.store(until_ms, Relaxed);
+        fixture.role.set_now(Now { monotonic_ms: 1500, ..Now::default() });
+        fixture.role.resume_due(&mut fixture.ring);
+        assert_eq!(submitted(&mut fixture).is_empty(), !is_current);
+        // A client is closed once it has all its replies.
+        assert_eq!(fixture.ring.is_live(fixture.connection), is_current);
+    }
+}
+
+#[test]
 fn a_half_close_keeps_a_held_write_and_a_timeout_drops_it() {
     for (monotonic_ms, runs) in [(1, true), (2000, false)] {
         let mut fixture = Fixture::new();
