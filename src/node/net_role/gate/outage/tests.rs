@@ -68,7 +68,7 @@ fn a_stopping_node_runs_a_held_write_only_once_its_users_are_current() {
         fixture.role.resume_due(&mut fixture.ring);
         assert_eq!(submitted(&mut fixture).is_empty(), !is_current);
         // A client is closed once it has all its replies.
-        assert_eq!(fixture.ring.is_live(fixture.connection), is_current);
+        assert_eq!(fixture.ring.output(fixture.connection).is_some(), is_current);
     }
 }
 
