@@ -18,8 +18,9 @@ pub enum AccessError {
     #[error(
         "{0} is not a loopback address, and the default user has no password, so protected mode \
          would keep the nodes from connecting to each other. Add '--requirepass PASSWORD' to all \
-         nodes, or give 'user default' a password if you define that user. On a trusted network, \
-         you can add '--protected-mode no' instead"
+         nodes, or give 'user default' a password if you define that user. In a running cluster, \
+         give the clients the password first. On a trusted network, you can add \
+         '--protected-mode no' instead"
     )]
     NoPassword(HostPort),
     #[error("{UNMARKED_CERTIFICATE}")]
@@ -191,7 +192,8 @@ mod tests {
             "--init --shard b --shard-seeds 10.0.0.2:5001",
         ] {
             let check = |more| config(&format!("--bind 10.0.0.1 {peers} {more}")).check_access();
-            assert!(check("").unwrap_err().to_string().contains("--requirepass"), "{peers}");
+            let error = check("").unwrap_err().to_string();
+            assert!(error.contains("--requirepass") && error.contains("the clients"), "{error}");
             for more in [
                 "--requirepass p",
                 "--masterauth p",

@@ -118,7 +118,9 @@ impl Node {
 
 fn unreachable(address: &str, why: &Unreachable) -> Error {
     match (Mismatch::advice(&why.to_string()), why) {
-        ("", Unreachable::Foreign) => Error::Failed(format!("{address}: {why}")),
+        ("", Unreachable::Foreign | Unreachable::Denied(_)) => {
+            Error::Failed(format!("{address}: {why}"))
+        }
         ("", _) => Error::Pending(format!("{address}: {why}")),
         (advice, _) => Error::Failed(format!("{address}: {why}{advice}")),
     }

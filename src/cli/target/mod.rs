@@ -20,7 +20,7 @@ use super::warn;
 use crate::client::{Client, Reply};
 use crate::config::{ConfigError, HostPort, Settings, Tunables};
 use crate::node::overview::Dial;
-use crate::node::runtime::contact::{Credentials, Unreachable, contact, dial};
+use crate::node::runtime::contact::{Credentials, Unreachable, contact, dial, unless_denied};
 use crate::tls::{ClientOptions, Dialler};
 
 /// The ids of the arguments that hold whole addresses.
@@ -219,7 +219,7 @@ impl Target {
             Some(settings) => Credentials::of(settings),
             None => Credentials { user, password, ..Credentials::default() },
         };
-        Ok(login.command().map(|command| client.call(&command)).transpose()?)
+        login.command().map(|command| unless_denied(client.call(&command)?)).transpose()
     }
 
     /// [`Self::connect`], for a survey's threads.

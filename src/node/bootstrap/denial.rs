@@ -12,8 +12,9 @@ pub fn explain(failure: &str, credentials: &Credentials) -> Option<String> {
     let advice = match failure.split(' ').next() {
         Some("DENIED") => {
             return Some(
-                "its default user has no password, so protected mode refuses other machines; give \
-                 all nodes the same requirepass, or 'protected-mode no' on a trusted network"
+                "its default user has no password, so protected mode refuses other machines; run \
+                 'CONFIG SET requirepass PASSWORD' on its machine, and give all nodes the same \
+                 requirepass, or 'protected-mode no' on a trusted network"
                     .to_owned(),
             );
         }

@@ -266,7 +266,7 @@ impl Attempt {
 
     fn ask(&self, address: &str) -> Answer {
         let JoinRequest { candidate, credentials, .. } = &self.request;
-        match candidate.find_conflict(address, credentials, TIMEOUT) {
+        match candidate.find_conflict(address, &self.shared.client_address, credentials, TIMEOUT) {
             Ok(Some(conflict)) => return Answer::Conflict(conflict),
             // Asking again would only double the wait. Other failures are explained below.
             Err(error @ Unreachable::Silent) => return Answer::Unreachable(error.to_string()),

@@ -15,6 +15,7 @@ use crate::engine::command::{CommandId, NodeCommand, resolve, spec};
 use crate::engine::state::acl::{Acl, CallSite, Denial, Denied, full_name};
 use crate::engine::state::script_log::ScriptDenial;
 use crate::node::runtime::shared::fill_randomly;
+use crate::node::runtime::users::with_default_user;
 
 /// The default and maximum length in bits of a password from ACL GENPASS.
 const PASSWORD_BITS: i64 = 256;
@@ -212,7 +213,7 @@ fn load(view: &NodeView<'_>) -> Result<Outcome, CommandError> {
         )));
     }
     let mut argv = vec![b"raft.acl".to_vec(), b"load".to_vec()];
-    argv.extend(Acl::lines(&users));
+    argv.extend(Acl::lines(&with_default_user(users, view.users, view.settings)));
     Ok(Outcome::ThroughLog(argv))
 }
 

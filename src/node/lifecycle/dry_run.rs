@@ -21,6 +21,9 @@ use crate::shard::{self, Shard};
 /// Timeout for connecting to a node, and for each request.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
+const ROTATION: &str = ". To rotate the cluster secret, set it on all nodes to 'OLD NEW', then to \
+    'NEW OLD', then to 'NEW'";
+
 #[derive(Debug, thiserror::Error)]
 pub enum DryRunError {
     #[error(transparent)]
@@ -32,11 +35,10 @@ pub enum DryRunError {
     )]
     Login { address: String, reply: String, user: String },
     #[error(
-        "this node could not join: peer authentication with {address} failed ({reason}). To \
-         rotate the cluster secret, set it on all nodes to 'OLD NEW', then to 'NEW OLD', then to \
-         'NEW'"
+        "this node could not join: peer authentication with {address} failed ({reason}){}",
+        if *.has_secret { ROTATION } else { "" }
     )]
-    PeerAuth { address: String, reason: Unreachable },
+    PeerAuth { address: String, reason: Unreachable, has_secret: bool },
     #[error(
         "this node could not load the data: the cluster holds {} MB, but the memory limit leaves \
          room for {} MB; raise the limit, or delete data first", .data >> 20, .room >> 20
@@ -86,17 +88,23 @@ pub fn run(mut config: NodeConfig) -> Result<String, DryRunError> {
     };
     // The seeds come first, because DNS may have stale answers for all the others.
     let addresses = config.seeds.iter().chain(others).map(ToString::to_string);
-    let mut rejection = None;
-    for address in addresses.chain([config.client_address.clone()]) {
+    let (own, mut rejection) = (&config.client_address, None);
+    for address in addresses.chain([own.clone()]) {
         match ask(&address, &credentials) {
             Answer::Member(data) if data > room => {
                 return Err(DryRunError::DataTooLarge { data, room });
             }
             Answer::Member(_) => {
-                match candidate.find_conflict(&address, &credentials, TIMEOUT) {
+                match candidate.find_conflict(&address, own, &credentials, TIMEOUT) {
                     Ok(None) => {}
                     Ok(Some(conflict)) => return Err(DryRunError::Conflict(conflict)),
                     Err(_) => continue,
+                }
+                // The process that this one replaces accepts it only as a local client.
+                if address == *own
+                    && let Some(denied @ DryRunError::Denied(..)) = rejection
+                {
+                    return Err(denied);
                 }
                 check_shard(&config, &address, &credentials)?;
                 if others.is_empty() && candidate.has_password(&credentials) {
@@ -125,11 +133,12 @@ fn ask(address: &str, credentials: &Credentials) -> Answer {
             return Ok((Reply::Error(why), Reply::Nil));
         }
         // Only a node may send the first command, so it is what tests the credentials.
-        Ok((client.call(&["RAFT.CLUSTER", "STATE"])?, client.call(&["INFO", "memory"])?))
+        let state = contact::unless_denied(client.call(&["RAFT.CLUSTER", "STATE"])?)?;
+        Ok((state, client.call(&["INFO", "memory"])?))
     });
     let address = address.to_owned();
     match replies {
-        Ok((Reply::Error(reply), _)) if reply.starts_with("DENIED") => {
+        Err(Unreachable::Denied(reply)) => {
             let reason = denial::explain(&reply, credentials).unwrap_or(reply);
             Answer::Rejects(DryRunError::Denied(address, reason))
         }
@@ -144,7 +153,10 @@ fn ask(address: &str, credentials: &Credentials) -> Answer {
             Answer::Nothing
         }
         Err(Unreachable::Other(error)) if error.raw_os_error().is_some() => Answer::Nothing,
-        Err(reason) => Answer::Rejects(DryRunError::PeerAuth { address, reason }),
+        Err(reason) => {
+            let has_secret = credentials.locks.keys().proof_name() == "secret";
+            Answer::Rejects(DryRunError::PeerAuth { address, reason, has_secret })
+        }
     }
 }
 
@@ -221,4 +233,13 @@ fn is_login_error(reply: &str) -> bool {
 fn data_bytes(info: &Reply) -> u64 {
     let Reply::Bulk(text) = info else { return 0 };
     Info::parse(&String::from_utf8_lossy(text)).number("used_memory").unwrap_or(0)
+}
+
+#[test]
+fn rotation_is_advised_only_with_a_secret() {
+    for has_secret in [false, true] {
+        let (address, reason) = ("a:1".to_owned(), Unreachable::Closed);
+        let text = DryRunError::PeerAuth { address, reason, has_secret }.to_string();
+        assert_eq!(text.contains("rotate the cluster secret"), has_secret, "{text}");
+    }
 }

@@ -57,6 +57,9 @@ pub enum Unreachable {
     Closed,
     #[error("it speaks another protocol; check that this is its client port")]
     Foreign,
+    /// The reply of protected mode.
+    #[error("{0}")]
+    Denied(String),
     #[error("{0}")]
     Other(io::Error),
 }
@@ -119,11 +122,13 @@ pub(crate) fn dial(
     tls: Option<&Dialler>,
     timeout: Duration,
 ) -> Result<Client, Unreachable> {
-    block_on(open_any(address, |found| Client::open(found, timeout, tls, host_of(address))))
+    let host = host_of(address);
+    let open = |found| async move { Ok(Client::open(found, timeout, tls, host).await?) };
+    block_on(open_any(address, open))
 }
 
 /// Resolves `address`, and tries its IP addresses in turn.
-async fn open_any<T: Transport, F: Future<Output = Result<T, ClientError>>>(
+async fn open_any<T: Transport, F: Future<Output = Result<T, Unreachable>>>(
     address: &str,
     open: impl Fn(SocketAddr) -> F,
 ) -> Result<T, Unreachable> {
@@ -135,7 +140,8 @@ async fn open_any<T: Transport, F: Future<Output = Result<T, ClientError>>>(
             Ok(client) => return Ok(client),
             // That nothing listens at the name's other addresses would hide the cause.
             Err(_) if matches!(&failure, Unreachable::Other(it) if is_rejection(it)) => {}
-            Err(error) => failure = error.into(),
+            Err(_) if matches!(failure, Unreachable::Denied(_)) => {}
+            Err(error) => failure = error,
         }
     }
     Err(failure)
@@ -188,13 +194,22 @@ async fn open<T: Transport>(
     host: &str,
     credentials: &Credentials,
     timeout: Duration,
-) -> Result<T, ClientError> {
+) -> Result<T, Unreachable> {
     let mut client: T = connect_over(address, host, &credentials.locks.keys(), timeout).await?;
     if let Some(command) = credentials.command() {
         // A server without a password replies with an error, but still serves the next requests.
-        client.request(&Vec::from_iter(command.into_iter().map(raw::bytes))).await?;
+        unless_denied(client.request(&Vec::from_iter(command.into_iter().map(raw::bytes))).await?)?;
     }
     Ok(client)
+}
+
+/// Checks the reply to a login. Protected mode closes the connection after its one reply, so no
+/// later request would show the cause.
+pub(crate) fn unless_denied(reply: Reply) -> Result<Reply, Unreachable> {
+    match reply {
+        Reply::Error(text) if text.starts_with("DENIED ") => Err(Unreachable::Denied(text)),
+        reply => Ok(reply),
+    }
 }
 
 /// Sends one request to the node at an address; returns its reply.

@@ -7,7 +7,8 @@ use std::sync::{Mutex, PoisonError};
 
 use crate::config::raw;
 use crate::engine::base::reply::Reply;
-use crate::engine::state::acl::{Denied, Seed};
+use crate::engine::state::acl::{Acl, DEFAULT_USER, Denied, Seed, hash_of};
+use crate::node::runtime::settings::SharedSettings;
 use crate::numbers::Millis;
 
 use crate::config::acl_file::UserLines;
@@ -48,6 +49,30 @@ impl OwnUsers {
     pub fn seed(&self, requirepass: &str, all_channels: bool) -> Seed {
         Seed { requirepass: raw::bytes(requirepass), all_channels, users: self.lines.clone() }
     }
+}
+
+/// Adds the default user with `requirepass` to the lines of an ACL file that lacks that user, as a
+/// start does. Otherwise ACL LOAD would remove the password.
+pub(crate) fn with_default_user(
+    mut lines: UserLines,
+    current: &Acl,
+    settings: &SharedSettings,
+) -> UserLines {
+    // After a rotation, one of the two is revoked, and must stay so.
+    let known = [settings.configured("requirepass"), Some(settings.get("requirepass"))];
+    let known = known.iter().flatten().filter(|it| !it.is_empty()).map(|it| raw::bytes(it));
+    if let Some(password) = known.min_by_key(|it| !current.default_user().admits(it))
+        && lines.iter().all(|(name, _)| name != DEFAULT_USER)
+    {
+        // Nodes learn their login only from the plain form, but a line is split at whitespace.
+        let rule = match password.iter().any(u8::is_ascii_whitespace) {
+            true => [b"#", &hash_of(&password)[..]].concat(),
+            false => [b">", &password[..]].concat(),
+        };
+        let rules = [&b"on"[..], &rule, b"~*", b"&*", b"+@all"];
+        lines.push((DEFAULT_USER.to_vec(), rules.map(<[u8]>::to_vec).into()));
+    }
+    lines
 }
 
 /// The denied commands and logins of this node's clients, newest first.

@@ -18,7 +18,7 @@ use crate::engine::state::sharding::Standing;
 use crate::error_code::ErrorCode;
 use crate::node::bootstrap::denial;
 use crate::node::runtime::bus::{Bus, Traffic};
-use crate::node::runtime::contact::{Credentials, Unreachable, contact_over};
+use crate::node::runtime::contact::{Credentials, Unreachable, contact_over, unless_denied};
 use crate::node::runtime::mailbox::ToNet;
 use crate::node::runtime::settings::SharedSettings;
 use crate::node::runtime::shared::Shared;
@@ -329,7 +329,7 @@ impl<T: Transport> ShardLink<T> {
         for command in credentials.iter().filter_map(Credentials::command) {
             let argv: Vec<Vec<u8>> = command.into_iter().map(raw::bytes).collect();
             // If all are rejected, the first request fails unless the node needs no password.
-            if matches!(client.request(&argv).await?, Reply::Simple(_)) {
+            if matches!(unless_denied(client.request(&argv).await?)?, Reply::Simple(_)) {
                 break;
             }
         }
@@ -356,7 +356,8 @@ impl ShardLink {
 
 /// A proxy closes the connection if nothing listens behind it.
 fn may_hide_a_node(why: &Unreachable) -> bool {
-    !why.is_absence() && !matches!(why, Unreachable::Closed | Unreachable::Foreign)
+    use Unreachable::{Closed, Denied, Foreign};
+    !why.is_absence() && !matches!(why, Closed | Denied(_) | Foreign)
 }
 
 fn is_denied(error: &str) -> bool {

@@ -162,6 +162,67 @@ fn a_restart_with_edited_users_is_refused_until_the_cluster_has_the_edit() {
 }
 
 #[test]
+fn an_outdated_configuration_rejoins_while_another_member_has_it() {
+    let site = Site::new();
+    let file = |position: usize| format!("{}/{position}.acl", site.folder);
+    (0..3).for_each(|it| fs::write(file(it), "user app on >a\n").unwrap());
+    let options = |position, ports: &[u16]| {
+        let users = format!("--aclfile {} --requirepass pw", file(position));
+        format!("--layout folded --peers {} {users}", addresses(ports))
+    };
+    let mut cluster = Cluster::plan(3, options).spawned();
+    let ports = cluster.ports();
+    ports.iter().copied().for_each(wait_until_protected);
+    let mut admin = Client::connect(ports[0]);
+    assert_eq!(admin.call("AUTH pw"), Value::ok());
+    assert_eq!(admin.call("ACL SETUSER new on >n"), Value::ok());
+    let mut restart = |position: usize, is_updated: bool| {
+        if is_updated {
+            fs::write(file(position), "user app on >a\nuser new on >n\n").unwrap();
+        }
+        cluster[position].stop();
+        cluster[position].spawn();
+        wait_until_protected(ports[position]);
+    };
+    restart(0, true);
+    restart(2, false);
+    restart(1, true);
+    // The node's own running process does not vouch for it.
+    let text = refusal(&format!("node --port {} {} --dry-run", ports[2], options(2, &ports)));
+    let (advice, command) = (text.find("the same users"), text.find("ACL DELUSER new"));
+    assert!(advice.is_some() && advice < command, "{text}");
+}
+
+#[test]
+fn acl_load_keeps_requirepass_unless_the_file_defines_the_default_user() {
+    let (site, port) = (Site::new(), free_ports(1));
+    let users = format!("{}/users.acl", site.folder);
+    fs::write(&users, "user app on >a\n").unwrap();
+    let options = format!("--layout folded --init-now --aclfile {users} --requirepass pw");
+    let _node = start_node(port, &options);
+    wait_until_protected(port);
+    let mut admin = Client::connect(port);
+    assert_eq!(admin.call("AUTH pw"), Value::ok());
+    let at_start = admin.call("ACL LIST");
+    assert_eq!(admin.call("ACL LOAD"), Value::ok());
+    assert_eq!(admin.call("ACL LIST"), at_start);
+    // A revoked password does not come back.
+    for password in ["rotated", "two words"] {
+        let set = admin.call_argv(&[b"CONFIG", b"SET", b"requirepass", password.as_bytes()]);
+        let before = admin.call("ACL LIST");
+        assert_eq!([set, admin.call("ACL LOAD")], [Value::ok(), Value::ok()]);
+        assert_eq!(admin.call("ACL LIST"), before);
+    }
+    assert_eq!(admin.call_argv(&[b"CONFIG", b"SET", b"requirepass", b""]), Value::ok());
+    assert_eq!(admin.call("ACL LOAD"), Value::ok());
+    assert_eq!(admin.call("ACL LIST"), at_start);
+
+    fs::write(&users, "user default on nopass ~* &* +@all\n").unwrap();
+    assert_eq!(admin.call("ACL LOAD"), Value::ok());
+    assert_eq!(Client::connect(port).call("GET k"), Value::Null);
+}
+
+#[test]
 fn only_a_marked_certificate_replaces_the_password() {
     let (site, port) = (Site::new(), free_ports(2));
     let _node = site.start(port, "--layout folded --tls-cluster yes --requirepass pw");

@@ -56,7 +56,41 @@ fn a_node_that_would_refuse_the_peers_or_clients_of_its_cluster_exits() {
         let join = format!("--join {}:{PORT} {options}", places.address(0));
         let (is_ok, text) = run_tool("timeout", &format!("60 ip {}", node(&places, 1, &join)));
         assert!(!is_ok && text.contains("add '--protected-mode no'"), "{options}: {text}");
+        assert!(text.contains("the clients"), "{options}: {text}");
     }
+}
+
+#[test]
+fn other_machines_report_the_denial_and_the_nodes_own_can_set_a_password_again() {
+    let _permit = permit::light();
+    let Some(places) = Namespaces::new(Ipv4Addr::new(10, 91, 0, 1), 2) else { return };
+    let (folder, first) = (Scratch::new("denied"), places.address(0));
+    let peers = format!("--peers {first}:{PORT},{}:{PORT}", places.address(1));
+    let options = format!("{peers} --requirepass pw");
+    let [_first, second] = [0, 1].map(|it| Process::start("ip", &node(&places, it, &options)));
+    let tool = |place, name: &str, rest: &str| {
+        let command = format!("{} {name} -h {first} -p {PORT} -a pw {rest}", binary());
+        run_tool("ip", &format!("netns exec {} {command}", places.name(place))).1
+    };
+    let dry_run = |it: &str| run_tool("ip", &node(&places, 1, &format!("{it} --dry-run"))).1;
+    wait::until_true("a write", LONG, || tool(1, "call", "SET k v").trim() == "OK");
+    // The last argument is empty.
+    assert_eq!(tool(1, "call", "CONFIG SET requirepass ").trim(), "OK");
+    for text in [tool(1, "call", "PING"), tool(1, "backup", &format!("{folder}/saved"))] {
+        assert!(text.contains(DENIED), "{text}");
+    }
+    let text = dry_run(&format!("{peers} --masterauth pw"));
+    assert!(text.contains("protected mode refuses"), "{text}");
+
+    assert!(tool(0, "call", "CONFIG SET requirepass pw").contains("OK"));
+    assert_eq!(tool(1, "call", "GET k").trim(), "v");
+
+    assert_eq!(tool(1, "call", "CONFIG SET requirepass ").trim(), "OK");
+    drop(second);
+    let text = dry_run(&options);
+    assert!(text.contains("protected mode refuses") && !text.contains("secret"), "{text}");
+    let second = Process::start("ip", &node(&places, 1, &options));
+    wait::until_true("the cause", LONG, || second.complaints().contains("protected mode refuses"));
 }
 
 #[test]

@@ -3,6 +3,7 @@
 //! A cluster keeps its users through a rolling restart, so a removed user or a replaced password
 //! would stay valid. A mere difference from the cluster proves nothing, because ACL SETUSER makes
 //! one too. So a member reports the users of its own configuration, which shows what was edited.
+//! It does not show which side is newer, so a configuration that any member runs with is accepted.
 
 use crate::client::{Client, Reply};
 use crate::cold_sort::ColdSort;
@@ -10,17 +11,20 @@ use crate::config::acl_file::UserLines;
 use crate::config::{Settings, raw};
 use crate::engine::base::reply::Reply as Output;
 use crate::engine::state::acl::{Acl, DEFAULT_USER, Seed, Selector, User};
+use crate::node::overview::{Info, connected_nodes};
 use crate::node::runtime::contact::Unreachable;
 use crate::node::runtime::settings::SharedSettings;
 use crate::node::runtime::shared::Shared;
 
+const REQUEST: [&str; 2] = ["RAFT.CLUSTER", "USERS"];
+
 /// An edit that the cluster would ignore.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "this node's configuration {what} the user '{user}', but a restart does not change the users \
-     of a running cluster. First run '{command}' on a running node, or ACL LOAD on one that has \
-     the new ACL file (on shards: through 'mayfly shard apply'). If you meant no change, give this \
-     node the same users as the others"
+    "compared with the other nodes, this node's configuration {what} the user '{user}', and a \
+     restart does not change the users of a running cluster. Either give this node the same users \
+     as the others, or change the cluster first: run '{command}' on a running node, or ACL LOAD on \
+     one that has this node's ACL file (on shards: through 'mayfly shard apply')"
 )]
 pub struct Edit {
     what: &'static str,
@@ -56,10 +60,29 @@ impl Configured {
         Some(Self { users: Acl::seed(&seed).ok()?, default_user })
     }
 
-    /// Asks a member. Releases before 0.9 reply with an error, and so show none.
-    pub fn ignored_edit(&self, member: &mut Client) -> Result<Option<Edit>, Unreachable> {
-        let Reply::Array(rows) = member.call(&["RAFT.CLUSTER", "USERS"])? else { return Ok(None) };
-        Ok(rows.iter().filter_map(parse).find_map(|[before, now]| self.edit(&before, &now)))
+    /// The edit that the member at `address` shows, if all other members that can tell show one
+    /// too. The process at `own` does not count, since this one replaces it.
+    pub fn ignored_edit(
+        &self,
+        address: &str,
+        own: &str,
+        connect: impl Fn(&str) -> Result<Client, Unreachable>,
+    ) -> Result<Option<Edit>, Unreachable> {
+        let mut member = connect(address)?;
+        let Some(edit) = self.shown_by(&member.call(&REQUEST)?) else { return Ok(None) };
+        let Reply::Bulk(text) = member.call(&["INFO", "raft"])? else { return Ok(Some(edit)) };
+        let info = Info::parse(&String::from_utf8_lossy(&text));
+        let is_in_use = connected_nodes(&info)
+            .filter(|other| other != address && other != own)
+            .filter_map(|other| connect(&other).ok()?.call(&REQUEST).ok())
+            .any(|reply| can_tell(&reply) && self.shown_by(&reply).is_none());
+        Ok((!is_in_use).then_some(edit))
+    }
+
+    /// Releases before 0.9 reply with an error, and so show none.
+    fn shown_by(&self, reply: &Reply) -> Option<Edit> {
+        let Reply::Array(rows) = reply else { return None };
+        rows.iter().filter_map(parse).find_map(|[before, now]| self.edit(&before, &now))
     }
 
     /// `before` is a user in the member's configuration, and `now` the same one in the cluster.
@@ -80,14 +103,23 @@ impl Configured {
                     true => "CONFIG SET requirepass PASSWORD".to_owned(),
                     false => format!("ACL SETUSER {user} resetpass >PASSWORD"),
                 };
-                ("changes the password of", command)
+                ("has other passwords for", command)
             }
             Some(own) if rights(own) != rights(before) && rights(now) == rights(before) => {
-                ("changes the permissions of", reset)
+                ("has other permissions for", reset)
             }
             Some(_) => return None,
         };
         Some(Edit { what, user, command })
+    }
+}
+
+/// A member that is still joining lists no users, and one that refuses this node says nothing.
+fn can_tell(reply: &Reply) -> bool {
+    match reply {
+        Reply::Array(rows) => !rows.is_empty(),
+        Reply::Error(text) => text.contains("RAFT.CLUSTER supports"),
+        _ => false,
     }
 }
 
@@ -172,15 +204,24 @@ fn only_an_edit_that_the_cluster_lacks_is_a_conflict() {
         ("on >a +@all", "on >a +get", "on >a +get", None),
         ("on >a", "on >b", "", Some("lacks")),
         ("on >a", "on >b", "off >a", Some("disables")),
-        ("on >a", "on >a", "on >b", Some("changes the password of")),
-        ("on >a", "on >b", "on >c", Some("changes the password of")),
-        ("on >a >b", "on >a >b", "on >b", Some("changes the password of")),
-        ("on nopass", "on nopass", "on >a", Some("changes the password of")),
-        ("on >a +@all", "on >b +@all", "on >a +get", Some("changes the permissions of")),
+        ("on >a", "on >a", "on >b", Some("has other passwords for")),
+        ("on >a", "on >b", "on >c", Some("has other passwords for")),
+        ("on >a >b", "on >a >b", "on >b", Some("has other passwords for")),
+        ("on nopass", "on nopass", "on >a", Some("has other passwords for")),
+        ("on >a +@all", "on >b +@all", "on >a +get", Some("has other permissions for")),
     ] {
         let configured = Configured { users: users(own), default_user: DefaultUser::Nothing };
         let [old, current] = [before, now].map(|it| User::clone(users(it).get(b"app").unwrap()));
         let found = configured.edit(&old, &current).map(|it| it.what);
         assert_eq!(found, expected, "{before} | {now} | {own}");
+    }
+}
+
+#[test]
+fn an_older_member_counts_but_not_one_that_is_joining_or_refuses() {
+    let error = |text: &str| Reply::Error(text.to_owned());
+    assert!(can_tell(&error("RAFT.CLUSTER supports INIT / JOIN / FORCE-RECOVER only")));
+    for reply in [Reply::Array(Vec::new()), error("NOAUTH no"), error("DENIED no")] {
+        assert!(!can_tell(&reply), "{reply:?}");
     }
 }

@@ -37,10 +37,10 @@ pub enum Conflict {
     Password,
     #[error(
         "the cluster serves other machines without a password, and this node would refuse them, \
-         because protected-mode is on by default. Run 'CONFIG SET requirepass PASSWORD' on a \
-         running node (on shards: 'mayfly shard apply CONFIG SET requirepass PASSWORD'), and add \
-         '--requirepass PASSWORD' to all nodes. On a trusted network, add '--protected-mode no' \
-         instead"
+         because protected-mode is on by default. Give the clients a password first. Then run \
+         'CONFIG SET requirepass PASSWORD' on a running node (on shards: 'mayfly shard apply \
+         CONFIG SET requirepass PASSWORD'), and add '--requirepass PASSWORD' to all nodes. On a \
+         trusted network, add '--protected-mode no' instead"
     )]
     ProtectedMode,
     #[error("{UNMARKED_CERTIFICATE}")]
@@ -68,10 +68,11 @@ impl Candidate {
     }
 
     /// Asks the node at `address`. One that has no cluster or rejects the credentials shows no
-    /// conflict, and does not admit this node either.
+    /// conflict, and does not admit this node either. `own` is this node's address.
     pub fn find_conflict(
         &self,
         address: &str,
+        own: &str,
         credentials: &Credentials,
         timeout: Duration,
     ) -> Result<Option<Conflict>, Unreachable> {
@@ -88,7 +89,8 @@ impl Candidate {
             return Ok(Some(Conflict::Certificate));
         }
         if let Some(users) = &self.users
-            && let Some(edit) = users.ignored_edit(&mut connect()?)?
+            && let Some(edit) =
+                users.ignored_edit(address, own, |it| contact(it, credentials, timeout))?
         {
             return Ok(Some(Conflict::Users(edit)));
         }

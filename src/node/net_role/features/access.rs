@@ -41,10 +41,10 @@ pub(crate) fn tls_gate(kind: ListenerKind, local: SocketAddr, env: &Env) -> Gate
 pub(crate) fn protected_mode_denies(session: &Session, users: &Users, env: &Env) -> bool {
     // The discovery port may have a password of its own, or explicitly none.
     let is_open = |kind| users.for_listener(kind).default_user().admits_anyone();
-    env.settings.protected_mode
-        && !session.peer.ip().to_canonical().is_loopback()
-        && is_open(ListenerKind::Data)
-        && is_open(session.face)
+    // A node that is not bound to loopback sees its own machine's clients at its own address.
+    let source = session.peer.ip().to_canonical();
+    let is_local = source.is_loopback() || source == session.local.ip().to_canonical();
+    env.settings.protected_mode && !is_local && is_open(ListenerKind::Data) && is_open(session.face)
 }
 
 /// Sends an error and closes the connection.

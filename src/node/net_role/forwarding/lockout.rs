@@ -7,6 +7,7 @@ use crate::engine::base::pools::Kind;
 use crate::engine::state::acl::{Acl, AddedPasswords, working_bytes};
 use crate::node::net_role::env::Env;
 use crate::node::runtime::login::is_lockout;
+use crate::node::runtime::users::with_default_user;
 use crate::node::session::is_keyword;
 
 use super::Forwarding;
@@ -45,6 +46,7 @@ impl Forwarding {
                 after.remove_users(names).is_ok()
             }
             _ => read_file(&env.shared.users.file).is_ok_and(|lines| {
+                let lines = with_default_user(lines, users, settings);
                 lines.iter().for_each(|(name, rules)| added.note(name, rules));
                 after.replace_users(&lines).is_ok()
             }),
