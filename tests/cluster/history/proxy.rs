@@ -7,11 +7,11 @@
 //! not required.
 //!
 //! The source is identified by the node name in the connection's first bytes: a peer's HELLO, or a
-//! joining node's RAFT.NODE ADD. RAFT.NODE ENDS has no name, and always gets through. Neither have
-//! RAFT.SHARD, RAFT.FORWARD and SCRIPT, so all [other shards](Network::other_shards) count as one
-//! node.
+//! joining node's RAFT.NODE ADD. RAFT.NODE ENDS and the INFO before a join have no name, and always
+//! get through. Neither have RAFT.SHARD, RAFT.FORWARD and SCRIPT, so all [other
+//! shards](Network::other_shards) count as one node.
 
-use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
+use std::io::{self, ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
@@ -250,14 +250,18 @@ fn serve(shared: &Arc<Shared>, mut near: TcpStream, called: usize, port: u16) ->
     Some(())
 }
 
-/// Forwards a single request and its reply, whatever the passages are.
+/// Forwards requests and their replies, whatever the passages are.
 fn pass_through(mut near: TcpStream, port: u16, request: &[u8]) -> Option<()> {
     let mut far = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).ok()?;
     far.set_read_timeout(Some(GREETING_TIME)).ok()?;
     far.write_all(request).ok()?;
-    let mut reply = String::new();
-    BufReader::new(far).read_line(&mut reply).ok()?;
-    near.write_all(reply.as_bytes()).ok()
+    let (mut requests, mut server) = (near.try_clone().ok()?, far.try_clone().ok()?);
+    thread::spawn(move || {
+        _ = io::copy(&mut requests, &mut server);
+        server.shutdown(Shutdown::Both)
+    });
+    _ = io::copy(&mut far, &mut near);
+    near.shutdown(Shutdown::Both).ok()
 }
 
 /// Forwards one direction: from `ends.0` to `ends.1`.
@@ -346,8 +350,8 @@ fn read_hello(near: &mut TcpStream) -> Option<(String, Vec<u8>)> {
     }
 }
 
-/// Returns the name of the node that asks to join, and the bytes read to find it. A node that is
-/// shutting down gives no name.
+/// Returns the name of the node that asks to join, and the bytes read to find it. Other requests
+/// give no name.
 fn read_request(near: &mut TcpStream) -> Option<(Option<String>, Vec<u8>)> {
     let mut greeting = Vec::new();
     let mut chunk = [0; 4096];
@@ -355,12 +359,12 @@ fn read_request(near: &mut TcpStream) -> Option<(Option<String>, Vec<u8>)> {
         let count = near.read(&mut chunk).ok().filter(|count| *count > 0)?;
         greeting.extend_from_slice(&chunk[..count]);
         let text = String::from_utf8_lossy(&greeting);
-        if text.contains("\r\nENDS\r\n") && text.ends_with("\r\n") {
-            return Some((None, greeting));
-        }
         let has = |name| text.contains(&format!("\r\n{name}\r\n"));
         if ["RAFT.SHARD", "RAFT.FORWARD", "SCRIPT"].into_iter().any(has) {
             return Some((Some(OTHER_SHARDS.to_owned()), greeting));
+        }
+        if has("ENDS") || has("INFO") {
+            return Some((None, greeting));
         }
         let mut words = text.split("\r\n").skip_while(|word| *word != "SLOT").skip(2);
         // An argument is complete once another follows it.
