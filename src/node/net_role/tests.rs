@@ -60,6 +60,7 @@ impl Fixture {
         let mut role =
             NetRole::new(0, inbox, mailboxes, Arc::new(shared), settings, Now::default());
         role.env.current_until_ms = u64::MAX;
+        role.env.shared.raft.current_until_ms.store(u64::MAX, Relaxed);
         let mut ring = Ring::new(8).unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();

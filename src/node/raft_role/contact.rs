@@ -44,9 +44,18 @@ impl Contact {
     /// Call it on every tick, and in every turn while it is catching up.
     pub fn poll(&mut self, raft: &mut Raft, shared: &Shared, timeout_ms: Millis, now_ms: Millis) {
         let clock_ms = raft.request_clock_ms();
+        // A cluster's only member misses nothing, however long it stalls.
+        if raft.is_leader() && raft.configuration().members.len() == 1 {
+            if self.gap_ms.is_none() && now_ms < self.until_ms {
+                self.until_ms = Millis::MAX;
+            }
+        } else if self.until_ms == Millis::MAX {
+            self.until_ms = now_ms + timeout_ms;
+        }
         // No change waits for a node that serves no data.
         if shared.state().refusal().is_some() || !raft.may_serve() {
             (self.until_ms, self.gap_ms) = (0, Some(clock_ms));
+            shared.raft.current_until_ms.fetch_min(now_ms + timeout_ms, Release);
         }
         if now_ms >= self.until_ms {
             self.gap_ms.get_or_insert(clock_ms);

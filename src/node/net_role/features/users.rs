@@ -82,7 +82,7 @@ impl Users {
         let advances = until_ms > env.current_until_ms
             && !self.has_unchecked_logins
             && env.shared.bus.users() == self.replicated;
-        if advances { until_ms } else { env.current_until_ms }
+        if advances { until_ms } else { until_ms.min(env.current_until_ms) }
     }
 
     /// Closes the clients whose logins may have been revoked before this node accepted them. As in
