@@ -17,7 +17,7 @@ pub(crate) enum Direction {
     Back,
 }
 
-/// All 0 until the first step. Snapshots hold this type, so changing its layout needs a level.
+/// All 0 below level 9. Snapshots hold this type, so changing its layout needs a level.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Steps {
     /// The totals in each direction, because an announced number can only grow.
@@ -38,8 +38,8 @@ impl Steps {
 
     /// Records the new total of one direction at `log_ms`, and returns the step.
     pub fn add(&mut self, direction: Direction, total_ms: Millis, log_ms: Millis) -> Skew {
-        let (old_ms, backup_ms) = (self.offset_ms(), self.backup_clock_ms(log_ms));
-        self.backup_base_ms = backup_ms.saturating_sub(log_ms / 2).min(MILLIS_MAX);
+        let old_ms = self.offset_ms();
+        self.set_backup_clock(self.backup_clock_ms(log_ms), log_ms);
         match direction {
             Direction::Forward => self.forward_ms = total_ms.min(MILLIS_MAX),
             Direction::Back => self.back_ms = total_ms.min(MILLIS_MAX),
@@ -63,9 +63,15 @@ impl Steps {
     }
 
     /// The clock that dates backups. A cold start loads the latest, so it must never go back. After
-    /// a step back, it runs at half speed until the cluster clock has caught up.
+    /// a step back, or a migration from a shard with later dates, it runs at half speed until the
+    /// cluster clock has caught up.
     pub fn backup_clock_ms(&self, log_ms: Millis) -> Millis {
         self.cluster_time(log_ms).max(self.backup_base_ms + log_ms / 2)
+    }
+
+    /// Precondition: that does not set it back.
+    pub fn set_backup_clock(&mut self, backup_ms: Millis, log_ms: Millis) {
+        self.backup_base_ms = backup_ms.saturating_sub(log_ms / 2).min(MILLIS_MAX);
     }
 }
 

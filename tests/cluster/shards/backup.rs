@@ -67,6 +67,30 @@ fn a_slot_that_moves_between_two_downloads_is_saved_too() {
 }
 
 #[test]
+fn a_moved_slot_comes_from_its_new_owner_although_the_old_one_has_later_dates() {
+    let (shards, folder) = (Shards::start(2, 1), Scratch::folder("backups"));
+    shards.shards.iter().for_each(|it| it.nodes[0].wait_for_level());
+    let key = shards.key_in(0);
+    let set = |value| assert_eq!(shards.client().call(&format!("SET {key} {value}")), Value::ok());
+    // As if the first shard's clocks had been years ahead.
+    let future = "RAFT.SETTING BACKUP RESTORED 4000000000000 0";
+    assert_eq!(shards.shards[0].client(0).call(future), Value::ok());
+    set("old");
+    assert!(back_up(&shards, &folder, "").0);
+    shards.migrate(&key, 0, 1);
+    set("new");
+    assert!(back_up(&shards, &folder, "").0);
+    set("lost");
+    let line = format!("restore {folder} --yes -p {}", shards.ports(0)[0]);
+    assert!(run_tool(&binary(), &line).0);
+    assert_eq!(shards.client().call(&format!("GET {key}")), Value::bulk("new"));
+    drop(shards);
+
+    let shards = Shards::start_with(2, 1, &format!("--load {folder}"));
+    assert_eq!(shards.client().call(&format!("GET {key}")), Value::bulk("new"));
+}
+
+#[test]
 fn each_slot_comes_from_the_newest_intact_file_that_has_it() {
     let (shards, folder) = (Shards::start(2, 1), Scratch::folder("backups"));
     for value in ["deleted", "old", "new"] {

@@ -8,6 +8,7 @@
 //! MARK expires-until keys keys-total     ends each piece: the limit on expiry, and the progress
 //! command ...                            an effect, as for a Redis replica
 //! ABSOLUTE key [field]                   the deadline is a Unix time; since level 9
+//! DATE time                              the date of a backup of the source; since level 9
 //! IN database operation ...              an operation on a key outside database 0
 //! ```
 
@@ -20,6 +21,7 @@ pub const RECORDS: &[u8] = b"RECORDS";
 pub const REPLAY: &[u8] = b"REPLAY";
 pub const GRANT: &[u8] = b"GRANT";
 pub const TOKEN: &[u8] = b"TOKEN";
+pub const DATE: &[u8] = b"DATE";
 pub const MARK: &[u8] = b"MARK";
 
 /// Writes an operation whose last arguments are numbers.

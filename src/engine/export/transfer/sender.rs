@@ -4,7 +4,7 @@
 use std::mem;
 
 use super::LACKS_MEMORY;
-use super::payload::{self, GRANT, MARK, RecordSink, TOKEN};
+use super::payload::{self, DATE, GRANT, MARK, RecordSink, TOKEN};
 use crate::engine::base::bytes::SmallBytes;
 use crate::engine::base::records::CHUNK_BYTES;
 use crate::engine::base::reply::{Reply, first_reply_len};
@@ -14,6 +14,7 @@ use crate::engine::export::records::{self, Bookmark, Records, Sink};
 use crate::engine::keyspace::{EntryRef, Keyspace, Place, Visit, WalkProgress};
 use crate::engine::state::locks::{Grant, is_owned};
 use crate::engine::state::replicated::Replicated;
+use crate::level::Feature;
 use crate::numbers::Millis;
 use crate::shard::{Progress, SlotSet};
 
@@ -316,6 +317,10 @@ impl Sender {
             self.copy_locks(state)?;
         }
         payload::write(&mut self.out, &[TOKEN], &[state.locks.last_token()]);
+        if state.level.has(Feature::ClockSteps) && !self.clock.has_only_ttls {
+            let date_ms = state.history.backup_time(state.keyspace.backup_clock_ms());
+            payload::write(&mut self.out, &[DATE], &[date_ms]);
+        }
         self.mark(self.caught_up_ms);
         Ok(())
     }

@@ -16,7 +16,7 @@ use crate::engine::command::{keys_of, lookup, spec};
 use crate::engine::export::effects::Effects;
 use crate::engine::export::records::{CONTINUES, FIRST, Head, Kind, Partial};
 use crate::engine::export::transfer::LACKS_MEMORY;
-use crate::engine::export::transfer::payload::{self, GRANT, MARK, RECORDS, REPLAY, TOKEN};
+use crate::engine::export::transfer::payload::{self, DATE, GRANT, MARK, RECORDS, REPLAY, TOKEN};
 use crate::engine::handlers::Context;
 use crate::engine::keyspace::{Deadline, Keyspace, Place};
 use crate::engine::state::locks::is_owned;
@@ -172,6 +172,9 @@ impl Context<'_> {
                 .replicated
                 .locks
                 .set_last_token(self.replicated.locks.last_token().max(number(token)?)),
+            [DATE, date] if self.level.has(Feature::ClockSteps) => {
+                self.date_backups_after(number(date)?);
+            }
             [GRANT, key, owner, token, lease] => {
                 let lease_ms = unsigned(lease).ok_or(Failure::Malformed)?;
                 let end_ms = unit.now_ms.saturating_add(lease_ms).min(i64::MAX as u64);
@@ -187,6 +190,17 @@ impl Context<'_> {
             _ => self.run_effect(database, argv, 0, false)?,
         }
         Ok(())
+    }
+
+    /// A slot is restored from the latest file that has it, so this shard's backups must outrank
+    /// those of the source, whatever the two clocks have done.
+    fn date_backups_after(&mut self, date_ms: Millis) {
+        let own_ms = self.keyspace.backup_clock_ms();
+        let lag_ms = date_ms.saturating_sub(self.replicated.history.backup_time(own_ms));
+        if lag_ms > 0 {
+            let log_ms = self.keyspace.log_clock_ms();
+            self.keyspace.steps.set_backup_clock(own_ms + lag_ms + 1, log_ms);
+        }
     }
 
     /// Drops the records of released locks now, because later in the unit their keys may come back,

@@ -460,6 +460,25 @@ fn absolute_deadlines_keep_their_time_unless_the_target_has_only_ttls() {
 }
 
 #[test]
+fn a_target_dates_its_backups_after_those_of_the_source() {
+    let date = |it: &Engine| it.history.backup_time(it.keyspace.backup_clock_ms());
+    for (step_ms, has_only_ttls) in [(3_600_000, false), (3_600_000, true), (0, false)] {
+        let mut shards = Shards::new();
+        shards.a.step_clock(Direction::Forward, step_ms);
+        shards.a.step_clock(Direction::Back, step_ms);
+        let mut transfer = Transfer::new(shards);
+        let clock = TargetClock { skew: Skew(0), has_only_ttls };
+        transfer.sender = transfer.sender.with_clock(clock);
+        let source_ms = date(&transfer.shards.a);
+        let target = transfer.complete();
+        match step_ms > 0 && !has_only_ttls {
+            true => assert!(date(&target) > source_ms),
+            false => assert!(target.keyspace.steps.is_empty()),
+        }
+    }
+}
+
+#[test]
 fn a_target_whose_clock_is_ahead_keeps_a_key_that_the_source_still_serves() {
     let mut transfer = Transfer::after(&[]);
     let clock = TargetClock { skew: Skew(20_000), has_only_ttls: false };
