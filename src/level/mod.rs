@@ -307,7 +307,8 @@ pub enum Feature {
     /// CLIENT PAUSE also holds on a member that joins or returns during the pause.
     ReplicatedPause,
     /// The cluster clock steps with those of a majority of the voters. TTLs then keep their length,
-    /// and absolute deadlines their time.
+    /// and absolute deadlines their time. RESTORE has the option LEASE, and a migration passes on
+    /// the date of the source's backups.
     ClockSteps,
 }
 

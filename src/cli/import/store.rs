@@ -58,6 +58,13 @@ impl Request {
         self
     }
 
+    /// Makes a RESTORE of a lock keep its deadline a lease.
+    pub fn keeping_lease(mut self, part: &Part, level: Level) -> Self {
+        let applies = part.is_lease && level.has(Feature::ClockSteps);
+        self.arguments.extend(applies.then(|| b"LEASE".to_vec()));
+        self
+    }
+
     /// Lets a RESTORE that was refused for lack of memory go slightly beyond the limit. Returns
     /// whether that has changed it.
     pub fn allow_overshoot(&mut self, why: &str, level: Level) -> bool {

@@ -164,7 +164,8 @@ impl<'t, 'a> Writer<'t, 'a> {
         }
         let deadline_ms = part.deadline_ms.unwrap_or(0);
         let request = Request::store(part, &part.key, deadline_ms, self.replaces);
-        self.batch.push(request.keeping_lock(self.target.level).sized(self.target.level));
+        let level = self.target.level;
+        self.batch.push(request.keeping_lock(level).keeping_lease(part, level).sized(level));
         self.batch_bytes += part.key.len() + part.payload.len();
         Ok(())
     }

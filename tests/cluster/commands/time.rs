@@ -9,7 +9,7 @@ use crate::clock::WallClock;
 use crate::cluster::{Cluster, Layout, Node, check_digests, check_same_digests};
 use crate::data::backup::{Folder, send};
 use crate::permit;
-use crate::process::{binary, free_ports};
+use crate::process::{binary, free_ports, run_tool};
 use crate::wait::{self, LONG};
 
 /// A node with a wall clock of its own.
@@ -209,6 +209,38 @@ fn a_backup_is_loaded_at_the_time_of_the_majority_and_its_deadlines_are_absolute
     }
     step_all(&nodes, -600);
     check_absolute(&mut nodes[0].node.client(), end);
+}
+
+#[test]
+fn a_restored_lease_keeps_its_length() {
+    let _permit = permit::light();
+    let folder = Folder::new();
+    let option = format!(" --load {}", folder.0);
+    let mut nodes = start_with([0; 3], [option.as_str(); 3]);
+    nodes[0].node.wait_for_level();
+    let mut client = nodes[0].node.client();
+    send(&mut client, &["SET session v EX 30000"]);
+    let end = number(&mut client, "PEXPIRETIME session");
+    number(&mut client, "LOCK fence ann 3000000");
+    folder.save(nodes[0].node.port, "");
+    let check = |nodes: &[Skewed], skew| {
+        let mut client = nodes[0].node.client();
+        let before = number(&mut client, "TTL fence");
+        step_all(nodes, skew);
+        assert_eq!(client.call("LOCK fence bob 1000"), Value::Null);
+        assert!((0..100).contains(&(before - number(&mut client, "TTL fence"))));
+        assert_eq!(number(&mut client, "PEXPIRETIME session"), end);
+    };
+    nodes.iter_mut().for_each(|it| it.node.kill());
+    nodes.iter_mut().for_each(|it| it.node.spawn());
+    nodes.iter().for_each(|it| it.node.wait_ready());
+    check(&nodes, 3600);
+
+    step_all(&nodes, 0);
+    let line = format!("restore {} --flush --yes -p {}", folder.0, nodes[0].node.port);
+    let (success, output) = run_tool(&binary(), &line);
+    assert!(success, "{output}");
+    check(&nodes, 3600);
 }
 
 #[test]

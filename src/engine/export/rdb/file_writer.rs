@@ -6,6 +6,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use crate::cold_sort::ColdSort;
 use crate::engine::base::rdb::{
     FieldDeadlines, OVERSIZED_BYTES, VERSION, VERSION_EXPIRING, VERSION_VALKEY, Window, Writer,
     crc64, kind,
@@ -13,10 +14,10 @@ use crate::engine::base::rdb::{
 use crate::engine::base::settings::Settings;
 use crate::engine::export::rdb::backup::{self, Manifest};
 use crate::engine::export::rdb::file::{
-    MEMBER_TTLS, PART_BYTES, SHARD_SLOTS, SPREAD_DATABASES, opcode,
+    LEASE, MEMBER_TTLS, PART_BYTES, SHARD_SLOTS, SPREAD_DATABASES, opcode,
 };
 use crate::engine::export::rdb::flush::SavedFlush;
-use crate::engine::keyspace::{EntryRef, Keyspace, Visit, WalkProgress};
+use crate::engine::keyspace::{EntryRef, Keyspace, Visit, WalkProgress, digest_of};
 use crate::engine::state::acl::Acl;
 use crate::engine::state::replicated::Replicated;
 use crate::engine::state::scripts::portable::for_redis;
@@ -48,6 +49,8 @@ pub struct FileWriter {
     progress: WalkProgress,
     /// The users of a backup and how many are written, until all are.
     users: Option<(Arc<Acl>, usize)>,
+    /// For a backup, the sorted [`lock_hash`] of each lock that was held at the start.
+    locks: Vec<u64>,
     /// The flushed tables that precede the current keys, and how many are written.
     flush: Option<(SavedFlush, usize)>,
     /// The node has freed one of them.
@@ -124,6 +127,7 @@ impl FileWriter {
             crc: Some(0),
             progress,
             users: None,
+            locks: Vec::new(),
             flush: None,
             is_aborted: false,
         }
@@ -139,6 +143,8 @@ impl FileWriter {
     /// no piece has been taken.
     pub(crate) fn include_state(&mut self, state: &Replicated, mark: backup::Mark) {
         self.write_state(state, &Manifest::of(state, mark));
+        self.locks = state.locks.grants().keys().map(|it| lock_hash(it.0, &it.1)).collect();
+        self.locks.cold_sort_by(Ord::cmp);
     }
 
     fn write_state(&mut self, state: &Replicated, manifest: &Manifest) {
@@ -324,10 +330,16 @@ impl FileWriter {
     fn begin_entry(&mut self, database: u8, entry: EntryRef<'_>) -> Option<Position> {
         // A loader copies a key several times.
         self.note_element(3 * entry.key.len());
-        let out = &mut self.out;
         if self.database.replace(database) != Some(database) {
-            out.begin(opcode::SELECT_DB, database.into());
+            self.out.begin(opcode::SELECT_DB, database.into());
         }
+        if entry.deadline_ms != 0
+            && !self.locks.is_empty()
+            && self.locks.binary_search(&lock_hash(database, entry.key)).is_ok()
+        {
+            self.field(LEASE, b"");
+        }
+        let out = &mut self.out;
         if entry.deadline_ms != 0 {
             out.byte(opcode::EXPIRE_TIME_MS);
             out.raw(&entry.deadline_ms.to_le_bytes());
@@ -350,6 +362,11 @@ impl FileWriter {
         out.bytes[start..=type_at].rotate_right(1);
         Some(Position::default())
     }
+}
+
+/// A collision only makes another key's deadline count as a lease.
+fn lock_hash(database: u8, key: &[u8]) -> u64 {
+    digest_of(&(database, key)) as u64
 }
 
 #[cfg(test)]

@@ -71,6 +71,8 @@ struct Options {
     replaces: bool,
     keeps_lock: bool,
     is_absolute: bool,
+    /// The Unix time ends the lease of a lock, so it moves with a step of the cluster clock.
+    is_lease: bool,
     idle_seconds: Option<u64>,
     use_counter: Option<u8>,
 }
@@ -84,6 +86,8 @@ impl Options {
                 options.replaces = true;
             } else if is_word(arg, "KEEPLOCK") && level.has(Feature::KeptLocks) {
                 options.keeps_lock = true;
+            } else if is_word(arg, "LEASE") && level.has(Feature::ClockSteps) {
+                options.is_lease = true;
             } else if is_word(arg, "ABSTTL") {
                 options.is_absolute = true;
             } else if is_word(arg, "IDLETIME")
@@ -148,6 +152,7 @@ pub(super) fn restore_within(
     context.request.work.add_result(value.view().element_count(), 0);
     let deadline = match ttl_ms {
         0 => Deadline::Clear,
+        at_ms if options.is_absolute && options.is_lease => Deadline::At(at_ms),
         at_ms if options.is_absolute => context.deadline(TimeForm::UnixMillis, at_ms),
         ttl_ms => {
             let at_ms = context.now_ms + ttl_ms;

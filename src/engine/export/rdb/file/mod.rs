@@ -57,6 +57,9 @@ const PIECE_BYTES: usize = 1 << 20;
 /// of those members, with its type but without a footer.
 pub(super) const MEMBER_TTLS: &[u8] = b"mayfly-member-ttls";
 
+/// The auxiliary field, without a value, that precedes the key of a held lock in a backup.
+pub(super) const LEASE: &[u8] = b"mayfly-lease";
+
 /// The auxiliary field in which a shard lists the slots that it owns, as in `--shard-slots`.
 pub(crate) const SHARD_SLOTS: &[u8] = b"mayfly-shard-slots";
 
@@ -140,6 +143,8 @@ pub struct Part {
     pub goes_on: bool,
     /// When the key expires, as Unix time.
     pub deadline_ms: Option<Millis>,
+    /// The deadline ends the lease of a lock, which keeps its length when the cluster clock steps.
+    pub is_lease: bool,
     pub idle_seconds: Option<u64>,
     /// The LFU counter.
     pub use_counter: Option<u8>,
@@ -286,7 +291,10 @@ impl<F: Feed> FileReader<F> {
                     if name == MEMBER_TTLS {
                         return self.member_ttls(value).map(Item::Part);
                     }
-                    return Ok(Item::Aux { name, value });
+                    if name != LEASE {
+                        return Ok(Item::Aux { name, value });
+                    }
+                    self.next.is_lease = true;
                 }
                 opcode::FUNCTION => return Ok(Item::Library(self.input.text()?)),
                 opcode::MODULE_AUX => self.skip_module()?,
