@@ -6,7 +6,8 @@
 //! detached looks the same otherwise, but gets no more writes.
 //!
 //! A primary that restarts does not know that it has been replaced, and may have lost its data. Its
-//! new history is therefore copied only if nothing points to a successor.
+//! new history is therefore copied only if this node knows the former replicas, and nothing points
+//! to a successor.
 
 use std::time::{Duration, Instant};
 
@@ -87,9 +88,14 @@ pub(super) fn check_history(
         let other = search.access.connect(source).and_then(|mut it| listen(&mut it, is_other));
         other.ok().flatten().map(|it| format!("Sentinel names {it} as the primary"))
     });
-    reason.map_or(Ok(()), |reason| {
+    // The list is of the new history if an earlier attempt has passed this check.
+    let knows_replicas = [&*copied, replid].contains(&&*search.standbys.replid);
+    // A server that the operator has just named is meant to replace the data.
+    let is_in_doubt = !knows_replicas && proposer.import()?.progress().units > 0;
+    let unknown = || "this leader does not know whether a former replica has the old one".into();
+    reason.or_else(|| is_in_doubt.then(unknown)).map_or(Ok(()), |reason| {
         Err(SessionError::Lost(format!(
-            "{source} has an unrelated history, but {reason}; if that server has taken over, run \
+            "{source} has an unrelated history, but {reason}; if such a server has taken over, run \
              'mayfly import' with it as the source, and otherwise send REPLICAOF NO ONE and start \
              again with --flush"
         )))

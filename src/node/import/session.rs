@@ -126,6 +126,10 @@ fn follow(
     link.send(&[b"PSYNC", replid, offset])?;
     let reply = link.line(&mut || proposer.check().map(drop))?;
     let parts: Vec<&str> = reply.split(' ').collect();
+    if let ["+FULLRESYNC" | "+CONTINUE", replid, ..] = parts[..] {
+        // A primary changes its id when it gets its first replica.
+        replid.clone_into(&mut proposer.shared.importing.lock().standbys.replid);
+    }
     match parts[..] {
         ["+FULLRESYNC", replid, offset] => {
             let offset = offset.parse().map_err(|_| unexpected("PSYNC", &reply))?;

@@ -1,6 +1,6 @@
 //! An import whose source restarts or is replaced. The tests publish the Sentinel's hellos.
 
-use support::cluster::Cluster;
+use support::cluster::{Cluster, Layout};
 use support::node::Node;
 use support::scratch::Scratch;
 use support::servers;
@@ -115,4 +115,35 @@ fn a_restarted_primary_that_has_not_been_replaced_is_copied_again() {
         });
         assert_eq!(get(follower, "early"), "nil");
     }
+}
+
+#[test]
+fn a_new_leader_that_knows_no_replicas_keeps_the_data() {
+    let ((mut old, import), cluster) = (redis(QUICK), Cluster::start(Layout::Folded));
+    cluster.nodes[0].wait_for_level();
+    send(&mut old.client(), "SET early 1");
+    cluster.make_leader(1);
+    run(&cluster, &import, true, "have caught up");
+    old.kill();
+    cluster.make_leader(0);
+    let _empty = servers::start(&servers::redis(), old.port, QUICK);
+    wait::until_true("the advice", LONG, || reports(&cluster, "whether a former replica"));
+    assert!(reports(&cluster, "--flush"));
+    assert_eq!(get(&cluster, "early"), "1");
+
+    let (other, _) = redis(QUICK);
+    send(&mut other.client(), "SET new 1");
+    send(&mut cluster.client(0), &format!("REPLICAOF 127.0.0.1 {}", other.port));
+    wait::until_true("the named source", LONG, || cluster.client(0).call("GET new").text() == "1");
+}
+
+/// Such a primary changes its replication id when the import connects.
+#[test]
+fn a_restarted_primary_without_replicas_is_copied_again() {
+    let ((mut old, import), cluster) = (redis(QUICK), single(""));
+    run(&cluster, &import, true, "have caught up");
+    old.kill();
+    let new = servers::start(&servers::redis(), old.port, QUICK);
+    send(&mut new.client(), "SET new 1");
+    wait::until_true("the new history", LONG, || cluster.client(0).call("GET new").text() == "1");
 }
