@@ -68,6 +68,25 @@ fn is_replicated(setting: &str) -> bool {
     is_of_cluster(setting.as_bytes()) || of_users.iter().any(|it| it.eq_ignore_ascii_case(setting))
 }
 
+/// What applications notice if the command changes `plain-clients`.
+fn mode_warning(command: &[String]) -> Option<&'static str> {
+    let (name, pairs) = command.split_first_chunk::<2>()?;
+    let pair = pairs.chunks_exact(2).find(|it| it[0].eq_ignore_ascii_case("plain-clients"));
+    let value = &pair.filter(|_| name[0].eq_ignore_ascii_case("CONFIG"))?[1];
+    Some(match value.eq_ignore_ascii_case("yes") {
+        true => {
+            "Nodes without 'cluster-enabled yes' will be standalone at once, and refuse CLUSTER. \
+             Redis Cluster clients then fail, and applications that detect a cluster may look for \
+             their keys under other names. To avoid that, first give every node that setting."
+        }
+        false => {
+            "The nodes will be in cluster mode at once. Applications that detect a cluster may \
+             then look for their keys under other names. With several shards, all clients must \
+             use Redis Cluster mode."
+        }
+    })
+}
+
 pub fn read_stdin() -> Result<String> {
     let text = text_file::read_from(io::stdin(), SHARD_MESSAGE_BYTES_MAX as u64)
         .and_then(|bytes| String::from_utf8(bytes).map_err(io::Error::other))
@@ -80,6 +99,7 @@ pub fn run(console: &Console<'_>, links: &mut Links<'_>, command: &[String]) -> 
     let noun = if change.is_local { "node" } else { "shard" };
     let planned = console.persist(|| connect(links, change.is_local))?.len();
     console.say(format!("Plan: run {} on {}.", change.summary, count(planned, noun)));
+    mode_warning(command).into_iter().for_each(|it| console.say(it));
     if !console.confirm("Continue?")? {
         return Ok(());
     }

@@ -185,7 +185,10 @@ fn a_change_is_applied_to_all_shards_and_verified() {
     other.call("ACL SETUSER ann +get");
     check(first, "apply ACL SETUSER ann on -y", 1, &["ACL GETUSER ann differs"]);
     check(first, "apply ACL SETUSER ann reset on -y", 0, &[]);
-    check(first, "apply CONFIG SET maxmemory-policy typo -y", 1, &["CONFIG SET failed"]);
+    let text = check(first, "apply CONFIG SET maxmemory-policy typo -y", 1, &["CONFIG SET failed"]);
+    assert!(!text.contains("cluster mode"), "{text}");
+    check(first, "apply CONFIG SET plain-clients yes", 1, &["refuse CLUSTER", "add --yes"]);
+    check(first, "apply CONFIG SET plain-clients no", 1, &["in cluster mode at once"]);
     check(first, "apply FLUSHALL -y", 1, &["the command must be"]);
     check(first, "apply ACL DELUSER ann --dry-run", 0, &["nothing was changed"]);
     shards.kill_shard(0);
