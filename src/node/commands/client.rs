@@ -81,7 +81,7 @@ pub fn run(
         ("tracking", _) => return tracking::run(arguments, session, view, reply),
         ("trackinginfo", _) => tracking::info(session, reply),
         ("pause", [timeout, mode @ ..]) => {
-            return Ok(scoped(parse_pause(timeout, mode)?, scope, session, view));
+            return Ok(scoped(parse_pause(timeout, mode, view.unix_ms)?, scope, session, view));
         }
         ("unpause", _) => return Ok(scoped(Survey::Unpause, scope, session, view)),
         ("reply", [mode]) => change_replies(mode, session, reply)?,
@@ -147,7 +147,7 @@ pub(super) fn parse_switch(argument: &[u8]) -> Result<bool, CommandError> {
     }
 }
 
-fn parse_pause(timeout: &[u8], mode: &[&[u8]]) -> Result<Survey, CommandError> {
+fn parse_pause(timeout: &[u8], mode: &[&[u8]], unix_ms: Millis) -> Result<Survey, CommandError> {
     let paused = match mode {
         [] => Paused::All,
         [mode] if is_keyword(mode, "ALL") => Paused::All,
@@ -156,6 +156,9 @@ fn parse_pause(timeout: &[u8], mode: &[&[u8]]) -> Result<Survey, CommandError> {
         _ => return Err(CommandError::Syntax),
     };
     let timeout_ms = match parse_integer(timeout) {
+        Some(ms @ 0..) if ms.checked_add_unsigned(unix_ms).is_none() => {
+            return Err(CommandError::text("ERR timeout is out of range"));
+        }
         Some(ms @ 0..) => ms as Millis,
         Some(_) => return Err(CommandError::text("ERR timeout is negative")),
         None => return Err(CommandError::text("ERR timeout is not an integer or out of range")),

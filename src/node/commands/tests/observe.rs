@@ -157,6 +157,7 @@ fn client_pause_and_reply_errors_match_redis() {
     fixture.check(&[
         ("CLIENT PAUSE", "-ERR wrong number of arguments for 'client|pause' command|"),
         ("CLIENT PAUSE -1", "-ERR timeout is negative|"),
+        ("CLIENT PAUSE 9223372036854775807", "-ERR timeout is out of range|"),
         ("CLIENT PAUSE x", "-ERR timeout is not an integer or out of range|"),
         ("CLIENT PAUSE 1 foo", "-ERR CLIENT PAUSE mode must be WRITE or ALL|"),
         ("CLIENT PAUSE 1 ALL ALL", "-ERR syntax error|"),
