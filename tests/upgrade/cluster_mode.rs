@@ -52,6 +52,8 @@ fn a_node_asks_for_a_mode_if_any_member_has_answered_an_application() {
         fleet.cluster[position].wait_ready();
         let info = fleet.cluster.client(position).call("CLUSTER INFO").text();
         assert!(info.contains("cluster_state"), "{info}");
+        // The evidence may be gone with the old node.
+        check_question(&dry_run(port, &options).1, "applications seem to use CLUSTER");
     }
 }
 

@@ -69,6 +69,18 @@ pub enum Goal {
     Alone(Alone),
 }
 
+impl Goal {
+    /// Whether only an inbound peer can keep this node from bootstrapping a second cluster.
+    pub(super) fn relies_on_inbound_peers(&self) -> bool {
+        match self {
+            Self::Listed { others, policy, .. } => {
+                others.is_empty() && *policy == OnTotalLoss::Unanimous
+            }
+            Self::Alone(_) => true,
+        }
+    }
+}
+
 /// Messages to a running search.
 #[derive(Debug)]
 pub enum News {
@@ -344,6 +356,9 @@ impl Poller {
         match (&self.search.goal, listened) {
             (Goal::Alone(alone), _) if !self.is_init_requested => {
                 decide_alone(own, answers, listened, *alone)
+            }
+            (goal, Listened::TooBriefly) if goal.relies_on_inbound_peers() => {
+                decide_alone(own, answers, listened, Alone::Founds)
             }
             (Goal::Listed { policy, .. }, Listened::TooBriefly | Listened::LongEnough)
                 if !self.is_init_requested =>

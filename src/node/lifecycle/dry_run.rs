@@ -53,6 +53,11 @@ pub enum DryRunError {
     #[error("this node could not join {address}: {}", alone::REFUSAL.trim_start_matches("ERR "))]
     StaysAlone { address: String },
     #[error(
+        "this node could bootstrap a second, empty cluster: it has --init-now or a peer list of \
+         only itself, but the running cluster has {0} members. {advice}", advice = alone::ADVICE
+    )]
+    SecondCluster(u64),
+    #[error(
         "this node could not rejoin: it has no --peers or --join, and sends its password only to \
          members that prove that they know it, which those before 0.9 cannot. Upgrade another node \
          first, or add '--join {0}', in place of any --init"
@@ -107,10 +112,10 @@ pub fn run(mut config: NodeConfig) -> Result<String, DryRunError> {
                     return Err(denied);
                 }
                 check_shard(&config, &address, &credentials)?;
+                let remark = check_alone(&config, &address, &credentials)?;
                 if others.is_empty() && candidate.has_password(&credentials) {
                     check_callers(&address, &credentials)?;
                 }
-                let remark = check_alone(&config, &address, &credentials)?;
                 return Ok(format!(
                     "the configuration is valid, and {address} accepts this node{remark}"
                 ));
@@ -179,8 +184,8 @@ fn check_shard(
     }
 }
 
-/// Fails if the member at `address` admits no others. Returns a remark if it is this node that
-/// would bootstrap alone, although the cluster has several members.
+/// Fails if the member at `address` admits no others, or if this node would bootstrap alone
+/// although the cluster has several members. For `--init`, that is only a remark.
 fn check_alone(
     config: &NodeConfig,
     address: &str,
@@ -202,7 +207,11 @@ fn check_alone(
         return Err(DryRunError::StaysAlone { address: address.to_owned() });
     }
     let is_at_risk = config.start.bootstraps_alone() && members > 1;
-    Ok(if is_at_risk { format!(", but {}", alone::warning()) } else { String::new() })
+    match config.start {
+        _ if !is_at_risk => Ok(String::new()),
+        Start::Init => Ok(format!(", but {}", alone::warning())),
+        _ => Err(DryRunError::SecondCluster(members)),
+    }
 }
 
 /// Fails if a node that waits for the other members to dial it would trust none of them.

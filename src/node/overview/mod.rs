@@ -356,8 +356,12 @@ pub(crate) fn member_addresses(info: &Info) -> impl Iterator<Item = String> {
 
 /// The client addresses of the members to which that node has a link, and of other shards' nodes.
 pub(crate) fn connected_nodes(info: &Info) -> impl Iterator<Item = String> {
-    let members = member_lines(info).filter(|line| part(line, "state") == "connected");
-    members.map(address_of).chain(shards::other_nodes(info))
+    connected_members(info).chain(shards::other_nodes(info))
+}
+
+/// Like [`connected_nodes`], without the other shards.
+pub(crate) fn connected_members(info: &Info) -> impl Iterator<Item = String> {
+    member_lines(info).filter(|line| part(line, "state") == "connected").map(address_of)
 }
 
 fn member_lines(info: &Info) -> impl Iterator<Item = &str> {

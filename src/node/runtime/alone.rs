@@ -11,9 +11,10 @@ use crate::numbers::MemberId;
 pub(crate) const REFUSAL: &str = "ERR the cluster's only node admits no members: with --init, \
     --init-now or a peer list of only itself, it could bootstrap a second cluster after a restart. \
     Start all nodes with the same --peers list, or start the first without these options and send \
-    it RAFT.CLUSTER INIT once. To keep its data, put the full peer list into its configuration \
-    file instead, which needs no restart; or stop the writers, run 'mayfly backup FOLDER', and \
-    start all nodes again with --peers and --load FOLDER";
+    it RAFT.CLUSTER INIT once. To keep its data: if the option is in its configuration file, \
+    replace it there with the full peer list, which needs no restart. If it is on the command \
+    line, stop the writers, run 'mayfly backup FOLDER', and start all nodes again with --peers \
+    and --load FOLDER";
 
 /// The risk for a member of a larger cluster, after the node's name.
 pub(crate) const RISK: &str = "has --init, --init-now or a peer list of only itself, so after a \

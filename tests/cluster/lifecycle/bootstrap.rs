@@ -9,7 +9,7 @@ use support::scratch::Scratch;
 use crate::client::{Client, Value};
 use crate::cluster::{Cluster, Node};
 use crate::permit;
-use crate::process::{Process, addresses, binary, free_ports, run_tool};
+use crate::process::{Process, addresses, binary, free_ports, refusal, run_tool};
 use crate::wait::{self, LONG};
 
 #[test]
@@ -134,6 +134,38 @@ fn a_node_with_init_that_has_rejoined_warns_and_admits_members() {
     nodes[0].wait_for_log("can bootstrap a second");
     let status = run_tool(&binary(), &format!("status --json -p {}", nodes[1].port)).1;
     assert!(status.contains("bootstraps_alone"), "{status}");
+}
+
+#[test]
+fn a_member_that_lists_only_itself_fails_the_dry_run_but_rejoins() {
+    let mut nodes = Cluster::joining(3, |_| String::new()).started();
+    assert_eq!(nodes.client(0).call("SET k v"), Value::ok());
+    let (port, cluster) = (nodes[0].port, nodes[0].cluster_id());
+    let list = format!("--peers 127.0.0.1:{port}");
+    for option in ["--init-now", &list] {
+        let line = format!("node --dry-run --port {port} {option}");
+        let (is_valid, text) = run_tool(&binary(), &line);
+        assert!(!is_valid && text.contains("has 3 members") && text.contains("--join"), "{text}");
+    }
+    nodes[0].options = list;
+    nodes[0].stop();
+    nodes[0].start();
+    nodes.wait_until_ready();
+    assert_eq!(nodes[0].cluster_id(), cluster);
+    assert_eq!(nodes.client(0).call("GET k"), Value::bulk("v"));
+}
+
+#[test]
+fn a_node_must_choose_a_mode_if_a_member_is_in_cluster_mode() {
+    let mode = |position| format!("--cluster-enabled {}", if position == 2 { "yes" } else { "no" });
+    let nodes = Cluster::joining(3, mode).started();
+    nodes[0].wait_for_level();
+    let line = format!("node --port {} --join 127.0.0.1:{}", free_ports(1), nodes[0].port);
+    let evidence = format!("{} is in cluster mode", nodes[2].port);
+    for text in [run_tool(&binary(), &format!("{line} --dry-run")).1, refusal(&line)] {
+        assert!(text.contains(&evidence) && text.contains("--cluster-enabled yes"), "{text}");
+    }
+    assert!(run_tool(&binary(), &format!("{line} --dry-run --cluster-enabled no")).0);
 }
 
 /// These nodes' names do not contain their client addresses.

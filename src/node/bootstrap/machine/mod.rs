@@ -186,8 +186,10 @@ impl Bootstrap {
                 notify(search, News::Called(peer))
             }
             // The peer may belong to a running cluster whose keys this node lacks, so this node
-            // must not create a second one. Listed nodes are safe: they wait for all the others.
-            (Event::PeerRejected(from), State::Searching { goal: Goal::Alone(_), search, .. }) => {
+            // must not create a second one. A node that lists others is safe: it waits for them.
+            (Event::PeerRejected(from), State::Searching { goal, search, .. })
+                if goal.relies_on_inbound_peers() =>
+            {
                 notify(search, News::Called(InboundPeer::unidentified(from)))
             }
             (Event::Polled(round), _) => self.on_polled(round),
