@@ -54,7 +54,7 @@ fn a_sliding_window_limiter_admits_exactly_its_limit() {
 
 #[test]
 fn the_example_of_the_page_of_uses_works() {
-    python_with("uses.py", Layout::Folded.option());
+    python_with("uses.py", CLUSTER_MODE);
 }
 
 #[test]
