@@ -47,8 +47,9 @@ impl Steps {
         Skew(self.offset_ms() - old_ms)
     }
 
+    /// The sum of all steps.
     #[inline]
-    fn offset_ms(&self) -> i64 {
+    pub fn offset_ms(&self) -> i64 {
         self.forward_ms as i64 - self.back_ms as i64
     }
 

@@ -364,11 +364,12 @@ impl Poller {
                 if !self.is_init_requested =>
             {
                 if files.is_empty() && self.offer.is_some() {
-                    return decide(own, answers, *policy);
+                    return self.check_clocks(decide(own, answers, *policy), answers);
                 }
                 let loader = restore::loader(files);
                 let node = loader.as_ref().map(|it| it.0).map_err(String::as_str);
-                let decision = decide_restore(own, answers, *policy, node);
+                let decision =
+                    self.check_clocks(decide_restore(own, answers, *policy, node), answers);
                 if let (Decision::Found(_), Ok((_, warnings))) = (&decision, loader) {
                     warnings.into_iter().for_each(|it| self.search.shared.backups.lock().warn(it));
                 }
@@ -376,6 +377,14 @@ impl Poller {
             }
             _ => decide_alone(own, answers, listened, Alone::Founds),
         }
+    }
+
+    /// Holds an automatic bootstrap back while nobody can know what time it is.
+    fn check_clocks(&self, decision: Decision, answers: &[(String, Answer)]) -> Decision {
+        let Decision::Found(_) = decision else { return decision };
+        let others = answers.iter().map(|it| it.0.as_str());
+        first_time::disagreement(others, &self.search.credentials, TIMEOUT)
+            .map_or(decision, Decision::Wait)
     }
 
     fn ask_for_admission(&self, addresses: Vec<String>) -> Result<Admission, JoinError> {

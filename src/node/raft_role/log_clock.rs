@@ -26,8 +26,9 @@ pub(super) struct Timekeeper {
     /// The machine's clocks at the same instant, once this node is a member.
     reading: Option<Now>,
     target: Target,
-    /// By how much the listed nodes have corrected this machine's clock at the bootstrap. A node
-    /// that loads a backup is the only voter for a while, and must not undo that.
+    /// By how much a majority, of the voters or of the listed nodes at the bootstrap, has outvoted
+    /// this machine's clock since it last jumped. It applies while this node is the only voter, as
+    /// after a forced recovery or while it loads a backup.
     correction_ms: i64,
     /// The applied index when the last tick entry was appended.
     ticked_after: Index,
@@ -111,14 +112,17 @@ impl Timekeeper {
         if raft.last_at_ms() == 0 {
             return;
         }
-        let voters = &raft.configuration().voters;
-        if voters.len() > 1 {
-            self.correction_ms = 0;
-        }
-        let own = self.corrected(reading);
+        let (voters, clocks) = (&raft.configuration().voters, &mut member.voter_clocks);
+        let (own, applied_ms) = match voters.len() {
+            1 => (self.corrected(reading), self.correction_ms),
+            _ => (reading, 0),
+        };
         let ahead_ms = self.log_ms.wrapping_sub(own.monotonic_ms) as i64;
-        self.target = match member.voter_clocks.judge(raft.id(), voters, own, cluster_ms) {
-            Aim::OwnClock => Target::Wall(self.correction_ms - steps_ms),
+        let aim = clocks.judge(raft.id(), voters, own, cluster_ms);
+        self.correction_ms =
+            clocks.correction_ms(raft.id(), voters, reading, cluster_ms, self.correction_ms);
+        self.target = match aim {
+            Aim::OwnClock => Target::Wall(applied_ms - steps_ms),
             Aim::Step(step_ms) if shared.level().has(Feature::ClockSteps) => {
                 announce_step(raft, &shared.apply, step_ms);
                 Target::Monotonic(ahead_ms)

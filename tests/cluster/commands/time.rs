@@ -23,6 +23,12 @@ fn start(skews: [i64; 3]) -> Vec<Skewed> {
 }
 
 fn start_with(skews: [i64; 3], options: [&str; 3]) -> Vec<Skewed> {
+    let nodes = spawn(skews, options);
+    nodes.iter().for_each(|skewed| skewed.node.wait_ready());
+    nodes
+}
+
+fn spawn<const COUNT: usize>(skews: [i64; COUNT], options: [&str; COUNT]) -> Vec<Skewed> {
     let start = |((mut node, skew), options): ((Node, i64), &str)| {
         let clock = WallClock::new(skew);
         node.options += options;
@@ -30,10 +36,7 @@ fn start_with(skews: [i64; 3], options: [&str; 3]) -> Vec<Skewed> {
         node.spawn();
         Skewed { node, clock }
     };
-    let nodes: Vec<_> =
-        Cluster::listed(3, "").nodes.into_iter().zip(skews).zip(options).map(start).collect();
-    nodes.iter().for_each(|skewed| skewed.node.wait_ready());
-    nodes
+    Cluster::listed(COUNT as u16, "").nodes.into_iter().zip(skews).zip(options).map(start).collect()
 }
 
 fn leader(nodes: &[Skewed]) -> usize {
@@ -265,7 +268,7 @@ fn one_wrong_clock_changes_nothing() {
 fn a_new_cluster_starts_at_the_time_of_its_majority() {
     let _permit = permit::light();
     // Each node has a wrong clock at least once.
-    for skews in [[-600, 600, 0], [0, -600, 600]] {
+    for skews in [[-600, 0, 0], [0, 600, 0], [0, 0, -600]] {
         let nodes = start(skews);
         let token = number(&mut nodes[0].node.client(), "LOCK fence ann 1000");
         assert!((token / 1_000_000 - true_seconds()).abs() < 30, "{token} with {skews:?}");
@@ -277,9 +280,72 @@ fn a_new_cluster_starts_at_the_time_of_its_majority() {
 }
 
 #[test]
+fn listed_nodes_wait_until_a_majority_agrees_on_the_time() {
+    let _permit = permit::light();
+    for is_forced in [false, true] {
+        let nodes = spawn([600, 0], [""; 2]);
+        let waits = |it: &Skewed| {
+            it.node.info("raft_waiting_for").is_some_and(|why| why.contains("set the clocks"))
+        };
+        wait::until_true("a node waits for the clocks", LONG, || nodes.iter().any(waits));
+        match is_forced {
+            true => {
+                assert!(!nodes[1].node.client().call("RAFT.CLUSTER INIT").text().contains("ERR"))
+            }
+            false => nodes[0].clock.set(0),
+        }
+        nodes.iter().for_each(|it| it.node.wait_ready());
+        assert!(ahead(&mut nodes[0].node.client()).abs() < 5);
+    }
+}
+
+#[test]
+fn an_outvoted_clock_stays_outvoted_on_the_only_voter_until_it_jumps() {
+    let _permit = permit::light();
+    for is_recovered in [true, false] {
+        let mut nodes = start([0; 3]);
+        let Skewed { node, clock } = nodes.remove((leader(&nodes) + 1) % 3);
+        node.wait_for_level();
+        let (mut client, end) = (node.client(), true_seconds() + 7200);
+        set_absolute(&mut client, end);
+        clock.set(86_400);
+        wait::until_true("the jump is reported", LONG, || jumps(&node) == 1);
+        check_ends(&mut client);
+        if is_recovered {
+            nodes.iter_mut().for_each(|it| it.node.kill());
+            wait::until_true("the recovery is accepted", LONG, || {
+                let [id, last] =
+                    ["raft_dbid", "raft_last_log_id"].map(|it| node.info(it).unwrap_or_default());
+                let recover = format!("RAFT.CLUSTER FORCE-RECOVER {id} {last} ACCEPT-DATA-LOSS");
+                !matches!(node.client().call(&recover), Value::Error(_))
+            });
+        } else {
+            for (other, voters) in nodes.iter().zip([2, 1]) {
+                other.node.client().send_command("SHUTDOWN LEAVE");
+                let has_left = || node.voters() == voters;
+                wait::until_true("a voter leaves", LONG, has_left);
+            }
+        }
+        node.wait_ready();
+        let mut client = node.client();
+        // In this time, a step would have come.
+        (0..3).for_each(|_| check_ends(&mut client));
+        assert!(ahead(&mut client).abs() < 5);
+        check_absolute(&mut client, end);
+        clock.set(600);
+        wait::until_true("the cluster clock steps", LONG, || (ahead(&mut client) - 600).abs() < 5);
+    }
+}
+
+#[test]
 fn a_successor_goes_on_from_the_time_of_the_last_leader() {
     let _permit = permit::light();
-    let mut nodes = start([0, 600, -600]);
+    let mut nodes = start([0; 3]);
+    nodes[1].clock.set(600);
+    nodes[2].clock.set(-600);
+    wait::until_true("the jumps are seen", LONG, || {
+        nodes.iter().all(|it| (offset(&it.node) + it.clock.seconds_ahead()).abs() < 5)
+    });
     let offsets = |nodes: &[Skewed]| {
         let known =
             nodes.iter().map(|it| offset(&it.node) + it.clock.seconds_ahead()).collect::<Vec<_>>();

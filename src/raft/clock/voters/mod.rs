@@ -104,6 +104,40 @@ impl VoterClocks {
         ClockReport { sent_ms: now.monotonic_ms, wall_ms: now.unix_ms, echo_ms }
     }
 
+    /// The bounds on the clocks that have a vote.
+    fn known(&self, own: MemberId, voters: &[MemberId], now: Now) -> Vec<RangeInclusive<i64>> {
+        let own_ms = now.unix_ms.wrapping_sub(now.monotonic_ms) as i64;
+        let has_vote = voters.contains(&own) && now.unix_ms >= EARLIEST_MS;
+        let others = self.heard.iter().filter(|it| voters.contains(&it.from));
+        others
+            .filter_map(|it| it.ahead_ms.clone())
+            .chain(has_vote.then_some(own_ms..=own_ms))
+            .collect()
+    }
+
+    /// What this member must add to its clock because a majority has outvoted it. `old_ms` is the
+    /// previous result. A tie or a lost majority does not clear it, since a member passes through
+    /// those on its way to being the only voter.
+    ///
+    /// Precondition: [`VoterClocks::judge`] has just dropped the old reports.
+    pub fn correction_ms(
+        &self,
+        own: MemberId,
+        voters: &[MemberId],
+        now: Now,
+        cluster_ms: Millis,
+        old_ms: i64,
+    ) -> i64 {
+        let majority = Majority::of(&self.known(own, voters, now), voters.len());
+        let Some(majority) = majority.filter(|_| voters.len() > 1) else { return old_ms };
+        let ahead = |time_ms: Millis| time_ms.wrapping_sub(now.monotonic_ms) as i64;
+        let error = |time_ms| majority.nearest(ahead(time_ms)).saturating_sub(ahead(now.unix_ms));
+        let is_large = |ms: &i64| ms.unsigned_abs() > AGREEMENT_MS;
+        let is_outvoted = old_ms != 0 || is_large(&error(now.unix_ms));
+        // The bounds may be wide, and the cluster clock is the best guess within them.
+        Some(error(cluster_ms)).filter(|ms| is_outvoted && is_large(ms)).unwrap_or(0)
+    }
+
     /// Compares the cluster clock, which shows `cluster_ms`, with those of the voters. Call it
     /// many times per second.
     pub fn judge(
@@ -117,12 +151,7 @@ impl VoterClocks {
         self.heard.retain(|it| now_ms < it.received_ms + REPORT_LIFETIME_MS);
         let ahead = |time_ms: Millis| time_ms.wrapping_sub(now_ms) as i64;
         let (own_ms, cluster_ms) = (ahead(now.unix_ms), ahead(cluster_ms));
-        let others = self.heard.iter().filter(|it| voters.contains(&it.from));
-        let has_vote = voters.contains(&own) && now.unix_ms >= EARLIEST_MS;
-        let known: Vec<_> = others
-            .filter_map(|it| it.ahead_ms.clone())
-            .chain(has_vote.then_some(own_ms..=own_ms))
-            .collect();
+        let known = self.known(own, voters, now);
         let majority = Majority::of(&known, voters.len());
         let error_ms = majority.map_or(0, |it| it.nearest(cluster_ms).saturating_sub(cluster_ms));
         // Wide bounds confirm nothing, so both must be close.

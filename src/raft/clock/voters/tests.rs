@@ -13,6 +13,7 @@ const UNSET: i64 = -(START_MS as i64);
 struct World {
     members: [VoterClocks; 5],
     now_ms: Millis,
+    correction_ms: i64,
 }
 
 impl World {
@@ -42,7 +43,10 @@ impl World {
             }
             self.now_ms += 200;
             let now = self.now(0, own_ms);
-            aims.push(self.members[0].judge(id(0), &voters, now, START_MS + self.now_ms));
+            let (first, cluster_ms) = (&mut self.members[0], START_MS + self.now_ms);
+            aims.push(first.judge(id(0), &voters, now, cluster_ms));
+            self.correction_ms =
+                first.correction_ms(id(0), &voters, now, cluster_ms, self.correction_ms);
         }
         aims
     }
@@ -98,4 +102,23 @@ fn a_majority_is_the_median_or_lies_between_the_middle_two() {
     assert_eq!(nearest(&[5, -7, 1, 9], 4), Some([1, 5]));
     assert_eq!(nearest(&[5, 1], 3), Some([1, 5]));
     assert_eq!(nearest(&[5, 1], 4), None);
+}
+
+#[test]
+fn a_member_remembers_that_it_was_outvoted_until_a_majority_agrees_with_it() {
+    let mut world = World::default();
+    for (errors, expected_ms) in [
+        (&[Some(HOUR)][..], 0),
+        (&[Some(HOUR), Some(0)], 0),
+        (&[Some(100), Some(0), Some(0)], 0),
+        (&[Some(HOUR), Some(0), Some(0)], -HOUR),
+        (&[Some(HOUR), Some(0), None], -HOUR),
+        (&[Some(HOUR), None, None], -HOUR),
+        (&[Some(HOUR), Some(0)], -HOUR),
+        (&[Some(HOUR)], -HOUR),
+        (&[Some(HOUR), Some(HOUR), Some(0)], 0),
+    ] {
+        world.run(errors, 0, 3000);
+        assert_eq!(world.correction_ms, expected_ms, "{errors:?}");
+    }
 }

@@ -8,6 +8,9 @@
 //! The value is `time count interval`: the Unix time in ticks, and the [`Rate`]. With the rate, a
 //! debt is a number of tokens, which stays the same if the next call has another rate. Level 5,
 //! redis-cell and Dragonfly store only the time, in nanoseconds.
+//!
+//! Once the cluster clock has stepped, the value ends in `@` and the sum of the steps so far, in
+//! milliseconds. That lets a debt keep its length across later steps, like the key's TTL.
 
 use super::{GROW_FAST, Result};
 use crate::engine::base::error::CommandError;
@@ -85,8 +88,12 @@ struct Text {
 impl Text {
     /// What follows the time.
     #[inline(always)]
-    fn of_rate(rate: Rate, is_stored: bool) -> Self {
+    fn of_rate(rate: Rate, is_stored: bool, steps_ms: i64) -> Self {
         let mut text = Self { bytes: [b' '; _], start: VALUE_BYTES_MAX };
+        if steps_ms != 0 {
+            text.put(itoa::Buffer::new().format(steps_ms).as_bytes());
+            text.put(b"@");
+        }
         if is_stored {
             for number in [rate.interval, rate.count] {
                 text.prepend(number);
@@ -97,15 +104,17 @@ impl Text {
     }
 
     #[inline(always)]
+    fn put(&mut self, bytes: &[u8]) {
+        self.start -= bytes.len();
+        self.bytes[self.start..][..bytes.len()].copy_from_slice(bytes);
+    }
+
+    #[inline(always)]
     fn prepend(&mut self, number: u128) {
-        let mut put = |digits: &[u8]| {
-            self.start -= digits.len();
-            self.bytes[self.start..][..digits.len()].copy_from_slice(digits);
-        };
         match u64::try_from(number) {
-            Ok(digit @ 0..10) => put(&[b'0' + digit as u8]),
-            Ok(narrow) => put(itoa::Buffer::new().format(narrow).as_bytes()),
-            Err(_) => put(itoa::Buffer::new().format(number).as_bytes()),
+            Ok(digit @ 0..10) => self.put(&[b'0' + digit as u8]),
+            Ok(narrow) => self.put(itoa::Buffer::new().format(narrow).as_bytes()),
+            Err(_) => self.put(itoa::Buffer::new().format(number).as_bytes()),
         }
     }
 
@@ -114,11 +123,38 @@ impl Text {
     }
 }
 
-/// Like [`decode`], but parses only the time if the rate has not changed.
+/// Returns the stored time and rate, and how far the clock has stepped since. Parses only the time
+/// if the rest has not changed. `steps_ms` is the sum of all steps, or `None` below level 9.
 #[inline]
-fn decode_expecting(text: &[u8], rate: Rate, suffix: &Text) -> Option<(u128, Rate)> {
-    let time = text.strip_suffix(suffix.as_bytes()).and_then(number::unsigned);
-    time.map(|time| (time.into(), rate)).or_else(|| decode(text))
+fn decode_expecting(
+    text: &[u8],
+    rate: Rate,
+    suffix: &Text,
+    steps_ms: Option<i64>,
+) -> Option<(u128, Rate, i64)> {
+    if let Some(time) = text.strip_suffix(suffix.as_bytes()).and_then(number::unsigned) {
+        return Some((time.into(), rate, 0));
+    }
+    let mark = steps_ms.and_then(|_| text.iter().take(VALUE_BYTES_MAX).position(|it| *it == b'@'));
+    let (text, old_steps_ms) = match mark {
+        Some(at) => (&text[..at], integer(&text[at + 1..]).ok()?),
+        None => (text, 0),
+    };
+    let (time, rate) = decode(text)?;
+    Some((time, rate, steps_ms.unwrap_or(0).saturating_sub(old_steps_ms)))
+}
+
+/// The time in nanoseconds without a step of `step_ms`, as far as the key's deadline has moved.
+///
+/// Neither is enough alone. The value may come from another shard or cluster, which had other
+/// steps, and EXPIRE and `max-ttl` also separate the deadline from `paid_at`.
+#[cold]
+fn before_step(context: &Context<'_>, key: &[u8], step_ms: i64, paid_at: u128, rate: Rate) -> u128 {
+    let now = u128::from(context.now_ms) * NANOS_PER_MS;
+    let deadline_ms = context.keyspace.peek(context.database, key).map_or(0, |it| it.deadline_ms);
+    let moved_ms = i128::from(deadline_ms) - paid_at.div_ceil(rate.count * NANOS_PER_MS) as i128;
+    let moved_ms = moved_ms.clamp(step_ms.min(0).into(), step_ms.max(0).into());
+    now.saturating_add_signed(-moved_ms * NANOS_PER_MS as i128).min(NANOS_MAX)
 }
 
 /// Parses a value that includes its rate.
@@ -151,15 +187,22 @@ fn throttle(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         _ => return Err(CommandError::Syntax),
     };
     let stored = context.keyspace.read::<StringValue>(context.database, key)?;
-    let (mut digits, mut text) = (Digits::default(), Text::of_rate(rate, is_exact));
+    let steps_ms =
+        context.level.has(Feature::ClockSteps).then(|| context.keyspace.steps.offset_ms());
+    let mut digits = Digits::default();
+    let mut text = Text::of_rate(rate, is_exact, steps_ms.unwrap_or(0));
     let (old_debt, is_new_rate) = match stored {
         None => (0, false),
         Some(value)
             if is_exact
-                && let Some((paid_at, old)) =
-                    decode_expecting(value.head(&mut digits), rate, &text) =>
+                && let Some((paid_at, old, step_ms)) =
+                    decode_expecting(value.head(&mut digits), rate, &text, steps_ms) =>
         {
-            let debt = rate.converted(paid_at.saturating_sub(now * old.count), old);
+            let then = match step_ms {
+                0 => now,
+                _ => before_step(context, key, step_ms, paid_at, old),
+            };
+            let debt = rate.converted(paid_at.saturating_sub(then * old.count), old);
             (debt.min(rate.debt_max(now)), old != rate)
         }
         Some(value) => {

@@ -1,6 +1,7 @@
 use super::{Rate, Text, decode, decode_expecting};
 use crate::engine::Engine;
 use crate::engine::base::reply::Protocol::Resp2;
+use crate::engine::base::steps::Direction::{Back, Forward};
 use crate::engine::testing::{START_MS, advance, check, engine, flat, run_line};
 use crate::level::{Feature, Level};
 
@@ -145,7 +146,49 @@ fn a_value_is_decoded_alike_whatever_rate_is_expected() {
     for time in ["", "0", "07", "+7", "-7", "7 7", "1700000000000000000", "51000000000000000000"] {
         for suffix in ["", " 3 1000", "3 1000", " 13 1000", " 3 100"] {
             let text = [time, suffix].concat().into_bytes();
-            assert!(decode_expecting(&text, rate, &Text::of_rate(rate, true)) == decode(&text));
+            let decoded = decode_expecting(&text, rate, &Text::of_rate(rate, true, 0), Some(0));
+            assert!(decoded == decode(&text).map(|(time, rate)| (time, rate, 0)));
         }
     }
+}
+
+#[test]
+fn a_debt_keeps_its_length_when_the_clock_steps() {
+    let (mut engine, mut left) = (engine(), 80);
+    assert_eq!(throttle(&mut engine, "99 7 21 20"), [0, 100, left, -1, 60]);
+    for (direction, total_ms) in [(Back, 600_000), (Forward, 7_200_000), (Back, 7_200_000)] {
+        advance(&mut engine, 3000);
+        engine.step_clock(direction, total_ms);
+        for quantity in [0, 2, 1] {
+            left += [1, -1, -2][quantity];
+            let reply = throttle(&mut engine, &format!("99 7 21 {quantity}"));
+            assert_eq!(reply, [0, 100, left, -1, 3 * (100 - left)], "{direction:?} {total_ms}");
+        }
+    }
+}
+
+#[test]
+fn only_a_step_of_this_cluster_moves_a_debt() {
+    let mut engine = engine();
+    check(&mut engine, "RAFT.SETTING SET max-ttl 100s", "+OK\r\n");
+    throttle(&mut engine, "9 1 60 5");
+    advance(&mut engine, 0);
+    engine.step_clock(Back, 600_000);
+    for (left, ttl) in [(4, 1), (3, 99), (2, 50)] {
+        assert_eq!(throttle(&mut engine, "9 1 60"), [0, 10, left, -1, 60 * (10 - left)]);
+        check(&mut engine, &format!("EXPIRE k {ttl}"), ":1\r\n");
+    }
+    let paid_at = (START_MS - 600_000 + 60_000) * 1_000_000;
+    for steps in ["", "@-7200000", "@9223372036854775807", "@-9223372036854775808"] {
+        flat(&mut engine, &format!("SET k \"{paid_at} 1 60000000000{steps}\" EX 60"));
+        assert_eq!(throttle(&mut engine, "9 1 60"), [0, 10, 8, -1, 120], "{steps}");
+    }
+}
+
+#[test]
+fn level_8_knows_no_steps() {
+    let mut engine = engine();
+    engine.set_level(Level::from_hello(8));
+    flat(&mut engine, "SET k \"1 1 1@1\"");
+    assert!(flat(&mut engine, "CL.THROTTLE k 1 1 1").starts_with("-ERR value is not"));
 }
