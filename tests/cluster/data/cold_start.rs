@@ -333,10 +333,16 @@ fn a_flush_that_the_application_has_hidden_is_undone_as_the_status_says() {
     }
     send(&mut client, &["ACL SETUSER ann on >pw ~* +@all", "AUTH ann pw", "MULTI"]);
     client.pipeline(&["FLUSHALL", "MSET a 1 b 2", "EXEC"].map(str::to_owned)).unwrap();
+    // The first write of each second takes note of that.
+    wait::until_true("the refill", LONG, || {
+        send(&mut client, &["SET a 1"]);
+        client.call("INFO health").text().contains("refilled=yes")
+    });
     (0..2).for_each(|_| _ = folders[0].save(port, "--keep 1"));
     let restore = mayfly(&format!("restore {} --dry-run -p {port}", folders[0].0));
     assert!(restore.contains("Note: the newest backup follows a flush of database 0"), "{restore}");
-    let status = await_status(port, &["OK: ", "(1 key, by user ann); to undo it from the backup"]);
+    let advice = "(1 key, by user ann), since refilled; to undo it from the backup";
+    let status = await_status(port, &["OK: ", advice]);
     let command = status.lines().find_map(|it| it.trim().strip_prefix("mayfly restore ")).unwrap();
     mayfly(&format!("restore {command} --yes"));
     assert_eq!(client.call("GET order"), Value::bulk("new"));
