@@ -62,7 +62,7 @@ impl Candidate {
         }
     }
 
-    /// Whether joining a stranger's cluster would reveal a password, or drop the need for one.
+    /// Whether joining an unknown cluster would reveal a password, or drop the need for one.
     pub(crate) fn has_password(&self, credentials: &Credentials) -> bool {
         self.requires_password || !credentials.password.is_empty()
     }
