@@ -325,6 +325,8 @@ fn revoking_a_user_or_its_channels_closes_clients_on_every_node(layout: Layout) 
 fn a_password_set_on_one_node_is_asked_for_on_all(layout: Layout) {
     let cluster = Cluster::start(layout);
     let mut earlier = cluster.client(2);
+    // A write waits until its node has caught up, so this login is known to precede the password.
+    assert_eq!(earlier.call("DEL k"), Value::Integer(0));
     let mut admin = cluster.client(1);
     assert_eq!(admin.call("CONFIG SET requirepass sesame"), Value::ok());
     let refused = Value::error("NOAUTH Authentication required.");

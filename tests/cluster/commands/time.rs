@@ -121,6 +121,8 @@ fn step_all(nodes: &[Skewed], skew: i64) {
     nodes.iter().for_each(|skewed| skewed.clock.set(skew));
     let mut client = nodes[0].node.client();
     wait::until_true("the cluster clock steps", LONG, || (ahead(&mut client) - skew).abs() < 5);
+    // The tools take the time from this figure, which is renewed on the next tick.
+    wait::until_true("the node reports the step", LONG, || offset(&nodes[0].node).abs() < 5);
 }
 
 /// Gives a key, a field and a member an absolute deadline.
