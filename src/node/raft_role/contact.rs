@@ -41,7 +41,12 @@ impl Contact {
         self.read.is_some()
     }
 
-    /// Call it on every tick, and in every turn while it is catching up.
+    #[inline]
+    pub fn has_gap(&self) -> bool {
+        self.gap_ms.is_some()
+    }
+
+    /// Call it on every tick, and in every turn while it has a gap.
     pub fn poll(&mut self, raft: &mut Raft, shared: &Shared, timeout_ms: Millis, now_ms: Millis) {
         let clock_ms = raft.request_clock_ms();
         // A cluster's only member misses nothing, however long it stalls.

@@ -289,7 +289,7 @@ impl RaftRole {
             rear_guard::report_applied(&mut member.raft, &self.shared);
             self.leases.poll(&mut member.raft, is_tick_due);
             cluster_key::follow(ring, &member.raft, &mut member.links, &self.shared);
-            if is_tick_due || self.contact.is_catching_up() {
+            if is_tick_due || self.contact.has_gap() {
                 let timeout_ms = self.settings.raft.election_timeout_ms;
                 self.contact.poll(&mut member.raft, &self.shared, timeout_ms, now_ms);
             }
