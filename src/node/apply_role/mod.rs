@@ -481,7 +481,11 @@ impl ApplyRole {
     fn continue_run(&mut self, run: Box<Run>) {
         let start = self.shared.observed.sampling.begin(!self.gate.waiting.is_empty());
         let is_complete = self.apply_waiting();
-        self.outbox.publish_users(&self.machine.engine);
+        // A serving node's users must be as recent as its applied index, which shows that it has
+        // caught up.
+        if is_complete || self.shared.state().refusal().is_none() {
+            self.outbox.publish_users(&self.machine.engine);
+        }
         if is_complete {
             self.conclude(*run);
         } else {

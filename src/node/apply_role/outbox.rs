@@ -69,8 +69,8 @@ impl Outbox {
     }
 
     /// Sends the user table if it has changed. This must precede the reply to the command that
-    /// changed it. Changes from other nodes wait for the end of the run, because each copy lives
-    /// until it is received and a joining node may apply many.
+    /// changed it. Changes from other nodes wait for the end of the turn, and on a joining
+    /// node of the run, because each copy lives until it is received and that node may apply many.
     #[inline]
     pub fn publish_users(&mut self, engine: &Engine) {
         let acl = engine.acl();
