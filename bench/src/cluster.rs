@@ -106,7 +106,11 @@ impl Cluster {
         let all = options.into_iter().zip(first..).map(node).collect();
         let mut cluster = Self { binary: mayfly_binary()?, nodes: all, join_offset, local: None };
         cluster.run(first, "")?;
-        let mut client = wait_for("start of the node", START_TIME, || Client::connect(first).ok())?;
+        let mut client =
+            wait_for("start of the node", START_TIME, || match cluster.check_alive() {
+                Ok(()) => Client::connect(first).ok().map(Ok),
+                Err(ended) => Some(Err(ended)),
+            })??;
         client.call(&["RAFT.CLUSTER", "INIT", "NOW"])?;
         for port in first + 1..first + nodes {
             cluster.launch(port)?;
