@@ -9,6 +9,8 @@
 
 use std::ops::RangeInclusive;
 
+use smallvec::SmallVec;
+
 use super::ROUNDING_MICROS;
 use crate::numbers::{MemberId, Millis};
 use crate::raft::Now;
@@ -30,6 +32,9 @@ const STEP_MS_MIN: i64 = 1000;
 /// machine's former error and another's present one do not add up to a majority.
 const STEP_DELAY_MS: Millis = REPORT_LIFETIME_MS + 200;
 
+/// These are built on every tick, which should not allocate.
+type PerVoter<T> = SmallVec<[T; 8]>;
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ClockReport {
     /// The sender's clocks.
@@ -48,7 +53,7 @@ impl Majority {
     /// `known` has the bounds on some of `count` clocks. Returns `None` if they are too few.
     pub fn of(known: &[RangeInclusive<i64>], count: usize) -> Option<Self> {
         let sorted = |bound: fn(&RangeInclusive<i64>) -> &i64| {
-            let mut all: Vec<_> = known.iter().map(|it| *bound(it)).collect();
+            let mut all: PerVoter<_> = known.iter().map(|it| *bound(it)).collect();
             all.sort_unstable();
             all
         };
@@ -105,7 +110,7 @@ impl VoterClocks {
     }
 
     /// The bounds on the clocks that have a vote.
-    fn known(&self, own: MemberId, voters: &[MemberId], now: Now) -> Vec<RangeInclusive<i64>> {
+    fn known(&self, own: MemberId, voters: &[MemberId], now: Now) -> PerVoter<RangeInclusive<i64>> {
         let own_ms = now.unix_ms.wrapping_sub(now.monotonic_ms) as i64;
         let has_vote = voters.contains(&own) && now.unix_ms >= EARLIEST_MS;
         let others = self.heard.iter().filter(|it| voters.contains(&it.from));
