@@ -122,7 +122,7 @@ impl VoterClocks {
 
     /// What this member must add to its clock because a majority has outvoted it. `old_ms` is the
     /// previous result. A tie or a lost majority does not clear it, since a member passes through
-    /// those on its way to being the only voter.
+    /// those before it becomes the only voter.
     ///
     /// Precondition: [`VoterClocks::judge`] has just dropped the old reports.
     pub fn correction_ms(
