@@ -358,6 +358,9 @@ impl Level {
 
     pub const FOURTH_RELEASE: Self = Self(4);
 
+    /// The level of the previous release, and the lowest at which this version runs.
+    pub const LOWEST: Self = Self(Self::HIGHEST.0 - 1);
+
     /// The highest level of this version.
     pub const HIGHEST: Self = Self(9);
 
