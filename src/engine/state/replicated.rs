@@ -92,7 +92,7 @@ impl Replicated {
             settings: Settings::default(),
             import: Import::default(),
             write_panics: 0,
-            level: Level::FIRST,
+            level: Level::LOWEST,
         }
     }
 

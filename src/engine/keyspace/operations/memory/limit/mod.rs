@@ -55,12 +55,12 @@ pub(super) struct Limit {
 
 impl Default for Limit {
     fn default() -> Self {
-        Self {
+        let mut limit = Self {
             maxmemory: UNLIMITED,
             policy: Policy::Noeviction,
             rules: DatabaseRules::default(),
             ceiling: Ceiling::default(),
-            level: Level::FIRST,
+            level: Level::LOWEST,
             reservations: Reservations::default(),
             bound: UNLIMITED,
             target: UNLIMITED,
@@ -71,7 +71,9 @@ impl Default for Limit {
             checked_bytes: UNLIMITED,
             planned_bound: UNLIMITED,
             is_dense: false,
-        }
+        };
+        limit.derive();
+        limit
     }
 }
 
