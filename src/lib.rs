@@ -90,6 +90,6 @@ pub mod tls;
 mod url;
 mod wire;
 
-#[doc(hidden)]
-pub use self::cli::compat::{local, reshard, status};
 pub use self::cli::main;
+#[doc(hidden)]
+pub use self::cli::{accepts, command};

@@ -287,9 +287,6 @@ pub const SNAPSHOT_TIME_SHARE: u32 = 4;
 /// The copy-on-write data that the startup check allows for. The replication pool sets the limit.
 pub const SNAPSHOT_COW_BYTES: usize = 32 << 20;
 
-/// Unused, and kept only because it was released.
-pub const SNAPSHOT_COW_SHARE: usize = 8;
-
 /// Maximum Redis replicas per node, each with its own backlog. Further replicas are refused.
 pub const REPLICAS_MAX: usize = 16;
 
@@ -426,9 +423,6 @@ pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long a node that is shutting down tries to get itself removed, if it is leaving the cluster.
 pub const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// Unused, and kept only because it was released.
-pub const TOTAL_STOP_GRACE_MS: u64 = 2000;
 
 /// How long a member's shutdown request stays valid. The member repeats it ten times a second.
 pub const SHUTDOWN_REQUEST_TTL_MS: u64 = 1000;
@@ -764,29 +758,9 @@ pub const MIGRATION_FROZEN_MS: u64 = 1_000;
 /// above keep every valid state below it.
 pub const SHARD_MESSAGE_BYTES_MAX: usize = 16 << 20;
 
-// The names that these limits had in earlier releases. New code does not use them.
-pub use self::{
-    DRAIN_TIMEOUT as FAREWELL_TIMEOUT, FORWARDED_ADMIN_MAX as PASSED_ON_MAX,
-    IDLE_LOG_BYTES as REST_LOG_BYTES, INBOUND_PEERS_MAX as CALLERS_MAX,
-    JOIN_REQUESTS_MAX as ASKING_NODES_MAX, LEVEL_LOG_DELAY_MS as LEVEL_TOLD_MS,
-    MEMORY_CHECK_MS as MEMORY_LOOK_MS, MTU_CHECK_BYTES as TRIAL_BYTES,
-    PENDING_HELLOS_MAX as GREETINGS_MAX, PING_INTERVAL_MS as PULSE_MS,
-    PRE_REPLICATION_BYTES_MIN as HANDED_OUT_BYTES_MIN, PROBE_INTERVAL_MS as INQUIRY_PAUSE_MS,
-    RECENT_WARNINGS_MAX as COMPLAINTS_MAX, REDIAL_MS_MAX as CALL_MS_MAX,
-    REDIAL_MS_USUAL as CALL_MS_USUAL, RELAY_QUEUE_BYTES_MAX as DETOUR_QUEUE_BYTES_MAX,
-    REPLICA_TIMEOUT_MS as REPLICA_PATIENCE_MS,
-    SCRIPT_INSTRUCTIONS_MAX_AT_FIRST as SCRIPT_INSTRUCTIONS_MAX,
-    SHUTDOWN_REQUEST_TTL_MS as WISH_MS, SILENCE_CHECK_MS as SILENCE_LOOK_MS,
-    SNAPSHOT_COW_BYTES as SNAPSHOT_DISPLACED_BYTES, SNAPSHOT_COW_SHARE as SNAPSHOT_DISPLACED_SHARE,
-    SPIN_MICROS as LOOK_AROUND_MICROS, WARNING_INTERVAL_MS as COMPLAINT_MS,
-};
-
 /// Maximum size of the published messages that a node keeps for other shards, and of those of one
 /// log entry. The oldest are dropped, and so is whatever an entry publishes beyond it.
 pub const SHARD_BACKLOG_BYTES_MAX: usize = 32 << 20;
-
-/// Unused, and kept only because it was released.
-pub const SHARD_BACKLOG_MEMORY_SHARE: u64 = 32;
 
 /// How long every node keeps those messages. It covers a failover of the sender.
 pub const SHARD_BACKLOG_MS: u64 = 5000;

@@ -3,5 +3,3 @@
 pub(crate) mod cold_start;
 pub(crate) mod folder;
 pub(crate) mod stamp;
-
-pub use crate::cli::compat::run_backup as run;

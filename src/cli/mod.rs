@@ -11,11 +11,10 @@ mod backup;
 mod call;
 mod certificates;
 mod cold_start;
-pub mod compat;
 mod import;
 mod job;
 #[allow(clippy::print_stderr, clippy::print_stdout)]
-mod local;
+pub(crate) mod local;
 mod node;
 mod restore;
 mod shard;
@@ -30,7 +29,8 @@ use std::process::ExitCode;
 
 use clap::ArgMatches;
 
-use self::arguments::{CliError, Invalid, redacted, usage_error};
+pub(crate) use self::arguments::CliError;
+use self::arguments::{Invalid, redacted, usage_error};
 use self::job::Job;
 use self::target::Target;
 use crate::config::{self, NodeConfig};
@@ -41,7 +41,7 @@ use crate::tls::authority;
 /// A parsed command line.
 #[derive(Clone, Debug)]
 #[allow(clippy::large_enum_variant, reason = "a process has only one")]
-enum Tool {
+pub(crate) enum Tool {
     Node(Box<NodeConfig>),
     DryRun(Box<NodeConfig>),
     Local(local::options::LocalConfig),
@@ -91,7 +91,12 @@ pub fn command() -> clap::Command {
         .subcommand(certificates::command())
 }
 
-fn parse(mut arguments: Vec<OsString>) -> Result<Tool, CliError> {
+/// Parses a command line without running it, for the fuzz test.
+pub fn accepts(arguments: Vec<OsString>) -> bool {
+    parse(arguments).is_ok()
+}
+
+pub(crate) fn parse(mut arguments: Vec<OsString>) -> Result<Tool, CliError> {
     let help = match arguments.get(1).and_then(|it| it.to_str()) {
         Some("node") => "mayfly node --help",
         Some("local") => "mayfly local --help",

@@ -83,13 +83,13 @@ fn configured(settings: &Settings) -> Result<Announced, ConfigError> {
 mod tests {
     use std::ffi::OsString;
 
-    use super::super::cli::{self, Command};
+    use crate::cli::{self, Tool};
 
     /// The advertised client and peer addresses for these options, or the error.
     fn advertised(options: &str) -> Result<String, String> {
         let words = ["mayfly", "node"].into_iter().chain(options.split_whitespace());
-        match cli::parse(words.map(OsString::from)) {
-            Ok(Command::Node(node)) => Ok(format!("{} {}", node.client_address, node.peer_address)),
+        match cli::parse(words.map(OsString::from).collect()) {
+            Ok(Tool::Node(node)) => Ok(format!("{} {}", node.client_address, node.peer_address)),
             Ok(other) => panic!("{options}: {other:?}"),
             Err(error) => Err(error.to_string()),
         }

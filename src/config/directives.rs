@@ -91,7 +91,9 @@ pub fn value_for_log(name: &[u8], value: &[u8]) -> Vec<u8> {
         let (name, text) = (str::from_utf8(name).ok()?, str::from_utf8(value).ok()?);
         match databases::find_list(name) {
             Some(list) => databases::normalize(list, text).ok(),
-            None => Kind::of(SettingKey::find(name)?).without_unit(text).ok().map(Into::into),
+            None => {
+                Kind::OfCluster(SettingKey::find(name)?).without_unit(text).ok().map(Into::into)
+            }
         }
     };
     bare().map_or_else(|| value.to_vec(), String::into_bytes)
@@ -269,7 +271,7 @@ fn of_cluster(id: &SettingKey) -> Directive {
         name,
         alias: id.alias(),
         default,
-        kind: Kind::of(*id),
+        kind: Kind::OfCluster(*id),
         change: if *id == SettingKey::Databases { Change::AtStart } else { Change::ByCluster },
         section: Section::Dataset,
         effect: Effect::Full,

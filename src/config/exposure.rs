@@ -146,13 +146,13 @@ pub(crate) fn is_loopback(host: &str) -> bool {
 mod tests {
     use std::ffi::OsString;
 
-    use super::super::cli::{self, Command};
     use super::NodeConfig;
+    use crate::cli::{self, Tool};
 
     fn config(options: &str) -> Box<NodeConfig> {
         let words = ["mayfly", "node"].into_iter().chain(options.split_whitespace());
-        match cli::parse(words.map(OsString::from)) {
-            Ok(Command::Node(config)) => config,
+        match cli::parse(words.map(OsString::from).collect()) {
+            Ok(Tool::Node(config)) => config,
             other => panic!("{options}: {other:?}"),
         }
     }

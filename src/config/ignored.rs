@@ -71,12 +71,12 @@ mod tests {
     use std::ffi::OsString;
 
     use super::super::NodeConfig;
-    use super::super::cli::{self, Command};
+    use crate::cli::{self, Tool};
 
     fn node(options: &str) -> NodeConfig {
         let words = ["mayfly", "node"].into_iter().chain(options.split_whitespace());
-        match cli::parse(words.map(OsString::from)) {
-            Ok(Command::Node(config)) => *config,
+        match cli::parse(words.map(OsString::from).collect()) {
+            Ok(Tool::Node(config)) => *config,
             other => panic!("{options}: {other:?}"),
         }
     }
@@ -139,7 +139,8 @@ mod tests {
             ("request-timeout=x", "argument must be a time"),
         ] {
             let line = format!("mayfly node --loadmodule redisraft.so {arguments}");
-            let error = cli::parse(line.split(' ').map(OsString::from)).unwrap_err().to_string();
+            let error =
+                cli::parse(line.split(' ').map(OsString::from).collect()).unwrap_err().to_string();
             assert!(error.contains(expected), "{arguments}: {error}");
         }
     }
@@ -151,7 +152,8 @@ mod tests {
         assert_eq!(election("--raft.request-timeout 250"), 1000);
         assert_eq!(election("--raft.request-timeout 250 --raft.election-timeout 500"), 500);
         let line = "mayfly node --raft.request-timeout 250 --raft.election-timeout 499";
-        let error = cli::parse(line.split(' ').map(OsString::from)).unwrap_err().to_string();
+        let error =
+            cli::parse(line.split(' ').map(OsString::from).collect()).unwrap_err().to_string();
         assert!(error.contains("must be at least twice raft.request-timeout"), "{error}");
     }
 }

@@ -3,7 +3,6 @@
 pub mod acl_file;
 mod announce;
 mod clients;
-mod compat;
 mod databases;
 mod defrag;
 pub(crate) mod directives;
@@ -64,10 +63,6 @@ pub use sharding::ShardOptions;
 pub use value::{
     BindAddress, Conflict, HostPort, Kind, OutputLimit, OutputLimits, Presence, ValueError,
     percentiles,
-};
-
-pub use crate::cli::compat::{
-    BackupCommand, Goal, NewShard, ShardCommand, ShardJob, StatusConfig, cli,
 };
 
 /// Default offset of the cluster port from the client port, as in Redis Cluster.

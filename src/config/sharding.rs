@@ -162,12 +162,13 @@ fn name_after(slots: &SlotSet) -> String {
 mod tests {
     use std::ffi::OsString;
 
-    use super::super::cli::{self, Command};
+    use crate::cli::{self, Tool};
 
     /// The shard's name and initial slots, or the error.
     fn parsed(options: &str) -> String {
-        match cli::parse(format!("mayfly node {options}").split(' ').map(OsString::from)) {
-            Ok(Command::Node(config)) => match config.shard {
+        match cli::parse(format!("mayfly node {options}").split(' ').map(OsString::from).collect())
+        {
+            Ok(Tool::Node(config)) => match config.shard {
                 Some(shard) => format!("{} [{}]", shard.name, shard.initial_slots),
                 None => "unsharded".to_owned(),
             },

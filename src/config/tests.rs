@@ -1,28 +1,29 @@
 use std::ffi::OsString;
 
-use super::cli::{self, Command, LocalConfig, Respawn};
 use super::value::{Announced, Value, announce};
 use super::*;
+use crate::cli::local::options::{LocalConfig, Respawn};
+use crate::cli::{self, Tool};
 use crate::engine::base::settings;
 use crate::text_file::encodings;
 
 fn node(line: &str) -> NodeConfig {
     match parse(line) {
-        Ok(Command::Node(config)) => *config,
+        Ok(Tool::Node(config)) => *config,
         other => panic!("{line}: {other:?}"),
     }
 }
 
 fn local(line: &str) -> LocalConfig {
     match parse(line) {
-        Ok(Command::Local(config)) => *config,
+        Ok(Tool::Local(config)) => config,
         other => panic!("{line}: {other:?}"),
     }
 }
 
-fn parse(line: &str) -> Result<Command, cli::CliError> {
+fn parse(line: &str) -> Result<Tool, cli::CliError> {
     let words = line.split(' ').filter(|word| !word.is_empty());
-    cli::parse(["mayfly"].into_iter().chain(words).map(OsString::from))
+    cli::parse(["mayfly"].into_iter().chain(words).map(OsString::from).collect())
 }
 
 fn refusal(line: &str) -> String {
@@ -439,7 +440,7 @@ fn repeated_lists_of_nodes_add_up_and_the_command_line_replaces_those_of_the_fil
 #[test]
 fn the_timeout_of_status_is_in_seconds_or_has_a_unit() {
     for (text, ms) in [("2", 2000), ("0.5", 500), ("250ms", 250), ("1m", 60_000)] {
-        let Ok(Command::Status(config)) = parse(&format!("status -t {text}")) else { panic!() };
+        let Ok(Tool::Status(config, _)) = parse(&format!("status -t {text}")) else { panic!() };
         assert_eq!(config.timeout.as_millis(), ms);
     }
     assert!(refusal("status -t 2h").contains("from 0.001 to 3600"));
@@ -677,8 +678,8 @@ fn tools_take_a_host_and_port_like_redis_cli() {
         ("shard add b -h db -p 7", "db:7"),
     ] {
         let addresses = match parse(line) {
-            Ok(Command::Status(config)) => config.addresses,
-            Ok(Command::Shard(command)) => command.connection.addresses,
+            Ok(Tool::Status(config, _)) => config.addresses,
+            Ok(Tool::Shard(job, _)) => job.target.addresses,
             other => panic!("{line}: {other:?}"),
         };
         assert_eq!(addresses.join(" "), expected, "{line}");

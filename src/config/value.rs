@@ -9,9 +9,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use super::units::{NotWhole, Unit};
 use crate::address::{self, unbracketed};
-use crate::engine::base::settings::{
-    self, Kind as Scalar, SettingId, SettingKey, SettingValue, parse_bytes,
-};
+use crate::engine::base::settings::{self, Kind as Scalar, SettingKey, SettingValue, parse_bytes};
 
 /// What a directive accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,26 +56,13 @@ pub enum Kind {
     Percentiles,
     /// A fixed value. No other value is accepted.
     Constant(&'static str),
-    /// A cluster-wide setting that has a released id.
-    OfCluster(SettingId),
+    /// A cluster-wide setting.
+    OfCluster(SettingKey),
     /// The path of a module and its arguments.
     Module,
 }
 
 impl Kind {
-    /// The kind of a cluster-wide setting.
-    pub(super) fn of(key: SettingKey) -> Self {
-        match (SettingId::of(key), key.setting().kind) {
-            (Some(id), _) => Kind::OfCluster(id),
-            (None, Scalar::YesNo) => Kind::YesNo,
-            (None, Scalar::Number { min, max }) => Kind::Number { min, max },
-            (None, Scalar::Bytes { min, max }) => Kind::Bytes { min, max },
-            (None, Scalar::Milliseconds { min, max }) => Kind::Milliseconds { min, max },
-            (None, Scalar::OneOf(choices)) => Kind::OneOf(choices),
-            (None, Scalar::Events) => Kind::Text,
-        }
-    }
-
     /// Whether a line in the file may have several arguments, like `bind`.
     pub fn takes_words(self) -> bool {
         matches!(
@@ -120,8 +105,8 @@ impl Kind {
     fn unit(self) -> Option<Unit> {
         match (self, self.scalar()) {
             (Kind::Quantity { unit, .. }, _) => Some(unit),
-            (Kind::OfCluster(SettingId::ReplTimeout), _) => Some(Unit::Seconds),
-            (Kind::OfCluster(SettingId::LfuDecayTime), _) => Some(Unit::Minutes),
+            (Kind::OfCluster(SettingKey::ReplTimeout), _) => Some(Unit::Seconds),
+            (Kind::OfCluster(SettingKey::LfuDecayTime), _) => Some(Unit::Minutes),
             (Kind::BytesOrShare, _) | (_, Some(Scalar::Bytes { .. })) => Some(Unit::Bytes),
             (_, Some(Scalar::Milliseconds { .. })) => Some(Unit::Milliseconds),
             _ => None,

@@ -6,21 +6,17 @@
 //! The folders are layers, lowest first: `base`, `types`, `keyspace`, `command`, `state`, `export`,
 //! `handlers` with `script` and the commands of each type, and `run`.
 
-pub(crate) mod base;
+pub mod base;
 pub mod command;
-mod compat;
-pub(crate) mod export;
+pub mod export;
 pub(crate) mod handlers;
 pub mod keyspace;
 pub(crate) mod run;
 pub mod script;
-pub(crate) mod state;
+pub mod state;
 #[cfg(test)]
 pub mod testing;
 pub mod types;
-
-#[doc(hidden)]
-pub use compat::root::*;
 
 pub use keyspace::WARM_RUN;
 pub(crate) use run::SharedReplies;

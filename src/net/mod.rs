@@ -1,6 +1,5 @@
 //! Networking: sockets, client request parsing, and the peer protocol.
 
-mod compat;
 pub mod frame;
 pub mod peer;
 pub mod resolve;

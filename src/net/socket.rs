@@ -8,8 +8,6 @@ use std::time::Duration;
 
 use socket2::{Domain, Protocol, SockAddr, Socket, TcpKeepalive, Type};
 
-pub use super::compat::bear_with_peer;
-
 /// The idle time before TCP keepalive starts. A dead machine is detected after three more probes,
 /// spaced a third of this time apart, as with Redis's default `tcp-keepalive 300`.
 const KEEPALIVE: Duration = Duration::from_secs(300);

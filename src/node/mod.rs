@@ -14,7 +14,6 @@
 pub mod apply_role;
 pub mod bootstrap;
 pub mod commands;
-mod compat;
 pub mod cores;
 pub mod export;
 pub mod host;
@@ -34,7 +33,6 @@ pub mod snapshots;
 pub mod stats;
 mod tasks;
 
-pub use self::compat::*;
 pub use self::lifecycle::error::NodeError;
 pub use self::runtime::panics::abort_on_panic;
 

@@ -16,7 +16,6 @@
 mod algorithms;
 mod authorities;
 pub mod authority;
-mod compat;
 mod dial;
 mod expiry;
 mod files;
@@ -33,7 +32,6 @@ mod x509;
 use std::io;
 use std::path::PathBuf;
 
-pub use compat::Locks;
 pub(crate) use dial::is_rejection;
 pub use dial::{ClientOptions, Dialler, Stream};
 pub use expiry::Expiry;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use mayfly::config::{Change, DIRECTIVES, Directive, Effect, Kind, Section, cli};
+use mayfly::config::{Change, DIRECTIVES, Directive, Effect, Kind, Section};
 
 use crate::table::{code, escaped, markdown};
 
@@ -82,7 +82,7 @@ fn options(command: &clap::Command) -> Vec<[String; 2]> {
 
 /// Every subcommand but `node`, with the options for connecting listed once.
 fn subcommands() -> String {
-    let root = cli::command();
+    let root = mayfly::command();
     let [mut shared, backup] =
         ["status", "backup"].map(|it| options(root.find_subcommand(it).unwrap()));
     shared.retain(|row| backup.contains(row));

@@ -91,8 +91,8 @@ recall_failures() {
     for name in $chosen; do
         [ -f "$logs/$name.log" ] || fail "the last run ended at its $name; run it again"
         [[ $name != fresh-* ]] || fail "the end of $logs/$name.log says how to repeat its seed"
-        # The test harness lists them at the end. A step that runs another harness is run whole.
-        [ "$name" = released ] || failed_tests[$name]=$(sed -nE \
+        # The test harness lists them at the end.
+        failed_tests[$name]=$(sed -nE \
             '/^failures:$/,/^test result:/s/^    ([a-z][a-z0-9_:]*)$/\1/p' "$logs/$name.log")
         [[ $name != quick-* || -n ${failed_tests[$name]} ]] ||
             fail "$name named no failed test; run the last command again"

@@ -60,8 +60,7 @@ fn imports(path: &str, text: &str) -> Vec<Import> {
         (line, [&modules[..kept], &[path.trim_start_matches("super::")]].concat().join("::"))
     });
     let all = paths_of("crate", &source).into_iter().chain(relative);
-    let exempt =
-        ["builder_tests", "compat", "conformance", "table_tests", "testing", "tests", "main"];
+    let exempt = ["builder_tests", "conformance", "table_tests", "testing", "tests", "main"];
     all.filter(|(line, _)| !source.is_test[*line])
         .map(|(_, path)| (modules.join("::"), path))
         .filter(|(from, to)| !from.split("::").chain(to.split("::")).any(|it| exempt.contains(&it)))
@@ -164,7 +163,7 @@ fn the_methods_of_large_types_stay_in_their_folder() {
             ("Engine", "engine/run/"),
             ("NetRole", "node/net_role/stages/"),
         ] {
-            let is_home = [home, "test", "compat"].iter().any(|it| path.contains(it))
+            let is_home = [home, "test"].iter().any(|it| path.contains(it))
                 || text.contains(&format!("struct {name} {{"));
             assert!(is_home || !text.contains(&format!("impl {name} {{")), "{name} in {path}");
         }

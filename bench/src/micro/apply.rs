@@ -1,14 +1,14 @@
 //! Measures command execution, from a log entry's archive to the encoded replies.
 
 use mayfly::engine::Engine;
-use mayfly::engine::batch::{ArchivedBatch, Batch};
+use mayfly::engine::base::reply::{Protocol, Reply};
+use mayfly::engine::command::batch::{ArchivedBatch, Batch};
 use mayfly::engine::command::lookup;
 use mayfly::engine::keyspace::Deadline;
-use mayfly::engine::random::Random;
-use mayfly::engine::reply::{Protocol, Reply};
 use mayfly::node::apply_role::StateMachine;
 use mayfly::numbers::{Index, MemberId, Seq, Term};
 use mayfly::raft::types::{Entry, EntryBody, Payload};
+use mayfly::random::Random;
 use mayfly::snapshot;
 
 use crate::error::Result;

@@ -1,6 +1,6 @@
 //! Writes and checks the part of a data set that belongs to some slots.
 
-use mayfly::engine::slot::key_slot;
+use mayfly::engine::base::slot::key_slot;
 use mayfly::shard::SlotSet;
 
 use crate::client::Client;

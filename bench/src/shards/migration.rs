@@ -186,6 +186,6 @@ fn probe(
 
 #[test]
 fn one_probe_moves_and_one_stays() {
-    let slots = PROBE_KEYS.map(|key| mayfly::engine::slot::key_slot(key.as_bytes()));
+    let slots = PROBE_KEYS.map(|key| mayfly::engine::base::slot::key_slot(key.as_bytes()));
     assert_eq!(slots.map(|slot| SlotSet::share(0, 2).contains(slot)), [true, false]);
 }

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use mayfly::client::{Client, Reply};
-use mayfly::engine::slot::key_slot;
+use mayfly::engine::base::slot::key_slot;
 use mayfly::tls::authority::{self, Order};
 use mayfly::tls::{ClientOptions, Dialler};
 use serde_json::{Value, json};

@@ -489,12 +489,12 @@ fn placement(cpus: &Topology, nodes: usize, position: usize) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::cli::{self, Command};
+    use crate::cli::{self, Tool};
     use crate::node::host::topology::machines::{flat, machine, two_sockets};
 
     fn config(line: &str) -> LocalConfig {
-        match cli::parse(line.split(' ').map(OsString::from)).unwrap() {
-            Command::Local(config) => *config,
+        match cli::parse(line.split(' ').map(OsString::from).collect()).unwrap() {
+            Tool::Local(config) => config,
             _ => panic!("{line} is no local cluster"),
         }
     }

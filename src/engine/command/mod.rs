@@ -20,7 +20,6 @@
 mod arguments;
 pub mod batch;
 mod categories;
-mod compat;
 pub(crate) mod container;
 mod cost;
 pub(crate) mod demand;
@@ -43,8 +42,6 @@ pub use crate::engine::handlers::Context;
 pub use arguments::{Argument, arguments_of};
 pub(in crate::engine) use categories::category_names;
 pub use categories::{Categories, categories};
-#[doc(hidden)]
-pub use compat::*;
 pub use container::{help, unknown_options};
 pub(in crate::engine) use cost::Cost;
 pub(in crate::engine) use effect::{Edit, Effect};

@@ -39,9 +39,6 @@ pub struct ScriptDenial {
     pub count: u64,
 }
 
-#[doc(hidden)]
-pub use crate::engine::compat::Witness;
-
 /// Buffers the commands run by, or denied to, the scripts of this node's clients.
 #[derive(Clone, Debug, Default)]
 pub struct ScriptLog {

@@ -30,8 +30,6 @@ mod tests;
 pub mod value;
 
 #[doc(hidden)]
-pub use super::compat::trail;
-#[doc(hidden)]
 pub use containers::{packed, undo_log};
 
 /// Every data type, as `Variant(what a Value holds): the DataType => what a ValueRef holds`.

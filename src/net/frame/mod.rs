@@ -33,7 +33,6 @@ pub use self::attached::{AttachmentMessage, encode_attachment};
 pub(super) use self::compact::write_head;
 use self::message::{WireBody, unwire_body, wire_body};
 pub use self::usage::{UsageBatch, encode_usage};
-pub use super::compat::{ArchivedPulse, Pulse, PulseResolver, encode_direct, encode_pulse};
 
 /// The frame format version, sent in every prefix. Nodes reject any other version, so it cannot
 /// change while clusters of the first release exist. Protocol changes are instead gated on the
@@ -625,6 +624,15 @@ impl FrameReader {
         let (taken, rest) = input.split_at(count);
         self.buffer.extend_from_slice(taken);
         *input = rest;
+    }
+}
+
+/// Encodes a message for the other end of the link, in a compact frame if it has one.
+pub fn encode_direct(cluster: ClusterId, message: Message) -> Encoded {
+    let mut head = Vec::new();
+    match write_head(&message, &mut head).map(|payloads| payloads.cloned().collect()) {
+        Some(payloads) => Encoded { head, payloads },
+        None => encode_message(cluster, message),
     }
 }
 

@@ -100,7 +100,6 @@ pub use self::key::ClusterKey;
 pub(crate) use self::key::KeyState;
 pub(crate) use self::password::PasswordChallenge;
 pub use self::report::{LinkCounters, PeerReport};
-pub use super::compat::Lines;
 
 /// An event that the links report to the raft role.
 #[derive(Debug)]

@@ -5,5 +5,4 @@
 mod inline;
 mod parse;
 
-pub use super::compat::Words;
 pub use parse::{Arguments, Authentication, Limits, ParseState, Parsed, ProtocolError, parse};

@@ -58,7 +58,6 @@ use std::time::Duration;
 use socket2::Socket;
 
 pub(crate) use self::lent::LentSocket;
-pub use super::compat::Shakers;
 pub use bell::Doorbell;
 pub use direct::{AHEAD_BYTES_MAX, Appendable};
 pub use handshake_workers::HandshakeWorkers;

@@ -14,8 +14,6 @@
 //! A replica that would miss a change is disconnected, and then asks for a new snapshot. So is
 //! one that may lack the module for a key, and it is refused while such a key exists.
 
-pub use super::compat::export::*;
-
 mod backlog;
 mod feeds;
 pub mod migrate;

@@ -4,7 +4,6 @@ use std::thread;
 
 use glommio::CpuSet;
 
-pub use super::compat::is_slow;
 use super::topology::Topology;
 use crate::sys;
 

@@ -3,7 +3,6 @@
 
 pub(crate) mod cgroup;
 pub mod clock;
-mod compat;
 pub mod cpu;
 pub mod placement;
 pub mod predecessor;

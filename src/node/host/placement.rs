@@ -10,7 +10,6 @@
 
 use std::fmt;
 
-pub use super::compat::place;
 use super::topology::Topology;
 use crate::config::{LayoutStyle, PlacementRequest};
 use crate::numbers::Stream;

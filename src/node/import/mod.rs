@@ -52,7 +52,6 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use self::session::SessionError;
-pub use super::compat::import::*;
 use crate::engine::state::import::Import;
 use crate::node::runtime::importing::Loading;
 use crate::node::runtime::settings::SharedSettings;

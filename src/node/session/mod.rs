@@ -15,7 +15,6 @@ use std::hash::BuildHasher;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-pub use super::compat::session::*;
 use crate::engine::base::reply::Protocol;
 use crate::engine::command::batch::Sender;
 use crate::engine::command::{CommandId, CommandSpec, NodeCommand};

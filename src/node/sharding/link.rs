@@ -10,7 +10,6 @@ use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use super::compat::Link;
 use crate::client::{self, ClientError, Reply};
 use crate::cold_sort::ColdSort;
 use crate::config::raw;
@@ -167,10 +166,6 @@ impl<T: Transport> ShardLink<T> {
     pub async fn receive(&mut self) -> Result<Reply, LinkError> {
         let reply = self.read().await?;
         self.judge(reply)
-    }
-
-    pub fn in_flight(&self) -> usize {
-        self.connection.as_ref().map_or(0, |it| it.in_flight)
     }
 
     pub(super) fn take_reused_address(&mut self) -> Option<String> {

@@ -18,7 +18,6 @@
 //! - [`strays`] puts back undelivered elements whose slot has moved.
 
 mod clocks;
-mod compat;
 mod content;
 mod coordinator;
 mod enrollment;

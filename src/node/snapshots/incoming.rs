@@ -10,9 +10,6 @@ use crate::raft::SnapshotState;
 use crate::raft::types::Payload;
 use crate::snapshot::{SnapshotError, read_consensus};
 
-#[doc(hidden)]
-pub use crate::node::compat::incoming::Incoming;
-
 #[derive(Default)]
 pub struct IncomingSnapshot {
     receiving: Option<Receiving>,

@@ -52,14 +52,14 @@ pub use engine::EngineMachine;
 #[cfg(not(core_only))]
 mod engine {
     use mayfly::engine::Engine;
-    use mayfly::engine::batch::{ArchivedBatch, Batch, Commands};
+    use mayfly::engine::base::reply::Reply;
+    use mayfly::engine::command::batch::{ArchivedBatch, Batch, Commands};
     use mayfly::engine::command::lookup;
-    use mayfly::engine::random::Random;
-    use mayfly::engine::reply::Reply;
     use mayfly::level::Level;
     use mayfly::node::apply_role::StateMachine;
     use mayfly::raft::SnapshotState;
     use mayfly::raft::types::{Entry, Index, Millis, Payload};
+    use mayfly::random::Random;
     use mayfly::snapshot::{
         ReadProgress, Reader, WriteProgress, Writer, read_consensus, write_consensus,
     };

@@ -7,16 +7,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use mayfly::engine::Ran;
-use mayfly::engine::batch::{ArchivedBatch, Batch, Caller};
-use mayfly::engine::blocked::WaitEnd;
+use mayfly::engine::base::reply::{Protocol, Reply};
+use mayfly::engine::command::batch::{ArchivedBatch, Batch, Caller};
 use mayfly::engine::command::lookup;
-use mayfly::engine::random::Random;
-use mayfly::engine::reply::{Protocol, Reply};
+use mayfly::engine::state::blocked::WaitEnd;
 use mayfly::level::{Level, RETURNS};
 use mayfly::node::apply_role::StateMachine;
 use mayfly::raft::message::{Body, Message};
 use mayfly::raft::types::{Entry, EntryBody, Index, MemberId, Payload, Ticket};
 use mayfly::raft::{Config, FreshNode, Now, Output, Raft};
+use mayfly::random::Random;
 
 use crate::bootstrap::fresh_node;
 use crate::rng::Rng;

@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 use std::fmt::Write;
 
 use mayfly::engine::Engine;
-use mayfly::engine::batch::{Batch, Caller};
+use mayfly::engine::base::reply::{Protocol, Reply};
+use mayfly::engine::command::batch::{Batch, Caller};
 use mayfly::engine::command::{Flags, Handler, lookup, spec, table};
-use mayfly::engine::random::Random;
-use mayfly::engine::reply::{Protocol, Reply};
 use mayfly::level::Level;
 use mayfly::node::apply_role::StateMachine;
 use mayfly::numbers::{Index, MemberId, Seq, Term};
 use mayfly::raft::types::{Entry, EntryBody, Payload};
+use mayfly::random::Random;
 
 use super::lines::words;
 use super::{differ, read};

@@ -5,12 +5,11 @@ use std::sync::Arc;
 
 use mayfly::attachment::{Attachment, AttachmentId};
 use mayfly::engine::Engine;
-use mayfly::engine::batch::{Batch, Called, Caller, Sender};
+use mayfly::engine::base::reply::{Protocol, Reply};
+use mayfly::engine::command::batch::{Batch, Called, Caller, Sender};
 use mayfly::engine::command::{lookup, table};
 use mayfly::engine::keyspace::Part;
-use mayfly::engine::quarantine::Request;
-use mayfly::engine::random::Random;
-use mayfly::engine::reply::{Protocol, Reply};
+use mayfly::engine::state::quarantine::Request;
 use mayfly::level::{CHECKS, LEVELS, Level};
 use mayfly::net::frame::{
     AttachmentMessage, Encoded, Finding, Hello, MemberAddress, PREFIX_BYTES, Purpose, Refusal,
@@ -25,6 +24,7 @@ use mayfly::raft::types::{
     Seq, Term,
 };
 use mayfly::raft::{SnapshotState, Watermark};
+use mayfly::random::Random;
 use mayfly::snapshot::{Reader, write, write_consensus};
 use rkyv::util::AlignedVec;
 

@@ -1,12 +1,12 @@
 //! Samples of what shards send each other, and of the state that it leaves.
 
 use mayfly::engine::Engine;
-use mayfly::engine::batch::Batch;
+use mayfly::engine::base::reply::Reply;
+use mayfly::engine::command::batch::Batch;
 use mayfly::engine::command::lookup;
-use mayfly::engine::random::Random;
-use mayfly::engine::reply::Reply;
 use mayfly::level::Level;
 use mayfly::numbers::Index;
+use mayfly::random::Random;
 use mayfly::shard::{
     Details, Enrollment, Health, Incarnation, Node, Progress, Request, SlotSet, View, apply, encode,
 };

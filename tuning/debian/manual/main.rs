@@ -20,7 +20,7 @@ fn main() {
     let matches = own.get_matches_mut();
     let share: &PathBuf = matches.get_one("FOLDER").expect("invariant: it is required");
     let date: &String = matches.get_one("DATE").expect("invariant: it is required");
-    for program in [mayfly::config::cli::command(), loadgen()] {
+    for program in [mayfly::command(), loadgen()] {
         let mut program = program.disable_help_subcommand(true);
         program.build();
         let written =

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 
 use mayfly::client::Reply;
-use mayfly::engine::slot::SLOT_COUNT;
+use mayfly::engine::base::slot::SLOT_COUNT;
 
 /// Which nodes serve each hash slot. It has at least one shard.
 #[derive(Debug, PartialEq, Eq)]

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use std::{io, thread};
 
 use mayfly::client::{Client, Reply};
-use mayfly::engine::slot::key_slot;
+use mayfly::engine::base::slot::key_slot;
 
 use crate::protocol::server::{self, Login, ServerError};
 use map::{Map, Redirection};

@@ -9,7 +9,6 @@
 //! applied. The first leader of a cluster proposes its own values once (RAFT.SETTING FOUND). A
 //! joining node adopts the cluster's values.
 
-mod compat;
 mod databases;
 mod policy;
 mod value;
@@ -20,7 +19,6 @@ use std::hash::{Hash, Hasher};
 use super::event::EventClasses;
 use crate::level::{Feature, Level};
 
-pub use compat::SettingId;
 pub(crate) use databases::{DatabaseRules, DatabaseSetting};
 pub use policy::Policy;
 pub(crate) use value::parse_scaled;
@@ -42,7 +40,7 @@ macro_rules! settings {
     ($($id:ident: $name:literal, $default:literal, $kind:expr, $doc:literal;)*) => {
         /// Identifies a row of the table.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        pub(crate) enum SettingKey {
+        pub enum SettingKey {
             $(#[doc = $doc] $id,)*
         }
 

@@ -4,7 +4,7 @@ use crate::engine::testing::{check, check_all, engine};
 fn set(name: &str, value: &str) -> Result<String, String> {
     let mut settings = Settings::default();
     settings.set_all([(name, value)].into_iter()).map_err(|error| error.to_string())?;
-    Ok(settings.value(SettingId::find(name).unwrap()).to_string())
+    Ok(settings.value_of(SettingKey::find(name).unwrap()).to_string())
 }
 
 #[test]
@@ -82,7 +82,7 @@ fn values_of_redis_8_are_refused_or_postponed_below_level_4() {
         ("notify-keyspace-events", "hSTIV", "h"),
     ];
     for (name, text, substitute) in cases {
-        let id = SettingId::find(name).unwrap();
+        let id = SettingKey::find(name).unwrap();
         let value = id.parse(text).unwrap();
         assert_eq!(value.at_level(Level::THIRD_RELEASE).to_string(), substitute);
         let mut engine = engine();
@@ -95,13 +95,13 @@ fn values_of_redis_8_are_refused_or_postponed_below_level_4() {
         check(&mut engine, &format!("RAFT.SETTING SET {name} {text}"), &refusal);
         engine.set_level(Level::FOURTH_RELEASE);
         check(&mut engine, &format!("RAFT.SETTING FOUND {name} {text}"), "+OK\r\n");
-        assert_eq!(engine.settings().value(id), value);
+        assert_eq!(engine.settings().value_of(id), value);
     }
 }
 
 #[test]
 fn an_adaptive_policy_replaces_its_substitute_once_the_level_allows_it() {
-    let adaptive = SettingId::MaxmemoryPolicy.parse("volatile-adaptive").unwrap();
+    let adaptive = SettingKey::MaxmemoryPolicy.parse("volatile-adaptive").unwrap();
     let found = |level| format!("RAFT.SETTING FOUND maxmemory-policy {}", adaptive.at_level(level));
     for (chosen, expected) in
         [(None, Policy::VolatileAdaptive), (Some("allkeys-lfu"), Policy::AllkeysLfu)]
@@ -117,7 +117,7 @@ fn an_adaptive_policy_replaces_its_substitute_once_the_level_allows_it() {
              INFO raft)\r\n",
         );
         assert_eq!(engine.settings().policy(), Policy::VolatileLru);
-        assert_eq!(engine.settings().get(SettingId::Maxmemory), 0);
+        assert_eq!(engine.settings().number(SettingKey::Maxmemory), 0);
         if let Some(chosen) = chosen {
             check(&mut engine, &format!("RAFT.SETTING SET maxmemory-policy {chosen}"), "+OK\r\n");
         }
@@ -153,7 +153,8 @@ fn all_changes_of_a_command_are_made_or_none() {
     check(&mut engine, "RAFT.SETTING SET maxmemory 5mb maxmemory-samples 7", "+OK\r\n");
     assert_ne!(engine.digest(), before, "settings are a part of the state");
     let settings = engine.take_settings_change().unwrap();
-    let numbers = [SettingId::Maxmemory, SettingId::MaxmemorySamples].map(|id| settings.get(id));
+    let numbers =
+        [SettingKey::Maxmemory, SettingKey::MaxmemorySamples].map(|id| settings.number(id));
     assert_eq!(numbers, [5 << 20, 7]);
 }
 
@@ -161,15 +162,15 @@ fn all_changes_of_a_command_are_made_or_none() {
 fn a_leader_brings_its_settings_to_a_new_cluster_only() {
     let mut engine = engine();
     check(&mut engine, "RAFT.SETTING FOUND maxmemory 5mb", "+OK\r\n");
-    assert_eq!(engine.settings().get(SettingId::Maxmemory), 5 << 20);
+    assert_eq!(engine.settings().number(SettingKey::Maxmemory), 5 << 20);
     check(&mut engine, "RAFT.SETTING FOUND maxmemory 6mb", "+OK\r\n");
-    assert_eq!(engine.settings().get(SettingId::Maxmemory), 5 << 20);
+    assert_eq!(engine.settings().number(SettingKey::Maxmemory), 5 << 20);
     check(&mut engine, "RAFT.SETTING SET maxmemory 6mb", "+OK\r\n");
-    assert_eq!(engine.settings().get(SettingId::Maxmemory), 6 << 20);
+    assert_eq!(engine.settings().number(SettingKey::Maxmemory), 6 << 20);
     let mut other = crate::engine::testing::engine();
     check(&mut other, "RAFT.SETTING SET maxmemory 1mb", "+OK\r\n");
     check(&mut other, "RAFT.SETTING FOUND maxmemory 6mb", "+OK\r\n");
-    assert_eq!(other.settings().get(SettingId::Maxmemory), 1 << 20, "a client was first");
+    assert_eq!(other.settings().number(SettingKey::Maxmemory), 1 << 20, "a client was first");
 }
 
 #[test]
@@ -202,7 +203,4 @@ fn the_number_of_databases_is_set_once_and_hides_no_key() {
 #[test]
 fn a_new_row_comes_last_and_has_a_new_level() {
     assert!(SettingKey::ALL.is_sorted_by_key(|key| key.level()));
-    for key in SettingKey::ALL {
-        assert_eq!(SettingId::of(*key).is_none(), key.level() > DatabaseSetting::LEVEL, "{key:?}");
-    }
 }

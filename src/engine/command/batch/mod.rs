@@ -651,7 +651,7 @@ mod tests {
     }
 
     fn first_arguments<'a>(commands: &Commands<'a>) -> Vec<(u8, &'a [u8])> {
-        commands.first_arguments().collect()
+        commands.previews().filter_map(|it| Some((it.database, it.arguments().next()?))).collect()
     }
 
     const UNNOTICED: Sender<'static> = Sender { hides_usage: true, user: None };

@@ -12,9 +12,6 @@ use crate::engine::base::bytes::are_same;
 use crate::engine::keyspace::{Hint, Keyspace, WARM_RUN};
 use crate::engine::types::containers::lookup::MemberProbes;
 
-#[doc(hidden)]
-pub use crate::engine::compat::Ahead;
-
 /// The most arguments of one command that are searched for members. With more, a run of such
 /// commands would evict its first members from the L2 cache.
 const ARGUMENTS_MAX: usize = 128;

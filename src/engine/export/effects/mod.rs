@@ -17,7 +17,7 @@ mod recorded;
 mod tests;
 pub(in crate::engine) mod whole;
 
-pub use crate::engine::keyspace::effects::{Effects, EffectsMark, Recorded};
+pub use crate::engine::keyspace::effects::{Effects, Recorded};
 
 use crate::engine::command::{CommandSpec, Edit, Effect};
 use crate::engine::keyspace::{Change, Journal, Keyspace, Note, Removed};

@@ -28,7 +28,6 @@ use crate::engine::base::work::{COMPARISONS_PER_STEP, steps_of_bytes};
 use crate::engine::command::Cost::Plain;
 use crate::engine::command::Effect::Journaled;
 use crate::engine::command::{Categories, CommandSpec, Docs, Flags, Forward, Keys, NodeCommand};
-pub use crate::engine::state::replicated::Swaps;
 use crate::engine::types::value::TYPES;
 use crate::glob;
 use crate::level::{Feature, Level};

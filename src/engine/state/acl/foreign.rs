@@ -91,5 +91,4 @@ fn the_commands_of_levels_5_and_6_are_foreign_and_older_ones_are_not() {
         // Mayfly's own commands are in no other server's ACL file.
         assert!(is_foreign == is_new || spec.name.starts_with("raft."), "{}", spec.name);
     }
-    assert!(!super::CATEGORIES.iter().any(|name| is_foreign_category(name.as_bytes())));
 }

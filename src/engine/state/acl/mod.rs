@@ -31,7 +31,6 @@
 
 mod added;
 mod commands;
-mod compat;
 mod databases;
 mod foreign;
 mod ordered_map;
@@ -49,7 +48,6 @@ use crate::level::Level;
 
 pub(crate) use added::AddedPasswords;
 pub use commands::{category, full_name, names_of_category};
-pub use compat::CATEGORIES;
 pub(crate) use foreign::{is_foreign_category, is_foreign_rule};
 pub use selector::Selector;
 pub(crate) use user::{PasswordHash, hash_of};

@@ -370,3 +370,9 @@ fn refusals_back_off_exponentially_until_the_link_opens() {
     link.refused(now_ms + 100, 100);
     assert!(link.is_due(now_ms + 200));
 }
+
+impl Links {
+    fn take_events(&mut self) -> Vec<LinkEvent> {
+        std::iter::from_fn(|| self.next_event()).collect()
+    }
+}

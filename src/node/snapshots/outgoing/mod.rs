@@ -18,8 +18,6 @@
 //! copy that much. Each consecutive abort raises the backoff before the next round. A member
 //! that keeps refusing snapshots, or gets stuck in them, has a backoff of its own.
 
-mod compat;
-
 use std::collections::VecDeque;
 
 use crate::limits::{
@@ -33,11 +31,6 @@ use crate::raft::{ProgressState, Raft, SnapshotState};
 use crate::snapshot;
 
 use crate::node::runtime::mailbox::MakingOrder;
-
-#[doc(hidden)]
-pub use self::compat::Pin;
-#[doc(hidden)]
-pub use crate::node::compat::outgoing::Outgoing;
 
 /// The backoff after a member's first refusal, and after many. A member that is too small for the
 /// data refuses only at the end, so each attempt costs a whole snapshot.

@@ -344,33 +344,19 @@ fn an_aborted_round_is_retried_with_backoff() {
 }
 
 #[test]
-fn the_log_after_the_snapshot_is_pinned_until_the_member_is_near_the_end() {
-    let mut raft = leader_with_a_learner_behind();
+fn the_log_after_the_snapshot_is_retained_until_the_member_has_it() {
+    let raft = leader_with_a_learner_behind();
     let (peer, last_index) = (learner_of(&raft), raft.commit_index());
-    let (mut outgoing, head) = sending(&raft);
-    outgoing.made(1, chunks(2, 100), 5000, false);
-    let pin = Pin { after: last_index, snapshot_bytes: 5000 };
-    assert_eq!(outgoing.pin(&raft, Index(1000)), Some(pin));
-    outgoing.made(1, chunks(1, 100), 300, true);
+    let (mut outgoing, _) = sending(&raft);
+    assert_eq!(outgoing.retained_after(), Some(last_index));
+    outgoing.made(1, chunks(3, 100), 300, true);
     sent(&mut outgoing);
     outgoing.on_read(peer, last_index, 4, 1);
-    let pin = Pin { after: last_index, snapshot_bytes: head as usize + 300 };
-    assert_eq!(outgoing.pin(&raft, Index(1000)), Some(pin));
-    let body = Body::SnapshotInstalled { last_index };
-    raft.step(Message { from: peer, to: ME, term: Term(1), body });
-    assert_eq!(outgoing.pin(&raft, Index(1000)).map(|pin| pin.after), Some(last_index));
-    assert_eq!(outgoing.pin(&raft, last_index), None);
-    assert_eq!(outgoing.pin(&raft, Index(1000)), None, "and is forgotten then");
-}
-
-#[test]
-fn a_log_that_can_wait_no_longer_ends_the_round() {
-    let raft = leader_with_a_learner_behind();
-    let (mut outgoing, _) = sending(&raft);
-    orders(&mut outgoing);
-    assert_eq!(outgoing.take_outrun(), learners_of(&raft));
-    assert_eq!(outgoing.pin(&raft, Index(1000)), None);
-    assert_eq!(orders(&mut outgoing), [(1, MakingOrder::End)]);
+    assert_eq!(outgoing.retained_after(), Some(last_index));
+    outgoing.release_through(peer, Index(1000));
+    assert_eq!(outgoing.retained_after(), Some(Index(1000)));
+    outgoing.forget(peer);
+    assert_eq!(outgoing.retained_after(), None);
 }
 
 #[test]

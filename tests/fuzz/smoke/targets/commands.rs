@@ -3,14 +3,14 @@
 //! valid value in the client's protocol, and a snapshot must contain the whole state.
 
 use mayfly::engine::Engine;
-use mayfly::engine::batch::{ArchivedBatch, Batch, Commands};
+use mayfly::engine::base::reply::{Protocol, Reply};
+use mayfly::engine::command::batch::{ArchivedBatch, Batch, Commands};
 use mayfly::engine::command::table::all;
 use mayfly::engine::command::{CommandId, command_count, lookup, spec};
-use mayfly::engine::random::Random;
-use mayfly::engine::reply::{Protocol, Reply};
 use mayfly::node::apply_role::StateMachine;
 use mayfly::numbers::{Index, MemberId, Seq, Term};
 use mayfly::raft::types::{Entry, EntryBody, Payload};
+use mayfly::random::Random;
 use mayfly::snapshot::{Reader, write};
 
 use super::input::{Input, aligned};

@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-use mayfly::config::{DIRECTIVES, HostPort, NodeConfig, Settings, cli};
+use mayfly::config::{DIRECTIVES, HostPort, NodeConfig, Settings};
 
 use super::input::Input;
 
@@ -89,7 +89,7 @@ fn command_line(text: &[u8]) {
     }
     let words = text.split(|byte| *byte == 0).take(32);
     let words = words.map(|word| OsString::from(String::from_utf8_lossy(word).into_owned()));
-    drop(cli::parse([OsString::from("mayfly")].into_iter().chain(words)));
+    mayfly::accepts([OsString::from("mayfly")].into_iter().chain(words).collect());
 }
 
 /// The input that sets the setting at this position to `value`.

@@ -1,7 +1,7 @@
 //! Fuzzes peer input: frames, their effect on running members, and the link handshake.
 
 use mayfly::attachment::AttachmentId;
-use mayfly::engine::batch::Batch;
+use mayfly::engine::command::batch::Batch;
 use mayfly::engine::command::{lookup, table};
 use mayfly::engine::keyspace::Keyspace;
 use mayfly::level::Level;

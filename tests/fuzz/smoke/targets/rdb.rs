@@ -1,7 +1,7 @@
 //! Fuzzes RDB files, as sent by the source of an import.
 
 use mayfly::engine::Engine;
-use mayfly::engine::rdb::file::{Feed, FileReader, Item};
+use mayfly::engine::export::rdb::file::{Feed, FileReader, Item};
 
 use super::commands::assert_snapshot_holds;
 use super::restore;
