@@ -1,102 +1,147 @@
 //! The effect of log entries on the state.
+//!
+//! Each line of a recording has an outcome ([`Log::outcome`]) and a step, which runs on the state
+//! that the steps before it have left:
+//!
+//! | Step | Meaning |
+//! |---|---|
+//! | `@2 COMMAND` | An entry. `@2` is its client, and `\|` separates the commands of a transaction |
+//! | `! COMMAND` | An entry that must be refused |
+//! | `.repeat N COMMAND` | N entries, in which `{}` counts from 1. With `!`, some must be refused |
+//! | `.most N COMMAND` | No entry. The outcome is the highest `{}` below N that is not refused |
+//! | `.snapshot` | Writes a snapshot, whose bytes count as the reply, and reads it back |
+//! | `.new`, `.bootstrap`, `.load FILE` | Starts again with an empty, new or recorded cluster |
 
 use std::collections::BTreeSet;
-use std::fmt::Write;
 
-use mayfly::engine::Engine;
-use mayfly::engine::base::reply::{Protocol, Reply};
-use mayfly::engine::command::batch::{Batch, Caller};
-use mayfly::engine::command::{Flags, Handler, lookup, spec, table};
-use mayfly::level::Level;
-use mayfly::node::apply_role::StateMachine;
-use mayfly::numbers::{Index, MemberId, Seq, Term};
-use mayfly::raft::types::{Entry, EntryBody, Payload};
-use mayfly::random::Random;
+use mayfly::engine::base::reply::Protocol;
+use mayfly::engine::command::table;
 
-use super::lines::words;
-use super::{differ, read};
+use super::log::Log;
+use super::{compare, level, read};
 
 const FILE: &str = "entries.txt";
 
-/// The default session, for commands that leave per-client state. A line selects another with `@`
-/// and its number.
-const SESSION: u64 = 1;
-
-/// Digits of a digest in the file.
-const DIGITS: usize = 16;
-
-/// Makes a batch of a command, or of several with `|` between them.
-fn batch_of(line: &str) -> Batch {
-    let words = words(line);
-    let client = words[0].strip_prefix(b"@");
-    let session = client.map_or(SESSION, |digits| str::from_utf8(digits).unwrap().parse().unwrap());
-    let caller = Caller { session, protocol: Protocol::Resp2 };
-    let words: Vec<&[u8]> =
-        words[usize::from(client.is_some())..].iter().map(Vec::as_slice).collect();
-    let mut parts = words.split(|word| *word == b"|");
-    let (head, mut batch) = (parts.next().unwrap(), Batch::default());
-    let (id, arguments) = (lookup(head[0]).unwrap(), &head[1..]);
-    let (mut queued, mut count) = (Batch::default(), 0);
-    for part in parts {
-        queued.push(lookup(part[0]).unwrap(), 0, &part[1..]);
-        count += 1;
-    }
-    let spec = spec(id);
-    if head[0].eq_ignore_ascii_case(b"EXEC") {
-        batch.push_transaction(Some(caller), id, &queued, count);
-    } else if count > 0 {
-        batch.push_unit(id, arguments, &queued, count);
-    } else if spec.flags.contains(Flags::BLOCKING) || matches!(spec.handler, Handler::Session(_)) {
-        batch.push_for(caller, id, 0, arguments);
-    } else {
-        batch.push(id, 0, arguments);
-    }
-    batch
-}
-
-/// Applies one line as the entry at `index`, and returns its reply.
-fn apply(machine: &mut StateMachine, index: u64, line: &str) -> Reply {
-    let (at_ms, payload) =
-        (1_700_000_000_000 + 10 * index, Payload::new(batch_of(line).to_archive()));
-    let body = EntryBody::Batch { origin: MemberId(1), stream: 0, seq: Seq(index), payload };
-    let entry = Entry { index: Index(index), term: Term(1), at_ms, seed: index, body };
-    let mut reply = Reply::default();
-    machine.apply(&entry, |engine, mut commands| {
-        engine.run_next(&mut commands, &mut reply, at_ms, &mut Random::new(entry.seed));
-    });
-    machine.engine.take_served();
-    reply
+#[test]
+fn an_entry_does_what_it_did_on_released_nodes() {
+    replay(FILE);
 }
 
 #[test]
-fn an_entry_does_what_it_did_on_released_nodes() {
-    let mut machine = StateMachine::new(Engine::new(1));
-    let (mut made, mut first, mut errors) = (String::new(), None, Vec::new());
-    let released = read(FILE);
-    for (index, line) in (1..).zip(released.lines()) {
-        if line.is_empty() || line.starts_with(['#', '=']) {
-            writeln!(made, "{line}").unwrap();
-            if let Some(level) = line.strip_prefix("== level ") {
-                machine.engine.set_level(Level::from_hello(level.parse().unwrap()));
+fn limits_are_those_of_released_nodes() {
+    replay("limits.txt");
+}
+
+#[test]
+fn a_cluster_that_was_raised_from_lower_levels_behaves_as_on_released_nodes() {
+    replay("raised.txt");
+}
+
+fn replay(file: &str) {
+    let mut log = Log::new();
+    compare(file, |heading, expected, step| {
+        if let Some(number) = heading.strip_prefix("level ") {
+            log.machine.engine.set_level(level(number.parse().unwrap()));
+        }
+        let (name, rest) = step.split_once(' ').unwrap_or((step, ""));
+        let counted = || rest.split_once(' ').map(|(n, line)| (n.parse().unwrap(), line)).unwrap();
+        let mut replies = Vec::new();
+        match name {
+            ".new" => log = Log::new(),
+            ".bootstrap" => log = Log::bootstrap(),
+            ".load" => log = Log::load(rest),
+            ".most" => return most(&mut log, counted(), expected.parse().unwrap()).to_string(),
+            ".snapshot" => {
+                replies = log.snapshot();
+                let mut copy = Log::new();
+                copy.restore(&replies);
+                assert_eq!(copy.machine.engine.digest(), log.machine.engine.digest());
             }
-            continue;
+            ".repeat" => {
+                let (count, line) = counted();
+                replies = run(&mut log, (1..=count).map(|round| numbered(line, round)));
+            }
+            _ => replies = run(&mut log, [step.to_owned()]),
         }
-        let (digest, command) = line.split_once(' ').unwrap();
-        let reply = apply(&mut machine, index, command);
-        if reply.buffer.starts_with(b"-") {
-            errors.push(format!("{command}: {}", reply.buffer.escape_ascii()));
+        format!("{:016x}", log.outcome(&replies))
+    });
+}
+
+fn numbered(line: &str, number: u64) -> String {
+    line.replace("{}", &number.to_string())
+}
+
+/// Applies the lines, and returns their replies.
+fn run(log: &mut Log, lines: impl IntoIterator<Item = String>) -> Vec<u8> {
+    let (mut replies, mut lacks_refusal) = (Vec::new(), None);
+    for (at, line) in lines.into_iter().enumerate() {
+        let command = line.strip_prefix("! ");
+        let reply = log.apply(command.unwrap_or(&line));
+        if reply.starts_with(b"-") {
+            assert!(command.is_some(), "{line}: {}", reply.escape_ascii());
+            lacks_refusal = None;
+        } else if at == 0 && command.is_some() {
+            lacks_refusal = Some(line);
         }
-        let state = format!("{:032x}", machine.engine.digest());
-        writeln!(made, "{} {command}", &state[..DIGITS]).unwrap();
-        if state[..DIGITS] != *digest {
-            first = first.or(Some(command));
+        replies.extend(reply);
+    }
+    assert_eq!(lacks_refusal, None, "not refused");
+    replies
+}
+
+/// Bisects on copies of the state. Each try is slow, so the expected limit comes first.
+fn most(log: &mut Log, (end, line): (u64, &str), expected: u64) -> u64 {
+    let (snapshot, mut copy) = (log.snapshot(), Log::new());
+    let (mut accepted, mut refused) = (0, end);
+    while accepted + 1 < refused {
+        let guess = [expected, expected + 1].into_iter().find(|it| accepted < *it && *it < refused);
+        let middle = guess.unwrap_or(accepted.midpoint(refused));
+        copy.restore(&snapshot);
+        match copy.apply(&numbered(line, middle)).starts_with(b"-") {
+            true => refused = middle,
+            false => accepted = middle,
         }
     }
-    assert!(errors.is_empty(), "refused:\n{}", errors.join("\n"));
-    if let Some(command) = first {
-        let what = format!("This entry leaves another state behind than it did: {command}");
-        differ(&what, FILE, &made);
-    }
+    assert!(accepted > 0 && refused < end, "no limit between 1 and {end}: {line}");
+    accepted
+}
+
+/// Runs each call on each fixture of its section: in both protocols, and in a script.
+#[test]
+fn a_call_has_the_results_that_it_had_on_released_nodes() {
+    let (mut log, mut section, mut fixtures) = (Log::new(), String::new(), Vec::new());
+    compare("calls.txt", |heading, _, step| {
+        if heading != section {
+            (section, fixtures) = (heading.to_owned(), Vec::new());
+        }
+        let mut outcomes = Vec::new();
+        if let Some(lines) = step.strip_prefix(".fixture ") {
+            for len in [3].into_iter().chain(lines.contains("{}").then_some(160)) {
+                log = Log::new();
+                for line in lines.split(" | ") {
+                    let rounds = 1..=if line.contains("{}") { len } else { 1 };
+                    run(&mut log, rounds.map(|round| numbered(line, round)));
+                }
+                fixtures.push(log.snapshot());
+                outcomes.extend(fixtures.last().unwrap());
+            }
+        } else {
+            let mut lines = step.split(" | ");
+            let call = lines.next().unwrap();
+            let scripted = format!("EVAL \"return {{redis.pcall(unpack(ARGV))}}\" 0 {call}");
+            let (resp2, resp3) = (Protocol::Resp2, Protocol::Resp3);
+            for fixture in &fixtures {
+                for (protocol, call) in [(resp2, call), (resp3, call), (resp2, &scripted)] {
+                    log.restore(fixture);
+                    log.protocol = protocol;
+                    let replies = lines.clone().chain([call]).flat_map(|line| log.apply(line));
+                    let replies: Vec<u8> = replies.collect();
+                    outcomes.extend(log.outcome(&replies).to_le_bytes());
+                }
+            }
+        }
+        format!("{:016x}", log.outcome(&outcomes))
+    });
 }
 
 /// The names of all commands that can be in the log. Subcommands include their parent's name.

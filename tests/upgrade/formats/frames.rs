@@ -12,12 +12,12 @@ use mayfly::engine::keyspace::Part;
 use mayfly::engine::state::quarantine::Request;
 use mayfly::level::{CHECKS, LEVELS, Level};
 use mayfly::net::frame::{
-    AttachmentMessage, Encoded, Finding, Hello, MemberAddress, PREFIX_BYTES, Purpose, Refusal,
-    RefusalKind, SnapshotBody, SnapshotMessage, UsageBatch, encode_addresses, encode_attachment,
+    AttachmentMessage, Encoded, Finding, Hello, MemberAddress, Ping, Purpose, Refusal, RefusalKind,
+    SnapshotBody, SnapshotMessage, UsageBatch, encode_addresses, encode_attachment,
     encode_challenge, encode_direct, encode_finding, encode_hello, encode_message,
-    encode_password_challenge, encode_proof, encode_refused, encode_snapshot, encode_usage,
+    encode_password_challenge, encode_ping, encode_proof, encode_refused, encode_snapshot,
+    encode_usage,
 };
-use mayfly::node::apply_role::StateMachine;
 use mayfly::raft::message::{Body, Message};
 use mayfly::raft::types::{
     Configuration, Entry, EntryBody, Index, Member, MemberId, PAYLOAD_ALIGNMENT, Payload, Round,
@@ -29,16 +29,12 @@ use mayfly::snapshot::{Reader, write, write_consensus};
 use rkyv::util::AlignedVec;
 
 use super::lines::words;
-use super::{differ, read};
+use super::{RECORDED, differ, engine_at, level, read};
 
 /// Bytes in a line of the file.
 const LINE: usize = 48;
 
 const CLUSTER: u128 = 0x0011_2233_4455_6677_8899_aabb_ccdd_eeff;
-
-/// The last word of the hello's prefix: the highest level that the sender supports. It may rise
-/// with every release.
-const HIGHEST_LEVEL: std::ops::Range<usize> = PREFIX_BYTES - 4..PREFIX_BYTES;
 
 /// The name and the bytes of each sample, in the order of the file.
 #[derive(Default)]
@@ -52,6 +48,13 @@ impl Samples {
             bytes.resize(bytes.len().next_multiple_of(PAYLOAD_ALIGNMENT), 0);
         }
         self.0.push((name.to_owned(), bytes));
+    }
+
+    /// The chunks that follow the head.
+    fn snapshot(&mut self, name: &str, engine: &mut Engine, index: u64) {
+        let chunks = write(engine, Index(index));
+        let bytes = chunks[1..].iter().flat_map(Payload::as_slice).copied();
+        self.0.push((name.to_owned(), bytes.collect()));
     }
 
     fn payload(&mut self, name: &str, payload: &Payload) {
@@ -180,7 +183,7 @@ fn run(engine: &mut Engine, index: u64, session: Option<u64>, line: &str) {
 /// A state with a value of every type, users, scripts, a library, settings, a watching client and a
 /// blocked one.
 fn engine() -> Engine {
-    let mut engine = Engine::new(7);
+    let mut engine = engine_at(RECORDED, 7);
     let text = read("snapshot.txt");
     let lines = text.lines().filter(|line| !line.starts_with('#'));
     for (index, line) in (1..).zip(lines) {
@@ -202,12 +205,10 @@ fn samples() -> Samples {
         member: 5,
         to: 1,
     };
-    let mut encoded = encode_hello(&hello, Level::HIGHEST);
-    encoded.head[HIGHEST_LEVEL].fill(0);
-    samples.frame("hello, with the fingerprint of the commands", &encoded);
-    let mut encoded = encode_hello(&Hello { purpose: Purpose::Snapshot, ..hello }, Level::HIGHEST);
-    encoded.head[HIGHEST_LEVEL].fill(0);
-    samples.frame("hello of a snapshot link", &encoded);
+    for purpose in [Purpose::Consensus, Purpose::Snapshot, Purpose::StandIn] {
+        let encoded = encode_hello(&Hello { purpose, ..hello.clone() }, level(RECORDED));
+        samples.frame(&format!("hello of a {} link", purpose.name()), &encoded);
+    }
     use RefusalKind::*;
     for kind in
         [Version, Commands, Cluster, Itself, Addressee, Unknown, Removed, Slot, Boot, Crossed]
@@ -241,23 +242,32 @@ fn samples() -> Samples {
     for (number, chunk) in write(&mut engine(), Index(2000)).iter().enumerate() {
         samples.payload(&format!("snapshot: chunk {number} of the state"), chunk);
     }
-    let mut engine = Engine::new(7);
+    let mut engine = engine_at(RECORDED, 7);
     run(&mut engine, 1, None, "RAFT.IMPORT FOLLOW 127.0.0.1 6379 user password");
     samples.payload("snapshot: head while a Redis is followed", &write(&mut engine, Index(1))[0]);
-    raised(&mut samples);
-    samples_of_level_4(&mut samples);
-    samples_of_level_5(&mut samples);
+    samples_of_links(&mut samples);
+    samples_of_compact_frames(&mut samples);
+    samples_of_clients(&mut samples);
+    samples_of_safety(&mut samples);
+    samples_of_linear_snapshots(&mut samples);
+    samples_of_usage(&mut samples);
+    samples_of_blocked_users(&mut samples);
     samples_of_flushes(&mut samples);
     samples_of_compression(&mut samples);
+    samples.0.extend(super::shards::samples());
+    samples.0.push(super::shards::sample_of_a_dispute());
+    samples_of_heads(&mut samples);
     samples_of_the_cluster_key(&mut samples);
     samples_of_a_pause(&mut samples);
     samples
 }
 
-/// Samples of what level 2 added.
-fn raised(samples: &mut Samples) {
+fn samples_of_links(samples: &mut Samples) {
+    samples.frame("ping", &encode_ping(Ping { reaches: vec![2, 3], filling: vec![0; 5] }));
+    let address = MemberAddress { member: 5, ip: 0xffff_0a00_0002 };
+    samples.frame("addresses", &encode_addresses(vec![address]));
     let finding = Finding { number: 0x0102, digest: 1 << 40 };
-    samples.frame("level 2: finding", &encode_finding(finding));
+    samples.frame("finding", &encode_finding(finding));
     let id = AttachmentId(0x0102 << 64 | 0x0304);
     let bytes = Payload::new(batch_of("set a 1").to_archive());
     for (name, message) in [
@@ -265,7 +275,7 @@ fn raised(samples: &mut Samples) {
         ("attachments held", AttachmentMessage::Held { ids: vec![id], by: vec![1, 3] }),
         ("attachments lacking", AttachmentMessage::Lacking { ids: vec![id] }),
     ] {
-        samples.frame(&format!("level 2: {name}"), &encode_attachment(message));
+        samples.frame(name, &encode_attachment(message));
     }
     let mut long = AlignedVec::new();
     long.extend_from_slice(b"a long argument");
@@ -273,7 +283,7 @@ fn raised(samples: &mut Samples) {
     let mut batch = Batch::default();
     batch.offer(vec![long.clone()]);
     batch.push(lookup(b"set").unwrap(), 0, &[b"key", &long.buffer, b"NX"]);
-    samples.payload("level 2: batch with an attachment", &Payload::new(batch.to_archive()));
+    samples.payload("batch with an attachment", &Payload::new(batch.to_archive()));
     let announcement = |index, stream, number| {
         let (origin, payload) = (MemberId::NONE, Payload::empty());
         let body = EntryBody::Batch { origin, stream, seq: Seq(number), payload };
@@ -284,22 +294,23 @@ fn raised(samples: &mut Samples) {
         prev_term: Term(2),
         commit_index: Index(2),
         round: Round(8),
-        entries: vec![announcement(4, LEVELS, 3), announcement(5, CHECKS, 0x0102)],
+        entries: vec![announcement(4, LEVELS, 8), announcement(5, CHECKS, 0x0102)],
     };
     let message = Message { from: MemberId(1), to: MemberId(2), term: Term(3), body };
-    let name = "level 2: append request, with the entry that raises the level and one that checks";
+    let name = "append request, with the entry that raises the level and one that checks";
     samples.frame(name, &encode_message(CLUSTER, message));
-    let mut locking = Engine::new(7);
-    locking.set_level(Level::SECOND_RELEASE);
+}
+
+fn samples_of_clients(samples: &mut Samples) {
+    let mut locking = engine_at(RECORDED, 7);
     run(&mut locking, 1, Some(3), "LOCK lock ann 60000 ONCLOSE");
-    samples.payload("level 2: snapshot: locks", &write(&mut locking, Index(1))[1]);
+    samples.snapshot("snapshot: locks", &mut locking, 1);
     let mut digests = Vec::new();
     for number in [0x0100, 0x0201, 0x0301, 0x0404] {
         digests.extend(engine().digest_of_part(Part::of_number(number)).to_be_bytes());
     }
-    samples.0.push(("level 2: digests of parts".to_owned(), digests));
-    let mut engine = Engine::new(7);
-    engine.set_level(Level::SECOND_RELEASE);
+    samples.0.push(("digests of parts".to_owned(), digests));
+    let mut engine = engine_at(RECORDED, 7);
     for (index, session, line) in [
         (1, Some(3), "BLMPOP 0 1 list RIGHT COUNT 2"),
         (2, Some(4), "BZPOPMIN scores 0"),
@@ -311,26 +322,16 @@ fn raised(samples: &mut Samples) {
     ] {
         run(&mut engine, index, session, line);
     }
-    let chunks = write(&mut engine, Index(7));
-    samples.payload("level 2: snapshot: elements that may have to return", &chunks[1]);
-    // Each level's settings are in its snapshot header.
-    for level in Level::all().skip(1) {
-        let mut empty = Engine::new(7);
-        empty.set_level(level);
+    samples.snapshot("snapshot: elements that may have to return", &mut engine, 7);
+}
+
+/// Each level's settings are in its snapshot header.
+fn samples_of_heads(samples: &mut Samples) {
+    for level in RECORDED..=Level::HIGHEST.number() {
+        let mut empty = engine_at(level, 7);
         run(&mut empty, 1, None, "DEL nothing");
         samples.payload(&format!("level {level}: snapshot: head"), &write(&mut empty, Index(1))[0]);
     }
-}
-
-fn samples_of_level_4(samples: &mut Samples) {
-    samples_of_safety(samples);
-    samples_of_linear_snapshots(samples);
-    samples_of_usage(samples);
-    samples_of_blocked_users(samples);
-    samples_of_compact_frames(samples);
-    let address = MemberAddress { member: 5, ip: 0xffff_0a00_0002 };
-    samples.frame("level 4: addresses", &encode_addresses(vec![address]));
-    samples.0.extend(super::shards::samples());
 }
 
 fn samples_of_compact_frames(samples: &mut Samples) {
@@ -349,13 +350,12 @@ fn samples_of_compact_frames(samples: &mut Samples) {
         ("forward", Body::Forward { stream, seq, payload }),
     ] {
         let message = Message { from: MemberId(1), to: MemberId(2), term, body };
-        samples.frame(&format!("level 4: compact {name}"), &encode_direct(CLUSTER, message));
+        samples.frame(&format!("compact {name}"), &encode_direct(CLUSTER, message));
     }
 }
 
 fn samples_of_usage(samples: &mut Samples) {
-    let mut engine = Engine::new(7);
-    engine.set_level(Level::FOURTH_RELEASE);
+    let mut engine = engine_at(RECORDED, 7);
     let mut settings = engine.settings().clone();
     settings.set_all([("maxmemory-policy", "allkeys-lfu")].into_iter()).unwrap();
     engine.set_settings(settings);
@@ -363,45 +363,37 @@ fn samples_of_usage(samples: &mut Samples) {
     engine.keyspace.set_local_reads(true);
     run(&mut engine, 1, None, "GET key");
     let batch = UsageBatch::new(engine.keyspace.usage_reports());
-    samples.frame("level 4: usage report", &encode_usage(batch));
-    let chunks = write(&mut engine, Index(1));
-    samples.payload("level 4: snapshot: a key with usage bits", &chunks[1]);
-    samples.payload("level 4: snapshot: the usage clock", &chunks[2]);
+    samples.frame("usage report", &encode_usage(batch));
+    samples.snapshot("snapshot: a key with usage bits, and the usage clock", &mut engine, 1);
 }
 
 fn samples_of_blocked_users(samples: &mut Samples) {
-    let (mut engine, mut batch) = (Engine::new(7), Batch::default());
-    engine.set_level(Level::FOURTH_RELEASE);
+    let (mut engine, mut batch) = (engine_at(RECORDED, 7), Batch::default());
     run(&mut engine, 1, None, "ACL SETUSER alice +@all ~* db=2");
     let caller = Caller { session: 8, protocol: Protocol::Resp3 };
     batch.push_blocking((caller, b"alice"), lookup(b"blpop").unwrap().into(), 2, &[b"list", b"0"]);
     let payload = Payload::new(batch.to_archive());
-    samples.payload("level 4: a blocking command with its user", &payload);
+    samples.payload("a blocking command with its user", &payload);
     engine.run_next(&mut batch.commands(), &mut Reply::default(), 1, &mut Random::new(1));
-    samples.payload("level 4: snapshot: blocked users", &write(&mut engine, Index(1))[1]);
+    samples.snapshot("snapshot: blocked users", &mut engine, 1);
 }
 
 fn samples_of_safety(samples: &mut Samples) {
-    let (mut crashed, batch) = (Engine::new(7), batch_of("set a 1"));
-    crashed.set_level(Level::FOURTH_RELEASE);
+    let (mut crashed, batch) = (engine_at(RECORDED, 7), batch_of("set a 1"));
     run(&mut crashed, 1, None, "DEL nothing");
     let mut commands = batch.commands();
     crashed.quarantine.add(Request::of(&commands.next().unwrap(), &commands));
-    samples.payload("level 4: snapshot: quarantine", &write(&mut crashed, Index(1))[1]);
     run(&mut crashed, 2, None, "RAFT.SETTING MEMORY 1073741824 1");
     crashed.write_panics = 3;
-    samples
-        .payload("level 4: snapshot: memory reports and panics", &write(&mut crashed, Index(2))[2]);
+    samples.snapshot("snapshot: quarantine, memory reports and panics", &mut crashed, 2);
     crashed.quarantine.pauses_writes = false;
     run(&mut crashed, 3, None, "SWAPDB 0 1");
-    samples.payload("level 4: snapshot: swapped databases", &write(&mut crashed, Index(3))[3]);
     run(&mut crashed, 4, None, "HOTKEYS START METRICS 1 NET DURATION 9 SLOTS 2 7 8");
-    samples.payload("level 4: snapshot: a HOTKEYS session", &write(&mut crashed, Index(4))[4]);
+    samples.snapshot("snapshot: swapped databases and a HOTKEYS session", &mut crashed, 4);
 }
 
 fn samples_of_linear_snapshots(samples: &mut Samples) {
-    let mut engine = Engine::new(7);
-    engine.set_level(Level::FOURTH_RELEASE);
+    let mut engine = engine_at(RECORDED, 7);
     for (index, name) in [(1, "first"), (2, "second")] {
         run(
             &mut engine,
@@ -410,41 +402,27 @@ fn samples_of_linear_snapshots(samples: &mut Samples) {
             &format!("XADD s IDMP a-long-name-of-a-producer {name} * f v"),
         );
     }
-    samples.payload("level 4: snapshot: a producer", &write(&mut engine, Index(2))[1]);
+    samples.snapshot("snapshot: a producer", &mut engine, 2);
     run(&mut engine, 3, None, &format!("RPUSH {} a {}", "k".repeat(300_000), "e".repeat(300_000)));
     let chunks = write(&mut engine, Index(3));
     let checksums = chunks[1..].iter().flat_map(|it| crc32fast::hash(it.as_slice()).to_be_bytes());
-    let name = "level 4: snapshot: checksums of the chunks of a long key and a long element";
+    let name = "snapshot: checksums of the chunks of a long key and a long element";
     samples.0.push((name.to_owned(), checksums.collect()));
 }
 
-fn samples_of_level_5(samples: &mut Samples) {
-    let mut machine = StateMachine::new(Engine::new(7));
-    let (origin, payload) = (MemberId::NONE, Payload::empty());
-    let body = EntryBody::Batch { origin, stream: LEVELS, seq: Seq(5), payload };
-    machine.apply(&Entry { index: Index(2), term: Term(1), at_ms: 0, seed: 9, body }, |_, _| {});
-    run(&mut machine.engine, 3, None, "EVAL_RO redis.call('TIME') 0");
-    let chunks = write(&mut machine.engine, Index(3));
-    samples.payload("level 5: snapshot: the last time of a script", &chunks[1]);
-    samples.payload("level 5: snapshot: the initial hash seed", &chunks[2]);
-    samples.0.extend(super::shards::samples_of_level_5());
-}
-
 fn samples_of_flushes(samples: &mut Samples) {
-    let (mut engine, mut batch) = (Engine::new(7), Batch::default());
-    engine.set_level(Level::from_hello(8));
+    let (mut engine, mut batch) = (engine_at(RECORDED, 7), Batch::default());
     run(&mut engine, 1, None, "MSET a 1 b 2");
     run(&mut engine, 2, None, "EXPIRE a 100");
     let sender = Sender { hides_usage: false, user: Some(b"alice") };
     batch.push_of(sender, lookup(b"flushall").unwrap(), 0, &[]);
     let now_ms = engine.keyspace.clock_ms();
     engine.run_next(&mut batch.commands(), &mut Reply::default(), now_ms, &mut Random::new(1));
-    samples.payload("level 8: snapshot: flushes", &write(&mut engine, Index(2))[1]);
+    samples.snapshot("snapshot: flushes", &mut engine, 2);
 }
 
 fn samples_of_compression(samples: &mut Samples) {
-    let (mut engine, mut batch) = (Engine::new(7), Batch::default());
-    engine.set_level(Level::from_hello(8));
+    let (mut engine, mut batch) = (engine_at(RECORDED, 7), Batch::default());
     run(&mut engine, 1, None, "SET k abc");
     for command in support::frames::commands([(&b"k"[..], &b"abc"[..])]) {
         let arguments = Vec::from_iter(command[1..].iter().map(Vec::as_slice));
@@ -454,9 +432,7 @@ fn samples_of_compression(samples: &mut Samples) {
     for _ in 0..2 {
         engine.run_next(&mut commands, &mut Reply::default(), now_ms, &mut Random::new(1));
     }
-    let chunks = write(&mut engine, Index(1));
-    samples.payload("level 8: snapshot: dictionaries", &chunks[1]);
-    samples.payload("level 8: snapshot: a compressed string", &chunks[2]);
+    samples.snapshot("snapshot: dictionaries and a compressed string", &mut engine, 1);
 }
 
 fn samples_of_the_cluster_key(samples: &mut Samples) {
@@ -468,8 +444,7 @@ fn samples_of_the_cluster_key(samples: &mut Samples) {
 }
 
 fn samples_of_a_pause(samples: &mut Samples) {
-    let mut engine = Engine::new(7);
-    engine.set_level(Level::from_hello(9));
+    let mut engine = engine_at(9, 7);
     run(&mut engine, 1, None, "RAFT.PAUSE ALL 1000");
     samples.payload("level 9: snapshot: a pause", &write(&mut engine, Index(1))[1]);
 }

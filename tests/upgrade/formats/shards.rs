@@ -4,7 +4,6 @@ use mayfly::engine::Engine;
 use mayfly::engine::base::reply::Reply;
 use mayfly::engine::command::batch::Batch;
 use mayfly::engine::command::lookup;
-use mayfly::level::Level;
 use mayfly::numbers::Index;
 use mayfly::random::Random;
 use mayfly::shard::{
@@ -13,6 +12,7 @@ use mayfly::shard::{
 use mayfly::snapshot::write;
 
 use super::lines::words;
+use super::{RECORDED, engine_at};
 
 const JOB: u128 = 1 << 100 | 7;
 const NODE: &str = "0123456789012345678901234567890123456789";
@@ -134,11 +134,7 @@ impl Shards {
 }
 
 pub fn samples() -> Vec<(String, Vec<u8>)> {
-    let engines = [7, 8].map(|seed| {
-        let mut engine = Engine::new(seed);
-        engine.set_level(Level::FOURTH_RELEASE);
-        engine
-    });
+    let engines = [7, 8].map(|seed| engine_at(RECORDED, seed));
     let mut shards = Shards { engines, index: 0, requests: Vec::new(), digests: Vec::new() };
     // Joining deletes half of these keys, in several steps.
     shards.run(0, &[b"DEBUG", b"POPULATE", b"12000"]);
@@ -170,11 +166,11 @@ pub fn samples() -> Vec<(String, Vec<u8>)> {
         ("the digest of a view", shards.run(1, &[b"RAFT.SHARD", b"DIGEST", b"2"])),
         ("the state digest after each entry", shards.digests),
     ]);
-    samples.into_iter().map(|(name, bytes)| (format!("level 4: shards: {name}"), bytes)).collect()
+    samples.into_iter().map(|(name, bytes)| (format!("shards: {name}"), bytes)).collect()
 }
 
 /// The shard `a` creates an id, and yields its slots to `b`.
-pub fn samples_of_level_5() -> Vec<(String, Vec<u8>)> {
+pub fn sample_of_a_dispute() -> (String, Vec<u8>) {
     let mut states = [None, None];
     for (state, name) in states.iter_mut().zip(["a", "b"]) {
         let how = Enrollment {
@@ -193,5 +189,5 @@ pub fn samples_of_level_5() -> Vec<(String, Vec<u8>)> {
     assert_eq!(a.as_ref().unwrap().disputes().len(), 1);
     let encoded = requests.iter().map(encode).chain([encode(&a)]);
     let checksums = encoded.flat_map(|it| crc32fast::hash(&it).to_be_bytes()).collect();
-    vec![("level 5: shards: checksums of an id and a dispute".to_owned(), checksums)]
+    ("shards: checksums of an id and a dispute".to_owned(), checksums)
 }
