@@ -561,8 +561,7 @@ pub const POPULATE_BYTES_MAX: usize = 256 << 20;
 
 /// How far used memory may exceed `maxmemory`, in addition to [`EVICTION_SLACK_SHARE`], while the
 /// leader's eviction catches up. It lags the write that caused it by one commit round trip: a few
-/// batches per net role on every node. Beyond the slack, every node evicts arbitrary keys, or below
-/// level 4, rejects writes.
+/// batches per net role on every node. Beyond the slack, every node evicts arbitrary keys.
 pub const EVICTION_SLACK_BYTES: usize = 8 * BATCH_BYTES_MAX;
 
 /// The proportional part of the eviction slack: `maxmemory` divided by this. A larger cache
@@ -576,9 +575,6 @@ pub const EVICT_PER_ENTRY_MAX: usize = 4096;
 /// writes produces few eviction entries.
 pub const EVICT_AHEAD_SHARE: usize = 256;
 pub const EVICT_AHEAD_BYTES_MAX: usize = 256 << 10;
-
-/// Below level 4, each eviction selects twice the excess over `maxmemory` plus this many bytes.
-pub const EVICT_AHEAD_BYTES: usize = 32 << 10;
 
 /// How much a batch may add to a cache above its hard bound before keys are evicted between its
 /// commands. Smaller amounts are evicted at the end of the batch, which is cheaper.

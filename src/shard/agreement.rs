@@ -2,13 +2,13 @@
 //! [specification](super::specification).
 //!
 //! Like the cluster id, the layout is stored as the record of a removed shard with a reserved name.
-//! So it is part of the roster, and views keep the format that older releases read.
+//! So it is part of the roster.
 
 use super::layout::{ByteSet, Layout};
 use super::view::raised;
 use super::{
     Details, Health, Incarnation, Node, Outcome, Record, Refusal, Request, Shard, SlotSet, Stage,
-    View, apply_at_level_5,
+    View, apply_ignoring_layout,
 };
 use crate::limits::SHARDS_MAX;
 
@@ -56,7 +56,7 @@ impl Agreement {
         Some(Self { number: record.incarnation.number, layout, closed, confirmed })
     }
 
-    /// The record is signed with the shard's name. Below level 6, a shard only passes it on.
+    /// The record is signed with the shard's name.
     fn to_record(self, signer: &str) -> Record {
         const FNV_PRIME: u128 = 1 << 88 | 0x13b;
         let layout = format!("{},{}", self.layout.is_plain(), self.layout.spread().to_hex());
@@ -120,7 +120,7 @@ pub(crate) fn apply_with_keys(
     let has_record = |view: &View| view.layout_rank().is_some();
     let is_concerned = |it: &&mut Shard| has_record(&it.view) || sender.is_some_and(has_record);
     let Some(shard) = state.as_mut().filter(is_concerned) else {
-        return Ok(apply_at_level_5(state, request)?);
+        return Ok(apply_ignoring_layout(state, request)?);
     };
     if shard.view.agreement().is_none() {
         // The record, if any, arrived before this shard was upgraded.
@@ -137,7 +137,7 @@ pub(crate) fn apply_with_keys(
         _ => {}
     }
     let before = shard.view.clone();
-    let result = apply_at_level_5(state, request);
+    let result = apply_ignoring_layout(state, request);
     state.iter_mut().for_each(|shard| shard.count_confirmation(&before, sender));
     Ok(result?)
 }

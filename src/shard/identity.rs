@@ -1,7 +1,7 @@
 //! The id of a sharded cluster.
 //!
-//! A view holds it as the record of a removed shard with a reserved name. Shards at level 4 store
-//! and forward such a record and never wait for it, so the id spreads during a rolling upgrade.
+//! A view holds it as the record of a removed shard with a reserved name. Shards store and
+//! forward such a record and never wait for it, so the id spreads with every view.
 
 use super::{Details, Incarnation, Record, Refusal, Shard, SlotSet, View};
 use crate::limits::SHARDS_MAX;

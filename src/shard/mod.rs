@@ -60,7 +60,7 @@ pub enum Phase {
     Member,
     /// A newer incarnation has taken the shard's name. It serves nothing, and deletes nothing.
     Superseded,
-    /// A member, some of whose slots other shards claim too. Since level 5.
+    /// A member, some of whose slots other shards claim too.
     Disputed(Vec<Dispute>),
 }
 
@@ -89,7 +89,7 @@ pub fn apply(state: &mut Option<Shard>, request: &Request) -> Result<(), Refusal
 }
 
 /// Like [`apply`], but without regard to the layout of the databases.
-pub(crate) fn apply_at_level_5(
+pub(crate) fn apply_ignoring_layout(
     state: &mut Option<Shard>,
     request: &Request,
 ) -> Result<(), Refusal> {
@@ -98,21 +98,6 @@ pub(crate) fn apply_at_level_5(
         (Some(shard), Request::Accept { view, to, .. }) => shard.check_id(view, Some(*to))?,
         _ => {}
     }
-    apply_unchecked(state, request)
-}
-
-/// Like [`apply_at_level_5`], but without cluster ids and disputes.
-pub(crate) fn apply_at_level_4(
-    state: &mut Option<Shard>,
-    request: &Request,
-) -> Result<(), Refusal> {
-    match request {
-        Request::Identify { .. } | Request::Contest { .. } => Err(Refusal::Malformed),
-        _ => apply_unchecked(state, request),
-    }
-}
-
-fn apply_unchecked(state: &mut Option<Shard>, request: &Request) -> Result<(), Refusal> {
     if let Request::Enroll(enrollment) = request {
         *state = Some(Shard::enroll(state.as_ref(), enrollment)?);
         return Ok(());

@@ -52,10 +52,10 @@ pub enum Request {
     /// At the target: discards a copy that has not been sealed.
     Discard { id: JobId, reason: String },
 
-    /// Gives the sharded cluster an id, if this shard must create one. Since level 5.
+    /// Gives the sharded cluster an id, if this shard must create one.
     Identify { id: u128 },
     /// Compares claims with a shard whose view cannot be merged. That shard has stopped serving
-    /// the slots `yielded` in favour of this one. Since level 5.
+    /// the slots `yielded` in favour of this one.
     Contest { view: View, yielded: SlotSet, to: u128 },
 }
 

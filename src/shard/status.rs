@@ -28,8 +28,8 @@ pub struct JobStatus {
     pub progress: Progress,
     /// At the target: later deadlines may still be extended by units that have not arrived.
     ///
-    /// At the source: `u64::MAX` until the drain begins, and then the count of the drain. Shards at
-    /// level 4 read this layout, so it cannot get another field.
+    /// At the source: `u64::MAX` until the drain begins, and then the count of the drain. Other
+    /// shards read this layout, so another field needs a level.
     pub expires_until_ms: u64,
 }
 

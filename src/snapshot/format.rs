@@ -48,6 +48,8 @@ const NUMBER_MAX: u64 = 1 << 62;
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SnapshotError {
+    #[error("the snapshot is from a cluster below level 8; upgrade that to version 0.8 first")]
+    TooOld,
     #[error("a chunk is not a valid archive")]
     Archive,
     #[error("a chunk has format {0}, not {FORMAT}")]
@@ -99,54 +101,53 @@ pub(super) enum Content {
     End {
         keys: u64,
     },
-    /// Comes after the head and before any records. Absent at the first level.
+    /// Comes after the head and before any records.
     Locks(LocksSection),
     Handovers(HandoversSection),
     /// Bytes to prepend to the blob of the next records chunk.
     Blob(Vec<u8>),
-    /// Since level 4.
     Quarantine(QuarantineSection),
-    /// Comes after the head and before any records. Since level 4.
+    /// Comes after the head and before any records.
     Safety(SafetySection),
-    /// Comes after the head and before any records. Since level 4.
+    /// Comes after the head and before any records.
     Swaps(SwapsSection),
-    /// Comes after the records, if there are any. Since level 4.
+    /// Comes after the records, if there are any.
     Usage(UsageSection),
     /// The logical clock of an adaptive eviction policy, if one is set. Comes after the head and
-    /// before any records. Since level 4.
+    /// before any records.
     AdaptiveClock(u64),
-    /// Comes after the head and before any records. Since level 4.
+    /// Comes after the head and before any records.
     Hotkeys(HotkeysSection),
-    /// Comes after the head and before any records. Since level 4.
+    /// Comes after the head and before any records.
     BlockedUsers(BlockedUsersSection),
-    /// Comes after the head and before any records. Since level 4.
+    /// Comes after the head and before any records.
     Subscribers(SubscribersSection),
-    /// Comes after the head and before any records. Since level 4.
+    /// Comes after the head and before any records.
     Shard(ShardSection),
-    /// Comes after the head and before any records. Since level 5.
+    /// Comes after the head and before any records.
     LastScriptTime(u64),
-    /// Comes after the head and before any records. Since level 5.
+    /// Comes after the head and before any records.
     InitialHashSeed(u64),
-    /// Comes after the head and before any records. Since level 5.
+    /// Comes after the head and before any records.
     /// Boxed, because a larger variant would change the layout of all chunks.
     History(Box<crate::engine::state::history::History>),
-    /// Comes after the head and before any records. Since level 5.
+    /// Comes after the head and before any records.
     Upstreams(Box<UpstreamsSection>),
-    /// Comes after the head and before any records. Since level 7.
+    /// Comes after the head and before any records.
     Reservations(crate::engine::base::reservations::Reservations),
-    /// Comes after the head and before any records. Since level 7.
+    /// Comes after the head and before any records.
     Fence(crate::engine::state::import::Fence),
-    /// Comes after the head and before any records. Since level 7.
+    /// Comes after the head and before any records.
     Lineage(Box<crate::engine::state::history::Lineage>),
-    /// Comes after the head and before any records. Since level 7.
+    /// Comes after the head and before any records.
     ShardPositions(Vec<u8>),
-    /// Comes after the head and before any records. Since level 7.
+    /// Comes after the head and before any records.
     Sessions(super::shard::SessionsSection),
-    /// Comes after the head and before any records. Since level 8.
+    /// Comes after the head and before any records.
     Flushes(crate::engine::state::flushes::Flushes),
-    /// Comes after the head and before any records. Since level 8.
+    /// Comes after the head and before any records.
     Dictionaries(Box<super::compression::DictionariesSection>),
-    /// Comes after the head and before any records. Since level 8.
+    /// Comes after the head and before any records.
     CompressionIsBehind,
     /// Comes after the head and before any records. Since level 9.
     ClockSteps(Box<crate::engine::base::steps::Steps>),

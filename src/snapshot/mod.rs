@@ -8,8 +8,8 @@
 //! state ([`crate::raft::SnapshotState`]) is sent first, in its own chunk ([`write_consensus`],
 //! [`read_consensus`]).
 //!
-//! Since level 4, the chunks also contain each key's LRU/LFU data (`usage`). Since level 8, they
-//! contain compressed strings as they are stored, and their dictionaries (`compression`).
+//! The chunks also contain each key's LRU/LFU data (`usage`), compressed strings as they are
+//! stored, and their dictionaries (`compression`).
 //!
 //! # Chunks
 //! A chunk is one rkyv archive in a [`crate::raft::types::Payload`], so it has a checksum and is
@@ -18,10 +18,7 @@
 //! value with many items (elements, members, fields, entries, or pieces of a long string) spans
 //! several records, so that a chunk never grows much beyond [`CHUNK_BYTES`].
 //!
-//! Since level 4, each key is written only once, and a long key or item is split across chunks.
-//! Older readers need the key repeated in every record and each item in a single chunk. For them, a
-//! record grows until its items are larger than its key. This also keeps the snapshot's size
-//! linear, except for the names of stream producers.
+//! Each key is written only once, and a long key or item is split across chunks.
 //!
 //! # Taking a snapshot without stopping the engine
 //! All chunks reflect the state at the moment the [`Writer`] was created, but the engine is neither

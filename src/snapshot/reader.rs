@@ -16,7 +16,7 @@ use crate::engine::keyspace::{Entry, Keyspace, SessionId, Watching};
 use crate::engine::state::blocked::Waiter;
 use crate::engine::types::string::Digits;
 use crate::engine::types::value::Value;
-use crate::level::{Feature, Level};
+use crate::level::Level;
 use crate::numbers::{Index, MemberId, Millis};
 
 use super::compression;
@@ -55,7 +55,6 @@ pub enum Progress {
 pub struct Reader {
     state: State,
     next_sequence: u64,
-    level: Level,
 }
 
 enum State {
@@ -88,7 +87,7 @@ struct Open {
 
 impl Default for Reader {
     fn default() -> Self {
-        Self { state: State::Empty, next_sequence: ENGINE_SEQUENCE, level: Level::HIGHEST }
+        Self { state: State::Empty, next_sequence: ENGINE_SEQUENCE }
     }
 }
 
@@ -162,10 +161,7 @@ fn restore_section(engine: &mut Engine, content: &ArchivedContent) -> Result<(),
 }
 
 impl Reader {
-    /// Refuses the records that a writer at this level cannot have produced.
-    pub(crate) fn set_level(&mut self, level: Level) {
-        self.level = level;
-    }
+    pub(crate) fn set_level(&mut self, _: Level) {}
 
     /// Reads the next chunk. The reader cannot be used after an error.
     pub fn read(&mut self, bytes: &[u8]) -> Result<Progress, SnapshotError> {
@@ -195,7 +191,7 @@ impl Reader {
                 })
             }
             (State::Loading(mut loading), ArchivedContent::Records(records)) => {
-                loading.read_records(records, self.level)?;
+                loading.read_records(records)?;
                 State::Loading(loading)
             }
             (State::Loading(mut loading), ArchivedContent::Blob(bytes)) => {
@@ -304,14 +300,9 @@ impl Loading {
         Ok(Loaded { engine: self.engine, applied_index: self.applied_index })
     }
 
-    fn read_records(
-        &mut self,
-        records: &ArchivedRecords,
-        level: Level,
-    ) -> Result<(), SnapshotError> {
+    fn read_records(&mut self, records: &ArchivedRecords) -> Result<(), SnapshotError> {
         let mut joined = std::mem::take(&mut self.blob);
-        let has_stream_runs = level.has(Feature::StreamRuns);
-        let mut words = Words { shape: &records.shape, blob: &records.blob, has_stream_runs };
+        let mut words = Words { shape: &records.shape, blob: &records.blob };
         if !joined.is_empty() {
             joined.extend_from_slice(&records.blob);
             words.blob = &joined;
@@ -341,9 +332,7 @@ impl Loading {
                 },
             },
             (Some(open), false)
-                if open.kind == head.kind
-                    && open.database == head.database
-                    && (key.is_empty() || *open.key == *key) =>
+                if open.kind == head.kind && open.database == head.database && key.is_empty() =>
             {
                 open
             }

@@ -17,7 +17,7 @@ pub(super) struct SafetySection {
     panics: u64,
 }
 
-/// `None` if there is nothing to write, which is always the case below level 4.
+/// `None` if there is nothing to write.
 pub(super) fn section(ceiling: &Ceiling, panics: u64) -> Option<SafetySection> {
     let reports = ceiling.reports().iter();
     let reports: Vec<_> = reports

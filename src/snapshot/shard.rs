@@ -6,7 +6,6 @@ use super::format::SnapshotError;
 use crate::engine::Engine;
 use crate::engine::state::sessions::Record;
 use crate::engine::state::sharding::{Deletion, Sharding, Standing};
-use crate::level::Feature;
 use crate::shard::{Shard, decode, encode};
 
 #[derive(Archive, Serialize)]
@@ -34,8 +33,7 @@ pub(super) fn restore(
 /// `None` if there is nothing to write.
 pub(super) fn positions(engine: &Engine) -> Option<Vec<u8>> {
     let standing = engine.sharding.standing(&engine.subscribers.forwarding);
-    let is_needed = engine.level().has(Feature::ShardPositions) && standing != Standing::default();
-    is_needed.then(|| encode(&standing))
+    (standing != Standing::default()).then(|| encode(&standing))
 }
 
 pub(super) fn restore_positions(engine: &mut Engine, bytes: &[u8]) -> Result<(), SnapshotError> {

@@ -12,7 +12,7 @@ pub(super) struct SwapsSection {
     swaps: Vec<(u8, u64)>,
 }
 
-/// `None` if there is nothing to write, which is always the case below level 4.
+/// `None` if there is nothing to write.
 pub(super) fn section(swaps: &Swaps) -> Option<SwapsSection> {
     (!swaps.is_empty()).then(|| SwapsSection { swaps: swaps.clone().into_iter().collect() })
 }

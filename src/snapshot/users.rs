@@ -61,7 +61,7 @@ pub(super) struct BlockedUsersSection {
 }
 
 impl BlockedUsersSection {
-    /// The sections for a snapshot. There are none below level 4.
+    /// The sections for a snapshot.
     pub fn all(blocked: &BlockedClients) -> Vec<Self> {
         let (mut sections, mut users, mut bytes) = (Vec::new(), Vec::new(), 0);
         for (number, name) in blocked.users() {
@@ -90,7 +90,6 @@ mod tests {
     use crate::engine::base::reply::{Protocol, ReplyBound};
     use crate::engine::command::batch::{Batch, Caller};
     use crate::engine::command::lookup;
-    use crate::engine::state::acl::Acl;
     use crate::engine::state::blocked::{Served, WaitEnd};
     use crate::engine::testing::{advance, engine, exec, run_batch, run_line};
     use crate::level::Level;
@@ -182,16 +181,6 @@ mod tests {
             let mut written = with_first_argument(argument);
             let read = loaded(&write(&mut written, Index(1))).unwrap();
             assert_eq!(read.acl(), written.acl(), "{argument}");
-        }
-    }
-
-    #[test]
-    fn a_rule_that_an_older_node_has_split_is_rejoined() {
-        for argument in SPACED {
-            let acl = with_first_argument(argument).acl().clone();
-            assert_ne!(acl.to_digested(), acl.to_seed());
-            let read = Acl::restore(&acl.to_digested(), &acl.numbers(), acl.next_number(), true);
-            assert_eq!(read.as_ref(), Some(&*acl), "{argument}");
         }
     }
 

@@ -9,7 +9,6 @@ use crate::engine::keyspace::{Keyspace, SessionId, Visit, WalkProgress, Watching
 use crate::engine::state::blocked::Waiter;
 use crate::engine::state::scripts::cache::Scripts;
 use crate::engine::{Engine, Replicated};
-use crate::level::{Feature, Level};
 use crate::numbers::Index;
 use crate::raft::types::Payload;
 
@@ -63,16 +62,6 @@ pub struct Writer {
     finished_bytes: usize,
 }
 
-fn layout_at(level: Level) -> Layout {
-    Layout {
-        is_linear: level.has(Feature::LinearSnapshots),
-        has_stream_runs: level.has(Feature::StreamRuns),
-        has_usage: level.has(Feature::SharedUsage),
-        is_resumable: false,
-        has_dictionaries: true,
-    }
-}
-
 fn push_scripts(output: &mut Output, scripts: &Scripts) {
     for section in scripts::sections(scripts) {
         output.push(Content::Scripts(section));
@@ -106,7 +95,7 @@ impl Writer {
             settings,
             import,
             write_panics,
-            level,
+            level: _,
         } = &mut **engine;
         keyspace.begin_walk();
         let head = EngineHead {
@@ -118,11 +107,11 @@ impl Writer {
             watching: keyspace.watching().iter().map(watch_record).collect(),
             waiting: waiting.waiters().iter().map(wait_record).collect(),
             next_wait: waiting.next_number(),
-            settings: settings::write(settings, *level),
+            settings: settings::write(settings),
             users: UsersRecord::of(acl),
             import: Box::new(import::write(import)),
         };
-        let mut output = Output { layout: layout_at(*level), ..Output::default() };
+        let mut output = Output::default();
         output.push(Content::Engine(head));
         push_scripts(&mut output, scripts);
         for section in BlockedUsersSection::all(waiting) {
@@ -198,7 +187,7 @@ impl Writer {
             WalkProgress::Complete => {
                 self.footprint = 0;
                 self.output.cut();
-                if self.output.layout.has_usage && self.keys > 0 {
+                if self.keys > 0 {
                     self.output.push(Content::Usage(usage::section(&engine.keyspace)));
                 }
                 self.output.push(Content::End { keys: self.keys });
@@ -226,7 +215,6 @@ impl Writer {
 
 #[derive(Default)]
 struct Output {
-    layout: Layout,
     chunks: Vec<Payload>,
     /// The number of chunks produced so far.
     count: u64,
@@ -248,7 +236,7 @@ impl Output {
 
 impl Sink for Output {
     fn layout(&self) -> Layout {
-        self.layout
+        Layout::Snapshot
     }
 
     fn records(&mut self) -> &mut Records {

@@ -23,7 +23,7 @@ pub struct MemoryReport {
 
 impl MemoryReport {
     /// The `data_cap` of a voter whose memory keeps growing although it refuses growth. It caps
-    /// nothing, and no report below level 6 can have it.
+    /// nothing.
     pub(crate) const LEAKING: Option<u64> = Some(u64::MAX);
 
     pub(crate) fn is_leaking(&self) -> bool {
@@ -73,13 +73,13 @@ impl Ceiling {
         self.is_any_voter_short() && self.reports.values().any(MemoryReport::is_leaking)
     }
 
-    /// The accounted data size from which budgets are derived. Level 4 rejects growth above it.
+    /// The accounted data size from which budgets are derived.
     pub fn data_bytes_max(&self) -> usize {
         let Some(bytes) = self.bytes() else { return usize::MAX };
         ((bytes - reserve(bytes)) as usize).saturating_sub(self.deduction)
     }
 
-    /// From level 5, the size above which data without an eviction policy accepts no more growth.
+    /// The size above which data without an eviction policy accepts no more growth.
     pub(crate) fn store_bytes(&self) -> usize {
         let Some(bytes) = self.bytes() else { return usize::MAX };
         (Pools::of(bytes).data_max() as usize).saturating_sub(self.deduction)

@@ -95,6 +95,11 @@ impl EventClasses {
         .union(Self::SUBKEYSPACE_ITEM)
         .union(Self::SUBKEYSPACE_EVENT);
 
+    /// See [`SettingValue::substitute`](super::settings::SettingValue::substitute).
+    pub(super) fn substitute(self) -> Self {
+        self - (Self::OVERWRITTEN | Self::TYPE_CHANGED | Self::ARRAY | Self::SUBKEY_CHANNELS)
+    }
+
     /// These flags, without those that a cluster at `level` does not have.
     pub fn at_level(self, level: Level) -> Self {
         let newer = Self::OVERWRITTEN | Self::TYPE_CHANGED | Self::ARRAY | Self::SUBKEY_CHANNELS;

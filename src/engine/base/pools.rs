@@ -82,7 +82,7 @@ impl Pools {
     }
 }
 
-/// Bounds on metadata and scripts, from level 5.
+/// Bounds on metadata and scripts.
 impl Pools {
     /// The largest footprint of one kind of [metadata](crate::engine::state::metadata).
     pub fn quota(self, kind: Kind) -> usize {
@@ -94,7 +94,7 @@ impl Pools {
         (self.limit / share) as usize
     }
 
-    /// From level 7, the quota for blocked clients when one with this footprint is added. Even at
+    /// The quota for blocked clients when one with this footprint is added. Even at
     /// 256 MiB, three nodes can block 10,000 ordinary ones each. Unlike long arguments, their
     /// footprint is mostly indexes, which a snapshot does not copy.
     pub fn blocked_quota(self, added: usize) -> usize {
@@ -104,7 +104,7 @@ impl Pools {
         self.quota(Kind::Blocked).max(wider.min(ENOUGH_BYTES))
     }
 
-    /// From level 7, the quota for remote sessions. Further ones work, but cannot be taken over.
+    /// The quota for remote sessions. Further ones work, but cannot be taken over.
     pub fn sessions(self) -> usize {
         self.limit as usize / 64
     }
@@ -152,7 +152,7 @@ impl Pools {
         (usable / 5 * 4).min(self.limit / 3 * 2).max(self.limit / 8)
     }
 
-    /// From level 5, the size at which data without an eviction policy stops growing. One entry can
+    /// The size at which data without an eviction policy stops growing. One entry can
     /// take it there, so even on a small node it leaves room for the process.
     pub fn data_max(self) -> u64 {
         let fitting = self.shed_above().saturating_sub(PROCESS_BYTES);

@@ -19,11 +19,8 @@ pub trait ItemSink {
     /// pass the same item again.
     fn item(&mut self, words: &[u32], strings: &[&[u8]], numbers: &[u64]) -> Flow;
 
-    /// Whether the reader has [`Feature::LinearSnapshots`](crate::level::Feature::LinearSnapshots).
-    fn is_linear(&self) -> bool;
-
-    /// Whether the reader has [`Feature::StreamRuns`](crate::level::Feature::StreamRuns).
-    fn has_stream_runs(&self) -> bool;
+    /// Only snapshots have runs of stream entries, and items that refer to earlier ones.
+    fn is_snapshot(&self) -> bool;
 
     /// The number to write for a deadline, since the reader may have another clock.
     fn deadline(&self, deadline: StoredDeadline) -> u64;
@@ -55,8 +52,6 @@ pub fn require(is_valid: bool) -> Result<(), Malformed> {
 pub struct Words<'a> {
     pub shape: &'a [u32_le],
     pub blob: &'a [u8],
-    /// Whether all their readers have [`Feature::StreamRuns`](crate::level::Feature::StreamRuns).
-    pub has_stream_runs: bool,
 }
 
 impl<'a> Words<'a> {

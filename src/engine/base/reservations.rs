@@ -1,4 +1,4 @@
-//! The memory that net roles have asked a cache to keep free for large requests, from level 7.
+//! The memory that net roles have asked a cache to keep free for large requests.
 //!
 //! A request needs memory on its own node while it arrives, and on every node while it runs. Any
 //! number may arrive at once, but they run one at a time, in the order in which they became

@@ -73,19 +73,12 @@ pub struct Matcher<'a> {
     allowed: u64,
     left: u64,
     visited: u64,
-    charges_visits: bool,
 }
 
 impl<'a> Matcher<'a> {
     pub fn new(pattern: Option<&'a [u8]>, steps: u64) -> Self {
         let allowed = steps.saturating_mul(COMPARISONS_PER_STEP).saturating_add(1);
-        Self { pattern, allowed, left: allowed, visited: 0, charges_visits: false }
-    }
-
-    /// Also charges half a step per string, because reaching one takes far longer than rejecting it
-    /// at its first byte, and counts comparisons twice. Neither makes the command itself fail.
-    pub(crate) fn charging_visits(self, charges_visits: bool) -> Self {
-        Self { charges_visits, ..self }
+        Self { pattern, allowed, left: allowed, visited: 0 }
     }
 
     #[inline]
@@ -102,7 +95,9 @@ impl<'a> Matcher<'a> {
     /// Charges the work. Fails if the limit was reached, since matches may then be missing.
     pub fn finish(self, work: &Work) -> Result<(), CommandError> {
         let steps = (self.allowed - self.left).div_ceil(COMPARISONS_PER_STEP);
-        work.add(if self.charges_visits { 2 * steps + self.visited / 2 } else { steps });
+        // Reaching a string takes far longer than rejecting it at its first byte. That, and counting
+        // comparisons twice, does not make the command itself fail.
+        work.add(2 * steps + self.visited / 2);
         if self.left == 0 { Err(TOO_MUCH_WORK) } else { Ok(()) }
     }
 }

@@ -12,7 +12,7 @@ use crate::engine::base::error::CommandError;
 use crate::engine::base::reply::Reply;
 use crate::engine::types::modules::{Module, Modules};
 use crate::glob::glob_match_nocase;
-use crate::level::{Feature, Level};
+use crate::level::Level;
 
 /// Answers COMMAND or one of its subcommands. Returns `None` for the subcommands that return
 /// human-readable text.
@@ -85,11 +85,8 @@ pub fn all(level: Level) -> impl Iterator<Item = Found> {
 
 /// The modules that have commands at this level.
 pub(crate) fn modules(level: Level) -> Modules {
-    let feature = |module: &Module| match module {
-        Module::Json => Feature::Json,
-        Module::Bloom => Feature::Bloom,
-    };
-    Module::ALL.into_iter().filter(|it| level.has(feature(it))).collect()
+    let _ = level;
+    Module::ALL.into_iter().collect()
 }
 
 /// The named commands, skipping unknown ones, or all commands if `names` is empty.
@@ -134,7 +131,7 @@ fn info(found: &Found, level: Level, reply: &mut Reply) {
     reply.integer(spec.keys.last.into());
     reply.integer(spec.keys.step.into());
     status_set(reply, &categories(spec));
-    let tips = routing_tips(&name).filter(|_| level.has(Feature::Sharding)).unwrap_or(spec.tips);
+    let tips = routing_tips(&name).unwrap_or(spec.tips);
     reply.set(tips.len());
     for tip in tips {
         reply.bulk(tip.as_bytes());
@@ -147,8 +144,8 @@ fn info(found: &Found, level: Level, reply: &mut Reply) {
     subcommands(spec, level).for_each(|subcommand| info(&subcommand, level, reply));
 }
 
-/// Redis 8.8's tips for the commands whose rows, which earlier levels show, would make a cluster
-/// client send them to the wrong shards.
+/// Redis 8.8's tips for the commands whose rows would make a cluster client send them
+/// to the wrong shards.
 fn routing_tips(name: &str) -> Option<&'static [&'static str]> {
     const NODES: &str = "request_policy:all_nodes";
     const SHARDS: &str = "request_policy:all_shards";

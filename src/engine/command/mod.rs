@@ -11,7 +11,7 @@
 //!    sample calls (`samples`) and, if it writes, its effects (`sends`). The build fails without
 //!    the last three. Add `touches` if it changes state other than keys, and `forwards` if it has
 //!    no keys.
-//! 3. Run `cargo test --lib conformance`.
+//! 3. Add its name to `APPENDED` in [`table`], and run `cargo test --lib conformance`.
 //! 4. Add a line to `tests/support/differential/grammar.txt` and, if it writes, to
 //!    `tests/upgrade/formats/entries.txt`.
 //!

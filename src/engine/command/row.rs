@@ -17,7 +17,7 @@ use super::{
     Cost, Effect, EngineHandler, Flags, Forward, Handler, Keys, NodeAction, NodeCommand,
     SessionCommand,
 };
-use crate::level::{Feature, Level};
+use crate::level::Level;
 
 /// A command's handler and metadata.
 ///
@@ -485,7 +485,7 @@ impl CommandSpec {
         self
     }
 
-    /// Sets the level that introduced the command. The default is level 1.
+    /// Sets the level that introduced the command. The default is the lowest.
     pub(crate) const fn since(mut self, level: Level) -> Self {
         self.level = level;
         self
@@ -498,10 +498,9 @@ impl CommandSpec {
 
     /// Whether scripts may call the command at this level.
     #[inline]
-    pub fn is_scriptable(&self, level: Level) -> bool {
+    pub fn is_scriptable(&self, _: Level) -> bool {
         !self.flags.contains(Flags::NOSCRIPT)
             || matches!(self.handler, Handler::Node(NodeCommand::Wait | NodeCommand::Waitaof))
-                && level.has(Feature::Redis8)
     }
 
     /// Whether the command runs client-supplied code, which can call any other command.

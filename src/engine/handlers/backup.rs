@@ -6,7 +6,6 @@ use crate::engine::base::number::unsigned;
 use crate::engine::export::rdb::facts::Database;
 use crate::engine::state::flushes::{Flush, FlushKind};
 use crate::engine::state::history::Lineage;
-use crate::level::Feature;
 use crate::shard::SlotSet;
 
 /// Leaves room for more fencing tokens below the largest integer reply.
@@ -37,12 +36,12 @@ pub(super) fn record(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(
                 .locks
                 .set_last_token(context.replicated.locks.last_token().max(token));
         }
-        [b"LINEAGE", text] if context.level.has(Feature::Lineage) => {
+        [b"LINEAGE", text] => {
             let text = str::from_utf8(text).ok().filter(|it| it.len() <= LINEAGE_BYTES_MAX);
             *context.replicated.lineage =
                 text.and_then(Lineage::decode).ok_or(CommandError::Syntax)?;
         }
-        [b"ACCEPTED"] if context.level.has(Feature::Lineage) => {
+        [b"ACCEPTED"] => {
             context.replicated.lineage.missing = SlotSet::default();
         }
         _ => return Err(CommandError::Syntax),
@@ -55,9 +54,6 @@ pub(super) fn record(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(
 impl Context<'_> {
     /// Records that a database is about to be flushed, unless it is empty.
     pub(super) fn record_flush(&mut self, database: u8, kind: FlushKind) {
-        if !self.level.has(Feature::FlushRecords) {
-            return;
-        }
         let Some(flushed) = Database::of(self.keyspace, self.settings, database) else { return };
         let user = self.request.user.as_ref().map(|it| Flush::user_name(&it.name));
         self.replicated.flushes.add(Flush {

@@ -10,7 +10,6 @@ use crate::engine::base::event::EventClasses;
 use crate::engine::base::number::integer;
 use crate::engine::base::reply::Reply;
 use crate::hashing::SecretState;
-use crate::level::{Feature, Level};
 use crate::random::Random;
 
 /// Redis's default COUNT for a scan.
@@ -90,11 +89,7 @@ pub struct ScanOptions<'a> {
 
 impl<'a> ScanOptions<'a> {
     /// `names_only` is the command's keyword for that option, if it has one.
-    pub fn parse(
-        mut args: &[&'a [u8]],
-        names_only: Option<&str>,
-        level: Level,
-    ) -> Result<Self, CommandError> {
+    pub fn parse(mut args: &[&'a [u8]], names_only: Option<&str>) -> Result<Self, CommandError> {
         let mut options = Self { pattern: None, count: SCAN_COUNT, names_only: false };
         while let [arg, rest @ ..] = args {
             args = match rest {
@@ -111,13 +106,11 @@ impl<'a> ScanOptions<'a> {
                     options.pattern = Some(*pattern).filter(|pattern| **pattern != *b"*");
                     rest
                 }
-                _ if level.has(Feature::Redis8)
-                    && names_only.is_some_and(|it| is_word(arg, it)) =>
-                {
+                _ if names_only.is_some_and(|it| is_word(arg, it)) => {
                     options.names_only = true;
                     rest
                 }
-                _ => return Err(unknown_scan_option(arg, level)),
+                _ => return Err(unknown_scan_option(arg)),
             };
         }
         Ok(options)
@@ -125,8 +118,8 @@ impl<'a> ScanOptions<'a> {
 }
 
 /// The error for an option that a scan does not have.
-pub fn unknown_scan_option(arg: &[u8], level: Level) -> CommandError {
-    match level.has(Feature::Redis8) && is_word(arg, "NOVALUES") {
+pub fn unknown_scan_option(arg: &[u8]) -> CommandError {
+    match is_word(arg, "NOVALUES") {
         true => CommandError::text("ERR NOVALUES option can only be used in HSCAN"),
         false => CommandError::Syntax,
     }
@@ -188,8 +181,6 @@ mod tests {
             ("ZSCAN z 0 NOVALUES", only_hscan),
         ];
         check_all(&mut engine, &cases);
-        engine.set_level(Level::THIRD_RELEASE);
-        check_all(&mut engine, &cases.map(|(line, _)| (line, syntax)));
     }
 
     #[test]

@@ -7,7 +7,6 @@ use crate::engine::command::Effect::Nothing;
 use crate::engine::command::{
     Categories, CommandSpec, Docs, Flags, Forward, Handler, Keys, NodeCommand, SessionCommand,
 };
-use crate::level::Level;
 
 const QUERY: Flags = Flags::of(&[Flags::LOADING, Flags::STALE]);
 const CLIENT: Flags = Flags::of(&[QUERY, Flags::NOSCRIPT]);
@@ -130,8 +129,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
     client("maint_notifications", -3, CLIENT, "8.8.0", "O(1)",
         "Asks for a MOVING push message before the node stops.")
         .takes("enabled:oneof(on:token='ON' off:token='OFF') \
-            endpoint-type:string?='MOVING-ENDPOINT-TYPE'")
-        .since(Level::FOURTH_RELEASE),
+            endpoint-type:string?='MOVING-ENDPOINT-TYPE'"),
     client("no-evict", 3, CLIENT_ADMIN, "7.0.0", "O(1)",
         "Exempts the connection from client eviction.")
         .takes("enabled:oneof(on:token='ON' off:token='OFF')"),

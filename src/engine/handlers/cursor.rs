@@ -7,7 +7,6 @@
 
 use super::Context;
 use crate::engine::keyspace::SHORT_CURSOR_BASE;
-use crate::level::Feature;
 
 /// The bits of a cursor between its position and [`SHORT_CURSOR_BASE`].
 const TAG_SHIFT: u32 = 32;
@@ -25,7 +24,6 @@ impl CursorTag {
     /// For the elements of a collection.
     pub fn of_key(context: &Context<'_>, key: &[u8]) -> Self {
         let shard = context.replicated.sharding.shard();
-        let shard = shard.filter(|_| context.level.has(Feature::TaggedCursors));
         let slot = || context.keyspace.layout().slot(context.database, key);
         let claim = shard.and_then(|shard| shard.view().map.claim_on(slot()));
         Self(claim.map_or(0, |claim| (1 + claim.epoch % TAGS) << TAG_SHIFT))

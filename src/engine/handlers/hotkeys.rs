@@ -10,7 +10,6 @@ use crate::engine::command::{
     CommandSpec, Docs, Flags, Forward, Handler, Keys, NodeCommand, State,
 };
 use crate::engine::state::hotkeys::{Report, Session};
-use crate::level::Level;
 
 type Result = std::result::Result<(), CommandError>;
 
@@ -88,11 +87,11 @@ pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec::container("hotkeys", -2, Flags::empty(), Handler::Node(NodeCommand::Hotkeys),
         SUBCOMMANDS,
         docs("Depends on the subcommand.", "Finds the keys that cause the most load."))
-        .since(Level::FOURTH_RELEASE).touches(State::Administration).costs(Plain)
+        .touches(State::Administration).costs(Plain)
         .forwards(Forward::Local),
     CommandSpec::engine("raft.hotkeys", -2, LOGGED, Keys::NONE, exchange,
         Docs::new("cluster", "1.0.0", "O(1)", "Internal: gathers the counts for HOTKEYS GET."))
-        .since(Level::FOURTH_RELEASE).costs(Plain).sends(Nothing).samples(&["COLLECT"])
+        .costs(Plain).sends(Nothing).samples(&["COLLECT"])
         .forwards(Forward::Local),
 ];
 

@@ -75,8 +75,7 @@ mod tests {
 
     #[test]
     fn the_version_depends_only_on_the_cluster_level() {
-        for (level, version) in [(Level::THIRD_RELEASE, "0.1.0"), (Level::FOURTH_RELEASE, "0.4.0")]
-        {
+        for (level, version) in [(Level::LOWEST, "0.8.0"), (Level::HIGHEST, "0.9.0")] {
             let mut engine = engine();
             engine.set_level(level);
             let text = String::from_utf8(run_line(&mut engine, Protocol::Resp3, "LOLWUT")).unwrap();

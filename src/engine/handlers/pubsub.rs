@@ -57,7 +57,7 @@ pub(super) fn count_receivers(
     let all = context.replicated.directory.receivers(topic, channel, matcher.budget());
     let copies = shard.iter().flat_map(|it| context.replicated.directory.reachable_copies(it));
     let elsewhere: usize = copies.map(|it| it.receivers(topic, channel, matcher.budget())).sum();
-    // The directory is empty below level 4, and may lack some of this node's subscribers.
+    // The directory may lack some of this node's subscribers.
     context.reply.count(elsewhere + all.max(local.unwrap_or(0)));
     if local.is_none() { matcher.finish(&context.request.work) } else { Ok(()) }
 }

@@ -7,7 +7,6 @@ use crate::engine::command::Cost::Plain;
 use crate::engine::command::Effect::Nothing;
 use crate::engine::command::{CommandSpec, Docs, Flags, Forward, Keys};
 use crate::engine::state::quarantine::Request;
-use crate::level::Level;
 
 fn id(argument: &[u8]) -> Result<u64, CommandError> {
     let digits = std::str::from_utf8(argument).map_err(|_| CommandError::Syntax)?;
@@ -57,6 +56,6 @@ pub static COMMANDS: &[CommandSpec] = &[
             "Lists or clears the requests that are refused because they have crashed nodes."))
         .takes("action:oneof(list:token='LIST' clear:block='CLEAR'(id:string?) \
             resume:token='RESUME')")
-        .since(Level::FOURTH_RELEASE).costs(Plain).sends(Nothing).samples(&["CLEAR 1"])
+        .costs(Plain).sends(Nothing).samples(&["CLEAR 1"])
         .forwards(Forward::Local),
 ];

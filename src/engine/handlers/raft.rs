@@ -17,7 +17,6 @@ use crate::engine::command::Cost::Plain;
 use crate::engine::command::Effect::{Journaled, Nothing};
 use crate::engine::command::{CommandSpec, Docs, Flags, Forward, Keys, NodeCommand, State};
 use crate::engine::keyspace::WARM_RUN;
-use crate::level::{Feature, Level};
 use crate::numbers::MemberId;
 
 fn write(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandError> {
@@ -37,105 +36,75 @@ fn unblock(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), Command
 
 /// RAFT.SETTING: changes settings on all nodes. CONFIG SET on any node proposes the SET form. The
 /// FOUND form carries the first leader's settings. Once settings have been initialized, FOUND
-/// affects only those introduced after level 1 that still have their defaults, and replaces the
-/// substitute for a value of a later level; a leader sends it after raising the cluster's level.
+/// only replaces substitutes, as a leader of version 0.8 expects.
 fn setting(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandError> {
     let bootstraps = match arguments[0] {
         word if is_word(word, "SET") => false,
         word if is_word(word, "FOUND") => true,
-        word if is_word(word, "MEMORY") && context.level.has(Feature::Budgets) => {
+        word if is_word(word, "MEMORY") => {
             return report_memory(context, &arguments[1..]);
         }
-        word if is_word(word, "BACKUP") && context.level.has(Feature::Backups) => {
+        word if is_word(word, "BACKUP") => {
             return super::backup::record(context, &arguments[1..]);
         }
-        word if is_word(word, "ROOM") && context.level.has(Feature::Reservations) => {
+        word if is_word(word, "ROOM") => {
             return reserve(context, &arguments[1..]);
         }
-        word if is_word(word, "SILENT") && context.level.has(Feature::Backstop) => {
+        word if is_word(word, "SILENT") => {
             return withdraw_pressure(context, &arguments[1..]);
         }
         _ => return Err(CommandError::Syntax),
     };
     let (pairs, []) = arguments[1..].as_chunks::<2>() else { return Err(CommandError::Syntax) };
     let is_late = bootstraps && context.settings.is_founded();
-    if !is_late || context.level > Level::FIRST {
-        let text = |word| std::str::from_utf8(word).map_err(|_| CommandError::Syntax);
-        let changes = pairs.iter().map(|[name, value]| Ok((text(name)?, text(value)?)));
-        let mut changes = changes.collect::<Result<Vec<_>, CommandError>>()?;
-        if is_late {
-            // Older releases skip the names that they do not know, and apply the others.
-            changes.retain(|(name, _)| !is_skipped(context.level, name));
-        }
-        if let Some(refusal) = changes.iter().find_map(|change| too_new(context.level, *change)) {
-            return Err(CommandError::Text(refusal.into()));
-        }
-        let mut settings = context.settings.clone();
-        if is_late {
-            changes.retain(|change| was_postponed(&settings, *change));
-        }
-        settings.set_all(changes.into_iter()).map_err(|error| {
-            let text = format!("ERR {error}");
-            CommandError::Text(text.into())
-        })?;
-        if !bootstraps && settings.databases() != context.settings.databases() {
-            return Err(CommandError::text(
-                "ERR CONFIG SET failed (possibly related to argument 'databases') - can't set \
-                 immutable config",
-            ));
-        }
-        // An upgraded cluster may have keys in databases that the leader's setting would remove.
-        if context
-            .keyspace
-            .numbers()
-            .skip(settings.databases())
-            .any(|it| !context.keyspace.is_empty(it))
-        {
-            settings.put(context.settings.value_of(SettingKey::Databases));
-        }
-        match context.change_layout(settings.database_rules.layout()) {
-            // A leader's options must not keep its other settings from taking effect.
-            Err(_) if bootstraps => settings.database_rules.set_layout(context.keyspace.layout()),
-            result => result?,
-        }
-        settings.found();
-        context.put_settings(settings);
+    let text = |word| std::str::from_utf8(word).map_err(|_| CommandError::Syntax);
+    let changes = pairs.iter().map(|[name, value]| Ok((text(name)?, text(value)?)));
+    let mut changes = changes.collect::<Result<Vec<_>, CommandError>>()?;
+    let mut settings = context.settings.clone();
+    if is_late {
+        changes.retain(|change| was_postponed(&settings, *change));
     }
+    settings.set_all(changes.into_iter()).map_err(|error| {
+        let text = format!("ERR {error}");
+        CommandError::Text(text.into())
+    })?;
+    if !bootstraps && settings.databases() != context.settings.databases() {
+        return Err(CommandError::text(
+            "ERR CONFIG SET failed (possibly related to argument 'databases') - can't set \
+                 immutable config",
+        ));
+    }
+    // An upgraded cluster may have keys in databases that the leader's setting would remove.
+    if context
+        .keyspace
+        .numbers()
+        .skip(settings.databases())
+        .any(|it| !context.keyspace.is_empty(it))
+    {
+        settings.put(context.settings.value_of(SettingKey::Databases));
+    }
+    match context.change_layout(settings.database_rules.layout()) {
+        // A leader's options must not keep its other settings from taking effect.
+        Err(_) if bootstraps => settings.database_rules.set_layout(context.keyspace.layout()),
+        result => result?,
+    }
+    settings.found();
+    context.put_settings(settings);
     context.reply.ok();
     Ok(())
 }
 
-/// Whether a late FOUND ignores a setting. It refuses those of levels 2 and 3 instead, as released.
-fn is_skipped(level: Level, name: &str) -> bool {
-    match SettingKey::find(name) {
-        Some(key) => key.level() > level.max(Level::THIRD_RELEASE),
-        None => DatabaseSetting::find(name).is_some() && level < DatabaseSetting::LEVEL,
-    }
-}
-
-/// The error for a setting or value that a cluster at `level` does not have.
-fn too_new(level: Level, (name, text): (&str, &str)) -> Option<String> {
-    if DatabaseSetting::find(name).is_some() {
-        return level.refuse(DatabaseSetting::LEVEL, &format!("'{name}'"));
-    }
-    let id = SettingKey::find(name)?;
-    level.refuse(id.level(), &format!("'{name}'")).or_else(|| {
-        let value = id.parse(text).ok()?;
-        level.refuse(value.level(), &format!("'{name} {value}'"))
-    })
-}
-
-/// Whether a leader could not have proposed this change at level 1, and no client has chosen
-/// another value since.
+/// Whether a setting still has the substitute for this value. For an appended setting, that is its
+/// default.
 fn was_postponed(settings: &Settings, (name, text): (&str, &str)) -> bool {
     if let Some(list) = DatabaseSetting::find(name) {
         return settings.database_rules.text(list) == list.default_text();
     }
-    SettingKey::find(name).is_some_and(|id| match id.level() {
-        Level::FIRST => id.parse(text).is_ok_and(|value| {
-            value.level() > Level::FIRST && settings.value_of(id) == value.at_level(Level::FIRST)
+    SettingKey::find(name).is_some_and(|id| match id < SettingKey::FIRST_APPENDED {
+        true => id.parse(text).is_ok_and(|value| {
+            value != value.substitute() && settings.value_of(id) == value.substitute()
         }),
-        _ => settings.number(id) == Settings::default().number(id),
+        false => settings.value_of(id) == id.default_value(),
     })
 }
 
@@ -149,7 +118,7 @@ fn report_memory(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), C
         _ => return Err(CommandError::Syntax),
     };
     let (limit_bytes, pressure) = (bytes(limit)?, integer(pressure)?);
-    let is_leaking = pressure == 2 && context.level.has(Feature::LeakReports);
+    let is_leaking = pressure == 2;
     let data_cap = if is_leaking { MemoryReport::LEAKING } else { data_cap };
     let report = MemoryReport { limit_bytes, is_short: pressure != 0, data_cap };
     let mut reports = context.keyspace.ceiling().reports().clone();
@@ -282,7 +251,7 @@ pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec::node("raft.shardgroup", -2, ADMIN, NodeCommand::RaftShardgroup,
         docs("Shows this shard's slots and nodes, or links it to another shard."))
         .takes("action:oneof(get:token='GET' address:string='LINK')")
-        .since(Level::FOURTH_RELEASE).forwards(Forward::Local),
+        .forwards(Forward::Local),
     CommandSpec::node("raft.timeout_now", 1, ADMIN, NodeCommand::RaftTimeoutNow,
         docs("Makes this node start an election immediately."))
         .forwards(Forward::Local),

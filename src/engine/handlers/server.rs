@@ -14,7 +14,6 @@ use crate::engine::command::{
     Categories, CommandSpec, Docs, Flags, Forward, Handler, Keys, NodeCommand, State,
 };
 use crate::engine::state::flushes::FlushKind;
-use crate::level::Feature;
 
 type Result = std::result::Result<(), CommandError>;
 
@@ -34,7 +33,6 @@ fn flushdb(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 fn flushall(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     if let [option, numbers @ ..] = arguments
         && is_word(option, "RESTORING")
-        && context.level.has(Feature::FlushRecords)
     {
         return flush_for_restore(context, numbers);
     }
@@ -77,7 +75,7 @@ fn swapdb(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     context.check_swap(first, second)?;
     context.keyspace.swap(first, second);
     context.replicated.waiting.handovers.swap_databases(first, second);
-    if first != second && context.level.has(Feature::PatternDeletes) {
+    if first != second {
         let index = context.keyspace.entry_index();
         context.replicated.swaps.extend([(first, index), (second, index)]);
     }

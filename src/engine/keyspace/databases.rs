@@ -4,8 +4,8 @@
 //! keyspace therefore never shrinks below the default: clients may already be watching or blocked
 //! on keys in those databases.
 
+use super::Hasher;
 use super::table::Table;
-use super::{Hasher, Size};
 use crate::numbers::Millis;
 use std::collections::BTreeSet;
 use std::ops::{Deref, DerefMut, Index, IndexMut};
@@ -31,7 +31,7 @@ pub(super) struct Database {
     /// The earliest field or member deadline of each hash or set that has any, with its key hash.
     pub field_deadlines: BTreeSet<(Millis, u64)>,
     /// The size of all entries except the open one.
-    pub size: Size,
+    pub size: usize,
 }
 
 /// Indexed by database number.

@@ -2,7 +2,6 @@
 
 use std::cell::Cell;
 use std::hash::{Hash, Hasher};
-use std::ops::{AddAssign, SubAssign};
 
 use super::table;
 use super::usage::{USAGE_BITS, USAGE_MASK};
@@ -51,44 +50,15 @@ impl Stamp {
     }
 }
 
-/// The size of entries in all accounts. See [`super::operations::memory`].
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Size {
-    pub logical: usize,
-    pub footprint: usize,
-    pub overcount: usize,
-}
-
-impl Size {
-    /// The part of an entry's size that depends on the elements of its collection.
-    #[inline(always)]
-    pub fn of_elements(value: ValueRef<'_>) -> Self {
-        let footprint = value.footprint() + field_deadline_bytes(value);
-        Self { logical: value.logical_bytes(), footprint, overcount: value.overcount() }
-    }
+/// The part of an entry's footprint that depends on the elements of its collection.
+#[inline(always)]
+pub(super) fn elements_footprint(value: ValueRef<'_>) -> usize {
+    value.footprint() + field_deadline_bytes(value)
 }
 
 #[inline(always)]
 fn field_deadline_bytes(value: ValueRef<'_>) -> usize {
     if value.field_deadline() != 0 { FIELD_DEADLINE_BYTES } else { 0 }
-}
-
-impl AddAssign for Size {
-    #[inline]
-    fn add_assign(&mut self, other: Self) {
-        self.logical += other.logical;
-        self.footprint += other.footprint;
-        self.overcount += other.overcount;
-    }
-}
-
-impl SubAssign for Size {
-    #[inline]
-    fn sub_assign(&mut self, other: Self) {
-        self.logical -= other.logical;
-        self.footprint -= other.footprint;
-        self.overcount -= other.overcount;
-    }
 }
 
 /// A view of an entry.
@@ -130,7 +100,7 @@ impl<'a> EntryRef<'a> {
         self.stamp.usage()
     }
 
-    /// The logical size, on which work costs and the memory account below level 4 are based.
+    /// The logical size, on which work costs are based.
     #[inline(always)]
     pub fn bytes(&self) -> usize {
         let of_deadline = if self.deadline_ms != 0 { DEADLINE_LOGICAL_BYTES } else { 0 };
@@ -148,15 +118,6 @@ impl<'a> EntryRef<'a> {
     pub fn footprint(&self) -> usize {
         let of_deadline = if self.deadline_ms != 0 { size_of::<Millis>() } else { 0 };
         table::footprint(self.key, self.value) + of_deadline + field_deadline_bytes(self.value)
-    }
-
-    #[inline(always)]
-    pub(super) fn size(&self) -> Size {
-        Size {
-            logical: self.bytes(),
-            footprint: self.footprint(),
-            overcount: self.value.overcount(),
-        }
     }
 
     /// The length of the key if a [`SmallBytes`] would have to allocate for it, and otherwise 0.

@@ -85,7 +85,7 @@ impl KeySearch {
 
     #[inline]
     fn consider(&mut self, keyspace: &Keyspace, database: u8, entry: EntryRef<'_>, mean: u64) {
-        let (bytes, counter) = (keyspace.memory_of(entry) as u64, keyspace.use_counter(entry));
+        let (bytes, counter) = (entry.footprint() as u64, keyspace.use_counter(entry));
         let describe = || TopKey {
             database,
             name: shown(entry.key),

@@ -2,8 +2,6 @@
 
 use crate::engine::Engine;
 use crate::engine::keyspace::{Part, digest_of};
-use crate::engine::state::acl::User;
-use crate::level::Feature;
 
 impl Engine {
     /// The digest of one part of the state, equal on nodes that have applied the same entries.
@@ -23,9 +21,7 @@ impl Engine {
     fn digest_of_rest(&self, part: Part) -> u64 {
         let acl = self.acl();
         let position = part.number() as usize % acl.users().count().max(1);
-        let is_exact = self.level().has(Feature::BoundedUsers);
-        let rules = if is_exact { User::rules } else { User::digested_rules };
-        let user = acl.users().nth(position).map(|user| (&user.name, rules(user)));
+        let user = acl.users().nth(position).map(|user| (&user.name, user.rules()));
         let (keyspace, waiting, libraries) =
             (&self.keyspace, self.waiting(), &self.scripts.libraries);
         digest_of(&(
@@ -42,21 +38,15 @@ impl Engine {
 mod tests {
     use super::*;
     use crate::engine::testing::{check, engine};
-    use crate::level::Level;
 
-    /// A snapshot from an older node turns the first user into the second.
     #[test]
-    fn a_rule_that_was_split_shows_from_level_4_on() {
-        let digest = |level, rules| {
+    fn a_rule_that_was_split_shows() {
+        let [whole, split] = ["\"+select|0 +get\"", "+select|0 +get"].map(|rules| {
             let mut engine = engine();
-            engine.set_level(level);
             check(&mut engine, &format!("ACL SETUSER a {rules}"), "+OK\r\n");
             engine.digest_of_part(Part::after(0, 0))
-        };
-        for (level, is_same) in [(Level::THIRD_RELEASE, true), (Level::HIGHEST, false)] {
-            let digests = ["\"+select|0 +get\"", "+select|0 +get"].map(|it| digest(level, it));
-            assert_eq!(digests[0] == digests[1], is_same);
-        }
+        });
+        assert_ne!(whole, split);
     }
 
     #[test]

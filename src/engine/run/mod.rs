@@ -165,9 +165,6 @@ impl Engine {
     /// snapshot does not include its level.
     pub fn set_level(&mut self, level: Level) {
         self.replicated.level = level;
-        self.replicated.keyspace.set_level(level);
-        self.replicated.count_metadata();
-        self.local.memory.reset(&self.replicated.keyspace);
     }
 
     /// Limits the size of replies to blocked clients. With a limit, replies are built only for this
@@ -296,7 +293,7 @@ impl Engine {
         self.replicated.digest_without_keys()
     }
 
-    /// The memory of all replicated state at any level, of receipts, and of what is to be freed.
+    /// The memory of all replicated state, of receipts, and of what is to be freed.
     pub(crate) fn state_bytes(&self) -> usize {
         self.keyspace.footprint()
             + self.keyspace.lazy_free_bytes()

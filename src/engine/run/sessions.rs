@@ -12,7 +12,6 @@ use crate::engine::state::replicated::Replicated;
 use crate::engine::state::sessions::Adoption;
 use crate::engine::state::sessions::notes::{Address, Event, Note, Notes, Span, Subject};
 use crate::engine::state::sessions::receipts::{NOT_RUN, reply_bytes_max};
-use crate::level::Feature;
 use crate::numbers::{MemberId, Millis};
 use crate::random::Random;
 
@@ -37,12 +36,11 @@ impl Engine {
     /// Call after [`Engine::begin_batch`], with the batch's preamble.
     #[inline]
     pub(crate) fn set_notes(&mut self, preamble: Option<&[u8]>) {
-        self.local.notes =
-            preamble.filter(|_| self.level().has(Feature::RemoteSessions)).map(|bytes| {
-                let Notes(mut notes) = Notes::decode(bytes);
-                notes.reverse();
-                Box::new(Cursor { notes, at: 0, admitted: None })
-            });
+        self.local.notes = preamble.map(|bytes| {
+            let Notes(mut notes) = Notes::decode(bytes);
+            notes.reverse();
+            Box::new(Cursor { notes, at: 0, admitted: None })
+        });
     }
 
     /// Like [`Engine::run_some`], but stops where a note begins or ends.

@@ -11,7 +11,6 @@ use crate::engine::handlers::compress::may_decompress;
 use crate::engine::handlers::context::budget::{Budget, growth_bound};
 use crate::engine::handlers::context::dispatch::propagate;
 use crate::engine::handlers::context::rollback::Failure;
-use crate::level::Feature;
 
 impl Context<'_> {
     /// Runs a transaction unless a watched key has changed. Either way, the session's watches are
@@ -63,13 +62,9 @@ impl Context<'_> {
         commands: impl Iterator<Item = Command<'b>> + Clone,
         budget: Budget,
     ) -> bool {
-        if !self.level.has(Feature::Budgets) {
-            return true;
-        }
-        let has_part_budgets = self.level.has(Feature::ValuesInParts);
         let has_compressed = self.keyspace.has_compressed_values();
         let growth = commands.clone().try_fold(0, |sum, command| match spec(command.id) {
-            spec if spec.may_amplify() && (has_part_budgets || spec.name != "raft.extend") => None,
+            spec if spec.may_amplify() => None,
             spec if has_compressed && may_decompress(spec) => None,
             // SCAN counts towards the work limit, and visits the same keys on all nodes only under
             // an undo log.
@@ -94,9 +89,8 @@ impl Context<'_> {
             Demand::of_simple(spec(command.id), &command.arguments)
                 .map_or_else(|| growth_bound(&command.arguments), |it| it.growth)
         });
-        self.level.has(Feature::WiderBudgets)
-            // Only a rollback keeps a transaction within the limit of its database.
-            && (budget.is_reserved || !self.keyspace.has_database_limits())
+        // Only a rollback keeps a transaction within the limit of its database.
+        (budget.is_reserved || !self.keyspace.has_database_limits())
             && budget.without_undo(self.keyspace).allows(self.keyspace, growth.sum())
     }
 

@@ -10,7 +10,6 @@ use crate::engine::command::{KeyAccess, reach, spec};
 use crate::engine::handlers::Context;
 use crate::engine::handlers::context::Incident;
 use crate::engine::types::value::ValueRef;
-use crate::level::Feature;
 use crate::shared_bytes::SHARED_LEN_MIN;
 
 /// How much larger a compact collection can be as a reply.
@@ -30,9 +29,8 @@ impl Context<'_> {
         commands: impl Iterator<Item = Command<'b>> + Clone,
     ) -> bool {
         let writes = |it: Command<'_>| spec(it.id).writes(it.arguments.first());
-        let applies = self.level.has(Feature::BoundedResults)
-            && commands.clone().any(|it| self.returns_values(&it))
-            && commands.clone().any(writes);
+        let applies =
+            commands.clone().any(|it| self.returns_values(&it)) && commands.clone().any(writes);
         // All keys count, since a command may read what an earlier one has renamed or stored.
         let sizes = commands.map(|it| self.estimate(&it));
         let sizes = sizes.map(|it| it.string_bytes.saturating_add(it.other_bytes));

@@ -9,7 +9,6 @@ use crate::engine::keyspace::Place;
 use crate::engine::state::blocked::{Due, Waiter};
 use crate::engine::state::sessions::receipts::reply_bytes_max;
 use crate::engine::state::sharding::Route;
-use crate::level::Feature;
 use crate::limits::BLOCKED_REPLY_UNCHECKED_BYTES;
 use crate::numbers::Millis;
 use crate::random::Random;
@@ -50,9 +49,6 @@ impl Engine {
     /// Removes the expired locks for which clients wait, while a migration delays all other expiry.
     #[cold]
     fn end_awaited_leases(&mut self) {
-        if !self.level().has(Feature::MovingExpiry) {
-            return;
-        }
         let has_ended = |(database, key): &&Place| {
             self.keyspace.peek(*database, key).is_none() && self.sharding.serves_key(*database, key)
         };

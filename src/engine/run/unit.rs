@@ -6,7 +6,6 @@ use crate::engine::command::{spec, traits};
 use crate::engine::handlers::Context;
 use crate::engine::state::import::{Phase, UNIT, Unit};
 use crate::engine::types::json::dialect::Dialect;
-use crate::level::Feature;
 
 /// Writes that a source replicates only if they have changed something, and whose reply shows
 /// that. Others can be redundant: a source sends DEL, HDEL and SREM for what has expired, and
@@ -66,8 +65,7 @@ impl Context<'_> {
         // Errors go into the replicated state, so every node needs the replies.
         let bound = self.reply.set_bound(ReplyBound::None);
         let start = self.reply.buffer.len();
-        let checks_effects =
-            unit.reached.phase == Phase::Following && self.level.has(Feature::CheckedImports);
+        let checks_effects = unit.reached.phase == Phase::Following;
         let mut count = 0;
         for command in commands {
             count += 1;

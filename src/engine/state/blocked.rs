@@ -7,7 +7,7 @@
 //! Every node removes the popped elements, and the client's node sends the reply. Timeouts use the
 //! cluster clock.
 //!
-//! From level 4, each retry first checks the permissions of the client's user. If they have been
+//! Each retry first checks the permissions of the client's user. If they have been
 //! revoked, the client gets NOPERM and the data is left for the next client.
 //!
 //! When the leader loses contact with a node, that node's clients are skipped
@@ -111,7 +111,7 @@ pub struct TooManyBlocked;
 pub struct BlockedClients {
     /// Keyed by arrival order.
     waiters: BTreeMap<u64, Waiter>,
-    /// The name of each waiter's ACL user. Commands that were sent below level 4 have none.
+    /// The name of each waiter's ACL user. One from a cluster before 0.4 has none.
     users: BTreeMap<u64, SmallBytes>,
     next_number: u64,
     by_session: BTreeMap<SessionId, u64>,

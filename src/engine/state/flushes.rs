@@ -129,7 +129,7 @@ impl Flush {
 }
 
 /// Oldest first. It always has the last flush of each database, so it shows exactly whether a
-/// database was flushed after a given time. It is empty below level 8, and after a cold start.
+/// database was flushed after a given time. It is empty after a cold start.
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Flushes(Vec<Flush>);
 
@@ -199,7 +199,6 @@ mod tests {
     use crate::engine::command::batch::{Batch, Sender};
     use crate::engine::command::lookup;
     use crate::engine::testing::{START_MS, advance, check, engine, flat, run_batch};
-    use crate::level::Level;
     use crate::numbers::Index;
     use crate::snapshot::{Reader, write};
 
@@ -233,15 +232,12 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_recorded_below_level_8_or_by_a_script_that_is_rolled_back() {
+    fn nothing_is_recorded_by_a_script_that_is_rolled_back() {
         let mut engine = engine();
         check(&mut engine, "SET a 1", "+OK\r\n");
         check(&mut engine, "RAFT.SETTING SET script-max-instructions 1000000", "+OK\r\n");
         flat(&mut engine, "EVAL \"redis.call('FLUSHDB') while true do end\" 0");
         check(&mut engine, "DBSIZE", ":1\r\n");
-        engine.set_level(Level::from_hello(7));
-        check(&mut engine, "FLUSHALL RESTORING", "-ERR syntax error\r\n");
-        check(&mut engine, "FLUSHDB", "+OK\r\n");
         assert_eq!(sizes(&engine), []);
     }
 

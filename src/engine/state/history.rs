@@ -7,11 +7,11 @@ use crate::engine::keyspace::digest_of;
 use crate::numbers::Millis;
 use crate::shard::SlotSet;
 
-/// Times are Unix times, or 0 for never. Everything is 0 below level 5. Snapshots hold this type,
-/// so changing its layout needs a level.
+/// Times are Unix times, or 0 for never. Snapshots hold this type, so changing its layout needs a
+/// level.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct History {
-    /// When the cluster reached level 5, which a new one does at once.
+    /// When the cluster was created, or if it is older than 0.5, when it reached that version.
     pub created_ms: Millis,
     /// The time of the file that the cluster started from.
     pub restored_ms: Millis,
@@ -38,7 +38,7 @@ impl History {
     }
 }
 
-/// The backup that a cluster has started from. It is empty if there was none, and below level 7.
+/// The backup that a cluster has started from. It is empty if there was none, or before 0.7.
 /// Snapshots hold this type too.
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Lineage {

@@ -25,7 +25,7 @@ use crate::level::Level;
 use crate::numbers::Millis;
 use crate::shard::Shard;
 
-/// For each database that SWAPDB has affected since level 4, or whose shard has gained or lost
+/// For each database that SWAPDB has affected, or whose shard has gained or lost
 /// slots, the index of the last such entry.
 pub type Swaps = BTreeMap<u8, u64>;
 
@@ -35,7 +35,7 @@ pub struct Replicated {
     /// counters, the snapshot iterator and the buffer for Redis replicas. Its digest omits those.
     pub keyspace: Keyspace,
     pub scripts: Scripts,
-    /// The last time that a script in the log got from TIME, in microseconds. 0 below level 5.
+    /// The last time that a script in the log got from TIME, in microseconds.
     pub(crate) last_script_time: u64,
     pub(crate) history: History,
     pub(crate) lineage: Lineage,
@@ -181,7 +181,7 @@ impl Replicated {
             .fold(base, u128::wrapping_add)
     }
 
-    /// The digest of the memory reports, reservations and panic count. It is 0 below level 4.
+    /// The digest of the memory reports, reservations and panic count.
     pub(in crate::engine) fn digest_of_safety(&self) -> u128 {
         digest_of_safety(&self.keyspace, self.write_panics)
     }

@@ -34,8 +34,7 @@ fn cases() -> impl Iterator<Item = (usize, Vec<Vec<u8>>)> {
 
 fn assert_same(values: [Value; 2], case: usize) {
     let views = values.each_ref().map(Value::view);
-    let [one, other] =
-        views.map(|it| (digest_of(&it), it.footprint(), it.overcount(), it.logical_bytes()));
+    let [one, other] = views.map(|it| (digest_of(&it), it.footprint(), it.logical_bytes()));
     assert_eq!(one, other, "case {case}");
 }
 

@@ -13,7 +13,6 @@ use crate::engine::base::defrag::Defrag;
 use crate::engine::base::rdb::{self, Input, Writer};
 use crate::engine::base::records::{Flow, ItemSink, Malformed, Words};
 use crate::engine::base::settings::Settings;
-use crate::level::{Feature, Level};
 use crate::numbers::Millis;
 
 /// A type that a key can hold. The provided methods suit a value that is cheap to copy.
@@ -26,8 +25,6 @@ pub(in crate::engine) trait DataType: Kind + Clone + Default + 'static {
     const NAME: &'static str;
     /// Identifies the type in records.
     const CODE: u8;
-    /// The feature that introduced the type, unless the first release had it.
-    const FEATURE: Option<Feature>;
     /// The RDB types that [`Self::read_rdb`] accepts. A module type is found by its name instead.
     const RDB_TYPES: &'static [u8] = &[];
     /// The module that a Redis server needs for the type.
@@ -81,7 +78,7 @@ pub(in crate::engine) trait DataType: Kind + Clone + Default + 'static {
         !self.is_empty()
     }
 
-    /// The size for work costs, and for the memory account before level 4.
+    /// The size for work costs.
     #[inline]
     fn logical_bytes(value: Self::Ref<'_>) -> usize {
         Self::footprint(value)
@@ -90,12 +87,6 @@ pub(in crate::engine) trait DataType: Kind + Clone + Default + 'static {
     /// About the size of the value in RDB, for the checks that precede a DUMP. It may take O(N).
     fn rdb_bytes(value: Self::Ref<'_>) -> usize {
         Self::logical_bytes(value)
-    }
-
-    /// How much more than the footprint level 4 counts.
-    #[inline]
-    fn overcount(_: Self::Ref<'_>) -> usize {
-        0
     }
 
     /// The number of items that [`Self::digest`] visits.
@@ -201,7 +192,6 @@ pub(in crate::engine) trait CommandSink {
 pub(in crate::engine) struct TypeInfo {
     pub name: &'static str,
     pub code: u8,
-    pub feature: Option<Feature>,
     pub rdb_types: &'static [u8],
     pub begin_records: fn(u8) -> Option<Value>,
     pub read_rdb: fn(u8, &mut Input<'_>) -> rdb::Result<Value>,
@@ -212,7 +202,6 @@ impl TypeInfo {
         Self {
             name: T::NAME,
             code: T::CODE,
-            feature: T::FEATURE,
             rdb_types: T::RDB_TYPES,
             begin_records: |encoding| T::begin_records(encoding).map(T::into),
             read_rdb: |kind, input| {
@@ -224,11 +213,6 @@ impl TypeInfo {
 
     pub fn named(name: &str) -> Option<&'static Self> {
         TYPES.iter().find(|it| it.name == name)
-    }
-
-    /// Whether all nodes at this cluster level know the type.
-    pub fn exists_at(&self, level: Level) -> bool {
-        self.feature.is_none_or(|feature| level.has(feature))
     }
 }
 

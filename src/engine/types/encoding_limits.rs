@@ -3,7 +3,6 @@
 use super::set::Set;
 use super::{COMPACT_LEN_MAX, COMPACT_STRING_BYTES_MAX};
 use crate::engine::base::settings::{SettingKey, Settings};
-use crate::level::{Feature, Level};
 
 /// The maximum number of fields or members, and the maximum length of each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,7 +52,9 @@ impl EncodingLimits {
             ZsetMaxListpackValue,
         };
         let hash = Bounds::of(settings, HashMaxListpackEntries, HashMaxListpackValue);
-        let set = Bounds::of(settings, SetMaxListpackEntries, SetMaxListpackValue);
+        let mut set = Bounds::of(settings, SetMaxListpackEntries, SetMaxListpackValue);
+        // An intset, which can be much longer, becomes a listpack up to this length.
+        set.len = set.len.min(COMPACT_LEN_MAX);
         let sorted_set = Bounds::of(settings, ZsetMaxListpackEntries, ZsetMaxListpackValue);
         let integers = settings.amount(SetMaxIntsetEntries) as usize;
         let is_tight = hash.is_tight()
@@ -61,13 +62,5 @@ impl EncodingLimits {
             || sorted_set.is_tight()
             || integers < Set::INTEGERS_LEN_MAX;
         Self { hash, set, integers, sorted_set, is_tight }
-    }
-
-    /// Caps the limit up to which an intset, which can be much longer, becomes a listpack.
-    pub(crate) fn at(mut self, level: Level) -> Self {
-        if level.has(Feature::CappedSetListpacks) {
-            self.set.len = self.set.len.min(COMPACT_LEN_MAX);
-        }
-        self
     }
 }

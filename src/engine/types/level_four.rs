@@ -1,30 +1,11 @@
-//! What level 4 counts for the tables of hashes, sets and sorted sets. These formulas are
-//! replicated state and must never change. They describe the layout of version 0.4.
-//!
-//! From level 5, each table counts what it really takes, but never more than at level 4, so
-//! raising the level evicts nothing.
+//! Caps on the footprints of the tables of hashes, sets and sorted sets. The formulas describe the
+//! layout of version 0.4. They are part of the memory account, so changing them needs a level.
 
 use super::containers::capacity::{buffer_footprint, tree_footprint};
 use crate::engine::base::heap::allocated;
 
 /// The box of a large set.
 pub(super) const SET_BYTES: usize = 80;
-
-/// The size of a value at both levels.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Footprints {
-    pub footprint: usize,
-    /// How much more level 4 counts.
-    pub overcount: usize,
-}
-
-impl Footprints {
-    #[inline]
-    pub fn new(real: usize, at_level_four: usize) -> Self {
-        let footprint = real.min(at_level_four);
-        Self { footprint, overcount: at_level_four - footprint }
-    }
-}
 
 /// The size class of the smallest Swiss table for `len` positions.
 #[inline]

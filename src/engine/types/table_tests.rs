@@ -14,7 +14,6 @@ use crate::engine::base::reply::Protocol;
 use crate::engine::keyspace::Entry;
 use crate::engine::testing::{engine, run_line};
 use crate::engine::types::data_type::DataType;
-use crate::level::Level;
 use crate::numbers::Millis;
 use crate::random::Random;
 use crate::sys::counting::{heap_bytes, take_largest};
@@ -95,7 +94,7 @@ fn a_hash_and_its_snapshots_keep_their_content_in_every_encoding() {
                 check(&hash, &model);
                 let mut copy = Hash::with_encoding(hash.encoding());
                 copy.append(&hash);
-                let sizes = |it: &Hash| (it.bytes(), it.footprint(), it.overcount());
+                let sizes = |it: &Hash| (it.bytes(), it.footprint());
                 assert_eq!(sizes(&copy), sizes(&hash));
             }
         }
@@ -138,14 +137,14 @@ fn growing_and_shrinking_allocate_only_chunks() {
 }
 
 #[test]
-fn level_4_counts_what_version_0_4_does_and_level_5_no_more() {
-    // The sums of MEMORY USAGE after the same commands in 0.4.0.
+fn tables_count_what_they_do_in_version_0_8() {
+    // The sums of MEMORY USAGE after the same commands in 0.8.0.
     let sums = [
-        ("HSET k # v", "HDEL k #", 132_321_466),
-        ("HSETEX k EX 9999 FIELDS 1 # v", "HDEL k #", 340_179_487),
-        ("SADD k #", "SREM k #", 127_590_680),
-        ("SADDEX k EX 9999 MEMBERS 1 #", "SREM k #", 339_204_815),
-        ("ZADD k 1 #", "ZREM k #", 147_658_998),
+        ("HSET k # v", "HDEL k #", 113_294_463),
+        ("HSETEX k EX 9999 FIELDS 1 # v", "HDEL k #", 123_551_023),
+        ("SADD k #", "SREM k #", 112_563_103),
+        ("SADDEX k EX 9999 MEMBERS 1 #", "SREM k #", 122_385_919),
+        ("ZADD k 1 #", "ZREM k #", 144_848_040),
     ];
     for (add, remove, expected) in sums {
         let (mut engine, mut sum) = (engine(), 0);
@@ -153,12 +152,7 @@ fn level_4_counts_what_version_0_4_does_and_level_5_no_more() {
             let name = format!("{}{}", "m".repeat(1 + step % 700 * 7 % width), step % 700);
             let line = if step < 700 { add } else { remove };
             run_line(&mut engine, Protocol::Resp2, &line.replace('#', &name));
-            let [new, old] = [Level::HIGHEST, Level::FOURTH_RELEASE].map(|level| {
-                engine.keyspace.set_level(level);
-                engine.keyspace.memory()
-            });
-            assert!(new <= old);
-            sum += old;
+            sum += engine.keyspace.memory();
         }
         assert_eq!(sum, expected, "{add}");
     }

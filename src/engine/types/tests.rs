@@ -40,7 +40,7 @@ macro_rules! measured {
 
 measured!(|_, _, _| false; List, SortedSet);
 measured!(awaits_index; Hash);
-// A set of one long member takes a little more than level 4 counts, which caps the footprint.
+// A set of one long member takes a little more than the cap on its footprint.
 measured!(|step, real, counted| {
     awaits_index(step, real, counted) || (counted..=counted + 128).contains(&real)
 }; Set);

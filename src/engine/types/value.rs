@@ -236,7 +236,6 @@ impl<'a> ValueRef<'a> {
     forward! {
         #[inline(always)] fn logical_bytes(Self) -> usize;
         #[inline(always)] fn footprint(Self) -> usize;
-        #[inline(always)] fn overcount(Self) -> usize;
         #[inline] fn length(Self) -> usize;
         fn encoding_name(Self, settings: &Settings) -> &'static str;
         fn digest_items(Self) -> usize;

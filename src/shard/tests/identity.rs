@@ -37,14 +37,3 @@ fn linked_clusters_agree_on_one_id() {
     gossip(&mut [&mut a, &mut x]);
     assert_eq!([a, x].map(|it| it.view.cluster_id()), [Some(2); 2]);
 }
-
-#[test]
-fn level_4_forwards_an_id_but_creates_none() {
-    let [a, b, mut c] = three();
-    let refusal = apply_at_level_4(&mut Some(a.clone()), &Request::Identify { id: 1 });
-    assert_eq!(refusal, Err(Refusal::Malformed));
-    let mut b = Some(b);
-    apply_at_level_4(&mut b, &Request::Learn { view: identified(a, 1).view, to: None }).unwrap();
-    c.hear(&b.unwrap());
-    assert_eq!(c.view.cluster_id(), Some(1));
-}

@@ -26,7 +26,8 @@ fn a_snapshot_has_the_import_state() {
     assert_eq!(loaded.import().progress().errors, 1);
     assert_eq!(loaded.next_deadline(), None, "the source says when keys go");
     assert!(run_line(&mut loaded, 0, "SET k w").starts_with(b"-READONLY "));
-    run_line(&mut loaded, 0, "RAFT.IMPORT FAIL 7 why");
+    assert_eq!(loaded.import().state(), "failed");
+    run_line(&mut loaded, 0, "RAFT.IMPORT CREDENTIALS other secret");
     assert_ne!(loaded.digest(), engine.digest());
     reloaded(&mut loaded, 1);
     run_line(&mut loaded, 0, "RAFT.IMPORT STOP");

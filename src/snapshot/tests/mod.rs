@@ -52,20 +52,6 @@ fn load(chunks: &[Payload]) -> Result<Loaded, SnapshotError> {
     reader.finish()
 }
 
-#[test]
-fn stream_runs_are_refused_below_their_level() {
-    let mut engine = Engine::new(1);
-    engine.set_level(Level::HIGHEST);
-    (1..=300).for_each(|id| drop(run_line(&mut engine, 0, &format!("XADD stream {id} f v"))));
-    let chunks = write(&mut engine, Index(1));
-    let read = |level: u32| {
-        let mut reader = Reader::default();
-        reader.set_level(Level::from_hello(level));
-        chunks.iter().try_for_each(|chunk| reader.read(chunk.as_slice()).map(drop))
-    };
-    assert_eq!([6, 7].map(read), [Err(SnapshotError::Value), Ok(())]);
-}
-
 /// Round-trips the engine through a snapshot and checks that its digest, clock and register are
 /// preserved.
 fn reloaded(engine: &mut Engine, index: u64) -> Engine {
@@ -327,7 +313,9 @@ fn blocked_clients_survive_a_snapshot() {
         engine.expire_due(10);
         let served = engine.take_served();
         let replies = served.iter().map(|served| match &served.end {
-            WaitEnd::Reply(reply) => reply.escape_ascii().to_string(),
+            WaitEnd::Reply(reply) | WaitEnd::Elements { reply, .. } => {
+                reply.escape_ascii().to_string()
+            }
             end => panic!("{end:?}"),
         });
         let replies = replies.collect::<Vec<_>>().join(" ");

@@ -2,6 +2,7 @@
 //! that the sender holds only a few chunks at a time.
 
 use super::*;
+use crate::engine::testing::engine;
 
 /// Command templates that create every kind of state. `K` is a key, `N` any other name, `S` a short
 /// unusual string, `#` a number, and `*N` many short items. A suffix gives each type its own keys.
@@ -160,13 +161,6 @@ fn write_in_pieces(
     }
 }
 
-pub(super) fn engine_of(level: Level) -> Engine {
-    let mut engine = Engine::new(1);
-    engine.set_level(level);
-    engine.begin_entry(1, START_MS);
-    engine
-}
-
 /// Set `PROPTEST_CASES` to run more cases. A failure prints its seed.
 fn config() -> ProptestConfig {
     let config = ProptestConfig::default();
@@ -178,8 +172,8 @@ proptest! {
     #![proptest_config(config())]
 
     #[test]
-    fn any_state_survives_at_linear_size(seed: u64, entries in 0..200usize, is_older: bool) {
-        let mut engine = engine_of(if is_older { Level::THIRD_RELEASE } else { Level::HIGHEST });
+    fn any_state_survives_at_linear_size(seed: u64, entries in 0..200usize) {
+        let mut engine = engine();
         let mut generator = Generator::new(seed);
         let beside_keys: usize = (0..entries).map(|_| generator.apply(&mut engine)).sum();
         let (digest, memory) = (engine.digest(), engine.keyspace.footprint());
@@ -188,12 +182,9 @@ proptest! {
         let loaded = load(&chunks).expect("a snapshot is read as it was written").engine;
         prop_assert_eq!((loaded.digest(), loaded.keyspace.footprint()), (digest, memory));
         prop_assert!(*loaded.acl() == users);
-        // Older readers need the name of a producer with each of its entries.
-        if !is_older {
-            let bytes = bytes_of(&chunks);
+        let bytes = bytes_of(&chunks);
             prop_assert!(bytes <= 2 * (memory + beside_keys) + 4096, "{bytes} for {memory}");
             prop_assert!(most <= 8 * CHUNK_BYTES, "{most} bytes in one call");
-        }
     }
 }
 
@@ -201,7 +192,7 @@ proptest! {
 fn every_template_is_accepted_with_some_names() {
     let mut accepted = std::collections::BTreeSet::new();
     for seed in 0..40 {
-        let (mut engine, mut generator) = (engine_of(Level::HIGHEST), Generator::new(seed));
+        let (mut engine, mut generator) = (engine(), Generator::new(seed));
         generator.names = vec![b"a".to_vec(), b"b".to_vec()];
         for _ in 0..100 {
             let template = generator.random.clone().below(TEMPLATES.len());
@@ -219,21 +210,18 @@ fn every_template_is_accepted_with_some_names() {
 #[test]
 fn a_long_key_is_not_repeated_for_each_item() {
     let key = vec![b'k'; 300_000];
-    for (level, factor) in [(Level::HIGHEST, 1), (Level::THIRD_RELEASE, 2)] {
-        let mut engine = engine_of(level);
-        let element = vec![b'e'; 4000];
-        let words: Vec<&[u8]> =
-            [b"RPUSH", &key[..]].into_iter().chain([&element[..]; 500]).collect();
-        run(&mut engine, 0, &words);
-        let (bytes, memory) = (bytes_of(&write(&mut engine, Index(1))), engine.keyspace.memory());
-        assert!(bytes < factor * memory + CHUNK_BYTES, "{bytes} for {memory} at level {level}");
-        reloaded(&mut engine, 1);
-    }
+    let mut engine = engine();
+    let element = vec![b'e'; 4000];
+    let words: Vec<&[u8]> = [b"RPUSH", &key[..]].into_iter().chain([&element[..]; 500]).collect();
+    run(&mut engine, 0, &words);
+    let (bytes, memory) = (bytes_of(&write(&mut engine, Index(1))), engine.keyspace.memory());
+    assert!(bytes < memory + CHUNK_BYTES, "{bytes} for {memory} ");
+    reloaded(&mut engine, 1);
 }
 
 #[test]
 fn a_long_producer_is_not_repeated_for_each_entry() {
-    let (mut engine, producer) = (engine_of(Level::HIGHEST), vec![b'p'; 50_000]);
+    let (mut engine, producer) = (engine(), vec![b'p'; 50_000]);
     for name in 0..100 {
         let name = name.to_string();
         run(
@@ -248,7 +236,7 @@ fn a_long_producer_is_not_repeated_for_each_entry() {
 
 /// An engine whose key `k` is a collection of about a dozen chunks, among other keys.
 fn with_large_value(line: &str) -> Engine {
-    let mut engine = engine_of(Level::HIGHEST);
+    let mut engine = engine();
     for number in 1..=1500 {
         let line = line.replace('#', &number.to_string()).replace('_', &"v".repeat(1000));
         for line in line.split("; ") {
@@ -294,7 +282,7 @@ fn a_large_value_is_written_in_parts_as_it_was() {
 
 #[test]
 fn pending_entries_of_one_consumer_span_chunks() {
-    let mut engine = engine_of(Level::HIGHEST);
+    let mut engine = engine();
     for _ in 0..12_000 {
         run_line(&mut engine, 0, "XADD x * f v");
     }

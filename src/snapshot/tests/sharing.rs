@@ -38,7 +38,7 @@ fn apply(engine: &mut Engine, lines: &str, number: usize) {
 }
 
 fn filled(add: &str) -> Engine {
-    let mut engine = names::engine_of(Level::HIGHEST);
+    let mut engine = crate::engine::testing::engine();
     (0..LEN).for_each(|number| apply(&mut engine, add, number));
     engine
 }
@@ -60,7 +60,7 @@ fn finish(engine: &mut Engine, mut writer: Writer, mut between: impl FnMut(&mut 
 
 #[test]
 fn an_item_copies_only_a_few_chunks_of_a_bloom_filter() {
-    let mut engine = names::engine_of(Level::HIGHEST);
+    let mut engine = crate::engine::testing::engine();
     apply(&mut engine, "BF.RESERVE k 0.01 3000000", 0);
     let digest = engine.keyspace.digest();
     let writer = begin(&mut engine, usize::MAX);
@@ -72,7 +72,7 @@ fn an_item_copies_only_a_few_chunks_of_a_bloom_filter() {
 
 #[test]
 fn the_deepest_json_document_is_loaded_as_it_was() {
-    let mut engine = names::engine_of(Level::HIGHEST);
+    let mut engine = crate::engine::testing::engine();
     let (open, close) = (r#"{"n":1,"a":"#.repeat(126), r#","z":[]}"#.repeat(126));
     apply(&mut engine, &format!(r#"JSON.SET k $ {open}["{}"]{close}"#, r"\u0001".repeat(3000)), 0);
     let (digest, writer) = (engine.keyspace.digest(), begin(&mut engine, usize::MAX));

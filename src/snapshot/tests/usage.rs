@@ -3,9 +3,8 @@
 use super::*;
 use crate::engine::testing::{self, check};
 
-fn engine_with(policy: &str, level: Level) -> Engine {
+fn engine_with(policy: &str) -> Engine {
     let mut engine = testing::engine();
-    engine.set_level(level);
     let mut settings = engine.settings().clone();
     settings.set_all([("maxmemory-policy", policy), ("lfu-log-factor", "0")].into_iter()).unwrap();
     engine.set_settings(settings);
@@ -16,23 +15,20 @@ fn engine_with(policy: &str, level: Level) -> Engine {
 }
 
 #[test]
-fn counters_survive_from_level_4_and_no_digest_covers_them() {
-    for (level, hot) in [(Level::THIRD_RELEASE, ":5\r\n"), (Level::FOURTH_RELEASE, ":25\r\n")] {
-        let mut engine = engine_with("allkeys-lfu", level);
-        let digest = engine.digest();
-        (0..20).for_each(|_| _ = run_line(&mut engine, 0, "TOUCH hot long"));
-        let mut loaded = load(&write(&mut engine, Index(1))).unwrap().engine;
-        loaded.set_level(level);
-        assert_eq!((engine.digest(), loaded.digest()), (digest, digest));
-        check(&mut loaded, "OBJECT FREQ hot", hot);
-        check(&mut loaded, "OBJECT FREQ long", hot);
-        check(&mut loaded, "OBJECT FREQ cold", ":5\r\n");
-    }
+fn counters_survive_and_no_digest_covers_them() {
+    let mut engine = engine_with("allkeys-lfu");
+    let digest = engine.digest();
+    (0..20).for_each(|_| _ = run_line(&mut engine, 0, "TOUCH hot long"));
+    let mut loaded = load(&write(&mut engine, Index(1))).unwrap().engine;
+    assert_eq!((engine.digest(), loaded.digest()), (digest, digest));
+    check(&mut loaded, "OBJECT FREQ hot", ":25\r\n");
+    check(&mut loaded, "OBJECT FREQ long", ":25\r\n");
+    check(&mut loaded, "OBJECT FREQ cold", ":5\r\n");
 }
 
 #[test]
 fn a_key_that_is_read_during_the_snapshot_does_not_look_ancient() {
-    let mut engine = engine_with("allkeys-lru", Level::HIGHEST);
+    let mut engine = engine_with("allkeys-lru");
     let mut writer = Writer::begin(&mut engine, Index(1));
     engine.keyspace.move_usage_clock(START_MS + 30_000);
     run_line(&mut engine, 0, "GET hot");
@@ -45,7 +41,7 @@ fn a_key_that_is_read_during_the_snapshot_does_not_look_ancient() {
 
 #[test]
 fn the_adaptive_clock_continues_from_the_index_of_the_snapshot() {
-    let mut engine = engine_with("allkeys-adaptive", Level::HIGHEST);
+    let mut engine = engine_with("allkeys-adaptive");
     let mut writer = Writer::begin(&mut engine, Index(1));
     let catch_up = |engine: &mut Engine| {
         engine.begin_entry(2, START_MS + 1);

@@ -37,9 +37,6 @@ pub const VERSION_MEMBER_TTLS: u16 = 17;
 /// higher versions are Valkey's too.
 pub const VERSION_VALKEY: u16 = 80;
 
-/// The newest Valkey version that a cluster below level 6 accepts in a payload.
-pub const VERSION_VALKEY_NEWEST: u16 = 82;
-
 /// From this size, an element or a payload is worth the effort of avoiding a copy.
 pub(crate) const OVERSIZED_BYTES: usize = 2 << 20;
 

@@ -1,7 +1,7 @@
 //! The cluster-wide settings for databases: their eviction rules, and their layout on shards.
 //!
-//! They are not rows of the main table, whose released types hold one number per setting. A default
-//! value appears in no snapshot, backup or digest, so those stay the same for older releases.
+//! They are not rows of the main table, which holds one number per setting. A default value appears
+//! in no snapshot, backup or digest.
 
 use std::collections::BTreeMap;
 

@@ -124,6 +124,9 @@ settings! {
 const COUNT: usize = SettingKey::ALL.len();
 
 impl SettingKey {
+    /// This row and the following ones were added after the first release.
+    pub const FIRST_APPENDED: Self = Self::ScriptMaxInstructions;
+
     pub fn setting(self) -> &'static Setting {
         &SETTINGS[self as usize]
     }
@@ -140,10 +143,9 @@ impl SettingKey {
         }
     }
 
-    /// Whether a node that supports sharding may lack the setting. Its default is left out of what
-    /// shards exchange, since they need not run the same release.
+    /// Whether the setting is left out of what shards exchange while it has its default.
     pub fn is_newer_than_shards(self) -> bool {
-        self.level() > Level::FOURTH_RELEASE
+        self >= Self::EvictBySize
     }
 
     pub fn default_value(self) -> SettingValue {
@@ -219,6 +221,21 @@ impl SettingValue {
         Self { number, ..self }
     }
 
+    /// The value that version 0.8 gives a new cluster at first, until a second RAFT.SETTING FOUND
+    /// replaces it with this one.
+    pub(in crate::engine) fn substitute(self) -> Self {
+        let number = match self.id {
+            SettingKey::MaxmemoryPolicy => {
+                Policy::from_place(self.number as usize).substitute() as i64
+            }
+            SettingKey::NotifyKeyspaceEvents => {
+                EventClasses::from_bits_truncate(self.number as u32).substitute().bits().into()
+            }
+            _ => self.number,
+        };
+        Self { number, ..self }
+    }
+
     /// What a cluster has in place of this value while it is at the first level.
     pub fn at_first_level(self) -> Self {
         match self.id.level() {
@@ -254,12 +271,11 @@ pub struct Settings {
     founded: bool,
 }
 
-/// Settings from later levels are hashed only if they have been changed, so that the digest of a
-/// level-1 cluster matches on nodes that do not know them.
+/// Appended settings are hashed only if they have been changed, so that the digest matches on nodes
+/// that do not know them.
 impl Hash for Settings {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        let is_first = |id: &&SettingKey| id.level() == Level::FIRST;
-        let first_count = SettingKey::ALL.iter().take_while(is_first).count();
+        let first_count = SettingKey::FIRST_APPENDED as usize;
         let (first, later) = self.numbers.split_at(first_count);
         first.hash(state);
         self.founded.hash(state);

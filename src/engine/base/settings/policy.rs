@@ -106,6 +106,15 @@ impl Policy {
         matches!(self, Self::VolatileAdaptive | Self::AllkeysAdaptive)
     }
 
+    /// See [`super::SettingValue::substitute`].
+    pub(super) fn substitute(self) -> Self {
+        match self.is_adaptive() || self.is_lrm() {
+            false => self,
+            true if self.is_volatile() => Self::VolatileLru,
+            true => Self::AllkeysLru,
+        }
+    }
+
     /// This policy, or the closest one if a cluster at `level` does not have it.
     pub fn at_level(self, level: Level) -> Self {
         let is_missing = self.is_adaptive() && !level.has(Feature::AdaptiveEviction)

@@ -73,8 +73,10 @@ fn every_policy_has_its_name() {
 }
 
 #[test]
-fn values_of_redis_8_are_refused_or_postponed_below_level_4() {
+fn a_second_found_replaces_substitutes() {
     let cases = [
+        ("databases", "4", "16"),
+        ("maxmemory-policy", "volatile-adaptive", "volatile-lru"),
         ("maxmemory-policy", "allkeys-lrm", "allkeys-lru"),
         ("maxmemory-policy", "volatile-lrm", "volatile-lru"),
         ("notify-keyspace-events", "ocKE", "KE"),
@@ -83,48 +85,23 @@ fn values_of_redis_8_are_refused_or_postponed_below_level_4() {
     ];
     for (name, text, substitute) in cases {
         let id = SettingKey::find(name).unwrap();
-        let value = id.parse(text).unwrap();
-        assert_eq!(value.at_level(Level::THIRD_RELEASE).to_string(), substitute);
         let mut engine = engine();
-        engine.set_level(Level::THIRD_RELEASE);
-        check(&mut engine, &format!("RAFT.SETTING FOUND {name} {substitute}"), "+OK\r\n");
-        let refusal = format!(
-            "-ERR '{name} {text}' works once all nodes of the cluster are upgraded: it needs level \
-             4, and the cluster is at level 3 ('raft_level_held_by' in INFO raft)\r\n"
-        );
-        check(&mut engine, &format!("RAFT.SETTING SET {name} {text}"), &refusal);
-        engine.set_level(Level::FOURTH_RELEASE);
-        check(&mut engine, &format!("RAFT.SETTING FOUND {name} {text}"), "+OK\r\n");
-        assert_eq!(engine.settings().value_of(id), value);
+        for text in [substitute, text] {
+            check(&mut engine, &format!("RAFT.SETTING FOUND {name} {text}"), "+OK\r\n");
+            assert_eq!(engine.settings().value_of(id), id.parse(text).unwrap());
+        }
     }
 }
 
 #[test]
-fn an_adaptive_policy_replaces_its_substitute_once_the_level_allows_it() {
-    let adaptive = SettingKey::MaxmemoryPolicy.parse("volatile-adaptive").unwrap();
-    let found = |level| format!("RAFT.SETTING FOUND maxmemory-policy {}", adaptive.at_level(level));
-    for (chosen, expected) in
-        [(None, Policy::VolatileAdaptive), (Some("allkeys-lfu"), Policy::AllkeysLfu)]
+fn a_second_found_keeps_what_a_client_has_chosen() {
+    let mut engine = engine();
+    for (form, policy) in
+        [("FOUND", "volatile-lru"), ("SET", "allkeys-lfu"), ("FOUND", "volatile-adaptive")]
     {
-        let mut engine = engine();
-        engine.set_level(Level::THIRD_RELEASE);
-        check(&mut engine, &found(Level::THIRD_RELEASE), "+OK\r\n");
-        check(
-            &mut engine,
-            "RAFT.SETTING SET maxmemory 1mb maxmemory-policy ALLKEYS-adaptive",
-            "-ERR 'maxmemory-policy allkeys-adaptive' works once all nodes of the cluster are \
-             upgraded: it needs level 4, and the cluster is at level 3 ('raft_level_held_by' in \
-             INFO raft)\r\n",
-        );
-        assert_eq!(engine.settings().policy(), Policy::VolatileLru);
-        assert_eq!(engine.settings().number(SettingKey::Maxmemory), 0);
-        if let Some(chosen) = chosen {
-            check(&mut engine, &format!("RAFT.SETTING SET maxmemory-policy {chosen}"), "+OK\r\n");
-        }
-        engine.set_level(Level::FOURTH_RELEASE);
-        check(&mut engine, &found(Level::FOURTH_RELEASE), "+OK\r\n");
-        assert_eq!(engine.settings().policy(), expected);
+        check(&mut engine, &format!("RAFT.SETTING {form} maxmemory-policy {policy}"), "+OK\r\n");
     }
+    assert_eq!(engine.settings().policy(), Policy::AllkeysLfu);
 }
 
 #[test]
@@ -198,9 +175,4 @@ fn the_number_of_databases_is_set_once_and_hides_no_key() {
             ("EVAL \"return redis.pcall('SELECT', 4)\" 0", beyond),
         ],
     );
-}
-
-#[test]
-fn a_new_row_comes_last_and_has_a_new_level() {
-    assert!(SettingKey::ALL.is_sorted_by_key(|key| key.level()));
 }

@@ -92,7 +92,7 @@ pub struct Caller {
 }
 
 impl Caller {
-    /// From level 6, the session of an EXEC without WATCH, which names a caller for its protocol.
+    /// The session of an EXEC without WATCH, which names a caller for its protocol.
     pub(crate) const NO_SESSION: u64 = u64::MAX;
 }
 

@@ -1,4 +1,4 @@
-//! The preamble: bytes that describe the commands of a batch. From level 7.
+//! The preamble: bytes that describe the commands of a batch.
 //!
 //! It is stored as a first command with one argument, and marks that no real command has.
 

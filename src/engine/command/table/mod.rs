@@ -1,7 +1,7 @@
 //! The command table: joins the tables of all families, and looks up commands.
 //!
-//! Commands are numbered by level and then by name. A level's commands are frozen when it is
-//! released, and later levels come after them, so released ids never change.
+//! Log entries and snapshots contain command ids, so a released id never changes. The original
+//! commands are numbered by name, and are followed by those in [`APPENDED`].
 
 use std::borrow::Cow;
 use std::sync::LazyLock;
@@ -13,6 +13,23 @@ use crate::cold_sort::ColdSort;
 use crate::engine::base::error::CommandError;
 use crate::engine::run::families::FAMILIES;
 use crate::level::Level;
+
+/// The later commands, in id order. A new command goes at the end.
+#[rustfmt::skip]
+const APPENDED: &[&str] = &[
+    "delex", "digest", "increx", "lock", "msetex", "raft.return", "raft.unlock", "unlock",
+    "xackdel", "xcfgset", "xdelex", "xnack", "delmatch", "hotkeys", "raft.delmatch", "raft.hotkeys",
+    "raft.pubsub", "raft.quarantine", "raft.send", "raft.shard", "raft.shardgroup",
+    "raft.subscribers", "saddex", "sexpire", "sexpireat", "sexpiretime", "spersist", "spexpire",
+    "spexpireat", "spexpiretime", "spttl", "sttl", "bf.add", "bf.card", "bf.debug", "bf.exists",
+    "bf.info", "bf.insert", "bf.loadchunk", "bf.madd", "bf.mexists", "bf.reserve", "bf.scandump",
+    "cl.throttle", "json.arrappend", "json.arrindex", "json.arrinsert", "json.arrlen",
+    "json.arrpop", "json.arrtrim", "json.clear", "json.debug", "json.del", "json.forget",
+    "json.get", "json.merge", "json.mget", "json.mset", "json.numincrby", "json.nummultby",
+    "json.numpowby", "json.objkeys", "json.objlen", "json.resp", "json.set", "json.strappend",
+    "json.strlen", "json.toggle", "json.type", "blmovem", "bzmove", "lmovem", "raft.restore",
+    "sdiffcard", "sunioncard", "zmove", "zmovemember", "raft.probe", "raft.compress", "raft.pause",
+];
 
 /// The maximum length of a command name. Longer names are not looked up.
 const NAME_LEN_MAX: usize = 24;
@@ -63,7 +80,8 @@ impl Traits {
 
 static TABLE: LazyLock<Table> = LazyLock::new(|| {
     let mut specs: Vec<_> = FAMILIES.iter().flat_map(Family::rows).collect();
-    specs.cold_sort_by_key(|spec| (spec.level, spec.name));
+    let appended_at = |name| APPENDED.iter().position(|it| *it == name);
+    specs.cold_sort_by_key(|spec| (appended_at(spec.name), spec.name));
     let mut slots = [SLOT_EMPTY; SLOTS];
     let mut names = Vec::new();
     for (id, spec) in specs.iter().enumerate() {
@@ -73,7 +91,7 @@ static TABLE: LazyLock<Table> = LazyLock::new(|| {
             slot = (slot + 1) % SLOTS;
         }
         slots[slot] = id as u16;
-        if spec.level == Level::FIRST {
+        if id < specs.len() - APPENDED.len() {
             names.extend_from_slice(spec.name.as_bytes());
             names.push(b' ');
         }
@@ -247,8 +265,8 @@ pub fn all() -> impl Iterator<Item = &'static CommandSpec> {
     TABLE.specs.iter().copied()
 }
 
-/// A hash of the level-1 command names. Nodes with different fingerprints must not exchange command
-/// ids. For later commands, comparing levels is enough.
+/// A hash of the original commands' names. Nodes with different fingerprints must not exchange
+/// command ids. For later commands, comparing levels is enough.
 pub fn fingerprint() -> u64 {
     TABLE.fingerprint
 }

@@ -1,6 +1,5 @@
-use super::{FAMILIES, all, command_count, fingerprint, lookup, resolve, spec};
+use super::{APPENDED, FAMILIES, all, command_count, fingerprint, lookup, resolve, spec};
 use crate::engine::command::{CommandId, categories, keys_of};
-use crate::level::Level;
 
 fn words(line: &str) -> Vec<&[u8]> {
     line.split(' ').map(str::as_bytes).collect()
@@ -22,22 +21,27 @@ fn every_command_is_found_by_its_name_in_any_case() {
     for name in ["", "g", "gets", "sett", "raft\u{e}read", "a-name-that-no-command-would-have"] {
         assert_eq!(lookup(name.as_bytes()), None, "{name}");
     }
-    assert_ne!(fingerprint(), 0);
 }
 
-/// A first-release node knows exactly these ids.
 #[test]
-fn commands_of_later_levels_get_higher_ids() {
+fn released_ids_do_not_change() {
     let of = |name: &str| lookup(name.as_bytes()).unwrap().0;
     assert_eq!((of("acl"), of("append")), (0, 1));
-    let released = all().filter(|spec| spec.level == Level::FIRST).count() as u16;
-    assert_eq!(of("zunionstore"), released - 1);
-    assert!(of("delex") >= released);
+    assert_eq!(
+        fingerprint(),
+        7_693_561_662_455_247_394,
+        "a new command belongs at the end of APPENDED"
+    );
+    let appended = all().skip(usize::from(of("zunionstore")) + 1).map(|spec| spec.name);
+    assert_eq!(Vec::from_iter(appended), APPENDED);
 }
 
 #[test]
 fn names_are_in_lower_case_unique_and_documented() {
-    assert!(all().map(|spec| (spec.level, spec.name)).is_sorted_by(|a, b| a < b));
+    assert_eq!(
+        std::collections::BTreeSet::from_iter(all().map(|it| it.name)).len(),
+        command_count()
+    );
     for spec in all().flat_map(|spec| [spec].into_iter().chain(spec.subcommands)) {
         assert_eq!(spec.name, spec.name.to_ascii_lowercase());
         assert_ne!(spec.arity, 0, "{}", spec.name);

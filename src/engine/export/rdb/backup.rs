@@ -8,7 +8,6 @@ use super::facts::{Database, ShardMap, encode_claims};
 use crate::engine::state::flushes::Flushes;
 use crate::engine::state::history::Lineage;
 use crate::engine::state::replicated::Replicated;
-use crate::level::Feature;
 use crate::numbers::Millis;
 use crate::shard::SlotSet;
 
@@ -50,7 +49,7 @@ pub struct Manifest {
     pub lineage: Lineage,
     pub databases: Vec<Database>,
     pub map: ShardMap,
-    /// `None` below level 8, at which flushes leave no record.
+    /// Files before version 0.8 lack this.
     pub flushes: Option<Flushes>,
     /// What compression has saved. The file has plain values, so `bytes` holds only if the loader
     /// compresses them again.
@@ -130,7 +129,7 @@ impl Manifest {
             lineage: state.lineage.clone(),
             databases: Database::all(state),
             map: shard.map(|it| ShardMap::of(it.view())).unwrap_or_default(),
-            flushes: state.level.has(Feature::FlushRecords).then(|| state.flushes.clone()),
+            flushes: Some(state.flushes.clone()),
             saved_bytes: keyspace.saved_bytes() as u64,
             largest_element: 0,
         }

@@ -25,13 +25,12 @@ pub use library::{dump_libraries, load_libraries, load_libraries_within};
 use std::borrow::Cow;
 
 use crate::engine::base::rdb::{
-    Allowance, Bytes, Input, Result, VERSION, VERSION_EXPIRING, VERSION_MEMBER_TTLS,
-    VERSION_PRODUCERS, VERSION_TEMPLATES, VERSION_VALKEY, VERSION_VALKEY_NEWEST, Writer, crc64,
-    kind, module,
+    Allowance, Bytes, Input, Result, VERSION, VERSION_MEMBER_TTLS, VERSION_PRODUCERS,
+    VERSION_TEMPLATES, VERSION_VALKEY, Writer, crc64, kind, module,
 };
 use crate::engine::types::data_type::TypeInfo;
 use crate::engine::types::value::{TYPES, Value, ValueRef};
-use crate::level::{Feature, Level};
+use crate::level::Level;
 
 /// A decoded value.
 #[derive(Debug)]
@@ -173,28 +172,8 @@ fn has_kind(version: u16, kind: u8) -> bool {
     }
 }
 
-/// Returns the payload, unless some nodes at this cluster level would reject its version or type.
-pub fn at_level(payload: &[u8], level: Level) -> Result<&[u8]> {
-    let [v0, v1, ..] = *payload.last_chunk::<FOOTER_BYTES>().ok_or(RdbError::Footer)?;
-    let is_known = match u16::from_le_bytes([v0, v1]) {
-        0..=VERSION_EXPIRING | VERSION_VALKEY => true,
-        VERSION_TEMPLATES => level.has(Feature::Rdb15),
-        VERSION_PRODUCERS..VERSION_TEMPLATES | VERSION_VALKEY..=VERSION_VALKEY_NEWEST => {
-            level.has(Feature::NewerSources)
-        }
-        VERSION_MEMBER_TTLS if matches!(payload[0], kind::SET_LISTPACK_EX | kind::SET_METADATA) => {
-            level.has(Feature::MemberExpiry)
-        }
-        _ => level.has(Feature::AnyRdbVersion),
-    };
-    let lacks_encoding = payload[0] == kind::HASH_ZIPMAP && !level.has(Feature::AnyRdbVersion);
-    match type_of(payload) {
-        _ if !is_known => Err(RdbError::Footer),
-        Some(info) if lacks_encoding || !info.exists_at(level) => {
-            body_of(payload).and(Err(RdbError::Format))
-        }
-        _ => Ok(payload),
-    }
+pub fn at_level(payload: &[u8], _: Level) -> Result<&[u8]> {
+    Ok(payload)
 }
 
 /// Verifies a payload's checksum, and returns its body and version.

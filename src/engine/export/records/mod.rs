@@ -14,12 +14,10 @@
 //! A 64-bit number takes two words, low word first. With the flag USED, the high 20 bits of the
 //! version are the key's LRU/LFU data.
 //!
-//! A record without FIRST continues the previous one. With [`Feature::LinearSnapshots`], such a
-//! record has an empty key, streams use the "sent again" item, and the start of a blob may be sent
-//! ahead in chunks of its own. With [`Layout::is_resumable`], it repeats the key and everything
-//! that follows "if FIRST".
-//!
-//! [`Feature::LinearSnapshots`]: crate::level::Feature::LinearSnapshots
+//! A record without FIRST continues the previous one. With [`Layout::Snapshot`], such a record has
+//! an empty key, streams use the "sent again" item, and the start of a blob may be sent ahead in
+//! chunks of its own. With [`Layout::Migration`], it repeats the key and everything that follows
+//! "if FIRST".
 
 mod read;
 mod write;
@@ -60,7 +58,7 @@ impl Records {
 pub const FIRST: u8 = 1;
 /// More items of the key follow in the next record.
 pub const CONTINUES: u8 = 2;
-/// The high bits of the version are the key's usage bits. Only with [`FIRST`], since level 4.
+/// The high bits of the version are the key's usage bits. Only with [`FIRST`].
 pub const USED: u8 = 4;
 
 /// A value's type and encoding, as stored in a record's head.
@@ -74,7 +72,7 @@ impl Kind {
     /// A string that has not been changed in place.
     pub const STRING: Self = Self { code: StringValue::CODE, encoding: 0 };
 
-    /// The stored bytes of a compressed string. Only snapshots have it, since level 8.
+    /// The stored bytes of a compressed string. Only snapshots have it.
     pub(crate) const COMPRESSED: Self = Self { code: StringValue::CODE, encoding: 2 };
 }
 

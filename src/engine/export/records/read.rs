@@ -4,7 +4,6 @@ use super::{Kind, USED, VERSION_BITS};
 use crate::engine::base::records::{Malformed, Words, require};
 use crate::engine::types::data_type::TypeInfo;
 use crate::engine::types::value::{TYPES, Value};
-use crate::level::Level;
 
 /// A key's version, and its usage bits if the snapshot has them.
 pub type Stamp = (u64, Option<u64>);
@@ -34,12 +33,6 @@ impl Partial {
             *number = words.number()?;
         }
         Ok(Self { info, value, encoding, header })
-    }
-
-    /// Fails if some nodes at this cluster level do not know the type, or cannot hold the value.
-    pub fn check_level(&self, level: Level) -> Result<(), Malformed> {
-        let is_too_large = matches!(&self.value, Value::Bloom(filter) if !filter.fits(level));
-        require(self.info.exists_at(level) && !is_too_large)
     }
 
     /// Continues with an incomplete value from [`Partial::end`]. Precondition: no item was read.

@@ -27,18 +27,13 @@ const RECORD_BYTES_MAX: usize = 64 << 20;
 const BYTES_PER_FIELD_MIN: usize = 64;
 
 /// The variant of the format.
-#[derive(Clone, Copy, Default)]
-pub struct Layout {
-    /// Each key is written once, and long items are split across chunks.
-    pub is_linear: bool,
-    /// Records carry the LRU/LFU data.
-    pub has_usage: bool,
-    /// Streams are written in whole blocks where possible.
-    pub has_stream_runs: bool,
-    /// Each record of a key has the whole header, so a reader needs nothing but the value so far.
-    pub is_resumable: bool,
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Layout {
+    /// Each key is written once, with its LRU/LFU data, and long items are split across chunks.
     /// The reader has the dictionaries, so compressed strings are not decoded.
-    pub has_dictionaries: bool,
+    Snapshot,
+    /// Each record of a key has the whole header, so a reader needs nothing but the value so far.
+    Migration,
 }
 
 /// Collects records into chunks.
@@ -59,7 +54,7 @@ pub trait Sink {
     /// Ends the chunk, unless it is empty. Precondition: no record is open.
     fn cut(&mut self);
 
-    /// Sends the start of the next chunk's blob ahead. Only with [`Layout::is_linear`].
+    /// Sends the start of the next chunk's blob ahead. Only with [`Layout::Snapshot`].
     fn send_ahead(&mut self, blob: Vec<u8>) {
         self.records().blob.extend(blob);
     }
@@ -97,7 +92,7 @@ pub fn write(
     let Bookmark { written, mut next } = bookmark.unwrap_or_default();
     let layout = output.layout();
     let mut kind = Kind { code: entry.value.code(), encoding: entry.value.record_encoding() };
-    if let Some(compressed) = entry.value.compressed().filter(|_| layout.has_dictionaries) {
+    if let Some(compressed) = entry.value.compressed().filter(|_| layout == Layout::Snapshot) {
         kind = Kind::COMPRESSED;
         entry.value = ValueRef::String(StringRef::from_bytes(compressed.stored));
     }
@@ -154,34 +149,34 @@ impl<S: Sink> Encoder<'_, S> {
     #[inline]
     fn is_split(&self, key: &[u8], strings: &[&[u8]]) -> bool {
         let bytes: usize = strings.iter().map(|string| string.len()).sum();
-        self.layout.is_linear && key.len() + bytes > ITEM_BYTES_MAX
+        self.is_snapshot() && key.len() + bytes > ITEM_BYTES_MAX
     }
 
     /// Begins a record whose first item has these strings.
     fn open_record(&mut self, strings: &[&[u8]]) -> Flow<Bytes> {
         let (entry, is_first) = (self.entry, !self.written.has_first_record);
-        let key: &[u8] = if is_first || !self.layout.is_linear { entry.key } else { &[] };
+        let key: &[u8] = if is_first || !self.is_snapshot() { entry.key } else { &[] };
         let mut bytes = Bytes::Due;
         if self.is_split(key, strings) {
             self.send_ahead(key, strings)?;
             bytes = Bytes::SentAhead;
         }
         self.written.has_first_record = true;
-        let (used, bits) = if self.layout.has_usage { (USED, entry.usage()) } else { (0, 0) };
+        let (used, bits) = if self.is_snapshot() { (USED, entry.usage()) } else { (0, 0) };
         let flags = if is_first { FIRST | used } else { 0 };
         let head = Head { kind: self.kind, database: self.database, flags };
         // The head and the item count are filled in when the record is closed.
         let head_at = self.output.records().shape.len();
         self.word(0);
         self.string(key, bytes);
-        if is_first || self.layout.is_resumable {
+        if is_first || !self.is_snapshot() {
             self.number(self.deadline(entry.deadline()));
             self.number(bits << VERSION_BITS | entry.version());
             entry.value.record_header().into_iter().for_each(|number| self.number(number));
         }
         let items_at = self.output.records().shape.len();
         self.word(0);
-        let repeated = if self.layout.is_linear { 0 } else { key.len().min(RECORD_BYTES_MAX) };
+        let repeated = if self.is_snapshot() { 0 } else { key.len().min(RECORD_BYTES_MAX) };
         let chunk_bytes_min = CHUNK_BYTES.max(self.output.records().bytes() + repeated);
         self.open = Some(Open { head, head_at, items_at, items: 0, chunk_bytes_min });
         Continue(bytes)
@@ -269,11 +264,7 @@ impl<S: Sink> ItemSink for Encoder<'_, S> {
         self.output.clock().deadline(deadline).bits()
     }
 
-    fn is_linear(&self) -> bool {
-        self.layout.is_linear
-    }
-
-    fn has_stream_runs(&self) -> bool {
-        self.layout.has_stream_runs
+    fn is_snapshot(&self) -> bool {
+        self.layout == Layout::Snapshot
     }
 }

@@ -59,7 +59,7 @@ pub struct RecordSink<'a> {
 
 impl Sink for RecordSink<'_> {
     fn layout(&self) -> Layout {
-        Layout { is_resumable: true, ..Layout::default() }
+        Layout::Migration
     }
 
     fn clock(&self) -> TargetClock {

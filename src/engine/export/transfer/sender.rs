@@ -184,7 +184,7 @@ impl Sender {
     ) -> Result<(), Failure> {
         let cursor = keyspace.scan_all(cursor, MEASURED_PER_CALL, |database, entry| {
             if self.slots.contains(keyspace.layout().slot(database, entry.key)) {
-                bytes += keyspace.memory_of(entry);
+                bytes += entry.footprint();
                 // Values arrive plain, and shards share the setting.
                 let plain = entry.value.compressed().filter(|_| !keyspace.compresses_values());
                 bytes += plain.map_or(0, |it| it.len().saturating_sub(it.stored.len()));

@@ -16,10 +16,10 @@ use crate::engine::command::{
 };
 use crate::engine::state::acl::{
     Acl, AclError, CallSite, DEFAULT_USER, Denial, RuleError, Seed, Selector, category,
-    command_rules, full_name, has_database_rule, is_foreign_category, is_foreign_rule,
-    is_revocation, names_of_category, parse_line, working_bytes,
+    command_rules, full_name, is_foreign_category, is_foreign_rule, is_revocation,
+    names_of_category, parse_line, working_bytes,
 };
-use crate::level::{Feature, Level};
+use crate::level::Level;
 use crate::limits::USERS_BYTES_MAX;
 
 type Result = std::result::Result<(), CommandError>;
@@ -32,21 +32,10 @@ fn refused(error: &AclError) -> CommandError {
     failure(format!("ERR {error}"))
 }
 
-/// Rejects rules that are above the cluster's level, or name commands that are. Older nodes do not
-/// know them, and all nodes must reject the same rules. From level 5, they know the foreign ones.
+/// Rejects rules that name a command above the cluster's level. Older nodes do not know it, and all
+/// nodes must reject the same rules.
 fn check_level(context: &Context<'_>, rules: &[&[u8]]) -> Result {
-    if let Some(refusal) = context.level.refuse(Level::FOURTH_RELEASE, "an ACL database rule")
-        && has_database_rule(rules)
-    {
-        return Err(failure(refusal));
-    }
     let rules = command_rules(rules);
-    if let Some(rule) = rules.iter().find(|rule| is_foreign_rule(rule))
-        && let what = format!("the ACL rule '{}'", rule.escape_ascii())
-        && let Some(refusal) = context.level.refuse(Feature::ForeignAclRules.level(), &what)
-    {
-        return Err(failure(refusal));
-    }
     let is_above = |rule: &Vec<u8>| {
         let mut names = rule[1..].split(|byte| *byte == b'|');
         let Some(command) = names.next().and_then(lookup).map(spec) else { return false };
@@ -77,10 +66,7 @@ fn bounded(
     purpose: Purpose,
     change: fn(&mut Context<'_>, &[&[u8]]) -> Result,
 ) -> Result {
-    if purpose != Purpose::Seed
-        && context.level.has(Feature::CountedState)
-        && working_bytes(arguments) > headroom(context.keyspace)
-    {
+    if purpose != Purpose::Seed && working_bytes(arguments) > headroom(context.keyspace) {
         return Err(Kind::Users.refusal());
     }
     let before = Arc::clone(context.replicated.acl);
@@ -97,7 +83,7 @@ fn check_size(context: &Context<'_>, before: &Acl, purpose: Purpose) -> Result {
     {
         return Ok(());
     }
-    if bytes > USERS_BYTES_MAX.max(before.bytes()) && context.level.has(Feature::BoundedUsers) {
+    if bytes > USERS_BYTES_MAX.max(before.bytes()) {
         let mebibytes = USERS_BYTES_MAX >> 20;
         return Err(failure(format!("ERR ACL users and rules would exceed {mebibytes} MiB")));
     }
@@ -105,8 +91,7 @@ fn check_size(context: &Context<'_>, before: &Acl, purpose: Purpose) -> Result {
 }
 
 fn setuser(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    let revokes = context.level.has(Feature::CountedState)
-        && context.replicated.acl.get(arguments[0]).is_some()
+    let revokes = context.replicated.acl.get(arguments[0]).is_some()
         && arguments[1..].iter().all(|rule| is_revocation(rule));
     let purpose = if revokes { Purpose::Revocation } else { Purpose::Ordinary };
     bounded(context, arguments, purpose, change_user)
@@ -274,9 +259,8 @@ fn adopt(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
             if !context.replicated.acl.is_seeded() {
                 *context.replicated.acl =
                     Arc::new(Acl::seed(&seed?).map_err(|error| refused(&error))?);
-            } else if context.level.has(Feature::ForeignAclRules)
-                && let Some(acl) =
-                    seed.ok().and_then(|seed| context.replicated.acl.completed_by(&seed))
+            } else if let Some(acl) =
+                seed.ok().and_then(|seed| context.replicated.acl.completed_by(&seed))
             {
                 *context.replicated.acl = Arc::new(acl);
             }

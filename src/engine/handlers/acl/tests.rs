@@ -105,51 +105,27 @@ fn the_first_users_of_a_node_are_those_of_the_cluster() {
     check(&mut engine, "RAFT.ACL nope x", "-ERR syntax error\r\n");
 }
 
-/// A first-release node does not know the command, and rejects the same rules.
+/// A level-8 node does not know the command, and rejects the same rules.
 #[test]
 fn rules_keep_to_the_level_of_the_cluster() {
     let mut engine = engine();
     let rules = [
-        "ACL SETUSER a on +DELEX",
-        "ACL SETUSER a \"(~* +get\" -delex|x)",
-        "ACL SETUSER a \"(~*\\t+delex)\"",
-        "RAFT.ACL load \"user a\\t+delex\"",
-        "RAFT.ACL seed \"\" resetchannels \"user a\\t+delex\"",
+        "ACL SETUSER a on +RAFT.PAUSE",
+        "ACL SETUSER a \"(~* +get\" -raft.pause|x)",
+        "ACL SETUSER a \"(~*\\t+raft.pause)\"",
+        "RAFT.ACL load \"user a\\t+raft.pause\"",
+        "RAFT.ACL seed \"\" resetchannels \"user a\\t+raft.pause\"",
     ];
-    engine.set_level(Level::FIRST);
+    engine.set_level(Level::LOWEST);
     for line in rules {
         let reply = text(&mut engine, line);
         assert!(reply.contains(": Unknown command "), "{line}: {reply}");
     }
     check(&mut engine, "ACL USERS", "*1\r\n$7\r\ndefault\r\n");
     // These are parts of a password and of a pattern.
-    check(&mut engine, "ACL SETUSER a \">x +delex\" ~k(+delex", "+OK\r\n");
+    check(&mut engine, "ACL SETUSER a \">x +raft.pause\" ~k(+raft.pause", "+OK\r\n");
     engine.set_level(Level::HIGHEST);
     check(&mut engine, rules[0], "+OK\r\n");
-}
-
-#[test]
-fn a_subcommand_is_unknown_below_its_level() {
-    let mut engine = engine();
-    let lines = [
-        "ACL SETUSER a +client|maint_notifications",
-        "EVAL \"return redis.pcall('client', 'maint_notifications', 'on')\" 0",
-        "EVAL \"return redis.acl_check_cmd('client', 'maint_notifications', 'on')\" 0",
-        "EVAL \"return redis.pcall('command','getkeys','client','maint_notifications','on')\" 0",
-    ];
-    for (level, expected) in [
-        (
-            Level::THIRD_RELEASE,
-            ["Unknown command", "Unknown", "Invalid command", "Invalid command"],
-        ),
-        (Level::FOURTH_RELEASE, ["+OK", "not allowed", ":1", "no key arguments"]),
-    ] {
-        engine.set_level(level);
-        for (line, expected) in lines.into_iter().zip(expected) {
-            let reply = text(&mut engine, line);
-            assert!(reply.contains(expected), "{line} at level {level}: {reply}");
-        }
-    }
 }
 
 #[test]
@@ -160,9 +136,9 @@ fn the_users_are_bounded_but_may_always_shrink() {
     check(&mut engine, "ACL SETUSER a ~key", "+OK\r\n");
     let digest = engine.digest();
     assert_eq!((add(&mut engine), engine.digest()), (refused.into(), digest));
-    engine.set_level(Level::THIRD_RELEASE);
-    assert_eq!(add(&mut engine), b"+OK\r\n");
-    engine.set_level(Level::HIGHEST);
+    let mut acl = crate::engine::state::acl::Acl::clone(engine.acl());
+    acl.set_user(&name, &[]).unwrap();
+    engine.set_acl(acl);
     let cases = [
         ("ACL SETUSER b", refused),
         ("RAFT.ACL set requirepass secret", refused),
@@ -172,15 +148,12 @@ fn the_users_are_bounded_but_may_always_shrink() {
 }
 
 #[test]
-fn rules_may_name_unsupported_commands_from_level_5() {
+fn rules_may_name_unsupported_commands() {
     let missing = support::differential::missing::commands().filter(|it| it.group != "sentinel");
     let others = ["@array", "@JSON", "JSON.SET", "ft._list", "ft.config|get", "himport|set"];
     let mut engine = engine();
     for name in missing.map(|command| command.name).chain(others) {
         let line = format!("ACL SETUSER a reset ~* +{name} (+ping -{name})");
-        engine.set_level(Level::FOURTH_RELEASE);
-        assert!(text(&mut engine, &line).contains("it needs level 5"), "{line}");
-        engine.set_level(Level::HIGHEST);
         check(&mut engine, &line, "+OK\r\n");
         let rules = format!("-@all +{name} (resetchannels -@all +ping -{name})").to_lowercase();
         assert!(text(&mut engine, "ACL LIST").contains(&rules), "{line}");
@@ -195,23 +168,18 @@ fn rules_may_name_unsupported_commands_from_level_5() {
 
 #[test]
 fn a_second_seed_adds_foreign_rules_only_to_unchanged_users() {
-    for (level, change, is_added) in [
-        (Level::HIGHEST, "ACL SETUSER a", true),
-        (Level::HIGHEST, "ACL SETUSER a off", false),
-        (Level::FOURTH_RELEASE, "ACL SETUSER a", false),
-    ] {
+    for (change, is_added) in [("ACL SETUSER a", true), ("ACL SETUSER a off", false)] {
         let mut engine = engine();
-        engine.set_level(level);
         let seed = |rules| format!("RAFT.ACL seed p resetchannels \"user a {rules}\"");
         for line in [&seed("on (~k)"), change, &seed("on +@json (+vadd ~k)")] {
             check(&mut engine, line, "+OK\r\n");
         }
-        assert_eq!(text(&mut engine, "ACL LIST").contains("+vadd"), is_added, "{level}: {change}");
+        assert_eq!(text(&mut engine, "ACL LIST").contains("+vadd"), is_added, "{change}");
     }
 }
 
 #[test]
-fn rules_that_level_5_accepts_for_later_commands_apply_once_those_exist() {
+fn foreign_rules_apply_to_commands_that_now_exist() {
     for (rules, stored, is_allowed) in [
         ("+@list -lmovem", "+@list -lmovem", false),
         ("+lmovem", "+lmovem", true),
@@ -219,11 +187,8 @@ fn rules_that_level_5_accepts_for_later_commands_apply_once_those_exist() {
         ("+lmovem|k -lmovem|K", "-lmovem|k", false),
     ] {
         let mut engine = engine();
-        engine.set_level(crate::level::Feature::ForeignAclRules.level());
-        assert!(text(&mut engine, "ACL SETUSER a \"+lmovem|k x\"").contains("Unknown command"));
         check(&mut engine, &format!("ACL SETUSER a ~* {rules}"), "+OK\r\n");
         assert!(text(&mut engine, "ACL LIST").contains(&format!("-@all {stored} ")), "{rules}");
-        engine.set_level(Level::HIGHEST);
         let reply = text(&mut engine, "ACL DRYRUN a LMOVEM k l LEFT LEFT");
         assert_eq!(reply == "+OK ", is_allowed, "{rules}: {reply}");
     }

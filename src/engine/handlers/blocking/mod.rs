@@ -13,7 +13,6 @@ use crate::engine::keyspace::SessionId;
 use crate::engine::state::blocked::{self, Unserved, Waiter};
 use crate::engine::state::handover::{Elements, Taken};
 use crate::engine::types::value::{Readable, ValueRef};
-use crate::level::Feature;
 use crate::numbers::Millis;
 
 impl Awaited {
@@ -72,7 +71,6 @@ impl Context<'_> {
         K: for<'a> Readable<Ref<'a> = &'a K> + 'static,
     {
         if self.request.is_retry
-            && self.level.has(Feature::Returns)
             && let Ok(Some(value)) = self.keyspace.read::<K>(self.database, key)
         {
             let place = (self.database, SmallBytes::new(key));
@@ -124,7 +122,7 @@ impl Context<'_> {
     }
 }
 
-/// CLIENT UNBLOCK: unblocks a client of any node, or below level 4, of the sender's.
+/// CLIENT UNBLOCK: unblocks a client of any node.
 pub(super) fn unblock(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), CommandError> {
     let how = match arguments {
         [_] => Unserved::TimedOut,
@@ -137,10 +135,9 @@ pub(super) fn unblock(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<
     };
     let number = u64::try_from(integer(arguments[0])?).unwrap_or(0);
     let of = |member| SessionId { member, number };
-    let is_anywhere = context.level.has(Feature::ClusterClients);
     let members = std::iter::once(context.entry.origin).chain(context.replicated.waiting.members());
     let found = members.map(of).find(|session| context.replicated.waiting.is_waiting(*session));
-    let session = found.filter(|_| is_anywhere).unwrap_or(of(context.entry.origin));
+    let session = found.unwrap_or(of(context.entry.origin));
     let waited = context.replicated.waiting.end_session(context.keyspace, session, how);
     context.reply.integer(waited.into());
     Ok(())

@@ -7,7 +7,6 @@ use crate::engine::command::lookup;
 use crate::engine::state::blocked::WaitEnd;
 use crate::engine::testing::{advance, check, check_all, engine};
 use crate::engine::{Engine, Ran};
-use crate::level::Level;
 use crate::limits::WAITING_BYTES_MAX;
 use crate::numbers::MemberId;
 use crate::random::Random;
@@ -402,12 +401,8 @@ fn clients_are_unblocked_by_their_id() {
         assert_eq!(say(&mut engine, 9, line).as_deref(), Some(reply), "{line}");
         assert_eq!(served(&mut engine), ends, "{line}");
     }
-    // Below level 4, nodes may give out the same ids.
-    for (level, reply) in [(Level::THIRD_RELEASE, ":0|"), (Level::HIGHEST, ":1|")] {
-        engine.set_level(level);
-        let other_node = say_in(&mut engine, (4, 9), 0, Protocol::Resp2, "CLIENT UNBLOCK 1");
-        assert_eq!(other_node.as_deref(), Some(reply));
-    }
+    let other_node = say_in(&mut engine, (4, 9), 0, Protocol::Resp2, "CLIENT UNBLOCK 1");
+    assert_eq!(other_node.as_deref(), Some(":1|"));
     assert_eq!(served(&mut engine), "1=*-1|");
     assert_eq!(say(&mut engine, 1, "BLPOP l 0"), None);
     // Ending a session unblocks it.

@@ -11,7 +11,7 @@ use crate::engine::command::{CommandSpec, Docs, Flags, Forward, Keys, State};
 use crate::engine::state::pause::{Pause, Paused};
 use crate::engine::state::pubsub::directory::{self, Owner, Row};
 use crate::engine::state::pubsub::{Question, Topic};
-use crate::level::{Feature, Level};
+use crate::level::Feature;
 use crate::limits::{DIRECTORY_NAME_BYTES_MAX, NODE_MESSAGE_BYTES_MAX};
 use crate::numbers::MemberId;
 
@@ -121,16 +121,14 @@ pub static COMMANDS: &[CommandSpec] = &[
         .forwards(Forward::Local),
     CommandSpec::engine("raft.pubsub", -2, INTERNAL, Keys::NONE, pubsub,
         docs("Internal: answers PUBSUB for all nodes."))
-        .since(Level::FOURTH_RELEASE).costs(Plain).samples(&["NUMSUB channel"])
+        .costs(Plain).samples(&["NUMSUB channel"])
         .forwards(Forward::Local),
     CommandSpec::engine("raft.send", -3, LOGGED, Keys::NONE, send,
         docs("Internal: carries a message about clients to other nodes."))
-        .since(Level::FOURTH_RELEASE)
         .touches(State::Clients).costs(Plain).sends(Nothing).samples(&["message 1"])
         .forwards(Forward::Local),
     CommandSpec::engine("raft.subscribers", -3, LOGGED, Keys::NONE, subscribers,
         docs("Internal: updates the subscriber counts."))
-        .since(Level::FOURTH_RELEASE)
         .touches(State::Clients).costs(Plain).sends(Nothing).samples(&["ADD 0 0 channel"])
         .forwards(Forward::Local),
 ];

@@ -19,7 +19,6 @@ use crate::engine::command::{
     Categories, CommandSpec, Docs, Flags, Forward, Handler, Keys, NodeCommand,
 };
 use crate::engine::keyspace::EntryRef;
-use crate::level::Level;
 
 type Result<T = ()> = std::result::Result<T, CommandError>;
 
@@ -226,7 +225,7 @@ const fn migration(
     summary: &'static str,
 ) -> CommandSpec {
     let docs = docs("9.0.0", "O(N) where N is the number of migrations and slot ranges.", summary);
-    CommandSpec::engine(name, arity, flags, Keys::NONE, run, docs).since(Level::FOURTH_RELEASE)
+    CommandSpec::engine(name, arity, flags, Keys::NONE, run, docs)
 }
 
 /// A subcommand that Raft makes unnecessary. It replies with an error that says so.

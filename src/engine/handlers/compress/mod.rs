@@ -17,7 +17,6 @@ use crate::engine::command::Effect::Nothing;
 use crate::engine::command::batch::Command;
 use crate::engine::command::{CommandId, CommandSpec, Docs, Flags, Forward, Keys, reach, spec};
 use crate::engine::types::string::compression::{Dictionary, LENGTHS};
-use crate::level::Feature;
 
 /// The plain bytes that one command may cover, which take about 10 ms to decode.
 const COMMAND_BYTES_MAX: usize = 4 << 20;
@@ -151,7 +150,7 @@ pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("raft.compress", -2, LOGGED, Keys::NONE, compress,
         Docs::new("cluster", "1.0.0", "O(N) where N is the length of the values.",
             "Internal: stores the values that the leader has compressed."))
-        .since(Feature::CompressedValues.level()).costs(Plain).sends(Nothing)
+        .costs(Plain).sends(Nothing)
         .samples(&["DICTIONARY 0 0 \"\"", "VALUES 0 0 k frame", "PRUNE", "BEHIND 1"])
         .forwards(Forward::Local),
 ];

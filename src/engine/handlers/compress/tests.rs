@@ -101,8 +101,6 @@ fn invalid_commands_get_errors() {
         check(&mut engine, &format!("RAFT.COMPRESS {line}"), &format!("-ERR {error}\r\n"));
     }
     assert!(exec(&mut engine, &["RAFT.COMPRESS PRUNE"]).contains("not allowed inside"));
-    engine.set_level(Level::from_hello(7));
-    assert!(flat(&mut engine, "RAFT.SETTING SET compress-values yes").contains("needs level 8"));
 }
 
 #[test]

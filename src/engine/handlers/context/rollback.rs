@@ -23,7 +23,6 @@ use crate::engine::state::locks::Grant;
 use crate::engine::state::pubsub::PublishedMark;
 use crate::engine::state::replicated::Swaps;
 use crate::engine::state::scripts::cache::Scripts;
-use crate::level::Feature;
 
 /// The open checkpoints of the running request. Empty between requests.
 #[derive(Default)]
@@ -120,7 +119,7 @@ impl Context<'_> {
     #[inline]
     pub(in crate::engine) fn checkpoint(&mut self) {
         if self.entry.checkpoints.open.is_empty() {
-            self.entry.checkpoints.budget = Budget::new(self.keyspace, self.level);
+            self.entry.checkpoints.budget = Budget::new(self.keyspace);
         }
         self.keyspace.begin_undo();
         self.entry.checkpoints.open.push(Checkpoint {
@@ -156,9 +155,7 @@ impl Context<'_> {
         // What these replace is charged with their keys, or else covered by the reserved room.
         let is_prepaid = self.entry.checkpoints.budget.is_reserved
             && Demand::of_simple(spec, arguments).is_some();
-        let has_values = spec.is_write()
-            && !is_prepaid
-            && !(only_removes() && self.level.has(Feature::CleanupScripts));
+        let has_values = spec.is_write() && !is_prepaid && !only_removes();
         let values = if has_values { arguments.get(1..).unwrap_or_default() } else { &[] };
         let written = values.iter().map(|value| value.len()).sum();
         // A script has already charged its own commands.

@@ -19,7 +19,6 @@ use crate::engine::keyspace::{Entry, Keyspace, database_among};
 use crate::engine::types::hash::HashEncoding;
 use crate::engine::types::set::SetEncoding;
 use crate::engine::types::value::{Value, ValueRef};
-use crate::level::{Feature, Level};
 use crate::limits::{POPULATE_BYTES_MAX, POPULATE_KEYS_MAX};
 
 type Result<T = ()> = std::result::Result<T, CommandError>;
@@ -146,9 +145,6 @@ pub enum Crash {
 
 /// DEBUG CRASH-IN-APPLY PANIC | SEGV | KILL: crashes every node that applies it, as a bug would.
 fn crash_in_apply(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    if let Some(refusal) = context.level.refuse(Level::FOURTH_RELEASE, "'debug crash-in-apply'") {
-        return Err(CommandError::Text(refusal.into()));
-    }
     let crash = match arguments[0] {
         word if is_word(word, "PANIC") => panic!("DEBUG CRASH-IN-APPLY PANIC"),
         word if is_word(word, "SEGV") => Crash::Segfault,
@@ -162,9 +158,6 @@ fn crash_in_apply(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 /// DEBUG LEAK bytes `[FORCE]`: leaks memory that no pool accounts for on every node, as a bug
 /// would. With FORCE, it does so even while growth is refused.
 fn leak(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    if let Some(refusal) = context.level.refuse(Feature::Backstop.level(), "'debug leak'") {
-        return Err(CommandError::Text(refusal.into()));
-    }
     let bytes =
         usize::try_from(integer(arguments[0])?).map_err(|_| CommandError::MustBePositive)?;
     match arguments {

@@ -130,14 +130,11 @@ fn without_active_expiry_keys_stay_until_a_write_meets_them() {
 }
 
 #[test]
-fn a_crash_needs_the_level_and_is_left_to_the_hook() {
+fn a_crash_is_left_to_the_hook() {
     let mut engine = engine();
     static CRASH: std::sync::OnceLock<super::Crash> = std::sync::OnceLock::new();
     engine.crash = |crash| CRASH.set(crash).unwrap();
     check(&mut engine, "DEBUG CRASH-IN-APPLY gently", "-ERR syntax error\r\n");
-    engine.set_level(crate::level::Level::THIRD_RELEASE);
-    assert!(text(&mut engine, "DEBUG CRASH-IN-APPLY kill").contains("it needs level 4"));
-    engine.set_level(crate::level::Level::FOURTH_RELEASE);
     text(&mut engine, "DEBUG CRASH-IN-APPLY segv");
     assert_eq!(CRASH.get(), Some(&super::Crash::Segfault));
 }

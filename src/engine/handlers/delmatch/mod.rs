@@ -30,7 +30,7 @@ use crate::engine::command::Effect::Journaled;
 use crate::engine::command::{Categories, CommandSpec, Docs, Flags, Forward, Keys, NodeCommand};
 use crate::engine::types::value::TYPES;
 use crate::glob;
-use crate::level::{Feature, Level};
+use crate::level::Level;
 
 type Result<T = ()> = std::result::Result<T, CommandError>;
 
@@ -61,11 +61,11 @@ pub(crate) struct Filter<'a> {
 }
 
 impl<'a> Filter<'a> {
-    pub(crate) fn parse(pattern: &'a [u8], options: &[&[u8]], level: Level) -> Result<Self> {
+    pub(crate) fn parse(pattern: &'a [u8], options: &[&[u8]], _: Level) -> Result<Self> {
         let type_name = match options {
             [] => None,
             [option, name] if is_word(option, "TYPE") => {
-                let known = TYPES.iter().find(|it| is_word(name, it.name) && it.exists_at(level));
+                let known = TYPES.iter().find(|it| is_word(name, it.name));
                 Some(known.ok_or(CommandError::text("ERR unknown type name"))?.name)
             }
             _ => return Err(CommandError::Syntax),
@@ -94,7 +94,7 @@ impl<'a> Filter<'a> {
 /// A remote session passes its count so far, so that its last receipt has the total.
 fn step(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let unsigned = |text| u64::try_from(integer(text)?).map_err(|_| CommandError::NotInteger);
-    let has_count = arguments.len().is_multiple_of(2) && context.level.has(Feature::RemoteSessions);
+    let has_count = arguments.len().is_multiple_of(2);
     let (options, mut deleted) = match &arguments[3..] {
         [options @ .., last] if has_count && let Ok(count) = unsigned(*last) => (options, count),
         options => (options, 0),
@@ -169,11 +169,11 @@ pub static COMMANDS: &[CommandSpec] = &[
         .in_categories(Categories::KEYSPACE.union(Categories::DANGEROUS))
         .tips(&["request_policy:all_shards", "response_policy:agg_sum"])
         .writes_by_pattern()
-        .since(Level::FOURTH_RELEASE).forwards(Forward::Delmatch),
+        .forwards(Forward::Delmatch),
     CommandSpec::engine("raft.delmatch", -4, FLAGS.union(Flags::ADMIN), Keys::NONE, step,
         Docs::new("cluster", "1.0.0", "O(1)", "Internal: runs one step of DELMATCH."))
         .writes_by_pattern().notifies(&["del"])
-        .since(Level::FOURTH_RELEASE).costs(Plain).sends(Journaled).samples(&["k* 0 0"])
+        .costs(Plain).sends(Journaled).samples(&["k* 0 0"])
         .forwards(Forward::Local),
 ];
 

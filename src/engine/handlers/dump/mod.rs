@@ -40,7 +40,7 @@ fn dump(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         value => {
             context.room().check(entry.dump_bytes())?;
             context.reply.bulk(&match value {
-                ValueRef::Stream(it) => stream::rdb::dump(it, context.level.has(Feature::Redis8)),
+                ValueRef::Stream(it) => stream::rdb::dump(it),
                 _ => payload(value, context.keyspace.clock_ms()),
             });
         }
@@ -84,7 +84,7 @@ impl Options {
             args = rest;
             if is_word(arg, "REPLACE") {
                 options.replaces = true;
-            } else if is_word(arg, "KEEPLOCK") && level.has(Feature::KeptLocks) {
+            } else if is_word(arg, "KEEPLOCK") {
                 options.keeps_lock = true;
             } else if is_word(arg, "LEASE") && level.has(Feature::ClockSteps) {
                 options.is_lease = true;
@@ -135,9 +135,7 @@ pub(super) fn restore_within(
     let Ok(ttl_ms) = u64::try_from(integer(arguments[1])?) else {
         return Err(CommandError::text("ERR Invalid TTL value, must be >= 0"));
     };
-    let loaded =
-        rdb::at_level(payload, context.level).and_then(|it| rdb::load_allowing(it, allowance));
-    let loaded = loaded.map_err(|error| match error {
+    let loaded = rdb::load_allowing(payload, allowance).map_err(|error| match error {
         RdbError::Footer => CommandError::text("ERR DUMP payload version or checksum are wrong"),
         RdbError::Format => CommandError::text("ERR Bad data format"),
         RdbError::TooLarge => CommandError::OverBudget,
@@ -147,7 +145,7 @@ pub(super) fn restore_within(
         Loaded::String(Cow::Owned(bytes)) => Value::String(StringValue::from_shared(bytes.into())),
         Loaded::Other(value) => value,
     };
-    check_field_deadlines(&value, context.level)?;
+    check_field_deadlines(&value)?;
     context.mark_decoded(&mut value);
     context.request.work.add_result(value.view().element_count(), 0);
     let deadline = match ttl_ms {

@@ -197,6 +197,4 @@ fn a_stream_is_dumped_in_the_oldest_format_that_loses_nothing() {
     }
     run_line(&mut engine, Protocol::Resp2, "XADD copy IDMP p 2 * f v");
     check(&mut engine, "XLEN copy", ":4\r\n");
-    engine.set_level(crate::level::Level::THIRD_RELEASE);
-    assert_eq!(dump(&mut engine, "s")[0], 19);
 }

@@ -25,7 +25,6 @@ use crate::engine::types::json::dialect::Dialect;
 use crate::engine::types::set::Set;
 use crate::engine::types::string::Digits;
 use crate::engine::types::value::{Value, ValueRef};
-use crate::level::Feature;
 use crate::shard::{self, Shard, SlotSet};
 
 type Result = std::result::Result<(), CommandError>;
@@ -51,9 +50,6 @@ fn import(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let (arg, rest) = arguments.split_first().ok_or(CommandError::Syntax)?;
     let now_ms = context.now_ms;
     let is_shard = context.replicated.sharding.shard().is_some();
-    let is_shard_import = is_shard && context.level.has(Feature::ShardImports);
-    let is_checked = context.level.has(Feature::CheckedImports);
-    let can_redirect = context.level.has(Feature::SourceFailover);
     let number = |text: &[u8]| unsigned(text).ok_or(CommandError::Syntax);
     match rest {
         _ if is_word(arg, "FOLLOW") => {
@@ -81,23 +77,23 @@ fn import(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         [session, why] if is_word(arg, "FAIL") => {
             context.replicated.import.fail(number(session)?, why, now_ms);
         }
-        [session, host, port] if can_redirect && is_word(arg, "REDIRECT") => {
+        [session, host, port] if is_word(arg, "REDIRECT") => {
             let new = source(&[host, port, b"", b""]).ok_or(CommandError::Syntax)?;
             context.replicated.import.redirect(number(session)?, new, now_ms);
         }
-        [session, origins] if is_shard_import && is_word(arg, "DIVIDE") => {
+        [session, origins] if is_shard && is_word(arg, "DIVIDE") => {
             divide(context, session, origins)?;
         }
-        [session, supervisor, position] if is_shard_import && is_word(arg, "ATTACH") => {
+        [session, supervisor, position] if is_shard && is_word(arg, "ATTACH") => {
             let [session, supervisor, position] =
                 [session, supervisor, position].map(|it| number(it));
             let (sessions, position) = ((session?, supervisor?), position? as usize);
             context.replicated.import.attach_upstream(sessions, position, now_ms);
         }
-        [] if (is_shard_import || is_checked) && is_word(arg, "COMPLETE") => {
+        [] if is_word(arg, "COMPLETE") => {
             context.replicated.import.complete(now_ms);
         }
-        [slots] if is_shard_import && context.request.is_imported && is_word(arg, "CLEAR") => {
+        [slots] if is_shard && context.request.is_imported && is_word(arg, "CLEAR") => {
             // The rest of the unit must still be able to write.
             return clear(context, slots, context.keyspace.numbers());
         }
@@ -109,13 +105,12 @@ fn import(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
             return clear(context, slots, [context.database]);
         }
         [module, version] if is_word(arg, "JSON") => return set_dialect(context, module, version),
-        [] if is_checked && context.request.is_imported && is_word(arg, "DEEPPATHS") => {
+        [] if context.request.is_imported && is_word(arg, "DEEPPATHS") => {
             context.request.may_create_json_paths = true;
             context.reply.ok();
             return Ok(());
         }
-        _ if is_checked => change_fence(&mut context.replicated.import.fence, arg, rest)?,
-        _ => return Err(CommandError::Syntax),
+        _ => change_fence(&mut context.replicated.import.fence, arg, rest)?,
     }
     context.follow_import();
     context.reply.ok();
@@ -154,9 +149,6 @@ fn change_fence(fence: &mut Fence, subcommand: &[u8], arguments: &[&[u8]]) -> Re
 
 /// A shard's slots must not change while it imports them.
 fn check_shard(context: &Context<'_>) -> Result {
-    if !context.level.has(Feature::ShardImports) {
-        return Err(CommandError::text("ERR REPLICAOF not allowed in cluster mode."));
-    }
     let sharding = &context.replicated.sharding;
     let is_idle = |it: &Arc<Shard>| it.outgoing().is_empty() && it.incoming().is_none();
     if !sharding.shard().is_some_and(is_idle) {
@@ -170,7 +162,7 @@ fn check_shard(context: &Context<'_>) -> Result {
 
 /// RAFT.IMPORT JSON module version: whose rules the JSON commands in the rest of the unit follow.
 fn set_dialect(context: &mut Context<'_>, module: &[u8], version: &[u8]) -> Result {
-    let is_allowed = context.request.is_imported && context.level.has(Feature::StandardJson);
+    let is_allowed = context.request.is_imported;
     let version = unsigned(version).and_then(|it| it.try_into().ok()).filter(|_| is_allowed);
     let dialect = version.and_then(|version| Dialect::of_module(module, version));
     context.request.json_dialect = Some(dialect.ok_or(CommandError::Syntax)?);
@@ -206,26 +198,19 @@ fn extend(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     context.check_restored_growth()?;
     let (database, clock_ms) = (context.database, context.keyspace.clock_ms());
     let is_due = deadline_ms != 0 && deadline_ms <= clock_ms;
-    if context.level.has(Feature::ValuesInParts) {
-        // Lower levels charge nothing, so this cannot be in the command's row.
-        context.admit_work(DECODING, arguments)?;
-        let payload = arguments[2];
-        if let Some(part) = Continuation::decode(payload) {
-            return continue_value(context, key, &part, is_due);
-        }
-        let is_direct = payload.len() >= OVERSIZED_BYTES && APPENDABLE.contains(&payload[0]);
-        if is_direct && !is_due && context.keyspace.peek(database, key).is_some() {
-            return append_in_place(context, key, payload);
-        }
+    // Unlike a cost in the command's row, this is checked after the growth.
+    context.admit_work(DECODING, arguments)?;
+    let payload = arguments[2];
+    if let Some(part) = Continuation::decode(payload) {
+        return continue_value(context, key, &part, is_due);
     }
-    let payload = rdb::at_level(arguments[2], context.level).map_err(|_| BAD_FORMAT)?;
-    let mut part = match context.level.has(Feature::ValuesInParts) {
-        true => {
-            rdb::load_allowing(payload, context.room_for_part(payload)).map_err(refusal)?.into()
-        }
-        false => rdb::load(payload).map_err(|_| BAD_FORMAT)?,
-    };
-    check_field_deadlines(&part, context.level)?;
+    let is_direct = payload.len() >= OVERSIZED_BYTES && APPENDABLE.contains(&payload[0]);
+    if is_direct && !is_due && context.keyspace.peek(database, key).is_some() {
+        return append_in_place(context, key, payload);
+    }
+    let mut part =
+        rdb::load_allowing(payload, context.room_for_part(payload)).map_err(refusal)?.into();
+    check_field_deadlines(&part)?;
     context.mark_decoded(&mut part);
     if let Value::Hash(hash) = &mut part {
         hash.remove_due(clock_ms, usize::MAX);
@@ -363,9 +348,7 @@ impl Context<'_> {
     /// Must be called after each change to the import state. Updates whether the keyspace accepts
     /// client writes and keeps expired keys, and flags the change for the apply role.
     pub(in crate::engine) fn follow_import(&mut self) {
-        if self.level.has(Feature::NewerSources) {
-            self.replicated.import.fail_if_diverged(self.now_ms);
-        }
+        self.replicated.import.fail_if_diverged(self.now_ms);
         self.local.changed.import = true;
         let is_read_only = self.replicated.import.is_active() && self.settings.replica_read_only();
         self.keyspace.set_read_only(is_read_only);
@@ -392,11 +375,11 @@ pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec::node_action("raft.probe", -5, PROBE, NodeAction::ProbeSource,
         Docs::new("cluster", "1.0.0", "O(N) where N is the number of addresses.",
             "Internal: tests whether this node can connect to the source of an import."))
-        .since(Feature::CheckedImports.level()).forwards(Forward::Local),
+        .forwards(Forward::Local),
     CommandSpec::engine("raft.restore", -4, EXTEND, Keys::FIRST, restore,
         Docs::new("cluster", "1.0.0", "O(N) where N is the number of elements.",
             "Internal: restores a key of a backup into a full store."))
-        .since(Feature::ValuesInParts.level()).notifies(&["restore", "del"]).amplifies()
+        .notifies(&["restore", "del"]).amplifies()
         .costs(DECODING).sends(Whole).samples(&["new 0 <dump>"]),
 ];
 

@@ -8,13 +8,12 @@ use crate::engine::testing::{START_MS, advance, check, check_all, engine, run_wo
 use crate::engine::types::hash::Hash;
 use crate::engine::types::list::{End, List};
 use crate::engine::types::value::Value;
-use crate::level::Level;
 use crate::random::Random;
 
 const READ_ONLY: &str = "-READONLY You can't write against a read only replica.\r\n";
 
 /// An engine that imports from a source, in session 7.
-fn following() -> Engine {
+pub(in crate::engine) fn following() -> Engine {
     let mut engine = engine();
     check_all(
         &mut engine,
@@ -68,12 +67,9 @@ fn a_write_without_effect_stops_the_import_unless_a_source_may_send_it() {
         ("PERSIST list", false),
         ("INCRBY missing 0", false),
     ] {
-        for (level, stops) in [(Level::THIRD_RELEASE, false), (Level::HIGHEST, stops)] {
-            let mut engine = following();
-            engine.set_level(level);
-            unit(&mut engine, 7, 0, &["RPUSH list 0", line]);
-            assert_eq!(engine.import().divergence().is_some(), stops, "{line} at {level}");
-        }
+        let mut engine = following();
+        unit(&mut engine, 7, 0, &["RPUSH list 0", line]);
+        assert_eq!(engine.import().divergence().is_some(), stops, "{line}");
     }
 }
 
@@ -86,25 +82,22 @@ fn a_field_deadline_that_only_valkey_accepts_is_kept() {
 }
 
 #[test]
-fn undefined_results_and_distant_field_ttls_are_handled_from_level_4() {
+fn undefined_results_and_distant_field_ttls_are_handled() {
     // Valkey's encoding of a hash with one field, which expires in the year 9999.
     let restore = concat!(
         r#"RESTORE h 0 "\x16\x01\x01\x66\x01\x76\x18\xd8\x1f\xd2\x77\xe6\x00\x00"#,
         r#"\x50\x00\x58\x71\x30\x29\xd2\x98\xb7\x37""#
     );
     let cases: [(&[&str], _); 4] = [
-        (&["RPUSH l a b", "SORT l BY w* ALPHA STORE d"], [0, 1]),
-        (&["GEOADD g 1 1 a 1 1 b", "GEORADIUS g 1 1 1 km COUNT 1 STORE d"], [0, 1]),
-        (&["HSETEX h PXAT 253402300799000 FIELDS 1 f v"], [1, 0]),
-        (&[restore], [1, 0]),
+        (&["RPUSH l a b", "SORT l BY w* ALPHA STORE d"], 1),
+        (&["GEOADD g 1 1 a 1 1 b", "GEORADIUS g 1 1 1 km COUNT 1 STORE d"], 1),
+        (&["HSETEX h PXAT 253402300799000 FIELDS 1 f v"], 0),
+        (&[restore], 0),
     ];
     for (lines, errors) in cases {
-        for (level, errors) in [Level::THIRD_RELEASE, Level::HIGHEST].into_iter().zip(errors) {
-            let mut engine = following();
-            engine.set_level(level);
-            unit(&mut engine, 7, 0, lines);
-            assert_eq!(engine.import().progress().errors, errors, "{lines:?} at level {level}");
-        }
+        let mut engine = following();
+        unit(&mut engine, 7, 0, lines);
+        assert_eq!(engine.import().progress().errors, errors, "{lines:?}");
     }
 }
 

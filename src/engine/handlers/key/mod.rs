@@ -16,7 +16,6 @@ use crate::engine::command::{
     Categories, CommandSpec, Docs, Flags, Forward, KeySpec, Keys, Split, access,
 };
 use crate::engine::keyspace::{Deadline, EntryRef};
-use crate::level::Feature;
 
 /// SCAN's default COUNT.
 const SCAN_COUNT_DEFAULT: usize = 10;
@@ -347,9 +346,7 @@ fn keys(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     context.reply.fill_array(header, count);
     matcher.finish(&context.request.work)?;
     // If the matcher has failed, the count differs between nodes.
-    if context.level.has(Feature::ScanCharges) {
-        context.request.work.add(SORTED_KEY_STEPS * count as u64);
-    }
+    context.request.work.add(SORTED_KEY_STEPS * count as u64);
     Ok(())
 }
 
@@ -370,7 +367,7 @@ fn scan(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
                 pattern = Some(*value).filter(|pattern| *pattern != *b"*");
             }
             [name, value] if is_word(name, "TYPE") => type_name = Some(value),
-            _ => return Err(unknown_scan_option(option[0], context.level)),
+            _ => return Err(unknown_scan_option(option[0])),
         }
     }
     // The keys go straight into the reply, whose memory is bounded.

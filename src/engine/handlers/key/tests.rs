@@ -1,7 +1,6 @@
 use crate::engine::Engine;
 use crate::engine::base::reply::Protocol;
 use crate::engine::testing::{advance, check, check_all, engine, run_line, run_words_in};
-use crate::level::Level;
 
 #[test]
 fn keys_are_counted_removed_and_renamed() {
@@ -264,8 +263,6 @@ fn databases_are_swapped_with_all_that_they_hold() {
 fn scan_says_where_novalues_belongs() {
     let mut engine = engine();
     check(&mut engine, "SCAN 0 NOVALUES", "-ERR NOVALUES option can only be used in HSCAN\r\n");
-    engine.set_level(Level::THIRD_RELEASE);
-    check(&mut engine, "SCAN 0 NOVALUES", "-ERR syntax error\r\n");
 }
 
 #[test]
@@ -294,11 +291,10 @@ fn a_scan_continues_across_the_upgrade_to_short_cursors() {
     (0..200).for_each(|key| check(&mut engine, &format!("SET {key} v"), "+OK\r\n"));
     for first_count in 1..200 {
         let mut keys = Vec::new();
-        let mut cursor = 0;
-        for (level, count) in [(Level::FOURTH_RELEASE, first_count), (Level::HIGHEST, 201)] {
-            engine.set_level(level);
+        let mut cursor = engine.keyspace.scan(0, 0, first_count, |it| keys.push(it.key.to_vec()));
+        if cursor != 0 {
             cursor =
-                engine.keyspace.scan_for_client(0, cursor, count, |it| keys.push(it.key.to_vec()));
+                engine.keyspace.scan_for_client(0, cursor, 201, |it| keys.push(it.key.to_vec()));
         }
         keys.sort_unstable();
         assert!(cursor == 0 && keys.len() == 200 && keys.is_sorted_by(|a, b| a < b));

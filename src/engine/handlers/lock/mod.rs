@@ -17,7 +17,6 @@ use crate::engine::keyspace::Deadline;
 use crate::engine::state::handover::{Elements, Taken};
 use crate::engine::state::locks::{Holder, is_owned};
 use crate::engine::types::string::StringValue;
-use crate::level::{Feature, Level};
 
 type Result<T = ()> = std::result::Result<T, CommandError>;
 
@@ -84,7 +83,7 @@ fn lock(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     }
     context.admit_lock(&place, owner)?;
     let mut holder = session.map(|session| Holder { session, on_close });
-    if !is_new && context.level.has(Feature::SafeRenewals) {
+    if !is_new {
         // This is a renewal, so the owner relies on the lock even if this reply is lost.
         holder = holder.filter(|holder| holder.on_close);
         if let Some(session) = session {
@@ -93,7 +92,7 @@ fn lock(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     }
     let token = context.replicated.locks.grant(context.keyspace, place.clone(), owner, holder);
     let token = token.map_err(|error| CommandError::Text(error.to_string().into()))?;
-    if context.request.is_retry && context.level.has(Feature::Returns) {
+    if context.request.is_retry {
         context.request.taken = Some(Taken { place, elements: Elements::Lock });
     }
     let lease = Deadline::At(lease_end_ms);
@@ -154,20 +153,20 @@ pub static COMMANDS: &[CommandSpec] = &[
             onclose:token?='ONCLOSE'")
         .awaits(Awaited::Lock, Timeout::Option(timeout))
         .notifies(&["set", "expire"]).brief()
-        .since(Level::SECOND_RELEASE).touches(State::Lock).costs(Plain).sends(Journaled)
+        .touches(State::Lock).costs(Plain).sends(Journaled)
         .samples(&["l owner 9999", "l{} owner 9999 ONCLOSE", "k owner 9999 WAIT 9999"]),
     CommandSpec::engine("raft.unlock", -1, Flags::of(&[Flags::ADMIN, Flags::LOGGED]), Keys::NONE,
         unlock_closed,
         Docs::new("cluster", "1.0.0", "O(N) where N is the number of these locks.",
             "Internal: releases the ONCLOSE locks of a closed connection."))
         .notifies(&["del"])
-        .since(Level::SECOND_RELEASE).costs(Plain).sends(Journaled).samples(&[""])
+        .costs(Plain).sends(Journaled).samples(&[""])
         .forwards(Forward::Local),
     CommandSpec::engine("unlock", 3, Flags::of(&[Flags::WRITE, Flags::FAST]), Keys::FIRST, unlock,
         docs("Releases a lock if the given owner holds it."))
         .takes("key:key#0 owner:string")
         .uses(access::READ_REMOVE).notifies(&["del"])
-        .since(Level::SECOND_RELEASE).touches(State::Lock).costs(Plain).sends(Journaled)
+        .touches(State::Lock).costs(Plain).sends(Journaled)
         .samples(&["l owner | LOCK l owner 9999"]),
 ];
 

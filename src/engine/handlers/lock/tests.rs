@@ -9,7 +9,6 @@ use crate::engine::keyspace::SessionId;
 use crate::engine::state::locks::{Grant, Holder};
 use crate::engine::testing::{START_MS, advance, check_all, check3, engine, run_words};
 use crate::engine::types::value::Value;
-use crate::level::Level;
 use crate::limits::LOCKS_BYTES_MAX;
 use crate::numbers::MemberId;
 use crate::random::Random;
@@ -50,8 +49,6 @@ fn restore_with_keeplock_replaces_every_key_but_a_held_lock() {
     check(&mut engine, &[(2, "LOCK l cat 1000", "$-1|"), (2, "PTTL l", ":1000|")]);
     advance(&mut engine, 1000);
     assert_eq!(restore(&mut engine, b"l"), "+OK\r\n", "its lease has ended");
-    engine.set_level(Level::from_hello(7));
-    assert!(restore(&mut engine, b"l").starts_with("-ERR syntax"));
 }
 
 #[test]
@@ -237,13 +234,10 @@ fn an_undelivered_lock_is_released() {
 #[test]
 fn a_renewal_whose_reply_is_lost_keeps_the_lock() {
     for first in ["LOCK l ann 1000 WAIT 0", "LOCK l ann 1000", "SET l ann PX 1000"] {
-        for (level, freed) in [(Level::HIGHEST, ":0|"), (Level::THIRD_RELEASE, ":1|")] {
-            let mut engine = engine();
-            engine.set_level(level);
-            say(&mut engine, 1, first);
-            let renewal = (1, "LOCK l ann 1000 WAIT 0", &*token(0));
-            check(&mut engine, &[renewal, (1, "RAFT.UNLOCK UNANSWERED", freed)]);
-        }
+        let mut engine = engine();
+        say(&mut engine, 1, first);
+        let renewal = (1, "LOCK l ann 1000 WAIT 0", &*token(0));
+        check(&mut engine, &[renewal, (1, "RAFT.UNLOCK UNANSWERED", ":0|")]);
     }
 }
 

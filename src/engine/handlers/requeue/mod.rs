@@ -19,7 +19,6 @@ use crate::engine::types::list::{End, List};
 use crate::engine::types::sorted_set::SortedSet;
 use crate::engine::types::sorted_set::data_type::zadd_arguments;
 use crate::engine::types::value::ValueRef;
-use crate::level::Level;
 use crate::numbers::MemberId;
 
 type Result<T = ()> = std::result::Result<T, CommandError>;
@@ -191,7 +190,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         Keys::NONE, requeue,
         Docs::new("cluster", "1.0.0", "O(N) where N is the number of elements.",
             "Internal: puts back elements that blocked clients did not receive."))
-        .notifies(&["lpush", "rpush", "zadd", "del"]).since(Level::SECOND_RELEASE).costs(Plain)
+        .notifies(&["lpush", "rpush", "zadd", "del"]).costs(Plain)
         .sends(ByHandler)
         .samples(&["MEMBER 1 0 | BLPOP q 0 | RENAME k q",
             "MEMBER 1 0 | BZPOPMIN q 0 | RENAME k q", "MEMBER 1 0 | BLPOP q 0 | RPUSH q job"])

@@ -5,7 +5,6 @@ use crate::engine::base::reply::Protocol;
 use crate::engine::handlers::blocking::tests::{say_in, served};
 use crate::engine::keyspace::SessionId;
 use crate::engine::testing::{advance, engine, replicate};
-use crate::level::Level;
 use crate::limits::{HANDED_OVER_BYTES_MAX, HANDED_OVER_MS};
 use crate::numbers::MemberId;
 use crate::random::Random;
@@ -15,12 +14,6 @@ use crate::random::Random;
 fn say(engine: &mut Engine, session: (u64, u64), line: &str) -> String {
     engine.begin_entry(engine.keyspace.entry_index() + 1, engine.keyspace.clock_ms());
     say_in(engine, session, 0, Protocol::Resp2, line).unwrap_or_default()
-}
-
-fn new() -> Engine {
-    let mut engine = engine();
-    engine.set_level(Level::HIGHEST);
-    engine
 }
 
 /// The elements of a list, or the members and scores of a sorted set.
@@ -48,7 +41,7 @@ fn undelivered_elements_return_to_their_position() {
         ("BLMOVE j k LEFT RIGHT 0", "RPUSH j a", "a"),
     ];
     for (wait, push, expected) in cases {
-        let mut engine = new();
+        let mut engine = engine();
         assert_eq!(say(&mut engine, (3, 1), wait), "", "{wait}");
         say(&mut engine, (4, 1), push);
         let index = engine.keyspace.entry_index();
@@ -63,7 +56,7 @@ fn undelivered_elements_return_to_their_position() {
 
 #[test]
 fn the_next_blocked_client_gets_a_returned_element() {
-    let mut engine = new();
+    let mut engine = engine();
     say(&mut engine, (3, 1), "BLPOP l 0");
     say(&mut engine, (4, 2), "BLPOP l 0");
     say(&mut engine, (5, 1), "RPUSH l a");
@@ -80,7 +73,7 @@ fn the_next_blocked_client_gets_a_returned_element() {
 fn elements_return_in_their_order_whenever_they_do() {
     for end in ["BLPOP", "BRPOP"] {
         let push = if end == "BLPOP" { "RPUSH" } else { "LPUSH" };
-        let mut engine = new();
+        let mut engine = engine();
         let mut indexes = Vec::new();
         for session in 1..=5 {
             say(&mut engine, (3, session), &format!("{end} l 0"));
@@ -102,7 +95,7 @@ fn elements_return_in_their_order_whenever_they_do() {
 /// Elements of an earlier list had the same bytes and were also put back.
 #[test]
 fn elements_return_in_their_order_also_if_they_have_done_so_before() {
-    let mut engine = new();
+    let mut engine = engine();
     for _ in 0..2 {
         for session in 1..=3 {
             say(&mut engine, (3, session), "BLPOP l 0");
@@ -132,7 +125,7 @@ fn elements_return_in_order_from_later_blocked_clients_too() {
     ];
     for (end, push) in [("BLPOP", "RPUSH"), ("BRPOP", "LPUSH")] {
         for case in cases {
-            let mut engine = new();
+            let mut engine = engine();
             for session in 1..=4 {
                 say(&mut engine, (3, session), &format!("{end} l 0"));
             }
@@ -161,7 +154,7 @@ fn elements_return_in_order_from_later_blocked_clients_too() {
 
 #[test]
 fn handovers_that_a_member_missed_return_and_its_clients_block_again() {
-    let mut engine = new();
+    let mut engine = engine();
     for session in 1..=3 {
         say(&mut engine, (3, session), "BLPOP l 0");
     }
@@ -178,7 +171,7 @@ fn handovers_that_a_member_missed_return_and_its_clients_block_again() {
 #[test]
 fn a_lock_grant_that_a_member_missed_goes_to_the_next_waiter() {
     let grant = || {
-        let mut engine = new();
+        let mut engine = engine();
         for (client, line) in [
             ((4, 1), "LOCK l ann 60000"),
             ((3, 1), "LOCK l bob 60000 WAIT 0"),
@@ -216,7 +209,7 @@ fn a_place_that_has_changed_takes_what_fits() {
         ("SWAPDB 0 1", ""),
         ("SWAPDB 1 2", "a"),
     ] {
-        let mut engine = new();
+        let mut engine = engine();
         say(&mut engine, (3, 1), "BLPOP l 0");
         say(&mut engine, (4, 1), "RPUSH l a");
         let index = engine.keyspace.entry_index();
@@ -232,7 +225,7 @@ fn a_place_that_has_changed_takes_what_fits() {
             assert_eq!(all(&mut engine, "l"), "a");
         }
     }
-    let mut engine = new();
+    let mut engine = engine();
     say(&mut engine, (3, 1), "BZPOPMIN z 0");
     say(&mut engine, (4, 1), "ZADD z 1 a");
     let index = engine.keyspace.entry_index();
@@ -243,7 +236,7 @@ fn a_place_that_has_changed_takes_what_fits() {
 
 #[test]
 fn handovers_are_eventually_forgotten() {
-    let mut engine = new();
+    let mut engine = engine();
     let take = |engine: &mut Engine, element: &str| {
         say(engine, (3, 1), "BLPOP l 0");
         say(engine, (4, 1), &format!("RPUSH l {element}"));
@@ -265,16 +258,12 @@ fn handovers_are_eventually_forgotten() {
     let large = "x".repeat(HANDED_OVER_BYTES_MAX);
     let index = take(&mut engine, &large);
     assert_eq!(back(&mut engine, index), ":0|");
-    // At level 1, handovers are not recorded.
-    engine.set_level(Level::FIRST);
-    take(&mut engine, "c");
-    assert!(engine.waiting().handovers.is_empty());
 }
 
 #[test]
 fn a_replica_follows_returns_in_any_order_without_receiving_the_queue() {
     for seed in 0..200 {
-        let (mut engine, mut replica, mut random) = (new(), new(), Random::new(seed));
+        let (mut engine, mut replica, mut random) = (engine(), engine(), Random::new(seed));
         engine.keyspace.record_effects(usize::MAX);
         for session in 0..6 {
             let end = ["LEFT", "RIGHT"][random.below(2)];

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::{Context, Result, check_level};
+use super::{Context, Result};
 use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::unsigned;
@@ -12,7 +12,6 @@ use crate::engine::handlers::pubsub::count_receivers;
 use crate::engine::keyspace::digest_of;
 use crate::engine::state::pubsub::directory::copies::{Page, Position};
 use crate::engine::state::pubsub::{Topic, forwarding};
-use crate::level::Feature;
 use crate::shard::{self, Refusal, Shard, View};
 
 /// Equal for views from which neither shard can learn anything.
@@ -70,7 +69,6 @@ fn sender(shard: &Shard, cluster: u128) -> std::result::Result<&str, CommandErro
 /// RAFT.SHARD SKIP cluster source-cluster index START|GAP: the source continues after that entry.
 /// If that leaves out messages, the subscribers are disconnected.
 pub(super) fn skip(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    check_level(context, Feature::ShardPositions)?;
     let (shard, cluster) = (addressed(context, arguments[0])?, parse_cluster(arguments[1])?);
     let position = (cluster, unsigned(arguments[2]).ok_or(Refusal::Malformed)?);
     let subscribers = &mut context.local.subscribers;
@@ -84,7 +82,6 @@ pub(super) fn skip(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 
 /// RAFT.SHARD DELIVERED index: the reachable shards have this one's messages up to that entry.
 pub(super) fn delivered(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    check_level(context, Feature::MessageBackpressure)?;
     let index = unsigned(arguments[0]).ok_or(Refusal::Malformed)?;
     context.replicated.sharding.shard().ok_or(Refusal::NotSharded)?;
     let forwarding = &mut context.local.subscribers.forwarding;
@@ -93,13 +90,10 @@ pub(super) fn delivered(context: &mut Context<'_>, arguments: &[&[u8]]) -> Resul
     Ok(())
 }
 
-/// RAFT.SHARD STANDING: replies with nil below level 7.
+/// RAFT.SHARD STANDING: replies with the shard's last messages and its last change.
 pub(super) fn standing(context: &mut Context<'_>, _: &[&[u8]]) -> Result {
     let standing = context.replicated.sharding.standing(&context.local.subscribers.forwarding);
-    match context.level.has(Feature::ShardPositions) {
-        true => context.reply.bulk(&shard::encode(&standing)),
-        false => context.reply.null(),
-    }
+    context.reply.bulk(&shard::encode(&standing));
     Ok(())
 }
 

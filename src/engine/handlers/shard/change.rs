@@ -8,7 +8,6 @@ use crate::engine::keyspace::{SessionId, Watching};
 use crate::engine::state::blocked::Waiter;
 use crate::engine::state::sharding::Slots;
 use crate::engine::state::sharding::routing::{Route, route_in};
-use crate::level::Feature;
 use crate::shard::{ByteSet, Shard, SlotSet};
 
 impl Context<'_> {
@@ -54,9 +53,7 @@ impl Context<'_> {
         let (old, new) = (old_slots.owned(), slots.owned());
         let lost = old.without(&new);
         let mut moved = lost.union(&new.without(&old));
-        if self.level.has(Feature::MovingDeletes) {
-            moved = moved.union(&slots.held.without(&old_slots.held).without(&new));
-        }
+        moved = moved.union(&slots.held.without(&old_slots.held).without(&new));
         for database in self.keyspace.numbers() {
             if !layout.has(database) {
                 if is_enrollment || changed.contains(database) {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::bus::addressed;
-use super::{Context, Result, check_level};
+use super::{Context, Result};
 use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::pools::Kind;
@@ -17,7 +17,6 @@ use crate::engine::command::{Flags, lookup, resolve, spec};
 use crate::engine::export::rdb;
 use crate::engine::script::{self, RestorePolicy};
 use crate::engine::state::acl::Seed;
-use crate::level::Feature;
 use crate::limits::{SHARD_MESSAGE_BYTES_MAX, USERS_BYTES_MAX};
 use crate::shard::revision::{Change, OUT_OF_TURN, Part, Turn};
 use crate::shard::{self, Refusal, Revision};
@@ -57,8 +56,7 @@ fn export_settings(settings: &Settings) -> Vec<(String, String)> {
 
 /// The shard keeps memory limits of its own, since its machines may differ, and all its databases.
 fn adopt_settings(context: &Context<'_>, values: &[(String, String)]) -> Option<Settings> {
-    let (mut settings, takes_all) =
-        (context.settings.clone(), context.level >= DatabaseSetting::LEVEL);
+    let mut settings = context.settings.clone();
     settings.database_rules.set(DatabaseSetting::Protected, "").ok()?;
     for key in
         SettingKey::ALL.iter().filter(|it| it.is_newer_than_shards() && it.is_common_to_shards())
@@ -66,18 +64,15 @@ fn adopt_settings(context: &Context<'_>, values: &[(String, String)]) -> Option<
         settings.put(key.default_value());
     }
     for (name, text) in values {
-        match DatabaseSetting::find(name).filter(|_| takes_all) {
+        match DatabaseSetting::find(name) {
             Some(DatabaseSetting::PlainClients | DatabaseSetting::Spread) => return None,
             Some(DatabaseSetting::Limits) if !settings.database_rules.limits().is_empty() => {}
             Some(rule) => settings.database_rules.set(rule, text).ok()?,
-            None => {
-                match SettingKey::find(name).filter(|id| takes_all || id.is_common_to_shards())? {
-                    SettingKey::Maxmemory if settings.number(SettingKey::Maxmemory) > 0 => {}
-                    SettingKey::Databases if settings.databases() > text.parse().ok()? => {}
-                    id if id.level() > context.level => return None,
-                    id => settings.put(id.parse(text).ok()?),
-                }
-            }
+            None => match SettingKey::find(name)? {
+                SettingKey::Maxmemory if settings.number(SettingKey::Maxmemory) > 0 => {}
+                SettingKey::Databases if settings.databases() > text.parse().ok()? => {}
+                id => settings.put(id.parse(text).ok()?),
+            },
         }
     }
     Some(settings)
@@ -184,7 +179,6 @@ fn parts_of(command: &Command<'_>) -> Option<Vec<Part>> {
 
 /// RAFT.SHARD CHANGE change command [argument]...: runs the command if it is its turn.
 pub(super) fn change(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    check_level(context, Feature::OrderedChanges)?;
     let change: Change = shard::decode(arguments[0])?;
     let id = lookup(arguments[1]).ok_or(Refusal::Malformed)?;
     let command = Command::new(id, 0, arguments[2..].iter().copied().collect());
@@ -238,7 +232,6 @@ fn set_revision(context: &mut Context<'_>, revision: Revision) {
 /// takes the parts that have changed from `content`, unless that is empty. The rules name passwords
 /// that the nodes would have learned from the missed commands.
 pub(super) fn repair(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    check_level(context, Feature::OrderedChanges)?;
     // A new shard sends this to itself, possibly before it has enrolled.
     if !arguments[0].is_empty() {
         addressed(context, arguments[0])?;

@@ -1,12 +1,10 @@
 //! The rules for commands that change keys without naming them, which routing does not cover.
 
 use crate::engine::base::error::CommandError;
-use crate::engine::base::work::Scope;
 use crate::engine::handlers::Context;
 use crate::engine::state::flushes::FlushKind;
 use crate::engine::state::handover::{Elements, Taken};
 use crate::engine::state::sharding::Route;
-use crate::level::Feature;
 use crate::numbers::Millis;
 use crate::shard::{self, Outcome, Request, SlotSet, Stage};
 
@@ -22,13 +20,8 @@ impl Context<'_> {
     /// Whether a DELMATCH that is sent to all shards at once could miss keys that are moving.
     pub(in crate::engine) fn may_miss_moving_keys(&self) -> bool {
         let Some(shard) = self.replicated.sharding.shard() else { return false };
-        if !self.level.has(Feature::MovingDeletes) {
-            return !self.replicated.sharding.slots.held.is_empty();
-        }
-        let matters = |slots: &SlotSet| {
-            !self.level.has(Feature::DeletesByDatabase)
-                || self.replicated.sharding.layout.overlaps(self.database, slots)
-        };
+        let matters =
+            |slots: &SlotSet| self.replicated.sharding.layout.overlaps(self.database, slots);
         let outgoing = || shard.outgoing().iter().filter(|job| matters(&job.slots));
         let handed_over = outgoing().filter(|job| job.stage == Stage::HandedOver);
         let mut history = shard.history().iter().filter(|job| matters(&job.slots));
@@ -44,8 +37,7 @@ impl Context<'_> {
     /// either handed it over, or will abort and keep its own keys.
     pub(in crate::engine) fn is_foreign_key(&self, key: &[u8]) -> bool {
         self.keyspace.is_hidden(self.database, key)
-            && !(self.level.has(Feature::MovingDeletes)
-                && self.keyspace.is_incoming(self.database, key)
+            && !(self.keyspace.is_incoming(self.database, key)
                 && self
                     .replicated
                     .sharding
@@ -55,7 +47,7 @@ impl Context<'_> {
     }
 
     /// Flushes a database, and aborts those of its migrations that can be aborted. A sealed copy
-    /// cannot, since its source may have handed the slots over. Below level 5 it keeps its keys.
+    /// cannot, since its source may have handed the slots over.
     pub(in crate::engine) fn flush(
         &mut self,
         database: u8,
@@ -69,11 +61,6 @@ impl Context<'_> {
             return Ok(());
         };
         let sealed = shard.incoming().filter(|_| shard.view().sealed.is_some());
-        let kept = sealed.filter(|_| !self.level.has(Feature::MovingDeletes));
-        // That flush visits every key, and is too large for an undo log.
-        if kept.is_some() && self.request.work.scope != Scope::Command {
-            return Err(SLOTS_MOVED);
-        }
         let reason = || "the shard was flushed".to_owned();
         let outgoing = shard.outgoing().iter().filter(|job| job.stage != Stage::HandedOver);
         let outgoing = outgoing.filter(|job| layout.overlaps(database, &job.slots));
@@ -83,10 +70,7 @@ impl Context<'_> {
             .filter(|job| sealed.is_none() && layout.overlaps(database, &job.slots));
         let discard = incoming.map(|job| Request::Discard { id: job.id, reason: reason() });
         aborts.chain(discard).for_each(|request| self.end_migration(&request));
-        match kept {
-            Some(job) => self.keyspace.flush_except(database, &job.slots),
-            None => self.keyspace.flush(database),
-        }
+        self.keyspace.flush(database);
         Ok(())
     }
 
@@ -127,7 +111,7 @@ impl Context<'_> {
 
     /// Precondition: the request's job is at a stage at which it can be ended.
     fn end_migration(&mut self, request: &Request) {
-        let result = self.change_shard(|state| shard::apply_at_level_5(state, request));
+        let result = self.change_shard(|state| shard::apply_ignoring_layout(state, request));
         debug_assert_eq!(result, Ok(()));
     }
 }

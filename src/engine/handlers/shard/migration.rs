@@ -9,7 +9,6 @@ use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::parse_integer;
 use crate::engine::base::reply::Reply;
-use crate::level::Feature;
 use crate::limits::SHARD_QUEUE_MAX;
 use crate::shard::{self, JobId, Outcome, Refusal, Request, SLOT_COUNT, Shard, SlotSet, Stage};
 
@@ -31,8 +30,7 @@ pub(in crate::engine) fn migrate_slots(
     let (mut requests, mut taken) = (Vec::new(), SlotSet::default());
     while let [keyword, rest @ ..] = arguments {
         // valkey-cli 9.1 sends the terminator of the C string too.
-        let trimmed =
-            keyword.strip_suffix(b"\0").filter(|_| context.level.has(Feature::DrainedHandover));
+        let trimmed = keyword.strip_suffix(b"\0");
         if !is_word(trimmed.unwrap_or(keyword), "SLOTSRANGE") {
             return Err(CommandError::Syntax);
         }
@@ -54,7 +52,7 @@ pub(in crate::engine) fn migrate_slots(
         let mut new = state.clone();
         requests
             .iter()
-            .try_for_each(|it| shard::apply_at_level_5(&mut new, it))
+            .try_for_each(|it| shard::apply_ignoring_layout(&mut new, it))
             .map(|()| *state = new)
     })?;
     context.reply.ok();
@@ -134,7 +132,8 @@ fn parse_target(shard: &Shard, arguments: &mut &[&[u8]]) -> Result<String> {
 }
 
 pub(in crate::engine) fn cancel_migrations(context: &mut Context<'_>, _: &[&[u8]]) -> Result {
-    let cancelled = context.change_shard(|state| shard::apply_at_level_5(state, &Request::Cancel));
+    let cancelled =
+        context.change_shard(|state| shard::apply_ignoring_layout(state, &Request::Cancel));
     cancelled.map_err(|_| CommandError::text("ERR No migrations ongoing"))?;
     context.reply.ok();
     Ok(())

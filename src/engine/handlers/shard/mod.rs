@@ -21,7 +21,6 @@ use crate::engine::command::Effect::Nothing;
 use crate::engine::command::{
     CommandSpec, Docs, EngineHandler, Flags, Forward, Handler, Keys, State,
 };
-use crate::level::{Feature, Level};
 use crate::shard::{self, Refusal, Request};
 
 type Result = std::result::Result<(), CommandError>;
@@ -55,11 +54,6 @@ fn apply(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 }
 
 fn apply_request(context: &mut Context<'_>, request: &Request) -> Result {
-    if !context.level.has(Feature::ShardDatabases) {
-        let has_ids = context.level.has(Feature::ShardIdentity);
-        let apply = if has_ids { shard::apply_at_level_5 } else { shard::apply_at_level_4 };
-        return Ok(context.change_shard(|state| apply(state, request))?);
-    }
     let (occupied, layout) =
         (context.occupied_databases(), context.settings.database_rules.layout());
     context.change_shard(|state| {
@@ -92,22 +86,15 @@ fn recover(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let cluster = digits.and_then(|digits| u128::from_str_radix(digits, 16).ok());
     let cluster = cluster.ok_or(CommandError::Syntax)?;
     let shard = context.replicated.sharding.shard().ok_or(Refusal::NotSharded)?;
-    let how = shard.recovery(cluster, context.level.has(Feature::RecoveryAsksSeeds));
-    context.change_shard(|state| shard::apply_at_level_5(state, &Request::Enroll(how)))?;
+    let how = shard.recovery(cluster, true);
+    context.change_shard(|state| shard::apply_ignoring_layout(state, &Request::Enroll(how)))?;
     context.reply.ok();
     Ok(())
-}
-
-/// Refuses a subcommand below its level. Only containers are checked on admission.
-fn check_level(context: &Context<'_>, feature: Feature) -> Result {
-    let refusal = context.level.refuse(feature.level(), "this subcommand");
-    refusal.map_or(Ok(()), |text| Err(CommandError::Text(text.into())))
 }
 
 /// RAFT.SHARD CLOCK token: makes later fencing tokens exceed `token`. Replies with the cluster
 /// clock and the last token.
 fn clock(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    check_level(context, Feature::DrainedHandover)?;
     let token = unsigned(arguments[0]).filter(|token| *token <= receiver::NUMBER_MAX);
     let token = token.ok_or(CommandError::NotInteger)?.max(context.replicated.locks.last_token());
     context.replicated.sharding.shard().ok_or(Refusal::NotSharded)?;
@@ -156,14 +143,13 @@ const fn sub(
     summary: &'static str,
 ) -> CommandSpec {
     CommandSpec::engine(name, arity, flags, Keys::NONE, run, docs(summary))
-        .since(Level::FOURTH_RELEASE)
 }
 
 #[rustfmt::skip]
 pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec::container("raft.shard", -2, READ, Handler::Engine(container), SUBCOMMANDS,
         docs("Internal: reads and changes the state of a shard."))
-        .since(Level::FOURTH_RELEASE).costs(Plain).forwards(Forward::Local),
+        .since(crate::level::Level::FOURTH_RELEASE).costs(Plain).forwards(Forward::Local),
 ];
 
 #[rustfmt::skip]
@@ -175,27 +161,24 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .takes("request:string").sends(Nothing).samples(&["1 !"]),
     sub("change", -5, LOGGED, content::change,
         "Internal: runs the next change to the users, functions or settings of all shards.")
-        .since(Feature::OrderedChanges.level()).takes("change:string command:string arg:string*")
+        .takes("change:string command:string arg:string*")
         .sends(Nothing).samples(&["1 1 1 !"]),
     sub("clock", 3, LOGGED, clock, "Internal: returns the time, and raises the fencing token.")
-        .since(Feature::DrainedHandover.level())
         .takes("token:integer").sends(Nothing).samples(&["1 !"]),
     sub("counted", 4, LOGGED, bus::counted, "Internal: stores another shard's subscriber counts.")
-        .since(Feature::ShardDatabases.level()).takes("source-id:string page:string")
+        .takes("source-id:string page:string")
         .touches(State::Clients).sends(Nothing).samples(&["1 1 !"]),
     sub("counts", 4, READ, bus::counts, "Internal: returns a page of the subscriber counts.")
-        .since(Feature::ShardDatabases.level()).takes("cluster-id:string request:string")
+        .takes("cluster-id:string request:string")
         .touches(State::Clients).samples(&["1 1 !"]),
     sub("delivered", 3, LOGGED, bus::delivered, "Internal: lets publishers continue.")
-        .since(Feature::MessageBackpressure.level()).takes("index:integer")
+        .takes("index:integer")
         .touches(State::Clients).sends(Nothing).samples(&["1 !"]),
     sub("digest", 3, READ, bus::digest, "Internal: returns a digest of the shard's view.")
         .takes("cluster-id:string").samples(&["1 !"]),
     sub("drain", 3, LOGGED, unit::drain, "Internal: holds new commands for the migrating slots.")
-        .since(Feature::DrainedHandover.level())
         .takes("id:string").sends(Nothing).samples(&["1 !"]),
     sub("drained", 4, LOGGED, unit::drained, "Internal: follows the last write to those slots.")
-        .since(Feature::DrainedHandover.level())
         .takes("id:string nets:integer").sends(Nothing).samples(&["1 0 !"]),
     sub("export", 2, READ, content::export,
         "Internal: returns the users, functions and settings for a new shard.")
@@ -206,26 +189,24 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .takes("cluster-id:string source-id:string entry:block*(index:integer messages:string)")
         .touches(State::Clients).sends(Nothing).samples(&["1 1 1 1 !"]),
     sub("receivers", 4, READ, bus::receivers, "Internal: counts the receivers of a message.")
-        .since(Feature::ShardPositions.level()).takes("command:string channel:string")
+        .takes("command:string channel:string")
         .samples(&["PUBLISH channel"]),
     sub("recover", 3, LOGGED, recover, "Internal: makes a recovered shard join the others again.")
         .takes("cluster-id:string").sends(Nothing).samples(&["1 !"]),
     sub("repair", -5, LOGGED, content::repair, "Internal: makes up for missed changes.")
-        .since(Feature::OrderedChanges.level())
         .takes("cluster-id:string revision:string content:string \
                 login:block?*(user:string rule:string)")
         .sends(Nothing).samples(&["1 1 1 !"]),
     sub("scripts", 2, READ, scripts, "Internal: returns the SHA1 of each cached script.")
-        .since(Feature::MovingScripts.level()).samples(&[""]),
+        .samples(&[""]),
     sub("sizes", 3, READ, sizes::sizes, "Internal: scans the sizes of the shard's slots.")
-        .since(Feature::RoomForSlots.level()).takes("cursor:integer").samples(&["0 !"]),
+        .takes("cursor:integer").samples(&["0 !"]),
     sub("skip", 6, LOGGED, bus::skip, "Internal: says where another shard's messages continue.")
-        .since(Feature::ShardPositions.level())
         .takes("cluster-id:string source-id:string index:integer reason:string")
         .touches(State::Clients).sends(Nothing).samples(&["1 1 1 GAP !"]),
     sub("standing", 2, READ, bus::standing,
         "Internal: returns the shard's last messages and its last change.")
-        .since(Feature::ShardPositions.level()).samples(&[""]),
+        .samples(&[""]),
     sub("state", 2, READ, state, "Internal: returns the state of the shard.")
         .samples(&[""]),
     sub("unit", 5, DATA, unit::unit, "Internal: stores data of slots that are being migrated.")

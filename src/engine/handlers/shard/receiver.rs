@@ -25,7 +25,7 @@ use crate::engine::types::hash::Hash;
 use crate::engine::types::json::dialect::Dialect;
 use crate::engine::types::set::Set;
 use crate::engine::types::value::{Value, ValueRef};
-use crate::level::Feature;
+use crate::level::{Feature, Level};
 use crate::numbers::Millis;
 use crate::shard::{self, JobId, Progress, Refusal, Request};
 
@@ -106,8 +106,8 @@ impl Context<'_> {
     }
 
     fn discard(&mut self, id: JobId, reason: String) {
-        let discarded =
-            self.change_shard(|it| shard::apply_at_level_5(it, &Request::Discard { id, reason }));
+        let discarded = self
+            .change_shard(|it| shard::apply_ignoring_layout(it, &Request::Discard { id, reason }));
         debug_assert!(discarded.is_ok(), "the unit was admitted");
     }
 
@@ -159,7 +159,7 @@ impl Context<'_> {
         check_database(self.keyspace, database)?;
         match *argv {
             [RECORDS, shape, blob] => {
-                let stored = store_records(self.keyspace, shape, blob);
+                let stored = store_records(self.keyspace, self.level, shape, blob);
                 self.keyspace.settle();
                 unit.is_open = stored?;
             }
@@ -206,7 +206,7 @@ impl Context<'_> {
     /// Drops the records of released locks now, because later in the unit their keys may come back,
     /// and after it they may seem expired although an extension is in flight.
     fn review_incoming_locks(&mut self) {
-        if !self.keyspace.has_ready() || !self.level.has(Feature::DrainedHandover) {
+        if !self.keyspace.has_ready() {
             return;
         }
         for place in self.keyspace.take_ready() {
@@ -310,7 +310,7 @@ fn number(digits: &[u8]) -> Result<u64> {
 }
 
 /// Returns whether the last key continues in a later record.
-fn store_records(keyspace: &mut Keyspace, shape: &[u8], blob: &[u8]) -> Result<bool> {
+fn store_records(keyspace: &mut Keyspace, level: Level, shape: &[u8], blob: &[u8]) -> Result<bool> {
     let (shape, []) = shape.as_chunks() else { return Err(Failure::Malformed) };
     let headroom = keyspace.ceiling().headroom(keyspace.memory());
     // Checking in advance keeps a cache from evicting keys for a copy that is then discarded.
@@ -320,12 +320,11 @@ fn store_records(keyspace: &mut Keyspace, shape: &[u8], blob: &[u8]) -> Result<b
         return Err(Failure::Memory);
     }
     let shape: Vec<u32_le> = shape.iter().map(|arg| u32::from_le_bytes(*arg).into()).collect();
-    let has_stream_runs = keyspace.level().has(Feature::StreamRuns);
-    let (mut args, mut is_open) = (Words { shape: &shape, blob, has_stream_runs }, false);
+    let (mut args, mut is_open) = (Words { shape: &shape, blob }, false);
     while !args.shape.is_empty() {
         let head = Head::read(&mut args)?;
         is_open = head.flags & CONTINUES != 0;
-        store_record(keyspace, head, &mut args, headroom)?;
+        store_record(keyspace, level, head, &mut args, headroom)?;
     }
     if args.blob.is_empty() { Ok(is_open) } else { Err(Failure::Malformed) }
 }
@@ -333,13 +332,14 @@ fn store_records(keyspace: &mut Keyspace, shape: &[u8], blob: &[u8]) -> Result<b
 #[inline]
 fn store_record(
     keyspace: &mut Keyspace,
+    level: Level,
     Head { kind, database, flags }: Head,
     words: &mut Words<'_>,
     headroom: usize,
 ) -> Result {
     let (key, deadline, _version) = (words.bytes()?, words.number()?, words.number()?);
     check_database(keyspace, database)?;
-    let is_known = deadline <= i64::MAX as u64 || keyspace.level().has(Feature::ClockSteps);
+    let is_known = deadline <= i64::MAX as u64 || level.has(Feature::ClockSteps);
     if !keyspace.is_incoming(database, key) || !is_known {
         return Err(Failure::Malformed);
     }
@@ -349,7 +349,6 @@ fn store_record(
         keyspace.store_string(database, key, words.bytes()?, deadline);
         return Ok(());
     }
-    partial.check_level(keyspace.level())?;
     if flags & FIRST == 0 {
         let value = keyspace.take_incomplete(database, key).ok_or(Failure::Malformed)?;
         // A string is copied when its buffer grows, and when it is complete.
@@ -359,7 +358,6 @@ fn store_record(
         partial.resume(value)?;
     }
     partial.read_items(items, words)?;
-    partial.check_level(keyspace.level())?;
     let value = partial.end(flags & CONTINUES == 0)?;
     keyspace.store(database, key, value, deadline);
     Ok(())

@@ -50,7 +50,7 @@ pub(super) fn sizes(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let (layout, rules) = (keyspace.layout(), &context.settings.database_rules);
     let cursor = keyspace.scan_all(cursor, KEYS_PER_STEP, |database, entry| {
         let size = &mut all[usize::from(layout.slot(database, entry.key))];
-        let bytes = keyspace.memory_of(entry) as u64;
+        let bytes = entry.footprint() as u64;
         size.bytes += bytes;
         if rules.protects(database) || keyspace.is_lock(database, entry.key) {
             size.locks += bytes;

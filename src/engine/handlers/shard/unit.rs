@@ -3,10 +3,9 @@
 
 use std::num::NonZeroU64;
 
-use super::{Context, Result, check_level};
+use super::{Context, Result};
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::unsigned;
-use crate::level::Feature;
 use crate::shard::{self, JobId, JobStatus, Progress, Refusal};
 
 /// RAFT.SHARD UNIT id number payload: replies with the bytes of data that the shard has room for.
@@ -28,13 +27,11 @@ pub(super) fn progress(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result
 
 /// RAFT.SHARD DRAIN id: tells every net role to hold new commands for the job's slots.
 pub(super) fn drain(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    check_level(context, Feature::DrainedHandover)?;
     change_status(context, arguments[0], JobStatus::begin_drain)
 }
 
 /// RAFT.SHARD DRAINED id nets: follows the last write to the slots from one of a node's net roles.
 pub(super) fn drained(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    check_level(context, Feature::DrainedHandover)?;
     let nets = unsigned(arguments[1]).and_then(NonZeroU64::new).ok_or(CommandError::NotInteger)?;
     if change_status(context, arguments[0], |status| status.count_drained(nets)).is_err() {
         // It is no error for a slow node to report after the job has ended.

@@ -24,7 +24,6 @@ use crate::engine::command::{
 use crate::engine::keyspace::{Deadline, Keyspace};
 use crate::engine::types::list::{Builder, List};
 use crate::engine::types::value::{Value, ValueRef};
-use crate::level::Feature;
 use crate::numbers::Millis;
 
 type Result<T = ()> = std::result::Result<T, CommandError>;
@@ -188,8 +187,7 @@ fn elements<'a>(
 
 fn score(text: &[u8], context: &Context<'_>) -> Result<f64> {
     // The source of an import has accepted the score, and may be older than Redis 8.
-    let is_strict = context.level.has(Feature::Redis8) && !context.request.is_imported;
-    let text = if is_strict { text } else { as_by_strtod(text) };
+    let text = if context.request.is_imported { as_by_strtod(text) } else { text };
     parse_float(text)
         .ok_or(CommandError::text("ERR One or more scores can't be converted into double"))
 }
@@ -225,10 +223,7 @@ fn sort_elements(
         let weighed = unsorted.map(|element| Ok((weight(&element)?, element)));
         let mut weighed = weighed.collect::<Result<Vec<_>>>()?;
         weighed.sort_by(|a, b| options.directed(a.0.cmp(&b.0)));
-        if context.request.is_imported
-            && context.level.has(Feature::Redis8)
-            && has_tie(&weighed, options)
-        {
+        if context.request.is_imported && has_tie(&weighed, options) {
             return Err(UNDEFINED_ORDER);
         }
         elements.extend(weighed.into_iter().map(|(_, element)| element));
@@ -310,9 +305,7 @@ fn sorted(context: &Context<'_>, key: &[u8], options: &Options<'_>) -> Result<Ou
 /// As in Redis, a script gets a set in text order even if it disables sorting.
 fn is_set_in_script(context: &Context<'_>, key: &[u8]) -> bool {
     let value = || context.keyspace.peek(context.database, key).map(|entry| entry.value);
-    context.request.work.scope == Scope::Script
-        && context.level.has(Feature::ScriptResults)
-        && matches!(value(), Some(ValueRef::Set(_)))
+    context.request.work.scope == Scope::Script && matches!(value(), Some(ValueRef::Set(_)))
 }
 
 type Output = Vec<Option<Vec<u8>>>;

@@ -1,6 +1,6 @@
 use crate::engine::base::reply::Protocol;
+use crate::engine::handlers::import::tests::{following, unit};
 use crate::engine::testing::{check, check_all, check3, engine, run_line};
-use crate::level::Level;
 
 /// An array reply with the words of a line as bulk strings, and a null for `nil`.
 fn array(args: &str) -> String {
@@ -150,27 +150,25 @@ fn a_score_is_a_number_and_nothing_else() {
         let mut engine = engine_with(&[&format!("RPUSH l {element}")]);
         let reply = run_line(&mut engine, Protocol::Resp2, "SORT l");
         assert!(reply.starts_with(b"-ERR One or more"), "{element}");
-        engine.set_level(Level::THIRD_RELEASE);
-        let reply = run_line(&mut engine, Protocol::Resp2, "SORT l");
-        assert_eq!(reply.starts_with(b"*1"), is_read_by_strtod, "{element}");
+        let mut engine = following();
+        unit(&mut engine, 7, 0, &[&format!("RPUSH l {element}"), "SORT l STORE d"]);
+        assert_eq!(engine.import().progress().errors == 0, is_read_by_strtod, "{element}");
     }
 }
 
 #[test]
-fn below_level_4_numbers_are_read_as_by_strtod() {
-    let mut engine = engine_with(&["RPUSH l \"  3\" \"\" \"1\\0x\""]);
-    engine.set_level(Level::THIRD_RELEASE);
-    check(&mut engine, "SORT l", "*3\r\n$0\r\n\r\n$3\r\n1\0x\r\n$3\r\n  3\r\n");
+fn imported_numbers_are_read_as_by_strtod() {
+    let mut engine = following();
+    unit(&mut engine, 7, 0, &["RPUSH l \"  3\" \"\" \"1\\0x\"", "SORT l STORE d"]);
+    check(&mut engine, "LRANGE d 0 -1", "*3\r\n$0\r\n\r\n$3\r\n1\0x\r\n$3\r\n  3\r\n");
 }
 
 #[test]
-fn from_level_5_scripts_get_sets_in_order_despite_nosort() {
+fn scripts_get_sets_in_order_despite_nosort() {
     let mut engine = engine_with(&["SADD s c 9 a 10", "RPUSH l c a b"]);
     let eval = |arguments| format!("EVAL return(redis.call(unpack(ARGV))) 0 {arguments}");
     check(&mut engine, &eval("SORT s BY nosort"), &array("10 9 a c"));
     check(&mut engine, &eval("SORT_RO s BY nosort DESC LIMIT 1 2"), &array("a 9"));
     check(&mut engine, &eval("SORT l BY nosort"), &array("c a b"));
     check(&mut engine, "SORT s BY nosort", &array("c 9 a 10"));
-    engine.set_level(Level::FOURTH_RELEASE);
-    check(&mut engine, &eval("SORT s BY nosort"), &array("c 9 a 10"));
 }

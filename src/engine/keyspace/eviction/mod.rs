@@ -250,13 +250,13 @@ impl Choice<'_> {
     fn add(&mut self, database: u8, entry: EntryRef<'_>) {
         let Self { keyspace, .. } = *self;
         let is_retained = keyspace.snapshot_iter.is_some()
-            && keyspace.memory_of(entry) > keyspace.memory() / RETAINED_SHARE;
+            && entry.footprint() > keyspace.memory() / RETAINED_SHARE;
         if keyspace.is_live(entry)
             && !is_retained
             && !keyspace.is_lock(database, entry.key)
             && !keyspace.is_incoming(database, entry.key)
         {
-            self.found += self.keyspace.memory_of(entry);
+            self.found += entry.footprint();
             self.named += entry.key.len();
             self.victims.push(Victim { database, key: entry.key.into() });
         }

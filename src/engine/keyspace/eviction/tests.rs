@@ -133,7 +133,7 @@ fn a_choice_has_no_duplicates_and_reaches_its_goal() {
         let mut engine = cache(policy);
         fill(&mut engine, 0, "key", 3000, Deadline::At(START_MS + DAY_MS));
         let (keyspace, mut victims) = (&engine.keyspace, Victims::default());
-        let size = |it: &Victim| keyspace.memory_of(keyspace.peek(0, &it.key).unwrap());
+        let size = |it: &Victim| keyspace.peek(0, &it.key).unwrap().footprint();
         for bytes in [1, keyspace.memory() / 3, 1 << 40] {
             let chosen = victims.choose(keyspace, 5, (bytes, 4096), &mut Random::new(1));
             let found: usize = chosen.iter().map(size).sum();

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::scan::digest_of;
 use crate::engine::base::bytes::SmallBytes;
 use crate::engine::keyspace::table::{CompressionStats, Content, Dictionaries, RECORD_BYTES_MAX};
-use crate::engine::keyspace::{EntryRef, Keyspace, Size};
+use crate::engine::keyspace::{EntryRef, Keyspace};
 use crate::engine::types::string::compression::{Compressed, Dictionary, LENGTHS};
 use crate::engine::types::string::{Digits, StringRef, StringValue};
 use crate::engine::types::value::{Value, ValueRef};
@@ -206,15 +206,15 @@ impl Keyspace {
         self.before_unversioned_change(database, hash);
         let home = &mut self.databases[database];
         let position = home.table.position(hash, key).expect("invariant: it was just read");
-        let old = home.table.at(position).size();
+        let old = home.table.at(position).footprint();
         let content = Content::Value(Value::String(compressed.into()));
         home.table.set(&self.hasher, position, key, content);
-        let new = home.table.at(position).size();
+        let new = home.table.at(position).footprint();
         self.resize(database, old, new);
         true
     }
 
-    fn resize(&mut self, database: u8, old: Size, new: Size) {
+    fn resize(&mut self, database: u8, old: usize, new: usize) {
         self.databases[database].size += new;
         self.databases[database].size -= old;
         self.account.add(new);
@@ -226,10 +226,9 @@ impl Keyspace {
         database: u8,
         change: impl FnOnce(&mut Dictionaries) -> T,
     ) -> T {
-        let size = |it: &Dictionaries| Size { footprint: it.footprint(), ..Size::default() };
         let dictionaries = self.databases[database].table.dictionaries_mut();
-        let (old, result) = (size(dictionaries), change(dictionaries));
-        let new = size(dictionaries);
+        let (old, result) = (dictionaries.footprint(), change(dictionaries));
+        let new = dictionaries.footprint();
         self.resize(database, old, new);
         self.compression.has_begun = true;
         result

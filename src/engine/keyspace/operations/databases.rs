@@ -85,8 +85,8 @@ impl Keyspace {
             table = table.and_then(|table| snapshot_iter.flush(database, table));
         }
         // Small tables can be flushed faster than the queue would free them.
-        if flushed.size.footprint > FREED_AT_ONCE_BYTES {
-            self.lazy_free.add_flushed(table, flushed.size.footprint);
+        if flushed.size > FREED_AT_ONCE_BYTES {
+            self.lazy_free.add_flushed(table, flushed.size);
         }
     }
 

@@ -13,7 +13,6 @@ use crate::engine::keyspace::{Change, Keyspace, Notify};
 use crate::engine::types::expiring::Expiring;
 use crate::engine::types::hash::Hash;
 use crate::engine::types::value::{Value, ValueRef};
-use crate::level::Feature;
 use crate::numbers::Millis;
 
 /// The event for expired fields of this value.
@@ -165,7 +164,7 @@ impl Keyspace {
         position: Position,
         limit: usize,
     ) -> usize {
-        let (clock_ms, is_write) = (self.clock_ms, !self.level().has(Feature::PatternDeletes));
+        let clock_ms = self.clock_ms;
         let entry = self.databases[database].table.at(position);
         let old = entry.value.field_deadline();
         if old == 0 || old > clock_ms {
@@ -184,9 +183,6 @@ impl Keyspace {
         let Some(fields) = fields else { return 0 };
         let removed = fields.remove_due(clock_ms, limit);
         let (new, is_empty) = (fields.first_deadline(), fields.is_empty());
-        if is_write {
-            table.stamp(position).set_version(self.version);
-        }
         self.events.add_with((class, event), (database, table.key(position)), subkeys);
         if is_empty {
             self.events.add(EventClasses::GENERIC, "del", database, table.key(position));

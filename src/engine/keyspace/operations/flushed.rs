@@ -87,7 +87,7 @@ impl Keyspace {
             index: self.version,
             clock_ms: self.backup_clock_ms(),
             counts: KeyCounts { keys, volatile },
-            bytes: flushed.size.footprint,
+            bytes: flushed.size,
             is_evictable: self.eviction_policy().is_some_and(covers_all)
                 && !self.database_rules().protects(flushed_as),
             has_field_deadlines: !flushed.field_deadlines.is_empty(),

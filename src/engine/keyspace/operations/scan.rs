@@ -7,7 +7,6 @@ use rapidhash::v3::{RapidSecrets, RapidStreamHasherV3};
 use crate::engine::keyspace::entry::Deadlines;
 use crate::engine::keyspace::parts::Part;
 use crate::engine::keyspace::{EntryRef, Keyspace};
-use crate::level::Feature;
 use crate::random::Random;
 
 pub(crate) const SHORT_CURSOR_BASE: u64 = 1 << 46;
@@ -20,7 +19,7 @@ struct CursorFormat {
 }
 
 impl CursorFormat {
-    /// Fits a double. Clients get these cursors below level 5.
+    /// Fits a double. Clients do not get these cursors, but may pass one.
     const LONG: Self = Self { bits: 48, base: 0 };
 
     /// Has 14 digits, the most that Lua prints without an exponent. The range is narrow and far
@@ -125,8 +124,8 @@ impl Keyspace {
         }
     }
 
-    /// Like [`Keyspace::scan`], with the cursors that clients get at the cluster's level. It
-    /// honours any `count`, because applications use a huge one in place of KEYS.
+    /// Like [`Keyspace::scan`], with the cursors that clients get. It honours any `count`, because
+    /// applications use a huge one in place of KEYS.
     pub(in crate::engine) fn scan_for_client<'a>(
         &'a self,
         database: u8,
@@ -135,11 +134,6 @@ impl Keyspace {
         visit: impl FnMut(EntryRef<'a>),
     ) -> u64 {
         let limits = (count, count.max(SEGMENTS_PER_SCAN_MAX));
-        if !self.level().has(Feature::ScriptResults) {
-            let from = CursorFormat::LONG.hash_at(cursor);
-            return from
-                .map_or(0, |it| self.scan_from(database, it, limits, CursorFormat::LONG, visit));
-        }
         let format = CursorFormat::SHORT;
         // A long cursor predates a change of the hash seed, so its scan has to start over.
         let is_reseeded = self.initial_hash_seed.is_some();

@@ -8,7 +8,6 @@ use crate::engine::keyspace::databases::NEVER;
 use crate::engine::keyspace::table::Position;
 use crate::engine::keyspace::{EntryRef, KeyCounts, Keyspace};
 use crate::engine::types::value::Value;
-use crate::level::Feature;
 use crate::numbers::Millis;
 use crate::shard::{Shard, SlotSet};
 
@@ -212,9 +211,8 @@ impl Keyspace {
     /// removes and reports their keys.
     #[inline]
     pub(super) fn expiry_pause_end_ms(&self) -> Option<Millis> {
-        (self.clock_ms < self.migration.handover_until_ms
-            && self.level().has(Feature::MovingExpiry))
-        .then_some(self.migration.handover_until_ms)
+        (self.clock_ms < self.migration.handover_until_ms)
+            .then_some(self.migration.handover_until_ms)
     }
 
     /// Whether a migration keeps keys that have expired.
@@ -233,7 +231,7 @@ impl Keyspace {
     /// How much data a migration may add. A cache evicts for it as for any other write. It does
     /// not know how many of its bytes are evictable, so it offers all of them until none is left.
     pub(in crate::engine) fn room_for_incoming(&self) -> usize {
-        let evicts = self.level().has(Feature::RoomForSlots) && self.has_evictable_key();
+        let evicts = self.has_evictable_key();
         match self.ceiling() {
             ceiling if evicts && !ceiling.is_any_voter_full() => self.capacity(),
             ceiling if ceiling.is_any_voter_short() => 0,

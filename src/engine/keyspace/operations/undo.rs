@@ -25,7 +25,6 @@ use crate::engine::keyspace::{Change, Database, Entry, EntryRef, Keyspace, Place
 use crate::engine::types::containers::undo_log::UndoLog;
 use crate::engine::types::value::{Value, ValueRef};
 use crate::hashing::SecretState;
-use crate::level::Feature;
 
 /// Up to this size, copying an entry is about as fast as starting an undo log for it.
 const COPIED_BYTES_MAX: usize = 192;
@@ -278,7 +277,7 @@ impl Keyspace {
             // The key is copied into its step and into `spent`.
             undo.charge.step_bytes += CHANGED_KEY_BYTES + 2 * entry.long_key_bytes();
             if change == Change::Whole {
-                undo.charge.displaced_bytes += self.account.bytes_of(entry.size());
+                undo.charge.displaced_bytes += entry.footprint();
             }
         }
         if change == Change::Whole {
@@ -311,7 +310,7 @@ impl Keyspace {
 
     fn charge_logged_change(&mut self, database: u8, position: Position) {
         let entry = self.databases[database].table.at(position);
-        if entry.bytes() <= COPIED_BYTES_MAX || !self.level().has(Feature::ChargedUndoSteps) {
+        if entry.bytes() <= COPIED_BYTES_MAX {
             return;
         }
         let Charge { start_bytes, logged_value_bytes: sum, .. } = self.undo.charge;
@@ -358,10 +357,9 @@ impl Keyspace {
         let entry = self.take_at(database, hash, position);
         let packs =
             self.undo.charge.removals >= REMOVALS_UNPACKED && entry.key.len() <= PACKED_BYTES_MAX;
-        let is_cheap = packs && self.level().has(Feature::CleanupScripts);
         let undo = &mut self.undo;
         undo.charge.removals += 1;
-        undo.charge.removal_bytes += if is_cheap { PACKED_KEY_BYTES } else { REMOVED_KEY_BYTES };
+        undo.charge.removal_bytes += if packs { PACKED_KEY_BYTES } else { REMOVED_KEY_BYTES };
         if let Some(compressed) = entry.value.view().compressed() {
             undo.charge.removal_bytes += COMPRESSED_KEY_BYTES + compressed.stored.len() / 4;
         }
@@ -519,7 +517,7 @@ impl Keyspace {
                 self.account.add(previous.size);
                 let later = mem::replace(&mut self.databases[database], *previous);
                 self.account.forget(later.size);
-                self.lazy_free.add_flushed(Some(later.table.into()), later.size.footprint);
+                self.lazy_free.add_flushed(Some(later.table.into()), later.size);
                 self.databases.find_fields_due();
             }
         }

@@ -3,7 +3,6 @@
 use crate::engine::keyspace::adaptive::{Adaptive, Population};
 use crate::engine::keyspace::sharing::{self, Turnover, UsageReport};
 use crate::engine::keyspace::{EntryRef, Keyspace};
-use crate::level::Feature;
 use crate::numbers::Millis;
 
 /// The adaptive clock also ticks with the log clock, so that a cache without insertions still
@@ -30,7 +29,9 @@ impl Keyspace {
 
     /// The mean size of a key, under an adaptive policy that considers sizes.
     pub(in crate::engine::keyspace) fn adaptive_key_bytes(&self) -> Option<usize> {
-        (self.usage.adaptive.is_some() && self.level().has(Feature::SizedEviction))
+        self.usage
+            .adaptive
+            .is_some()
             .then(|| (self.memory() / self.databases.key_count().max(1)).max(1))
     }
 

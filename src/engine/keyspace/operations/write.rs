@@ -458,7 +458,7 @@ impl Keyspace {
         self.touch_at(database, hash, position);
         let home = &mut self.databases[database];
         let entry = home.table.at(position);
-        let (size, fields) = (entry.size(), entry.value.field_deadline());
+        let (size, fields) = (entry.footprint(), entry.value.field_deadline());
         self.usage.note_removal(database, hash, entry.usage());
         home.size -= size;
         self.account.forget(size);
@@ -596,7 +596,7 @@ impl Keyspace {
     /// Otherwise a read, which runs on one node only, would convert the value on that node alone.
     pub fn keep_forms(&mut self) {
         if self.encoding_limits.is_tight {
-            let encoding_limits = self.encoding_limits.at(self.level());
+            let encoding_limits = self.encoding_limits;
             if let Some(value) = self.open_value() {
                 value.limit_encoding(&encoding_limits);
             }

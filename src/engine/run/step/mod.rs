@@ -49,7 +49,7 @@ impl Engine {
             // A sealed copy is complete, and is not discarded.
             _ = self
                 .context(&mut reply, now_ms, &mut Random::new(0))
-                .change_shard(|state| shard::apply_at_level_5(state, &request));
+                .change_shard(|state| shard::apply_ignoring_layout(state, &request));
         }
         self.follow_own_changes();
     }

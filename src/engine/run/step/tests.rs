@@ -186,7 +186,7 @@ fn replicas_resynchronize_only_if_a_ttl_has_moved() {
 #[test]
 fn a_deadline_from_level_8_keeps_its_remaining_time() {
     let mut engine = engine();
-    engine.set_level(Level::from_hello(8));
+    engine.set_level(Level::LOWEST);
     run(&mut engine, "SET k v PXAT LATER");
     engine.set_level(Level::HIGHEST);
     step(&mut engine, Direction::Forward);

@@ -1,6 +1,6 @@
-//! Foreign rules name a command or category of Redis 8 or Valkey 9 that levels below 5 do not know.
-//! If Mayfly does not have it, they match nothing, but are stored, so that ACL LIST returns them
-//! and a denial still holds once the command exists.
+//! Foreign rules name a command or category of Redis 8 or Valkey 9 that Mayfly does not have, or
+//! once did not. For a missing one they match nothing, but are stored, so that ACL LIST returns
+//! them and a denial still holds once the command exists.
 //!
 //! All nodes must accept the same rules, so these released lists cannot grow. A rule for any other
 //! command is refused below that command's level.
@@ -50,7 +50,7 @@ fn is_command(name: &[u8]) -> bool {
 }
 
 impl Seed {
-    /// The same permissions, in rules that a cluster below level 5 accepts.
+    /// The same permissions, without foreign rules.
     pub(crate) fn without_foreign_rules(mut self) -> Self {
         for (_, rules) in &mut self.users {
             let borrowed: Vec<&[u8]> = rules.iter().map(Vec::as_slice).collect();
@@ -72,8 +72,7 @@ fn filter_selector(rule: Vec<u8>) -> Vec<u8> {
 impl Acl {
     /// The users of `seed`, if these users differ from them only by lacking their foreign rules.
     ///
-    /// A new cluster starts at level 1, and must not wait for its users. It is therefore seeded
-    /// without the foreign rules, and again with them at level 5.
+    /// Version 0.8 seeds a new cluster without the foreign rules, and then again with them.
     pub(crate) fn completed_by(&self, seed: &Seed) -> Option<Self> {
         let state = |acl: &Self| (acl.to_seed(), acl.numbers(), acl.next_number);
         let partial = state(&Self::seed(&seed.clone().without_foreign_rules()).ok()?);
@@ -82,13 +81,7 @@ impl Acl {
 }
 
 #[test]
-fn the_commands_of_levels_5_and_6_are_foreign_and_older_ones_are_not() {
+fn the_released_lists_do_not_grow() {
     let lens = [CATEGORIES, MODULE_PREFIXES, COMMANDS].map(<[_]>::len);
     assert_eq!(lens, [9, 2, 19], "released nodes would refuse a rule with a new name");
-    for spec in crate::engine::command::table::all().filter(|it| it.level.number() <= 6) {
-        let is_new = spec.level > crate::level::Level::FOURTH_RELEASE;
-        let is_foreign = is_foreign_rule(format!("-{}", spec.name).as_bytes());
-        // Mayfly's own commands are in no other server's ACL file.
-        assert!(is_foreign == is_new || spec.name.starts_with("raft."), "{}", spec.name);
-    }
 }

@@ -53,7 +53,6 @@ pub use selector::Selector;
 pub(crate) use user::{PasswordHash, hash_of};
 pub use user::{User, is_name};
 
-use databases::Databases;
 use table::Table;
 
 /// The user of clients that have not authenticated.
@@ -440,8 +439,7 @@ impl Acl {
         for ((name, rules), number) in seed.users.iter().zip(numbers) {
             let is_new = *number < next_number && (*number == 0) == (name == DEFAULT_USER);
             let mut user = User::new(name, *number, false);
-            let sound =
-                selector::rejoined(rules).iter().all(|rule| user.apply(rule, false).is_ok());
+            let sound = rules.iter().all(|rule| user.apply(rule, false).is_ok());
             if !is_new || !is_name(name) || !sound {
                 return None;
             }
@@ -505,11 +503,6 @@ pub fn command_rules(rules: &[&[u8]]) -> Vec<Vec<u8>> {
     let mut found = flattened(rules);
     found.retain(|rule| matches!(rule[..], [b'+' | b'-', ..]));
     found
-}
-
-/// Whether any of a user's rules, including those inside selectors, is a database rule.
-pub fn has_database_rule(rules: &[&[u8]]) -> bool {
-    flattened(rules).iter().any(|rule| Databases::parse(rule).is_some())
 }
 
 /// A user's rules, with each selector replaced by the rules inside it.

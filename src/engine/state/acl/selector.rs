@@ -7,11 +7,8 @@ use super::commands::{CommandSet, Named, category, find, full_name, ids_of_categ
 use super::databases::Databases;
 use super::ordered_map::OrderedMap;
 use super::{CallSite, Denial, RuleError, is_foreign_rule};
-use crate::engine::command::{
-    Channels, CommandId, Flags, KeyAccess, key_accesses, lookup, spec, used_keys,
-};
+use crate::engine::command::{Channels, CommandId, Flags, KeyAccess, lookup, spec, used_keys};
 use crate::glob::{covers, glob_match};
-use crate::level::Feature;
 
 /// The access permitted to keys that match a pattern.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,7 +107,7 @@ impl Selector {
             }
             [b'&', pattern @ ..] => self.add_channel(pattern)?,
             [sign @ (b'+' | b'-'), what @ ..] => match self.add_commands(*sign == b'+', what) {
-                // Level 5 stores `-command|suffix` for a command that it does not have.
+                // Users and backups may have `-command|suffix` from before the command existed.
                 Err(RuleError::Unknown)
                     if is_foreign_rule(rule)
                         && let Some((id, suffix)) = newer_command(what) =>
@@ -240,8 +237,7 @@ impl Selector {
             return Err((0, Denial::Command(full_name(id, argv))));
         }
         if !self.all_keys {
-            let find = if site.level.has(Feature::Redis8) { used_keys } else { key_accesses };
-            for (at, access) in find(spec, argv) {
+            for (at, access) in used_keys(spec, argv) {
                 if !self.allows_key(argv[at], access) {
                     return Err((at, Denial::Key(argv[at])));
                 }
@@ -363,39 +359,12 @@ fn has_first_argument(what: &[u8]) -> bool {
     matches!(command, Some(Named::Command(id)) if spec(id).shown_subcommands().is_empty())
 }
 
-/// Splits `command|suffix`, if the command is newer than foreign rules are.
+/// Splits `command|suffix`, if the command is newer than foreign rules are. BLMOVEM is the first.
 fn newer_command(what: &[u8]) -> Option<(CommandId, &[u8])> {
     let bar = what.iter().position(|byte| *byte == b'|')?;
-    let id =
-        lookup(&what[..bar]).filter(|id| spec(*id).level > Feature::ForeignAclRules.level())?;
+    let first = lookup(b"blmovem")?;
+    let id = lookup(&what[..bar]).filter(|id| id.0 >= first.0)?;
     Some((id, &what[bar + 1..]))
-}
-
-/// Repairs snapshot rules that a node of level 3 or below split at spaces. This is best effort:
-/// after a first-argument rule, a token that cannot be the next rule is treated as part of that
-/// argument. Rules that were not split are returned unchanged.
-pub fn rejoined(rules: &[Vec<u8>]) -> Vec<Vec<u8>> {
-    let mut joined: Vec<Vec<u8>> = Vec::new();
-    let mut follows_argument = false;
-    for arg in rules {
-        let is_rule = || match &arg[..] {
-            [b'(', .., b')'] => arg.contains(&b' '),
-            [b'+' | b'-', what @ ..] => what != b"@all" && Selector::new(false).apply(arg).is_ok(),
-            _ => false,
-        };
-        match joined.last_mut() {
-            Some(last) if follows_argument && !is_rule() => {
-                last.push(b' ');
-                last.extend_from_slice(arg);
-            }
-            _ => {
-                follows_argument = matches!(&arg[..], [b'+', what @ ..]
-                    if what.contains(&b'|') && find(what).is_none());
-                joined.push(arg.clone());
-            }
-        }
-    }
-    joined
 }
 
 /// Parses the permission letters of `%RW~pattern`. At least one is required.

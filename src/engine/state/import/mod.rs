@@ -37,7 +37,7 @@ pub struct Import {
     pub(crate) fence: Fence,
 }
 
-/// Releases before level 5 compare this digest, and have no upstreams.
+/// Part of the digest, so a change needs a level.
 impl Hash for Import {
     fn hash<H: Hasher>(&self, state: &mut H) {
         let Self { source, epoch, session, reached, progress, upstreams, is_complete, fence } =

@@ -1,7 +1,7 @@
 //! Metadata: the replicated state other than keys and values, and its share of the memory.
 //!
 //! Each [`Kind`] has a *footprint*, an estimate of its real size that depends only on its content.
-//! From level 5, footprints are limited in two ways:
+//! Footprints are limited in two ways:
 //!
 //! - Each kind has a quota, so that a leak of one cannot disable the others, and so that a snapshot
 //!   can copy it at once. While growth is refused, only a part of each quota can be used.
@@ -12,7 +12,6 @@
 
 use super::replicated::Replicated;
 use crate::engine::base::pools::{Kind, Pools};
-use crate::level::Feature;
 
 impl Replicated {
     #[inline]
@@ -30,14 +29,13 @@ impl Replicated {
         }
     }
 
-    /// The footprint of all metadata, at any level.
+    /// The footprint of all metadata.
     #[inline]
     pub(crate) fn metadata_bytes(&self) -> usize {
         // These need no quota, since the size of an import's source bounds them.
         let upstreams = self.import.upstreams().iter();
-        let counted = upstreams.filter(|_| self.level.has(Feature::CountedUpstreams));
         Kind::ALL.into_iter().map(|kind| self.footprint_of(kind)).sum::<usize>()
-            + counted.map(|it| it.footprint()).sum::<usize>()
+            + upstreams.map(|it| it.footprint()).sum::<usize>()
             + self.import.fence.footprint()
             + self.sharding.sessions.footprint()
     }

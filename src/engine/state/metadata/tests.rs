@@ -1,7 +1,6 @@
 use super::*;
 use crate::engine::Engine;
 use crate::engine::testing::{engine, send, words};
-use crate::level::Level;
 use crate::sys::counting::{heap_bytes, take_largest};
 
 const POOLS: Pools = Pools::of(128 << 20);
@@ -35,7 +34,7 @@ fn eval(engine: &mut Engine, script: &str) -> String {
 }
 
 #[test]
-fn each_kind_stops_at_its_quota_from_level_5() {
+fn each_kind_stops_at_its_quota() {
     let library = "FUNCTION LOAD \"#!lua name={}\\nredis.register_function('{}', function() end)\"";
     let mut engine = small();
     for (kind, line) in [
@@ -48,10 +47,6 @@ fn each_kind_stops_at_its_quota_from_level_5() {
     ] {
         assert_eq!(repeat(&mut engine, line), Some(format!("-{}\r\n", kind.refusal())));
         assert!(engine.footprint_of(kind) > POOLS.quota(kind) / 10 * 9, "{kind:?}");
-        let mut older = small();
-        older.set_level(Level::FOURTH_RELEASE);
-        assert_eq!(repeat(&mut older, line), None);
-        assert!(older.exceeds_quotas(POOLS) && older.keyspace.ceiling().deduction == 0);
     }
     succeeds(&mut engine, &format!("LOCK l{}2 owner 9999", "n".repeat(20_000)));
 }
@@ -152,8 +147,6 @@ fn lua_memory_follows_the_headroom_whatever_a_node_has_cached() {
         assert_eq!(eval(&mut engine, &script), reply);
         let garbage = "for i = 1, 3e4 do local s = ('x'):rep(1e3) .. i end return 1";
         assert_eq!(eval(&mut engine, garbage), ":1\r\n");
-        engine.set_level(Level::FOURTH_RELEASE);
-        assert!(!eval(&mut engine, &script).starts_with('-'));
     }
 }
 
@@ -175,36 +168,30 @@ fn a_large_request_leaves_no_large_buffer_behind() {
 }
 
 #[test]
-fn the_sources_of_an_import_count_from_level_6() {
+fn the_sources_of_an_import_count() {
     use crate::engine::state::import::{Import, Origin, Reached, Upstream};
 
     let origin = Origin { slots: Default::default(), nodes: vec!["a".repeat(200); 64] };
     let upstream =
         Upstream { origin, session: 0, units: 0, reached: Reached::default(), is_linked: false };
-    let [old, new] = [5, 6].map(|level| {
-        let mut engine = Engine::new(1);
-        engine.set_level(Level::from_hello(level));
-        let before = engine.metadata_bytes();
-        engine.set_import(Import::default().with_upstreams(vec![upstream.clone()], false));
-        engine.metadata_bytes() - before
-    });
-    assert!(old == 0 && new > 64 * 200, "{old}, {new}");
+    let mut engine = Engine::new(1);
+    let before = engine.metadata_bytes();
+    engine.set_import(Import::default().with_upstreams(vec![upstream.clone()], false));
+    assert!(engine.metadata_bytes() - before > 64 * 200);
 }
 
 #[test]
 fn every_client_of_three_small_nodes_can_block() {
-    let blocked = |level, maxmemory: usize, is_short: u8| {
+    let blocked = |maxmemory: usize, is_short: u8| {
         let mut engine = engine();
-        engine.set_level(level);
         succeeds(&mut engine, "SET k v");
         succeeds(&mut engine, &format!("RAFT.SETTING SET maxmemory {maxmemory}"));
         succeeds(&mut engine, &format!("RAFT.SETTING MEMORY {} {is_short}", 256 << 20));
         let block = |it| send(&mut engine, it, &words(&format!("BLPOP replies:{it:020} 0")));
         (2..60_000).map(block).take_while(String::is_empty).count()
     };
-    assert!(blocked(Feature::DenseCaches.level(), 0, 0) < 10_000);
     for maxmemory in [0, 1] {
-        assert!((30_000..50_000).contains(&blocked(Level::HIGHEST, maxmemory, 0)));
+        assert!((30_000..50_000).contains(&blocked(maxmemory, 0)));
     }
-    assert!((9_900..15_000).contains(&blocked(Level::HIGHEST, 0, 1)));
+    assert!((9_900..15_000).contains(&blocked(0, 1)));
 }

@@ -21,7 +21,6 @@ use crate::engine::types::containers::chunk::Sharing;
 use crate::engine::types::containers::undo_log::UndoLog;
 use crate::engine::types::data_type::{CommandSink, DataType};
 use crate::engine::types::resume::Position;
-use crate::level::Feature;
 use crate::sys::prefetch_all;
 
 const TAG_BITS: u32 = 0;
@@ -40,7 +39,6 @@ const RDB_VERSION_OLDEST: u64 = 2;
 impl DataType for Bloom {
     const NAME: &'static str = "MBbloom--";
     const CODE: u8 = 7;
-    const FEATURE: Option<Feature> = Some(Feature::Bloom);
 
     /// Work on the whole value depends on its size, not on how many items it has.
     fn length(bloom: &Self) -> usize {

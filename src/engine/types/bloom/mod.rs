@@ -18,13 +18,11 @@ use self::layer::{Fields, ItemHash, Layer};
 use super::containers::undo_log::UndoLog;
 use crate::engine::base::heap::allocated;
 use crate::engine::types::containers::chunked_bytes::ChunkedBytes;
-use crate::level::{Feature, Level};
 
 /// The size of all layers together. Memory runs out long before.
 const BYTES_MAX: usize = (1 << 40) - 1;
 
-/// The most that RESTORE takes in one piece. Below level 6, an import cannot split a filter, so
-/// this limits every filter.
+/// The most that RESTORE takes in one piece.
 const PAYLOAD_BYTES_MAX: usize = 512 << 20;
 
 /// More than a filter can reach by halving its error rate.
@@ -109,17 +107,6 @@ impl Scaling {
 fn bytes_of(layers: &[Layer]) -> Option<usize> {
     let bytes = layers.iter().map(Layer::bytes).sum();
     ((1..=LAYERS_MAX).contains(&layers.len()) && bytes <= BYTES_MAX).then_some(bytes)
-}
-
-fn bytes_max(level: Level) -> usize {
-    if level.has(Feature::LargeFilters) { BYTES_MAX } else { PAYLOAD_BYTES_MAX }
-}
-
-impl Bloom {
-    /// Whether all nodes at this level can hold the filter.
-    pub(in crate::engine) fn fits(&self, level: Level) -> bool {
-        self.0.bits.len() <= bytes_max(level)
-    }
 }
 
 impl Filter {

@@ -11,7 +11,7 @@ use super::lookup::{Item, MemberIndex};
 use super::positions::{Bucket, POSITION_BYTES, Positions};
 use crate::engine::base::defrag::Defrag;
 use crate::engine::base::heap::allocated;
-use crate::engine::types::level_four::{self, Footprints};
+use crate::engine::types::level_four;
 use crate::sys::prefetch_start;
 
 const CHUNK_LEN: usize = 256;
@@ -35,19 +35,19 @@ pub(crate) trait Named: Clone {
 pub(crate) struct Indexed<T> {
     items: Column<T, CHUNK_LEN>,
     positions: Positions,
-    /// What level 4 counts, which every write to the collection reads.
-    at_level_four: usize,
+    /// The cap on the footprint, which every write to the collection reads.
+    footprint_max: usize,
 }
 
 impl<T: Named> Indexed<T> {
     /// The heap bytes, excluding what the items own.
     #[inline]
-    pub fn footprints(&self) -> Footprints {
+    pub fn footprint(&self) -> usize {
         let len = self.items.len();
         let in_last = len % CHUNK_LEN * size_of::<T>();
         let spare = allocated(in_last) - in_last;
         let real = DIRECTORY_BYTES + len * (size_of::<T>() + POSITION_BYTES) + spare;
-        Footprints::new(real, self.at_level_four)
+        real.min(self.footprint_max)
     }
 
     /// The position of the item with this name and hash.
@@ -67,7 +67,7 @@ impl<T: Named> Indexed<T> {
         let hash = item.hash();
         self.positions.push(self.positions.search(hash).vacancy(), hash, self.items.len());
         self.items.push(item);
-        self.at_level_four = level_four::table(self.items.len(), size_of::<T>());
+        self.footprint_max = level_four::table(self.items.len(), size_of::<T>());
     }
 
     /// Removes an item and moves the last one into its place.
@@ -78,7 +78,7 @@ impl<T: Named> Indexed<T> {
             mem::swap(&mut item, self.items.at_mut(index));
         }
         self.positions.remove(item.hash(), index, len);
-        self.at_level_four = level_four::table(len, size_of::<T>());
+        self.footprint_max = level_four::table(len, size_of::<T>());
         item
     }
 
@@ -114,7 +114,7 @@ impl<T: Named> Indexed<T> {
         let items = self.items.share(sharing, |chunk, sharing| {
             chunk.share(sharing, |items| chunk_bytes(items, T::footprint))
         });
-        Self { items, positions: Positions::default(), at_level_four: self.at_level_four }
+        Self { items, positions: Positions::default(), footprint_max: self.footprint_max }
     }
 
     /// See [`Column::release_before`].
@@ -143,8 +143,8 @@ impl<T: Named> Item for T {
 
 impl<T> Default for Indexed<T> {
     fn default() -> Self {
-        let at_level_four = level_four::table(0, size_of::<T>());
-        Self { items: Column::default(), positions: Positions::default(), at_level_four }
+        let footprint_max = level_four::table(0, size_of::<T>());
+        Self { items: Column::default(), positions: Positions::default(), footprint_max }
     }
 }
 

@@ -15,7 +15,6 @@ use crate::engine::types::encoding_limits::EncodingLimits;
 use crate::engine::types::expiring::read_deadline;
 use crate::engine::types::resume::{self, Position};
 use crate::engine::types::value::ValueRef;
-use crate::level::Feature;
 use crate::sys::prefetch_all;
 
 /// The bits of the record encoding: the hash is a table, and at least one field expires.
@@ -25,7 +24,6 @@ const EXPIRING: u8 = 2;
 impl DataType for Hash {
     const NAME: &'static str = "hash";
     const CODE: u8 = 3;
-    const FEATURE: Option<Feature> = None;
     const RDB_TYPES: &'static [u8] = &[
         kind::HASH,
         kind::HASH_ZIPMAP,
@@ -51,11 +49,6 @@ impl DataType for Hash {
     #[inline(always)]
     fn logical_bytes(hash: &Self) -> usize {
         hash.bytes()
-    }
-
-    #[inline(always)]
-    fn overcount(hash: &Self) -> usize {
-        hash.overcount()
     }
 
     fn digest(hash: &Self, state: &mut impl Hasher) {

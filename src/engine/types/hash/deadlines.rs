@@ -38,7 +38,7 @@ pub(super) struct FieldDeadlines {
     first_ms: Millis,
     /// The sum of the lengths of the fields.
     payload: usize,
-    /// What level 4 counts for them.
+    /// The same, each rounded to its size class.
     rounded_payload: usize,
 }
 

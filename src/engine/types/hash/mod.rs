@@ -151,16 +151,7 @@ impl Hash {
             Form::Table(table) if can_be_packed(table) => {
                 allocated(Pairs::size_of_table(table.iter(), table.deadline_count()))
             }
-            Form::Table(table) => table.footprints().footprint,
-        }
-    }
-
-    /// How much more than the footprint level 4 counts.
-    #[inline]
-    pub(in crate::engine) fn overcount(&self) -> usize {
-        match &self.form {
-            Form::Table(table) if !can_be_packed(table) => table.footprints().overcount,
-            _ => 0,
+            Form::Table(table) => table.footprint(),
         }
     }
 

@@ -10,7 +10,6 @@ use crate::engine::base::rdb::{
 use crate::engine::types::expiring::{checked_deadline, deadline_after, listed_deadline};
 use crate::engine::types::resume;
 use crate::engine::types::value::Value;
-use crate::level::{Feature, Level};
 use crate::numbers::Millis;
 
 pub const TOO_DISTANT: CommandError = CommandError::text(
@@ -18,11 +17,9 @@ pub const TOO_DISTANT: CommandError = CommandError::text(
 );
 
 /// Rejects a decoded value with a field TTL from Valkey that the cluster cannot store.
-pub fn check_field_deadlines(value: &Value, level: Level) -> Result<(), CommandError> {
+pub fn check_field_deadlines(value: &Value) -> Result<(), CommandError> {
     let Value::Hash(hash) = value else { return Ok(()) };
     match hash.expiring_fields().map(|(_, at_ms)| at_ms).max().unwrap_or(0) {
-        ..=FIELD_DEADLINE_MAX_MS => Ok(()),
-        _ if !level.has(Feature::Redis8) => Err(CommandError::text("ERR Bad data format")),
         FIELD_DEADLINE_LIMIT_MS.. => Err(TOO_DISTANT),
         _ => Ok(()),
     }

@@ -9,7 +9,7 @@ use crate::engine::base::defrag::Defrag;
 use crate::engine::types::containers::chunk::Sharing;
 use crate::engine::types::containers::lookup::{MemberIndex, hash_of};
 use crate::engine::types::containers::undo_log::UndoLog;
-use crate::engine::types::level_four::{self, Footprints};
+use crate::engine::types::level_four;
 use crate::numbers::Millis;
 
 /// The accounted size of a pair in the `hashtable` encoding, excluding its field and value.
@@ -23,8 +23,8 @@ const _: () = assert!(size_of::<Table>() <= BOX_BYTES);
 pub(super) struct Table {
     rows: Rows,
     deadlines: Option<Box<FieldDeadlines>>,
-    /// Every write to the hash reads these twice.
-    footprints: Footprints,
+    /// Every write to the hash reads this twice.
+    footprint: usize,
     pub undo_log: UndoLog<super::Hash>,
 }
 
@@ -50,18 +50,18 @@ impl Table {
 
     /// The heap bytes, including the box that holds the table.
     #[inline]
-    pub fn footprints(&self) -> Footprints {
-        self.footprints
+    pub fn footprint(&self) -> usize {
+        self.footprint
     }
 
     fn recount(&mut self) {
         let mut real = BOX_BYTES + self.rows.footprint();
-        let mut at_level_four = level_four::hash(self.len()) + self.rows.rounded_payload();
+        let mut cap = level_four::hash(self.len()) + self.rows.rounded_payload();
         if let Some(deadlines) = &self.deadlines {
             real += deadlines.footprint();
-            at_level_four += deadlines.level_four_footprint();
+            cap += deadlines.level_four_footprint();
         }
-        self.footprints = Footprints::new(real, at_level_four);
+        self.footprint = real.min(cap);
     }
 
     pub fn member_index(&self) -> &dyn MemberIndex {
@@ -89,7 +89,7 @@ impl Table {
         Box::new(Self {
             rows: self.rows.share(sharing, self.deadlines.is_some()),
             deadlines: self.deadlines.as_mut().map(|deadlines| deadlines.share(sharing)),
-            footprints: self.footprints,
+            footprint: self.footprint,
             undo_log: UndoLog::default(),
         })
     }

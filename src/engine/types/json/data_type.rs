@@ -22,7 +22,6 @@ use crate::engine::types::containers::chunk::Sharing;
 use crate::engine::types::containers::undo_log::UndoLog;
 use crate::engine::types::data_type::DataType;
 use crate::engine::types::resume::Position;
-use crate::level::Feature;
 use crate::sys::prefetch_start;
 
 /// The versions of the RDB encoding. Each is one string.
@@ -35,7 +34,6 @@ const BYTES_PER_ELEMENT: usize = 16;
 impl DataType for Json {
     const NAME: &'static str = "ReJSON-RL";
     const CODE: u8 = 6;
-    const FEATURE: Option<Feature> = Some(Feature::Json);
 
     fn length(json: &Self) -> usize {
         json.footprint().div_ceil(BYTES_PER_ELEMENT)

@@ -7,10 +7,11 @@
 pub(crate) enum Dialect {
     /// RFC 9535, with the extensions that do not contradict it.
     Standard,
-    /// RedisJSON 8.8 with ASCII patterns. Its charges for work and memory are frozen too.
-    Level5,
-    /// What another cluster or shard sends. At any level, that has the meaning of level 5.
+    /// What another cluster or shard sends: RedisJSON 8.8 with ASCII patterns.
     Mayfly,
+    /// Like `Mayfly`, but edits matches one by one, as a model for bulk edits.
+    #[cfg(test)]
+    SingleEdits,
     /// With the module's version, such as 20808 for 2.8.8.
     RedisJson(u32),
     ValkeyJson,
@@ -88,8 +89,8 @@ impl Dialect {
         !matches!(self, Self::Standard | Self::ValkeyJson)
     }
 
-    pub(super) fn has_level_5_paths(self) -> bool {
-        matches!(self, Self::Level5 | Self::Mayfly)
+    pub(super) fn has_ascii_paths(self) -> bool {
+        !matches!(self, Self::Standard | Self::RedisJson(_) | Self::ValkeyJson)
     }
 
     /// Whether it has the filter expressions of RedisJSON 8.10.

@@ -6,16 +6,12 @@ use std::cell::Cell;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::work::TOO_MUCH_WORK;
 
-/// The most steps of one command at level 5.
-const LEVEL_5_STEPS_MAX: u64 = 30_000_000;
-
 /// Bytes of text that are parsed or printed in a step.
 const TEXT_BYTES_PER_STEP: usize = 16;
 
 /// A limit that has been exceeded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Limit {
-    CommandWork,
     /// That of the command, script or transaction that the client has sent.
     RequestWork,
     Memory,
@@ -26,10 +22,6 @@ pub(super) enum Limit {
 impl From<Limit> for CommandError {
     fn from(limit: Limit) -> Self {
         match limit {
-            Limit::CommandWork => Self::text(
-                "ERR JSON command exceeds its work limit. Use a path that visits or changes fewer \
-                 values",
-            ),
             Limit::RequestWork => TOO_MUCH_WORK,
             Limit::Memory => Self::OverBudget,
             Limit::DocumentSize => Self::text("ERR JSON document would exceed 64 MiB"),
@@ -42,22 +34,13 @@ pub(super) struct Meter {
     steps: Cell<u64>,
     steps_max: u64,
     /// The limit that `steps_max` comes from.
-    work_limit: Limit,
     room: Cell<usize>,
 }
 
 impl Meter {
     /// Takes what the request has left. Its steps are `u64::MAX` if it must not be refused.
     pub fn new(steps_max: u64, room: usize) -> Self {
-        let work_limit = Limit::RequestWork;
-        Self { steps: Cell::new(0), steps_max, work_limit, room: Cell::new(room) }
-    }
-
-    pub fn for_level_5(self) -> Self {
-        match (LEVEL_5_STEPS_MAX..u64::MAX).contains(&self.steps_max) {
-            true => Self { steps_max: LEVEL_5_STEPS_MAX, work_limit: Limit::CommandWork, ..self },
-            false => self,
-        }
+        Self { steps: Cell::new(0), steps_max, room: Cell::new(room) }
     }
 
     pub fn unlimited() -> Self {
@@ -71,7 +54,7 @@ impl Meter {
     #[inline]
     pub fn spend(&self, steps: usize) -> Result<(), Limit> {
         self.steps.set(self.steps.get().saturating_add(steps as u64));
-        if self.steps.get() <= self.steps_max { Ok(()) } else { Err(self.work_limit) }
+        if self.steps.get() <= self.steps_max { Ok(()) } else { Err(Limit::RequestWork) }
     }
 
     #[inline]

@@ -6,7 +6,6 @@ use crate::engine::base::rdb::{Writer, close};
 use crate::engine::base::reply::Protocol::Resp2;
 use crate::engine::export::transfer::payload::read_argument;
 use crate::engine::testing::{advance, engine, replicate, run_words, walked};
-use crate::level::Level;
 use crate::random::Random;
 use crate::sys::counting::{heap_bytes, take_largest};
 
@@ -197,8 +196,6 @@ fn payloads_of_redis_are_restored() {
     let mut engine = engine();
     assert_eq!(restore(&mut engine, &dumped), OK);
     assert_eq!(call(&mut engine, "JSON.GET k"), REDIS_TEXT);
-    engine.set_level(Level::FOURTH_RELEASE);
-    assert_eq!(restore(&mut engine, &dumped), BAD_PAYLOAD);
 }
 
 #[test]

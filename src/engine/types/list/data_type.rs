@@ -12,7 +12,6 @@ use crate::engine::types::containers::chunk::Sharing;
 use crate::engine::types::containers::undo_log::UndoLog;
 use crate::engine::types::data_type::{CommandSink, DataType};
 use crate::engine::types::resume::Position;
-use crate::level::Feature;
 use crate::sys::prefetch_all;
 
 /// A quicklist node that holds one large element instead of a listpack.
@@ -22,7 +21,6 @@ const CHUNK_PACKED: u64 = 2;
 impl DataType for List {
     const NAME: &'static str = "list";
     const CODE: u8 = 1;
-    const FEATURE: Option<Feature> = None;
     const RDB_TYPES: &'static [u8] =
         &[kind::LIST, kind::LIST_ZIPLIST, kind::LIST_QUICKLIST, kind::LIST_QUICKLIST_2];
 

@@ -21,11 +21,10 @@ use crate::engine::types::expiring::{
 };
 use crate::engine::types::hash;
 use crate::engine::types::resume::{self, Position};
-use crate::level::Feature;
 use crate::numbers::Millis;
 use crate::sys::prefetch_all;
 
-/// By record encoding: the set's encoding, and whether it has had member TTLs (from level 4).
+/// By record encoding: the set's encoding, and whether it has had member TTLs.
 const ENCODINGS: [(SetEncoding, bool); 5] = [
     (SetEncoding::Intset, false),
     (SetEncoding::Listpack, false),
@@ -37,7 +36,6 @@ const ENCODINGS: [(SetEncoding, bool); 5] = [
 impl DataType for Set {
     const NAME: &'static str = "set";
     const CODE: u8 = 2;
-    const FEATURE: Option<Feature> = None;
     const RDB_TYPES: &'static [u8] = &[
         kind::SET,
         kind::SET_INTSET,
@@ -59,11 +57,6 @@ impl DataType for Set {
     #[inline(always)]
     fn logical_bytes(set: &Self) -> usize {
         set.bytes()
-    }
-
-    #[inline(always)]
-    fn overcount(set: &Self) -> usize {
-        if let Form::Large(large) = &set.form { large.footprints().overcount } else { 0 }
     }
 
     fn digest(set: &Self, state: &mut impl Hasher) {

@@ -8,7 +8,7 @@ use crate::engine::types::containers::chunk::Sharing;
 use crate::engine::types::containers::undo_log::UndoLog;
 use crate::engine::types::data_type::DataType;
 use crate::engine::types::hash::{self, Hash, HashEncoding, RowsDraft};
-use crate::engine::types::level_four::{self, Footprints};
+use crate::engine::types::level_four;
 
 /// The accounted size of a member, including up to [`INLINE_MAX`] bytes of it.
 const MEMBER_OVERHEAD_BYTES: usize = 40;
@@ -25,7 +25,7 @@ pub(super) struct Large {
     payload: usize,
     /// The same, each rounded to its size class.
     rounded_payload: usize,
-    footprints: Footprints,
+    footprint: usize,
     pub undo_log: UndoLog<Set>,
 }
 
@@ -45,22 +45,13 @@ impl Large {
     }
 
     #[inline]
-    pub fn footprints(&self) -> Footprints {
-        if !self.is_expiring {
-            return self.footprints;
-        }
-        self.footprints_with(self.fields.footprint() + self.fields.overcount())
-    }
-
-    /// The footprints, given what level 4 counts for the members.
-    #[inline]
-    fn footprints_with(&self, of_members: usize) -> Footprints {
-        Footprints::new(BOX_BYTES + self.fields.footprint(), level_four::SET_BYTES + of_members)
+    pub fn footprint(&self) -> usize {
+        if self.is_expiring { BOX_BYTES + self.fields.footprint() } else { self.footprint }
     }
 
     fn recount(&mut self) {
-        let of_members = level_four::set(self.fields.len()) + self.rounded_payload;
-        self.footprints = self.footprints_with(of_members);
+        let cap = level_four::SET_BYTES + level_four::set(self.fields.len()) + self.rounded_payload;
+        self.footprint = cap.min(BOX_BYTES + self.fields.footprint());
     }
 
     pub fn members<'a>(&self, pairs: hash::Iter<'a>) -> super::Iter<'a> {

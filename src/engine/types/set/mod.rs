@@ -118,7 +118,7 @@ impl Set {
     pub fn footprint(&self) -> usize {
         match &self.form {
             Form::Compact(compact) => compact.footprint(),
-            Form::Large(large) => large.footprints().footprint,
+            Form::Large(large) => large.footprint(),
         }
     }
 

@@ -16,13 +16,11 @@ use crate::engine::types::containers::undo_log::UndoLog;
 use crate::engine::types::data_type::{CommandSink, DataType};
 use crate::engine::types::encoding_limits::EncodingLimits;
 use crate::engine::types::resume::{self, Position};
-use crate::level::Feature;
 use crate::sys::prefetch_all;
 
 impl DataType for SortedSet {
     const NAME: &'static str = "zset";
     const CODE: u8 = 4;
-    const FEATURE: Option<Feature> = None;
     const RDB_TYPES: &'static [u8] =
         &[kind::ZSET, kind::ZSET_2, kind::ZSET_ZIPLIST, kind::ZSET_LISTPACK];
 
@@ -39,11 +37,6 @@ impl DataType for SortedSet {
     #[inline(always)]
     fn logical_bytes(set: &Self) -> usize {
         set.bytes()
-    }
-
-    #[inline(always)]
-    fn overcount(set: &Self) -> usize {
-        if let Form::Ordered(ordered) = &set.0 { ordered.overcount() } else { 0 }
     }
 
     fn digest(set: &Self, state: &mut impl Hasher) {

@@ -116,15 +116,7 @@ impl Ordered {
     pub(super) fn footprint(&self) -> usize {
         const BOX_BYTES: usize = 160;
         const { assert!(size_of::<Self>() <= BOX_BYTES) };
-        BOX_BYTES
-            + self.names.0.footprints().footprint
-            + self.member_footprint
-            + Order::footprint(self.len())
-    }
-
-    #[inline]
-    pub(super) fn overcount(&self) -> usize {
-        self.names.0.footprints().overcount
+        BOX_BYTES + self.names.0.footprint() + self.member_footprint + Order::footprint(self.len())
     }
 
     pub(super) fn member_index(&self) -> &dyn MemberIndex {

@@ -11,7 +11,6 @@ use crate::engine::types::containers::chunk::Sharing;
 use crate::engine::types::containers::undo_log::UndoLog;
 use crate::engine::types::data_type::{CommandSink, DataType};
 use crate::engine::types::resume::Position;
-use crate::level::Feature;
 
 /// The nodes of a tree can be relocated only by rebuilding it, which must fit in one step. Of
 /// larger groups and producers, only the groups' pending entries are relocated.
@@ -23,7 +22,6 @@ const PENDING_CURSOR: usize = usize::MAX / 2;
 impl DataType for Stream {
     const NAME: &'static str = "stream";
     const CODE: u8 = 5;
-    const FEATURE: Option<Feature> = None;
     const RDB_TYPES: &'static [u8] = &[
         kind::STREAM_LISTPACKS,
         kind::STREAM_LISTPACKS_2,

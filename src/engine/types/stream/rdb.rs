@@ -81,14 +81,14 @@ pub(super) fn write_listpacks(
     Continue(())
 }
 
-/// The payload in the format of Redis 7.0, or if it `may_be_newer`, in the oldest one that has room
-/// for the stream's active times and producers.
-pub(in crate::engine) fn dump(stream: &Stream, may_be_newer: bool) -> Vec<u8> {
+/// The payload in the format of Redis 7.0, or in the oldest one that has room for the stream's
+/// active times and producers.
+pub(in crate::engine) fn dump(stream: &Stream) -> Vec<u8> {
     let mut consumers = stream.groups.values().flat_map(Group::consumers);
-    let producers = stream.producers.as_ref().filter(|_| may_be_newer);
+    let producers = stream.producers.as_ref();
     let (kind, version) = if producers.is_some() {
         (kind::STREAM_LISTPACKS_4, VERSION_PRODUCERS)
-    } else if may_be_newer && consumers.any(|(_, it)| it.active_ms != Some(it.seen_ms)) {
+    } else if consumers.any(|(_, it)| it.active_ms != Some(it.seen_ms)) {
         (kind::STREAM_LISTPACKS_3, VERSION_ACTIVE_TIMES)
     } else {
         (kind::STREAM_LISTPACKS_2, VERSION)

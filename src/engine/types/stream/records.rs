@@ -80,7 +80,7 @@ pub(super) fn write(out: &mut impl ItemSink, stream: &Stream, next: &mut Positio
 fn write_entries(out: &mut impl ItemSink, stream: &Stream, next: &mut Position) -> Flow {
     let (mut rest, mut fields) = (stream.log.range(next.id, StreamId::MAX), Vec::new());
     loop {
-        while out.has_stream_runs()
+        while out.is_snapshot()
             && let Some((first, run)) = rest.next_run()
         {
             next.id = first;
@@ -106,7 +106,7 @@ fn write_producers(out: &mut impl ItemSink, producers: &Producers, next: &mut Po
     for (id, sent) in producers.entries_from(next.id) {
         next.id = id;
         let [a, b, c, d] = words_of(id);
-        let may_refer = out.is_linear() && sent.producer.len() > size_of::<StreamId>();
+        let may_refer = out.is_snapshot() && sent.producer.len() > size_of::<StreamId>();
         let oldest = may_refer.then(|| producers.oldest_of(&sent.producer)).flatten();
         match oldest.filter(|oldest| *oldest < id).map(words_of) {
             Some([e, f, g, h]) => {
@@ -204,7 +204,6 @@ impl Reader<'_> {
         match StreamItem::from_word(words.word()?).ok_or(Malformed::Value)? {
             StreamItem::Entry => self.read_entries(words).map(|()| true),
             StreamItem::Run => {
-                require(words.has_stream_runs)?;
                 let (base, common, entries) = (read_id(words)?, words.bytes()?, words.bytes()?);
                 Ok(self.stream.log.append_run(Run { base, common, entries }))
             }
@@ -276,14 +275,4 @@ fn known(number: u64) -> Option<u64> {
 #[inline]
 fn read_id(words: &mut Words<'_>) -> Result<StreamId, Malformed> {
     Ok(StreamId { ms: words.number()?, seq: words.number()? })
-}
-
-#[test]
-fn a_run_is_refused_below_its_level() {
-    let shape = [StreamItem::Run as u32].map(Into::into);
-    let read = |has_stream_runs| {
-        read(&mut Stream::default(), 1, &mut Words { shape: &shape, blob: &[], has_stream_runs })
-    };
-    // With the level, the reader continues, and finds the item incomplete.
-    assert_eq!([false, true].map(read), [Err(Malformed::Value), Err(Malformed::Shape)]);
 }

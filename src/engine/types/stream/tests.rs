@@ -66,6 +66,6 @@ fn a_payload_is_the_same_in_one_pass_and_in_steps() {
         while !Stream::write_rdb_items(&stream, &mut out, &mut next, 0) {}
         let read = rdb::read(&mut Input::new(&out.bytes[1..]), out.bytes[0]).unwrap();
         assert_eq!(digest_of(&read), digest_of(&stream));
-        assert_eq!(rdb::dump(&stream, false), close(out.bytes, VERSION));
+        assert_eq!(rdb::dump(&stream), close(out.bytes, VERSION));
     }
 }

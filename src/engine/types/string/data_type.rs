@@ -12,7 +12,6 @@ use crate::engine::types::containers::chunk::Sharing;
 use crate::engine::types::containers::page::Buffer;
 use crate::engine::types::data_type::DataType;
 use crate::engine::types::resume::Position;
-use crate::level::Feature;
 
 /// The record encoding of a string that has been changed in place.
 const GROWING: u8 = 1;
@@ -20,7 +19,6 @@ const GROWING: u8 = 1;
 impl DataType for StringValue {
     const NAME: &'static str = "string";
     const CODE: u8 = 0;
-    const FEATURE: Option<Feature> = None;
     const RDB_TYPES: &'static [u8] = &[kind::STRING];
 
     #[inline]

@@ -8,7 +8,6 @@ use super::free::{free_bytes, lendable_bytes};
 use super::{COMMAND_GROWTH_BYTES, SHORT_REPLY_BYTES};
 use crate::engine::handlers::Context;
 use crate::engine::keyspace::Keyspace;
-use crate::level::Feature;
 
 /// Lua 5.1 keeps some sizes in 32-bit integers.
 const BYTES_MAX: usize = 1 << 30;
@@ -38,8 +37,7 @@ impl CleanupBudget {
         let (pools, start_bytes) = (keyspace.pools()?, checkpoints.budget()?.start_bytes);
         // A worker records its result before it reads the list of old jobs.
         let growth_max = if checkpoints.failure().is_none() { pools.grace() } else { 0 };
-        let applies = context.level.has(Feature::CleanupScripts)
-            && checkpoints.depth() == 1
+        let applies = checkpoints.depth() == 1
             && keyspace.memory() < start_bytes + growth_max
             && !keyspace.ceiling().is_any_voter_leaking();
         // Listing the smallest keys takes about three times their size.

@@ -9,7 +9,7 @@
 //!   (`cleanup`).
 //! - Near the memory ceiling, commands that add data are rejected. This limits what a
 //!   pipeline can add. A cache evicts instead.
-//! - From level 5, a command without the `denyoom` flag that is about to add data calls
+//! - A command without the `denyoom` flag that is about to add data calls
 //!   [`Context::check_growth`]. The conformance test finds those that do not.
 //!
 //! A request must fit beside the present data, because the memory of evicted keys does not return
@@ -38,7 +38,6 @@ use crate::engine::keyspace::Place;
 use crate::engine::state::locks::Locks;
 use crate::engine::types::string::CHUNKED_LEN_MIN;
 use crate::engine::types::value::ValueRef;
-use crate::level::{Feature, Level};
 use crate::limits::{
     COMMAND_GROWTH_BYTES, HEADROOM_BYTES_MIN, REPLY_UNCHECKED_BYTES, REQUEST_HEADROOM_SHARE,
     REQUEST_OVERSHOOT_BYTES_MIN, REQUEST_OVERSHOOT_SHARE, SHORT_REPLY_BYTES,
@@ -116,14 +115,7 @@ pub(in crate::engine) struct Budget {
 
 impl Budget {
     #[inline]
-    pub fn new(keyspace: &Keyspace, level: Level) -> Self {
-        if !level.has(Feature::Budgets) {
-            return Self {
-                data_bytes_max: usize::MAX,
-                held_bytes_max: usize::MAX,
-                ..Self::default()
-            };
-        }
+    pub fn new(keyspace: &Keyspace) -> Self {
         let (ceiling, start) = (keyspace.ceiling(), keyspace.memory());
         let held_bytes_max = start.saturating_add(request_share(keyspace));
         if keyspace.can_make_room() {
@@ -136,19 +128,15 @@ impl Budget {
             };
         }
         let by_maxmemory = keyspace.maxmemory().map_or(usize::MAX, |maxmemory| {
-            let overshoot = overshoot_of(maxmemory);
-            match level.has(Feature::CountedState) {
-                // Scripts that may run above `maxmemory` share one overshoot.
-                true => maxmemory.saturating_add(overshoot).max(start),
-                false => maxmemory.max(start).saturating_add(overshoot),
-            }
+            // Scripts that may run above `maxmemory` share one overshoot.
+            maxmemory.saturating_add(overshoot_of(maxmemory)).max(start)
         });
         // Always allow a request that does not grow the data: it may be the one that frees memory.
         let by_ceiling = match ceiling.is_any_voter_short() {
             true => start,
             false => keyspace.full_bytes().max(start),
         };
-        let draining = by_ceiling.max(start + drain_allowance(keyspace, level));
+        let draining = by_ceiling.max(start + drain_allowance(keyspace));
         let [data_bytes_max, draining] = [by_ceiling, draining].map(|it| it.min(by_maxmemory));
         Self {
             data_bytes_max,
@@ -206,10 +194,9 @@ pub(super) fn overshoot_of(limit: usize) -> usize {
 /// What a request may add to a full store, so that a worker can note the job that it has taken.
 /// While a voter is short of memory, all such requests together must fit into its margin.
 #[inline]
-fn drain_allowance(keyspace: &Keyspace, level: Level) -> usize {
+fn drain_allowance(keyspace: &Keyspace) -> usize {
     let (full, bytes) = (keyspace.full_bytes(), keyspace.memory());
-    let pools = keyspace.pools().filter(|_| level.has(Feature::DrainingScripts));
-    let is_about_full = pools.is_some_and(|it| {
+    let is_about_full = keyspace.pools().is_some_and(|it| {
         bytes + it.margin() as usize * 3 / 4 >= full && bytes <= full.saturating_add(it.grace())
     });
     if is_about_full { COMMAND_GROWTH_BYTES } else { 0 }
@@ -220,9 +207,9 @@ fn drain_allowance(keyspace: &Keyspace, level: Level) -> usize {
 #[inline]
 pub(in crate::engine) fn unused_bytes(keyspace: &Keyspace, data_bytes: usize) -> usize {
     let ceiling = keyspace.ceiling();
-    match keyspace.level().has(Feature::CleanupScripts) && !ceiling.is_any_voter_short() {
-        true => ceiling.store_bytes().saturating_sub(data_bytes + data_bytes / 16),
-        false => 0,
+    match ceiling.is_any_voter_short() {
+        true => 0,
+        false => ceiling.store_bytes().saturating_sub(data_bytes + data_bytes / 16),
     }
 }
 
@@ -268,7 +255,7 @@ impl Context<'_> {
         &self,
         commands: impl Iterator<Item = Command<'b>> + Clone,
     ) -> Budget {
-        let (budget, end) = (Budget::new(self.keyspace, self.level), self.entry.reserved_end);
+        let (budget, end) = (Budget::new(self.keyspace), self.entry.reserved_end);
         if end <= budget.start_bytes || commands.clone().any(|it| spec(it.id).runs_script()) {
             return budget;
         }
@@ -322,11 +309,9 @@ impl Context<'_> {
         };
         let limit = keyspace.full_bytes().min(keyspace.maxmemory().unwrap_or(usize::MAX));
         let extra = keyspace.pools().map_or(0, |it| (limit / 16).min(it.margin() as usize / 3));
-        let fits = self.level.has(Feature::ValuesInParts)
-            && keyspace.memory().saturating_sub(limit) <= extra
+        let fits = keyspace.memory().saturating_sub(limit) <= extra
             && !database_limit::is_exhausted(keyspace, self.database)
-            && (!keyspace.ceiling().is_any_voter_short()
-                || drain_allowance(keyspace, self.level) > 0);
+            && (!keyspace.ceiling().is_any_voter_short() || drain_allowance(keyspace) > 0);
         if fits { Ok(()) } else { Err(refusal) }
     }
 
@@ -375,14 +360,10 @@ impl Context<'_> {
     }
 
     fn reply_bytes_max(&self, data_bytes: usize) -> Option<usize> {
-        let applies = self.level.has(Feature::BoundedPops) && !self.request.is_imported;
-        let pools = self.keyspace.pools().filter(|_| applies)?;
+        let pools = self.keyspace.pools().filter(|_| !self.request.is_imported)?;
         let unused = unused_bytes(self.keyspace, data_bytes);
         // A reply is copied as it grows.
-        let of_unused = match self.level.has(Feature::WiderBudgets) {
-            true => (unused / 2).saturating_sub(REPLY_UNCHECKED_BYTES).max(unused / 3),
-            false => unused / 3,
-        };
+        let of_unused = (unused / 2).saturating_sub(REPLY_UNCHECKED_BYTES).max(unused / 3);
         Some(pools.grace().max(headroom_at(self.keyspace, data_bytes) / 2).max(of_unused))
     }
 
@@ -390,7 +371,7 @@ impl Context<'_> {
     /// is not free yet, so this goes by the size of the data at its start.
     pub(in crate::engine) fn result_room(&self) -> usize {
         let checkpoints = &self.entry.checkpoints;
-        let budget = checkpoints.budget().filter(|_| self.level.has(Feature::BoundedResults));
+        let budget = checkpoints.budget();
         let data_bytes = budget.map(|it| it.start_bytes.max(self.keyspace.memory()));
         let bytes_max = data_bytes.and_then(|bytes| self.reply_bytes_max(bytes));
         bytes_max.unwrap_or(usize::MAX).saturating_sub(checkpoints.result_bytes)
@@ -467,8 +448,7 @@ impl Context<'_> {
             Some(_) => return Ok(()),
             None => (0, false),
         };
-        let is_chunked =
-            is_growing && len >= CHUNKED_LEN_MIN && self.level.has(Feature::ChunkedStrings);
+        let is_chunked = is_growing && len >= CHUNKED_LEN_MIN;
         match end(len).max(len) {
             end if end <= COMMAND_GROWTH_BYTES || (end == len && is_growing) => Ok(()),
             end if is_chunked => self.room().check(end - len),

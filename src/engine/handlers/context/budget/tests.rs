@@ -13,7 +13,6 @@ use crate::engine::testing::{
     advance, check, check_all, engine, exec, run_batch, run_line, run_words, transaction, walked,
     words,
 };
-use crate::level::Level;
 use crate::numbers::MemberId;
 
 const OK: &str = "+OK\r\n";
@@ -141,13 +140,9 @@ fn replaced_values_count_while_the_undo_log_keeps_them() {
 }
 
 #[test]
-fn a_bulk_load_has_the_budget_of_one_command_from_level_7() {
-    let sixth = crate::level::Feature::DenseCaches.level();
-    for (level, megabytes, fits) in
-        [(sixth, 8, false), (Level::HIGHEST, 8, true), (Level::HIGHEST, 16, false)]
-    {
+fn a_bulk_load_has_the_budget_of_one_command() {
+    for (megabytes, fits) in [(8, true), (16, false)] {
         let mut engine = small();
-        engine.set_level(level);
         let set = |key| [words(&format!("SET {key}")), vec![vec![b'v'; 4000]]].concat();
         let load = transaction(&Vec::from_iter((0..250 * megabytes).map(set)));
         assert_eq!(run_batch(&mut engine, &load, ReplyBound::None) != aborted(), fits);
@@ -156,20 +151,17 @@ fn a_bulk_load_has_the_budget_of_one_command_from_level_7() {
 }
 
 #[test]
-fn maxmemory_bounds_scripts_and_transactions_from_level_4() {
+fn maxmemory_bounds_scripts_and_transactions() {
     let lines = ["SET a 1", "SETBIT k1 100000000 1", "SETBIT k2 100000000 1"];
     let script = "for i = 1, 2 do redis.call('SETBIT', i, 1e8, 1) end";
-    for (level, is_bounded) in [(Level::HIGHEST, true), (Level::THIRD_RELEASE, false)] {
-        let mut engine = engine();
-        engine.set_level(level);
-        check(&mut engine, "RAFT.SETTING SET maxmemory 1mb", OK);
-        assert_eq!(exec(&mut engine, &lines) == aborted(), is_bounded);
-        assert_eq!(engine.keyspace.memory() == 0, is_bounded);
-        check(&mut engine, "FLUSHALL", OK);
-        assert_eq!(eval(&mut engine, script).starts_with(SCRIPT_OVER_BUDGET), is_bounded);
-        check(&mut engine, "FLUSHALL", OK);
-        assert_eq!(exec(&mut engine, &lines[..2]), "*2\r\n+OK\r\n:0\r\n", "it may overshoot");
-    }
+    let mut engine = engine();
+    check(&mut engine, "RAFT.SETTING SET maxmemory 1mb", OK);
+    assert_eq!(exec(&mut engine, &lines), aborted());
+    assert_eq!(engine.keyspace.memory(), 0);
+    check(&mut engine, "FLUSHALL", OK);
+    assert!(eval(&mut engine, script).starts_with(SCRIPT_OVER_BUDGET));
+    check(&mut engine, "FLUSHALL", OK);
+    assert_eq!(exec(&mut engine, &lines[..2]), "*2\r\n+OK\r\n:0\r\n", "it may overshoot");
 }
 
 #[test]
@@ -218,17 +210,6 @@ fn a_voter_that_is_short_of_memory_stops_the_growth_that_eviction_cannot_offset(
 }
 
 #[test]
-fn at_level_4_a_voter_that_is_short_of_memory_stops_only_scripts() {
-    let mut engine = small();
-    engine.set_level(Level::FOURTH_RELEASE);
-    let script = "return redis.call('INCR', 'n')";
-    report(&mut engine, 2, 1024, true);
-    assert!(eval(&mut engine, script).starts_with(SCRIPT_OVER_BUDGET));
-    check(&mut engine, "SET n 1", OK);
-    assert_eq!(eval(&mut engine, script), ":2\r\n");
-}
-
-#[test]
 fn data_that_cannot_be_evicted_leaves_room_for_the_process() {
     for (policy, megabytes) in [("noeviction", 72), ("volatile-lru", 38)] {
         let mut engine = engine();
@@ -248,8 +229,6 @@ fn the_ceiling_follows_the_members() {
     assert_eq!(engine.keyspace.ceiling().bytes(), Some(64 << 20));
     engine.keep_members(|member| member == MemberId(2));
     assert_eq!(engine.keyspace.ceiling().bytes(), Some(1 << 30));
-    engine.set_level(Level::THIRD_RELEASE);
-    check(&mut engine, "RAFT.SETTING MEMORY 1 0", "-ERR syntax error\r\n");
 }
 
 #[test]
@@ -562,7 +541,7 @@ fn a_large_cache_is_dense_and_keeps_its_headroom() {
 }
 
 #[test]
-fn a_backlog_of_a_quarter_of_the_memory_can_be_taken_at_once_from_level_7() {
+fn a_backlog_of_a_quarter_of_the_memory_can_be_taken_at_once() {
     for lines in [&["LRANGE l 0 -1", "DEL l"][..], &["LPOP l 1000"]] {
         let mut engine = engine();
         eval(
@@ -570,9 +549,6 @@ fn a_backlog_of_a_quarter_of_the_memory_can_be_taken_at_once_from_level_7() {
             "local v = ('x'):rep(1e6) for _ = 1, 60 do redis.call('RPUSH', 'l', v) end",
         );
         report(&mut engine, 1, 256, false);
-        engine.set_level(crate::level::Feature::BoundedResults.level());
-        assert!(exec(&mut engine, lines).contains("OOM"));
-        engine.set_level(Level::HIGHEST);
         assert!(exec(&mut engine, lines).len() > 60_000_000 && engine.keyspace.is_empty(0));
     }
 }

@@ -54,7 +54,7 @@ pub(in crate::engine) struct NodeMemory {
 }
 
 impl NodeMemory {
-    /// Ignores a change in size that no request has caused: a snapshot, or a new level's account.
+    /// Ignores the change in size that a snapshot has caused.
     pub fn reset(&mut self, keyspace: &Keyspace) {
         (self.held_bytes, self.added_bytes) = (keyspace.memory(), 0);
     }

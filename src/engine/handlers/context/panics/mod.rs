@@ -15,7 +15,6 @@ use crate::engine::command::batch::Command;
 use crate::engine::command::spec;
 use crate::engine::handlers::Context;
 use crate::engine::handlers::context::rollback::Failure;
-use crate::level::Feature;
 
 /// How many panics are kept until the node logs them. Further ones are only counted.
 const UNLOGGED_MAX: usize = 16;
@@ -92,9 +91,7 @@ impl Context<'_> {
     }
 
     pub(in crate::engine) fn count_panic_in_write(&mut self) {
-        if self.level.has(Feature::Budgets) {
-            *self.replicated.write_panics += 1;
-        }
+        *self.replicated.write_panics += 1;
     }
 }
 

@@ -10,7 +10,6 @@
 
 use crate::engine::base::reply::Reply;
 use crate::engine::handlers::Context;
-use crate::level::Feature;
 
 /// The node's part of the script clock. Times are microseconds since the Unix epoch.
 #[derive(Default)]
@@ -26,9 +25,6 @@ impl Context<'_> {
     /// The time for the running script.
     pub(in crate::engine) fn script_time(&self) -> u64 {
         let start = self.now_ms.saturating_mul(1000);
-        if !self.level.has(Feature::ScriptResults) {
-            return start;
-        }
         let clock = &*self.local.script_clock;
         let micros = match (clock.entry_micros, clock.wall_clock) {
             (Some(micros), _) => micros.into(),
@@ -47,7 +43,7 @@ impl Context<'_> {
     /// kill it, for example. In the log, such a script always counts as having called it.
     #[inline]
     pub(in crate::engine) fn advance_script_time(&mut self, seen: Option<u64>, may_diverge: bool) {
-        if (seen.is_none() && !may_diverge) || !self.level.has(Feature::ScriptResults) {
+        if seen.is_none() && !may_diverge {
             return;
         }
         if self.runs_on_all_nodes() {

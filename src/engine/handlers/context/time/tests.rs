@@ -1,7 +1,6 @@
 use crate::engine::Engine;
 use crate::engine::base::reply::Protocol;
 use crate::engine::testing::{START_MS, advance, check, engine, run_line};
-use crate::level::Level;
 use crate::numbers::MemberId;
 
 /// The microseconds since the start that a script sees in its second call of TIME.
@@ -58,13 +57,4 @@ fn only_scripts_that_may_diverge_advance_the_time_without_reading_it() {
         check(&mut engine, line, "$-1\r\n");
         assert_eq!(time(&mut engine, "EVAL"), expected, "{line}");
     }
-}
-
-#[test]
-fn time_has_whole_milliseconds_below_level_5() {
-    let mut engine = engine();
-    engine.set_level(Level::FOURTH_RELEASE);
-    begin_batch(&mut engine, 1, 300);
-    assert_eq!(["EVAL", "EVAL_RO", "EVAL"].map(|it| time(&mut engine, it)), [1000; 3]);
-    assert_eq!(engine.last_script_time, 0);
 }

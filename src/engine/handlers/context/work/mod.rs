@@ -14,7 +14,6 @@ use crate::engine::base::settings::SettingKey;
 use crate::engine::base::work::{Matcher, Scope, TOO_MUCH_WORK};
 use crate::engine::command::Cost;
 use crate::engine::handlers::Context;
-use crate::level::Feature;
 use crate::limits::REQUEST_STEPS_MAX;
 
 impl Context<'_> {
@@ -23,8 +22,7 @@ impl Context<'_> {
     pub(in crate::engine) fn work_left(&self) -> u64 {
         // An imported command has already run on the source, and a retried one has already been
         // admitted.
-        if !self.level.has(Feature::WorkLimits) || self.request.is_imported || self.request.is_retry
-        {
+        if self.request.is_imported || self.request.is_retry {
             return u64::MAX;
         }
         let of_script = self.settings.amount(SettingKey::ScriptMaxInstructions);
@@ -36,7 +34,6 @@ impl Context<'_> {
 
     pub(in crate::engine) fn matcher<'p>(&self, pattern: Option<&'p [u8]>) -> Matcher<'p> {
         Matcher::new(pattern, self.work_left())
-            .charging_visits(self.level.has(Feature::ScanCharges))
     }
 
     /// Rejects a command that exceeds the work limit. Scripts check their own commands.

@@ -5,7 +5,6 @@ use crate::engine::base::reply::{Protocol, Reply};
 use crate::engine::command::batch::{Batch, Command};
 use crate::engine::command::lookup;
 use crate::engine::testing::{START_MS, check, engine, run_line, run_words, words};
-use crate::level::Level;
 use crate::random::Random;
 
 const STOPPED: &str = "-ERR Script was stopped: it has run for too many instructions";
@@ -74,13 +73,11 @@ fn a_loop_over_a_slow_command_is_stopped_and_undone() {
     }
     assert_eq!(engine.keyspace.digest_of_values(), before);
     assert_eq!(eval(&mut engine, &looped(&call("GET key:1"))), "$-1\r\n");
-    engine.set_level(Level::THIRD_RELEASE);
-    assert_eq!(eval(&mut engine, &looped(&call("LPOS list x"))), "$-1\r\n");
 }
 
-/// At level 5, each of these ran for 15 to 100 s before the default limit stopped it.
+/// Uncharged, each of these would run for 15 to 100 s before the default limit stops it.
 #[test]
-fn from_level_6_each_scanned_or_returned_element_is_charged() {
+fn each_scanned_or_returned_element_is_charged() {
     let mut engine = filled();
     engine.runtime.limits.allotted_instructions = 0;
     for (line, steps) in [
@@ -92,10 +89,9 @@ fn from_level_6_each_scanned_or_returned_element_is_charged() {
         ("SMEMBERS set", 5000),
     ] {
         let script = format!("for i = 1, 10 do redis.call('{}') end", line.replace(' ', "', '"));
-        for (level, calls, expected) in [(5, 10, "$-1"), (6, 10, STOPPED), (6, 20, "$-1")] {
-            engine.set_level(Level::from_hello(level));
+        for (calls, expected) in [(10, STOPPED), (20, "$-1")] {
             engine.runtime.limits.long_instructions = calls * steps;
-            assert!(eval(&mut engine, &script).starts_with(expected), "{line}: {level} {calls}");
+            assert!(eval(&mut engine, &script).starts_with(expected), "{line}: {calls}");
         }
     }
 }

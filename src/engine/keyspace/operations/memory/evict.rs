@@ -31,7 +31,7 @@ impl Keyspace {
         self.is_live(entry)
             && entry.version() <= index
             && (!policy.is_volatile() || entry.deadline_ms != 0)
-            && !(self.account.limit.protects_locks() && self.is_lock(database, key))
+            && !self.is_lock(database, key)
             && !self.is_incoming(database, key)
             && self.remove_evicted(database, (hash, key), position)
     }

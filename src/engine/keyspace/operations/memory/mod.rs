@@ -1,17 +1,13 @@
 //! Memory accounting for `maxmemory`, and the TTL limits.
 //!
-//! There are three accounts. They depend only on replicated state, so all nodes agree on them. All
-//! are kept at every level, so raising the level needs no pass over the keys.
+//! An entry has two sizes. They depend only on replicated state, so all nodes agree on them.
 //!
-//! - The **footprint** is what the entries really take, including the table, the rounding of the
-//!   slabs and the allocator, and average spare capacity. From level 5, it is what `maxmemory` and
-//!   the memory ceiling limit.
-//! - Level 4 adds the **overcount**, because the tables of collections take more in version 0.4.
-//! - The **logical size** has that role at lower levels, so it must never change. It is 64 bytes
-//!   per entry, 24 for a TTL, the length of a key or string above 22 bytes, and the `bytes()` of a
-//!   collection. Work costs are based on it at all levels.
+//! - The **footprint** is what it really takes, including the table, the rounding of the slabs and
+//!   the allocator, and average spare capacity. `maxmemory` and the memory ceiling limit the total.
+//! - The **logical size** is the basis of work costs. It is 64 bytes per entry, 24 for a TTL, the
+//!   length of a key or string above 22 bytes, and the `bytes()` of a collection.
 //!
-//! Each write adjusts the totals by the change in one entry's size. A caller can modify an entry
+//! Each write adjusts the total by the change in one entry's size. A caller can modify an entry
 //! through a reference until its next keyspace call, so that entry is "open" and left out of the
 //! total until then ([`Account::open`]). This costs one addition and one subtraction per write.
 
@@ -22,16 +18,16 @@ mod room;
 
 use self::limit::Limit;
 use crate::engine::base::settings::{Policy, SettingKey, Settings};
+use crate::engine::keyspace::entry::elements_footprint;
 use crate::engine::keyspace::table::Position;
-use crate::engine::keyspace::{Change, Deadline, EntryRef, Keyspace, Size};
+use crate::engine::keyspace::{Change, Deadline, Keyspace};
 use crate::engine::types::value::{Value, ValueRef};
-use crate::level::{Feature, Level};
 use crate::numbers::Millis;
 
 #[derive(Default)]
 pub(in crate::engine) struct Account {
     /// The total size of all entries except the open one.
-    size: Size,
+    size: usize,
     /// The entry that may be under modification. Its position is valid until [`Keyspace::settle`].
     open: Option<(u8, Position)>,
     scope: Scope,
@@ -66,28 +62,18 @@ impl Account {
     /// The footprint of all entries except the open one.
     #[inline]
     pub fn counted(&self) -> usize {
-        self.size.footprint
+        self.size
     }
 
-    pub fn add(&mut self, size: Size) {
+    pub fn add(&mut self, size: usize) {
         self.size += size;
     }
 
     /// Subtracts the size of removed entries. Precondition: the account was settled before their
     /// removal.
     #[inline]
-    pub fn forget(&mut self, size: Size) {
+    pub fn forget(&mut self, size: usize) {
         self.size -= size;
-    }
-
-    /// The part of `size` that limits apply to.
-    #[inline]
-    pub fn bytes_of(&self, size: Size) -> usize {
-        match self.limit.level {
-            level if level.has(Feature::ChunkedCollections) => size.footprint,
-            level if level.has(Feature::RealMemory) => size.footprint + size.overcount,
-            _ => size.logical,
-        }
     }
 }
 
@@ -117,17 +103,18 @@ impl Keyspace {
         self.usage.follow_settings(settings, self.steps.log_time(self.clock_ms));
     }
 
-    /// Follows the cluster's level.
-    pub(in crate::engine) fn set_level(&mut self, level: Level) {
-        self.account.limit.set_level(level);
+    /// The size of what is open of an entry.
+    fn size_at(&self, database: u8, position: Position) -> usize {
+        let table = &self.databases[database].table;
+        match self.account.scope {
+            Scope::Entry => table.at(position).footprint(),
+            Scope::Elements => elements_footprint(table.value(position)),
+        }
     }
 
-    pub(in crate::engine) fn level(&self) -> Level {
-        self.account.limit.level
-    }
-
+    /// The accounted size of all keys and values, which limits apply to.
     #[inline]
-    fn size(&self) -> Size {
+    pub fn memory(&self) -> usize {
         let mut size = self.account.size;
         if let Some((database, position)) = self.account.open {
             size += self.size_at(database, position);
@@ -135,35 +122,14 @@ impl Keyspace {
         size
     }
 
-    /// The size of what is open of an entry.
-    fn size_at(&self, database: u8, position: Position) -> Size {
-        let table = &self.databases[database].table;
-        match self.account.scope {
-            Scope::Entry => table.at(position).size(),
-            Scope::Elements => Size::of_elements(table.value(position)),
-        }
-    }
-
-    /// The accounted size of all keys and values, which limits apply to.
-    #[inline]
-    pub fn memory(&self) -> usize {
-        self.account.bytes_of(self.size())
-    }
-
-    /// One entry's share of [`Keyspace::memory`].
-    #[inline]
-    pub fn memory_of(&self, entry: EntryRef<'_>) -> usize {
-        self.account.bytes_of(entry.size())
-    }
-
     /// The real memory of all keys and values, at any level.
     pub fn footprint(&self) -> usize {
-        self.size().footprint
+        self.memory()
     }
 
     /// How much more than the footprint level 4 counts.
     pub(crate) fn overcount(&self) -> usize {
-        self.size().overcount
+        0
     }
 
     /// Recomputes [`Keyspace::memory`] from scratch to verify it, and checks each database's share.
@@ -182,7 +148,7 @@ impl Keyspace {
                 );
             }
             let bytes =
-                stats.dictionary_bytes + table.iter().map(|it| self.memory_of(it)).sum::<usize>();
+                stats.dictionary_bytes + table.iter().map(|it| it.footprint()).sum::<usize>();
             assert_eq!(self.memory_in(database), bytes, "database {database}");
             bytes
         };

@@ -4,8 +4,7 @@ use crate::engine::Engine;
 use crate::engine::base::reply::Protocol;
 use crate::engine::keyspace::{Victim, Victims};
 use crate::engine::testing::{advance, check, check_all, engine, run_line, run_words_in};
-use crate::level::Level;
-use crate::limits::{EVICT_AHEAD_SHARE, EVICTION_SLACK_BYTES, EVICTION_SLACK_SHARE};
+use crate::limits::EVICT_AHEAD_SHARE;
 use crate::random::Random;
 
 const OOM: &str = "-OOM command not allowed when used memory > 'maxmemory'.\r\n";
@@ -94,11 +93,9 @@ fn memory_usage_of_all_keys_is_the_account() {
     }
     let keys = ["k", "longer-than-twenty-two-bytes", "s", "h"];
     let sum: usize = keys.iter().map(|key| memory_usage(&mut engine, key)).sum();
-    assert_eq!((engine.keyspace.memory(), engine.keyspace.footprint()), (sum, sum));
-    engine.set_level(Level::THIRD_RELEASE);
-    let logical: usize = keys.iter().map(|key| memory_usage(&mut engine, key)).sum();
-    assert_eq!((engine.keyspace.memory(), engine.keyspace.footprint()), (logical, sum));
-    assert_eq!(memory_usage(&mut engine, "longer-than-twenty-two-bytes"), 64 + 28 + 24);
+    assert_eq!(engine.keyspace.memory(), sum);
+    let entry = engine.keyspace.peek(0, b"longer-than-twenty-two-bytes").unwrap();
+    assert_eq!(entry.bytes(), 64 + 28 + 24);
 }
 
 /// An engine with a hundred small keys, of which four fifths fit into its limit.
@@ -259,23 +256,6 @@ fn growth_is_rejected_when_nothing_can_be_evicted() {
     check(&mut engine, "SET k v", OOM);
     check(&mut engine, "EXPIRE k 1000", ":1\r\n");
     check(&mut engine, "SET k v EX 9", "+OK\r\n");
-}
-
-#[test]
-fn below_level_4_writes_that_outrun_eviction_are_rejected_beyond_the_slack() {
-    let mut engine = engine();
-    engine.set_level(Level::THIRD_RELEASE);
-    check(&mut engine, "RAFT.SETTING SET maxmemory 1mb maxmemory-policy allkeys-lru", "+OK\r\n");
-    let value = "x".repeat(1 << 20);
-    let slack = EVICTION_SLACK_BYTES + (1 << 20) / EVICTION_SLACK_SHARE;
-    let mut count = 0;
-    while run_line(&mut engine, Protocol::Resp2, &format!("SET k{count} {value}")) == b"+OK\r\n" {
-        count += 1;
-    }
-    let excess = engine.keyspace.excess();
-    assert!(excess > slack && excess <= slack + (1 << 20) + 64, "{excess}");
-    evict(&mut engine);
-    check(&mut engine, "SET k v", "+OK\r\n");
 }
 
 #[test]

@@ -6,7 +6,6 @@ use crate::engine::base::reply::{Protocol, Reply};
 use crate::engine::command::batch::{Command, Sender};
 use crate::engine::command::lookup;
 use crate::engine::testing::{START_MS, check, check_all, engine, run_line};
-use crate::level::Level;
 use crate::random::Random;
 
 const OK: &str = "+OK\r\n";
@@ -137,23 +136,10 @@ fn a_script_is_checked_in_the_database_that_it_has_selected() {
 }
 
 #[test]
-fn older_levels_refuse_the_rules_and_check_scripts_as_their_releases_do() {
+fn a_script_checks_every_key_that_a_command_uses() {
     let mut engine = engine();
     check(&mut engine, "ACL SETUSER u +@all ~k*", OK);
     let script = "return redis.acl_check_cmd('georadius', 'k', 0, 0, 1, 'm', 'store', 'k1', \
                   'store', 'x')";
     assert_eq!(eval(&mut engine, 0, script), "$-1\r\n");
-    engine.set_level(Level::THIRD_RELEASE);
-    assert_eq!(eval(&mut engine, 0, script), ":1\r\n");
-    let before = engine.digest();
-    for line in [
-        "ACL SETUSER u db=1",
-        "ACL SETUSER u alldbs",
-        "ACL SETUSER u (+get resetdbs)",
-        "RAFT.ACL load \"user u db=1\"",
-    ] {
-        let reply = String::from_utf8(run_line(&mut engine, Protocol::Resp2, line)).unwrap();
-        assert!(reply.starts_with("-ERR an ACL database rule works once all nodes"), "{reply}");
-    }
-    assert_eq!(engine.digest(), before);
 }

@@ -195,25 +195,16 @@ fn a_write_to_an_expired_key_raises_expired_first() {
 
 #[test]
 fn a_past_deadline_deletes_a_string_or_expires_it_at_once() {
-    // The events at the highest level, and below level 4.
-    let cases = [
-        ("SET k v PXAT 1", "", "new k, set k, expire k, expired k"),
-        ("SET k v", "new k, set k", "new k, set k"),
-        ("SET k v EXAT 1 GET", "del k", "set k, expire k, expired k"),
-        ("SET k v EXAT 1 XX", "", ""),
-        (
-            "MSETEX 1 k v PXAT 1",
-            "new k, expire k, set k, expired k",
-            "new k, set k, expire k, expired k",
-        ),
-    ];
-    let (mut engine, mut released) = (notifying(), notifying());
-    released.set_level(crate::level::Level::THIRD_RELEASE);
-    for (line, expected, before) in cases {
-        for (engine, expected) in [(&mut engine, expected), (&mut released, before)] {
-            run_line(engine, Protocol::Resp2, line);
-            assert_eq!(events(engine), expected, "{line}");
-        }
+    let mut engine = notifying();
+    for (line, expected) in [
+        ("SET k v PXAT 1", ""),
+        ("SET k v", "new k, set k"),
+        ("SET k v EXAT 1 GET", "del k"),
+        ("SET k v EXAT 1 XX", ""),
+        ("MSETEX 1 k v PXAT 1", "new k, expire k, set k, expired k"),
+    ] {
+        run_line(&mut engine, Protocol::Resp2, line);
+        assert_eq!(events(&mut engine), expected, "{line}");
     }
 }
 

@@ -162,6 +162,4 @@ fn a_scan_restarts_if_and_only_if_its_slot_has_moved() {
         assert_eq!(step(b, 3, scan, &moving), step(b, 3, scan, "0"), "{scan}");
         assert_eq!(step(a, 7, scan, &staying), next, "{scan}");
     }
-    a.set_level(crate::level::Feature::ShardDatabases.level());
-    assert_eq!(step(a, 7, "HSCAN h", "0"), "140");
 }

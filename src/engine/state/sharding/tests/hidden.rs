@@ -4,7 +4,7 @@ use super::*;
 use crate::engine::base::event::EventClasses;
 use crate::engine::export::rdb::{FieldDeadlines, FileWriter};
 use crate::engine::keyspace::{Deadline, KeyCounts};
-use crate::engine::testing::{exec, walked};
+use crate::engine::testing::walked;
 
 /// `b` has the key `a`, and an incoming copy with the key `b`.
 fn with_incoming_copy() -> Shards {
@@ -115,21 +115,6 @@ fn deletes_include_a_sealed_copy() {
         shards.gossip();
         expect(&mut shards.b, &[("GET b", "$-1|"), ("DBSIZE", ":0|")]);
     }
-}
-
-#[test]
-fn a_flush_keeps_a_sealed_copy_at_level_4() {
-    let mut shards = with_incoming_copy();
-    shards.b.set_level(crate::level::Level::FOURTH_RELEASE);
-    shards.freeze();
-    shards.hand_over();
-    assert!(exec(&mut shards.b, &["FLUSHALL"]).contains("-TRYAGAIN slots are moving"));
-    expect(
-        &mut shards.b,
-        &[("DEBUG POPULATE 3000", "+OK|"), ("FLUSHALL", "+OK|"), ("DBSIZE", ":0|")],
-    );
-    shards.gossip();
-    expect(&mut shards.b, &[("KEYS *", "*1|$1|b|")]);
 }
 
 #[test]

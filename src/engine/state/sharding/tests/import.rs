@@ -4,7 +4,6 @@ use super::{Engine, JOB, Request, Shards, expect, run_words, shard, text, try_ap
 use crate::engine::base::reply::Protocol;
 use crate::engine::handlers::import::tests::unit;
 use crate::engine::state::import::Origin;
-use crate::level::Level;
 
 const FOLLOW: &str = "RAFT.IMPORT FOLLOW host 1 u p";
 
@@ -72,7 +71,5 @@ fn imports_and_migrations_exclude_each_other() {
     shards.start("1");
     for engine in [&mut shards.a, &mut shards.b] {
         expect(engine, &[(FOLLOW, "-TRYAGAIN")]);
-        engine.set_level(Level::FOURTH_RELEASE);
-        expect(engine, &[(FOLLOW, "-ERR REPLICAOF not allowed in cluster mode.|")]);
     }
 }

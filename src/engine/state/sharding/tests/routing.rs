@@ -245,12 +245,3 @@ fn a_drained_slot_is_not_redirected_before_the_handover() {
     expect(&mut shards.a, &[("INCR b", ":3|")]);
     expect(&mut shards.b, &[("GET b", "-MOVED 3300 one:7001|")]);
 }
-
-#[test]
-fn level_4_has_no_drain_and_no_clock() {
-    let mut shards = Shards::new();
-    shards.start(SLOT_OF_B);
-    shards.a.set_level(crate::level::Level::FOURTH_RELEASE);
-    assert!(for_job(&mut shards.a, "DRAIN", &[]).contains("it needs level 5"));
-    expect(&mut shards.a, &[("RAFT.SHARD CLOCK 7", "-ERR this subcommand works once")]);
-}

@@ -18,7 +18,6 @@ use crate::engine::types::string::commands::VALUE_LEN_MAX;
 use crate::engine::types::string::commands::cost;
 use crate::engine::types::string::{Digits, StringRef, StringValue};
 use crate::engine::types::value::Value;
-use crate::level::{Feature, Level};
 
 /// The maximum string length in bits.
 const BITS_MAX: u64 = VALUE_LEN_MAX as u64 * 8;
@@ -130,7 +129,7 @@ fn map_pieces<'a, T>(
 fn bitcount(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let range = match &arguments[1..] {
         [] => None,
-        [start] if context.level.has(Feature::Redis8) => Some((integer(start)?, -1, Unit::Byte)),
+        [start] => Some((integer(start)?, -1, Unit::Byte)),
         [start, end, unit @ ..] if unit.len() <= 1 => {
             let (start, end) = (integer(start)?, integer(end)?);
             let unit = unit.first().map_or(Ok(Unit::Byte), |unit| Unit::parse(unit))?;
@@ -208,7 +207,7 @@ impl Combination {
         if matches!(self, Self::FirstAndRest(_) | Self::One) { len } else { 0 }
     }
 
-    fn parse(name: &[u8], sources: usize, level: Level) -> Result<Self> {
+    fn parse(name: &[u8], sources: usize) -> Result<Self> {
         let name = name.to_ascii_uppercase();
         let found = match name.as_slice() {
             b"AND" => Self::Joined(Operation::And),
@@ -219,7 +218,6 @@ impl Combination {
                 let text = "ERR BITOP NOT must be called with a single source key.";
                 return Err(CommandError::text(text));
             }
-            _ if level < Level::SECOND_RELEASE => return Err(CommandError::Syntax),
             b"DIFF" => Self::FirstAndRest(|first, rest| join_with(first, rest, |a, b| a & !b)),
             b"DIFF1" => Self::FirstAndRest(|first, rest| join_with(first, rest, |a, b| !a & b)),
             b"ANDOR" => Self::FirstAndRest(|first, rest| Operation::And.join(first, rest)),
@@ -237,7 +235,7 @@ impl Combination {
 
 fn bitop(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let (target, sources) = (arguments[1], &arguments[2..]);
-    let combination = Combination::parse(arguments[0], sources.len(), context.level)?;
+    let combination = Combination::parse(arguments[0], sources.len())?;
     let result = combine(context, combination, sources)?;
     context.reply.count(result.len());
     if result.is_empty() {
@@ -396,13 +394,11 @@ impl Step {
     /// Runs the operation on `bytes` and returns the number to reply with. With OVERFLOW FAIL, an
     /// overflow changes nothing and returns `None`. Precondition: for a write, the field is within
     /// `bytes`.
-    fn run(&self, bytes: &mut [u8], level: Level) -> Option<i64> {
+    fn run(&self, bytes: &mut [u8]) -> Option<i64> {
         let old = self.old(bytes);
         let (wanted, overflow) = match self.action {
             Action::Get => return Some(old),
-            Action::Set(number, overflow)
-                if self.field.overflows_upwards(number) && level.has(Feature::Redis8) =>
-            {
+            Action::Set(number, overflow) if self.field.overflows_upwards(number) => {
                 (i128::from(number.cast_unsigned()), overflow)
             }
             Action::Set(number, overflow) => (self.field.number(number), overflow),
@@ -456,7 +452,7 @@ fn bitfield(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
             context.reply.integer(step.get(value.view()));
             continue;
         }
-        let run = |it: &mut [u8]| (step.old(it), step.run(it, context.level), step.old(it));
+        let run = |it: &mut [u8]| (step.old(it), step.run(it), step.old(it));
         let (old, result, new) = value.edit(step.span(), run);
         match result {
             Some(number) => context.reply.integer(number),

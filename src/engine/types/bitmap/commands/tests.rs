@@ -1,5 +1,4 @@
 use crate::engine::testing::{check, check_all, check3, engine};
-use crate::level::Level;
 
 const BAD_OFFSET: &str = "-ERR bit offset is not an integer or out of range\r\n";
 const BAD_BIT: &str = "-ERR bit is not an integer or out of range\r\n";
@@ -64,8 +63,6 @@ fn a_count_without_an_end_runs_to_the_end_of_the_string() {
         ("BITCOUNT k 1 BIT", NOT_INTEGER),
     ];
     check_all(&mut engine, &cases);
-    engine.set_level(Level::THIRD_RELEASE);
-    check(&mut engine, "BITCOUNT k 1", SYNTAX);
 }
 
 #[test]
@@ -235,16 +232,11 @@ fn a_field_follows_its_overflow_option() {
 }
 
 #[test]
-fn a_number_near_the_64_bit_minimum_saturates_upwards_as_in_redis_from_level_4() {
-    for (level, lowest) in [(Level::THIRD_RELEASE, -128), (Level::HIGHEST, 127)] {
-        for (number, expected) in
-            [(i64::MIN, lowest), (i64::MIN + 127, lowest), (i64::MIN + 128, -128)]
-        {
-            let mut engine = engine();
-            engine.set_level(level);
-            let line = format!("BITFIELD k OVERFLOW SAT SET i8 0 {number} GET i8 0");
-            check(&mut engine, &line, &format!("*2\r\n:0\r\n:{expected}\r\n"));
-        }
+fn a_number_near_the_64_bit_minimum_saturates_upwards_as_in_redis() {
+    for (number, expected) in [(i64::MIN, 127), (i64::MIN + 127, 127), (i64::MIN + 128, -128)] {
+        let mut engine = engine();
+        let line = format!("BITFIELD k OVERFLOW SAT SET i8 0 {number} GET i8 0");
+        check(&mut engine, &line, &format!("*2\r\n:0\r\n:{expected}\r\n"));
     }
 }
 

@@ -14,7 +14,6 @@ use crate::engine::command::{CommandSpec, Docs, EngineHandler, Family, Flags, Ke
 use crate::engine::handlers::Context;
 use crate::engine::handlers::cost::value;
 use crate::engine::types::value::Readable;
-use crate::level::Feature;
 
 type Result<T = ()> = std::result::Result<T, CommandError>;
 
@@ -44,7 +43,7 @@ const fn row(
     summary: &'static str,
 ) -> CommandSpec {
     let docs = Docs::new("bf", since, complexity, summary);
-    CommandSpec::engine(name, arity, flags, Keys::FIRST, run, docs).since(Feature::Bloom.level())
+    CommandSpec::engine(name, arity, flags, Keys::FIRST, run, docs)
 }
 
 pub(in crate::engine) static FAMILY: Family = Family::new(

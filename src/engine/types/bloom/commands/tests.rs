@@ -6,7 +6,6 @@ use crate::engine::testing::{
     check, check_all, check3, engine, exec, replicate, run_line, run_words, take_effects,
 };
 use crate::engine::types::modules::Module;
-use crate::level::Level;
 use crate::numbers::MemberId;
 use crate::sys::counting::{heap_bytes, take_largest};
 
@@ -226,33 +225,26 @@ fn sizes_are_checked_before_allocating() {
 }
 
 #[test]
-fn from_level_6_only_memory_and_work_limit_a_filter() {
+fn only_memory_and_work_limit_a_filter() {
     // This takes 514 MiB.
     let large = "BF.RESERVE k 0.01 391000000";
-    for (level, gibibytes, line, expected) in [
-        (5, 4, large, "-ERR a Bloom filter cannot exceed 512 MiB"),
-        (6, 0, large, "-OOM"),
-        (6, 4, "BF.RESERVE k 1e-9 1000000000", "-OOM"),
-        (6, 64, "BF.RESERVE k 1e-45 1000000000", "-ERR request exceeds the work limit"),
-        (6, 4, large, OK),
+    for (gibibytes, line, expected) in [
+        (0, large, "-OOM"),
+        (4, "BF.RESERVE k 1e-9 1000000000", "-OOM"),
+        (64, "BF.RESERVE k 1e-45 1000000000", "-ERR request exceeds the work limit"),
+        (4, large, OK),
     ] {
         let mut engine = engine();
-        engine.set_level(Level::from_hello(level));
         engine.begin_batch(MemberId(1));
         if gibibytes > 0u64 {
             check(&mut engine, &format!("RAFT.SETTING MEMORY {} 0", gibibytes << 30), OK);
         }
-        assert!(text(&mut engine, line).starts_with(expected), "{level} {gibibytes} {line}");
+        assert!(text(&mut engine, line).starts_with(expected), "{gibibytes} {line}");
         if expected == OK {
             text(&mut engine, &format!("BF.MADD k{}", items(200)));
             assert!(!text(&mut engine, &format!("BF.MEXISTS k{}", items(200))).contains(":0"));
             let tail = run_line(&mut engine, Resp2, &format!("BF.SCANDUMP k {}", (512 << 20) + 1));
             assert!(tail[40..tail.len() - 2].iter().any(|byte| *byte != 0));
-            let header = run_line(&mut engine, Resp2, "BF.SCANDUMP k 0");
-            let header = read_argument(&mut &header[b"*2\r\n:1\r\n".len()..]).unwrap();
-            engine.set_level(Level::from_hello(5));
-            let reply = call(&mut engine, &[b"BF.LOADCHUNK", b"copy", b"1", header]);
-            assert_eq!(reply, "-ERR received bad data\r\n");
         }
     }
 }
@@ -287,16 +279,13 @@ fn a_damaged_payload_or_header_is_refused_or_usable() {
 }
 
 #[test]
-fn payloads_of_other_sketches_and_below_level_5_are_refused() {
+fn payloads_of_other_sketches_are_refused() {
     let cuckoo = "07813016e5a28982140402010242000201020002020214020102420005c31a4400010000e0ff00\
                   e0ff00e0070000c4e00710e0ff00e0ba00010000000e002f62984729bfd54f";
     let (mut engine, refused) = (engine(), "-ERR Bad data format\r\n");
     assert_eq!(call(&mut engine, &[b"RESTORE", b"k", b"0", &hex(cuckoo)]), refused);
     let script = "EVAL \"return redis.pcall('CF.ADD', 'k', 'a').err\" 0";
     assert!(text(&mut engine, script).ends_with("does not support Cuckoo filters\r\n"));
-    engine.set_level(Level::FOURTH_RELEASE);
-    assert_eq!(call(&mut engine, &[b"RESTORE", b"k", b"0", &hex(REDIS_DUMP)]), refused);
-    assert!(text(&mut engine, script).ends_with("called from script\r\n"));
 }
 
 #[test]

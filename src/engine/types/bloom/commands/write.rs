@@ -15,15 +15,10 @@ use crate::engine::keyspace::effects::CommandWriter;
 use crate::engine::types::bloom::header::{self, Header};
 use crate::engine::types::bloom::layer::Layer;
 use crate::engine::types::bloom::{
-    Bits, Bloom, Filter, Full, Outlook, PAYLOAD_BYTES_MAX, Scaling, bytes_max,
+    BYTES_MAX, Bits, Bloom, Filter, Full, Outlook, PAYLOAD_BYTES_MAX, Scaling,
 };
-use crate::level::{Feature, Level};
 use crate::limits::REQUEST_STEPS_MAX;
 
-const TOO_LARGE: CommandError = CommandError::text(
-    "ERR a Bloom filter cannot exceed 512 MiB. Spread the items over several keys, or allow a \
-     higher error rate",
-);
 const BAD_DATA: CommandError = CommandError::text("ERR received bad data");
 
 /// The undo step for one item takes this much, and up to 8 bytes for each of its bits.
@@ -38,14 +33,10 @@ impl From<Full> for CommandError {
     }
 }
 
-fn too_large(level: Level) -> CommandError {
-    if level.has(Feature::LargeFilters) { CommandError::OverBudget } else { TOO_LARGE }
-}
-
-fn first_layer(parameters: Parameters, level: Level) -> Result<Layer> {
+fn first_layer(parameters: Parameters) -> Result<Layer> {
     let fields = parameters.first_layer();
-    if fields.error_rate > 0.0 && fields.bytes() > bytes_max(level) as u64 {
-        return Err(too_large(level));
+    if fields.error_rate > 0.0 && fields.bytes() > BYTES_MAX as u64 {
+        return Err(CommandError::OverBudget);
     }
     Layer::new(fields).ok_or(CommandError::text("ERR could not create filter"))
 }
@@ -55,13 +46,13 @@ fn first_layer(parameters: Parameters, level: Level) -> Result<Layer> {
 fn growth_max(context: &Context<'_>) -> u64 {
     let is_known = context.keyspace.ceiling().bytes().is_some();
     let free = if is_known { headroom(context.keyspace) } else { 0 };
-    free.clamp(PAYLOAD_BYTES_MAX, bytes_max(context.level)) as u64
+    free.clamp(PAYLOAD_BYTES_MAX, BYTES_MAX) as u64
 }
 
 /// Checks that a filter with `len` bytes of bits may get `growth` more.
 fn check_size(context: &Context<'_>, len: usize, growth: u64) -> Result {
-    if growth > growth_max(context).min((bytes_max(context.level) - len) as u64) {
-        return Err(too_large(context.level));
+    if growth > growth_max(context).min((BYTES_MAX - len) as u64) {
+        return Err(CommandError::OverBudget);
     }
     // A linear cost is not checked for a single command, but tens of gigabytes take too long.
     if steps_of_bytes(growth as usize) > context.work_left().max(REQUEST_STEPS_MAX) {
@@ -80,7 +71,7 @@ pub(super) fn reserve(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result 
     if peek(context, key)?.is_some() {
         return Err(CommandError::text("ERR item exists"));
     }
-    let layer = first_layer(parameters, context.level)?;
+    let layer = first_layer(parameters)?;
     check_size(context, 0, layer.bytes() as u64)?;
     create(context, key, parameters.scaling(), &[layer]);
     context.notify(EventClasses::MODULE, "bf.reserve", key);
@@ -103,7 +94,7 @@ fn prepare(context: &mut Context<'_>, key: &[u8], insertion: Insertion<'_>) -> R
         }
         None => {
             let parameters = insertion.parameters.ok_or(NOT_FOUND)?;
-            let (scaling, layer) = (parameters.scaling(), first_layer(parameters, context.level)?);
+            let (scaling, layer) = (parameters.scaling(), first_layer(parameters)?);
             let outlook = scaling.outlook(&[layer], items.len());
             check_size(context, 0, outlook.growth.saturating_add(layer.bytes() as u64))?;
             (outlook, Some((scaling, layer)))
@@ -182,7 +173,7 @@ pub(super) fn load_chunk(context: &mut Context<'_>, arguments: &[&[u8]]) -> Resu
         .ok_or(CommandError::text("ERR Second argument must be numeric"))?;
     match peek(context, key)? {
         None if cursor == 1 => {
-            let header = Header::decode(data).filter(|it| it.bytes <= bytes_max(context.level));
+            let header = Header::decode(data);
             let Header { scaling, layers, bytes } = header.ok_or(BAD_DATA)?;
             check_size(context, 0, bytes as u64)?;
             create(context, key, scaling, &layers);
@@ -233,7 +224,7 @@ fn insertion_steps(context: &Context<'_>, key: &[u8], insertion: Insertion<'_>) 
     let (created, Outlook { growth, probes, .. }) = match (peek(context, key), insertion.parameters)
     {
         (Ok(Some(filter)), _) => (0, filter.scaling.outlook(&filter.layers, items)),
-        (Ok(None), Some(parameters)) if let Ok(layer) = first_layer(parameters, context.level) => {
+        (Ok(None), Some(parameters)) if let Ok(layer) = first_layer(parameters) => {
             (layer.bytes() as u64, parameters.scaling().outlook(&[layer], items))
         }
         _ => return 0,

@@ -15,7 +15,6 @@ use crate::engine::handlers::Context;
 use crate::engine::types::geo::Point;
 use crate::engine::types::sorted_set::SortedSet;
 use crate::engine::types::sorted_set::commands::{AddOptions, add_scored};
-use crate::level::{Feature, Level};
 
 pub(in crate::engine) use table::FAMILY;
 
@@ -48,17 +47,10 @@ fn write_distance(reply: &mut Reply, distance: f64) {
     reply.bulk(format!("{}.{:04}", parts / SCALE, parts % SCALE).as_bytes());
 }
 
-fn write_point(reply: &mut Reply, point: Point, level: Level) {
+fn write_point(reply: &mut Reply, point: Point) {
     reply.array(2);
-    for degrees in [point.longitude, point.latitude] {
-        if level.has(Feature::Redis8) {
-            reply.double(degrees);
-            continue;
-        }
-        let text = format!("{degrees:.17}");
-        let text = text.trim_end_matches('0').trim_end_matches('.');
-        reply.double_text(if text == "-0" { b"0" } else { text.as_bytes() });
-    }
+    reply.double(point.longitude);
+    reply.double(point.latitude);
 }
 
 fn geoadd(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
@@ -93,7 +85,7 @@ fn geopos(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     context.reply.array(members.len());
     for member in members {
         match set.and_then(|set| set.score(member)) {
-            Some(score) => write_point(context.reply, Point::of_score(score), context.level),
+            Some(score) => write_point(context.reply, Point::of_score(score)),
             None => context.reply.null_array(),
         }
     }

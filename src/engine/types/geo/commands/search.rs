@@ -14,7 +14,6 @@ use crate::engine::handlers::context::budget::Room;
 use crate::engine::types::geo::{Area, Point, Polygon, ScoreRange, Shape};
 use crate::engine::types::sorted_set::SortedSet;
 use crate::engine::types::sorted_set::commands::{collect, store};
-use crate::level::{Feature, Level};
 
 /// Edges of a polygon that a member is tested against per step of work.
 const EDGES_PER_STEP: usize = 16;
@@ -51,7 +50,6 @@ enum Center {
 
 /// The arguments of a command.
 struct Request<'a> {
-    level: Level,
     center: Option<Center>,
     /// The shape, and the length in metres of the unit it was given in.
     shape: Option<(Shape, f64)>,
@@ -83,7 +81,7 @@ struct Allowance<'a> {
 impl<'a> Allowance<'a> {
     /// `work` is borrowed separately, so that the context's reply can be written meanwhile.
     fn new(context: &Context<'_>, work: &'a Work) -> Self {
-        let must_match_source = context.request.is_imported && context.level.has(Feature::Redis8);
+        let must_match_source = context.request.is_imported;
         Self { room: context.room(), steps: context.work_left(), work, must_match_source }
     }
 }
@@ -143,14 +141,8 @@ fn place_of(set: Option<&SortedSet>, member: &[u8]) -> Result<Center> {
 }
 
 impl<'a> Request<'a> {
-    fn new(
-        center: Option<Center>,
-        shape: Option<(Shape, f64)>,
-        target: Option<&'a [u8]>,
-        level: Level,
-    ) -> Self {
+    fn new(center: Option<Center>, shape: Option<(Shape, f64)>, target: Option<&'a [u8]>) -> Self {
         Self {
-            level,
             center,
             shape,
             polygon: None,
@@ -191,10 +183,7 @@ impl<'a> Request<'a> {
                     rest
                 }
                 (b"bypolygon", [count, rest @ ..])
-                    if !rest.is_empty()
-                        && self.center.is_none()
-                        && self.shape.is_none()
-                        && self.level.has(Feature::Redis8) =>
+                    if !rest.is_empty() && self.center.is_none() && self.shape.is_none() =>
                 {
                     let (polygon, rest) = polygon(count, rest)?;
                     self.polygon = Some(polygon);
@@ -396,7 +385,7 @@ impl<'a> Request<'a> {
                 reply.integer(found.score as i64);
             }
             if self.with_point {
-                write_point(reply, found.point, self.level);
+                write_point(reply, found.point);
             }
         }
     }
@@ -413,7 +402,7 @@ fn by_radius(context: &mut Context<'_>, arguments: &[&[u8]], form: Form) -> Resu
     let set = context.keyspace.read::<SortedSet>(context.database, arguments[0])?;
     let center = Center::Place(point(arguments[1], arguments[2])?);
     let shape = circle(arguments[3], arguments[4])?;
-    let request = Request::new(Some(center), Some(shape), None, context.level);
+    let request = Request::new(Some(center), Some(shape), None);
     let request = request.parse(form, set, &arguments[5..])?;
     let allowance = Allowance::new(context, &context.request.work);
     let stored = request.run(form, set, allowance, context.reply)?;
@@ -425,7 +414,7 @@ fn by_member(context: &mut Context<'_>, arguments: &[&[u8]], form: Form) -> Resu
     let center = place_of(set, arguments[1])?;
     // If the key is missing, the radius is not even parsed.
     let shape = set.map(|_| circle(arguments[2], arguments[3])).transpose()?;
-    let request = Request::new(Some(center), shape, None, context.level);
+    let request = Request::new(Some(center), shape, None);
     let request = request.parse(form, set, &arguments[4..])?;
     let allowance = Allowance::new(context, &context.request.work);
     let stored = request.run(form, set, allowance, context.reply)?;
@@ -440,7 +429,7 @@ fn by_options(
 ) -> Result {
     let form = if target.is_some() { Form::SearchStore } else { Form::Search };
     let set = context.keyspace.read::<SortedSet>(context.database, source)?;
-    let request = Request::new(None, None, target, context.level).parse(form, set, args)?;
+    let request = Request::new(None, None, target).parse(form, set, args)?;
     let allowance = Allowance::new(context, &context.request.work);
     let stored = request.run(form, set, allowance, context.reply)?;
     keep(context, stored, "geosearchstore")

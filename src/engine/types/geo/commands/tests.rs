@@ -1,5 +1,4 @@
 use crate::engine::testing::{check_all, check3, engine};
-use crate::level::Level;
 
 const SYNTAX: &str = "-ERR syntax error\r\n";
 const WRONG_TYPE: &str = "-WRONGTYPE Operation against a key holding the wrong kind of value\r\n";
@@ -256,23 +255,15 @@ fn a_polygon_is_searched_as_in_valkey() {
     ];
     let mut engine = engine();
     check_all(&mut engine, &cases);
-    engine.set_level(Level::THIRD_RELEASE);
-    check_all(&mut engine, &[("GEOSEARCH g BYPOLYGON 3 12 37 16 37 14 39", SYNTAX)]);
 }
 
 #[test]
-fn coordinates_have_17_decimals_below_level_4() {
+fn small_coordinates_have_an_exponent() {
     let mut engine = engine();
     check_all(&mut engine, &[("GEOADD g 0 0 a", ":1\r\n")]);
     check3(
         &mut engine,
         "GEOPOS g a",
         "*1\r\n*2\r\n,2.682209014892578e-6\r\n,1.2673605809254695e-6\r\n",
-    );
-    engine.set_level(Level::THIRD_RELEASE);
-    check3(
-        &mut engine,
-        "GEOPOS g a",
-        "*1\r\n*2\r\n,0.00000268220901489\r\n,0.00000126736058093\r\n",
     );
 }

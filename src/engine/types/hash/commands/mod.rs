@@ -253,7 +253,7 @@ fn hscan(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         write_scan::<&[u8]>(context.reply, 0, &[]);
         return Ok(());
     };
-    let options = ScanOptions::parse(&arguments[2..], Some("NOVALUES"), context.level)?;
+    let options = ScanOptions::parse(&arguments[2..], Some("NOVALUES"))?;
     let mut matcher = context.matcher(options.pattern);
     let (next, pairs) = hash.scan(cursor, options.count);
     let width = if options.names_only { 1 } else { 2 };

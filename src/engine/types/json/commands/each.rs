@@ -29,7 +29,9 @@ impl Action {
     pub fn is_bulk(self, path: &Path<'_>) -> bool {
         let dialect = path.dialect;
         match self {
-            _ if path.is_singular() || dialect == Dialect::Level5 => false,
+            _ if path.is_singular() => false,
+            #[cfg(test)]
+            _ if dialect == Dialect::SingleEdits => false,
             _ if !dialect.is_like_redis() => true,
             Self::Modify | Self::Clear => true,
             Self::Shift => !(dialect.lacks(Fix::ArrayOrder) && path.is_recursive()),

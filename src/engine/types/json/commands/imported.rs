@@ -9,7 +9,6 @@ use crate::engine::base::error::CommandError;
 use crate::engine::command::spec;
 use crate::engine::types::json::Json;
 use crate::engine::types::json::dialect::{Dialect, Fix};
-use crate::level::Feature;
 
 pub(super) const NO_EFFECT: CommandError = CommandError::text(
     "ERR the write has no effect here; the source may have json-auto-create-deep-paths on, so stop \
@@ -37,7 +36,6 @@ impl Call<'_, '_> {
     pub(super) fn must_change(&self) -> bool {
         matches!(self.dialect, Dialect::RedisJson(_))
             && !self.dialect.lacks(Fix::ObjectFilters)
-            && self.context.level.has(Feature::CheckedImports)
             && STORING.contains(&spec(self.context.request.command).name)
     }
 

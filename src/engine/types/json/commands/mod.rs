@@ -32,7 +32,6 @@ use crate::engine::base::error::CommandError;
 use crate::engine::base::event::EventClasses;
 use crate::engine::command::spec;
 use crate::engine::handlers::Context;
-use crate::level::Feature;
 
 pub(in crate::engine) use table::FAMILY;
 
@@ -65,10 +64,7 @@ fn metered(
     handler: fn(&mut Call<'_, '_>) -> Result,
 ) -> Result {
     let meter = Meter::new(context.work_left(), context.room().bytes());
-    let (meter, dialect) = match context.request.json_dialect {
-        _ if !context.level.has(Feature::StandardJson) => (meter.for_level_5(), Dialect::Level5),
-        dialect => (meter, dialect.unwrap_or(Dialect::Standard)),
-    };
+    let dialect = context.request.json_dialect.unwrap_or(Dialect::Standard);
     let call = &mut Call { context, meter: &meter, dialect, arguments };
     if call.context.request.may_create_json_paths {
         call.check_no_path_was_created()?;

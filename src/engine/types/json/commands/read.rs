@@ -15,7 +15,7 @@ use crate::engine::types::json::packed::{Kind, View};
 use crate::engine::types::json::path::Path;
 use crate::engine::types::json::print::{Full, Printer, Style, brackets, print};
 
-/// The memory of a path in the list of JSON.GET. Level 5 has fixed the amount.
+/// The memory of a path in the list of JSON.GET. A change needs a level.
 const PATH_BYTES: usize = 192;
 
 /// How a value is written as a reply.

@@ -17,7 +17,7 @@ use crate::engine::types::json::edit::Editor;
 use crate::engine::types::json::meter::Meter;
 use crate::engine::types::json::path::Path;
 
-/// The memory of a triple in vectors and maps that grow. Level 5 has fixed the amount.
+/// The memory of a triple in vectors and maps that grow. A change needs a level.
 const TRIPLE_BYTES: usize = 448;
 
 /// One key, path and value.

@@ -8,7 +8,6 @@ use crate::engine::command::{
     access, container,
 };
 use crate::engine::types::json::number::Operation::{Add, Multiply, Raise};
-use crate::level::Feature;
 
 /// The second fixture grows into containers, with an index and several runs.
 pub(in crate::engine) static FAMILY: Family = Family::new(
@@ -34,7 +33,6 @@ const SIZED: &str = "O(N) where N is the size of the values that are visited, re
 const fn reads(name: &'static str, arity: i16, run: EngineHandler, docs: Docs) -> CommandSpec {
     CommandSpec::engine(name, arity, Flags::READONLY, Keys::FIRST, run, docs)
         .takes("key:key#0 path:string?")
-        .since(Feature::Json.level())
         .multiplies()
         .costs(Metered)
 }
@@ -48,7 +46,6 @@ const fn writes(
     docs: Docs,
 ) -> CommandSpec {
     CommandSpec::engine(name, arity, flags, Keys::FIRST, run, docs)
-        .since(Feature::Json.level())
         .amplifies()
         .multiplies()
         .costs(Metered)
@@ -109,7 +106,7 @@ static COMMANDS: &[CommandSpec] = &[
         .notifies(&["json.clear"]).samples(&["k $.*", "k"]),
     CommandSpec::container("json.debug", -2, Flags::READONLY, Handler::Engine(help), DEBUG,
         docs("1.0.0", "Depends on the subcommand.", "Inspects JSON documents."))
-        .since(Feature::Json.level()).costs(Metered).forwards(Forward::Local),
+        .costs(Metered).forwards(Forward::Local),
     writes("json.del", -2, Flags::WRITE, run!(delete::delete),
         docs("1.0.0", VISITED, "Deletes the selected values."))
         .takes("key:key#0 path:string?").uses(access::TAKE)

@@ -29,7 +29,6 @@ use crate::engine::types::hash::commands::field_expiry::Family as _;
 use crate::engine::types::set::{Builder, Member, Set, View};
 use crate::engine::types::value::Value;
 use crate::engine::types::value::ValueRef;
-use crate::level::Feature;
 use crate::random::Random;
 
 type Result<T = ()> = std::result::Result<T, CommandError>;
@@ -245,7 +244,7 @@ fn sscan(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         write_scan::<&[u8]>(context.reply, 0, &[]);
         return Ok(());
     };
-    let options = ScanOptions::parse(&arguments[2..], None, context.level)?;
+    let options = ScanOptions::parse(&arguments[2..], None)?;
     let (next, members) = set.scan(cursor, options.count);
     let mut matcher = context.matcher(options.pattern);
     let found: Vec<Member<'_>> = members.filter(|member| matcher.matches(member)).collect();
@@ -432,7 +431,7 @@ static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("sdiffcard", -3, READ_MOVABLE, Keys::NONE, sdiffcard,
         docs("8.10.0", PER_TOTAL, "Counts the members of a set that other sets lack."))
         .takes("numkeys:integer key:key#0* limit:integer?='LIMIT'")
-        .keys_at(&[KeySpec::counted(1, access::READ)]).since(Feature::Redis812.level())
+        .keys_at(&[KeySpec::counted(1, access::READ)])
         .costs(Product(|it, args| cost::difference(it, cost::counted(args)))).samples(&["1 k"]),
     CommandSpec::engine("sdiffstore", -3, GROW, Keys::ALL, sdiffstore,
         docs("1.0.0", PER_TOTAL, "Stores the members of a set that other sets lack."))
@@ -501,7 +500,7 @@ static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("sunioncard", -3, READ_MOVABLE, Keys::NONE, sunioncard,
         docs("8.10.0", PER_TOTAL, "Counts the members that are in any of the sets."))
         .takes("numkeys:integer key:key#0* approx:token?='APPROX' limit:integer?='LIMIT'")
-        .keys_at(&[KeySpec::counted(1, access::READ)]).since(Feature::Redis812.level())
+        .keys_at(&[KeySpec::counted(1, access::READ)])
         .costs(Bounded(|it, args| cost::union(it, cost::counted(args))))
         .samples(&["2 k k", "1 k APPROX"]),
     CommandSpec::engine("sunionstore", -3, GROW, Keys::ALL, sunionstore,

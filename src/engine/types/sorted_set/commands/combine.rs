@@ -22,7 +22,6 @@ use crate::engine::types::set::{Member, View};
 use crate::engine::types::sorted_set::SortedSet;
 use crate::engine::types::value::ValueRef;
 use crate::hashing::SecretState;
-use crate::level::Level;
 use crate::numbers::Millis;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -181,7 +180,6 @@ fn inputs<'a, 'b, 'c>(
 struct Options {
     operation: Operation,
     takes_with_scores: bool,
-    level: Level,
 }
 
 impl Options {
@@ -212,7 +210,7 @@ impl Options {
                         b"sum" => Aggregate::Sum,
                         b"min" => Aggregate::Min,
                         b"max" => Aggregate::Max,
-                        b"count" if self.level >= Level::SECOND_RELEASE => {
+                        b"count" => {
                             counts = true;
                             continue;
                         }
@@ -323,7 +321,7 @@ fn answer(
 ) -> Result<(), CommandError> {
     let room = &mut context.room();
     let (mut inputs, args) = inputs(context.keyspace, context.database, arguments, command, room)?;
-    let options = Options { operation, takes_with_scores: true, level: context.level };
+    let options = Options { operation, takes_with_scores: true };
     let (aggregate, scores) = options.parse(&mut inputs, args)?;
     let combined = combine(&mut inputs, operation, aggregate, room, &context.request.work)?;
     write_members(context.reply, combined.into_iter(), scores);
@@ -339,7 +337,7 @@ fn answer_store(
     let (target, args) = (arguments[0], &arguments[1..]);
     let room = &mut context.room();
     let (mut inputs, args) = inputs(context.keyspace, context.database, args, command, room)?;
-    let options = Options { operation, takes_with_scores: false, level: context.level };
+    let options = Options { operation, takes_with_scores: false };
     let (aggregate, _) = options.parse(&mut inputs, args)?;
     let combined = combine(&mut inputs, operation, aggregate, room, &context.request.work)?;
     let stored = collect(combined.into_iter(), *room)?;

@@ -276,7 +276,7 @@ pub(super) fn zscan(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<()
         write_scan::<&[u8]>(context.reply, 0, &[]);
         return Ok(());
     };
-    let options = ScanOptions::parse(&arguments[2..], Some("NOSCORES"), context.level)?;
+    let options = ScanOptions::parse(&arguments[2..], Some("NOSCORES"))?;
     let mut found: Vec<Cow<'_, [u8]>> = Vec::new();
     let mut matcher = context.matcher(options.pattern);
     let next = set.scan(cursor, options.count, |member, score| {

@@ -13,7 +13,6 @@ use crate::engine::handlers::context::budget::Room;
 use crate::engine::keyspace::Removed;
 use crate::engine::types::sorted_set::{Builder, MemberBound, SortedSet};
 use crate::engine::types::value::Value;
-use crate::level::Feature;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum By {
@@ -118,7 +117,6 @@ impl Span<'_> {
     fn check_replay(&self, context: &Context<'_>, key: &[u8]) -> Result<(), CommandError> {
         if let Self::Member(min, max) = *self
             && context.request.is_imported
-            && context.level.has(Feature::CheckedLexRanges)
             && let Some(set) = context.keyspace.read::<SortedSet>(context.database, key)?
             && !set.has_defined_range(min, max)
         {

@@ -15,7 +15,6 @@ use crate::engine::command::{
     Awaited, CommandSpec, Docs, Family, Flags, KeySpec, Keys, Members, Timeout, access,
 };
 use crate::engine::handlers::cost;
-use crate::level::Feature;
 
 const READ_FAST: Flags = Flags::READONLY.union(Flags::FAST);
 const READ_MOVABLE: Flags = Flags::READONLY.union(Flags::MOVABLE_KEYS);
@@ -68,7 +67,6 @@ static COMMANDS: &[CommandSpec] = &[
         .takes("source:key#0 destination:key#1 where:oneof(min:token='MIN' max:token='MAX') \
             timeout:double count:integer?='COUNT'")
         .keys_at(MOVE_KEYS).awaits(Awaited::SortedSet, Timeout::At(4))
-        .since(Feature::Redis812.level())
         .notifies(&["zpopmin", "zpopmax", "zadd", "del"])
         .amplifies().costs(Metered).sends(Parts(effects::moved)).samples(&["k new MIN 1"]),
     CommandSpec::engine("bzmpop", -5, WRITE_MOVABLE, Keys::NONE, bzmpop,
@@ -157,7 +155,7 @@ static COMMANDS: &[CommandSpec] = &[
         .takes("source:key#0 destination:key#1 selection:oneof(min:token='MIN' max:token='MAX' \
             score-range:block(byscore:token='BYSCORE' score-min:double score-max:double)) \
             count:integer?='COUNT'")
-        .keys_at(MOVE_KEYS).since(Feature::Redis812.level())
+        .keys_at(MOVE_KEYS)
         .notifies(&["zpopmin", "zpopmax", "zremrangebyscore", "zadd", "del"])
         .amplifies().costs(Metered).sends(Parts(effects::moved))
         .samples(&["k new BYSCORE (1 5", "z k MAX COUNT 2 | ZADD z 7 1 8 m{}"]),
@@ -165,7 +163,7 @@ static COMMANDS: &[CommandSpec] = &[
         docs("8.12.0", PER_MOVED, "Moves the given members between sorted sets."))
         .takes("source:key#0 destination:key#1 condition:oneof?(nx:token='NX' xx:token='XX') \
             members:block='MEMBERS'(num-members:integer member:string*)")
-        .keys_at(MOVE_KEYS).since(Feature::Redis812.level()).notifies(&["zrem", "zadd", "del"])
+        .keys_at(MOVE_KEYS).notifies(&["zrem", "zadd", "del"])
         .amplifies().costs(Metered).sends(Parts(effects::moved))
         .samples(&["k z NX MEMBERS 2 1 2 | ZADD z 7 1"]),
     CommandSpec::engine("zmpop", -4, WRITE_MOVABLE, Keys::NONE, zmpop,

@@ -8,7 +8,6 @@ use crate::engine::base::number::integer;
 use crate::engine::base::reply::Reply;
 use crate::engine::handlers::Context;
 use crate::engine::types::stream::{DELIVERIES_MAX, Delivery, Entry, Name, Stream, StreamId};
-use crate::level::Level;
 use crate::numbers::Millis;
 
 /// The options of XCLAIM.
@@ -108,12 +107,9 @@ fn is_idle(delivery: &Delivery, min_idle_ms: i64, now_ms: Millis) -> bool {
     millis_since(delivery.at_ms, now_ms) >= min_idle_ms
 }
 
-/// Increments a delivery count. From level 2 on, it saturates at the value that XNACK FATAL sets.
-pub(super) fn one_more(count: u64, level: Level) -> u64 {
-    match level >= Level::SECOND_RELEASE {
-        true => count.saturating_add(1).min(DELIVERIES_MAX),
-        false => count.wrapping_add(1),
-    }
+/// Increments a delivery count. It saturates at the value that XNACK FATAL sets.
+pub(super) fn one_more(count: u64) -> u64 {
+    count.saturating_add(1).min(DELIVERIES_MAX)
 }
 
 fn write_claimed(reply: &mut Reply, entry: &Entry<'_>, just_id: bool) {
@@ -152,7 +148,7 @@ pub(super) fn xclaim(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
             None if options.force => 1,
             _ => continue,
         };
-        let count = if options.just_id { count } else { one_more(count, context.level) };
+        let count = if options.just_id { count } else { one_more(count) };
         let count = options.retry_count.unwrap_or(count);
         let at_ms = options.delivered_ms(now_ms);
         group.deliver(id, Delivery { consumer: Name::clone(&consumer), at_ms, count });
@@ -163,7 +159,7 @@ pub(super) fn xclaim(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         group.set_active(&consumer, now_ms);
     }
     context.reply.fill_array(header, written);
-    if (options.at_ms.is_some() || options.force) && context.level >= Level::SECOND_RELEASE {
+    if options.at_ms.is_some() || options.force {
         // Blocked clients may be able to claim entries that are now older or newly pending.
         context.keyspace.tell_waiters(context.database, key);
     }
@@ -254,7 +250,7 @@ pub(super) fn xautoclaim(context: &mut Context<'_>, arguments: &[&[u8]]) -> Resu
         group.set_active(&consumer, now_ms);
     }
     for (entry, count) in claimed {
-        let count = if search.just_id { count } else { one_more(count, context.level) };
+        let count = if search.just_id { count } else { one_more(count) };
         let consumer = Name::clone(&consumer);
         group.deliver(entry.id, Delivery { consumer, at_ms: now_ms, count });
         write_claimed(context.reply, &entry, search.just_id);

@@ -32,9 +32,9 @@ pub fn trim(context: &Context<'_>, args: &[&[u8]]) -> u64 {
     if !follows_references(options) {
         return 0;
     }
-    let trim = match Addition::parse(options, context.level, context.request.is_imported) {
+    let trim = match Addition::parse(options, context.request.is_imported) {
         Ok(addition) => addition.trim,
-        Err(_) => Trim::parse(options, context.level).ok(),
+        Err(_) => Trim::parse(options).ok(),
     };
     let trim = trim.filter(|trim| trim.references != References::Kept);
     let Some((trim, stream)) = trim.zip(stream(context, key)) else { return 0 };
@@ -67,7 +67,7 @@ pub fn claim(context: &Context<'_>, args: &[&[u8]]) -> u64 {
     if !args.iter().any(|arg| is_word(arg, "CLAIM")) {
         return 0;
     }
-    let Some((name, keys)) = super::read::group_and_keys(args, context.level) else { return 0 };
+    let Some((name, keys)) = super::read::group_and_keys(args) else { return 0 };
     let mut seen = BTreeSet::new();
     let repeated = keys.iter().filter(|key| !seen.insert(**key));
     let groups = repeated.filter_map(|key| stream(context, key)?.groups.get(name));

@@ -7,7 +7,6 @@ use crate::engine::base::event::EventClasses;
 use crate::engine::handlers::Context;
 use crate::engine::keyspace::Removed;
 use crate::engine::types::stream::{Stream, StreamId};
-use crate::level::Feature;
 
 /// What to do with references to a deleted entry in the groups' pending lists.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -76,12 +75,8 @@ fn delete(stream: &mut Stream, id: StreamId, references: References) -> Outcome 
 }
 
 /// Looks at the key before the arguments, as Redis does, which decides what error a client gets.
-/// Returns `None` at the levels that start with the arguments.
 fn checked_first<'a>(context: &'a Context<'_>, key: &[u8]) -> Result<Option<&'a Stream>> {
-    match context.level.has(Feature::Redis8) {
-        true => context.keyspace.read::<Stream>(context.database, key),
-        false => Ok(None),
-    }
+    context.keyspace.read::<Stream>(context.database, key)
 }
 
 pub(super) fn xdelex(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {

@@ -12,7 +12,6 @@ use crate::engine::base::work::Work;
 use crate::engine::command::container::{self, unknown_options};
 use crate::engine::handlers::Context;
 use crate::engine::types::stream::{Group, Stream, StreamId};
-use crate::level::{Feature, Level};
 use crate::numbers::Millis;
 
 /// The options after the id in XGROUP CREATE and SETID.
@@ -48,9 +47,8 @@ impl Options {
     }
 
     /// The group's counter, which cannot exceed the number of entries ever added to the stream.
-    fn entries_read(&self, stream: &Stream, level: Level) -> Option<u64> {
-        let max = if level.has(Feature::Redis8) { stream.log.entries_added() } else { u64::MAX };
-        self.entries_read.map(|count| count.min(max))
+    fn entries_read(&self, stream: &Stream) -> Option<u64> {
+        self.entries_read.map(|count| count.min(stream.log.entries_added()))
     }
 }
 
@@ -88,7 +86,7 @@ pub(super) fn create(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     };
     let is_new = stream.is_none();
     let stream = context.keyspace.change_or_create_quietly::<Stream>(context.database, key)?;
-    let group = Group::new(last_id, options.entries_read(stream, context.level));
+    let group = Group::new(last_id, options.entries_read(stream));
     if !stream.groups.insert(name.into(), group) {
         return Err(CommandError::text("BUSYGROUP Consumer Group name already exists"));
     }
@@ -102,9 +100,8 @@ pub(super) fn create(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 
 pub(super) fn setid(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let options = Options::parse(&arguments[3..], "SETID")?;
-    let level = context.level;
     let stream = stream_of(context, arguments[0])?;
-    let (last_id, entries_read) = (stream.log.last_id(), options.entries_read(stream, level));
+    let (last_id, entries_read) = (stream.log.last_id(), options.entries_read(stream));
     let group = stream.groups.get_mut(arguments[1]);
     let group = group.ok_or_else(|| no_such_group(arguments[0], arguments[1]))?;
     if arguments.len() > 5 {

@@ -10,7 +10,6 @@ use crate::engine::command::container::{self, unknown_options};
 use crate::engine::handlers::Context;
 use crate::engine::keyspace::Keyspace;
 use crate::engine::types::stream::{Consumer, Group, Producers, Stream, StreamId};
-use crate::level::Feature;
 use crate::numbers::Millis;
 
 /// The default COUNT of XINFO STREAM FULL. It limits the entries shown, and the pending entries per
@@ -41,11 +40,7 @@ pub(super) fn stream(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let stream = stream_of(context.keyspace, context.database, arguments[0])?;
     let full = full_count(&arguments[1..])?;
     let (reply, log) = (&mut *context.reply, &stream.log);
-    let is_redis8 = context.level.has(Feature::Redis8);
-    let unused = is_redis8.then(Producers::default);
-    let producers = stream.producers.as_deref().or(unused.as_ref());
-    let of_producers = if producers.is_some() { 6 } else { 0 };
-    reply.map(of_producers + if full.is_some() { 9 } else { 10 });
+    reply.map(if full.is_some() { 15 } else { 16 });
     reply.bulk(b"length");
     reply.count(log.len());
     // Emulate the size of Redis's radix tree: one key per block of entries, and at least one more
@@ -62,11 +57,10 @@ pub(super) fn stream(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     reply.integer(log.entries_added() as i64);
     reply.bulk(b"recorded-first-entry-id");
     write_id(reply, log.first_id().unwrap_or_default());
-    if let Some(producers) = producers {
-        write_producers(reply, producers, context.now_ms);
-    }
+    let unused = Producers::default();
+    write_producers(reply, stream.producers.as_deref().unwrap_or(&unused), context.now_ms);
     match full {
-        Some(count) => write_full(reply, stream, count, is_redis8, &context.request.work),
+        Some(count) => write_full(reply, stream, count, &context.request.work),
         None => write_ends(reply, stream),
     }
     Ok(())
@@ -106,24 +100,22 @@ fn write_ends(reply: &mut Reply, stream: &Stream) {
 
 /// Writes up to `count` entries, and all groups with up to `count` pending entries of each group
 /// and each consumer.
-fn write_full(reply: &mut Reply, stream: &Stream, count: usize, with_released: bool, work: &Work) {
+fn write_full(reply: &mut Reply, stream: &Stream, count: usize, work: &Work) {
     reply.bulk(b"entries");
     write_entries(reply, stream.log.range(StreamId::MIN, StreamId::MAX), count);
     reply.bulk(b"groups");
     reply.array(stream.groups.len());
     for (name, group) in &stream.groups {
-        reply.map(7 + usize::from(with_released));
+        reply.map(8);
         reply.bulk(b"name");
         reply.bulk(name);
         write_position(reply, stream, group);
         reply.bulk(b"pel-count");
         reply.count(group.pending_len());
-        if with_released {
-            reply.bulk(b"nacked-count");
-            let (released, examined) = group.count_released();
-            work.add(examined as u64);
-            reply.count(released);
-        }
+        reply.bulk(b"nacked-count");
+        let (released, examined) = group.count_released();
+        work.add(examined as u64);
+        reply.count(released);
         reply.bulk(b"pending");
         reply.array(group.pending_len().min(count));
         for (id, delivery) in group.pending(StreamId::MIN..=StreamId::MAX).take(count) {

@@ -28,7 +28,6 @@ use crate::engine::base::number::{integer, parse_integer};
 use crate::engine::base::reply::Reply;
 use crate::engine::handlers::Context;
 use crate::engine::types::stream::{ENTRY_BYTES_MAX, Entry, Stream, StreamId, StreamLog};
-use crate::level::{Feature, Level};
 use crate::numbers::Millis;
 
 pub(in crate::engine) use table::FAMILY;
@@ -82,21 +81,11 @@ struct Options {
 impl Options {
     /// Parses the option at the start of `args` and returns the remaining arguments, or `None` if
     /// there is no option.
-    fn take<'a, 'b>(
-        &mut self,
-        args: &'a [&'b [u8]],
-        level: Level,
-    ) -> Result<Option<&'a [&'b [u8]]>> {
+    fn take<'a, 'b>(&mut self, args: &'a [&'b [u8]]) -> Result<Option<&'a [&'b [u8]]>> {
         let Some((arg, rest)) = args.split_first() else { return Ok(None) };
-        if level >= Level::SECOND_RELEASE
-            && let Some(references) = References::parse(arg)
-        {
-            return match self.references.replace(references) {
-                None => Ok(Some(rest)),
-                // A second one is not an option, so XADD takes it for the id.
-                Some(_) if level.has(Feature::Redis8) => Ok(None),
-                Some(_) => Err(CommandError::Syntax),
-            };
+        if let Some(references) = References::parse(arg) {
+            // A second one is not an option, so XADD takes it for the id.
+            return Ok(self.references.replace(references).is_none().then_some(rest));
         }
         match (arg.to_ascii_lowercase().as_slice(), rest) {
             (option @ (b"maxlen" | b"minid"), [_, ..]) => {
@@ -306,18 +295,16 @@ struct Addition<'a, 'b> {
 }
 
 impl<'a, 'b> Addition<'a, 'b> {
-    fn parse(mut args: &'a [&'b [u8]], level: Level, is_imported: bool) -> Result<Self> {
+    fn parse(mut args: &'a [&'b [u8]], is_imported: bool) -> Result<Self> {
         let (mut options, mut label) = (Options::default(), None);
         let id = loop {
             let Some((arg, rest)) = args.split_first() else { break None };
             if *arg == b"*" {
                 args = rest;
                 break Some(NewId::Clock);
-            } else if let Some(rest) = options.take(args, level)? {
+            } else if let Some(rest) = options.take(args)? {
                 args = rest;
-            } else if level >= Level::SECOND_RELEASE
-                && let Some(rest) = Label::take(&mut label, args)?
-            {
+            } else if let Some(rest) = Label::take(&mut label, args)? {
                 args = rest;
             } else if arg.eq_ignore_ascii_case(b"nomkstream") {
                 options.existing_only = true;
@@ -329,8 +316,7 @@ impl<'a, 'b> Addition<'a, 'b> {
         };
         // An import source has already checked that the entry is new, and supplies its id.
         let forbids_id = label.is_some() && !is_imported;
-        let is_id_misplaced = forbids_id && id.is_some_and(|id| id != NewId::Clock);
-        if is_id_misplaced && level.has(Feature::Redis8) {
+        if forbids_id && id.is_some_and(|id| id != NewId::Clock) {
             return Err(producer::ID_GIVEN);
         }
         let trim = options.trim()?;
@@ -347,9 +333,6 @@ impl<'a, 'b> Addition<'a, 'b> {
         if fields.iter().map(|field| field.len()).sum::<usize>() > ENTRY_BYTES_MAX {
             return Err(CommandError::text("ERR Elements are too large to be stored"));
         }
-        if is_id_misplaced {
-            return Err(producer::ID_GIVEN);
-        }
         Ok(Self { id, fields, trim, existing_only: options.existing_only, label })
     }
 }
@@ -358,7 +341,7 @@ fn xadd(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let (key, now_ms) = (arguments[0], context.now_ms);
     let is_imported = context.request.is_imported;
     let Addition { id, fields, trim, existing_only, label } =
-        Addition::parse(&arguments[1..], context.level, is_imported)?;
+        Addition::parse(&arguments[1..], is_imported)?;
     let stream = if existing_only {
         context.keyspace.change_quietly::<Stream>(context.database, key)?
     } else {
@@ -368,10 +351,10 @@ fn xadd(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         context.reply.null();
         return Ok(());
     };
-    let label = label.map(|label| (label, label.name(fields, context.level)));
+    let label = label.map(|label| (label, label.name(fields)));
     if let Some((label, name)) = &label
         && !is_imported
-        && let Some(id) = label.find(stream.producers_mut(), name, fields, (now_ms, context.level))
+        && let Some(id) = label.find(stream.producers_mut(), name, fields, now_ms)
     {
         write_id(context.reply, id);
         return Ok(());
@@ -394,10 +377,10 @@ fn xadd(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
 
 impl Trim {
     /// Parses the arguments of XTRIM after the key.
-    fn parse(mut args: &[&[u8]], level: Level) -> Result<Self> {
+    fn parse(mut args: &[&[u8]]) -> Result<Self> {
         let mut options = Options::default();
         while !args.is_empty() {
-            args = options.take(args, level)?.ok_or(CommandError::Syntax)?;
+            args = options.take(args)?.ok_or(CommandError::Syntax)?;
         }
         options.trim()?.ok_or(CommandError::text(
             "ERR syntax error, XTRIM must be called with a trimming strategy",
@@ -406,7 +389,7 @@ impl Trim {
 }
 
 fn xtrim(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    let trim = Trim::parse(&arguments[1..], context.level)?;
+    let trim = Trim::parse(&arguments[1..])?;
     // An empty stream is not deleted, because its last id must not be reused.
     let key = arguments[0];
     let stream = context.keyspace.change_quietly::<Stream>(context.database, key)?;

@@ -9,7 +9,6 @@ use crate::engine::base::error::CommandError;
 use crate::engine::base::number::integer;
 use crate::engine::handlers::Context;
 use crate::engine::types::stream::{Limits, Producers, Stream, StreamId};
-use crate::level::{Feature, Level};
 use crate::numbers::Millis;
 
 /// An entry's producer, and the name (idempotent id) that the producer gave it.
@@ -50,11 +49,10 @@ impl<'b> Label<'b> {
     }
 
     /// The name of an entry with these fields. Their order does not matter.
-    pub fn name(&self, fields: &[&[u8]], level: Level) -> Vec<u8> {
+    pub fn name(&self, fields: &[&[u8]]) -> Vec<u8> {
         match self.name {
             Some(name) => name.to_vec(),
-            None if level.has(Feature::Redis8) => content_hash(fields).to_vec(),
-            None => content_hash_of_level_3(fields).to_vec(),
+            None => content_hash(fields).to_vec(),
         }
     }
 
@@ -64,14 +62,14 @@ impl<'b> Label<'b> {
         producers: &mut Producers,
         name: &[u8],
         fields: &[&[u8]],
-        (now_ms, level): (Millis, Level),
+        now_ms: Millis,
     ) -> Option<StreamId> {
         let found = producers.find(self.producer, name, now_ms);
-        if found.is_some() || self.name.is_some() || !level.has(Feature::Redis8) {
+        if found.is_some() || self.name.is_some() {
             return found;
         }
-        // The first attempt may have been made before the cluster reached this level.
-        producers.find(self.producer, &content_hash_of_level_3(fields), now_ms)
+        // A stream may still have names that versions before 0.4 derived.
+        producers.find(self.producer, &old_content_hash(fields), now_ms)
     }
 }
 
@@ -90,7 +88,7 @@ fn content_hash(fields: &[&[u8]]) -> [u8; 16] {
     (u128::from(high) << 64 | u128::from(low)).to_le_bytes()
 }
 
-fn content_hash_of_level_3(fields: &[&[u8]]) -> [u8; 16] {
+fn old_content_hash(fields: &[&[u8]]) -> [u8; 16] {
     let of_pair = |pair: &[&[u8]; 2]| {
         let len = (pair[0].len() as u64).to_le_bytes();
         xxh3_128(&[&len, pair[0], pair[1]].concat())
@@ -111,16 +109,11 @@ fn limit(arg: &[u8], name: &str, max: u64, unit: &str) -> Result<u64> {
 }
 
 pub(super) fn xcfgset(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    let is_redis8 = context.level.has(Feature::Redis8);
-    if is_redis8 {
-        let stream = context.keyspace.read::<Stream>(context.database, arguments[0])?;
-        stream.ok_or(CommandError::NoSuchKey)?;
-    }
+    let stream = context.keyspace.read::<Stream>(context.database, arguments[0])?;
+    stream.ok_or(CommandError::NoSuchKey)?;
     let once = |old: Option<u64>, name: &str| match old {
-        Some(_) if is_redis8 => {
-            Err(CommandError::Text(format!("ERR {name} specified multiple times").into()))
-        }
-        _ => Ok(()),
+        Some(_) => Err(CommandError::Text(format!("ERR {name} specified multiple times").into())),
+        None => Ok(()),
     };
     let (mut seconds, mut names) = (None, None);
     let mut rest = &arguments[1..];

@@ -17,7 +17,6 @@ use crate::engine::state::blocked::{UNTIL, end_of_wait};
 use crate::engine::types::stream::PENDING_BYTES;
 use crate::engine::types::stream::{Delivery, Entry, Group, Name, Stream, StreamId, StreamLog};
 use crate::engine::types::value::Readable;
-use crate::level::{Feature, Level};
 use crate::limits::COMMAND_GROWTH_BYTES;
 use crate::numbers::Millis;
 
@@ -50,7 +49,7 @@ enum Start {
 }
 
 impl<'a, 'b> Request<'a, 'b> {
-    fn parse(args: &'a [&'b [u8]], of_group: bool, level: Level) -> Result<Self> {
+    fn parse(args: &'a [&'b [u8]], of_group: bool) -> Result<Self> {
         let mut request = Self {
             reader: None,
             count: 0,
@@ -61,7 +60,7 @@ impl<'a, 'b> Request<'a, 'b> {
             keys: &[],
             ids: &[],
         };
-        let (mut rest, has_caps) = (args, level.has(Feature::Redis812));
+        let mut rest = args;
         while let Some((arg, tail)) = rest.split_first() {
             rest = match tail {
                 [millis, tail @ ..] if is_word(arg, "BLOCK") => {
@@ -75,7 +74,7 @@ impl<'a, 'b> Request<'a, 'b> {
                 }
                 [_, ..] if is_word(arg, "STREAMS") => {
                     if !tail.len().is_multiple_of(2) {
-                        return Err(unbalanced(of_group, level));
+                        return Err(unbalanced(of_group));
                     }
                     (request.keys, request.ids) = tail.split_at(tail.len() / 2);
                     break;
@@ -90,15 +89,15 @@ impl<'a, 'b> Request<'a, 'b> {
                     request.noack = true;
                     tail
                 }
-                [idle, tail @ ..] if is_word(arg, "CLAIM") && level >= Level::SECOND_RELEASE => {
+                [idle, tail @ ..] if is_word(arg, "CLAIM") => {
                     request.claim_ms = Some(claim::idle_of_reader(idle, of_group)?);
                     tail
                 }
-                [count, tail @ ..] if has_caps && is_word(arg, "MAXCOUNT") => {
+                [count, tail @ ..] if is_word(arg, "MAXCOUNT") => {
                     request.caps.set_count(count)?;
                     tail
                 }
-                [size, tail @ ..] if has_caps && is_word(arg, "MAXSIZE") => {
+                [size, tail @ ..] if is_word(arg, "MAXSIZE") => {
                     request.caps.set_size(size)?;
                     tail
                 }
@@ -128,11 +127,10 @@ impl<'a, 'b> Request<'a, 'b> {
         {
             return Err(no_group(key, group, " in XREADGROUP with GROUP option"));
         }
-        let has_last = context.level.has(Feature::Redis8);
         match (id, self.reader) {
             (b"$", Some(_)) => Err(meaningless_id('$')),
-            (b"+", Some(_)) if has_last => Err(meaningless_id('+')),
-            (b"+", None) if has_last => Ok(Start::Last),
+            (b"+", Some(_)) => Err(meaningless_id('+')),
+            (b"+", None) => Ok(Start::Last),
             (b"$", None) => {
                 Ok(Start::After(stream.map_or(StreamId::MIN, |stream| stream.log.last_id())))
             }
@@ -258,20 +256,17 @@ impl<'a, 'b> Request<'a, 'b> {
 }
 
 /// The group and the keys of XREADGROUP, if its arguments are valid.
-pub(super) fn group_and_keys<'a, 'b>(
-    args: &'a [&'b [u8]],
-    level: Level,
-) -> Option<(&'b [u8], &'a [&'b [u8]])> {
-    let request = Request::parse(args, true, level).ok()?;
+pub(super) fn group_and_keys<'a, 'b>(args: &'a [&'b [u8]]) -> Option<(&'b [u8], &'a [&'b [u8]])> {
+    let request = Request::parse(args, true).ok()?;
     Some((request.reader?.0, request.keys))
 }
 
 pub(super) fn timeout<'a>(args: &[&'a [u8]]) -> Option<&'a [u8]> {
-    Request::parse(args, false, Level::HIGHEST).ok()?.block
+    Request::parse(args, false).ok()?.block
 }
 
 pub(super) fn group_timeout<'a>(args: &[&'a [u8]]) -> Option<&'a [u8]> {
-    Request::parse(args, true, Level::HIGHEST).ok()?.block
+    Request::parse(args, true).ok()?.block
 }
 
 fn require_group(option: &str, of_group: bool) -> Result {
@@ -284,15 +279,12 @@ fn require_group(option: &str, of_group: bool) -> Result {
     Err(CommandError::Text(text.into()))
 }
 
-fn unbalanced(of_group: bool, level: Level) -> CommandError {
+fn unbalanced(of_group: bool) -> CommandError {
     CommandError::text(if of_group {
         "ERR Unbalanced 'xreadgroup' list of streams: for each stream key an ID or '>' must be \
          specified."
-    } else if level.has(Feature::Redis8) {
-        "ERR Unbalanced 'xread' list of streams: for each stream key an ID, '+', or '$' must be \
-         specified."
     } else {
-        "ERR Unbalanced 'xread' list of streams: for each stream key an ID or '$' must be \
+        "ERR Unbalanced 'xread' list of streams: for each stream key an ID, '+', or '$' must be \
          specified."
     })
 }
@@ -325,7 +317,7 @@ fn end_streams(reply: &mut Reply, header: Deferred, served: usize) {
 }
 
 pub(super) fn xread(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    let request = Request::parse(arguments, false, context.level)?;
+    let request = Request::parse(arguments, false)?;
     let streams = request.streams(context)?;
     let header = context.reply.defer();
     let (mut served, mut caps) = (0, request.caps);
@@ -360,7 +352,7 @@ pub(super) fn xreadgroup(context: &mut Context<'_>, arguments: &[&[u8]]) -> Resu
         }
         _ => (None, arguments),
     };
-    let mut request = Request::parse(arguments, true, context.level)?;
+    let mut request = Request::parse(arguments, true)?;
     let Some((group_name, consumer)) = request.reader else { return Err(CommandError::Syntax) };
     let streams = request.streams(context)?;
     for &(key, start) in &streams {
@@ -399,8 +391,8 @@ pub(super) fn xreadgroup(context: &mut Context<'_>, arguments: &[&[u8]]) -> Resu
             continue;
         }
         begin_stream(context.reply, key, &mut caps);
-        let (now_ms, level) = (context.now_ms, context.level);
-        let reader = Reader { log, group, consumer, now_ms, level, caps: &mut caps };
+        let now_ms = context.now_ms;
+        let reader = Reader { log, group, consumer, now_ms, caps: &mut caps };
         match start {
             Start::After(id) => reader.read_history(context.reply, id, request.count),
             Start::Undelivered | Start::Last => reader.read_new(context.reply, &request, &claimed),
@@ -431,7 +423,6 @@ struct Reader<'a> {
     group: &'a mut Group,
     consumer: Name,
     now_ms: Millis,
-    level: Level,
     caps: &'a mut Caps,
 }
 
@@ -477,7 +468,7 @@ impl Reader<'_> {
             written += 1;
             let count = delivery.count;
             write_delivered(reply, &entry, millis_since(delivery.at_ms, self.now_ms), count);
-            let count = claim::one_more(count, self.level);
+            let count = claim::one_more(count);
             let consumer = Name::clone(&self.consumer);
             self.group.deliver(*id, Delivery { consumer, at_ms: self.now_ms, count });
         }
@@ -486,7 +477,7 @@ impl Reader<'_> {
 
     /// Redelivers the consumer's pending entries. For a deleted entry, only the id is returned.
     fn read_history(self, reply: &mut Reply, after: StreamId, count: usize) {
-        let Self { log, group, consumer, now_ms, level, caps } = self;
+        let Self { log, group, consumer, now_ms, caps } = self;
         let known = group.consumer(&consumer).map(|(_, known)| known);
         let first = after.next().unwrap_or(StreamId::MAX);
         let pending = known.map(|known| known.pending(first..=StreamId::MAX).take(count));
@@ -507,7 +498,7 @@ impl Reader<'_> {
             write_entry(reply, &entry);
             let delivered = group.delivery(id).map_or(0, |delivery| delivery.count);
             let consumer = Name::clone(&consumer);
-            let count = claim::one_more(delivered, level);
+            let count = claim::one_more(delivered);
             group.deliver(id, Delivery { consumer, at_ms: now_ms, count });
         }
         reply.fill_array(header, written);

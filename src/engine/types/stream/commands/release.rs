@@ -6,7 +6,6 @@ use crate::engine::base::error::CommandError;
 use crate::engine::base::number::integer;
 use crate::engine::handlers::Context;
 use crate::engine::types::stream::{DELIVERIES_MAX, Stream, StreamId};
-use crate::level::Feature;
 
 /// Why the entries are released.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,11 +91,9 @@ pub(super) fn xnack(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let found = stream.and_then(|Stream { log, groups, .. }| Some((log, groups.get_mut(name)?)));
     let Some((log, group)) = found else { return Err(no_group(key, name, "")) };
     let request = Request::parse(&arguments[2..])?;
-    let releases_again = context.level.has(Feature::Redis8);
     let mut released = 0;
     for id in &request.ids {
         let count = match group.delivery(*id) {
-            Some(delivery) if delivery.is_released() && !releases_again => continue,
             Some(delivery) => delivery.count,
             None if request.force && log.get(*id).is_some() => 0,
             None => continue,

@@ -9,7 +9,6 @@ use crate::engine::command::Effect::{Builds, Parts, Verbatim};
 use crate::engine::command::{
     Awaited, CommandSpec, Docs, Family, Flags, Forward, Handler, KeySpec, Keys, Timeout, access,
 };
-use crate::level::Level;
 
 const READ_FAST: Flags = Flags::READONLY.union(Flags::FAST);
 const WRITE_FAST: Flags = Flags::WRITE.union(Flags::FAST);
@@ -54,7 +53,7 @@ static COMMANDS: &[CommandSpec] = &[
         .takes("key:key#0 group:string \
             condition:oneof?(keepref:token='KEEPREF' delref:token='DELREF' acked:token='ACKED') \
             ids:block='IDS'(numids:integer id:string*)")
-        .uses(access::DELETE).notifies(&["xdel"]).since(Level::SECOND_RELEASE).replayed()
+        .uses(access::DELETE).notifies(&["xdel"]).replayed()
         .costs(Product(cost::delete)).sends(Parts(effects::delete)).samples(&["k 1 IDS 1 0-1"]),
     CommandSpec::engine("xadd", -5, GROW_FAST, Keys::FIRST, xadd,
         docs("5.0.0", APPEND, "Appends an entry to a stream."))
@@ -81,7 +80,7 @@ static COMMANDS: &[CommandSpec] = &[
     CommandSpec::engine("xcfgset", -2, WRITE_FAST, Keys::FIRST, producer::xcfgset,
         docs("8.6.0", "O(1)", "Sets how many idempotency ids a stream keeps, and for how long."))
         .takes("key:key#0 duration:integer?='IDMP-DURATION' maxsize:integer?='IDMP-MAXSIZE'")
-        .uses(access::UPDATE).since(Level::SECOND_RELEASE).replayed().costs(Plain)
+        .uses(access::UPDATE).replayed().costs(Plain)
         .sends(Parts(effects::unsent))
         .samples(&["k IDMP-MAXSIZE 5", "s{} IDMP-MAXSIZE 5 | XADD s{} 1 f v"]),
     CommandSpec::engine("xclaim", -6, WRITE_FAST, Keys::FIRST, claim::xclaim,
@@ -104,7 +103,7 @@ static COMMANDS: &[CommandSpec] = &[
         .takes("key:key#0 \
             condition:oneof?(keepref:token='KEEPREF' delref:token='DELREF' acked:token='ACKED') \
             ids:block='IDS'(numids:integer id:string*)")
-        .uses(access::DELETE).notifies(&["xdel"]).since(Level::SECOND_RELEASE).replayed()
+        .uses(access::DELETE).notifies(&["xdel"]).replayed()
         .costs(Product(cost::delete)).sends(Parts(effects::delete))
         .samples(&["k DELREF IDS 1 0-1"]),
     CommandSpec::container("xgroup", -2, Flags::empty(), Handler::Engine(group::xgroup), XGROUP,
@@ -123,7 +122,7 @@ static COMMANDS: &[CommandSpec] = &[
             mode:oneof(silent:token='SILENT' fail:token='FAIL' fatal:token='FATAL') \
             ids:block='IDS'(numids:integer id:string*) count:integer?='RETRYCOUNT' \
             force:token?='FORCE'")
-        .uses(access::UPDATE).since(Level::SECOND_RELEASE).replayed().costs(Plain)
+        .uses(access::UPDATE).replayed().costs(Plain)
         .sends(Parts(effects::release))
         // A replica's XCLAIM marks the nameless owner of released entries as seen, so do it first.
         .samples(&[r#"k 1 FAIL IDS 2 0-1 {} FORCE | XCLAIM k 1 "" 0 0-0 | XADD k {} f v"#]),

@@ -22,7 +22,6 @@ use crate::engine::handlers::options::TimeForm;
 use crate::engine::keyspace::Deadline;
 use crate::engine::types::string::{Digits, StringRef, StringValue};
 use crate::engine::types::value::{Readable, Value};
-use crate::level::{Feature, Level};
 use crate::numbers::Millis;
 use compare::Comparison;
 
@@ -59,11 +58,11 @@ enum Condition<'a> {
 
 impl Condition<'_> {
     /// Whether a later comparison may replace this condition. Of a repeated option, the last wins.
-    fn yields_to(&self, later: &Comparison<'_>, level: Level) -> bool {
+    fn yields_to(&self, later: &Comparison<'_>) -> bool {
         match self {
             Self::Always => true,
             Self::IfAbsent | Self::IfPresent => false,
-            Self::If(earlier) => earlier.is_like(later) && level.has(Feature::Redis8),
+            Self::If(earlier) => earlier.is_like(later),
         }
     }
 }
@@ -89,7 +88,7 @@ struct SetOptions<'a> {
 }
 
 impl<'a> SetOptions<'a> {
-    fn parse(mut options: &[&'a [u8]], level: Level) -> Result<Self> {
+    fn parse(mut options: &[&'a [u8]]) -> Result<Self> {
         let mut parsed = Self {
             condition: Condition::Always,
             answer: Answer::Status,
@@ -108,8 +107,7 @@ impl<'a> SetOptions<'a> {
                 parsed.condition = Condition::IfPresent;
             } else if let [with, rest @ ..] = options
                 && let Some(comparison) = Comparison::parse(option, with)
-                && parsed.condition.yields_to(&comparison, level)
-                && (comparison.is_released() || level >= Level::SECOND_RELEASE)
+                && parsed.condition.yields_to(&comparison)
             {
                 parsed.condition = Condition::If(comparison);
                 options = rest;
@@ -150,7 +148,7 @@ fn set(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         context.reply.ok();
         return Ok(());
     }
-    let options = SetOptions::parse(&arguments[2..], context.level)?;
+    let options = SetOptions::parse(&arguments[2..])?;
     let deadline = options.deadline(context, "set")?;
     if options.answer == Answer::OldValue {
         get(context, &[key])?;
@@ -165,7 +163,7 @@ fn set(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         }
     };
     let is_past = deadline.time().is_some_and(|at_ms| at_ms <= context.keyspace.clock_ms());
-    if applies && is_past && context.level.has(Feature::Redis8) {
+    if applies && is_past {
         delete(context, key);
     } else if applies {
         store(context, key, value, deadline);
@@ -354,7 +352,7 @@ fn msetex(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let Some((pairs, options)) = arguments[1..].split_at_checked(count * 2) else {
         return Err(CommandError::text("ERR wrong number of key-value pairs"));
     };
-    let options = SetOptions::parse(options, context.level)?;
+    let options = SetOptions::parse(options)?;
     let wants_present = match options.condition {
         _ if options.answer == Answer::OldValue => return Err(CommandError::Syntax),
         Condition::If(_) => return Err(CommandError::Syntax),
@@ -370,7 +368,7 @@ fn msetex(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         for pair in pairs.chunks(2) {
             match deadline.time() {
                 // Redis raises the two events in the opposite order to SET.
-                Some(at_ms) if context.level.has(Feature::Redis8) => {
+                Some(at_ms) => {
                     context.keyspace.store_string(context.database, pair[0], pair[1], deadline);
                     context.notify(EventClasses::GENERIC, "expire", pair[0]);
                     context.notify(EventClasses::STRING, "set", pair[0]);
@@ -603,7 +601,7 @@ static COMMANDS: &[CommandSpec] = &[
             unix-time-seconds:time='EXAT' unix-time-milliseconds:time='PXAT' \
             keepttl:token='KEEPTTL')")
         .keys_at(&[KeySpec::counted_pairs(1, access::OVERWRITE)]).brief()
-        .since(Level::SECOND_RELEASE).notifies(&["set", "expire"])
+        .notifies(&["set", "expire"])
         .costs(Plain).sends(Journaled).samples(&["1 k 1 PX 5000"])
         .forwards(Forward::Split(Split::CountedPairs)),
     CommandSpec::engine("msetnx", -3, GROW, PAIRS, msetnx,

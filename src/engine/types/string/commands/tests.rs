@@ -1,6 +1,5 @@
 use crate::engine::base::reply::Protocol;
 use crate::engine::testing::{advance, check, check_all, check3, engine, run_line};
-use crate::level::Level;
 
 #[test]
 fn values_come_back_as_they_were_set() {
@@ -90,30 +89,6 @@ fn a_key_that_ends_in_the_past_is_not_counted() {
         let keys = run_line(&mut engine, Protocol::Resp2, "DBSIZE");
         assert_eq!(keys, b":1\r\n", "{before:?} {line}");
         check(&mut engine, "RANDOMKEY", "$7\r\nanother\r\n");
-    }
-}
-
-#[test]
-fn below_level_4_a_string_that_ends_in_the_past_has_expired() {
-    let mut engine = engine();
-    engine.set_level(Level::THIRD_RELEASE);
-    check_all(
-        &mut engine,
-        &[
-            ("SET a v PXAT 1", "+OK\r\n"),
-            ("SET a v NX EXAT 1", "+OK\r\n"),
-            ("SET a v PX 1000", "+OK\r\n"),
-        ],
-    );
-    assert_eq!((engine.keyspace.stats().expired, engine.keyspace.len(0)), (2, 1));
-    // Without active expiry, a key that has expired stays in memory.
-    for (line, expected) in [
-        ("DEBUG SET-ACTIVE-EXPIRE 0", "+OK\r\n"),
-        ("SET a v EXAT 1", "+OK\r\n"),
-        ("DBSIZE", ":1\r\n"),
-        ("GET a", "$-1\r\n"),
-    ] {
-        check(&mut engine, line, expected);
     }
 }
 
@@ -318,6 +293,4 @@ fn the_last_of_a_repeated_comparison_wins() {
         ("SET k c IFNE b IFNE x", "+OK\r\n"),
     ];
     check_all(&mut engine, &cases);
-    engine.set_level(Level::THIRD_RELEASE);
-    check(&mut engine, "SET k d IFEQ c IFEQ c", "-ERR syntax error\r\n");
 }

@@ -5,7 +5,6 @@ use crate::engine::base::reply::Protocol;
 use crate::engine::export::rdb::{FOOTER_BYTES, RdbError, for_valkey};
 use crate::engine::testing::{check, engine, run_words};
 use crate::engine::types::stream::{Counts, Limits, StreamId};
-use crate::level::Level;
 
 /// DUMP of redis-server 8.6.2: five entries, of which the first two are pending in the group `g`.
 /// The producers `q`, `p` and `q` have named the others `one`, `two` and `three`.
@@ -67,13 +66,10 @@ fn a_stream_from_redis_8_10_needs_no_newer_payload_version() {
 }
 
 #[test]
-fn newer_payloads_are_restored_once_all_nodes_read_them() {
+fn newer_payloads_are_restored() {
     let payload = bytes(OF_8_8);
     let restore: [&[u8]; 4] = [b"RESTORE", b"s", b"0", &payload];
     let mut engine = engine();
-    engine.set_level(Level::FIRST);
-    assert!(run_words(&mut engine, Protocol::Resp2, &restore).starts_with(b"-ERR DUMP payload"));
-    engine.set_level(Level::HIGHEST);
     assert_eq!(run_words(&mut engine, Protocol::Resp2, &restore), b"+OK\r\n");
     check(&mut engine, "XADD s IDMP p two * a b", "$15\r\n9000000000000-3\r\n");
 }
@@ -114,7 +110,7 @@ fn a_newer_version_is_refused_only_for_unknown_content() {
 }
 
 #[test]
-fn newer_versions_and_zipmaps_are_restored_from_level_6() {
+fn newer_versions_and_zipmaps_are_restored() {
     // The first value is followed by two unused bytes, and the second has a long length.
     let zipmap = b"\x09\x13\x02\x01f\x01\x02v..\x01g\xfe\x02\0\0\0\0ww\xff";
     let hash = b"\x04\x02\x01f\x01v\x01g\x02ww";
@@ -124,7 +120,5 @@ fn newer_versions_and_zipmaps_are_restored_from_level_6() {
         let part = Part { key: b"k".to_vec(), payload, ..Part::default() };
         assert!(accepts(&mut engine, &part));
         check(&mut engine, "HMGET k f g", "*2\r\n$1\r\nv\r\n$2\r\nww\r\n");
-        engine.set_level(Feature::Rdb15.level());
-        assert!(!accepts(&mut engine, &part));
     }
 }

@@ -61,7 +61,7 @@ fn the_parts_add_up_to_the_value_also_on_a_replica_and_each_can_be_undone() {
 }
 
 #[test]
-fn a_continuation_needs_its_value_and_level_6() {
+fn a_continuation_needs_its_value() {
     for mut source in sources() {
         let (parts, mut target) = (split(&mut source, Level::HIGHEST), engine());
         assert!(!accepts(&mut target, &parts[1]));
@@ -72,10 +72,6 @@ fn a_continuation_needs_its_value_and_level_6() {
         assert!(accepts(&mut target, &parts[0]));
         // Any items can be added to a document.
         assert!(flat(&mut target, "TYPE k").contains("JSON") || !accepts(&mut target, &parts[2]));
-        target.set_level(Feature::Bloom.level());
-        assert!(accepts(&mut target, &parts[0]) && !accepts(&mut target, &parts[1]));
-        let [whole] = &split(&mut source, Feature::Bloom.level())[..] else { panic!("split") };
-        assert!(accepts(&mut target, whole) && payload_of(&target) == payload_of(&source));
     }
 }
 

@@ -4,9 +4,8 @@ use super::*;
 use crate::engine::base::rdb::Writer;
 use crate::engine::base::rdb::packed::ListpackWriter;
 use crate::engine::base::reply::Protocol;
-use crate::engine::export::rdb::{RdbError, at_level, load_within};
+use crate::engine::export::rdb::{RdbError, load_within};
 use crate::engine::testing::{check, engine, run_words};
-use crate::level::Level;
 
 /// Template 5, with the fields `7` and `name`.
 const TEMPLATE: &[u8] = b"\xf2\x05\x02\xc0\x07\x04name";
@@ -50,7 +49,7 @@ fn template_hashes_in_a_file_become_plain_hashes() {
             [Item::Part(part), Item::End] => part.clone(),
             other => panic!("{other:?}"),
         });
-        let value = at_level(&part.payload, Level::FIRST).and_then(load).unwrap();
+        let value = load(&part.payload).unwrap();
         assert_eq!(dump(&value), dump(&load(&plain.payload).unwrap()));
         assert_eq!((part.key, part.deadline_ms), (plain.key, plain.deadline_ms));
         assert!((0..bytes.len()).all(|cut| read(&bytes[..cut]).is_err()));
@@ -95,17 +94,13 @@ fn the_templates_of_a_file_are_bounded() {
 }
 
 #[test]
-fn payloads_are_restored_from_level_5_with_or_without_a_checksum() {
+fn payloads_are_restored_with_or_without_a_checksum() {
     for body in payload_bodies() {
         for payload in [[&body[..], &[15, 0], &[0; 8]].concat(), close(body, 15)] {
             let mut engine = engine();
-            for (level, expected) in [(Level::FOURTH_RELEASE, "-ERR DUMP"), (Level::HIGHEST, "+OK")]
-            {
-                engine.set_level(level);
-                let restore: [&[u8]; 4] = [b"RESTORE", b"k", b"0", &payload];
-                let reply = run_words(&mut engine, Protocol::Resp2, &restore);
-                assert!(reply.starts_with(expected.as_bytes()), "{payload:?} at level {level}");
-            }
+            let restore: [&[u8]; 4] = [b"RESTORE", b"k", b"0", &payload];
+            let reply = run_words(&mut engine, Protocol::Resp2, &restore);
+            assert_eq!(reply, b"+OK\r\n", "{payload:?}");
             check(&mut engine, "HMGET k 7 name", "*2\r\n$2\r\n42\r\n$3\r\nAnn\r\n");
         }
     }

@@ -26,7 +26,7 @@ impl Keyspace {
         if let Some((_, position)) = self.account.open.filter(|open| open.0 == database) {
             size += self.size_at(database, position);
         }
-        self.account.bytes_of(size)
+        size
     }
 
     #[inline]

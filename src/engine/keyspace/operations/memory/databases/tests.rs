@@ -4,7 +4,6 @@ use crate::engine::base::settings::Policy;
 use crate::engine::handlers::context::budget::headroom;
 use crate::engine::keyspace::{Victim, Victims};
 use crate::engine::testing::{check, engine, exec, run_words_in, words};
-use crate::level::Level;
 use crate::numbers::MemberId;
 use crate::random::Random;
 
@@ -98,10 +97,10 @@ fn mostly_protected_data_has_the_headroom_of_a_store() {
     let mut engine = configured("maxmemory-policy allkeys-lru noeviction-databases 1");
     run(&mut engine, 0, &format!("RAFT.SETTING MEMORY {} 0", 1 << 30));
     // Stands in for that much data.
-    let size = crate::engine::keyspace::Size { footprint: 730 << 20, ..Default::default() };
+    let size = 730 << 20;
     engine.keyspace.databases[0].size += size;
     engine.keyspace.account.add(size);
-    let of_store = engine.keyspace.ceiling().headroom(size.footprint);
+    let of_store = engine.keyspace.ceiling().headroom(size);
     assert!(headroom(&engine.keyspace) > of_store);
     set(&mut engine, "noeviction-databases 0");
     assert_eq!(headroom(&engine.keyspace), of_store);
@@ -179,14 +178,9 @@ fn scripts_share_one_overshoot_and_may_always_shrink_a_database() {
 }
 
 #[test]
-fn the_settings_need_their_level_and_count_in_the_digest() {
+fn the_settings_count_in_the_digest() {
     let mut engine = configured("maxmemory 1mb");
     let unset = engine.digest();
-    engine.set_level(Level::from_hello(5));
-    assert!(run(&mut engine, 0, "RAFT.SETTING SET noeviction-databases 0").contains("level 6"));
-    check(&mut engine, "RAFT.SETTING FOUND noeviction-databases 0", "+OK\r\n");
-    engine.set_level(Level::HIGHEST);
-    assert_eq!(engine.digest(), unset);
     for list in [1, 2] {
         run(&mut engine, 0, &format!("RAFT.SETTING FOUND noeviction-databases {list}"));
         assert_eq!(engine.keyspace.database_rules().protected(), [1]);

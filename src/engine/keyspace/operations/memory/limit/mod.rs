@@ -1,6 +1,6 @@
 //! What happens when the data reaches its limit: keys are evicted, or growth is rejected.
 //!
-//! From level 4, a keyspace with an eviction policy is a *cache*. Its *bound* is `maxmemory`, or
+//! A keyspace with an eviction policy is a *cache*. Its *bound* is `maxmemory`, or
 //! less if the voters cannot hold that much ([`Ceiling::cache_bytes`]). The leader chooses victims
 //! and replicates its choice, so eviction lags behind the writes by a round trip. A cache absorbs
 //! that lag in three stages, none of which rejects a write:
@@ -21,10 +21,8 @@ use crate::engine::base::pools::{Kind, Pools};
 use crate::engine::base::reservations::Reservations;
 use crate::engine::base::settings::{DatabaseRules, Policy};
 use crate::engine::keyspace::Keyspace;
-use crate::level::{Feature, Level};
 use crate::limits::{
-    EVICT_AHEAD_BYTES, EVICT_AHEAD_BYTES_MAX, EVICT_AHEAD_SHARE, EVICTION_SLACK_BYTES,
-    EVICTION_SLACK_SHARE,
+    EVICT_AHEAD_BYTES_MAX, EVICT_AHEAD_SHARE, EVICTION_SLACK_BYTES, EVICTION_SLACK_SHARE,
 };
 
 /// A size that is not limited.
@@ -36,7 +34,6 @@ pub(super) struct Limit {
     pub(super) rules: DatabaseRules,
     pub(super) ceiling: Ceiling,
     pub(super) reservations: Reservations,
-    pub(super) level: Level,
     /// The following fields are derived from those above.
     pub(super) bound: usize,
     /// Eviction starts above this size: the bound, less what is reserved.
@@ -55,12 +52,11 @@ pub(super) struct Limit {
 
 impl Default for Limit {
     fn default() -> Self {
-        let mut limit = Self {
+        Self {
             maxmemory: UNLIMITED,
             policy: Policy::Noeviction,
             rules: DatabaseRules::default(),
             ceiling: Ceiling::default(),
-            level: Level::LOWEST,
             reservations: Reservations::default(),
             bound: UNLIMITED,
             target: UNLIMITED,
@@ -71,9 +67,7 @@ impl Default for Limit {
             checked_bytes: UNLIMITED,
             planned_bound: UNLIMITED,
             is_dense: false,
-        };
-        limit.derive();
-        limit
+        }
     }
 }
 
@@ -83,15 +77,6 @@ impl Limit {
         self.maxmemory = if maxmemory == 0 { UNLIMITED } else { maxmemory };
         self.policy = policy;
         self.derive();
-    }
-
-    pub fn set_level(&mut self, level: Level) {
-        self.level = level;
-        self.derive();
-    }
-
-    pub fn protects_locks(&self) -> bool {
-        self.level.has(Feature::Caches)
     }
 
     #[inline]
@@ -105,18 +90,16 @@ impl Limit {
 
     #[inline]
     fn is_cache(&self) -> bool {
-        self.level.has(Feature::Caches) && self.policy != Policy::Noeviction
+        self.policy != Policy::Noeviction
     }
 
     pub(super) fn derive(&mut self) {
         let Self { maxmemory, ref ceiling, .. } = *self;
-        let may_be_dense = self.level.has(Feature::DenseCaches);
         let [planned, whole] = [ceiling.deduction, 0]
-            .map(|deduction| ceiling.cache_bytes_less(deduction, self.maxmemory(), may_be_dense));
+            .map(|deduction| ceiling.cache_bytes_less(deduction, self.maxmemory(), true));
         self.planned_bound = if self.is_cache() { planned } else { UNLIMITED };
         let needs_room = |pools: Pools| pools.dense(true).cache().min(whole as u64) > pools.cache();
-        self.is_dense = may_be_dense
-            && (self.is_cache() || maxmemory == whole)
+        self.is_dense = (self.is_cache() || maxmemory == whole)
             && ceiling.bytes().map(Pools::of).is_some_and(needs_room);
         (self.bound, self.hard_bound) = if self.is_cache() {
             let bound = planned.min(ceiling.data_cap());
@@ -127,25 +110,16 @@ impl Limit {
         } else {
             (maxmemory, UNLIMITED)
         };
-        let reserves = self.is_cache() && self.level.has(Feature::Reservations);
-        self.large_request_bytes = reserves.then(|| self.unreserved_bytes_max());
-        self.target = if reserves { self.target_with_reservations() } else { self.bound };
+        self.large_request_bytes = self.is_cache().then(|| self.unreserved_bytes_max());
+        self.target = if self.is_cache() { self.target_with_reservations() } else { self.bound };
         self.low_watermark =
             if self.is_cache() { low_watermark_of(self.target) } else { maxmemory };
-        self.full_bytes = match (self.level.has(Feature::CountedState), self.is_cache()) {
-            (false, _) => ceiling.data_bytes_max(),
-            (true, false) => ceiling.store_bytes(),
-            (true, true) => planned,
-        };
+        self.full_bytes = if self.is_cache() { planned } else { ceiling.store_bytes() };
         let limits = self.rules.limits().iter().map(|(_, bytes)| *bytes);
-        self.checked_bytes = match self.is_any_voter_short() {
+        self.checked_bytes = match ceiling.is_any_voter_short() {
             true => 0,
             false => limits.fold(maxmemory.min(self.full_bytes), usize::min),
         };
-    }
-
-    fn is_any_voter_short(&self) -> bool {
-        self.level.has(Feature::Backstop) && self.ceiling.is_any_voter_short()
     }
 }
 
@@ -159,10 +133,10 @@ pub(super) fn low_watermark_of(bound: usize) -> usize {
 const FULL_SHARE: usize = 4;
 
 impl Keyspace {
-    /// The division of the ceiling, if the cluster has one and its level counts all state.
+    /// The division of the ceiling, if the cluster has one.
     #[inline]
     pub(in crate::engine) fn pools(&self) -> Option<Pools> {
-        self.ceiling().bytes().filter(|_| self.level().has(Feature::CountedState)).map(Pools::of)
+        self.ceiling().bytes().map(Pools::of)
     }
 
     pub(in crate::engine) fn quota(&self, kind: Kind) -> usize {
@@ -176,8 +150,7 @@ impl Keyspace {
 
     /// The footprint up to which blocked clients may grow now by one with this footprint.
     pub(in crate::engine) fn usable_blocked_quota(&self, added: usize) -> usize {
-        let pools = self.pools().filter(|_| self.level().has(Feature::WiderBudgets));
-        let Some(quota) = pools.map(|it| it.blocked_quota(added)) else {
+        let Some(quota) = self.pools().map(|it| it.blocked_quota(added)) else {
             return self.usable_quota(Kind::Blocked);
         };
         // `maxmemory` may stop the data long before the voters are full.
@@ -269,11 +242,7 @@ impl Keyspace {
 
     /// How many bytes of victims the leader should choose.
     pub fn eviction_goal(&self) -> usize {
-        match self.account.limit.is_cache() {
-            true => self.memory().saturating_sub(self.account.limit.low_watermark),
-            // Eviction stops at the limit, so the surplus is used only if more writes come first.
-            false => 2 * self.excess() + EVICT_AHEAD_BYTES,
-        }
+        self.memory().saturating_sub(self.account.limit.low_watermark)
     }
 
     /// The policy for evicting keys above the bound, or `None` if keys are not evicted.
@@ -382,7 +351,7 @@ impl Keyspace {
         if self.denies_growth() {
             return Some(CommandError::OutOfMemory);
         }
-        let is_short = self.account.limit.is_any_voter_short();
+        let is_short = self.ceiling().is_any_voter_short();
         let is_at_ceiling = match self.can_make_room() {
             true => is_short && self.ceiling().is_any_voter_full(),
             false => is_short || self.memory() > self.full_bytes(),

@@ -5,7 +5,6 @@ use crate::engine::command::batch::Batch;
 use crate::engine::command::lookup;
 use crate::engine::keyspace::{Victim, Victims};
 use crate::engine::testing::{advance, check, engine, exec, run_batch, words};
-use crate::level::Level;
 use crate::limits::FORCED_EVICTION_BYTES;
 use crate::numbers::MemberId;
 use crate::random::Random;
@@ -86,8 +85,6 @@ fn the_leader_evicts_around_locks_and_a_cache_of_locks_refuses_writes() {
         check(&mut engine, "RAFT.EVICT 999999 0 lock1", ":0\r\n");
         assert!(apply(&mut engine, writes(0..1)).starts_with("-OOM"), "{policy}");
         assert_eq!((engine.keyspace.rejects_growth(), engine.keyspace.write_room()), (true, None));
-        engine.set_level(Level::THIRD_RELEASE);
-        check(&mut engine, "RAFT.EVICT 999999 0 lock1", ":1\r\n");
     }
 }
 
@@ -142,13 +139,4 @@ fn the_voters_bound_a_cache_and_pressure_refuses_nothing() {
     assert!(engine.keyspace.memory() < 6 << 20);
     assert_eq!(exec(&mut engine, &["SETBIT bits 8000000 1"]), "*1\r\n:0\r\n");
     assert!(apply(&mut engine, ["SETRANGE k 20000000 x".to_owned()]).contains("memory budget"));
-}
-
-#[test]
-fn at_level_4_a_derived_bound_refuses_nothing_when_no_key_is_evictable() {
-    let mut engine = cache("maxmemory-policy volatile-lru");
-    engine.set_level(Level::FOURTH_RELEASE);
-    apply(&mut engine, [format!("RAFT.SETTING MEMORY {} 0", 64 << 20)]);
-    assert_eq!(apply(&mut engine, writes(0..1000)), ":20000\r\n".repeat(1000));
-    assert!(engine.keyspace.is_over_limit() && !engine.keyspace.can_make_room());
 }

@@ -6,7 +6,6 @@ use crate::engine::command::demand::Demand;
 use crate::engine::command::lookup;
 use crate::engine::keyspace::Victims;
 use crate::engine::testing::{advance, apply, check, engine, run_batch, send, transaction, words};
-use crate::level::Level;
 use crate::numbers::MemberId;
 use crate::random::Random;
 
@@ -124,7 +123,7 @@ fn requests_take_turns_and_a_lost_member_gives_up_its_own() {
 }
 
 #[test]
-fn invalid_reservations_and_those_below_level_7_are_refused() {
+fn invalid_reservations_are_refused() {
     let mut engine = engine();
     let refuses = |engine: &mut Engine, numbers| {
         send(engine, 1, &words(&format!("RAFT.SETTING ROOM {numbers}"))).starts_with("-ERR")
@@ -133,8 +132,6 @@ fn invalid_reservations_and_those_below_level_7_are_refused() {
     for numbers in ["0 1", "0 -1 0 0 0", "64 1 0 0 0", "0 1 1 1 9223372036854775807"] {
         assert!(refuses(&mut engine, numbers), "{numbers}");
     }
-    engine.set_level(Level::FOURTH_RELEASE);
-    assert!(refuses(&mut engine, "0 1 0 0 0"));
 }
 
 #[test]

@@ -215,7 +215,7 @@ fn expire(
     // Redis checks the key's type before it parses the other arguments.
     view(context, key)?;
     let deadline = deadline(form, arguments[1], context, command)?;
-    let (condition, fields) = syntax::expire(&arguments[2..], context, command)?;
+    let (condition, fields) = syntax::expire(&arguments[2..])?;
     let expiry = Expiry { condition, deadline, clock_ms: context.keyspace.clock_ms() };
     let codes = expiry.apply_all::<Hash>(context, key, fields)?;
     write_integers(context, &codes);

@@ -1,7 +1,6 @@
 //! Parses the arguments of the commands for field and member expiry.
 //!
-//! Options may come before or after the list of fields. Below [`Feature::Redis8`] the list must be
-//! last, and some errors have the wording of Redis 8.0.
+//! Options may come before or after the list of fields.
 
 use super::{Condition, Family, Result, SetCondition, TtlEffect};
 use crate::engine::base::bytes::is_word;
@@ -12,7 +11,6 @@ use crate::engine::handlers::Context;
 use crate::engine::handlers::options::TimeForm;
 use crate::engine::types::hash::rdb::TOO_DISTANT;
 use crate::engine::types::hash::{FIELD_DEADLINE_LIMIT_MS, FIELD_DEADLINE_MAX_MS, Hash};
-use crate::level::Feature;
 use crate::numbers::Millis;
 
 type Words<'a, 'b> = &'a [&'b [u8]];
@@ -100,8 +98,12 @@ pub fn deadline(
     let at_ms = match Millis::try_from(at_ms) {
         Ok(at_ms @ ..=FIELD_DEADLINE_MAX_MS) => Ok(at_ms),
         // Valkey has no such limit.
-        Ok(at_ms) if context.request.is_imported && context.level.has(Feature::Redis8) => {
-            if at_ms < FIELD_DEADLINE_LIMIT_MS { Ok(at_ms) } else { Err(TOO_DISTANT) }
+        Ok(at_ms) if context.request.is_imported => {
+            if at_ms < FIELD_DEADLINE_LIMIT_MS {
+                Ok(at_ms)
+            } else {
+                Err(TOO_DISTANT)
+            }
         }
         _ => Err(CommandError::InvalidExpire(command)),
     }?;
@@ -141,11 +143,7 @@ pub(in crate::engine) const KEEPTTL: (&str, TtlEffect) = ("KEEPTTL", TtlEffect::
 const PERSIST: (&str, TtlEffect) = ("PERSIST", TtlEffect::Clear);
 
 /// Parses what follows the time in HEXPIRE and its variants.
-pub(super) fn expire<'a, 'b>(
-    args: Words<'a, 'b>,
-    context: &Context<'_>,
-    command: &'static str,
-) -> Result<(Condition, Words<'a, 'b>)> {
+pub(super) fn expire<'a, 'b>(args: Words<'a, 'b>) -> Result<(Condition, Words<'a, 'b>)> {
     let bad_count = CommandError::text("ERR Parameter `numFields` should be greater than 0");
     let (mut condition, mut has_several) = (None, false);
     let mut option = |args: Words<'a, 'b>| {
@@ -153,13 +151,9 @@ pub(super) fn expire<'a, 'b>(
         has_several |= condition.replace(new).is_some_and(|old| old != new);
         Some(&args[1..])
     };
-    let fields = if context.level.has(Feature::Redis8) {
-        let text = "ERR FIELDS requires at least numfields and one field argument";
-        let list = List { width: 1, bad_count, truncated: (2, CommandError::text(text)) };
-        list.among::<Hash>(args, |args| Ok(option(args)))?
-    } else {
-        names::<Hash>(option(args).unwrap_or(args), command, bad_count)?
-    };
+    let text = "ERR FIELDS requires at least numfields and one field argument";
+    let list = List { width: 1, bad_count, truncated: (2, CommandError::text(text)) };
+    let fields = list.among::<Hash>(args, |args| Ok(option(args)))?;
     if has_several {
         return Err(SEVERAL_CONDITIONS);
     }
@@ -172,13 +166,10 @@ pub(super) fn hgetex<'a, 'b>(
     context: &Context<'_>,
 ) -> Result<(TtlEffect, Words<'a, 'b>)> {
     let mut effect = None;
-    let mut option = |args| TtlEffect::parse(&mut effect, args, PERSIST, context, "hgetex");
-    let fields = if context.level.has(Feature::Redis8) {
-        let truncated = (1, CommandError::Arity("hgetex".into()));
-        List { width: 1, bad_count: INVALID_COUNT, truncated }.among::<Hash>(args, option)?
-    } else {
-        names::<Hash>(option(args)?.unwrap_or(args), "hgetex", Hash::COUNT_NOT_POSITIVE)?
-    };
+    let option = |args| TtlEffect::parse(&mut effect, args, PERSIST, context, "hgetex");
+    let truncated = (1, CommandError::Arity("hgetex".into()));
+    let fields =
+        List { width: 1, bad_count: INVALID_COUNT, truncated }.among::<Hash>(args, option)?;
     Ok((effect.unwrap_or(TtlEffect::Keep), fields))
 }
 
@@ -208,9 +199,7 @@ impl SetOptions {
                 return Err(CommandError::text(text));
             }
             self.of_fields = new;
-        } else if let Some(new) = condition("NX", "XX")
-            && context.level.has(Feature::Redis8)
-        {
+        } else if let Some(new) = condition("NX", "XX") {
             if ![SetCondition::Always, new].contains(&self.of_key) {
                 return Err(CommandError::Syntax);
             }
@@ -224,27 +213,13 @@ impl SetOptions {
 
 /// Parses what follows the key in HSETEX. Also returns the alternating fields and values.
 pub(super) fn hsetex<'a, 'b>(
-    mut args: Words<'a, 'b>,
+    args: Words<'a, 'b>,
     context: &Context<'_>,
 ) -> Result<(SetOptions, Words<'a, 'b>)> {
     let arity = CommandError::Arity("hsetex".into());
     let always = SetCondition::Always;
     let mut options = SetOptions { effect: None, of_key: always, of_fields: always };
-    if context.level.has(Feature::Redis8) {
-        let list = List { width: 2, bad_count: INVALID_COUNT, truncated: (1, arity) };
-        let pairs = list.among::<Hash>(args, |args| options.take(args, context))?;
-        return Ok((options, pairs));
-    }
-    while let Some(arg) = args.first().filter(|arg| !is_word(arg, Hash::KEYWORD)) {
-        args = options.take(args, context)?.ok_or_else(|| unknown_argument(arg))?;
-    }
-    match args {
-        [_, count, pairs @ ..]
-            if !pairs.is_empty()
-                && positive_count(count).ok_or(INVALID_COUNT)? * 2 == pairs.len() =>
-        {
-            Ok((options, pairs))
-        }
-        _ => Err(arity),
-    }
+    let list = List { width: 2, bad_count: INVALID_COUNT, truncated: (1, arity) };
+    let pairs = list.among::<Hash>(args, |args| options.take(args, context))?;
+    Ok((options, pairs))
 }

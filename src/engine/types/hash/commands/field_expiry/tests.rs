@@ -7,7 +7,6 @@ use crate::engine::base::reply::Protocol;
 use crate::engine::testing::{
     START_MS, advance, check, check_all, check3, engine, run_line, run_words,
 };
-use crate::level::Level;
 use crate::random::Random;
 
 const WRONG_TYPE: &str = "-WRONGTYPE Operation against a key holding the wrong kind of value\r\n";
@@ -294,30 +293,6 @@ fn hsetex_can_depend_on_whether_the_key_exists() {
         ("HSETEX s NX FIELDS 1 a 1", WRONG_TYPE),
     ];
     check_all(&mut with_hash(), &cases);
-}
-
-#[test]
-fn the_fields_must_be_last_below_level_4() {
-    let mut engine = with_hash();
-    engine.set_level(Level::THIRD_RELEASE);
-    let arity = arity("hsetex");
-    let cases = [
-        ("HEXPIRE h 10 FIELDS 1 a NX", NOT_AS_MANY),
-        ("HEXPIRE h 10 NX NX FIELDS 1 a", NO_FIELDS),
-        ("HEXPIRE h 10 NX FIELDS 1", NOT_AS_MANY),
-        ("HEXPIRE h 10 XX FIELDS 1 a", "*1\r\n:0\r\n"),
-        ("HGETEX h FIELDS 1 a PERSIST", NOT_AS_MANY),
-        ("HGETEX h EX 1 PERSIST FIELDS 1 a", NO_FIELDS),
-        ("HGETEX h FIELDS 0 a", NOT_POSITIVE),
-        ("HGETEX h PX 5 FIELDS 1 a", "*1\r\n$1\r\n1\r\n"),
-        ("HSETEX h FIELDS 1 a 1 KEEPTTL", &arity),
-        ("HSETEX h EX 10 FIELDS 0", &arity),
-        ("HSETEX h FIELDS 0 a 1", "-ERR invalid number of fields\r\n"),
-        ("HSETEX h XX FIELDS 1 a 1", "-ERR unknown argument: XX\r\n"),
-        ("HSETEX h FXX PX 7 FIELDS 1 b 1", ":1\r\n"),
-        ("HPTTL h FIELDS 2 a b", "*2\r\n:5\r\n:7\r\n"),
-    ];
-    check_all(&mut engine, &cases);
 }
 
 #[test]

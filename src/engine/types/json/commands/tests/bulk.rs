@@ -1,10 +1,10 @@
-//! Edits of many values. Level 5 makes them one by one and with RedisJSON's rules, so it serves as
-//! both a model and a replica.
+//! Edits of many values, compared with making them one by one and with RedisJSON's rules.
 
-use super::{OK, TOO_DEEP, array, call, level_5, nested, refuses, repeat, small};
+use super::{OK, TOO_DEEP, array, call, nested, refuses, repeat, run_as, small};
 use crate::engine::Engine;
 use crate::engine::base::reply::Protocol::Resp2;
-use crate::engine::testing::{engine, replicate, run_words};
+use crate::engine::testing::{engine, run_words, take_effects};
+use crate::engine::types::json::dialect::Dialect::{self, SingleEdits, Standard};
 use crate::engine::types::json::path::tests::generate;
 use crate::random::Random;
 use crate::sys::counting::heap_bytes;
@@ -28,10 +28,14 @@ const EDITS: [&str; 14] = [
 ];
 
 fn edit(engine: &mut Engine, edit: &str, path: &str) -> String {
+    edit_as(engine, Standard, edit, path)
+}
+
+fn edit_as(engine: &mut Engine, dialect: Dialect, edit: &str, path: &str) -> String {
     let line = format!("JSON.{edit}");
     let mut arguments: Vec<_> = line.split(' ').map(str::as_bytes).collect();
     arguments.splice(1..1, [b"k", path.as_bytes()]);
-    String::from_utf8(run_words(engine, Resp2, &arguments)).unwrap()
+    run_as(engine, dialect, &arguments)
 }
 
 /// Long strings make containers, some with few matches for their size and some with many.
@@ -53,19 +57,23 @@ fn state(engine: &mut Engine) -> (u128, String) {
 #[test]
 fn one_pass_gives_the_replies_and_data_of_single_edits() {
     let paths = ["$.*", "$.*.*", "$..*", "$..a", "$..[2,0]", "$..[?@>0]", "..*", "*.*", "..b"];
-    let (mut random, mut new, mut old) = (Random::new(4), engine(), level_5());
+    let (mut random, mut new, mut old) = (Random::new(4), engine(), engine());
     for _ in 0..1500 {
         let document = store_random(&mut random, [&mut new, &mut old]);
         let (line, path) = (EDITS[random.below(EDITS.len())], paths[random.below(paths.len())]);
         let case = format!("{line} at {path} in {document}");
-        assert_eq!(edit(&mut new, line, path), edit(&mut old, line, path), "{case}");
+        assert_eq!(
+            edit(&mut new, line, path),
+            edit_as(&mut old, SingleEdits, line, path),
+            "{case}"
+        );
         assert_eq!(state(&mut new), state(&mut old), "{case}");
     }
 }
 
 #[test]
 fn any_edit_can_be_rolled_back_and_reaches_a_replica_with_the_old_rules() {
-    let (mut random, mut source, mut replica) = (Random::new(5), engine(), level_5());
+    let (mut random, mut source, mut replica) = (Random::new(5), engine(), engine());
     let mut plain = engine();
     source.keyspace.record_effects(usize::MAX);
     for _ in 0..3000 {
@@ -77,7 +85,12 @@ fn any_edit_can_be_rolled_back_and_reaches_a_replica_with_the_old_rules() {
         plain.keyspace.undo_changes();
         assert_eq!(state(&mut plain), state(&mut source), "{case}");
         edit(&mut source, line, &path);
-        replicate(&mut source, &mut replica);
+        for command in take_effects(&mut source, true) {
+            let words = Vec::from_iter(command.iter().map(Vec::as_slice));
+            if !matches!(words[0], b"MULTI" | b"EXEC" | b"SELECT") {
+                assert!(!run_as(&mut replica, SingleEdits, &words).starts_with('-'), "{case}");
+            }
+        }
         assert_eq!(state(&mut replica), state(&mut source), "{case}");
     }
 }
@@ -85,9 +98,10 @@ fn any_edit_can_be_rolled_back_and_reaches_a_replica_with_the_old_rules() {
 #[test]
 fn a_rebuilt_object_has_its_index_and_the_order_that_redis_leaves() {
     let members: Vec<_> = (0..900).map(|it| format!(r#""m{it}":{}"#, it % 7)).collect();
-    let [new, old] = [engine(), level_5()].map(|mut engine| {
+    let [new, old] = [Standard, SingleEdits].map(|dialect| {
+        let mut engine = engine();
         call(&mut engine, &format!("JSON.SET k $ {{{}}}", members.join(",")));
-        assert_eq!(call(&mut engine, "JSON.DEL k $[?@<2]"), ":258");
+        assert_eq!(edit_as(&mut engine, dialect, "DEL", "$[?@<2]"), ":258\r\n");
         assert_eq!(call(&mut engine, "JSON.GET k $['m700','m705']"), "[5]");
         state(&mut engine)
     });

@@ -1,11 +1,12 @@
-//! The same write by the rules of each level and source.
+//! The same write by the rules of each source.
 
-use super::{call, level_5, refuses};
+use super::{call, refuses, run_as};
 use crate::engine::Engine;
 use crate::engine::base::reply::Protocol::Resp2;
 use crate::engine::handlers::import::tests::unit;
 use crate::engine::state::sharding::tests::transfer::Transfer;
 use crate::engine::testing::{engine, run_line, walked};
+use crate::engine::types::json::dialect::Dialect;
 
 fn importing(mut engine: Engine) -> Engine {
     call(&mut engine, "RAFT.IMPORT FOLLOW host 6379 user secret");
@@ -20,10 +21,10 @@ fn quoted(line: &str) -> String {
 }
 
 fn result(rules: &str, document: &str, command: &str) -> String {
-    let mut engine = if rules == "level5" { level_5() } else { engine() };
+    let mut engine = engine();
     run_line(&mut engine, Resp2, &quoted(&format!("JSON.SET k $ {document}")));
     let command = quoted(&format!("JSON.{command}"));
-    let has_failed = if matches!(rules, "client" | "level5") {
+    let has_failed = if rules == "client" {
         run_line(&mut engine, Resp2, &command).starts_with(b"-")
     } else {
         let (module, version) = rules.parse().map_or((rules, 0), |it: u32| ("ReJSON", it));
@@ -82,34 +83,29 @@ fn an_import_stops_at_a_write_that_may_have_created_a_path() {
             assert_eq!(engine.import().state() == "failed", stops, "{command} after {mode}");
         }
     }
-    let mut old = importing(engine());
-    old.set_level(crate::level::Feature::StandardJson.level());
-    unit(&mut old, 7, 0, &["JSON.SET k $ {}", "JSON.SET k $.x.y 1"]);
-    assert_eq!(old.import().state(), "following");
 }
 
 #[test]
-fn a_dialect_lasts_for_one_unit_and_needs_level_6() {
+fn a_dialect_lasts_for_one_unit() {
     let (mut engine, announce) = (importing(engine()), "RAFT.IMPORT JSON ReJSON 20808");
     refuses(&mut engine, announce, "-ERR syntax error");
     unit(&mut engine, 7, 0, &[announce, "JSON.SET k $ [1]"]);
     assert_eq!(call(&mut engine, "JSON.GET k $[0,-9]"), "[1]");
     unit(&mut engine, 7, 1, &["JSON.DEL k $[-9]"]);
     assert_eq!(call(&mut engine, "EXISTS k"), ":0");
-
-    let mut old = importing(level_5());
-    unit(&mut old, 7, 0, &[announce]);
-    assert_eq!(old.import().progress().errors, 1);
 }
 
 #[test]
-fn an_upgraded_shard_replays_a_migration_by_the_old_rules() {
-    let (mut transfer, mut source) = (Transfer::of_nearly_all_slots(), level_5());
+fn a_shard_replays_a_migration_by_the_rules_of_mayfly() {
+    let (mut transfer, mut source) = (Transfer::of_nearly_all_slots(), engine());
     let accepted = transfer.shards.b.sharding.shard().unwrap().clone();
     call(&mut source, "JSON.SET k $ [1,2]");
     transfer.restart(source, &accepted);
     transfer.synchronize();
-    assert_eq!(call(&mut transfer.shards.a, "JSON.DEL k $[-9]"), ":1");
+    assert_eq!(
+        run_as(&mut transfer.shards.a, Dialect::Mayfly, &[b"JSON.DEL", b"k", b"$[-9]"]),
+        ":1\r\n"
+    );
     transfer.synchronize();
     let [source, target] = [&mut transfer.shards.a, &mut transfer.shards.b].map(|it| {
         it.keyspace.begin_walk();

@@ -3,10 +3,14 @@ mod dialects;
 
 use crate::engine::Engine;
 use crate::engine::base::reply::Protocol::{self, Resp2, Resp3};
-use crate::engine::testing::{check, engine, exec, replicate, run_words, take_effects};
+use crate::engine::base::reply::Reply;
+use crate::engine::command::batch::Command;
+use crate::engine::command::lookup;
+use crate::engine::testing::{START_MS, check, engine, exec, replicate, run_words, take_effects};
+use crate::engine::types::json::dialect::Dialect;
 use crate::engine::types::modules::Module;
-use crate::level::{Feature, Level};
 use crate::numbers::MemberId;
+use crate::random::Random;
 use crate::sys::counting::take_largest;
 
 const OK: &str = "+OK";
@@ -53,10 +57,15 @@ fn array(element: &str, len: usize) -> String {
     format!("[{}]", vec![element; len].join(","))
 }
 
-fn level_5() -> Engine {
-    let mut engine = engine();
-    engine.set_level(Feature::Json.level());
-    engine
+/// Runs a command by the rules of another dialect.
+fn run_as(engine: &mut Engine, dialect: Dialect, words: &[&[u8]]) -> String {
+    let command = Command::new(lookup(words[0]).unwrap(), 0, words[1..].iter().copied().collect());
+    let (mut reply, mut random) = (Reply::default(), Random::new(7));
+    engine.keyspace.settle();
+    let mut context = engine.context(&mut reply, START_MS, &mut random);
+    context.request.json_dialect = Some(dialect);
+    context.run(&command);
+    String::from_utf8(reply.buffer).unwrap()
 }
 
 /// An engine whose only voter has 64 MiB.
@@ -196,22 +205,19 @@ fn paths_are_limited_in_length_nesting_and_patterns() {
     let repeated = |count: usize| get(format!("[?(@=~'a{{{count}}}')]"));
     assert_eq!(call(&mut engine, &repeated(9999)), "[]");
     refuses(&mut engine, &repeated(10_000), "-ERR regular expression in JSON path");
-    engine.set_level(Feature::Json.level());
+    let mut of_mayfly = |line: String| {
+        run_as(&mut engine, Dialect::Mayfly, &Vec::from_iter(line.split(' ').map(str::as_bytes)))
+    };
     // The library counts the size of its own structs, which must be the same in every build.
-    let largest = (1..).map(|it| it * 10).find(|it| call(&mut engine, &repeated(*it)) != "[]");
+    let largest = (1..).map(|it| it * 10).find(|it| of_mayfly(repeated(*it)).starts_with('-'));
     assert_eq!(largest, Some(1030));
-    refuses(&mut engine, &get("[?(@=~'(')]".into()), "-ERR regular expression in JSON path");
+    assert!(of_mayfly(get("[?(@=~'(')]".into())).starts_with("-ERR regular expression in JSON"));
 }
 
 #[test]
 fn the_work_of_a_path_is_limited() {
-    let mut engine = level_5();
-    // Matching is charged before it starts, so this reaches the limit without taking the time.
+    let mut engine = engine();
     call(&mut engine, &format!(r#"JSON.SET k $ ["a","{}"]"#, "b".repeat(500_000)));
-    let error = "-ERR JSON command exceeds its work limit";
-    refuses(&mut engine, "JSON.DEL k $[?(@=~'a|c{900}')]", error);
-
-    engine.set_level(Level::HIGHEST);
     assert_eq!(call(&mut engine, "JSON.DEL k $[?(@=~'a|c{900}')]"), ":1");
 
     // Each step of this path doubles the number of matches.
@@ -311,7 +317,7 @@ fn replicas_get_the_result_of_a_command_that_redis_would_get_wrong() {
 }
 
 #[test]
-fn documents_need_their_module_in_replicas_and_level_5() {
+fn documents_need_their_module_in_replicas() {
     let mut engine = engine();
     engine.keyspace.record_effects(usize::MAX);
     for line in ["JSON.SET k $ [1]", "JSON.ARRAPPEND k $ 2", "COPY k l"] {
@@ -322,6 +328,4 @@ fn documents_need_their_module_in_replicas_and_level_5() {
     }
     call(&mut engine, "DEL k l");
     assert!(!engine.keyspace.modules().contains(Module::Json));
-    engine.set_level(Level::FOURTH_RELEASE);
-    refuses(&mut engine, "EVAL return(redis.call('JSON.SET','k','$','1')) 0", "-ERR");
 }

@@ -92,10 +92,10 @@ struct Parser<'a> {
 }
 
 impl<'a> Parser<'a> {
-    /// Must be called for syntax that RFC 9535 has, but that level 5 and RedisJSON 8.8 lack.
+    /// Call for syntax of RFC 9535 that RedisJSON 8.8 and `Dialect::Mayfly` lack.
     fn admits_standard(&mut self) -> bool {
         self.is_portable = false;
-        !self.dialect.has_level_5_paths()
+        !self.dialect.has_ascii_paths()
     }
 
     fn nest(&mut self) -> Option<()> {
@@ -167,7 +167,7 @@ impl<'a> Parser<'a> {
 
     fn next_name(&self) -> &'a str {
         let bytes = self.rest.bytes().take_while(|byte| match byte {
-            0x80.. => !self.dialect.has_level_5_paths(),
+            0x80.. => !self.dialect.has_ascii_paths(),
             b'~' => !self.dialect.has_redis_expressions(),
             _ => byte.is_ascii_alphanumeric() || b"-_`+#%$^/:".contains(byte),
         });
@@ -190,7 +190,7 @@ impl<'a> Parser<'a> {
 
     fn selectors(&mut self) -> Option<Segment<'a>> {
         let mut all: SmallVec<[_; 1]> = smallvec![self.selector()?];
-        let has_unions = !self.dialect.has_level_5_paths();
+        let has_unions = !self.dialect.has_ascii_paths();
         loop {
             let next = match all[0] {
                 _ if has_unions && self.takes(",") => self.selector()?,

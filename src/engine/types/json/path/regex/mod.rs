@@ -23,7 +23,7 @@ const NESTING_MAX: u32 = 128;
 /// The memory of a cached pattern, in addition to its text and its program.
 const ENTRY_BYTES: usize = 512;
 
-/// Level 5 compiles a pattern with the first of these size limits that suffices. Its library does
+/// An ASCII pattern is compiled with the first of these size limits that suffices. Its library does
 /// not report the size otherwise, and the time to match a byte is proportional to it.
 const ASCII_BYTES: [usize; 4] = [512, 2 << 10, 8 << 10, 32 << 10];
 
@@ -65,7 +65,7 @@ impl Patterns {
         let compiled = &mut self.0[usage as usize];
         if !compiled.contains_key(pattern) {
             let source = str::from_utf8(pattern).ok().filter(|it| it.len() <= PATTERN_BYTES_MAX);
-            let regex = match dialect.has_level_5_paths() {
+            let regex = match dialect.has_ascii_paths() {
                 true => compile_ascii(source.ok_or(UNUSABLE)?, meter)?,
                 false => compile(source.ok_or(UNUSABLE)?, usage, dialect, meter)?,
             };

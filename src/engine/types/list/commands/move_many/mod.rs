@@ -13,7 +13,6 @@ use crate::engine::command::{Awaited, CommandSpec, KeySpec, Timeout, access};
 use crate::engine::handlers::Context;
 use crate::engine::handlers::blocking::deadline_of_seconds;
 use crate::engine::types::list::{End, List};
-use crate::level::Feature;
 
 /// More than a list takes for an element, in addition to its bytes.
 const ELEMENT_BYTES: usize = 16;
@@ -107,7 +106,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
             timeout:double how-many:block?(selector:oneof(count:integer='COUNT' \
             exactly:integer='EXACTLY') ordering:oneof(obo:token='OBO' bulk:token='BULK'))")
         .keys_at(KEYS).awaits(Awaited::List, Timeout::At(5))
-        .notifies(EVENTS).since(Feature::Redis812.level())
+        .notifies(EVENTS)
         .amplifies().costs(Metered).sends(Parts(effects::lmovem))
         .samples(&["k new RIGHT RIGHT 1 EXACTLY 2 BULK"]),
     CommandSpec::engine("lmovem", -5, GROW, TWO_KEYS, lmovem,
@@ -117,7 +116,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
             right:token='RIGHT') whereto:oneof(left:token='LEFT' right:token='RIGHT') \
             how-many:block?(selector:oneof(count:integer='COUNT' exactly:integer='EXACTLY') \
             ordering:oneof(obo:token='OBO' bulk:token='BULK'))")
-        .keys_at(KEYS).notifies(EVENTS).since(Feature::Redis812.level())
+        .keys_at(KEYS).notifies(EVENTS)
         .amplifies().costs(Metered).sends(Parts(effects::lmovem))
         .samples(&["k k LEFT LEFT COUNT 3 OBO", "k l RIGHT LEFT COUNT 2 BULK | RPUSH l 1"]),
 ];

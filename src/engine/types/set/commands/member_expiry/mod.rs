@@ -18,7 +18,6 @@ use crate::engine::types::hash::commands::field_expiry::{
     write_integers,
 };
 use crate::engine::types::set::Set;
-use crate::level::Level;
 
 type Result<T = ()> = std::result::Result<T, CommandError>;
 
@@ -157,9 +156,7 @@ const fn command(
     summary: &'static str,
 ) -> CommandSpec {
     let docs = Docs::new("set", "8.12.0", "O(N) where N is the number of members given.", summary);
-    CommandSpec::engine(name, arity, flags, Keys::FIRST, handler, docs)
-        .members(Members::Each)
-        .since(Level::FOURTH_RELEASE)
+    CommandSpec::engine(name, arity, flags, Keys::FIRST, handler, docs).members(Members::Each)
 }
 
 /// The row of SEXPIRE or one of its variants.

@@ -1,7 +1,6 @@
 use crate::engine::Engine;
 use crate::engine::base::reply::Protocol::Resp2;
 use crate::engine::testing::{advance, check, check_all, engine, exec, run_line, run_words};
-use crate::level::Level;
 use crate::numbers::MemberId;
 
 /// A reply on one line, without the lengths of arrays and strings.
@@ -202,7 +201,7 @@ fn only_a_ttl_changes_the_encoding() {
 }
 
 #[test]
-fn payloads_keep_ttls_and_need_level_4() {
+fn payloads_keep_ttls() {
     let mut engine = engine();
     expect(&mut engine, &[("SADDEX s PX 50 MEMBERS 2 a 7", "1"), ("SADD s b", "1")]);
     let dumped = run_line(&mut engine, Resp2, "DUMP s");
@@ -219,10 +218,6 @@ fn payloads_keep_ttls_and_need_level_4() {
     advance(&mut engine, 50);
     assert_eq!(restore(&mut engine), b"+OK\r\n");
     expect(&mut engine, &[("SMEMBERS t", "b")]);
-    engine.set_level(Level::THIRD_RELEASE);
-    assert_eq!(restore(&mut engine), b"-ERR DUMP payload version or checksum are wrong\r\n");
-    let script = "EVAL \"return redis.call('SADDEX', 's', 'EX', 1, 'MEMBERS', 1, 'a')\" 0";
-    assert!(reply(&mut engine, script).starts_with("-ERR Unknown"));
 }
 
 #[test]

@@ -4,7 +4,6 @@ use crate::engine::Engine;
 use crate::engine::base::reply::ReplyBound;
 use crate::engine::handlers::blocking::tests::{say, served};
 use crate::engine::testing::{check, engine, exec, flat, run_batch, transaction, words};
-use crate::level::Level;
 
 /// In a reply, each key takes 11 bytes and each entry 31.
 fn filled() -> Engine {
@@ -69,17 +68,14 @@ fn a_blocked_reader_keeps_its_caps() {
 }
 
 #[test]
-fn caps_must_be_positive_and_need_level_6() {
+fn caps_must_be_positive() {
     let mut engine = filled();
-    for (level, caps, error) in [
-        (6, "MAXCOUNT 0", "MAXCOUNT must be a positive integer"),
-        (6, "MAXSIZE -1", "MAXSIZE must be a positive integer"),
-        (6, "MAXSIZE x", "value is not an integer or out of range"),
-        (6, "MAXCOUNT 1 COUNT 2", "MAXCOUNT must be greater than or equal to COUNT"),
-        (5, "MAXCOUNT 1", "syntax error"),
-        (5, "MAXSIZE 1", "syntax error"),
+    for (caps, error) in [
+        ("MAXCOUNT 0", "MAXCOUNT must be a positive integer"),
+        ("MAXSIZE -1", "MAXSIZE must be a positive integer"),
+        ("MAXSIZE x", "value is not an integer or out of range"),
+        ("MAXCOUNT 1 COUNT 2", "MAXCOUNT must be greater than or equal to COUNT"),
     ] {
-        engine.set_level(Level::from_hello(level));
         check(&mut engine, &format!("XREAD {caps} STREAMS a 0"), &format!("-ERR {error}\r\n"));
     }
 }

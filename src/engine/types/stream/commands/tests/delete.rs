@@ -101,6 +101,4 @@ fn mistakes_delete_nothing() {
 fn xadd_takes_a_second_reference_option_for_the_id() {
     let (mut engine, line) = (engine(), "XADD s KEEPREF ACKED 1 f v");
     check(&mut engine, line, "-ERR Invalid stream ID specified as stream command argument\r\n");
-    engine.set_level(crate::level::Level::THIRD_RELEASE);
-    check(&mut engine, line, "-ERR syntax error\r\n");
 }

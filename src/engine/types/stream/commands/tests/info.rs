@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::engine::Engine;
+use crate::engine::testing::flat;
 
 #[test]
 fn xinfo_describes_a_stream() {
@@ -9,79 +10,97 @@ fn xinfo_describes_a_stream() {
         ("xgroup create s g 0 MKSTREAM", "+OK\r\n"),
         (
             "xinfo stream s",
-            "*20\r\n$6\r\nlength\r\n:0\r\n$15\r\nradix-tree-keys\r\n:0\r\n$16\r\n\
+            "*32\r\n$6\r\nlength\r\n:0\r\n$15\r\nradix-tree-keys\r\n:0\r\n$16\r\n\
              radix-tree-nodes\r\n:1\r\n$17\r\nlast-generated-id\r\n$3\r\n0-0\r\n$20\r\n\
              max-deleted-entry-id\r\n$3\r\n0-0\r\n$13\r\nentries-added\r\n:0\r\n$23\r\n\
-             recorded-first-entry-id\r\n$3\r\n0-0\r\n$6\r\ngroups\r\n:1\r\n$11\r\nfirst-entry\r\n\
-             $-1\r\n$10\r\nlast-entry\r\n$-1\r\n",
+             recorded-first-entry-id\r\n$3\r\n0-0\r\n$13\r\nidmp-duration\r\n:100\r\n$12\r\n\
+             idmp-maxsize\r\n:100\r\n$12\r\npids-tracked\r\n:0\r\n$12\r\niids-tracked\r\n:0\r\n\
+             $10\r\niids-added\r\n:0\r\n$15\r\niids-duplicates\r\n:0\r\n$6\r\ngroups\r\n:1\r\n\
+             $11\r\nfirst-entry\r\n$-1\r\n$10\r\nlast-entry\r\n$-1\r\n",
         ),
         ("xadd s 1-1 f 1", "$3\r\n1-1\r\n"),
         (
             "xinfo stream s",
-            "*20\r\n$6\r\nlength\r\n:1\r\n$15\r\nradix-tree-keys\r\n:1\r\n$16\r\n\
+            "*32\r\n$6\r\nlength\r\n:1\r\n$15\r\nradix-tree-keys\r\n:1\r\n$16\r\n\
              radix-tree-nodes\r\n:2\r\n$17\r\nlast-generated-id\r\n$3\r\n1-1\r\n$20\r\n\
              max-deleted-entry-id\r\n$3\r\n0-0\r\n$13\r\nentries-added\r\n:1\r\n$23\r\n\
-             recorded-first-entry-id\r\n$3\r\n1-1\r\n$6\r\ngroups\r\n:1\r\n$11\r\nfirst-entry\r\n\
-             *2\r\n$3\r\n1-1\r\n*2\r\n$1\r\nf\r\n$1\r\n1\r\n$10\r\nlast-entry\r\n*2\r\n$3\r\n\
-             1-1\r\n*2\r\n$1\r\nf\r\n$1\r\n1\r\n",
+             recorded-first-entry-id\r\n$3\r\n1-1\r\n$13\r\nidmp-duration\r\n:100\r\n$12\r\n\
+             idmp-maxsize\r\n:100\r\n$12\r\npids-tracked\r\n:0\r\n$12\r\niids-tracked\r\n:0\r\n\
+             $10\r\niids-added\r\n:0\r\n$15\r\niids-duplicates\r\n:0\r\n$6\r\ngroups\r\n:1\r\n\
+             $11\r\nfirst-entry\r\n*2\r\n$3\r\n1-1\r\n*2\r\n$1\r\nf\r\n$1\r\n1\r\n$10\r\n\
+             last-entry\r\n*2\r\n$3\r\n1-1\r\n*2\r\n$1\r\nf\r\n$1\r\n1\r\n",
         ),
         ("xadd s 2-1 f 2", "$3\r\n2-1\r\n"),
         ("xadd s 3-1 f 3", "$3\r\n3-1\r\n"),
         ("xdel s 2-1", ":1\r\n"),
         (
             "xinfo stream s",
-            "*20\r\n$6\r\nlength\r\n:2\r\n$15\r\nradix-tree-keys\r\n:1\r\n$16\r\n\
+            "*32\r\n$6\r\nlength\r\n:2\r\n$15\r\nradix-tree-keys\r\n:1\r\n$16\r\n\
              radix-tree-nodes\r\n:2\r\n$17\r\nlast-generated-id\r\n$3\r\n3-1\r\n$20\r\n\
              max-deleted-entry-id\r\n$3\r\n2-1\r\n$13\r\nentries-added\r\n:3\r\n$23\r\n\
-             recorded-first-entry-id\r\n$3\r\n1-1\r\n$6\r\ngroups\r\n:1\r\n$11\r\nfirst-entry\r\n\
-             *2\r\n$3\r\n1-1\r\n*2\r\n$1\r\nf\r\n$1\r\n1\r\n$10\r\nlast-entry\r\n*2\r\n$3\r\n\
-             3-1\r\n*2\r\n$1\r\nf\r\n$1\r\n3\r\n",
+             recorded-first-entry-id\r\n$3\r\n1-1\r\n$13\r\nidmp-duration\r\n:100\r\n$12\r\n\
+             idmp-maxsize\r\n:100\r\n$12\r\npids-tracked\r\n:0\r\n$12\r\niids-tracked\r\n:0\r\n\
+             $10\r\niids-added\r\n:0\r\n$15\r\niids-duplicates\r\n:0\r\n$6\r\ngroups\r\n:1\r\n\
+             $11\r\nfirst-entry\r\n*2\r\n$3\r\n1-1\r\n*2\r\n$1\r\nf\r\n$1\r\n1\r\n$10\r\n\
+             last-entry\r\n*2\r\n$3\r\n3-1\r\n*2\r\n$1\r\nf\r\n$1\r\n3\r\n",
         ),
         (
             "xinfo stream s full",
-            "*18\r\n$6\r\nlength\r\n:2\r\n$15\r\nradix-tree-keys\r\n:1\r\n$16\r\n\
+            "*30\r\n$6\r\nlength\r\n:2\r\n$15\r\nradix-tree-keys\r\n:1\r\n$16\r\n\
              radix-tree-nodes\r\n:2\r\n$17\r\nlast-generated-id\r\n$3\r\n3-1\r\n$20\r\n\
              max-deleted-entry-id\r\n$3\r\n2-1\r\n$13\r\nentries-added\r\n:3\r\n$23\r\n\
-             recorded-first-entry-id\r\n$3\r\n1-1\r\n$7\r\nentries\r\n*2\r\n*2\r\n$3\r\n1-1\r\n\
-             *2\r\n$1\r\nf\r\n$1\r\n1\r\n*2\r\n$3\r\n3-1\r\n*2\r\n$1\r\nf\r\n$1\r\n3\r\n$6\r\n\
-             groups\r\n*1\r\n*14\r\n$4\r\nname\r\n$1\r\ng\r\n$17\r\nlast-delivered-id\r\n$3\r\n\
-             0-0\r\n$12\r\nentries-read\r\n$-1\r\n$3\r\nlag\r\n$-1\r\n$9\r\npel-count\r\n:0\r\n\
-             $7\r\npending\r\n*0\r\n$9\r\nconsumers\r\n*0\r\n",
+             recorded-first-entry-id\r\n$3\r\n1-1\r\n$13\r\nidmp-duration\r\n:100\r\n$12\r\n\
+             idmp-maxsize\r\n:100\r\n$12\r\npids-tracked\r\n:0\r\n$12\r\niids-tracked\r\n:0\r\n\
+             $10\r\niids-added\r\n:0\r\n$15\r\niids-duplicates\r\n:0\r\n$7\r\nentries\r\n*2\r\n\
+             *2\r\n$3\r\n1-1\r\n*2\r\n$1\r\nf\r\n$1\r\n1\r\n*2\r\n$3\r\n3-1\r\n*2\r\n$1\r\nf\r\n\
+             $1\r\n3\r\n$6\r\ngroups\r\n*1\r\n*16\r\n$4\r\nname\r\n$1\r\ng\r\n$17\r\n\
+             last-delivered-id\r\n$3\r\n0-0\r\n$12\r\nentries-read\r\n$-1\r\n$3\r\nlag\r\n$-1\r\n\
+             $9\r\npel-count\r\n:0\r\n$12\r\nnacked-count\r\n:0\r\n$7\r\npending\r\n*0\r\n$9\r\n\
+             consumers\r\n*0\r\n",
         ),
         (
             "xinfo stream s FULL COUNT 1",
-            "*18\r\n$6\r\nlength\r\n:2\r\n$15\r\nradix-tree-keys\r\n:1\r\n$16\r\n\
+            "*30\r\n$6\r\nlength\r\n:2\r\n$15\r\nradix-tree-keys\r\n:1\r\n$16\r\n\
              radix-tree-nodes\r\n:2\r\n$17\r\nlast-generated-id\r\n$3\r\n3-1\r\n$20\r\n\
              max-deleted-entry-id\r\n$3\r\n2-1\r\n$13\r\nentries-added\r\n:3\r\n$23\r\n\
-             recorded-first-entry-id\r\n$3\r\n1-1\r\n$7\r\nentries\r\n*1\r\n*2\r\n$3\r\n1-1\r\n\
-             *2\r\n$1\r\nf\r\n$1\r\n1\r\n$6\r\ngroups\r\n*1\r\n*14\r\n$4\r\nname\r\n$1\r\ng\r\n\
-             $17\r\nlast-delivered-id\r\n$3\r\n0-0\r\n$12\r\nentries-read\r\n$-1\r\n$3\r\nlag\r\n\
-             $-1\r\n$9\r\npel-count\r\n:0\r\n$7\r\npending\r\n*0\r\n$9\r\nconsumers\r\n*0\r\n",
+             recorded-first-entry-id\r\n$3\r\n1-1\r\n$13\r\nidmp-duration\r\n:100\r\n$12\r\n\
+             idmp-maxsize\r\n:100\r\n$12\r\npids-tracked\r\n:0\r\n$12\r\niids-tracked\r\n:0\r\n\
+             $10\r\niids-added\r\n:0\r\n$15\r\niids-duplicates\r\n:0\r\n$7\r\nentries\r\n*1\r\n\
+             *2\r\n$3\r\n1-1\r\n*2\r\n$1\r\nf\r\n$1\r\n1\r\n$6\r\ngroups\r\n*1\r\n*16\r\n$4\r\n\
+             name\r\n$1\r\ng\r\n$17\r\nlast-delivered-id\r\n$3\r\n0-0\r\n$12\r\nentries-read\r\n\
+             $-1\r\n$3\r\nlag\r\n$-1\r\n$9\r\npel-count\r\n:0\r\n$12\r\nnacked-count\r\n:0\r\n\
+             $7\r\npending\r\n*0\r\n$9\r\nconsumers\r\n*0\r\n",
         ),
         (
             "xinfo stream s full count 0",
-            "*18\r\n$6\r\nlength\r\n:2\r\n$15\r\nradix-tree-keys\r\n:1\r\n$16\r\n\
+            "*30\r\n$6\r\nlength\r\n:2\r\n$15\r\nradix-tree-keys\r\n:1\r\n$16\r\n\
              radix-tree-nodes\r\n:2\r\n$17\r\nlast-generated-id\r\n$3\r\n3-1\r\n$20\r\n\
              max-deleted-entry-id\r\n$3\r\n2-1\r\n$13\r\nentries-added\r\n:3\r\n$23\r\n\
-             recorded-first-entry-id\r\n$3\r\n1-1\r\n$7\r\nentries\r\n*2\r\n*2\r\n$3\r\n1-1\r\n\
-             *2\r\n$1\r\nf\r\n$1\r\n1\r\n*2\r\n$3\r\n3-1\r\n*2\r\n$1\r\nf\r\n$1\r\n3\r\n$6\r\n\
-             groups\r\n*1\r\n*14\r\n$4\r\nname\r\n$1\r\ng\r\n$17\r\nlast-delivered-id\r\n$3\r\n\
-             0-0\r\n$12\r\nentries-read\r\n$-1\r\n$3\r\nlag\r\n$-1\r\n$9\r\npel-count\r\n:0\r\n\
-             $7\r\npending\r\n*0\r\n$9\r\nconsumers\r\n*0\r\n",
+             recorded-first-entry-id\r\n$3\r\n1-1\r\n$13\r\nidmp-duration\r\n:100\r\n$12\r\n\
+             idmp-maxsize\r\n:100\r\n$12\r\npids-tracked\r\n:0\r\n$12\r\niids-tracked\r\n:0\r\n\
+             $10\r\niids-added\r\n:0\r\n$15\r\niids-duplicates\r\n:0\r\n$7\r\nentries\r\n*2\r\n\
+             *2\r\n$3\r\n1-1\r\n*2\r\n$1\r\nf\r\n$1\r\n1\r\n*2\r\n$3\r\n3-1\r\n*2\r\n$1\r\nf\r\n\
+             $1\r\n3\r\n$6\r\ngroups\r\n*1\r\n*16\r\n$4\r\nname\r\n$1\r\ng\r\n$17\r\n\
+             last-delivered-id\r\n$3\r\n0-0\r\n$12\r\nentries-read\r\n$-1\r\n$3\r\nlag\r\n$-1\r\n\
+             $9\r\npel-count\r\n:0\r\n$12\r\nnacked-count\r\n:0\r\n$7\r\npending\r\n*0\r\n$9\r\n\
+             consumers\r\n*0\r\n",
         ),
         (
             "xinfo stream s full count -3",
-            "*18\r\n$6\r\nlength\r\n:2\r\n$15\r\nradix-tree-keys\r\n:1\r\n$16\r\n\
+            "*30\r\n$6\r\nlength\r\n:2\r\n$15\r\nradix-tree-keys\r\n:1\r\n$16\r\n\
              radix-tree-nodes\r\n:2\r\n$17\r\nlast-generated-id\r\n$3\r\n3-1\r\n$20\r\n\
              max-deleted-entry-id\r\n$3\r\n2-1\r\n$13\r\nentries-added\r\n:3\r\n$23\r\n\
-             recorded-first-entry-id\r\n$3\r\n1-1\r\n$7\r\nentries\r\n*2\r\n*2\r\n$3\r\n1-1\r\n\
-             *2\r\n$1\r\nf\r\n$1\r\n1\r\n*2\r\n$3\r\n3-1\r\n*2\r\n$1\r\nf\r\n$1\r\n3\r\n$6\r\n\
-             groups\r\n*1\r\n*14\r\n$4\r\nname\r\n$1\r\ng\r\n$17\r\nlast-delivered-id\r\n$3\r\n\
-             0-0\r\n$12\r\nentries-read\r\n$-1\r\n$3\r\nlag\r\n$-1\r\n$9\r\npel-count\r\n:0\r\n\
-             $7\r\npending\r\n*0\r\n$9\r\nconsumers\r\n*0\r\n",
+             recorded-first-entry-id\r\n$3\r\n1-1\r\n$13\r\nidmp-duration\r\n:100\r\n$12\r\n\
+             idmp-maxsize\r\n:100\r\n$12\r\npids-tracked\r\n:0\r\n$12\r\niids-tracked\r\n:0\r\n\
+             $10\r\niids-added\r\n:0\r\n$15\r\niids-duplicates\r\n:0\r\n$7\r\nentries\r\n*2\r\n\
+             *2\r\n$3\r\n1-1\r\n*2\r\n$1\r\nf\r\n$1\r\n1\r\n*2\r\n$3\r\n3-1\r\n*2\r\n$1\r\nf\r\n\
+             $1\r\n3\r\n$6\r\ngroups\r\n*1\r\n*16\r\n$4\r\nname\r\n$1\r\ng\r\n$17\r\n\
+             last-delivered-id\r\n$3\r\n0-0\r\n$12\r\nentries-read\r\n$-1\r\n$3\r\nlag\r\n$-1\r\n\
+             $9\r\npel-count\r\n:0\r\n$12\r\nnacked-count\r\n:0\r\n$7\r\npending\r\n*0\r\n$9\r\n\
+             consumers\r\n*0\r\n",
         ),
     ];
-    check_all(&mut at_level_3(), &cases);
+    check_all(&mut engine(), &cases);
 }
 
 #[test]
@@ -140,31 +159,38 @@ fn xinfo_of_resp3_gives_maps() {
         ("xgroup create s g 0 MKSTREAM", "+OK\r\n"),
         (
             "xinfo stream s",
-            "%10\r\n$6\r\nlength\r\n:0\r\n$15\r\nradix-tree-keys\r\n:0\r\n$16\r\n\
+            "%16\r\n$6\r\nlength\r\n:0\r\n$15\r\nradix-tree-keys\r\n:0\r\n$16\r\n\
              radix-tree-nodes\r\n:1\r\n$17\r\nlast-generated-id\r\n$3\r\n0-0\r\n$20\r\n\
              max-deleted-entry-id\r\n$3\r\n0-0\r\n$13\r\nentries-added\r\n:0\r\n$23\r\n\
-             recorded-first-entry-id\r\n$3\r\n0-0\r\n$6\r\ngroups\r\n:1\r\n$11\r\nfirst-entry\r\n\
-             _\r\n$10\r\nlast-entry\r\n_\r\n",
+             recorded-first-entry-id\r\n$3\r\n0-0\r\n$13\r\nidmp-duration\r\n:100\r\n$12\r\n\
+             idmp-maxsize\r\n:100\r\n$12\r\npids-tracked\r\n:0\r\n$12\r\niids-tracked\r\n:0\r\n\
+             $10\r\niids-added\r\n:0\r\n$15\r\niids-duplicates\r\n:0\r\n$6\r\ngroups\r\n:1\r\n\
+             $11\r\nfirst-entry\r\n_\r\n$10\r\nlast-entry\r\n_\r\n",
         ),
         ("xadd s 1-1 f 1", "$3\r\n1-1\r\n"),
         (
             "xinfo stream s",
-            "%10\r\n$6\r\nlength\r\n:1\r\n$15\r\nradix-tree-keys\r\n:1\r\n$16\r\n\
+            "%16\r\n$6\r\nlength\r\n:1\r\n$15\r\nradix-tree-keys\r\n:1\r\n$16\r\n\
              radix-tree-nodes\r\n:2\r\n$17\r\nlast-generated-id\r\n$3\r\n1-1\r\n$20\r\n\
              max-deleted-entry-id\r\n$3\r\n0-0\r\n$13\r\nentries-added\r\n:1\r\n$23\r\n\
-             recorded-first-entry-id\r\n$3\r\n1-1\r\n$6\r\ngroups\r\n:1\r\n$11\r\nfirst-entry\r\n\
-             *2\r\n$3\r\n1-1\r\n*2\r\n$1\r\nf\r\n$1\r\n1\r\n$10\r\nlast-entry\r\n*2\r\n$3\r\n\
-             1-1\r\n*2\r\n$1\r\nf\r\n$1\r\n1\r\n",
+             recorded-first-entry-id\r\n$3\r\n1-1\r\n$13\r\nidmp-duration\r\n:100\r\n$12\r\n\
+             idmp-maxsize\r\n:100\r\n$12\r\npids-tracked\r\n:0\r\n$12\r\niids-tracked\r\n:0\r\n\
+             $10\r\niids-added\r\n:0\r\n$15\r\niids-duplicates\r\n:0\r\n$6\r\ngroups\r\n:1\r\n\
+             $11\r\nfirst-entry\r\n*2\r\n$3\r\n1-1\r\n*2\r\n$1\r\nf\r\n$1\r\n1\r\n$10\r\n\
+             last-entry\r\n*2\r\n$3\r\n1-1\r\n*2\r\n$1\r\nf\r\n$1\r\n1\r\n",
         ),
         (
             "xinfo stream s full",
-            "%9\r\n$6\r\nlength\r\n:1\r\n$15\r\nradix-tree-keys\r\n:1\r\n$16\r\n\
+            "%15\r\n$6\r\nlength\r\n:1\r\n$15\r\nradix-tree-keys\r\n:1\r\n$16\r\n\
              radix-tree-nodes\r\n:2\r\n$17\r\nlast-generated-id\r\n$3\r\n1-1\r\n$20\r\n\
              max-deleted-entry-id\r\n$3\r\n0-0\r\n$13\r\nentries-added\r\n:1\r\n$23\r\n\
-             recorded-first-entry-id\r\n$3\r\n1-1\r\n$7\r\nentries\r\n*1\r\n*2\r\n$3\r\n1-1\r\n\
-             *2\r\n$1\r\nf\r\n$1\r\n1\r\n$6\r\ngroups\r\n*1\r\n%7\r\n$4\r\nname\r\n$1\r\ng\r\n\
-             $17\r\nlast-delivered-id\r\n$3\r\n0-0\r\n$12\r\nentries-read\r\n_\r\n$3\r\nlag\r\n\
-             :1\r\n$9\r\npel-count\r\n:0\r\n$7\r\npending\r\n*0\r\n$9\r\nconsumers\r\n*0\r\n",
+             recorded-first-entry-id\r\n$3\r\n1-1\r\n$13\r\nidmp-duration\r\n:100\r\n$12\r\n\
+             idmp-maxsize\r\n:100\r\n$12\r\npids-tracked\r\n:0\r\n$12\r\niids-tracked\r\n:0\r\n\
+             $10\r\niids-added\r\n:0\r\n$15\r\niids-duplicates\r\n:0\r\n$7\r\nentries\r\n*1\r\n\
+             *2\r\n$3\r\n1-1\r\n*2\r\n$1\r\nf\r\n$1\r\n1\r\n$6\r\ngroups\r\n*1\r\n%8\r\n$4\r\n\
+             name\r\n$1\r\ng\r\n$17\r\nlast-delivered-id\r\n$3\r\n0-0\r\n$12\r\nentries-read\r\n\
+             _\r\n$3\r\nlag\r\n:1\r\n$9\r\npel-count\r\n:0\r\n$12\r\nnacked-count\r\n:0\r\n$7\r\n\
+             pending\r\n*0\r\n$9\r\nconsumers\r\n*0\r\n",
         ),
         (
             "xinfo groups s",
@@ -173,7 +199,7 @@ fn xinfo_of_resp3_gives_maps() {
              lag\r\n:1\r\n",
         ),
     ];
-    let mut engine = at_level_3();
+    let mut engine = engine();
     cases.iter().for_each(|(line, expected)| check3(&mut engine, line, expected));
 }
 
@@ -197,12 +223,14 @@ fn the_counters_of_a_stream_are_set() {
         ("xsetid s 10-0 ENTRIESADDED 40 MAXDELETEDID 9-1", "+OK\r\n"),
         (
             "xinfo stream s",
-            "*20\r\n$6\r\nlength\r\n:3\r\n$15\r\nradix-tree-keys\r\n:1\r\n$16\r\n\
+            "*32\r\n$6\r\nlength\r\n:3\r\n$15\r\nradix-tree-keys\r\n:1\r\n$16\r\n\
              radix-tree-nodes\r\n:2\r\n$17\r\nlast-generated-id\r\n$4\r\n10-0\r\n$20\r\n\
              max-deleted-entry-id\r\n$3\r\n9-1\r\n$13\r\nentries-added\r\n:40\r\n$23\r\n\
-             recorded-first-entry-id\r\n$3\r\n1-1\r\n$6\r\ngroups\r\n:0\r\n$11\r\nfirst-entry\r\n\
-             *2\r\n$3\r\n1-1\r\n*2\r\n$1\r\nf\r\n$1\r\n1\r\n$10\r\nlast-entry\r\n*2\r\n$3\r\n\
-             3-1\r\n*2\r\n$1\r\nf\r\n$1\r\n3\r\n",
+             recorded-first-entry-id\r\n$3\r\n1-1\r\n$13\r\nidmp-duration\r\n:100\r\n$12\r\n\
+             idmp-maxsize\r\n:100\r\n$12\r\npids-tracked\r\n:0\r\n$12\r\niids-tracked\r\n:0\r\n\
+             $10\r\niids-added\r\n:0\r\n$15\r\niids-duplicates\r\n:0\r\n$6\r\ngroups\r\n:0\r\n\
+             $11\r\nfirst-entry\r\n*2\r\n$3\r\n1-1\r\n*2\r\n$1\r\nf\r\n$1\r\n1\r\n$10\r\n\
+             last-entry\r\n*2\r\n$3\r\n3-1\r\n*2\r\n$1\r\nf\r\n$1\r\n3\r\n",
         ),
         (
             "xsetid s 2",
@@ -233,7 +261,7 @@ fn the_counters_of_a_stream_are_set() {
         ("xsetid str 1", "-WRONGTYPE Operation against a key holding the wrong kind of value\r\n"),
         ("xsetid s", "-ERR wrong number of arguments for 'xsetid' command\r\n"),
     ];
-    check_all(&mut at_level_3(), &cases);
+    check_all(&mut engine(), &cases);
 }
 
 fn consumers(names: &[(&str, u64, u64, i64)]) -> String {
@@ -275,7 +303,7 @@ fn consumers_are_seen_when_they_ask_and_active_when_they_get() {
 
 #[test]
 fn xinfo_full_shows_all_of_a_group() {
-    let mut engine = at_level_3();
+    let mut engine = engine();
     for line in ["xadd s 1-1 f 1", "xadd s 2-1 f 2", "xgroup create s g 0"] {
         run_line(&mut engine, Protocol::Resp3, line);
     }
@@ -283,14 +311,13 @@ fn xinfo_full_shows_all_of_a_group() {
     run_line(&mut engine, Protocol::Resp3, "xgroup createconsumer s g b");
     let group = |pending: &str, of_a: &str| {
         format!(
-            "$6\r\ngroups\r\n*1\r\n%7\r\n$4\r\nname\r\n$1\r\ng\r\n$17\r\nlast-delivered-id\r\n\
-             $3\r\n2-1\r\n$12\r\nentries-read\r\n:2\r\n$3\r\nlag\r\n:0\r\n$9\r\npel-count\r\n:2\r\n\
-             $7\r\npending\r\n{pending}$9\r\nconsumers\r\n*2\r\n\
-             %5\r\n$4\r\nname\r\n$1\r\na\r\n$9\r\nseen-time\r\n:1700000000000\r\n\
-             $11\r\nactive-time\r\n:1700000000000\r\n$9\r\npel-count\r\n:2\r\n\
-             $7\r\npending\r\n{of_a}\
-             %5\r\n$4\r\nname\r\n$1\r\nb\r\n$9\r\nseen-time\r\n:1700000000000\r\n\
-             $11\r\nactive-time\r\n:-1\r\n$9\r\npel-count\r\n:0\r\n$7\r\npending\r\n*0\r\n"
+            "$6\r\ngroups\r\n*1\r\n%8\r\n$4\r\nname\r\n$1\r\ng\r\n$17\r\nlast-delivered-id\r\n\
+             $3\r\n2-1\r\n$12\r\nentries-read\r\n:2\r\n$3\r\nlag\r\n:0\r\n$9\r\npel-count\r\n\
+             :2\r\n$12\r\nnacked-count\r\n:0\r\n$7\r\npending\r\n{pending}$9\r\nconsumers\r\n\
+             *2\r\n%5\r\n$4\r\nname\r\n$1\r\na\r\n$9\r\nseen-time\r\n:1700000000000\r\n$11\r\n\
+             active-time\r\n:1700000000000\r\n$9\r\npel-count\r\n:2\r\n$7\r\npending\r\n\
+             {of_a}%5\r\n$4\r\nname\r\n$1\r\nb\r\n$9\r\nseen-time\r\n:1700000000000\r\n$11\r\n\
+             active-time\r\n:-1\r\n$9\r\npel-count\r\n:0\r\n$7\r\npending\r\n*0\r\n"
         )
     };
     let all = group(
@@ -375,9 +402,7 @@ fn a_group_that_was_trimmed_away_lags_by_what_is_left() {
 }
 
 #[test]
-fn level_4_adds_the_fields_of_redis_8() {
-    let producers = "$13|idmp-duration|:100|$12|idmp-maxsize|:100|$12|pids-tracked|:0|$12|\
-                     iids-tracked|:0|$10|iids-added|:0|$15|iids-duplicates|:0|";
+fn xinfo_counts_released_entries() {
     let mut engine = engine();
     for line in [
         "XGROUP CREATE s g 0 MKSTREAM",
@@ -389,32 +414,21 @@ fn level_4_adds_the_fields_of_redis_8() {
     ] {
         run_line(&mut engine, Protocol::Resp2, line);
     }
-    let info = |engine: &mut Engine, level, line| {
-        engine.set_level(level);
-        String::from_utf8(run_line(engine, Protocol::Resp3, line)).unwrap().replace("\r\n", "|")
-    };
-    let old = info(&mut engine, Level::THIRD_RELEASE, "XINFO STREAM s");
-    let expected = old.replace("%10", "%16").replace("$6|groups", &format!("{producers}$6|groups"));
-    assert_eq!(info(&mut engine, Level::HIGHEST, "XINFO STREAM s"), expected);
-    let old = info(&mut engine, Level::THIRD_RELEASE, "XINFO STREAM s FULL");
-    let expected = old.replace("%9", "%15").replace("%7", "%8");
-    let expected = expected.replace("$7|entries|", &format!("{producers}$7|entries|"));
-    let expected = expected.replace("pel-count|:3|", "pel-count|:3|$12|nacked-count|:2|");
-    assert_eq!(info(&mut engine, Level::HIGHEST, "XINFO STREAM s FULL"), expected);
+    let info = |engine: &mut Engine| flat(engine, "XINFO STREAM s FULL");
+    assert!(info(&mut engine).contains("pel-count :3 nacked-count :2 "));
     // Released entries are stored under the empty name, which a client may use too.
     run_line(&mut engine, Protocol::Resp2, "XCLAIM s g \"\" 0 2");
-    assert!(info(&mut engine, Level::HIGHEST, "XINFO STREAM s FULL").contains("nacked-count|:2|"));
+    assert!(info(&mut engine).contains("nacked-count :2 "));
 }
 
 #[test]
 fn entries_read_cannot_exceed_entries_added() {
-    for (mut engine, read) in [(engine(), 2), (at_level_3(), 100)] {
-        run_line(&mut engine, Protocol::Resp2, "XADD s 1 f v");
-        run_line(&mut engine, Protocol::Resp2, "XADD s 2 f v");
-        check_counts(&mut engine, "XGROUP CREATE s g 1 ENTRIESREAD 100", (read, 2 - read));
-        check_counts(&mut engine, "XGROUP SETID s g 1 ENTRIESREAD 1", (1, 1));
-        check_counts(&mut engine, "XGROUP SETID s g 1 ENTRIESREAD 100", (read, 2 - read));
-    }
+    let mut engine = engine();
+    run_line(&mut engine, Protocol::Resp2, "XADD s 1 f v");
+    run_line(&mut engine, Protocol::Resp2, "XADD s 2 f v");
+    check_counts(&mut engine, "XGROUP CREATE s g 1 ENTRIESREAD 100", (2, 0));
+    check_counts(&mut engine, "XGROUP SETID s g 1 ENTRIESREAD 1", (1, 1));
+    check_counts(&mut engine, "XGROUP SETID s g 1 ENTRIESREAD 100", (2, 0));
 }
 
 #[test]

@@ -13,14 +13,6 @@ use crate::engine::base::reply::Protocol;
 use crate::engine::testing::{
     START_MS, advance, check, check_all, check3, engine, run_line, run_words,
 };
-use crate::level::Level;
-
-/// An engine at the level before [`crate::level::Feature::Redis8`].
-fn at_level_3() -> crate::engine::Engine {
-    let mut engine = engine();
-    engine.set_level(Level::THIRD_RELEASE);
-    engine
-}
 
 #[test]
 fn the_clock_of_the_entry_makes_ids_that_never_go_back() {

@@ -37,10 +37,11 @@ fn an_entry_that_is_sent_again_is_there_once() {
 }
 
 #[test]
-fn idmpauto_recognizes_the_names_of_redis_and_of_earlier_levels() {
-    let mut engine = at_level_3();
-    assert_eq!(add(&mut engine, "IDMPAUTO p * f v"), 0);
-    engine.set_level(Level::HIGHEST);
+fn idmpauto_recognizes_the_names_of_redis_and_of_old_versions() {
+    let mut engine = engine();
+    let old = xxhash_rust::xxh3::xxh3_128(b"\x01\0\0\0\0\0\0\0fv").to_le_bytes();
+    let old = old.map(|byte| format!("\\x{byte:02x}")).concat();
+    assert_eq!(add(&mut engine, &format!("IDMP p \"{old}\" * f v")), 0);
     assert_eq!(add(&mut engine, "IDMPAUTO p * f v"), 0);
     // The names are from DUMP payloads of Redis 8.8.
     for (fields, name, id) in [
@@ -74,7 +75,7 @@ fn names_are_forgotten_in_time_and_beyond_the_limit() {
 
 #[test]
 fn arguments_are_checked() {
-    let mut engine = at_level_3();
+    let mut engine = engine();
     let twice = "-ERR syntax error, IDMP/IDMPAUTO specified multiple times\r\n";
     let empty =
         |option, what| format!("-ERR syntax error, {option} requires a non-empty {what} ID\r\n");
@@ -95,6 +96,8 @@ fn arguments_are_checked() {
             ("XADD s IDMP p \"\" * f v", &empty("IDMP", "idempotent")),
             ("XADD s IDMPAUTO \"\" * f v", &empty("IDMPAUTO", "producer")),
             ("XCFGSET s IDMP-DURATION 5", "-ERR no such key\r\n"),
+            ("EXISTS s", ":0\r\n"),
+            ("XGROUP CREATE s g 0 MKSTREAM", "+OK\r\n"),
             ("XCFGSET s", "-ERR At least one parameter must be specified\r\n"),
             ("XCFGSET s IDMP-DURATION", "-ERR syntax error\r\n"),
             (
@@ -106,40 +109,37 @@ fn arguments_are_checked() {
                 "-ERR IDMP-MAXSIZE must be between 1 and 10000 entries\r\n",
             ),
             ("XCFGSET s IDMP-MAXSIZE 0001", "-ERR value is not an integer or out of range\r\n"),
-            ("EXISTS s", ":0\r\n"),
+            ("XLEN s", ":0\r\n"),
         ],
     );
 }
 
 #[test]
-fn level_4_checks_the_key_first_and_refuses_a_repeated_limit() {
+fn the_key_is_checked_first_and_a_repeated_limit_is_refused() {
     let (wrong_type, absent) = ("-WRONGTYPE", "*1\r\n:-1\r\n");
-    for (line, old, new) in [
-        ("XCFGSET none", "-ERR At least one", "-ERR no such key"),
-        ("XCFGSET s IDMP-MAXSIZE 1 IDMP-MAXSIZE 2", "+OK", "-ERR IDMP-MAXSIZE specified multiple"),
-        ("XDELEX text IDS 0 1", "-ERR Number of IDs", wrong_type),
-        ("XACKDEL text g IDS 0 1", "-ERR Number of IDs", wrong_type),
-        ("XACKDEL s none IDS 1 -5", "-ERR Invalid stream ID", absent),
+    for (line, expected) in [
+        ("XCFGSET none", "-ERR no such key"),
+        ("XCFGSET s IDMP-MAXSIZE 1 IDMP-MAXSIZE 2", "-ERR IDMP-MAXSIZE specified multiple"),
+        ("XDELEX text IDS 0 1", wrong_type),
+        ("XACKDEL text g IDS 0 1", wrong_type),
+        ("XACKDEL s none IDS 1 -5", absent),
     ] {
-        for (mut engine, expected) in [(at_level_3(), old), (engine(), new)] {
-            add(&mut engine, "* f v");
-            check(&mut engine, "SET text x", "+OK\r\n");
-            let reply = run_line(&mut engine, Protocol::Resp2, line);
-            assert!(reply.starts_with(expected.as_bytes()), "{line}: {}", reply.escape_ascii());
-        }
+        let mut engine = engine();
+        add(&mut engine, "* f v");
+        check(&mut engine, "SET text x", "+OK\r\n");
+        let reply = run_line(&mut engine, Protocol::Resp2, line);
+        assert!(reply.starts_with(expected.as_bytes()), "{line}: {}", reply.escape_ascii());
     }
 }
 
 #[test]
 fn an_explicit_id_is_reported_before_other_errors() {
-    let (mut engine, mut released) = (engine(), engine());
-    released.set_level(crate::level::Level::THIRD_RELEASE);
+    let mut engine = engine();
     let is_reported = |engine: &mut Engine, rest: &str| {
         let reply = run_line(engine, Protocol::Resp2, &format!("XADD s IDMP p i {rest}"));
         reply.ends_with(b"only with auto-generated IDs\r\n")
     };
     for rest in ["1 f", "0-0 f v", "LIMIT 1 1 f v"] {
-        assert!(is_reported(&mut engine, rest) && !is_reported(&mut released, rest), "{rest}");
+        assert!(is_reported(&mut engine, rest), "{rest}");
     }
-    assert!(is_reported(&mut released, "1 f v"));
 }

@@ -149,10 +149,6 @@ fn a_plus_reads_the_last_entry() {
     check(&mut engine, "XGROUP CREATE s g 0", "+OK\r\n");
     let refusal = run_line(&mut engine, Protocol::Resp2, "XREADGROUP GROUP g c STREAMS s +");
     assert!(refusal.starts_with(b"-ERR The + ID is meaningless"));
-    engine.set_level(Level::THIRD_RELEASE);
-    let invalid = "-ERR Invalid stream ID specified as stream command argument\r\n";
-    check(&mut engine, "XREAD STREAMS s +", invalid);
-    check(&mut engine, "XREADGROUP GROUP g c STREAMS s +", invalid);
 }
 
 #[test]

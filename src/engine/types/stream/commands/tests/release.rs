@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::engine::Engine;
-use crate::level::Level;
 
 /// Checks replies, written with `|` for line endings.
 fn check_short(engine: &mut Engine, cases: &[(&str, &str)]) {
@@ -84,19 +83,16 @@ fn released_entries_are_claimed_first() {
 }
 
 #[test]
-fn a_released_entry_can_be_released_again_from_level_4() {
-    for (level, reply, count) in [(Level::THIRD_RELEASE, ":0|", 1), (Level::HIGHEST, ":1|", 0)] {
-        let mut engine = delivered();
-        engine.set_level(level);
-        check_short(
-            &mut engine,
-            &[
-                ("XNACK s g FAIL IDS 1 2", ":1|"),
-                ("XNACK s g SILENT IDS 1 2", reply),
-                ("XPENDING s g 2 2 1", &format!("*1|*4|$3|2-0|$0||:-1|:{count}|")),
-            ],
-        );
-    }
+fn a_released_entry_can_be_released_again() {
+    let mut engine = delivered();
+    check_short(
+        &mut engine,
+        &[
+            ("XNACK s g FAIL IDS 1 2", ":1|"),
+            ("XNACK s g SILENT IDS 1 2", ":1|"),
+            ("XPENDING s g 2 2 1", "*1|*4|$3|2-0|$0||:-1|:0|"),
+        ],
+    );
 }
 
 #[test]

@@ -13,7 +13,6 @@ use crate::engine::command::{CommandSpec, Docs, Flags, Keys, access};
 use crate::engine::handlers::Context;
 use crate::engine::types::string::{Digits, StringRef, StringValue};
 use crate::engine::types::value::{Readable, ValueRef};
-use crate::level::Level;
 
 type Result<T = ()> = std::result::Result<T, CommandError>;
 
@@ -36,11 +35,6 @@ impl<'a> Comparison<'a> {
             () => return None,
         };
         Some(Self { with, is_of_digest, wants_equal })
-    }
-
-    /// Whether the condition is supported at level 1.
-    pub fn is_released(&self) -> bool {
-        !self.is_of_digest && self.wants_equal
     }
 
     /// Whether both come from the same option.
@@ -119,14 +113,12 @@ pub static COMMANDS: &[CommandSpec] = &[
         .takes("key:key#0 condition:oneof?(ifeq-value:string='IFEQ' ifne-value:string='IFNE' \
             ifdeq-digest:string='IFDEQ' ifdne-digest:string='IFDNE')")
         .uses(access::READ_REMOVE).notifies(&["del"]).misses()
-        .since(Level::SECOND_RELEASE)
         .costs(Linear(cost::comparison)).sends(Journaled).samples(&["k", "k IFEQ 1"]),
     CommandSpec::engine("digest", 2, Flags::of(&[Flags::READONLY, Flags::FAST]), Keys::FIRST,
         digest,
         Docs::new("string", "8.4.0", "O(N) where N is the length of the string.",
             "Returns the XXH3 hash of a string, for conditional updates."))
         .takes("key:key#0")
-        .since(Level::SECOND_RELEASE)
         .costs(Linear(|it, args| cost::read(it, args[0]))).samples(&["k"]),
 ];
 

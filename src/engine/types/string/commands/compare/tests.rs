@@ -1,5 +1,4 @@
 use crate::engine::testing::{check_all, engine};
-use crate::level::Level;
 
 const WRONG_TYPE: &str = "-WRONGTYPE Operation against a key holding the wrong kind of value\r\n";
 const DIGEST_LEN: &str = "-ERR must be exactly 16 hexadecimal characters\r\n";
@@ -80,30 +79,4 @@ fn set_compares_before_it_writes() {
             ("SET list a IFNE b", WRONG_TYPE),
         ],
     );
-}
-
-/// An entry must have the same effect on first-release nodes as on current ones.
-#[test]
-fn a_cluster_of_the_first_level_knows_none_of_it() {
-    let mut engine = engine();
-    engine.set_level(Level::FIRST);
-    let unknown = "-ERR Unknown Redis command called from script";
-    let reply = |line: &str| {
-        let reply = crate::engine::testing::run_line(
-            &mut engine,
-            crate::engine::base::reply::Protocol::Resp2,
-            line,
-        );
-        String::from_utf8(reply).unwrap()
-    };
-    let replies: Vec<String> = [
-        "SET k a IFNE b",
-        "SET k a",
-        "SET k b IFEQ a",
-        "EVAL \"return redis.call('DIGEST', 'k')\" 0",
-    ]
-    .map(reply)
-    .to_vec();
-    assert_eq!(replies[..3], ["-ERR syntax error\r\n", "+OK\r\n", "+OK\r\n"]);
-    assert!(replies[3].starts_with(unknown), "{}", replies[3]);
 }

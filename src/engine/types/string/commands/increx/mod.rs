@@ -18,7 +18,6 @@ use crate::engine::handlers::options::TimeForm;
 use crate::engine::keyspace::Deadline;
 use crate::engine::types::string::{Digits, StringRef, StringValue};
 use crate::engine::types::value::Value;
-use crate::level::Level;
 
 type Result<T = ()> = std::result::Result<T, CommandError>;
 
@@ -317,7 +316,6 @@ pub static COMMANDS: &[CommandSpec] = &[
             unix-time-seconds:time='EXAT' unix-time-milliseconds:time='PXAT' \
             persist:token='PERSIST') enx:token?='ENX'")
         .notifies(&["incrby", "incrbyfloat", "expire", "persist", "del"])
-        .since(Level::SECOND_RELEASE)
         .costs(Linear(cost::increx)).sends(Journaled).samples(&["k EX 5"]),
 ];
 

@@ -6,7 +6,7 @@
 //! new leader continues where the old one stopped.
 //!
 //! The value is `time count interval`: the Unix time in ticks, and the [`Rate`]. With the rate, a
-//! debt is a number of tokens, which stays the same if the next call has another rate. Level 5,
+//! debt is a number of tokens, which stays the same if the next call has another rate. Version 0.5,
 //! redis-cell and Dragonfly store only the time, in nanoseconds.
 //!
 //! Once the cluster clock has stepped, the value ends in `@` and the sum of the steps so far, in
@@ -44,12 +44,11 @@ struct Rate {
 }
 
 impl Rate {
-    fn parse(count: &[u8], period: &[u8], is_exact: bool) -> Result<Self> {
+    fn parse(count: &[u8], period: &[u8]) -> Result<Self> {
         let (count, period) = (unsigned(count)?, unsigned(period)?.checked_mul(NANOS_PER_SECOND));
         let period = period.filter(|_| count > 0).ok_or(CommandError::NotInteger)?;
         // Most intervals are whole nanoseconds, which make a shorter value.
-        let is_whole = period.is_multiple_of(count) || !is_exact;
-        match if is_whole { (1, period / count) } else { (count, period) } {
+        match if period.is_multiple_of(count) { (1, period / count) } else { (count, period) } {
             (_, 0) => Err(CommandError::text("ERR zero rates are not supported")),
             (count, interval) => Ok(Self { count: count.into(), interval: interval.into() }),
         }
@@ -88,17 +87,15 @@ struct Text {
 impl Text {
     /// What follows the time.
     #[inline(always)]
-    fn of_rate(rate: Rate, is_stored: bool, steps_ms: i64) -> Self {
+    fn of_rate(rate: Rate, steps_ms: i64) -> Self {
         let mut text = Self { bytes: [b' '; _], start: VALUE_BYTES_MAX };
         if steps_ms != 0 {
             text.put(itoa::Buffer::new().format(steps_ms).as_bytes());
             text.put(b"@");
         }
-        if is_stored {
-            for number in [rate.interval, rate.count] {
-                text.prepend(number);
-                text.start -= 1;
-            }
+        for number in [rate.interval, rate.count] {
+            text.prepend(number);
+            text.start -= 1;
         }
         text
     }
@@ -173,30 +170,27 @@ fn decode(text: &[u8]) -> Option<(u128, Rate)> {
 }
 
 fn throttle(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
-    let is_exact = context.level.has(Feature::ExactThrottle);
     let (key, now) = (arguments[0], (u128::from(context.now_ms) * NANOS_PER_MS).min(NANOS_MAX));
     let limit = unsigned(arguments[1])? + 1;
-    let rate = Rate::parse(arguments[2], arguments[3], is_exact)?;
+    let rate = Rate::parse(arguments[2], arguments[3])?;
     let credit = rate.interval * u128::from(limit);
     let limit = i64::try_from(limit).ok().filter(|_| credit <= rate.debt_max(now));
     let limit = limit.ok_or(CommandError::NotInteger)?;
     let quantity = match arguments[4..] {
         [] => 1,
-        [quantity] if is_exact => integer(quantity)?,
-        [quantity] => unsigned(quantity)?.cast_signed(),
+        [quantity] => integer(quantity)?,
         _ => return Err(CommandError::Syntax),
     };
     let stored = context.keyspace.read::<StringValue>(context.database, key)?;
     let steps_ms =
         context.level.has(Feature::ClockSteps).then(|| context.keyspace.steps.offset_ms());
     let mut digits = Digits::default();
-    let mut text = Text::of_rate(rate, is_exact, steps_ms.unwrap_or(0));
+    let mut text = Text::of_rate(rate, steps_ms.unwrap_or(0));
     let (old_debt, is_new_rate) = match stored {
         None => (0, false),
         Some(value)
-            if is_exact
-                && let Some((paid_at, old, step_ms)) =
-                    decode_expecting(value.head(&mut digits), rate, &text, steps_ms) =>
+            if let Some((paid_at, old, step_ms)) =
+                decode_expecting(value.head(&mut digits), rate, &text, steps_ms) =>
         {
             let then = match step_ms {
                 0 => now,
@@ -209,7 +203,7 @@ fn throttle(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
             let paid_at = value.integer().ok_or(CommandError::NotInteger)?.max(0) as u128;
             let debt = paid_at.saturating_sub(now) * rate.count;
             // Its rate is unknown, and may have been far lower.
-            if is_exact { (debt.min(credit), true) } else { (debt, false) }
+            (debt.min(credit), true)
         }
     };
     let cost = rate.interval * u128::from(quantity.unsigned_abs());
@@ -249,7 +243,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         Docs::new("string", "1.0.0", "O(1)",
             "Takes tokens from a rate limit, and reports whether that has failed."))
         .takes("key:key#0 max-burst:integer count:integer period:integer quantity:integer?")
-        .notifies(&["set", "expire", "del"]).since(Feature::Throttle.level())
+        .notifies(&["set", "expire", "del"])
         .costs(Plain).sends(Journaled)
         .samples(&["k 999 1 60", "new 9 10 60 2", "new 9 1 60 -1 | CL.THROTTLE new 9 1 60"]),
 ];

@@ -3,7 +3,7 @@ use crate::engine::Engine;
 use crate::engine::base::reply::Protocol::Resp2;
 use crate::engine::base::steps::Direction::{Back, Forward};
 use crate::engine::testing::{START_MS, advance, check, engine, flat, run_line};
-use crate::level::{Feature, Level};
+use crate::level::Level;
 
 fn throttle(engine: &mut Engine, arguments: &str) -> Vec<i64> {
     let reply = run_line(engine, Resp2, &format!("CL.THROTTLE k {arguments}"));
@@ -45,16 +45,10 @@ fn the_key_holds_the_time_and_the_rate_and_expires_when_the_limit_is_full_again(
 }
 
 #[test]
-fn a_limiter_of_level_5_keeps_its_state() {
+fn a_limiter_without_a_rate_keeps_its_state() {
     for (arguments, expected) in [("9 3 1", [0, 10, 5, -1, 2]), ("9 3000 1", [1, 10, 0, 1, 1])] {
         let mut engine = engine();
-        engine.set_level(Feature::Throttle.level());
-        assert_eq!(throttle(&mut engine, "9 3 1 4"), [0, 10, 6, -1, 2]);
-        assert!(flat(&mut engine, "CL.THROTTLE k 9 3 1 -1").starts_with("-ERR value is not"));
-        assert!(flat(&mut engine, "CL.THROTTLE k 9 2000000000 1").starts_with("-ERR zero rates"));
-        assert_eq!(throttle(&mut engine, "9 3000 1"), [1, 10, 0, 2, 2]);
-        assert_eq!(flat(&mut engine, "GET k"), (START_MS * 1_000_000 + 1_333_333_332).to_string());
-        engine.set_level(Level::HIGHEST);
+        flat(&mut engine, &format!("SET k {} PX 1334", START_MS * 1_000_000 + 1_333_333_332));
         assert_eq!(throttle(&mut engine, arguments), expected);
         advance(&mut engine, 1);
         assert_eq!(throttle(&mut engine, arguments)[0], 0);
@@ -146,7 +140,7 @@ fn a_value_is_decoded_alike_whatever_rate_is_expected() {
     for time in ["", "0", "07", "+7", "-7", "7 7", "1700000000000000000", "51000000000000000000"] {
         for suffix in ["", " 3 1000", "3 1000", " 13 1000", " 3 100"] {
             let text = [time, suffix].concat().into_bytes();
-            let decoded = decode_expecting(&text, rate, &Text::of_rate(rate, true, 0), Some(0));
+            let decoded = decode_expecting(&text, rate, &Text::of_rate(rate, 0), Some(0));
             assert!(decoded == decode(&text).map(|(time, rate)| (time, rate, 0)));
         }
     }
@@ -188,7 +182,7 @@ fn only_a_step_of_this_cluster_moves_a_debt() {
 #[test]
 fn level_8_knows_no_steps() {
     let mut engine = engine();
-    engine.set_level(Level::from_hello(8));
+    engine.set_level(Level::LOWEST);
     flat(&mut engine, "SET k \"1 1 1@1\"");
     assert!(flat(&mut engine, "CL.THROTTLE k 1 1 1").starts_with("-ERR value is not"));
 }
