@@ -19,6 +19,7 @@ mod fleet;
 mod guests;
 #[allow(dead_code, reason = "the test of released promises uses the rest of it")]
 mod releases;
+mod scripts_at_limits;
 mod sharding;
 
 use rustix::process::Signal;
