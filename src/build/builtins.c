@@ -1,5 +1,5 @@
-/* The most used functions of the script environment, from level 5. Lower levels have them in
- * prelude.lua, whose instructions count toward their limits. The weights are part of a level.
+/* The most used functions of the script environment. They replace those of prelude.lua,
+ * and their weights are part of a level.
  *
  * All have the same upvalues, which builtins.lua passes to `mayfly_builtins`. */
 
@@ -129,7 +129,7 @@ static int next_pair(lua_State *L) {
 static int native_pairs(lua_State *L) {
   Table *table = table_argument(L, "pairs");
   sethvalue(L, L->top++, table);
-  int is_unsorted = push_keys(L, table, mayfly.sorts_lazily);
+  int is_unsorted = push_keys(L, table, 1);
   const Table *keys = hvalue(L->top - 1);
   lua_pushnumber(L, 0);
   if (is_unsorted) lua_pushnumber(L, sort_head(L, keys->array, keys->sizearray));

@@ -158,7 +158,7 @@ enum { CACHE_BITS = 13, MISS_COST = 50 };
 static __thread uint32_t cache[1 << CACHE_BITS];
 
 void mayfly_model_cache(void) {
-  if (!mayfly.is_metered || mayfly.models_cache) return;
+  if (mayfly.models_cache) return;
   memset(cache, 0, sizeof(cache));
   mayfly.models_cache = 1;
 }
@@ -182,12 +182,11 @@ void mayfly_recycle_ids(lua_State *L) {
 }
 
 /* The hash of a string as a table key. Lua's own hash skips bytes in strings of 32 bytes or more,
- * so keys with a common pattern all collide. Released levels keep it, because it affects `#t`. */
+ * so keys with a common pattern would all collide. Shorter ones keep it, as it affects `#t`. */
 uint32_t mayfly_key_hash(const char *text, size_t len) {
-  size_t stride = len / 32 + 1;
+  if (len >= 32) return mayfly_stable_hash(text, len);
   uint32_t hash = (uint32_t)len;
-  if (stride > 1 && mayfly.is_metered) return mayfly_stable_hash(text, len);
-  for (size_t end = len; end >= stride; end -= stride)
+  for (size_t end = len; end > 0; end--)
     hash ^= hash * 32 + hash / 4 + (unsigned char)text[end - 1];
   return hash;
 }
@@ -223,7 +222,7 @@ static int is_before(const TValue *left, const TValue *right) {
 
 /* `next`. Small tables are traversed in the order of `pairs`, larger ones in the order of their
  * slots, which needs no search. The number of slots does not change during a valid traversal. */
-int mayfly_next(lua_State *L) {
+static int mayfly_next(lua_State *L) {
   enum { SORTED_SLOTS_MAX = 64 };
   luaL_checktype(L, 1, LUA_TTABLE);
   const Table *table = hvalue(L->base);

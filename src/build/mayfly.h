@@ -1,7 +1,7 @@
 /* Declarations for lua.patch. Every Lua source file is compiled with this header.
  *
  * Work is counted in units of one VM instruction, which is about 5 ns. The weights are part of
- * level 4: all nodes must stop a script at the same point, so changing one needs a new level. A
+ * a level: all nodes must stop a script at the same point, so changing one needs a new level. A
  * count must never depend on an address or on the secret hash of the string table. */
 
 #ifndef MAYFLY_H
@@ -17,16 +17,14 @@ struct lua_TValue;
 union TString;
 
 /* The context of this thread's Lua state; `Context` in src/sys/lua describes the fields. They
- * are kept out of Lua's structures, whose sizes count toward the limits of released levels. */
+ * are kept out of Lua's structures, whose sizes count toward the limits of scripts. */
 struct mayfly_context {
   int64_t left;
   struct mayfly_undo *undo;
   uint32_t permanent_ids;
   uint32_t stale_ids;
   uint32_t last_id;
-  uint8_t is_metered;
   uint8_t models_cache;
-  uint8_t sorts_lazily;
 };
 
 /* The first fields of `Arena` in src/sys/lua/arena: mlua's allocator, and its state. */
@@ -73,7 +71,7 @@ static inline uint64_t mayfly_to_unsigned(double n) {
 
 /* The sign and payload of a NaN depend on the processor. Scripts see the 0/0 of x86-64. */
 static inline double mayfly_canonical(double n) {
-  return n != n && mayfly.is_metered ? -__builtin_nan("") : n;
+  return n != n ? -__builtin_nan("") : n;
 }
 
 void mayfly_interrupt(struct lua_State *L);

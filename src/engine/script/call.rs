@@ -24,14 +24,12 @@ use crate::engine::handlers::context::rollback::Failure;
 use crate::engine::handlers::context::time::write_time;
 use crate::engine::keyspace::database_among;
 use crate::engine::state::acl::Denied;
-use crate::level::{Feature, Level};
 use crate::limits::{COMMAND_GROWTH_BYTES, SCRIPT_MEMORY_MAX};
 use crate::sys::lua::arena::Footprint;
 
 /// Instructions charged per command, in addition to its work in the VM. This is deliberately below
 /// its real cost, because scripts that delete by pattern run millions of commands.
 const COMMAND_COST: u64 = 10;
-const COMMAND_COST_AT_FIRST: u64 = 100;
 
 /// The number of arguments included in a command's base charge, and the charge for each extra one.
 const ARGS_INCLUDED: usize = 5;
@@ -66,9 +64,6 @@ pub struct Caller<'a, 'b> {
     /// The database that the script has selected. This does not affect its client.
     database: u8,
     read_only: bool,
-    /// Whether the cluster's level guarantees that a call never runs its command twice, or after a
-    /// limit has stopped the run.
-    runs_once: bool,
     /// Memory is over the limit or a database may be, so commands that may allocate are checked
     /// until the script has written.
     checks_growth: bool,
@@ -95,8 +90,6 @@ pub struct Caller<'a, 'b> {
     has_own_reply: bool,
     /// What TIME has returned. As in Redis, it stands still while a script runs.
     time: Option<u64>,
-    /// Whether the cluster's level charges scripts for the work of their commands.
-    pays_for_work: bool,
     /// The work that the request had done before the script started.
     outer_work: Work,
     /// The size of the script's result so far, as counted by [`value_bytes`].
@@ -114,13 +107,13 @@ impl<'a, 'b> Caller<'a, 'b> {
         may_grow: bool,
         (buffers, recorded_max): (Buffers, usize),
     ) -> Self {
-        let has_checkpoint = !read_only && context.level.has(Feature::WholeScripts);
+        let has_checkpoint = !read_only;
         if has_checkpoint {
             context.checkpoint();
         }
         context.entry.incident = None;
         let (mut reply, mut share_bytes) = (Reply::reusing(buffers.reply), usize::MAX);
-        if context.level.has(Feature::Budgets) && !context.request.is_imported {
+        if !context.request.is_imported {
             share_bytes = request_share(context.keyspace);
             reply.set_bound(ReplyBound::Bytes(share_bytes.min(SCRIPT_MEMORY_MAX)));
         }
@@ -131,7 +124,6 @@ impl<'a, 'b> Caller<'a, 'b> {
             result_bytes: 0,
             has_written: false,
             cleanup: None,
-            pays_for_work: context.level.has(Feature::WorkLimits),
             has_checkpoint,
             share_bytes,
             longest_reply: 0,
@@ -142,7 +134,6 @@ impl<'a, 'b> Caller<'a, 'b> {
             database: context.database,
             checks_growth: !may_grow
                 && (context.keyspace.denies_growth() || context.keyspace.has_database_limits()),
-            runs_once: context.level.has(Feature::FreeScripts),
             context,
             read_only,
             reply,
@@ -159,10 +150,9 @@ impl<'a, 'b> Caller<'a, 'b> {
         self.slot_rule = Some(rule);
     }
 
-    /// Whether the script may change replicated state. Below level 3 every script may, because its
-    /// reads consume the log entry's random numbers.
+    /// Whether the script may change replicated state.
     pub fn may_write(&self) -> bool {
-        !self.read_only || !self.context.level.has(Feature::WholeScripts)
+        !self.read_only
     }
 
     /// Why a command has aborted the script. Retrying in a fresh state would not help.
@@ -348,15 +338,11 @@ impl<'a, 'b> Caller<'a, 'b> {
         // A script's error handler still runs after a limit has stopped it. The retry in a fresh
         // state may not fail, and would then replay the handler's replies to the wrong commands.
         if self.records
-            && self.runs_once
             && let Some(stop) = host.stopped()
         {
             return Err(host.stop(stop));
         }
-        host.charge(if self.runs_once { COMMAND_COST } else { COMMAND_COST_AT_FIRST })?;
-        if self.pays_for_work {
-            host.charge(cost_of_args(args))?;
-        }
+        host.charge(COMMAND_COST + cost_of_args(args))?;
         self.replayed_reply = None;
         if let Some(&Recorded { end, steps }) = self.ends.get(self.replayed) {
             let start = self.replayed.checked_sub(1).map_or(0, |last| self.ends[last].end);
@@ -366,10 +352,7 @@ impl<'a, 'b> Caller<'a, 'b> {
             return self.repeat(host, args);
         }
         let admitted = self.admit(args);
-        let estimated = match admitted {
-            Ok((id, _)) if self.pays_for_work => self.estimate(id, &args[1..]),
-            _ => 0,
-        };
+        let estimated = admitted.as_ref().map_or(0, |(id, _)| self.estimate(*id, &args[1..]));
         // If the kept state cannot afford this, the command is not run until the retry in a fresh
         // state.
         host.charge(estimated)?;
@@ -385,21 +368,14 @@ impl<'a, 'b> Caller<'a, 'b> {
             self.abort = Some(stop);
             return Err(host.stop(stop));
         }
-        let metered =
-            if self.pays_for_work { self.context.request.work.spent() - spent } else { 0 };
-        let reply_cost = cost_of(&self.reply.buffer, self.context.level);
-        if !self.runs_once {
-            host.charge(reply_cost)?;
-        }
+        let metered = self.context.request.work.spent() - spent;
         // Record the reply before a limit can stop the run, so that the command is not run twice.
         if self.records {
             self.recorded.extend_from_slice(&self.reply.buffer);
             self.ends.push(Recorded { end: self.recorded.len(), steps: estimated + metered });
             self.replayed += 1;
         }
-        if self.runs_once {
-            host.charge(reply_cost + metered)?;
-        }
+        host.charge(cost_of(&self.reply.buffer) + metered)?;
         if self.records && self.recorded.len() > self.recorded_max {
             return Err(host.stop(Stop::Memory));
         }
@@ -425,12 +401,11 @@ impl<'a, 'b> Caller<'a, 'b> {
     /// Replays a command's effects on the script itself: its charge and any SELECT. Nodes differ in
     /// how many replies they replay, so this must be invisible to the script.
     fn repeat(&mut self, host: &Host, args: &[&[u8]]) -> mlua::Result<()> {
-        let is_exact = self.context.level.has(Feature::WholeScripts);
-        let was_refused = is_exact && self.reply().starts_with(b"-");
+        let was_refused = self.reply().starts_with(b"-");
         if args[0].eq_ignore_ascii_case(b"SELECT") && !was_refused {
             let _ = self.select(args);
         }
-        host.charge(if is_exact { cost_of(self.reply(), self.context.level) } else { 0 })
+        host.charge(cost_of(self.reply()))
     }
 
     fn estimate(&mut self, id: CommandId, arguments: &[&[u8]]) -> u64 {
@@ -446,7 +421,7 @@ impl<'a, 'b> Caller<'a, 'b> {
     /// Finds the command, and checks that the script may run it.
     #[inline]
     fn admit(&mut self, args: &[&[u8]]) -> Result<(CommandId, &'static CommandSpec), CommandError> {
-        let id = self.find(args[0]).ok_or_else(|| unknown(args[0], self.context.level))?;
+        let id = self.find(args[0]).ok_or_else(|| unknown(args[0]))?;
         let resolved = resolve_at(spec(id), &args[1..], self.context.level);
         let (resolved, _) = resolved.map_err(|error| match error {
             CommandError::Arity(_) => ARITY,
@@ -508,7 +483,7 @@ impl<'a, 'b> Caller<'a, 'b> {
         if let Some(rule) = &mut self.slot_rule {
             let sharding = &*self.context.replicated.sharding;
             rule.check(sharding, (id, self.database), arguments)
-                .map_err(|error| with_remedy(error, sharding.layout, self.context.level))?;
+                .map_err(|error| with_remedy(error, sharding.layout))?;
         }
         if self.checks_growth { self.check_growth(resolved, arguments) } else { Ok(()) }
     }
@@ -548,10 +523,7 @@ impl<'a, 'b> Caller<'a, 'b> {
                 self.select(args)?;
                 self.reply.ok();
             }
-            _ if self.context.level.has(Feature::FreeScripts) => {
-                return server_info::answer(self.context, command, name, args, &mut self.reply);
-            }
-            _ => return Err(NOT_ALLOWED),
+            _ => return server_info::answer(self.context, command, name, args, &mut self.reply),
         }
         Ok(())
     }
@@ -583,10 +555,9 @@ fn cost_of_args(args: &[&[u8]]) -> u64 {
 /// The charge for a reply, in instructions. Each element of a long one becomes a Lua value, which
 /// takes about as long whatever its size.
 #[inline]
-fn cost_of(reply: &[u8], level: Level) -> u64 {
+fn cost_of(reply: &[u8]) -> u64 {
     let is_long = reply.len() > SHORT_REPLY_BYTES && reply[0] != b'$';
-    let counts_lines = is_long && level.has(Feature::ScanCharges);
-    let lines = if counts_lines { memchr::memchr_iter(b'\n', reply).count() } else { 0 };
+    let lines = if is_long { memchr::memchr_iter(b'\n', reply).count() } else { 0 };
     (reply.len() / 16 + lines) as u64
 }
 
@@ -620,8 +591,8 @@ pub fn check_call(
 }
 
 #[cold]
-fn unknown(name: &[u8], level: Level) -> CommandError {
-    match missing_feature(name).filter(|_| level.has(Feature::MissingFeatures)) {
+fn unknown(name: &[u8]) -> CommandError {
+    match missing_feature(name) {
         Some(it) => CommandError::Text(format!("{UNKNOWN}: Mayfly does not support {it}").into()),
         None => UNKNOWN,
     }

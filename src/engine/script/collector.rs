@@ -6,8 +6,7 @@ use mlua::{Function, Lua, Table};
 
 use super::Limits;
 use super::host::Host;
-use crate::level::{Feature, Level};
-use crate::sys::lua::{Meter, arena};
+use crate::sys::lua::arena;
 
 /// A fresh state collects garbage once it reaches both its memory limit divided by this, and twice
 /// its size after the last collection.
@@ -23,50 +22,41 @@ pub struct Collector {
     first: usize,
     /// Bytes that a script may allocate before the first collection. A collection affects which
     /// slot a reinserted key gets, so a script that fits in the kept state must never trigger one.
-    grace: Option<usize>,
-    /// The memory limit, if collections become more frequent near it.
-    limit: Option<AtomicUsize>,
+    grace: usize,
+    /// The memory limit, near which collections become more frequent.
+    limit: AtomicUsize,
     /// Memory in use after the last collection.
     live: AtomicUsize,
 }
 
 impl Collector {
-    pub fn new(
-        prelude: &Table,
-        limits: &Limits,
-        meter: &Meter,
-        level: Level,
-    ) -> mlua::Result<Self> {
+    pub fn new(prelude: &Table, limits: &Limits) -> mlua::Result<Self> {
         Ok(Self {
             strengthen: prelude.get("strengthen")?,
             weaken: prelude.get("weaken")?,
             held: AtomicUsize::new(0),
             due: AtomicUsize::new(limits.memory / GARBAGE_SHARE),
-            limit: level.has(Feature::CleanupScripts).then_some(limits.memory.into()),
+            limit: limits.memory.into(),
             live: AtomicUsize::new(0),
             first: limits.memory / GARBAGE_SHARE,
-            grace: meter.is_metered().then(|| {
-                2 * limits.allotted_memory + limits.spare_memory.map_or(0, |_| limits.kept_memory())
-            }),
+            grace: 2 * limits.allotted_memory
+                + limits.spare_memory.map_or(0, |_| limits.kept_memory()),
         })
     }
 
     /// The threshold after a collection that has left `held` bytes. Near the limit, it is half of
     /// the way there, but far enough to keep the time for collections in proportion.
     fn due_after(&self, held: usize) -> usize {
-        let garbage = |limit: usize| (limit.saturating_sub(held) / 2).clamp(held / 8, held);
-        let limit = self.limit.as_ref().map(|it| it.load(Ordering::Relaxed));
-        self.first.max(held + limit.map_or(held, garbage))
+        let room = self.limit.load(Ordering::Relaxed).saturating_sub(held);
+        self.first.max(held + (room / 2).clamp(held / 8, held))
     }
 }
 
 /// Changes the memory limit of the running script, and reschedules the next collection.
 pub fn set_limit(lua: &Lua, bytes: usize) {
     lua.set_memory_limit(bytes).expect("invariant: the state uses our allocator");
-    if let Some(collector) = lua.app_data_ref::<Collector>()
-        && let Some(limit) = &collector.limit
-    {
-        limit.store(bytes, Ordering::Relaxed);
+    if let Some(collector) = lua.app_data_ref::<Collector>() {
+        collector.limit.store(bytes, Ordering::Relaxed);
         let due = collector.due_after(collector.live.load(Ordering::Relaxed));
         collector.due.store(due, Ordering::Relaxed);
     }
@@ -78,8 +68,8 @@ pub fn check_memory(lua: &Lua, host: &Host) -> mlua::Result<()> {
     let held = lua.used_memory();
     let before = collector.held.swap(held, Ordering::Relaxed);
     host.charge_memory(held.saturating_sub(before))?;
-    if let (0, Some(grace)) = (before, collector.grace) {
-        collector.due.fetch_max(held + grace, Ordering::Relaxed);
+    if before == 0 {
+        collector.due.fetch_max(held + collector.grace, Ordering::Relaxed);
     }
     if held >= collector.due.load(Ordering::Relaxed) {
         let limit = lua.set_memory_limit(0)?;

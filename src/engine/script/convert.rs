@@ -1,72 +1,16 @@
-//! Converts between command replies and Lua values, as specified in
+//! Converts Lua values to command arguments and replies, as specified in
 //! <https://redis.io/docs/latest/develop/programmability/lua-api/#data-type-conversion>.
 
-use mlua::{Function, Lua, Table, Value};
+use mlua::{Function, Table, Value};
 
 use super::call::value_bytes;
 use super::host::Host;
-use crate::engine::base::number::{format_double, parse_integer};
+use crate::engine::base::number::format_double;
 use crate::engine::base::reply::{Protocol, Reply};
-use crate::resp::{self, Header};
 use crate::sys;
 
 /// The maximum nesting depth of a table returned as a reply.
 const DEPTH_MAX: usize = 1000;
-
-/// Converts the first reply in `bytes` and advances past it. Precondition: a [`Reply`] wrote the
-/// bytes.
-pub fn value_of(lua: &Lua, bytes: &mut &[u8]) -> mlua::Result<Value> {
-    let (header, text) = resp::next(bytes).expect("invariant: a whole reply");
-    Ok(match header {
-        Header::Integer(line) => Value::Integer(parse_integer(line).unwrap_or_default()),
-        Header::Nil => Value::Boolean(false),
-        Header::Bulk(_) | Header::BulkError(_) => Value::String(lua.create_string(text)?),
-        Header::Simple(line) => tagged(lua, "ok", lua.create_string(line)?)?,
-        Header::Error(line) => tagged(lua, "err", lua.create_string(line)?)?,
-        Header::Array(count) => {
-            let table = lua.create_table_with_capacity(count, 0)?;
-            for at in 1..=count {
-                table.raw_set(at, value_of(lua, bytes)?)?;
-            }
-            Value::Table(table)
-        }
-        Header::Null => Value::Nil,
-        Header::Boolean(line) => Value::Boolean(line == b"t"),
-        Header::Double(line) => {
-            let number = std::str::from_utf8(line).ok().and_then(|text| text.parse::<f64>().ok());
-            tagged(lua, "double", number.unwrap_or_default())?
-        }
-        Header::BigNumber(line) => tagged(lua, "big_number", lua.create_string(line)?)?,
-        Header::Verbatim(_) => {
-            let (format, string) = text.split_at(text.len().min(4));
-            let table = lua.create_table_with_capacity(0, 2)?;
-            table.raw_set("format", lua.create_string(&format[..format.len().min(3)])?)?;
-            table.raw_set("string", lua.create_string(string)?)?;
-            tagged(lua, "verbatim_string", table)?
-        }
-        Header::Map(count) => {
-            let map = lua.create_table_with_capacity(0, count)?;
-            for _ in 0..count {
-                let key = value_of(lua, bytes)?;
-                map.raw_set(key, value_of(lua, bytes)?)?;
-            }
-            tagged(lua, "map", map)?
-        }
-        Header::Set(count) | Header::Push(count) | Header::Attribute(count) => {
-            let set = lua.create_table_with_capacity(0, count)?;
-            for _ in 0..count {
-                set.raw_set(value_of(lua, bytes)?, true)?;
-            }
-            tagged(lua, "set", set)?
-        }
-    })
-}
-
-fn tagged(lua: &Lua, tag: &str, value: impl mlua::IntoLua) -> mlua::Result<Value> {
-    let table = lua.create_table_with_capacity(0, 1)?;
-    table.raw_set(tag, value)?;
-    Ok(Value::Table(table))
-}
 
 /// Lua prints numbers with 14 digits, so integers below this have no exponent.
 const PLAIN_INTEGERS: f64 = 1e14;
@@ -82,8 +26,8 @@ pub fn plain_integer(number: f64) -> Option<i64> {
 }
 
 /// Formats a number as a command argument.
-pub fn format_argument(host: &Host, out: &mut Vec<u8>, number: f64) {
-    if !host.is_redis8() || plain_integer(number).is_some() {
+pub fn format_argument(out: &mut Vec<u8>, number: f64) {
+    if plain_integer(number).is_some() {
         return format_number(out, number);
     }
     sys::lua::count(FLOAT_WORK);

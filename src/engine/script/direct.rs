@@ -1,5 +1,5 @@
-//! The fast path from scripts to commands. Turns the values from [`Bridge`] into command arguments,
-//! and replies back into values.
+//! The path from scripts to commands. Turns the values from [`Bridge`] into command arguments, and
+//! replies back into values.
 
 use mlua::{Function, Lua, Table};
 use smallvec::SmallVec;
@@ -10,7 +10,6 @@ use super::fresh::FreshExchange;
 use super::host::{Host, Stop};
 use crate::engine::base::number::parse_integer;
 use crate::engine::base::reply::{Protocol, Reply};
-use crate::level::Feature;
 use crate::resp::{self, Header};
 use crate::sys::lua::{Bridge, End, Service, Token};
 
@@ -19,9 +18,8 @@ const FUNCTIONS: [&str; 3] = ["call", "pcall", "acl_check_cmd"];
 pub const CALL: u8 = 0;
 const ASK: u8 = 2;
 
-/// Runs before the prelude in the kept state. A host function cannot be dumped or used as a
-/// coroutine body, but the Lua function that the first release uses in a fresh state can. Scripts
-/// that try either are therefore retried in a fresh state.
+/// Runs before the prelude in the kept state. A script that dumps a function, or uses a host
+/// function as a coroutine body, is retried in a fresh state, as on all nodes of level 8.
 const BEFORE_PRELUDE: &str = "
 local give_up = ...
 local create, pcall = coroutine.create, pcall
@@ -31,7 +29,7 @@ function coroutine.create(body)
     return done and thread or give_up()
 end";
 
-/// A Lua state's entry points for the fast path.
+/// A Lua state's entry points for scripts and functions.
 pub struct Direct {
     bridge: Bridge,
     /// Lua functions that run a script and a library function, respectively.
@@ -55,13 +53,10 @@ impl Direct {
     pub fn new(lua: &Lua, api: &Table, prelude: &Table, library: &Table) -> mlua::Result<Self> {
         let (bridge, functions) = Bridge::new::<{ FUNCTIONS.len() }>(lua)?;
         let redis: Table = prelude.get("redis")?;
-        // Below level 4, `server` is the same table.
-        let server: Option<Table> = api.get("server")?;
+        let server: Table = api.get("server")?;
         for (name, function) in FUNCTIONS.into_iter().zip(functions) {
             redis.raw_set(name, &function)?;
-            if let Some(server) = &server {
-                server.raw_set(name, function)?;
-            }
+            server.raw_set(name, function)?;
         }
         Ok(Self {
             bridge,
@@ -90,10 +85,9 @@ impl Direct {
             _ => (frozen.unwrap_or(&self.enter_library), &[keys, arguments, name]),
         };
         let functions = (enter, chunk, &self.failure);
-        let shares_memory = host.footprint().is_some() || exchange.caller.cleanup.is_some();
-        let service: &mut dyn Service = match shares_memory {
-            false => &mut exchange,
-            true => &mut FreshExchange { inner: &mut exchange, lua },
+        let service: &mut dyn Service = match host.footprint() {
+            None => &mut exchange,
+            Some(footprint) => &mut FreshExchange { inner: &mut exchange, lua, footprint },
         };
         let end = self.bridge.run(lua, service, functions, lists, allotment)?;
         match end {
@@ -119,7 +113,6 @@ pub struct Exchange<'r, 'a, 'b> {
     /// Instructions to charge for the result once all of it has been accepted. A partial result is
     /// not charged, because how far it got depends on key order, which may differ between nodes.
     owed: u64,
-    takes_status: bool,
 }
 
 /// What to emit next for a reply that becomes a tagged table in Lua.
@@ -150,8 +143,7 @@ const STOPPED: &str = "ERR stopped";
 
 impl<'r, 'a, 'b> Exchange<'r, 'a, 'b> {
     pub fn new(host: &'r Host, caller: &'r mut Caller<'a, 'b>) -> Self {
-        let takes_status = caller.context().level.has(Feature::NativeBuiltins);
-        Self { caller, host, at: 0, step: Step::Value, owed: 0, takes_status }
+        Self { caller, host, at: 0, step: Step::Value, owed: 0 }
     }
 
     fn refuse(&mut self, text: &str) {
@@ -185,7 +177,7 @@ impl<'r, 'a, 'b> Exchange<'r, 'a, 'b> {
         for argument in arguments {
             match argument {
                 Token::Text(_) => {}
-                Token::Number(number) => format_argument(self.host, &mut blob, *number),
+                Token::Number(number) => format_argument(&mut blob, *number),
                 _ => return self.refuse(BAD_ARGUMENT),
             }
             ends.push(blob.len());
@@ -261,10 +253,6 @@ impl Service for Exchange<'_, '_, '_> {
             self.at += len;
             token
         })
-    }
-
-    fn takes_status(&self) -> bool {
-        self.takes_status
     }
 
     fn take(&mut self, token: Token<'_>) -> bool {

@@ -4,12 +4,14 @@ use mlua::{Error, Lua, Table, Value};
 
 use super::convert::format_number;
 use super::host::{Host, Stop};
-use super::lib;
 use super::vm::PRELUDE_NAME;
 use crate::sys;
 
 /// Lua's message for a failed allocation.
 const NO_MEMORY: &str = "not enough memory";
+
+/// Errors are not attributed to a chunk to which `loadstring` has given the name of host functions.
+const HOST_NAME: &str = "=[C]";
 
 pub fn is_memory(error: &Error) -> bool {
     match error {
@@ -58,7 +60,7 @@ pub fn failure(lua: &Lua, error: Value) -> mlua::Result<Table> {
     let mut level = 1;
     while let Some(found) = lua.inspect_stack(level, |debug| {
         let origin = debug.source();
-        let is_ours = |name: &str| name == PRELUDE_NAME || name == lib::WRAPPER_NAME;
+        let is_ours = |name: &str| name == PRELUDE_NAME || name == HOST_NAME;
         let source = origin.source.filter(|source| origin.what != "C" && !is_ours(source));
         source.zip(debug.current_line()).map(|(source, line)| format!(", on {source}:{line}."))
     }) {
@@ -86,8 +88,7 @@ pub fn message_of(lua: &Lua, error: &Value) -> Vec<u8> {
             text
         }
         Value::Error(error) => {
-            let text = lib::raised_message(error);
-            let text = text.map_or_else(|| cause_of(error).into_bytes(), <[u8]>::to_vec);
+            let text = cause_of(error).into_bytes();
             if let Some(host) = lua.app_data_ref::<Host>()
                 && let Error::CallbackError { traceback, .. } = &**error
             {

@@ -18,19 +18,20 @@ use crate::sys::lua::{Service, Token};
 pub struct FreshExchange<'e, 'r, 'a, 'b> {
     pub inner: &'e mut Exchange<'r, 'a, 'b>,
     pub lua: &'e Lua,
+    pub footprint: &'e Footprint,
 }
 
 impl Service for FreshExchange<'_, '_, '_, '_> {
     fn call(&mut self, function: u8, arguments: &[Token<'_>], is_deep: bool) -> bool {
-        let footprint = self.inner.host.footprint();
+        let footprint = self.footprint;
         let cleanup_bytes = self.inner.caller.cleanup.is_some().then(|| self.lua.used_memory());
         if let Some(lua_bytes) = cleanup_bytes {
             self.inner.caller.limit_command(arguments.len(), lua_bytes);
-            footprint.inspect(|it| self.inner.caller.lend_to(it, 0));
+            self.inner.caller.lend_to(footprint, 0);
         }
         // A cleanup's budget covers a quarter more than its objects.
-        let is_covered = |it: &Footprint| cleanup_bytes.is_some_and(|of| it.bytes() <= of / 4 * 5);
-        let raises = match footprint.filter(|it| !is_covered(it)).and_then(Footprint::left) {
+        let is_covered = cleanup_bytes.is_some_and(|of| footprint.bytes() <= of / 4 * 5);
+        let raises = match footprint.left().filter(|_| !is_covered) {
             None => self.inner.call(function, arguments, is_deep),
             Some(left) => {
                 let usual = self.inner.caller.narrow_command(left);
@@ -42,10 +43,8 @@ impl Service for FreshExchange<'_, '_, '_, '_> {
         if let Some(lua_bytes) = cleanup_bytes {
             collector::set_limit(self.lua, self.inner.caller.lua_bytes_max(lua_bytes));
         }
-        if let Some(footprint) = footprint {
-            let reply_bytes = self.inner.caller.reply().len();
-            self.inner.caller.lend_to(footprint, reply_bytes);
-        }
+        let reply_bytes = self.inner.caller.reply().len();
+        self.inner.caller.lend_to(footprint, reply_bytes);
         raises
     }
 
@@ -55,10 +54,6 @@ impl Service for FreshExchange<'_, '_, '_, '_> {
 
     fn take(&mut self, token: Token<'_>) -> bool {
         self.inner.take(token)
-    }
-
-    fn takes_status(&self) -> bool {
-        self.inner.takes_status()
     }
 
     fn make_room(&mut self, bytes: usize) {

@@ -7,10 +7,9 @@ use crate::engine::command::batch::Commands;
 use crate::engine::command::spec;
 use crate::engine::export::rdb::{self, RdbError};
 use crate::engine::handlers::Context;
-use crate::engine::state::scripts::library::{Libraries, Library, is_name, libraries_max};
+use crate::engine::state::scripts::library::{Libraries, Library, is_name};
 use crate::engine::state::scripts::portable;
 use crate::engine::state::scripts::shebang::{self, ScriptFlags};
-use crate::level::{Feature, Level};
 
 const NO_NAME: CommandError = CommandError::text(
     "ERR Library names can only contain letters, numbers, or underscores(_) and must be at least \
@@ -49,7 +48,7 @@ type Outcome = Result<(), CommandError>;
 
 /// FUNCTION LOAD.
 pub fn load_library(context: &mut Context<'_>, code: &[u8], replaces: bool) -> Outcome {
-    let name = name_of(code, context.level)?;
+    let name = name_of(code)?;
     if !replaces && context.replicated.scripts.libraries.get(name.as_bytes()).is_some() {
         return Err(CommandError::Text(format!("ERR Library '{name}' already exists").into()));
     }
@@ -58,7 +57,7 @@ pub fn load_library(context: &mut Context<'_>, code: &[u8], replaces: bool) -> O
     let replaced =
         context.replicated.scripts.libraries.get(name.as_bytes()).map_or(0, Library::footprint);
     context.check_quota(Kind::Libraries, old, old - replaced + library.footprint())?;
-    context.replicated.scripts.libraries.insert_at(context.level, library, replaces)?;
+    context.replicated.scripts.libraries.insert(library, replaces)?;
     let loaded = context.replicated.scripts.libraries.get(name.as_bytes());
     for function in loaded.iter().flat_map(|library| &library.functions) {
         context.local.read_only_scripts.note_function(function.name.as_bytes(), function.flags);
@@ -68,11 +67,10 @@ pub fn load_library(context: &mut Context<'_>, code: &[u8], replaces: bool) -> O
 }
 
 /// The library name declared in the code.
-fn name_of(code: &[u8], level: Level) -> Result<String, CommandError> {
+fn name_of(code: &[u8]) -> Result<String, CommandError> {
     let head = shebang::of_library(code)?;
-    let may_quote = level.has(Feature::Redis8);
     let name = head.name.map(|name| match name {
-        [b'"', inner @ .., b'"'] | [b'\'', inner @ .., b'\''] if may_quote => inner,
+        [b'"', inner @ .., b'"'] | [b'\'', inner @ .., b'\''] => inner,
         _ => name,
     });
     let Some(name) = name.filter(|name| is_name(name)) else { return Err(NO_NAME) };
@@ -85,8 +83,8 @@ fn name_of(code: &[u8], level: Level) -> Result<String, CommandError> {
 
 /// Runs the code and returns its library, without registering it.
 fn read_library(context: &mut Context<'_>, code: &[u8]) -> Result<Library, CommandError> {
-    let name = name_of(code, context.level)?;
-    let original = portable::original(code).filter(|_| context.level.has(Feature::Redis8));
+    let name = name_of(code)?;
+    let original = portable::original(code);
     let code = original.as_deref().unwrap_or(code);
     let job = Job::Library { sha: Sha::of(code), source: code };
     let functions = run(context, &job, ScriptFlags::NO_WRITES, true)?;
@@ -96,12 +94,7 @@ fn read_library(context: &mut Context<'_>, code: &[u8]) -> Result<Library, Comma
 
 /// The libraries in a FUNCTION DUMP payload.
 fn read_payload(context: &mut Context<'_>, payload: &[u8]) -> Result<Libraries, CommandError> {
-    let codes = rdb::at_level(payload, context.level)
-        .and_then(|payload| rdb::load_libraries_within(payload, context.room().bytes()))
-        .and_then(|codes| match codes.len() > libraries_max(context.level) {
-            true => Err(RdbError::Format),
-            false => Ok(codes),
-        });
+    let codes = rdb::load_libraries_within(payload, context.room().bytes());
     let codes = codes.map_err(|error| match error {
         RdbError::Footer => CommandError::text("ERR DUMP payload version or checksum are wrong"),
         RdbError::Format => CommandError::text("ERR given type is not a function"),
@@ -146,7 +139,7 @@ pub fn restore(context: &mut Context<'_>, payload: &[u8], policy: RestorePolicy)
         }
     }
     for library in restored.iter() {
-        all.insert_at(context.level, library.clone(), false)?;
+        all.insert(library.clone(), false)?;
     }
     check_replacement(context, &all)?;
     context.replicated.scripts.libraries = all;

@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use crate::engine::base::reply::Protocol;
-use crate::level::{Feature, Level};
 use crate::numbers::Millis;
 use crate::sys::{self, lua::arena::Footprint};
 
@@ -43,8 +42,6 @@ pub struct Host(Arc<State>);
 /// Only one thread uses this at a time, so the atomics need no ordering.
 #[derive(Debug, Default)]
 struct State {
-    /// Whether the cluster has [`Feature::Redis8`].
-    is_redis8: bool,
     /// The remaining instruction budget.
     left: AtomicU64,
     has_read_clock: AtomicBool,
@@ -68,7 +65,7 @@ struct State {
     error_bytes: AtomicUsize,
     /// See [`Host::spare_memory`].
     spare_memory: AtomicUsize,
-    /// Set if the Lua state has an arena.
+    /// Set in a fresh state, which has an arena.
     footprint: OnceLock<Arc<Footprint>>,
 }
 
@@ -85,9 +82,8 @@ const MASK: u64 = (1 << 48) - 1;
 const SEED_LOW: u64 = 0x330e;
 
 impl Host {
-    pub fn new(level: Level) -> Self {
-        let (is_redis8, spare_memory) = (level.has(Feature::Redis8), usize::MAX.into());
-        Self(Arc::new(State { is_redis8, spare_memory, ..State::default() }))
+    pub fn new() -> Self {
+        Self(Arc::new(State { spare_memory: usize::MAX.into(), ..State::default() }))
     }
 
     /// The amount from which the limits on allocations outside Lua are derived. It is the same in
@@ -109,10 +105,6 @@ impl Host {
 
     pub fn set_spare_memory(&self, bytes: Option<usize>) {
         self.0.spare_memory.store(bytes.unwrap_or(usize::MAX), Ordering::Relaxed);
-    }
-
-    pub fn is_redis8(&self) -> bool {
-        self.0.is_redis8
     }
 
     /// Resets the state for a new script.
@@ -171,13 +163,10 @@ impl Host {
         has_logged
     }
 
-    /// Implements `os.clock`: the time of the log entry in seconds, plus from level 4 the steps
-    /// since the script's first call. Only a fresh state counts those exactly alike on all nodes.
+    /// Implements `os.clock`: the time of the log entry in seconds, plus the steps since the
+    /// script's first call. Only a fresh state counts those exactly alike on all nodes.
     pub fn clock(&self) -> mlua::Result<f64> {
         let start = self.0.now_ms.load(Ordering::Relaxed) as f64 / 1000.0;
-        if !self.is_redis8() {
-            return Ok(start);
-        }
         if !self.0.has_read_clock.swap(true, Ordering::Relaxed) {
             self.0.clock_start.store(self.left(), Ordering::Relaxed);
             return Ok(start);
@@ -250,7 +239,7 @@ impl Host {
 
     /// Stops the script with the returned error, which the script cannot catch.
     pub fn stop(&self, stop: Stop) -> mlua::Error {
-        // Keep the first reason: any failure while a metered script unwinds is a consequence of it.
+        // Keep the first reason: any failure while a script unwinds is a consequence of it.
         let stop = match sys::lua::interrupt() {
             true => self.stopped().unwrap_or(Stop::Instructions),
             false => stop,

@@ -2,10 +2,10 @@
 
 use mlua::{Lua, Table, Value};
 
+use super::Sha;
 use super::errors::{failure, is_final, message_of};
 use super::host::{Host, Stop};
 use super::vm::{Lines, compile};
-use super::{Sha, lib};
 use crate::engine::base::reply::Protocol;
 use crate::engine::state::scripts::portable::VALKEY_CONSTANTS;
 use crate::engine::state::scripts::shebang;
@@ -19,7 +19,7 @@ const LOG_LINES_MAX: usize = 100;
 const LOG_LINE_BYTES_MAX: usize = 4096;
 
 /// The functions and values that the prelude gets from the host.
-pub fn host_api(lua: &Lua, host: &Host, level: Level) -> mlua::Result<Table> {
+pub fn host_api(lua: &Lua, host: &Host) -> mlua::Result<Table> {
     let api = lua.create_table()?;
     add_limits(lua, host, &api)?;
     let globals = lua.globals();
@@ -36,7 +36,7 @@ pub fn host_api(lua: &Lua, host: &Host, level: Level) -> mlua::Result<Table> {
         flags.set(name, flag.bits())?;
     }
     api.set("flags", flags)?;
-    let version = level.redis_version();
+    let version = Level::LOWEST.redis_version();
     let parts = version.split('.').filter_map(|part| part.parse::<u32>().ok());
     api.set("version", version)?;
     api.set("version_number", parts.fold(0, |number, part| number << 8 | part))?;
@@ -48,11 +48,10 @@ pub fn host_api(lua: &Lua, host: &Host, level: Level) -> mlua::Result<Table> {
     api.set("compile", lua.create_function(compile)?)?;
     let truncate = |_: &Lua, number: f64| Ok(number as i64 as f64);
     api.set("truncate", lua.create_function(truncate)?)?;
-    api.set("weigh", lua.create_function(weigh)?)?;
-    if host.is_redis8() {
-        api.set("valkey", lua.load(format!("return {{{VALKEY_CONSTANTS}}}")).eval::<Table>()?)?;
-        api.set("string_metatable", lua.load("return getmetatable('')").eval::<Table>()?)?;
-    }
+    // Nothing calls this, but at level 8 it counts towards the limits of a fresh state.
+    api.set("weigh", lua.create_function(|_, (): ()| Ok(()))?)?;
+    api.set("valkey", lua.load(format!("return {{{VALKEY_CONSTANTS}}}")).eval::<Table>()?)?;
+    api.set("string_metatable", lua.load("return getmetatable('')").eval::<Table>()?)?;
     Ok(api)
 }
 
@@ -98,28 +97,6 @@ fn add_limits(lua: &Lua, host: &Host, api: &Table) -> mlua::Result<()> {
         Ok(())
     };
     api.set("log", lua.create_function(log)?)
-}
-
-/// Charges for up to `times` matches of a pattern, starting at `from`. A negative `times` means no
-/// limit.
-fn weigh(
-    lua: &Lua,
-    (text, pattern, kind, from, times): (mlua::String, mlua::String, mlua::String, f64, f64),
-) -> mlua::Result<()> {
-    let (text, pattern) = (text.as_bytes(), pattern.as_bytes());
-    let search = match &*kind.as_bytes() {
-        b"gsub" if times >= 0.0 => lib::Search::Times(times as u64),
-        b"gsub" => lib::Search::Times(u64::MAX),
-        b"gmatch" => lib::Search::All,
-        _ => lib::Search::Once,
-    };
-    let from = from as i64;
-    let len = text.len();
-    let start = match usize::try_from(from) {
-        Ok(from) => from.saturating_sub(1).min(len),
-        Err(_) => len.saturating_sub(usize::try_from(from.unsigned_abs()).unwrap_or(usize::MAX)),
-    };
-    lib::weigh(lua, &text, &pattern, start, search)
 }
 
 /// Math functions. All take two numbers, but most use only the first.

@@ -5,20 +5,19 @@
 //!
 //! # Why the outcome is the same everywhere
 //! - **Time and randomness** come from the log entry. TIME is frozen while a script runs, and
-//!   `math.random` is seeded from the entry. From level 4, `os.clock` advances with the script's
-//!   steps, so a script that calls it twice runs in a fresh state (see below).
+//!   `math.random` is seeded from the entry. `os.clock` advances with the script's steps, so a
+//!   script that calls it twice runs in a fresh state (see below).
 //! - **Addresses** are never exposed. Our Lua build (`src/build`) prints none and hashes objects by
-//!   id, and `tostring` numbers objects in the order in which they are printed. `pairs` sorts keys,
-//!   and below level 4 rejects a table that has several tables or functions as keys. From level 4,
+//!   id, and `tostring` numbers objects in the order in which they are printed. `pairs` sorts keys.
 //!   `next` sorts only small tables, and iterates over larger ones in slot order.
-//! - **Work** inside Lua's VM and libraries is metered from level 4 (`crate::sys::lua`): hash
-//!   collisions, bytes copied and compared, compilation, errors and, in long scripts, cache misses.
-//!   It counts towards the same limit as instructions.
+//! - **Work** inside Lua's VM and libraries is metered (`crate::sys::lua`): hash collisions,
+//!   bytes copied and compared, compilation, errors and, in long scripts, cache misses. It counts
+//!   towards the same limit as instructions.
 //! - **Nothing carries over** to the next script. Globals and libraries are read-only, and `reset`
 //!   restores anything that a script can set.
 //! - **Function libraries** behave as if they ran again for each call, as they do in a fresh state.
-//!   From level 5, the kept state instead *freezes* a library's objects and undoes each call's
-//!   writes to them. It deducts the cost of the skipped run from the allotments.
+//!   The kept state instead *freezes* a library's objects and undoes each call's writes to them.
+//!   It deducts the cost of the skipped run from the allotments.
 //! - **Garbage collection** is unobservable. Either none happens while a script runs or, in a fresh
 //!   state (see below), the contents of weak tables are retained. There are no finalizers.
 //! - **Limits.** A Lua state's memory use depends on what it ran before, which differs between
@@ -28,16 +27,14 @@
 //!   with the real limits. Commands that already ran are not repeated; their replies are replayed.
 //!   A fresh state has no history, so all nodes that reach it get the same outcome. The real limits
 //!   are several times the allotments, so a script that fits the allotments also fits the limits.
-//!   From level 5, both shrink with the cluster's free memory. So does the size of the kept state,
-//!   since a script does not pay there for code and strings that the state already holds.
-//!   From level 8, a fresh state also limits the holes that its garbage leaves (`fresh`).
-//! - **Cleanups.** From level 6, a script that runs out of memory without having added data is
-//!   rolled back, and runs once more in a fresh state with all of the voters' free memory.
-//!   It must then shrink the data. All nodes fail the first run alike, so all make the second.
-//! - **Two call paths.** The kept state calls commands through `crate::sys::lua::Bridge`, which is
-//!   three times as fast. In a cluster with first-release nodes, a fresh state matches their
-//!   instruction and byte counts exactly. Where a script could observe the difference (stack depth,
-//!   or host functions as coroutine bodies), the kept state defers to a fresh one.
+//!   Both shrink with the cluster's free memory. So does the size of the kept state, since a script
+//!   does not pay there for code and strings that the state already holds. A fresh state also
+//!   limits the holes that its garbage leaves (`fresh`).
+//! - **Cleanups.** A script that runs out of memory without having added data is rolled back, and
+//!   runs once more in a fresh state with all of the voters' free memory. It must then shrink the
+//!   data. All nodes fail the first run alike, so all make the second.
+//! - **Stack depth.** Lua's limits on nesting depend on earlier scripts, so the kept state defers
+//!   to a fresh one wherever a script could observe them.
 //! - **Short scripts and functions** run in a bytecode evaluator (`evaluator`) instead of Lua,
 //!   whenever that gives the same result. `script-evaluator no` turns it off on one node.
 //! - **ACLs** are checked as of the log entry. If the client's user is restricted, its name is sent
@@ -70,16 +67,12 @@ mod fresh;
 mod function;
 mod host;
 mod host_api;
-mod indirect;
 mod lib;
 mod server_info;
 mod slots;
-mod sources;
 mod vm;
 
 use std::ops::RangeInclusive;
-
-use mlua::Lua;
 
 pub use crate::engine::state::scripts::cache::{Script, ScriptOrigin, Scripts, Sha};
 pub use crate::engine::state::scripts::library::{
@@ -102,15 +95,13 @@ use crate::engine::handlers::context::budget::cleanup::CleanupBudget;
 use crate::engine::handlers::context::budget::{request_share, unused_bytes};
 use crate::engine::handlers::context::database_limit;
 use crate::engine::state::scripts::shebang;
-use crate::level::{Feature, Level};
 use crate::limits::{
     LIBRARY_INSTRUCTIONS_MAX, LIBRARY_MEMORY_ALLOTTED, SCRIPT_INSTRUCTIONS_ALLOTTED,
-    SCRIPT_INSTRUCTIONS_MAX_AT_FIRST, SCRIPT_INSTRUCTIONS_PER_STEP, SCRIPT_MEMORY_ALLOTTED,
-    SCRIPT_MEMORY_MAX,
+    SCRIPT_INSTRUCTIONS_PER_STEP, SCRIPT_MEMORY_ALLOTTED, SCRIPT_MEMORY_MAX,
 };
 use crate::random::Random;
 use call::{Buffers, Caller};
-use host::{Host, Stop};
+use host::Stop;
 use slots::SlotRule;
 use vm::{Attempt, Kind, Outcome, Vm};
 
@@ -135,9 +126,9 @@ pub struct Runtime {
 /// Script limits, which are the same on all nodes; see [`crate::limits`]. Tests use smaller ones.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
+    /// The instruction limit for loading a library.
     pub instructions: u64,
-    /// The instruction limit once the cluster has [`Feature::FreeScripts`], unless
-    /// `script-max-instructions` is lower.
+    /// The instruction limit, unless `script-max-instructions` is lower.
     pub long_instructions: u64,
     pub memory: usize,
     /// What the objects and holes of a fresh state may take without borrowing; see `fresh`.
@@ -145,7 +136,7 @@ pub(crate) struct Limits {
     /// The allotments for the kept state.
     pub allotted_instructions: u64,
     pub allotted_memory: usize,
-    /// The memory that the cluster can spare for this script, if its level limits everything by it.
+    /// The memory that the cluster can spare for this script, if that limits it.
     pub spare_memory: Option<usize>,
     /// The number of VM instructions charged as one.
     pub instructions_per_step: u32,
@@ -157,7 +148,7 @@ pub(crate) struct Limits {
 impl Default for Limits {
     fn default() -> Self {
         Self {
-            instructions: SCRIPT_INSTRUCTIONS_MAX_AT_FIRST,
+            instructions: LIBRARY_INSTRUCTIONS_MAX,
             long_instructions: u64::MAX,
             memory: SCRIPT_MEMORY_MAX,
             footprint: usize::MAX,
@@ -175,7 +166,7 @@ impl Limits {
     /// The limits for a script that starts now.
     #[inline]
     fn of_request(self, context: &Context<'_>) -> Self {
-        if !context.level.has(Feature::Budgets) || context.request.is_imported {
+        if context.request.is_imported {
             return self;
         }
         let share = request_share(context.keyspace);
@@ -198,16 +189,13 @@ impl Limits {
         }
     }
 
-    /// The kind of fresh state for the cluster's level, and its limits.
-    fn of_fresh_state(mut self, context: &Context<'_>, job: &Job<'_>) -> (Kind, Self) {
-        if context.level.has(Feature::WholeScripts) && !matches!(job, Job::Library { .. }) {
+    /// The limits for a fresh state.
+    fn of_fresh_state(mut self, context: &Context<'_>, job: &Job<'_>) -> Self {
+        if !matches!(job, Job::Library { .. }) {
             self.instructions_per_step = SCRIPT_INSTRUCTIONS_PER_STEP;
         }
-        if !context.level.has(Feature::FreeScripts) {
-            return (Kind::FreshAtFirst, self);
-        }
         let max = context.settings.amount(SettingKey::ScriptMaxInstructions);
-        (Kind::Fresh, Self { instructions: self.long_instructions.min(max), ..self })
+        Self { long_instructions: self.long_instructions.min(max), ..self }
     }
 
     /// The most that the kept state may hold between scripts.
@@ -220,7 +208,6 @@ impl Limits {
     fn of_library(self) -> Self {
         let instructions = LIBRARY_INSTRUCTIONS_MAX.min(self.instructions);
         Self {
-            instructions,
             long_instructions: instructions,
             allotted_instructions: self.allotted_instructions.min(instructions / 4),
             allotted_memory: self.allotted_memory.min(LIBRARY_MEMORY_ALLOTTED),
@@ -265,18 +252,10 @@ impl Runtime {
         (self.limits.look)(None);
     }
 
-    fn warm(&mut self, level: Level, limits: Limits) -> &mut Vm {
-        self.warm.take_if(|vm| !vm.is_for(level) || !vm.adapt_to(&limits));
-        self.warm.get_or_insert_with(|| Box::new(Vm::new(Kind::Kept, limits, level)))
+    fn warm(&mut self, limits: Limits) -> &mut Vm {
+        self.warm.take_if(|vm| !vm.adapt_to(&limits));
+        self.warm.get_or_insert_with(|| Box::new(Vm::new(Kind::Kept, limits)))
     }
-}
-
-/// Charges for library work that the VM does not see, at one instruction per element or per few
-/// bytes. This is needed wherever a result can be larger than the script's own data, such as the
-/// serialization of a table with shared parts. An error stops the script and must be propagated.
-pub(in crate::engine::script) fn charge(lua: &Lua, instructions: u64) -> mlua::Result<()> {
-    let Some(host) = lua.app_data_ref::<Host>() else { return Ok(()) };
-    host.charge(instructions)
 }
 
 /// A job for a Lua state.
@@ -531,29 +510,23 @@ fn run(
     let mut runtime = std::mem::take(context.local.runtime);
     // A panic drops the Lua state, but must not lose the limits.
     context.local.runtime.limits = runtime.limits;
-    let level = context.level;
     let seed = context.random.next();
     let start = context.reply.buffer.len();
     let buffers = std::mem::take(&mut runtime.buffers);
     let limits = runtime.limits.of_request(context);
     let recorded_max = limits.allotted_memory;
-    let is_whole = context.level.has(Feature::WholeScripts);
     // Give the script its own generator, so that later commands draw the same numbers even on a
     // node that kills it.
-    let outer_random = is_whole.then(|| std::mem::replace(context.random, Random::new(seed)));
+    let outer_random = std::mem::replace(context.random, Random::new(seed));
     let mut caller = caller_of(context, job, (flags, is_ro), (buffers, recorded_max));
-    let mut attempt = runtime.warm(level, limits).attempt(job, &mut caller, seed);
+    let mut attempt = runtime.warm(limits).attempt(job, &mut caller, seed);
     runtime.warm.take_if(|vm| !vm.adapt_to(&limits));
     let is_exceeded = matches!(attempt, Attempt::Exceeded(Stop::Instructions | Stop::Memory));
     if is_exceeded && caller.abort().is_none() {
         caller.restart(start);
         caller.stop_recording();
-        let (kind, limits) = limits.of_fresh_state(caller.context(), job);
-        // An arena announces only what it really takes.
-        if !level.has(Feature::ScriptArenas) {
-            caller.context().make_room(limits.memory, 0);
-        }
-        attempt = Vm::new(kind, limits, level).attempt(job, &mut caller, seed);
+        let limits = limits.of_fresh_state(caller.context(), job);
+        attempt = Vm::new(Kind::Fresh, limits).attempt(job, &mut caller, seed);
     }
     if let Some(stop) = caller.abort() {
         attempt = Attempt::Exceeded(stop);
@@ -577,9 +550,7 @@ fn run(
     }
     runtime.buffers = caller.end(is_stopped);
     runtime.end_script();
-    if let Some(random) = outer_random {
-        *context.random = random;
-    }
+    *context.random = outer_random;
     *context.local.runtime = runtime;
     match attempt {
         Attempt::Done(Outcome::Replied) => Ok(Vec::new()),
@@ -624,12 +595,12 @@ fn run_cleanup(
     caller.stop_recording();
     let context = caller.context();
     *context.random = Random::new(seed);
-    let (kind, mut limits) = limits.of_fresh_state(context, job);
+    let mut limits = limits.of_fresh_state(context, job);
     limits.memory = budget.lua_bytes_max(context.keyspace, 0);
     limits.footprint = 0;
     // The budget does not see what the libraries allocate outside Lua.
     limits.spare_memory = Some(budget.bytes / 16);
-    let mut vm = Vm::new(kind, limits, context.level);
+    let mut vm = Vm::new(Kind::Fresh, limits);
     match (vm.attempt(job, caller, seed), caller.abort()) {
         (_, Some(stop)) | (Attempt::Exceeded(stop), _) => Some(Attempt::Exceeded(stop)),
         (done, None) => caller.has_cleaned_up(vm.bytes()).then_some(done),

@@ -8,12 +8,11 @@ use crate::engine::base::error::CommandError;
 use crate::engine::base::reply::Reply;
 use crate::engine::base::settings::SettingKey;
 use crate::engine::base::slot::key_slot;
-use crate::engine::command::{Flags, NodeCommand, describe, key_accesses, resolve_at};
+use crate::engine::command::{NodeCommand, describe};
 use crate::engine::handlers::{Context, wait};
 use crate::engine::keyspace::KeyCounts;
 use crate::engine::state::pubsub::Question;
 use crate::engine::state::pubsub::directory::Directory;
-use crate::level::Feature;
 
 type Result = std::result::Result<(), CommandError>;
 
@@ -26,21 +25,6 @@ pub fn answer(
     args: &[&[u8]],
     reply: &mut Reply,
 ) -> Result {
-    if !context.level.has(Feature::DescribedCommands) {
-        match (command, name) {
-            (NodeCommand::Command, "count") => {}
-            (NodeCommand::Command, "list") if args.len() == 2 => {
-                reply.array(describe::all(context.level).count());
-                describe::all(context.level).for_each(|it| reply.bulk(it.spec.name.as_bytes()));
-                return Ok(());
-            }
-            (NodeCommand::Command, "getkeys") => {
-                return legacy_getkeys(context, &args[2..], reply);
-            }
-            (NodeCommand::Command, _) | (_, "reset" | "doctor") => return Err(NOT_ALLOWED),
-            _ => {}
-        }
-    }
     match (command, name) {
         (NodeCommand::Info, _) => info(context, &args[1..], reply),
         // There is no disk, so the data is always as durable as it will get.
@@ -82,9 +66,7 @@ pub fn answer(
             | NodeCommand::Readonly
             | NodeCommand::Readwrite,
             _,
-        ) if context.level.has(Feature::Redis8) => {
-            return cluster(context, name, args, reply);
-        }
+        ) => return cluster(context, name, args, reply),
         _ => return Err(NOT_ALLOWED),
     }
     Ok(())
@@ -103,7 +85,7 @@ fn cluster(context: &Context<'_>, name: &str, args: &[&[u8]], reply: &mut Reply)
     Ok(())
 }
 
-/// PUBSUB, from the subscriber directory. That is empty below level 4.
+/// PUBSUB, from the subscriber directory.
 fn pubsub(context: &Context<'_>, name: &str, arguments: &[&[u8]], reply: &mut Reply) -> Result {
     // Surplus arguments are ignored.
     let arguments =
@@ -112,31 +94,10 @@ fn pubsub(context: &Context<'_>, name: &str, arguments: &[&[u8]], reply: &mut Re
     let mut matcher = context.matcher(None);
     let directory: &Directory = context.replicated.directory;
     let shard = context.replicated.sharding.shard();
-    let shard = shard.filter(|_| context.level.has(Feature::CopiesInScripts));
     let mut all = vec![directory];
     all.extend(shard.into_iter().flat_map(|it| directory.reachable_copies(it)));
     Directory::answer_for(&all, &question, matcher.budget(), reply);
     matcher.finish(&context.request.work)
-}
-
-/// COMMAND GETKEYS, with the error texts of level 2.
-fn legacy_getkeys(context: &Context<'_>, args: &[&[u8]], reply: &mut Reply) -> Result {
-    let command = describe::known(args[0], context.level);
-    let command = command.ok_or(CommandError::text("ERR Invalid command specified"))?;
-    let (resolved, _) =
-        resolve_at(command, &args[1..], context.level).map_err(|error| match error {
-            CommandError::Arity(_) => {
-                CommandError::text("ERR Invalid number of arguments specified for command")
-            }
-            _ => CommandError::text("ERR Invalid command specified"),
-        })?;
-    let found = key_accesses(command, args);
-    if found.is_empty() && !resolved.flags.contains(Flags::NO_MANDATORY_KEYS) {
-        return Err(CommandError::text("ERR The command has no key arguments"));
-    }
-    reply.array(found.len());
-    found.iter().for_each(|(position, _)| reply.bulk(args[*position]));
-    Ok(())
 }
 
 /// COMMAND DOCS without the human-readable texts, whose wording differs between releases.

@@ -6,7 +6,6 @@ use crate::engine::base::slot::{Layout, key_slot};
 use crate::engine::command::{CommandId, spec};
 use crate::engine::state::sharding::routing::{covers_database, route_in};
 use crate::engine::state::sharding::{Route, Sharding};
-use crate::level::{Feature, Level};
 
 const NOT_LOCAL: CommandError =
     CommandError::text("ERR Script attempted to access a non local key in a cluster node");
@@ -85,11 +84,11 @@ impl SlotRule {
 
 /// Extends an error of [`SlotRule::check`] for plain clients, who know nothing of slots.
 #[cold]
-pub(super) fn with_remedy(error: CommandError, layout: Layout, level: Level) -> CommandError {
+pub(super) fn with_remedy(error: CommandError, layout: Layout) -> CommandError {
     const REMEDY: &str = "Pass the keys in KEYS and give them one hash tag, or keep them in one \
                           whole database (see spread-databases)";
     let is_about_slots = error != ALL_SHARDS && error != CommandError::DatabaseOutOfRange;
-    match is_about_slots && layout.is_plain() && level.has(Feature::ScriptRemedies) {
+    match is_about_slots && layout.is_plain() {
         true => CommandError::Text(format!("{error}. {REMEDY}").into()),
         false => error,
     }

@@ -1,13 +1,11 @@
 //! A Lua state: its setup, script execution, and limit enforcement.
 
-use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use mlua::{
-    ChunkMode, Error, Function, HookTriggers, Lua, LuaOptions, StdLib, Table, Value, Variadic,
-    VmState,
+    ChunkMode, Error, Function, HookTriggers, Lua, LuaOptions, StdLib, Table, Value, VmState,
 };
 
 use super::call::Caller;
@@ -18,17 +16,32 @@ use super::errors::{cause_of, is_about_depth, is_memory};
 use super::evaluator::{Program, Scratch};
 use super::host::{Host, Running, Stop};
 use super::host_api::host_api;
-use super::indirect::answer;
-use super::{Job, LibraryFunction, Limits, ScriptFlags, Sha, lib, sources};
+use super::{Job, LibraryFunction, Limits, ScriptFlags, Sha, lib};
 use crate::engine::base::settings::SettingKey;
 use crate::engine::state::scripts::shebang;
-use crate::level::{Feature, Level};
 use crate::limits::{
     LIBRARY_WORK_PER_STEP, SCRIPT_COMPILE_WORK_MAX, SCRIPT_WORK_PER_STEP, SCRIPTS_COMPILED_MAX,
     SHORTCUT_ALLOTMENT_MIN, SHORTCUT_LIBRARY_BYTES_MAX, SHORTCUT_SOURCE_BYTES_MAX,
 };
 use crate::sys::lua::arena::{self, Footprint};
 use crate::sys::{self, lua::Meter};
+
+/// Sets up a state, with [`LIBRARY`]. A fresh state's limits count their bytes and instructions,
+/// and errors show their line numbers, so even deleting an unused line needs a new level.
+const PRELUDE: &str = concat!(
+    include_str!("prelude.lua"),
+    include_str!("direct.lua"),
+    include_str!("redis8.lua"),
+    include_str!("builtins.lua"),
+    include_str!("exports.lua")
+);
+
+/// Runs after the prelude, and implements loading and calling function libraries.
+const LIBRARY: &str = concat!(
+    include_str!("library.lua"),
+    include_str!("redis8_library.lua"),
+    include_str!("frozen_library.lua")
+);
 
 /// Script errors are never attributed to chunks with this name.
 pub const PRELUDE_NAME: &str = "=prelude";
@@ -40,9 +53,6 @@ pub enum Kind {
     Kept,
     /// Used for a single run, with the real limits.
     Fresh,
-    /// A fresh state for clusters with first-release nodes. It counts prelude instructions and
-    /// bytes exactly as those nodes do.
-    FreshAtFirst,
 }
 
 impl Kind {
@@ -51,7 +61,6 @@ impl Kind {
         match self {
             Self::Kept => 1000,
             Self::Fresh => 250,
-            Self::FreshAtFirst => 100,
         }
     }
 
@@ -82,16 +91,15 @@ pub struct Vm {
     /// The library settings that a script can change.
     settings: Arc<lib::Settings>,
     kind: Kind,
-    level: Level,
     limits: Limits,
     /// The limits of the current run.
     current: Limits,
-    /// The fast path for calling commands.
-    direct: Option<Direct>,
-    start: Function,
-    /// Runs a function library. The next field calls one of a library's functions.
+    /// Runs scripts and functions.
+    direct: Direct,
+    /// Only takes a slot on mlua's stack of references, whose size is part of level 8.
+    _start: Function,
+    /// Runs a function library.
     load_library: Function,
-    call_function: Option<Function>,
     library_environment: Table,
     /// Returns the keys of a table in the order in which scripts see them.
     keys_of: Function,
@@ -149,54 +157,40 @@ const LIBRARY_NAME: &str = "@user_function";
 const CREATED: &str = "invariant: a state without limits can be set up";
 
 impl Vm {
-    pub fn new(kind: Kind, limits: Limits, level: Level) -> Self {
-        let meter = Meter::new(level.has(Feature::MeteredLua))
-            .with_lazy_pairs(level.has(Feature::LazyPairs));
+    pub fn new(kind: Kind, limits: Limits) -> Self {
+        let meter = Meter::default();
         meter.begin();
-        let mut vm = Self::create(kind, limits, meter, level).expect(CREATED);
-        if kind == Kind::Fresh && level.has(Feature::ScriptArenas) {
+        let mut vm = Self::create(kind, limits, meter).expect(CREATED);
+        if kind == Kind::Fresh {
             arena::install(&vm.lua, vm.host.add_footprint(limits.footprint));
         }
         vm.meter.end_setup();
         vm
     }
 
-    /// Whether this state runs scripts as required at that level.
-    pub fn is_for(&self, level: Level) -> bool {
-        self.level == level
-    }
-
-    fn create(kind: Kind, limits: Limits, meter: Meter, level: Level) -> mlua::Result<Self> {
+    /// Whatever this allocates in Lua counts towards the limits of a fresh state.
+    fn create(kind: Kind, limits: Limits, meter: Meter) -> mlua::Result<Self> {
         let libraries = StdLib::TABLE | StdLib::STRING | StdLib::MATH;
         let lua = Lua::new_with(libraries, LuaOptions::new().catch_rust_panics(false))?;
         lua.gc_stop();
-        let host = Host::new(level);
+        let host = Host::new();
         host.begin(u64::MAX, 0, 0);
         lua.set_app_data(host.clone());
         lua.set_app_data(Lines::default());
-        let settings = lib::open(&lua, level)?;
-        let api = host_api(&lua, &host, level)?;
+        let settings = lib::open(&lua)?;
+        let api = host_api(&lua, &host)?;
         if kind == Kind::Kept {
             host.defer_to_fresh();
             direct::prepare(&lua, &host)?;
         }
-        let (prelude, library) = sources::prepare(&lua, &api, kind, level)?;
-        let prelude: Table = lua.load(prelude).set_name(PRELUDE_NAME).call(&api)?;
+        api.set("builtins", sys::lua::builtins(&lua)?)?;
+        let prelude: Table = lua.load(PRELUDE).set_name(PRELUDE_NAME).call(&api)?;
         lua.set_app_data(Environment(prelude.get("environment")?));
-        if host.is_redis8() {
-            lib::set_array_metatable(&lua, level, api.get("array_metatable")?)?;
-        }
+        lib::set_array_metatable(&lua, api.get("array_metatable")?)?;
         let keys_of = prelude.get("keys_of")?;
-        lua.set_app_data(Collector::new(&prelude, &limits, &meter, level)?);
-        if !level.has(Feature::NativeBuiltins) {
-            lua.load(sources::PATTERN).set_name(PRELUDE_NAME).call::<()>((&api, &prelude))?;
-        }
-        let library = lua.load(library).set_name(PRELUDE_NAME);
-        let library: Table = library.call((&api, &prelude))?;
-        let direct = match kind {
-            Kind::FreshAtFirst => None,
-            _ => Some(Direct::new(&lua, &api, &prelude, &library)?),
-        };
+        lua.set_app_data(Collector::new(&prelude, &limits)?);
+        let library: Table = lua.load(LIBRARY).set_name(PRELUDE_NAME).call((&api, &prelude))?;
+        let direct = Direct::new(&lua, &api, &prelude, &library)?;
         let freeze = if kind == Kind::Kept { library.get("freeze")? } else { None };
         let mut vm = Self {
             lua,
@@ -204,13 +198,11 @@ impl Vm {
             host,
             settings,
             kind,
-            level,
             limits,
             current: limits,
             direct,
-            start: prelude.get("start")?,
+            _start: prelude.get("start")?,
             load_library: library.get("load")?,
-            call_function: library.get("call")?,
             library_environment: library.get("environment")?,
             keys_of,
             environment: prelude.get("environment")?,
@@ -227,9 +219,7 @@ impl Vm {
         };
         vm.collect()?;
         vm.collect()?;
-        if vm.kind != Kind::FreshAtFirst {
-            vm.watch()?;
-        }
+        vm.watch()?;
         Ok(vm)
     }
 
@@ -277,7 +267,7 @@ impl Vm {
                 self.current.allotted_memory = self.current.allotted_memory.min(bytes);
                 self.current.allotted_instructions.min(max / 4)
             }
-            Kind::Fresh | Kind::FreshAtFirst => self.current.instructions,
+            Kind::Fresh => self.current.long_instructions,
         };
         self.host.begin(instructions, seed, now_ms);
         if self.try_evaluator(job, caller) {
@@ -369,7 +359,7 @@ impl Vm {
         let Some(frozen) = frozen.filter(|it| !it.programs.contains_key(name)) else { return };
         self.host.begin(instructions, 0, 0);
         self.meter.begin();
-        let called = self.direct.as_ref().and_then(|it| it.last_called().ok()?);
+        let called = self.direct.last_called().ok().flatten();
         // A library can also register a built-in function, which has other globals.
         let called =
             called.filter(|it| it.environment().as_ref() == Some(&self.library_environment));
@@ -410,11 +400,7 @@ impl Vm {
         // A fresh state also pays for a library's main function.
         let memory = self.current.allotted_memory.saturating_sub(bytes);
         let allotment = self.host.left().saturating_sub(steps).min(memory as u64);
-        // Below this level, a restarted script is charged less.
-        if allotment < SHORTCUT_ALLOTMENT_MIN
-            || !caller.context().level.has(Feature::WholeScripts)
-            || steps > 0 && self.host.charge(steps).is_err()
-        {
+        if allotment < SHORTCUT_ALLOTMENT_MIN || steps > 0 && self.host.charge(steps).is_err() {
             return false;
         }
         let start = caller.context().reply.buffer.len();
@@ -462,7 +448,7 @@ impl Vm {
     fn memory_limit(&self) -> usize {
         match self.kind {
             Kind::Kept => self.bytes() + self.current.allotted_memory,
-            Kind::Fresh | Kind::FreshAtFirst => self.current.memory,
+            Kind::Fresh => self.current.memory,
         }
     }
 
@@ -483,7 +469,13 @@ impl Vm {
         let work = if is_load { LIBRARY_WORK_PER_STEP } else { SCRIPT_WORK_PER_STEP };
         self.host.grant(self.kind.share_of(work));
         let chunk = self.compiled.get(&job.sha()).expect("invariant: just compiled");
-        match self.call(job, chunk, caller)? {
+        let end = match job {
+            Job::Script { keys, arguments, .. } | Job::Function { keys, arguments, .. } => {
+                self.call(job, chunk, caller, [keys, arguments])?
+            }
+            _ => Some(self.register_functions(chunk, caller)?),
+        };
+        match end {
             Some(end) => self.finish(job, caller, &end),
             None => Ok(Outcome::Replied),
         }
@@ -532,77 +524,27 @@ impl Vm {
         Ok(())
     }
 
-    fn list(&self, words: &[&[u8]]) -> mlua::Result<Table> {
-        let list = self.lua.create_table_with_capacity(words.len(), 0)?;
-        for word in words {
-            list.raw_push(self.lua.create_string(word)?)?;
-        }
-        Ok(list)
+    /// Runs the main function of a library that is being loaded.
+    fn register_functions(
+        &self,
+        main: &Function,
+        caller: &mut Caller<'_, '_>,
+    ) -> mlua::Result<End> {
+        let lua = &self.lua;
+        // Nothing uses these objects, but at level 8 they count towards the library's limits.
+        let _lists = (lua.create_table()?, lua.create_table()?);
+        let limit = self.memory_limit();
+        let _callback = lua.create_function(|_, (): ()| Ok(()))?;
+        lua.set_memory_limit(limit)?;
+        let announce = &mut |bytes| caller.make_room(&self.host, bytes);
+        let end = arena::announcing(lua, announce, || self.load_library.call(main));
+        lua.set_memory_limit(0)?;
+        end
     }
 
     /// Calls the script or library function. Returns `None` if its reply has already been written.
     fn call(
         &self,
-        job: &Job<'_>,
-        chunk: &Function,
-        caller: &mut Caller<'_, '_>,
-    ) -> mlua::Result<Option<End>> {
-        let (keys, arguments): (&[&[u8]], &[&[u8]]) = match job {
-            Job::Script { keys, arguments, .. } | Job::Function { keys, arguments, .. } => {
-                (keys, arguments)
-            }
-            Job::Compile { .. } | Job::Library { .. } => (&[], &[]),
-        };
-        if let Some(direct) = &self.direct
-            && !matches!(job, Job::Library { .. })
-        {
-            return self.call_directly(direct, job, chunk, caller, [keys, arguments]);
-        }
-        let (keys, arguments) = (self.list(keys)?, self.list(arguments)?);
-        let limit = self.memory_limit();
-        if self.kind == Kind::FreshAtFirst {
-            self.watch()?;
-        }
-        let caller = RefCell::new(caller);
-        self.lua.scope(|scope| {
-            let run = |lua: &Lua, (asks, count, words): (bool, usize, Variadic<Value>)| {
-                // The result's size is checked after it has been built.
-                lua.set_memory_limit(0)?;
-                let answer =
-                    answer(lua, &self.host, &mut caller.borrow_mut(), asks, (count, &words));
-                lua.set_memory_limit(limit)?;
-                if lua.used_memory() > limit {
-                    return Err(self.host.stop(Stop::Memory));
-                }
-                answer
-            };
-            let run = scope.create_function_mut(run)?;
-            self.lua.set_memory_limit(limit)?;
-            let result = match job {
-                Job::Library { .. } => {
-                    let announce = &mut |bytes| caller.borrow_mut().make_room(&self.host, bytes);
-                    arena::announcing(&self.lua, announce, || self.load_library.call(chunk))
-                }
-                Job::Function { name, .. } => {
-                    let name = name.to_ascii_lowercase();
-                    let call = self
-                        .call_function
-                        .as_ref()
-                        .expect("invariant: the other states call it directly");
-                    call.call((chunk, run, name, keys, arguments))
-                }
-                Job::Script { .. } | Job::Compile { .. } => {
-                    self.start.call((chunk, run, keys, arguments))
-                }
-            };
-            self.lua.set_memory_limit(0)?;
-            result.map(Some)
-        })
-    }
-
-    fn call_directly(
-        &self,
-        direct: &Direct,
         job: &Job<'_>,
         chunk: &Function,
         caller: &mut Caller<'_, '_>,
@@ -622,14 +564,14 @@ impl Vm {
         let function = (frozen.map(|it| &it.enter), chunk, name.as_ref().map(String::as_bytes));
         let allotment = match self.kind {
             Kind::Kept => self.current.allotted_memory - frozen.map_or(0, |it| it.bytes),
-            _ => self.current.memory.saturating_sub(self.bytes()),
+            Kind::Fresh => self.current.memory.saturating_sub(self.bytes()),
         };
         let caller = (&self.host, caller);
-        Ok(match direct.run(&self.lua, caller, function, lists, allotment)? {
+        Ok(match self.direct.run(&self.lua, caller, function, lists, allotment)? {
             sys::lua::End::Taken => None,
             sys::lua::End::Returned(result) => Some((true, result, None)),
             sys::lua::End::Raised(failure) => {
-                let called = if name.is_some() { direct.last_called()? } else { None };
+                let called = if name.is_some() { self.direct.last_called()? } else { None };
                 Some((false, failure, called))
             }
         })

@@ -56,11 +56,6 @@ pub trait Service {
     /// Consumes the next token of a script's result. Returns whether to continue.
     fn take(&mut self, token: Token<'_>) -> bool;
 
-    /// Whether [`Service::take`] accepts [`Token::Status`]. Looking for one is metered work.
-    fn takes_status(&self) -> bool {
-        false
-    }
-
     /// Called before the state's [arena](super::arena) takes this many more bytes. Lua may be
     /// copying the last token, so this must not change its text. It must not unwind either.
     fn make_room(&mut self, _bytes: usize) {}
@@ -343,7 +338,6 @@ unsafe fn take(state: *mut lua_State, service: &mut dyn Service, depth: u32) -> 
             return false;
         }
         if count == 0
-            && service.takes_status()
             && let Some(text) = status_of(state)
         {
             return service.take(Token::Status(text));

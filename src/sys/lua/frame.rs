@@ -67,23 +67,23 @@ unsafe extern "C" {
     ) -> Option<Object>;
 }
 
-/// A Lua value, whose strings and tables have the types `S` and `T`.
+/// A Lua value that lasts for the call `'a`.
 #[derive(Clone, Copy)]
-pub enum Value<S, T> {
+pub enum Value<'a> {
     Nil,
     /// The light userdata with a null pointer.
     Null,
     Boolean(bool),
     Number(f64),
-    String(S),
-    Table(T),
+    String(Text<'a>),
+    Table(Table<'a>),
     // Only the type of these is known. Passed back to Lua, they become nil.
     Function,
     Thread,
     Userdata,
 }
 
-impl<S, T> Value<S, T> {
+impl Value<'_> {
     pub fn is_nil(&self) -> bool {
         matches!(self, Self::Nil)
     }
@@ -102,12 +102,9 @@ impl<S, T> Value<S, T> {
     }
 }
 
-/// A value that lasts for the call `'a`.
-pub type Local<'a> = Value<Text<'a>, Table<'a>>;
-
 impl Tagged {
     #[inline(always)]
-    fn new(value: Local<'_>) -> Self {
+    fn new(value: Value<'_>) -> Self {
         let (tag, payload) = match value {
             Value::Null => (ffi::LUA_TLIGHTUSERDATA, Payload { pointer: ptr::null_mut() }),
             Value::Boolean(is_true) => (ffi::LUA_TBOOLEAN, Payload { boolean: is_true.into() }),
@@ -123,7 +120,7 @@ impl Tagged {
     ///
     /// This must be a live value of the Lua state that runs the call `'a`.
     #[inline(always)]
-    unsafe fn read<'a>(&self) -> Local<'a> {
+    unsafe fn read<'a>(&self) -> Value<'a> {
         // SAFETY: the tag says which field is set.
         unsafe {
             match self.tag {
@@ -174,7 +171,7 @@ pub struct Table<'a>(Object, PhantomData<&'a ()>);
 
 impl<'a> Table<'a> {
     #[inline(always)]
-    pub fn get(self, key: Local<'a>) -> Local<'a> {
+    pub fn get(self, key: Value<'a>) -> Value<'a> {
         // SAFETY: the table and the key are alive. A missing key yields a pointer to a nil.
         unsafe { (*mayfly_table_get(self.0, &Tagged::new(key))).read() }
     }
@@ -193,7 +190,7 @@ impl<'a> Table<'a> {
 
     /// The keys and values in the order of their slots.
     #[inline]
-    pub fn pairs(self) -> impl Iterator<Item = (Local<'a>, Local<'a>)> {
+    pub fn pairs(self) -> impl Iterator<Item = (Value<'a>, Value<'a>)> {
         let mut slot = 0;
         iter::from_fn(
             #[inline(always)]
@@ -245,8 +242,8 @@ impl<'a> Builder<'a> {
     pub fn set(
         &mut self,
         draft: &mut Draft<'a>,
-        key: Local<'a>,
-        value: Local<'a>,
+        key: Value<'a>,
+        value: Value<'a>,
     ) -> Result<(), Exceeded> {
         self.pending.push([Tagged::new(key), Tagged::new(value)]);
         if self.pending.len() >= PENDING_MAX {
@@ -299,7 +296,7 @@ impl<'a> Frame<'a> {
 
     /// Argument `number`, counted from 1, or nil if it is missing.
     #[inline(always)]
-    pub fn argument(&self, number: usize) -> Local<'a> {
+    pub fn argument(&self, number: usize) -> Value<'a> {
         if !(1..=self.count).contains(&number) {
             return Value::Nil;
         }
@@ -309,7 +306,7 @@ impl<'a> Frame<'a> {
 
     /// Appends a result.
     #[inline(always)]
-    pub fn push(&self, value: Local<'a>) -> Result<(), Exceeded> {
+    pub fn push(&self, value: Value<'a>) -> Result<(), Exceeded> {
         // SAFETY: the value is alive, and the stack grows if necessary.
         if unsafe { mayfly_push(self.state, &Tagged::new(value)) } == 0 {
             return Err(Exceeded);
@@ -319,7 +316,7 @@ impl<'a> Frame<'a> {
     }
 
     /// Inserts a result before all others.
-    pub fn push_first(&self, value: Local<'a>) -> Result<(), Exceeded> {
+    pub fn push_first(&self, value: Value<'a>) -> Result<(), Exceeded> {
         self.push(value)?;
         // SAFETY: there is at least one result, so the index is valid.
         unsafe { ffi::lua_insert(self.state, self.count as c_int + 1) };
@@ -452,7 +449,7 @@ mod tests {
 
     #[test]
     fn a_panic_in_a_function_cannot_be_caught_by_the_script() {
-        let (lua, mut meter) = (Lua::new(), Meter::new(false));
+        let (lua, mut meter) = (Lua::new(), Meter::default());
         let body = function(&lua, |_| panic!("bug")).unwrap();
         meter.begin();
         assert!(lua.load("pcall(...) return type(1)").call::<()>(body).is_err());

@@ -36,24 +36,20 @@ struct Context {
     /// unassigned.
     stale_ids: Cell<u32>,
     last_id: Cell<u32>,
-    is_metered: Cell<bool>,
     /// Whether accesses that miss a simulated processor cache count as work.
     models_cache: Cell<bool>,
-    /// Whether `pairs` puts off sorting, which changes its cost but not its order.
-    sorts_lazily: Cell<bool>,
 }
 
 // SAFETY: the signatures are those in `src/build`.
 unsafe extern "C-unwind" {
     safe fn mayfly_context() -> *const Context;
-    /// Turns on `Context::models_cache` for the rest of a metered script.
+    /// Turns on `Context::models_cache` for the rest of a script.
     #[link_name = "mayfly_model_cache"]
     pub safe fn model_cache();
     fn mayfly_recycle_ids(state: *mut lua_State);
     fn mayfly_restore_frozen(state: *mut lua_State);
     fn mayfly_collect_young(state: *mut lua_State);
     fn mayfly_builtins(state: *mut lua_State) -> c_int;
-    fn mayfly_next(state: *mut lua_State) -> c_int;
     /// Raises an error if the script has exhausted its work budget.
     fn mayfly_check(state: *mut lua_State);
 }
@@ -75,28 +71,13 @@ thread_local! {
 const STALE_IDS_MAX: u32 = 1 << 16;
 
 /// The part of the context that belongs to a Lua state and outlives a script.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Meter {
-    is_metered: bool,
-    sorts_lazily: bool,
     permanent_ids: u32,
     last_id: u32,
 }
 
 impl Meter {
-    /// Work is unlimited unless `is_metered` is true.
-    pub fn new(is_metered: bool) -> Self {
-        Self { is_metered, sorts_lazily: false, permanent_ids: 0, last_id: 0 }
-    }
-
-    pub(crate) fn with_lazy_pairs(self, sorts_lazily: bool) -> Self {
-        Self { sorts_lazily, ..self }
-    }
-
-    pub fn is_metered(&self) -> bool {
-        self.is_metered
-    }
-
     /// Starts the setup or a script. Work is unlimited until the first [`grant`].
     pub fn begin(&self) {
         GRANTED.set(i64::MAX);
@@ -110,8 +91,6 @@ impl Meter {
             context.permanent_ids.set(self.permanent_ids);
             context.stale_ids.set(self.last_id);
             context.last_id.set(self.last_id);
-            context.is_metered.set(self.is_metered);
-            context.sorts_lazily.set(self.sorts_lazily);
             context.models_cache.set(false);
         });
     }
@@ -144,28 +123,24 @@ impl Meter {
         with_context(|context| {
             self.last_id = context.last_id.get();
             context.left.set(i64::MAX);
-            context.is_metered.set(false);
             context.models_cache.set(false);
         });
     }
 }
 
-/// Sets a metered script's remaining work budget, unless it is already exhausted.
+/// Sets a script's remaining work budget, unless it is already exhausted.
 pub fn grant(units: u64) {
     with_context(|context| {
-        if context.is_metered.get() && context.left.get() >= 0 {
+        if context.left.get() >= 0 {
             context.left.set(i64::try_from(units).unwrap_or(i64::MAX));
             GRANTED.set(context.left.get());
         }
     });
 }
 
-/// The work that a metered script has done since the last [`grant`].
+/// The work that a script has done since the last [`grant`].
 pub fn spent() -> u64 {
-    with_context(|context| match context.is_metered.get() {
-        true => GRANTED.get().abs_diff(context.left.get()),
-        false => 0,
-    })
+    with_context(|context| GRANTED.get().abs_diff(context.left.get()))
 }
 
 /// Charges host work to the running script, in units of one VM instruction.
@@ -184,10 +159,10 @@ pub fn is_exhausted() -> bool {
     with_context(|context| context.left.get() < 0)
 }
 
-/// Unwinds a metered script without running any of its error handlers. Returns whether its budget
-/// was already exhausted.
+/// Unwinds a script without running any of its error handlers. Returns whether its budget was
+/// already exhausted.
 pub fn interrupt() -> bool {
-    with_context(|context| context.is_metered.get() && context.left.replace(-1) < 0)
+    with_context(|context| context.left.replace(-1) < 0)
 }
 
 /// Runs a callback from Lua and catches any panic. A panic interrupts the script at every level,
@@ -233,12 +208,6 @@ pub(crate) fn collect_young(lua: &Lua) {
 pub(crate) fn builtins(lua: &Lua) -> mlua::Result<Function> {
     // SAFETY: the function follows Lua's calling convention.
     unsafe { lua.create_c_function(mayfly_builtins) }
-}
-
-/// `next` for metered states.
-pub fn next_function(lua: &Lua) -> mlua::Result<Function> {
-    // SAFETY: the function follows Lua's calling convention.
-    unsafe { lua.create_c_function(mayfly_next) }
 }
 
 /// # Safety
@@ -336,7 +305,7 @@ mod tests {
             lua.globals().set("command", command).unwrap();
             let script = lua.load(source).into_function().unwrap();
             let handler = error_handler(&lua, |_, error| Ok(error)).unwrap();
-            let (mut meter, mut service) = (Meter::new(false), Panicking(method, 0));
+            let (mut meter, mut service) = (Meter::default(), Panicking(method, 0));
             meter.begin();
             bridge.run(&lua, &mut service, (&script, &script, &handler), &[], 1 << 20).unwrap();
             assert!(panic::catch_unwind(AssertUnwindSafe(|| meter.end(&lua))).is_err(), "{source}");

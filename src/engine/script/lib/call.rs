@@ -1,14 +1,17 @@
 //! The interface between the libraries and Lua: arguments, values, results, charges and errors.
 
-use std::fmt;
-use std::ops::Deref;
-
-use mlua::{Lua, Table};
+use mlua::Lua;
 
 use super::convert;
-use super::keys::Key;
-use super::meter::Weights;
-pub use crate::sys::lua::frame::Value;
+use crate::engine::script::host::Host;
+use crate::sys::lua::frame::{self, Builder, Exceeded, Frame, Raise};
+pub use crate::sys::lua::frame::{Table, Text, Value};
+
+/// The work of a call, on top of what Lua counts for any C function.
+const CALL_WORK: usize = 8;
+
+/// The work of formatting an error.
+const ERROR_WORK: usize = 100;
 
 /// The maximum number of results per call. Lua 5.1 allows 8000 arguments and results in total.
 pub const RESULTS_MAX: usize = 7900;
@@ -22,37 +25,39 @@ pub enum Failure {
     /// An error like those that the VM raises itself, without a position.
     Bare(&'static str),
     /// The script has hit a limit.
-    Limit(mlua::Error),
+    Limit,
 }
 
 pub type Error = Box<Failure>;
 pub type Result<T = ()> = std::result::Result<T, Error>;
 
-impl From<mlua::Error> for Error {
+impl From<Exceeded> for Error {
     #[cold]
-    fn from(error: mlua::Error) -> Self {
-        Box::new(Failure::Limit(error))
+    fn from(_: Exceeded) -> Self {
+        Box::new(Failure::Limit)
     }
 }
 
 impl Failure {
-    /// The text to raise, given the function's name and its caller's chunk and line.
-    pub fn into_text<L: fmt::Display>(
-        self,
-        name: impl FnOnce() -> Option<String>,
-        caller: impl FnOnce() -> Option<(String, L)>,
-    ) -> mlua::Result<Vec<u8>> {
+    /// The Lua string to raise.
+    #[cold]
+    fn into_text<'a>(self, frame: &Frame<'a>) -> Result<Text<'a>> {
+        let with_position = |text: &[u8]| {
+            let position = frame.caller().map(|(source, line)| format!("{source}:{line}: "));
+            [position.unwrap_or_default().as_bytes(), text].concat()
+        };
         let text = match self {
-            Self::Limit(error) => return Err(error),
-            Self::Bare(text) => return Ok(text.into()),
-            Self::Message(text) => text,
+            Self::Limit => return Err(Exceeded.into()),
+            Self::Bare(text) => text.into(),
+            Self::Message(text) => with_position(&text),
             Self::Argument(number, text) => {
-                let name = name().unwrap_or_else(|| "?".to_owned());
-                [format!("bad argument #{number} to '{name}' (").as_bytes(), &text, b")"].concat()
+                let name = frame.name().unwrap_or_else(|| "?".to_owned());
+                let start = format!("bad argument #{number} to '{name}' (");
+                with_position(&[start.as_bytes(), &text, b")"].concat())
             }
         };
-        let position = caller().map(|(source, line)| format!("{source}:{line}: "));
-        Ok([position.unwrap_or_default().into_bytes(), text].concat())
+        frame.spend(ERROR_WORK + text.len() / 2)?;
+        Ok(frame.create_string(&text)?)
     }
 }
 
@@ -66,148 +71,160 @@ pub fn bad_argument(number: usize, text: impl Into<Vec<u8>>) -> Error {
     Box::new(Failure::Argument(number, text.into()))
 }
 
-pub type ValueOf<C> = Value<<C as Call>::String, <C as Call>::Table>;
+/// Sets `library[name]` to a function that ignores trailing nils among its arguments.
+pub fn set<F>(lua: &Lua, library: &mlua::Table, name: &str, body: F) -> mlua::Result<()>
+where
+    F: Fn(&Call<'_>) -> Result + Send + Sync + 'static,
+{
+    library.raw_set(name, function(lua, false, body)?)
+}
+
+/// Like [`set`], but all arguments count.
+pub fn set_variadic<F>(lua: &Lua, library: &mlua::Table, name: &str, body: F) -> mlua::Result<()>
+where
+    F: Fn(&Call<'_>) -> Result + Send + Sync + 'static,
+{
+    library.raw_set(name, function(lua, true, body)?)
+}
+
+fn function(
+    lua: &Lua,
+    is_variadic: bool,
+    body: impl Fn(&Call<'_>) -> Result + Send + Sync + 'static,
+) -> mlua::Result<mlua::Function> {
+    let host = lua.app_data_ref::<Host>().map(|host| host.clone());
+    frame::function(lua, move |frame| {
+        frame.spend(CALL_WORK).map_err(|_| Raise::Exceeded)?;
+        body(&Call { frame, host: &host, is_variadic })
+            .map_err(|failure| failure.into_text(frame).map_or(Raise::Exceeded, Raise::Message))
+    })
+}
 
 /// The running call of a library function.
-pub trait Call: Sized {
-    type String;
-    type Table;
-    /// A string key. Unlike strings and tables, any number of these can be held.
-    type Name: AsRef<[u8]>;
-    /// Builds nested tables. Only the innermost draft can be added to or finished.
-    type Builder;
-    type Draft;
+pub struct Call<'a> {
+    frame: &'a Frame<'a>,
+    host: &'a Option<Host>,
+    is_variadic: bool,
+}
 
-    const WEIGHTS: Weights;
-
+impl<'a> Call<'a> {
     /// The number of arguments. Trailing nils count only in a variadic function.
-    fn count(&self) -> usize;
-    fn is_variadic(&self) -> bool;
+    #[inline]
+    pub fn count(&self) -> usize {
+        let mut count = self.frame.count();
+        while !self.is_variadic && count > 0 && self.value(count).is_nil() {
+            count -= 1;
+        }
+        count
+    }
+
     /// Argument `number`, counted from 1, or nil if it is missing.
-    fn value(&self, number: usize) -> Result<ValueOf<Self>>;
-
-    /// Appends a result.
-    fn push(&self, value: ValueOf<Self>) -> Result;
-    /// Appends a string result. There can be any number of these.
-    fn push_bytes(&self, bytes: &[u8]) -> Result;
-    /// Inserts a result before all others.
-    fn push_first(&self, number: f64) -> Result;
-    /// Lets [`Call::push`] take any number of strings and tables. Must precede the first result.
-    fn expect_many_results(&self) -> Result;
-
-    fn create_string(&self, bytes: &[u8]) -> Result<Self::String>;
-    fn bytes(text: &Self::String) -> impl Deref<Target = [u8]>;
-    fn name(text: &Self::String) -> Self::Name;
-    /// Converts a string as Lua's arithmetic does.
-    fn parse_number(&self, text: Self::String) -> Result<Option<f64>>;
-
-    fn get(table: &Self::Table, key: &Key<Self::Name>) -> Result<ValueOf<Self>>;
-    /// Visits the pairs in the order of their slots, as long as `visit` returns true.
-    fn for_each(
-        table: &Self::Table,
-        visit: impl FnMut(ValueOf<Self>, ValueOf<Self>) -> Result<bool>,
-    ) -> Result;
-    /// The read-only metatable that marks decoded arrays, so that an empty one is encoded as `[]`.
-    fn array_metatable(&self) -> Result<Option<Self::Table>>;
-    /// The length of a table that has that metatable, or one with the field [`ARRAY_MARK`].
-    fn marked_length(&self, table: &Self::Table) -> Result<Option<usize>>;
-
-    fn builder(&self) -> Self::Builder;
-    fn begin(builder: &mut Self::Builder, metatable: Option<&Self::Table>) -> Result<Self::Draft>;
-    /// Precondition: the key is neither nil nor NaN.
-    fn set(
-        builder: &mut Self::Builder,
-        draft: &mut Self::Draft,
-        key: ValueOf<Self>,
-        value: ValueOf<Self>,
-    ) -> Result;
-    fn finish(builder: &mut Self::Builder, draft: Self::Draft) -> Result<Self::Table>;
-
-    /// Charges units of work to Lua's meter, and fails once the budget is exhausted.
-    fn spend(&self, units: usize) -> Result;
-    /// Charges `steps` below level 5. They pay for the overhead of handles, and hide smaller costs,
-    /// which are charged as `units` of work from level 5.
-    fn charge(&self, steps: u64, units: usize) -> Result;
-    /// The amount from which the limits on allocations outside Lua are derived.
-    fn spare_memory(&self) -> usize;
+    #[inline(always)]
+    pub fn value(&self, number: usize) -> Value<'a> {
+        self.frame.argument(number)
+    }
 
     /// An argument that is a number, or a string that converts to one.
     #[inline(always)]
-    fn number(&self, number: usize) -> Result<f64> {
-        match self.value(number)? {
+    pub fn number(&self, number: usize) -> Result<f64> {
+        match self.value(number) {
             Value::Number(found) => Ok(found),
-            other => coerce_to_number(self, number, other),
+            other => self.coerce_to_number(number, other),
         }
     }
 
     /// The integer part of a number.
-    fn integer(&self, number: usize) -> Result<i64> {
+    pub fn integer(&self, number: usize) -> Result<i64> {
         Ok(convert::to_integer(self.number(number)?))
     }
 
     /// Returns `default` if the argument is missing or nil.
     #[inline]
-    fn integer_or(&self, number: usize, default: i64) -> Result<i64> {
-        if self.value(number)?.is_nil() { Ok(default) } else { self.integer(number) }
+    pub fn integer_or(&self, number: usize, default: i64) -> Result<i64> {
+        if self.value(number).is_nil() { Ok(default) } else { self.integer(number) }
     }
 
     /// An argument that is a string, or a number converted to a string.
     #[inline(always)]
-    fn string(&self, number: usize) -> Result<Self::String> {
-        match self.value(number)? {
+    pub fn string(&self, number: usize) -> Result<Text<'a>> {
+        match self.value(number) {
             Value::String(text) => Ok(text),
-            other => coerce_to_string(self, number, other),
+            other => self.coerce_to_string(number, other),
         }
     }
-}
 
-/// See [`Call::marked_length`].
-pub const ARRAY_MARK: &str = "__is_cjson_array";
+    /// Appends a result.
+    #[inline(always)]
+    pub fn push(&self, value: Value<'a>) -> Result {
+        Ok(self.frame.push(value)?)
+    }
 
-#[cold]
-fn coerce_to_number<C: Call>(call: &C, number: usize, value: ValueOf<C>) -> Result<f64> {
-    let found = value.type_name();
-    let parsed = if let Value::String(text) = value { call.parse_number(text)? } else { None };
-    parsed.ok_or_else(|| type_error(call, number, "number", found))
-}
+    /// Appends a string result.
+    #[inline]
+    pub fn push_bytes(&self, bytes: &[u8]) -> Result {
+        self.push(Value::String(self.create_string(bytes)?))
+    }
 
-#[cold]
-fn coerce_to_string<C: Call>(call: &C, number: usize, value: ValueOf<C>) -> Result<C::String> {
-    let Value::Number(found) = value else {
-        return Err(type_error(call, number, "string", value.type_name()));
-    };
-    let mut text = Vec::new();
-    call.charge(0, convert::write_general(&mut text, found, 14))?;
-    call.create_string(&text)
-}
+    /// Inserts a result before all others.
+    pub fn push_first(&self, number: f64) -> Result {
+        Ok(self.frame.push_first(Value::Number(number))?)
+    }
 
-fn type_error(call: &impl Call, number: usize, expected: &str, found: &str) -> Error {
-    let found = if call.is_variadic() && number > call.count() { "no value" } else { found };
-    bad_argument(number, format!("{expected} expected, got {found}"))
-}
+    #[inline]
+    pub fn create_string(&self, bytes: &[u8]) -> Result<Text<'a>> {
+        Ok(self.frame.create_string(bytes)?)
+    }
 
-/// Turns Rust functions into the Lua functions of a library.
-pub trait Binding: 'static {
-    type Call<'a>: Call;
+    /// Converts a string as Lua's arithmetic does.
+    pub fn parse_number(&self, text: Text<'a>) -> Result<Option<f64>> {
+        // Lua counts the work, but the same long string may be passed thousands of times.
+        self.spend(0)?;
+        Ok(text.to_number())
+    }
 
-    /// Sets `library[name]` to a function with at most four arguments and one result.
-    fn set<F>(lua: &Lua, library: &Table, name: &'static str, body: F) -> mlua::Result<()>
-    where
-        F: Fn(&Self::Call<'_>) -> Result + Send + Sync + 'static;
+    pub fn field(&self, table: Table<'a>, name: &str) -> Result<Value<'a>> {
+        Ok(table.get(Value::String(self.create_string(name.as_bytes())?)))
+    }
 
-    /// Like [`Binding::set`], with any number of results.
-    fn set_multi<F>(lua: &Lua, library: &Table, name: &'static str, body: F) -> mlua::Result<()>
-    where
-        F: Fn(&Self::Call<'_>) -> Result + Send + Sync + 'static;
+    pub fn registry(&self) -> Table<'a> {
+        self.frame.registry()
+    }
 
-    /// Like [`Binding::set`], with any number of arguments.
-    fn set_variadic<F>(
-        &self,
-        lua: &Lua,
-        library: &Table,
-        name: &'static str,
-        body: F,
-    ) -> mlua::Result<()>
-    where
-        F: Fn(&Self::Call<'_>) -> Result + Send + Sync + 'static;
+    #[inline]
+    pub fn builder(&self) -> Builder<'a> {
+        Builder::new(self.frame)
+    }
+
+    /// Charges units of work to Lua's meter, and fails once the budget is exhausted.
+    #[inline]
+    pub fn spend(&self, units: usize) -> Result {
+        Ok(self.frame.spend(units)?)
+    }
+
+    /// The amount from which the limits on allocations outside Lua are derived.
+    #[inline]
+    pub fn spare_memory(&self) -> usize {
+        self.host.as_ref().map_or(usize::MAX, Host::spare_memory)
+    }
+
+    #[cold]
+    fn coerce_to_number(&self, number: usize, value: Value<'a>) -> Result<f64> {
+        let parsed = if let Value::String(text) = value { self.parse_number(text)? } else { None };
+        parsed.ok_or_else(|| self.type_error(number, "number", value.type_name()))
+    }
+
+    #[cold]
+    fn coerce_to_string(&self, number: usize, value: Value<'a>) -> Result<Text<'a>> {
+        let Value::Number(found) = value else {
+            return Err(self.type_error(number, "string", value.type_name()));
+        };
+        let mut text = Vec::new();
+        self.spend(convert::write_general(&mut text, found, 14))?;
+        self.create_string(&text)
+    }
+
+    fn type_error(&self, number: usize, expected: &str, found: &str) -> Error {
+        let found = if self.is_variadic && number > self.count() { "no value" } else { found };
+        bad_argument(number, format!("{expected} expected, got {found}"))
+    }
 }

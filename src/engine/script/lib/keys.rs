@@ -2,25 +2,37 @@
 
 use std::cmp::Ordering;
 
-use super::call::{Call, Result, Value};
+use super::call::{Call, Result, Table, Text, Value};
 
 /// A key that all nodes order the same way: numbers first, then booleans, then strings.
-pub enum Key<N> {
+#[derive(Clone, Copy)]
+pub enum Key<'a> {
     Number(f64),
     Boolean(bool),
-    String(N),
+    String(Text<'a>),
+}
+
+impl<'a> From<Key<'a>> for Value<'a> {
+    #[inline(always)]
+    fn from(key: Key<'a>) -> Self {
+        match key {
+            Key::Number(number) => Self::Number(number),
+            Key::Boolean(is_true) => Self::Boolean(is_true),
+            Key::String(text) => Self::String(text),
+        }
+    }
 }
 
 /// A key, with a summary that decides most comparisons.
-pub struct Ranked<N> {
+pub struct Ranked<'a> {
     /// Two bits for the type, followed by the most significant bits of the key.
     rank: u64,
-    pub key: Key<N>,
+    pub key: Key<'a>,
 }
 
-impl<N: AsRef<[u8]>> Ranked<N> {
+impl<'a> Ranked<'a> {
     #[inline(always)]
-    fn new(key: Key<N>) -> Self {
+    fn new(key: Key<'a>) -> Self {
         let rank = match &key {
             Key::Number(number) if *number > 0.0 => number.to_bits() >> 2,
             Key::Number(_) => 0,
@@ -55,8 +67,8 @@ fn prefix(text: &[u8]) -> u64 {
 }
 
 /// The keys of a table.
-pub struct Keys<N> {
-    pub ordered: Vec<Ranked<N>>,
+pub struct Keys<'a> {
+    pub ordered: Vec<Ranked<'a>>,
     /// The approximate size of `ordered`.
     pub bytes: usize,
     /// How many other keys there are: tables, functions, threads and userdata.
@@ -68,17 +80,17 @@ pub struct Keys<N> {
 }
 
 /// All keys of `table`.
-pub fn keys<C: Call>(call: &C, table: &C::Table) -> Result<Keys<C::Name>> {
+pub fn keys<'a>(call: &Call<'a>, table: Table<'a>) -> Result<Keys<'a>> {
     let mut ordered = Vec::with_capacity(16);
     let (mut bytes, mut others, mut other_type) = (0, 0, None::<&str>);
-    C::for_each(table, |key, _| {
-        let size = 16 + if let Value::String(text) = &key { C::bytes(text).len() } else { 0 };
+    for (key, _) in table.pairs() {
+        let size = 16 + if let Value::String(text) = &key { text.as_ref().len() } else { 0 };
         bytes += size;
-        call.spend(C::WEIGHTS.key + size / 4)?;
+        call.spend(size / 4)?;
         match key {
             Value::Number(number) => ordered.push(Ranked::new(Key::Number(number))),
             Value::Boolean(is_true) => ordered.push(Ranked::new(Key::Boolean(is_true))),
-            Value::String(text) => ordered.push(Ranked::new(Key::String(C::name(&text)))),
+            Value::String(text) => ordered.push(Ranked::new(Key::String(text))),
             _ => {
                 // Which one comes first in the table depends on its history, so take the minimum.
                 let name = key.type_name();
@@ -86,18 +98,17 @@ pub fn keys<C: Call>(call: &C, table: &C::Table) -> Result<Keys<C::Name>> {
                 others += 1;
             }
         }
-        Ok(true)
-    })?;
+    }
     let mut is_sequence = counts_from_one(&ordered);
     if !is_sequence {
         // The sort's own comparisons cannot be counted, since they depend on the Rust version.
-        call.charge(0, (2 * ordered.len() + bytes / 8) * ordered.len().ilog2() as usize)?;
+        call.spend((2 * ordered.len() + bytes / 8) * ordered.len().ilog2() as usize)?;
         ordered.sort_unstable_by(Ranked::compare);
         is_sequence = counts_from_one(&ordered);
     }
     Ok(Keys { ordered, bytes, others, other_type, is_sequence: is_sequence && others == 0 })
 }
 
-fn counts_from_one<N>(keys: &[Ranked<N>]) -> bool {
+fn counts_from_one(keys: &[Ranked<'_>]) -> bool {
     (1..).zip(keys).all(|(index, it)| matches!(it.key, Key::Number(key) if key == f64::from(index)))
 }

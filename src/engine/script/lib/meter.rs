@@ -3,39 +3,22 @@
 use super::call::{Call, Result};
 use crate::limits::SCRIPT_TEXT_BYTES_MAX;
 
-/// Steps are charged in batches of this size.
-const CHARGED_AT_ONCE: u64 = 4096;
-
-/// This many bytes are charged as one step.
-const BYTES_PER_STEP: usize = 16;
+/// The work of encoding or decoding one value, not counting its bytes. Lua adds that of creating
+/// strings and tables.
+const VALUE_WORK: usize = 4;
 
 /// The work of setting up a codec, or of one table.
 pub const SETUP_WORK: usize = 12;
 
-/// The costs that depend on the binding, in units of work. Lua adds those of strings and tables.
-pub struct Weights {
-    /// Encoding or decoding one value, not counting its bytes.
-    pub value: usize,
-    /// Whole steps for the same. If this is 0, the bytes cost no steps either.
-    pub value_steps: u64,
-    /// Listing one key, not counting its size.
-    pub key: usize,
-    /// Checking that one key is an array index.
-    pub index: usize,
-    /// Escaping one byte.
-    pub escape: usize,
-}
-
 /// Counts the work of one call.
-pub struct Meter<'a, C> {
-    call: &'a C,
-    unpaid: u64,
+pub struct Meter<'a> {
+    call: &'a Call<'a>,
     text_bytes_max: usize,
 }
 
-impl<'a, C: Call> Meter<'a, C> {
-    pub fn new(call: &'a C) -> Self {
-        Self { call, unpaid: 0, text_bytes_max: text_bytes_max(call) }
+impl<'a> Meter<'a> {
+    pub fn new(call: &'a Call<'a>) -> Self {
+        Self { call, text_bytes_max: text_bytes_max(call) }
     }
 
     pub fn is_too_long(&self, bytes: usize) -> bool {
@@ -50,21 +33,8 @@ impl<'a, C: Call> Meter<'a, C> {
 
     /// Counts one value of this many bytes.
     #[inline(always)]
-    pub fn value(&mut self, bytes: usize) -> Result {
-        self.call.spend(C::WEIGHTS.value + bytes / 4)?;
-        if C::WEIGHTS.value_steps == 0 {
-            return Ok(());
-        }
-        self.unpaid += C::WEIGHTS.value_steps + (bytes / BYTES_PER_STEP) as u64;
-        if self.unpaid < CHARGED_AT_ONCE {
-            return Ok(());
-        }
-        self.call.charge(std::mem::take(&mut self.unpaid), 0)
-    }
-
-    /// Charges the unpaid remainder.
-    pub fn finish(self) -> Result {
-        self.call.charge(self.unpaid, SETUP_WORK)
+    pub fn value(&self, bytes: usize) -> Result {
+        self.call.spend(VALUE_WORK + bytes / 4)
     }
 }
 
@@ -72,6 +42,6 @@ impl<'a, C: Call> Meter<'a, C> {
 pub const TOO_LONG: &str = "Cannot serialise, the result is too long";
 
 /// The length of the longest string that a library may produce.
-pub fn text_bytes_max(call: &impl Call) -> usize {
+pub fn text_bytes_max(call: &Call<'_>) -> usize {
     SCRIPT_TEXT_BYTES_MAX.min(call.spare_memory() / 2)
 }

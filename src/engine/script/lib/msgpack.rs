@@ -5,11 +5,12 @@ use rmp::Marker;
 use rmp::encode::{self, ByteBuf};
 
 use super::call::{
-    Binding, Call, Failure, RESULTS_MAX, Result, Value, ValueOf, bad_argument, fail,
+    Call, Failure, RESULTS_MAX, Result, Table, Value, bad_argument, fail, set, set_variadic,
 };
 use super::keys::{Key, Ranked, keys};
 use super::meter::{Meter, SETUP_WORK, TOO_LONG};
 use crate::limits::SCRIPT_NESTING_MAX;
+use crate::sys::lua::frame::{Builder, Draft};
 
 /// Tables nested deeper than this are packed as nil.
 const NESTING_MAX: usize = 16;
@@ -26,27 +27,27 @@ fn written<T>(result: std::result::Result<T, impl std::fmt::Debug>) -> T {
     result.expect("invariant: a write into memory does not fail")
 }
 
-struct Packer<'a, C> {
-    call: &'a C,
+struct Packer<'a> {
+    call: &'a Call<'a>,
     out: ByteBuf,
     /// The total size of the keys of all open maps.
     held: usize,
-    meter: Meter<'a, C>,
+    meter: Meter<'a>,
 }
 
-impl<C: Call> Packer<'_, C> {
-    fn value(&mut self, value: &ValueOf<C>, depth: usize) -> Result {
+impl<'a> Packer<'a> {
+    fn value(&mut self, value: Value<'a>, depth: usize) -> Result {
         let before = self.out.as_slice().len();
         match value {
             Value::String(text) => {
-                let text = C::bytes(text);
+                let text = text.as_ref();
                 if self.meter.is_too_long(before + text.len()) {
                     return Err(fail(TOO_LONG));
                 }
-                self.string(&text);
+                self.string(text);
             }
-            Value::Boolean(is_true) => written(encode::write_bool(&mut self.out, *is_true)),
-            Value::Number(number) => self.number(*number),
+            Value::Boolean(is_true) => written(encode::write_bool(&mut self.out, is_true)),
+            Value::Number(number) => self.number(number),
             Value::Table(table) if depth < NESTING_MAX => return self.table(table, depth + 1),
             _ => written(encode::write_nil(&mut self.out)),
         }
@@ -74,16 +75,16 @@ impl<C: Call> Packer<'_, C> {
     }
 
     #[inline(never)]
-    fn table(&mut self, table: &C::Table, depth: usize) -> Result {
+    fn table(&mut self, table: Table<'a>, depth: usize) -> Result {
         let found = keys(self.call, table)?;
-        self.call.charge(0, SETUP_WORK)?;
+        self.call.spend(SETUP_WORK)?;
         self.meter.value(0)?;
         if found.is_sequence {
             let length = found.ordered.len();
             drop(found);
             written(encode::write_array_len(&mut self.out, length as u32));
             for index in 1..=length {
-                self.value(&C::get(table, &Key::Number(index as f64))?, depth)?;
+                self.value(table.get(Value::Number(index as f64)), depth)?;
             }
             return Ok(());
         }
@@ -93,9 +94,9 @@ impl<C: Call> Packer<'_, C> {
         }
         let length = found.ordered.len() + found.others;
         written(encode::write_map_len(&mut self.out, length as u32));
-        for Ranked { key, .. } in &found.ordered {
+        for &Ranked { key, .. } in &found.ordered {
             self.key(key, depth)?;
-            self.value(&C::get(table, key)?, depth)?;
+            self.value(table.get(key.into()), depth)?;
         }
         if found.others > 0 {
             self.others(table, depth)?;
@@ -104,10 +105,10 @@ impl<C: Call> Packer<'_, C> {
         Ok(())
     }
 
-    fn key(&mut self, key: &Key<C::Name>, depth: usize) -> Result {
+    fn key(&mut self, key: Key<'a>, depth: usize) -> Result {
         match key {
-            Key::Number(number) => self.value(&Value::Number(*number), depth),
-            Key::Boolean(is_true) => self.value(&Value::Boolean(*is_true), depth),
+            Key::Number(number) => self.value(Value::Number(number), depth),
+            Key::Boolean(is_true) => self.value(Value::Boolean(is_true), depth),
             Key::String(text) => {
                 let text = text.as_ref();
                 self.meter.value(text.len())?;
@@ -118,25 +119,25 @@ impl<C: Call> Packer<'_, C> {
     }
 
     /// Packs the keys that have no natural order, sorted by the packed bytes of key and value.
-    fn others(&mut self, table: &C::Table, depth: usize) -> Result {
+    fn others(&mut self, table: Table<'a>, depth: usize) -> Result {
         let start = self.out.as_slice().len();
         let mut pairs: Vec<Vec<u8>> = Vec::new();
         let mut failure = None;
-        C::for_each(table, |key, value| {
+        for (key, value) in table.pairs() {
             let is_other = !matches!(key, Value::Number(_) | Value::Boolean(_) | Value::String(_));
+            // Even after a failure, the remaining slots are visited, which is metered work.
             if is_other && failure.is_none() {
                 let begin = self.out.as_slice().len();
-                let packed = self.value(&key, depth).and_then(|()| self.value(&value, depth));
+                let packed = self.value(key, depth).and_then(|()| self.value(value, depth));
                 failure = packed.err();
                 pairs.push(self.out.as_slice()[begin..].to_vec());
             }
-            Ok(true)
-        })?;
+        }
         if let Some(failure) = failure {
             return Err(failure);
         }
         let bytes = self.out.as_slice().len() - start;
-        self.call.charge(0, bytes / 4 + pairs.len() * (10 + 4 * pairs.len().ilog2() as usize))?;
+        self.call.spend(bytes / 4 + pairs.len() * (10 + 4 * pairs.len().ilog2() as usize))?;
         pairs.sort_unstable();
         let out = self.out.as_mut_vec();
         out.truncate(start);
@@ -149,7 +150,7 @@ fn is_i64(number: f64) -> bool {
     (-9_223_372_036_854_775_808.0..9_223_372_036_854_775_808.0).contains(&number)
 }
 
-fn pack(call: &impl Call) -> Result {
+fn pack(call: &Call<'_>) -> Result {
     if call.count() == 0 {
         return Err(bad_argument(0, "MessagePack pack needs input."));
     }
@@ -159,10 +160,10 @@ fn pack(call: &impl Call) -> Result {
     let out = ByteBuf::with_capacity(256);
     let mut packer = Packer { call, out, held: 0, meter: Meter::new(call) };
     for number in 1..=call.count() {
-        packer.value(&call.value(number)?, 0)?;
+        packer.value(call.value(number), 0)?;
     }
-    packer.meter.finish()?;
-    call.push(Value::String(call.create_string(packer.out.as_slice())?))
+    call.spend(SETUP_WORK)?;
+    call.push_bytes(packer.out.as_slice())
 }
 
 /// A scalar value, or the header of an array or map.
@@ -176,24 +177,24 @@ enum Token<'a> {
 }
 
 /// A table that is being filled.
-struct Level<C: Call> {
-    table: C::Draft,
+struct Level<'a> {
+    table: Draft<'a>,
     /// Values of an array, or keys and values of a map, that are still to come.
     missing: u64,
     /// The last index that is set in an array.
     index: u32,
     is_map: bool,
-    key: Option<ValueOf<C>>,
+    key: Option<Value<'a>>,
 }
 
-struct Reader<'a, C: Call> {
-    call: &'a C,
-    builder: C::Builder,
+struct Reader<'a> {
+    call: &'a Call<'a>,
+    builder: Builder<'a>,
     rest: &'a [u8],
-    meter: Meter<'a, C>,
+    meter: Meter<'a>,
 }
 
-impl<'a, C: Call> Reader<'a, C> {
+impl<'a> Reader<'a> {
     #[inline(always)]
     fn take(&mut self, count: usize) -> Result<&'a [u8]> {
         let (taken, rest) =
@@ -260,8 +261,8 @@ impl<'a, C: Call> Reader<'a, C> {
     }
 
     /// Reads one value, including everything nested in it.
-    fn value(&mut self) -> Result<ValueOf<C>> {
-        let mut levels: Vec<Level<C>> = Vec::new();
+    fn value(&mut self) -> Result<Value<'a>> {
+        let mut levels: Vec<Level<'a>> = Vec::new();
         loop {
             let token = self.token()?;
             self.meter.value(0)?;
@@ -276,7 +277,7 @@ impl<'a, C: Call> Reader<'a, C> {
                         levels.push(level);
                         continue;
                     }
-                    Value::Table(C::finish(&mut self.builder, level.table)?)
+                    Value::Table(self.builder.finish(level.table)?)
                 }
             };
             // Close the completed tables, adding each to its parent.
@@ -284,29 +285,29 @@ impl<'a, C: Call> Reader<'a, C> {
                 let Some(level) = levels.last_mut() else { return Ok(value) };
                 level.add(&mut self.builder, value)?;
                 let Some(full) = levels.pop_if(|level| level.missing == 0) else { break };
-                value = Value::Table(C::finish(&mut self.builder, full.table)?);
+                value = Value::Table(self.builder.finish(full.table)?);
             }
         }
     }
 
     #[inline]
-    fn level(&mut self, depth: usize, length: u32, is_map: bool) -> Result<Level<C>> {
+    fn level(&mut self, depth: usize, length: u32, is_map: bool) -> Result<Level<'a>> {
         if depth >= SCRIPT_NESTING_MAX {
             return Err(fail(if is_map { TOO_MANY_RESULTS } else { TOO_DEEP_ARRAY }));
         }
-        let table = C::begin(&mut self.builder, None)?;
+        let table = self.builder.begin(None);
         let missing = u64::from(length) << u8::from(is_map);
         Ok(Level { table, missing, index: 0, is_map, key: None })
     }
 }
 
-impl<C: Call> Level<C> {
+impl<'a> Level<'a> {
     #[inline(always)]
-    fn add(&mut self, builder: &mut C::Builder, value: ValueOf<C>) -> Result {
+    fn add(&mut self, builder: &mut Builder<'a>, value: Value<'a>) -> Result {
         self.missing -= 1;
         if !self.is_map {
             self.index += 1;
-            return C::set(builder, &mut self.table, Value::Number(self.index.into()), value);
+            return Ok(builder.set(&mut self.table, Value::Number(self.index.into()), value)?);
         }
         match self.key.take() {
             None => {
@@ -317,14 +318,14 @@ impl<C: Call> Level<C> {
             Some(Value::Number(key)) if key.is_nan() => {
                 Err(Failure::Bare("table index is NaN").into())
             }
-            Some(key) => C::set(builder, &mut self.table, key, value),
+            Some(key) => Ok(builder.set(&mut self.table, key, value)?),
         }
     }
 }
 
-fn unpack<C: Call>(call: &C, limit: i64, offset: i64) -> Result {
+fn unpack(call: &Call<'_>, limit: i64, offset: i64) -> Result {
     let input = call.string(1)?;
-    let input = C::bytes(&input);
+    let input = input.as_ref();
     let (limit, offset) = (limit as i32, offset as i32);
     let takes_all = limit == 0 && offset == 0;
     if limit < 0 || offset < 0 {
@@ -341,7 +342,6 @@ fn unpack<C: Call>(call: &C, limit: i64, offset: i64) -> Result {
     };
     let limit = if takes_all { usize::MAX } else { limit as usize };
     let mut reader = Reader { call, builder: call.builder(), rest, meter: Meter::new(call) };
-    call.expect_many_results()?;
     let mut count = 0;
     while !reader.rest.is_empty() && count < limit {
         if count >= RESULTS_MAX {
@@ -355,21 +355,21 @@ fn unpack<C: Call>(call: &C, limit: i64, offset: i64) -> Result {
         0 => Some(-1.0),
         left => Some((input.len() - left) as f64),
     };
-    reader.meter.finish()?;
+    call.spend(SETUP_WORK)?;
     next.map_or(Ok(()), |next| call.push_first(next))
 }
 
 /// Sets the global `cmsgpack`.
-pub fn open<B: Binding>(lua: &Lua, binding: &B) -> mlua::Result<()> {
+pub fn open(lua: &Lua) -> mlua::Result<()> {
     let library = lua.create_table()?;
     library.raw_set("_NAME", "cmsgpack")?;
     library.raw_set("_VERSION", "lua-cmsgpack 0.4.0")?;
     library.raw_set("_COPYRIGHT", "Copyright (C) 2012, Salvatore Sanfilippo")?;
     library.raw_set("_DESCRIPTION", "MessagePack C implementation for Lua")?;
-    binding.set_variadic(lua, &library, "pack", |call| pack(call))?;
-    B::set_multi(lua, &library, "unpack", |call| unpack(call, 0, 0))?;
-    B::set_multi(lua, &library, "unpack_one", |call| unpack(call, 1, call.integer_or(2, 0)?))?;
-    B::set_multi(lua, &library, "unpack_limit", |call| {
+    set_variadic(lua, &library, "pack", pack)?;
+    set(lua, &library, "unpack", |call| unpack(call, 0, 0))?;
+    set(lua, &library, "unpack_one", |call| unpack(call, 1, call.integer_or(2, 0)?))?;
+    set(lua, &library, "unpack_limit", |call| {
         let limit = call.integer(2)?;
         unpack(call, limit, call.integer_or(3, 0)?)
     })?;

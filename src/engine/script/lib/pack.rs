@@ -2,7 +2,7 @@
 
 use mlua::Lua;
 
-use super::call::{Binding, Call, RESULTS_MAX, Result, Value, bad_argument, fail};
+use super::call::{Call, RESULTS_MAX, Result, Text, Value, bad_argument, fail, set, set_variadic};
 use super::convert;
 use crate::sys;
 
@@ -104,10 +104,9 @@ impl<'a> Format<'a> {
     }
 }
 
-fn pack<C: Call>(call: &C) -> Result {
+fn pack(call: &Call<'_>) -> Result {
     let format = call.string(1)?;
-    let format = C::bytes(&format);
-    let mut format = Format::new(&format);
+    let mut format = Format::new(format.as_ref());
     let mut out = Vec::with_capacity(64);
     let mut number = 2;
     while let Some(item) = format.next()? {
@@ -135,25 +134,25 @@ fn pack<C: Call>(call: &C) -> Result {
             b's' | b'c' => {
                 let text = present_string(call, number)?;
                 number += 1;
-                push_string(call, &mut out, &C::bytes(&text), &item, number)?;
+                push_string(call, &mut out, text.as_ref(), &item, number)?;
             }
             option => format.control(option)?,
         }
     }
-    call.charge(number as u64 + (out.len() / 16) as u64, 6 * number)?;
-    call.push(Value::String(call.create_string(&out)?))
+    call.spend(6 * number)?;
+    call.push_bytes(&out)
 }
 
 /// An argument beyond the last one counts as nil.
 #[inline(always)]
-fn present(call: &impl Call, number: usize) -> Result<f64> {
+fn present(call: &Call<'_>, number: usize) -> Result<f64> {
     if number <= call.count() {
         return call.number(number);
     }
     Err(bad_argument(number, "number expected, got nil"))
 }
 
-fn present_string<C: Call>(call: &C, number: usize) -> Result<C::String> {
+fn present_string<'a>(call: &Call<'a>, number: usize) -> Result<Text<'a>> {
     if number <= call.count() {
         return call.string(number);
     }
@@ -188,7 +187,7 @@ fn push_integer(out: &mut Vec<u8>, value: u64, size: usize, is_big_endian: bool)
 
 /// `next` is the number of the argument after the string.
 fn push_string(
-    call: &impl Call,
+    call: &Call<'_>,
     out: &mut Vec<u8>,
     text: &[u8],
     item: &Item,
@@ -216,13 +215,13 @@ enum Unpacked<'a> {
 }
 
 /// The results of `unpack`. The last one is held back, because `c0` takes it as its size.
-struct Results<'a, C> {
-    call: &'a C,
+struct Results<'a> {
+    call: &'a Call<'a>,
     last: Option<Unpacked<'a>>,
     count: usize,
 }
 
-impl<'a, C: Call> Results<'a, C> {
+impl<'a> Results<'a> {
     #[inline(always)]
     fn push(&mut self, value: Unpacked<'a>) -> Result {
         self.flush()?;
@@ -254,12 +253,11 @@ impl<'a, C: Call> Results<'a, C> {
     }
 }
 
-fn unpack<C: Call>(call: &C) -> Result {
+fn unpack(call: &Call<'_>) -> Result {
     let format = call.string(1)?;
-    let format = C::bytes(&format);
-    let mut format = Format::new(&format);
+    let mut format = Format::new(format.as_ref());
     let data = call.string(2)?;
-    let data = C::bytes(&data);
+    let data = data.as_ref();
     let offset = call.integer_or(3, 1)? as u64;
     if offset == 0 {
         return Err(bad_argument(3, "offset must be 1 or greater"));
@@ -268,7 +266,7 @@ fn unpack<C: Call>(call: &C) -> Result {
     let mut results = Results { call, last: None, count: 0 };
     while let Some(item) = format.next()? {
         position = position.wrapping_add(format.padding(&item, position));
-        let from = window(&data, position, item.size)?;
+        let from = window(data, position, item.size)?;
         if results.count >= RESULTS_MAX {
             return Err(fail("stack overflow (too many results)"));
         }
@@ -294,7 +292,7 @@ fn unpack<C: Call>(call: &C) -> Result {
                 if taken == 0 {
                     taken = results.pop_size()?;
                 }
-                let text = &window(&data, position, taken)?[..taken as usize];
+                let text = &window(data, position, taken)?[..taken as usize];
                 results.push(Unpacked::String(text))?;
             }
             b's' => {
@@ -310,7 +308,7 @@ fn unpack<C: Call>(call: &C) -> Result {
         sys::lua::count(taken as usize / 4);
         position = position.wrapping_add(taken);
     }
-    call.charge(results.count as u64, 2 * results.count)?;
+    call.spend(2 * results.count)?;
     results.flush()?;
     call.push(Value::Number(position.wrapping_add(1) as i64 as f64))
 }
@@ -341,10 +339,9 @@ fn signed(bytes: &[u8], is_big_endian: bool) -> f64 {
     number as i64 as f64
 }
 
-fn size<C: Call>(call: &C) -> Result {
+fn size(call: &Call<'_>) -> Result {
     let format = call.string(1)?;
-    let format = C::bytes(&format);
-    let mut format = Format::new(&format);
+    let mut format = Format::new(format.as_ref());
     let mut total = 0u64;
     while let Some(item) = format.next()? {
         total += format.padding(&item, total);
@@ -362,11 +359,11 @@ fn size<C: Call>(call: &C) -> Result {
 }
 
 /// Sets the global `struct`.
-pub fn open<B: Binding>(lua: &Lua, binding: &B) -> mlua::Result<()> {
+pub fn open(lua: &Lua) -> mlua::Result<()> {
     let library = lua.create_table()?;
-    binding.set_variadic(lua, &library, "pack", |call| pack(call))?;
-    B::set_multi(lua, &library, "unpack", |call| unpack(call))?;
-    B::set(lua, &library, "size", |call| size(call))?;
+    set_variadic(lua, &library, "pack", pack)?;
+    set(lua, &library, "unpack", unpack)?;
+    set(lua, &library, "size", size)?;
     lua.globals().raw_set("struct", library)
 }
 

@@ -3,7 +3,6 @@
 use crate::engine::Engine;
 use crate::engine::base::reply::Protocol::Resp2;
 use crate::engine::testing::{advance, check, engine, exec, run_words};
-use crate::level::Feature;
 use crate::sys::counting::{heap_bytes, take_transient};
 
 const JOBS: usize = 17_000;
@@ -98,8 +97,6 @@ fn only_a_cleanup_runs_twice_and_it_takes_effect_once() {
     assert!(eval_within(&mut engine, 3 << 20, &script).contains("too much memory"));
     report(&mut engine, 1);
     assert_eq!(eval(&mut engine, &script), ":90\r\n");
-    engine.set_level(Feature::Backstop.level());
-    assert!(eval(&mut engine, &script).contains("too much memory"));
 }
 
 #[test]

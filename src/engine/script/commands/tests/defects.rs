@@ -28,21 +28,16 @@
 
 use super::eval;
 use crate::engine::testing;
-use crate::level::Level;
 
-/// Asserts that the reply to each script contains the text, at every level, in the kept state and
-/// in a fresh one.
+/// Asserts that the reply to each script contains the text, in the kept state and in a fresh one.
 #[track_caller]
 fn check_everywhere(cases: &[(&str, &str)]) {
-    for level in Level::all() {
-        let mut engine = testing::engine();
-        engine.set_level(level);
-        for (script, expected) in cases {
-            // Calling `string.dump` forces a retry in a fresh state.
-            for prefix in ["", "string.dump(function() end) "] {
-                let reply = eval(&mut engine, &format!("{prefix}{script}"));
-                assert!(reply.contains(expected), "level {level}: {prefix}{script}: {reply:.300}");
-            }
+    let mut engine = testing::engine();
+    for (script, expected) in cases {
+        // Calling `string.dump` forces a retry in a fresh state.
+        for prefix in ["", "string.dump(function() end) "] {
+            let reply = eval(&mut engine, &format!("{prefix}{script}"));
+            assert!(reply.contains(expected), "{prefix}{script}: {reply:.300}");
         }
     }
 }
@@ -85,7 +80,6 @@ fn stacks_are_bounded() {
         ("local function f() table.sort({1, 2}, f) end f()", "stack overflow"),
         ("return setmetatable({}, {__index = function(t) return t[1] end})[1]", "stack overflow"),
         ("return redis.call('ECHO', unpack({}, 1, 7990))", "must be strings or integers"),
-        // The position is out of range, so the matcher starts where the estimate did not look.
         ("return ('a'):rep(400000):find(('a?'):rep(400000), 1e300)", "pattern too complex"),
         (
             "local f = loadstring('return function(' .. ('p, '):rep(190) .. '...) return 7 end')()
@@ -107,14 +101,11 @@ fn stacks_of_coroutines_grow_only_within_the_memory_limit() {
              return #all"
         )
     };
-    for level in Level::all() {
-        let mut engine = testing::engine();
-        engine.set_level(level);
-        (engine.runtime.limits.memory, engine.runtime.limits.allotted_memory) = (4 << 20, 1 << 20);
-        assert_eq!(eval(&mut engine, &script(3)), ":3\\r\\n", "level {level}");
-        let reply = eval(&mut engine, &script(1000));
-        assert!(reply.starts_with('-') && reply.contains("memory"), "level {level}: {reply}");
-    }
+    let mut engine = testing::engine();
+    (engine.runtime.limits.memory, engine.runtime.limits.allotted_memory) = (4 << 20, 1 << 20);
+    assert_eq!(eval(&mut engine, &script(3)), ":3\\r\\n");
+    let reply = eval(&mut engine, &script(1000));
+    assert!(reply.starts_with('-') && reply.contains("memory"), "{reply}");
 }
 
 #[test]
@@ -209,8 +200,6 @@ fn libraries_do_not_copy_a_string_without_bound() {
     let repeated = "local s, t = ('z'):rep(2^22), {} for i = 1, 7000 do t[i] = s end
         return redis.call('NOSUCH', 1, unpack(t))";
     assert!(eval(&mut engine, repeated).contains("too many instructions"));
-    engine.set_level(Level::THIRD_RELEASE);
-    assert!(eval(&mut engine, repeated).contains("Unknown Redis command"));
 }
 
 #[test]

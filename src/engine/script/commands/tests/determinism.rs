@@ -3,7 +3,6 @@
 use super::{check_script, eval};
 use crate::engine::base::reply::Protocol;
 use crate::engine::testing::{engine, run_words};
-use crate::level::Level;
 
 /// Forces a retry in a fresh state.
 const FRESH: &str = "string.dump(function() end) ";
@@ -17,13 +16,10 @@ fn no_text_contains_an_address() {
         "loadstring('x x', {})",
         "pcall(collectgarbage, {})",
     ];
-    for level in Level::all() {
-        let mut engine = engine();
-        engine.set_level(level);
-        for case in cases {
-            let reply = eval(&mut engine, &format!("return select(2, {case})"));
-            assert!(reply.contains(": 0x00000000"), "{case}: {reply}");
-        }
+    let mut engine = engine();
+    for case in cases {
+        let reply = eval(&mut engine, &format!("return select(2, {case})"));
+        assert!(reply.contains(": 0x00000000"), "{case}: {reply}");
     }
 }
 
@@ -57,15 +53,12 @@ fn the_layout_of_a_table_does_not_depend_on_addresses_or_earlier_scripts() {
         // Enough objects to force id reuse.
         "local t = {[cjson.encode] = 1} for i = 1, 70000 do t[{}] = nil end",
     ];
-    for level in Level::all() {
-        let mut engine = engine();
-        engine.set_level(level);
-        let expected = eval(&mut engine, &format!("{FRESH}{script}"));
-        assert!(expected.starts_with("$40"), "{expected}");
-        for other in earlier {
-            eval(&mut engine, other);
-            assert_eq!(eval(&mut engine, script), expected, "level {level}, after {other}");
-        }
+    let mut engine = engine();
+    let expected = eval(&mut engine, &format!("{FRESH}{script}"));
+    assert!(expected.starts_with("$40"), "{expected}");
+    for other in earlier {
+        eval(&mut engine, other);
+        assert_eq!(eval(&mut engine, script), expected, "after {other}");
     }
 }
 
@@ -103,17 +96,14 @@ fn the_order_of_next_does_not_depend_on_garbage_collection() {
 }
 
 #[test]
-fn next_sorts_small_tables_and_libraries_at_every_level() {
+fn next_sorts_small_tables_and_libraries() {
     let script = "local seen = {}
         for key in next, {'x', 'y', b = 1, a = 1, ['a\\0'] = 1, [true] = 1, [-1] = 1, [1.5] = 1} do
             seen[#seen + 1] = tostring(key)
         end
         return table.concat(seen, ' ') .. ' ' .. next(_G) .. ' ' .. select('#', next({}))";
     let mut engine = engine();
-    for level in Level::all() {
-        engine.set_level(level);
-        check_script(&mut engine, script, "$29\r\n-1 1 1.5 2 true a a\0 b ARGV 1\r\n");
-    }
+    check_script(&mut engine, script, "$29\r\n-1 1 1.5 2 true a a\0 b ARGV 1\r\n");
 }
 
 #[test]
@@ -132,12 +122,9 @@ fn arithmetic_and_conversions_are_those_of_x86_64() {
         ("'\\200' > 'a' and 'a\\0b' < 'a\\0c' and 'a' < 'a\\0'", "true"),
     ];
     let mut engine = engine();
-    for level in Level::all() {
-        engine.set_level(level);
-        for (expression, text) in cases {
-            let script = format!("return tostring({expression})");
-            check_script(&mut engine, &script, &format!("${}\r\n{text}\r\n", text.len()));
-        }
+    for (expression, text) in cases {
+        let script = format!("return tostring({expression})");
+        check_script(&mut engine, &script, &format!("${}\r\n{text}\r\n", text.len()));
     }
 }
 

@@ -1,15 +1,12 @@
-//! Work inside Lua's VM and libraries counts towards the limit of a script from level 4.
+//! Work inside Lua's VM and libraries counts towards the limit of a script.
 
 use super::{check_script, engine, eval};
 use crate::engine::Engine;
-use crate::level::Level;
 
 const STOPPED: &str = "-ERR Script was stopped: it has run for too many instructions";
 
-fn engine_with(level: Level, steps: u64) -> Engine {
+fn engine_with(steps: u64) -> Engine {
     let mut engine = engine();
-    engine.set_level(level);
-    engine.runtime.limits.instructions = steps;
     engine.runtime.limits.long_instructions = steps;
     engine.runtime.limits.allotted_instructions = steps / 4;
     engine.runtime.limits.allotted_memory = steps as usize;
@@ -18,7 +15,7 @@ fn engine_with(level: Level, steps: u64) -> Engine {
 
 /// Each script has few instructions and allocates little, but keeps the processor busy.
 #[test]
-fn hidden_work_is_charged_from_level_4() {
+fn hidden_work_is_charged() {
     let setup = "local function long(s) for i = 1, 16 do s = s .. s end return s end
         local s, spaces, t = long('a'), long(' '), {}";
     let scripts = [
@@ -55,22 +52,18 @@ fn hidden_work_is_charged_from_level_4() {
         "for i = 1, 200 do pcall(cjson.encode_keep_buffer, s) end",
         "for i = 1, 100 do t[i] = {ok = s} end return t",
     ];
-    let mut before = engine_with(Level::THIRD_RELEASE, 250_000);
-    let mut metered = engine_with(Level::FOURTH_RELEASE, 250_000);
+    let mut metered = engine_with(250_000);
     for script in scripts {
         let source = format!("{setup} do {script} end");
-        let reply = eval(&mut before, &source);
-        assert!(!reply.starts_with('-'), "{script}: {reply}");
         let reply = eval(&mut metered, &source);
         assert!(reply.starts_with(STOPPED), "{script}: {reply:.100}");
     }
 }
 
 #[test]
-fn libraries_are_charged_less_from_level_5_and_still_stop() {
+fn libraries_are_charged_little_and_still_stop() {
     let decodes = "for i = 1, 2000 do cjson.decode('[1,2,3,4,5,6,7,8]') end return 1";
-    assert!(eval(&mut engine_with(Level::FOURTH_RELEASE, 250_000), decodes).starts_with(STOPPED));
-    let mut engine = engine_with(Level::HIGHEST, 250_000);
+    let mut engine = engine_with(250_000);
     check_script(&mut engine, decodes, ":1\r\n");
     let scripts = [
         "for i = 1, 60 do t = {t, t} end pcall(cjson.encode, t)",
@@ -93,7 +86,7 @@ fn a_long_script_pays_for_cache_misses() {
             "local t, at = {{}}, 0 for i = 1, 2^19 do t[i] = (i - 1 + {stride}) % 2^19 + 1 end
              at = 1 for i = 1, 10^6 do at = t[at] end return 1"
         );
-        eval(&mut engine_with(Level::FOURTH_RELEASE, 3_000_000), &script)
+        eval(&mut engine_with(3_000_000), &script)
     };
     assert_eq!(walk(1), ":1\\r\\n");
     assert!(walk(100_003).starts_with(STOPPED));
@@ -109,7 +102,7 @@ fn a_script_is_stopped_inside_a_library_function_or_an_error_handler() {
         "('a'):rep(300):find(('a*'):rep(30) .. 'b', 1e300)",
         "table.insert({}, 2^31, 1)",
     ];
-    let mut engine = engine_with(Level::FOURTH_RELEASE, 250_000);
+    let mut engine = engine_with(250_000);
     for script in scripts {
         let reply = eval(&mut engine, &format!("redis.call('INCR', 'n'); {script}"));
         assert!(reply.starts_with(STOPPED), "{script}: {reply}");
@@ -119,7 +112,7 @@ fn a_script_is_stopped_inside_a_library_function_or_an_error_handler() {
 
 #[test]
 fn the_matcher_stops_searches_that_would_take_hours() {
-    let mut engine = engine_with(Level::HIGHEST, 250_000);
+    let mut engine = engine_with(250_000);
     for search in [
         "s:sub(1, 300):find(('a*'):rep(30) .. 'b')",
         "s:match('.-.-.-b')",
@@ -144,34 +137,15 @@ fn next_and_long_keys_do_not_cost_the_size_of_the_table() {
         "local prefix = ('k'):rep(260)
          for i = 1001, 4000 do t[prefix .. i .. '.'] = 1 n = n + 1 end",
     ];
-    let mut engine = engine_with(Level::FOURTH_RELEASE, 300_000);
+    let mut engine = engine_with(300_000);
     for script in scripts {
         check_script(&mut engine, &format!("local t, n = {{}}, 0 {script} return n"), ":3000\r\n");
     }
 }
 
-/// Nodes of different versions must stop a script at the same step. If this fails after a change of
-/// the prelude, of `src/build` or of mlua, that change needs a new level.
 #[test]
-fn the_steps_of_a_script_are_fixed_for_each_level() {
-    let script = "local t, seen = {}, {}
-        for i = 1, 200 do t[i] = ('key:%d'):format(i * 7919 % 1000) seen[t[i]] = i / 3 end
-        table.sort(t)
-        local text = table.concat(t, ','):gsub('%d+', tonumber):upper()
-        cjson.decode(cjson.encode(seen)) cmsgpack.pack(t) pcall(cjson.decode, text)
-        loadstring('return 1')() next(seen)
-        for i = 1, 10000000 do end
-        return 1";
-    for (level, steps) in [(Level::THIRD_RELEASE, 1_036_502), (Level::FOURTH_RELEASE, 1_040_946)] {
-        check_script(&mut engine_with(level, steps), script, ":1\r\n");
-        assert!(eval(&mut engine_with(level, steps - 1), script).starts_with(STOPPED), "{level}");
-    }
-}
-
-#[test]
-fn from_level_6_a_loop_that_ends_early_does_not_pay_for_sorting() {
+fn a_loop_that_ends_early_does_not_pay_for_sorting() {
     let script = "local t = {} for i = 1, 1000 do t['k' .. i] = i end
         for i = 1, 50 do for k in pairs(t) do if k == 'k1000' then break end end end return 1";
-    assert!(eval(&mut engine_with(Level::from_hello(5), 100_000), script).starts_with(STOPPED));
-    check_script(&mut engine_with(Level::HIGHEST, 100_000), script, ":1\r\n");
+    check_script(&mut engine_with(100_000), script, ":1\r\n");
 }

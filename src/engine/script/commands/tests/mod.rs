@@ -29,7 +29,6 @@ fn engine() -> Engine {
 
 fn limit(engine: &mut Engine) {
     engine.runtime.limits = Limits {
-        instructions: 1_200_000,
         long_instructions: 1_200_000,
         memory: 32 << 20,
         allotted_instructions: 300_000,

@@ -1,9 +1,8 @@
-//! What scripts see from level 4, where they follow Redis 8.8, and below it.
+//! Scripts see the behaviour of Redis 8.8.
 
 use super::{engine, eval};
 use crate::engine::Engine;
 use crate::engine::testing::check;
-use crate::level::Level;
 
 /// The value of a Lua expression as text, or its error without the position.
 fn shown(engine: &mut Engine, expression: &str) -> String {
@@ -15,89 +14,70 @@ fn shown(engine: &mut Engine, expression: &str) -> String {
     reply[1..reply.len() - 4].replace('\\', "")
 }
 
-/// Checks each expression's value at level 3 and, after an upgrade, at level 4.
 #[track_caller]
-fn check_levels(cases: &[(&str, &str, &str)]) {
+fn check_values(cases: &[(&str, &str)]) {
     let mut engine = engine();
-    for (expression, before, after) in cases {
-        for (level, expected) in [(Level::THIRD_RELEASE, before), (Level::HIGHEST, after)] {
-            engine.set_level(level);
-            assert_eq!(shown(&mut engine, expression), *expected, "{expression}, level {level}");
-        }
+    for (expression, expected) in cases {
+        assert_eq!(shown(&mut engine, expression), *expected, "{expression}");
     }
 }
-
-const REFUSED: &str = "ERR This Redis command is not allowed from script";
 
 #[test]
 fn numbers_become_the_same_arguments_in_lua_and_the_evaluator() {
     let cases = [
-        ("19.99", "19.989999999999998", "19.99"),
-        ("1e-5", "1.0000000000000001e-05", "0.00001"),
-        ("1e17", "1e+17", "100000000000000000"),
-        ("2^62", "4.6116860184273879e+18", "4611686018427387904"),
-        ("2^63", "9.2233720368547758e+18", "9223372036854776000"),
-        ("-1.5e300", "-1.5000000000000001e+300", "-1.5e+300"),
-        ("tonumber('-0.0')", "-0", "0"),
-        ("-1 / 0", "-inf", "-inf"),
-        ("0 / 0", "nan", "-nan"),
+        ("19.99", "19.99"),
+        ("1e-5", "0.00001"),
+        ("1e17", "100000000000000000"),
+        ("2^62", "4611686018427387904"),
+        ("2^63", "9223372036854776000"),
+        ("-1.5e300", "-1.5e+300"),
+        ("tonumber('-0.0')", "0"),
+        ("-1 / 0", "-inf"),
+        ("0 / 0", "-nan"),
     ];
     let mut engine = engine();
-    for (number, before, after) in cases {
-        for (level, text) in [(Level::THIRD_RELEASE, before), (Level::HIGHEST, after)] {
-            engine.set_level(level);
-            // The evaluator, the kept state and a fresh state.
-            for start in ["", "local _ = string ", "string.dump(function() end) "] {
-                let script = format!("{start}return redis.call('ECHO', {number})");
-                super::check_script(
-                    &mut engine,
-                    &script,
-                    &format!("${}\r\n{text}\r\n", text.len()),
-                );
-            }
+    for (number, text) in cases {
+        // The evaluator, the kept state and a fresh state.
+        for start in ["", "local _ = string ", "string.dump(function() end) "] {
+            let script = format!("{start}return redis.call('ECHO', {number})");
+            super::check_script(&mut engine, &script, &format!("${}\r\n{text}\r\n", text.len()));
         }
     }
 }
 
 #[test]
-fn scripts_see_a_standalone_server_of_the_levels_version() {
+fn scripts_see_a_standalone_server() {
     let no_aof = "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.";
-    check_levels(&[
-        ("redis.REDIS_VERSION .. ' ' .. redis.REDIS_VERSION_NUM", "7.2.4 459268", "8.8.0 526336"),
-        ("redis.call('INFO'):match('redis_version:(%S+)')", "7.2.4", "8.8.0"),
-        ("redis.call('LOLWUT'):match('ver. (%S+)')", "7.2.4", "8.8.0"),
-        ("server.VALKEY_VERSION", "nil", "9.1.0"),
-        ("redis.VALKEY_VERSION", "nil", "nil"),
-        ("server.call('ECHO', 'x')", "x", "x"),
-        ("redis.call('WAIT', 2, 0)", REFUSED, "0"),
-        ("redis.call('WAIT', 0, -1)", REFUSED, "ERR timeout is negative"),
-        ("table.concat(redis.call('WAITAOF', 0, 1, 0))", REFUSED, "00"),
-        ("redis.call('WAITAOF', 1, 0, 0)", REFUSED, no_aof),
-        ("#redis.call('COMMAND', 'INFO', 'WAIT')[1][3]", "1", "0"),
-        (
-            "redis.call('CLUSTER', 'INFO')",
-            REFUSED,
-            "ERR This instance has cluster support disabled",
-        ),
+    check_values(&[
+        ("redis.REDIS_VERSION .. ' ' .. redis.REDIS_VERSION_NUM", "8.8.0 526336"),
+        ("redis.call('INFO'):match('redis_version:(%S+)')", "8.8.0"),
+        ("redis.call('LOLWUT'):match('ver. (%S+)')", "8.8.0"),
+        ("server.VALKEY_VERSION", "9.1.0"),
+        ("redis.VALKEY_VERSION", "nil"),
+        ("server.call('ECHO', 'x')", "x"),
+        ("redis.call('WAIT', 2, 0)", "0"),
+        ("redis.call('WAIT', 0, -1)", "ERR timeout is negative"),
+        ("table.concat(redis.call('WAITAOF', 0, 1, 0))", "00"),
+        ("redis.call('WAITAOF', 1, 0, 0)", no_aof),
+        ("#redis.call('COMMAND', 'INFO', 'WAIT')[1][3]", "0"),
+        ("redis.call('CLUSTER', 'INFO')", "ERR This instance has cluster support disabled"),
     ]);
 }
 
 #[test]
 fn the_standard_library_follows_redis() {
-    let unordered = "Script attempted to walk over a table with several tables or functions as \
-                     keys: they have no order that all nodes agree on";
     let count = "(function() local n = 0
         for _, v in pairs({[{}] = 1, [{}] = 2, [type] = 4, a = 8}) do n = n + v end
         return n end)()";
-    check_levels(&[
-        (count, unordered, "15"),
+    check_values(&[
+        (count, "15"),
         // Whether a key was ever in the table would depend on when garbage was collected.
-        ("next({a = 1, c = 1}, 'b')", "c", "c"),
-        ("(function(t) t.a = nil return next(t, 'a') end)({a = 1, c = 1})", "c", "c"),
-        ("getmetatable('').__index == string", "false", "true"),
-        ("pcall(function() getmetatable('').__index = 1 end)", "false", "false"),
-        ("math.random(2^32 + 5, 2^32 + 5)", "4294967301", "4294967301"),
-        ("redis.log(4, 'x')", "ERR Invalid debug level.", "ERR Invalid log level."),
+        ("next({a = 1, c = 1}, 'b')", "c"),
+        ("(function(t) t.a = nil return next(t, 'a') end)({a = 1, c = 1})", "c"),
+        ("getmetatable('').__index == string", "true"),
+        ("pcall(function() getmetatable('').__index = 1 end)", "false"),
+        ("math.random(2^32 + 5, 2^32 + 5)", "4294967301"),
+        ("redis.log(4, 'x')", "ERR Invalid log level."),
     ]);
 }
 
@@ -118,10 +98,10 @@ fn objects_as_keys_have_the_same_order_in_every_state() {
 #[test]
 fn decoded_arrays_can_stay_arrays() {
     let marked = "setmetatable({1, a = 2}, {__is_cjson_array = true})";
-    check_levels(&[
-        ("type(cjson.new().decode_array_with_array_mt)", "nil", "function"),
-        (&format!("cjson.encode({marked})"), r#"{"1":1,"a":2}"#, "[1]"),
-        ("cjson.encode({1, [2^31] = 2})", "[1]", r#"{"1":1,"2147483648":2}"#),
+    check_values(&[
+        ("type(cjson.new().decode_array_with_array_mt)", "function"),
+        (&format!("cjson.encode({marked})"), "[1]"),
+        ("cjson.encode({1, [2^31] = 2})", r#"{"1":1,"2147483648":2}"#),
     ]);
     let mut engine = engine();
     let on = "cjson.decode_array_with_array_mt(true) and";
@@ -144,7 +124,7 @@ fn decoded_arrays_can_stay_arrays() {
 fn the_clock_advances_with_the_work_of_a_script() {
     let elapsed =
         "(function(start) for i = 1, 1e5 do end return os.clock() > start end)(os.clock())";
-    check_levels(&[(elapsed, "false", "true")]);
+    check_values(&[(elapsed, "true")]);
     let script = "for i = 1, 50 do redis.call('INCR', 'n') end
         local start, rounds = os.clock(), 0
         while os.clock() - start < 0.01 do rounds = rounds + 1 end

@@ -6,10 +6,7 @@ use support::differential::grammar;
 use crate::engine::Engine;
 use crate::engine::base::reply::Protocol::Resp2;
 use crate::engine::state::pubsub::{Change, Published, Subscriber, Topic};
-use crate::engine::testing::{
-    advance, check, check_all, engine, run_line, run_words, walked, words,
-};
-use crate::level::Level;
+use crate::engine::testing::{advance, check, engine, run_line, run_words, walked, words};
 
 /// Runs its arguments as commands, each prefixed with its argument count. If given a key, it then
 /// exceeds a limit.
@@ -159,30 +156,10 @@ fn a_snapshot_gets_the_keys_that_a_script_flushes() {
 }
 
 #[test]
-fn writes_stay_after_an_error_and_below_the_level() {
+fn writes_stay_after_an_error() {
     let mut engine = engine();
     assert_eq!(run_line(&mut engine, Resp2, "EVAL \"redis.call('INCR', 'n') error()\" 0")[0], b'-');
-    engine.set_level(Level::SECOND_RELEASE);
-    run(&mut engine, &[words("INCR n")], true);
-    check(&mut engine, "GET n", "$1\r\n2\r\n");
-}
-
-/// All releases must account memory identically, since the total decides which writes are rejected.
-#[test]
-fn undo_logs_are_not_accounted() {
-    let mut engine = engine();
-    engine.set_level(crate::level::Level::THIRD_RELEASE);
-    check_all(
-        &mut engine,
-        &[
-            ("ZADD z 1 m", ":1\r\n"),
-            ("MEMORY USAGE z", ":210\r\n"),
-            ("XADD x 1-1 f v", "$3\r\n1-1\r\n"),
-            ("XGROUP CREATE x g 0", "+OK\r\n"),
-            ("XGROUP CREATECONSUMER x g c", ":1\r\n"),
-            ("MEMORY USAGE x", ":315\r\n"),
-        ],
-    );
+    check(&mut engine, "GET n", "$1\r\n1\r\n");
 }
 
 /// Another node may get another reply, and finish the script.

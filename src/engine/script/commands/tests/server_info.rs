@@ -2,7 +2,6 @@
 
 use super::eval;
 use crate::engine::testing::{check, check_all, engine};
-use crate::level::Level;
 
 #[test]
 fn scripts_see_only_what_is_the_same_on_all_nodes() {
@@ -38,14 +37,6 @@ fn scripts_see_only_what_is_the_same_on_all_nodes() {
         assert!(reported.contains(part), "{part}: {reported}");
     }
     assert!(reported.ends_with("db0:keys=1,expires=0,avg_ttl=0\\r\\n\\r\\n"), "{reported}");
-}
-
-#[test]
-fn level_1_rejects_server_information() {
-    let mut engine = engine();
-    engine.set_level(Level::FIRST);
-    let reported = eval(&mut engine, "return redis.pcall('INFO').err");
-    assert!(reported.contains("not allowed from script"), "{reported}");
 }
 
 /// A node that joined from a snapshot has the same keys in a different table layout.

@@ -4,7 +4,6 @@
 use crate::engine::Engine;
 use crate::engine::base::reply::Protocol;
 use crate::engine::testing::{check, engine, run_line, run_words};
-use crate::level::Level;
 
 /// An engine in which each script that calls anything ends up in a fresh state.
 fn without_allotment() -> Engine {
@@ -150,25 +149,20 @@ fn functions_of_libraries_are_as_good() {
 /// already run.
 #[test]
 fn a_command_whose_reply_exceeds_the_allotment_runs_once() {
-    // At level 1 the command runs twice, as in the first release.
-    for (level, left) in [(Level::FIRST, ":1\r\n"), (Level::HIGHEST, ":2\r\n")] {
-        let mut engine = engine();
-        engine.set_level(level);
-        engine.runtime.limits.allotted_instructions = 5000;
-        let long = "x".repeat(160_000);
-        run_line(&mut engine, Protocol::Resp2, &format!("RPUSH l {long} {long} {long}"));
-        check(&mut engine, "EVAL \"return #redis.call('LPOP', 'l')\" 0", ":160000\r\n");
-        check(&mut engine, "LLEN l", left);
-    }
+    let mut engine = engine();
+    engine.runtime.limits.allotted_instructions = 5000;
+    let long = "x".repeat(160_000);
+    run_line(&mut engine, Protocol::Resp2, &format!("RPUSH l {long} {long} {long}"));
+    check(&mut engine, "EVAL \"return #redis.call('LPOP', 'l')\" 0", ":160000\r\n");
+    check(&mut engine, "LLEN l", ":2\r\n");
 }
 
 /// A fresh state charges for memory, and the kept one does not.
 #[test]
 fn a_script_that_fits_the_kept_state_fits_a_low_limit() {
     let script = "local s = ('x'):rep(1294) for i = 1, 12 do s = s .. s end
-        for i = 1, 150000 do end return #s";
+        for i = 1, 50000 do end return #s";
     for mut engine in [engine(), without_allotment()] {
-        engine.set_level(Level::SECOND_RELEASE);
         check(&mut engine, "RAFT.SETTING SET script-max-instructions 1000000", "+OK\r\n");
         let reply = run_words(&mut engine, Protocol::Resp2, &[b"EVAL", script.as_bytes(), b"0"]);
         assert!(reply.starts_with(b"-ERR Script was stopped: it has run for too many"));
@@ -208,22 +202,13 @@ fn a_result_is_charged_once() {
     assert!(reply.starts_with(b"*100\r\n"), "{}", reply[..80].escape_ascii());
 }
 
-/// A cluster with first-release nodes rejects the setting, as those nodes do.
 #[test]
-fn the_limit_is_a_setting_of_upgraded_clusters() {
+fn the_limit_is_a_setting_that_counts_ten_instructions_as_one_step() {
     let mut engine = engine();
-    let set = "RAFT.SETTING SET script-max-instructions 1000000";
-    engine.set_level(Level::FIRST);
-    let refused = run_line(&mut engine, Protocol::Resp2, set);
-    assert!(refused.starts_with(b"-ERR 'script-max-instructions' works once"));
-    let script = "EVAL \"for i = 1, 1500000 do end return 1\" 0";
-    check(&mut engine, script, ":1\r\n");
-    engine.set_level(Level::SECOND_RELEASE);
-    check(&mut engine, script, ":1\r\n");
-    check(&mut engine, set, "+OK\r\n");
-    let ended = run_line(&mut engine, Protocol::Resp2, script);
+    let script = |rounds: u32| format!("EVAL \"for i = 1, {rounds} do end return 1\" 0");
+    check(&mut engine, &script(11_000_000), ":1\r\n");
+    check(&mut engine, "RAFT.SETTING SET script-max-instructions 1000000", "+OK\r\n");
+    check(&mut engine, &script(9_000_000), ":1\r\n");
+    let ended = run_line(&mut engine, Protocol::Resp2, &script(11_000_000));
     assert!(ended.starts_with(b"-ERR Script was stopped: it has run for too many"));
-    // From here on, ten instructions count as one step.
-    engine.set_level(Level::THIRD_RELEASE);
-    check(&mut engine, script, ":1\r\n");
 }

@@ -2,10 +2,11 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::super::call::{Call, Error, Result, Value, ValueOf, fail};
-use super::super::meter::Meter;
-use super::Settings;
+use super::super::call::{Call, Error, Result, Table, Text, Value, fail};
+use super::super::meter::{Meter, SETUP_WORK};
+use super::{Settings, array_metatable};
 use crate::limits::SCRIPT_NESTING_MAX;
+use crate::sys::lua::frame::{Builder, Draft};
 
 /// Rounding a number with more digits than this may need arbitrary precision.
 const SHORT_NUMBER_DIGITS: usize = 19;
@@ -47,34 +48,33 @@ impl Token<'_> {
 }
 
 /// A table that is being filled.
-struct Level<C: Call> {
-    table: C::Draft,
+struct Level<'a> {
+    table: Draft<'a>,
     /// The key of the next value: a number in an array, and a string in an object.
-    key: ValueOf<C>,
+    key: Value<'a>,
 }
 
-struct Decoder<'a, C: Call> {
-    call: &'a C,
+struct Decoder<'a> {
+    call: &'a Call<'a>,
     text: &'a [u8],
     position: usize,
     /// The position of the last token, or of the error within it.
     token_position: usize,
     takes_invalid_numbers: bool,
     depth_max: usize,
-    array_metatable: Option<C::Table>,
-    builder: C::Builder,
+    array_metatable: Option<Table<'a>>,
+    builder: Builder<'a>,
     unescaped: Vec<u8>,
-    meter: Meter<'a, C>,
+    meter: Meter<'a>,
 }
 
-pub fn decode<C: Call>(call: &C, settings: &Settings, text: &C::String) -> Result {
-    let text = &*C::bytes(text);
+pub fn decode(call: &Call<'_>, settings: &Settings, text: &[u8]) -> Result {
     if let [0, _, ..] | [_, 0, ..] = text {
         return Err(fail("JSON parser does not support UTF-16 or UTF-32"));
     }
     call.spend(text.len() / 2)?;
     let array_metatable = match settings.decode_array_with_array_mt.load(Relaxed) {
-        true => call.array_metatable()?,
+        true => array_metatable(call)?,
         false => None,
     };
     let mut decoder = Decoder {
@@ -90,12 +90,12 @@ pub fn decode<C: Call>(call: &C, settings: &Settings, text: &C::String) -> Resul
         meter: Meter::new(call),
     };
     let value = decoder.document()?;
-    decoder.meter.finish()?;
+    call.spend(SETUP_WORK)?;
     call.push(value)
 }
 
-impl<'a, C: Call> Decoder<'a, C> {
-    fn document(&mut self) -> Result<ValueOf<C>> {
+impl<'a> Decoder<'a> {
+    fn document(&mut self) -> Result<Value<'a>> {
         let mut levels = Vec::new();
         loop {
             let Some(mut value) = self.value(&mut levels)? else { continue };
@@ -106,20 +106,20 @@ impl<'a, C: Call> Decoder<'a, C> {
                 };
                 let is_last = self.add(level, value)?;
                 let Some(closed) = levels.pop_if(|_| is_last) else { break };
-                value = Value::Table(C::finish(&mut self.builder, closed.table)?);
+                value = Value::Table(self.builder.finish(closed.table)?);
             }
         }
     }
 
     /// Parses a value. Returns `None` if it opens a non-empty array or object.
     #[inline(always)]
-    fn value(&mut self, levels: &mut Vec<Level<C>>) -> Result<Option<ValueOf<C>>> {
+    fn value(&mut self, levels: &mut Vec<Level<'a>>) -> Result<Option<Value<'a>>> {
         let value = match self.token() {
             Token::Null => Value::Null,
             Token::Boolean(is_true) => Value::Boolean(is_true),
             Token::Number(number) => {
                 if self.position - self.token_position > SHORT_NUMBER_DIGITS + 1 {
-                    self.call.charge(0, LONG_NUMBER_WORK)?;
+                    self.call.spend(LONG_NUMBER_WORK)?;
                 }
                 Value::Number(number)
             }
@@ -139,9 +139,9 @@ impl<'a, C: Call> Decoder<'a, C> {
     /// Opens an array or object, and returns it if it is empty.
     fn descend(
         &mut self,
-        levels: &mut Vec<Level<C>>,
+        levels: &mut Vec<Level<'a>>,
         is_array: bool,
-    ) -> Result<Option<ValueOf<C>>> {
+    ) -> Result<Option<Value<'a>>> {
         let depth = levels.len() + 1;
         if depth > self.depth_max {
             let position = self.position;
@@ -150,10 +150,10 @@ impl<'a, C: Call> Decoder<'a, C> {
             )));
         }
         self.meter.value(0)?;
-        let metatable = self.array_metatable.as_ref().filter(|_| is_array);
-        let table = C::begin(&mut self.builder, metatable)?;
+        let metatable = self.array_metatable.filter(|_| is_array);
+        let table = self.builder.begin(metatable);
         if self.accept(if is_array { b']' } else { b'}' }) {
-            return Ok(Some(Value::Table(C::finish(&mut self.builder, table)?)));
+            return Ok(Some(Value::Table(self.builder.finish(table)?)));
         }
         let key = if is_array { Value::Number(1.0) } else { Value::String(self.key()?) };
         levels.push(Level { table, key });
@@ -161,7 +161,7 @@ impl<'a, C: Call> Decoder<'a, C> {
     }
 
     /// Parses a key and the colon after it.
-    fn key(&mut self) -> Result<C::String> {
+    fn key(&mut self) -> Result<Text<'a>> {
         let key = match self.token() {
             Token::String(key) => key,
             token => return Err(self.unexpected("object key string", &token)),
@@ -173,10 +173,9 @@ impl<'a, C: Call> Decoder<'a, C> {
 
     /// Adds a value to an array or object, and returns whether that ends here.
     #[inline(always)]
-    fn add(&mut self, level: &mut Level<C>, value: ValueOf<C>) -> Result<bool> {
+    fn add(&mut self, level: &mut Level<'a>, value: Value<'a>) -> Result<bool> {
         let index = if let Value::Number(index) = level.key { Some(index) } else { None };
-        let key = std::mem::replace(&mut level.key, Value::Nil);
-        C::set(&mut self.builder, &mut level.table, key, value)?;
+        self.builder.set(&mut level.table, level.key, value)?;
         let is_last = !self.accept(b',');
         match (index, is_last) {
             (Some(index), false) => level.key = Value::Number(index + 1.0),

@@ -3,39 +3,46 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::vec;
 
-use super::super::call::{Call, Error, Result, Value, ValueOf, fail};
+use super::super::call::{Call, Error, Result, Table, Value, fail};
 use super::super::convert;
 use super::super::keys::{Key, Ranked, keys};
 use super::super::meter::{self, Meter};
-use super::{REFUSED, Settings, WRITTEN_AS_NULL};
+use super::{REFUSED, Settings, WRITTEN_AS_NULL, array_metatable};
 use crate::limits::SCRIPT_NESTING_MAX;
 
+/// The work of checking that one key is an array index, and of escaping one byte.
+const INDEX_WORK: usize = 2;
+const ESCAPE_WORK: usize = 3;
+
+/// A metatable with this field marks an array.
+const ARRAY_MARK: &str = "__is_cjson_array";
+
 /// A table that is being written.
-enum Level<C: Call> {
+enum Level<'a> {
     Array {
-        table: C::Table,
+        table: Table<'a>,
         next: i64,
         length: i64,
     },
     Object {
-        table: C::Table,
-        keys: vec::IntoIter<Ranked<C::Name>>,
+        table: Table<'a>,
+        keys: vec::IntoIter<Ranked<'a>>,
         key_bytes: usize,
         is_first: bool,
         other: Option<&'static str>,
     },
 }
 
-struct Encoder<'a, C> {
-    call: &'a C,
+struct Encoder<'a> {
+    call: &'a Call<'a>,
     settings: &'a Settings,
     out: Vec<u8>,
     /// The total size of the keys of all open objects.
     held: usize,
-    meter: Meter<'a, C>,
+    meter: Meter<'a>,
 }
 
-pub fn encode<C: Call>(call: &C, settings: &Settings, value: ValueOf<C>) -> Result {
+pub fn encode<'a>(call: &Call<'a>, settings: &Settings, value: Value<'a>) -> Result {
     let (out, mut levels) = (Vec::with_capacity(1024), Vec::new());
     let mut encoder = Encoder { call, settings, out, held: 0, meter: Meter::new(call) };
     encoder.value(value, &mut levels)?;
@@ -45,8 +52,8 @@ pub fn encode<C: Call>(call: &C, settings: &Settings, value: ValueOf<C>) -> Resu
             None => drop(levels.pop()),
         }
     }
-    encoder.meter.finish()?;
-    call.push(Value::String(call.create_string(&encoder.out)?))
+    call.spend(meter::SETUP_WORK)?;
+    call.push_bytes(&encoder.out)
 }
 
 fn refuse(type_name: &str, why: &str) -> Error {
@@ -57,17 +64,17 @@ fn refuse_key(type_name: &str) -> Error {
     refuse(type_name, "table key must be a number or string")
 }
 
-impl<C: Call> Encoder<'_, C> {
+impl<'a> Encoder<'a> {
     /// Writes a scalar, or the opening of an array or object.
     #[inline(always)]
-    fn value(&mut self, value: ValueOf<C>, levels: &mut Vec<Level<C>>) -> Result {
+    fn value(&mut self, value: Value<'a>, levels: &mut Vec<Level<'a>>) -> Result {
         let before = self.out.len();
         match value {
             Value::Nil | Value::Null => self.out.extend_from_slice(b"null"),
             Value::Boolean(true) => self.out.extend_from_slice(b"true"),
             Value::Boolean(false) => self.out.extend_from_slice(b"false"),
             Value::Number(number) => self.number(number)?,
-            Value::String(text) => self.string(&C::bytes(&text))?,
+            Value::String(text) => self.string(text.as_ref())?,
             Value::Table(table) => levels.push(self.table(table, levels.len() + 1)?),
             other => return Err(refuse(other.type_name(), "type not supported")),
         }
@@ -94,7 +101,7 @@ impl<C: Call> Encoder<'_, C> {
             }
             return Ok(());
         }
-        self.call.charge(0, convert::write_general(&mut self.out, number, precision))
+        self.call.spend(convert::write_general(&mut self.out, number, precision))
     }
 
     fn string(&mut self, text: &[u8]) -> Result {
@@ -104,7 +111,7 @@ impl<C: Call> Encoder<'_, C> {
         while let Some(place) = rest.iter().position(|&byte| IS_ESCAPED[usize::from(byte)]) {
             self.out.extend_from_slice(&rest[..place]);
             self.escape(rest[place]);
-            self.call.spend(C::WEIGHTS.escape)?;
+            self.call.spend(ESCAPE_WORK)?;
             self.check_length(0)?;
             rest = &rest[place + 1..];
         }
@@ -130,21 +137,20 @@ impl<C: Call> Encoder<'_, C> {
         self.out.extend_from_slice(&[b'\\', short]);
     }
 
-    fn table(&mut self, table: C::Table, depth: usize) -> Result<Level<C>> {
+    fn table(&mut self, table: Table<'a>, depth: usize) -> Result<Level<'a>> {
         let max = self.settings.encode_max_depth.load(Relaxed) as usize;
         if depth > max.min(SCRIPT_NESTING_MAX) {
             return Err(fail(format!("Cannot serialise, excessive nesting ({depth})")));
         }
-        self.call.charge(0, meter::SETUP_WORK)?;
-        let marked = if self.settings.is_redis8 { self.call.marked_length(&table)? } else { None };
-        let length =
-            marked.map_or_else(|| self.array_length(&table), |length| Ok(length as i64))?;
+        self.call.spend(meter::SETUP_WORK)?;
+        let marked = self.marked_length(table)?;
+        let length = marked.map_or_else(|| self.array_length(table), |length| Ok(length as i64))?;
         if marked.is_some() || length > 0 {
             self.out.push(b'[');
             return Ok(Level::Array { table, next: 1, length });
         }
         self.out.push(b'{');
-        let found = keys(self.call, &table)?;
+        let found = keys(self.call, table)?;
         self.held += found.bytes;
         if self.meter.holds_too_much(self.held) {
             return Err(fail(meter::TOO_LONG));
@@ -153,27 +159,30 @@ impl<C: Call> Encoder<'_, C> {
         Ok(Level::Object { table, keys, key_bytes, is_first: true, other: found.other_type })
     }
 
+    /// The length of a table that its metatable marks as an array.
+    #[inline]
+    fn marked_length(&self, table: Table<'a>) -> Result<Option<usize>> {
+        let Some(metatable) = table.metatable() else { return Ok(None) };
+        let is_marked = array_metatable(self.call)? == Some(metatable)
+            || !matches!(
+                self.call.field(metatable, ARRAY_MARK)?,
+                Value::Nil | Value::Boolean(false)
+            );
+        Ok(is_marked.then(|| table.length()))
+    }
+
     /// The highest index if the table is to be written as an array, and 0 or less otherwise.
-    fn array_length(&self, table: &C::Table) -> Result<i64> {
-        let (mut length, mut items, mut is_array) = (0i64, 0i64, true);
-        C::for_each(table, |key, _| {
+    fn array_length(&self, table: Table<'a>) -> Result<i64> {
+        let (mut length, mut items) = (0i64, 0i64);
+        for (key, _) in table.pairs() {
             match key {
                 Value::Number(index) if index >= 1.0 && f64::from(index as i32) == index => {
                     length = length.max(index as i64);
                 }
-                // Below level 4 a higher index overflows, like the `int` of Redis 7.0.
-                Value::Number(index)
-                    if !self.settings.is_redis8 && index >= 1.0 && index.trunc() == index => {}
-                _ => {
-                    is_array = false;
-                    return Ok(false);
-                }
+                _ => return Ok(-1),
             }
             items += 1;
-            self.call.spend(C::WEIGHTS.index).map(|()| true)
-        })?;
-        if !is_array {
-            return Ok(-1);
+            self.call.spend(INDEX_WORK)?;
         }
         let ratio = i64::from(self.settings.encode_sparse_ratio.load(Relaxed));
         let safe = i64::from(self.settings.encode_sparse_safe.load(Relaxed));
@@ -188,7 +197,7 @@ impl<C: Call> Encoder<'_, C> {
 
     /// Writes what precedes the next value of a table and returns that value, or writes the end.
     #[inline(always)]
-    fn advance(&mut self, level: &mut Level<C>) -> Result<Option<ValueOf<C>>> {
+    fn advance(&mut self, level: &mut Level<'a>) -> Result<Option<Value<'a>>> {
         match level {
             Level::Array { next, length, .. } if *next > *length => {
                 self.out.push(b']');
@@ -198,7 +207,7 @@ impl<C: Call> Encoder<'_, C> {
                 if *next > 1 {
                     self.out.push(b',');
                 }
-                let value = C::get(table, &Key::Number(*next as f64))?;
+                let value = table.get(Value::Number(*next as f64));
                 *next += 1;
                 Ok(Some(value))
             }
@@ -211,18 +220,18 @@ impl<C: Call> Encoder<'_, C> {
                 if !std::mem::take(is_first) {
                     self.out.push(b',');
                 }
-                self.key(&key)?;
-                C::get(table, &key).map(Some)
+                self.key(key)?;
+                Ok(Some(table.get(key.into())))
             }
         }
     }
 
     #[inline]
-    fn key(&mut self, key: &Key<C::Name>) -> Result {
+    fn key(&mut self, key: Key<'a>) -> Result {
         match key {
             Key::Number(number) => {
                 self.out.push(b'"');
-                self.number(*number)?;
+                self.number(number)?;
                 self.out.push(b'"');
             }
             Key::Boolean(_) => return Err(refuse_key("boolean")),

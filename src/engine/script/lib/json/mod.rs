@@ -6,11 +6,15 @@ mod encode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU8, Ordering::Relaxed};
 
-use mlua::{Lua, Table};
+use mlua::Lua;
 
-use super::call::{Binding, Call, Result, Value, ValueOf, bad_argument};
-use super::handles::Arguments;
-use crate::level::{Feature, Level};
+use super::call::{Call, Result, Table, Value, bad_argument, set};
+
+/// The registry key of [`array_metatable`].
+pub const ARRAY_METATABLE: &str = "cjson.array_mt";
+
+/// `cjson.new` ignores its arguments, but mlua's references to them are part of level 8's memory.
+type Arguments = (mlua::Value, mlua::Value, mlua::Value, mlua::Value);
 
 /// How to handle numbers that JSON cannot represent.
 const REFUSED: u8 = 0;
@@ -20,8 +24,6 @@ const WRITTEN_AS_NULL: u8 = 2;
 /// The settings of one instance. They are shared by its functions, which must be `Send`.
 #[derive(Debug)]
 pub struct Settings {
-    /// Whether the cluster has [`Feature::Redis8`].
-    is_redis8: bool,
     encode_sparse_convert: AtomicBool,
     encode_sparse_ratio: AtomicI32,
     encode_sparse_safe: AtomicI32,
@@ -35,9 +37,8 @@ pub struct Settings {
 }
 
 impl Settings {
-    fn new(is_redis8: bool) -> Self {
+    fn new() -> Self {
         Self {
-            is_redis8,
             encode_sparse_convert: AtomicBool::new(false),
             encode_sparse_ratio: AtomicI32::new(2),
             encode_sparse_safe: AtomicI32::new(10),
@@ -53,7 +54,7 @@ impl Settings {
 
     /// Restores the default settings.
     pub fn reset(&self) {
-        let new = Self::new(self.is_redis8);
+        let new = Self::new();
         self.encode_sparse_convert.store(new.encode_sparse_convert.into_inner(), Relaxed);
         self.encode_sparse_ratio.store(new.encode_sparse_ratio.into_inner(), Relaxed);
         self.encode_sparse_safe.store(new.encode_sparse_safe.into_inner(), Relaxed);
@@ -67,8 +68,16 @@ impl Settings {
     }
 }
 
+/// The read-only metatable that marks decoded arrays, so that an empty one is encoded as `[]`.
+fn array_metatable<'a>(call: &Call<'a>) -> Result<Option<Table<'a>>> {
+    match call.field(call.registry(), ARRAY_METATABLE)? {
+        Value::Table(table) => Ok(Some(table)),
+        _ => Ok(None),
+    }
+}
+
 /// Fails if there are more than `count` arguments.
-fn at_most(call: &impl Call, count: usize) -> Result {
+fn at_most(call: &Call<'_>, count: usize) -> Result {
     if call.count() > count {
         return Err(bad_argument(count + 1, "found too many arguments"));
     }
@@ -77,12 +86,12 @@ fn at_most(call: &impl Call, count: usize) -> Result {
 
 /// Sets an integer setting unless the argument is nil, and pushes its value.
 fn integer(
-    call: &impl Call,
+    call: &Call<'_>,
     number: usize,
     setting: &AtomicI32,
     range: std::ops::RangeInclusive<i32>,
 ) -> Result {
-    if !call.value(number)?.is_nil() {
+    if !call.value(number).is_nil() {
         let given = call.integer(number)? as i32;
         if !range.contains(&given) {
             let (least, most) = (range.start(), range.end());
@@ -97,13 +106,13 @@ fn integer(
 
 /// The index of the first argument in `names`. A boolean selects one of the first two. Returns
 /// `None` for nil, which leaves the setting unchanged.
-fn choice<C: Call>(call: &C, names: &[&str]) -> Result<Option<u8>> {
-    match call.value(1)? {
+fn choice(call: &Call<'_>, names: &[&str]) -> Result<Option<u8>> {
+    match call.value(1) {
         Value::Nil => Ok(None),
         Value::Boolean(is_on) => Ok(Some(u8::from(is_on))),
         _ => {
             let given = call.string(1)?;
-            let given = C::bytes(&given);
+            let given = given.as_ref();
             // Names are C strings.
             let given = given.split(|&byte| byte == 0).next().unwrap_or_default();
             if let Some(place) = names.iter().position(|name| name.as_bytes() == given) {
@@ -115,26 +124,26 @@ fn choice<C: Call>(call: &C, names: &[&str]) -> Result<Option<u8>> {
     }
 }
 
-fn switch(call: &impl Call, setting: &AtomicBool) -> Result {
+fn switch(call: &Call<'_>, setting: &AtomicBool) -> Result {
     if let Some(choice) = choice(call, &["off", "on"])? {
         setting.store(choice == 1, Relaxed);
     }
     call.push(Value::Boolean(setting.load(Relaxed)))
 }
 
-fn encode_invalid_numbers(call: &impl Call, settings: &Settings) -> Result {
+fn encode_invalid_numbers(call: &Call<'_>, settings: &Settings) -> Result {
     at_most(call, 1)?;
     let setting = &settings.encode_invalid_numbers;
     if let Some(choice) = choice(call, &["off", "on", "null"])? {
         setting.store(choice, Relaxed);
     }
     match setting.load(Relaxed) {
-        WRITTEN_AS_NULL => call.push(Value::String(call.create_string(b"null")?)),
+        WRITTEN_AS_NULL => call.push_bytes(b"null"),
         other => call.push(Value::Boolean(other == WRITTEN)),
     }
 }
 
-fn encode_sparse_array(call: &impl Call, settings: &Settings) -> Result {
+fn encode_sparse_array(call: &Call<'_>, settings: &Settings) -> Result {
     at_most(call, 3)?;
     switch(call, &settings.encode_sparse_convert)?;
     integer(call, 2, &settings.encode_sparse_ratio, 0..=i32::MAX)?;
@@ -142,35 +151,30 @@ fn encode_sparse_array(call: &impl Call, settings: &Settings) -> Result {
 }
 
 /// The only argument.
-fn single<C: Call>(call: &C) -> Result<ValueOf<C>> {
+fn single<'a>(call: &Call<'a>) -> Result<Value<'a>> {
     if call.count() > 1 {
         return Err(bad_argument(1, "expected 1 argument"));
     }
-    call.value(1)
+    Ok(call.value(1))
 }
 
 /// The table of an instance.
-fn instance<B: Binding>(lua: &Lua, settings: &Arc<Settings>) -> mlua::Result<Table> {
+fn instance(lua: &Lua, settings: &Arc<Settings>) -> mlua::Result<mlua::Table> {
     let library = lua.create_table()?;
     let own = Arc::clone(settings);
-    B::set(lua, &library, "encode", move |call| encode::encode(call, &own, single(call)?))?;
+    set(lua, &library, "encode", move |call| encode::encode(call, &own, single(call)?))?;
     let own = Arc::clone(settings);
-    B::set(lua, &library, "decode", move |call| {
+    set(lua, &library, "decode", move |call| {
         single(call)?;
-        decode::decode(call, &own, &call.string(1)?)
+        decode::decode(call, &own, call.string(1)?.as_ref())
     })?;
-    open_settings::<B>(lua, settings, &library)?;
-    let is_redis8 = settings.is_redis8;
-    if is_redis8 {
-        let own = Arc::clone(settings);
-        B::set(lua, &library, "decode_array_with_array_mt", move |call| {
-            at_most(call, 1)?;
-            switch(call, &own.decode_array_with_array_mt)
-        })?;
-    }
-    let new = move |lua: &Lua, _arguments: Arguments| {
-        instance::<B>(lua, &Arc::new(Settings::new(is_redis8)))
-    };
+    open_settings(lua, settings, &library)?;
+    let own = Arc::clone(settings);
+    set(lua, &library, "decode_array_with_array_mt", move |call| {
+        at_most(call, 1)?;
+        switch(call, &own.decode_array_with_array_mt)
+    })?;
+    let new = |lua: &Lua, _arguments: Arguments| instance(lua, &Arc::new(Settings::new()));
     library.raw_set("new", lua.create_function(new)?)?;
     library.raw_set("null", mlua::Value::NULL)?;
     library.raw_set("_NAME", "cjson")?;
@@ -178,45 +182,41 @@ fn instance<B: Binding>(lua: &Lua, settings: &Arc<Settings>) -> mlua::Result<Tab
     Ok(library)
 }
 
-fn open_settings<B: Binding>(
-    lua: &Lua,
-    settings: &Arc<Settings>,
-    library: &Table,
-) -> mlua::Result<()> {
+fn open_settings(lua: &Lua, settings: &Arc<Settings>, library: &mlua::Table) -> mlua::Result<()> {
     let own = Arc::clone(settings);
-    B::set_multi(lua, library, "encode_sparse_array", move |call| encode_sparse_array(call, &own))?;
+    set(lua, library, "encode_sparse_array", move |call| encode_sparse_array(call, &own))?;
     let own = Arc::clone(settings);
-    B::set(lua, library, "encode_max_depth", move |call| {
+    set(lua, library, "encode_max_depth", move |call| {
         at_most(call, 1)?;
         integer(call, 1, &own.encode_max_depth, 1..=i32::MAX)
     })?;
     let own = Arc::clone(settings);
-    B::set(lua, library, "decode_max_depth", move |call| {
+    set(lua, library, "decode_max_depth", move |call| {
         at_most(call, 1)?;
         integer(call, 1, &own.decode_max_depth, 1..=i32::MAX)
     })?;
     let own = Arc::clone(settings);
-    B::set(lua, library, "encode_number_precision", move |call| {
+    set(lua, library, "encode_number_precision", move |call| {
         at_most(call, 1)?;
         integer(call, 1, &own.encode_number_precision, 1..=14)
     })?;
     let own = Arc::clone(settings);
-    B::set(lua, library, "encode_keep_buffer", move |call| {
+    set(lua, library, "encode_keep_buffer", move |call| {
         at_most(call, 1)?;
         switch(call, &own.encode_keep_buffer)
     })?;
     let own = Arc::clone(settings);
-    B::set(lua, library, "encode_invalid_numbers", move |call| encode_invalid_numbers(call, &own))?;
+    set(lua, library, "encode_invalid_numbers", move |call| encode_invalid_numbers(call, &own))?;
     let own = Arc::clone(settings);
-    B::set(lua, library, "decode_invalid_numbers", move |call| {
+    set(lua, library, "decode_invalid_numbers", move |call| {
         at_most(call, 1)?;
         switch(call, &own.decode_invalid_numbers)
     })
 }
 
 /// Sets the global `cjson`. Returns its settings.
-pub fn open<B: Binding>(lua: &Lua, level: Level) -> mlua::Result<Arc<Settings>> {
-    let settings = Arc::new(Settings::new(level.has(Feature::Redis8)));
-    lua.globals().raw_set("cjson", instance::<B>(lua, &settings)?)?;
+pub fn open(lua: &Lua) -> mlua::Result<Arc<Settings>> {
+    let settings = Arc::new(Settings::new());
+    lua.globals().raw_set("cjson", instance(lua, &settings)?)?;
     Ok(settings)
 }

@@ -70,7 +70,7 @@ fn texts_are_read() {
         ("cjson.decode('infinity')", "inf"),
         ("cjson.decode('-nan')", "-nan"),
         ("cjson.decode('+1')", "1"),
-        ("cjson.decode('+nan')", "nan"),
+        ("cjson.decode('+nan')", "-nan"),
         ("cjson.decode('+')", "error: s:1: Expected value but found invalid number at character 1"),
         ("cjson.decode('0x1F')", "31"),
         ("cjson.decode('01')", "1"),
@@ -106,7 +106,7 @@ fn texts_are_read() {
             "cjson.decode('-i')",
             "error: s:1: Expected value but found invalid number at character 1",
         ),
-        ("cjson.decode('nan(x)')", "nan"),
+        ("cjson.decode('nan(x)')", "-nan"),
         (
             "cjson.decode('nan(')",
             "error: s:1: Expected the end but found invalid token at character 4",
@@ -238,8 +238,8 @@ fn texts_are_read() {
             "cjson.decode('False')",
             "error: s:1: Expected value but found invalid token at character 1",
         ),
-        ("cjson.decode('nan')", "nan"),
-        ("cjson.decode('NaN')", "nan"),
+        ("cjson.decode('nan')", "-nan"),
+        ("cjson.decode('NaN')", "-nan"),
         ("cjson.decode('iNfInItY')", "inf"),
         (
             "cjson.decode('-infinityx')",

@@ -3,7 +3,6 @@
 
 mod bit;
 mod json;
-mod levels;
 mod msgpack;
 mod pack;
 mod properties;
@@ -12,21 +11,13 @@ mod settings;
 
 use std::sync::Arc;
 
-use mlua::{Function, Lua, Value};
+use mlua::{Function, Lua};
 
-use super::{Settings, open, raised_message};
-use crate::level::Level;
+use super::{Settings, open};
 
 /// Formats the results of an expression, with strings quoted and escaped, and table pairs sorted by
 /// their text.
 const SHOW: &str = r#"
-local message = ...
-local raw_pcall = pcall
-local function caught(ok, ...)
-    if ok then return true, ... end
-    return false, message((...))
-end
-function pcall(...) return caught(raw_pcall(...)) end
 function id(...) return ... end
 nul = cjson.null
 function rep(v, n) local t = {} for i = 1, n do t[i] = v end return t end
@@ -56,7 +47,7 @@ return function(ok, ...)
 end
 "#;
 
-/// A Lua state with the libraries, and a `pcall` that returns error texts to scripts.
+/// A Lua state with the libraries.
 struct Script {
     lua: Lua,
     settings: Arc<Settings>,
@@ -65,22 +56,9 @@ struct Script {
 
 impl Script {
     fn new() -> Self {
-        Self::at(Level::HIGHEST)
-    }
-
-    fn at(level: Level) -> Self {
         let lua = Lua::new();
-        let settings = open(&lua, level).unwrap();
-        let message = lua
-            .create_function(|lua, error: Value| match error {
-                Value::Error(error) => {
-                    let text = raised_message(&error).expect("an error of a library");
-                    lua.create_string(text).map(Value::String)
-                }
-                other => Ok(other),
-            })
-            .unwrap();
-        let show = lua.load(SHOW).call(message).unwrap();
+        let settings = open(&lua).unwrap();
+        let show = lua.load(SHOW).call(()).unwrap();
         Self { lua, settings, show }
     }
 
@@ -96,10 +74,8 @@ impl Script {
 }
 
 fn check(cases: &[(&str, &str)]) {
-    for level in [Level::FOURTH_RELEASE, Level::HIGHEST] {
-        let script = Script::at(level);
-        for (expression, expected) in cases {
-            assert_eq!(script.eval(expression), *expected, "level {level}: {expression}");
-        }
+    let script = Script::new();
+    for (expression, expected) in cases {
+        assert_eq!(script.eval(expression), *expected, "{expression}");
     }
 }

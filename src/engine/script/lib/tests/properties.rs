@@ -8,7 +8,7 @@ use super::super::{convert, open};
 
 fn state() -> Lua {
     let lua = Lua::new();
-    open(&lua, crate::level::Level::HIGHEST).unwrap();
+    open(&lua).unwrap();
     lua
 }
 

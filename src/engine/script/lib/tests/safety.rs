@@ -3,7 +3,7 @@
 
 use mlua::Lua;
 
-use super::super::{open, raised_message};
+use super::super::open;
 use super::{Script, check};
 
 #[test]
@@ -41,7 +41,7 @@ fn any_number_of_arguments_is_taken() {
 }
 
 #[test]
-fn wide_and_deep_tables_need_few_handles() {
+fn tables_may_be_wide_and_deep() {
     let cases = [
         (
             "(function() local t = {} for i = 1, 20000 do t['k' .. i] = { 'x' } end
@@ -150,9 +150,7 @@ fn settings_last_for_one_script() {
 #[test]
 fn errors_that_no_script_catches_have_the_position_of_the_caller() {
     let lua = Lua::new();
-    open(&lua, crate::level::Level::FOURTH_RELEASE).unwrap();
-    let native = Lua::new();
-    open(&native, crate::level::Level::HIGHEST).unwrap();
+    open(&lua).unwrap();
     let cases = [
         (
             "\nreturn cjson.decode('{')",
@@ -166,18 +164,34 @@ fn errors_that_no_script_catches_have_the_position_of_the_caller() {
             "local x = bit.band()",
             "user_script:1: bad argument #1 to 'band' (number expected, got no value)",
         ),
-        ("return bit.band()", "bad argument #1 to 'band' (number expected, got no value)"),
+        (
+            "return bit.band()",
+            "user_script:1: bad argument #1 to 'band' (number expected, got no value)",
+        ),
         ("return cmsgpack.unpack('\\129\\192\\1')", "table index is nil"),
     ];
     for (source, expected) in cases {
-        let error = lua.load(source).set_name("@user_script").exec().unwrap_err();
-        let text = raised_message(&error).map(String::from_utf8_lossy);
-        assert_eq!(text.as_deref(), Some(expected), "{source}");
-        // Without a wrapper, a tail call keeps its position too.
-        let position = if source == "return bit.band()" { "user_script:1: " } else { "" };
-        let error = native.load(source).set_name("@user_script").exec().unwrap_err().to_string();
-        assert_eq!(error.lines().next().unwrap(), format!("runtime error: {position}{expected}"));
+        let error = lua.load(source).set_name("@user_script").exec().unwrap_err().to_string();
+        assert_eq!(error.lines().next().unwrap(), format!("runtime error: {expected}"));
     }
-    let error = lua.load("error('own')").exec().unwrap_err();
-    assert_eq!(raised_message(&error), None);
+}
+
+/// `#` on a table with holes shows the sizes of its parts.
+#[test]
+fn decoded_tables_have_the_sizes_that_they_would_grow_to() {
+    let compared = "(function()
+        for _, n in ipairs({1, 2, 3, 5, 8, 9, 100, 255, 256, 257, 600}) do
+            for hole = 1, n, math.ceil(n / 9) do
+                local t, grown = cjson.decode(cjson.encode({rep(1, n), rep({2}, n)}))[2], rep(2, n)
+                t[hole], grown[hole] = nil, nil
+                assert(#t == #grown, n .. ' ' .. hole)
+                local holed = ('\\1'):rep(hole - 1) .. '\\192' .. ('\\1'):rep(n - hole)
+                t, grown = cmsgpack.unpack(struct.pack('>BH', 220, n) .. holed), {}
+                for i = 1, n do grown[i] = i ~= hole or nil end
+                assert(#t == #grown, n .. ' ' .. hole)
+            end
+        end
+        return true
+    end)()";
+    check(&[(compared, "true")]);
 }

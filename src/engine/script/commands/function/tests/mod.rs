@@ -4,14 +4,12 @@ use crate::engine::Engine;
 use crate::engine::base::reply::Protocol;
 use crate::engine::script::Limits;
 use crate::engine::testing::{self, check, check_all, run_line, run_words};
-use crate::level::Level;
-use crate::limits::{LIBRARIES_MAX, LIBRARIES_MAX_AT_FIRST};
+use crate::limits::LIBRARIES_MAX;
 
 /// An engine with low limits for functions.
 fn engine() -> Engine {
     let mut engine = testing::engine();
     engine.runtime.limits = Limits {
-        instructions: 1_200_000,
         long_instructions: 1_200_000,
         memory: 32 << 20,
         allotted_instructions: 300_000,
@@ -88,18 +86,13 @@ fn a_library_that_takes_too_much_is_not_loaded() {
     let reply = load(&mut engine, large);
     assert!(reply.starts_with("-ERR Error registering functions: ERR"), "{reply}");
     check(&mut engine, "FUNCTION LIST", "*0\r\n");
-    for (level, max) in
-        [(Level::THIRD_RELEASE, LIBRARIES_MAX_AT_FIRST), (Level::HIGHEST, LIBRARIES_MAX)]
-    {
-        engine.set_level(level);
-        for number in engine.scripts.libraries.len()..max {
-            let code = format!("#!lua name=l{number}\nredis.register_function('f{number}', print)");
-            let code = code.replace("print", "function() return 1 end");
-            assert!(load(&mut engine, &code).starts_with('$'));
-        }
-        let more = load(&mut engine, "#!lua name=m\nredis.register_function('m', function() end)");
-        assert_eq!(more, "-ERR There is no room for the library m\\r\\n");
+    for number in 0..LIBRARIES_MAX {
+        let code = format!("#!lua name=l{number}\nredis.register_function('f{number}', print)");
+        let code = code.replace("print", "function() return 1 end");
+        assert!(load(&mut engine, &code).starts_with('$'));
     }
+    let more = load(&mut engine, "#!lua name=m\nredis.register_function('m', function() end)");
+    assert_eq!(more, "-ERR There is no room for the library m\\r\\n");
     let again = "#!lua name=l0\nredis.register_function('g0', function() return 2 end)";
     let args: [&[u8]; 4] = [b"FUNCTION", b"LOAD", b"REPLACE", again.as_bytes()];
     assert_eq!(run_words(&mut engine, Protocol::Resp2, &args), b"$2\r\nl0\r\n");
@@ -114,26 +107,19 @@ fn a_library_for_valkey_is_dumped_with_a_shim_and_restored_without_it() {
     let mut source = engine();
     load(&mut source, code);
     let payload = crate::engine::script::payload_of(&source.scripts.libraries);
-    for (level, is_original) in [(Level::THIRD_RELEASE, false), (Level::HIGHEST, true)] {
-        let mut engine = engine();
-        engine.set_level(level);
-        run_words(&mut engine, Protocol::Resp2, &[b"FUNCTION", b"RESTORE", &payload]);
-        check(&mut engine, "FCALL f 0", "+PONG\r\n");
-        assert_eq!(engine.scripts.libraries == source.scripts.libraries, is_original);
-    }
+    let mut engine = engine();
+    run_words(&mut engine, Protocol::Resp2, &[b"FUNCTION", b"RESTORE", &payload]);
+    check(&mut engine, "FCALL f 0", "+PONG\r\n");
+    assert_eq!(engine.scripts.libraries, source.scripts.libraries);
 }
 
 #[test]
-fn quoted_names_and_valkeys_constants_need_level_4() {
+fn a_library_may_quote_its_name_and_use_valkeys_constants() {
     for code in [
         "#!lua name=\"l\"\nredis.register_function('f', function() end)",
         "#!lua name=l\nserver.register_function(server.SERVER_NAME, function() end)",
     ] {
-        for (level, start) in [(Level::THIRD_RELEASE, "-ERR"), (Level::HIGHEST, r"$1\r\nl")] {
-            let mut engine = engine();
-            engine.set_level(level);
-            assert!(load(&mut engine, code).starts_with(start), "{code}");
-        }
+        assert_eq!(load(&mut engine(), code), r"$1\r\nl\r\n", "{code}");
     }
 }
 
