@@ -260,7 +260,7 @@ impl Inventory {
         [(FIELD.to_owned(), head)].into_iter().chain(files).collect()
     }
 
-    /// Reads the values of [`Self::fields`]. `None` if there are none, as before version 0.6.
+    /// Reads the values of [`Self::fields`]. `None` if there are none.
     pub fn from_values<'a>(mut values: impl Iterator<Item = &'a str>) -> Option<Self> {
         let head = values.next()?;
         Some(Self {

@@ -8,7 +8,6 @@ use crate::cli::job::console::Console;
 use crate::cli::job::links::Node;
 use crate::cli::job::{Error, Result, random_id};
 use crate::client::{Reply, encode};
-use crate::level::Feature;
 
 enum Access {
     Works,
@@ -25,13 +24,6 @@ pub fn check(
     task: &ImportTask,
 ) -> Result {
     let console = target.console;
-    if !target.level.has(Feature::CheckedImports) {
-        let (label, level) = (target.label(shard), target.level);
-        console.say(format!(
-            "Warning: at level {level}, {label} cannot test its access to the source."
-        ));
-        return Ok(());
-    }
     let ask = |node: &mut Node| {
         let info = node.info()?;
         let leads = info.get("raft_leader_id") == info.get("raft_node_id");

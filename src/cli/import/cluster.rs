@@ -41,7 +41,9 @@ impl<'a> Cluster<'a> {
     pub fn find(console: &'a Console<'a>, links: &'a mut Links<'a>) -> Result<Self> {
         let (node, (info, shards, time)) = console.persist(|| {
             links.first(links.seeds(), |node| {
-                Ok((node.info()?, node.text(&[b"INFO", b"shards"])?, node.call(&[b"TIME"])?))
+                let info = node.info()?;
+                level_of(&info)?;
+                Ok((info, node.text(&[b"INFO", b"shards"])?, node.call(&[b"TIME"])?))
             })
         })?;
         let time: Vec<u64> = items(&time).iter().filter_map(parse).collect();
@@ -68,8 +70,7 @@ impl<'a> Cluster<'a> {
         };
         target.read_slots()?;
         for info in target.infos()? {
-            let level = info.text("raft_level").parse().map_or(Level::FIRST, Level::from_hello);
-            target.level = target.level.min(level);
+            target.level = target.level.min(level_of(&info)?);
         }
         Ok(target)
     }
@@ -217,6 +218,21 @@ impl Store for Cluster<'_> {
     }
 }
 
+fn level_of(info: &Info) -> Result<Level> {
+    let read = |name| Level::from_hello(info.text(name).parse().unwrap_or(0));
+    let (level, lowest) = (read("raft_level"), Level::LOWEST);
+    let why = format!(
+        "the cluster is at level {level}, and this command needs level {lowest}; upgrade it to \
+         0.{lowest}, or use the mayfly binary of its nodes"
+    );
+    match level >= lowest {
+        true => Ok(level),
+        // A new cluster may be about to raise its level.
+        false if read("raft_level_max") >= lowest => Err(Error::Pending(why)),
+        false => Err(Error::Failed(why)),
+    }
+}
+
 /// The client addresses of the other members.
 fn members(info: &Info) -> impl Iterator<Item = String> {
     info.numbered("raft_node").map(address_of)
@@ -241,4 +257,16 @@ pub fn followed(shard: &Info) -> String {
 pub fn importing(label: &str, shard: &Info) -> Error {
     let source = followed(shard);
     Error::Failed(format!("{label} is importing from {source}; send it REPLICAOF NO ONE first"))
+}
+
+#[test]
+fn a_cluster_below_the_lowest_level_is_refused() {
+    let level = |fields: &str| level_of(&Info::parse(&format!("# Raft\r\n{fields}\r\n")));
+    let lowest = Level::LOWEST;
+    assert!(matches!(level(&format!("raft_level:{lowest}")), Ok(it) if it == lowest));
+    let rising = level(&format!("raft_level:1\r\nraft_level_max:{lowest}"));
+    assert!(matches!(rising, Err(Error::Pending(_))));
+    for old in ["raft_level:7\r\nraft_level_max:7", ""] {
+        assert!(matches!(level(old), Err(Error::Failed(why)) if why.contains("upgrade it to 0.")));
+    }
 }

@@ -427,11 +427,10 @@ fn is_same_json(a: &Json, b: &Json) -> bool {
 mod tests {
     use super::super::store::Scratch;
     use super::*;
-    use crate::level::Level;
 
     /// Runs commands on the key `k`. Those with `#` run 300 times, with a number in its place.
     fn store(commands: &str) -> Scratch {
-        let mut store = Scratch::new(Level::HIGHEST, 1);
+        let mut store = Scratch::new(1);
         for line in commands.split(';') {
             for number in 1..=if line.contains('#') { 300 } else { 1 } {
                 let line = line.replace('#', &number.to_string());

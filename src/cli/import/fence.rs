@@ -10,7 +10,6 @@ use super::options::ImportTask;
 use super::source::{Primary, Source};
 use super::store::{items, key_counts, parse, total};
 use crate::cli::job::{Error, Result};
-use crate::level::Feature;
 use crate::node::overview::{Info, part};
 
 const SETTINGS: [&str; 2] = ["min-replicas-to-write", "min-replicas-max-lag"];
@@ -116,10 +115,8 @@ impl Fence {
         if current[0] != FENCE[0] {
             let [replicas, lag] = current.map(|it| it.to_string());
             self.nodes.insert(address.to_owned(), current);
-            if target.level.has(Feature::CheckedImports) {
-                let record = ["RAFT.IMPORT", "FENCE", address, &replicas, &lag];
-                target.call(0, &record.map(str::as_bytes))?;
-            }
+            let record = ["RAFT.IMPORT", "FENCE", address, &replicas, &lag];
+            target.call(0, &record.map(str::as_bytes))?;
         }
         // The first setting shows whether the values are ours, so it is set first and reset last.
         (0..2)
@@ -163,9 +160,6 @@ impl Fence {
 
 /// Removes one node from the cluster's record, or all.
 pub fn forget(target: &mut Cluster<'_>, address: Option<&str>) -> Result {
-    if !target.level.has(Feature::CheckedImports) {
-        return Ok(());
-    }
     let arguments = ["RAFT.IMPORT", "FORGET"].into_iter().chain(address);
     target.call_all(&Vec::from_iter(arguments.map(str::as_bytes)))
 }

@@ -102,20 +102,19 @@ impl RdbFile {
         }
     }
 
-    /// Reads the whole file, in the parts that a cluster at this level takes.
-    pub fn read(&self, level: Level, visit: Visit<'_>) -> Result<Metadata> {
-        read(self.reader()?, level, &self.slots, visit)?.map_err(|error| self.error(&error))
+    /// Reads the whole file.
+    pub fn read(&self, visit: Visit<'_>) -> Result<Metadata> {
+        read(self.reader()?, &self.slots, visit)?.map_err(|error| self.error(&error))
     }
 }
 
 /// The outer error is that of `visit`.
 fn read(
     mut reader: FileReader<Input<'_>>,
-    level: Level,
     slots: &SlotSet,
     visit: Visit<'_>,
 ) -> Result<std::result::Result<Metadata, FileError<io::Error>>> {
-    reader.set_level(level);
+    reader.set_level(Level::HIGHEST);
     let (mut found, mut held, mut layout) = (Metadata::default(), None, Layout::default());
     loop {
         match reader.next_item() {
@@ -150,7 +149,7 @@ fn read(
 }
 
 /// Splits a part whose payload is a reply to DUMP, by reading it as a file with one key.
-pub fn split(whole: &Part, level: Level, visit: Visit<'_>) -> Result {
+pub fn split(whole: &Part, visit: Visit<'_>) -> Result {
     let failed = |why| Error::Failed(format!("cannot copy key {}: {why}", quote(&whole.key)));
     let Some(([kind, body @ ..], [low, high, ..])) =
         whole.payload.split_last_chunk::<FOOTER_BYTES>()
@@ -169,7 +168,7 @@ pub fn split(whole: &Part, level: Level, visit: Visit<'_>) -> Result {
     let file = io::Cursor::new(head.into_bytes()).chain(body).chain(&b"\xff\0\0\0\0\0\0\0\0"[..]);
     let Part { database, deadline_ms, .. } = *whole;
     let relay = &mut |part, is_last| visit(Part { database, deadline_ms, ..part }, is_last);
-    match read(FileReader::new(Input(Box::new(file))), level, &SlotSet::all(), relay)? {
+    match read(FileReader::new(Input(Box::new(file))), &SlotSet::all(), relay)? {
         // Some encodings occur only in payloads.
         Err(FileError::Kind { .. }) => visit(whole.clone(), true),
         outcome => outcome.map(drop).map_err(failed),

@@ -21,7 +21,6 @@ use super::{access, verify};
 use crate::cli::job::console::Wait;
 use crate::cli::job::{Error, Result, count};
 use crate::config::HostPort;
-use crate::level::Feature;
 use crate::node::overview::{Info, part};
 use crate::shard::SlotSet;
 
@@ -321,9 +320,7 @@ fn drain(
 
 /// Precondition: all shards have all their data.
 fn open(target: &mut Cluster<'_>) -> Result {
-    if target.is_sharded() || target.level.has(Feature::CheckedImports) {
-        target.call_all(&[b"RAFT.IMPORT", b"COMPLETE"])?;
-    }
+    target.call_all(&[b"RAFT.IMPORT", b"COMPLETE"])?;
     fence::forget(target, None)?;
     target.call_all(&[b"RAFT.IMPORT", b"STOP"])?;
     let keys = count(total(&key_counts(&target.infos()?)), "key");

@@ -17,7 +17,6 @@ use crate::client::Reply;
 use crate::engine::base::slot::key_slot;
 use crate::engine::export::rdb::file::Part;
 use crate::glob::glob_match;
-use crate::level::{Feature, Level};
 use crate::node::overview::Info;
 use crate::numbers::Millis;
 use crate::shard::{SLOT_COUNT, SlotSet};
@@ -70,7 +69,6 @@ type VisitDecoded<'v> =
 pub struct Keys<'a> {
     files: &'a [RdbFile],
     selection: Selection,
-    level: Level,
     /// Keys that have expired by then are left out.
     now_ms: Millis,
     /// The other databases are left out.
@@ -79,13 +77,7 @@ pub struct Keys<'a> {
 
 impl<'a> Keys<'a> {
     pub fn new(target: &Cluster<'_>, files: &'a [RdbFile], selection: Selection) -> Self {
-        Self {
-            files,
-            selection,
-            level: target.level,
-            now_ms: target.now_ms(),
-            only_databases: None,
-        }
+        Self { files, selection, now_ms: target.now_ms(), only_databases: None }
     }
 
     /// The slots in which the backups may have selected keys. A whole database has only one.
@@ -104,7 +96,7 @@ impl<'a> Keys<'a> {
     /// Visits the selected keys, with the names and databases that they get in the cluster.
     fn read(&self, file: &RdbFile, visit: Visit<'_>) -> Result<Metadata> {
         let Selection { patterns, from_database, to_database, prefix } = &self.selection;
-        file.read(self.level, &mut |mut part, is_last| {
+        file.read(&mut |mut part, is_last| {
             let is_wanted = part.deadline_ms.is_none_or(|it| it > self.now_ms)
                 && !part.key.starts_with(TEMPORARY_PREFIX.as_bytes())
                 && from_database.is_none_or(|it| it == part.database)
@@ -126,7 +118,7 @@ impl<'a> Keys<'a> {
         wants: &mut dyn FnMut(&Part) -> bool,
         visit: VisitDecoded<'_>,
     ) -> Result {
-        let mut scratch = Scratch::new(self.level, self.now_ms);
+        let mut scratch = Scratch::new(self.now_ms);
         let (mut database, mut batch, mut is_wanted) = (0, Vec::new(), false);
         let mut flush = |scratch: &mut Scratch, database, batch: Vec<Vec<u8>>| {
             scratch.set_time(target.now_ms());
@@ -182,7 +174,7 @@ impl Plan {
     pub fn make(target: &mut Cluster<'_>, keys: &Keys<'_>, existing: Existing) -> Result<Self> {
         let (mut plan, databases) = (Self::default(), target.databases());
         plan.inventory.layout = target.layout;
-        let mut scratch = Scratch::new(keys.level, keys.now_ms);
+        let mut scratch = Scratch::new(keys.now_ms);
         let (mut seen, mut occupied) = (KeySet::default(), vec![false; SLOT_COUNT.into()]);
         let mut covered = Some(SlotSet::default());
         let may_overlap =
@@ -327,9 +319,8 @@ impl Plan {
             writer.write(&|visit| keys.read(file, visit).map(drop))?;
         }
         // Data from a node's memory is no backup, so it must not count as the last one.
-        let is_recorded = self.omissions.is_empty()
-            && keys.level.has(Feature::Backups)
-            && keys.files.iter().all(|it| it.on_disk().is_some());
+        let is_recorded =
+            self.omissions.is_empty() && keys.files.iter().all(|it| it.on_disk().is_some());
         if let Some((time_ms, token)) = self.backup.filter(|_| is_recorded) {
             for (shard, info) in writer.target.infos()?.iter().enumerate() {
                 let time_ms = recorded_time(time_ms, info);

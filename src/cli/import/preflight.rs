@@ -16,7 +16,6 @@ use crate::cli::job::{Error, Result, count};
 use crate::engine::base::pools::Pools;
 use crate::engine::base::rdb::OVERSIZED_BYTES;
 use crate::engine::export::rdb::file::Part;
-use crate::level::Feature;
 use crate::node::import::preflight as rules;
 use crate::node::import::sample::{Sample, SampleSize, Sizes, check_types};
 use crate::node::import::savings::{Key, Savings};
@@ -367,12 +366,6 @@ pub fn check_database(database: u64, databases: u64) -> Result {
 
 /// Fails if the shards would refuse to follow these primaries.
 pub fn check_followable(target: &Cluster<'_>, primaries: &[Primary]) -> Result {
-    if target.is_sharded() && !target.level.has(Feature::ShardImports) {
-        return Err(Error::Failed(format!(
-            "shards at level {} cannot follow a source; upgrade them, or add --scan",
-            target.level
-        )));
-    }
     let divided = primaries.iter().filter(|_| primaries.len() > 1);
     let mut databases = divided.flat_map(|it| it.counts().into_keys());
     databases.try_for_each(|it| rules::check_spread(it, target.layout)).map_err(Error::Failed)
@@ -381,7 +374,7 @@ pub fn check_followable(target: &Cluster<'_>, primaries: &[Primary]) -> Result {
 /// Measures a sample of a running source. A dry run also checks the type of every other key.
 pub fn sample(target: &Cluster<'_>, source: &mut Source, all: &[Primary]) -> Result<Inventory> {
     let console = target.console;
-    let mut scratch = Scratch::new(target.level, target.now_ms());
+    let mut scratch = Scratch::new(target.now_ms());
     for code in console.persist(|| source.libraries(all))?.unwrap_or_default() {
         scratch.load_library(&code)?;
     }
@@ -421,7 +414,7 @@ fn decode(
     let mut sizes = Sizes::new();
     while !keys.is_empty() {
         for whole in dump(server, database, &mut keys, target.now_ms())? {
-            split(&whole, target.level, &mut |part, is_last| {
+            split(&whole, &mut |part, is_last| {
                 let bytes = scratch.load(&part)?;
                 inventory.add_part(&part, is_last, bytes);
                 sizes.insert(part.key, bytes);

@@ -70,7 +70,7 @@ fn copy(
     census::complete(console, source, &mut before)?;
     let keys = before.iter().map(Primary::keys).sum();
     let comparison = Comparison::new(target, task.compare, Way::Replace)?;
-    let (level, mut writer) = (target.level, Writer::begin(target, task.existing(), keys)?);
+    let mut writer = Writer::begin(target, task.existing(), keys)?;
     for code in console.persist(|| source.libraries(&before))?.unwrap_or_default() {
         writer.load_library(&code)?;
     }
@@ -78,7 +78,7 @@ fn copy(
         source.server(console, primary).scan(usize::MAX, &mut |server, database, mut keys| {
             while !keys.is_empty() {
                 let values = dump(server, database, &mut keys, writer.target.now_ms())?;
-                writer.write(&|visit| values.iter().try_for_each(|it| split(it, level, visit)))?;
+                writer.write(&|visit| values.iter().try_for_each(|it| split(it, visit)))?;
             }
             Ok(())
         })?;

@@ -53,8 +53,8 @@ impl Request {
     }
 
     /// Makes a RESTORE fail with BUSYKEY rather than replace a held lock.
-    pub fn keeping_lock(mut self, level: Level) -> Self {
-        self.arguments.extend(level.has(Feature::KeptLocks).then(|| b"KEEPLOCK".to_vec()));
+    pub fn keeping_lock(mut self) -> Self {
+        self.arguments.push(b"KEEPLOCK".to_vec());
         self
     }
 
@@ -67,10 +67,8 @@ impl Request {
 
     /// Lets a RESTORE that was refused for lack of memory go slightly beyond the limit. Returns
     /// whether that has changed it.
-    pub fn allow_overshoot(&mut self, why: &str, level: Level) -> bool {
-        let applies = self.arguments[0] == b"RESTORE"
-            && why.starts_with("OOM")
-            && level.has(Feature::ValuesInParts);
+    pub fn allow_overshoot(&mut self, why: &str) -> bool {
+        let applies = self.arguments[0] == b"RESTORE" && why.starts_with("OOM");
         if applies {
             self.arguments[0] = b"RAFT.RESTORE".to_vec();
         }
@@ -78,9 +76,9 @@ impl Request {
     }
 
     /// Spares a huge value the first refusal, after which the nodes would briefly hold it twice.
-    pub fn sized(mut self, level: Level) -> Self {
+    pub fn sized(mut self) -> Self {
         if self.arguments.iter().any(|it| it.len() >= OVERSIZED_BYTES) {
-            self.allow_overshoot("OOM", level);
+            self.allow_overshoot("OOM");
         }
         self
     }
@@ -111,9 +109,8 @@ pub struct Scratch {
 }
 
 impl Scratch {
-    pub fn new(level: Level, now_ms: Millis) -> Self {
+    pub fn new(now_ms: Millis) -> Self {
         let mut engine = Engine::new(0);
-        engine.set_level(level);
         engine.begin_entry(1, now_ms);
         Self { engine }
     }
@@ -129,7 +126,7 @@ impl Scratch {
     /// Returns the memory that the key takes so far.
     pub fn load(&mut self, part: &Part) -> Result<u64> {
         if !part.goes_on && self.is_full() {
-            *self = Self::new(self.engine.level(), self.engine.keyspace.clock_ms());
+            *self = Self::new(self.engine.keyspace.clock_ms());
         }
         let request = Request::store(part, &part.key, part.deadline_ms.unwrap_or(0), true);
         if let Reply::Error(why) = self.call(&request) {

@@ -17,7 +17,6 @@ use crate::client::{self, Reply};
 use crate::engine::base::slot::key_slot;
 use crate::engine::export::rdb::file::{PART_BYTES, Part};
 use crate::engine::types::string::compression::LOAD_WAIT;
-use crate::level::Feature;
 use crate::limits::ATTACHMENT_KEPT_MS;
 use crate::node::overview::Info;
 use crate::numbers::Millis;
@@ -164,8 +163,7 @@ impl<'t, 'a> Writer<'t, 'a> {
         }
         let deadline_ms = part.deadline_ms.unwrap_or(0);
         let request = Request::store(part, &part.key, deadline_ms, self.replaces);
-        let level = self.target.level;
-        self.batch.push(request.keeping_lock(level).keeping_lease(part, level).sized(level));
+        self.batch.push(request.keeping_lock().keeping_lease(part, self.target.level).sized());
         self.batch_bytes += part.key.len() + part.payload.len();
         Ok(())
     }
@@ -182,7 +180,7 @@ impl<'t, 'a> Writer<'t, 'a> {
                         self.kept.insert(self.database, request.key());
                     }
                     Reply::Error(why) => {
-                        if !request.allow_overshoot(&why, self.target.level) {
+                        if !request.allow_overshoot(&why) {
                             refusal.get_or_insert(why);
                         }
                         self.batch.push(request);
@@ -233,7 +231,7 @@ impl<'t, 'a> Writer<'t, 'a> {
         loop {
             match self.target.run_once(self.database, &requests)?.remove(0) {
                 Reply::Error(why) if why.ends_with("no such key") => return Err(vanished(key)),
-                Reply::Error(why) if requests[0].allow_overshoot(&why, self.target.level) => {}
+                Reply::Error(why) if requests[0].allow_overshoot(&why) => {}
                 Reply::Error(why) => self.wait_for_memory(key, &why, since)?,
                 reply => return Ok(reply),
             }
@@ -260,9 +258,6 @@ impl<'t, 'a> Writer<'t, 'a> {
 
     /// RENAME has no KEEPLOCK. RESTORE checks that before it rejects this empty payload.
     fn is_lock(&mut self, key: &[u8]) -> Result<bool> {
-        if !self.target.level.has(Feature::KeptLocks) {
-            return Ok(false);
-        }
         let probe = Request::new("RAFT.RESTORE", key, &[b"0", b"", b"REPLACE", b"KEEPLOCK"]);
         let replies = self.target.run(self.database, &[probe])?;
         Ok(matches!(&replies[..], [Reply::Error(why)] if why.starts_with("BUSYKEY")))
@@ -285,7 +280,7 @@ impl<'t, 'a> Writer<'t, 'a> {
         let Some(Temporary { name, deadline }) = &self.temporary else { return Ok(()) };
         let (key, name, before) = (&part.key, name.clone(), deadline.clone());
         let deadline_ms = if part.goes_on { RECREATED_MS } else { 0 };
-        self.send(key, Request::store(part, &name, deadline_ms, true).sized(self.target.level))?;
+        self.send(key, Request::store(part, &name, deadline_ms, true).sized())?;
         let deadline = self.send(key, Request::new("PEXPIRETIME", &name, &[]))?;
         let is_intact = match deadline {
             MISSING => has_expiring_elements(part),

@@ -16,7 +16,6 @@ use crate::client::{self, Client};
 use crate::cold_sort::ColdSort;
 use crate::engine::export::rdb::backup::Manifest;
 use crate::engine::state::flushes::FlushKind;
-use crate::level::Feature;
 use crate::node::memory::flushed::KEPT_MS;
 use crate::node::overview::Info;
 use crate::numbers::Millis;
@@ -69,7 +68,7 @@ pub fn download(target: &mut Cluster<'_>, task: &mut RestoreTask) -> Result<Vec<
         }
     }
     list_others(target, &kept, &chosen);
-    if has_flush && snapshots.is_empty() && target.level.has(Feature::FlushRecords) {
+    if has_flush && snapshots.is_empty() {
         task.undone =
             Some(chosen.iter().flatten().flat_map(|it| it.keys.keys()).copied().collect());
     }

@@ -8,7 +8,6 @@ use crate::cli::import::load;
 use crate::cli::import::store::Scratch;
 use crate::cli::job::console::Console;
 use crate::cli::job::{Error, Result, count};
-use crate::level::Level;
 
 pub fn list(console: &Console<'_>, all: &[Found]) -> Result {
     let mut rows = vec![["TIME", "KIND", "SHARD", "KEYS", "SIZE", "FILE"].map(str::to_owned)];
@@ -52,8 +51,8 @@ pub fn verify(console: &Console<'_>, all: &[Found]) -> Result {
 
 /// Decodes every value, even if it has expired since, and describes the result.
 fn decode(console: &Console<'_>, file: &RdbFile) -> Result<String> {
-    let (mut scratch, mut keys, mut bytes) = (Scratch::new(Level::HIGHEST, 0), 0u64, 0);
-    let metadata = file.read(Level::HIGHEST, &mut |part, is_last| {
+    let (mut scratch, mut keys, mut bytes) = (Scratch::new(0), 0u64, 0);
+    let metadata = file.read(&mut |part, is_last| {
         let size = scratch.load(&part)?;
         if is_last {
             (keys, bytes) = (keys + 1, bytes + size);

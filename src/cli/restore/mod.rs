@@ -18,7 +18,6 @@ use super::import::store::{key_counts, total};
 use super::job::console::Console;
 use super::job::links::Links;
 use super::job::{Error, Job, Result, count};
-use crate::level::Feature;
 
 pub fn run(job: &Job, task: &RestoreTask) -> Result {
     let console = &Console::new(job)?;
@@ -53,10 +52,7 @@ fn describe_plan(target: &Cluster<'_>, task: &RestoreTask, present: u64, overlap
         Existing::Keep => format!("Plan: restore, except for {existing}. Other keys stay."),
     });
     if task.existing == Existing::Replace && overlap > 0 {
-        console.say(match target.level.has(Feature::KeptLocks) {
-            true => "Locks that are held are not overwritten.",
-            false => "Warning: until the cluster runs 0.8, held locks are overwritten too.",
-        });
+        console.say("Locks that are held are not overwritten.");
     } else if task.existing == Existing::Flush && present > 0 {
         console.say("Warning: like FLUSHALL, this releases all locks that are held.");
     }
@@ -111,7 +107,7 @@ fn restore(target: &mut Cluster<'_>, files: &[RdbFile], task: &RestoreTask) -> R
     }
     // Nobody has agreed to overwrite the keys that clients write meanwhile.
     let mut existing = if asks { task.existing } else { Existing::Keep };
-    if existing == Existing::Flush && is_in_memory && target.level.has(Feature::FlushRecords) {
+    if existing == Existing::Flush && is_in_memory {
         let numbers = Vec::from_iter(keys.only_databases.iter().flatten().map(u64::to_string));
         let command = ["FLUSHALL", "RESTORING"].into_iter().chain(numbers.iter().map(|it| &**it));
         target.call_all(&Vec::from_iter(command.map(str::as_bytes)))?;

@@ -19,7 +19,6 @@ use crate::address;
 use crate::client::Reply;
 use crate::config::HostPort;
 use crate::engine::state::import::Phase;
-use crate::level::Feature;
 use crate::net::resolve::resolve;
 use crate::node::overview::{Info, part};
 use crate::node::runtime::importing::Standbys;
@@ -46,9 +45,8 @@ pub(super) fn standbys(info: &Info) -> Standbys {
 /// After a failure: if the source has a successor, makes that the source.
 pub(super) fn follow(proposer: &Proposer, settings: &SharedSettings) {
     let Ok(search) = Search::new(proposer, settings) else { return };
-    let successor = proposer.level().has(Feature::SourceFailover).then(|| search.successor());
     if let Some(HostPort { host, port }) =
-        successor.flatten().and_then(|it| HostPort::parse(it).ok())
+        search.successor().and_then(|it| HostPort::parse(it).ok())
     {
         let (old, new) = (&search.source, address::join(&host, port));
         log::warn!("import: Sentinel has replaced {old}; following {new}");

@@ -32,7 +32,6 @@ use crate::engine::export::rdb::file::{Feed, Item, PART_BYTES};
 use crate::engine::keyspace::digest_of;
 use crate::engine::state::history::Lineage;
 use crate::engine::state::import::{Import, Reached};
-use crate::level::Feature;
 use crate::node::runtime::importing::Loading;
 use crate::node::runtime::mailbox::ToNet;
 use crate::node::runtime::shared::{Ending, Shared};
@@ -231,7 +230,7 @@ fn read_files(
         })?;
         origin.omission(path).into_iter().for_each(|why| shared.backups.lock().warn(why));
     }
-    if !lineage.is_empty() && shared.level().has(Feature::Lineage) {
+    if !lineage.is_empty() {
         loader
             .proposer
             .change_setting(&["BACKUP", "LINEAGE", &lineage.encode()].map(str::as_bytes));

@@ -5,7 +5,6 @@ use super::propose::{Commands, Proposer, id_of};
 use super::session::SessionError;
 use crate::client::Reply;
 use crate::engine::types::json::dialect::Dialect;
-use crate::level::{Feature, Level};
 
 /// The prereleases of RedisJSON 8.12, which has `json-auto-create-deep-paths`, start here.
 const DEEP_PATHS_VERSION: u32 = 81100;
@@ -59,10 +58,10 @@ impl JsonModule {
     }
 
     /// Adds the commands that apply its rules to the rest of a unit.
-    pub fn announce(&self, commands: &mut Commands, level: Level) {
+    pub fn announce(&self, commands: &mut Commands) {
         let version = self.version.to_string();
         commands.push(id_of("raft.import"), 0, &[b"JSON", &self.name, version.as_bytes()]);
-        if self.may_create_paths && level.has(Feature::CheckedImports) {
+        if self.may_create_paths {
             commands.push(id_of("raft.import"), 0, &[b"DEEPPATHS"]);
         }
     }

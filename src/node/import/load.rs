@@ -19,7 +19,7 @@ use crate::engine::command::CommandId;
 use crate::engine::export::rdb::file::{Feed, FileError, FileReader, Item, Part, SPREAD_DATABASES};
 use crate::engine::keyspace::database_among;
 use crate::engine::state::import::{Phase, Reached};
-use crate::level::Feature;
+use crate::level::{Feature, Level};
 use crate::limits::FRAME_BYTES_MAX;
 use crate::node::memory::gauge;
 use crate::node::runtime::shared::random_id;
@@ -183,9 +183,9 @@ impl<'a> Loader<'a> {
         mut inspect: impl FnMut(&Item, &mut Self) -> Result<(), SessionError>,
     ) -> Result<(), SessionError> {
         let mut reader = FileReader::new(feed);
+        reader.set_level(Level::HIGHEST);
         reader.limit_templates(self.proposer.shared.ledger.pools().templates());
         loop {
-            reader.set_level(self.proposer.level());
             reader.limit_parts(self.part_bytes_max());
             let item = reader.next_item().map_err(|error| match error {
                 FileError::Feed(error) => error,
@@ -259,7 +259,7 @@ impl<'a> Loader<'a> {
     /// Spares an oversized argument the copies in the unit, the pass and the log entry.
     fn attach(&self, payload: &[u8]) -> Option<Attachment> {
         let is_oversized = (OVERSIZED_BYTES..=FRAME_BYTES_MAX).contains(&payload.len());
-        (is_oversized && self.proposer.level().has(Feature::Attachments)).then(|| {
+        is_oversized.then(|| {
             let mut buffer = AlignedVec::with_capacity(payload.len());
             buffer.extend_from_slice(payload);
             Attachment { id: AttachmentId(random_id()), buffer: buffer.into() }

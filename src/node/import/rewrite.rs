@@ -14,7 +14,7 @@ pub fn rewritten<'a>(name: &str, arguments: &[&'a [u8]]) -> Option<Vec<&'a [u8]>
 
 /// Whether the command changed nothing at the source. Redis replaces the `*` of XADD with the new
 /// entry's id, so it remains only if IDMP found a duplicate. Looking that up again would not be
-/// exact: the id may have expired meanwhile, and below level 4 the hash for IDMPAUTO differs.
+/// exact: the id may have expired meanwhile.
 pub fn is_duplicate(name: &str, arguments: &[&[u8]]) -> bool {
     let (mut rest, mut is_idempotent) = (arguments.get(1..).unwrap_or_default(), false);
     while name == "xadd"

@@ -14,14 +14,12 @@ use crate::engine::export::rdb::backup::{
 };
 use crate::engine::export::rdb::file::Item;
 use crate::engine::state::acl::{Acl, DEFAULT_USER, Seed};
-use crate::level::{Feature, Level};
 use crate::node::runtime::settings::SharedSettings;
 use crate::node::runtime::shared::Shared;
 use crate::numbers::Millis;
 
 pub struct Restorer<'a> {
     settings: &'a SharedSettings,
-    level: Level,
     configured: Seed,
     /// The cluster expects its scheduled backups to continue, and warns if they do not.
     has_schedule: bool,
@@ -35,15 +33,10 @@ pub struct Restorer<'a> {
 impl<'a> Restorer<'a> {
     pub fn new(shared: &Shared, settings: &'a SharedSettings, has_schedule: bool) -> Self {
         let all_channels = settings.get(PUBSUB_DEFAULT) == "allchannels";
-        let mut configured = shared.users.seed(&settings.get("requirepass"), all_channels);
-        let level = shared.level();
-        if !level.has(Feature::ForeignAclRules) {
-            configured = configured.without_foreign_rules();
-        }
+        let configured = shared.users.seed(&settings.get("requirepass"), all_channels);
         let manifest = Manifest::default();
         Self {
             settings,
-            level,
             configured,
             has_schedule,
             is_seeded: false,
@@ -58,7 +51,7 @@ impl<'a> Restorer<'a> {
             Item::Aux { name, value } => self.field(name, value, loader).ok_or_else(|| {
                 SessionError::Failed(format!("its field {} is corrupt", name.escape_ascii()))
             })?,
-            Item::End if self.level.has(Feature::Backups) => {
+            Item::End => {
                 self.time_ms = self.time_ms.max(self.manifest.time_ms);
                 let [time, token] =
                     [self.time_ms, self.manifest.last_token].map(|it| it.to_string());
@@ -72,9 +65,6 @@ impl<'a> Restorer<'a> {
                         &["BACKUP", "EVERY", &interval].map(str::as_bytes),
                     );
                 }
-            }
-            Item::End if self.manifest.last_token > 0 => {
-                log::warn!("not restoring the fencing token at cluster level {}", self.level);
             }
             _ => {}
         }
@@ -110,7 +100,6 @@ impl<'a> Restorer<'a> {
 
     fn setting(&mut self, name: &str, text: &str, loader: &mut Loader<'_>) {
         let value = SettingKey::find(name).and_then(|id| id.parse(text).ok());
-        let value = value.filter(|it| it.key().level() <= self.level);
         if let Some(own) = self.settings.configured(name) {
             if own != text {
                 log::warn!("the backup has {name} '{text}'; using the configured '{own}'");
@@ -118,18 +107,16 @@ impl<'a> Restorer<'a> {
         } else if name == PUBSUB_DEFAULT {
             self.seed_users(loader);
             loader.push("raft.acl", 0, &["set", name, text].map(str::as_bytes));
-        } else if self.level >= DatabaseSetting::LEVEL
-            && DatabaseSetting::find(name).is_some_and(|it| it.normalize(text).is_ok())
-        {
+        } else if DatabaseSetting::find(name).is_some_and(|it| it.normalize(text).is_ok()) {
             loader.proposer.change_setting(&["SET", name, text].map(str::as_bytes));
         } else if let Some(value) = value {
-            let (mut verb, text) = ("SET", value.at_level(self.level).to_string());
+            let (mut verb, text) = ("SET", value.to_string());
             if value.key() == SettingKey::Databases {
                 (verb, loader.databases) = ("FOUND", text.parse().unwrap_or(loader.databases));
             }
             loader.proposer.change_setting(&[verb, name, &text].map(str::as_bytes));
         } else {
-            log::warn!("not restoring {name} '{text}': unsupported at level {}", self.level);
+            log::warn!("not restoring {name} '{text}': this version does not support it");
         }
     }
 

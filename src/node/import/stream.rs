@@ -12,7 +12,7 @@ use crate::engine::keyspace::database_among;
 use crate::engine::state::import::Reached;
 use crate::engine::state::sharding::routing::{Route, route, route_in};
 use crate::engine::types::modules::Module;
-use crate::level::{Feature, Level};
+use crate::level::Level;
 use crate::limits::TRANSACTION_BYTES_MAX;
 use crate::net::resp::{Arguments, Authentication, Limits, ParseState, Parsed, parse};
 
@@ -146,9 +146,8 @@ impl<'a> Gathered<'a> {
         }
         if let Some(json) = self.json.as_ref().filter(|_| !self.has_announced_json)
             && Module::of_command(spec(id).name) == Some(Module::Json)
-            && level.has(Feature::StandardJson)
         {
-            json.announce(&mut self.commands, level);
+            json.announce(&mut self.commands);
             self.has_announced_json = true;
         }
         let changed = rewritten(spec(id).name, &arguments[1..]);
@@ -245,7 +244,7 @@ mod tests {
 
     fn take(gathered: &mut Gathered<'_>, line: &str) -> Result<bool, SessionError> {
         let arguments: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-        gathered.take(&arguments, Level::FIRST)
+        gathered.take(&arguments, Level::LOWEST)
     }
 
     #[test]
@@ -266,18 +265,13 @@ mod tests {
     }
 
     #[test]
-    fn the_json_module_precedes_its_first_command_from_level_6() {
-        for (level, expected) in [
-            (Feature::Json.level(), "del json.del json.del"),
-            (Level::HIGHEST, "del raft.import json.del json.del"),
-        ] {
-            let mut gathered = Gathered { json: JsonModule::new(b"ReJSON", 20808), ..gathered() };
-            for name in ["DEL", "JSON.DEL", "JSON.DEL"] {
-                assert_eq!(gathered.take(&[name.as_bytes(), b"k"], level), Ok(false));
-            }
-            let names = gathered.commands.batch.commands().map(|it| spec(it.id).name);
-            assert_eq!(names.collect::<Vec<_>>().join(" "), expected);
+    fn the_json_module_precedes_its_first_command() {
+        let mut gathered = Gathered { json: JsonModule::new(b"ReJSON", 20808), ..gathered() };
+        for line in ["DEL k", "JSON.DEL k", "JSON.DEL k"] {
+            assert_eq!(take(&mut gathered, line), Ok(false));
         }
+        let names = gathered.commands.batch.commands().map(|it| spec(it.id).name);
+        assert_eq!(names.collect::<Vec<_>>().join(" "), "del raft.import json.del json.del");
     }
 
     #[test]
