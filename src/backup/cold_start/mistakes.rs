@@ -1,8 +1,7 @@
 //! Finds the flushes and mass deletions between backups, and the last backup before each.
 //!
 //! Flushes come from the records in the manifests. Key counts only show whether a database has been
-//! refilled since, keep one backup before a loop of DELs, and stand in for the records that files
-//! from before level 8 lack.
+//! refilled since, and keep one backup before a loop of DELs.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,8 +17,6 @@ use crate::shard::SlotSet;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     Flush,
-    /// Most keys are gone in a file that cannot have records.
-    PresumedFlush,
     /// Most keys without a TTL are gone without a flush. A drained queue looks the same, so this is
     /// never reported.
     Deletions,
@@ -29,8 +26,6 @@ pub enum Kind {
 #[derive(Clone, Debug)]
 pub struct Mistake<'a> {
     pub kind: Kind,
-    /// `None` if only the total is known.
-    pub database: Option<u8>,
     /// The record, or else an estimate.
     pub flush: Flush,
     /// The last copies of the lost keys, newest first. Invariant: not empty.
@@ -67,7 +62,7 @@ impl<'a> Mistakes<'a> {
         let now_ms = files.first().map_or(0, |it| it.time_ms);
         let mut found = Self { all: Vec::new(), files, now_ms };
         found.all = [found.recorded(), found.counted()].concat();
-        found.all.cold_sort_by_key(|it| (Reverse(it.flush.time_ms), it.database));
+        found.all.cold_sort_by_key(|it| (Reverse(it.flush.time_ms), it.flush.database));
         found
     }
 
@@ -84,8 +79,7 @@ impl<'a> Mistakes<'a> {
     }
 
     fn of_record(&self, flush: &Flush, after: &'a File) -> Option<Mistake<'a>> {
-        let database = Some(flush.database);
-        let flush = self.updated(flush.clone(), database, after)?;
+        let flush = self.updated(flush.clone(), after)?;
         let (mut before, mut rest, mut missing) = (Vec::new(), Vec::new(), SlotSet::all());
         let is_ancestor = |old: &File| {
             after.is_of_same_run(old) || after.was_restored && !after.branches_before(old)
@@ -97,20 +91,19 @@ impl<'a> Mistakes<'a> {
                 missing = missing.without(&old.slots);
             }
         }
-        let mistake = Mistake { kind: Kind::Flush, database, flush, before, rest, after };
+        let mistake = Mistake { kind: Kind::Flush, flush, before, rest, after };
         (!mistake.before.is_empty()).then_some(mistake)
     }
 
     /// Notes whether any later file shows the database refilled. Then the flush is forgotten once
     /// it is no longer recent.
-    fn updated(&self, mut flush: Flush, database: Option<u8>, after: &File) -> Option<Flush> {
-        let shows_refill = |file: &File| match database.map(|number| file.database(number)) {
+    fn updated(&self, mut flush: Flush, after: &File) -> Option<Flush> {
+        let shows_refill = |file: &File| {
             // A whole database may have moved to another shard.
-            Some(found) => found.is_some_and(|it| {
+            file.database(flush.database).is_some_and(|it| {
                 (it.slot.is_some() || file.slots.overlaps(&after.slots))
                     && flush.is_refilled_by(it.keys, it.volatile)
-            }),
-            None => file.slots.overlaps(&after.slots) && flush.is_refilled_by(file.guarded(), 0),
+            })
         };
         let mut later = self.files.iter().take_while(|it| it.time_ms > flush.time_ms);
         flush.is_refilled = flush.is_refilled || later.any(|it| shows_refill(it));
@@ -128,48 +121,15 @@ impl<'a> Mistakes<'a> {
                 }
                 if new.slots.overlaps(&missing) && (new.is_of_same_run(old) || new.continues(old)) {
                     missing = missing.without(&new.slots);
-                    all.extend(self.between(old, new));
+                    all.extend(deletions(old, new));
                 }
             }
         }
         all
     }
 
-    fn between(&self, old: &'a File, new: &'a File) -> Vec<Mistake<'a>> {
-        let mut alarms = if new.flushes.is_none() { old.changes_to(new) } else { Vec::new() };
-        alarms.retain(|it| it.is_alarming());
-        let mut found = Vec::new();
-        for database in old.databases.iter().filter(|it| !it.is_cache) {
-            let (number, mut records) = (database.number, new.records().iter());
-            if let Some(keys) = deleted_keys(database, old, new)
-                && !records.any(|it| it.database == number && old.precedes(it))
-            {
-                let is_alarming = alarms.iter().any(|it| it.database == Some(number));
-                let kind = if is_alarming { Kind::PresumedFlush } else { Kind::Deletions };
-                found.push((kind, Some(number), keys));
-            }
-        }
-        // Keys also expire while a cluster is stopped.
-        if new.is_of_same_run(old) && found.iter().all(|it| it.0 == Kind::Deletions) {
-            let total = alarms.iter().find(|it| it.database.is_none());
-            found.extend(total.map(|it| (Kind::PresumedFlush, None, it.before)));
-        }
-        let mistake = |(kind, database, keys)| {
-            let flush = match kind {
-                // `new` is not kept, so its time would advance with each rotation.
-                Kind::Deletions => Flush { time_ms: old.time_ms, keys, ..Flush::default() },
-                _ => {
-                    let flush = Flush { time_ms: new.time_ms, keys, ..Flush::default() };
-                    self.updated(flush, database, new)?
-                }
-            };
-            Some(Mistake { kind, database, flush, before: vec![old], rest: Vec::new(), after: new })
-        };
-        found.into_iter().filter_map(mistake).collect()
-    }
-
     pub fn recent_flushes(&self) -> impl Iterator<Item = &Mistake<'a>> {
-        self.all.iter().filter(|it| it.kind != Kind::Deletions && it.flush.is_recent(self.now_ms))
+        self.all.iter().filter(|it| it.kind == Kind::Flush && it.flush.is_recent(self.now_ms))
     }
 
     /// Those that get a backup of their own: for each database, its last flush, and its
@@ -177,7 +137,7 @@ impl<'a> Mistakes<'a> {
     pub fn pinned(&self) -> Vec<&Mistake<'a>> {
         let mut groups: BTreeMap<_, Vec<&Mistake<'a>>> = BTreeMap::new();
         for it in &self.all {
-            let key = (it.kind == Kind::Deletions, it.database, &it.after.shard);
+            let key = (it.kind == Kind::Deletions, it.flush.database, &it.after.shard);
             groups.entry(key).or_default().push(it);
         }
         let mut pinned = Vec::new();
@@ -194,7 +154,7 @@ impl<'a> Mistakes<'a> {
     pub fn undos(&self, database: Option<u64>) -> Vec<Undo> {
         let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for it in self.recent_flushes() {
-            if database.zip(it.database).is_none_or(|(a, b)| a == u64::from(b)) {
+            if database.is_none_or(|number| number == u64::from(it.flush.database)) {
                 groups.entry(self.last_stamp_before(it)).or_default().push(it);
             }
         }
@@ -212,7 +172,6 @@ impl<'a> Mistakes<'a> {
         let is_unaffected = |file: &File| {
             mistake.before.iter().all(|it| !it.slots.overlaps(&file.slots))
                 && file.records().iter().all(|it| !last.precedes(it))
-                && self.recent_flushes().all(|it| it.kind == Kind::Flush || it.after != file)
         };
         let later = self.files.iter().rev().skip_while(|it| it.stamp <= last.stamp);
         later.take_while(|it| is_unaffected(it)).last().map_or(last.stamp, |it| it.stamp)
@@ -223,7 +182,7 @@ impl<'a> Mistake<'a> {
     /// The files that rotation keeps for it. A cold start forgets the records, so the last file
     /// that has one must stay too.
     pub fn files(&self) -> impl Iterator<Item = &'a File> {
-        let after = (self.kind != Kind::Deletions).then_some(self.after);
+        let after = (self.kind == Kind::Flush).then_some(self.after);
         self.before.iter().chain(&self.rest).copied().chain(after)
     }
 }
@@ -231,18 +190,16 @@ impl<'a> Mistake<'a> {
 /// Names some flushes as one, as the continuation of "follows".
 pub fn describe<'m, 'a: 'm>(mistakes: impl IntoIterator<Item = &'m Mistake<'a>>) -> String {
     let all = Vec::from_iter(mistakes);
-    let numbers = BTreeSet::from_iter(all.iter().filter_map(|it| it.database));
-    let place = if numbers.is_empty() { String::new() } else { format!(" of {}", name(&numbers)) };
+    let numbers = BTreeSet::from_iter(all.iter().map(|it| it.flush.database));
     // Repeated flushes of a database have mostly deleted the same keys.
     let mut sizes = BTreeMap::new();
     for it in &all {
-        let size = sizes.entry((it.database, &it.after.shard)).or_insert(0);
+        let size = sizes.entry((it.flush.database, &it.after.shard)).or_insert(0);
         *size = it.flush.keys.max(*size);
     }
     let keys = sizes.into_values().fold(0, u64::saturating_add);
     let size = size_and_user(keys, all.first().map_or("", |it| &it.flush.user));
-    let is_certain = all.iter().any(|it| it.kind == Kind::Flush);
-    format!("{}a flush{place} ({size})", if is_certain { "" } else { "what looks like " })
+    format!("a flush of {} ({size})", name(&numbers))
 }
 
 pub fn name(databases: &BTreeSet<u8>) -> String {
@@ -253,6 +210,20 @@ pub fn name(databases: &BTreeSet<u8>) -> String {
 pub fn size_and_user(keys: u64, user: &str) -> String {
     let by = if user.is_empty() { "" } else { ", by user " };
     format!("{keys} key{}{by}{user}", if keys == 1 { "" } else { "s" })
+}
+
+fn deletions<'a>(old: &'a File, new: &'a File) -> impl Iterator<Item = Mistake<'a>> {
+    let is_flushed =
+        move |number| new.records().iter().any(|it| it.database == number && old.precedes(it));
+    let databases = old.databases.iter().filter(move |it| !it.is_cache && !is_flushed(it.number));
+    databases.filter_map(move |database| {
+        let keys = deleted_keys(database, old, new)?;
+        // `new` is not kept, so its time would advance with each rotation.
+        let (database, time_ms) = (database.number, old.time_ms);
+        let flush = Flush { database, time_ms, keys, ..Flush::default() };
+        let (before, rest) = (vec![old], Vec::new());
+        Some(Mistake { kind: Kind::Deletions, flush, before, rest, after: new })
+    })
 }
 
 /// The keys without a TTL that `database` had in `old`, if most of them are gone in `new`. Those of
@@ -278,12 +249,6 @@ impl File {
 
     fn database(&self, number: u8) -> Option<&Database> {
         self.databases.iter().find(|it| it.number == number)
-    }
-
-    /// The keys outside of caches.
-    fn guarded(&self) -> u64 {
-        let caches = self.databases.iter().filter(|it| it.is_cache);
-        caches.fold(self.keys, |keys, it| keys.saturating_sub(it.keys))
     }
 
     /// Whether it may have keys of this database in these slots.

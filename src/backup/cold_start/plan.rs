@@ -203,7 +203,7 @@ impl<'a> Load<'a> {
     }
 
     /// Whether an operator has given this node other files than the rest, to bring back keys that
-    /// `newest` has lost. It cannot simply win, since older versions would choose another loader.
+    /// `newest` has lost. Flush records would not show a loop of DELs.
     fn rescues_from(&self, newest: &Self, sites: &[Site<'_>]) -> bool {
         // Fresh nodes do not tell each other of an empty folder, so no plan may depend on its path.
         let is_elsewhere = |site: &Site<'_>| {

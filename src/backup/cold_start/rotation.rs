@@ -10,7 +10,8 @@ use crate::shard::SlotSet;
 
 /// The files whose slots are all in `keep` better ones, and that are not [`protected`]. The newest
 /// file of each interval is better than any other, and otherwise the newer one is. So two processes
-/// cannot delete each other's last. An unreadable file may hold anything, and stays.
+/// cannot delete each other's last. An unreadable file may hold anything, and stays. So does one
+/// without flush records, since nothing shows whether it is the last before a flush.
 pub fn expired(inventory: &Inventory, keep: u32, interval_ms: Option<Millis>) -> Vec<&File> {
     let protected = protected(inventory);
     let (all, mut expired) = (newest_first(inventory), Vec::new());
@@ -35,7 +36,7 @@ pub fn expired(inventory: &Inventory, keep: u32, interval_ms: Option<Millis>) ->
     };
     let (last, others): (Vec<_>, Vec<_>) = (0..all.len()).partition(is_last_of_interval);
     for (position, file) in last.into_iter().chain(others).map(|at| (at, &all[at])) {
-        if file.state != State::Unreadable
+        if (file.state == State::Corrupt || file.is_intact() && file.flushes.is_some())
             && !protected.contains(file)
             && all[..position].iter().any(|it| it.is_intact() && it.continues(file))
             && file.slots.ranges().all(|range| copies.range(range).all(|it| *it.1 >= keep))

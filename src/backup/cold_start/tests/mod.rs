@@ -14,14 +14,15 @@ use crate::engine::state::flushes::{Flush, Flushes};
 use crate::shard::SlotSet;
 
 /// Each file is `minute:keys`, with further properties after more colons. It includes the flush
-/// records of the previous file of its cluster. After the word `old`, files have no records.
+/// records of the previous file of its cluster. Between the words `old` and `new`, files have no
+/// records.
 fn folder(files: &str) -> Inventory {
     let (path, slots) = ("a,b=%2C".to_owned(), SlotSet::all());
     let mut folder = Inventory { source: Source::Folder, path, slots, ..Inventory::default() };
     let mut has_records = true;
     for word in files.split_whitespace() {
         match word {
-            "old" => has_records = false,
+            "old" | "new" => has_records = word == "new",
             "missing" => folder.source = Source::Missing,
             "locked" => folder.source = Source::Unreadable,
             "named" => folder.source = Source::File,
@@ -125,8 +126,7 @@ fn older_emptier_or_partial_data_is_never_loaded_silently() {
         ("1:900 2:3:flush=900 3:4:from=2", "3 on 0"),
         ("1:900 2:3:flush=900 20000:4", "20000 on 0"),
         ("1:900 2:3 3:4", "3 on 0"),
-        ("old 1:900 2:3 3:4", "3 on 0 with a warning"),
-        ("old 1:9 2:3", "2 on 0"),
+        ("old 1:900 2:3 3:4", "3 on 0"),
         ("old 1:900 2:3:restored", "2 on 0"),
         ("1:900 | 2:3:new", "Emptier"),
         ("1:900 2:800:new", "2 on 0"),
@@ -142,14 +142,10 @@ fn older_emptier_or_partial_data_is_never_loaded_silently() {
         ("rescue 1:900:ttl=200 | 2:900", "2 on 1"),
         ("rescue 1:900 | 2:3:new", "Emptier"),
         ("1:9:cache=900 2:0:cache=900:flush=9", "2 on 0 with a warning"),
-        ("old 1:9:cache=900 2:0:cache=900", "2 on 0 with a warning"),
-        ("old 1:9:cache=900 2:9:cache=0", "2 on 0"),
+        ("old 1:9:cache=900 2:0:cache=900", "2 on 0"),
         ("1:9:cache=900 2:0:cache=900:new", "Emptier"),
-        ("old 1:900:db=20 2:900:db=0", "2 on 0 with a warning"),
-        ("old 1:900:db=5 2:900:db=0", "2 on 0"),
-        ("old 1:900:ttl=200 2:900:ttl=0", "2 on 0"),
-        ("old 1:9:db=900 2:9:db=0:from=1", "2 on 0 with a warning"),
-        ("old 1:9:ttl=900 2:9:ttl=0:from=1", "2 on 0"),
+        ("old 1:900:db=20 2:900:db=0", "2 on 0"),
+        ("old 1:9:db=900 2:9:db=0:from=1", "2 on 0"),
         ("1:9:low 2:9:high 3:99:from=1:partly", "Emptier"),
         ("1:9:low 3:99:from=1:partly", "3 on 0"),
         ("1:900 2:400:low 3:0:high:new", "3 2 on 0"),
@@ -197,7 +193,6 @@ fn rotation_keeps_the_last_backup_before_a_loss() {
         ("1:900 2:0 3:5 4:0 5:0 6:0", "1 5 6"),
         ("1:900 2:50 20000:50 20001:0 20002:0 20003:0", "20000 20002 20003"),
         ("1:900 2:0 3:900 4:900 5:900", "4 5"),
-        ("old 1:900 2:0 3:900 4:900 5:900", "1 2 4 5"),
         ("1:900 2:440:low 3:460:high 4:440:low 5:460:high", "2 3 4 5"),
         ("1:9:locked 2:9 3:9 4:9:corrupt 5:9", "1 3 4 5"),
         ("1:9 2:9 3:9:restored 4:9:restored", "2 3 4"),
@@ -208,6 +203,18 @@ fn rotation_keeps_the_last_backup_before_a_loss() {
         ("1:9:cache=900 2:9:cache=0 3:9:cache=0", "2 3"),
         ("1:9:ttl=900 2:9:ttl=0 3:9:ttl=0", "2 3"),
         ("1:900:db=2 2:900:db=0 3:900:db=0 4:900:db=0", "1 3 4"),
+    ] {
+        assert_eq!(rotated(files, 2, None), expected, "{files}");
+    }
+}
+
+#[test]
+fn rotation_deletes_no_intact_backup_that_lacks_flush_records() {
+    for (files, expected) in [
+        ("old 1:900 2:0 3:900 4:900 5:900", "1 2 3 4 5"),
+        ("old 1:0:ttl=900 2:0 new 3:0 4:0 5:0 20000:0", "1 2 5 20000"),
+        ("old 1:900 new 2:900:from=1 3:900:from=1 4:900:from=1", "1 3 4"),
+        ("old 1:9:corrupt 2:9 3:9", "2 3"),
     ] {
         assert_eq!(rotated(files, 2, None), expected, "{files}");
     }
@@ -230,7 +237,7 @@ fn backups_within_one_interval_do_not_displace_those_of_earlier_ones() {
 fn a_restore_is_advised_to_use_the_last_backup_before_each_flush() {
     for (files, database, expected) in [
         ("1:300:db=200 2:400:db=20 3:0:flush=400:flush1=20", None, "2 open"),
-        ("old 1:300:db=200 2:400:db=20 3:0", None, "2 open, 1 open"),
+        ("old 1:300:db=200 2:400:db=20 3:0", None, ""),
         ("1:900 2:5:flush=900 3:0:flush=5", None, "2 open, 1 open"),
         ("1:5 2:9:flush=9:undo 3:0", None, "2 open"),
         ("1:900 2:900:flush=900", None, "1 refilled"),

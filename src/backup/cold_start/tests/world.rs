@@ -61,7 +61,7 @@ pub struct World {
     epochs: [u64; RANGES],
     data: [Range; RANGES],
     has_shard_folders: bool,
-    /// The cluster is below level 8.
+    /// Its backups are like those from before version 0.8.
     pub lacks_records: bool,
     pub folders: [Vec<File>; 3 * RANGES],
     /// The shard whose backups fail.
