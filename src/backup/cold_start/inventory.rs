@@ -10,6 +10,9 @@ use crate::shard::SlotSet;
 
 const FIELD: &str = "health_load";
 
+/// A backup is dated by its cluster's clock, from which that of a machine may differ this much.
+const SKEW_MS_MAX: Millis = 5000;
+
 /// The characters that would end a value in INFO. `%` comes first.
 const ESCAPES: [(&str, &str); 5] =
     [("%", "%25"), (",", "%2C"), ("=", "%3D"), ("\n", "%0A"), ("\r", "%0D")];
@@ -68,6 +71,8 @@ pub struct File {
     /// All slots if they are not known.
     pub slots: SlotSet,
     pub time_ms: Millis,
+    /// How much earlier than that it may have been saved. See [`File::seen_at`].
+    pub ahead_ms: Millis,
     pub keys: u64,
     /// The size of its data in memory.
     pub bytes: u64,
@@ -124,6 +129,13 @@ impl File {
         }
     }
 
+    /// Compares its date with this machine's clock. A file that is dated in the future may have been
+    /// saved at any time. Copying a file only advances `modified_ms`, so it causes no doubt.
+    pub fn seen_at(self, modified_ms: Millis, now_ms: Millis) -> Self {
+        let saved_ms = if self.time_ms > now_ms + SKEW_MS_MAX { 0 } else { modified_ms };
+        Self { ahead_ms: self.time_ms.saturating_sub(saved_ms + SKEW_MS_MAX), ..self }
+    }
+
     pub fn is_intact(&self) -> bool {
         self.state == State::Intact
     }
@@ -165,6 +177,21 @@ impl File {
             || self.is_of_same_history(old) && old.time_ms <= self.lineage.parent_ms
     }
 
+    /// Whether this file may be of a later cluster than one that has a later date. A cluster that
+    /// does not load its predecessor's backups knows nothing of their dates, which may be wrong.
+    pub(super) fn may_follow(&self, newer: &Self) -> bool {
+        let began_ms = |it: &Self| it.created_ms.max(it.lineage.parent_ms);
+        let saved_ms = |it: &Self| it.time_ms.saturating_sub(it.ahead_ms);
+        self.recency() < newer.recency()
+            && (saved_ms(self) > saved_ms(newer)
+                || newer.created_ms > 0 && began_ms(self) > began_ms(newer))
+            && self.is_intact()
+            && newer.is_intact()
+            && self.slots.overlaps(&newer.slots)
+            && !self.is_of_same_run(newer)
+            && !newer.continues(self)
+    }
+
     /// Whether this file's cluster has started without some slots that an older file has.
     pub(super) fn lacks_slots_of(&self, old: &Self) -> bool {
         old.keys > 0 && !self.is_of_same_cluster(old) && self.lineage.missing.overlaps(&old.slots)
@@ -187,6 +214,7 @@ impl File {
             ("cluster", format!("{:032x}", self.cluster)),
             ("slots", self.slots.to_string().replace(',', " ")),
             ("time_ms", self.time_ms.to_string()),
+            ("ahead_ms", if self.ahead_ms > 0 { self.ahead_ms.to_string() } else { String::new() }),
             ("keys", self.keys.to_string()),
             ("bytes", self.bytes.to_string()),
             ("largest_element", self.largest_element.to_string()),
@@ -212,6 +240,7 @@ impl File {
             cluster: ClusterId::from_str_radix(&part(line, "cluster"), 16).unwrap_or(0),
             slots: part(line, "slots").parse().unwrap_or_else(|_| SlotSet::all()),
             time_ms: number("time_ms"),
+            ahead_ms: number("ahead_ms"),
             keys: number("keys"),
             bytes: number("bytes"),
             largest_element: number("largest_element"),

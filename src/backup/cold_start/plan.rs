@@ -76,6 +76,11 @@ pub enum Obstacle<'a> {
     },
     /// The best folder lacks slots, or newer files that another node has.
     Incomplete(Load<'a>),
+    /// The data with the latest date may be older than that of another cluster, in `rival`.
+    Misdated {
+        newest: Load<'a>,
+        rival: &'a File,
+    },
     /// The newest data follows an incomplete restore, has displaced a far larger history, or lacks
     /// the keys of a rescue file.
     Emptier {
@@ -131,6 +136,10 @@ pub fn plan<'a>(sites: &[Site<'a>], choice: &Choice) -> Plan<'a> {
         let site = useless.or_else(|| with(Source::Missing).next());
         return site.map_or(Plan::Empty, |it| Plan::Wait(Obstacle::Nothing(it)));
     };
+    let may_follow = |it: &&File| newest.files.iter().any(|new| it.may_follow(new.0));
+    if let Some(rival) = known.iter().copied().find(may_follow) {
+        return Plan::Wait(Obstacle::Misdated { newest, rival });
+    }
     if !newest.missing.is_empty() || newest.lag_ms() > OVERTAKEN_MS_MAX {
         return Plan::Wait(Obstacle::Incomplete(newest));
     }
@@ -364,6 +373,7 @@ impl Inventory {
         let (loads, mut files) = match self.plan(choice) {
             Plan::Load(load) | Plan::Wait(Obstacle::Incomplete(load)) => (vec![load], Vec::new()),
             Plan::Wait(Obstacle::Emptier { newest, fuller }) => (vec![newest, *fuller], Vec::new()),
+            Plan::Wait(Obstacle::Misdated { newest, rival }) => (vec![newest], vec![rival]),
             Plan::Wait(Obstacle::Unreadable { file, fallback, .. }) => {
                 (Vec::from_iter(fallback), Vec::from_iter(file))
             }
@@ -409,6 +419,9 @@ impl Obstacle<'_> {
             Self::UnknownChoice => "Name backups in the node's folder".to_owned(),
             Self::Unreadable { .. } => "Make it readable for the node's user".to_owned(),
             Self::Incomplete(load) => format!("Copy the missing files to {}", load.site),
+            Self::Misdated { .. } => {
+                "Move the backups of the earlier cluster out of all folders".to_owned()
+            }
             Self::Emptier { .. } => "Move the backups that you do not want away".to_owned(),
         }
     }
@@ -452,6 +465,12 @@ impl fmt::Display for Obstacle<'_> {
             Self::Incomplete(load) => {
                 write!(f, "{} is incomplete: {}", load.site, load.warnings().join("; "))
             }
+            Self::Misdated { newest, rival } => write!(
+                f,
+                "the clocks seem to have gone back, so the backup with the latest date ({newest}) \
+                 may be older than {}, which is of another cluster",
+                rival.name
+            ),
             Self::Emptier { newest, fuller } if !newest.unrestored().is_empty() => {
                 let slots = newest.unrestored();
                 write!(

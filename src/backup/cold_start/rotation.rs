@@ -14,9 +14,22 @@ use crate::shard::SlotSet;
 /// without flush records, since nothing shows whether it is the last before a flush.
 pub fn expired(inventory: &Inventory, keep: u32, interval_ms: Option<Millis>) -> Vec<&File> {
     let protected = protected(inventory);
-    let (all, mut expired) = (newest_first(inventory), Vec::new());
+    let shards: BTreeSet<_> = inventory.files.iter().map(|it| &it.shard).collect();
+    let groups =
+        comparable(inventory).map(|all| surplus(&all, &shards, &protected, keep, interval_ms));
+    groups.concat()
+}
+
+/// Precondition: `all` are sorted, newest first.
+fn surplus<'a>(
+    all: &[&'a File],
+    shards: &BTreeSet<&String>,
+    protected: &[&File],
+    keep: u32,
+    interval_ms: Option<Millis>,
+) -> Vec<&'a File> {
+    let mut expired = Vec::new();
     // The folder of one shard gets no newer copy of a slot that has moved away.
-    let shards: BTreeSet<_> = all.iter().map(|it| &it.shard).collect();
     let cover = |file: &&File| {
         let elsewhere = file.map.claims.iter().filter(|it| !shards.contains(&it.owner));
         file.slots.union(&placement::slots(elsewhere))
@@ -67,8 +80,23 @@ pub fn protected(inventory: &Inventory) -> Vec<&File> {
             }
         }
     }
-    protected.extend(Mistakes::among(all).pinned().into_iter().flat_map(Mistake::files));
+    for files in comparable(inventory) {
+        protected.extend(Mistakes::among(files).pinned().into_iter().flat_map(Mistake::files));
+    }
     protected
+}
+
+/// Sets the files apart that may be newer than their dates suggest, so that the others cannot
+/// displace them.
+fn comparable(inventory: &Inventory) -> [Vec<&File>; 2] {
+    let all = newest_first(inventory);
+    let is_in_doubt = |file: &&File| {
+        // The doubt ends once its own history has the latest date.
+        let mut newer = all.iter().take_while(|it| !(it.is_intact() && it.continues(file)));
+        newer.any(|it| file.may_follow(it))
+    };
+    let (doubtful, others) = all.iter().copied().partition(is_in_doubt);
+    [others, doubtful]
 }
 
 fn newest_first(inventory: &Inventory) -> Vec<&File> {

@@ -9,6 +9,7 @@ use std::io::{self, BufReader, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::{list, names, omissions, read_manifest, verify};
 use crate::backup::cold_start::{File, Inventory, Placement, Source, State};
@@ -91,9 +92,17 @@ fn read(path: &Path) -> io::Result<(Source, Vec<File>)> {
         return Ok((if files.is_empty() { Source::Folder } else { Source::Export }, files));
     }
     let files = backups.iter().filter_map(|it| {
-        inspect(&it.path, File { stamp: it.stamp, cluster: it.cluster, ..unread(&it.path) }, false)
+        let named = File { stamp: it.stamp, cluster: it.cluster, ..unread(&it.path) };
+        inspect(&it.path, named, false).map(|file| check_date(file, &it.path))
     });
     Ok((Source::Folder, files.collect()))
+}
+
+/// Notes whether the file at `path` was saved before its date.
+pub fn check_date(file: File, path: &Path) -> File {
+    let ms = |it: SystemTime| it.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
+    let now = SystemTime::now();
+    file.seen_at(ms(omissions::modified(path).unwrap_or(now)), ms(now))
 }
 
 fn unread(path: &Path) -> File {

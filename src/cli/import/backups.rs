@@ -38,7 +38,9 @@ impl Found {
         let (name, stamp) = (self.path.display().to_string(), self.stamp.unwrap_or(0));
         let file = File { stamp, cluster: self.cluster, ..File::named(name) };
         match &self.manifest {
-            Ok(Some(manifest)) => file.with_manifest(manifest.clone()),
+            Ok(Some(manifest)) => {
+                folder::check_date(file.with_manifest(manifest.clone()), &self.path)
+            }
             Ok(None) => file,
             Err(error) => File { state: State::Unreadable, error: error.to_string(), ..file },
         }
@@ -99,6 +101,7 @@ pub fn choose(
     let backups = inventory(all);
     let (load, is_displacing) = plan(&backups)?;
     if until.is_none() {
+        check_order(&backups)?;
         let mut undos = Mistakes::among(&backups.files).undos(database);
         undos.extend(is_displacing.then(|| before_empty_start(all)));
         advise(console, &undos, backups.files[0].stamp)?;
@@ -108,6 +111,21 @@ pub fn choose(
         Ok(RdbFile::open(all[at].path.clone())?.only(slots))
     };
     load.files.into_iter().map(open).collect()
+}
+
+/// Fails if the backup with the latest date may not be the newest.
+fn check_order(backups: &Inventory) -> Result {
+    match backups.plan(&Choice::Newest) {
+        Plan::Wait(Obstacle::Misdated { newest, rival }) => Err(Error::Failed(format!(
+            "the clocks seem to have gone back, so {} may be older than {}, which is of another \
+             cluster; run 'mayfly restore' with --at {} for the first, or --at {} for the second",
+            newest.files[0].0.name,
+            rival.name,
+            time(newest.files[0].0.stamp),
+            time(rival.stamp)
+        ))),
+        _ => Ok(()),
+    }
 }
 
 /// Fails if the newest backup still lacks the keys of an older one.
@@ -156,6 +174,7 @@ fn inventory(all: &[Found]) -> Inventory {
 fn plan(backups: &Inventory) -> Result<(Load<'_>, bool)> {
     match backups.plan(&Choice::Newest) {
         Plan::Load(load) | Plan::Wait(Obstacle::Incomplete(load)) => Ok((load, false)),
+        Plan::Wait(Obstacle::Misdated { newest, .. }) => Ok((newest, false)),
         Plan::Wait(Obstacle::Emptier { newest, .. }) => Ok((newest, true)),
         Plan::Wait(Obstacle::Unreadable { file: Some(File { error, .. }), .. }) => {
             Err(Error::Failed(format!("{error}; choose another backup with --list and --at")))

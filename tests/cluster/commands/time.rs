@@ -249,6 +249,35 @@ fn a_restored_lease_keeps_its_length() {
 }
 
 #[test]
+fn backups_from_the_future_do_not_outrank_those_of_a_later_cluster() {
+    let _permit = permit::light();
+    let folder = Folder::new();
+    // The second cluster starts empty, after the clocks have been corrected.
+    let files = [(3600, "old"), (0, "new")].map(|(skew, value)| {
+        let [Skewed { node, .. }] = &spawn([skew], [""])[..] else { unreachable!() };
+        node.wait_ready();
+        node.wait_for_level();
+        send(&mut node.client(), &[&format!("SET history {value}")]);
+        let before = folder.files().len();
+        (0..3).for_each(|_| _ = folder.run(node.port, "--keep 2", true));
+        assert_eq!(folder.files().len(), before + 2);
+        folder.files()
+    });
+    let nodes = Cluster::listed(2, &format!("--load {}", folder.0)).spawned();
+    let waits = |it: &Node| it.info("raft_waiting_for").is_some_and(|it| it.contains("gone back"));
+    wait::until_true("the reason", LONG, || nodes.iter().any(waits));
+    let run = |line: &str| run_tool(&binary(), &format!("{line} -p {}", nodes[0].port));
+    let (success, output) = run(&format!("restore {} --yes", folder.0));
+    assert!(!success && output.contains("gone back"), "{output}");
+    assert!(run("status").1.contains("Move the backups of the earlier cluster"));
+
+    files[0].iter().for_each(|it| std::fs::remove_file(it).unwrap());
+    wait::until_true("the cold start", LONG, || run("cold-start").0);
+    nodes.wait_until_ready();
+    assert_eq!(nodes.client(0).call("GET history"), Value::bulk("new"));
+}
+
+#[test]
 fn one_wrong_clock_changes_nothing() {
     let _permit = permit::light();
     let nodes = start([0; 3]);

@@ -69,8 +69,15 @@ fn file(text: &str) -> File {
 }
 
 /// `from` is the minute of the backup that its cluster has loaded. `flush` and `flush1` are the
-/// keys that database 0 or 1 has lost just before. Other names add a database.
+/// keys that database 0 or 1 has lost just before. `saved` is the minute of its modification, and
+/// `began` that of its cluster's creation. It is minute 100000 now. Other names add a database.
 fn describe(file: &mut File, name: &str, number: u64) {
+    if name == "saved" {
+        return *file = file.clone().seen_at(number * 60_000, 100_000 * 60_000);
+    }
+    if name == "began" {
+        return (file.cluster, file.created_ms) = (number.into(), number * 60_000);
+    }
     if name == "from" {
         (file.cluster, file.created_ms, file.was_restored) = (number.into(), 9 + number, true);
         (file.lineage.origin_ms, file.lineage.parent_ms) = (1, number * 60_000);
@@ -130,6 +137,15 @@ fn older_emptier_or_partial_data_is_never_loaded_silently() {
         ("old 1:900 2:3:restored", "2 on 0"),
         ("1:900 | 2:3:new", "Emptier"),
         ("1:900 2:800:new", "2 on 0"),
+        ("50:9:began=1 9:9:began=5", "Misdated"),
+        ("50:9:began=1 | 9:9:began=5", "Misdated"),
+        ("50:9:began=40:saved=3 9:9:began=5:saved=9", "Misdated"),
+        ("200000:9:began=190000:saved=200000 | 9:9:began=5:saved=9", "Misdated"),
+        ("1:9 50:9 9:9:from=1", "Misdated"),
+        ("50:9:began=1 9:9:began=5 60:9:began=5", "60 on 0"),
+        ("9:9:began=5:saved=99 50:9:began=40:saved=98", "50 on 0"),
+        ("1:9:saved=1 50:9:saved=2 200000:9:from=50:saved=3", "200000 on 0"),
+        ("200000:9:began=1:saved=1 300000:9:began=250000:saved=1", "300000 on 0"),
         ("1:900:snapshot | 2:0:flush=900", "2 on 1 with a warning"),
         ("rescue 1:900 | 2:0", "Emptier"),
         ("rescue 1:9 | 2:9:flush=9 | 2:9:flush=9", "Emptier"),
@@ -203,6 +219,20 @@ fn rotation_keeps_the_last_backup_before_a_loss() {
         ("1:9:cache=900 2:9:cache=0 3:9:cache=0", "2 3"),
         ("1:9:ttl=900 2:9:ttl=0 3:9:ttl=0", "2 3"),
         ("1:900:db=2 2:900:db=0 3:900:db=0 4:900:db=0", "1 3 4"),
+    ] {
+        assert_eq!(rotated(files, 2, None), expected, "{files}");
+    }
+}
+
+#[test]
+fn backups_with_wrong_dates_do_not_displace_those_of_a_later_cluster() {
+    for (files, expected) in [
+        ("50:9 51:9 5:9:began=4 6:9:began=4 7:9:began=4", "50 51 6 7"),
+        (
+            "50:9 51:0:flush=9 5:9:began=4 6:0:began=4:flush=9 7:0:began=4 8:0:began=4",
+            "50 51 5 7 8",
+        ),
+        ("50:9 51:9 5:9:began=4 6:9:began=4 60:9:began=4 61:9:began=4", "51 60 61"),
     ] {
         assert_eq!(rotated(files, 2, None), expected, "{files}");
     }
