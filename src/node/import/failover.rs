@@ -7,7 +7,7 @@
 //!
 //! A primary that restarts does not know that it has been replaced, and may have lost its data. Its
 //! new history is therefore copied only if this node knows the former replicas, and nothing points
-//! to a successor.
+//! to a successor. Finding that out takes INFO.
 
 use std::time::{Duration, Instant};
 
@@ -30,6 +30,9 @@ const HELLO_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Bounds the time that a search takes.
 const STANDBYS_MAX: usize = 8;
+
+const REMEDY: &str = "if such a server has taken over, run 'mayfly import' with it as the source, \
+     and otherwise send REPLICAOF NO ONE and start again with --flush";
 
 /// The servers that may take over from the one with this INFO.
 pub(super) fn standbys(info: &Info) -> Standbys {
@@ -93,11 +96,30 @@ pub(super) fn check_history(
     let unknown = || "this leader does not know whether a former replica has the old one".into();
     reason.or_else(|| is_in_doubt.then(unknown)).map_or(Ok(()), |reason| {
         Err(SessionError::Lost(format!(
-            "{source} has an unrelated history, but {reason}; if such a server has taken over, run \
-             'mayfly import' with it as the source, and otherwise send REPLICAOF NO ONE and start \
-             again with --flush"
+            "{source} has an unrelated history, but {reason}; {REMEDY}"
         )))
     })
+}
+
+/// Takes the place of [`check_history`] for a source that refuses INFO, and offers a snapshot of
+/// the history `replid`.
+pub(super) fn check_without_info(
+    proposer: &Proposer,
+    source: &HostPort,
+    replid: &str,
+) -> Result<(), SessionError> {
+    let reached = proposer.check()?.reached;
+    // A server that the operator has just named is meant to replace the data.
+    if reached.phase != Phase::Following
+        || reached.replid == replid.as_bytes()
+        || proposer.import()?.progress().units == 0
+    {
+        return Ok(());
+    }
+    Err(SessionError::Lost(format!(
+        "{source} has an unrelated history, and its user needs +info to look for a successor; \
+         {REMEDY}"
+    )))
 }
 
 struct Search<'a> {

@@ -117,7 +117,8 @@ fn follow(
         Duration::from_secs(seconds),
     )?;
     handshake(proposer, &mut link, source)?;
-    let (json, info) = examine(proposer, settings, &mut link, address, scope)?;
+    let Examined { json, info, is_unchecked } =
+        examine(proposer, settings, &mut link, address, scope)?;
     let offset = (reached.offset + 1).to_string();
     let (replid, offset) = match reached.phase {
         Phase::Following => (reached.replid.as_slice(), offset.as_bytes()),
@@ -126,9 +127,15 @@ fn follow(
     link.send(&[b"PSYNC", replid, offset])?;
     let reply = link.line(&mut || proposer.check().map(drop))?;
     let parts: Vec<&str> = reply.split(' ').collect();
-    if let ["+FULLRESYNC" | "+CONTINUE", replid, ..] = parts[..] {
-        // A primary changes its id when it gets its first replica.
-        replid.clone_into(&mut proposer.shared.importing.lock().standbys.replid);
+    match parts[..] {
+        ["+FULLRESYNC", replid, ..] if is_unchecked => {
+            failover::check_without_info(proposer, address, replid)?;
+        }
+        ["+FULLRESYNC" | "+CONTINUE", replid, ..] if !is_unchecked => {
+            // A primary changes its id when it gets its first replica.
+            replid.clone_into(&mut proposer.shared.importing.lock().standbys.replid);
+        }
+        _ => {}
     }
     match parts[..] {
         ["+FULLRESYNC", replid, offset] => {
@@ -170,6 +177,13 @@ fn free_memory(proposer: &mut Proposer, error: &SessionError, scope: &Scope) {
     }
 }
 
+struct Examined {
+    json: Option<JsonModule>,
+    info: Info,
+    /// It is a standalone server that refuses INFO, so its history and replicas are not known.
+    is_unchecked: bool,
+}
+
 /// Reads the source's JSON module and INFO. A source that lags or has only some slots may be what
 /// the operator wants, so it gets only a warning.
 fn examine(
@@ -178,7 +192,7 @@ fn examine(
     link: &mut Link,
     address: &HostPort,
     scope: &Scope,
-) -> Result<(Option<JsonModule>, Info), SessionError> {
+) -> Result<Examined, SessionError> {
     let mut ask = |arguments: &[&[u8]]| {
         link.send(arguments)?;
         link.reply(&mut || proposer.check().map(drop))
@@ -201,14 +215,18 @@ fn examine(
     let is_partial = is_cluster
         && scope.slots.is_none()
         && !has_one_primary(&ask(&[b"CLUSTER", b"NODES"])?, address);
+    let is_unchecked = !is_cluster && info.get("role").is_none();
     let mut known = proposer.shared.importing.lock();
-    (known.is_partial, known.standbys) = (is_partial, failover::standbys(&info));
+    known.is_partial = is_partial;
+    if !is_unchecked {
+        known.standbys = failover::standbys(&info);
+    }
     drop(known);
     if is_partial {
         log::warn!("import: {address} has only its own slots; 'mayfly import' copies all of them");
     }
     json.iter_mut().try_for_each(|it| it.ask_setting(proposer, link))?;
-    Ok((json, info))
+    Ok(Examined { json, info, is_unchecked })
 }
 
 fn has_one_primary(nodes: &Reply, address: &HostPort) -> bool {

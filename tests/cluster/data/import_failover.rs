@@ -147,3 +147,35 @@ fn a_restarted_primary_without_replicas_is_copied_again() {
     send(&mut new.client(), "SET new 1");
     wait::until_true("the new history", LONG, || cluster.client(0).call("GET new").text() == "1");
 }
+
+#[test]
+fn without_info_only_the_same_history_is_copied_again() {
+    let user = "--user copy on >pw +psync +replconf +ping";
+    let (mut old, _) = redis(&format!("{QUICK} {user}"));
+    let cluster = single("--masteruser copy --masterauth pw");
+    let has = |key: &str| cluster.client(0).call(&format!("GET {key}")).text() == "1";
+    send(&mut old.client(), "SET early 1");
+    send(&mut cluster.client(0), &format!("REPLICAOF 127.0.0.1 {}", old.port));
+    wait::until_true("the first copy", LONG, || has("early"));
+
+    cluster.nodes[0].pause();
+    let overflow = "CONFIG SET repl-backlog-size 16384;CLIENT KILL TYPE replica";
+    send(&mut old.client(), &format!("{overflow};SET filler {};SET late 1", "x".repeat(500_000)));
+    old.client().wait_for("connected_slaves", "0");
+    wait::until_true("a gap", LONG, || {
+        old.client().number::<u64>("repl_backlog_first_byte_offset") > 1000
+    });
+    cluster.nodes[0].resume();
+    wait::until_true("the second copy", LONG, || has("late"));
+    assert_eq!(old.client().number::<u64>("sync_full"), 2);
+
+    old.kill();
+    let _empty = servers::start(&servers::redis(), old.port, &format!("{QUICK} {user}"));
+    wait::until_true("the advice", LONG, || reports(&cluster, "+info"));
+    assert!(has("early"));
+
+    let (other, _) = redis(&format!("{QUICK} {user}"));
+    send(&mut other.client(), "SET new 1");
+    send(&mut cluster.client(0), &format!("REPLICAOF 127.0.0.1 {}", other.port));
+    wait::until_true("the named source", LONG, || has("new"));
+}
