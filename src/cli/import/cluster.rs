@@ -1,7 +1,5 @@
 //! The cluster that receives the data. An unsharded cluster is one shard without a name.
 
-use std::time::Instant;
-
 use super::store::{Request, Store, items, key_counts, parse, total};
 use crate::address;
 use crate::cli::job::console::Console;
@@ -18,6 +16,9 @@ use crate::shard::{Layout, SlotSet};
 const INFO: &[&[u8]] =
     &[b"INFO", b"replication", b"keyspace", b"databases", b"memory", b"stats", b"raft", b"health"];
 
+/// Outside a script, TIME is that of the node's machine.
+const CLUSTER_TIME: &[&[u8]] = &[b"EVAL_RO", b"return redis.call('TIME')", b"0"];
+
 pub struct Cluster<'a> {
     pub console: &'a Console<'a>,
     pub links: &'a mut Links<'a>,
@@ -27,8 +28,6 @@ pub struct Cluster<'a> {
     pub layout: Layout,
     /// The lowest among the shards.
     pub level: Level,
-    /// The cluster's time at some instant. This machine's clock may differ from it.
-    clock: (Millis, Instant),
 }
 
 struct Unsharded {
@@ -39,19 +38,13 @@ struct Unsharded {
 
 impl<'a> Cluster<'a> {
     pub fn find(console: &'a Console<'a>, links: &'a mut Links<'a>) -> Result<Self> {
-        let (node, (info, shards, time)) = console.persist(|| {
+        let (node, (info, shards)) = console.persist(|| {
             links.first(links.seeds(), |node| {
                 let info = node.info()?;
                 level_of(&info)?;
-                Ok((info, node.text(&[b"INFO", b"shards"])?, node.call(&[b"TIME"])?))
+                Ok((info, node.text(&[b"INFO", b"shards"])?))
             })
         })?;
-        let time: Vec<u64> = items(&time).iter().filter_map(parse).collect();
-        let [seconds, micros] = time[..] else { return Err(node.unexpected()) };
-        // TIME is that of the node's machine, which may be wrong.
-        let offset_ms = info.text("raft_clock_offset_ms").parse().unwrap_or(0);
-        let now_ms = (seconds * 1000 + micros / 1000).saturating_add_signed(offset_ms);
-        let clock = (now_ms, Instant::now());
         let unsharded = (!shards.contains("shard_name:") && !shards.contains("shard_option:"))
             .then(|| Unsharded {
                 id: info.text("raft_dbid").to_owned(),
@@ -66,7 +59,6 @@ impl<'a> Cluster<'a> {
             unsharded,
             layout: Layout::default(),
             level: Level::HIGHEST,
-            clock,
         };
         target.read_slots()?;
         for info in target.infos()? {
@@ -101,8 +93,27 @@ impl<'a> Cluster<'a> {
         }
     }
 
-    pub fn now_ms(&self) -> Millis {
-        self.clock.0 + self.clock.1.elapsed().as_millis() as u64
+    /// Asks a shard for its time. Its clock can step, so the result must be used at once.
+    pub fn now_ms(&mut self, shard: usize) -> Result<Millis> {
+        self.console.persist(|| self.at(shard, read_clock))
+    }
+
+    /// Which of these deadlines have passed on the shards of their keys.
+    pub fn have_passed<'k>(
+        &mut self,
+        database: u64,
+        deadlines: impl IntoIterator<Item = (&'k [u8], Option<Millis>)>,
+    ) -> Result<Vec<bool>> {
+        let mut clocks = vec![None; self.shards.len()];
+        let has_passed = |(key, deadline_ms): (&[u8], Option<Millis>)| {
+            let Some(deadline_ms) = deadline_ms else { return Ok(false) };
+            let slot = self.layout.imported_slot(database, key);
+            let shard = self.shards.iter().position(|it| it.1.contains(slot)).unwrap_or(0);
+            let now_ms = clocks[shard].map_or_else(|| self.now_ms(shard), Ok)?;
+            clocks[shard] = Some(now_ms);
+            Ok(deadline_ms <= now_ms)
+        };
+        deadlines.into_iter().map(has_passed).collect()
     }
 
     /// Runs `work` once, on a node of a shard.
@@ -216,6 +227,19 @@ impl Store for Cluster<'_> {
             outcome
         })
     }
+}
+
+fn read_clock(node: &mut Node) -> Result<Millis> {
+    let (time, offset_ms) = match node.call(CLUSTER_TIME) {
+        // Scripts are not allowed. The offset is outdated for a moment after either clock jumps.
+        Err(Error::Failed(_)) => {
+            (node.call(&[b"TIME"])?, node.info()?.text("raft_clock_offset_ms").parse().unwrap_or(0))
+        }
+        time => (time?, 0),
+    };
+    let time: Vec<u64> = items(&time).iter().filter_map(parse).collect();
+    let [seconds, micros] = time[..] else { return Err(node.unexpected()) };
+    Ok((seconds * 1000 + micros / 1000).saturating_add_signed(offset_ms))
 }
 
 fn level_of(info: &Info) -> Result<Level> {

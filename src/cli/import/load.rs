@@ -25,8 +25,8 @@ use crate::shard::{SLOT_COUNT, SlotSet};
 const GAP_SLOTS_MIN: usize = 100;
 
 pub fn import(target: &mut Cluster<'_>, files: &[RdbFile], task: &ImportTask) -> Result {
-    let (console, keys) = (target.console, Keys::new(target, files, Selection::default()));
-    let plan = Plan::make(target, &keys, Existing::Flush)?;
+    let (console, mut keys) = (target.console, Keys::new(target, files, Selection::default())?);
+    let mut plan = Plan::make(target, &keys, Existing::Flush)?;
     plan.check_complete(target, task.is_partial)?;
     preflight::check(target, &plan.inventory, Way::Replace, task.ignores_size)?;
     match task.flushes {
@@ -40,6 +40,12 @@ pub fn import(target: &mut Cluster<'_>, files: &[RdbFile], task: &ImportTask) ->
     let mut comparison = Comparison::new(target, task.compare, Way::Replace)?;
     let (written, _) = plan.run(target, &keys, task.existing(), false)?;
     if task.compare != Compare::None {
+        // After a step back, the cluster has keys that the plan has not counted.
+        let later = Keys::new(target, files, Selection::default())?;
+        if later.now_ms < keys.now_ms {
+            plan.inventory = Plan::make(target, &later, Existing::Flush)?.inventory;
+            keys = later;
+        }
         let found = key_counts(&target.infos()?);
         comparison.counts(target, &found, [&plan.inventory.keys; 2])?;
         let step = if task.compare == Compare::All { 1 } else { written / SAMPLE_KEYS as u64 };
@@ -69,15 +75,19 @@ type VisitDecoded<'v> =
 pub struct Keys<'a> {
     files: &'a [RdbFile],
     selection: Selection,
-    /// Keys that have expired by then are left out.
+    /// Keys that have expired by then are left out of plans and comparisons.
     now_ms: Millis,
     /// The other databases are left out.
     pub only_databases: Option<BTreeSet<u64>>,
 }
 
 impl<'a> Keys<'a> {
-    pub fn new(target: &Cluster<'_>, files: &'a [RdbFile], selection: Selection) -> Self {
-        Self { files, selection, now_ms: target.now_ms(), only_databases: None }
+    pub fn new(
+        target: &mut Cluster<'_>,
+        files: &'a [RdbFile],
+        selection: Selection,
+    ) -> Result<Self> {
+        Ok(Self { files, selection, now_ms: target.now_ms(0)?, only_databases: None })
     }
 
     /// The slots in which the backups may have selected keys. A whole database has only one.
@@ -93,12 +103,18 @@ impl<'a> Keys<'a> {
         Ok(SlotSet::all())
     }
 
+    fn read_unexpired(&self, file: &RdbFile, visit: Visit<'_>) -> Result<Metadata> {
+        self.read(file, &mut |part, is_last| match part.deadline_ms {
+            Some(at_ms) if at_ms <= self.now_ms => Ok(()),
+            _ => visit(part, is_last),
+        })
+    }
+
     /// Visits the selected keys, with the names and databases that they get in the cluster.
     fn read(&self, file: &RdbFile, visit: Visit<'_>) -> Result<Metadata> {
         let Selection { patterns, from_database, to_database, prefix } = &self.selection;
         file.read(&mut |mut part, is_last| {
-            let is_wanted = part.deadline_ms.is_none_or(|it| it > self.now_ms)
-                && !part.key.starts_with(TEMPORARY_PREFIX.as_bytes())
+            let is_wanted = !part.key.starts_with(TEMPORARY_PREFIX.as_bytes())
                 && from_database.is_none_or(|it| it == part.database)
                 && self.only_databases.as_ref().is_none_or(|it| it.contains(&part.database))
                 && (patterns.is_empty() || patterns.iter().any(|it| glob_match(it, &part.key)));
@@ -121,11 +137,11 @@ impl<'a> Keys<'a> {
         let mut scratch = Scratch::new(self.now_ms);
         let (mut database, mut batch, mut is_wanted) = (0, Vec::new(), false);
         let mut flush = |scratch: &mut Scratch, database, batch: Vec<Vec<u8>>| {
-            scratch.set_time(target.now_ms());
+            scratch.set_time(target.now_ms(0)?);
             visit(scratch, target, database, &batch)
         };
         for file in self.files {
-            self.read(file, &mut |part, _| {
+            self.read_unexpired(file, &mut |part, _| {
                 if !part.goes_on {
                     is_wanted = wants(&part);
                 }
@@ -182,7 +198,7 @@ impl Plan {
         for file in keys.files {
             target.console.say(format!("Checking {}", file.name));
             let mut batch: Vec<Measured> = Vec::new();
-            let metadata = keys.read(file, &mut |part, is_last| {
+            let metadata = keys.read_unexpired(file, &mut |part, is_last| {
                 target.console.check_signals()?;
                 check_database(part.database, databases)?;
                 let (database, bytes) = (part.database, scratch.load(&part)?);

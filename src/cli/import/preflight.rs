@@ -16,6 +16,7 @@ use crate::cli::job::{Error, Result, count};
 use crate::engine::base::pools::Pools;
 use crate::engine::base::rdb::OVERSIZED_BYTES;
 use crate::engine::export::rdb::file::Part;
+use crate::node::host::clock::unix_seconds;
 use crate::node::import::preflight as rules;
 use crate::node::import::sample::{Sample, SampleSize, Sizes, check_types};
 use crate::node::import::savings::{Key, Savings};
@@ -374,7 +375,8 @@ pub fn check_followable(target: &Cluster<'_>, primaries: &[Primary]) -> Result {
 /// Measures a sample of a running source. A dry run also checks the type of every other key.
 pub fn sample(target: &Cluster<'_>, source: &mut Source, all: &[Primary]) -> Result<Inventory> {
     let console = target.console;
-    let mut scratch = Scratch::new(target.now_ms());
+    // Any time will do, since the sample is not written to the cluster.
+    let mut scratch = Scratch::new(unix_seconds() * 1000);
     for code in console.persist(|| source.libraries(all))?.unwrap_or_default() {
         scratch.load_library(&code)?;
     }
@@ -386,7 +388,7 @@ pub fn sample(target: &Cluster<'_>, source: &mut Source, all: &[Primary]) -> Res
         if server.allows_reads()? {
             for database in primary.counts().into_keys() {
                 let sizes = sample.take(&mut server, database, &mut |server, keys| {
-                    decode(target, server, database, keys, (&mut scratch, &mut inventory))
+                    decode(server, database, keys, (&mut scratch, &mut inventory))
                 })?;
                 sizes.iter().for_each(|(key, bytes)| inventory.add(database, key, *bytes, 0));
             }
@@ -405,7 +407,6 @@ pub fn sample(target: &Cluster<'_>, source: &mut Source, all: &[Primary]) -> Res
 
 /// Fails if the cluster could not load one of these values.
 fn decode(
-    target: &Cluster<'_>,
     server: &mut Server<'_>,
     database: u64,
     mut keys: &[Vec<u8>],
@@ -413,7 +414,7 @@ fn decode(
 ) -> Result<Sizes> {
     let mut sizes = Sizes::new();
     while !keys.is_empty() {
-        for whole in dump(server, database, &mut keys, target.now_ms())? {
+        for whole in dump(server, database, &mut keys, unix_seconds() * 1000)? {
             split(&whole, &mut |part, is_last| {
                 let bytes = scratch.load(&part)?;
                 inventory.add_part(&part, is_last, bytes);

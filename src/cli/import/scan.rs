@@ -77,7 +77,7 @@ fn copy(
     for primary in &before {
         source.server(console, primary).scan(usize::MAX, &mut |server, database, mut keys| {
             while !keys.is_empty() {
-                let values = dump(server, database, &mut keys, writer.target.now_ms())?;
+                let values = dump(server, database, &mut keys, writer.target.now_ms(0)?)?;
                 writer.write(&|visit| values.iter().try_for_each(|it| split(it, visit)))?;
             }
             Ok(())

@@ -26,6 +26,8 @@ const SCRATCH_BYTES: usize = 4 << 20;
 pub struct Request {
     arguments: Vec<Vec<u8>>,
     key_at: usize,
+    /// That of the key which it stores.
+    pub deadline_ms: Option<Millis>,
 }
 
 impl Request {
@@ -34,7 +36,7 @@ impl Request {
         let mut arguments: Vec<Vec<u8>> = command.split(' ').map(Vec::from).collect();
         let key_at = arguments.len();
         arguments.extend([key].iter().chain(rest).map(|it| it.to_vec()));
-        Self { arguments, key_at }
+        Self { arguments, key_at, deadline_ms: None }
     }
 
     /// Stores a part under this key and deadline, where 0 stands for none.
@@ -49,7 +51,8 @@ impl Request {
         let usage = part.idle_seconds.map(|it| ("IDLETIME", it.to_string()));
         let usage = usage.or(part.use_counter.map(|it| ("FREQ", it.to_string())));
         rest.extend(usage.iter().flat_map(|(name, value)| [name.as_bytes(), value.as_bytes()]));
-        Self::new("RESTORE", key, &rest)
+        let deadline_ms = Some(deadline_ms).filter(|it| *it > 0);
+        Self { deadline_ms, ..Self::new("RESTORE", key, &rest) }
     }
 
     /// Makes a RESTORE fail with BUSYKEY rather than replace a held lock.

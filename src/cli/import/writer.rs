@@ -149,17 +149,13 @@ impl<'t, 'a> Writer<'t, 'a> {
         if part.goes_on {
             return self.build(part, is_last);
         }
-        // RESTORE would delete a newer key of that name.
-        if part.deadline_ms.is_some_and(|it| it <= self.target.now_ms()) {
-            return Ok(());
-        }
         let is_full = self.batch.len() >= BATCH_KEYS || self.batch_bytes >= self.batch_bytes_max;
         if is_full || part.database != self.database {
             self.flush()?;
             self.database = part.database;
         }
         if !is_last {
-            return self.prepare(&part.key).and_then(|()| self.build(part, false));
+            return self.prepare(part).and_then(|()| self.build(part, false));
         }
         let deadline_ms = part.deadline_ms.unwrap_or(0);
         let request = Request::store(part, &part.key, deadline_ms, self.replaces);
@@ -170,6 +166,10 @@ impl<'t, 'a> Writer<'t, 'a> {
 
     fn flush(&mut self) -> Result {
         self.wait_for_compression()?;
+        // RESTORE of an expired key would delete a newer key of that name.
+        let deadlines = self.batch.iter().map(|it| (it.key(), it.deadline_ms));
+        let mut expired = self.target.have_passed(self.database, deadlines)?.into_iter();
+        self.batch.retain(|_| expired.next() == Some(false));
         let since = Instant::now();
         while !self.batch.is_empty() {
             let replies = self.target.run(self.database, &self.batch)?;
@@ -238,8 +238,11 @@ impl<'t, 'a> Writer<'t, 'a> {
         }
     }
 
-    /// Chooses a temporary name, unless the key is to be left alone.
-    fn prepare(&mut self, key: &[u8]) -> Result {
+    /// Chooses a temporary name, unless the key has expired or is to be left alone.
+    fn prepare(&mut self, Part { key, deadline_ms, .. }: &Part) -> Result {
+        if self.target.have_passed(self.database, [(&key[..], *deadline_ms)])? == [true] {
+            return Ok(());
+        }
         self.sweep()?;
         let is_lock = self.replaces && self.is_lock(key)?;
         let mut call = |command| self.target.each(self.database, command, &[key.to_vec()]);

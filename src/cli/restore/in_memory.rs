@@ -41,8 +41,9 @@ pub fn download(target: &mut Cluster<'_>, task: &mut RestoreTask) -> Result<Vec<
         let freed = wanted.iter().flatten().next().map(|it| {
             format!("no node keeps the data of {} at {}", it.name(), time(stamp(it.time_ms)))
         });
+        let now_ms = target.now_ms(0)?;
         let is_lost = |(flush, nodes): (&Option<&KeptFlush>, &Vec<_>)| {
-            flush.is_some_and(|it| is_too_late(nodes, it, target.now_ms()))
+            flush.is_some_and(|it| is_too_late(nodes, it, now_ms))
         };
         if task.until.is_some() || wanted.iter().zip(&shards).any(is_lost) {
             list_others(target, &kept, &chosen);

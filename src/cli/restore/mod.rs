@@ -67,7 +67,7 @@ fn restore(target: &mut Cluster<'_>, files: &[RdbFile], task: &RestoreTask) -> R
             count(databases, "database")
         )));
     }
-    let mut keys = Keys::new(target, files, selection.clone());
+    let mut keys = Keys::new(target, files, selection.clone())?;
     let is_in_memory = matches!(task.action, RestoreAction::Snapshot);
     let (plan, flushes) =
         (Plan::make(target, &keys, task.existing)?, task.existing == Existing::Flush);

@@ -1,5 +1,7 @@
 //! TIME, and clock skew: keys, locks and blocking commands still expire on time.
 
+use std::io::{Read, Write};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use support::servers;
@@ -121,8 +123,6 @@ fn step_all(nodes: &[Skewed], skew: i64) {
     nodes.iter().for_each(|skewed| skewed.clock.set(skew));
     let mut client = nodes[0].node.client();
     wait::until_true("the cluster clock steps", LONG, || (ahead(&mut client) - skew).abs() < 5);
-    // The tools take the time from this figure, which is renewed on the next tick.
-    wait::until_true("the node reports the step", LONG, || offset(&nodes[0].node).abs() < 5);
 }
 
 /// Gives a key, a field and a member an absolute deadline.
@@ -275,6 +275,54 @@ fn backups_from_the_future_do_not_outrank_those_of_a_later_cluster() {
     wait::until_true("the cold start", LONG, || run("cold-start").0);
     nodes.wait_until_ready();
     assert_eq!(nodes.client(0).call("GET history"), Value::bulk("new"));
+}
+
+/// Runs a tool, and steps the clocks while it waits for its confirmation.
+fn run_across_step(nodes: &[Skewed], line: &str, skew: i64) {
+    let line = format!("{} {line} -t 30 -p {}", binary(), nodes[0].node.port);
+    let mut tool = Command::new("script");
+    tool.args(["-qec", &line, "/dev/null"]).stdin(Stdio::piped()).stdout(Stdio::piped());
+    let mut tool = tool.spawn().unwrap();
+    let (mut stdout, mut output) = (tool.stdout.take().unwrap(), Vec::new());
+    while !output.ends_with(b"Continue?") {
+        let mut byte = [0];
+        assert!(stdout.read_exact(&mut byte).is_ok(), "{}", output.escape_ascii());
+        output.extend(byte);
+    }
+    step_all(nodes, skew);
+    let mut stdin = tool.stdin.take().unwrap();
+    stdin.write_all(b"y\n").unwrap();
+    stdout.read_to_end(&mut output).unwrap();
+    assert!(tool.wait().unwrap().success(), "{}", output.escape_ascii());
+}
+
+#[test]
+fn a_restore_and_an_import_judge_expiry_by_the_time_of_their_writes() {
+    let _permit = permit::light();
+    let (folder, nodes) = (Folder::new(), spawn([0], [""]));
+    let node = &nodes[0].node;
+    node.wait_ready();
+    node.wait_for_level();
+    let (mut client, end) = (node.client(), true_seconds() + 1800);
+    // The large key takes several parts.
+    for (key, value) in [("small", "v".to_owned()), ("large", "v".repeat(4 << 20))] {
+        send(&mut client, &[&format!("SET {key} {value} EXAT {end}")]);
+    }
+    send(&mut client, &["SET lasting v"]);
+    let file = folder.save(node.port, "");
+
+    send(&mut client, &["MSET small newer large newer"]);
+    run_across_step(&nodes, &format!("restore {file}"), 3600);
+    assert_eq!(client.call("MGET small large").elements(), ["newer"; 2].map(Value::bulk));
+
+    run_across_step(&nodes, &format!("import {file} --flush"), 0);
+    for key in ["small", "large"] {
+        assert_eq!(number(&mut client, &format!("EXPIRETIME {key}")), end, "{key}");
+    }
+
+    send(&mut client, &["FLUSHALL", "ACL SETUSER default -@scripting"]);
+    let (success, output) = run_tool(&binary(), &format!("restore {file} -p {}", node.port));
+    assert!(success && output.contains("Restored 3 keys"), "{output}");
 }
 
 #[test]
