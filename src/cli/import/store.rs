@@ -61,9 +61,9 @@ impl Request {
         self
     }
 
-    /// Makes a RESTORE of a lock keep its deadline a lease.
-    pub fn keeping_lease(mut self, part: &Part, level: Level) -> Self {
-        let applies = part.is_lease && level.has(Feature::ClockSteps);
+    /// Makes the RESTORE of a TTL or a lease keep it relative.
+    pub fn keeping_relative(mut self, part: &Part, level: Level) -> Self {
+        let applies = part.is_relative && level.has(Feature::ClockSteps);
         self.arguments.extend(applies.then(|| b"LEASE".to_vec()));
         self
     }

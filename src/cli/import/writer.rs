@@ -159,7 +159,7 @@ impl<'t, 'a> Writer<'t, 'a> {
         }
         let deadline_ms = part.deadline_ms.unwrap_or(0);
         let request = Request::store(part, &part.key, deadline_ms, self.replaces);
-        self.batch.push(request.keeping_lock().keeping_lease(part, self.target.level).sized());
+        self.batch.push(request.keeping_lock().keeping_relative(part, self.target.level).sized());
         self.batch_bytes += part.key.len() + part.payload.len();
         Ok(())
     }

@@ -294,7 +294,7 @@ impl<'a> Loader<'a> {
         let used = part.use_counter.map(|count| count.to_string());
         let mut arguments: Vec<&[u8]> =
             vec![&part.key, at_ms.as_bytes(), payload, b"REPLACE", b"ABSTTL"];
-        if part.is_lease && self.proposer.level().has(Feature::ClockSteps) {
+        if part.is_relative && self.proposer.level().has(Feature::ClockSteps) {
             arguments.push(b"LEASE");
         }
         if part.goes_on {

@@ -224,28 +224,36 @@ fn a_restored_lease_keeps_its_length() {
     let mut nodes = start_with([0; 3], [option.as_str(); 3]);
     nodes[0].node.wait_for_level();
     let mut client = nodes[0].node.client();
-    send(&mut client, &["SET session v EX 30000"]);
-    let end = number(&mut client, "PEXPIRETIME session");
+    let end = true_seconds() + 30_000;
+    set_absolute(&mut client, end);
+    send(&mut client, &["SET session v EX 3000"]);
     number(&mut client, "LOCK fence ann 3000000");
-    folder.save(nodes[0].node.port, "");
-    let check = |nodes: &[Skewed], skew| {
+    let check = |nodes: &[Skewed]| {
         let mut client = nodes[0].node.client();
-        let before = number(&mut client, "TTL fence");
-        step_all(nodes, skew);
+        step_all(nodes, 3600);
         assert_eq!(client.call("LOCK fence bob 1000"), Value::Null);
-        assert!((0..100).contains(&(before - number(&mut client, "TTL fence"))));
-        assert_eq!(number(&mut client, "PEXPIRETIME session"), end);
+        for key in ["fence", "session"] {
+            assert!((2800..=3000).contains(&number(&mut client, &format!("TTL {key}"))), "{key}");
+        }
+        check_absolute(&mut client, end);
     };
-    nodes.iter_mut().for_each(|it| it.node.kill());
-    nodes.iter_mut().for_each(|it| it.node.spawn());
-    nodes.iter().for_each(|it| it.node.wait_ready());
-    check(&nodes, 3600);
+    // The second backup has a lock that its owner has not renewed since the first was loaded.
+    for _ in 0..2 {
+        folder.save(nodes[0].node.port, "");
+        nodes.iter_mut().for_each(|it| it.node.kill());
+        nodes.iter_mut().for_each(|it| it.node.spawn());
+        nodes.iter().for_each(|it| it.node.wait_ready());
+    }
+    check(&nodes);
 
-    step_all(&nodes, 0);
-    let line = format!("restore {} --flush --yes -p {}", folder.0, nodes[0].node.port);
-    let (success, output) = run_tool(&binary(), &line);
-    assert!(success, "{output}");
-    check(&nodes, 3600);
+    for source in [&folder.0.0, "--snapshot"] {
+        step_all(&nodes, 0);
+        send(&mut nodes[0].node.client(), &["FLUSHALL"]);
+        let line = format!("restore {source} --yes -p {}", nodes[0].node.port);
+        let (success, output) = run_tool(&binary(), &line);
+        assert!(success, "{output}");
+        check(&nodes);
+    }
 }
 
 #[test]

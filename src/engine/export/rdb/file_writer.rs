@@ -6,7 +6,6 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use crate::cold_sort::ColdSort;
 use crate::engine::base::rdb::{
     FieldDeadlines, OVERSIZED_BYTES, VERSION, VERSION_EXPIRING, VERSION_VALKEY, Window, Writer,
     crc64, kind,
@@ -14,10 +13,10 @@ use crate::engine::base::rdb::{
 use crate::engine::base::settings::Settings;
 use crate::engine::export::rdb::backup::{self, Manifest};
 use crate::engine::export::rdb::file::{
-    LEASE, MEMBER_TTLS, PART_BYTES, SHARD_SLOTS, SPREAD_DATABASES, opcode,
+    ABSOLUTE, MEMBER_TTLS, PART_BYTES, SHARD_SLOTS, SPREAD_DATABASES, opcode,
 };
 use crate::engine::export::rdb::flush::SavedFlush;
-use crate::engine::keyspace::{EntryRef, Keyspace, Visit, WalkProgress, digest_of};
+use crate::engine::keyspace::{EntryRef, Keyspace, Visit, WalkProgress};
 use crate::engine::state::acl::Acl;
 use crate::engine::state::replicated::Replicated;
 use crate::engine::state::scripts::portable::for_redis;
@@ -49,8 +48,8 @@ pub struct FileWriter {
     progress: WalkProgress,
     /// The users of a backup and how many are written, until all are.
     users: Option<(Arc<Acl>, usize)>,
-    /// For a backup, the sorted [`lock_hash`] of each lock that was held at the start.
-    locks: Vec<u64>,
+    /// For a backup, what a reader assumes of the next deadline. See [`ABSOLUTE`].
+    is_absolute: Option<bool>,
     /// The flushed tables that precede the current keys, and how many are written.
     flush: Option<(SavedFlush, usize)>,
     /// The node has freed one of them.
@@ -127,7 +126,7 @@ impl FileWriter {
             crc: Some(0),
             progress,
             users: None,
-            locks: Vec::new(),
+            is_absolute: None,
             flush: None,
             is_aborted: false,
         }
@@ -143,13 +142,11 @@ impl FileWriter {
     /// no piece has been taken.
     pub(crate) fn include_state(&mut self, state: &Replicated, mark: backup::Mark) {
         self.write_state(state, &Manifest::of(state, mark));
-        self.locks = state.locks.grants().keys().map(|it| lock_hash(it.0, &it.1)).collect();
-        self.locks.cold_sort_by(Ord::cmp);
     }
 
     fn write_state(&mut self, state: &Replicated, manifest: &Manifest) {
         self.field(backup::MANIFEST, &manifest.encode());
-        self.largest_element = Some(0);
+        (self.largest_element, self.is_absolute) = (Some(0), Some(false));
         let defaults = Settings::default();
         for value in state.settings.all_values().filter(|it| *it != defaults.value_of(it.key())) {
             let pair = [value.key().setting().name, &value.to_string()];
@@ -333,11 +330,10 @@ impl FileWriter {
         if self.database.replace(database) != Some(database) {
             self.out.begin(opcode::SELECT_DB, database.into());
         }
-        if entry.deadline_ms != 0
-            && !self.locks.is_empty()
-            && self.locks.binary_search(&lock_hash(database, entry.key)).is_ok()
-        {
-            self.field(LEASE, b"");
+        let is_absolute = entry.deadline().is_absolute();
+        if entry.deadline_ms != 0 && self.is_absolute == Some(!is_absolute) {
+            self.is_absolute = Some(is_absolute);
+            self.field(ABSOLUTE, if is_absolute { b"1" } else { b"0" });
         }
         let out = &mut self.out;
         if entry.deadline_ms != 0 {
@@ -364,17 +360,59 @@ impl FileWriter {
     }
 }
 
-/// A collision only makes another key's deadline count as a lease.
-fn lock_hash(database: u8, key: &[u8]) -> u64 {
-    digest_of(&(database, key)) as u64
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::engine::base::reply::Protocol;
+    use crate::engine::export::rdb::file::Item;
+    use crate::engine::export::rdb::file::tests::read;
     use crate::engine::export::rdb::tests::body_of_value;
     use crate::engine::testing::{advance, engine, run_line};
+    use crate::level::Level;
+
+    #[test]
+    fn a_backup_records_which_deadlines_are_relative_as_of_its_start() {
+        for (level, is_backup, expected) in [
+            (Level::HIGHEST, true, "lt"),
+            (Level::LOWEST, true, "alt"),
+            (Level::HIGHEST, false, ""),
+        ] {
+            let mut engine = engine();
+            engine.set_level(level);
+            let lines =
+                ["SET a# v EXAT 9999999999", "LOCK l# ann 9999", "SET p# v", "SET t# v EX 9"];
+            let for_all_keys = |engine: &mut crate::engine::Engine, line: &str| {
+                for number in 0..20 {
+                    run_line(engine, Protocol::Resp2, &line.replace('#', &number.to_string()));
+                }
+            };
+            lines.iter().for_each(|line| for_all_keys(&mut engine, line));
+            let mut writer = FileWriter::new(&mut engine, FieldDeadlines::Redis, true);
+            if is_backup {
+                writer.include_state(&engine, backup::Mark::Regular);
+            }
+            advance(&mut engine, 1);
+            for_all_keys(&mut engine, "UNLOCK l# ann");
+            let mut file = Vec::new();
+            while let Some(piece) = writer.next_piece(&mut engine.keyspace, 500) {
+                file.extend_from_slice(&piece);
+            }
+            // At the lowest level, the file is what the previous release writes.
+            let has_marks = file.windows(ABSOLUTE.len()).any(|it| it == ABSOLUTE);
+            assert_eq!(has_marks, is_backup && level == Level::HIGHEST);
+            let mut keys = 0;
+            for item in read(&file).unwrap() {
+                let Item::Part(part) = item else { continue };
+                assert_eq!(
+                    part.is_relative,
+                    expected.contains(char::from(part.key[0])),
+                    "{part:?}"
+                );
+                keys += 1;
+            }
+            assert_eq!(keys, 80);
+        }
+    }
 
     #[test]
     fn a_collection_is_encoded_in_parts_with_the_same_bytes() {

@@ -57,8 +57,9 @@ const PIECE_BYTES: usize = 1 << 20;
 /// of those members, with its type but without a footer.
 pub(super) const MEMBER_TTLS: &[u8] = b"mayfly-member-ttls";
 
-/// The auxiliary field, without a value, that precedes the key of a held lock in a backup.
-pub(super) const LEASE: &[u8] = b"mayfly-lease";
+/// The auxiliary field that says whether the deadlines of the following keys are absolute (`1`), or
+/// relative TTLs (`0`). They start as relative in a backup, and are absolute in any other file.
+pub(super) const ABSOLUTE: &[u8] = b"mayfly-absolute";
 
 /// The auxiliary field in which a shard lists the slots that it owns, as in `--shard-slots`.
 pub(crate) const SHARD_SLOTS: &[u8] = b"mayfly-shard-slots";
@@ -143,8 +144,8 @@ pub struct Part {
     pub goes_on: bool,
     /// When the key expires, as Unix time.
     pub deadline_ms: Option<Millis>,
-    /// The deadline ends the lease of a lock, which keeps its length when the cluster clock steps.
-    pub is_lease: bool,
+    /// The deadline ends a TTL or a lease, which keeps its length when the cluster clock steps.
+    pub is_relative: bool,
     pub idle_seconds: Option<u64>,
     /// The LFU counter.
     pub use_counter: Option<u8>,
@@ -200,6 +201,8 @@ pub struct FileReader<F> {
     last_set: Option<Part>,
     /// Whether the file header, which has the version, has been read.
     is_begun: bool,
+    /// See [`ABSOLUTE`].
+    is_absolute: bool,
     /// Whether the cluster takes every type in parts.
     splits_all: bool,
 }
@@ -221,6 +224,7 @@ impl<F: Feed> FileReader<F> {
             templates: Templates::default(),
             last_set: None,
             is_begun: false,
+            is_absolute: true,
             splits_all: false,
         }
     }
@@ -291,10 +295,11 @@ impl<F: Feed> FileReader<F> {
                     if name == MEMBER_TTLS {
                         return self.member_ttls(value).map(Item::Part);
                     }
-                    if name != LEASE {
+                    if name != ABSOLUTE {
+                        self.is_absolute &= name != super::backup::MANIFEST;
                         return Ok(Item::Aux { name, value });
                     }
-                    self.next.is_lease = true;
+                    self.is_absolute = value == b"1";
                 }
                 opcode::FUNCTION => return Ok(Item::Library(self.input.text()?)),
                 opcode::MODULE_AUX => self.skip_module()?,
@@ -340,6 +345,7 @@ impl<F: Feed> FileReader<F> {
 
     fn value(&mut self, kind: u8) -> Result<Part, F> {
         self.next.key = self.input.text()?;
+        self.next.is_relative = self.next.deadline_ms.is_some() && !self.is_absolute;
         let shown = || String::from_utf8_lossy(&self.next.key).into_owned();
         let unsupported = || FileError::Kind { kind, key: shown() };
         self.open = Some(match kind {
