@@ -129,7 +129,7 @@ impl File {
         }
     }
 
-    /// Compares its date with this machine's clock. A file that is dated in the future may have been
+    /// Compares its date with this machine's clock. A file dated in the future may have been
     /// saved at any time. Copying a file only advances `modified_ms`, so it causes no doubt.
     pub fn seen_at(self, modified_ms: Millis, now_ms: Millis) -> Self {
         let saved_ms = if self.time_ms > now_ms + SKEW_MS_MAX { 0 } else { modified_ms };
