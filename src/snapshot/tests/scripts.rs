@@ -24,6 +24,8 @@ fn engine() -> Engine {
 }
 
 fn eval(engine: &mut Engine, script: &str) -> String {
+    // Outside a batch, TIME follows a clock of the node.
+    engine.begin_batch(MemberId(1));
     run(engine, 0, &[b"EVAL", script.as_bytes(), b"0"]).escape_ascii().to_string()
 }
 
