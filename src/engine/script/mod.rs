@@ -126,10 +126,8 @@ pub struct Runtime {
 /// Script limits, which are the same on all nodes; see [`crate::limits`]. Tests use smaller ones.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
-    /// The instruction limit for loading a library.
-    pub instructions: u64,
     /// The instruction limit, unless `script-max-instructions` is lower.
-    pub long_instructions: u64,
+    pub instructions: u64,
     pub memory: usize,
     /// What the objects and holes of a fresh state may take without borrowing; see `fresh`.
     pub footprint: usize,
@@ -148,8 +146,7 @@ pub(crate) struct Limits {
 impl Default for Limits {
     fn default() -> Self {
         Self {
-            instructions: LIBRARY_INSTRUCTIONS_MAX,
-            long_instructions: u64::MAX,
+            instructions: u64::MAX,
             memory: SCRIPT_MEMORY_MAX,
             footprint: usize::MAX,
             allotted_instructions: SCRIPT_INSTRUCTIONS_ALLOTTED,
@@ -195,7 +192,7 @@ impl Limits {
             self.instructions_per_step = SCRIPT_INSTRUCTIONS_PER_STEP;
         }
         let max = context.settings.amount(SettingKey::ScriptMaxInstructions);
-        Self { long_instructions: self.long_instructions.min(max), ..self }
+        Self { instructions: self.instructions.min(max), ..self }
     }
 
     /// The most that the kept state may hold between scripts.
@@ -208,7 +205,7 @@ impl Limits {
     fn of_library(self) -> Self {
         let instructions = LIBRARY_INSTRUCTIONS_MAX.min(self.instructions);
         Self {
-            long_instructions: instructions,
+            instructions,
             allotted_instructions: self.allotted_instructions.min(instructions / 4),
             allotted_memory: self.allotted_memory.min(LIBRARY_MEMORY_ALLOTTED),
             ..self

@@ -267,7 +267,7 @@ impl Vm {
                 self.current.allotted_memory = self.current.allotted_memory.min(bytes);
                 self.current.allotted_instructions.min(max / 4)
             }
-            Kind::Fresh => self.current.long_instructions,
+            Kind::Fresh => self.current.instructions,
         };
         self.host.begin(instructions, seed, now_ms);
         if self.try_evaluator(job, caller) {

@@ -8,7 +8,6 @@ use crate::engine::script::Limits;
 fn limited(mut engine: Engine) -> Engine {
     engine.runtime.limits = Limits {
         instructions: 1_200_000,
-        long_instructions: 1_200_000,
         memory: 32 << 20,
         allotted_instructions: 300_000,
         allotted_memory: 2 << 20,

@@ -62,7 +62,7 @@ const SLOW: &str = "KEYS none*|SCAN 0 MATCH none COUNT 1000|RANDOMKEY|COPY set c
 fn a_loop_over_a_slow_command_is_stopped_and_undone() {
     let mut engine = filled();
     engine.runtime.limits.allotted_instructions = 5000;
-    engine.runtime.limits.long_instructions = 20_000;
+    engine.runtime.limits.instructions = 20_000;
     let before = engine.keyspace.digest_of_values();
     let looped = |calls: &str| format!("redis.call('SET', 'new', 1) for i = 1, 200 do {calls} end");
     let call = |line: &str| format!("redis.pcall('{}')", line.replace(' ', "', '"));
@@ -90,7 +90,7 @@ fn each_scanned_or_returned_element_is_charged() {
     ] {
         let script = format!("for i = 1, 10 do redis.call('{}') end", line.replace(' ', "', '"));
         for (calls, expected) in [(10, STOPPED), (20, "$-1")] {
-            engine.runtime.limits.long_instructions = calls * steps;
+            engine.runtime.limits.instructions = calls * steps;
             assert!(eval(&mut engine, &script).starts_with(expected), "{line}: {calls}");
         }
     }
@@ -133,7 +133,7 @@ fn deleting_by_pattern_takes_few_steps_for_each_key() {
         let mut engine = engine();
         check(&mut engine, "DEBUG POPULATE 20000", "+OK\r\n");
         engine.runtime.limits.allotted_instructions = 0;
-        engine.runtime.limits.long_instructions = 20_000 * 25;
+        engine.runtime.limits.instructions = 20_000 * 25;
         assert_eq!(eval(&mut engine, script), "$-1\r\n");
         check(&mut engine, "DBSIZE", ":0\r\n");
     }
@@ -148,7 +148,7 @@ fn a_replayed_command_costs_what_it_cost_when_it_ran() {
         let mut engine = engine();
         run_line(&mut engine, Protocol::Resp2, &format!("RPUSH l{}", " 1".repeat(1000)));
         engine.runtime.limits.allotted_instructions = allotted;
-        engine.runtime.limits.long_instructions = limit;
+        engine.runtime.limits.instructions = limit;
         !eval(&mut engine, script).starts_with(STOPPED)
     };
     let limits: Vec<u64> = (0..100_000).collect();
@@ -238,7 +238,7 @@ fn work_that_no_estimate_shows_ends_at_the_limit() {
 fn a_transaction_adds_up_the_work_of_its_commands() {
     let mut engine = filled();
     engine.runtime.limits.allotted_instructions = 0;
-    engine.runtime.limits.long_instructions = 1;
+    engine.runtime.limits.instructions = 1;
     let (mut queued, mut batch) = (Batch::default(), Batch::default());
     let id = |name: &str| lookup(name.as_bytes()).unwrap();
     for _ in 0..5 {

@@ -7,7 +7,7 @@ const STOPPED: &str = "-ERR Script was stopped: it has run for too many instruct
 
 fn engine_with(steps: u64) -> Engine {
     let mut engine = engine();
-    engine.runtime.limits.long_instructions = steps;
+    engine.runtime.limits.instructions = steps;
     engine.runtime.limits.allotted_instructions = steps / 4;
     engine.runtime.limits.allotted_memory = steps as usize;
     engine

@@ -29,7 +29,7 @@ fn engine() -> Engine {
 
 fn limit(engine: &mut Engine) {
     engine.runtime.limits = Limits {
-        long_instructions: 1_200_000,
+        instructions: 1_200_000,
         memory: 32 << 20,
         allotted_instructions: 300_000,
         allotted_memory: 2 << 20,

@@ -172,7 +172,7 @@ fn a_script_that_fits_the_kept_state_fits_a_low_limit() {
 #[test]
 fn hashes_are_charged_for_their_text() {
     let mut engine = without_allotment();
-    engine.runtime.limits.long_instructions = 400_000;
+    engine.runtime.limits.instructions = 400_000;
     let script = "local s = ('x'):rep(2000) for i = 1, 1000 do redis.sha1hex(s) end";
     let reply = run_words(&mut engine, Protocol::Resp2, &[b"EVAL", script.as_bytes(), b"0"]);
     assert!(reply.starts_with(b"-ERR Script was stopped: it has run for too many"));
@@ -185,7 +185,7 @@ fn the_end_of_a_script_does_not_depend_on_how_far_the_kept_state_came() {
     for allotted in [0, 20_000, 40_000] {
         let mut engine = engine();
         engine.runtime.limits.allotted_instructions = allotted;
-        engine.runtime.limits.long_instructions = 90_000;
+        engine.runtime.limits.instructions = 90_000;
         check(&mut engine, "SETRANGE long 15999 x", ":16000\r\n");
         let reply = run_words(&mut engine, Protocol::Resp2, &[b"EVAL", script.as_bytes(), b"0"]);
         assert!(reply.starts_with(b"-ERR Script was stopped"), "{allotted}");
@@ -196,7 +196,7 @@ fn the_end_of_a_script_does_not_depend_on_how_far_the_kept_state_came() {
 #[test]
 fn a_result_is_charged_once() {
     let mut engine = without_allotment();
-    engine.runtime.limits.long_instructions = 190_000;
+    engine.runtime.limits.instructions = 190_000;
     let script = "local s, t = ('x'):rep(16000), {x = 3} for i = 1, 100 do t[i] = s end return t";
     let reply = run_words(&mut engine, Protocol::Resp2, &[b"EVAL", script.as_bytes(), b"0"]);
     assert!(reply.starts_with(b"*100\r\n"), "{}", reply[..80].escape_ascii());

@@ -105,7 +105,7 @@ fn a_script_is_checked_against_the_users_as_of_its_entry() {
 fn a_restarted_script_gets_the_same_denials() {
     let mut engine = engine();
     engine.runtime.limits = Limits {
-        long_instructions: 1_200_000,
+        instructions: 1_200_000,
         memory: 32 << 20,
         allotted_instructions: 300_000,
         allotted_memory: 2 << 20,

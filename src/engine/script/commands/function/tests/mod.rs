@@ -10,7 +10,7 @@ use crate::limits::LIBRARIES_MAX;
 fn engine() -> Engine {
     let mut engine = testing::engine();
     engine.runtime.limits = Limits {
-        long_instructions: 1_200_000,
+        instructions: 1_200_000,
         memory: 32 << 20,
         allotted_instructions: 300_000,
         allotted_memory: 2 << 20,
