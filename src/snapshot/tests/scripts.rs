@@ -82,10 +82,7 @@ fn engines_with_different_histories_agree() {
                 // Simulate a node that has just joined.
                 second = reloaded_limited(&mut second);
             }
-            let replies = [&mut first, &mut second].map(|engine| {
-                engine.begin_batch(MemberId(1));
-                eval(engine, script)
-            });
+            let replies = [&mut first, &mut second].map(|engine| eval(engine, script));
             assert_eq!(replies[0], replies[1], "{script}");
             assert_eq!(first.keyspace.digest(), second.keyspace.digest(), "{round}: {script}");
             assert_eq!(first.digest(), second.digest(), "{round}: {script}");
