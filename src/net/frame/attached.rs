@@ -6,7 +6,7 @@ use super::{Encoded, FrameError, Header, Payloads, WirePayload, encode, wire_pay
 use crate::attachment::AttachmentId;
 use crate::raft::types::Payload;
 
-/// Sent only if both sides have [`Feature::Attachments`](crate::level::Feature::Attachments).
+/// A message of the pre-replication of large arguments.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AttachmentMessage {
     /// A piece starting at offset `at` of an attachment that is `len` bytes long. Pieces arrive in

@@ -34,9 +34,9 @@ pub(super) use self::compact::write_head;
 use self::message::{WireBody, unwire_body, wire_body};
 pub use self::usage::{UsageBatch, encode_usage};
 
-/// The frame format version, sent in every prefix. Nodes reject any other version, so it cannot
-/// change while clusters of the first release exist. Protocol changes are instead gated on the
-/// [`Level`] in the hello's prefix.
+/// The frame format version, sent in every prefix. Nodes reject any other version, so a change
+/// would rule out a rolling upgrade. Protocol changes are instead gated on the [`Level`] in the
+/// hello's prefix.
 pub const PROTOCOL_VERSION: u32 = 2;
 
 /// Length of the prefix. A multiple of the payload alignment, so that everything after it is
@@ -111,8 +111,7 @@ pub enum Purpose {
     /// Snapshot chunks and their acknowledgements, kept separate so that they do not delay Raft
     /// messages.
     Snapshot,
-    /// Keepalives, which the keepalive thread sends for a busy member. Requires
-    /// [`Feature::StandIns`](crate::level::Feature::StandIns) on both sides.
+    /// Keepalives, which the keepalive thread sends for a busy member.
     StandIn,
 }
 
@@ -172,15 +171,10 @@ pub enum Frame {
         cluster: ClusterId,
         message: SnapshotMessage,
     },
-    /// Sent only if both sides have [`Feature::Detours`](crate::level::Feature::Detours).
     Pulse(Ping),
-    /// Sent only if both sides have [`Feature::Checks`](crate::level::Feature::Checks).
     Finding(Finding),
     Attachment(AttachmentMessage),
-    /// Sent only if both sides have [`Feature::SharedUsage`](crate::level::Feature::SharedUsage).
     Usage(UsageBatch),
-    /// Sent only if both sides have
-    /// [`Feature::LearnedAddresses`](crate::level::Feature::LearnedAddresses).
     Addresses(Vec<MemberAddress>),
     /// Sent only if both sides have [`Feature::ClusterKey`](crate::level::Feature::ClusterKey).
     Challenge(Nonce),
@@ -296,7 +290,7 @@ fn padded(len: usize) -> usize {
 }
 
 /// `level` is the highest level that the sender supports. It goes in the last four bytes of the
-/// prefix, which the first release ignores.
+/// prefix.
 pub fn encode_hello(hello: &Hello, level: Level) -> Encoded {
     let mut encoded = encode(&Header::Hello(hello.clone()), Vec::new());
     encoded.head[LEVEL_AT..PREFIX_BYTES].copy_from_slice(&level.to_hello().to_le_bytes());

@@ -14,7 +14,6 @@ use std::net::{IpAddr, Ipv6Addr};
 
 use super::member::Peer;
 use super::{Links, send};
-use crate::level::Feature;
 use crate::limits::{LEARNED_CONNECT_MS, MEMBERS_MAX};
 use crate::net::frame::{MemberAddress, encode_addresses};
 use crate::net::resolve::{LearnedHost, host_name};
@@ -55,11 +54,6 @@ fn entry(id: MemberId, ip: IpAddr) -> MemberAddress {
 }
 
 impl Peer {
-    /// The open Raft link, if both sides have [`Feature::LearnedAddresses`].
-    pub(super) fn address_connection(&self) -> Option<Connection> {
-        self.consensus.open().filter(|_| self.consensus.level.has(Feature::LearnedAddresses))
-    }
-
     /// The address that this peer reports for member `id`.
     fn reported(&self, id: MemberId) -> Option<IpAddr> {
         self.consensus.open()?;
@@ -107,7 +101,7 @@ impl Links {
             self.peers.iter_mut().for_each(|peer| peer.addresses.is_sent = false);
         }
         for peer in self.peers.iter_mut().filter(|peer| !peer.addresses.is_sent) {
-            let Some(connection) = peer.address_connection() else { continue };
+            let Some(connection) = peer.consensus.open() else { continue };
             let own = peer.addresses.ends.map(|(local, _)| entry(self.identity.member, local));
             let list = own.into_iter().chain(self.shared_addresses.iter().copied());
             send(ring, connection, encode_addresses(list.collect()));

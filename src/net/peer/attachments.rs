@@ -196,12 +196,6 @@ impl AttachmentStore {
 }
 
 impl Peer {
-    /// The open Raft link, if both sides support attachments.
-    fn takes_attachments(&self) -> Option<Connection> {
-        let level = self.consensus.level;
-        self.consensus.open().filter(|_| level.has(crate::level::Feature::Attachments))
-    }
-
     /// Queues the entire remainder of an attachment on the connection.
     fn send_remainder(&mut self, ring: &mut Ring, connection: Connection, attachment: &Attachment) {
         let queue = &mut self.attachments.queue;
@@ -249,7 +243,7 @@ impl Links {
         let (me, since_ms) = (self.identity.member, self.now_ms);
         // The client holds them until its command is in the log.
         attachments.iter().for_each(|it| self.store.note(it, me, since_ms));
-        for peer in self.peers.iter_mut().filter(|peer| peer.takes_attachments().is_some()) {
+        for peer in self.peers.iter_mut().filter(|peer| peer.consensus.open().is_some()) {
             if peer.attachments.queue.is_empty() {
                 peer.attachments.moved_awake_ms = self.awake_ms;
             }
@@ -278,7 +272,7 @@ impl Links {
     /// Sends more pieces on the links that have room. Call this on every pass.
     pub fn hand_on(&mut self, ring: &mut Ring) {
         for peer in self.peers.iter_mut().filter(|peer| !peer.attachments.queue.is_empty()) {
-            let Some(connection) = peer.takes_attachments() else { continue };
+            let Some(connection) = peer.consensus.open() else { continue };
             let PeerAttachments { has, queue, moved_awake_ms, .. } = &mut peer.attachments;
             while ring.queued_bytes(connection) < ATTACHMENT_QUEUE_BYTES
                 && let Some((attachment, sent)) = queue.front_mut()
@@ -305,7 +299,7 @@ impl Links {
         let mut handed_out = std::mem::take(&mut self.store.handed_out);
         handed_out.retain_mut(|it| {
             let awaits = |peer: &&Peer| {
-                peer.takes_attachments().is_some()
+                peer.consensus.open().is_some()
                     && self.awake_ms < peer.attachments.moved_awake_ms + PRE_REPLICATION_TIMEOUT_MS
                     && it.ids.iter().any(|id| peer.attachments.is_due(*id))
             };
@@ -339,7 +333,7 @@ impl Links {
     fn broadcast_holders(&self, ring: &mut Ring, ids: &[AttachmentId]) {
         let holders = self.holders(ids).map(|peer| peer.id.0);
         let by: Vec<u64> = holders.chain([self.identity.member.0]).collect();
-        for connection in self.peers.iter().filter_map(Peer::takes_attachments) {
+        for connection in self.peers.iter().filter_map(|peer| peer.consensus.open()) {
             let held = AttachmentMessage::Held { ids: ids.to_vec(), by: by.clone() };
             send(ring, connection, encode_attachment(held));
         }
@@ -449,7 +443,7 @@ impl Links {
     }
 
     fn answer_attachment(&self, ring: &mut Ring, to: usize, message: AttachmentMessage) {
-        if let Some(connection) = self.peers[to].takes_attachments() {
+        if let Some(connection) = self.peers[to].consensus.open() {
             send(ring, connection, encode_attachment(message));
         }
     }

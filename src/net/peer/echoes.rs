@@ -1,5 +1,5 @@
 //! Echo suppression: the leader does not send a forwarded batch back to the member that it came
-//! from ([`Feature::CompactFrames`](crate::level::Feature::CompactFrames)).
+//! from.
 //!
 //! The origin keeps the payloads that it has forwarded ([`Forwarded`]), and the leader notes which
 //! ones it has received ([`Received`]). In an append request to the origin, such an entry is an

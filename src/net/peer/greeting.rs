@@ -72,7 +72,7 @@ impl Links {
         mut proofs: Option<Proofs>,
     ) {
         self.pending_hellos.retain(|pending| pending.connection != connection);
-        let admitted = self.admit(hello, proofs.as_ref());
+        let admitted = self.admit((hello, level), proofs.as_ref());
         let (member, purpose) = (MemberId(hello.member), hello.purpose);
         let answer = match &admitted {
             Ok(_) => encode_hello(&self.identity.hello(member, purpose), self.level),
@@ -101,9 +101,13 @@ impl Links {
     }
 
     /// Validates a hello and, if it is accepted, returns the index of its peer.
-    fn admit(&mut self, hello: &Hello, proofs: Option<&Proofs>) -> Result<usize, Refusal> {
+    fn admit(
+        &mut self,
+        (hello, level): (&Hello, Level),
+        proofs: Option<&Proofs>,
+    ) -> Result<usize, Refusal> {
         // This comes first, because a member that was removed before the key existed must learn so.
-        let known = match check(&self.identity, &self.peers, &self.committed, hello) {
+        let known = match check(&self.identity, &self.peers, &self.committed, (hello, level)) {
             Err(refusal) if refusal.kind == RefusalKind::Unknown && self.may_be_new(hello) => None,
             checked => Some(checked?),
         };
@@ -192,7 +196,7 @@ impl Links {
                 if !self.key.trusts(proofs.as_ref()) {
                     return Err(LinkError::Unproven);
                 }
-                let accepted = check(&self.identity, &self.peers, &self.committed, &hello);
+                let accepted = check(&self.identity, &self.peers, &self.committed, (&hello, level));
                 if accepted.map_err(LinkError::Hello)? != position || hello.purpose != purpose {
                     return Err(LinkError::OtherHello { member: MemberId(hello.member) });
                 }

@@ -4,6 +4,7 @@
 
 use super::{Links, Peer};
 use crate::engine::command::table;
+use crate::level::Level;
 use crate::net::frame::{FrameError, Hello, Purpose, Refusal, RefusalKind};
 use crate::numbers::{Boot, ClusterId, MemberId};
 use crate::raft::types::Configuration;
@@ -94,8 +95,15 @@ pub(super) fn check(
     mine: &Identity,
     peers: &[Peer],
     committed: &Committed,
-    hello: &Hello,
+    (hello, level): (&Hello, Level),
 ) -> Result<usize, Refusal> {
+    if level < Level::LOWEST {
+        let (slot, version) = (&hello.slot, Level::LOWEST.first_version());
+        let reason = format!(
+            "{slot} supports only level {level}, which is too old: upgrade it to {version} first"
+        );
+        return Err(refusal(RefusalKind::Version, reason));
+    }
     // The addressee does not matter: every member may have restarted while the sender was away.
     if hello.cluster == mine.cluster && committed.may_rejoin(hello) {
         return Err(refusal(RefusalKind::Removed, MAY_REJOIN.to_owned()));

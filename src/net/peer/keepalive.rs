@@ -1,8 +1,8 @@
 //! Keepalive links, over which a separate thread reports that this member is busy.
 //!
-//! All links belong to one core, which sends nothing while it runs a long command. So members that
-//! both have [`Feature::StandIns`](crate::level::Feature::StandIns) keep an extra link. Its socket
-//! is shared through [`KeepaliveSockets`] with the keepalive thread, which writes to it directly.
+//! All links belong to one core, which sends nothing while it runs a long command. So members keep
+//! an extra link. Its socket is shared through [`KeepaliveSockets`] with the keepalive thread, which
+//! writes to it directly.
 //! The core writes only while the socket is not shared, so their frames never interleave.
 //! The link closes together with the Raft link, and its messages ([`Body::Busy`]) count as activity
 //! on the Raft link.
@@ -14,7 +14,6 @@ use super::error::{Address, LinkError};
 use super::link::Link;
 use super::member::Peer;
 use super::{LinkEvent, Links};
-use crate::level::Feature;
 use crate::limits::{BUSY_MS_MAX, OLDER_DIALS_MS};
 use crate::net::frame::encode_message;
 use crate::net::ring::{Connection, LentSocket, Ring};
@@ -102,7 +101,7 @@ impl Links {
     pub(crate) fn senders_of_long_frames(&mut self) -> Vec<MemberId> {
         let sender = |peer: &mut Peer| {
             let is_sending = peer.consensus.is_receiving_long_frame(self.awake_ms);
-            (is_sending && peer.has_keepalive()).then_some(peer.id)
+            (is_sending && peer.consensus.open().is_some()).then_some(peer.id)
         };
         self.peers.iter_mut().filter_map(sender).collect()
     }
@@ -154,17 +153,12 @@ impl Peer {
     pub(super) fn wants_keepalive(&self, is_newer: bool, now_ms: Millis) -> bool {
         // How long the keepalive link has been missing while the Raft link was up.
         let missing_ms = self.keepalive.age_ms(now_ms).min(self.consensus.age_ms(now_ms));
-        self.has_keepalive() && (is_newer || missing_ms > OLDER_DIALS_MS)
-    }
-
-    /// Whether this peer should have a keepalive link.
-    pub(super) fn has_keepalive(&self) -> bool {
-        self.consensus.open().is_some() && self.consensus.level.has(Feature::StandIns)
+        self.consensus.open().is_some() && (is_newer || missing_ms > OLDER_DIALS_MS)
     }
 
     /// The keepalive link and its connection, if it has outlived the Raft link.
     pub(super) fn orphan(&mut self) -> Option<(&mut Link, Connection)> {
-        let connection = self.keepalive.connection().filter(|_| !self.has_keepalive())?;
+        let connection = self.keepalive.connection().filter(|_| self.consensus.open().is_none())?;
         Some((&mut self.keepalive, connection))
     }
 }

@@ -85,7 +85,7 @@ impl Link {
         Self {
             purpose,
             route: Route::new(address),
-            level: Level::FIRST,
+            level: Level::LOWEST,
             proofs: None,
             state: State::Idle,
             since_ms: now_ms,

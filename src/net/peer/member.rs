@@ -10,9 +10,7 @@ use super::echoes::Received;
 use super::link::Link;
 use super::resolve::Route;
 use super::vitals::ReceivedVitals;
-use crate::level::Feature;
 use crate::net::frame::Purpose;
-use crate::net::ring::Connection;
 use crate::numbers::{Boot, MemberId, Millis};
 use crate::raft::types::{Configuration, Member};
 
@@ -134,21 +132,6 @@ impl Peer {
 
     pub(super) fn is_linked(&self) -> bool {
         self.links().into_iter().any(|link| link.connection().is_some())
-    }
-
-    /// The open Raft link, if it supports relaying.
-    pub(super) fn relay_connection(&self) -> Option<Connection> {
-        self.consensus.open().filter(|_| self.consensus.level.has(Feature::Detours))
-    }
-
-    /// The open Raft link, if both sides have [`Feature::Checks`].
-    pub(super) fn check_connection(&self) -> Option<Connection> {
-        self.consensus.open().filter(|_| self.consensus.level.has(Feature::Checks))
-    }
-
-    /// Whether the Raft link is open, and both sides have [`Feature::SharedUsage`].
-    pub(super) fn shares_usage(&self) -> bool {
-        self.consensus.open().is_some() && self.consensus.level.has(Feature::SharedUsage)
     }
 
     pub(super) fn links(&self) -> [&Link; 3] {

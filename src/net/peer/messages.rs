@@ -4,7 +4,6 @@ use super::error::LinkError;
 use super::relay::Routing;
 use super::split::split;
 use super::{LinkEvent, Links, send};
-use crate::level::Feature;
 use crate::limits::PEER_QUEUE_BYTES_MAX;
 use crate::net::frame::{encode_message, write_head};
 use crate::net::ring::Ring;
@@ -24,15 +23,12 @@ impl Links {
         let peer = self.peers.iter_mut().find(|peer| peer.id == message.to);
         match peer.and_then(|peer| Some((peer.consensus.open()?, peer))) {
             Some((connection, peer)) if ring.queued_bytes(connection) < PEER_QUEUE_BYTES_MAX => {
-                let is_compact = peer.consensus.level.has(Feature::CompactFrames);
-                if is_compact {
-                    self.forwarded.keep(&message, self.now_ms);
-                    peer.received.suppress(&mut message);
-                }
+                self.forwarded.keep(&message, self.now_ms);
+                peer.received.suppress(&mut message);
                 self.send_attached(ring, connection, &message);
                 let Self { head, identity, .. } = self;
                 split(message, |part| {
-                    if is_compact && let Some(payloads) = write_head(&part, head) {
+                    if let Some(payloads) = write_head(&part, head) {
                         return ring.send_frame_from(connection, head[..].into(), payloads);
                     }
                     send(ring, connection, encode_message(identity.cluster, part));

@@ -25,7 +25,7 @@
 //! be (`addresses`), and then through DNS.
 //!
 //! A link's [`Level`] is the lower of the two levels in the hellos. It determines which frame types
-//! added since the first release may be sent.
+//! may be sent. A hello below [`Level::LOWEST`] is refused.
 //!
 //! # Life of a broken path
 //! 1. Several times a second, nodes report over each link which members they can hear. If a link
@@ -36,8 +36,7 @@
 //! 3. A path that drops large packets would pass small probes, so a link counts as open only once a
 //!    frame larger than any packet has crossed it in both directions. If that fails, the next
 //!    connection uses small packets.
-//! 4. A request that still cannot be served fails within its timeout. This is the only step that
-//!    applies to nodes of the first release, which cannot relay.
+//! 4. A request that still cannot be served fails within its timeout.
 //!
 //! Each frame gets an aligned buffer that lives as long as its entries. A small frame is copied
 //! there from the ring's buffers, and a large one is received there directly.
@@ -84,7 +83,7 @@ use super::frame::{
 };
 use super::resolve::learned;
 use super::ring::{Connection, Ring};
-use crate::level::{Feature, Level};
+use crate::level::Level;
 use crate::limits::{
     HANDSHAKE_MS_MAX, LEAVING_MS, LINK_SILENCE_MS, MISSED_PEERS_MAX, OLDER_DIALS_MS,
     PENDING_HELLOS_MAX, SNAPSHOT_LINK_IDLE_MS, SNAPSHOT_QUEUE_BYTES_MAX,
@@ -543,26 +542,24 @@ impl Links {
                 proofs.iter_mut().for_each(|proofs| proofs.received = tag);
             }
             (Frame::Pulse(ping), _)
-                if link.is_checking_mtu() || peer.relay_connection().is_some() =>
+                if link.is_checking_mtu() || peer.consensus.open().is_some() =>
             {
                 self.on_ping(ring, position, purpose, ping);
             }
             (Frame::Raft { cluster, message }, Purpose::Consensus) if link.open().is_some() => {
                 self.on_message(ring, position, cluster, message)?;
             }
-            (Frame::Compact { term, body }, Purpose::Consensus)
-                if link.open().is_some() && link.level.has(Feature::CompactFrames) =>
-            {
+            (Frame::Compact { term, body }, Purpose::Consensus) if link.open().is_some() => {
                 let message = Message { from: peer.id, to: self.identity.member, term, body };
                 self.on_message(ring, position, self.identity.cluster, message)?;
             }
-            (Frame::Finding(finding), Purpose::Consensus) if peer.check_connection().is_some() => {
+            (Frame::Finding(finding), Purpose::Consensus) if link.open().is_some() => {
                 self.events.push_back(LinkEvent::Finding(peer.id, finding));
             }
-            (Frame::Usage(batch), Purpose::Consensus) if peer.shares_usage() => {
+            (Frame::Usage(batch), Purpose::Consensus) if link.open().is_some() => {
                 self.events.push_back(LinkEvent::Usage(batch));
             }
-            (Frame::Addresses(list), Purpose::Consensus) if peer.address_connection().is_some() => {
+            (Frame::Addresses(list), Purpose::Consensus) if link.open().is_some() => {
                 self.peers[position].addresses.receive(&list);
             }
             (Frame::Attachment(message), Purpose::Consensus) if link.open().is_some() => {

@@ -1,7 +1,5 @@
 //! Detects broken network paths between members and relays messages around them.
 //!
-//! All of this requires [`Feature::Detours`] on both sides and is invisible to older nodes.
-//!
 //! - **MTU check.** A path may deliver small packets but drop large ones. So a link opens only
 //!   after each side has received a frame larger than any packet: the dialer sends one, the
 //!   acceptor replies with one, and a final small ping confirms the reply. If the check fails, the
@@ -27,7 +25,7 @@ use super::link::MtuCheck;
 use super::member::Peer;
 use super::vitals::ReceivedVitals;
 use super::{Links, send};
-use crate::level::{Feature, Level};
+use crate::level::Level;
 use crate::limits::{IDLE_SLEEP_MS, MTU_CHECK_BYTES, PING_INTERVAL_MS, RELAY_QUEUE_BYTES_MAX};
 use crate::net::frame::{Ping, Purpose, encode_message, encode_ping};
 use crate::net::ring::{Connection, Ring};
@@ -57,7 +55,7 @@ pub(super) enum Routing {
 }
 
 impl Links {
-    /// Completes the hello exchange. The link opens, after an MTU check if both sides support it.
+    /// Completes the hello exchange. The link opens, after an MTU check.
     pub(super) fn on_greeted(
         &mut self,
         ring: &mut Ring,
@@ -65,14 +63,13 @@ impl Links {
         connection: Connection,
         (theirs, mtu_check): (Level, MtuCheck),
     ) {
-        let level = theirs.min(self.level);
         if purpose == Purpose::Consensus {
             self.peers[position].addresses = Exchange::on(ring, connection);
         }
         let link = self.peers[position].link_mut(purpose);
-        link.level = level;
+        link.level = theirs.min(self.level);
         // Keepalives are small, so their link needs no MTU check.
-        if !level.has(Feature::Detours) || purpose == Purpose::StandIn {
+        if purpose == Purpose::StandIn {
             return self.opened(position, purpose, connection);
         }
         link.heard(self.awake_ms);
@@ -132,7 +129,7 @@ impl Links {
         let reaches: Vec<_> = heard().collect();
         for peer in &mut self.peers {
             let filling = std::mem::take(&mut peer.unsent_vitals);
-            if let Some(connection) = peer.relay_connection() {
+            if let Some(connection) = peer.consensus.open() {
                 send(ring, connection, encode_ping(Ping { reaches: reaches.clone(), filling }));
             }
         }
@@ -168,14 +165,14 @@ impl Links {
     /// node's link to it times out.
     pub(super) fn hears(&self, peer: &Peer) -> bool {
         let lately_ms = self.silence_ms_max - 2 * PING_INTERVAL_MS;
-        peer.relay_connection().is_some() && peer.consensus.silence_ms(self.awake_ms) <= lately_ms
+        peer.consensus.open().is_some() && peer.consensus.silence_ms(self.awake_ms) <= lately_ms
     }
 
     /// Closes silent links to peers that other members still hear from.
     pub(super) fn close_silent(&mut self, ring: &mut Ring) {
         for position in 0..self.peers.len() {
             let peer = &mut self.peers[position];
-            let Some(connection) = peer.relay_connection() else { continue };
+            let Some(connection) = peer.consensus.open() else { continue };
             let is_silent = peer.consensus.silence_ms(self.awake_ms) > self.silence_ms_max;
             if is_silent {
                 peer.consensus.extend_user_timeout(ring, false);
@@ -200,7 +197,7 @@ impl Links {
     pub(super) fn relay_for(&self, id: MemberId) -> Option<(MemberId, Connection)> {
         let is_linked = self.is_open(id);
         let mut peers = self.peers.iter().filter(|peer| !is_linked && peer.reaches.contains(&id));
-        peers.find_map(|peer| Some((peer.id, peer.relay_connection()?)))
+        peers.find_map(|peer| Some((peer.id, peer.consensus.open()?)))
     }
 
     /// Sends a message through a relay.
@@ -214,7 +211,7 @@ impl Links {
     #[cold]
     pub(super) fn forward(&mut self, ring: &mut Ring, message: Message) {
         let addressee = self.peers.iter().find(|peer| peer.id == message.to);
-        let connection = addressee.and_then(|peer| peer.relay_connection());
+        let connection = addressee.and_then(|peer| peer.consensus.open());
         // If the link is down, the next ping stops listing the recipient.
         self.counters.relayed_messages += u64::from(connection.is_some());
         self.send_bounded(ring, connection, message);
@@ -240,12 +237,11 @@ impl Links {
     ) -> Result<Routing, LinkError> {
         let (peer, mine) = (&self.peers[position], &self.identity);
         let (from, to) = (message.from, message.to);
-        let supports_relaying = peer.consensus.level.has(Feature::Detours);
         match (from == peer.id, to == mine.member) {
             _ if cluster != mine.cluster => {}
             (true, true) => return Ok(Routing::Here),
-            (true, false) if supports_relaying => return Ok(Routing::Forward),
-            (false, true) if supports_relaying => {
+            (true, false) => return Ok(Routing::Forward),
+            (false, true) => {
                 let is_known = self.peers.iter().any(|peer| peer.id == from);
                 let may_speak = is_known || self.committed.is_future(from);
                 return Ok(if may_speak { Routing::Here } else { Routing::Drop });

@@ -36,7 +36,7 @@ pub struct PeerReport {
     pub via: Option<MemberId>,
     /// The link is open but no pings arrive, so the member is probably suspended.
     pub is_silent: bool,
-    /// The members that the peer hears over direct links. It does not list those that cannot relay.
+    /// The members that the peer hears over direct links.
     pub(crate) reaches: Arc<[MemberId]>,
 }
 
@@ -54,7 +54,7 @@ impl Links {
             connected_at_ms: peer.connected_at_ms,
             level: peer.consensus.open().map(|_| peer.consensus.level),
             via: self.relay_for(peer.id).map(|(relay, _)| relay),
-            is_silent: peer.relay_connection().is_some()
+            is_silent: peer.consensus.open().is_some()
                 && peer.consensus.silence_ms(self.awake_ms) > self.silence_ms_max,
             reaches: Arc::clone(&peer.reaches),
         };

@@ -1,4 +1,4 @@
-//! Carries [`Vitals`] in the padding of pings, which earlier versions leave empty and ignore.
+//! Carries [`Vitals`] in the padding of pings.
 
 use super::{Links, send};
 use crate::net::frame::{Ping, encode_ping};
@@ -21,7 +21,7 @@ impl Links {
     /// Has the next tick send a ping with these vitals.
     pub(crate) fn send_vitals(&mut self, ring: &mut Ring, to: MemberId, vitals: &Vitals) {
         let Some(peer) = self.peers.iter_mut().find(|peer| peer.id == to) else { return };
-        let Some(connection) = peer.relay_connection() else { return };
+        let Some(connection) = peer.consensus.open() else { return };
         let bytes = vitals.probe_bytes as usize;
         for sent in (0..bytes).step_by(PROBE_PIECE_BYTES) {
             let filling = vec![0; PROBE_PIECE_BYTES.min(bytes - sent)];

@@ -36,7 +36,7 @@ const CLOSE: u8 = 4;
 const PING: u8 = 5;
 const GO_AWAY: u8 = 6;
 
-/// A [`CREDIT`] of no bytes has one of these as its backlog. Version 0.6 ignores that frame.
+/// A [`CREDIT`] of no bytes has one of these as its backlog.
 const URGENT: usize = 1;
 const NOT_URGENT: usize = 2;
 

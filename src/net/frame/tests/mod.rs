@@ -4,7 +4,6 @@ use crate::numbers::{Round, Seq};
 use crate::raft::types::{Configuration, Entry, EntryBody, Member};
 
 mod compact;
-mod golden;
 
 fn payload() -> Payload {
     Payload::new(Batch::default().to_archive())

@@ -101,14 +101,14 @@ fn an_echo_that_cannot_be_restored_is_dropped_and_then_sent_whole() {
 }
 
 #[test]
-fn a_link_carries_echoes_only_if_both_sides_know_them() {
-    for (level, payloads) in [(Level::THIRD_RELEASE, 1), (Level::HIGHEST, 0)] {
+fn a_link_carries_echoes() {
+    for level in [Level::LOWEST, Level::HIGHEST] {
         let mut pair = Pair::up_at(level);
         pair.dialler.send(&mut pair.ring, forward(1, payload(1)));
         pair.run(|pair| pair.has(1, is_message));
         pair.acceptor.send(&mut pair.ring, append(9, &[1]));
         let connection = pair.acceptor.peers.iter().find_map(|peer| peer.consensus.open());
-        assert_eq!(pair.ring.queued_bytes(connection.unwrap()) / VALUE_BYTES, payloads);
+        assert_eq!(pair.ring.queued_bytes(connection.unwrap()) / VALUE_BYTES, 0);
         let sent = append(9, &[1]);
         pair.run(|pair| pair.has(9, |it| matches!(it, LinkEvent::Message(it) if *it == sent)));
     }

@@ -181,12 +181,29 @@ fn an_unknown_peer_is_rejected_with_one_log_line() {
 #[test]
 fn a_hello_of_another_command_table_is_refused() {
     let hello = Hello { commands: 1, ..hello_of(9) };
-    let (received, said, _) = answer(&flatten(&encode_hello(&hello, Level::FIRST)));
+    let (received, said, _) = answer(&flatten(&encode_hello(&hello, Level::LOWEST)));
     assert!(said.contains("this node's command table is") && said.contains("not 0000000000000001"));
     let mut reader = FrameReader::for_hello();
     let frame = reader.read(&mut &received[..]).unwrap().unwrap();
     let Ok(Frame::Refused(refusal)) = frame::decode(frame) else { panic!("not a refusal") };
     assert_eq!(refusal.kind, RefusalKind::Commands);
+}
+
+#[test]
+fn a_hello_below_the_lowest_level_is_refused_on_both_sides() {
+    let (old, slot) = (Level::from_hello(Level::LOWEST.number() - 1), identity(9).slot);
+    let advice = format!("too old: upgrade it to {} first", Level::LOWEST.first_version());
+    let (received, said, _) = answer(&flatten(&encode_hello(&hello_of(9), old)));
+    let reason = format!("{slot} supports only level {old}, which is {advice}");
+    assert_eq!(said, format!("refusing member 9 ({slot}): {reason}"));
+    let frame = FrameReader::for_hello().read(&mut &received[..]).unwrap().unwrap();
+    let refusal = Refusal { kind: RefusalKind::Version, reason };
+    assert_eq!(frame::decode(frame), Ok(Frame::Refused(refusal)));
+
+    let mut pair = Pair::usual();
+    pair.acceptor.level = old;
+    pair.run(|pair| pair.dialler.warnings.texts().any(|text| text.ends_with(&advice)));
+    assert!(!pair.is_up(9));
 }
 
 #[test]
@@ -261,13 +278,10 @@ fn a_misaddressed_frame_closes_the_link_and_is_counted() {
              got a frame from member {from} to {to} of cluster {cluster:032x}"
         )
     };
-    let cases = [
-        (CLUSTER, message(9, 5), other(9, 5, CLUSTER)),
-        (CLUSTER, message(4, 1), other(4, 1, CLUSTER)),
-        (78, message(9, 1), other(9, 1, 78)),
-    ];
+    let cases =
+        [(CLUSTER, message(4, 5), other(4, 5, CLUSTER)), (78, message(9, 1), other(9, 1, 78))];
     for (cluster, message, reason) in cases {
-        let mut pair = Pair::up_at(Level::FIRST);
+        let mut pair = Pair::up();
         let connection = pair.connection(Purpose::Consensus);
         send(&mut pair.ring, connection, encode_message(cluster, message));
         pair.run(|pair| pair.is_down(1));

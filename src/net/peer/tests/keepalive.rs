@@ -14,11 +14,10 @@ fn is_busy(event: &LinkEvent) -> bool {
 }
 
 impl Pair {
-    /// Two connected members that support keepalives. The returned sockets are the dialer's.
-    fn with_keepalives(level: Level) -> (Self, KeepaliveSockets) {
+    /// Two connected members that send keepalives. The returned sockets are the dialer's.
+    fn with_keepalives() -> (Self, KeepaliveSockets) {
         let mut pair = Self::usual();
         let sockets = KeepaliveSockets::default();
-        pair.dialler.level = level;
         pair.dialler.lend_to(sockets.clone());
         pair.acceptor.lend_to(KeepaliveSockets::default());
         pair.run(|pair| pair.is_up(1) && pair.is_up(9));
@@ -28,7 +27,7 @@ impl Pair {
 
 #[test]
 fn keepalives_arrive_while_the_core_sends_nothing() {
-    let (mut pair, sockets) = Pair::with_keepalives(Level::HIGHEST);
+    let (mut pair, sockets) = Pair::with_keepalives();
     pair.run(|_| sockets.count() == 1);
     assert!(!pair.has(1, is_busy));
     std::thread::spawn(move || sockets.say(Term(7), &BUSY)).join().unwrap();
@@ -44,7 +43,7 @@ fn user_timeout(pair: &mut Pair) -> Option<Duration> {
 
 #[test]
 fn the_link_to_a_busy_member_does_not_time_out() {
-    let (mut pair, sockets) = Pair::with_keepalives(Level::HIGHEST);
+    let (mut pair, sockets) = Pair::with_keepalives();
     pair.run(|_| sockets.count() == 1);
     let longest = PEER_USER_TIMEOUT + Duration::from_millis(BUSY_MS_MAX);
     for expected in [longest, PEER_USER_TIMEOUT] {
@@ -60,18 +59,8 @@ fn the_link_to_a_busy_member_does_not_time_out() {
 }
 
 #[test]
-fn older_nodes_get_no_keepalives() {
-    let (mut pair, sockets) = Pair::with_keepalives(Level::FIRST);
-    pair.skip(2 * OLDER_DIALS_MS);
-    for _ in 0..20 {
-        pair.step();
-    }
-    assert_eq!((pair.accepted.len(), sockets.count()), (1, 0));
-}
-
-#[test]
 fn the_keepalive_link_closes_and_reopens_with_the_raft_link() {
-    let (mut pair, sockets) = Pair::with_keepalives(Level::HIGHEST);
+    let (mut pair, sockets) = Pair::with_keepalives();
     pair.run(|_| sockets.count() == 1);
     let connection = pair.connection(Purpose::Consensus);
     pair.ring.close(connection);
@@ -85,7 +74,7 @@ fn the_keepalive_link_closes_and_reopens_with_the_raft_link() {
 
 #[test]
 fn the_keepalive_link_carries_nothing_else() {
-    let (mut pair, sockets) = Pair::with_keepalives(Level::HIGHEST);
+    let (mut pair, sockets) = Pair::with_keepalives();
     pair.run(|_| sockets.count() == 1);
     let connection = pair.connection(Purpose::StandIn);
     send(&mut pair.ring, connection, encode_message(CLUSTER, message(9, 1)));

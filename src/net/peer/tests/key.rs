@@ -103,7 +103,7 @@ fn a_link_opens_unless_one_side_requires_a_key_that_the_other_lacks() {
 
 #[test]
 fn claiming_an_older_level_does_not_avoid_the_proof() {
-    let older = Level::before(Feature::ClusterKey);
+    let older = Level::LOWEST;
     let mut pair = Pair::with_keys(REQUIRED, OPTIONAL);
     pair.dialler.level = older;
     pair.run(|pair| has_logged(&pair.acceptor, UNPROVEN));
@@ -202,7 +202,7 @@ fn links_of_every_kind_stay_open_while_the_key_is_introduced() {
 
 #[test]
 fn an_unproven_link_is_closed_once_the_key_is_required() {
-    for level in [Level::before(Feature::ClusterKey), Level::HIGHEST] {
+    for level in [Level::LOWEST, Level::HIGHEST] {
         let mut pair = Pair::up_at(level);
         pair.set_keys(OPTIONAL, KeyState::Optional(OTHER));
         pair.exchange_messages();

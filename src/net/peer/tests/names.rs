@@ -190,12 +190,3 @@ fn the_address_of_a_peer_behind_nat_is_not_learned() {
     pair.dialler.peers[0].addresses.receive(&[private]);
     assert_eq!(pair.dialler.learned_hosts(), []);
 }
-
-#[test]
-fn released_nodes_are_sent_no_addresses() {
-    let mut pair = Pair::up_at(Level::THIRD_RELEASE);
-    let start_ms = pair.now_ms();
-    pair.run(|pair| pair.now_ms() > start_ms + 50);
-    assert!(pair.acceptor.shared_addresses.is_empty() && pair.dialler.shared_addresses.is_empty());
-    assert_eq!((pair.acceptor.counters.bad_frames, pair.dialler.counters.bad_frames), (0, 0));
-}

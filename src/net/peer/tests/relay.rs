@@ -1,7 +1,7 @@
-//! Tests of partial connectivity, including with members of the first release.
+//! Tests of partial connectivity.
 
 use super::*;
-use crate::level::{Feature, Level};
+use crate::level::Level;
 use crate::limits::{LINK_SILENCE_MS, PING_INTERVAL_MS};
 use crate::net::peer::link::MtuCheck;
 use crate::net::ring::{Listener, OwnedRing};
@@ -226,32 +226,25 @@ fn nothing_is_relayed_twice_or_to_an_unreachable_member() {
     web.say(1, 4);
     assert_eq!(web.nodes[0].counters.dropped_messages, dropped + 1);
     // A message that is sent along that route anyway is dropped, and the link stays open.
-    let connection = web.nodes[0].peers[0].relay_connection().unwrap();
+    let connection = web.nodes[0].peers[0].consensus.open().unwrap();
     send(&mut web.ring, connection, encode_message(CLUSTER, message(1, 4)));
     web.run("it is dropped", |web| web.nodes[1].counters.dropped_messages > 0);
     assert!(web.is_open(1, 2) && web.heard(1, 4) == 0);
 }
 
 #[test]
-fn a_member_of_the_first_release_connects_but_does_not_relay() {
-    let mut web = Web::new(&[Level::HIGHEST, Level::FIRST, Level::HIGHEST]);
+fn a_link_has_the_lower_level_and_relays_at_either() {
+    let mut web = Web::new(&[Level::HIGHEST, Level::LOWEST, Level::HIGHEST]);
     web.run("links", Web::is_complete);
     let levels = |web: &Web, at: usize| -> Vec<_> {
         web.nodes[at].report().into_iter().map(|peer| peer.level.unwrap()).collect()
     };
-    assert_eq!(levels(&web, 0), [Level::FIRST, Level::HIGHEST]);
-    assert_eq!(levels(&web, 1), [Level::FIRST; 2]);
-    // The old member gets no pings, and its silence is not an error.
-    web.run_for(2 * LINK_SILENCE_MS);
-    assert!(web.is_complete() && web.nodes[1].counters.bad_frames == 0);
-    assert!(web.reports().iter().flatten().all(|peer| peer.connections == 1));
-    web.say(1, 2);
-    web.say(2, 3);
-    web.run("what was said", |web| web.heard(1, 2) == 1 && web.heard(2, 3) == 1);
+    assert_eq!(levels(&web, 0), [Level::LOWEST, Level::HIGHEST]);
+    assert_eq!(levels(&web, 1), [Level::LOWEST; 2]);
     web.blocked = vec![(0, 2)];
-    web.run_for(2 * LINK_SILENCE_MS);
-    web.time_out(0, 2);
-    assert_eq!((web.via(1, 3), web.via(3, 1)), (None, None));
+    web.run("relays", |web| web.via(1, 3) == Some(2) && web.via(3, 1) == Some(2));
+    web.say(1, 3);
+    web.run("what was said", |web| web.heard(1, 3) == 1);
 }
 
 #[test]
@@ -308,7 +301,6 @@ fn a_link_of_small_packets_carries_large_messages() {
     let mut pair = Pair::usual();
     pair.dialler.peers[0].consensus.asks_for_small_packets = true;
     pair.run(|pair| pair.is_up(1) && pair.is_up(9));
-    assert!(pair.dialler.peers[0].consensus.level.has(Feature::Detours));
     let payload = Payload::new(crate::engine::command::batch::Batch::default().to_archive());
     let body = Body::Forward { stream: 0, seq: Seq(1), payload };
     let message = Message { body, ..message(9, 1) };

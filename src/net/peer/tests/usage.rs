@@ -8,15 +8,15 @@ fn is_usage(event: &LinkEvent) -> bool {
 }
 
 #[test]
-fn usage_reports_are_sent_only_on_links_of_level_4() {
-    for (level, sent) in [(Level::THIRD_RELEASE, 0), (Level::FOURTH_RELEASE, 2)] {
+fn usage_reports_are_sent_and_counted() {
+    for level in [Level::LOWEST, Level::HIGHEST] {
         let mut pair = Pair::up_at(level);
         pair.acceptor.share_usage(&mut pair.ring, &UsageBatch::new(&[[1; 12]; 2]));
         pair.acceptor.send(&mut pair.ring, message(1, 9));
         pair.run(|pair| pair.has(9, is_message));
-        assert_eq!(pair.has(9, is_usage), sent > 0);
+        assert!(pair.has(9, is_usage));
         let counters = pair.acceptor.counters;
-        assert_eq!((counters.usage_reports_sent, counters.usage_reports_dropped), (sent, 0));
+        assert_eq!((counters.usage_reports_sent, counters.usage_reports_dropped), (2, 0));
     }
 }
 

@@ -219,7 +219,7 @@ pub fn handshake_seeds() -> Vec<Vec<u8>> {
     let refusal = |kind, reason: &str| Refusal { kind, reason: reason.to_owned() };
     as_seeds(vec![
         encode_hello(&hello(Purpose::Consensus, "slot"), Level::HIGHEST),
-        encode_hello(&hello(Purpose::Snapshot, &"a long name".repeat(200)), Level::FIRST),
+        encode_hello(&hello(Purpose::Snapshot, &"a long name".repeat(200)), Level::LOWEST),
         encode_challenge([7; 32]),
         encode_proof(Some([9; 32])),
         encode_proof(None),
