@@ -266,7 +266,6 @@ impl Entry {
     const MICROS_MASK: u64 = 0x3ff;
 
     /// The microseconds between `at_ms` and the moment at which a batch of commands was appended.
-    /// It is a random number if the leader's release predates level 5.
     pub(crate) fn micros(&self) -> u16 {
         (self.seed & Self::MICROS_MASK).min(999) as u16
     }

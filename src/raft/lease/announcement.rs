@@ -6,7 +6,7 @@
 use super::message::DURATION_BITS;
 use crate::raft::types::{Millis, Seq};
 
-/// From here on, an odd count means "the leader only". Earlier releases never count this far.
+/// From here on, an odd count means "the leader only". A lower count never does.
 const SCOPED_COUNT_MIN: u64 = 1 << 32;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -124,7 +124,7 @@ impl Raft {
             return;
         }
         if let Some(lacked) = self.discarded_for {
-            return self.request_snapshot(from, prev_index, lacked, round);
+            return self.request_snapshot(from, lacked, round);
         }
         // Raft 5.3, the consistency check. Committed entries are in the log of every later leader
         // (5.4.3), so there is nothing to compare up to the commit index.

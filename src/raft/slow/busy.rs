@@ -156,7 +156,7 @@ impl Occupation {
             self.baseline_ms = leader.before_ms(vitals.applied).map(|ms| (vitals.work_ms, ms));
             return false;
         };
-        // A leader below level 6 reports no work.
+        // Nothing can be compared until the leader has reported some work.
         let Some(total_ms @ 1..) = leader.after_ms(vitals.applied) else { return false };
         let took_ms = vitals.work_ms.saturating_sub(own_ms);
         self.baseline_ms.take_if(|_| took_ms > COMPARISON_UNITS * time.unit_ms);

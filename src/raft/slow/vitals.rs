@@ -70,9 +70,8 @@ pub struct Vitals {
 }
 
 impl Vitals {
-    /// Little-endian 64-bit words. Level 5 has the first 13, and ignores other words and flags.
-    /// From level 7, an allowance may follow the first 15. From level 9, a clock may follow the
-    /// first 18.
+    /// Little-endian 64-bit words. An allowance may follow the first 15, and from level 9 a clock
+    /// may follow the first 18. Unknown words and flags are ignored.
     pub fn encode(&self) -> Vec<u8> {
         let words = [
             VERSION,
@@ -115,7 +114,7 @@ impl Vitals {
         let [work_ms, passed_probe_bytes, allowance @ .., read_ms, wall_ms, echo_ms] = rest;
         let [bytes, small_bytes, bytes_max] = allowance.map(|it| it as usize);
         let is_valid = version == VERSION
-            && sent.len() >= 13
+            && sent.len() >= 15
             && transit < 2 * TRANSIT_BIAS as u64
             && quantities.iter().all(|it| *it < QUANTITY_MAX);
         is_valid.then(|| Self {
@@ -170,9 +169,7 @@ fn the_encoding_is_fixed_and_validated() {
     let words = [1, 2, 3, (1 << 58) - 4, 5, 6, 7, 8, 9, 10, 14, 12, 13, 14, 15];
     let mut bytes = words.map(u64::to_le_bytes).concat();
     assert_eq!(vitals.encode(), bytes);
-    let of_level_5 = Vitals { work_ms: 0, passed_probe_bytes: 0, ..vitals };
-    assert_eq!(Vitals::decode(&bytes[..13 * 8]), Some(of_level_5));
-    assert_eq!(Vitals::decode(&bytes[..13 * 8 - 1]), None);
+    assert_eq!(Vitals::decode(&bytes[..15 * 8 - 1]), None);
     bytes.push(7);
     assert_eq!(Vitals::decode(&bytes), Some(vitals));
     bytes[39] = 1;

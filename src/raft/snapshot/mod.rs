@@ -118,24 +118,9 @@ impl Raft {
     }
 
     /// Answers an append request while this member has no state to apply entries to.
-    pub(super) fn request_snapshot(
-        &mut self,
-        to: MemberId,
-        at: Index,
-        lacked: LogId,
-        round: Round,
-    ) {
-        let rejection = |prev_index, hint: LogId| Body::AppendRejected {
-            prev_index,
-            hint_index: hint.index,
-            hint_term: hint.term,
-            round,
-        };
-        self.send(to, rejection(Index::ZERO, lacked));
-        // A leader below level 5 ignores that, but sends a snapshot to a member with an empty log.
-        if at > Index::ZERO {
-            self.send(to, rejection(at, LogId::default()));
-        }
+    pub(super) fn request_snapshot(&mut self, to: MemberId, lacked: LogId, round: Round) {
+        let (prev_index, hint_index, hint_term) = (Index::ZERO, lacked.index, lacked.term);
+        self.send(to, Body::AppendRejected { prev_index, hint_index, hint_term, round });
     }
 
     /// Precondition: this member is the leader.

@@ -22,7 +22,7 @@ pub struct Budget {
     pub descriptions: u8,
     /// Garbage is deleted in a step of its own, rather than at once.
     pub deletes_slowly: bool,
-    /// The cluster gets an id at any moment, as in an upgrade to level 5.
+    /// The cluster gets an id at any moment.
     pub creates_id: bool,
 }
 

@@ -195,7 +195,7 @@ mod engine {
         fn install(&mut self, reader: Reader) -> Option<Index> {
             let loaded = reader.finish().ok()?;
             // The simulated clusters never raise their level.
-            self.machine.install(loaded, Level::FIRST);
+            self.machine.install(loaded, Level::LOWEST);
             Some(self.machine.applied_index())
         }
     }

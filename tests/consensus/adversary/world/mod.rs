@@ -159,7 +159,7 @@ impl World {
 
     fn add(&mut self, mut raft: Raft, slot: usize) {
         raft.drop_silent_after([None, Some(2 * T), Some(20 * T)][self.rng.below(3) as usize]);
-        // One node behaves like an older release.
+        // Members need not agree on this.
         raft.count_readers(slot != 2);
         let is_guarded = self.style.apply > 0;
         raft.set_rear_guard(is_guarded);
