@@ -90,7 +90,7 @@ fn cold_start(choice: &Choice, target: &Target) -> Result<(), String> {
 /// The address of the node that is to bootstrap the cluster, and what it will do.
 fn loader(overview: &Overview, choice: &Choice) -> Result<(String, String), String> {
     let nodes = overview.fresh_nodes().ok_or(
-        "a node is already in a cluster, or is older than 0.6; to load a backup into a running \
+        "a node is already in a cluster, or runs an older version; to load a backup into a running \
          cluster, use 'mayfly restore'",
     )?;
     let asked = overview.asked_at().to_owned();

@@ -148,9 +148,8 @@ impl Options {
         if self.quick { seconds.min(0.5) } else { seconds }
     }
 
-    /// Empty for the default, which previous versions of the server cannot be given.
     fn io_option(&self) -> String {
-        if self.io == Io::Auto.name() { String::new() } else { format!("--io {}", self.io) }
+        format!("--io {}", self.io)
     }
 
     /// The servers to compare with: those of `--server`, or else Redis and Valkey.

@@ -92,10 +92,7 @@ impl Cluster {
         let port = free_ports(start.nodes).ok_or(ClusterError::Ports(start.nodes))?;
         let mut launch = Command::new(binary);
         launch.args(["local", "--nodes", &start.nodes.to_string(), "--port", &port.to_string()]);
-        // Omit the default, since older servers do not know the option.
-        if start.io != Io::Auto {
-            launch.args(["--io", start.io.name()]);
-        }
+        launch.args(["--io", start.io.name()]);
         launch.args((start.respawn == Respawn::Always).then_some("--respawn"));
         // Keep Ctrl-C from reaching the cluster, which must run until the load has stopped and been
         // reported.

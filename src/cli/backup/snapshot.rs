@@ -48,6 +48,12 @@ fn load(client: &mut Client, signals: &Signals) -> Result<Engine> {
         let version = level.first_version();
         return Err(Error::Failed(format!("this snapshot needs mayfly {version} or later")));
     }
+    if level < Level::LOWEST {
+        let version = Level::LOWEST.first_version();
+        return Err(Error::Failed(format!(
+            "this snapshot was taken at level {level}; save it with mayfly {version}"
+        )));
+    }
     let (mut reader, bar) = (Reader::default(), progress_bar(bytes.unsigned_abs()));
     reader.set_level(level);
     for number in 0.. {

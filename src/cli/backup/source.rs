@@ -43,7 +43,7 @@ pub struct Cluster {
     pub flush: Vec<KeptFlush>,
     /// The size of the data in memory.
     pub bytes: u64,
-    /// Whether it has a leader, and a level that keeps track of backups.
+    /// Whether it has a leader.
     can_record: bool,
     mark: Mark,
     dial: Dial,
@@ -230,8 +230,7 @@ impl Entry {
             },
             flush,
             bytes: view.number("used_memory").unwrap_or(0),
-            can_record: overview.leader().is_some()
-                && view.number("health_cluster_age_seconds").is_some(),
+            can_record: overview.leader().is_some(),
             dial,
         })
     }

@@ -18,7 +18,7 @@ use crate::sys;
 
 pub const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The pause after a node has rejected the poll, as those before 0.6 do.
+/// The pause after a node has rejected the poll.
 const REJECTED_PAUSE: Duration = Duration::from_secs(5);
 
 /// Further nodes are not watched.
@@ -123,7 +123,7 @@ fn lock(known: &Mutex<Known>) -> MutexGuard<'_, Known> {
 
 /// Polls a node until it is neither listed nor reachable.
 fn run(known: &Weak<Mutex<Known>>, id: &str, address: &str) {
-    let (mut connection, mut lists_members) = (None, false);
+    let mut connection = None;
     while let Some(known) = known.upgrade() {
         let entry = lock(&known).entry.clone().expect("invariant: it is set before threads start");
         let failure = lock(&known).failure();
@@ -132,11 +132,8 @@ fn run(known: &Weak<Mutex<Known>>, id: &str, address: &str) {
         let phase = connection.as_mut().and_then(|(it, _)| poll(it, id, &failure).ok());
         let is_rejected = phase.is_none() && connection.take().is_some() && is_new;
         // The node may exit before the next discovery, and be the only one that is known.
-        if let Some((client, _)) = connection.as_mut().filter(|_| is_new || lists_members) {
-            let reply = client.call(&["REPLCONF", "backup-members"]);
-            // Nodes before version 0.7 refuse it.
-            lists_members = matches!(reply, Ok(Reply::Bulk(_)));
-            match reply {
+        if let Some((client, _)) = &mut connection {
+            match client.call(&["REPLCONF", "backup-members"]) {
                 Ok(Reply::Bulk(text)) => {
                     let text = String::from_utf8_lossy(&text);
                     let members = text.split_whitespace().map(str::to_owned).collect();

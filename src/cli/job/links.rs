@@ -98,7 +98,7 @@ impl Node {
         Ok(String::from_utf8(value.clone()).ok())
     }
 
-    /// `None` if the node's cluster is not sharded. Precondition: its level supports sharding.
+    /// `None` if the node's cluster is not sharded.
     pub fn state(&mut self) -> Result<Option<Shard>> {
         let state = decode::<Option<Shard>>(&self.bulk(&[b"RAFT.SHARD", b"STATE"])?).ok();
         let is_valid = |state: &Option<Shard>| state.iter().all(|it| it.view().is_valid());

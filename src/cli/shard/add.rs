@@ -36,7 +36,7 @@ pub fn run(
         return even_out(console, links, &layout, measure);
     }
     let members = layout.clone();
-    let mut usage = sizes::read(console, links, (&members, &[]), measure)?;
+    let mut usage = sizes::read(console, links, (&members, &[]))?;
     for Newcomer { name, address, .. } in &newcomers {
         console.say(format!(
             "Plan: make the cluster at {address} the shard '{name}', with the users, functions and \

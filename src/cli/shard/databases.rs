@@ -25,7 +25,7 @@ pub fn run(console: &Console<'_>, links: &mut Links<'_>, database: u8, target: &
     if source != target {
         let moves =
             vec![Move { source, target: target.to_owned(), slots: SlotSet::of(slot..=slot) }];
-        let usage = sizes::read(console, links, (&layout, &[]), Measure::Memory)?;
+        let usage = sizes::read(console, links, (&layout, &[]))?;
         let plan = Plan::of(&layout, moves, Measure::Memory, usage);
         show_plan(console, links, &plan)?;
         if !console.confirm("Move this database?")? {

@@ -8,7 +8,7 @@ use crate::cli::job::{Error, Result, count};
 use crate::cold_sort::ColdSort;
 use crate::engine::base::settings::{DatabaseRules, DatabaseSetting};
 use crate::engine::command::{Find, table};
-use crate::level::Feature;
+use crate::level::Level;
 use crate::node::overview::{Info, member_addresses, part};
 use crate::shard::{Enrollment, Incarnation, Layout, Request, Shard, SlotSet};
 
@@ -63,19 +63,18 @@ impl Candidate {
 }
 
 pub fn check_level(info: &Info, address: &str) -> Result {
-    // The first release does not report its level.
     let [level, highest] = ["raft_level", "raft_level_max"].map(|it| info.number(it).unwrap_or(1));
-    let needed = u64::from(Feature::Sharding.level().number());
+    let needed = u64::from(Level::LOWEST.number());
     if level >= needed {
         return Ok(());
     }
-    let problem = format!("sharding needs level {needed}, but the cluster is at level {level}");
-    let advice = "upgrade all nodes with a rolling restart first";
+    let problem = format!("this tool needs level {needed}, but the cluster is at level {level}");
+    let advice = format!("upgrade all nodes to {} first", Level::LOWEST.first_version());
     Err(match info.get("raft_level_held_by") {
         _ if highest < needed => {
             Error::Failed(format!("{problem}: {address} runs an older version; {advice}"))
         }
-        // A new or just upgraded cluster raises its level in a moment.
+        // A cluster that the previous version has just started or upgraded raises its level in a moment.
         Some(why) => Error::Pending(format!("{problem}: {why}")),
         None => Error::Pending(format!("{problem}; see 'mayfly status'")),
     })

@@ -36,8 +36,7 @@ pub fn even_out(
         console.say("To even out their data instead, use --by-memory.");
         return Ok(());
     }
-    let plan =
-        Plan::new(layout, &[], measure, sizes::read(console, links, (layout, &[]), measure)?);
+    let plan = Plan::new(layout, &[], measure, sizes::read(console, links, (layout, &[]))?);
     if plan.moves.is_empty() {
         console.say(format!("The data is balanced over {shards}, as far as whole slots allow."));
         return Ok(());

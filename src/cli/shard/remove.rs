@@ -74,7 +74,7 @@ fn run(
     if layout.keys().all(|name| names.contains(name)) {
         return Err(Error::Failed("at least one shard must remain".to_owned()));
     }
-    let usage = sizes::read(console, links, (&layout, &names), measure)?;
+    let usage = sizes::read(console, links, (&layout, &names))?;
     let plan = Plan::new(&layout, &names, measure, usage);
     if !plan.moves.is_empty() {
         show_plan(console, links, &plan)?;

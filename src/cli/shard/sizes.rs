@@ -10,7 +10,6 @@ use crate::cli::job::links::{Links, Node};
 use crate::cli::job::{Error, Result};
 use crate::engine::base::pools::Pools;
 use crate::engine::handlers::shard::sizes::Sizes;
-use crate::level::Feature;
 use crate::node::overview::Info;
 use crate::shard::decode;
 
@@ -76,20 +75,9 @@ pub fn read(
     console: &Console<'_>,
     links: &mut Links<'_>,
     (layout, leaving): (&Layout, &[String]),
-    measure: Measure,
 ) -> Result<Usage> {
-    let (mut usage, needed) = (Usage::default(), Feature::RoomForSlots.level().number());
+    let mut usage = Usage::default();
     for (name, _) in layout.iter().filter(|it| !(it.1.is_empty() && leaving.contains(it.0))) {
-        let level = console.persist(|| links.at(name, Node::info))?.number("raft_level");
-        if level < Some(needed.into()) {
-            let why =
-                format!("shard '{name}' reports no sizes until it is upgraded to level {needed}");
-            if measure == Measure::Memory {
-                return Err(Error::Failed(why));
-            }
-            console.say(format!("The plan may not fit into memory: {why}."));
-            continue;
-        }
         let mut next = Some(0);
         while let Some(cursor) = next {
             console.check_signals()?;
@@ -103,11 +91,10 @@ pub fn read(
 
 /// Adds a cluster that is not a shard yet.
 pub fn read_newcomer(node: &mut Node, name: &str, usage: &mut Usage) -> Result {
-    let info = Info::parse(&node.text(&[b"INFO", b"memory", b"raft"])?);
-    let level = info.number("raft_level").unwrap_or(0);
+    let info = Info::parse(&node.text(&[b"INFO", b"memory"])?);
     let limit = |field| info.number(field).filter(|bytes| *bytes > 0);
     let ceiling = limit("mem_ceiling").or(limit("mem_limit")).ok_or_else(|| node.unexpected())?;
-    let pools = Pools::of(ceiling).dense(level >= Feature::DenseCaches.level().number().into());
+    let pools = Pools::of(ceiling).dense(true);
     usage.add_newcomer(name, |is_cache| match (is_cache, limit("maxmemory")) {
         (true, None) => pools.cache(),
         (true, Some(maxmemory)) => maxmemory.min(pools.cache_max()),

@@ -46,8 +46,7 @@ fn headline(overview: &Overview) -> String {
         overview.leader().map_or("no leader".to_owned(), |it| format!("leader {}", it.name())),
         overview.members.len(),
         overview.view.text("raft_current_term"),
-        // The first release does not report its level.
-        overview.view.get("raft_level").unwrap_or("1"),
+        overview.view.text("raft_level"),
         overview.keys(),
     )
 }
