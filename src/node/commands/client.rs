@@ -38,7 +38,6 @@ pub fn run(
 ) -> Result<Outcome, CommandError> {
     let (argv, scope) = scope::split(argv);
     let (name, arguments) = subcommand(NodeCommand::Client, argv, session)?;
-    scope::check(scope, view)?;
     match (name, arguments) {
         ("id", _) => reply.integer(session.id as i64),
         ("getname", _) if session.name.is_empty() => reply.null(),

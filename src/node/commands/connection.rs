@@ -231,7 +231,6 @@ pub fn monitor(
     reply: &mut Reply,
 ) -> Result<Outcome, CommandError> {
     let (_, scope) = scope::split(argv);
-    scope::check(scope, view)?;
     if scope == Some(Scope::Cluster) {
         return Ok(Outcome::Wait(Wait::Survey(Survey::Monitor, Scope::Cluster)));
     }

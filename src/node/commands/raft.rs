@@ -14,7 +14,7 @@ use crate::engine::base::reply::Reply;
 use crate::engine::command::table::resolve;
 use crate::engine::command::{CommandSpec, lookup, spec};
 use crate::glob::glob_match_nocase;
-use crate::level::{Feature, Level};
+use crate::level::Level;
 use crate::net::ring::Failure;
 use crate::node::bootstrap::conflicts::edited_users;
 use crate::node::runtime::addresses;
@@ -111,7 +111,7 @@ pub(super) fn cluster_or_load(
 fn accept_restore(shared: &Shared, reply: &mut Reply) -> Outcome {
     let mut known = shared.backups.lock();
     (known.warnings, known.is_accepted) = (Vec::new(), shared.importing.has_loaded());
-    if shared.state().refusal().is_none() && shared.level().has(Feature::Lineage) {
+    if shared.state().refusal().is_none() {
         return Outcome::ThroughLog(["raft.setting", "BACKUP", "ACCEPTED"].map(Vec::from).into());
     }
     reply.ok();
@@ -266,7 +266,8 @@ fn admit(client_address: &[u8], options: Arguments<'_, '_>) -> Result<Outcome, C
     };
     let (options, level) = match options {
         [options @ .., name, level] if is_keyword(name, "LEVEL") => (options, parse_level(level)?),
-        options => (options, Level::FIRST),
+        // The first release states none. The leader refuses it like any node that is too old.
+        options => (options, Level::from_hello(1)),
     };
     let [slot_keyword, slot, boot_keyword, boot, peer_keyword, peer_address] = options else {
         return Err(ADDED_BY_JOIN);

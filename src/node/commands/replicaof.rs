@@ -9,9 +9,7 @@ use crate::engine::base::error::CommandError;
 use crate::engine::base::number::parse_integer;
 use crate::engine::base::reply::Reply;
 use crate::engine::state::import::Source;
-use crate::level::Feature;
 use crate::node::import::probe;
-use crate::node::info::mode;
 
 /// Bounds what a probe keeps in memory.
 const PROBE_BYTES_MAX: usize = 128 << 10;
@@ -31,9 +29,6 @@ pub fn replica_of(
     };
     if is_keyword(host, "NO") && is_keyword(port, "ONE") {
         return argv(&[b"STOP"]);
-    }
-    if mode::is_shard(view) && !view.shared.level().has(Feature::ShardImports) {
-        return Err(CommandError::text("ERR REPLICAOF not allowed in cluster mode."));
     }
     let number = parse_integer(port).filter(|port| (0..=65535).contains(port));
     let number = number.ok_or(CommandError::text("ERR Invalid master port"))?;

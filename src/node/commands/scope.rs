@@ -8,9 +8,7 @@
 //! `SCOPE CLUSTER` or `SCOPE NODE` at the end of a CLIENT command or MONITOR overrides the default.
 //! These two arguments do not count toward the arity, which stays that of Redis.
 
-use super::{Arguments, NodeView, Session, failure, is_keyword};
-use crate::engine::base::error::CommandError;
-use crate::level::{Feature, Level};
+use super::{Arguments, NodeView, Session, is_keyword};
 use crate::node::info::mode;
 use crate::node::runtime::survey::Scope;
 
@@ -31,25 +29,15 @@ pub fn split<'a, 'b>(argv: Arguments<'a, 'b>) -> (Arguments<'a, 'b>, Option<Scop
     }
 }
 
-/// Refuses an explicit scope that the cluster does not support yet.
-pub fn check(scope: Option<Scope>, view: &NodeView<'_>) -> Result<(), CommandError> {
-    let refusal = view.shared.refuse_below(Level::FOURTH_RELEASE, "SCOPE CLUSTER");
-    refusal.filter(|_| scope == Some(Scope::Cluster)).map_or(Ok(()), |text| Err(failure(text)))
-}
-
 /// The scope in which clients with these ids are to be found.
 pub fn of_ids(ids: &[u64], view: &NodeView<'_>) -> Scope {
     let are_local = ids.iter().all(|id| view.shared.net.client_ids.contains(*id));
-    if are_local { Scope::Node } else { widest(view) }
+    if are_local { Scope::Node } else { Scope::Cluster }
 }
 
 /// The scope of a command that names neither a scope nor client ids.
 pub fn default(session: &Session, view: &NodeView<'_>) -> Scope {
     // The entry node forwards a command only if it is to cover all nodes.
     let is_forwarded = session.forwarded_for.is_some();
-    if mode::is_of_cluster(view) && !is_forwarded { Scope::Node } else { widest(view) }
-}
-
-fn widest(view: &NodeView<'_>) -> Scope {
-    if view.shared.level().has(Feature::ClusterClients) { Scope::Cluster } else { Scope::Node }
+    if mode::is_of_cluster(view) && !is_forwarded { Scope::Node } else { Scope::Cluster }
 }

@@ -9,7 +9,6 @@ use crate::engine::base::reply::Reply;
 use crate::engine::command::lookup;
 use crate::engine::export::rdb::FieldDeadlines;
 use crate::engine::export::rdb::backup::Mark;
-use crate::level::Feature;
 use crate::node::export::refusal;
 use crate::node::info::mode;
 use crate::node::runtime::backups::phase;
@@ -65,9 +64,6 @@ pub fn replconf(
     check_backup_permission(session)?;
     if let Some(refusal) = view.shared.state().refusal() {
         return Err(CommandError::text(refusal));
-    }
-    if let Some(refusal) = view.shared.level().refuse(Feature::Backups.level(), "REPLCONF backup") {
-        return Err(failure(refusal));
     }
     let argv = ["raft.setting", "BACKUP"].into_iter().chain(event.split(' '));
     Ok(Outcome::ThroughLog(argv.map(Vec::from).collect()))

@@ -49,7 +49,7 @@ impl Observation {
         Self {
             raft: RaftReport::default(),
             state: NodeState::Uninitialized,
-            level: Level::FIRST,
+            level: Level::LOWEST,
             clock_jumps: 0,
             is_short_of_memory: false,
         }

@@ -5,7 +5,6 @@ use std::sync::atomic::Ordering::Relaxed;
 use super::value::fields;
 use super::{Fields, NodeView, Sources, Value};
 use crate::engine::base::pools::Pool;
-use crate::level::Feature;
 use crate::node::host::process;
 use crate::node::memory::{Ledger, Limits, gauge};
 use crate::node::stats::report::EngineReport;
@@ -102,9 +101,7 @@ pub fn fields(sources: &Sources<'_>) -> Fields {
 
 fn compression(sources: &Sources<'_>) -> Fields {
     let stats = sources.engine.compression;
-    // Below that level, a node keeps its own value, which has no effect yet.
-    let is_enabled = sources.view.settings.get("compress-values") == "yes"
-        && sources.view.shared.level().has(Feature::CompressedValues);
+    let is_enabled = sources.view.settings.get("compress-values") == "yes";
     fields![
         ("compression_enabled", u64::from(is_enabled)),
         ("compression_is_behind", u64::from(sources.engine.is_compression_behind)),

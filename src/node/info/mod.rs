@@ -36,7 +36,7 @@ use crate::node::overview::{FIELD_BYTES, Info};
 use crate::node::stats::counts::Counted;
 use crate::node::stats::report::{EngineReport, RaftReport};
 
-/// The Redis version whose replies and errors Mayfly matches at the highest level.
+/// The Redis version whose replies and errors Mayfly matches.
 pub const REDIS_VERSION: &str = Level::HIGHEST.redis_version();
 
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");

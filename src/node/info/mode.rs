@@ -8,20 +8,10 @@ use crate::node::runtime::state::NodeState;
 use crate::node::stats::report::RaftReport;
 use crate::raft::types::Member;
 
-/// The version by which clients detect features. It follows the cluster's level, so during an
-/// upgrade all nodes report the same one, and clients send no option that would be refused.
-///
-/// The level is not known while a node is joining, or until a new cluster has its first leader.
-/// Clients keep the first version that they see, so the node then assumes the highest level, which
-/// is right except during an upgrade.
+/// The version by which clients detect features.
 pub fn redis_version(view: &NodeView<'_>) -> String {
     let configured = view.settings.get("announce-redis-version");
-    if !configured.is_empty() {
-        return configured;
-    }
-    let is_new = !view.shared.apply.has_cluster_settings.load(Relaxed);
-    let is_unknown = is_new || view.shared.state() == NodeState::Joining;
-    if is_unknown { REDIS_VERSION } else { view.shared.level().redis_version() }.to_owned()
+    if configured.is_empty() { REDIS_VERSION.to_owned() } else { configured }
 }
 
 /// This node's `availability-zone`, if it has one.

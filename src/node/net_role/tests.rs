@@ -106,7 +106,6 @@ fn a_remote_session_is_monitored_only_in_the_passes_that_have_its_scripts() {
         link: fixture.connection,
         address: Address { link: 1, name: 1, client: 1 },
         mode: Mode { logs_reads: false, is_monitored: true },
-        is_checked: true,
         is_acknowledged: false,
         has_script_read: false,
         mixed_pipelines: 0,

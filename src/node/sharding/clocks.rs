@@ -26,41 +26,37 @@ struct Reading {
     last_token: i64,
 }
 
-/// Also raises the shard's fencing tokens above `token`. Returns `None` if the shard refuses, as it
-/// does below level 5.
-async fn read(link: &mut ShardLink, token: i64) -> Result<Option<Reading>, LinkError> {
-    match link.call(&[b"RAFT.SHARD", b"CLOCK", token.to_string().as_bytes()]).await {
-        Ok(Reply::Array(items))
+/// Also raises the shard's fencing tokens above `token`.
+async fn read(link: &mut ShardLink, token: i64) -> Result<Reading, LinkError> {
+    match link.call(&[b"RAFT.SHARD", b"CLOCK", token.to_string().as_bytes()]).await? {
+        Reply::Array(items)
             if let [Reply::Integer(now_ms @ 0..), Reply::Integer(last_token)] = items[..] =>
         {
-            Ok(Some(Reading { now_ms, last_token }))
+            Ok(Reading { now_ms, last_token })
         }
-        Ok(_) => Err(link.fail_unexpected()),
-        Err(LinkError::Refused(_)) => Ok(None),
-        Err(error) => Err(error),
+        _ => Err(link.fail_unexpected()),
     }
 }
 
-/// The bounds on how far the clock of `other` is ahead, or `None` if a shard cannot tell its clock.
+/// The bounds on how far the clock of `other` is ahead.
 pub(super) async fn compare(
     own: &mut ShardLink,
     other: &mut ShardLink,
-) -> Result<Option<RangeInclusive<i64>>, LinkError> {
+) -> Result<RangeInclusive<i64>, LinkError> {
     let mut samples = Vec::new();
-    let Some(mut before) = read(own, 0).await? else { return Ok(None) };
+    let mut before = read(own, 0).await?;
     // A busy leader can stamp an entry with an outdated time, so the median counts.
     for _ in 0..3 {
-        let readings = read(other, 0).await?.zip(read(own, 0).await?);
-        let Some((theirs, after)) = readings else { return Ok(None) };
+        let (theirs, after) = (read(other, 0).await?, read(own, 0).await?);
         let bounds = theirs.now_ms - after.now_ms..=theirs.now_ms - before.now_ms;
         if skew_within(&bounds) == Skew(0) && after.now_ms - before.now_ms <= PRECISE_MS {
-            return Ok(Some(bounds));
+            return Ok(bounds);
         }
         samples.push(bounds);
         before = after;
     }
     samples.cold_sort_by_key(|bounds| *bounds.end());
-    Ok(Some(samples.swap_remove(1)))
+    Ok(samples.swap_remove(1))
 }
 
 /// Deadlines stay as they are if the clocks may be equal. Otherwise, they err on the late side.
@@ -87,13 +83,12 @@ pub(super) async fn can_step(link: &mut ShardLink) -> Result<bool, LinkError> {
 /// Makes a new incarnation issue higher fencing tokens than its predecessor, which may have
 /// received its last one from a shard whose clock is ahead.
 pub(super) async fn adopt_tokens(local: &Local, view: &View) -> Result<(), LinkError> {
-    let others = view.others().filter(|_| local.shared.level().has(Feature::DrainedHandover));
     let ask = |record: &Record| {
         let mut link = local.link(Target::Shard(record.name.clone()));
         Task::start(Queue::Control, async move { timeout(TOKEN_TIMEOUT, read(&mut link, 0)).await })
     };
-    for asked in others.map(ask).collect::<Vec<_>>() {
-        if let Some(Ok(Some(theirs))) = asked.join().await
+    for asked in view.others().map(ask).collect::<Vec<_>>() {
+        if let Some(Ok(theirs)) = asked.join().await
             && theirs.last_token > 0
         {
             read(&mut local.own(), theirs.last_token.max(theirs.now_ms.saturating_mul(1000)))

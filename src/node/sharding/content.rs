@@ -39,7 +39,7 @@ fn lasting_refusal<T>(
 /// Gives this shard, which is new, the content and the revision of another.
 pub(super) async fn copy(local: &Local, mut source: ShardLink) -> Result<(), LinkError> {
     // If a change comes between these two reads, a repair follows.
-    let revision = source.standing().await?.unwrap_or_default().revision;
+    let revision = source.standing().await?.revision;
     let mut own = local.own();
     let adopt = async {
         let content = export(&mut source).await?;
@@ -57,7 +57,7 @@ pub(super) async fn copy(local: &Local, mut source: ShardLink) -> Result<(), Lin
              on this shard before you move slots to it"
         ),
     }
-    if revision.number > 0 && own.standing().await?.is_some() {
+    if revision.number > 0 {
         own.call(&[b"RAFT.SHARD", b"REPAIR", b"", &shard::encode(&revision), b""]).await?;
     }
     Ok(())
@@ -93,8 +93,7 @@ impl Repairer {
         let link = &mut self.link;
         // This fails at an address that another cluster has taken over.
         link.call(&[b"RAFT.SHARD", b"DIGEST", hex(self.cluster).as_bytes()]).await?;
-        let Some(standing) = link.standing().await? else { return Ok(()) };
-        self.theirs = standing.revision;
+        self.theirs = link.standing().await?.revision;
         if self.theirs < due {
             self.repair().await?;
         }
@@ -104,7 +103,7 @@ impl Repairer {
     async fn repair(&mut self) -> Result<(), LinkError> {
         let (name, mut own) = (self.name.clone(), self.local.own());
         let content = export(&mut own).await;
-        if own.standing().await?.is_none_or(|it| it.revision != self.ours) {
+        if own.standing().await?.revision != self.ours {
             return Ok(());
         }
         let outcome = async { self.send(content?).await }.await;

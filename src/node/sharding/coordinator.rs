@@ -15,7 +15,6 @@ use super::{Local, messages};
 use crate::engine::base::settings::{DatabaseSetting, SettingKey};
 use crate::engine::keyspace::digest_of;
 use crate::engine::state::acl::Acl;
-use crate::level::Feature;
 use crate::node::runtime::bus::Leadership;
 use crate::node::tasks::timeout;
 use crate::shard::{Details, Dispute, Phase, Request, Shard};
@@ -80,9 +79,7 @@ impl<'a> Coordinator<'a> {
         let (local, shared) = (self.local, &self.local.shared);
         let Some(shard) = shared.sharding.get() else {
             // Copied settings must not be mistaken for the cluster's initial ones.
-            let is_ready = shared.level().has(Feature::Sharding)
-                && shared.apply.has_cluster_settings.load(Acquire);
-            return if is_ready {
+            return if shared.apply.has_cluster_settings.load(Acquire) {
                 self.enroller.step(local, leadership).await
             } else {
                 Ok(SHORT_PAUSE)
@@ -109,7 +106,7 @@ impl<'a> Coordinator<'a> {
             return local.own().apply(&Request::Describe(details)).await.map(|_| INTERVAL);
         }
         self.update_peers(&shard);
-        if shard.must_create_id() && shared.level().has(Feature::ShardIdentity) {
+        if shard.must_create_id() {
             let id = digest_of(&(shard.view().own().incarnation, &leadership.nodes));
             local.own().apply(&Request::Identify { id }).await?;
         }
@@ -147,7 +144,7 @@ impl<'a> Coordinator<'a> {
             })
             .map(|(_, text)| text)
             .collect();
-        // Without these settings, the digest must equal that of a shard with an older release.
+        // Defaults are left out, because shards of the previous version must get the same digest.
         for rule in [DatabaseSetting::Protected, DatabaseSetting::SplitTransactions] {
             values.extend(Some(settings.get(rule.name())).filter(|it| it != rule.default_text()));
         }

@@ -45,7 +45,7 @@ impl Fetcher {
             return Ok(());
         }
         let mut own = self.local.own();
-        let standing = own.standing().await?.unwrap_or_default();
+        let standing = own.standing().await?;
         // Only the sender knows where its messages to a new shard begin.
         let position = standing.messages.received.get(&self.name).filter(|it| it.0 == self.from);
         let Some(&(_, received)) = position else { return Ok(()) };

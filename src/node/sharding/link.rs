@@ -129,12 +129,10 @@ impl<T: Transport> ShardLink<T> {
         state.filter(is_valid).ok_or_else(|| self.fail_unexpected())
     }
 
-    /// `None` if the shard is below level 7.
-    pub(super) async fn standing(&mut self) -> Result<Option<Standing>, LinkError> {
-        match self.call(&[b"RAFT.SHARD", b"STANDING"]).await {
-            Err(LinkError::Refused(error)) if error.starts_with("ERR") => Ok(None),
-            reply => Ok(bulk(&reply?).and_then(|bytes| shard::decode(bytes).ok())),
-        }
+    pub(super) async fn standing(&mut self) -> Result<Standing, LinkError> {
+        let reply = self.call(&[b"RAFT.SHARD", b"STANDING"]).await?;
+        let standing = bulk(&reply).and_then(|bytes| shard::decode(bytes).ok());
+        standing.ok_or_else(|| self.fail_unexpected())
     }
 
     /// Runs one command, at the first node that accepts it. Precondition: nothing is in flight.

@@ -11,7 +11,6 @@ use std::time::Duration;
 use super::link::{LinkError, ShardLink};
 use super::peer::RETRY_PAUSE;
 use super::{Local, hex};
-use crate::level::Feature;
 use crate::node::runtime::shard_backlog::Cursor;
 use crate::node::tasks::{sleep, timeout};
 use crate::numbers::ClusterId;
@@ -27,9 +26,7 @@ pub(super) async fn confirm(local: &Local) {
         backlog.until_confirmable().await;
         let Some(index) = backlog.confirmable().map(|it| it.to_string()) else { continue };
         let request = ["RAFT.SHARD", "DELIVERED", &index].map(str::as_bytes);
-        if !local.shared.level().has(Feature::MessageBackpressure)
-            || local.own().call(&request).await.is_err()
-        {
+        if local.own().call(&request).await.is_err() {
             sleep(RETRY_PAUSE).await;
         }
     }
@@ -42,8 +39,6 @@ pub(super) struct Sender {
     pub cursor: Cursor,
     /// Why the receiver must be told where the messages continue.
     skip: Option<Skip>,
-    /// The receiver is at level 7, and can be told.
-    takes_skips: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -54,13 +49,7 @@ enum Skip {
 
 impl Sender {
     pub fn new(local: &Local, to: ClusterId, cursor: Cursor) -> Self {
-        Self { local: local.clone(), to, cursor, skip: Some(Skip::Start), takes_skips: false }
-    }
-
-    /// Finds out whether the receiver has been upgraded.
-    pub async fn probe(&mut self, link: &mut ShardLink) -> Result<(), LinkError> {
-        self.takes_skips = self.takes_skips || link.standing().await?.is_some();
-        Ok(())
+        Self { local: local.clone(), to, cursor, skip: Some(Skip::Start) }
     }
 
     /// Sends the next messages in one request.
@@ -69,7 +58,7 @@ impl Sender {
         entries.first().into_iter().for_each(|first| self.drop_before(first.start));
         let (to, from) = (hex(self.to), hex(self.local.shard()?.view().own().incarnation.cluster));
         let partial = entries.iter().rfind(|entry| entry.is_partial);
-        if let Some(skip) = partial.map(|_| Skip::Gap).or(self.skip).filter(|_| self.takes_skips) {
+        if let Some(skip) = partial.map(|_| Skip::Gap).or(self.skip) {
             let cursor = partial.map_or(self.cursor, |entry| entry.end);
             let index = self.local.shared.bus.backlog.index_before(cursor).to_string();
             let reason = if skip == Skip::Gap { "GAP" } else { "START" };

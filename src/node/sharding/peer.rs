@@ -125,7 +125,7 @@ impl Worker {
             let news = control.news.get();
             if std::mem::replace(&mut seen, news) != news || probe_at <= Instant::now() {
                 let outcome = self.gossip().await;
-                may_forward = outcome.is_ok() && self.messages.probe(&mut self.link).await.is_ok();
+                may_forward = outcome.is_ok();
                 if let Some(address) = self.link.take_reused_address().filter(|_| outcome.is_err())
                 {
                     // The next probe calls again.
@@ -141,7 +141,7 @@ impl Worker {
                 probe_at = Instant::now() + pause;
             }
             if may_forward && fetch_at <= Instant::now() {
-                // Gossip reports a shard that fails, and an older one refuses.
+                // Gossip reports a shard that fails.
                 self.link.count_in(|bus| &bus.gossip);
                 let _ = self.fetcher.step(&mut self.link).await;
                 let pause = self.fetcher.pause.filter(|it| *it < PROBE_INTERVAL);

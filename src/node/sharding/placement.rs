@@ -39,7 +39,7 @@ pub(super) async fn initial_slots(
         let is_pending = own.source == Source::Pending;
         let nodes = poll.nodes.values().cloned().chain([(options.name.clone(), own.placement)]);
         let (placement, returned) = Placement::agreed(&Vec::from_iter(nodes));
-        let slots = placement.slots_for(starter(options)).filter(|_| !poll.has_old_node);
+        let slots = placement.slots_for(starter(options));
         if !is_pending && (is_complete || slots.is_none()) {
             break (slots, returned);
         }
@@ -73,8 +73,6 @@ struct Poll {
     has_started: BTreeMap<String, bool>,
     /// The seeds of this shard, and of those that have answered.
     seeds: BTreeSet<String>,
-    /// Nodes before version 0.7 go by their options, so all must.
-    has_old_node: bool,
     /// A shard has joined already, so its slot map outranks the backups.
     has_survivor: bool,
 }
@@ -137,7 +135,6 @@ impl Poll {
             }
             let inventory = info.inventory().unwrap_or_default();
             peers.extend(info.text("health_peers").split_whitespace().map(str::to_owned));
-            self.has_old_node |= info.get("health_backup_schedules").is_none();
             *self.has_started.entry(shard.clone()).or_default() |=
                 info.get("raft_dbid").is_some() && inventory.source != Source::Pending;
             self.nodes.insert(address.clone(), (shard, inventory.placement));

@@ -60,7 +60,7 @@ async fn contest(local: &Local, link: &mut ShardLink, rival: &Record) -> Result<
         let (view, to) = (ours.view().clone(), Some(rival.incarnation.cluster));
         return link.apply(&Request::Learn { view, to }).await.map(drop);
     }
-    // Either side may be at a level without disputes, which must not spare the other.
+    // A failure on one side must not spare the other.
     let here = apply_if_new(&mut local.own(), &ours, &theirs.challenge(ours.view())).await;
     apply_if_new(link, &theirs, &ours.challenge(theirs.view())).await.and(here)
 }

@@ -161,7 +161,7 @@ pub(super) async fn introduce(
 }
 
 /// Makes this node known to a starting shard, which may be waiting to compare backups with it and
-/// have no seed that leads here. Nodes before version 0.7 refuse that, and do not wait.
+/// have no seed that leads here.
 pub(super) async fn announce(local: &Local, link: &mut ShardLink) {
     let _ = link.call(&[b"RAFT.CLUSTER", b"SEED", local.shared.client_address.as_bytes()]).await;
 }
@@ -199,7 +199,7 @@ pub(super) async fn ask(link: &mut ShardLink, own: ClusterId) -> Result<Seed, Li
         }
         Ok(None) if !is_marked => Seed::Unsharded,
         Ok(_) => Seed::Enrolling(cluster),
-        // Its level is too low.
+        // Version 0.8 refuses until its new cluster has raised its level.
         Err(LinkError::Refused(error)) if !is_marked && error.starts_with("ERR") => Seed::Unsharded,
         Err(LinkError::Failed(error)) => Seed::Busy(cluster, error),
         Err(error) => return Err(error),

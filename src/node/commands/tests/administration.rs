@@ -1,7 +1,6 @@
 //! Redis's failover commands, and the commands that are unnecessary or unsupported in Mayfly.
 
 use super::*;
-use crate::level::Level;
 use crate::node::runtime::mailbox::FailoverTarget;
 
 fn waits_for(command: AdminCommand) -> String {
@@ -93,14 +92,11 @@ fn unsupported_commands_name_their_replacement() {
 }
 
 #[test]
-fn modules_are_listed_from_the_level_of_their_commands() {
+fn modules_are_listed_with_their_commands() {
     let mut fixture = Fixture::new();
     let bloom = "*8|$4|name|$2|bf|$3|ver|:80800|$4|path|$0||$4|args|*0|";
-    for (level, exists) in [(Level::FOURTH_RELEASE, false), (Level::HIGHEST, true)] {
-        fixture.shared.apply.set_level(level);
-        for line in ["MODULE LIST", "HELLO"] {
-            assert_eq!(fixture.send(line).contains(bloom), exists, "{line} at level {level}");
-        }
+    for line in ["MODULE LIST", "HELLO"] {
+        assert!(fixture.send(line).contains(bloom), "{line}");
     }
     for (line, part) in [
         ("COMMAND LIST FILTERBY MODULE bf", "|bf.add|"),
@@ -139,7 +135,6 @@ fn inapplicable_commands_reply_truthfully_where_possible() {
         ("ASKING", "+OK|"),
         ("ASKING x", "-ERR wrong number of arguments for 'asking' command|"),
         ("LASTSAVE", ":1700000000|"),
-        ("MODULE LIST", "*0|"),
         ("MEMORY PURGE", "+OK|"),
         ("MEMORY MALLOC-STATS", "$45|Stats not supported for the current allocator|"),
         ("MEMORY NOPE", "-ERR unknown subcommand 'NOPE'. Try MEMORY HELP.|"),

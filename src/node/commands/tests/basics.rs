@@ -12,7 +12,9 @@ fn hello_replies_in_the_requested_protocol() {
     let fields = |proto: u8| {
         format!(
             "$6|server|$5|redis|$7|version|$5|8.8.0|$5|proto|:{proto}|$2|id|:7|$4|mode|\
-             $10|standalone|$4|role|$6|master|$7|modules|*0|"
+             $10|standalone|$4|role|$6|master|$7|modules|*2|\
+             *8|$4|name|$6|ReJSON|$3|ver|:80800|$4|path|$0||$4|args|*0|\
+             *8|$4|name|$2|bf|$3|ver|:80800|$4|path|$0||$4|args|*0|"
         )
     };
     let mut fixture = Fixture::new();
@@ -410,15 +412,15 @@ fn nodes_are_added_and_removed_by_the_raft_role() {
     Fixture::new().check(&[
         (
             &format!("{add} SLOT two BOOT {boot} PEER 10.0.0.2:15001"),
-            &admin(AdminCommand::Admit(applicant(false), Level::FIRST)),
+            &admin(AdminCommand::Admit(applicant(false), Level::from_hello(1))),
         ),
         (
             &format!("{add} SLOT two BOOT {boot} PEER 10.0.0.2:15001 observer"),
-            &admin(AdminCommand::Admit(applicant(true), Level::FIRST)),
+            &admin(AdminCommand::Admit(applicant(true), Level::from_hello(1))),
         ),
         (
-            &format!("{add} SLOT two BOOT {boot} PEER 10.0.0.2:15001 LEVEL 7 OBSERVER"),
-            &admin(AdminCommand::Admit(applicant(true), Level::from_hello(7))),
+            &format!("{add} SLOT two BOOT {boot} PEER 10.0.0.2:15001 LEVEL 8 OBSERVER"),
+            &admin(AdminCommand::Admit(applicant(true), Level::from_hello(8))),
         ),
         (&format!("{add} SLOT two BOOT {boot} PEER 10.0.0.2:15001 LEVEL x"), "-ERR invalid level|"),
         (

@@ -2,7 +2,6 @@
 
 use super::views::field;
 use super::*;
-use crate::level::Level;
 
 impl Fixture {
     fn view_of(&mut self, line: &str, raft: &RaftReport) -> String {
@@ -17,16 +16,8 @@ impl Fixture {
 }
 
 #[test]
-fn the_version_follows_the_level_unless_it_is_set() {
+fn the_version_can_be_set() {
     let mut fixture = Fixture::new();
-    fixture.assert_version("8.8.0");
-    fixture.shared.apply.has_cluster_settings.store(true, std::sync::atomic::Ordering::Relaxed);
-    fixture.shared.apply.set_level(Level::THIRD_RELEASE);
-    fixture.assert_version("7.2.4");
-    fixture.shared.set_state(NodeState::Joining);
-    fixture.assert_version("8.8.0");
-    fixture.shared.set_state(NodeState::Up);
-    fixture.shared.apply.set_level(Level::FOURTH_RELEASE);
     fixture.assert_version("8.8.0");
     fixture.check(&[("CONFIG SET announce-redis-version 6.2.0", "+OK|")]);
     fixture.assert_version("6.2.0");

@@ -109,7 +109,7 @@ fn a_resp2_subscriber_may_send_only_a_few_commands() {
 
 #[test]
 fn pubsub_queries_the_apply_role_but_fails_immediately() {
-    let mut fixture = Fixture::new();
+    let mut fixture = super::cluster_mode::node("yes");
     fixture.check(&[
         ("PUBSUB", "-ERR wrong number of arguments for 'pubsub' command|"),
         ("PUBSUB NOPE", "-ERR unknown subcommand 'NOPE'. Try PUBSUB HELP.|"),

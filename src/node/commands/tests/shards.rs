@@ -133,7 +133,6 @@ fn a_shard_is_in_cluster_mode_whatever_its_settings_and_clients() {
         ("CONFIG GET databases", "*2|$9|databases|$1|1|"),
         ("SELECT 0", "+OK|"),
         ("SELECT 1", "-ERR SELECT is not allowed in cluster mode|"),
-        ("REPLICAOF 10.0.0.9 1", "-ERR REPLICAOF not allowed in cluster mode.|"),
     ]);
     assert!(fixture.send("HELLO").contains("|mode|$7|cluster|"));
     for line in ["CLUSTER MYID", "READONLY", "READWRITE", "ASKING"] {

@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::engine::state::pause::Paused;
-use crate::level::Level;
 use crate::node::runtime::survey::{Findings, Response};
 
 fn survey(fixture: &mut Fixture, line: &str) -> (Survey, Scope) {
@@ -97,21 +96,9 @@ fn filters_match_the_right_clients() {
 }
 
 #[test]
-fn no_command_reaches_other_nodes_below_level_4() {
-    let mut fixture = Fixture::new();
-    fixture.shared.apply.set_level(Level::THIRD_RELEASE);
-    for line in ["CLIENT KILL ID 8", "CLIENT LIST", "CLIENT UNPAUSE"] {
-        assert_eq!(survey(&mut fixture, line).1, Scope::Node, "{line}");
-    }
-    let refusal = fixture.send("CLIENT LIST SCOPE CLUSTER");
-    assert!(refusal.starts_with("-ERR SCOPE CLUSTER works once all nodes"), "{refusal}");
-}
-
-#[test]
 fn the_mode_decides_the_scope_unless_ids_or_the_option_do() {
     for (enabled, default) in [("no", Scope::Cluster), ("yes", Scope::Node)] {
         let mut fixture = super::cluster_mode::node(enabled);
-        fixture.shared.apply.set_level(Level::FOURTH_RELEASE);
         let local = fixture.shared.net.client_ids.take();
         for (line, scope) in [
             ("CLIENT LIST", default),

@@ -127,7 +127,7 @@ fn every_section_has_its_fields_in_order() {
             "used_cpu_sys used_cpu_user used_cpu_sys_children used_cpu_user_children \
              used_cpu_sys_main_thread used_cpu_user_main_thread",
         ),
-        ("modules", ""),
+        ("modules", "module module"),
         ("commandstats", "cmdstat_get"),
         ("errorstats", "errorstat_WRONGTYPE"),
         ("latencystats", ""),

@@ -50,7 +50,7 @@ function showActivity({ hot_keys, clients, slow_log, missing }) {
     return tool ? [notice("note", `${title} is running`, `Its client is ${tool.address}.`)] : [];
   }));
   const gap = notice("note", `The lists below may lack the clients of ${missing.join(", ")}`,
-    "A node reports them if it is reachable, runs 0.6 or later, and lets masteruser see them.");
+    "A node reports them if it is reachable and lets masteruser see them.");
   show("missing", missing.length ? [gap] : []);
 }
 

@@ -71,7 +71,7 @@ function showSummary(state) {
     : `Leader: ${named(state.leader) ?? "none"} · term ${state.term}`;
   const cluster = state.cluster ? `cluster ${state.cluster.slice(0, 8)}` : "no cluster";
   document.title = `${SIGNS[state.health]} ${up}/${members.length} · Mayfly`;
-  const origin = `${cluster} · level ${state.level ?? 1} · viewed from ${named(state.asked)}`;
+  const origin = `${cluster} · level ${state.level} · viewed from ${named(state.asked)}`;
   show("origin", [html("span", {}, origin)]);
   show("verdict", [
     sign(state.health),

@@ -18,7 +18,6 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use crate::config::{OutputLimit, OutputLimits};
 use crate::engine::command::batch::Caller;
-use crate::level::Feature;
 use crate::net::resp::{Authentication, ParseState};
 use crate::net::ring::{Connection, Ring};
 use crate::node::memory::sockets::ReceiveBuffer;
@@ -95,11 +94,11 @@ pub(crate) struct Client {
     pub independent: (Ticket, u32),
     pub window: PipelineWindow,
     pub waiting: HoldState,
-    /// The slot that it waits for under [`Cause::SlotMoving`]; `None` for all held slots.
-    pub awaited_slot: Option<u16>,
+    /// The slot that it waits for under [`Cause::SlotMoving`].
+    pub awaited_slot: u16,
     pub redirected: Option<Box<Redirected>>,
-    /// Its most recent blocking command, if that was a LOCK.
-    pub lock: Option<SubmittedLock>,
+    /// The pass with its most recent blocking command, if that was a LOCK.
+    pub lock: Option<Ticket>,
     pub exec: Option<Box<PendingExec>>,
     pub deferred_pushes: Option<Box<DeferredPushes>>,
     /// When its queued output went above the soft limit, on the monotonic clock.
@@ -157,21 +156,6 @@ impl Progress {
     pub fn stalled_ms(&mut self, position: (u64, u64), now_ms: Millis) -> Millis {
         self.0.take_if(|(seen, _)| *seen != position);
         now_ms - self.0.get_or_insert((position, now_ms)).1
-    }
-}
-
-/// A submitted LOCK with WAIT or ONCLOSE.
-#[derive(Clone, Copy)]
-pub(crate) struct SubmittedLock {
-    /// The pass that contains it.
-    pub ticket: Ticket,
-    /// Whether the engine distinguishes a renewal from a new grant. Both reply with a token.
-    pub has_safe_renewals: bool,
-}
-
-impl SubmittedLock {
-    pub fn new(ticket: Ticket, env: &Env) -> Self {
-        Self { ticket, has_safe_renewals: env.shared.level().has(Feature::SafeRenewals) }
     }
 }
 
@@ -263,7 +247,7 @@ impl Client {
             independent: Default::default(),
             window: PipelineWindow::default(),
             waiting: HoldState::default(),
-            awaited_slot: None,
+            awaited_slot: 0,
             redirected: None,
             lock: None,
             exec: None,
@@ -319,9 +303,7 @@ impl Client {
     /// Whether its next read goes through the log, so that other nodes keep the reply.
     #[inline]
     pub fn logs_reads(&self) -> bool {
-        self.numbering.as_ref().is_some_and(|it| {
-            it.mode.logs_reads && (it.is_checked || self.window.expects_small_reply())
-        })
+        self.numbering.as_ref().is_some_and(|it| it.mode.logs_reads)
     }
 
     /// Whether it is a remote session whose entry node wants the MONITOR lines of its scripts.

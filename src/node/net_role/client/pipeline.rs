@@ -215,13 +215,6 @@ impl PipelineWindow {
         self.expected_bytes() + self.mean_reply_bytes()
     }
 
-    /// Whether the next reply is likely to be small, and no read so far is deferrable.
-    pub fn expects_small_reply(&self) -> bool {
-        self.mean_reply_bytes() == 0
-            && self.commands < self.reads_max
-            && self.deferrable_pass == Ticket::default()
-    }
-
     #[inline]
     pub fn is_full(&self) -> bool {
         self.commands >= self.commands_max && self.commands > 0

@@ -113,8 +113,6 @@ pub(crate) struct Numbering {
     pub link: Connection,
     pub address: Address,
     pub mode: Mode,
-    /// The entry node relies on [`Mode::logs_reads`], whatever the size of the replies.
-    pub is_checked: bool,
     /// The entry node has the replies to all requests that have been logged.
     pub is_acknowledged: bool,
     /// Since the last acknowledgement, a script has run as a read, which leaves no receipt.

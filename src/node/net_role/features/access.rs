@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use crate::level::Feature;
 use crate::net::ring::{Connection, Ring};
 use crate::node::commands;
 use crate::node::net_role::client::{Client, Closing};
@@ -97,8 +96,7 @@ pub(crate) fn script_user(session: &Session, env: &Env) -> Option<Arc<[u8]>> {
     let mut names = vec![session.user.name.as_slice()];
     let hidden = env.settings.renames.commands().filter(|it| it.is_scriptable(env.shared.level()));
     names.extend(hidden.map(|it| it.name.as_bytes()));
-    let is_needed = names.len() > 1 && env.shared.level().has(Feature::HiddenCommands);
-    is_needed.then(|| names.join(&b' ').into())
+    (names.len() > 1).then(|| names.join(&b' ').into())
 }
 
 /// Defends against cross-protocol scripting: any web page can make a browser send an HTTP request

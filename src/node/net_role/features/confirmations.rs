@@ -7,7 +7,6 @@
 //! data. By then it knows that its users may be outdated, and [checks its clients
 //! again](super::users) before they can change or read any newer data.
 
-use crate::level::Feature;
 use crate::net::ring::Connection;
 use crate::node::commands::Wait;
 use crate::node::net_role::client::{Client, Clients};
@@ -91,7 +90,7 @@ impl Confirmations {
         let over = self.pending.extract_if(.., is_over).map(Change::conclude).collect();
         let oldest = self.pending.first().and_then(|change| change.first_survey);
         self.responses.retain(|response| oldest.is_some_and(|it| it <= response.1));
-        if !self.is_empty() && now_ms >= self.next_survey_ms && can_survey(env) {
+        if !self.is_empty() && now_ms >= self.next_survey_ms {
             self.next_survey_ms = now_ms + election_ms(env);
             let id = surveys.next_id(env);
             self.pending.iter_mut().for_each(|it| _ = it.first_survey.get_or_insert(id.number));
@@ -106,9 +105,6 @@ impl Change {
     fn skip_members(&mut self, others: &[OtherMember], env: &Env) {
         if env.now.monotonic_ms < self.since_ms + election_ms(env) {
             return;
-        }
-        if !can_survey(env) {
-            return self.awaited.clear();
         }
         // If this node is the one that is cut off, the others may not have noticed anything.
         if !self.awaited.contains(&own_id(env)) && !env.may_miss_users() {
@@ -131,11 +127,6 @@ impl Change {
 
 fn all_members(env: &Env) -> Vec<MemberId> {
     env.shared.other_members.get().iter().map(|it| it.id).chain([own_id(env)]).collect()
-}
-
-/// A new cluster starts at a level that has no messages between nodes.
-fn can_survey(env: &Env) -> bool {
-    env.shared.level().has(Feature::ClusterClients)
 }
 
 fn election_ms(env: &Env) -> Millis {

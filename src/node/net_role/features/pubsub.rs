@@ -16,7 +16,6 @@ use std::sync::atomic::Ordering::Relaxed;
 use crate::engine::base::reply::Protocol;
 use crate::engine::command::{CommandSpec, Handler, NodeCommand, spec};
 use crate::engine::state::pubsub::{Change, Question, Topic};
-use crate::level::Feature;
 use crate::limits::DIRECTORY_NAME_BYTES_MAX;
 use crate::net::ring::Ring;
 use crate::node::commands;
@@ -53,11 +52,11 @@ pub(crate) fn confirm_changes(client: &mut Client, protocol: Protocol, pass: &mu
 
 /// Whether this node can propose an entry, whose commit brings it the acknowledged messages.
 pub(crate) fn can_catch_up(env: &Env) -> bool {
-    env.is_serving() && env.shared.level().has(Feature::ClusterClients)
+    env.is_serving()
 }
 
 /// Moves the subscription changes made by the client's last command into the pass. Returns whether
-/// they are reported to the cluster.
+/// there were any.
 #[inline]
 pub(crate) fn collect_changes(client: &mut Client, pass: &mut Pass, env: &Env) -> bool {
     let changes = client.session.subscriptions.take_changes();
@@ -79,7 +78,6 @@ pub(crate) fn collect_changes(client: &mut Client, pass: &mut Pass, env: &Env) -
     }
     env.shared.bus.miscounted_until_ms.store(env.now.monotonic_ms + COPY_MS, Relaxed);
     let subscriber = env.subscriber(client.connection);
-    let is_reported = env.shared.level().has(Feature::ClusterClients);
     client.session.subscriptions.ending.take_if(|_| client.outstanding == 0);
     if client.session.subscriptions.ending.is_some() {
         pass.begin_unsubscribing(env);
@@ -91,15 +89,13 @@ pub(crate) fn collect_changes(client: &mut Client, pass: &mut Pass, env: &Env) -
             Some(_) => at_turn.push(change),
             None => pass.add_subscription_change(change),
         }
-        if is_reported {
-            report(subscribes, (topic, &name), pass, env);
-        }
+        report(subscribes, (topic, &name), pass, env);
     }
     if let Some((ticket, _)) = &mut client.session.subscriptions.ending {
         *ticket = pass.ticket();
         pass.change_subscriptions_at_turn(client, at_turn);
     }
-    is_reported
+    true
 }
 
 /// Makes the client's next reply, and its push messages, wait until its changes are counted.

@@ -97,7 +97,7 @@ pub(crate) fn screen(ring: &mut Ring, client: &mut Client, bytes: &[u8], env: &E
     }
 }
 
-/// A RAFT command counts too, because released nodes and redis-cli send no [`RESERVE_REQUEST`].
+/// A RAFT command counts too, because redis-cli sends no [`RESERVE_REQUEST`].
 fn asks_for_reserve(bytes: &[u8]) -> bool {
     let name = bytes.split(|byte| *byte == b'\n').nth(2).filter(|_| bytes.starts_with(b"*"));
     let prefix = name.and_then(|name| name.first_chunk::<5>());

@@ -14,7 +14,6 @@ use crate::config::raw;
 use crate::engine::base::error::CommandError;
 use crate::engine::state::acl::{Acl, Seed};
 use crate::engine::state::script_log::ScriptDenial;
-use crate::level::{Feature, Level};
 use crate::limits::SEED_USERS_MS;
 use crate::net::ring::{Connection, Ring};
 use crate::node::commands;
@@ -37,8 +36,6 @@ pub(crate) struct Users {
     /// Whether this role must propose the configured users.
     is_seeding: bool,
     next_seed_ms: Millis,
-    /// The cluster's level at the last proposal, which may have been too low for some rules.
-    seed_level: Level,
     /// The users have changed since [`Self::check_logins`] last ran.
     has_unchecked_logins: bool,
 }
@@ -51,7 +48,6 @@ impl Users {
             replicated: Arc::default(),
             is_seeding: should_seed(env),
             next_seed_ms: 0,
-            seed_level: Level::FIRST,
             has_unchecked_logins: false,
         }
     }
@@ -102,7 +98,7 @@ impl Users {
         let is_seeded = self.replicated.is_seeded();
         self.current = if is_seeded { Arc::clone(&self.replicated) } else { configured_users(env) };
         if is_seeded && self.is_seeding {
-            self.check_seed(env);
+            self.stop_seeding(env);
         }
         if env.is_first() && is_seeded {
             self.update_settings(env);
@@ -114,13 +110,7 @@ impl Users {
         self.check_logins(ring, clients, env);
     }
 
-    /// Stops seeding, unless the cluster's users still lack the configured rules of level 5.
-    fn check_seed(&mut self, env: &Env) {
-        if let Some(completed) = self.current.completed_by(&seed(env)) {
-            // A rule such as `-@json` must hold from the moment that the commands exist.
-            self.current = Arc::new(completed);
-            return;
-        }
+    fn stop_seeding(&mut self, env: &Env) {
         self.is_seeding = false;
         if configured_users(env).to_seed() != self.current.to_seed() {
             log::warn!(
@@ -137,16 +127,11 @@ impl Users {
         if !self.is_seeding || !env.is_serving() || env.shared.raft.member.load(Relaxed) == 0 {
             return;
         }
-        let (now_ms, level) = (env.now.monotonic_ms, env.shared.level());
-        if now_ms < self.next_seed_ms && level == self.seed_level {
+        if env.now.monotonic_ms < self.next_seed_ms {
             return;
         }
-        (self.next_seed_ms, self.seed_level) = (now_ms + SEED_USERS_MS, level);
-        let seed = match level.has(Feature::ForeignAclRules) {
-            true => seed(env),
-            false if self.replicated.is_seeded() => return,
-            false => seed(env).without_foreign_rules(),
-        };
+        self.next_seed_ms = env.now.monotonic_ms + SEED_USERS_MS;
+        let seed = seed(env);
         let rule: &[u8] =
             if env.settings.acl_all_channels { b"allchannels" } else { b"resetchannels" };
         let lines = Acl::lines(&seed.users);

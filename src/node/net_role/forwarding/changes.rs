@@ -5,7 +5,6 @@
 //! [repair](crate::node::sharding) each other.
 
 use crate::engine::command::{lookup, spec};
-use crate::node::commands::is_replicated;
 use crate::node::net_role::upstream::is_shard_down;
 use crate::node::net_role::upstream::protocol::{CATCH_UP, COMMAND, PING, RESOLVE, standing_in};
 use crate::node::net_role::upstream::queue::{Kind, Queue, Target};
@@ -48,10 +47,10 @@ impl Pending {
                 return error;
             }
             let revisions = replies.iter().map(|reply| Some(standing_in(reply)?.revision));
-            match revisions.collect::<Option<Vec<_>>>() {
-                Some(revisions) => self.proceed(&revisions, queue, topology),
-                None => start_unordered(&borrowed(&self.argv), queue, topology),
-            }
+            let Some(revisions) = revisions.collect::<Option<Vec<_>>>() else {
+                return error("ERR a shard has sent an invalid revision");
+            };
+            self.proceed(&revisions, queue, topology);
             Vec::new()
         });
     }
@@ -133,19 +132,15 @@ impl Pending {
     }
 }
 
-/// Runs a command whose order does not matter, or any change while a shard is below level 7. It
-/// starts only if all shards answer, since they would differ afterwards.
+/// Runs a command whose order does not matter. It starts only if all shards answer, since they
+/// would differ afterwards.
 pub(super) fn start_unordered(argv: &[&[u8]], queue: &mut Queue, topology: &Topology) {
-    let (count, mut argv) = (push_all(Kind::Read, &[COMMAND, PING], queue, topology), owned(argv));
+    let (count, argv) = (push_all(Kind::Read, &[COMMAND, PING], queue, topology), owned(argv));
     queue.merge_last(count, move |replies, queue, topology| {
         if let Some(error) = failure(&replies, false) {
             return error;
         }
         queue.push(Target::Shard(topology.own), Kind::Write, &borrowed(&argv));
-        if is_keyword(&argv[0], "CONFIG") {
-            let pairs = argv.split_off(2);
-            argv.extend(pairs.chunks(2).filter(|pair| is_replicated(&pair[0])).flatten().cloned());
-        }
         // An invalid command must fail before it has reached the others.
         queue.merge_last(1, move |mut all, queue, topology| {
             if is_error(&all[0]) {

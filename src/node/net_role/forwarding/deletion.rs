@@ -132,7 +132,7 @@ fn owned_throughout(known: [&Ownership; 2], before: &[u8], after: &[u8]) -> Slot
     if let Some(view) = known.iter().find(|it| Some(it.fingerprint) == steady) {
         return view.slots();
     }
-    let last = known.iter().find(|it| Some(it.digest) == claims.flatten());
+    let last = known.iter().find(|it| Some(it.digest) == claims);
     last.map(|it| it.unchanged_since(known[0])).unwrap_or_default()
 }
 
@@ -144,7 +144,7 @@ fn stamps_of_different_hosts_count_only_for_slots_that_have_kept_their_epoch() {
         Ownership { shard: 0, incarnation: None, fingerprint, claims: claims.collect(), digest }
     };
     let stamp = |view: &Ownership, session| {
-        let (fingerprint, claims) = (view.fingerprint, Some(view.digest));
+        let (fingerprint, claims) = (view.fingerprint, view.digest);
         Stamp { fingerprint, session, version: 1, claims }.encode()
     };
     let (first, lost) = (&view(7, &[(1, 10), (2, 20)]), &view(8, &[(1, 10)]));
@@ -156,9 +156,6 @@ fn stamps_of_different_hosts_count_only_for_slots_that_have_kept_their_epoch() {
         (lost, stamp(first, 1), stamp(lost, 2), &[10]),
         (returned, stamp(first, 1), stamp(returned, 2), &[10]),
         (first, stamp(first, 1), stamp(returned, 2), &[]),
-        // The stamps of 0.6.
-        (first, b"+7 1 1\r\n".to_vec(), b"+7 1 1\r\n".to_vec(), &[10, 20]),
-        (first, b"+7 1 1\r\n".to_vec(), b"+7 2 1\r\n".to_vec(), &[]),
     ] {
         let slots = owned_throughout([first, now], &before, &after);
         assert_eq!(Vec::from_iter(slots.iter()), expected);

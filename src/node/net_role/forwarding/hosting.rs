@@ -53,7 +53,6 @@ impl Forwarding {
                 link,
                 address,
                 mode,
-                is_checked: self.links.is_checked(link),
                 is_acknowledged,
                 has_script_read: false,
                 mixed_pipelines: 0,

@@ -136,12 +136,9 @@ fn locate(cursor: u64, owners: &[ShardId], topology: &Topology) -> (u64, u64) {
     // A shard that takes over all slots of another one orders the same keys differently.
     let records = owners.iter().filter_map(|it| topology.record(*it));
     let map = records.fold(slots, |all, it| digest_of(&(all, it.incarnation)) as u64);
-    // Nodes of 0.6 use the slots alone. Continuing their scans lets a client finish that alternates
-    // between releases.
-    let firsts =
-        [map, slots].map(|it| CURSOR_MARK + ((it % (CURSOR_PLACES / count) * count) << 32));
-    let first = firsts.into_iter().find(|first| cursor.wrapping_sub(*first) >> 32 < count);
-    first.map_or((firsts[0], 0), |first| (first, cursor - first))
+    let first = CURSOR_MARK + ((map % (CURSOR_PLACES / count) * count) << 32);
+    let distance = cursor.wrapping_sub(first);
+    (first, if distance >> 32 < count { distance } else { 0 })
 }
 
 /// A SCAN in progress. It visits one shard after the other, until one has more keys than the rest

@@ -15,10 +15,8 @@ use std::time::Duration;
 
 use ahash::RandomState;
 
-use crate::client::Reply;
-use crate::engine::base::error::CommandError;
 use crate::engine::state::acl::{Acl, User};
-use crate::level::{Feature, Level};
+use crate::level::Level;
 use crate::net::ring::channels::{LOOPBACK, Multiplexer};
 use crate::net::ring::{Connection, LentSocket, Ring};
 use crate::node::net_role::env::Env;
@@ -48,23 +46,9 @@ type Dialed = (ShardId, Result<Accepted, String>);
 /// A link that a host has accepted.
 struct Accepted {
     address: String,
-    terms: Terms,
+    name: u64,
     connection: Detached,
-    keepalive: Option<Detached>,
-}
-
-/// What the two sides of a link have agreed on.
-#[derive(Clone, Copy, Default)]
-pub(super) struct Terms {
-    pub name: Option<u64>,
-    /// The highest level that both support, if they have stated theirs.
-    pub level: Option<Level>,
-}
-
-impl Terms {
-    fn is_checked(self) -> bool {
-        self.level.is_some_and(|it| it.has(Feature::CheckedForwarding))
-    }
+    keepalive: Detached,
 }
 
 pub(crate) struct Links {
@@ -94,24 +78,14 @@ struct Link {
     reported_ms: Millis,
     heard_at_ms: Millis,
     is_retired: bool,
-    terms: Terms,
-    /// It was accepted below level 7, and is replaced by one with a name when that is reached.
-    is_provisional: bool,
+    /// `None` for a keepalive connection.
+    name: Option<u64>,
 }
 
 impl Link {
-    fn new(peer: Peer, address: String, terms: Terms) -> Self {
-        let (silent_ms, reported_ms, heard_at_ms, is_retired, is_provisional) = Default::default();
-        Self {
-            peer,
-            address,
-            silent_ms,
-            reported_ms,
-            heard_at_ms,
-            is_retired,
-            terms,
-            is_provisional,
-        }
+    fn new(peer: Peer, address: String, name: Option<u64>) -> Self {
+        let (silent_ms, reported_ms, heard_at_ms, is_retired) = Default::default();
+        Self { peer, address, silent_ms, reported_ms, heard_at_ms, is_retired, name }
     }
 }
 
@@ -168,36 +142,24 @@ impl Links {
     }
 
     pub fn name_of(&self, link: Connection) -> Option<u64> {
-        self.all.get(&link)?.terms.name
+        self.all.get(&link)?.name
     }
 
-    /// Whether the link has [`Feature::CheckedForwarding`].
-    pub fn is_checked(&self, link: Connection) -> bool {
-        self.all.get(&link).is_some_and(|it| it.terms.is_checked())
-    }
-
-    /// Names a new session, if its link has a name.
+    /// Names a new session, unless it is on this node.
     pub fn name_session(&mut self, link: Connection) -> Option<Names> {
         self.last_name += 1;
         Some(Names { link: self.name_of(link)?, session: self.last_name })
     }
 
-    pub(super) fn accept(
-        &mut self,
-        connection: Connection,
-        session: &Session,
-        terms: Terms,
-        env: &Env,
-    ) {
+    pub(super) fn accept(&mut self, connection: Connection, session: &Session, name: u64) {
         let user = (!session.is_node).then(|| Arc::clone(&session.user));
-        let mut link = Link::new(Peer::Entry(user), session.shown(session.peer), terms);
-        link.is_provisional = !env.shared.level().has(Feature::RemoteSessions);
+        let link = Link::new(Peer::Entry(user), session.shown(session.peer), Some(name));
         self.all.insert(connection, link);
     }
 
     pub fn accept_keepalive(&mut self, connection: Connection, session: &Session) {
         let address = session.shown(session.peer);
-        self.all.insert(connection, Link::new(Peer::KeepaliveTo(None), address, Terms::default()));
+        self.all.insert(connection, Link::new(Peer::KeepaliveTo(None), address, None));
         self.unlent.push(connection);
     }
 
@@ -242,16 +204,14 @@ impl Links {
         for (shard, outcome) in self.dialed.1.try_iter() {
             let mut missing = self.missing.remove(&shard)?;
             match outcome {
-                Ok(Accepted { address, terms, connection, keepalive }) => {
+                Ok(Accepted { address, name, connection, keepalive }) => {
                     let Detached { socket, tls, input } = connection;
                     let connection = ring.adopt_established(socket, tls);
                     ring.start_metering(connection, usize::MAX);
-                    if let Some(Detached { socket, tls, .. }) = keepalive {
-                        let peer = Peer::KeepaliveOf(connection);
-                        let link = Link::new(peer, address.clone(), Terms::default());
-                        self.all.insert(ring.adopt_established(socket, tls), link);
-                    }
-                    self.all.insert(connection, Link::new(Peer::Owner(shard), address, terms));
+                    let second = ring.adopt_established(keepalive.socket, keepalive.tls);
+                    let peer = Peer::KeepaliveOf(connection);
+                    self.all.insert(second, Link::new(peer, address.clone(), None));
+                    self.all.insert(connection, Link::new(Peer::Owner(shard), address, Some(name)));
                     self.current.insert(shard, connection);
                     self.version += 1;
                     return Some((connection, input));
@@ -322,9 +282,9 @@ impl Links {
     }
 
     pub fn on_closed(&mut self, link: Connection) {
-        if let Some(Link { peer, terms, .. }) = self.all.remove(&link) {
+        if let Some(Link { peer, name, .. }) = self.all.remove(&link) {
             self.retire(link);
-            self.closed.push((link, terms.name.filter(|_| matches!(peer, Peer::Entry(_)))));
+            self.closed.push((link, name.filter(|_| matches!(peer, Peer::Entry(_)))));
         }
     }
 
@@ -365,7 +325,7 @@ impl Links {
             let why = match () {
                 () if !is_allowed => Some("its user was revoked"),
                 () if link.silent_ms > limit_ms => Some("it does not respond"),
-                () => (link.reported_ms > REPORTED_SILENCE_MS && link.terms.name.is_some())
+                () => (link.reported_ms > REPORTED_SILENCE_MS)
                     .then_some("its shard has lost contact with it"),
             };
             if let Some(why) = why {
@@ -373,10 +333,6 @@ impl Links {
                 ring.close(connection);
             } else if is_reported && !link.is_retired {
                 self.retire(connection);
-            } else if env.shared.level().has(Feature::RemoteSessions)
-                && std::mem::take(&mut link.is_provisional)
-            {
-                self.multiplexer.go_away(ring, connection);
             }
             self.multiplexer.ping(ring, connection);
             self.close_if_done(ring, connection);
@@ -403,14 +359,13 @@ fn dial(
         let link = |target| ShardLink::new(&shared, &settings, target).with_timeout(DIAL_TIMEOUT);
         let outcome = async {
             let mut main = link(Target::Shard(name.clone()));
-            let terms = negotiate(&mut main, (&name, &id), link_name).await?;
-            let ((address, connection), mut keepalive) = (main.detach()?, None);
-            if terms.is_checked() {
-                let mut second = link(Target::Address(address.clone()));
-                second.call(&[COMMAND, KEEPALIVE]).await?;
-                keepalive = Some(second.detach()?.1);
-            }
-            Ok(Accepted { address, terms, connection, keepalive })
+            let (number, level) = (link_name.to_string(), Level::HIGHEST.to_string());
+            let [name, id, number, level] = [&name, &id, &number, &level].map(String::as_bytes);
+            main.call(&[COMMAND, LINK, name, id, number, level]).await?;
+            let (address, connection) = main.detach()?;
+            let mut second = link(Target::Address(address.clone()));
+            second.call(&[COMMAND, KEEPALIVE]).await?;
+            Ok(Accepted { address, name: link_name, connection, keepalive: second.detach()?.1 })
         };
         drop(sender.send((shard, outcome.await.map_err(|error: LinkError| error.to_string()))));
         bell.ring();
@@ -418,31 +373,4 @@ fn dial(
     if let Err(error) = started {
         drop(results.send((shard, Err(error.to_string()))));
     }
-}
-
-/// Sends [`LINK`], and again without each argument that the host does not know.
-async fn negotiate(
-    link: &mut ShardLink,
-    (shard, id): (&str, &str),
-    name: u64,
-) -> Result<Terms, LinkError> {
-    let (digits, level) = (name.to_string(), Level::HIGHEST.to_string());
-    let all = [COMMAND, LINK, shard.as_bytes(), id.as_bytes(), digits.as_bytes(), level.as_bytes()];
-    let (mut argv, unknown) = (&all[..], CommandError::Syntax.to_string());
-    loop {
-        let is_named = argv.len() > 4;
-        let level = match link.call(argv).await {
-            Err(LinkError::Refused(error)) if is_named && error == unknown => {
-                argv = &argv[..argv.len() - 1];
-                continue;
-            }
-            Ok(Reply::Integer(level)) => u32::try_from(level).ok().map(link_level),
-            reply => reply.map(|_| None)?,
-        };
-        return Ok(Terms { name: is_named.then_some(name), level });
-    }
-}
-
-pub(super) fn link_level(theirs: u32) -> Level {
-    Level::from_hello(theirs).min(Level::HIGHEST)
 }

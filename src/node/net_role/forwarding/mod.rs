@@ -49,7 +49,7 @@ use ahash::RandomState;
 use crate::client::encode;
 use crate::engine::base::pools::Pool;
 use crate::engine::base::slot::Layout;
-use crate::net::ring::channels::{Allowance, LOOPBACK};
+use crate::net::ring::channels::Allowance;
 use crate::net::ring::{Connection, Ring};
 use crate::node::memory::rule::timers::{CHECK_MS, STALL_MS};
 use crate::numbers::Millis;
@@ -210,8 +210,7 @@ impl Forwarding {
     }
 
     fn end_sessions(&mut self, plain: &mut PlainClient, env: &Env) {
-        let popping = plain.popping().filter(|it| it.names.is_some() || it.link == LOOPBACK);
-        let popping = popping.map(|it| it.channel);
+        let popping = plain.popping().map(|it| it.channel);
         for it in plain.upstreams.iter().filter(|it| it.has_locks || Some(it.channel) == popping) {
             self.add_orphan(it, env.now.monotonic_ms);
         }

@@ -464,9 +464,7 @@ impl Context<'_> {
     #[cold]
     fn sync(&mut self, upstream: &mut Upstream) {
         upstream.sync(self.ring, self.session, &self.forwarding.topology);
-        if self.doubts_login()
-            && (upstream.link == LOOPBACK || self.forwarding.links.is_checked(upstream.link))
-        {
+        if self.doubts_login() {
             upstream.tell(self.ring, &[LOGIN, self.session.credential.encode()]);
         }
     }

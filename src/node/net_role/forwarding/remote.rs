@@ -12,7 +12,7 @@ use crate::engine::base::reply::{Protocol, Reply};
 use crate::engine::command::NodeCommand;
 use crate::engine::state::sessions::notes::Event;
 use crate::engine::state::sharding::Route;
-use crate::level::{Feature, Level};
+use crate::level::Level;
 use crate::net::ring::Ring;
 use crate::node::commands::{self, Outcome};
 use crate::node::net_role::client::Client;
@@ -36,8 +36,11 @@ use crate::node::runtime::state::NodeState;
 use crate::node::session::{Credential, is_keyword};
 use crate::shard::Refusal;
 
-use super::links::{REPORTED_SILENCE_MS, Terms, cluster_id, link_level};
+use super::links::{REPORTED_SILENCE_MS, cluster_id};
 use super::{Forwarding, hosting};
+
+const TOO_OLD: &str =
+    "ERR this shard takes no requests from such an old version; upgrade that node";
 
 /// Whether other nodes should forward to this one.
 pub(super) fn can_serve(env: &Env) -> bool {
@@ -61,13 +64,12 @@ pub(crate) fn refuse_round(client: &mut Client) -> &'static [u8] {
     NOT_RUN
 }
 
-fn stamp(client: &Client, remote: RemoteSession, topology: &Topology) -> Stamp {
-    let has_claims = remote.is_local || client.numbering.is_some();
+fn stamp(client: &Client, topology: &Topology) -> Stamp {
     Stamp {
         fingerprint: topology.fingerprint(topology.own),
         session: client.session.id,
         version: topology.own_version,
-        claims: has_claims.then(|| topology.ownership(topology.own).digest),
+        claims: topology.ownership(topology.own).digest,
     }
 }
 
@@ -190,7 +192,7 @@ impl Forwarding {
                 return Ok(host.resolve(client, argv));
             }
             [STAMP] if may_run && remote.has_same_map && topology.shard.view().has_joined => {
-                return Ok(stamp(client, remote, topology).encode());
+                return Ok(stamp(client, topology).encode());
             }
             [PING | STAMP | CATCH_UP] | [RESOLVE, ..] => return Ok(refuse_round(client).to_vec()),
             _ => client.disconnect(ring),
@@ -247,17 +249,17 @@ pub(crate) fn accept_link(
         if name != own.name.as_bytes() || id != cluster_id(own).as_bytes() {
             return Err(Refusal::WrongCluster.into());
         }
-        let terms = parse_terms(terms, env).ok_or(CommandError::Syntax)?;
-        if let Some(link) = terms.name {
-            // The entry node may take one timeout to notice a loss, and another to find a node.
-            let timeout_ms = env.settings.no_leader_timeout.as_millis() as u64;
-            let grace_ms = 2 * timeout_ms.max(REPORTED_SILENCE_MS);
-            pass.add_event(Event::Open { link, grace_ms }, env);
-        }
-        if terms.level.is_some() {
-            reply = build(|it| it.integer(Level::HIGHEST.number().into()));
-        }
-        forwarding.links.accept(client.connection, &client.session, terms, env);
+        let link = match *terms {
+            [link, level] if parse(level) >= Some(Level::LOWEST.number()) => parse(link),
+            _ => None,
+        };
+        let link = link.ok_or(CommandError::text(TOO_OLD))?;
+        // The entry node may take one timeout to notice a loss, and another to find a node.
+        let timeout_ms = env.settings.no_leader_timeout.as_millis() as u64;
+        let grace_ms = 2 * timeout_ms.max(REPORTED_SILENCE_MS);
+        pass.add_event(Event::Open { link, grace_ms }, env);
+        reply = build(|it| it.integer(Level::HIGHEST.number().into()));
+        forwarding.links.accept(client.connection, &client.session, link);
     } else {
         forwarding.links.accept_keepalive(client.connection, &client.session);
     }
@@ -266,17 +268,6 @@ pub(crate) fn accept_link(
     forwarding.is_due = true;
     client.await_replies();
     Ok(())
-}
-
-fn parse_terms(arguments: &[&[u8]], env: &Env) -> Option<Terms> {
-    let (name, level) = match *arguments {
-        [] => return Some(Terms::default()),
-        [name] => (name, None),
-        [name, level] => (name, Some(link_level(parse(level)?))),
-        _ => return None,
-    };
-    let name = parse(name).filter(|_| env.shared.level().has(Feature::RemoteSessions))?;
-    Some(Terms { name: Some(name), level })
 }
 
 pub(super) fn parse<T: FromStr>(argument: &[u8]) -> Option<T> {

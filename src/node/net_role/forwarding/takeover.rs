@@ -81,7 +81,7 @@ impl Upstream {
         self.takeover.as_ref().map_or(current, |it| it.unanswered)
     }
 
-    /// Makes a new upstream continue a session. Returns false if its link cannot do that.
+    /// Makes a new upstream continue a session. Returns false if it is on this node.
     fn adopt(&mut self, ring: &mut Ring, claim: Claim, fences: bool, is_repeated: bool) -> bool {
         let Some(Names { link, .. }) = self.names else { return false };
         let names = Names { link, ..claim.names };

@@ -51,8 +51,13 @@ pub(crate) fn check(
     if !spec.accepts(argv.len()) && !spec.accepts(commands::split_scope(argv).0.len()) {
         return Some(CommandError::Arity(spec.name.into()));
     }
-    if spec.level > Level::FIRST
-        && let Some(refusal) = refusal_of_newer(session, spec, argv, env)
+    if spec.level > Level::LOWEST
+        && let Some(refusal) = refusal_for_level(spec, env)
+    {
+        return Some(refusal);
+    }
+    if spec.name == SHARD_COMMAND
+        && let Some(refusal) = refusal_of_shard_command(session, argv, env)
     {
         return Some(refusal);
     }
@@ -120,25 +125,18 @@ fn needs_log(spec: &'static CommandSpec, argv: &[&[u8]], env: &Env) -> bool {
         && !is_kill(spec, argv)
 }
 
-/// The checks for commands that the first release does not have.
+#[cold]
+fn refusal_for_level(spec: &'static CommandSpec, env: &Env) -> Option<CommandError> {
+    let refusal = env.shared.refuse_below(spec.level, format_args!("'{}'", spec.name))?;
+    Some(CommandError::Text(refusal.into()))
+}
+
 #[inline(never)]
-fn refusal_of_newer(
-    session: &Session,
-    spec: &'static CommandSpec,
-    argv: &[&[u8]],
-    env: &Env,
-) -> Option<CommandError> {
-    if let Some(refusal) = env.shared.refuse_below(spec.level, format_args!("'{}'", spec.name)) {
-        return Some(CommandError::Text(refusal.into()));
-    }
-    if spec.name == SHARD_COMMAND
-        && (!session.authenticated || session.is_restricted)
-        && is_misdirected_probe(argv, env)
-    {
+fn refusal_of_shard_command(session: &Session, argv: &[&[u8]], env: &Env) -> Option<CommandError> {
+    if (!session.authenticated || session.is_restricted) && is_misdirected_probe(argv, env) {
         return Some(Refusal::WrongCluster.into());
     }
-    let is_unproven = spec.name == SHARD_COMMAND
-        && session.authenticated
+    let is_unproven = session.authenticated
         && !session.is_peer
         && session.forwarded_for.is_none()
         && env.settings.locks.keys().demands_proof();

@@ -221,7 +221,7 @@ impl Gate {
             Err(Cause::Pause.into())
         } else if context.drain.is_stopping() {
             Ok(())
-        } else if !is_overdue && self.sharding.must_wait(client, request, env) {
+        } else if !is_overdue && self.sharding.must_wait(client, request) {
             Err(Cause::SlotMoving.into())
         } else if admission::awaits_slow_batch(spec, argv, env) {
             Err(Cause::SlowBatch.into())

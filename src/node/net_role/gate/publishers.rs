@@ -7,7 +7,6 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::engine::command::{CommandSpec, Forward, spec};
-use crate::level::Feature;
 use crate::node::net_role::client::Client;
 use crate::node::net_role::client::verdict::{Request, Verdict};
 use crate::node::net_role::client::waits::{Cause, Waits};
@@ -75,6 +74,5 @@ impl Publishers {
             || env.is_isolated()
             || !env.is_serving()
             || shared.long_script.is_busy()
-            || !shared.level().has(Feature::MessageBackpressure)
     }
 }

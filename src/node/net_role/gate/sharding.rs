@@ -18,7 +18,6 @@ use crate::engine::state::sharding::routing::{
     self, Route, cross_slot, redirection, route, route_in,
 };
 use crate::error_code::ErrorCode;
-use crate::level::Feature;
 use crate::net::ring::Ring;
 use crate::node::net_role::client::arrival::{
     Access, Diversion, Foreign, Redirected, Traffic, is_incoming,
@@ -261,12 +260,7 @@ impl Sharding {
     }
 
     /// Whether this command would run on a held slot, which is then noted in the client.
-    pub fn must_wait(
-        &self,
-        client: &mut Client,
-        Request { id, argv, .. }: Request<'_>,
-        env: &Env,
-    ) -> bool {
+    pub fn must_wait(&self, client: &mut Client, Request { id, argv, .. }: Request<'_>) -> bool {
         if self.held.is_empty() || !client.session.authenticated {
             return false;
         }
@@ -277,14 +271,10 @@ impl Sharding {
             (None, _) => self.route_of(client.session.database, id, argv),
             (Some(_), _) => return false,
         };
-        client.awaited_slot =
-            match home::remote_route(route, spec(id), &client.session, self.layout) {
-                Route::Slot(slot) if self.held.contains(slot) => Some(slot),
-                _ if env.shared.level().has(Feature::MovingDeletes) => return false,
-                // These would miss the keys that are changing owners.
-                _ if matches!(spec(id).name, "flushall" | "flushdb" | "delmatch") => None,
-                _ => return false,
-            };
+        match home::remote_route(route, spec(id), &client.session, self.layout) {
+            Route::Slot(slot) if self.holds(slot) => client.awaited_slot = slot,
+            _ => return false,
+        }
         true
     }
 
@@ -340,8 +330,8 @@ impl Sharding {
     }
 
     /// Whether this slot is held or, for `None`, any.
-    pub fn holds(&self, slot: Option<u16>) -> bool {
-        slot.map_or(!self.held.is_empty(), |slot| self.held.contains(slot))
+    pub fn holds(&self, slot: u16) -> bool {
+        self.held.contains(slot)
     }
 
     /// Sends `sunsubscribe` for the shard channels of other shards, on which cluster clients

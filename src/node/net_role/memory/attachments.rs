@@ -8,7 +8,6 @@ use std::ops::Range;
 
 use crate::attachment::{ATTACHED_LEN_MIN, Attachment, AttachmentId};
 use crate::engine::base::heap::allocated;
-use crate::level::Feature;
 use crate::limits::{FRAME_BYTES_MAX, PRE_REPLICATION_BYTES_MIN};
 use crate::node::net_role::client::Client;
 use crate::node::net_role::client::partial_argument::{CRLF_BYTES, PartialArgument};
@@ -61,7 +60,7 @@ pub(crate) fn separable_len(client: &Client, env: &Env) -> Option<usize> {
     let len = client.parse.cut().filter(|it| client.input.len() < it.end + CRLF_BYTES)?.len();
     let bytes = client.input.len() + client.parse.long_bytes() + len;
     let fits = len <= FRAME_BYTES_MAX && bytes <= env.request_bytes_max();
-    (fits && env.shared.level().has(Feature::Attachments)).then_some(len)
+    fits.then_some(len)
 }
 
 /// Moves that argument from the input to its own buffer.

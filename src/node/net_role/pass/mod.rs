@@ -24,7 +24,6 @@ use crate::engine::command::batch::{Batch, Called};
 use crate::engine::command::table::is_light;
 use crate::engine::command::{CommandId, Flags};
 use crate::engine::state::pubsub::Change;
-use crate::level::Feature;
 use crate::limits::{
     BATCH_BYTES_MAX, BATCH_WRITTEN_BYTES_MAX, REPLIES_KEPT_BYTES, SPARE_PASSES_MAX,
 };
@@ -36,7 +35,7 @@ use crate::raft::types::Payload;
 use crate::shared_bytes::STORED_IN_PLACE_LEN_MIN;
 
 use super::client::verdict::Request;
-use super::client::{Client, SubmittedLock, pipeline};
+use super::client::{Client, pipeline};
 use super::env::{Env, Mailboxes};
 
 /// The pass that is being filled, and the accounting of those in flight.
@@ -184,10 +183,10 @@ impl Pass {
         let source = if is_write || may_block { Source::Entry } else { Source::Reads };
         if may_block {
             client.session.locks |= spec.may_lock();
-            client.lock = spec.may_lock().then(|| SubmittedLock::new(self.ticket, env));
-            self.push_blocking(client, (Called::by(argv[0], id), database, &argv[1..]), env);
+            client.lock = spec.may_lock().then_some(self.ticket);
+            self.push_blocking(client, (Called::by(argv[0], id), database, &argv[1..]));
             if client.remote.is_some() {
-                self.resolve_ids(client, argv, env);
+                self.resolve_ids(argv);
             }
             client.await_unblocking();
         } else {
@@ -218,15 +217,9 @@ impl Pass {
         &mut self,
         client: &mut Client,
         (called, database, arguments): (Called, u8, &[&[u8]]),
-        env: &Env,
     ) {
-        let caller = client.register_caller();
-        if env.shared.level().has(Feature::Redis8) {
-            let user = &client.session.user.name[..];
-            self.writes.push_blocking((caller, user), called, database, arguments);
-        } else {
-            self.writes.push_for(caller, called, database, arguments);
-        }
+        let sender = (client.register_caller(), &client.session.user.name[..]);
+        self.writes.push_blocking(sender, called, database, arguments);
     }
 
     /// Whether the client has nothing in flight, except for independent reads in this pass.

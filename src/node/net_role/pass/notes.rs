@@ -2,7 +2,6 @@
 
 use crate::engine::base::reply::Protocol;
 use crate::engine::state::sessions::notes::{Event, Note, Notes, Span, Subject};
-use crate::level::Feature;
 use crate::node::net_role::client::Client;
 use crate::node::net_role::env::Env;
 use crate::node::runtime::mailbox::{Source, Step};
@@ -87,13 +86,11 @@ impl Pass {
         }));
     }
 
-    /// If the blocking command that is assigned next is an XREAD with `$` or `+`, asks for its ids.
+    /// Asks for the ids of a remote session's next command, if that is an XREAD with `$` or `+`.
     #[cold]
-    pub(super) fn resolve_ids(&mut self, client: &Client, argv: &[&[u8]], env: &Env) {
-        if (client.numbering.is_some() || client.remote.is_some_and(|it| it.is_local))
-            && argv[0].eq_ignore_ascii_case(b"xread")
+    pub(super) fn resolve_ids(&mut self, argv: &[&[u8]]) {
+        if argv[0].eq_ignore_ascii_case(b"xread")
             && argv.iter().any(|it| matches!(*it, b"$" | b"+"))
-            && env.shared.level().has(Feature::RemoteSessions)
         {
             self.add_note(Subject::Resolve);
         }

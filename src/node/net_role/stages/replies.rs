@@ -11,9 +11,7 @@ use crate::node::net_role::NetRole;
 use crate::node::net_role::client::pipeline::Room;
 use crate::node::net_role::client::verdict::{Refusal, Request};
 use crate::node::net_role::client::waits::{Cause, Hold, Recheck};
-use crate::node::net_role::client::{
-    Client, Closing, SubmittedLock, pipeline, redirects, time_slice,
-};
+use crate::node::net_role::client::{Client, Closing, pipeline, redirects, time_slice};
 use crate::node::net_role::features::{blocked, command_stats, pubsub, replicas, tracking};
 use crate::node::net_role::forwarding::{hosting, remote};
 use crate::node::net_role::pass::proposals;
@@ -378,11 +376,10 @@ impl NetRole {
                 forwarding.take_over_blocked(ring, &mut client, &batch, &self.env);
             }
             WaitEnd::Again(batch) => {
-                client.lock =
-                    client.lock.map(|_| SubmittedLock::new(self.pass.ticket(), &self.env));
+                client.lock = client.lock.map(|_| self.pass.ticket());
                 for command in batch.commands() {
                     let call = (command.called(), command.database, &command.arguments[..]);
-                    self.pass.push_blocking(&mut client, call, &self.env);
+                    self.pass.push_blocking(&mut client, call);
                 }
                 self.pass.assign(&mut client, Source::Entry, &self.env);
             }

@@ -23,7 +23,6 @@ use crate::engine::base::reply::Reply;
 use crate::engine::command::batch::{Called, Caller};
 use crate::engine::command::table::is_light;
 use crate::engine::command::{CommandId, NodeCommand, SessionCommand, stat_slot};
-use crate::level::Feature;
 use crate::net::ring::{Connection, Ring};
 use crate::node::commands::{self, Outcome};
 use crate::node::memory::with_bounded_reply;
@@ -225,8 +224,7 @@ impl NetRole {
         if is_logged {
             let unwatched =
                 Caller { session: Caller::NO_SESSION, protocol: client.session.protocol };
-            let is_bounded = self.env.shared.level().has(Feature::BoundedResults);
-            let caller = caller.or(is_bounded.then_some(unwatched));
+            let caller = caller.or(Some(unwatched));
             self.gate.room.redeem(client, &mut self.pass, &self.env);
             self.pass.writes.push_transaction(caller, exec, &commands, count);
             drop(commands);

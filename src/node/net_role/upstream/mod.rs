@@ -49,7 +49,7 @@ pub(crate) struct Upstream {
     /// A request that cannot be repeated may be in flight.
     pub has_writes: bool,
     pub end: Option<End>,
-    /// `None` if no other node can take the session over.
+    /// `None` for a session on this node, which no other can take over.
     pub names: Option<Names>,
     /// The number of the last command that was sent.
     pub sent: u64,

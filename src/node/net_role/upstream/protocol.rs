@@ -12,18 +12,17 @@ use super::reader::{string_of, text_of};
 
 pub(crate) const COMMAND: &[u8] = b"RAFT.FORWARD";
 
-/// `LINK shard cluster-id [name [level]]`: turns the connection into a link, after the reply. A
-/// name needs level 7. Only on a link that has one, and within a node, are the parts of that level
-/// used. From level 8, each side states its highest level, the host in its reply.
+/// `LINK shard cluster-id name level`: turns the connection into a link, after the reply. Each side
+/// states its highest level, the host in its reply.
 pub(crate) const LINK: &[u8] = b"LINK";
 
 /// Turns the connection into a link without channels, on which the host pings only while its core
-/// is busy. From level 8.
+/// is busy.
 pub(crate) const KEEPALIVE: &[u8] = b"KEEPALIVE";
 
 /// `MESSAGES cluster-id [index]`: replies with the index of the shard's last entry that has
 /// messages. Given an index, it replies with the last entry after it whose messages are lost, or
-/// nil, and then the index and messages of the next entries. It needs no link. From level 8.
+/// nil, and then the index and messages of the next entries. It needs no link.
 pub(crate) const MESSAGES: &[u8] = b"MESSAGES";
 
 /// `SESSION user name fingerprint id address database is-resp3 no-touch [ON tracking-option ...]`:
@@ -31,21 +30,21 @@ pub(crate) const MESSAGES: &[u8] = b"MESSAGES";
 pub(crate) const SESSION: &[u8] = b"SESSION";
 
 /// `LOGIN credential`: follows [`SESSION`] if the entry node's users may be outdated. Unless the
-/// host's users accept it too, requests still get [`NOT_RUN`]. It has no reply. From level 8.
+/// host's users accept it too, requests still get [`NOT_RUN`]. It has no reply.
 pub(crate) const LOGIN: &[u8] = b"LOGIN";
 
 /// `NAME session number logs-reads is-monitored`: lets another node take the session over. `number`
-/// is that of this command, and both sides count on from there. It has no reply. From level 7.
+/// is that of this command, and both sides count on from there. It has no reply.
 pub(crate) const NAME: &[u8] = b"NAME";
 
-/// `ADOPT link unanswered fences is-repeated`: takes the named session over. From level 7.
+/// `ADOPT link unanswered fences is-repeated`: takes the named session over.
 pub(crate) const ADOPT: &[u8] = b"ADOPT";
 
 /// `RESUME start cursor`: makes the next command, a DELMATCH, continue one whose reply was its
-/// [progress](crate::node::commands::delmatch::Progress). It has no reply. From level 7.
+/// [progress](crate::node::commands::delmatch::Progress). It has no reply.
 pub(crate) const RESUME: &[u8] = b"RESUME";
 
-/// Puts back what the last command has popped, if it was blocked. It has no reply. From level 7.
+/// Puts back what the last command has popped, if it was blocked. It has no reply.
 pub(crate) const UNDELIVERED: &[u8] = b"UNDELIVERED";
 
 /// Confirms that all replies have arrived. An empty command is the cheapest to parse.
@@ -63,8 +62,8 @@ pub(crate) const INVALIDATE: &[u8] = b"INVALIDATE";
 /// Replies with OK, whatever the user may do.
 pub(crate) const PING: &[u8] = b"PING";
 
-/// Replies once the node has applied all acknowledged writes, whatever the user may do. From level
-/// 7, the reply has the shard's [standing](standing_in).
+/// Replies once the node has applied all acknowledged writes, whatever the user may do. The reply
+/// has the shard's [standing](standing_in).
 pub(crate) const CATCH_UP: &[u8] = b"CATCHUP";
 
 /// `RESOLVE command...`: does this node's part of CONFIG SET or ACL LOAD, and replies with the
@@ -78,9 +77,8 @@ pub(crate) const STAMP: &[u8] = b"STAMP";
 /// not RESP, so no script can return it.
 pub(crate) const NOT_RUN: &[u8] = receipts::NOT_RUN;
 
-/// Precedes the reply to a command that has blocked. From level 7, an XREAD with `$` first gets
-/// such a line with its last arguments, resolved and separated by spaces. So does one with `+`,
-/// from version 0.8.
+/// Precedes the reply to a command that has blocked. An XREAD with `$` or `+` first gets such a
+/// line with its last arguments, resolved and separated by spaces.
 pub(crate) const BLOCKED: &[u8] = b"&\r\n";
 
 /// Precedes the MONITOR line of a command that a script has run. An empty one reports a loss.
@@ -89,8 +87,7 @@ pub(crate) const SCRIPT_LINE: &[u8] = b"&m";
 /// What [`NAME`] asks of the host.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Mode {
-    /// Reads go through the log, so that other nodes keep their replies. Below level 8, the host
-    /// logs only those for which it expects a small reply.
+    /// Reads go through the log, so that other nodes keep their replies.
     pub logs_reads: bool,
     pub is_monitored: bool,
 }
@@ -102,22 +99,21 @@ pub(crate) struct Stamp {
     /// Within one session, the version is the same only as long as the slots have not changed.
     pub session: u64,
     pub version: u64,
-    /// The [digest](super::topology::Ownership::digest) of its claims. From level 7.
-    pub claims: Option<u64>,
+    /// The [digest](super::topology::Ownership::digest) of its claims.
+    pub claims: u64,
 }
 
 impl Stamp {
     pub fn encode(self) -> Vec<u8> {
         let Self { fingerprint, session, version, claims } = self;
-        let claims = claims.map_or(String::new(), |it| format!(" {it}"));
-        format!("+{fingerprint} {session} {version}{claims}\r\n").into_bytes()
+        format!("+{fingerprint} {session} {version} {claims}\r\n").into_bytes()
     }
 
     pub fn decode(reply: &[u8]) -> Option<Self> {
         let text = text_of(reply);
         let mut numbers = text.split(' ');
         let mut next = || numbers.next()?.parse().ok();
-        Some(Self { fingerprint: next()?, session: next()?, version: next()?, claims: next() })
+        Some(Self { fingerprint: next()?, session: next()?, version: next()?, claims: next()? })
     }
 
     /// The fingerprint in two stamps, if one host has sent both and seen no change in between.

@@ -12,7 +12,6 @@ use super::units::Units;
 use super::{LEADER_CHANGED, Node, POLL_INTERVAL, STOPPING};
 use crate::engine::base::skew::Skew;
 use crate::engine::base::skew::TargetClock;
-use crate::level::Feature;
 use crate::limits::{
     MIGRATION_BUSY_MS, MIGRATION_CATCH_UP_MS, MIGRATION_FROZEN_MS, MIGRATION_SILENCE_MS,
     MIGRATION_WINDOW_BYTES,
@@ -86,8 +85,7 @@ pub(super) async fn run(node: &Node, own: &mut ShardLink, queued: &Outgoing) -> 
     let link = || node.link(Target::Shard(job.target.clone())).with_timeout(timeout);
     let mut target = link();
     offer(node, &mut target, &job, view).await?;
-    let bounds = compare_clocks(node, own, &mut target).await?;
-    let skew = bounds.as_ref().map(clocks::skew_within).unwrap_or_default();
+    let skew = clocks::skew_within(&compare_clocks(own, &mut target).await?);
     warn_of_skew(&job.target, skew);
     let has_only_ttls = !clocks::can_step(&mut target).await.map_err(at_target)?;
     node.shared.sharding.set_target_clock(TargetClock { skew, has_only_ttls });
@@ -99,9 +97,9 @@ pub(super) async fn run(node: &Node, own: &mut ShardLink, queued: &Outgoing) -> 
         while_copying(&mut units, scripts.copy(own)).await?;
         copy(node, own, &mut units, id).await?;
     }
-    if bounds.is_some() && began.elapsed() > DRIFT_TIME {
-        let bounds = while_copying(&mut units, compare_clocks(node, own, &mut link())).await?;
-        if bounds.is_some_and(|it| it.start().saturating_sub(skew.0) > DRIFT_MS_MAX) {
+    if began.elapsed() > DRIFT_TIME {
+        let bounds = while_copying(&mut units, compare_clocks(own, &mut link())).await?;
+        if bounds.start().saturating_sub(skew.0) > DRIFT_MS_MAX {
             return Err(
                 "the shards' clocks are drifting apart, which would shorten TTLs".to_owned()
             );
@@ -164,13 +162,9 @@ async fn deliver_messages(node: &Node, end: Cursor) {
 }
 
 async fn compare_clocks(
-    node: &Node,
     own: &mut ShardLink,
     target: &mut ShardLink,
-) -> Result<Option<RangeInclusive<i64>>> {
-    if !node.shared.level().has(Feature::DrainedHandover) {
-        return Ok(None);
-    }
+) -> Result<RangeInclusive<i64>> {
     let bounds = clocks::compare(own, target).await;
     bounds.map_err(|error| format!("cannot compare the clocks of the shards: {error}"))
 }
@@ -178,9 +172,6 @@ async fn compare_clocks(
 /// Has the nodes hold new commands for the slots, and waits for their earlier writes. It is safe to
 /// stop waiting, since a write that arrives after the freeze aborts the job.
 async fn drain(node: &Node, own: &mut ShardLink, id: JobId) -> Result {
-    if !node.shared.level().has(Feature::DrainedHandover) {
-        return Ok(());
-    }
     own.call(&[b"RAFT.SHARD", b"DRAIN", &shard::encode(&id)]).await.map_err(at_source)?;
     let deadline = Instant::now() + Duration::from_millis(MIGRATION_DRAIN_MS);
     let sharding = &node.shared.sharding;

@@ -42,9 +42,6 @@ pub struct Duties {
     is_watching: Arc<AtomicBool>,
 }
 
-/// Its name in earlier releases.
-pub use Duties as Threads;
-
 #[derive(Clone)]
 struct Node {
     shared: Arc<Shared>,

@@ -9,7 +9,6 @@ use super::Node;
 use super::job::{Result, at_source, at_target};
 use crate::client::Reply;
 use crate::engine::state::scripts::cache::Sha;
-use crate::level::Feature;
 use crate::node::sharding::link::{LinkError, ShardLink};
 use crate::shard::Outgoing;
 
@@ -23,8 +22,7 @@ impl Scripts {
     pub fn of(node: &Node, job: &Outgoing, target: ShardLink) -> Option<Self> {
         let shard = node.shared.sharding.get().filter(|it| it.layout().is_plain())?;
         let is_last = shard.view().map.slots_of(shard.name()).without(&job.slots).is_empty();
-        (is_last && node.shared.level().has(Feature::MovingScripts))
-            .then(|| Self { target, copied: BTreeSet::new() })
+        is_last.then(|| Self { target, copied: BTreeSet::new() })
     }
 
     /// Copies those that are new since the last call.

@@ -17,8 +17,8 @@ mod tests;
 use std::collections::HashMap;
 
 use crate::net::ring::Connection;
+use crate::node::net_role::client::Client;
 use crate::node::net_role::client::waits::Hold;
-use crate::node::net_role::client::{Client, SubmittedLock};
 use crate::node::net_role::env::Env;
 use crate::node::net_role::pass::reply_buffer::ClientReplies;
 use crate::node::net_role::pass::{Pass, proposals};
@@ -36,7 +36,7 @@ pub(crate) struct SessionCleanup {
 /// A LOCK in flight whose connection has closed.
 struct Orphan {
     session: u64,
-    lock: SubmittedLock,
+    ticket: Ticket,
     locks: HeldLocks,
 }
 
@@ -62,8 +62,8 @@ impl SessionCleanup {
         let locks = match client.lock {
             _ if !client.session.locks => HeldLocks::Stay,
             Some(_) if client.session.is_blocked => HeldLocks::EndUnanswered,
-            Some(lock) if *client.hold() == Hold::Blocking => {
-                let orphan = Orphan { session, lock, locks: HeldLocks::End };
+            Some(ticket) if *client.hold() == Hold::Blocking => {
+                let orphan = Orphan { session, ticket, locks: HeldLocks::End };
                 self.orphans.insert(client.connection, orphan);
                 HeldLocks::Stay
             }
@@ -82,9 +82,9 @@ impl SessionCleanup {
         replies: &ClientReplies<'_>,
     ) {
         let Some(orphan) = self.orphans.get_mut(&segment.connection) else { return };
-        if orphan.lock.ticket == ticket {
+        if orphan.ticket == ticket {
             let has_token = !segment.cut && ends_with_integer(&replies.to_bytes());
-            orphan.locks = match segment.waits || has_token && orphan.lock.has_safe_renewals {
+            orphan.locks = match segment.waits || has_token {
                 true => HeldLocks::EndUnanswered,
                 false => HeldLocks::End,
             };
@@ -97,7 +97,7 @@ impl SessionCleanup {
         if self.orphans.is_empty() {
             return;
         }
-        let settled = self.orphans.extract_if(|_, orphan| orphan.lock.ticket <= ticket);
+        let settled = self.orphans.extract_if(|_, orphan| orphan.ticket <= ticket);
         for (_, Orphan { session, locks, .. }) in settled {
             self.ended.push(Ended { session, insists: true, locks });
         }

@@ -3,7 +3,6 @@ use std::sync::atomic::Ordering::Relaxed;
 use crate::config::Settings;
 use crate::engine::keyspace::SessionId;
 use crate::engine::state::blocked::{Served, WaitEnd};
-use crate::level::Level;
 use crate::node::net_role::tests::Fixture;
 use crate::node::runtime::mailbox::HeldLocks::{self, End, EndUnanswered, Stay};
 use crate::node::runtime::mailbox::{Pending, Replies, Segment, ToApply};
@@ -84,25 +83,21 @@ fn only_a_blocked_lock_command_counts_as_unanswered() {
 
 #[test]
 fn a_lock_command_in_flight_is_settled_by_its_outcome() {
-    for (level, reply, expected) in [
-        (Level::HIGHEST, TOKEN, EndUnanswered),
-        (Level::HIGHEST, BLOCKS, EndUnanswered),
-        (Level::HIGHEST, "$-1\r\n", End),
-        (Level::HIGHEST, "-OOM command not allowed\r\n", End),
-        (Level::HIGHEST, ":1\r\n-TIMEOUT not committed yet\r\n", End),
-        // At this level the token may come from a renewal, and the engine would release that lock.
-        (Level::THIRD_RELEASE, TOKEN, End),
-        (Level::THIRD_RELEASE, BLOCKS, EndUnanswered),
+    for (reply, expected) in [
+        (TOKEN, EndUnanswered),
+        (BLOCKS, EndUnanswered),
+        ("$-1\r\n", End),
+        ("-OOM command not allowed\r\n", End),
+        (":1\r\n-TIMEOUT not committed yet\r\n", End),
     ] {
         let mut fixture = Fixture::new();
-        fixture.role.env.shared.apply.set_level(level);
         fixture.call(LOCK, TOKEN);
         fixture.receive(LOCK);
         let in_flight = fixture.submitted();
         fixture.role.on_closed(fixture.connection);
         assert_eq!(locks(&fixture.submitted()), [Stay]);
         fixture.commit(in_flight, reply);
-        assert_eq!(locks(&fixture.submitted()), [expected], "{reply:?} at level {level}");
+        assert_eq!(locks(&fixture.submitted()), [expected], "{reply:?}");
     }
 }
 

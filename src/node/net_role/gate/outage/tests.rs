@@ -135,16 +135,14 @@ fn only_a_node_that_is_up_to_date_asks_for_an_upgrade() {
         (NodeState::Joining, 0, "-LOADING"),
         (NodeState::QuorumLost, 0, "-CLUSTERDOWN"),
         (NodeState::Up, Level::HIGHEST.number(), "-LOADING"),
-        (NodeState::Up, 1, "-ERR"),
+        (NodeState::Up, Level::LOWEST.number(), "-ERR"),
     ] {
-        for request in ["LOCK k me 1", "UNLOCK k me", "DELMATCH *", "CLIENT LIST SCOPE CLUSTER"] {
-            let mut fixture = Fixture::new();
-            let shared = &fixture.role.env.shared;
-            shared.set_state(state);
-            shared.apply.set_level(Level::FIRST);
-            shared.raft.log_level.store(log_level, Relaxed);
-            fixture.receive(format!("{request}\r\n").as_bytes());
-            assert_eq!(fixture.codes(), code, "{request} in {state:?}");
-        }
+        let mut fixture = Fixture::new();
+        let shared = &fixture.role.env.shared;
+        shared.set_state(state);
+        shared.apply.set_level(Level::LOWEST);
+        shared.raft.log_level.store(log_level, Relaxed);
+        fixture.receive(b"RAFT.PAUSE END\r\n");
+        assert_eq!(fixture.codes(), code, "{state:?}");
     }
 }
