@@ -49,8 +49,8 @@ pub(super) static GENERAL: &[D] = &[
         "init-now",
         "no",
         Kind::Flag,
-        "Like --init, but bootstrap immediately, even if a running cluster still counts this node \
-         as a member",
+        "Like --init, but bootstrap immediately. Only if its ports were in use in the last \
+         minute, the node first listens for its former cluster, for a second",
     ),
     D::at_start(
         Cluster,

@@ -14,7 +14,6 @@ use super::value::{BindAddress, Conflict, HostPort, Kind, OutputLimits, Value, V
 use crate::engine::base::settings::{self, DatabaseSetting, SettingValue};
 use crate::engine::types::modules::Modules;
 use crate::glob::{glob_match_nocase, is_glob};
-use crate::level::Level as ClusterLevel;
 use crate::limits::CLIENTS_MEMORY_MIN;
 use crate::logging::Level;
 use crate::tls::SharedKeys;
@@ -45,8 +44,6 @@ pub struct Settings {
 pub(crate) struct ClusterOption {
     pub name: &'static str,
     pub text: String,
-    /// The level that introduced the value.
-    pub level: ClusterLevel,
     pub is_on_command_line: bool,
 }
 
@@ -268,21 +265,16 @@ impl Settings {
         Ok(of_cluster)
     }
 
-    /// Adopts the cluster-wide settings that exist at `level`. Returns the name, old value and new
-    /// value of each one that changed, except for the settings for databases.
+    /// Adopts the cluster-wide settings. Returns the name, old value and new value of each one that
+    /// changed, except for the settings for databases.
     pub(crate) fn adopt_all(
         &mut self,
         cluster: &settings::Settings,
-        level: ClusterLevel,
     ) -> Vec<(&'static str, SettingValue, SettingValue)> {
-        if level >= DatabaseSetting::LEVEL {
-            self.adopt_database_rules(&cluster.database_rules);
-        }
+        self.adopt_database_rules(&cluster.database_rules);
         let mut changes = Vec::new();
         for value in &mut self.values {
-            if let Value::OfCluster(own) = value
-                && own.key().level() <= level
-            {
+            if let Value::OfCluster(own) = value {
                 let new = cluster.value_of(own.key());
                 if *own != new {
                     changes.push((own.key().setting().name, *own, new));
@@ -293,33 +285,32 @@ impl Settings {
         changes
     }
 
-    /// This node's non-default values for the cluster-wide settings that exist at `level`. A new
-    /// cluster starts with its first leader's values; settings and values of later levels are
-    /// proposed when the cluster reaches them, and until then such a value has a substitute.
-    pub fn brought(&self, level: ClusterLevel) -> Vec<(&'static str, String)> {
+    /// This node's non-default values for the cluster-wide settings. A new cluster starts with its
+    /// first leader's values.
+    pub fn brought(&self) -> Vec<(&'static str, String)> {
         let default = settings::Settings::default();
         let values = self.values.iter().filter_map(|value| match value {
-            Value::OfCluster(own)
-                if *own != default.value_of(own.key()) && own.key().level() <= level =>
-            {
-                Some((own.key().setting().name, own.at_level(level).to_string()))
+            Value::OfCluster(own) if *own != default.value_of(own.key()) => {
+                Some((own.key().setting().name, own.to_string()))
             }
             _ => None,
         });
         let rules = self.database_rules();
-        values.chain(rules.texts().filter(|_| level >= DatabaseSetting::LEVEL)).collect()
+        values.chain(rules.texts()).collect()
     }
 
     /// The current values of the cluster-wide settings that were set explicitly.
     pub(crate) fn explicit_of_cluster(&self) -> Vec<ClusterOption> {
         let options = self.explicit.indexes().filter_map(|index| {
             let (name, value) = (DIRECTIVES[index].name, &self.values[index]);
-            let level = match value {
-                Value::OfCluster(own) => own.level(),
-                _ => DatabaseSetting::find(name).map(|_| DatabaseSetting::LEVEL)?,
-            };
+            let is_of_cluster =
+                matches!(value, Value::OfCluster(_)) || DatabaseSetting::find(name).is_some();
             let is_on_command_line = self.overridden.contains(&index);
-            Some(ClusterOption { name, text: value.to_string(), level, is_on_command_line })
+            is_of_cluster.then(|| ClusterOption {
+                name,
+                text: value.to_string(),
+                is_on_command_line,
+            })
         });
         options.collect()
     }

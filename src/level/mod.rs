@@ -1,18 +1,13 @@
-//! Levels let nodes of different versions run in one cluster.
+//! Levels let nodes of two consecutive versions run in one cluster.
 //!
-//! A [`Level`] is a number, and each [`Feature`] belongs to one. The meaning of a released level
-//! never changes. Levels apply in two places:
+//! Level N is version 0.N.x of the binary, the Helm chart and the Debian package. A binary runs at
+//! its own level, [`Level::HIGHEST`], and at the one before, [`Level::LOWEST`]. Each [`Feature`] is
+//! a difference between the two. The meaning of a released level never changes.
 //!
 //! - **The link level** decides what may be sent over a peer connection. Each side states its
-//!   highest supported level in its hello, and the lower of the two applies.
+//!   highest level in its hello, and the lower of the two applies.
 //! - **The cluster level** decides what a log entry does to the state, and the format of entries
 //!   and snapshots. It is replicated: all nodes raise it at the same entry.
-//!
-//! # Levels and versions
-//!
-//! Level N is version 0.N.x of the binary, the Helm chart and the Debian package. Levels 1 to 3
-//! predate this rule and were all released as 0.1.0. [`Feature::level`] and the manual's upgrade
-//! page list what each level adds.
 //!
 //! # What needs a level
 //!
@@ -26,20 +21,30 @@
 //!
 //! # Adding a feature
 //!
-//! 1. Add a [`Feature`] and its level. Use [`Level::HIGHEST`] if that level is still unreleased
-//!    (`tests/upgrade/released.txt` lists the releases). Otherwise increment it, along with the
-//!    minor version in `Cargo.toml` and the chart. A command's level is in the command table, and
-//!    the command is refused below it ([`Level::refuse`]).
-//! 2. Check [`Level::has`] wherever the feature matters, and keep the old behaviour for lower
-//!    levels. In the engine, use `Engine::level`.
-//! 3. Describe it on the upgrade page, and add a section for the level to `tests/upgrade/formats`.
-//!    The sections of earlier levels must not change.
+//! 1. If [`Level::HIGHEST`] is released (`tests/upgrade/released.txt`), increment it, along with
+//!    the minor version in `Cargo.toml` and the chart. Delete the existing features and the code
+//!    for their absence, but keep the readers of backups and of state that a cluster can still
+//!    hold. Update `Level::LOWEST_RELEASE` and the chart's refusals.
+//! 2. Add a [`Feature`], check [`Level::has`] wherever it matters, and keep the old behaviour for
+//!    the lowest level. In the engine, use `Engine::level`.
+//! 3. Describe it in the changelog, and record it in `tests/upgrade/formats`. The recordings of the
+//!    lowest level must not change.
+//!
+//! # No entry is applied below the lowest level
+//!
+//! The previous version also runs at lower levels, and its log may start at one. So:
+//!
+//! - A node refuses to join a cluster that is below the lowest level, or has such a shard.
+//! - A node that joins below the highest level does not replay the log. It asks for a snapshot,
+//!   and refuses one from below the lowest level.
+//! - Nodes of different versions never bootstrap a cluster together.
+//! - The first leader of a new cluster announces the lowest level before any batch, so that a node
+//!   of the previous version can join and replay the log.
 //!
 //! # Raising the cluster level
 //!
-//! A new cluster starts at level 1, because first-release nodes may take part in its bootstrap. On
-//! each tick the leader checks whether all other members support a higher level ([`next`]). If so,
-//! and if `raft.upgrade` is `auto`, it appends the highest common level to the log
+//! On each tick the leader checks whether all other members support the highest level ([`next`]).
+//! If so, and if `raft.upgrade` is `auto`, it appends that level to the log
 //! ([`Raft::announce`](crate::raft::Raft::announce)). The level never decreases.
 //!
 //! **Every member supports the level of its cluster.** This holds at every entry of every log,
@@ -61,13 +66,9 @@
 //! A node uses a feature only after applying the entry that raised the level, so everything that
 //! needs the feature comes after that entry in every log.
 //!
-//! Levels 4 and 5 change how memory is counted and limited, so an upgraded cluster stays below them
-//! while that would evict keys or refuse writes ([`Obstacle::Memory`]). Level 9 waits until every
-//! member has the cluster key ([`Obstacle::Behind`]).
-//!
-//! A node that has just left may return with its old binary, so the raise waits for
-//! [`LEVEL_WAIT_MS`](crate::limits::LEVEL_WAIT_MS). `raft.upgrade hold` keeps a rollback possible
-//! for longer.
+//! The raise also waits until every member has the cluster key ([`Obstacle::Behind`]), and for
+//! [`LEVEL_WAIT_MS`](crate::limits::LEVEL_WAIT_MS) after a node has left, because it may return
+//! with its old binary. `raft.upgrade hold` keeps a rollback possible for longer.
 //!
 //! PURE.
 
@@ -318,14 +319,13 @@ pub const LEVELS: Stream = 0;
 /// The announcement channel that starts consistency checks.
 pub const CHECKS: Stream = 1;
 
-/// The announcement channel that puts back the elements popped for a member's blocked clients
-/// ([`Feature::Returns`]).
+/// The announcement channel that puts back the elements popped for a member's blocked clients.
 pub const RETURNS: Stream = 2;
 
 /// The announcement channel for the highest index that all members have.
 pub const RECEIVED: Stream = 3;
 
-/// The announcement channel for the duration of read leases ([`Feature::ReadLeases`]).
+/// The announcement channel for the duration of read leases.
 pub const LEASES: Stream = 4;
 
 /// The announcement channel for what a recovery adds to the log: a quarantined request, and a
@@ -343,7 +343,7 @@ pub(crate) const STEPS_BACK: Stream = 13;
 /// The announcement channels for the parts of the cluster key ([`Feature::ClusterKey`]).
 pub(crate) const CLUSTER_KEY: [Stream; 3] = [16, 17, 18];
 
-/// The first announcement channel of the record of removals for silence ([`Feature::Rejoining`]).
+/// The first announcement channel of the record of removals for silence.
 /// All higher channels are reserved for it.
 pub(crate) const SILENT_REMOVALS: Stream = 256;
 
@@ -361,6 +361,9 @@ impl Level {
     /// The level of the previous release, and the lowest at which this version runs.
     pub const LOWEST: Self = Self(Self::HIGHEST.0 - 1);
 
+    /// The release that takes older clusters to the lowest level.
+    pub(crate) const LOWEST_RELEASE: &str = "Mayfly 0.8 (commit 5a253945)";
+
     /// The highest level of this version.
     pub const HIGHEST: Self = Self(9);
 
@@ -377,12 +380,12 @@ impl Level {
 
     /// The levels that this version supports.
     pub fn all() -> impl Iterator<Item = Self> {
-        (Self::FIRST.0..=Self::HIGHEST.0).map(Self)
+        (Self::LOWEST.0..=Self::HIGHEST.0).map(Self)
     }
 
     /// Reads the level in a hello. The first release sends zero in this field.
     pub fn from_hello(word: u32) -> Self {
-        Self(word).max(Self::FIRST)
+        Self(word.max(1))
     }
 
     /// The level as it is written into a hello.
@@ -390,18 +393,13 @@ impl Level {
         self.0
     }
 
-    /// Reads the last announcement of a log. A log without one has level 1.
+    /// Reads the last announcement of a log. A log without one is below [`Self::LOWEST`].
     pub fn announced(number: Seq) -> Self {
         Self::from_hello(u32::try_from(number.0).unwrap_or(u32::MAX))
     }
 
     pub fn to_announce(self) -> Seq {
         Seq(self.0.into())
-    }
-
-    /// The highest level that lacks `feature`.
-    pub(crate) fn before(feature: Feature) -> Self {
-        Self(feature.level().0 - 1)
     }
 
     pub fn number(self) -> u32 {

@@ -27,16 +27,9 @@ pub enum Obstacle {
         slot: String,
         level: Level,
     },
-    /// The next level would evict keys or refuse writes, because of how it limits memory.
-    Memory {
-        data_megabytes: usize,
-        /// The `maxmemory` that would fit the data, unless the nodes are too small for it.
-        fitting_megabytes: Option<usize>,
-    },
 }
 
-/// The highest level that all nodes support. `Ok(None)` if the cluster is already at this binary's
-/// highest level.
+/// The level to raise the cluster to. `Ok(None)` if it is already at this binary's highest level.
 pub fn next(now: Level, others: &[Party], is_held: bool) -> Result<Option<Level>, Obstacle> {
     if now >= Level::HIGHEST {
         return Ok(None);
@@ -44,21 +37,14 @@ pub fn next(now: Level, others: &[Party], is_held: bool) -> Result<Option<Level>
     if is_held {
         return Err(Obstacle::Setting);
     }
-    let mut common = Level::HIGHEST;
-    for other in others {
-        let (level, obstacle) = match other {
-            Party::Member(id, None) => return Err(Obstacle::Silent(*id)),
-            Party::Member(id, Some(level)) => (*level, Obstacle::Older(*id, *level)),
-            Party::Former { slot, level } => {
-                (*level, Obstacle::Former { slot: slot.clone(), level: *level })
-            }
-        };
-        if level <= now {
-            return Err(obstacle);
+    let obstacle = others.iter().find_map(|other| match other {
+        Party::Member(id, None) => Some(Obstacle::Silent(*id)),
+        Party::Member(id, Some(level)) => (*level <= now).then_some(Obstacle::Older(*id, *level)),
+        Party::Former { slot, level } => {
+            (*level <= now).then(|| Obstacle::Former { slot: slot.clone(), level: *level })
         }
-        common = common.min(level);
-    }
-    Ok(Some(common))
+    });
+    obstacle.map_or(Ok(Some(Level::HIGHEST)), Err)
 }
 
 impl fmt::Display for Obstacle {
@@ -70,16 +56,6 @@ impl fmt::Display for Obstacle {
             Self::Behind(id) => write!(f, "member {id} is catching up"),
             Self::Former { slot, level } => {
                 write!(f, "node {slot} (level {level}) left recently and may return")
-            }
-            Self::Memory { data_megabytes, fitting_megabytes } => {
-                write!(f, "the data takes {data_megabytes} MB and would not fit the next level; ")?;
-                match fitting_megabytes {
-                    Some(megabytes) => write!(f, "set maxmemory to {megabytes}mb"),
-                    None => write!(
-                        f,
-                        "delete keys, locks, scripts or users, or give the nodes more memory"
-                    ),
-                }
             }
         }
     }

@@ -16,7 +16,6 @@ use crate::engine::keyspace::{Entry, Keyspace, SessionId, Watching};
 use crate::engine::state::blocked::Waiter;
 use crate::engine::types::string::Digits;
 use crate::engine::types::value::Value;
-use crate::level::Level;
 use crate::numbers::{Index, MemberId, Millis};
 
 use super::compression;
@@ -161,8 +160,6 @@ fn restore_section(engine: &mut Engine, content: &ArchivedContent) -> Result<(),
 }
 
 impl Reader {
-    pub(crate) fn set_level(&mut self, _: Level) {}
-
     /// Reads the next chunk. The reader cannot be used after an error.
     pub fn read(&mut self, bytes: &[u8]) -> Result<Progress, SnapshotError> {
         let content = access(bytes, self.next_sequence)?;

@@ -132,9 +132,15 @@ class Chart(unittest.TestCase):
                     self.assertEqual(resources["requests"], resources["limits"])
                     self.assertGreaterEqual(int(resources["limits"]["cpu"]), 3)
 
-    def test_the_check_is_left_out_on_request_and_for_an_image_that_lacks_it(self):
-        for values in [{"upgradeCheck": False}, {"image": {"repository": "m", "tag": "0.1.0"}}]:
-            self.assertEqual(every(render(**values), "Pod"), [])
+    def test_the_check_is_left_out_on_request(self):
+        self.assertEqual(every(render(upgradeCheck=False), "Pod"), [])
+
+    def test_only_images_before_0_8_are_refused_with_the_ways_to_upgrade(self):
+        for tag in ["0.1.0", "v0.7.0"]:
+            with self.assertRaisesRegex(CommandError, r"0\.8 \(commit 5a253945\).*rolling.*back up"):
+                render(image={"repository": "m", "tag": tag})
+        for tag in ["0.8.0", "0.10.0", "latest"]:
+            self.assertTrue(render(image={"repository": "m", "tag": tag}))
 
     def test_values_that_cannot_work_are_refused_with_their_name(self):
         for values, expected in [

@@ -12,22 +12,29 @@ pub struct Fleet {
     pub cluster: Cluster,
     /// The options of each node, for either binary.
     options: String,
-    /// The level of the binary that the nodes started with.
-    pub first_level: String,
 }
 
 impl Fleet {
     /// Starts nodes with the same peer list and binary.
     pub fn start(program: &str, count: u16) -> Self {
+        let fleet = Self::start_with(program, count, "");
+        fleet.cluster.iter().for_each(Node::wait_for_level);
+        fleet
+    }
+
+    /// Like [`Fleet::start`], without waiting for a level. Replacements do not get `extra`.
+    pub fn start_with(program: &str, count: u16, extra: &str) -> Self {
         // A release is unoptimised. If it lags too, it stops before it has answered all commands.
         let _permit = permit::whole_machine();
         let mut cluster = Cluster::listed(count, "--layout folded");
-        cluster.iter_mut().for_each(|node| node.program = program.to_owned());
-        let (options, mut cluster) = (cluster[0].options.clone(), cluster.spawned());
+        let options = cluster[0].options.clone();
+        for node in cluster.iter_mut() {
+            node.program = program.to_owned();
+            format!("{options} {extra}").trim_end().clone_into(&mut node.options);
+        }
+        let mut cluster = cluster.spawned();
         cluster.wait_until_complete();
-        let highest = cluster.nodes[0].info("raft_level_max");
-        cluster.iter().for_each(Node::wait_for_level);
-        Self { cluster, options, first_level: highest.unwrap_or_else(|| "1".to_owned()) }
+        Self { cluster, options }
     }
 
     /// Stops a node and starts `program` with the same arguments. Checks that writes through the
@@ -61,9 +68,12 @@ impl Fleet {
         node.spawn();
     }
 
-    /// Whether the upgraded nodes support a level that the release does not.
-    pub fn has_higher_level(&self) -> bool {
-        self.cluster[0].info("raft_level_max").unwrap() != self.first_level
+    /// Restarts all nodes with `program`, one at a time and without clients.
+    pub fn roll(&mut self, program: &str) {
+        for position in self.cluster.all() {
+            self.end_and_start(position, Signal::TERM, program);
+            self.cluster[position].wait_ready();
+        }
     }
 
     /// Restarts a node with the current binary.

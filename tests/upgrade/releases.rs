@@ -30,41 +30,35 @@ pub fn last() -> Option<String> {
     of_level(last_level())
 }
 
-/// The first release. If the git history is missing, reports that and returns `None`.
-pub fn first() -> Option<&'static str> {
-    let commit = commits().next().expect("a release");
-    is_known(commit, "what it promised is not tested").then_some(commit)
-}
-
 fn commits() -> impl Iterator<Item = &'static str> {
     let lines = RELEASES.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
     lines.filter_map(|line| line.split(' ').next())
 }
 
-/// `lost` describes what is skipped without the commit.
-fn is_known(commit: &str, lost: &str) -> bool {
+fn is_known(commit: &str) -> bool {
     let known = git(&["cat-file", "-e", &format!("{commit}^{{commit}}")]);
     if !known {
+        let lost = "no upgrade from it is tested";
         support::skip::report(&format!("the history lacks {commit}, so {lost}: {HOW_TO_GET}"));
     }
     known
 }
 
 /// The build folder shared by all releases.
-pub fn target() -> PathBuf {
+fn target() -> PathBuf {
     // Next to cargo's temporary folder for tests.
     Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("released")
 }
 
 /// The folder of one release.
-pub fn folder(commit: &str) -> PathBuf {
+fn folder(commit: &str) -> PathBuf {
     target().join(commit)
 }
 
 fn program_of(commit: &str) -> Option<String> {
     let program = folder(commit).join("mayfly");
     if !program.exists() {
-        if !is_known(commit, "no upgrade from it is tested") {
+        if !is_known(commit) {
             return None;
         }
         // All builds use one folder, and another test may be building this very release.
@@ -79,7 +73,7 @@ fn program_of(commit: &str) -> Option<String> {
 }
 
 /// Unpacks the source of a release into `place`, if it is not there.
-pub fn unpack(commit: &str, place: &Path) {
+fn unpack(commit: &str, place: &Path) {
     if place.exists() {
         return;
     }
@@ -119,12 +113,12 @@ fn git(arguments: &[&str]) -> bool {
     command.output().is_ok_and(|output| output.status.success())
 }
 
-pub fn run(command: &mut Command) {
+fn run(command: &mut Command) {
     let status = command.status().unwrap_or_else(|error| panic!("{command:?}: {error}"));
     assert!(status.success(), "{command:?}: {status}");
 }
 
 /// Prints to stderr, bypassing the test harness's output capture.
-pub fn say(text: &str) {
+fn say(text: &str) {
     std::io::stderr().write_all(format!("released: {text}\n").as_bytes()).unwrap();
 }

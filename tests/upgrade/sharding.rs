@@ -1,15 +1,14 @@
 //! Upgrades of shards, and of a cluster that then becomes one.
 
-use rustix::process::Signal;
-
 use crate::client::Value;
 use crate::cluster::{Cluster, Layout, Node};
 use crate::fleet::Fleet;
 use crate::process::{Process, binary, free_ports, run_tool};
-use crate::wait::{self, LONG};
 use crate::{data, releases};
 
-pub fn an_upgraded_cluster_becomes_the_first_shard(program: &str) {
+#[test]
+fn an_upgraded_cluster_becomes_the_first_shard() {
+    let Some(program) = &releases::last() else { return };
     let mut fleet = Fleet::start(program, 3);
     data::write(&mut fleet.cluster.client(0));
     let mut client = fleet.cluster.client(0);
@@ -20,13 +19,8 @@ pub fn an_upgraded_cluster_becomes_the_first_shard(program: &str) {
         run_tool(&binary(), &format!("shard {line} --yes --timeout 10 --address 127.0.0.1:{port}"))
     };
 
-    for position in fleet.cluster.all() {
-        let (success, text) = tool("enable first --wait 0.1");
-        assert!(!success && text.contains("sharding needs level 4"), "{text}");
-        fleet.end_and_start(position, Signal::TERM, &binary());
-        fleet.cluster.nodes[position].wait_ready();
-        fleet.cluster.wait_until_complete();
-    }
+    fleet.roll(&binary());
+    fleet.cluster.wait_until_complete();
     let (success, text) = tool("enable first");
     assert!(success, "{text}");
     assert_eq!(data::read_database_0(&mut fleet.cluster.client(1)), before);
@@ -35,34 +29,6 @@ pub fn an_upgraded_cluster_becomes_the_first_shard(program: &str) {
     let (success, text) = tool(&format!("add second=127.0.0.1:{}", second.nodes[0].port));
     assert!(success, "{text}");
     data::check_shards([fleet.cluster.client(2), second.client(0)], &before);
-}
-
-pub fn an_upgraded_shard_shares_its_cluster_id_through_a_released_one(program: &str) {
-    let mut fleet = Fleet::start(program, 3);
-    let (first, port) = (fleet.cluster.ports()[0], free_ports(1));
-    let tool = |line: &str| {
-        let (success, text) =
-            run_tool(program, &format!("shard {line} --yes --address 127.0.0.1:{first}"));
-        assert!(success, "{text}");
-    };
-    tool("enable a");
-    let options = format!("--layout folded --init-now --shard b --shard-seeds 127.0.0.1:{first}");
-    let old = Node::new(port, Process::start(program, &format!("node --port {port} {options}")));
-    old.wait_ready();
-    for position in fleet.cluster.all() {
-        fleet.end_and_start(position, Signal::TERM, &binary());
-        fleet.cluster.nodes[position].wait_ready();
-        fleet.cluster.wait_until_complete();
-    }
-    let id = |node: &Node| {
-        wait::until("an id", LONG, || node.info("shard_cluster_id").filter(|it| !it.is_empty()))
-    };
-    let created = id(&fleet.cluster.nodes[0]);
-    let options = format!("--shard c --shard-seeds 127.0.0.1:{port}");
-    let added = Cluster::start_many(1, Layout::Folded, &options);
-    tool("add b c");
-    assert_eq!(id(&added.nodes[0]), created);
-    assert_eq!(old.info("shard_count").unwrap(), "3");
 }
 
 #[test]

@@ -55,7 +55,6 @@ fn load(client: &mut Client, signals: &Signals) -> Result<Engine> {
         )));
     }
     let (mut reader, bar) = (Reader::default(), progress_bar(bytes.unsigned_abs()));
-    reader.set_level(level);
     for number in 0.. {
         check(signals)?;
         let chunk = read_chunk(client, index, number)?;

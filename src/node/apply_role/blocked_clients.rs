@@ -15,7 +15,6 @@ use crate::engine::base::reply::Reply;
 use crate::engine::keyspace::SessionId;
 use crate::engine::state::blocked::{Served, WaitEnd};
 use crate::engine::state::timing::Notable;
-use crate::level::Feature;
 use crate::net::ring::Connection;
 use crate::node::runtime::mailbox::{ClientHandle, ToNet, ToRaft, Undelivered};
 use crate::node::runtime::state::OUTCOME_UNKNOWN;
@@ -175,22 +174,12 @@ impl LocalBlockedClients {
 /// may know to be committed.
 pub(super) fn skip_unreachable(engine: &Engine, outbox: &Outbox, members: Vec<(MemberId, Index)>) {
     let blocked = engine.waiting();
-    let can_requeue = engine.level().has(Feature::Returns);
     let is_affected = |(id, known): &(MemberId, Index)| {
-        blocked.has_member(*id)
-            || can_requeue && blocked.handovers.of_member_behind(*id, known.0).next().is_some()
+        blocked.has_member(*id) || blocked.handovers.of_member_behind(*id, known.0).next().is_some()
     };
     let members: Vec<MemberId> = members.into_iter().filter(is_affected).map(|it| it.0).collect();
-    if members.is_empty() {
-        return;
-    }
-    if can_requeue {
+    if !members.is_empty() {
         outbox.raft.send(ToRaft::PassOver(members));
-    } else {
-        for id in &members {
-            log::info!("member {id} is unreachable; skipping its blocked clients");
-        }
-        outbox.nets[0].send(ToNet::PassOver(members));
     }
 }
 

@@ -18,7 +18,6 @@ use crate::engine::state::pubsub::Subscriber;
 use crate::engine::state::script_log::ScriptDenial;
 use crate::engine::state::timing::Notable;
 use crate::engine::{Engine, Quota, Ran};
-use crate::level::Feature;
 use crate::limits::{CLIENT_OUTPUT_SOFT_BYTES, CLIENT_SLICE_NANOS, SHORT_REPLY_BYTES};
 use crate::net::ring::Connection;
 use crate::node::memory::rule::FREE_BYTES;
@@ -134,10 +133,6 @@ impl<'a> Execution<'a> {
     fn begin_part(&mut self, shared: &Shared) -> usize {
         let unchecked_bytes = unchecked_reply_bytes();
         self.reply.set_bound_after(REPLY_BOUND, unchecked_bytes);
-        if !self.engine.level().has(Feature::PartialReplies) {
-            self.part_bytes = usize::MAX;
-            return usize::MAX;
-        }
         // The buffer is copied as it grows, and again for the clients.
         let spare_bytes = shared.ledger.pools().lend_below().saturating_sub(gauge::in_use()) / 4;
         self.part_bytes = (spare_bytes as usize).max(unchecked_bytes / 2);

@@ -6,7 +6,7 @@ use std::ops::Range;
 use super::state_machine::StateMachine;
 use crate::engine::command::batch::ArchivedBatch;
 use crate::engine::run::pending_writes::PendingWrites;
-use crate::level::{LEVELS, Level, STEPS_BACK, STEPS_FORWARD};
+use crate::level::{LEVELS, STEPS_BACK, STEPS_FORWARD};
 use crate::node::host::clock::lease_clock_ms;
 use crate::node::runtime::mailbox::Pending;
 use crate::numbers::Millis;
@@ -66,8 +66,8 @@ impl LeaseCheck {
     fn add(&mut self, machine: &StateMachine, entry: &Entry) {
         self.writes.add_tick(entry.at_ms);
         match &entry.body {
-            // Pending keys are recorded by hash, which the first raise of the level changes.
-            _ if machine.engine.level() == Level::FIRST => self.writes.add_unknown(entry.index),
+            // Pending keys are recorded by hash, which the first level changes.
+            _ if machine.is_bootstrapping() => self.writes.add_unknown(entry.index),
             EntryBody::Batch { payload, .. } if !payload.is_empty() => {
                 let commands = ArchivedBatch::commands_with(payload.as_slice(), payload.attached());
                 self.writes.add_batch(&machine.engine, entry.index, commands);

@@ -65,7 +65,7 @@ use self::pass_queue::Verdict;
 use self::responder::Responder;
 use self::snapshot_loader::SnapshotLoader;
 use self::state_machine::Stopwatch;
-pub use self::state_machine::{LevelChange, Outcome, StateMachine};
+pub use self::state_machine::{Outcome, StateMachine};
 use self::usage::UsageSender;
 use crate::config::SnapshotInterval;
 use crate::engine::SharedReplies;
@@ -421,10 +421,9 @@ impl ApplyRole {
                 background.on_snapshot_order(machine, outbox, number, order);
             }
             ToApply::Migration(Order::Begin(it)) => background.migration.begin(engine, *it, outbox),
-            ToApply::Migration(Order::Wake) | ToApply::LeaderStalled { .. } => {}
+            ToApply::Migration(Order::Wake) => {}
             ToApply::Compressed => {}
             ToApply::BeginSnapshot { transfer } => loader.begin(transfer, &self.shared.ledger),
-            ToApply::SnapshotLevel(level) => loader.set_level(level),
             ToApply::ReadSnapshot { transfer, payload } => self.read_snapshot(transfer, &payload),
             ToApply::InstallSnapshot { transfer, level } => self.install_snapshot(transfer, level),
             ToApply::DiscardState => self.discard_state(),
@@ -603,7 +602,7 @@ impl ApplyRole {
     fn after_entry(&mut self, outcome: Outcome) {
         match outcome {
             Outcome::Ordinary => {}
-            Outcome::LevelChanged(change) => self.outbox.publish_level(change),
+            Outcome::LevelChanged(level) => self.outbox.publish_level(level),
             Outcome::Announcement { channel, number } => self.on_announcement(channel, number),
             Outcome::MembersChanged => {
                 // Collect first, so that a client which has just timed out gets only that reply.
@@ -678,7 +677,9 @@ impl ApplyRole {
         background.migration.fail(keyspace, "the source's leader has restored a snapshot");
         background.interrupt(keyspace);
         let start = nanoseconds();
-        outbox.publish_level(machine.install(snapshot, level));
+        machine.install(snapshot, level);
+        outbox.publish_level(level);
+        outbox.nets.iter().for_each(|net| net.send(ToNet::ReportSubscriptions));
         responder.blocked.requeue_skipped(&machine.engine, outbox);
         let nanos = nanoseconds().saturating_sub(start);
         shared.observed.note_latency(SNAPSHOT_INSTALL, nanos, unix_seconds);

@@ -4,15 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release, SeqCst};
 
 use super::password_guard::PasswordGuard;
-use super::state_machine::{LevelChange, StateMachine};
+use super::state_machine::StateMachine;
 use crate::engine::Engine;
 use crate::engine::base::event::EventClasses;
-use crate::engine::base::pools::Pools;
 use crate::engine::base::reply::Reply;
 use crate::engine::state::acl::Acl;
 use crate::engine::state::pubsub::forwarding::Outgoing;
 use crate::engine::state::scripts::read_only::ReadOnlyScripts;
-use crate::level::{Feature, Level};
+use crate::level::Level;
 use crate::node::import;
 use crate::node::runtime::mailbox::{ClientHandle, Mailbox, ToNet, ToRaft};
 use crate::node::runtime::settings::SharedSettings;
@@ -102,10 +101,9 @@ impl Outbox {
     /// Publishes changes to the cluster-wide settings, the backup history and the shard's revision.
     #[cold]
     pub fn publish_settings(&self, engine: &mut Engine) {
-        let level = engine.level();
         if let Some(settings) = engine.take_settings_change() {
             self.shared.apply.has_cluster_settings.store(settings.is_founded(), Release);
-            self.settings.adopt(settings, level);
+            self.settings.adopt(settings);
             self.shared.importing.lock().settings.clone_from(settings);
             self.shared.bus.set_revision(engine.sharding.revision);
         }
@@ -154,9 +152,6 @@ impl Outbox {
         let bytes_max = ledger.pools().shard_backlog();
         engine.subscribers.forwarding.positions.published = index.0;
         bus.backlog.push_entry(index.0, bytes.into(), (count.max(1), dropped > 0), bytes_max);
-        if !engine.level().has(Feature::MessageBackpressure) {
-            bus.backlog.confirm(index.0);
-        }
         if dropped > 0 && raft.leads.load(Acquire) {
             let shards = engine.sharding.shard().map_or(0, |it| it.view().others().count());
             bus.dropped_messages.fetch_add(dropped * shards as u64, Relaxed);
@@ -170,22 +165,13 @@ impl Outbox {
     }
 
     #[cold]
-    pub fn publish_level(&self, LevelChange { old, new }: LevelChange) {
-        if new != old {
-            log::info!("cluster feature level is {new}; this node supports {}", Level::HIGHEST);
-        }
-        if new > Level::HIGHEST {
-            // No leader should admit such a node. It must not apply entries under unknown rules.
-            let text = new.refuse_member(Level::HIGHEST).unwrap_or_default();
+    pub fn publish_level(&self, level: Level) {
+        log::info!("cluster feature level is {level}; this node supports {}", Level::HIGHEST);
+        // No leader should admit such a node. It must not apply entries under unknown rules.
+        if let Some(text) = level.refuse_member(Level::HIGHEST) {
             self.shared.end(Ending::NotAdmitted(text));
         }
-        self.shared.apply.set_level(new);
-        if new > old && self.shared.raft.leads.load(Acquire) {
-            self.nets[0].send(ToNet::OfferSettings);
-        }
-        if new.has(Feature::ClusterClients) && !old.has(Feature::ClusterClients) {
-            self.nets.iter().for_each(|net| net.send(ToNet::ReportSubscriptions));
-        }
+        self.shared.apply.set_level(level);
     }
 
     /// On the leader: proposes to stop counting the subscribers of these unreachable members.
@@ -199,8 +185,7 @@ impl Outbox {
     /// On the leader: proposes to disregard an unreachable member's pressure and reservations.
     pub fn withdraw_pressure(&self, engine: &Engine, member: MemberId) {
         let report = engine.keyspace.ceiling().reports().get(&member);
-        if engine.level().has(Feature::Backstop) && report.is_some_and(|it| it.is_short)
-            || engine.keyspace.reservations().has_member(member)
+        if report.is_some_and(|it| it.is_short) || engine.keyspace.reservations().has_member(member)
         {
             self.nets[0].send(ToNet::WithdrawPressure(member));
         }
@@ -234,13 +219,9 @@ impl Outbox {
         status.shares_usage.store(keyspace.shares_usage(), Relaxed);
         self.shared.bus.functions.store(machine.engine.scripts.libraries.digest(), Relaxed);
         status.footprint.store(keyspace.footprint(), Relaxed);
-        status.overcount.store(keyspace.overcount(), Relaxed);
-        if !machine.engine.level().has(Feature::CountedState) || machine.engine.import().is_active()
-        {
+        if machine.engine.import().is_active() {
             let limit = keyspace.ceiling().bytes().unwrap_or(self.shared.ledger.limits().planned);
             status.ceiling_bytes.store(limit, Relaxed);
-            status.metadata_bytes.store(machine.engine.metadata_bytes(), Relaxed);
-            status.exceeds_quotas.store(machine.engine.exceeds_quotas(Pools::of(limit)), Relaxed);
         }
         status.room.publish(keyspace);
         status.can_make_room.store(keyspace.can_make_room(), Relaxed);

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use crate::engine::base::pools::{Pool, Pools};
-use crate::level::Level;
 use crate::node::memory::{Charge, Ledger, gauge};
 use crate::node::runtime::mailbox::SnapshotProgress;
 use crate::node::runtime::status::SnapshotLoad;
@@ -50,12 +49,6 @@ impl SnapshotLoader {
         let reading =
             Reading { reader, pools, charge, started, chunks: 0, bytes: 0, overflow: None };
         *self = Self::Reading(transfer, Box::new(reading));
-    }
-
-    pub fn set_level(&mut self, level: Level) {
-        if let Self::Reading(_, reading) = self {
-            reading.reader.set_level(level);
-        }
     }
 
     /// Reads the next chunk. Returns `None` for a late chunk of a transfer that has already failed.

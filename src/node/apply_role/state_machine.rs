@@ -7,7 +7,7 @@ use crate::attachment::Attachment;
 use crate::engine::Engine;
 use crate::engine::base::steps::Direction;
 use crate::engine::command::batch::{ArchivedBatch, Commands};
-use crate::level::{DELETIONS, Feature, LEVELS, Level, STEPS_BACK, STEPS_FORWARD};
+use crate::level::{DELETIONS, LEVELS, Level, STEPS_BACK, STEPS_FORWARD};
 use crate::limits::EXPIRE_PER_ENTRY_MAX;
 use crate::numbers::{Index, Seq, Stream};
 use crate::raft::types::{Entry, EntryBody, Payload};
@@ -18,6 +18,7 @@ use crate::snapshot::Loaded;
 pub struct StateMachine {
     pub engine: Engine,
     applied_index: Index,
+    is_bootstrapping: bool,
 }
 
 /// What an entry did, as far as the caller may have to react.
@@ -25,7 +26,7 @@ pub struct StateMachine {
 pub enum Outcome {
     /// The entry was a batch of commands, or only advanced the clock.
     Ordinary,
-    LevelChanged(LevelChange),
+    LevelChanged(Level),
     /// An announcement ([`crate::raft::Raft::announce`]) that does not change the engine.
     Announcement {
         channel: Stream,
@@ -33,13 +34,6 @@ pub enum Outcome {
     },
     /// The membership has changed. Blocked clients of removed members are gone without a reply.
     MembersChanged,
-}
-
-/// The engine's feature level before and after an entry or snapshot. The two may be equal.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LevelChange {
-    pub old: Level,
-    pub new: Level,
 }
 
 impl Default for StateMachine {
@@ -51,12 +45,17 @@ impl Default for StateMachine {
 
 impl StateMachine {
     pub fn new(engine: Engine) -> Self {
-        Self { engine, applied_index: Index::ZERO }
+        Self { engine, applied_index: Index::ZERO, is_bootstrapping: true }
     }
 
     #[inline]
     pub fn applied_index(&self) -> Index {
         self.applied_index
+    }
+
+    /// Whether no level has been announced yet, so that the hash seed is still going to change.
+    pub(super) fn is_bootstrapping(&self) -> bool {
+        self.is_bootstrapping
     }
 
     /// Applies the next entry. If it is a batch, `run` must run all of its commands in order, at
@@ -95,7 +94,7 @@ impl StateMachine {
                 Outcome::Ordinary
             }
             EntryBody::Batch { origin, stream, seq, .. } if origin.is_none() => match *stream {
-                LEVELS => Outcome::LevelChanged(self.raise(Level::announced(*seq), entry.seed)),
+                LEVELS => self.raise(Level::announced(*seq), entry.seed),
                 DELETIONS => {
                     self.engine.delete_garbage(true);
                     Outcome::Ordinary
@@ -119,12 +118,12 @@ impl StateMachine {
     }
 
     /// Replaces the state with a snapshot. `level` is the cluster's level at the snapshot's index.
-    /// The change is reported from [`Level::FIRST`], the level of every freshly loaded engine.
-    pub fn install(&mut self, snapshot: Loaded, level: Level) -> LevelChange {
+    pub fn install(&mut self, snapshot: Loaded, level: Level) {
         assert!(snapshot.applied_index > self.applied_index, "a snapshot never goes back");
         self.replace_state(snapshot.engine);
         self.applied_index = snapshot.applied_index;
-        self.set_level(level)
+        self.is_bootstrapping = false;
+        self.engine.set_level(level);
     }
 
     #[inline]
@@ -153,21 +152,14 @@ impl StateMachine {
         self.engine.replace_state(loaded);
     }
 
-    fn raise(&mut self, new: Level, secret: u64) -> LevelChange {
-        let change = self.set_level(new);
-        if change.old == Level::FIRST && new.has(Feature::SecretHashSeed) {
+    /// The first announcement completes the bootstrap. `secret` is the seed of its entry.
+    fn raise(&mut self, level: Level, secret: u64) -> Outcome {
+        self.engine.set_level(level);
+        if std::mem::take(&mut self.is_bootstrapping) {
             self.engine.keyspace.reseed(secret);
-        }
-        if new.has(Feature::Backups) && !change.old.has(Feature::Backups) {
             self.engine.history.created_ms = self.engine.keyspace.clock_ms();
         }
-        change
-    }
-
-    fn set_level(&mut self, new: Level) -> LevelChange {
-        let old = self.engine.level();
-        self.engine.set_level(new);
-        LevelChange { old, new }
+        Outcome::LevelChanged(level)
     }
 }
 
@@ -220,35 +212,41 @@ mod tests {
     #[test]
     fn only_an_announcement_on_the_level_channel_changes_the_level() {
         let mut machine = StateMachine::default();
-        let (old, new, number) = (Level::FIRST, Level::HIGHEST, Level::HIGHEST.to_announce());
+        let (new, number) = (Level::HIGHEST, Level::HIGHEST.to_announce());
         let outcome = apply(&mut machine, 1, announcement(CHECKS, number));
         assert_eq!(outcome, Outcome::Announcement { channel: CHECKS, number });
         let outcome = apply(&mut machine, 1, announcement(LEVELS, number));
-        assert_eq!(outcome, Outcome::LevelChanged(LevelChange { old, new }));
+        assert_eq!(outcome, Outcome::LevelChanged(new));
         assert_eq!(machine.engine.level(), new);
     }
 
     #[test]
-    fn only_a_raise_from_the_first_level_replaces_the_hash_seed() {
-        for (levels, seed) in [(&[5][..], 42), (&[4], 41), (&[4, 5], 41)] {
-            let mut machine = StateMachine::default();
-            apply(&mut machine, 1, set_expiring_key());
-            for level in levels {
-                apply(&mut machine, 1, announcement(LEVELS, Seq(*level)));
-            }
-            assert_eq!(machine.engine.keyspace.hash_seed(), seed, "{levels:?}");
+    fn only_the_first_level_sets_the_secret_hash_seed_and_the_creation_time() {
+        let raise = |machine: &mut StateMachine, at_ms, level: Level| {
+            apply(machine, at_ms, announcement(LEVELS, level.to_announce()));
+            (machine.engine.keyspace.hash_seed(), machine.engine.history.created_ms)
+        };
+        let (mut machine, mut joiner) = (StateMachine::default(), StateMachine::default());
+        apply(&mut machine, 0, EntryBody::Noop);
+        assert_eq!(raise(&mut machine, 100, Level::LOWEST), (42, 100));
+        joiner.install(snapshot(&mut machine), Level::LOWEST);
+        assert_eq!(raise(&mut machine, 200, Level::HIGHEST), (42, 100));
+        assert_eq!(raise(&mut joiner, 200, Level::HIGHEST), (42, 100));
+    }
+
+    fn snapshot(machine: &mut StateMachine) -> Loaded {
+        let mut reader = Reader::default();
+        for chunk in write(&mut machine.engine, machine.applied_index) {
+            reader.read(chunk.as_slice()).unwrap();
         }
+        reader.finish().unwrap()
     }
 
     #[test]
     fn a_snapshot_replaces_state_position_and_level() {
         let (mut source, mut target) = (StateMachine::default(), StateMachine::default());
         apply(&mut source, 100, set_expiring_key());
-        let mut reader = Reader::default();
-        for chunk in write(&mut source.engine, Index(1)) {
-            reader.read(chunk.as_slice()).unwrap();
-        }
-        target.install(reader.finish().unwrap(), Level::HIGHEST);
+        target.install(snapshot(&mut source), Level::HIGHEST);
         assert_eq!((target.applied_index(), target.engine.level()), (Index(1), Level::HIGHEST));
         assert_eq!(target.engine.digest(), source.engine.digest());
     }

@@ -16,19 +16,8 @@ const NODE_FIELDS: usize = 4;
 
 /// Writes the reply to RAFT.CLUSTER STATE: this node, then its cluster (empty without one), then
 /// the nodes that it sees, or its cluster's initial members. A listed node with `--load` adds
-/// whether it has the file. Earlier releases reject that reply, and so bootstrap no empty cluster.
-pub fn write_state(
-    reply: &mut Reply,
-    own: &FreshNode,
-    cluster: Option<ClusterId>,
-    nodes: &[FreshNode],
-    file: LoadFile,
-) {
-    write_state_with(reply, own, cluster, nodes, file, None);
-}
-
-/// Like [`write_state`], followed by the inventory of `--load`.
-pub(crate) fn write_state_with(
+/// whether it has the file, and its inventory.
+pub(crate) fn write_state(
     reply: &mut Reply,
     own: &FreshNode,
     cluster: Option<ClusterId>,
@@ -37,8 +26,6 @@ pub(crate) fn write_state_with(
     inventory: Option<&Inventory>,
 ) {
     let cluster = cluster.map_or(String::new(), |cluster| format!("{cluster:032x}"));
-    // Nodes that predate folders read a time stamp as a missing file. They still agree on who
-    // loads, because a file takes precedence over any folder.
     let has_file = match file {
         LoadFile::NotConfigured => None,
         LoadFile::Missing | LoadFile::Folder => Some(0),
@@ -168,7 +155,7 @@ mod tests {
 
     fn written(cluster: Option<ClusterId>, nodes: &[FreshNode]) -> Vec<u8> {
         let mut reply = Reply::new(Protocol::Resp2);
-        write_state(&mut reply, &node("a", 7), cluster, nodes, LoadFile::NotConfigured);
+        write_state(&mut reply, &node("a", 7), cluster, nodes, LoadFile::NotConfigured, None);
         reply.buffer
     }
 

@@ -253,7 +253,7 @@ mod tests {
                 member: 4,
                 to: 1,
             },
-            Level::FIRST,
+            Level::LOWEST,
         ));
         assert_eq!(reported(&hello), Some(peer("10.0.0.2:5001", "127.0.0.1")));
         assert_eq!(reported(b"GET / HTTP/1.1\r\nHost: somebody.example\r\n\r\n"), None);

@@ -272,11 +272,7 @@ impl Attempt {
             Err(error @ Unreachable::Silent) => return Answer::Unreachable(error.to_string()),
             Ok(None) | Err(_) => {}
         }
-        let answer = match self.ask_with(address, &["LEVEL", &Level::HIGHEST.to_string()]) {
-            // The first release does not know about levels.
-            Answer::Refused(NodeRefusal::UnknownArguments) => self.ask_with(address, &[]),
-            answer => answer,
-        };
+        let answer = self.apply_at(address);
         let is_leader =
             matches!(answer, Answer::Admitted(_) | Answer::Refused(NodeRefusal::NameInUse { .. }));
         self.shared.sentinels.note_join_answer(address, is_leader);
@@ -293,12 +289,12 @@ impl Attempt {
         answer
     }
 
-    fn ask_with(&self, address: &str, level: &[&str]) -> Answer {
+    fn apply_at(&self, address: &str) -> Answer {
         let Shared { slot, client_address, peer_address, .. } = &*self.shared;
-        let boot = format!("{:032x}", self.shared.boot);
+        let (boot, level) = (format!("{:032x}", self.shared.boot), Level::HIGHEST.to_string());
         let mut command = vec!["RAFT.NODE", "ADD", "0", client_address];
         command.extend(["SLOT", slot, "BOOT", &boot, "PEER", peer_address]);
-        command.extend(level);
+        command.extend(["LEVEL", &level]);
         if self.shared.observer {
             command.push("OBSERVER");
         }

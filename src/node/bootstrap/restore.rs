@@ -29,7 +29,6 @@ const EXPORT_STAMP: u64 = 2;
 /// find that they have the best files, and a folder that is being filled would be loaded too early.
 #[derive(Clone, Default)]
 pub(super) struct Offer {
-    /// All that versions before 0.6 send and understand.
     pub file: LoadFile,
     pub inventory: Option<Arc<Inventory>>,
 }

@@ -11,7 +11,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::conflicts::Candidate;
+use super::conflicts::{Candidate, old_cluster};
 use super::denial;
 use super::discovery::{offer, understand};
 use super::first_time;
@@ -21,8 +21,10 @@ use super::locate::{is_unlocated, locate};
 use super::restore::{self, Offer};
 use crate::client::Reply;
 use crate::cold_sort::ColdSort;
+use crate::level::Level;
 use crate::limits::{INBOUND_PEERS_MAX, REDIAL_MS_MAX};
 use crate::net::resolve::learned;
+use crate::node::overview::Info;
 use crate::node::runtime::bus::mark_as_shard;
 use crate::node::runtime::contact::{self, Credentials, Unreachable};
 use crate::node::runtime::mailbox::{Admission, JoinError, Listed, LoadFile, Mailbox, ToRaft};
@@ -151,6 +153,30 @@ struct ListedAnswers {
     files: Vec<(FreshNode, Offer)>,
     /// Why the first node that rejected this node's credentials did so.
     denial: Option<String>,
+    /// The addresses of the fresh nodes that run another version.
+    other_versions: Vec<String>,
+}
+
+impl ListedAnswers {
+    /// The nodes with which this one would bootstrap. A node of another version waits too if it is
+    /// missing here.
+    fn seen(&self, own: &FreshNode) -> Vec<FreshNode> {
+        let same = self.answers.iter().filter(|it| !self.other_versions.contains(&it.0));
+        seen(own, &same.cloned().collect::<Vec<_>>())
+    }
+
+    /// The reason to wait, if some fresh nodes run another version.
+    fn mixed_versions(&self) -> Option<String> {
+        (!self.other_versions.is_empty()).then(|| {
+            format!(
+                "the listed nodes bootstrap a cluster only if all run the same version; this node \
+                 runs {}, and another version runs at {}. Restart those nodes with this version, \
+                 or this node with theirs",
+                crate::VERSION,
+                self.other_versions.join(", ")
+            )
+        })
+    }
 }
 
 impl Search {
@@ -243,17 +269,17 @@ impl Poller {
             (Goal::Listed { file, .. }, None) => {
                 (Vec::new(), Offer { file: *file, inventory: None })
             }
-            (Goal::Listed { .. }, Some(offer)) => (seen(&own, &listed.answers), offer.clone()),
+            (Goal::Listed { .. }, Some(offer)) => (listed.seen(&own), offer.clone()),
             (Goal::Alone(_), _) => Default::default(),
         };
-        let answers = [listed.answers, peers].concat();
+        let answers = [&listed.answers[..], &peers].concat();
         let is_member = |(_, it): &&(String, Answer)| matches!(it, Answer::Member { .. });
         let mut members: Vec<_> = answers.iter().filter(is_member).map(|it| it.0.clone()).collect();
         members.cold_sort_by(Ord::cmp);
         members.dedup();
         let sees_cluster = !members.is_empty() || matches!(listened, Listened::CalledInVain(_));
         let is_idle = self.search.goal == Goal::Alone(Alone::Waits) && !self.is_init_requested;
-        let mut decision = self.decide(&own, &answers, &listened, &listed.files);
+        let mut decision = self.decide(&own, &answers, &listened, &listed);
         self.check_alone(&mut decision);
         let init_refusal = self.check_init(&mut decision, &answers);
         let waiting = match decision {
@@ -297,6 +323,10 @@ impl Poller {
         founders: Vec<FreshNode>,
         answers: &[(String, Answer)],
     ) -> ToRaft {
+        let seeds = Vec::from_iter(self.search.shared.bus.seeds());
+        if let Some(old) = old_cluster::find_at_seeds(&seeds, &self.search.credentials) {
+            return ToRaft::Joined(Err(JoinError::Conflict(old.to_string())));
+        }
         let running = answers.iter().filter(|it| it.1 != Answer::Silent).map(|it| it.0.as_str());
         let clock_correction_ms =
             first_time::correction_ms(running, &self.search.credentials, TIMEOUT);
@@ -351,7 +381,7 @@ impl Poller {
         own: &FreshNode,
         answers: &[(String, Answer)],
         listened: &Listened,
-        files: &[(FreshNode, Offer)],
+        listed: &ListedAnswers,
     ) -> Decision {
         match (&self.search.goal, listened) {
             (Goal::Alone(alone), _) if !self.is_init_requested => {
@@ -363,10 +393,14 @@ impl Poller {
             (Goal::Listed { policy, .. }, Listened::TooBriefly | Listened::LongEnough)
                 if !self.is_init_requested =>
             {
-                if files.is_empty() && self.offer.is_some() {
+                let has_member = answers.iter().any(|it| matches!(it.1, Answer::Member { .. }));
+                if let Some(why) = listed.mixed_versions().filter(|_| !has_member) {
+                    return Decision::Wait(why);
+                }
+                if listed.files.is_empty() && self.offer.is_some() {
                     return self.check_clocks(decide(own, answers, *policy), answers);
                 }
-                let loader = restore::loader(files);
+                let loader = restore::loader(&listed.files);
                 let node = loader.as_ref().map(|it| it.0).map_err(String::as_str);
                 let decision =
                     self.check_clocks(decide_restore(own, answers, *policy, node), answers);
@@ -429,7 +463,13 @@ impl Poller {
             if has_member && is_unlocated(address) && self.started.elapsed() < SKIP_UNLOCATED {
                 continue;
             }
-            let (answer, file) = self.ask(address).unwrap_or_else(|failure| {
+            let answer = self.ask(address).and_then(|it| {
+                if matches!(it.0, Answer::Fresh { .. }) && !self.has_same_version(address)? {
+                    listed.other_versions.push(address.clone());
+                }
+                Ok(it)
+            });
+            let (answer, file) = answer.unwrap_or_else(|failure| {
                 log::debug!("no answer from {address}: {}", failure.reason);
                 listed.may_be_partitioned |= !failure.is_absence;
                 if let Some(why) = denial::explain(&failure.reason, &self.search.credentials) {
@@ -515,6 +555,17 @@ impl Poller {
              another cluster anyway",
             reasons.join("; ")
         ))
+    }
+
+    fn has_same_version(&self, address: &str) -> Result<bool, Unreachable> {
+        let ask = |command| contact::ask(address, &self.search.credentials, TIMEOUT, command);
+        if let Reply::Bulk(text) = ask(&["INFO", "raft"])? {
+            let highest = Info::parse(&String::from_utf8_lossy(&text)).number("raft_level_max");
+            return Ok(highest == Some(Level::HIGHEST.number().into()));
+        }
+        // This user may not run INFO. Versions before 0.9 do not know the subcommand.
+        let reply = ask(&["RAFT.CLUSTER", "USERS"])?;
+        Ok(!matches!(reply, Reply::Error(text) if text.contains("RAFT.CLUSTER supports")))
     }
 
     fn ask(&self, address: &str) -> Result<(Answer, Offer), NoAnswer> {

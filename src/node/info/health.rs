@@ -90,7 +90,7 @@ fn occasional(NodeView { shared, settings, .. }: &NodeView<'_>) -> Fields {
         // Its settings may be those of an earlier part of the log.
         return all;
     }
-    for (number, (name, own, cluster)) in (1..).zip(settings.conflicts(shared.level())) {
+    for (number, (name, own, cluster)) in (1..).zip(settings.conflicts()) {
         let record = fields![("name", name), ("configured", own), ("cluster", cluster),];
         all.push((format!("health_setting_conflict{number}"), record.into()));
     }

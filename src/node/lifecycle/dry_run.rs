@@ -9,7 +9,7 @@ use crate::client::Reply;
 use crate::config::{NodeConfig, Start, is_loopback};
 use crate::error_code::ErrorCode;
 use crate::level::Feature;
-use crate::node::bootstrap::conflicts::{Candidate, Conflict};
+use crate::node::bootstrap::conflicts::{Candidate, Conflict, old_cluster};
 use crate::node::bootstrap::denial;
 use crate::node::bootstrap::discovery::identity;
 use crate::node::overview::{Info, address_of};
@@ -82,8 +82,13 @@ pub fn run(mut config: NodeConfig) -> Result<String, DryRunError> {
     let room = preflight::rehearse(&mut config)?.room_for_data();
     let credentials = Credentials::of(&config.settings.tunables());
     let candidate = Candidate::new(&config.settings, &config.users);
-    for seed in config.shard.iter().flat_map(|shard| &shard.seeds) {
-        if let Ok(true) = candidate.would_lose_password(&seed.to_string(), &credentials, TIMEOUT) {
+    let seeds = config.shard.iter().flat_map(|shard| &shard.seeds);
+    let seeds: Vec<_> = seeds.map(ToString::to_string).collect();
+    if let Some(old) = old_cluster::find_at_seeds(&seeds, &credentials) {
+        return Err(DryRunError::Conflict(Conflict::Level(old)));
+    }
+    for seed in &seeds {
+        if let Ok(true) = candidate.would_lose_password(seed, &credentials, TIMEOUT) {
             return Err(DryRunError::Conflict(Conflict::Password));
         }
     }

@@ -16,7 +16,6 @@ use smallvec::SmallVec;
 use thiserror::Error;
 
 use crate::cold_sort::ColdSort;
-use crate::level::Feature;
 use crate::limits::READY_WAITERS_MAX;
 use crate::net::peer::PeerReport;
 use crate::node::runtime::payloads::membership::Ready;
@@ -179,11 +178,8 @@ fn are_linked(own: MemberId, links: &[PeerReport], a: MemberId, b: MemberId) -> 
         return is_linked(if a == own { b } else { a }, links);
     }
     let report = |id| links.iter().find(|link| link.id == id).filter(|_| is_linked(id, links));
-    let sends_pings = |link: &PeerReport| link.level.is_some_and(|it| it.has(Feature::Detours));
     match (report(a), report(b)) {
         (None, None) => false,
-        // Nothing is known about the links of a first-release node, and nobody relays for it.
-        (Some(link), _) | (_, Some(link)) if !sends_pings(link) => true,
         (of_a, of_b) => {
             of_a.is_none_or(|it| it.reaches.contains(&b))
                 && of_b.is_none_or(|it| it.reaches.contains(&a))
@@ -374,7 +370,7 @@ mod tests {
             level: None,
             via: None,
             is_silent: false,
-            reaches: Arc::default(),
+            reaches: (1..=9).map(MemberId).collect(),
         }
     }
 
@@ -465,17 +461,14 @@ mod tests {
     }
 
     #[test]
-    fn only_the_relay_is_needed_and_first_release_nodes_count_as_linked() {
+    fn only_the_relay_is_needed() {
         let needed = |(status, links): &(Status, Vec<PeerReport>)| -> Vec<u64> {
             let without =
                 |id| missing_link(status.id, &status.configuration, links, |it| it.0 == id);
             (1..=3).filter(|id| without(*id).is_some()).collect()
         };
         assert_eq!(needed(&with_broken(3, &[(1, 3)])), [2]);
-        let mut cluster = with_broken(3, &[(2, 3)]);
-        assert_eq!(needed(&cluster), [1]);
-        cluster.1[1].level = Some(Level::FIRST);
-        assert_eq!(needed(&cluster), [0; 0]);
+        assert_eq!(needed(&with_broken(3, &[(2, 3)])), [1]);
     }
 
     struct Bench {

@@ -30,7 +30,6 @@ use crate::signals::Signals;
 
 use crate::node::runtime::contact::{Credentials, try_ask, try_contact};
 use crate::node::runtime::mailbox::{Mailbox, ToNet, ToRaft};
-use crate::node::runtime::refusal::NodeRefusal;
 use crate::node::runtime::settings::Live;
 use crate::node::runtime::shared::Shared;
 use crate::node::runtime::state::{NodeEvent, NodeState};
@@ -256,7 +255,6 @@ impl Shutdown {
         if standing.own_permission.is_some() {
             return standing.own_permission;
         }
-        // A leader of an earlier release does not check this.
         if standing.missing_link.is_some() {
             return Some(Permission::Wait);
         }
@@ -264,10 +262,6 @@ impl Shutdown {
         let command = ["RAFT.NODE", "ENDS", &id, &boot, "ASK"];
         match self.call(standing.leader.as_ref()?, &command)? {
             Reply::Simple(word) => Permission::ALL.into_iter().find(|it| it.word() == word),
-            // A leader of the first release does not know this subcommand.
-            Reply::Error(text) if NodeRefusal::parse(&text) == NodeRefusal::UnknownSubcommand => {
-                Some(if standing.is_dispensable { Permission::Go } else { Permission::Wait })
-            }
             _ => None,
         }
     }

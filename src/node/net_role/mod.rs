@@ -341,7 +341,6 @@ impl NetRole {
                 self.blocked.add_undelivered(elements);
                 self.blocked.return_undelivered(pass, env);
             }
-            ToNet::PassOver(members) => proposals::skip_blocked_clients(&members, pass, env),
             ToNet::Compress(units) => proposals::compress(&units, pass, env),
             ToNet::Import(units) => proposals::import(&units, pass, env),
             ToNet::OfferSettings => proposals::seed_settings(pass, env),

@@ -34,29 +34,13 @@ impl Overview {
         is_own.then(|| Self { asked, asked_at: address.to_owned(), ..overview })
     }
 
-    pub(super) fn join_progress(&self, member: &Member) -> Option<JoinProgress> {
-        self.reported_progress(member).or_else(|| self.snapshot_progress(member))
-    }
-
     /// The leader's estimate, which includes the log after the snapshot.
-    fn reported_progress(&self, member: &Member) -> Option<JoinProgress> {
+    pub(super) fn join_progress(&self, member: &Member) -> Option<JoinProgress> {
         let mut lines = self.leader()?.info()?.numbered("health_transfer");
         let line = lines.find(|line| part(line, "id").parse() == Ok(member.id))?;
         let [percent, seconds_left] =
             ["percent", "seconds_left"].map(|it| part(line, it).parse().ok());
         Some(JoinProgress { percent: percent?, seconds_left })
-    }
-
-    /// For a leader before 0.7, which reports no estimate.
-    fn snapshot_progress(&self, member: &Member) -> Option<JoinProgress> {
-        let line = member.text("health_snapshot_loaded")?;
-        let [loaded, ms] = ["bytes", "ms"].map(|name| part(line, name).parse::<u64>().ok());
-        let (loaded, ms, total) = (loaded?, ms?, self.leader()?.number("mem_logical")?);
-        // The leader's data may have shrunk since the snapshot began.
-        let percent = loaded.saturating_mul(100).checked_div(total)?.min(99);
-        let ms_left = || total.saturating_sub(loaded).saturating_mul(ms) / loaded;
-        let seconds_left = (percent > 0).then(|| ms_left().div_ceil(1000).max(1));
-        Some(JoinProgress { percent, seconds_left })
     }
 }
 

@@ -30,7 +30,7 @@ pub(crate) use self::info::FIELD_BYTES;
 pub use self::info::{Info, part};
 pub use self::json::Json;
 pub(crate) use self::prefixes::{PREFIX_SECTIONS, PrefixPoll, PrefixSources, Prefixes};
-pub(crate) use self::shards::{Listed, Migration, Shards};
+pub(crate) use self::shards::{Listed, Migration, Shards, other_nodes as other_shards_nodes};
 pub use self::survey::{Answer, Dial, SECTIONS, Survey};
 pub(crate) use self::survey::{Ask, NodeSurvey};
 
@@ -356,7 +356,7 @@ pub(crate) fn member_addresses(info: &Info) -> impl Iterator<Item = String> {
 
 /// The client addresses of the members to which that node has a link, and of other shards' nodes.
 pub(crate) fn connected_nodes(info: &Info) -> impl Iterator<Item = String> {
-    connected_members(info).chain(shards::other_nodes(info))
+    connected_members(info).chain(other_shards_nodes(info))
 }
 
 /// Like [`connected_nodes`], without the other shards.

@@ -178,7 +178,7 @@ impl<'a> Migration<'a> {
 }
 
 /// The client addresses of the other shards' nodes, as many as may be queried.
-pub(super) fn other_nodes(view: &Info) -> Vec<String> {
+pub(crate) fn other_nodes(view: &Info) -> Vec<String> {
     let lines: Vec<&str> = other_lines(view).collect();
     let each = (NODES_MAX / lines.len().max(1)).max(1);
     lines.into_iter().flat_map(|line| nodes(line).take(each).map(str::to_owned)).collect()

@@ -28,6 +28,7 @@ pub const SECTIONS: &[&str] = &[
     "persistence",
     "stats",
     "replication",
+    "cluster",
     "keyspace",
     "databases",
     "raft",

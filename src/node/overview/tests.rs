@@ -103,17 +103,33 @@ fn each_fault_has_its_warning() {
 #[test]
 fn only_an_older_binary_or_a_held_level_calls_for_finishing_the_upgrade() {
     use crate::level::{Level, Obstacle};
-    let (id, level) = (crate::numbers::MemberId(3), Level::FIRST);
+    let (id, level) = (crate::numbers::MemberId(3), Level::LOWEST);
     for (why, advice) in [
         (Obstacle::Silent(id), "Start that member"),
         (Obstacle::Former { slot: "memory-1".to_owned(), level }, "Wait for that node"),
-        (Obstacle::Memory { data_megabytes: 9, fitting_megabytes: None }, "The upgrade finishes"),
         (Obstacle::Older(id, level), "Finish the upgrade"),
         (Obstacle::Setting, "Finish the upgrade"),
     ] {
         let changes = format!("raft_level:1\nraft_level_max:2\nraft_level_held_by:{why}");
         let warnings = overview(&changes, Ok(info(3, ""))).warnings();
         assert!(warnings[0].advice.starts_with(advice), "{why}: {}", warnings[0].advice);
+    }
+}
+
+#[test]
+fn members_in_different_cluster_modes_are_named() {
+    let warnings = |third: &str| {
+        let first = "raft_level_max:9\ncluster_enabled:0";
+        overview(first, Ok(info(3, &format!("{third}\ncluster_enabled:1")))).warnings()
+    };
+    let [warning] = &warnings("raft_level_max:9")[..] else { panic!("not one warning") };
+    assert_eq!(warning.text, "cluster-enabled is yes on [::1]:3, but no on [::1]:1.");
+    for harmless in [
+        "raft_level_max:8",
+        "raft_level_max:9\nraft_state:joining",
+        "raft_level_max:9\ncluster_enabled:0",
+    ] {
+        assert!(!warnings(harmless).iter().any(|it| it.text.contains("cluster-enabled")));
     }
 }
 
@@ -226,19 +242,6 @@ fn no_recovery_is_offered_while_a_majority_is_running() {
     let overview = after_lost_majority(Ok(survivor(1, "9:20", "")), Ok(survivor(3, "9:20", "")));
     let warning = &overview.warnings()[0];
     assert_eq!((warning.condition.name, &warning.command), ("quorum_lost", &None));
-}
-
-#[test]
-fn a_join_is_measured_against_the_data_of_the_leader() {
-    for (bytes, expected) in [
-        (0, ": 0% of the data loaded."),
-        (250, ": 25% of the data loaded, about 30s left."),
-        (2000, ": 99% of the data loaded, about 1s left."),
-    ] {
-        let third = format!("raft_state:joining\nhealth_snapshot_loaded:bytes={bytes},ms=10000");
-        let warning = &overview("mem_logical:1000", Ok(info(3, &third))).warnings()[0];
-        assert!(warning.text.ends_with(expected), "{}", warning.text);
-    }
 }
 
 #[test]

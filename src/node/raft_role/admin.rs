@@ -146,9 +146,8 @@ impl RaftRole {
         };
         let file = self.bootstrap.last_round().map(|round| round.file).unwrap_or_default();
         let inventory = self.bootstrap.last_round().and_then(|round| round.inventory.as_deref());
-        self.answers.answer(admin, |it| {
-            discovery::write_state_with(it, &own, cluster, &nodes, file, inventory)
-        });
+        self.answers
+            .answer(admin, |it| discovery::write_state(it, &own, cluster, &nodes, file, inventory));
     }
 
     fn fail_over(

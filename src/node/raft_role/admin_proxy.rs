@@ -21,7 +21,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// A command goes to the known leader, and follows one redirect.
 const LEADERS_ASKED: usize = 2;
 
-/// What a released node replies to FAILOVER if it no longer leads.
+/// What a node replies to FAILOVER if it no longer leads.
 const FAILOVER_AT_REPLICA: &str = "ERR FAILOVER is not valid when server is a replica.";
 
 /// A command for the leader.

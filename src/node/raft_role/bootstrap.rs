@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::member::MemberState;
-use super::{RaftRole, applied_index};
+use super::{RaftRole, applied_index, upgrade};
 use crate::limits::{REDIAL_MS_MAX, REDIAL_MS_USUAL};
 use crate::net::peer::{Identity, Links};
 use crate::net::ring::{Connection, Failure, Ring};
@@ -101,8 +101,9 @@ impl RaftRole {
                 self.shared.report(event);
             }
             Decision::Search { goal, news } => {
-                let redial_ms =
-                    if self.shared.may_succeed { REDIAL_MS_MAX } else { REDIAL_MS_USUAL };
+                let is_hurried = self.live.shared().get("init-now") == "yes";
+                let is_patient = self.shared.may_succeed && !is_hurried;
+                let redial_ms = if is_patient { REDIAL_MS_MAX } else { REDIAL_MS_USUAL };
                 let search = Search {
                     goal,
                     credentials: credentials(),
@@ -138,7 +139,6 @@ impl RaftRole {
                 let raft = Raft::found(self.settings.raft.clone(), cluster, id, &nodes, now);
                 self.member = Some(self.new_member(cluster, id, raft));
                 self.shard_watch.on_member(cluster, false, &self.shared);
-                self.upgrade.on_bootstrap();
                 log::info!(
                     "bootstrapped the new, empty cluster {cluster:032x} as member {id} of {}",
                     nodes.len()
@@ -156,7 +156,12 @@ impl RaftRole {
     }
 
     fn enter(&mut self, Admission { cluster, member: id, peers, key }: Admission) {
-        let raft = Raft::join(self.settings.raft.clone(), id, self.now);
+        let mut raft = Raft::join(self.settings.raft.clone(), id, self.now);
+        // A cluster that hands out no key is at the lowest level. Its leader may run the previous
+        // version, whose log can start at a level that this one does not have.
+        if key.is_none() {
+            raft.await_snapshot();
+        }
         let member = self.member.insert(self.new_member(cluster, id, raft));
         key.into_iter().for_each(|key| member.links.require_key(key));
         for (peer, address) in &peers {
@@ -191,7 +196,7 @@ impl RaftRole {
             Raft::bootstrap(self.settings.raft.clone(), own, self.timekeeper.corrected(self.now));
         let member = self.member.insert(self.new_member(cluster, MemberId(1), raft));
         self.shard_watch.on_member(cluster, true, &self.shared);
-        self.upgrade.on_bootstrap();
+        upgrade::announce_first_level(&mut member.raft);
         let node = (&*self.shared, &self.live);
         self.upgrade.tick(&mut member.raft, &member.links, node, self.now.monotonic_ms);
         log::info!("created cluster {cluster:032x}");

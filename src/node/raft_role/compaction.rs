@@ -9,7 +9,7 @@
 //!   short log loses its start, so that new members get a snapshot. The entries after a periodic
 //!   snapshot are exempt from this rule.
 
-use crate::level::{Feature, LEVELS, Level, RECEIVED};
+use crate::level::RECEIVED;
 use crate::limits::{
     IDLE_LOG_BYTES, LOG_CHECK_BYTES, LOG_DROP_ENTRIES, LOG_SHORT_BYTES, LOG_TAIL_SHARE,
 };
@@ -176,10 +176,9 @@ pub(super) fn drop_replicated(
         let part = outgoing.kept_index.map_or(part, |kept| part.min(kept.0));
         return drop_through(raft, outgoing, Index(part).min(applied));
     }
-    let level = Level::announced(raft.announced(LEVELS));
-    let is_long = raft.log_bytes() > LOG_SHORT_BYTES && level.has(Feature::ShortLogs);
+    let is_long = raft.log_bytes() > LOG_SHORT_BYTES;
     // A new member would replay a complete log, which has no reads. A snapshot has the usage bits.
-    let forces_snapshots = first == Index(1) && shares_usage && level.has(Feature::SharedUsage);
+    let forces_snapshots = first == Index(1) && shares_usage;
     if raft.is_leader() && (is_long || forces_snapshots) {
         let least = raft.status().peers.iter().fold(applied, |it, peer| it.min(peer.match_index));
         if least >= first {

@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
 
 use crate::engine::keyspace::Part;
-use crate::level::{CHECKS, Feature, LEVELS, Level};
+use crate::level::CHECKS;
 use crate::limits::{CHECK_PAUSE_MS, CHECKS_KEPT};
 use crate::net::frame::Finding;
 use crate::node::overview::UNDECIDED;
@@ -76,10 +76,9 @@ impl ConsistencyChecker {
             return;
         }
         self.due_ms = now_ms + CHECK_PAUSE_MS;
-        let level = Level::announced(raft.announced(LEVELS));
         let is_alone = raft.configuration().members.len() < 2;
         let is_idle = raft.last_log_id().index <= self.log_end;
-        if is_idle || is_alone || !level.has(Feature::Checks) {
+        if is_idle || is_alone {
             return;
         }
         let part = Part::after(raft.announced(CHECKS).0, apply.data_bytes.load(Ordering::Relaxed));

@@ -126,12 +126,10 @@ impl Departures {
         let others = configuration.voters.iter().copied().filter(|voter| *voter != id);
         let is_missing = |voter: &MemberId| !links.is_open(*voter);
         let missing: Vec<MemberId> = others.clone().filter(is_missing).collect();
-        let linked = others.clone().count() - missing.len();
         let reports = links.report();
         let is_silent = |voter| reports.iter().any(|link| link.id == voter && link.is_silent);
         let stays = |it: &MemberId| !is_missing(it) && !is_silent(*it) && !raft.is_ending(*it);
         Standing {
-            may_have_leader_again: raft.may_have_quorum_again(),
             id,
             boot: links.identity().boot,
             own_permission,
@@ -139,7 +137,6 @@ impl Departures {
             staying: others.clone().filter(stays).filter_map(address).collect(),
             others: others.filter_map(address).collect(),
             missing,
-            is_dispensable: !configuration.is_voter(id) || 2 * linked > configuration.voters.len(),
             missing_link: missing_link(raft, links, id).map(|it| it.to_string()),
         }
     }

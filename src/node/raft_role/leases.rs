@@ -7,7 +7,6 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::lease_policy::{LeaseMode, LeasePolicy};
-use crate::level::Feature;
 use crate::limits::LEASE_PENDING_BYTES_MAX;
 use crate::node::host::clock::lease_clock_ms;
 use crate::node::runtime::mailbox::{Mailbox, ToApply};
@@ -32,11 +31,10 @@ pub(super) struct LeaseKeeper {
 impl LeaseKeeper {
     pub fn tick(&mut self, raft: &mut Raft, mode: LeaseMode, shared: &Shared, now_ms: Millis) {
         let reads = self.unleased_reads + shared.apply.lease_reads.load(Relaxed);
-        let (level, pays) = (shared.level(), self.policy.pays(reads, raft.commit_index(), now_ms));
-        let is_free = level.has(Feature::LeaderLeases) && raft.is_leader();
-        let is_chosen = mode == LeaseMode::Auto && (is_free || pays);
-        raft.allow_leader_leases(level.has(Feature::LeaderLeases));
-        raft.want_lease(level.has(Feature::ReadLeases) && (is_chosen || mode == LeaseMode::Always));
+        let pays = self.policy.pays(reads, raft.commit_index(), now_ms);
+        // The leader's lease costs writes nothing.
+        let is_chosen = mode == LeaseMode::Auto && (raft.is_leader() || pays);
+        raft.want_lease(is_chosen || mode == LeaseMode::Always);
     }
 
     /// Grants, renews and expires leases. Call it after all input of the turn, because the process

@@ -5,7 +5,7 @@ pub use super::compaction::LogBudget;
 use super::compaction::{self, Compactor};
 use super::kept_snapshot::KeptSender;
 use super::slow_receivers::SlowReceivers;
-use crate::level::LEASES;
+use crate::level::{LEASES, SILENT_REMOVALS};
 use crate::net::peer::Links;
 use crate::net::ring::Ring;
 use crate::node::runtime::mailbox::{Mailbox, ToApply};
@@ -44,6 +44,12 @@ pub struct MemberState {
 impl MemberState {
     pub fn new(mut raft: Raft, links: Links) -> Self {
         raft.allow_leases(LEASES);
+        raft.allow_leader_leases(true);
+        raft.set_rear_guard(true);
+        raft.commit_early(true);
+        raft.withhold_commits(true);
+        raft.count_readers(true);
+        raft.record_silent_removals(SILENT_REMOVALS);
         Self {
             raft,
             links,

@@ -8,7 +8,6 @@ use super::compaction::LogBudget;
 use super::member::MemberState;
 use crate::engine::base::ceiling::MemoryReport;
 use crate::engine::base::pools::Pool;
-use crate::level::Feature;
 use crate::node::memory::rule::CACHE_SHARE;
 use crate::node::memory::{DataCap, Limits, Pressure};
 use crate::node::runtime::shared::Shared;
@@ -52,7 +51,7 @@ impl MemoryWatch {
     pub fn data_cap(&mut self, shared: &Shared, for_joins: usize) -> Option<u64> {
         let is_leaking =
             self.pressure.is_short() && shared.apply.only_deletes.load(Ordering::Relaxed);
-        if is_leaking && shared.level().has(Feature::LeakReports) {
+        if is_leaking {
             return MemoryReport::LEAKING;
         }
         let data = shared.apply.data_bytes.load(Ordering::Relaxed) as u64;
@@ -60,7 +59,7 @@ impl MemoryWatch {
             || shared.apply.waits_for_memory.load(Ordering::Relaxed);
         let cap =
             self.data_cap.bytes().into_iter().chain(self.cap_for_buffers(shared, for_joins)).min();
-        cap.filter(|_| !(is_futile && shared.level().has(Feature::Backstop)))
+        cap.filter(|_| !is_futile)
     }
 
     /// The cap stays just ahead of eviction. A lower one would make writes evict arbitrary keys.

@@ -4,7 +4,6 @@ use std::sync::atomic::Ordering;
 
 use crate::engine::base::ceiling::MemoryReport;
 use crate::engine::base::pools::Pool;
-use crate::level::Feature;
 use crate::limits::{MEMORY_REPORT_MS, MEMORY_REPORT_WAIT_MS};
 use crate::node::memory::share::Demand;
 use crate::node::memory::{MemoryLimit, Source};
@@ -55,9 +54,7 @@ impl MemoryReporter {
         let waits = shared.apply.waits_for_memory.load(Ordering::Relaxed);
         let is_in_flight =
             |(last, at_ms)| last == report && (waits || now_ms < at_ms + MEMORY_REPORT_MS);
-        if shared.level().has(Feature::Budgets)
-            && shared.apply.memory_report() != Some(report)
-            && !self.proposed.is_some_and(is_in_flight)
+        if shared.apply.memory_report() != Some(report) && !self.proposed.is_some_and(is_in_flight)
         {
             self.proposed = Some((report, now_ms));
             proposer.send(ToNet::ReportMemory(report));

@@ -75,7 +75,6 @@ use self::slow_members::SlowMembers;
 use self::takeover::Takeover;
 use self::upgrade::{Upgrade, cluster_key};
 use self::usage::UsageExchange;
-use crate::level::Feature;
 use crate::limits::{IDLE_SLEEP_MS, TICK_MS};
 use crate::logging;
 use crate::net::peer::{LinkEvent, Links};
@@ -452,6 +451,7 @@ impl RaftRole {
                 }
             }
         }
+        upgrade::announce_first_level(&mut member.raft);
         self.takeover.poll(&mut member.raft, now_ms);
         for (id, finding) in findings {
             self.consistency.on_digest(&member.raft, &self.shared, id, finding);
@@ -471,9 +471,7 @@ impl RaftRole {
             (settings.raft.election_timeout_ms, settings.raft.heartbeat_interval_ms);
         self.next_tick_ms = now_ms + TICK_MS;
         self.timekeeper.tick(member, shared, self.now);
-        member.raft.withhold_commits(shared.level().has(Feature::Returns));
         rejoin::tick(member, shared);
-        member.raft.count_readers(true);
         let mode = if self.is_stopping { LeaseMode::Never } else { settings.lease_mode };
         self.leases.tick(&mut member.raft, mode, shared, now_ms);
         member.hear_long_frames(ring);
@@ -496,7 +494,7 @@ impl RaftRole {
         if raft.has_state() && !incoming.is_busy() {
             self.memory_reporter.tick(raft, (shared, &self.live), &self.proposer, data_cap, now_ms);
         }
-        self.silent_members.tick(raft, shared.level(), &self.apply, election_ms, now_ms);
+        self.silent_members.tick(raft, &self.apply, election_ms, now_ms);
         let state = shared.state();
         if self.is_stopping || state == NodeState::Wrong {
             hand_over(raft);

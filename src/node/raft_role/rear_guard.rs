@@ -4,9 +4,7 @@
 use std::sync::atomic::Ordering::SeqCst;
 
 use super::member::MemberState;
-use crate::level::{Feature, LEVELS, Level};
 use crate::net::ring::Ring;
-use crate::node::recovery::has_rear_guard;
 use crate::node::runtime::shared::Shared;
 use crate::node::runtime::status::ApplyStatus;
 use crate::numbers::{Index, Millis};
@@ -15,9 +13,6 @@ use crate::raft::message::{Body, Message};
 
 /// Called in each pass, before the output of consensus is taken.
 pub(super) fn report_applied(raft: &mut Raft, shared: &Shared) {
-    // The level in the log counts, so that no follower turns either on before its leader.
-    raft.set_rear_guard(has_rear_guard(raft));
-    raft.commit_early(Level::announced(raft.announced(LEVELS)).has(Feature::EarlyCommit));
     raft.set_applied(Index(shared.apply.survived_index.load(SeqCst)));
     if raft.awaits_applied() {
         shared.raft.is_survival_awaited.store(true, SeqCst);
@@ -50,7 +45,7 @@ impl ApplyWatch {
         let commit_index = raft.commit_index();
         let lags = Index(apply.survived_index.load(SeqCst)) < self.commit_index;
         *self = Self { checked_ms: now_ms, commit_index };
-        if lags && raft.is_leader() && has_rear_guard(raft) && !monitor.is_stuck() {
+        if lags && raft.is_leader() && !monitor.is_stuck() {
             for peer in raft.status().peers.iter().filter(|peer| peer.last_heard_ms.is_some()) {
                 let (from, to, term) = (raft.id(), peer.id, raft.term());
                 let body = Body::Busy { leads: true, commit_index };

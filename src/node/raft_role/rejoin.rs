@@ -3,17 +3,12 @@
 
 use super::member::MemberState;
 use crate::cold_sort::ColdSort;
-use crate::level::{Feature, SILENT_REMOVALS};
 use crate::net::frame::{Refusal, RefusalKind};
 use crate::node::runtime::shared::{Ending, Shared};
 use crate::node::runtime::state::{NodeEvent, NodeState};
 use crate::raft::Raft;
 
 pub(super) fn tick(MemberState { raft, links, .. }: &mut MemberState, shared: &Shared) {
-    if !shared.level().has(Feature::Rejoining) {
-        return;
-    }
-    raft.record_silent_removals(SILENT_REMOVALS);
     links.set_removed_for_silence(raft.removed_for_silence());
     // A node that can receive but not send learns of its removal from the log.
     if raft.removed_for_silence().any(|id| id == raft.id()) {

@@ -4,7 +4,7 @@
 
 use crate::engine::command::batch::Batch;
 use crate::engine::command::lookup;
-use crate::level::{Feature, Level, RETURNS};
+use crate::level::RETURNS;
 use crate::limits::{SILENCE_CHECK_MS, SILENT_TIMEOUTS};
 use crate::node::runtime::mailbox::{Mailbox, ToApply};
 use crate::numbers::{Index, MemberId, Millis};
@@ -38,7 +38,6 @@ impl SilentMembers {
     pub fn tick(
         &mut self,
         raft: &Raft,
-        level: Level,
         apply: &Mailbox<ToApply>,
         election_timeout_ms: Millis,
         now_ms: Millis,
@@ -48,8 +47,7 @@ impl SilentMembers {
         self.disconnected.retain(|id| is_member(id) && !silent.contains(id));
         // The apply role knows all clients that blocked in earlier terms only after the new leader
         // has committed an entry of its own term.
-        let is_settled = raft.is_leader() && raft.has_committed_own_term();
-        if is_settled && level.has(Feature::Returns) {
+        if raft.is_leader() && raft.has_committed_own_term() {
             silent.append(&mut self.disconnected);
         }
         if !silent.is_empty() {

@@ -153,14 +153,22 @@ impl MemberState {
     ) {
         let (from, last_index) = origin;
         match self.incoming.arrived(from, last_index, sequence, payload) {
+            // A periodic snapshot can be this old. The leader's next attempt is a fresh one.
+            Ok(Arrived::First { .. }) if self.incoming.level() < Some(Level::LOWEST) => {
+                log::info!(
+                    "refusing the snapshot at index {last_index} from member {from}: it predates \
+                     level {}; waiting for a newer one",
+                    Level::LOWEST
+                );
+                self.incoming.abandon();
+                apply.send(ToApply::DropSnapshot);
+                self.refuse_snapshot(ring, from, last_index);
+            }
             Ok(Arrived::First { transfer, is_again }) => {
                 if !is_again {
                     log::info!("receiving a snapshot at index {last_index} from member {from}");
                 }
                 apply.send(ToApply::BeginSnapshot { transfer });
-                if let Some(state) = self.incoming.state() {
-                    apply.send(ToApply::SnapshotLevel(Level::announced(state.announced(LEVELS))));
-                }
                 if let Some(message) = self.incoming.acknowledgement(self.id()) {
                     self.links.send_snapshot(ring, message);
                 }

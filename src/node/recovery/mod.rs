@@ -27,14 +27,14 @@ use crate::config::Tunables;
 use crate::engine::command::batch::{ArchivedBatch, Batch};
 use crate::engine::command::lookup;
 use crate::engine::state::quarantine::Request;
-use crate::level::{Feature, LEVELS, Level, QUARANTINED};
+use crate::level::{LEVELS, QUARANTINED};
 use crate::node::runtime::admin::Admin;
 use crate::node::runtime::mailbox::{DryRun, Mailbox, ToRaft};
 use crate::node::runtime::payloads::membership::ProbeNews;
 use crate::node::runtime::shared::{Shared, random_id};
 use crate::node::runtime::state::NodeState;
 use crate::node::stats::report::LostQuorum;
-use crate::numbers::{ClusterId, Index, Millis};
+use crate::numbers::{ClusterId, Index, Millis, Seq};
 use crate::raft::types::{Applicant, Entry, EntryBody, Payload};
 use crate::raft::{LogId, Raft};
 
@@ -74,12 +74,6 @@ pub enum Outcome {
         index: Index,
         admin: Option<Admin>,
     },
-}
-
-/// Whether followers apply an entry only after the leader has survived it. The latest level in the
-/// log counts, committed or not, because the guard must cover all later entries.
-pub fn has_rear_guard(raft: &Raft) -> bool {
-    Level::announced(raft.announced(LEVELS)).has(Feature::RearGuard)
 }
 
 impl Recovery {
@@ -154,7 +148,7 @@ impl Recovery {
         }
         let unapplied = raft.handed_out_index().0 + 1..=last.index.0;
         let entries: Vec<_> = unapplied.filter_map(|it| raft.entry(Index(it))).cloned().collect();
-        if entries.is_empty() || is_known_to_crash || !has_rear_guard(raft) {
+        if entries.is_empty() || is_known_to_crash {
             return self.finish(raft, attempt, None);
         }
         self.in_flight = Some(attempt);
@@ -241,8 +235,8 @@ impl Recovery {
     fn may_be_shard(&self, raft: &Raft, last: LogId) -> bool {
         // The state of the shard is published before the index.
         let is_behind = self.shared.apply.applied_index.load(Ordering::Acquire) < last.index.0;
-        Level::announced(raft.announced(LEVELS)).has(Feature::Sharding)
-            && (is_behind || self.shared.sharding.get().is_some())
+        // A log without a level has no batches, and must not get one before its level.
+        raft.announced(LEVELS) > Seq(0) && (is_behind || self.shared.sharding.get().is_some())
     }
 }
 

@@ -1,8 +1,7 @@
 //! RAFT.CLUSTER ADDRESSES, with which a node asks another who it is and where the members are.
 //!
 //! The reply is one array: the node's announced client address, followed by a host name and an IP
-//! address for each member whose address it has learned from its links. Releases before level 4
-//! reply with an error.
+//! address for each member whose address it has learned from its links.
 
 use std::sync::atomic::Ordering;
 

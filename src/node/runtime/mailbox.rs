@@ -303,8 +303,6 @@ pub enum ToApply {
     Migration(super::payloads::migration::Order),
     /// A snapshot from another member starts. It replaces any that is partly read.
     BeginSnapshot { transfer: u64 },
-    /// The cluster's level at that snapshot's last entry.
-    SnapshotLevel(Level),
     /// The next chunk of that snapshot.
     ReadSnapshot { transfer: u64, payload: Payload },
     /// Consensus has accepted the snapshot, so the engine must install it too.
@@ -324,8 +322,6 @@ pub enum ToApply {
     /// On the leader: the members that are unreachable or have left, each with the highest commit
     /// index that it can have learned.
     Silent(Vec<(MemberId, Index)>),
-    /// Ignored. It remains for programs written against version 0.5.
-    LeaderStalled { since_ms: Millis },
     /// Reports of another member's reads.
     Usage(Queued<UsageBatch>),
     /// Reset the statistics of commands and keys.
@@ -647,8 +643,6 @@ pub enum ToNet {
     RedirectBroken(Connection),
     /// Popped elements that this node did not deliver, because it has installed a snapshot.
     Undelivered(Vec<Undelivered>),
-    /// Propose that all nodes skip the blocked clients of these members.
-    PassOver(Vec<MemberId>),
     /// Keys to evict, chosen by this node at the applied index `index`.
     Evict {
         index: Index,

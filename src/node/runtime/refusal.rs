@@ -1,6 +1,6 @@
 //! The errors with which one node refuses another node's RAFT.NODE command.
 //!
-//! They travel as RESP error replies, and nodes of earlier releases decide by the text whether to
+//! They travel as RESP error replies, and nodes of other versions decide by the text whether to
 //! retry. The texts are therefore part of the wire protocol: they are written and parsed only here,
 //! and must not change.
 
@@ -12,10 +12,10 @@ use crate::numbers::{MemberId, Millis};
 /// The error code of [`NodeRefusal::NameInUse`].
 pub const SLOT_ALIVE: &str = "SLOTALIVE";
 
-/// The text of [`NodeRefusal::UnknownArguments`].
+/// The error for RAFT.NODE ADD without the arguments that a joining node sends.
 pub const ADDED_BY_JOIN_TEXT: &str = "ERR a node is added by RAFT.CLUSTER JOIN on the node itself";
 
-/// The text of [`NodeRefusal::UnknownSubcommand`].
+/// The error for an unknown subcommand of RAFT.NODE.
 pub const UNKNOWN_SUBCOMMAND_TEXT: &str = "ERR RAFT.NODE supports ADD / REMOVE only";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,11 +35,6 @@ pub enum NodeRefusal {
         member: MemberId,
         free_in_ms: Millis,
     },
-    /// RAFT.NODE ADD lacks the arguments that a joining node sends, or has unknown ones. The first
-    /// release does not know LEVEL.
-    UnknownArguments,
-    /// The first release does not know RAFT.NODE ENDS.
-    UnknownSubcommand,
     /// The server does not know RAFT.NODE, so it is not a Mayfly node. Holds its error.
     UnknownCommand(String),
     /// Any other error whose code says that the node cannot serve yet.
@@ -50,14 +45,12 @@ pub enum NodeRefusal {
 
 impl NodeRefusal {
     /// The refusals whose text is constant.
-    const CONSTANT: [Self; 7] = [
+    const CONSTANT: [Self; 5] = [
         Self::NoLeader,
         Self::NotCommitted,
         Self::ChangeInProgress,
         Self::LeaderNotReady,
         Self::TransferInProgress,
-        Self::UnknownArguments,
-        Self::UnknownSubcommand,
     ];
 
     /// Parses the text of an error reply.
@@ -124,8 +117,6 @@ impl fmt::Display for NodeRefusal {
             Self::NameInUse { free_in_ms, .. } => {
                 write!(f, "{}; ask again in {free_in_ms} ms", self.summary())
             }
-            Self::UnknownArguments => f.write_str(ADDED_BY_JOIN_TEXT),
-            Self::UnknownSubcommand => f.write_str(UNKNOWN_SUBCOMMAND_TEXT),
             Self::UnknownCommand(text) | Self::Unavailable(text) | Self::Other(text) => {
                 f.write_str(text)
             }
@@ -149,12 +140,6 @@ mod tests {
             (R::LeaderNotReady, "ERR try again", true),
             (R::TransferInProgress, "ERR leader transfer is in progress", true),
             (name_in_use, "SLOTALIVE member 3 of this slot is alive; ask again in 1560 ms", false),
-            (
-                R::UnknownArguments,
-                "ERR a node is added by RAFT.CLUSTER JOIN on the node itself",
-                false,
-            ),
-            (R::UnknownSubcommand, "ERR RAFT.NODE supports ADD / REMOVE only", false),
         ] {
             assert_eq!(refusal.to_string(), text);
             assert_eq!(R::parse(text), refusal);

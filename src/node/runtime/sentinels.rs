@@ -110,8 +110,6 @@ async fn ask_members(shared: &Shared, mut settings: Live) {
 async fn port_at(address: &str, credentials: &Credentials) -> Option<u16> {
     match try_ask(address, credentials, TIMEOUT, &["RAFT.CLUSTER", "SENTINEL"]).await? {
         Reply::Integer(port) => port.try_into().ok(),
-        // The first release does not have this subcommand.
-        Reply::Error(text) if text.starts_with("RAFT.CLUSTER supports") => Some(0),
         _ => None,
     }
 }

@@ -10,13 +10,11 @@ use super::login::Login;
 use crate::config::{self, ClusterOption, RewriteError, SettingError, Settings, Tunables};
 use crate::engine::base::settings;
 use crate::engine::state::acl::{Acl, AddedPasswords};
-use crate::level::Level;
 use crate::tls::SharedKeys;
 
 pub struct SharedSettings {
     settings: Mutex<Settings>,
-    /// The settings at startup. They are kept because the node may adopt a new level's defaults
-    /// before it has proposed its own values for that level.
+    /// The settings at startup.
     at_start: Settings,
     /// [`Settings::explicit_of_cluster`] as of the start or the last CONFIG REWRITE.
     configured: Mutex<Vec<ClusterOption>>,
@@ -144,13 +142,13 @@ impl SharedSettings {
 
     /// Adopts the cluster-wide settings. Until the cluster has any, this node keeps its own, and
     /// proposes them if it becomes the leader.
-    pub fn adopt(&self, cluster: &settings::Settings, level: Level) {
+    pub fn adopt(&self, cluster: &settings::Settings) {
         if !cluster.is_founded() {
             return;
         }
         self.databases.store(cluster.databases(), Ordering::Relaxed);
         let old_rules = self.lock().database_rules();
-        let changes = self.lock().adopt_all(cluster, level);
+        let changes = self.lock().adopt_all(cluster);
         let rules = self.lock().database_rules();
         for setting in settings::DatabaseSetting::ALL {
             if rules.text(setting) != old_rules.text(setting) {
@@ -159,18 +157,8 @@ impl SharedSettings {
         }
         let is_first = !self.adopted.swap(true, Ordering::AcqRel);
         for (name, own, new) in changes {
-            if own.at_level(level) == new && is_first {
-                // Every new cluster starts at the first level.
-                log::info!(
-                    "{name} '{own}' needs cluster level {}; using '{new}' until the cluster \
-                     reaches that level or CONFIG SET changes it",
-                    own.level()
-                );
-            } else if is_first && self.configured(name).is_some() {
-                // In a new cluster, the values of later levels follow a moment after the others.
-                let may_follow = own.level() > Level::FIRST && new == own.at_first_level();
-                log::log!(
-                    if may_follow { log::Level::Info } else { log::Level::Warn },
+            if is_first && self.configured(name).is_some() {
+                log::warn!(
                     "the cluster has {name} '{new}', not '{own}' as this node was told; \
                      using '{new}'"
                 );
@@ -181,9 +169,9 @@ impl SharedSettings {
         self.version.fetch_add(1, Ordering::Release);
     }
 
-    /// The settings that this node proposes to a cluster at this level that has none yet.
-    pub fn brought(&self, level: Level) -> Vec<(&'static str, String)> {
-        self.at_start.brought(level)
+    /// The settings that this node proposes to a cluster that has none yet.
+    pub fn brought(&self) -> Vec<(&'static str, String)> {
+        self.at_start.brought()
     }
 
     /// The value that the command line or the configuration file gave a setting, if any.
@@ -193,11 +181,11 @@ impl SharedSettings {
 
     /// The name, the configured value and the cluster's value of each cluster-wide setting that
     /// would change if this node bootstrapped a new cluster.
-    pub(crate) fn conflicts(&self, level: Level) -> Vec<(&'static str, String, String)> {
+    pub(crate) fn conflicts(&self) -> Vec<(&'static str, String, String)> {
         let current = self.lock().explicit_of_cluster();
         let configured = self.configured.lock().unwrap_or_else(PoisonError::into_inner);
         let pairs = configured.iter().zip(current);
-        let differing = pairs.filter(|(own, now)| own.text != now.text && own.level <= level);
+        let differing = pairs.filter(|(own, now)| own.text != now.text);
         differing.map(|(own, now)| (own.name, own.text.clone(), now.text)).collect()
     }
 

@@ -260,7 +260,7 @@ impl Shared {
     }
 
     /// The error for `what` if this node is below the level `since`. It blames older nodes only if
-    /// this one is up to date, because a joining node starts at the first level.
+    /// this one is up to date, because a joining node starts at the lowest level.
     pub(crate) fn refuse_below(&self, since: Level, what: impl Display) -> Option<String> {
         let (level, state) = (self.level(), self.state());
         match state.refusal() {

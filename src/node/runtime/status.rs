@@ -124,15 +124,10 @@ pub struct ApplyStatus {
     pub has_garbage: AtomicBool,
     /// The bytes that count towards `maxmemory`.
     pub data_bytes: AtomicUsize,
-    /// Their real memory, at any level.
+    /// Their real memory.
     pub footprint: AtomicUsize,
-    /// How much more than that level 4 counts.
-    pub(crate) overcount: AtomicUsize,
-    /// Kept only below level 5 and during an import: the ceiling or else this node's limit, the
-    /// footprint of the metadata, and whether that exceeds a quota of level 5.
+    /// Kept only during an import: the ceiling, or else this node's limit.
     pub(crate) ceiling_bytes: AtomicU64,
-    pub(crate) metadata_bytes: AtomicUsize,
-    pub(crate) exceeds_quotas: AtomicBool,
     /// The highest value that `data_bytes` has had.
     pub data_bytes_peak: AtomicUsize,
     pub defrag: DefragStatus,
@@ -200,10 +195,7 @@ impl Default for ApplyStatus {
             next_deadline_ms: AtomicU64::new(u64::MAX),
             data_bytes: AtomicUsize::new(0),
             footprint: AtomicUsize::new(0),
-            overcount: AtomicUsize::new(0),
             ceiling_bytes: AtomicU64::new(u64::MAX),
-            metadata_bytes: AtomicUsize::new(0),
-            exceeds_quotas: AtomicBool::new(false),
             data_bytes_peak: AtomicUsize::new(0),
             reclaiming_bytes: AtomicU64::new(u64::MAX),
             room: RoomStatus::default(),
@@ -221,7 +213,7 @@ impl Default for ApplyStatus {
             only_deletes: AtomicBool::new(false),
             waits_for_memory: AtomicBool::new(false),
             has_cluster_settings: AtomicBool::new(false),
-            level: AtomicU32::new(Level::FIRST.to_hello()),
+            level: AtomicU32::new(Level::LOWEST.to_hello()),
             memory_report: AtomicU64::new(0),
             reported_cap: AtomicU64::new(0),
             copied_bytes: AtomicUsize::new(0),

@@ -4,6 +4,7 @@
 //! role forwards the chunks to the apply role and acknowledges them. At the end, consensus decides
 //! whether the state that the apply role has built replaces the current one.
 
+use crate::level::{LEVELS, Level};
 use crate::net::frame::{SnapshotBody, SnapshotMessage};
 use crate::numbers::{Index, MemberId};
 use crate::raft::SnapshotState;
@@ -103,9 +104,9 @@ impl IncomingSnapshot {
         })
     }
 
-    /// The state for consensus of the snapshot that is being received.
-    pub(crate) fn state(&self) -> Option<&SnapshotState> {
-        self.receiving.as_ref().map(|it| &it.state)
+    /// The cluster's level at the last entry of the snapshot that is being received.
+    pub(crate) fn level(&self) -> Option<Level> {
+        self.receiving.as_ref().map(|it| Level::announced(it.state.announced(LEVELS)))
     }
 
     /// Ends the transfer; returns its sender and the state for consensus.

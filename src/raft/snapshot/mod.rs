@@ -112,6 +112,12 @@ impl Raft {
         may_discard
     }
 
+    /// Makes a member that has just joined ask for a snapshot instead of replaying the log.
+    pub(crate) fn await_snapshot(&mut self) {
+        // No entry has this term, so the leader concludes nothing from it.
+        self.discarded_for = Some(LogId { term: Term(0), index: Index(self.id.0) });
+    }
+
     /// False from [`Self::discard_state`] until a snapshot is installed.
     pub fn has_state(&self) -> bool {
         self.discarded_for.is_none()

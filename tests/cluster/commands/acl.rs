@@ -21,7 +21,7 @@ on_both_layouts!(
 on_one_layout!(
     commands_are_denied_for_each_reason,
     a_script_can_do_what_its_user_may,
-    a_blocked_client_is_checked_again_from_level_4,
+    a_blocked_client_is_checked_again,
     queued_commands_are_checked_again_and_in_their_database,
 );
 
@@ -230,27 +230,17 @@ fn denied_at_exec(cluster: &Cluster, client: &mut Client) -> String {
     })
 }
 
-fn a_blocked_client_is_checked_again_from_level_4(layout: Layout) {
-    let cluster = Cluster::start_with(layout, "--raft.upgrade hold");
+fn a_blocked_client_is_checked_again(layout: Layout) {
+    let cluster = Cluster::start(layout);
     let (mut admin, follower) = (cluster.client(cluster.leader()), cluster.followers()[0]);
-    let mut revoke_and_push = |password: &str| {
-        let rules = format!("ACL SETUSER u reset on >{password} +@all ~* &*");
-        assert_eq!(admin.call(&rules), Value::ok());
-        let mut client = login(&cluster, follower, "u", password);
-        client.send_command("BLPOP jobs 0");
-        cluster.nodes[follower].wait_for("blocked_clients", "1");
-        assert_eq!(admin.call("ACL SETUSER u resetkeys"), Value::ok());
-        assert_eq!(admin.call("RPUSH jobs x"), Value::Integer(1));
-        (client.receive().unwrap(), client.call("ACL LOG"), admin.call("LLEN jobs"))
-    };
-    assert_eq!(revoke_and_push("a").2, Value::Integer(0));
-    let mut client = cluster.client(cluster.leader());
-    let refusal = client.call("ACL SETUSER u db=1").text();
-    assert!(refusal.contains("it needs level 4"), "{refusal}");
-    assert_eq!(client.call("CONFIG SET raft.upgrade auto"), Value::ok());
-    let node = &cluster.nodes[follower];
-    node.wait_for_level();
-    let (reply, log, len) = revoke_and_push("b");
+    assert_eq!(admin.call("ACL SETUSER u reset on >b +@all ~* &*"), Value::ok());
+    let mut client = login(&cluster, follower, "u", "b");
+    client.send_command("BLPOP jobs 0");
+    cluster.nodes[follower].wait_for("blocked_clients", "1");
+    assert_eq!(admin.call("ACL SETUSER u resetkeys"), Value::ok());
+    assert_eq!(admin.call("RPUSH jobs x"), Value::Integer(1));
+    let reply = client.receive().unwrap();
+    let (log, len) = (client.call("ACL LOG"), admin.call("LLEN jobs"));
     assert_eq!(
         (reply, len),
         (Value::error("NOPERM No permissions to access a key"), Value::Integer(1))

@@ -19,7 +19,6 @@ on_one_layout!(
     a_probe_for_a_cluster_fails_and_changes_no_count,
     the_clients_of_an_unreachable_node_are_not_counted_meanwhile,
     subscriptions_that_change_without_a_majority_are_counted_afterwards,
-    existing_subscribers_are_counted_when_the_level_rises,
 );
 
 /// Starts a cluster, and waits until all nodes have the highest level.
@@ -293,19 +292,6 @@ fn subscriptions_that_change_without_a_majority_are_counted_afterwards(layout: L
         asking.call("PUBSUB CHANNELS") == Value::Array(vec![Value::bulk("new")])
             && asking.call("PUBSUB NUMSUB new") == counted("new", 1)
     });
-}
-
-fn existing_subscribers_are_counted_when_the_level_rises(layout: Layout) {
-    let cluster = Cluster::start_with(layout, "--raft.upgrade hold");
-    let _subscribers = [0, 1].map(|it| subscriber(&cluster, it, "SUBSCRIBE room"));
-    let mut client = cluster.client(0);
-    assert_eq!(client.call("PUBSUB NUMSUB room"), counted("room", 1));
-    assert_eq!(client.call("PUBLISH room x"), 1.into());
-    for node in &cluster.nodes {
-        assert_eq!(node.client().call("CONFIG SET raft.upgrade auto"), Value::ok());
-    }
-    wait_for_level(&cluster);
-    client.wait_for_reply("PUBSUB NUMSUB room", &counted("room", 2));
 }
 
 #[test]

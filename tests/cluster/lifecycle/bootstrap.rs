@@ -137,7 +137,7 @@ fn a_node_with_init_that_has_rejoined_warns_and_admits_members() {
 }
 
 #[test]
-fn a_member_that_lists_only_itself_fails_the_dry_run_but_rejoins() {
+fn a_member_that_would_bootstrap_alone_fails_the_dry_run_but_rejoins() {
     let mut nodes = Cluster::joining(3, |_| String::new()).started();
     assert_eq!(nodes.client(0).call("SET k v"), Value::ok());
     let (port, cluster) = (nodes[0].port, nodes[0].cluster_id());
@@ -147,12 +147,14 @@ fn a_member_that_lists_only_itself_fails_the_dry_run_but_rejoins() {
         let (is_valid, text) = run_tool(&binary(), &line);
         assert!(!is_valid && text.contains("has 3 members") && text.contains("--join"), "{text}");
     }
-    nodes[0].options = list;
-    nodes[0].stop();
-    nodes[0].start();
-    nodes.wait_until_ready();
-    assert_eq!(nodes[0].cluster_id(), cluster);
-    assert_eq!(nodes.client(0).call("GET k"), Value::bulk("v"));
+    for option in ["--init-now", &list] {
+        option.clone_into(&mut nodes[0].options);
+        nodes[0].stop();
+        nodes[0].start();
+        nodes.wait_until_ready();
+        assert_eq!(nodes[0].cluster_id(), cluster);
+        assert_eq!(nodes.client(0).call("GET k"), Value::bulk("v"));
+    }
 }
 
 #[test]
@@ -160,6 +162,8 @@ fn a_node_must_choose_a_mode_if_a_member_is_in_cluster_mode() {
     let mode = |position| format!("--cluster-enabled {}", if position == 2 { "yes" } else { "no" });
     let nodes = Cluster::joining(3, mode).started();
     nodes[0].wait_for_level();
+    let status = run_tool(&binary(), &format!("status -p {}", nodes[0].port)).1;
+    assert!(status.contains(&format!("is yes on 127.0.0.1:{},", nodes[2].port)), "{status}");
     let line = format!("node --port {} --join 127.0.0.1:{}", free_ports(1), nodes[0].port);
     let evidence = format!("{} is in cluster mode", nodes[2].port);
     for text in [run_tool(&binary(), &format!("{line} --dry-run")).1, refusal(&line)] {

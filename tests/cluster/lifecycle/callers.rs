@@ -45,7 +45,7 @@ fn the_sender_of_a_hello_is_not_given_the_password() {
     let _permit = permit::light();
     let Some(places) = Namespaces::new(Ipv4Addr::new(10, 92, 0, 1), 2) else { return };
     places.enter_hub();
-    for (place, level) in [(0, Level::FIRST), (1, Level::HIGHEST)] {
+    for (place, level) in [(0, Level::LOWEST), (1, Level::HIGHEST)] {
         let (node, _client) = start(&places, place, "");
         let listener = TcpListener::bind((places.hub_address(), 0)).unwrap();
         let slot = listener.local_addr().unwrap().to_string();

@@ -15,7 +15,7 @@ fn the_level_is_held_while_the_leader_is_configured_to() {
     let cluster = Cluster::start_with(Layout::Folded, "--raft.upgrade hold");
     let field = |node: usize, name: &str| cluster.nodes[node].info(name).unwrap();
     for node in 0..3 {
-        assert_eq!(field(node, "raft_level"), "1");
+        assert_eq!(field(node, "raft_level"), Level::LOWEST.to_string());
     }
     let leader = cluster.leader();
     assert_eq!(field(leader, "raft_level_held_by"), "raft.upgrade is hold");
@@ -27,9 +27,9 @@ fn the_level_is_held_while_the_leader_is_configured_to() {
 }
 
 #[test]
-fn a_new_cluster_gets_a_secret_hash_seed_without_disturbing_its_clients() {
+fn a_new_cluster_gets_a_secret_hash_seed_and_a_creation_time() {
     let nodes = Cluster::listed(3, "--raft.upgrade hold").started();
-    let [mut client, mut blocked, mut watcher] = [0, 1, 2].map(|node| nodes.client(node));
+    let mut client = nodes.client(0);
     let mut keys: Vec<String> = (0..50).map(|key| key.to_string()).collect();
     client.call(&format!("MSET {} v", keys.join(" v ")));
     let id = u128::from_str_radix(&nodes[0].cluster_id(), 16).unwrap();
@@ -38,24 +38,19 @@ fn a_new_cluster_gets_a_secret_hash_seed_without_disturbing_its_clients() {
     let page = Value::Array(keys.iter().map(|key| Value::bulk(key)).collect());
     let predicted = Value::Array(vec![Value::bulk("0"), page]);
     let scan = |node| nodes.client(node).call("SCAN 0 COUNT 100");
-    assert_eq!(scan(0), predicted, "earlier releases bootstrap with this seed");
-    let sync = |id: &str| nodes.client(0).call(&format!("PSYNC {id} -1")).text();
-    let replication_id = sync("?").split(' ').nth(1).unwrap().to_owned();
-    watcher.call("WATCH 7");
-    blocked.send_command("BLMOVE from to LEFT LEFT 0");
-    nodes[1].wait_for("blocked_clients", "1");
+    let order = scan(0);
+    assert_ne!(order, predicted);
+    let created = nodes[0].info("health_cluster_created_time").unwrap();
+    assert!(created.parse::<i64>().unwrap() > 0, "{created}");
 
     for node in 0..3 {
         nodes.client(node).call("CONFIG SET raft.upgrade auto");
     }
-    nodes[0].wait_for("raft_level", &Level::HIGHEST.to_string());
-    assert_ne!(scan(0), predicted);
-    assert_eq!([scan(1), scan(2)], [scan(0), scan(0)]);
-    assert_eq!(client.call(&format!("DEL {}", keys.join(" "))), Value::Integer(50));
-    assert_eq!([watcher.call("MULTI"), watcher.call("EXEC")], [Value::ok(), Value::Null]);
-    client.call("RPUSH from job");
-    assert_eq!(blocked.receive().unwrap(), Value::bulk("job"));
-    assert!(sync(&replication_id).starts_with("FULLRESYNC"));
+    for node in 0..3 {
+        nodes[node].wait_for_level();
+        assert_eq!(scan(node), order);
+        assert_eq!(nodes[node].info("health_cluster_created_time").unwrap(), created);
+    }
 }
 
 /// First a follower diverges, then the leader. Clients keep writing, and the other nodes identify

@@ -112,20 +112,18 @@ fn a_cluster_takes_its_database_count_from_the_first_node() {
 }
 
 #[test]
-fn an_acl_file_of_redis_8_seeds_the_users_at_any_level() {
+fn an_acl_file_of_redis_8_seeds_the_users() {
     let file = write("redis8-acl", b"user app on >p ~* +@all -@json -cluster|migration -del\n");
-    let options = format!("--aclfile {file} --raft.upgrade hold --enable-debug-command yes");
+    let options = format!("--aclfile {file} --enable-debug-command yes");
     let mut cluster = Cluster::start_each(1, |_| options.clone());
     let has_rules = |client: &mut Client, rules: &str| match client.call("ACL LIST") {
         Value::Array(users) => users[0].text().ends_with(rules),
         _ => false,
     };
     let mut client = cluster.client(0);
-    wait::until_true("the user", LONG, || has_rules(&mut client, "+@all -del"));
-    assert_eq!(client.call("AUTH app p"), Value::ok());
-    assert_eq!(client.call("CONFIG SET raft.upgrade auto"), Value::ok());
     let all_rules = "+@all -@json -cluster|migration -del";
     wait::until_true("all rules", LONG, || has_rules(&mut client, all_rules));
+    assert_eq!(client.call("AUTH app p"), Value::ok());
     // The next member gets a snapshot.
     assert_eq!(client.call("RAFT.DEBUG COMPACT"), Value::ok());
     cluster.add("--layout folded");

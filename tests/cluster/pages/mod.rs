@@ -118,7 +118,7 @@ fn the_page_on_upgrades_can_be_typed() {
     let (node, _lines) = shells.start(0, "mayfly node --init-now --raft.upgrade hold");
     shells.run_until(0, page.command("redis-cli -p 5001 RAFT.WAIT_READY"), "OK");
     let levels = || shells.run(0, page.command("redis-cli -p 5001 INFO"));
-    assert!(levels().contains("raft_level:1\r"), "{}", levels());
+    assert!(levels().contains(&format!("raft_level:{}\r", Level::LOWEST)), "{}", levels());
     shells.run_until(0, page.command("redis-cli -p 5001 CONFIG SET"), "OK");
     let raised = format!("raft_level:{0}\r\nraft_level_max:{0}\r", Level::HIGHEST);
     wait::until_true("the highest level", LONG, || levels().contains(&raised));

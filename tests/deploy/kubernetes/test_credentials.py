@@ -18,7 +18,7 @@ class Credentials(Release):
                 ("--set fullnameOverride=other", "would replace the cluster with an empty one"),
                 ("--set clusterDomain=other.test", "names in another domain"),
                 ("--set restore.file=a,restore.volume.emptyDir.medium=", "only a new cluster"),
-                ("--set auth.password=second,image.tag=0.1.0", "cannot be checked"),
+                ("--set image.tag=0.7.0", "commit 5a253945"),
             ]:
                 self.check_refused(options, reason)
         self.change_password()

@@ -16,11 +16,6 @@ securityContext: {{- toYaml .Values.podSecurityContext | nindent 2 }}
 {{- end }}
 {{- end }}
 
-{{/* Empty for the images before 0.4, which have neither --dry-run nor --seeds. */}}
-{{- define "mayfly.isRecentImage" -}}
-{{- if not (regexMatch "^v?0\\.[1-3]\\." (.Values.image.tag | default "")) }}yes{{ end }}
-{{- end }}
-
 {{/* Ends inside the list of mounts, so that a template can append its own. */}}
 {{- define "mayfly.image" -}}
 image: "{{ required "image.repository: build tuning/container/Containerfile, push it, and name it here" .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
@@ -53,13 +48,11 @@ args:
   - --announce-address=$(POD_NAME).{{ include "mayfly.domain" . }}
   # Sandboxed runtimes hide the cgroup from which a node would read its limit.
   - --memory-limit=$(MEMORY_LIMIT)
-  {{- if include "mayfly.isRecentImage" . }}
   # After a quick rollout, DNS may have stale answers for all pods. The Service keeps its address.
   - --seeds={{ include "mayfly.serviceAddress" . }}
-  {{- end }}
   {{- with .shard }}
   - --shard={{ . }}
-  {{- if not (or (regexMatch "^v?0\\.4\\." ($.Values.image.tag | default "")) (hasKey ($.Values.config | default dict) "shard-seed-timeout")) }}
+  {{- if not (hasKey ($.Values.config | default dict) "shard-seed-timeout") }}
   # Some networks drop what is sent to an empty Service. initial-shards lists every owner.
   - --shard-seed-timeout=3
   {{- end }}
@@ -69,7 +62,7 @@ args:
   {{- else if (.Values.backup).volume }}
   - --load=/backups
   {{- end }}
-  {{- if and (.Values.backup).volume (not (regexMatch "^v?0\\.[1-5]\\." (.Values.image.tag | default ""))) }}
+  {{- if (.Values.backup).volume }}
   # A node must report a failed final backup before the kubelet kills it.
   - --shutdown-backup-timeout={{ include "mayfly.finalBackupSeconds" . }}
   {{- end }}

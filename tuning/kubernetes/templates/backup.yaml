@@ -44,9 +44,7 @@ spec:
 {{- end }}
 
 {{- if (.Values.backup).volume }}
-  {{- if regexMatch "^v?0\\.[1-4]\\." (.Values.image.tag | default "") }}
-    {{- fail "backup.volume: this image cannot schedule backups. Upgrade to 0.5 or later first" }}
-  {{- else if or (hasKey .Values.backup.volume "emptyDir") (hasKey .Values.backup.volume "ephemeral") }}
+  {{- if or (hasKey .Values.backup.volume "emptyDir") (hasKey .Values.backup.volume "ephemeral") }}
     {{- fail "backup.volume must be shared by all pods and outlive them, like a ReadWriteMany claim" }}
   {{- end }}
 ---

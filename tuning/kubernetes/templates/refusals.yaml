@@ -7,6 +7,21 @@ would not notice or does not run. Without access to the cluster, lookup finds no
 {{- $set := lookup "apps/v1" "StatefulSet" $namespace $name }}
 {{- $move := "back up the data, uninstall the release, and install it again with restore.file" }}
 
+{{- /* The upgrade check also refuses an older cluster whose tag does not show its version. */}}
+{{- $older := "v?0\\.[1-7]\\.[^:/]*$" }}
+{{- $tag := .Values.image.tag | default .Chart.AppVersion }}
+{{- $ways := printf "First upgrade to Mayfly 0.8 (commit 5a253945) by a rolling restart with its chart, and wait until raft_level in INFO raft is 8. Or %s" $move }}
+{{- if regexMatch (print "^" $older) $tag }}
+  {{- fail (printf "image.tag: this chart does not run %s. %s" $tag $ways) }}
+{{- end }}
+{{- range (lookup "v1" "Pod" $namespace "").items }}
+  {{- $isNode := regexMatch (printf "^(%s|%s[0-9]+)-[0-9]+$" $name (include "mayfly.shardPrefix" $)) .metadata.name }}
+  {{- $image := (first .spec.containers).image }}
+  {{- if and $isNode (regexMatch (print ":" $older) $image) (not .metadata.deletionTimestamp) }}
+    {{- fail (printf "the pod %s runs %s, which is too old for this chart. %s" .metadata.name $image $ways) }}
+  {{- end }}
+{{- end }}
+
 {{- if and .Release.IsUpgrade (not $set) }}
   {{- range (lookup "apps/v1" "StatefulSet" $namespace "").items }}
     {{- if deepEqual .spec.selector.matchLabels (include "mayfly.selector" $ | fromYaml) }}
@@ -40,9 +55,6 @@ would not notice or does not run. Without access to the cluster, lookup finds no
 {{- end }}
 {{- if and $shards $set (not $live) (not .Values.enableSharding) }}
   {{- fail "shards: the running cluster is not sharded. Sharding it cannot be undone, and clients then need cluster mode, get only database 0, and cannot mix hash slots in one command. To proceed, also set enableSharding=true" }}
-{{- end }}
-{{- if and $shards (not (include "mayfly.isRecentImage" .)) }}
-  {{- fail "shards: this image does not support sharding. Upgrade to 0.4 or later first" }}
 {{- end }}
 {{- if gt $shards 1 }}
   {{- range (lookup "v1" "Pod" $namespace "").items }}

@@ -29,13 +29,6 @@
     "users.conf" (printf "requirepass \"%s\"\n" ($password | replace "\\" "\\\\" | replace "\"" "\\\"") | b64enc)
     "cluster-secret" ($auth.clusterSecret | default (get $old "cluster-secret" | b64dec) | default (randAlphaNum 32) | b64enc)
     "http-password" (get $old "http-password" | default (randAlphaNum 32 | b64enc)) }}
-  {{- if and $old (not (include "mayfly.isRecentImage" .)) }}
-    {{- range list "password" "cluster-secret" }}
-      {{- if ne (get $data .) (get $old .) }}
-        {{- fail (printf "a new %s cannot be checked with this image: upgrade to 0.4 or later first" .) }}
-      {{- end }}
-    {{- end }}
-  {{- end }}
 {{- end }}
 {{- if $data }}
 apiVersion: v1
@@ -51,6 +44,6 @@ type: Opaque
 data: {{- toYaml $data | nindent 2 }}
 {{- end }}
 {{- /* The check is rendered here because it needs the same random values. */}}
-{{- if and (ne (toString .Values.upgradeCheck) "false") (include "mayfly.isRecentImage" .) }}
+{{- if ne (toString .Values.upgradeCheck) "false" }}
 {{ include "mayfly.check" (list . (ternary $data dict (eq (include "mayfly.secret" .) $name))) }}
 {{- end }}

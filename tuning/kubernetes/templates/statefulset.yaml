@@ -9,11 +9,6 @@ spec:
   serviceName: {{ include "mayfly.name" . }}-nodes
   # The nodes bootstrap together, so none is ready until all have started.
   podManagementPolicy: Parallel
-  {{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "mayfly.setName" .) }}
-  {{- if and $live (not (contains "--seeds=" (toJson $live.spec.template))) }}
-  # Nodes before 0.4 find a new pod only through DNS, so let its cache expire before the next stops.
-  minReadySeconds: 30
-  {{- end }}
   updateStrategy:
     type: RollingUpdate
   selector:

@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 
 use super::{DATABASES_MAX, Kind, ValueError};
-use crate::level::{Feature, Level};
 use crate::shard::{ByteSet, Layout};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,7 +22,6 @@ impl DatabaseSetting {
         [Self::Protected, Self::Limits, Self::PlainClients, Self::Spread, Self::SplitTransactions];
     /// Those that have no effect without shards.
     pub const OF_SHARDS: [Self; 3] = [Self::PlainClients, Self::Spread, Self::SplitTransactions];
-    pub const LEVEL: Level = Feature::DatabaseRules.level();
 
     pub fn name(self) -> &'static str {
         match self {

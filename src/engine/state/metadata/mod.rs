@@ -11,7 +11,7 @@
 //! `maxmemory` limits the data alone. Otherwise cached scripts could empty a small cache.
 
 use super::replicated::Replicated;
-use crate::engine::base::pools::{Kind, Pools};
+use crate::engine::base::pools::Kind;
 
 impl Replicated {
     #[inline]
@@ -38,15 +38,6 @@ impl Replicated {
             + upstreams.map(|it| it.footprint()).sum::<usize>()
             + self.import.fence.footprint()
             + self.sharding.sessions.footprint()
-    }
-
-    /// Whether clients would get errors if the quotas of these pools applied.
-    pub(crate) fn exceeds_quotas(&self, pools: Pools) -> bool {
-        Kind::ALL.into_iter().any(|kind| match kind {
-            Kind::Handovers | Kind::Directory => false,
-            Kind::Scripts => self.scripts.loaded_bytes() > pools.quota(kind),
-            _ => self.footprint_of(kind) > pools.quota(kind),
-        })
     }
 
     /// Brings the deduction from the ceiling up to date.

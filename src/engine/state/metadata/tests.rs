@@ -1,5 +1,6 @@
 use super::*;
 use crate::engine::Engine;
+use crate::engine::base::pools::Pools;
 use crate::engine::testing::{engine, send, words};
 use crate::sys::counting::{heap_bytes, take_largest};
 

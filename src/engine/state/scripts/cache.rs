@@ -182,11 +182,6 @@ impl Scripts {
         false
     }
 
-    /// The accounted size of the scripts that SCRIPT LOAD has added.
-    pub(crate) fn loaded_bytes(&self) -> usize {
-        self.loaded_bytes
-    }
-
     pub fn flush(&mut self) {
         let uses = self.uses;
         let libraries = std::mem::take(&mut self.libraries);

@@ -22,7 +22,6 @@ use crate::engine::base::pools::Pool;
 use crate::engine::command::batch::Batch;
 use crate::engine::keyspace::Keyspace;
 use crate::engine::types::string::compression::TRAINING_BYTES;
-use crate::level::Feature;
 use crate::node::memory::{Charge, Ledger};
 use crate::node::runtime::mailbox::{Mailbox, ToApply, ToNet};
 use crate::node::runtime::payloads::transfer::Units;
@@ -140,8 +139,7 @@ impl Compression {
         if let Some(outcome) = self.worker.as_ref().and_then(|it| it.outcomes.try_recv().ok()) {
             self.outcome = Some(outcome);
         }
-        let leads =
-            shared.raft.leads.load(Acquire) && engine.level().has(Feature::CompressedValues);
+        let leads = shared.raft.leads.load(Acquire);
         let is_forced = shared.importing.needs_compression.load(Relaxed);
         let is_enabled = leads && (keyspace.compresses_values() || is_forced);
         if !is_enabled {

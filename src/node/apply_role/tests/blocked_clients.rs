@@ -10,7 +10,7 @@ use crate::numbers::MemberId;
 /// Two clients block on one list each, and entry 4 pushes an element to the first list.
 fn with_blocked_clients() -> Bench {
     let mut bench = Bench::new();
-    // The first entry bootstraps a cluster at level 1.
+    // The first entry bootstraps a cluster at the lowest level.
     bench.send(tick(1));
     bench.role.machine.engine.set_level(Level::HIGHEST);
     let member = MemberId(9);

@@ -131,7 +131,7 @@ fn queued_passes_are_answered_after_a_snapshot_is_installed() {
         matches!(last, Some(ToRaft::SnapshotRead { transfer: 1, result: Ok(r) }) if r == complete)
     );
     assert_eq!(bench.replies(), [""; 0], "nothing is decided yet");
-    bench.send(ToApply::InstallSnapshot { transfer: 1, level: Level::FIRST });
+    bench.send(ToApply::InstallSnapshot { transfer: 1, level: Level::LOWEST });
     let reason = GiveUpReason::OutcomeUnknown;
     let given_up = GivenUp { stream: 0, ticket: Ticket(1), reason };
     bench.send(ToApply::Run(Box::new(Run { given_up: vec![given_up], ..Run::default() })));
@@ -151,7 +151,7 @@ fn a_read_never_sees_a_later_write_of_its_client() {
         if is_in_snapshot {
             run.committed.clear();
             bench.read(1, &chunks());
-            bench.send(ToApply::InstallSnapshot { transfer: 1, level: Level::FIRST });
+            bench.send(ToApply::InstallSnapshot { transfer: 1, level: Level::LOWEST });
         }
         let reason = GiveUpReason::OutcomeUnknown;
         run.given_up.push(GivenUp { stream: 0, ticket: Ticket(2), reason });
@@ -167,7 +167,7 @@ fn a_late_read_index_does_not_revive_an_overtaken_read() {
     bench.wait(2, Wants::ReadIndex, Source::Reads, get_key());
     bench.wait(3, Wants::Commit, Source::Entry, Batch::default());
     bench.read(1, &chunks());
-    bench.send(ToApply::InstallSnapshot { transfer: 1, level: Level::FIRST });
+    bench.send(ToApply::InstallSnapshot { transfer: 1, level: Level::LOWEST });
     let reason = GiveUpReason::OutcomeUnknown;
     let given_up = [1, 3].map(|it| GivenUp { stream: 0, ticket: Ticket(it), reason }).into();
     let reads = vec![ReadReady { stream: 0, ticket: Ticket(2), index: Index(8), at_ms: 0 }];
@@ -221,7 +221,7 @@ fn a_failed_snapshot_transfer_has_no_effect() {
     let first = bench.to_raft.try_iter().next();
     assert!(matches!(first, Some(ToRaft::SnapshotRead { transfer: 2, result: Err(_) })));
     bench.read(3, &chunks);
-    bench.send(ToApply::InstallSnapshot { transfer: 3, level: Level::FIRST });
+    bench.send(ToApply::InstallSnapshot { transfer: 3, level: Level::LOWEST });
     bench.wait(1, Wants::Turn, Source::Reads, get_key());
     assert_eq!(bench.replies(), ["$6\r\ntheirs\r\n"]);
 }
@@ -452,7 +452,7 @@ fn discarded_keys_are_never_read() {
     assert_eq!(bench.role.machine.engine.keyspace.len(0), 0);
     assert_eq!(read(&mut bench, 1), ["OutcomeUnknown"]);
     bench.read(1, &chunks());
-    bench.send(ToApply::InstallSnapshot { transfer: 1, level: Level::FIRST });
+    bench.send(ToApply::InstallSnapshot { transfer: 1, level: Level::LOWEST });
     assert_eq!(read(&mut bench, 2), [":1\r\n"]);
 }
 
@@ -464,7 +464,7 @@ fn installing_a_snapshot_cancels_the_one_being_written() {
     bench.send(order(1, MakingOrder::Grant { bytes: u64::MAX }));
     bench.read(1, &chunks());
     bench.to_raft.drain();
-    bench.send(ToApply::InstallSnapshot { transfer: 1, level: Level::FIRST });
+    bench.send(ToApply::InstallSnapshot { transfer: 1, level: Level::LOWEST });
     bench.settle();
     assert_eq!(bench.news(), []);
 }
@@ -603,7 +603,7 @@ fn entries_wait_for_a_net_role_that_falls_behind_with_its_messages() {
     bench.send(publishes(7, b"b", &payload, None));
     assert_eq!(lost(&bench), [false]);
     bench.read(1, &chunks());
-    bench.send(ToApply::InstallSnapshot { transfer: 1, level: Level::FIRST });
+    bench.send(ToApply::InstallSnapshot { transfer: 1, level: Level::LOWEST });
     assert_eq!(lost(&bench), [true], "the entries in between are unknown");
 }
 

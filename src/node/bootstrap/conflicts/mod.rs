@@ -6,6 +6,7 @@
 mod certificate;
 mod cluster_mode;
 pub(crate) mod edited_users;
+pub(crate) mod old_cluster;
 mod password;
 
 use std::sync::Arc;
@@ -13,6 +14,7 @@ use std::time::Duration;
 
 use self::cluster_mode::ClusterUse;
 use self::edited_users::{Configured, Edit};
+use self::old_cluster::OldCluster;
 pub(crate) use self::password::OpenCluster;
 use crate::config::acl_file::UserLines;
 use crate::config::{Settings, UNMARKED_CERTIFICATE};
@@ -33,6 +35,8 @@ pub struct Candidate {
 /// Why a node must not join a cluster. The text says what to do, on one line.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Conflict {
+    #[error(transparent)]
+    Level(OldCluster),
     #[error("{OpenCluster}")]
     Password,
     #[error(
@@ -77,6 +81,9 @@ impl Candidate {
         timeout: Duration,
     ) -> Result<Option<Conflict>, Unreachable> {
         let connect = || contact(address, credentials, timeout);
+        if let Some(old) = old_cluster::find(address, credentials, timeout)? {
+            return Ok(Some(Conflict::Level(old)));
+        }
         if self.would_lose_password(address, credentials, timeout)? {
             return Ok(Some(Conflict::Password));
         }
@@ -102,7 +109,7 @@ impl Candidate {
         Ok(None)
     }
 
-    /// The only check that also applies to other shards, since a new shard copies their users.
+    /// This check also applies to other shards, since a new shard copies their users.
     pub(crate) fn would_lose_password(
         &self,
         address: &str,

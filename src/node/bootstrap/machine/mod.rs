@@ -29,7 +29,7 @@ const CLAIMED: &str = "ERR a running cluster lists this node as a member; see IN
 pub enum Startup {
     Search(Goal),
     Join(Vec<String>, JoinPlan),
-    /// Creates a cluster immediately, without listening for an existing one.
+    /// Creates a cluster immediately, unless this node may be replacing a member of one.
     Create(ClusterId),
 }
 
@@ -118,6 +118,8 @@ pub struct Bootstrap {
     is_observer: bool,
     /// A cluster that this node creates is to be a shard.
     is_shard: bool,
+    /// See [`Shared::may_succeed`].
+    may_succeed: bool,
     state: State,
 }
 
@@ -158,7 +160,8 @@ impl PendingInit {
 impl Bootstrap {
     pub fn new(shared: &Shared) -> Self {
         let is_shard = shared.bus.options.is_some();
-        Self { boot: shared.boot, is_observer: shared.observer, is_shard, state: State::Starting }
+        let Shared { boot, observer: is_observer, may_succeed, .. } = *shared;
+        Self { boot, is_observer, is_shard, may_succeed, state: State::Starting }
     }
 
     /// The result of the latest round of the search, unless a join or a cluster has replaced it.
@@ -237,6 +240,7 @@ impl Bootstrap {
             Startup::Join(addresses, plan) => {
                 self.join(addresses, plan, None, Goal::Alone(Alone::Waits))
             }
+            Startup::Create(_) if self.may_succeed => self.search(Goal::Alone(Alone::Founds)),
             Startup::Create(cluster) => self.create(cluster),
         }
     }

@@ -32,6 +32,18 @@ fn searching(goal: Goal) -> (Bootstrap, flume::Receiver<News>) {
     (machine, news)
 }
 
+#[test]
+fn init_now_listens_first_only_if_the_node_may_be_a_successor() {
+    for may_succeed in [false, true] {
+        let mut machine = Bootstrap { may_succeed, ..machine() };
+        match machine.on(Event::Start(Startup::Create(1))).pop() {
+            Some(Decision::Search { goal: Goal::Alone(Alone::Founds), .. }) => assert!(may_succeed),
+            Some(Decision::Create { .. }) => assert!(!may_succeed),
+            other => panic!("{other:?}"),
+        }
+    }
+}
+
 fn agreed(cluster: ClusterId, boots: &[Boot]) -> Event {
     let node = |boot: &Boot| FreshNode {
         slot: boot.to_string(),

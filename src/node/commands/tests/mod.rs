@@ -169,7 +169,7 @@ fn link(id: u64, state: &'static str) -> PeerReport {
         level: None,
         via: None,
         is_silent: false,
-        reaches: Arc::default(),
+        reaches: (1..=4).map(MemberId).collect(),
     }
 }
 

@@ -60,14 +60,6 @@ pub(crate) fn return_elements(undelivered: Vec<Undelivered>, pass: &mut Pass, en
     pass.add_internal(command_id(b"raft.return"), &arguments, env);
 }
 
-/// Makes all nodes skip the blocked clients of unreachable members. This is requested repeatedly
-/// while such a member has blocked clients.
-pub(crate) fn skip_blocked_clients(members: &[MemberId], pass: &mut Pass, env: &Env) {
-    for member in members {
-        pass.add_internal(command_id(b"raft.unblock"), &[member.to_string().as_bytes()], env);
-    }
-}
-
 /// Evicts keys on all nodes. They were chosen after applying the entry at `index`.
 pub(crate) fn evict(index: Index, victims: &[Victim], pass: &mut Pass, env: &Env) {
     let index = index.0.to_string();
@@ -137,10 +129,9 @@ pub(crate) fn withdraw_pressure(member: MemberId, pass: &mut Pass, env: &Env) {
     pass.add_internal(command_id(b"raft.setting"), &[b"SILENT", member.as_bytes()], env);
 }
 
-/// Proposes this node's values for the cluster-wide settings that have no value yet, in a new
-/// cluster or after its level has risen.
+/// Proposes this node's values for the cluster-wide settings that have no value yet.
 pub(crate) fn seed_settings(pass: &mut Pass, env: &Env) {
-    let settings = env.settings.shared().brought(env.shared.level());
+    let settings = env.settings.shared().brought();
     let pairs = settings.iter().flat_map(|(name, value)| [name.as_bytes(), value.as_bytes()]);
     let arguments: Vec<&[u8]> = std::iter::once(&b"FOUND"[..]).chain(pairs).collect();
     pass.add_internal(command_id(b"raft.setting"), &arguments, env);

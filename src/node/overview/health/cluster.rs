@@ -184,7 +184,7 @@ fn upgrade_unfinished(view: &Info) -> Option<Warning> {
     })
 }
 
-/// `why` is the text of a [`crate::level::Obstacle`]. A new cluster starts at the first level, so
+/// `why` is the text of a [`crate::level::Obstacle`]. A new cluster starts at the lowest level, so
 /// it can be held there without any upgrade.
 fn level_advice(why: &str) -> &'static str {
     if why.ends_with("is not connected") {
@@ -194,8 +194,6 @@ fn level_advice(why: &str) -> &'static str {
         "Wait for that member. The level can rise only when every member has the cluster key."
     } else if why.ends_with("may return") {
         "Wait for that node to return, or for a minute to pass."
-    } else if why.contains("memory") {
-        "The upgrade finishes by itself as soon as the data fits."
     } else {
         "Finish the upgrade: run the new binary with raft.upgrade auto on every node."
     }

@@ -19,7 +19,7 @@ const NOTICED_AFTER: u64 = 3;
 pub(crate) struct Participants<'a>(Vec<(&'a str, &'a Info, Inventory)>);
 
 impl<'a> Participants<'a> {
-    /// `None` if one of them is older than 0.6.
+    /// `None` if one of them reports no inventory.
     fn of(nodes: impl Iterator<Item = (&'a str, &'a Info)>) -> Option<Self> {
         let nodes = nodes.map(|(address, info)| Some((address, info, info.inventory()?)));
         let mut nodes: Vec<_> = nodes.collect::<Option<_>>()?;
@@ -194,6 +194,10 @@ fn revived_logins(plan: &Plan<'_>, voters: &Participants<'_>) -> Option<Warning>
 /// can be recovered; the advice says how to.
 pub(super) fn waiting(overview: &Overview) -> Option<Warning> {
     let nodes = overview.fresh_nodes().filter(Participants::has_load)?;
+    // The nodes then wait for equal versions, and say so themselves.
+    if nodes.0.iter().any(|it| it.1.get("raft_level_max") != overview.view.get("raft_level_max")) {
+        return None;
+    }
     let plan = nodes.plan(&Choice::Newest);
     let (mut node, mut arguments) = (overview.asked_at.as_str(), Vec::new());
     let instead = |load: &Load<'_>| load.names().join(" ");

@@ -9,7 +9,22 @@ use crate::node::overview::{Info, Overview, part};
 pub(super) fn warnings(overview: &Overview) -> impl Iterator<Item = Warning> {
     let limits = grouped(overview, |it| it.text("health_clients_refused").split_terminator(','));
     let conflicts = grouped(overview, |it| it.numbered("health_setting_conflict"));
-    limits.map(clients_refused).chain(conflicts.map(setting_conflict))
+    limits.map(clients_refused).chain(conflicts.map(setting_conflict)).chain(mixed_modes(overview))
+}
+
+fn mixed_modes(overview: &Overview) -> Option<Warning> {
+    let modes = grouped(overview, |info| {
+        // On 0.8 the field depends on the client. A joining node may not know of `plain-clients`.
+        let is_settled =
+            info.number("raft_level_max") >= Some(9) && info.text("raft_state") == "up";
+        info.get("cluster_enabled").filter(|_| is_settled).into_iter()
+    });
+    let [("0", standalone), ("1", clustered)] = &Vec::from_iter(modes)[..] else { return None };
+    Some(Condition::SETTING_CONFLICT.warning(
+        format!("cluster-enabled is yes on {clustered}, but no on {standalone}."),
+        "Applications that detect a cluster may use other key names on each. Give all nodes the \
+         same value.",
+    ))
 }
 
 impl Overview {

@@ -95,7 +95,6 @@ fn low_memory(member: &Member) -> Option<Warning> {
              restart the stalled nodes one at a time, followers first.",
         ));
     }
-    // Older releases lack the second field, and always reject writes.
     let (condition, fact) = match (member.text("mem_is_short"), member.text("mem_refuses_writes")) {
         (Some("yes"), Some("no")) => (
             Condition::MEMORY_HIGH,

@@ -120,7 +120,7 @@ fn closed(view: &Info) -> Option<Warning> {
             "The databases {closed} serve no keys until the shards {awaited} confirm a change of \
              plain-clients or spread-databases."
         ),
-        "Those shards must be reachable, and upgraded to level 6.",
+        "Those shards must be reachable.",
     ))
 }
 

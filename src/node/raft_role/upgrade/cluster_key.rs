@@ -3,7 +3,7 @@
 //! The leader announces the key in the log, and raises the level only once every member has those
 //! entries. From then on no leader can lack or replace the key, and a node that is admitted gets it
 //! in the reply. So no member is ever locked out. A new cluster takes the same steps, because it
-//! starts at the first level.
+//! starts at the lowest level.
 //!
 //! Announcements belong to consensus, not to the state: no client, script or backup can see them.
 

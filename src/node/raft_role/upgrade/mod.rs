@@ -1,25 +1,19 @@
 //! Raises the level of the cluster while this node leads. [`crate::level`] describes the rules.
 
 pub(super) mod cluster_key;
-mod fit;
 
-use std::mem::discriminant;
 use std::sync::atomic::Ordering::Relaxed;
 
 use self::cluster_key::Distribution;
-use self::fit::Fit;
 use super::membership::Refusal;
-use crate::level::{self, Feature, LEVELS, Level, Obstacle, Party};
+use crate::level::{self, LEVELS, Level, Obstacle, Party};
 use crate::limits::{LEVEL_LOG_DELAY_MS, LEVEL_WAIT_MS};
 use crate::net::peer::{Links, PeerReport};
 use crate::node::runtime::settings::Live;
 use crate::node::runtime::shared::{Shared, random_id};
-use crate::numbers::{MemberId, Millis};
+use crate::numbers::{MemberId, Millis, Seq};
 use crate::raft::Raft;
 use crate::raft::types::{Configuration, Member};
-
-/// The interval between warnings that the data does not fit the next level.
-const MEMORY_WARNING_MS: Millis = 60_000;
 
 /// Tracks the members' levels while the cluster is below the highest level of this binary.
 #[derive(Default)]
@@ -29,9 +23,6 @@ pub(super) struct Upgrade {
     obstacle: Option<Holdup>,
     /// The node name of the last applicant that was refused because of its level.
     refused: String,
-    /// This node has bootstrapped the cluster, and nothing has kept it at a lower level on purpose.
-    /// Such a cluster is not being upgraded, so any data that it has already loaded is no obstacle.
-    is_new_cluster: bool,
     key: Distribution,
 }
 
@@ -45,21 +36,31 @@ struct Seen {
 
 struct Holdup {
     why: Obstacle,
-    next_log_ms: Millis,
+    /// `None` once it has been logged.
+    log_at_ms: Option<Millis>,
 }
 
-/// Publishes the last level in the log, and returns it.
+/// On the first leader of a new cluster, announces its level. Call it between the election and the
+/// next output of consensus, which may append batches.
+#[inline]
+pub(super) fn announce_first_level(raft: &mut Raft) {
+    if raft.is_leader() && raft.announced(LEVELS) == Seq(0) {
+        // The entry's seed becomes the secret hash seed, so it must be independent of the seeds of
+        // other entries, which clients can infer from random replies.
+        raft.reseed(random_id() as u64);
+        raft.announce(LEVELS, Level::LOWEST.to_announce());
+        raft.reseed(random_id() as u64);
+    }
+}
+
+/// Publishes the last level in the log, and returns it. A log without one counts as the lowest.
 pub(super) fn publish_log_level(raft: &Raft, shared: &Shared) -> Level {
-    let level = Level::announced(raft.announced(LEVELS));
+    let level = Level::announced(raft.announced(LEVELS)).max(Level::LOWEST);
     shared.raft.log_level.store(level.number(), Relaxed);
     level
 }
 
 impl Upgrade {
-    pub fn on_bootstrap(&mut self) {
-        self.is_new_cluster = true;
-    }
-
     /// On the leader, raises the level if all members support a higher one.
     pub fn tick(
         &mut self,
@@ -75,39 +76,16 @@ impl Upgrade {
             return;
         }
         let others = self.others(raft.configuration(), (raft.id(), &links.report()), now_ms);
-        // A new shard has nothing to roll back to, and cannot serve at a lower level.
-        let is_new_shard = shared.bus.is_enrolling.load(Relaxed);
-        let next = level::next(level, &others, live.holds_level && !is_new_shard);
-        self.is_new_cluster &= !matches!(next, Err(Obstacle::Setting | Obstacle::Older(..)));
-        let next = match next {
-            Ok(Some(next)) if !self.is_new_cluster => {
-                Fit::of(shared, live).highest_level(level, next).map(Some)
-            }
-            next => next,
-        };
-        let next = match next {
-            Ok(Some(next)) if raft.is_leader() => self.await_key(raft, level, next).map(Some),
-            next => next,
-        };
+        let mut next = level::next(level, &others, live.holds_level);
+        if matches!(next, Ok(Some(_))) && raft.is_leader() {
+            next = self.key.advance(raft).and(next);
+        }
         if let Ok(Some(next)) = next
-            && announce(raft, next)
+            && raft.announce(LEVELS, next.to_announce())
         {
             log::info!("raising the cluster from level {level} to {next}: all members support it");
         }
         self.record_obstacle(next.err(), level, now_ms);
-    }
-
-    /// The highest level up to `next` that locks no member out. The lower ones need not wait.
-    fn await_key(&mut self, raft: &mut Raft, now: Level, next: Level) -> Result<Level, Obstacle> {
-        let keyless = Level::before(Feature::ClusterKey);
-        if now > keyless || next <= keyless {
-            return Ok(next);
-        }
-        match self.key.advance(raft) {
-            Ok(()) => Ok(next),
-            Err(_) if now < keyless => Ok(keyless),
-            Err(obstacle) => Err(obstacle),
-        }
     }
 
     /// Why the level is not being raised, as far as this node knows.
@@ -158,32 +136,14 @@ impl Upgrade {
 
     fn record_obstacle(&mut self, why: Option<Obstacle>, level: Level, now_ms: Millis) {
         let Some(why) = why else { return self.obstacle = None };
-        let is_memory = matches!(why, Obstacle::Memory { .. });
-        // The sizes in a memory obstacle change with every write.
-        let is_same = |known: &Holdup| match is_memory {
-            true => discriminant(&known.why) == discriminant(&why),
-            false => known.why == why,
-        };
         // Nodes that have just started need a moment to find each other.
-        let known = self.obstacle.take().filter(is_same);
-        let mut next_log_ms = known.map_or(now_ms + LEVEL_LOG_DELAY_MS, |known| known.next_log_ms);
-        if now_ms >= next_log_ms {
-            next_log_ms = if is_memory { now_ms + MEMORY_WARNING_MS } else { Millis::MAX };
-            let severity = if is_memory { log::Level::Warn } else { log::Level::Info };
-            let highest = Level::HIGHEST;
-            log::log!(severity, "the cluster stays at level {level} of {highest}: {why}");
+        let known = self.obstacle.take().filter(|known| known.why == why);
+        let mut log_at_ms = known.map_or(Some(now_ms + LEVEL_LOG_DELAY_MS), |it| it.log_at_ms);
+        if log_at_ms.take_if(|at_ms| now_ms >= *at_ms).is_some() {
+            log::info!("the cluster stays at level {level} of {}: {why}", Level::HIGHEST);
         }
-        self.obstacle = Some(Holdup { why, next_log_ms });
+        self.obstacle = Some(Holdup { why, log_at_ms });
     }
-}
-
-/// Appends the entry that raises the level. Its seed may become the secret hash seed, so it must be
-/// independent of the seeds of other entries, which clients can infer from random replies.
-fn announce(raft: &mut Raft, level: Level) -> bool {
-    raft.reseed(random_id() as u64);
-    let is_appended = raft.announce(LEVELS, level.to_announce());
-    raft.reseed(random_id() as u64);
-    is_appended
 }
 
 #[cfg(test)]
@@ -225,12 +185,12 @@ mod tests {
         let mut others = |members: &[(u64, &str)], links: &[PeerReport], now_ms| {
             upgrade.others(&configuration(members), (own, links), now_ms)
         };
-        let old = Some(Level::FIRST);
+        let old = Some(Level::LOWEST);
         let members = [(1, "a"), (2, "b"), (3, "c")];
         let both = [link(2, old), link(3, None)];
         let expected = [Party::Member(MemberId(2), old), Party::Member(MemberId(3), None)];
         assert_eq!(others(&members, &both, 0), expected);
-        let former = Party::Former { slot: "b".to_owned(), level: Level::FIRST };
+        let former = Party::Former { slot: "b".to_owned(), level: Level::LOWEST };
         assert_eq!(others(&[(1, "a")], &[], LEVEL_WAIT_MS - 1), [former]);
         assert_eq!(others(&[(1, "a")], &[], LEVEL_WAIT_MS), []);
         others(&members, &both, LEVEL_WAIT_MS);

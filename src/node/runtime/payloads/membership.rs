@@ -60,11 +60,6 @@ pub struct Standing {
     pub(crate) staying: Vec<String>,
     /// Other voters to which this node has no link.
     pub missing: Vec<MemberId>,
-    /// The other voters that it is connected to form a quorum. Without the leader, that is all it
-    /// can know.
-    pub is_dispensable: bool,
-    /// Whether the voters that are not shutting down are a majority. Only for library users.
-    pub may_have_leader_again: bool,
     /// Describes a link that the other voters lack, if they need this node as their relay.
     pub(crate) missing_link: Option<String>,
 }

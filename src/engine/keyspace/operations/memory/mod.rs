@@ -127,11 +127,6 @@ impl Keyspace {
         self.memory()
     }
 
-    /// How much more than the footprint level 4 counts.
-    pub(crate) fn overcount(&self) -> usize {
-        0
-    }
-
     /// Recomputes [`Keyspace::memory`] from scratch to verify it, and checks each database's share.
     #[cfg(test)]
     pub fn recount_memory(&self) -> usize {
