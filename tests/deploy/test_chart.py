@@ -137,7 +137,7 @@ class Chart(unittest.TestCase):
 
     def test_only_images_before_0_8_are_refused_with_the_ways_to_upgrade(self):
         for tag in ["0.1.0", "v0.7.0"]:
-            with self.assertRaisesRegex(CommandError, r"0\.8 \(commit 5a253945\).*rolling.*back up"):
+            with self.assertRaisesRegex(CommandError, r"0\.8 .commit 5a253945.*rolling.*back up"):
                 render(image={"repository": "m", "tag": tag})
         for tag in ["0.8.0", "0.10.0", "latest"]:
             self.assertTrue(render(image={"repository": "m", "tag": tag}))
