@@ -10,11 +10,12 @@ use crate::raft::types::Applicant;
 #[test]
 fn hello_replies_in_the_requested_protocol() {
     let fields = |proto: u8| {
+        let module = if proto == 2 { "*8" } else { "%4" };
         format!(
             "$6|server|$5|redis|$7|version|$5|8.8.0|$5|proto|:{proto}|$2|id|:7|$4|mode|\
              $10|standalone|$4|role|$6|master|$7|modules|*2|\
-             *8|$4|name|$6|ReJSON|$3|ver|:80800|$4|path|$0||$4|args|*0|\
-             *8|$4|name|$2|bf|$3|ver|:80800|$4|path|$0||$4|args|*0|"
+             {module}|$4|name|$6|ReJSON|$3|ver|:80800|$4|path|$0||$4|args|*0|\
+             {module}|$4|name|$2|bf|$3|ver|:80800|$4|path|$0||$4|args|*0|"
         )
     };
     let mut fixture = Fixture::new();
