@@ -11,7 +11,7 @@ use crate::shard::SlotSet;
 const FIELD: &str = "health_load";
 
 /// A backup is dated by its cluster's clock, from which that of a machine may differ this much.
-const SKEW_MS_MAX: Millis = 5000;
+pub const SKEW_MS_MAX: Millis = 5000;
 
 /// The characters that would end a value in INFO. `%` comes first.
 const ESCAPES: [(&str, &str); 5] =

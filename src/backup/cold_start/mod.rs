@@ -15,6 +15,6 @@ pub mod rotation;
 #[cfg(test)]
 mod tests;
 
-pub use self::inventory::{File, Inventory, Source, State};
+pub use self::inventory::{File, Inventory, SKEW_MS_MAX, Source, State};
 pub use self::placement::{Placement, Starter};
 pub use self::plan::{Choice, Load, Obstacle, Plan, Site, plan};

@@ -11,7 +11,7 @@ use std::io::{self, BufRead, BufReader, Read, Seek};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-pub use self::scan::{check_date, lists_its_files, path_of, scan, verified};
+pub use self::scan::{backdate, check_date, lists_its_files, path_of, scan, verified};
 use crate::backup::cold_start::Starter;
 use crate::cold_sort::ColdSort;
 use crate::config::ShardOptions;

@@ -9,10 +9,10 @@ use std::io::{self, BufReader, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use super::{list, names, omissions, read_manifest, verify};
-use crate::backup::cold_start::{File, Inventory, Placement, Source, State};
+use crate::backup::cold_start::{File, Inventory, Placement, SKEW_MS_MAX, Source, State};
 use crate::cold_sort::ColdSort;
 use crate::shard::SlotSet;
 use crate::text_file;
@@ -103,6 +103,14 @@ pub fn check_date(file: File, path: &Path) -> File {
     let ms = |it: SystemTime| it.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
     let now = SystemTime::now();
     file.seen_at(ms(omissions::modified(path).unwrap_or(now)), ms(now))
+}
+
+/// Records for [`check_date`] that a file with a later date already existed at `time_ms`. Nothing
+/// else would show that once its date has passed.
+pub fn backdate(path: &Path, time_ms: u64) -> io::Result<()> {
+    let time = (UNIX_EPOCH + Duration::from_millis(time_ms)).min(SystemTime::now());
+    let time = time - Duration::from_millis(2 * SKEW_MS_MAX);
+    fs::File::open(path)?.set_modified(time.min(path.metadata()?.modified()?))
 }
 
 fn unread(path: &Path) -> File {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::{Error, Result, say, warn};
 use crate::backup::cold_start::rotation;
-use crate::backup::folder::{Backup, list, scan, verified, verify};
+use crate::backup::folder::{Backup, backdate, list, scan, verified, verify};
 use crate::engine::export::rdb::backup::Manifest;
 use crate::node::runtime::shared::random_id;
 use crate::numbers::ClusterId;
@@ -98,8 +98,16 @@ fn check_succession(folder: &Path, new: &Backup, manifest: &Manifest) -> Result 
     let is_added = all.iter().all(|it| it.shard != new.shard)
         && !new.shard.is_empty()
         && readable().any(|(_, it)| it.sharded_cluster == manifest.sharded_cluster);
-    let mut replaced = readable().filter(|(_, it)| it.slots.overlaps(&manifest.slots));
-    let earlier = replaced.find(|(it, _)| !is_added && it.verify().is_ok());
+    let replaced = || readable().filter(|(_, it)| !is_added && it.slots.overlaps(&manifest.slots));
+    for (later, _) in replaced().filter(|(it, _)| it.stamp > new.stamp) {
+        if let Err(error) = backdate(&later.path, manifest.time_ms) {
+            warn(&format!(
+                "{} has a date in the future; move it away: {error}",
+                later.path.display()
+            ));
+        }
+    }
+    let earlier = replaced().find(|(it, _)| it.verify().is_ok());
     let Some((earlier, Manifest { keys: keys @ 1.., .. })) = earlier else { return Ok(()) };
     let earlier = format!("{} has {keys} keys of an earlier cluster", earlier.path.display());
     if manifest.keys == 0 {

@@ -260,6 +260,7 @@ fn a_restored_lease_keeps_its_length() {
 fn backups_from_the_future_do_not_outrank_those_of_a_later_cluster() {
     let _permit = permit::light();
     let folder = Folder::new();
+    let wrong_time = std::time::SystemTime::now() + Duration::from_secs(3600);
     // The second cluster starts empty, after the clocks have been corrected.
     let files = [(3600, "old"), (0, "new")].map(|(skew, value)| {
         let [Skewed { node, .. }] = &spawn([skew], [""])[..] else { unreachable!() };
@@ -269,8 +270,17 @@ fn backups_from_the_future_do_not_outrank_those_of_a_later_cluster() {
         let before = folder.files().len();
         (0..3).for_each(|_| _ = folder.run(node.port, "--keep 2", true));
         assert_eq!(folder.files().len(), before + 2);
+        // The machine that saves them has the same wrong clock.
+        for path in folder.files().iter().filter(|_| skew > 0) {
+            std::fs::File::open(path).unwrap().set_modified(wrong_time).unwrap();
+        }
         folder.files()
     });
+    // The order shows in the modification times, also after the wrong dates have passed.
+    let modified = |path: &String| std::fs::metadata(path).unwrap().modified().unwrap();
+    let first_new =
+        files[1].iter().filter(|it| !files[0].contains(it)).map(modified).min().unwrap();
+    assert!(files[0].iter().all(|it| modified(it) < first_new));
     let nodes = Cluster::listed(2, &format!("--load {}", folder.0)).spawned();
     let waits = |it: &Node| it.info("raft_waiting_for").is_some_and(|it| it.contains("gone back"));
     wait::until_true("the reason", LONG, || nodes.iter().any(waits));
