@@ -2,7 +2,7 @@
 
 long_steps=(
     older-binaries older-releases mutants controls rare-apps large-dataset
-    lint-docs memcheck-ring memcheck-scripts long-simulation rear-guard-simulation
+    lint-docs api memcheck-ring memcheck-scripts long-simulation rear-guard-simulation
     large-shard-models cgroup-v2 eight-cpus arm64 kubernetes
     fresh-{simulations,properties,histories,hostile,overload,everyday,differential,scenarios}
 )
@@ -36,6 +36,15 @@ long_computations() {
     MAYFLY_SIM_STEPS=10000000 step long-simulation run_tests optimised-raft_sim all_scenarios
     MAYFLY_SIM_SEEDS=300 step rear-guard-simulation run_tests mayfly raft::rear_guard
     lint docs
+    step api check_api
+}
+
+# Compares the documented API with that of the last release.
+check_api() {
+    local last
+    last=$(tail -1 tests/upgrade/released.txt | cut -d' ' -f1)
+    install semver && target/semver/bin/cargo-semver-checks semver-checks --package mayfly \
+        --baseline-rev "$last" --release-type minor
 }
 
 fresh() {
