@@ -364,8 +364,7 @@ pub const REPLY_RESERVE_SHARE: u64 = 16;
 /// A voter resends its memory report if it has not been applied within this time.
 pub const MEMORY_REPORT_MS: u64 = 500;
 
-/// How long RAFT.WAIT_READY on a new member waits for its memory report to be applied. The wait
-/// must be bounded because the cluster may stay at a level without reports indefinitely.
+/// How long RAFT.WAIT_READY on a new member waits for its memory report to be applied.
 pub const MEMORY_REPORT_WAIT_MS: u64 = 1000;
 
 /// The interval between measurements of the process's memory. Clients can write on the order of ten
@@ -580,15 +579,9 @@ pub const EVICT_AHEAD_BYTES_MAX: usize = 256 << 10;
 /// commands. Smaller amounts are evicted at the end of the batch, which is cheaper.
 pub const FORCED_EVICTION_BYTES: usize = 256 << 10;
 
-/// The script instruction limit in a cluster that includes nodes of the first release. It includes
-/// the work of the script's commands and library calls. That is about half a second, during which
-/// each node that applies the entry does nothing else. At later levels, a cluster setting defines
-/// the limit.
-pub const SCRIPT_INSTRUCTIONS_MAX_AT_FIRST: u64 = 50_000_000;
-
-/// How many of these instructions a script may run in the reused Lua state. Beyond that, it is
-/// restarted in a fresh state.
-pub const SCRIPT_INSTRUCTIONS_ALLOTTED: u64 = SCRIPT_INSTRUCTIONS_MAX_AT_FIRST / 4;
+/// How many steps a script may take in the reused Lua state. Beyond that, it is restarted in a
+/// fresh state.
+pub const SCRIPT_INSTRUCTIONS_ALLOTTED: u64 = 12_500_000;
 
 /// How many Lua instructions count as one step of `script-max-instructions`. With this factor, the
 /// default lets a loop run for longer than Redis takes to reply `BUSY`.
@@ -622,7 +615,7 @@ pub const SCRIPT_MEMORY_ALLOTTED: usize = 16 << 20;
 // A script that fits in the allotment must also fit in the limits, including the instruction cost
 // of its memory and the size of a fresh state.
 const _: () = assert!(SCRIPT_MEMORY_MAX >= 8 * SCRIPT_MEMORY_ALLOTTED);
-const _: () = assert!(SCRIPT_MEMORY_ALLOTTED as u64 / 4 < SCRIPT_INSTRUCTIONS_MAX_AT_FIRST / 4);
+const _: () = assert!(SCRIPT_MEMORY_ALLOTTED as u64 / 4 < SCRIPT_INSTRUCTIONS_ALLOTTED);
 
 /// Maximum EVAL scripts cached for EVALSHA. A new one evicts the least recently used.
 pub const SCRIPTS_OF_EVAL_MAX: usize = 500;
@@ -632,10 +625,8 @@ pub const SCRIPTS_OF_EVAL_MAX: usize = 500;
 /// not cache its script.
 pub const SCRIPT_CACHE_BYTES_MAX: usize = 32 << 20;
 
-/// Maximum function libraries, from level 4 and below it. FUNCTION RESTORE runs each library once,
-/// so this bounds its work.
+/// Maximum function libraries. FUNCTION RESTORE runs each library once, so this bounds its work.
 pub const LIBRARIES_MAX: usize = 1024;
-pub const LIBRARIES_MAX_AT_FIRST: usize = 256;
 
 /// Maximum accounted size of all libraries. FUNCTION DUMP returns them in one reply, and a snapshot
 /// stores them before any keys.

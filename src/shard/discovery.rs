@@ -4,15 +4,15 @@
 use super::{Enrollment, Incarnation, Phase, Record, Shard, View};
 
 impl Shard {
-    /// The enrollment after a forced recovery. With `asks_seeds`, the shard does not join before
-    /// its discovery has ended: the survivor may never have heard of some shards.
-    pub fn recovery(&self, cluster: u128, asks_seeds: bool) -> Enrollment {
+    /// The enrollment after a forced recovery. The shard does not join before its discovery has
+    /// ended: the survivor may never have heard of some shards.
+    pub fn recovery(&self, cluster: u128) -> Enrollment {
         Enrollment {
             name: self.view.name.clone(),
             incarnation: Incarnation { number: 0, cluster },
             initial_slots: self.view.own().initial_slots.clone(),
             expected: Vec::new(),
-            has_seeds: asks_seeds && self.view.has_map(),
+            has_seeds: self.view.has_map(),
         }
     }
 

@@ -219,7 +219,7 @@ impl Reader {
     pub(crate) fn footprint(&self) -> usize {
         match &self.state {
             State::Loading(Loading { engine, .. }) | State::Ended(Some(Loaded { engine, .. })) => {
-                engine.keyspace.footprint()
+                engine.keyspace.memory()
             }
             State::Empty | State::Ended(None) => 0,
         }

@@ -156,7 +156,7 @@ impl Writer {
             output,
             unfinished: None,
             keys: 0,
-            footprint: keyspace.footprint(),
+            footprint: keyspace.memory(),
             finished_footprint: 0,
             head_bytes,
             finished_bytes: head_bytes,

@@ -12,7 +12,6 @@ use crate::engine::export::rdb::backup::{MANIFEST, Manifest};
 use crate::engine::export::rdb::file::{
     Feed, FileError, FileReader, Item, Part, SHARD_SLOTS, SPREAD_DATABASES,
 };
-use crate::level::Level;
 use crate::shard::{ByteSet, Layout, SlotSet};
 
 const READ_BYTES: usize = 256 << 10;
@@ -89,7 +88,6 @@ impl RdbFile {
     /// Reads only the start of the file. `None` unless `mayfly backup` has written it.
     pub fn manifest(&self) -> Result<Option<Manifest>> {
         let mut reader = self.reader()?;
-        reader.set_level(Level::HIGHEST);
         loop {
             match reader.next_item().map_err(|error| self.error(&error))? {
                 Item::Aux { name, value } if name == MANIFEST => {
@@ -114,7 +112,6 @@ fn read(
     slots: &SlotSet,
     visit: Visit<'_>,
 ) -> Result<std::result::Result<Metadata, FileError<io::Error>>> {
-    reader.set_level(Level::HIGHEST);
     let (mut found, mut held, mut layout) = (Metadata::default(), None, Layout::default());
     loop {
         match reader.next_item() {

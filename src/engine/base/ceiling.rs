@@ -90,14 +90,9 @@ impl Ceiling {
         self.worst.and_then(|worst| worst.data_cap).map_or(usize::MAX, |bytes| bytes as usize)
     }
 
-    /// The bound of a cache with this `maxmemory` at levels 4 and 5, while no voter is under memory
-    /// pressure.
-    pub fn cache_bytes(&self, maxmemory: Option<usize>) -> usize {
-        self.cache_bytes_less(self.deduction, maxmemory, false)
-    }
-
-    /// Like [`Ceiling::cache_bytes`], with this deduction for metadata.
-    pub(in crate::engine) fn cache_bytes_less(
+    /// The bound of a cache with this `maxmemory` and this deduction for metadata, while no voter
+    /// is under memory pressure.
+    pub(in crate::engine) fn cache_bytes(
         &self,
         deduction: usize,
         maxmemory: Option<usize>,
@@ -181,12 +176,12 @@ mod tests {
     fn a_cache_fits_into_the_smallest_voter() {
         let bound = |limit, maxmemory: Option<usize>| {
             let ceiling = ceiling(&[(1 << 20, false), (limit, false)]);
-            ceiling.cache_bytes(maxmemory.map(|megabytes| megabytes << 20)) >> 20
+            ceiling.cache_bytes(0, maxmemory.map(|megabytes| megabytes << 20), false) >> 20
         };
         let found = [64, 256, 512, 1024, 4096, 65_536].map(|limit| bound(limit, None));
         assert_eq!(found, [8, 115, 268, 576, 2419, 43_690]);
         assert_eq!([1, 700, 4096].map(|maxmemory| bound(1024, Some(maxmemory))), [1, 700, 760]);
-        assert_eq!(ceiling(&[]).cache_bytes(None), usize::MAX);
+        assert_eq!(ceiling(&[]).cache_bytes(0, None, false), usize::MAX);
     }
 
     #[test]

@@ -3,7 +3,6 @@
 use bitflags::bitflags;
 
 use super::bytes::SmallBytes;
-use crate::level::{Feature, Level};
 use crate::limits::PUBLISHED_BYTES_MAX;
 
 bitflags! {
@@ -98,12 +97,6 @@ impl EventClasses {
     /// See [`SettingValue::substitute`](super::settings::SettingValue::substitute).
     pub(super) fn substitute(self) -> Self {
         self - (Self::OVERWRITTEN | Self::TYPE_CHANGED | Self::ARRAY | Self::SUBKEY_CHANNELS)
-    }
-
-    /// These flags, without those that a cluster at `level` does not have.
-    pub fn at_level(self, level: Level) -> Self {
-        let newer = Self::OVERWRITTEN | Self::TYPE_CHANGED | Self::ARRAY | Self::SUBKEY_CHANNELS;
-        if level.has(Feature::Redis8) { self } else { self.difference(newer) }
     }
 
     /// Parses class letters in any order, as CONFIG SET does.

@@ -95,8 +95,8 @@ impl<'a> Matcher<'a> {
     /// Charges the work. Fails if the limit was reached, since matches may then be missing.
     pub fn finish(self, work: &Work) -> Result<(), CommandError> {
         let steps = (self.allowed - self.left).div_ceil(COMPARISONS_PER_STEP);
-        // Reaching a string takes far longer than rejecting it at its first byte. That, and counting
-        // comparisons twice, does not make the command itself fail.
+        // Reaching a string takes far longer than rejecting it at its first byte. That, and
+        // counting comparisons twice, does not make the command itself fail.
         work.add(2 * steps + self.visited / 2);
         if self.left == 0 { Err(TOO_MUCH_WORK) } else { Ok(()) }
     }

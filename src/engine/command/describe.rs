@@ -83,9 +83,8 @@ pub fn all(level: Level) -> impl Iterator<Item = Found> {
     table::all().filter(move |spec| spec.level <= level).map(|spec| Found { spec, container: None })
 }
 
-/// The modules that have commands at this level.
-pub(crate) fn modules(level: Level) -> Modules {
-    let _ = level;
+/// The modules whose commands are built in.
+pub(crate) fn modules() -> Modules {
     Module::ALL.into_iter().collect()
 }
 
@@ -123,7 +122,7 @@ fn info(found: &Found, level: Level, reply: &mut Reply) {
     reply.bulk(name.as_bytes());
     reply.integer(spec.arity.into());
     let mut flags = spec.flags;
-    flags.set(Flags::NOSCRIPT, !spec.is_scriptable(level));
+    flags.set(Flags::NOSCRIPT, !spec.is_scriptable());
     let mut flags = flag_names(flags);
     flags.extend(Module::of_command(&name).map(|_| "module"));
     status_set(reply, &flags);

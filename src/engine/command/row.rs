@@ -204,7 +204,7 @@ impl CommandSpec {
             keys: Keys::NONE,
             docs,
             members: None,
-            level: Level::FIRST,
+            level: Level::LOWEST,
             is_brief: flags.contains(Flags::FAST),
             tells_misses: false,
             is_of_system: false,
@@ -496,9 +496,9 @@ impl CommandSpec {
         self.subcommands.iter().find(|spec| spec.name.as_bytes().eq_ignore_ascii_case(name))
     }
 
-    /// Whether scripts may call the command at this level.
+    /// Whether scripts may call the command.
     #[inline]
-    pub fn is_scriptable(&self, _: Level) -> bool {
+    pub fn is_scriptable(&self) -> bool {
         !self.flags.contains(Flags::NOSCRIPT)
             || matches!(self.handler, Handler::Node(NodeCommand::Wait | NodeCommand::Waitaof))
     }

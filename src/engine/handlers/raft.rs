@@ -41,18 +41,10 @@ fn setting(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), Command
     let bootstraps = match arguments[0] {
         word if is_word(word, "SET") => false,
         word if is_word(word, "FOUND") => true,
-        word if is_word(word, "MEMORY") => {
-            return report_memory(context, &arguments[1..]);
-        }
-        word if is_word(word, "BACKUP") => {
-            return super::backup::record(context, &arguments[1..]);
-        }
-        word if is_word(word, "ROOM") => {
-            return reserve(context, &arguments[1..]);
-        }
-        word if is_word(word, "SILENT") => {
-            return withdraw_pressure(context, &arguments[1..]);
-        }
+        word if is_word(word, "MEMORY") => return report_memory(context, &arguments[1..]),
+        word if is_word(word, "BACKUP") => return super::backup::record(context, &arguments[1..]),
+        word if is_word(word, "ROOM") => return reserve(context, &arguments[1..]),
+        word if is_word(word, "SILENT") => return withdraw_pressure(context, &arguments[1..]),
         _ => return Err(CommandError::Syntax),
     };
     let (pairs, []) = arguments[1..].as_chunks::<2>() else { return Err(CommandError::Syntax) };
@@ -71,7 +63,7 @@ fn setting(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result<(), Command
     if !bootstraps && settings.databases() != context.settings.databases() {
         return Err(CommandError::text(
             "ERR CONFIG SET failed (possibly related to argument 'databases') - can't set \
-                 immutable config",
+             immutable config",
         ));
     }
     // An upgraded cluster may have keys in databases that the leader's setting would remove.

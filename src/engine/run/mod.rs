@@ -295,7 +295,7 @@ impl Engine {
 
     /// The memory of all replicated state, of receipts, and of what is to be freed.
     pub(crate) fn state_bytes(&self) -> usize {
-        self.keyspace.footprint()
+        self.keyspace.memory()
             + self.keyspace.lazy_free_bytes()
             + self.metadata_bytes()
             + self.sharding.sessions.receipts.bytes()

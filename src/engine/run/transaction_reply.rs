@@ -72,7 +72,7 @@ impl Context<'_> {
             "set" => command.arguments.iter().skip(2).any(is_get),
             _ => {
                 spec.gives_data()
-                    && spec.is_scriptable(self.level)
+                    && spec.is_scriptable()
                     && !spec.for_each_key_spec(|it| !it.access.is_some_and(KeyAccess::reads))
             }
         }

@@ -569,7 +569,7 @@ pub fn check_call(
     (database, words): (u8, &[&[u8]]),
     read_only: bool,
 ) -> Result<(), CommandError> {
-    if !spec.is_scriptable(context.level) {
+    if !spec.is_scriptable() {
         return Err(NOT_ALLOWED);
     }
     let user = context.request.user.as_deref();

@@ -218,7 +218,7 @@ impl Outbox {
         status.denies_growth.store(keyspace.denies_growth(), Release);
         status.shares_usage.store(keyspace.shares_usage(), Relaxed);
         self.shared.bus.functions.store(machine.engine.scripts.libraries.digest(), Relaxed);
-        status.footprint.store(keyspace.footprint(), Relaxed);
+        status.footprint.store(keyspace.memory(), Relaxed);
         if machine.engine.import().is_active() {
             let limit = keyspace.ceiling().bytes().unwrap_or(self.shared.ledger.limits().planned);
             status.ceiling_bytes.store(limit, Relaxed);

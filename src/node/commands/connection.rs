@@ -174,7 +174,7 @@ fn write_hello(session: &Session, view: &NodeView<'_>, reply: &mut Reply) {
         reply.bulk(mode::role(view).as_bytes());
     }
     reply.bulk(b"modules");
-    let modules = is_data.then(|| describe::modules(view.shared.level()));
+    let modules = is_data.then(describe::modules);
     super::modules::write_list(modules.unwrap_or_default(), reply);
     if let Some(zone) = zone {
         reply.bulk(b"availability_zone");

@@ -4,7 +4,6 @@
 use super::{Arguments, Outcome, Wait};
 use crate::engine::base::error::CommandError;
 use crate::engine::handlers::delmatch::Filter;
-use crate::level::Level;
 
 const INCOMPLETE: &str = " (DELMATCH is incomplete: ";
 
@@ -44,7 +43,7 @@ impl Progress {
 /// Precondition: the arity has been checked.
 pub fn delmatch(arguments: Arguments<'_, '_>) -> Result<Outcome, CommandError> {
     // Each step checks the type against the cluster level.
-    Filter::parse(arguments[0], &arguments[1..], Level::HIGHEST)?;
+    Filter::parse(arguments[0], &arguments[1..])?;
     let arguments = arguments.iter().map(|argument| argument.to_vec()).collect();
     let delete = PatternDelete { arguments, progress: Progress::default() };
     Ok(Outcome::Wait(Wait::Delmatch(Box::new(delete))))

@@ -215,7 +215,7 @@ fn try_run(
         NodeCommand::Memory => return memory::run(argv, session, view, reply),
         NodeCommand::Migrate => return migrate::run(argv),
         NodeCommand::Monitor => return connection::monitor(argv, session, view, reply),
-        NodeCommand::Module => modules::run(argv, session, view, reply)?,
+        NodeCommand::Module => modules::run(argv, session, reply)?,
         NodeCommand::Ping => connection::ping(arguments, session, view, reply)?,
         NodeCommand::Pubsub => return pubsub::run(argv, session, view, reply),
         NodeCommand::Quit => return Ok(quit(reply)),

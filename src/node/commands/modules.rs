@@ -1,6 +1,6 @@
 //! MODULE. Nothing can be loaded, but clients look here for JSON and Bloom filters.
 
-use super::{Arguments, NodeView, Session, help, subcommand, unknown_subcommand};
+use super::{Arguments, Session, help, subcommand, unknown_subcommand};
 use crate::engine::base::error::CommandError;
 use crate::engine::base::reply::Reply;
 use crate::engine::command::{NodeCommand, describe};
@@ -9,11 +9,10 @@ use crate::engine::types::modules::{Module, Modules};
 pub(super) fn run(
     argv: Arguments<'_, '_>,
     session: &mut Session,
-    view: &NodeView<'_>,
     reply: &mut Reply,
 ) -> Result<(), CommandError> {
     match subcommand(NodeCommand::Module, argv, session)?.0 {
-        "list" => write_list(describe::modules(view.shared.level()), reply),
+        "list" => write_list(describe::modules(), reply),
         "help" => help(reply, "MODULE", HELP),
         "load" | "loadex" | "unload" => {
             return Err(CommandError::text(

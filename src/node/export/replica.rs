@@ -224,7 +224,7 @@ impl Replica {
         };
         self.writer = Some(writer.with_member_deadlines(self.request.takes_member_deadlines));
         (self.phase, self.footprint, self.drained) =
-            (Phase::Writing, engine.keyspace.footprint() + engine.keyspace.saved_bytes(), 0);
+            (Phase::Writing, engine.keyspace.memory() + engine.keyspace.saved_bytes(), 0);
         if engine.keyspace.has_field_deadlines() {
             self.note_field_deadlines();
         }

@@ -19,7 +19,7 @@ use crate::engine::command::CommandId;
 use crate::engine::export::rdb::file::{Feed, FileError, FileReader, Item, Part, SPREAD_DATABASES};
 use crate::engine::keyspace::database_among;
 use crate::engine::state::import::{Phase, Reached};
-use crate::level::{Feature, Level};
+use crate::level::Feature;
 use crate::limits::FRAME_BYTES_MAX;
 use crate::node::memory::gauge;
 use crate::node::runtime::shared::random_id;
@@ -183,7 +183,6 @@ impl<'a> Loader<'a> {
         mut inspect: impl FnMut(&Item, &mut Self) -> Result<(), SessionError>,
     ) -> Result<(), SessionError> {
         let mut reader = FileReader::new(feed);
-        reader.set_level(Level::HIGHEST);
         reader.limit_templates(self.proposer.shared.ledger.pools().templates());
         loop {
             reader.limit_parts(self.part_bytes_max());

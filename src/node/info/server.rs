@@ -153,12 +153,12 @@ pub fn cluster(sources: &Sources<'_>) -> Fields {
 }
 
 /// One field for each module, all with the same name.
-pub(super) fn modules(sources: &Sources<'_>) -> Fields {
+pub(super) fn modules(_: &Sources<'_>) -> Fields {
     let field = |module: Module| {
         let mut parts = fields![("name", module.name()), ("ver", Module::VERSION)];
         parts.extend(fields![("api", 1u8), ("filters", 0u8)]);
         parts.extend(fields![("usedby", "[]"), ("using", "[]"), ("options", "[]")]);
         ("module".to_owned(), Value::Record(parts))
     };
-    describe::modules(sources.view.shared.level()).iter().map(field).collect()
+    describe::modules().iter().map(field).collect()
 }

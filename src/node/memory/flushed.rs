@@ -118,7 +118,7 @@ impl FlushedData {
             store.kept.push(Kept {
                 listing: Listing { facts: table.facts, tables, is_flushall: false },
                 slots,
-                data_bytes: keyspace.footprint() + bytes + table.facts.bytes,
+                data_bytes: keyspace.memory() + bytes + table.facts.bytes,
                 process_bytes: ledger.in_use(),
                 is_pinned: table.is_shared(),
                 until_ms: None,
@@ -154,7 +154,7 @@ impl FlushedData {
         }
         while store.has_outgrown(keyspace, ledger) && store.release_least_valuable() {}
         // Memory that another thread frees returns to the system only through its owner.
-        let is_most = store.released.is_empty() && store.unpurged > keyspace.footprint();
+        let is_most = store.released.is_empty() && store.unpurged > keyspace.memory();
         if is_most || store.unpurged as u64 >= ledger.pools().step() {
             gauge::purge_and_measure();
             store.unpurged = 0;
@@ -256,7 +256,7 @@ impl Store {
         let cap = keyspace.maxmemory().map(|it| it.saturating_add(it / OVERSHOOT_SHARE));
         let limit = (had + unplanned_bytes_max(ledger)).min(cap.unwrap_or(usize::MAX)).max(had);
         let kept: usize = self.kept.iter().map(|it| it.table.facts.bytes).sum();
-        kept + keyspace.footprint() > limit
+        kept + keyspace.memory() > limit
     }
 
     /// What an undo has flushed goes first, since that undo may have to be repeated. Next is a

@@ -6,8 +6,8 @@ fn describe(shard: &mut Shard) {
     shard.try_to(Request::Describe(Details { users: 1, ..Details::default() })).unwrap();
 }
 
-fn recovered(mut shard: Shard, asks_seeds: bool) -> Shard {
-    shard.try_to(Request::Enroll(shard.recovery(999, asks_seeds))).unwrap();
+fn recovered(mut shard: Shard) -> Shard {
+    shard.try_to(Request::Enroll(shard.recovery(999))).unwrap();
     shard
 }
 
@@ -17,8 +17,7 @@ fn displaced(ours: &Shard, theirs: &Shard) -> Vec<u128> {
 
 #[test]
 fn a_recovered_shard_serves_only_after_discovery() {
-    assert_eq!(recovered(alone("a", 100, "0-9"), false).served(), set("0-9"));
-    let mut a = recovered(alone("a", 100, "0-9"), true);
+    let mut a = recovered(alone("a", 100, "0-9"));
     assert_eq!(a.served(), set(""));
     describe(&mut a);
     assert_eq!(a.served(), set("0-9"));
@@ -27,7 +26,7 @@ fn a_recovered_shard_serves_only_after_discovery() {
 #[test]
 fn a_stale_survivor_waits_for_a_shard_that_it_never_knew() {
     let (mut a, mut b) = (alone("a", 100, "0-9"), fresh("b", 200));
-    let mut survivor = recovered(a.clone(), true);
+    let mut survivor = recovered(a.clone());
     gossip(&mut [&mut a, &mut b]);
     b.note_deleted(&SlotSet::all());
     a.hand_over_to(&mut b);

@@ -176,11 +176,11 @@ proptest! {
         let mut engine = engine();
         let mut generator = Generator::new(seed);
         let beside_keys: usize = (0..entries).map(|_| generator.apply(&mut engine)).sum();
-        let (digest, memory) = (engine.digest(), engine.keyspace.footprint());
+        let (digest, memory) = (engine.digest(), engine.keyspace.memory());
         let users = Arc::clone(engine.acl());
         let (chunks, most) = write_in_pieces(&mut engine, |engine| _ = generator.apply(engine));
         let loaded = load(&chunks).expect("a snapshot is read as it was written").engine;
-        prop_assert_eq!((loaded.digest(), loaded.keyspace.footprint()), (digest, memory));
+        prop_assert_eq!((loaded.digest(), loaded.keyspace.memory()), (digest, memory));
         prop_assert!(*loaded.acl() == users);
         let bytes = bytes_of(&chunks);
             prop_assert!(bytes <= 2 * (memory + beside_keys) + 4096, "{bytes} for {memory}");

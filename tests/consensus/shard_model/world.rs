@@ -305,7 +305,8 @@ impl World {
         self.clusters += 1;
         let seeds = self.seeds_of(name);
         self.lives[at].unasked = seeds;
-        let how = self.lives[at].machine.shard.recovery(self.clusters.into(), seeds.is_some());
+        let mut how = self.lives[at].machine.shard.recovery(self.clusters.into());
+        how.has_seeds &= seeds.is_some();
         self.request(at, Request::Enroll(how));
     }
 }

@@ -17,7 +17,6 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 
 use super::event::EventClasses;
-use crate::level::{Feature, Level};
 
 pub(crate) use databases::{DatabaseRules, DatabaseSetting};
 pub use policy::Policy;
@@ -131,18 +130,6 @@ impl SettingKey {
         &SETTINGS[self as usize]
     }
 
-    /// The level that introduced the setting. Below that level it is not replicated, and each node
-    /// keeps its own value.
-    pub fn level(self) -> Level {
-        match self {
-            Self::ScriptMaxInstructions => Level::SECOND_RELEASE,
-            Self::Databases => Level::THIRD_RELEASE,
-            Self::EvictBySize => Feature::SizedEviction.level(),
-            Self::CompressValues => Feature::CompressedValues.level(),
-            _ => Level::FIRST,
-        }
-    }
-
     /// Whether the setting is left out of what shards exchange while it has its default.
     pub fn is_newer_than_shards(self) -> bool {
         self >= Self::EvictBySize
@@ -207,20 +194,6 @@ impl SettingValue {
         self.id
     }
 
-    /// This value, or its substitute if a cluster at `level` does not have it.
-    pub fn at_level(self, level: Level) -> Self {
-        let number = match self.id {
-            SettingKey::MaxmemoryPolicy => {
-                Policy::from_place(self.number as usize).at_level(level) as i64
-            }
-            SettingKey::NotifyKeyspaceEvents => {
-                EventClasses::from_bits_truncate(self.number as u32).at_level(level).bits().into()
-            }
-            _ => self.number,
-        };
-        Self { number, ..self }
-    }
-
     /// The value that version 0.8 gives a new cluster at first, until a second RAFT.SETTING FOUND
     /// replaces it with this one.
     pub(in crate::engine) fn substitute(self) -> Self {
@@ -234,20 +207,6 @@ impl SettingValue {
             _ => self.number,
         };
         Self { number, ..self }
-    }
-
-    /// What a cluster has in place of this value while it is at the first level.
-    pub fn at_first_level(self) -> Self {
-        match self.id.level() {
-            Level::FIRST => self.at_level(Level::FIRST),
-            _ => self.id.default_value(),
-        }
-    }
-
-    /// The level that introduced this value, which may be later than that of its setting.
-    pub fn level(self) -> Level {
-        let first = Level::all().find(|level| self.at_level(*level) == self);
-        first.unwrap_or(Level::HIGHEST).max(self.id.level())
     }
 }
 

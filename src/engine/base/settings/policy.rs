@@ -1,7 +1,5 @@
 //! Eviction policies.
 
-use crate::level::{Feature, Level};
-
 /// `maxmemory-policy`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Policy {
@@ -109,17 +107,6 @@ impl Policy {
     /// See [`super::SettingValue::substitute`].
     pub(super) fn substitute(self) -> Self {
         match self.is_adaptive() || self.is_lrm() {
-            false => self,
-            true if self.is_volatile() => Self::VolatileLru,
-            true => Self::AllkeysLru,
-        }
-    }
-
-    /// This policy, or the closest one if a cluster at `level` does not have it.
-    pub fn at_level(self, level: Level) -> Self {
-        let is_missing = self.is_adaptive() && !level.has(Feature::AdaptiveEviction)
-            || self.is_lrm() && !level.has(Feature::Redis8);
-        match is_missing {
             false => self,
             true if self.is_volatile() => Self::VolatileLru,
             true => Self::AllkeysLru,

@@ -34,6 +34,7 @@ fn released_ids_do_not_change() {
     );
     let appended = all().skip(usize::from(of("zunionstore")) + 1).map(|spec| spec.name);
     assert_eq!(Vec::from_iter(appended), APPENDED);
+    assert!(all().is_sorted_by_key(|spec| spec.level));
 }
 
 #[test]

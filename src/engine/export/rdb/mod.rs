@@ -30,7 +30,6 @@ use crate::engine::base::rdb::{
 };
 use crate::engine::types::data_type::TypeInfo;
 use crate::engine::types::value::{TYPES, Value, ValueRef};
-use crate::level::Level;
 
 /// A decoded value.
 #[derive(Debug)]
@@ -170,10 +169,6 @@ fn has_kind(version: u16, kind: u8) -> bool {
         kind::STREAM_LISTPACKS_4.. => is_redis_from(VERSION_PRODUCERS),
         _ => version <= VERSION_VALKEY,
     }
-}
-
-pub fn at_level(payload: &[u8], _: Level) -> Result<&[u8]> {
-    Ok(payload)
 }
 
 /// Verifies a payload's checksum, and returns its body and version.

@@ -139,7 +139,7 @@ impl Sender {
     pub(crate) fn bytes_left(&self, keyspace: &Keyspace) -> usize {
         let keys: usize = keyspace.numbers().map(|database| keyspace.len(database)).sum();
         let left = self.progress.keys_total.saturating_sub(self.progress.keys) as usize;
-        let bytes = keyspace.footprint() + keyspace.saved_bytes();
+        let bytes = keyspace.memory() + keyspace.saved_bytes();
         if self.is_copying() { bytes / keys.max(left).max(1) * left } else { 0 }
     }
 

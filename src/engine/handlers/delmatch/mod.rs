@@ -30,7 +30,6 @@ use crate::engine::command::Effect::Journaled;
 use crate::engine::command::{Categories, CommandSpec, Docs, Flags, Forward, Keys, NodeCommand};
 use crate::engine::types::value::TYPES;
 use crate::glob;
-use crate::level::Level;
 
 type Result<T = ()> = std::result::Result<T, CommandError>;
 
@@ -61,7 +60,7 @@ pub(crate) struct Filter<'a> {
 }
 
 impl<'a> Filter<'a> {
-    pub(crate) fn parse(pattern: &'a [u8], options: &[&[u8]], _: Level) -> Result<Self> {
+    pub(crate) fn parse(pattern: &'a [u8], options: &[&[u8]]) -> Result<Self> {
         let type_name = match options {
             [] => None,
             [option, name] if is_word(option, "TYPE") => {
@@ -99,7 +98,7 @@ fn step(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         [options @ .., last] if has_count && let Ok(count) = unsigned(*last) => (options, count),
         options => (options, 0),
     };
-    let filter = Filter::parse(arguments[0], options, context.level)?;
+    let filter = Filter::parse(arguments[0], options)?;
     let start = match unsigned(arguments[1])? {
         0 => context.keyspace.entry_index(),
         start => start,

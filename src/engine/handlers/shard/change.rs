@@ -52,8 +52,8 @@ impl Context<'_> {
         self.keyspace.hide_slots(&slots.hidden, layout);
         let (old, new) = (old_slots.owned(), slots.owned());
         let lost = old.without(&new);
-        let mut moved = lost.union(&new.without(&old));
-        moved = moved.union(&slots.held.without(&old_slots.held).without(&new));
+        let moved = lost.union(&new.without(&old));
+        let moved = moved.union(&slots.held.without(&old_slots.held).without(&new));
         for database in self.keyspace.numbers() {
             if !layout.has(database) {
                 if is_enrollment || changed.contains(database) {

@@ -86,7 +86,7 @@ fn recover(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
     let cluster = digits.and_then(|digits| u128::from_str_radix(digits, 16).ok());
     let cluster = cluster.ok_or(CommandError::Syntax)?;
     let shard = context.replicated.sharding.shard().ok_or(Refusal::NotSharded)?;
-    let how = shard.recovery(cluster, true);
+    let how = shard.recovery(cluster);
     context.change_shard(|state| shard::apply_ignoring_layout(state, &Request::Enroll(how)))?;
     context.reply.ok();
     Ok(())
@@ -149,7 +149,7 @@ const fn sub(
 pub static COMMANDS: &[CommandSpec] = &[
     CommandSpec::container("raft.shard", -2, READ, Handler::Engine(container), SUBCOMMANDS,
         docs("Internal: reads and changes the state of a shard."))
-        .since(crate::level::Level::FOURTH_RELEASE).costs(Plain).forwards(Forward::Local),
+        .costs(Plain).forwards(Forward::Local),
 ];
 
 #[rustfmt::skip]

@@ -17,7 +17,7 @@ const RESEED_BYTES_MAX: usize = 8 << 20;
 impl Keyspace {
     /// Rehashes all keys with `seed`, unless there is too much data.
     ///
-    /// Precondition: no command is running, and the cluster has just left level 1. At later levels,
+    /// Precondition: no command is running, and this is the first announcement of a level. Later,
     /// DELMATCH and slot migrations keep positions in hash order.
     pub(crate) fn reseed(&mut self, seed: u64) {
         self.settle();

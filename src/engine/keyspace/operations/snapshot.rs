@@ -100,7 +100,7 @@ impl Keyspace {
 
     #[cold]
     pub(super) fn free_value_lazily(&mut self, value: Value) {
-        self.lazy_free.value = Some(RemovedValue::new(value, self.footprint()));
+        self.lazy_free.value = Some(RemovedValue::new(value, self.memory()));
     }
 
     /// Frees part of the lazy-free queue. Returns false if the queue was empty.
@@ -108,7 +108,7 @@ impl Keyspace {
         let has_some = self.has_condemned();
         if has_some {
             self.lazy_free.unshare_some(&mut self.databases, &self.hasher);
-            let data_bytes = self.footprint();
+            let data_bytes = self.memory();
             self.lazy_free.value.take_if(|value| value.free_some(data_bytes));
             self.lazy_free.free_some();
         }

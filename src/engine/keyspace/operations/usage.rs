@@ -29,10 +29,8 @@ impl Keyspace {
 
     /// The mean size of a key, under an adaptive policy that considers sizes.
     pub(in crate::engine::keyspace) fn adaptive_key_bytes(&self) -> Option<usize> {
-        self.usage
-            .adaptive
-            .is_some()
-            .then(|| (self.memory() / self.databases.key_count().max(1)).max(1))
+        let mean = || (self.memory() / self.databases.key_count().max(1)).max(1);
+        self.usage.adaptive.is_some().then(mean)
     }
 
     /// Starts log entry `index`. Precondition: the log clock has not been moved to `at_ms` yet.

@@ -11,7 +11,6 @@ use crate::engine::export::rdb::file::tests::{accepts, parts_of};
 use crate::engine::export::rdb::{FieldDeadlines, FileWriter};
 use crate::engine::testing::{engine, flat, run_words};
 use crate::engine::types::value::TYPES;
-use crate::level::Level;
 use crate::sys::counting::{heap_bytes, take_transient};
 
 const PIECE_BYTES: usize = 16 << 10;
@@ -55,7 +54,7 @@ fn a_key_with_most_of_the_data_is_backed_up_and_restored_in_parts() {
         assert!(extra < size / 10, "{setup}: writing took {extra} more than {size} bytes");
 
         let (mut target, start) = (engine(), heap_bytes());
-        for part in parts_of(&file, Level::HIGHEST) {
+        for part in parts_of(&file) {
             assert!(accepts(&mut target, &part), "{setup}");
             let peak = heap_bytes().wrapping_sub(start) + take_transient();
             // One copy of the key would add 80 %.
@@ -90,7 +89,7 @@ fn a_huge_element_is_written_without_a_copy_and_decoded_into_its_value() {
         let file = back_up(&mut source);
         let extra = take_transient();
         assert!(extra < huge.len(), "{setup}: writing took {extra}");
-        for part in parts_of(&file, Level::HIGHEST) {
+        for part in parts_of(&file) {
             take_transient();
             assert!(accepts(&mut target, &part), "{setup}");
             let extra = take_transient();

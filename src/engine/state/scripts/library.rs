@@ -9,8 +9,7 @@ use super::shebang::ScriptFlags;
 use crate::cold_sort::ColdSort;
 use crate::engine::base::error::CommandError;
 use crate::engine::keyspace::digest_of;
-use crate::level::{Feature, Level};
-use crate::limits::{LIBRARIES_MAX, LIBRARIES_MAX_AT_FIRST, LIBRARY_BYTES_MAX};
+use crate::limits::{LIBRARIES_MAX, LIBRARY_BYTES_MAX};
 
 /// A function registered by a library.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -59,11 +58,6 @@ const OVERHEAD: usize = 128;
 /// Whether a library or a function can have this name.
 pub fn is_name(name: &[u8]) -> bool {
     !name.is_empty() && name.iter().all(|byte| byte.is_ascii_alphanumeric() || *byte == b'_')
-}
-
-/// How many libraries a cluster of this level can have.
-pub fn libraries_max(level: Level) -> usize {
-    if level.has(Feature::Redis8) { LIBRARIES_MAX } else { LIBRARIES_MAX_AT_FIRST }
 }
 
 /// Why a library cannot be added.
@@ -142,16 +136,6 @@ impl Libraries {
     ///
     /// On error, nothing is changed.
     pub fn insert(&mut self, library: Library, replaces: bool) -> Result<(), LibraryError> {
-        self.insert_at(Level::HIGHEST, library, replaces)
-    }
-
-    /// Like [`Libraries::insert`], within the limits of this level.
-    pub(in crate::engine) fn insert_at(
-        &mut self,
-        level: Level,
-        library: Library,
-        replaces: bool,
-    ) -> Result<(), LibraryError> {
         let previous = self.by_name.get(&library.name);
         if previous.is_some() && !replaces {
             return Err(LibraryError::Library(library.name));
@@ -168,7 +152,7 @@ impl Libraries {
         }
         let count = self.by_name.len() + usize::from(previous.is_none());
         let bytes = self.bytes - previous.map_or(0, Library::bytes) + library.bytes();
-        if count > libraries_max(level) || bytes > LIBRARY_BYTES_MAX {
+        if count > LIBRARIES_MAX || bytes > LIBRARY_BYTES_MAX {
             return Err(LibraryError::Full(library.name));
         }
         self.remove(library.name.as_bytes());

@@ -94,7 +94,7 @@ pub(crate) fn identify(ring: &mut Ring, client: &mut Client, users: &Users, env:
 /// the new names, and their log entry lists the original names that they must not use.
 pub(crate) fn script_user(session: &Session, env: &Env) -> Option<Arc<[u8]>> {
     let mut names = vec![session.user.name.as_slice()];
-    let hidden = env.settings.renames.commands().filter(|it| it.is_scriptable(env.shared.level()));
+    let hidden = env.settings.renames.commands().filter(|it| it.is_scriptable());
     names.extend(hidden.map(|it| it.name.as_bytes()));
     (names.len() > 1).then(|| names.join(&b' ').into())
 }

@@ -11,8 +11,7 @@
 //! Most values are parsed just to find their end, and copied verbatim with a footer appended. A
 //! large one is split into payloads of about [`PART_BYTES`] with the same key: the first for
 //! RESTORE, and the others for RAFT.EXTEND. For any input, reading ends at the end of the file or
-//! with an error, and buffers at most the hash templates and a few parts or elements. Below level
-//! 6, only lists, sets, sorted sets and hashes are split.
+//! with an error, and buffers at most the hash templates and a few parts or elements.
 //!
 //! A new encoding always gets a new type or opcode, so a newer version alone is not an error.
 
@@ -34,7 +33,6 @@ use crate::engine::types::data_type::{DataType, TypeInfo};
 use crate::engine::types::json::part::Splitter;
 use crate::engine::types::stream::Stream;
 use crate::engine::types::string::CHUNKED_LEN_MIN;
-use crate::level::{Feature, Level};
 use crate::numbers::Millis;
 use document::OpenDocument;
 use filter::OpenFilter;
@@ -203,8 +201,6 @@ pub struct FileReader<F> {
     is_begun: bool,
     /// See [`ABSOLUTE`].
     is_absolute: bool,
-    /// Whether the cluster takes every type in parts.
-    splits_all: bool,
 }
 
 impl<F: Feed> FileReader<F> {
@@ -225,7 +221,6 @@ impl<F: Feed> FileReader<F> {
             last_set: None,
             is_begun: false,
             is_absolute: true,
-            splits_all: false,
         }
     }
 
@@ -237,11 +232,6 @@ impl<F: Feed> FileReader<F> {
     /// Lowers the size limit for a part, which only an element that cannot be split reaches.
     pub(crate) fn limit_parts(&mut self, bytes: usize) {
         self.input.taken_bytes_max = bytes.min(WHOLE_BYTES_MAX);
-    }
-
-    /// Sets the level of the cluster that loads the following values.
-    pub(crate) fn set_level(&mut self, level: Level) {
-        self.splits_all = level.has(Feature::ValuesInParts);
     }
 
     /// The bytes that decompression adds to the last [`Item::Part`].
@@ -352,15 +342,13 @@ impl<F: Feed> FileReader<F> {
             _ if !has_kind(self.version, kind) => return Err(unsupported()),
             kind::MODULE_PRERELEASE => return Err(FileError::ModuleValue(shown())),
             kind::MODULE => self.open_module()?,
-            kind::STRING if self.splits_all => {
+            kind::STRING => {
                 self.input.begin_taking(kind);
                 // A shorter string would be copied again with each part.
                 let long = LongString::begin_above(&mut self.input, CHUNKED_LEN_MIN)?;
                 long.map_or(Open::Captured, Open::String)
             }
-            _ if Stream::RDB_TYPES.contains(&kind) => {
-                Open::Stream(OpenStream::new(kind, self.splits_all))
-            }
+            _ if Stream::RDB_TYPES.contains(&kind) => Open::Stream(OpenStream::new(kind)),
             kind::HASH_TEMPLATE_LISTPACK_REF => Open::TemplateListpack,
             kind::HASH_TEMPLATE_ARRAY_REF => Open::TemplateArray(Cursor::new(self.input.length()?)),
             _ => {
@@ -381,11 +369,11 @@ impl<F: Feed> FileReader<F> {
             let key = String::from_utf8_lossy(&self.next.key).into_owned();
             return Err(FileError::ModuleType { key, name });
         }
-        if self.splits_all && FilterPart::splits(id) {
+        if FilterPart::splits(id) {
             input.end_taking();
             return OpenFilter::begin(input).map(Open::Filter);
         }
-        if let Some(splitter) = Splitter::new(id, PART_BYTES).filter(|_| self.splits_all) {
+        if let Some(splitter) = Splitter::new(id, PART_BYTES) {
             module::tag(input, module::STRING)?;
             if let Some(encoded) = LongString::begin_above(input, PART_BYTES)? {
                 return Ok(Open::Document(Box::new(OpenDocument { encoded, splitter })));
@@ -422,7 +410,7 @@ impl<F: Feed> FileReader<F> {
             }
             error => error,
         })?;
-        // Pick a version that level-1 clusters accept, unless the type requires a newer one.
+        // Pick the version of Redis 7.4, unless the type requires a newer one.
         let version = match body[0] {
             kind::HASH_DEADLINES => VERSION_VALKEY,
             kind::SET_LISTPACK_EX | kind::SET_METADATA => VERSION_MEMBER_TTLS,

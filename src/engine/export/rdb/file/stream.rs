@@ -69,16 +69,15 @@ struct Frame {
 
 pub(super) struct OpenStream {
     kind: u8,
-    splits: bool,
     frames: Vec<Frame>,
     /// The first continuation and its expansion, while the empty stream goes ahead of it.
     held: Option<(Vec<u8>, usize)>,
 }
 
 impl OpenStream {
-    pub fn new(kind: u8, splits: bool) -> Self {
+    pub fn new(kind: u8) -> Self {
         let frames = vec![Frame { head: vec![kind], rules: STREAM, left: None }];
-        Self { kind, splits, frames, held: None }
+        Self { kind, frames, held: None }
     }
 
     /// Returns the body of a payload, and whether it is the last.
@@ -96,13 +95,11 @@ impl OpenStream {
         let mut items = 0;
         input.begin_taking(self.kind);
         while let Some((item, start)) = self.read_item(input)? {
-            if self.splits {
-                out.byte(item);
-                out.raw(&input.taken[start..]);
-                items += 1;
-                if items == ITEMS_PER_PART || input.taken.len() + input.expansion >= PART_BYTES {
-                    break;
-                }
+            out.byte(item);
+            out.raw(&input.taken[start..]);
+            items += 1;
+            if items == ITEMS_PER_PART || input.taken.len() + input.expansion >= PART_BYTES {
+                break;
             }
         }
         let (verbatim, is_last) = (input.end_taking(), self.frames.is_empty());

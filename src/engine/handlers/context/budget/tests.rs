@@ -45,7 +45,7 @@ fn eval(engine: &mut Engine, script: &str) -> String {
 
 fn keys(engine: &Engine) -> (u128, usize) {
     assert_eq!(engine.keyspace.memory(), engine.keyspace.recount_memory());
-    (engine.keyspace.digest_of_values(), engine.keyspace.footprint())
+    (engine.keyspace.digest_of_values(), engine.keyspace.memory())
 }
 
 #[test]

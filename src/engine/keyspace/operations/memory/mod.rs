@@ -122,11 +122,6 @@ impl Keyspace {
         size
     }
 
-    /// The real memory of all keys and values, at any level.
-    pub fn footprint(&self) -> usize {
-        self.memory()
-    }
-
     /// Recomputes [`Keyspace::memory`] from scratch to verify it, and checks each database's share.
     #[cfg(test)]
     pub fn recount_memory(&self) -> usize {

@@ -68,7 +68,7 @@ fn hoard(megabytes: usize) -> String {
 #[test]
 fn a_second_run_is_bounded_and_must_shrink_the_data() {
     let mut engine = full_store(100, "'RPUSH', 'q', id");
-    let (before, pop) = (engine.keyspace.footprint(), "redis.call('LPOP', 'q')");
+    let (before, pop) = (engine.keyspace.memory(), "redis.call('LPOP', 'q')");
     for script in [
         hoard(7),
         format!("{pop} {}", hoard(100)),
@@ -81,7 +81,7 @@ fn a_second_run_is_bounded_and_must_shrink_the_data() {
     ] {
         let reply = eval_within(&mut engine, FREE_BYTES, &script);
         assert!(reply.contains(" Script was stopped"), "{script}: {reply:.80}");
-        assert_eq!(engine.keyspace.footprint(), before);
+        assert_eq!(engine.keyspace.memory(), before);
     }
 }
 
@@ -133,7 +133,7 @@ fn deleting_many_keys_takes_little_memory_and_is_undone_exactly() {
         if i % 7 == 0 then redis.call('EXPIRE', key, 1000 + i) end";
     assert_eq!(eval(&mut engine, &each(fill)), "$-1\r\n");
     report(&mut engine, 0);
-    let state = |it: &Engine| (it.keyspace.digest_of_values(), it.keyspace.footprint());
+    let state = |it: &Engine| (it.keyspace.digest_of_values(), it.keyspace.memory());
     let before = state(&engine);
     let mixed = each(
         "if i % 50 == 2 then redis.call('PEXPIRE', key, 5000) end redis.call('DEL', key)

@@ -45,10 +45,9 @@ pub fn read(bytes: &[u8]) -> Read {
     }
 }
 
-/// The parts of a valid file, for a cluster at this level.
-pub fn parts_of(bytes: &[u8], level: Level) -> impl Iterator<Item = Part> {
+/// The parts of a valid file.
+pub fn parts_of(bytes: &[u8]) -> impl Iterator<Item = Part> {
     let mut reader = FileReader::new(Bytes(bytes));
-    reader.set_level(level);
     let items = std::iter::repeat_with(move || reader.next_item().unwrap());
     let items = items.take_while(|item| *item != Item::End);
     items.filter_map(|item| if let Item::Part(part) = item { Some(part) } else { None })
@@ -194,7 +193,7 @@ fn unreadable_content_is_rejected_by_name() {
         (read_body(b"\0\x01k\x82\x01"), Err(FileError::Damaged)),
         (read_body(b"\0\xc3\x02\x05\xe0\0\x01x"), Err(FileError::Damaged)),
         (read_body(b"\x01\x01k\x05\x01x"), Err(FileError::Damaged)),
-        (read_body(&large), Err(FileError::Feed(Ends))),
+        (read_body(&large), key_error(FileError::TooLarge)),
     ];
     for (number, (read, expected)) in cases.into_iter().enumerate() {
         assert_eq!(read, expected, "case {number}");

@@ -30,18 +30,18 @@ fn payload_of(engine: &Engine) -> Vec<u8> {
     dump(engine.keyspace.peek(0, b"k").unwrap().value)
 }
 
-fn split(source: &mut Engine, level: Level) -> Vec<Part> {
+fn split(source: &mut Engine) -> Vec<Part> {
     let reply = run_line(source, Resp2, "DUMP k");
     let start = reply.iter().position(|byte| *byte == b'\n').unwrap() + 1;
     let body = &reply[start..reply.len() - 2 - FOOTER_BYTES];
-    parts_of(&file("REDIS0014", &[&[body[0], 1, b'k'], &body[1..]].concat()), level).collect()
+    parts_of(&file("REDIS0014", &[&[body[0], 1, b'k'], &body[1..]].concat())).collect()
 }
 
 #[test]
 fn the_parts_add_up_to_the_value_also_on_a_replica_and_each_can_be_undone() {
     for mut source in sources() {
         let (mut target, mut replica) = (engine(), engine());
-        let parts = split(&mut source, Level::HIGHEST);
+        let parts = split(&mut source);
         assert!(parts.len() > 3 && parts.iter().all(|it| it.payload.len() < PART_BYTES + 4000));
         let state = |it: &Engine| (it.keyspace.digest_of_values(), it.keyspace.memory());
         for part in &parts {
@@ -63,7 +63,7 @@ fn the_parts_add_up_to_the_value_also_on_a_replica_and_each_can_be_undone() {
 #[test]
 fn a_continuation_needs_its_value() {
     for mut source in sources() {
-        let (parts, mut target) = (split(&mut source, Level::HIGHEST), engine());
+        let (parts, mut target) = (split(&mut source), engine());
         assert!(!accepts(&mut target, &parts[1]));
         assert!(accepts(&mut target, &Part { deadline_ms: Some(1), ..parts[1].clone() }));
         assert!(!accepts(&mut target, &Part { goes_on: false, ..parts[1].clone() }));
@@ -79,7 +79,7 @@ fn a_continuation_needs_its_value() {
 fn a_damaged_continuation_leaves_a_valid_value() {
     let mut random = Random::new(1);
     for mut source in sources() {
-        let (parts, mut target) = (split(&mut source, Level::HIGHEST), engine());
+        let (parts, mut target) = (split(&mut source), engine());
         assert!(accepts(&mut target, &parts[0]));
         for part in &parts[1..] {
             for _ in 0..100 {
@@ -104,7 +104,6 @@ fn the_limit_on_parts_refuses_only_a_large_element() {
         let value = source.keyspace.peek(0, key.as_bytes()).unwrap().value.to_value();
         let bytes = file("REDIS0012", &record(key.as_bytes(), &value));
         let mut reader = FileReader::new(Bytes(&bytes));
-        reader.set_level(Level::HIGHEST);
         reader.limit_parts(2 * PART_BYTES);
         let expected = (key != "string").then(|| FileError::TooLarge(key.to_owned()));
         assert_eq!(reader.next_item().err(), expected);

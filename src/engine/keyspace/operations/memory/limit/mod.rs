@@ -1,9 +1,9 @@
 //! What happens when the data reaches its limit: keys are evicted, or growth is rejected.
 //!
-//! A keyspace with an eviction policy is a *cache*. Its *bound* is `maxmemory`, or
-//! less if the voters cannot hold that much ([`Ceiling::cache_bytes`]). The leader chooses victims
-//! and replicates its choice, so eviction lags behind the writes by a round trip. A cache absorbs
-//! that lag in three stages, none of which rejects a write:
+//! A keyspace with an eviction policy is a *cache*. Its *bound* is `maxmemory`, or less if the
+//! voters cannot hold that much ([`Ceiling::cache_bytes`]). The leader chooses victims and
+//! replicates its choice, so eviction lags behind the writes by a round trip. A cache absorbs that
+//! lag in three stages, none of which rejects a write:
 //!
 //! 1. Above the bound, the leader evicts by the policy.
 //! 2. As the data approaches the middle of the slack, the net roles let fewer writes be in flight
@@ -96,7 +96,7 @@ impl Limit {
     pub(super) fn derive(&mut self) {
         let Self { maxmemory, ref ceiling, .. } = *self;
         let [planned, whole] = [ceiling.deduction, 0]
-            .map(|deduction| ceiling.cache_bytes_less(deduction, self.maxmemory(), true));
+            .map(|deduction| ceiling.cache_bytes(deduction, self.maxmemory(), true));
         self.planned_bound = if self.is_cache() { planned } else { UNLIMITED };
         let needs_room = |pools: Pools| pools.dense(true).cache().min(whole as u64) > pools.cache();
         self.is_dense = (self.is_cache() || maxmemory == whole)

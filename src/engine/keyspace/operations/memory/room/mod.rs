@@ -37,7 +37,7 @@ impl Limit {
     /// for their buffers without any eviction.
     fn capacity(&self) -> usize {
         let Self { ceiling, is_dense, .. } = self;
-        let data = ceiling.cache_bytes_less(ceiling.deduction, None, *is_dense);
+        let data = ceiling.cache_bytes(ceiling.deduction, None, *is_dense);
         let buffers = ceiling.bytes().map(|it| Pools::of(it).dense(*is_dense).size(Pool::Clients));
         data.min(ceiling.data_cap()).saturating_add(buffers.unwrap_or(0) as usize).max(self.bound)
     }
