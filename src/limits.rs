@@ -671,8 +671,7 @@ pub const SCRIPT_TEXT_BYTES_MAX: usize = 64 << 20;
 /// no memory.
 pub const CORE_STACK_BYTES: usize = 32 << 20;
 
-/// Maximum nesting depth that the script libraries encode and decode. The VM has room for fewer
-/// than 8000 handles, and each level needs two.
+/// Maximum nesting depth that the script libraries encode and decode. Changing it needs a level.
 pub const SCRIPT_NESTING_MAX: usize = 3000;
 
 /// Maximum number of shards, including removed ones. Further shards cannot join.

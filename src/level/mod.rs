@@ -86,223 +86,9 @@ pub use rise::{Obstacle, Party, next};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Level(u32);
 
-/// A feature that not every release has.
+/// A feature that the lowest level lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Feature {
-    /// Peer links carry keepalives and path probes of any size, and relay frames between two
-    /// members that cannot reach each other.
-    Detours,
-    /// Nodes run consistency checks on parts of their state.
-    Checks,
-    /// A keepalive thread tells the other members that a busy node is still alive.
-    StandIns,
-    /// Elements popped for blocked clients are put back if the clients certainly did not receive
-    /// them.
-    Returns,
-    /// Large arguments are pre-replicated in chunks, ahead of the entries that refer to them.
-    Attachments,
-    /// Scripts can run as long as in Redis, and can call INFO and similar commands.
-    FreeScripts,
-    /// Payloads of Redis 8.6, Valkey 9.2 and later can be read, and an import stops at the entry in
-    /// which one of its commands fails.
-    NewerSources,
-    /// A script's entry can list renamed commands that the script must not call.
-    HiddenCommands,
-    /// Scripts can call all of COMMAND, MEMORY DOCTOR, and SLOWLOG or COMMANDLOG RESET.
-    DescribedCommands,
-    /// A script that hits a limit is rolled back, a read-only script can be killed, and Lua
-    /// instructions cost less. No write depends on one node's hash table layout or access counters.
-    WholeScripts,
-    /// Members compact away the entries that all of them have.
-    ShortLogs,
-    /// Followers apply an entry after the leader has survived it. Recovery skips a request that
-    /// crashes nodes, and quarantines it.
-    RearGuard,
-    /// Scripts are charged for work inside Lua's VM and libraries, `next` does not sort large
-    /// tables, and all NaNs look alike.
-    MeteredLua,
-    /// Requests have a memory budget, voters report their memory limits, and panics are counted.
-    Budgets,
-    /// Memory limits apply to what the data really takes.
-    RealMemory,
-    /// A lock that its owner has renewed is not freed because a reply was lost.
-    SafeRenewals,
-    /// A snapshot repeats no key and no long producer name, and splits long items across chunks.
-    LinearSnapshots,
-    /// The total size of ACL users is limited, and consistency checks compare their rules exactly.
-    BoundedUsers,
-    /// Scripts are charged for the work of their commands, and requests over the work limit are
-    /// refused.
-    WorkLimits,
-    /// `maxmemory-policy` can be `allkeys-adaptive` or `volatile-adaptive`.
-    AdaptiveEviction,
-    /// With an eviction policy, writes are not refused while a key can be evicted, the voters'
-    /// memory bounds the data, and locks are never evicted.
-    Caches,
-    /// Set members can have TTLs: in commands, RDB payloads and snapshots.
-    MemberExpiry,
-    /// DELMATCH can tell what has been written since it started: the entry of each SWAPDB is
-    /// recorded, and the expiry of a field does not change the version of its key.
-    PatternDeletes,
-    /// Members report their reads to each other for eviction, and snapshots include LRU/LFU data.
-    SharedUsage,
-    /// Members may hold read leases, which every leader respects.
-    ReadLeases,
-    /// A follower commits its own batches without waiting for the leader's commit index.
-    EarlyCommit,
-    /// The most frequent Raft messages have a shorter header, and a forwarded batch is not sent
-    /// back to its origin.
-    CompactFrames,
-    /// Members report each other's IP addresses, so that they need not wait for DNS.
-    LearnedAddresses,
-    /// Commands and scripts have the options and results of Redis 8.8, and Valkey 9.1's extra
-    /// options.
-    Redis8,
-    /// Subscriber counts are replicated, and commands can reach the clients of other nodes.
-    ClusterClients,
-    /// A cluster can be a shard, which serves only some hash slots.
-    Sharding,
-    /// Scripts get the results that they rely on in Redis: TIME advances in microseconds, a SCAN
-    /// cursor survives `tostring`, and SORT always orders a set.
-    ScriptResults,
-    /// A new cluster replaces its initial hash seed, which clients can compute, with a secret one.
-    SecretHashSeed,
-    /// RDB 15 payloads (Redis 8.10) can be read, including their template hashes.
-    Rdb15,
-    /// The cluster records when it was created, restored and backed up.
-    Backups,
-    /// A cache evicts its own keys to make room for slots, and shards report the sizes of slots.
-    RoomForSlots,
-    /// ACL rules can name commands and categories of Redis and Valkey that Mayfly does not have.
-    ForeignAclRules,
-    /// After a forced recovery, a shard asks its seeds for shards that the survivor never knew.
-    RecoveryAsksSeeds,
-    /// Large collections are accounted at the size that they have in chunks.
-    ChunkedCollections,
-    /// All replicated state counts towards the memory limits, whichever command adds to it.
-    CountedState,
-    /// While a voter is short of memory, all nodes refuse growth that they cannot evict for.
-    Backstop,
-    /// A sharded cluster has an id, and a shard stops serving slots to which another has a better
-    /// claim.
-    ShardIdentity,
-    /// FLUSHALL and DELMATCH include a sealed copy, and DELMATCH fails just after a handover.
-    MovingDeletes,
-    /// No key expires during a handover, and a lease ends on time although expiry is delayed.
-    MovingExpiry,
-    /// A source drains its writes before it freezes slots, and redirects nothing before the
-    /// handover. Shards compare their clocks, and locks move with the copy.
-    DrainedHandover,
-    /// A shard can import its slots from the primaries of a Redis Cluster.
-    ShardImports,
-    /// The log records which members were removed for their silence, and those rejoin.
-    Rejoining,
-    /// `pairs`, `pcall`, patterns and other common Lua functions are native, and cost fewer steps.
-    NativeBuiltins,
-    /// cjson, cmsgpack, struct and bit are C functions as in Redis, and are charged what they cost.
-    NativeLibraries,
-    /// JSON documents and the JSON.* commands.
-    Json,
-    /// Bloom filters and the BF.* commands.
-    Bloom,
-    /// CL.THROTTLE.
-    Throttle,
-    /// A script that calls a command of an unsupported data type gets an error that names the type.
-    MissingFeatures,
-    /// The source addresses of a shard's import count as metadata.
-    CountedUpstreams,
-    /// A recovery keeps the requests that precede a fatal one in its entry, so a node may answer
-    /// them before it has applied the rest.
-    PartialReplies,
-    /// A script or transaction that starts by removing data may add a little to a full store.
-    DrainingScripts,
-    /// A pop fails before it runs if its reply might not fit into memory. XREADGROUP stops early.
-    BoundedPops,
-    /// A script or transaction that writes is rolled back if its reply might not fit into memory.
-    BoundedResults,
-    /// Each change to a large value counts towards the budget of a script or transaction.
-    ChargedUndoSteps,
-    /// A cache holds up to four fifths of the ceiling.
-    DenseCaches,
-    /// Followers commit early while only the leader holds a read lease.
-    LeaderLeases,
-    /// The list, set and sorted set commands of Redis 8.10 and 8.12, and the reply caps of XREAD.
-    Redis812,
-    /// CL.THROTTLE stores its exact rate, and takes tokens back.
-    ExactThrottle,
-    /// A Bloom filter can exceed 512 MiB.
-    LargeFilters,
-    /// Strings, streams, JSON documents and Bloom filters are imported in parts.
-    ValuesInParts,
-    /// A payload of any newer RDB version is read if its type is known. So is a zipmap.
-    AnyRdbVersion,
-    /// `pairs` sorts most keys of a table only when the loop reaches them.
-    LazyPairs,
-    /// Scripts and transactions pay for each element that they scan, and scripts for long replies.
-    ScanCharges,
-    /// JSON paths follow RFC 9535, JSON.MSET stores all or nothing, a bulk edit is one pass, and
-    /// imported JSON commands follow the rules of their source.
-    StandardJson,
-    /// Extending a large string needs room only for what is added.
-    ChunkedStrings,
-    /// A script may borrow memory that the data does not use, and collects garbage near its limit.
-    /// One that runs out of memory may get a second run.
-    CleanupScripts,
-    /// A voter reports memory that keeps growing, and all nodes then take only reads and deletions.
-    LeakReports,
-    /// An import stops at a lexicographic range whose result is undefined.
-    CheckedLexRanges,
-    /// The cluster records the fence of a cut-over, nodes test their access to a source, and an
-    /// import stops at a write that it cannot repeat.
-    CheckedImports,
-    /// A database can be protected from eviction, and can have its own memory limit.
-    DatabaseRules,
-    /// With `plain-clients`, shards have several databases, each whole or spread.
-    ShardDatabases,
-    /// On a shard, a scan cursor includes the epoch of its slot, so a move restarts the scan.
-    TaggedCursors,
-    /// A cluster records the backup that it has started from.
-    Lineage,
-    /// With `plain-clients`, a script's errors about hash slots name their remedy.
-    ScriptRemedies,
-    /// Shards report how far they have come with each other's messages, and announce gaps.
-    ShardPositions,
-    /// Plain clients' changes to users, functions and settings have one order on all shards.
-    OrderedChanges,
-    /// Remote sessions number their requests, and another node can take them over.
-    RemoteSessions,
-    /// `set-max-listpack-entries` is capped for sets of integers too.
-    CappedSetListpacks,
-    /// A cache evicts ahead of a large request, which may then use that memory.
-    Reservations,
-    /// The replies of writes, bulk transactions and ordinary blocked clients may take more memory.
-    WiderBudgets,
-    /// Snapshots have the entries of a stream in whole blocks.
-    StreamRuns,
-    /// Only migrations of its own database interrupt DELMATCH.
-    DeletesByDatabase,
-    /// The adaptive policies consider the sizes of keys, and their clock follows evicted bytes.
-    SizedEviction,
-    /// The cluster records each flush, and backups include those records.
-    FlushRecords,
-    /// RESTORE has the option KEEPLOCK, with which a restore leaves held locks alone.
-    KeptLocks,
-    /// An import follows its source through a Sentinel failover.
-    SourceFailover,
-    /// Forwarding links: the host checks logins, logs the reads that it is asked to, and sends
-    /// keepalives while it is busy.
-    CheckedForwarding,
-    /// A shard lists its scripts, so that they follow its last slots.
-    MovingScripts,
-    /// A shard logs how far the others have its messages, and its publishers wait for that.
-    MessageBackpressure,
-    /// With `plain-clients`, PUBSUB in a script includes the subscribers of other shards.
-    CopiesInScripts,
-    /// Strings can be stored compressed.
-    CompressedValues,
-    /// The holes between a script's objects count towards its memory limit.
-    ScriptArenas,
     /// Members prove the cluster's key in each handshake on the cluster port.
     ClusterKey,
     /// CLIENT PAUSE also holds on a member that joins or returns during the pause.
@@ -312,6 +98,10 @@ pub enum Feature {
     /// the date of the source's backups.
     ClockSteps,
 }
+
+/// The Redis version whose options and results a cluster has. Scripts can store it, so changing it
+/// needs a level.
+pub const REDIS_VERSION: &str = "8.8.0";
 
 /// The announcement channel for the cluster level.
 pub const LEVELS: Stream = 0;
@@ -348,16 +138,6 @@ pub(crate) const CLUSTER_KEY: [Stream; 3] = [16, 17, 18];
 pub(crate) const SILENT_REMOVALS: Stream = 256;
 
 impl Level {
-    /// The level of the first release, which predates levels.
-    pub const FIRST: Self = Self(1);
-
-    /// The level of the second release, and the lowest that a cluster is raised to.
-    pub const SECOND_RELEASE: Self = Self(2);
-
-    pub const THIRD_RELEASE: Self = Self(3);
-
-    pub const FOURTH_RELEASE: Self = Self(4);
-
     /// The level of the previous release, and the lowest at which this version runs.
     pub const LOWEST: Self = Self(Self::HIGHEST.0 - 1);
 
@@ -367,15 +147,9 @@ impl Level {
     /// The highest level of this version.
     pub const HIGHEST: Self = Self(9);
 
-    /// The first version with this level. Level N is version 0.N.0, except that levels 1 to 3 were
-    /// all released as 0.1.0.
+    /// The first version with this level.
     pub fn first_version(self) -> String {
-        format!("0.{}.0", if self < Self::FOURTH_RELEASE { 1 } else { self.0 })
-    }
-
-    /// The Redis version whose options and results a cluster has at this level.
-    pub const fn redis_version(self) -> &'static str {
-        if self.0 < Feature::Redis8.level().0 { "7.2.4" } else { "8.8.0" }
+        format!("0.{self}.0")
     }
 
     /// The levels that this version supports.
@@ -436,66 +210,7 @@ impl Level {
 impl Feature {
     /// The level that introduced the feature.
     pub const fn level(self) -> Level {
-        match self {
-            Self::Detours | Self::StandIns | Self::Checks | Self::Returns => Level(2),
-            Self::Attachments | Self::FreeScripts => Level(2),
-            Self::NewerSources | Self::HiddenCommands | Self::DescribedCommands => Level(3),
-            Self::WholeScripts | Self::ShortLogs => Level(3),
-            Self::RearGuard => Level(4),
-            Self::MeteredLua => Level(4),
-            Self::Budgets => Level(4),
-            Self::SafeRenewals | Self::LinearSnapshots | Self::BoundedUsers => Level(4),
-            Self::WorkLimits => Level(4),
-            Self::RealMemory | Self::Caches | Self::AdaptiveEviction | Self::SharedUsage => {
-                Level(4)
-            }
-            Self::MemberExpiry | Self::PatternDeletes => Level(4),
-            Self::ReadLeases | Self::EarlyCommit | Self::CompactFrames => Level(4),
-            Self::LearnedAddresses => Level(4),
-            Self::Redis8 | Self::ClusterClients | Self::Sharding => Level(4),
-            Self::RoomForSlots => Level(5),
-            Self::NativeBuiltins => Level(5),
-            Self::ScriptResults | Self::SecretHashSeed | Self::Backups => Level(5),
-            Self::NativeLibraries => Level(5),
-            Self::ShardIdentity | Self::MovingDeletes | Self::MovingExpiry => Level(5),
-            Self::DrainedHandover | Self::ShardImports => Level(5),
-            Self::Rejoining => Level(5),
-            Self::Rdb15 | Self::ForeignAclRules | Self::RecoveryAsksSeeds => Level(5),
-            Self::ChunkedCollections | Self::CountedState | Self::Backstop => Level(5),
-            Self::Json | Self::Bloom | Self::Throttle | Self::MissingFeatures => Level(5),
-            Self::CountedUpstreams | Self::LazyPairs | Self::ScanCharges => Level(6),
-            Self::BoundedResults | Self::ChargedUndoSteps | Self::DenseCaches => Level(6),
-            Self::PartialReplies | Self::DrainingScripts | Self::BoundedPops => Level(6),
-            Self::Redis812 | Self::ExactThrottle | Self::LargeFilters => Level(6),
-            Self::CheckedLexRanges | Self::LeaderLeases => Level(6),
-            Self::DatabaseRules | Self::ShardDatabases => Level(6),
-            Self::ValuesInParts | Self::AnyRdbVersion => Level(6),
-            Self::LeakReports => Level(6),
-            Self::StandardJson | Self::ChunkedStrings | Self::CleanupScripts => Level(6),
-            Self::CheckedImports
-            | Self::TaggedCursors
-            | Self::Lineage
-            | Self::ScriptRemedies
-            | Self::ShardPositions
-            | Self::OrderedChanges
-            | Self::RemoteSessions
-            | Self::CappedSetListpacks
-            | Self::Reservations
-            | Self::WiderBudgets
-            | Self::StreamRuns
-            | Self::DeletesByDatabase => Level(7),
-            Self::SizedEviction
-            | Self::FlushRecords
-            | Self::KeptLocks
-            | Self::SourceFailover
-            | Self::CheckedForwarding
-            | Self::MovingScripts
-            | Self::MessageBackpressure
-            | Self::CompressedValues
-            | Self::ScriptArenas
-            | Self::CopiesInScripts => Level(8),
-            Self::ClusterKey | Self::ReplicatedPause | Self::ClockSteps => Level(9),
-        }
+        Level::HIGHEST
     }
 }
 

@@ -3,8 +3,7 @@
 # summary calls a shard JOB/SHARD. "critical" means that requests are failing or data is at risk,
 # and "warning" that the cluster is serving but needs attention.
 #
-# mayfly_health_condition holds the conditions that "mayfly status" shows. Rules that test other
-# metrics also work for nodes of older releases, which lack it.
+# mayfly_health_condition holds the conditions that "mayfly status" shows.
 groups:
   - name: mayfly
     rules:

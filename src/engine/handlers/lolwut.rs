@@ -54,7 +54,7 @@ fn draw(random: &mut Random, level: Level) -> String {
         text.push('\n');
     }
     // A script can store this text, so it must not depend on which binary a node runs.
-    let (version, redis) = (level.first_version(), level.redis_version());
+    let (version, redis) = (level.first_version(), crate::level::REDIS_VERSION);
     text + &format!("\nMayfly {version}: it lives a day, the swarm lives on. Redis ver. {redis}\n")
 }
 

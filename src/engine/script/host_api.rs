@@ -9,7 +9,7 @@ use super::vm::{Lines, compile};
 use crate::engine::base::reply::Protocol;
 use crate::engine::state::scripts::portable::VALKEY_CONSTANTS;
 use crate::engine::state::scripts::shebang;
-use crate::level::Level;
+use crate::level::REDIS_VERSION;
 use crate::sys;
 
 /// The maximum number of lines that one script may log. The rest are dropped.
@@ -36,9 +36,8 @@ pub fn host_api(lua: &Lua, host: &Host) -> mlua::Result<Table> {
         flags.set(name, flag.bits())?;
     }
     api.set("flags", flags)?;
-    let version = Level::LOWEST.redis_version();
-    let parts = version.split('.').filter_map(|part| part.parse::<u32>().ok());
-    api.set("version", version)?;
+    let parts = REDIS_VERSION.split('.').filter_map(|part| part.parse::<u32>().ok());
+    api.set("version", REDIS_VERSION)?;
     api.set("version_number", parts.fold(0, |number, part| number << 8 | part))?;
     api.set("failure", sys::lua::error_handler(lua, failure)?)?;
     let message = |lua: &Lua, error: Value| lua.create_string(message_of(lua, &error));

@@ -136,7 +136,7 @@ type Section = fn(&Context<'_>, &mut String);
 
 const SECTIONS: [(&str, Section); 5] = [
     ("Server", |context, text| {
-        let (seconds, version) = (context.now_ms / 1000, context.level.redis_version());
+        let (seconds, version) = (context.now_ms / 1000, crate::level::REDIS_VERSION);
         let mode =
             if context.replicated.sharding.is_cluster_mode() { "cluster" } else { "standalone" };
         let _ = write!(

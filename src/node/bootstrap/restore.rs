@@ -69,7 +69,9 @@ fn inventory(path: &str, choice: &Choice, shared: &Shared) -> Inventory {
 pub(super) fn ambiguity(path: &str, shared: &Shared) -> Option<String> {
     match inventory(path, &Choice::Newest, shared).plan(&Choice::Newest) {
         Plan::Wait(
-            it @ (Obstacle::Unreadable { file: Some(_), .. } | Obstacle::Emptier { .. }),
+            it @ (Obstacle::Unreadable { file: Some(_), .. }
+            | Obstacle::Emptier { .. }
+            | Obstacle::Misdated { .. }),
         ) => Some(it.to_string()),
         _ => None,
     }

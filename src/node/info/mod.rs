@@ -31,13 +31,9 @@ pub use self::statistics::counted;
 pub use self::value::{Fields, Value};
 pub use self::view::NodeView;
 pub use crate::address::host_and_port;
-use crate::level::Level;
 use crate::node::overview::{FIELD_BYTES, Info};
 use crate::node::stats::counts::Counted;
 use crate::node::stats::report::{EngineReport, RaftReport};
-
-/// The Redis version whose replies and errors Mayfly matches.
-pub const REDIS_VERSION: &str = Level::HIGHEST.redis_version();
 
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 

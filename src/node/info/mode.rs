@@ -3,7 +3,8 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::{NodeView, REDIS_VERSION};
+use super::NodeView;
+use crate::level::REDIS_VERSION;
 use crate::node::runtime::state::NodeState;
 use crate::node::stats::report::RaftReport;
 use crate::raft::types::Member;

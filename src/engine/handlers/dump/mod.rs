@@ -71,7 +71,7 @@ struct Options {
     replaces: bool,
     keeps_lock: bool,
     is_absolute: bool,
-    /// The Unix time ends the lease of a lock, so it moves with a step of the cluster clock.
+    /// The Unix time ends a TTL or a lease, so it moves with a step of the cluster clock.
     is_lease: bool,
     idle_seconds: Option<u64>,
     use_counter: Option<u8>,
