@@ -47,7 +47,6 @@ pub mod attachment;
 pub mod backup;
 mod cli;
 pub mod client;
-mod cold_sort;
 #[doc(hidden)]
 pub mod config;
 #[doc(hidden)]

@@ -16,7 +16,6 @@ use super::renames::RenameError;
 use super::secrets::shown;
 use super::settings::Settings;
 use super::value::ValueError;
-use crate::cold_sort::ColdSort;
 use crate::engine::state::acl::{Acl, AclError};
 use crate::glob::{glob_match, is_glob};
 use crate::text_file;
@@ -209,7 +208,7 @@ fn matching(path: &Path) -> Vec<PathBuf> {
     };
     let mut files: Vec<PathBuf> =
         names.filter(fits).map(|name| path.with_file_name(name)).collect();
-    files.cold_sort_by(Ord::cmp);
+    files.sort_by(Ord::cmp);
     files
 }
 

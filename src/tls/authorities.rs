@@ -12,7 +12,6 @@ use webpki::{CertRevocationList, OwnedCertRevocationList};
 use super::TlsError;
 use super::files::{Files, NO_CERTIFICATE, certificates, problem};
 use super::x509::{Certificate, date};
-use crate::cold_sort::ColdSort;
 
 /// The file name extensions that `openssl rehash` looks for.
 const EXTENSIONS: [&str; 4] = ["pem", "crt", "cer", "crl"];
@@ -112,7 +111,7 @@ fn listed(folder: &Path) -> Result<Vec<(PathBuf, bool)>, TlsError> {
         fs::read_dir(folder).map_err(|source| TlsError::Io { path: folder.to_owned(), source })?;
     let mut paths: Vec<_> =
         entries.flatten().map(|it| it.path()).filter(|it| it.is_file()).collect();
-    paths.cold_sort_by(Ord::cmp);
+    paths.sort_by(Ord::cmp);
     let has_hashes = paths.iter().any(|path| is_hashed(path, ""));
     let is_trusted = |path: &Path| match has_hashes {
         true => is_hashed(path, ""),

@@ -8,9 +8,8 @@ const FILE_LINES_MAX: usize = 800;
 const COLUMNS_MAX: usize = 100;
 
 /// Folders and files without I/O, clocks, ambient randomness and runtimes.
-pub const PURE: [&str; 20] = [
+pub const PURE: [&str; 19] = [
     "src/address.rs",
-    "src/cold_sort.rs",
     "src/backup/cold_start/",
     "src/raft/",
     "src/cli/shard/plan/",

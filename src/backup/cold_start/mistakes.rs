@@ -7,7 +7,6 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::File;
-use crate::cold_sort::ColdSort;
 use crate::engine::export::rdb::backup::Mark;
 use crate::engine::export::rdb::facts::Database;
 use crate::engine::state::flushes::Flush;
@@ -58,11 +57,11 @@ pub struct Undo {
 impl<'a> Mistakes<'a> {
     pub fn among(files: impl IntoIterator<Item = &'a File>) -> Self {
         let mut files = Vec::from_iter(files.into_iter().filter(|it| it.is_intact()));
-        files.cold_sort_by(|a, b| b.recency().cmp(&a.recency()));
+        files.sort_by(|a, b| b.recency().cmp(&a.recency()));
         let now_ms = files.first().map_or(0, |it| it.time_ms);
         let mut found = Self { all: Vec::new(), files, now_ms };
         found.all = [found.recorded(), found.counted()].concat();
-        found.all.cold_sort_by_key(|it| (Reverse(it.flush.time_ms), it.flush.database));
+        found.all.sort_by_key(|it| (Reverse(it.flush.time_ms), it.flush.database));
         found
     }
 

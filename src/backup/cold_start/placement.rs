@@ -6,7 +6,6 @@
 use std::cmp::Reverse;
 
 use super::File;
-use crate::cold_sort::ColdSort;
 use crate::engine::export::rdb::facts::ShardMap;
 use crate::limits::SHARD_INITIAL_RANGES_MAX;
 use crate::numbers::Millis;
@@ -51,7 +50,7 @@ impl Placement {
     /// The result does not depend on the order.
     pub fn merged<'a>(all: impl IntoIterator<Item = &'a Self>) -> Self {
         let mut all = Vec::from_iter(all);
-        all.cold_sort_by_key(|&it| Reverse((it.time_ms, it.cluster, &it.map.shards)));
+        all.sort_by_key(|&it| Reverse((it.time_ms, it.cluster, &it.map.shards)));
         let Some(&&Self { time_ms, cluster, .. }) = all.first() else { return Self::default() };
         let saved = highest(all.iter().flat_map(|it| &it.saved));
         all.retain(|it| it.time_ms == time_ms || cluster != 0 && it.cluster == cluster);
@@ -109,7 +108,7 @@ pub(super) fn slots<'a>(claims: impl Iterator<Item = &'a Claim>) -> SlotSet {
 /// file, which would be slow for a large folder.
 fn highest<'a>(claims: impl Iterator<Item = &'a Claim>) -> Vec<Claim> {
     let (mut all, mut taken) = (Vec::from_iter(claims), SlotSet::default());
-    all.cold_sort_by_key(|&it| Reverse((it.epoch, &it.owner)));
+    all.sort_by_key(|&it| Reverse((it.epoch, &it.owner)));
     all.dedup();
     let take = |claim: &Claim| {
         let slots = Some(claim.slots.without(&taken)).filter(|it| !it.is_empty())?;

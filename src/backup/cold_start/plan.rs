@@ -10,7 +10,6 @@ use std::fmt;
 use super::loss::Change;
 use super::mistakes::{Kind, Mistake, Mistakes, describe};
 use super::{File, Inventory, Source, State};
-use crate::cold_sort::ColdSort;
 use crate::engine::export::rdb::backup::Mark;
 use crate::engine::export::rdb::facts::{Database, ShardMap};
 use crate::engine::state::flushes::Flush;
@@ -156,7 +155,7 @@ pub fn plan<'a>(sites: &[Site<'a>], choice: &Choice) -> Plan<'a> {
 /// The best copy of each file, newest first.
 fn distinct_files<'a>(sites: &[Site<'a>]) -> Vec<&'a File> {
     let mut all: Vec<_> = sites.iter().flat_map(|it| &it.inventory.files).collect();
-    all.cold_sort_by_key(|&it| (Reverse(it.stamp), &it.name, it.state, Reverse(it.recency())));
+    all.sort_by_key(|&it| (Reverse(it.stamp), &it.name, it.state, Reverse(it.recency())));
     // Files that `--load` names have no stamp, and may differ although their names are equal.
     all.dedup_by(|a, b| a.stamp > 0 && a.name == b.name);
     all
@@ -181,7 +180,7 @@ impl<'a> Load<'a> {
 
     fn newest(site: Site<'a>, slots: &SlotSet, preferred: &[String]) -> Self {
         let mut candidates: Vec<_> = site.intact().collect();
-        candidates.cold_sort_by_key(|it| Reverse((preferred.contains(&it.name), it.recency())));
+        candidates.sort_by_key(|it| Reverse((preferred.contains(&it.name), it.recency())));
         let (mut files, mut missing) = (Vec::new(), slots.clone());
         for file in candidates {
             // A shard without slots still needs the users.
@@ -254,7 +253,7 @@ impl<'a> Load<'a> {
     /// of a cluster that was replaced by an empty one, or the slots that a restore has left out.
     fn rival_of(&self, newest: &Self, slots: &SlotSet) -> Option<Self> {
         let mut earlier: Vec<_> = self.site.intact().collect();
-        earlier.cold_sort_by_key(|it| Reverse(it.recency()));
+        earlier.sort_by_key(|it| Reverse(it.recency()));
         let mut names = Vec::new();
         for (new, taken) in &newest.files {
             let earlier = || {

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::mistakes::{Mistake, Mistakes};
 use super::{Choice, File, Inventory, State, placement};
-use crate::cold_sort::ColdSort;
 use crate::numbers::Millis;
 use crate::shard::SlotSet;
 
@@ -101,6 +100,6 @@ fn comparable(inventory: &Inventory) -> [Vec<&File>; 2] {
 
 fn newest_first(inventory: &Inventory) -> Vec<&File> {
     let mut all: Vec<_> = inventory.files.iter().collect();
-    all.cold_sort_by(|a, b| b.recency().cmp(&a.recency()));
+    all.sort_by(|a, b| b.recency().cmp(&a.recency()));
     all
 }

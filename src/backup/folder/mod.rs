@@ -13,7 +13,6 @@ use std::path::{Path, PathBuf};
 
 pub use self::scan::{backdate, check_date, lists_its_files, path_of, scan, verified};
 use crate::backup::cold_start::Starter;
-use crate::cold_sort::ColdSort;
 use crate::config::ShardOptions;
 use crate::config::acl_file::UserLines;
 use crate::engine::base::rdb::crc64;
@@ -83,7 +82,7 @@ fn names(folder: &Path) -> io::Result<Vec<String>> {
 pub fn list(folder: &Path) -> io::Result<Vec<Backup>> {
     let mut all: Vec<_> =
         names(folder)?.iter().filter_map(|it| Backup::parse(folder, it)).collect();
-    all.cold_sort_by(|a, b| b.cmp(a));
+    all.sort_by(|a, b| b.cmp(a));
     Ok(all)
 }
 

@@ -13,7 +13,6 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use super::{list, names, omissions, read_manifest, verify};
 use crate::backup::cold_start::{File, Inventory, Placement, SKEW_MS_MAX, Source, State};
-use crate::cold_sort::ColdSort;
 use crate::shard::SlotSet;
 use crate::text_file;
 
@@ -85,7 +84,7 @@ fn read(path: &Path) -> io::Result<(Source, Vec<File>)> {
         return Ok((Source::File, vec![inspect_foreign(path)]));
     }
     let mut backups = list(path)?;
-    backups.cold_sort_by(|a, b| a.path.cmp(&b.path));
+    backups.sort_by(|a, b| a.path.cmp(&b.path));
     cache().retain(|known, _| backups.binary_search_by(|it| it.path.cmp(known)).is_ok());
     if backups.is_empty() {
         let files: Vec<_> = export(path)?.into_iter().map(File::named).collect();
@@ -159,7 +158,7 @@ fn export(folder: &Path) -> io::Result<Vec<String>> {
     let mut names = names(folder)?;
     // macOS adds a hidden companion to each file that it copies.
     names.retain(|name| name.ends_with(".rdb") && !name.starts_with('.'));
-    names.cold_sort_by(Ord::cmp);
+    names.sort_by(Ord::cmp);
     if lists_its_files(folder) {
         return listed_by_redis(folder, &names);
     }

@@ -6,7 +6,6 @@ use std::io::Write;
 use super::Result;
 use super::source::{call, receive};
 use crate::client::{Client, Reply};
-use crate::cold_sort::ColdSort;
 use crate::engine::state::flushes::FlushKind;
 use crate::node::overview::{Info, part};
 use crate::numbers::Millis;
@@ -52,7 +51,7 @@ impl KeptFlush {
     /// Newest first. Among the copies of one flush, the most complete comes first.
     pub fn sort(all: &mut [Self]) {
         let rank = |it: &Self| (it.index, it.has_data, it.key_count());
-        all.cold_sort_by(|a, b| rank(b).cmp(&rank(a)));
+        all.sort_by(|a, b| rank(b).cmp(&rank(a)));
     }
 
     pub fn key_count(&self) -> u64 {

@@ -24,7 +24,6 @@ use indicatif::HumanBytes;
 use self::options::BackupCommand;
 use self::source::{Cluster, Entry};
 use self::store::Partial;
-use crate::cold_sort::ColdSort;
 use crate::engine::export::rdb::backup::Mark;
 use crate::node::runtime::bus::is_marked_as_shard;
 use crate::shard::SlotSet;
@@ -108,7 +107,7 @@ fn back_up(
         let mut shards: Vec<_> = shards.map(|it| (entry.of_shard(&it), it)).collect();
         // A shard that was once the whole cluster comes first. Its file shows that the others have
         // not replaced that cluster.
-        shards.cold_sort_by_key(|it| it.0.as_ref().is_ok_and(|it| is_marked_as_shard(it.id())));
+        shards.sort_by_key(|it| it.0.as_ref().is_ok_and(|it| is_marked_as_shard(it.id())));
         for (found, shard) in shards {
             if !shard.slots.overlaps(missing) {
                 continue;

@@ -11,7 +11,6 @@ use super::options::BackupCommand;
 use super::snapshot::FLUSHED;
 use super::{Error, Result, warn};
 use crate::client::{Client, ClientError, Reply};
-use crate::cold_sort::ColdSort;
 use crate::engine::export::rdb::backup::Mark;
 use crate::engine::state::flushes::FlushKind;
 use crate::limits::REPLICA_TIMEOUT_MS;
@@ -340,7 +339,7 @@ fn sources(overview: &Overview, asked_at: &str) -> Vec<String> {
     if members.is_empty() || overview.leader().is_none() {
         return vec![asked_at.to_owned()];
     }
-    members.cold_sort_by_key(|it| {
+    members.sort_by_key(|it| {
         let lag = it.lag.unwrap_or(0).max(it.apply_lag().unwrap_or(0));
         let slow = part(overview.view.text("health_slow_members"), &it.id.to_string());
         (lag > LAG_MAX || !slow.is_empty(), it.role == Role::Leader, it.id != overview.asked, lag)

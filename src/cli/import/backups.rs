@@ -9,7 +9,6 @@ use crate::backup::folder;
 pub use crate::backup::stamp::{stamp, time};
 use crate::cli::job::console::Console;
 use crate::cli::job::{Error, Result};
-use crate::cold_sort::ColdSort;
 use crate::engine::export::rdb::backup::Manifest;
 use crate::numbers::ClusterId;
 use crate::shard::SlotSet;
@@ -57,7 +56,7 @@ pub fn find(paths: &[PathBuf]) -> Result<Vec<Found>> {
         };
         all.extend(found.map_err(|error| Error::Failed(format!("{}: {error}", path.display())))?);
     }
-    all.cold_sort_by(|a, b| (b.stamp, &a.path).cmp(&(a.stamp, &b.path)));
+    all.sort_by(|a, b| (b.stamp, &a.path).cmp(&(a.stamp, &b.path)));
     Ok(all)
 }
 

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use super::{Error, Job, Result};
 use crate::client::{Client, Reply};
-use crate::cold_sort::ColdSort;
 use crate::error_code::ErrorCode;
 use crate::node::overview::{Info, command_line, redis_cli};
 use crate::node::runtime::contact::Unreachable;
@@ -246,7 +245,7 @@ impl<'a> Links<'a> {
         let mut found = None;
         if let Some(mut node) = link.node.take() {
             // If this node hangs, it should not be the next one to try.
-            addresses.cold_sort_by_key(|address| *address == node.address);
+            addresses.sort_by_key(|address| *address == node.address);
             found = ask(&mut node).ok().map(|state| (node, state));
         }
         let (node, state) = match found.map_or_else(|| self.first(&addresses, ask), Ok) {

@@ -13,7 +13,6 @@ use crate::cli::import::options::Existing;
 use crate::cli::job::links::Node;
 use crate::cli::job::{Error, Result, count};
 use crate::client::{self, Client};
-use crate::cold_sort::ColdSort;
 use crate::engine::export::rdb::backup::Manifest;
 use crate::engine::state::flushes::FlushKind;
 use crate::node::memory::flushed::KEPT_MS;
@@ -74,7 +73,7 @@ pub fn download(target: &mut Cluster<'_>, task: &mut RestoreTask) -> Result<Vec<
             Some(chosen.iter().flatten().flat_map(|it| it.keys.keys()).copied().collect());
     }
     // A slot that has moved can be in two snapshots.
-    snapshots.cold_sort_by(|a, b| b.0.cmp(&a.0));
+    snapshots.sort_by(|a, b| b.0.cmp(&a.0));
     let mut taken = files.iter().fold(SlotSet::default(), |all, it| all.union(&it.slots));
     for (_, mut file) in snapshots {
         file.slots = file.slots.without(&taken);
@@ -149,7 +148,7 @@ fn list_others(target: &Cluster<'_>, kept: &[Vec<KeptFlush>], chosen: &[Option<&
     if !others.is_empty() {
         target.console.say("Other flushes can be undone with:");
     }
-    others.cold_sort_by(|a, b| b.1.time_ms.cmp(&a.1.time_ms));
+    others.sort_by(|a, b| b.1.time_ms.cmp(&a.1.time_ms));
     for (shard, flush) in others.into_iter().take(OTHERS_SHOWN_MAX) {
         let (at, keys) = (time(stamp(flush.time_ms)), count(flush.key_count(), "key"));
         let place = target.label(shard);

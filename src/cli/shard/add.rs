@@ -8,7 +8,6 @@ use super::sizes::{self, Plan};
 use crate::cli::job::console::Console;
 use crate::cli::job::links::Links;
 use crate::cli::job::{Error, Result, count};
-use crate::cold_sort::ColdSort;
 use crate::shard::{Enrollment, Incarnation, Record, Request, SlotSet, View};
 
 /// A cluster that was given by its address, and is not a member yet.
@@ -90,11 +89,11 @@ fn expect<'a>(
 fn seeds(picture: &Picture) -> String {
     let nodes = picture.members().flat_map(|record| {
         let mut addresses: Vec<_> = record.details.nodes.iter().map(|it| &*it.address).collect();
-        addresses.cold_sort_by(Ord::cmp);
+        addresses.sort_by(Ord::cmp);
         addresses.into_iter().enumerate()
     });
     let mut nodes: Vec<(usize, &str)> = nodes.collect();
-    nodes.cold_sort_by(Ord::cmp);
+    nodes.sort_by(Ord::cmp);
     nodes.iter().take(3).map(|(_, address)| *address).collect::<Vec<_>>().join(",")
 }
 

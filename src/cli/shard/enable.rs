@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::cli::job::console::Console;
 use crate::cli::job::links::{Links, Node};
 use crate::cli::job::{Error, Result, count};
-use crate::cold_sort::ColdSort;
 use crate::engine::base::settings::{DatabaseRules, DatabaseSetting};
 use crate::engine::command::{Find, table};
 use crate::level::Level;
@@ -105,7 +104,7 @@ pub fn run(
     }
     candidate.check_name(name, &address)?;
     let mut nodes: Vec<_> = member_addresses(&candidate.info).collect();
-    nodes.cold_sort_by(Ord::cmp);
+    nodes.sort_by(Ord::cmp);
     nodes.insert(0, address.clone());
     console.say(format!(
         "Plan: make the cluster at {address} ({}, {}) the shard '{name}', with all slots.",

@@ -8,7 +8,6 @@ use super::sizes::{self, Plan};
 use crate::cli::job::console::Console;
 use crate::cli::job::links::Links;
 use crate::cli::job::{Error, Result};
-use crate::cold_sort::ColdSort;
 use crate::shard::Request;
 
 pub fn named(
@@ -121,7 +120,7 @@ fn describe_removal(console: &Console<'_>, links: &Links<'_>, picture: &Picture,
         ));
         let mut addresses: Vec<_> =
             state.view().own().details.nodes.iter().map(|it| &it.address).collect();
-        addresses.cold_sort_by(Ord::cmp);
+        addresses.sort_by(Ord::cmp);
         for address in addresses {
             console.say(format!("  {} SHUTDOWN NOW", links.redis_cli(address)));
         }

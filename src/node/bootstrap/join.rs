@@ -9,7 +9,6 @@ use super::conflicts::{Candidate, Conflict};
 use super::denial;
 use super::locate::{is_unlocated, learn_from, locate};
 use crate::client::Reply;
-use crate::cold_sort::ColdSort;
 use crate::level::Level;
 use crate::net::peer::ClusterKey;
 use crate::net::resolve::learned;
@@ -199,7 +198,7 @@ impl Attempt {
         let mut addresses = self.request.addresses.clone();
         locate(&addresses, &self.shared.seeds, &self.request.credentials);
         // Another address may belong to a node that is gone, and cost a timeout.
-        addresses.cold_sort_by_key(|address| learned(address).is_none());
+        addresses.sort_by_key(|address| learned(address).is_none());
         for address in addresses {
             let reason = match self.ask_and_follow(&address) {
                 Answer::Admitted(admission) => return Round::Admitted(admission),

@@ -7,7 +7,6 @@ use std::time::Duration;
 use crate::backup::cold_start::{Choice, Inventory, Obstacle, Plan, Site, Source, plan};
 use crate::backup::folder::{scan, starter, verified};
 use crate::client::Reply;
-use crate::cold_sort::ColdSort;
 use crate::node::overview::Info;
 use crate::node::runtime::contact::{self, Credentials};
 use crate::node::runtime::mailbox::LoadFile;
@@ -80,7 +79,7 @@ pub(super) fn ambiguity(path: &str, shared: &Shared) -> Option<String> {
 /// The node that loads and the warnings about its data, or why all must wait.
 pub(super) fn loader(offers: &[(FreshNode, Offer)]) -> Result<(&FreshNode, Vec<String>), String> {
     let mut offers: Vec<_> = offers.iter().collect();
-    offers.cold_sort_by(|a, b| a.0.cmp(&b.0));
+    offers.sort_by(|a, b| a.0.cmp(&b.0));
     let sites = offers.iter().map(|(node, offer)| {
         Some(Site { node: &node.slot, inventory: offer.inventory.as_deref()? })
     });

@@ -20,7 +20,6 @@ use super::join::{self, JoinPlan, JoinRequest};
 use super::locate::{is_unlocated, locate};
 use super::restore::{self, Offer};
 use crate::client::Reply;
-use crate::cold_sort::ColdSort;
 use crate::level::Level;
 use crate::limits::{INBOUND_PEERS_MAX, REDIAL_MS_MAX};
 use crate::net::resolve::learned;
@@ -275,7 +274,7 @@ impl Poller {
         let answers = [&listed.answers[..], &peers].concat();
         let is_member = |(_, it): &&(String, Answer)| matches!(it, Answer::Member { .. });
         let mut members: Vec<_> = answers.iter().filter(is_member).map(|it| it.0.clone()).collect();
-        members.cold_sort_by(Ord::cmp);
+        members.sort_by(Ord::cmp);
         members.dedup();
         let sees_cluster = !members.is_empty() || matches!(listened, Listened::CalledInVain(_));
         let is_idle = self.search.goal == Goal::Alone(Alone::Waits) && !self.is_init_requested;
@@ -457,7 +456,7 @@ impl Poller {
         listed.files.extend(self.offer.clone().map(|offer| (own.clone(), offer)));
         locate(others, &self.search.shared.seeds, &self.search.credentials);
         let mut others: Vec<_> = others.iter().collect();
-        others.cold_sort_by_key(|address| learned(address).is_none());
+        others.sort_by_key(|address| learned(address).is_none());
         for address in others {
             let has_member = listed.answers.iter().any(|it| matches!(it.1, Answer::Member { .. }));
             if has_member && is_unlocated(address) && self.started.elapsed() < SKIP_UNLOCATED {

@@ -8,7 +8,6 @@ use super::{
     Arguments, NodeView, Outcome, Session, Wait, connection, excerpt, failure, help, is_keyword,
     scope, subcommand, tracking, unknown_subcommand,
 };
-use crate::cold_sort::ColdSort;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::parse_integer;
 use crate::engine::base::reply::{Protocol, Reply};
@@ -239,7 +238,7 @@ pub fn finish_survey(
 fn in_id_order(lines: &[u8]) -> String {
     let text = String::from_utf8_lossy(lines);
     let mut lines: Vec<&str> = text.split_inclusive('\n').collect();
-    lines.cold_sort_by(Ord::cmp);
+    lines.sort_by(Ord::cmp);
     lines.concat()
 }
 

@@ -11,7 +11,6 @@ use super::{
     Arguments, NodeView, Outcome, ReportKind, Session, admin, failover, help, report, subcommand,
     unknown_subcommand,
 };
-use crate::cold_sort::ColdSort;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::reply::Reply;
 use crate::engine::base::slot::{SLOT_COUNT, key_slot};
@@ -229,7 +228,7 @@ pub fn slots(session: &Session, raft: &RaftReport, view: &NodeView<'_>, reply: &
     let groups = groups_for(session, raft, view);
     let ranges = groups.iter().flat_map(|it| it.slots.ranges().map(move |range| (range, it)));
     let mut ranges: Vec<_> = ranges.collect();
-    ranges.cold_sort_by_key(|(range, _)| *range.start());
+    ranges.sort_by_key(|(range, _)| *range.start());
     reply.array(ranges.len());
     for (range, Group { nodes, .. }) in ranges {
         let replicas = nodes[1..].iter().filter(|node| node.is_online());

@@ -4,7 +4,6 @@
 //! leaders publish. An unsharded cluster is one shard with all slots.
 
 use super::{NodeView, Session};
-use crate::cold_sort::ColdSort;
 use crate::node::info::{host_and_port, mode, run_id};
 use crate::node::runtime::profiles::Profile;
 use crate::node::stats::report::RaftReport;
@@ -103,7 +102,7 @@ pub fn members(raft: &RaftReport, view: &NodeView<'_>) -> Vec<Node> {
     let mut nodes: Vec<_> = members.map(|member| Node::of_member(member, status, raft)).collect();
     let has_leader = nodes.iter().any(|node| node.is_leader);
     let is_first = |node: &Node| if has_leader { node.is_leader } else { node.is_self };
-    nodes.cold_sort_by_key(|node| !is_first(node));
+    nodes.sort_by_key(|node| !is_first(node));
     nodes
 }
 

@@ -7,7 +7,6 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
-use crate::cold_sort::ColdSort;
 use crate::glob::{glob_match, is_glob};
 
 const SETTINGS: &str = include_str!("../../../tuning/settings.conf");
@@ -137,7 +136,7 @@ fn named(folder: &Path, pattern: &str) -> Vec<PathBuf> {
         .filter(|entry| glob_match(pattern.as_bytes(), entry.file_name().as_encoded_bytes()))
         .map(|entry| entry.path())
         .collect();
-    paths.cold_sort_by(Ord::cmp);
+    paths.sort_by(Ord::cmp);
     paths
 }
 

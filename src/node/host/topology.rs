@@ -5,8 +5,6 @@ use std::cmp::Reverse;
 
 use glommio::CpuLocation;
 
-use crate::cold_sort::ColdSort;
-
 /// The allowed CPUs with their physical cores, packages and NUMA nodes, and the CPU quota.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Topology {
@@ -35,7 +33,7 @@ impl Topology {
             known.collect::<Option<_>>().unwrap_or_else(|| allowed.iter().map(alone).collect());
         // Core numbers can repeat in each package.
         let core_of = |it: &CpuLocation| (it.numa_node, it.package, it.core);
-        locations.cold_sort_by_key(core_of);
+        locations.sort_by_key(core_of);
         let mut cores: Vec<PhysicalCore> = locations
             .chunk_by(|one, next| core_of(one) == core_of(next))
             .map(|siblings| PhysicalCore {
@@ -44,14 +42,14 @@ impl Topology {
                 cpus: siblings.iter().map(|it| it.cpu).collect(),
             })
             .collect();
-        cores.cold_sort_by_key(|core| (core.numa_node, core.package, core.cpus[0]));
+        cores.sort_by_key(|core| (core.numa_node, core.package, core.cpus[0]));
         Self { cores, quota: quota.filter(|quota| *quota < allowed.len()) }
     }
 
     /// The allowed CPUs, in ascending order.
     pub fn cpus(&self) -> Vec<usize> {
         let mut cpus: Vec<usize> = self.cores.iter().flat_map(|it| &it.cpus).copied().collect();
-        cpus.cold_sort_by(Ord::cmp);
+        cpus.sort_by(Ord::cmp);
         cpus
     }
 
@@ -77,7 +75,7 @@ impl Topology {
             let distance = (numa_node != home.numa_node, package != home.package, numa_node);
             for (position, core) in cores.iter().enumerate() {
                 let mut siblings = core.cpus.clone();
-                siblings.cold_sort_by_key(|cpu| !taken.contains(cpu));
+                siblings.sort_by_key(|cpu| !taken.contains(cpu));
                 for (rank, cpu) in siblings.into_iter().enumerate() {
                     // The first two cores get the raft and apply roles, of which there is only one
                     // each. They share their core last, and apply, the busier one, last of all.
@@ -86,7 +84,7 @@ impl Topology {
                 }
             }
         }
-        ranked.cold_sort_by(Ord::cmp);
+        ranked.sort_by(Ord::cmp);
         ranked.into_iter().map(|(_, cpu)| cpu).collect()
     }
 

@@ -6,7 +6,6 @@ use std::time::Instant;
 
 use super::routes::CACHE_AGE_MAX;
 use super::source::Reports;
-use crate::cold_sort::ColdSort;
 use crate::node::info::activity::{List, ROWS_MAX, section};
 use crate::node::info::as_answer;
 use crate::node::overview::{Ask, Info, Json, NodeSurvey, member_addresses};
@@ -69,7 +68,7 @@ impl ClusterActivity {
             *sum = sum.saturating_add(rate);
         }
         let mut rows = Vec::from_iter(sums);
-        rows.cold_sort_by_key(|(_, rate)| Reverse(*rate));
+        rows.sort_by_key(|(_, rate)| Reverse(*rate));
         Json::array(rows.into_iter().take(ROWS_MAX).map(|([database, name], rate)| {
             Json::object([
                 ("database", Json::number_or_text(database)),
@@ -81,7 +80,7 @@ impl ClusterActivity {
 
     fn clients(&self) -> Json {
         let mut rows = self.rows(List::Clients);
-        rows.cold_sort_by_key(|(rate, ..)| Reverse(*rate));
+        rows.sort_by_key(|(rate, ..)| Reverse(*rate));
         Json::array(rows.into_iter().take(ROWS_MAX).map(|(rate, node, [address, user, name])| {
             Json::object([
                 ("node", node.into()),
@@ -95,7 +94,7 @@ impl ClusterActivity {
 
     fn slow_log(&self) -> Json {
         let mut rows = self.rows(List::Slow);
-        rows.cold_sort_by_key(|(age, ..)| *age);
+        rows.sort_by_key(|(age, ..)| *age);
         let rows = rows.into_iter().take(ROWS_MAX);
         Json::array(rows.map(|(age, node, [micros, client, command, key])| {
             Json::object([

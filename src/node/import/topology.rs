@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use crate::address;
 use crate::client::{Client, ClientError, Reply};
-use crate::cold_sort::ColdSort;
 use crate::error_code::ErrorCode;
 use crate::limits::SHARD_NODES_MAX;
 use crate::node::runtime::contact::{Unreachable, dial};
@@ -210,7 +209,7 @@ impl Topology {
                 });
             }
         }
-        groups.cold_sort_by_key(|it| it.slots.iter().next());
+        groups.sort_by_key(|it| it.slots.iter().next());
         let members = rows.iter().filter_map(|it| address_of(it)).collect();
         Some(Self { groups, moving: moving.join(",").parse().ok()?, members })
     }

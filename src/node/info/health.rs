@@ -6,7 +6,6 @@ use std::time::Instant;
 
 use super::value::fields;
 use super::{Fields, NodeView, Sources, Value, as_answer};
-use crate::cold_sort::ColdSort;
 use crate::engine::base::pools::Pool;
 use crate::engine::state::flushes::Flush;
 use crate::limits::EVICTION_SLACK_BYTES;
@@ -115,7 +114,7 @@ fn history(EngineReport { history, .. }: &EngineReport, view: &NodeView<'_>) -> 
 fn flushes(EngineReport { history, flushes, .. }: &EngineReport, view: &NodeView<'_>) -> Fields {
     let now_ms = history.backup_time(view.unix_ms);
     let mut recent = Vec::from_iter(flushes.all().iter().filter(|it| it.is_recent(now_ms)));
-    recent.cold_sort_by(|a, b| (b.is_open(now_ms), b.index).cmp(&(a.is_open(now_ms), a.index)));
+    recent.sort_by(|a, b| (b.is_open(now_ms), b.index).cmp(&(a.is_open(now_ms), a.index)));
     let field = |(number, flush): (usize, &Flush)| {
         let record = fields![
             ("db", flush.database),

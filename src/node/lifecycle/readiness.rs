@@ -15,7 +15,6 @@ use std::cmp::Reverse;
 use smallvec::SmallVec;
 use thiserror::Error;
 
-use crate::cold_sort::ColdSort;
 use crate::limits::READY_WAITERS_MAX;
 use crate::net::peer::PeerReport;
 use crate::node::runtime::payloads::membership::Ready;
@@ -139,7 +138,7 @@ fn pivotal_voter<'a>(
     let linked = voters.iter().filter(|id| **id == status.id || is_linked(**id, links));
     let mut known: SmallVec<[_; 9]> =
         linked.map(|id| assessments.iter().find(|it| it.id == *id)).collect();
-    known.cold_sort_by_key(|voter| voter.map(|it| Reverse(it.applied)));
+    known.sort_by_key(|voter| voter.map(|it| Reverse(it.applied)));
     *known.get(voters.len() / 2 + 1)?
 }
 

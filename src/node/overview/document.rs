@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use super::json::Json;
 use super::{Info, Listed, Member, Migration, Overview, Prefixes, Shards, Warning};
 use crate::address;
-use crate::cold_sort::ColdSort;
 use crate::engine::base::pools::Pool;
 use crate::engine::keyspace::DatabaseStats;
 
@@ -147,7 +146,7 @@ impl Overview {
         let mut infos: Vec<&Info> =
             infos.filter(|it| it.get("timeline_points").is_some()).collect();
         // Member ids are assigned in increasing order, so the oldest member comes first.
-        infos.cold_sort_by_key(|info| info.number("raft_node_id"));
+        infos.sort_by_key(|info| info.number("raft_node_id"));
         let mut events = Vec::new();
         for (position, info) in infos.into_iter().enumerate() {
             for line in info.numbered("timeline_event") {
@@ -159,7 +158,7 @@ impl Overview {
             }
         }
         events.reverse();
-        events.cold_sort_by_key(|(age_ms, ..)| *age_ms);
+        events.sort_by_key(|(age_ms, ..)| *age_ms);
         Json::array(events.into_iter().take(EVENTS_MAX).map(|(age_ms, tone, text)| {
             Json::object([("age_ms", age_ms.into()), ("tone", tone.into()), ("text", text.into())])
         }))

@@ -6,7 +6,6 @@ use super::{Overview, age, part};
 use crate::backup::cold_start::mistakes::{name, size_and_user};
 use crate::backup::cold_start::{File, Source};
 use crate::backup::stamp::{stamp, time};
-use crate::cold_sort::ColdSort;
 use crate::engine::state::flushes::{Flush, FlushKind};
 use crate::numbers::Millis;
 use crate::shard::SlotSet;
@@ -50,9 +49,9 @@ impl Overview {
         }
         // The last flush is always shown, even if it looks routine.
         events.last_mut()?.rank = 0;
-        events.cold_sort_by_key(|it| it.rank);
+        events.sort_by_key(|it| it.rank);
         events.truncate(SHOWN_MAX);
-        events.cold_sort_by(|a, b| b.flushes[0].index.cmp(&a.flushes[0].index));
+        events.sort_by(|a, b| b.flushes[0].index.cmp(&a.flushes[0].index));
         Some(Vec::from_iter(events.iter().map(|it| self.describe_flush(it))).join("\n"))
     }
 

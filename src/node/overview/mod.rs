@@ -18,7 +18,6 @@ mod tests;
 use std::collections::BTreeMap;
 
 use crate::address;
-use crate::cold_sort::ColdSort;
 use crate::engine::base::pools::Pools;
 
 pub(crate) use self::document::CACHE_COLUMNS;
@@ -153,7 +152,7 @@ impl Overview {
             lag: None,
             answer: Ok(first.clone()),
         });
-        members.cold_sort_by(|a, b| (&a.address, a.id).cmp(&(&b.address, b.id)));
+        members.sort_by(|a, b| (&a.address, a.id).cmp(&(&b.address, b.id)));
         let infos = members.iter().filter_map(|it| Some((it.id, it.info()?)));
         let leaders = infos.filter(|(_, info)| info.text("raft_role") == "leader");
         let leader = leaders.max_by_key(|(_, info)| info.number("raft_current_term"));

@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 
 use super::{Answer, Info, Json, Overview, Shards, part};
-use crate::cold_sort::ColdSort;
 use crate::node::stats::prefixes::{PrefixTable, Row, Totals};
 
 pub(crate) const PREFIX_SECTIONS: &[&str] = &["raft", "prefixes"];
@@ -65,7 +64,7 @@ impl Overview {
     /// The node that was queried first comes first.
     fn serving_addresses(&self) -> Vec<String> {
         let mut members = Vec::from_iter(self.members.iter().filter(|it| it.state() == "up"));
-        members.cold_sort_by_key(|it| it.id != self.asked);
+        members.sort_by_key(|it| it.id != self.asked);
         members.into_iter().map(|it| self.address_of(it).to_owned()).collect()
     }
 }

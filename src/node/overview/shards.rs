@@ -8,7 +8,6 @@ use super::health::{capacity_warnings, silent_shard};
 use super::{
     Answer, Ask, Health, Info, NOT_ASKED, Overview, Warning, address_of, member_lines, part,
 };
-use crate::cold_sort::ColdSort;
 
 /// Maximum nodes of other shards to query, because each one needs a socket. Every shard gets at
 /// least one.
@@ -69,7 +68,7 @@ impl Shards {
             Listed { name, overview, line }
         });
         let mut all: Vec<_> = listed.collect();
-        all.cold_sort_by_key(|it| (it.name.len(), it.name));
+        all.sort_by_key(|it| (it.name.len(), it.name));
         all
     }
 
@@ -92,9 +91,7 @@ impl Shards {
             }
         }
         let mut all: Vec<_> = by_id.into_values().map(|lines| Migration { lines }).collect();
-        all.cold_sort_by_key(|it| {
-            (it.text("stage") == "queued", it.text("source"), it.text("target"))
-        });
+        all.sort_by_key(|it| (it.text("stage") == "queued", it.text("source"), it.text("target")));
         all
     }
 
@@ -115,7 +112,7 @@ impl Shards {
             }
         }
         all.extend(capacity_warnings(self));
-        all.cold_sort_by_key(|warning| Reverse(warning.severity));
+        all.sort_by_key(|warning| Reverse(warning.severity));
         all
     }
 

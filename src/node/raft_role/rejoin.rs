@@ -2,7 +2,6 @@
 //! reused, so it restarts and joins as a new member. A node that an operator removed stays out.
 
 use super::member::MemberState;
-use crate::cold_sort::ColdSort;
 use crate::net::frame::{Refusal, RefusalKind};
 use crate::node::runtime::shared::{Ending, Shared};
 use crate::node::runtime::state::{NodeEvent, NodeState};
@@ -35,7 +34,7 @@ fn restart_if_removed(raft: &Raft, shared: &Shared) {
     // A node that was removed while it was joining may have no configuration.
     let mut addresses: Vec<_> = members.chain(shared.join_addresses()).collect();
     addresses.retain(|address| *address != shared.client_address);
-    addresses.cold_sort_by(Ord::cmp);
+    addresses.sort_by(Ord::cmp);
     addresses.dedup();
     if !addresses.is_empty() && shared.rejoins_through.set(addresses).is_ok() {
         log::warn!("this node was unreachable for longer than silent-voter-timeout; rejoining");

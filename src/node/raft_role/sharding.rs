@@ -6,7 +6,6 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use super::member::MemberState;
-use crate::cold_sort::ColdSort;
 use crate::limits::{SHARD_NODES_MAX, SHARD_TEXT_BYTES_MAX};
 use crate::node::info::{host_and_port, run_id};
 use crate::node::runtime::bus::{Leadership, is_marked_as_shard};
@@ -180,7 +179,7 @@ fn leadership(member: &MemberState) -> Leadership {
         address.len() <= SHARD_TEXT_BYTES_MAX && address.iter().all(u8::is_ascii_graphic)
     };
     let mut members: Vec<_> = configuration.members.iter().filter(is_valid).collect();
-    members.cold_sort_by_key(|it| it.id != own);
+    members.sort_by_key(|it| it.id != own);
     let nodes = members.into_iter().take(SHARD_NODES_MAX).map(node).collect();
     Leadership { cluster: member.cluster(), nodes }
 }

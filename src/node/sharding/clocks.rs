@@ -6,7 +6,6 @@ use std::time::Duration;
 use super::Local;
 use super::link::{LinkError, ShardLink, Target};
 use crate::client::Reply;
-use crate::cold_sort::ColdSort;
 use crate::engine::base::skew::Skew;
 use crate::level::{Feature, Level};
 use crate::node::tasks::{Queue, Task, timeout};
@@ -55,7 +54,7 @@ pub(super) async fn compare(
         samples.push(bounds);
         before = after;
     }
-    samples.cold_sort_by_key(|bounds| *bounds.end());
+    samples.sort_by_key(|bounds| *bounds.end());
     Ok(samples.swap_remove(1))
 }
 

@@ -11,7 +11,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::client::{self, ClientError, Reply};
-use crate::cold_sort::ColdSort;
 use crate::config::raw;
 use crate::engine::state::sharding::Standing;
 use crate::error_code::ErrorCode;
@@ -252,7 +251,7 @@ impl<T: Transport> ShardLink<T> {
         let Some(shard) = self.shared.sharding.get() else { return Vec::new() };
         let record = shard.view().shard(name);
         let mut nodes: Vec<_> = record.iter().flat_map(|it| &it.details.nodes).collect();
-        nodes.cold_sort_by_key(|node| {
+        nodes.sort_by_key(|node| {
             (self.failed.iter().position(|it| *it == node.address), node.health != Health::Online)
         });
         nodes.into_iter().map(|node| node.address.clone()).collect()

@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 use super::link::LinkError;
 use super::seeds::{self, Seed};
 use super::{Local, rivals};
-use crate::cold_sort::ColdSort;
 use crate::node::runtime::bus::Leadership;
 use crate::numbers::ClusterId;
 use crate::shard::{Record, Request, Shard, View};
@@ -105,7 +104,7 @@ impl Survey {
                 Err(error) => missing.push((address, Doubt::None, error.to_string())),
             }
         }
-        found.shards.cold_sort_by_key(|(_, shard)| !shard.view().has_joined);
+        found.shards.sort_by_key(|(_, shard)| !shard.view().has_joined);
         if found.member().is_some() {
             return Ok(found);
         }

@@ -4,7 +4,6 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use super::{Layout, Move, moves_to, owners};
-use crate::cold_sort::ColdSort;
 use crate::engine::handlers::shard::sizes::{Eviction, Sizes, SlotSize};
 use crate::shard::{SLOT_COUNT, SlotSet};
 
@@ -124,7 +123,7 @@ impl Usage {
                 small.extend(light.into_iter().rev());
             }
         }
-        large.cold_sort_by_key(|it| Reverse(it.weight));
+        large.sort_by_key(|it| Reverse(it.weight));
         large.iter().for_each(|offer| draft.place(offer, draft.emptiest()));
         // Filling one target after another keeps the ranges contiguous.
         let mut target = draft.emptiest();

@@ -13,7 +13,6 @@ use std::collections::BTreeMap;
 
 pub use self::memory::{Forecast, Usage};
 pub use self::picture::{Obstacle, Picture};
-use crate::cold_sort::ColdSort;
 use crate::shard::{self, SLOT_COUNT, SlotSet};
 
 /// The slots of each shard.
@@ -83,7 +82,7 @@ fn excess(layout: &Layout, leaving: &[String]) -> Vec<isize> {
     let staying = layout.keys().enumerate().filter(|(_, name)| !leaving.contains(name));
     let mut staying: Vec<usize> = staying.map(|(shard, _)| shard).collect();
     // The remainder goes to the shards that have the most, which saves a move each.
-    staying.cold_sort_by_key(|shard| Reverse(excess[*shard]));
+    staying.sort_by_key(|shard| Reverse(excess[*shard]));
     let (slots, count) = (usize::from(SLOT_COUNT), staying.len());
     for (rank, shard) in staying.into_iter().enumerate() {
         excess[shard] -= (slots / count + usize::from(rank < slots % count)) as isize;

@@ -9,7 +9,6 @@ use std::sync::LazyLock;
 use rapidhash::v3::rapidhash_v3;
 
 use super::{CommandId, CommandSpec, Cost, Family, KeyLayout};
-use crate::cold_sort::ColdSort;
 use crate::engine::base::error::CommandError;
 use crate::engine::run::families::FAMILIES;
 use crate::level::Level;
@@ -81,7 +80,7 @@ impl Traits {
 static TABLE: LazyLock<Table> = LazyLock::new(|| {
     let mut specs: Vec<_> = FAMILIES.iter().flat_map(Family::rows).collect();
     let appended_at = |name| APPENDED.iter().position(|it| *it == name);
-    specs.cold_sort_by_key(|spec| (appended_at(spec.name), spec.name));
+    specs.sort_by_key(|spec| (appended_at(spec.name), spec.name));
     let mut slots = [SLOT_EMPTY; SLOTS];
     let mut names = Vec::new();
     for (id, spec) in specs.iter().enumerate() {

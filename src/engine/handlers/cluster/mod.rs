@@ -8,7 +8,6 @@
 use super::Context;
 use super::cost;
 use super::shard::migration::{cancel_migrations, list_migrations, migrate_slots};
-use crate::cold_sort::ColdSort;
 use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::integer;
@@ -91,7 +90,7 @@ fn slot_stats(context: &mut Context<'_>, arguments: &[&[u8]]) -> Result {
         entries.for_each(|entry| counts[usize::from(key_slot(entry.key))] += 1);
     }
     if let Some(Order { is_descending, limit }) = order {
-        slots.cold_sort_by_key(|slot| {
+        slots.sort_by_key(|slot| {
             let count: i64 = counts[usize::from(*slot)];
             if is_descending { -count } else { count }
         });

@@ -4,7 +4,6 @@
 use std::cmp::Reverse;
 
 use super::Context;
-use crate::cold_sort::ColdSort;
 use crate::engine::base::bytes::is_word;
 use crate::engine::base::error::CommandError;
 use crate::engine::base::number::parse_integer;
@@ -156,7 +155,7 @@ pub(in crate::engine) fn list_migrations(context: &mut Context<'_>, _: &[&[u8]])
         return Ok(());
     };
     let mut jobs = jobs_of(shard);
-    jobs.cold_sort_by_key(|job| Reverse(shard.status(job.id).map(|status| status.created_ms)));
+    jobs.sort_by_key(|job| Reverse(shard.status(job.id).map(|status| status.created_ms)));
     context.reply.array(jobs.len());
     jobs.iter().for_each(|job| write_job(context.reply, shard, job));
     Ok(())

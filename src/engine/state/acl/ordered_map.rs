@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 
-use crate::cold_sort::ColdSort;
 use crate::engine::base::heap::allocated;
 
 #[derive(Clone, Debug)]
@@ -73,7 +72,7 @@ impl<T> OrderedMap<T> {
     /// All entries, in insertion order.
     pub fn in_order(&self) -> impl Iterator<Item = (&[u8], &T)> {
         let mut entries: Vec<_> = self.entries.iter().collect();
-        entries.cold_sort_by_key(|(_, (place, _))| *place);
+        entries.sort_by_key(|(_, (place, _))| *place);
         entries.into_iter().map(|(key, (_, value))| (key.as_slice(), value))
     }
 }

@@ -6,8 +6,6 @@
 
 use std::collections::BTreeMap;
 
-use crate::cold_sort::ColdSort;
-
 /// The number of keys that survive when the table has filled up with twice as many.
 pub const KEPT: usize = 1024;
 
@@ -57,7 +55,7 @@ impl TopKeys {
 /// The `count` heaviest keys. Keys of equal weight keep their order.
 pub fn rank<'a>(keys: impl Iterator<Item = (&'a [u8], u64)>, count: usize) -> Ranking {
     let mut keys: Vec<_> = keys.collect();
-    keys.cold_sort_by_key(|(_, weight)| std::cmp::Reverse(*weight));
+    keys.sort_by_key(|(_, weight)| std::cmp::Reverse(*weight));
     keys.into_iter().take(count).map(|(key, weight)| (key.to_vec(), weight)).collect()
 }
 

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use super::cache::Sha;
 use super::shebang::ScriptFlags;
-use crate::cold_sort::ColdSort;
 use crate::engine::base::error::CommandError;
 use crate::engine::keyspace::digest_of;
 use crate::limits::{LIBRARIES_MAX, LIBRARY_BYTES_MAX};
@@ -33,7 +32,7 @@ impl Library {
     /// Returns `None` if there are no functions, or if the library or a function has an invalid
     /// name.
     pub fn new(name: &str, code: &[u8], mut functions: Vec<LibraryFunction>) -> Option<Self> {
-        functions.cold_sort_by(|left, right| left.name.cmp(&right.name));
+        functions.sort_by(|left, right| left.name.cmp(&right.name));
         let are_names = functions.iter().all(|function| is_name(function.name.as_bytes()));
         let is_one = is_name(name.as_bytes()) && are_names && !functions.is_empty();
         let sha = Sha::of(code);

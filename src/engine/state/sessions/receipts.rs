@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 
 use memchr::memmem;
 
-use crate::cold_sort::ColdSort;
 use crate::engine::base::error::CommandError;
 use crate::resp;
 
@@ -87,7 +86,7 @@ impl Receipts {
         let mut all = Vec::from_iter(all.map(|(name, it)| (it.bytes(), it.age, *name)));
         let class =
             |bytes| [LARGE_REPLY_BYTES, REUSED_BYTES_MAX].map(|it| bytes <= ENTRY_BYTES + it);
-        all.cold_sort_by_key(|(bytes, age, _)| (class(*bytes), *age));
+        all.sort_by_key(|(bytes, age, _)| (class(*bytes), *age));
         for (_, _, name) in all {
             if self.bytes > bytes {
                 self.remove(name);

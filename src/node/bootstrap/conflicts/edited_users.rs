@@ -6,7 +6,6 @@
 //! It does not show which side is newer, so a configuration that any member runs with is accepted.
 
 use crate::client::{Client, Reply};
-use crate::cold_sort::ColdSort;
 use crate::config::acl_file::UserLines;
 use crate::config::{Settings, raw};
 use crate::engine::base::reply::Reply as Output;
@@ -133,7 +132,7 @@ fn is_password_ignored(own: &User, before: &User, now: &User) -> bool {
 
 fn passwords(user: &User) -> (bool, Vec<&[u8]>) {
     let mut hashes = user.passwords();
-    hashes.cold_sort_by_key(|it| *it);
+    hashes.sort_by_key(|it| *it);
     (user.needs_no_password(), hashes)
 }
 

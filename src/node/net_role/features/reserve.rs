@@ -10,7 +10,6 @@ use std::collections::VecDeque;
 use std::time::Instant;
 
 use crate::client::RESERVE_REQUEST;
-use crate::cold_sort::ColdSort;
 use crate::limits::{
     RESERVE_CANDIDATE_MS, RESERVE_CANDIDATES_MAX, RESERVED_CLIENTS_MAX, RESERVED_IDLE_MS,
 };
@@ -71,8 +70,7 @@ impl Reserve {
             false
         });
         self.reserved.retain(|connection| clients.get(*connection).is_some());
-        self.reserved
-            .cold_sort_by_key(|it| clients.get(*it).map(|client| client.session.active_at_ms));
+        self.reserved.sort_by_key(|it| clients.get(*it).map(|client| client.session.active_at_ms));
         let excess = self.reserved.len().saturating_sub(share(RESERVED_CLIENTS_MAX, env));
         self.reserved.drain(..excess).for_each(|connection| ring.close(connection));
         let is_idle = |client: &Client| {

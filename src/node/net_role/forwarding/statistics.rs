@@ -6,7 +6,6 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use crate::cold_sort::ColdSort;
 use crate::engine::base::number::parse_integer;
 use crate::node::info::human;
 use crate::node::net_role::upstream::queue::{Kind, Queue, Target};
@@ -70,7 +69,7 @@ pub(super) fn has_any(arguments: &[&[u8]], names: &[&str]) -> bool {
 
 fn newest(logs: &[Vec<u8>], time_at: usize, count: usize) -> Vec<u8> {
     let mut all = Vec::from_iter(logs.iter().flat_map(|log| elements_of(log).enumerate()));
-    all.cold_sort_by_key(|(at, it)| (Reverse(elements_of(it).nth(time_at).map(integer_of)), *at));
+    all.sort_by_key(|(at, it)| (Reverse(elements_of(it).nth(time_at).map(integer_of)), *at));
     all.truncate(count);
     build(|reply| {
         reply.array(all.len());

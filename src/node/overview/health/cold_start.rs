@@ -3,7 +3,6 @@
 use super::{Condition, Health, Warning};
 use crate::backup::cold_start::forecast::{Cluster, Risk, fits, risk};
 use crate::backup::cold_start::{Choice, Inventory, Load, Obstacle, Plan, Site, Source, plan};
-use crate::cold_sort::ColdSort;
 use crate::node::overview::{Info, Overview, age};
 use crate::numbers::ClusterId;
 
@@ -23,7 +22,7 @@ impl<'a> Participants<'a> {
     fn of(nodes: impl Iterator<Item = (&'a str, &'a Info)>) -> Option<Self> {
         let nodes = nodes.map(|(address, info)| Some((address, info, info.inventory()?)));
         let mut nodes: Vec<_> = nodes.collect::<Option<_>>()?;
-        nodes.cold_sort_by_key(|it| it.1.text("slot_name"));
+        nodes.sort_by_key(|it| it.1.text("slot_name"));
         Some(Self(nodes))
     }
 
@@ -78,7 +77,7 @@ impl Overview {
         };
         let lists = voters.0.iter().flat_map(|it| it.1.text("health_peers").split_whitespace());
         let mut awaited: Vec<_> = lists.collect();
-        awaited.cold_sort_by(Ord::cmp);
+        awaited.sort_by(Ord::cmp);
         awaited.dedup();
         let condition = match () {
             () if voters.is_manual() => "\nonce you run 'mayfly cold-start'".to_owned(),

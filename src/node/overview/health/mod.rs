@@ -23,7 +23,6 @@ use std::cmp::Reverse;
 pub(super) use self::capacity::capacity_warnings;
 pub(super) use self::sharding::silent_shard;
 use super::Overview;
-use crate::cold_sort::ColdSort;
 
 /// The value of `raft_wrong_members` if the voters differ and no majority agrees.
 pub(crate) const UNDECIDED: &str = "undecided";
@@ -154,7 +153,7 @@ impl Overview {
         all.extend(configuration::warnings(self));
         all.extend(sharding::warnings(self));
         all.extend(backups::warnings(self).chain(cold_start::warnings(self)));
-        all.cold_sort_by_key(|warning| Reverse(warning.severity));
+        all.sort_by_key(|warning| Reverse(warning.severity));
         all
     }
 

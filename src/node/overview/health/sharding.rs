@@ -5,7 +5,6 @@
 use std::collections::BTreeMap;
 
 use super::{Condition, Warning};
-use crate::cold_sort::ColdSort;
 use crate::node::overview::{Info, Member, Overview, age, part};
 
 /// A handover takes milliseconds, or a few seconds if a leader dies during it.
@@ -205,7 +204,7 @@ fn differ(what: &str, view: &Info) -> Option<Warning> {
         groups.entry(part(line, what)).or_default().push(part(line, "name"));
     }
     let mut groups: Vec<String> = groups.into_values().map(|names| names.join(", ")).collect();
-    groups.cold_sort_by(Ord::cmp);
+    groups.sort_by(Ord::cmp);
     let command = match what {
         "users" => "ACL SETUSER",
         "functions" => "FUNCTION LOAD",

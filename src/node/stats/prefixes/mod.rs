@@ -8,7 +8,6 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use self::patterns::Name;
-use crate::cold_sort::ColdSort;
 use crate::engine::keyspace::key_sample::{Estimate, KeySample};
 
 /// Further prefixes are added up in [`PrefixTable::other`].
@@ -86,7 +85,7 @@ impl PrefixTable {
     }
 
     fn largest(mut rows: Vec<Row>, other: Option<Totals>, is_estimate: bool) -> Self {
-        rows.cold_sort_by_key(|it| Reverse(it.totals.bytes));
+        rows.sort_by_key(|it| Reverse(it.totals.bytes));
         let rest = rows.split_off(rows.len().min(ROWS_MAX));
         let other = rest.iter().map(|it| it.totals).chain(other).reduce(Totals::plus);
         Self { rows, other, is_estimate }
